@@ -297,7 +297,7 @@ paths:
         - {name: limit, in: query, description: "number of rows; by default 1000 in JSON, and all in CSV", schema: {type: integer, minimum: 1, maximum: 100000}}
       responses:
         "200":
-          description: "The rows, with the largest share of a limit first. With Accept: text/csv, all rows as CSV in any order"
+          description: "The rows, with the largest share of a limit first. With Accept: text/csv, all rows as CSV in any order, and the header X-Rlstore-Incomplete instead of the field incomplete"
           content:
             application/json: {schema: {$ref: "#/components/schemas/UsageList"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -2144,6 +2144,7 @@ components:
       properties:
         usage: {type: array, items: {$ref: "#/components/schemas/Usage"}}
         total: {type: integer, minimum: 0, description: "how many rows match, including those beyond limit"}
+        incomplete: {type: array, items: {type: string}, description: "a sentence for each reason why rows may be missing or too low; absent if there is none"}
     Usage:
       description: "What one key has used of one limit in one window"
       type: object

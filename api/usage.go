@@ -19,6 +19,9 @@ const (
 // MediaCSV in the Accept header makes GET /v1/usage stream all rows.
 const MediaCSV = "text/csv"
 
+// HeaderIncomplete is in a CSV response once for each sentence of [UsageList.Incomplete].
+const HeaderIncomplete = "X-Rlstore-Incomplete"
+
 // OverflowKey is the key of a row for tokens that were charged to overflow buckets. No filter of keys hides such a row, because
 // it may contain any key's tokens.
 const OverflowKey = "(overflow)"
@@ -59,6 +62,10 @@ type Usage struct {
 type UsageList struct {
 	Usage []Usage `json:"usage"`
 	Total int     `json:"total"` // how many rows match, including those beyond the query's limit
+
+	// Incomplete has one sentence for each reason why rows may be missing or too low. Only a listing of a key or a tag
+	// can have any, while another shard is unavailable.
+	Incomplete []string `json:"incomplete,omitempty"`
 }
 
 // UsageImport is the body of POST /v1/usage. It sets the usage of the current window.

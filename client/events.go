@@ -158,7 +158,7 @@ func (s *eventStream) emit(e api.Event) bool {
 	return !s.stopped
 }
 
-func (s *eventStream) open(ctx context.Context, node *transport.Node) (io.ReadCloser, error) {
+func (s *eventStream) open(ctx context.Context, node *transport.Node) (*transport.Download, error) {
 	req := newJSONRequest(http.MethodGet, "/v1/events")
 	if s.past && s.node == nil {
 		req.Query.Set("past", "true")

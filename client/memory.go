@@ -35,8 +35,11 @@ func (c *Client) awaitMemory(ctx context.Context, start time.Time, item *batcher
 
 // handOver reports what this client has spent from memory, for one policy or for all if the name is "". If the store
 // doesn't answer in time, the reports follow later.
-func (c *Client) handOver(ctx context.Context, policy string) {
-	pending := c.memory.HandOverAll(policy)
+func (c *Client) handOver(ctx context.Context, policy string) { c.handOverTag(ctx, policy, "") }
+
+// handOverTag is like handOver for the keys with a tag, or for all if it is "".
+func (c *Client) handOverTag(ctx context.Context, policy, tag string) {
+	pending := c.memory.HandOverAll(policy, tag)
 	if len(pending) == 0 {
 		return
 	}

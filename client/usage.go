@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -27,14 +29,14 @@ const usageIdleTimeout = time.Minute
 // A large policy takes seconds to list, so the client's timeout only limits how long Usage retries while the cluster
 // is unavailable. To limit the whole call, give ctx a deadline.
 func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageList, err error) {
-	c.handOver(ctx, q.Policy)
+	c.handOverTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
 	return downloadJSON[api.UsageList](ctx, c, "/v1/usage", usageParameters(q))
 }
 
 // downloadJSON is like [Client.downloadList], and decodes the answer.
 func downloadJSON[T any](ctx context.Context, c *Client, path string, query url.Values) (list T, err error) {
 	var body bytes.Buffer
-	err = c.downloadList(ctx, path, query, api.MediaJSON, func(r io.Reader) (bool, error) {
+	err = c.downloadList(ctx, path, query, api.MediaJSON, func(r *transport.Download) (bool, error) {
 		body.Reset()
 		_, err := body.ReadFrom(r)
 		return false, err
@@ -50,19 +52,32 @@ func downloadJSON[T any](ctx context.Context, c *Client, path string, query url.
 
 // UsageCSV is like [Client.Usage], but writes CSV to w. Without q.Limit, it writes all rows, in any order.
 //
-// If it fails, w may hold some of the rows. They look like a whole file, so discard them.
+// If it fails, w may hold some of the rows. They look like a whole file, so discard them. The exception is an
+// [*IncompleteError]: w then holds all rows of the shards that are up.
 func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) error {
-	c.handOver(ctx, q.Policy)
-	return c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r io.Reader) (bool, error) {
+	c.handOverTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
+	return c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r *transport.Download) (bool, error) {
 		_, err := io.Copy(w, r)
+		if reasons := r.Header.Values(api.HeaderIncomplete); err == nil && len(reasons) > 0 {
+			err = &IncompleteError{reasons}
+		}
 		return true, err
 	})
+}
+
+// IncompleteError means that [Client.UsageCSV] has written its rows, but some may be missing or too low.
+type IncompleteError struct {
+	Reasons []string // see [api.UsageList.Incomplete]
+}
+
+func (e *IncompleteError) Error() string {
+	return "the list may be incomplete: " + strings.Join(e.Reasons, " ")
 }
 
 // downloadList passes a node's answer to read. It retries during an outage, until read reports that it has begun to
 // write output.
 func (c *Client) downloadList(ctx context.Context, path string, query url.Values, media string,
-	read func(io.Reader) (begun bool, err error)) error {
+	read func(*transport.Download) (begun bool, err error)) error {
 	req := &transport.Request{Method: http.MethodGet, Path: path, Query: query}
 	var begun bool
 	try := func(ctx context.Context, node *transport.Node) (bool, error) {

@@ -28,8 +28,9 @@ type partialOutage struct {
 	redis   map[*node]string
 	shardOf func(key string) uint32
 	dead    uint32
-	// The names of both policies are in the dead shard. moved had a pool, so it has rows there.
+	// The names of all policies are in the dead shard. moved had a pool, so it has rows there.
 	policy, moved string
+	recreated     string // like moved, but it was deleted in between
 	tag, key      string // in the healthy shard
 	deadKey       string
 }
@@ -93,6 +94,20 @@ func startPartialOutage(t *testing.T) (o *partialOutage, doomed, healthy []*node
 		n1.mustTake(t, r)
 	}
 	n1.putPolicy(t, api.Policy{Name: o.moved, Limits: billedLimits})
+	o.recreated = o.name("again", true)
+	n1.putPolicy(t, api.Policy{Name: o.recreated, Limits: billedLimits, Pool: []api.Limit{{Rate: 100, Per: api.Duration(year)}}})
+	n1.mustTake(t, api.TakeRequest{Policy: o.recreated, Key: o.key})
+	testutil.Must(t, n1.callWithRetry("DELETE", "/v1/policies/"+o.recreated, nil, nil))
+	n1.putPolicy(t, api.Policy{Name: o.recreated, Limits: billedLimits})
+	whole := func() error {
+		var list api.UsageList
+		err := n1.call("GET", "/v1/usage?policy="+o.recreated+"&tag="+o.tag, nil, &list)
+		if err == nil && (list.Total == 0 || list.Incomplete != nil) {
+			return fmt.Errorf("before the outage, got %+v, want rows and no warning", list)
+		}
+		return err
+	}
+	testutil.Must(t, retryAny(whole))
 	grant := map[string]any{"policy": o.policy, "key": o.key, "id": "first-grant", "amount": 77}
 	testutil.Must(t, n1.callWithRetry("POST", "/v1/credits", grant, nil))
 
@@ -159,6 +174,8 @@ func (o *partialOutage) check(t *testing.T, phase string, catalogIsUp bool, node
 		answers("GET", "/v1/usage"+query+"&key="+url.QueryEscape(o.key), nil, row)
 		answers("GET", "/v1/usage"+query+"&tag="+o.tag, nil, row)
 		answers("GET", "/v1/usage"+query+"&prefix="+url.QueryEscape("{"+o.tag+"}"), nil, row)
+		answers("GET", "/v1/usage"+query+"&tag="+o.tag, nil, `"incomplete":["Shard 1 is unavailable, so the (overflow) row`)
+		answers("GET", "/v1/usage?policy="+o.recreated+"&tag="+o.tag, nil, "if a deleted policy had the same name")
 		answers("GET", "/v1/credits"+query+"&key="+url.QueryEscape(o.key), nil, `"balance":77`)
 		answers("GET", "/v1/credits"+query+"&tag="+o.tag, nil, `"balance":77`)
 		answers("GET", "/v1/policies/"+o.policy, nil, `"credits":true`)
@@ -193,6 +210,19 @@ func (o *partialOutage) check(t *testing.T, phase string, catalogIsUp bool, node
 			defer r.Close()
 			_, err := redis_rate.NewLimiter(r).Allow(t.Context(), o.key, redis_rate.PerHour(1000))
 			return err
+		})
+		works(n, "usage as CSV", func() error {
+			c, err := client.New([]string{n.URL()})
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			var rows strings.Builder
+			err = c.UsageCSV(t.Context(), api.UsageQuery{Policy: o.policy, Key: o.key}, &rows)
+			if _, warned := errors.AsType[*client.IncompleteError](err); !warned || !strings.Contains(rows.String(), o.key) {
+				return fmt.Errorf("got %q and the error %v, want the key's rows and a warning", &rows, err)
+			}
+			return nil
 		})
 		works(n, "a new Go client", func() error {
 			c, err := client.New([]string{n.URL()})

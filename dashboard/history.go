@@ -46,6 +46,7 @@ func (b *bucket) loadHistory(req *pageRequest, key string) {
 		b.HistoryProblem = api.AsProblem(err)
 		return
 	}
+	b.HistoryGaps = list.Incomplete
 	byLimit := map[string][]usageRow{}
 	for _, u := range newUsageRows(list.Usage, b.policy, limits) {
 		keeps := func(l api.Limit) bool { return l.Name == u.LimitName && l.Keep > 0 }

@@ -36,7 +36,8 @@ type bucket struct {
 
 	Histories      []history
 	HistoryProblem *api.Problem
-	HasOverflow    bool // the histories may lack tokens that were charged to overflow buckets
+	HistoryGaps    []string // see [api.UsageList.Incomplete]
+	HasOverflow    bool     // the histories may lack tokens that were charged to overflow buckets
 
 	policy       *api.Policy
 	policyLimits []api.Limit // OwnLimits, before any override

@@ -23,6 +23,7 @@ type usageData struct {
 
 	Rows           []usageRow
 	Total          int
+	Incomplete     []string // see [api.UsageList]
 	HasOverflow    bool
 	HasUnconfirmed bool
 	Download       string // a URL
@@ -134,6 +135,7 @@ func usagePage(req *pageRequest) (any, error) {
 		return data, nil
 	}
 	data.Rows, data.Total = newUsageRows(list.Usage, &data.Policy, data.Limits()), list.Total
+	data.Incomplete = list.Incomplete
 	data.HasOverflow = slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Overflow })
 	data.HasUnconfirmed = slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Unconfirmed > 0 })
 	return data, nil

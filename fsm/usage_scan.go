@@ -26,7 +26,8 @@ func SlotsOfKey(p *policy.Set, key string, mayHaveMoved bool) []uint16 {
 
 // UsageScan gives access to a policy's usage.
 type UsageScan struct {
-	Shards []UsageSummary
+	Shards     []UsageSummary
+	Incomplete []string // see [api.UsageList]
 	// Read passes all rows to visit. They are only valid during that call.
 	Read func(ctx context.Context, q UsageQuery, visit func([]Usage) error) error
 }

@@ -44,7 +44,8 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 	w.Header().Add("Vary", "Accept")
 	if strings.Contains(r.Header.Get("Accept"), api.MediaCSV) {
 		setMedia(w, api.MediaCSV+"; charset=utf-8")
-		return h.writeUsage(bufio.NewWriterSize(stallWriter{w, rc}, 64<<10), r, query)
+		warn := func(sentence string) { w.Header().Add(api.HeaderIncomplete, sentence) }
+		return h.writeUsage(bufio.NewWriterSize(stallWriter{w, rc}, 64<<10), r, query, warn)
 	}
 	list, err := h.Usage.Largest(r.Context(), query, r.reserve)
 	if err != nil {
@@ -55,13 +56,16 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 }
 
 // writeUsage writes CSV. After an error, the response is either a problem or lacks its last chunk.
-func (h *Handler) writeUsage(w *bufio.Writer, r *request, q api.UsageQuery) (err error) {
+func (h *Handler) writeUsage(w *bufio.Writer, r *request, q api.UsageQuery, warn func(string)) (err error) {
 	out := usagecsv.NewWriter(w)
 	if q.Limit == 0 {
-		err = h.Usage.Each(r.Context(), q, out.Write)
+		err = h.Usage.Each(r.Context(), q, warn, out.Write)
 	} else {
 		var list api.UsageList
 		list, err = h.Usage.Largest(r.Context(), q, r.reserve)
+		for _, sentence := range list.Incomplete {
+			warn(sentence)
+		}
 		for i := range list.Usage {
 			err = cmp.Or(err, out.Write(&list.Usage[i]))
 		}

@@ -22,6 +22,8 @@ const handOverTimeout = 500 * time.Millisecond
 type Key struct {
 	Policy string `json:"policy"` // "" stands for all policies
 	Key    string `json:"key"`    // "" stands for all keys
+	// Tag narrows all keys to those with this tag. Older nodes ignore it, and hand over more than they need to.
+	Tag string `json:"tag,omitempty"`
 }
 
 // HandOver reports what this node has spent of the keys' tokens, and leaves the keys to their shards until they are
@@ -30,7 +32,7 @@ func (l *Limiter) HandOver(ctx context.Context, keys []Key) {
 	var pending []membucket.Decision
 	for _, k := range keys {
 		if k.Key == "" {
-			pending = append(pending, l.memory.HandOverAll(k.Policy)...)
+			pending = append(pending, l.memory.HandOverAll(k.Policy, k.Tag)...)
 		} else if d := l.memory.HandOver(k.Policy, k.Key); d.Verdict == membucket.Pending {
 			pending = append(pending, d)
 		}
@@ -49,7 +51,7 @@ func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
 	var keys []Key
 	for _, op := range part.batch.All() {
 		if (op.Kind == wire.Refund || op.Kind.Overwrites()) && concernsMemory(&op, part.sets[op.PolicyIndex]) {
-			keys = append(keys, Key{part.sets[op.PolicyIndex].Policy, op.Key})
+			keys = append(keys, Key{Policy: part.sets[op.PolicyIndex].Policy, Key: op.Key})
 		}
 	}
 	if keys == nil {
@@ -81,13 +83,13 @@ func (l *Limiter) CollectAllSpent(ctx context.Context) {
 	l.handOverEverywhere(ctx, []Key{{}})
 }
 
-// CollectSpent makes all nodes report what they have spent of a policy's tokens from memory. If key isn't "", they
-// report only that key, so that they don't wait for other shards.
-func (l *Limiter) CollectSpent(ctx context.Context, s *policy.Set, key string) {
+// CollectSpent makes all nodes report what they have spent of a policy's tokens from memory. With a key or a tag, they
+// report only that, so that they don't wait for other shards.
+func (l *Limiter) CollectSpent(ctx context.Context, s *policy.Set, key, tag string) {
 	if s.Mode != wire.ModeStrict || isAuto(s) {
 		ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
 		defer cancel()
-		l.handOverEverywhere(ctx, []Key{{s.Policy, key}})
+		l.handOverEverywhere(ctx, []Key{{Policy: s.Policy, Key: key, Tag: tag}})
 	}
 }
 

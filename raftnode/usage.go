@@ -17,7 +17,7 @@ func (n *Node) ScanUsage(ctx context.Context, policy, key string) (fsm.UsageScan
 	if scan.AwaitsRestore(n.CatalogView().LastRestoreID) {
 		return fsm.UsageScan{}, api.NewProblem(api.NoLeader, "a restore is about to finish; try again")
 	}
-	usage := fsm.UsageScan{Read: scan.ReadUsage}
+	usage := fsm.UsageScan{Read: scan.ReadUsage, Incomplete: scan.UsageGaps(key)}
 	for _, s := range scan.Shards {
 		usage.Shards = append(usage.Shards, s.Usage)
 	}

@@ -93,11 +93,14 @@ func (t *Table) HandOver(policy, key string) Decision {
 }
 
 // HandOverAll calls HandOver for all keys of a policy and its anonymous part, or of all policies if the name is "". It
-// returns the decisions that are pending.
-func (t *Table) HandOverAll(policy string) (pending []Decision) {
+// returns the decisions that are pending. If tag isn't "", it leaves out the keys without that tag.
+func (t *Table) HandOverAll(policy, tag string) (pending []Decision) {
 	policy, _ = api.CutAnonymous(policy)
 	for id, e := range t.entries.Range {
 		if name, _ := api.CutAnonymous(id.(entryID).policy); name != policy && policy != "" {
+			continue
+		}
+		if tag != "" && api.Tag(id.(entryID).key) != tag {
 			continue
 		}
 		if d := e.(*entry).handOver(t.now()); d.Verdict == Pending {

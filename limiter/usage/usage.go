@@ -27,21 +27,23 @@ type Node interface {
 // Reporter lists usage. It is safe for concurrent use.
 type Reporter struct {
 	node         Node
-	collectSpent func(ctx context.Context, s *policy.Set, key string)
+	collectSpent func(ctx context.Context, s *policy.Set, key, tag string)
 }
 
 // NewReporter returns a reporter. collectSpent is limiter.Limiter.CollectSpent.
-func NewReporter(node Node, collectSpent func(ctx context.Context, s *policy.Set, key string)) *Reporter {
+func NewReporter(node Node, collectSpent func(ctx context.Context, s *policy.Set, key, tag string)) *Reporter {
 	return &Reporter{node, collectSpent}
 }
 
 // Each calls visit for each row that matches q, in any order. It ignores q.Limit. A row is only valid during the call.
-// If Each fails, the rows so far are incomplete.
-func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.Usage) error) error {
+// If Each fails, the rows so far are incomplete. Before the first row, it calls warn for each sentence of
+// [api.UsageList.Incomplete].
+func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, warn func(string), visit func(*api.Usage) error) error {
+	tag := cmp.Or(q.Tag, tagIn(q.Prefix))
 	if set, ok := r.node.CatalogView().LimitSet(q.Policy); ok {
-		r.collectSpent(ctx, spentUnder(r.node.CatalogView(), set), q.Key)
+		r.collectSpent(ctx, spentUnder(r.node.CatalogView(), set), q.Key, tag)
 	}
-	scan, err := r.node.ScanUsage(ctx, q.Policy, cmp.Or(q.Key, q.Tag, tagIn(q.Prefix)))
+	scan, err := r.node.ScanUsage(ctx, q.Policy, cmp.Or(q.Key, tag))
 	if err != nil {
 		return err
 	}
@@ -53,6 +55,9 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, visit func(*api.U
 	f, err := newFilter(r.node.CatalogView(), q, now, pooledRows || otherRows)
 	if err != nil {
 		return err
+	}
+	for _, sentence := range scan.Incomplete {
+		warn(sentence)
 	}
 	l := listing{filter: f, visit: visit, held: map[rowID]fsm.Usage{}}
 	passes := []func(*fsm.Usage) error{l.visitOrHold}

@@ -47,12 +47,15 @@ type expectation struct {
 // scanWait is how long one step of a scan waits for a move or a fork.
 const scanWait = 10 * time.Second
 
+// otherShardWait is how long a scan waits for a shard that it can do without.
+const otherShardWait = 500 * time.Millisecond
+
 // scope says which shards a scan reads. The zero value stands for all.
 type scope struct {
 	policy string
 	// slots returns the slots whose shards the scan needs, or nil if it needs all. It may be nil.
 	slots func(*catalogfsm.View) []uint16
-	// othersIfUp makes the scan read the other shards too, unless they are down.
+	// othersIfUp makes the scan read the other shards too, if they answer within otherShardWait.
 	othersIfUp bool
 }
 
@@ -79,12 +82,18 @@ func (gs *Groups) beginScan(ctx context.Context, s scope) (*Scan, error) {
 	}
 	err = gs.retryRead(ctx, wait, func(view *catalogfsm.View) error {
 		scan.view, scan.Shards = view, make([]ShardSummary, view.Shards())
+		briefly, cancel := context.WithTimeout(ctx, otherShardWait)
+		defer cancel()
 		var asking errgroup.Group
 		for i, slots := range view.SlotCounts()[1:] {
 			id := uint32(i + 1)
 			needed := s.needs(view, id)
 			if !needed && (!s.othersIfUp || gs.isDown(id)) {
 				continue
+			}
+			ctx := ctx
+			if !needed {
+				ctx = briefly
 			}
 			asking.Go(func() error {
 				summary, err := gs.summarize(ctx, id, s.policy)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/gob"
+	"fmt"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -35,13 +36,31 @@ type usageRows struct {
 }
 
 // BeginUsageScan is like [Groups.BeginScan] for the usage of a policy. With a key or a tag, it needs only the shards that
-// can have its rows. It still reads the others that are up, for their overflow.
+// are known to have its rows. It still reads the others that are up; see [Scan.UsageGaps].
 func (gs *Groups) BeginUsageScan(ctx context.Context, policy, key string) (*Scan, error) {
 	return gs.beginScan(ctx, scope{policy: policy, othersIfUp: true, slots: func(view *catalogfsm.View) []uint16 {
 		name, _ := api.CutAnonymous(policy)
 		set := view.OwnLimitSet(policy)
 		return fsm.SlotsOfKey(set, key, len(set.Limits) == 0 || view.Policy(name).PoolMayHaveChanged())
 	}})
+}
+
+// UsageGaps says what a listing of a key or a tag may lack, because the scan has left out shards.
+func (sc *Scan) UsageGaps(key string) (gaps []string) {
+	// The catalog forgets a deleted policy, so it can't rule out that one had this name and kept its keys elsewhere.
+	everUsed := fsm.SlotsOfKey(sc.view.OwnLimitSet(sc.policy), key, true)
+	for i, summary := range sc.Shards {
+		if summary.Slots > 0 {
+			continue
+		}
+		id := uint32(i + 1)
+		gap := fmt.Sprintf("Shard %d is unavailable, so the %s row may be missing or too low.", id, api.OverflowKey)
+		if slices.ContainsFunc(everUsed, func(slot uint16) bool { return sc.view.Route(slot) == id }) {
+			gap += " So may other rows, if a deleted policy had the same name and only one of the two has a pool."
+		}
+		gaps = append(gaps, gap)
+	}
+	return gaps
 }
 
 // ReadUsage is [fsm.UsageScan.Read].

@@ -21,19 +21,19 @@ var (
 // Download sends a request, and returns the body of the response, which has the given media type. The node must
 // respond within headerTimeout, and each read must end within readTimeout. The time between reads doesn't count.
 func (n *Node) Download(ctx context.Context, r *Request, media string,
-	headerTimeout, readTimeout time.Duration) (io.ReadCloser, error) {
+	headerTimeout, readTimeout time.Duration) (*Download, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	watchdog := time.AfterFunc(headerTimeout, func() { cancel(errStalled) })
 	defer watchdog.Stop()
-	body, err := n.open(ctx, r, media)
+	resp, err := n.open(ctx, r, media)
 	if err != nil {
 		cancel(nil)
 		return nil, err
 	}
-	return &download{body, ctx, cancel, watchdog, readTimeout}, nil
+	return &Download{resp.Header, resp.Body, ctx, cancel, watchdog, readTimeout}, nil
 }
 
-func (n *Node) open(ctx context.Context, r *Request, media string) (io.ReadCloser, error) {
+func (n *Node) open(ctx context.Context, r *Request, media string) (*http.Response, error) {
 	req, err := n.newRequest(ctx, r)
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (n *Node) open(ctx context.Context, r *Request, media string) (io.ReadClose
 	}
 	got, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	if resp.StatusCode == http.StatusOK && got == media {
-		return resp.Body, nil
+		return resp, nil
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusOK {
@@ -58,8 +58,10 @@ func (n *Node) open(ctx context.Context, r *Request, media string) (io.ReadClose
 	return nil, parseProblem(resp, body)
 }
 
-// download is the body of a response. Its watchdog cancels the request if a read takes too long.
-type download struct {
+// Download reads the body of a response. Its watchdog cancels the request if a read takes too long.
+type Download struct {
+	Header http.Header
+
 	body        io.ReadCloser
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
@@ -67,7 +69,7 @@ type download struct {
 	readTimeout time.Duration
 }
 
-func (d *download) Read(p []byte) (int, error) {
+func (d *Download) Read(p []byte) (int, error) {
 	d.watchdog.Reset(d.readTimeout)
 	defer d.watchdog.Stop()
 	n, err := d.body.Read(p)
@@ -77,7 +79,7 @@ func (d *download) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (d *download) Close() error {
+func (d *Download) Close() error {
 	defer d.cancel(nil)
 	return d.body.Close()
 }

@@ -37,6 +37,8 @@ export interface UsageList {
   usage: Usage[];
   /** How many rows match, including those beyond `limit`. */
   total: number;
+  /** Why rows may be missing or too low. Only a key's listing can have it, while another shard is unavailable. */
+  incomplete?: string[];
 }
 
 export interface WireUsageList {
@@ -52,6 +54,7 @@ export interface WireUsageList {
     overflow?: boolean;
   }[];
   total: number;
+  incomplete?: string[];
 }
 
 export const USAGE_ATTEMPT_MS = 60_000; // millions of keys take several seconds
@@ -77,5 +80,5 @@ export function toUsageList(wire: WireUsageList): UsageList {
     windowEnd: row.window_end ? new Date(row.window_end) : null,
     overflow: row.overflow ?? false,
   }));
-  return { usage, total: wire.total };
+  return { usage, total: wire.total, ...(wire.incomplete ? { incomplete: wire.incomplete } : {}) };
 }

@@ -3,6 +3,7 @@ package usagecmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -46,12 +47,13 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			if a.WantsCSV() {
-				return printCSV(ctx, c, q, a.Stdout)
+				return printCSV(ctx, c, q, a)
 			}
 			list, err := c.Usage(ctx, q)
 			if err != nil {
 				return err
 			}
+			defer warnIncomplete(a, list.Incomplete)
 			return a.Print(list, func(w io.Writer) { writeList(w, list) })
 		}),
 	}
@@ -70,7 +72,7 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 }
 
 // printCSV downloads to a temporary file first, because a part of the rows would look like all of them.
-func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, w io.Writer) error {
+func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, a *cli.App) error {
 	f, err := os.CreateTemp("", "rlstore-usage-*.csv")
 	if err != nil {
 		return fmt.Errorf("can't create a temporary file; set TMPDIR to a writable directory: %w", err)
@@ -79,16 +81,25 @@ func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, w io.Writ
 		defer os.Remove(f.Name())
 	}
 	defer f.Close()
-	if err := c.UsageCSV(ctx, q, f); err != nil {
+	err = c.UsageCSV(ctx, q, f)
+	if incomplete, ok := errors.AsType[*client.IncompleteError](err); ok {
+		defer warnIncomplete(a, incomplete.Reasons)
+	} else if err != nil {
 		return cli.WithSubject("no rows were printed", err)
 	}
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err := io.Copy(w, f); err != nil {
+	if _, err := io.Copy(a.Stdout, f); err != nil {
 		return fmt.Errorf("the output is incomplete, so don't use it: %w", err)
 	}
 	return nil
+}
+
+func warnIncomplete(a *cli.App, reasons []string) {
+	for _, reason := range reasons {
+		fmt.Fprintln(a.Stderr, "Warning:", reason)
+	}
 }
 
 func writeList(w io.Writer, list api.UsageList) {

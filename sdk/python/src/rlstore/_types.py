@@ -166,3 +166,5 @@ class UsageList:
     usage: list[Usage]
     total: int
     """How many rows match, including those beyond the limit."""
+    incomplete: tuple[str, ...] = ()
+    """Why rows may be missing or too low. Only a key's listing can have any, while another shard is unavailable."""

@@ -168,7 +168,7 @@ def _usage(r: Json) -> Usage:
 
 
 def usage_list(r: Json) -> UsageList:
-    return UsageList([_usage(row) for row in r["usage"]], r["total"])
+    return UsageList([_usage(row) for row in r["usage"]], r["total"], tuple(r.get("incomplete", ())))
 
 
 def refund(r: Json) -> Refund:
