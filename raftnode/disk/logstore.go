@@ -220,6 +220,11 @@ func (s *LogStore) SetUint64(key []byte, val uint64) error {
 	return goexitOnError(s.watchdog.write("write to", func() error { return s.Log.SetUint64(key, val) }))
 }
 
+// SaveCommitted sets [KeyCommitted]. It is not for Raft's main goroutine, so it returns its error.
+func (s *LogStore) SaveCommitted(index uint64) error {
+	return s.watchdog.write("write to", func() error { return s.Log.SetUint64(KeyCommitted, index) })
+}
+
 // Close closes the log once pending entries are on disk. Stop Raft first.
 func (s *LogStore) Close() error {
 	_ = s.Flush(context.Background()) // any error was already passed to OnFatal

@@ -67,7 +67,9 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 		m.replica.cfg.OnApply(m.replica.cfg.ID, l, nil)
 		return nil
 	}
-	m.replica.saveProgress(l.Index)
+	if _, m.broken = m.replica.saveProgress(l.Index); m.broken != nil {
+		return m.broken
+	}
 	start := time.Now()
 	res, err := m.StateMachine.Apply(l.Index, l.Data)
 	m.replica.metrics.apply.Observe(time.Since(start).Seconds())

@@ -43,25 +43,29 @@ func (r *Replica) Resumed() *Resumed { return r.progress.resumed }
 // replica saves its progress from now on. If the write fails, the process ends.
 func (r *Replica) SaveProgress() bool {
 	_, applied := r.LastCommand()
-	return r.saveProgress(applied)
+	saves, err := r.saveProgress(applied)
+	return saves && err == nil
 }
 
 // saveProgress is like [Replica.SaveProgress] for a committed entry. One write covers all that are committed by then.
-func (r *Replica) saveProgress(index uint64) bool {
+func (r *Replica) saveProgress(index uint64) (saves bool, _ error) {
 	if r.cfg.IsCurrent == nil {
-		return false
+		return false, nil
 	}
 	p := &r.progress
 	_ = p.lock.Acquire(context.Background(), 1)
 	defer p.lock.Release(1)
 	if p.saved == 0 && !r.cfg.IsCurrent() { // a new or repaired replica passes through states that are long gone
-		return false
+		return false, nil
 	}
 	if index > p.saved {
-		p.saved = max(index, r.Committed())
-		_ = r.log.SetUint64(disk.KeyCommitted, p.saved)
+		committed := max(index, r.Committed())
+		if err := r.log.SaveCommitted(committed); err != nil {
+			return false, err
+		}
+		p.saved = committed
 	}
-	return true
+	return true, nil
 }
 
 // resume brings a new state machine to the saved index. It reports whether it has, which includes loading the snapshot.
@@ -78,7 +82,7 @@ func (r *Replica) resume(m *raftFSM) (bool, error) {
 	for i := covered + 1; i <= saved; i++ {
 		err := r.log.GetLog(i, &entry)
 		if errors.Is(err, raft.ErrLogNotFound) { // the disk has lost it, so the state is older than it was
-			return true, r.log.SetUint64(disk.KeyCommitted, 0)
+			return true, r.log.SaveCommitted(0)
 		}
 		if entry.Type != raft.LogCommand {
 			continue
