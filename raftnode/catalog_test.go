@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
 func TestACallerWithLittleTimeStillLearnsThatNothingWasApplied(t *testing.T) {
@@ -76,12 +79,28 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	c.wantNeverUsable(2)
 }
 
+// cantBorrow is a connection to a node that lends no commands, as if it ran version 0.4.0.
+type cantBorrow struct{ net.Conn }
+
+var borrowCall = regexp.MustCompile(`\{"group":0,"request":\d`)
+
+func (c cantBorrow) Write(b []byte) (int, error) {
+	if borrowCall.Match(b) {
+		return 0, net.ErrClosed
+	}
+	return c.Conn.Write(b)
+}
+
 func TestANodeStopsUsingACatalogThatItKnowsToBeOld(t *testing.T) {
 	t.Parallel()
 	var stuck sync.RWMutex
 	c := startCluster(t, 3, func(cfg *Config) {
 		if cfg.Name == "n3" {
 			cfg.OnCatalogChange = func() { stuck.RLock(); defer stuck.RUnlock() }
+			cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				conn, err := mesh.DialTCP(ctx, addr)
+				return cantBorrow{conn}, err
+			}
 		}
 	})
 	c.mustTransfer(0, "n1")

@@ -197,6 +197,7 @@ func (n *Node) startTasks(ctx context.Context) {
 		n.tasks.Go(func() { poll.Every(ctx, interval, f) })
 	}
 	every(time.Second, n.leaveServiceIfRemoved)
+	every(group.BorrowEvery, catalog.Borrow)
 	every(time.Second, n.takeDueSnapshots)
 	every(time.Second, n.checkSpace)
 	every(leaderlessAfter, n.warnIfLeaderless)

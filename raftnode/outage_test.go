@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"os"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -126,4 +127,66 @@ func TestANodeThatNeverCaughtUpSavesNoProgress(t *testing.T) {
 	c.close(2)
 	catalog, _ := c.open(2).groups.Catalog()
 	testutil.Equal(t, "the state that it resumes", catalog.Replica.Resumed(), nil)
+}
+
+func TestARestartedNodeBorrowsWhatItHasMissedFromAnyNode(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 5)
+	c.mustChange(putPolicy("old"))
+	testutil.Eventually(t, "the node has the policy", func() bool { return c.nodes[4].CatalogView().Policy("old") != nil })
+	c.close(4)
+	c.mustChange(catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: "old"}})
+	for i := 1; i < 4; i++ {
+		c.close(i)
+	}
+	c.awaitGroups(0, "there is no leader", func(g *group.Group) bool { return g.Replica.Leader() == "" })
+	n := c.open(4)
+	testutil.Eventually(t, "the node uses its catalog", n.CatalogUsable)
+	testutil.Equal(t, "it has the deleted policy", n.CatalogView().Policy("old") != nil, false)
+
+	c.close(0)
+	c.close(4)
+	catalog, _ := c.open(4).groups.Catalog()
+	testutil.Equal(t, "the older state that it resumes", catalog.Replica.Resumed(), nil)
+	for i := range 4 {
+		c.open(i)
+	}
+	c.awaitReady()
+}
+
+// hangingDisk lets writes of entries wait while its lock is held.
+type hangingDisk struct {
+	disk.Disk
+	lock *sync.RWMutex
+}
+
+func (d hangingDisk) OpenLog(id uint32, create bool) (disk.Log, error) {
+	log, err := d.Disk.OpenLog(id, create)
+	return hookedLog{log, func() error { d.lock.RLock(); defer d.lock.RUnlock(); return nil }}, err
+}
+
+func TestANodeWhoseDiskHangsFollowsChangesOfTheCatalog(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.close(2)
+	var hang sync.RWMutex
+	n := c.open(2, func(cfg *Config) {
+		cfg.OpenDisk = func() (disk.Disk, error) { d, err := disk.Open(cfg.DataDir); return hangingDisk{d, &hang}, err }
+	})
+	c.awaitReady()
+	hang.Lock()
+	resume := sync.OnceFunc(hang.Unlock)
+	defer resume()
+	c.mustChange(putPolicy("p"))
+	testutil.Eventually(t, "the node has the policy", func() bool { return n.CatalogView().Policy("p") != nil && n.CatalogCurrent() })
+	resume()
+
+	c.mustChange(putPolicy("later"))
+	revision := c.nodes[0].CatalogView().Revision
+	catalog, _ := n.groups.Catalog()
+	testutil.Eventually(t, "its log catches up", func() bool {
+		return n.CatalogView().Revision == revision && catalog.Replica.SaveProgress()
+	})
+	c.closeAll()
+	testutil.Equal(t, "the revision after a restart", c.open(2).CatalogView().Revision, revision)
 }

@@ -23,6 +23,7 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	wantCall(t, (*Group).releaseAsLeader, id, `true`)
 	wantCall(t, (*Group).lastCommandAsLeader, `{}`, `7`)
 	wantCall(t, (*Group).barrierAsLeader, `{}`, `7`)
+	wantCall(t, (*Catalog).lend, `7`, `[{"index": 8, "data": "AQI="}]`)
 	wantCall(t, (*Shard).addChunkAsLeader, `{"id": 5, "number": 1, "data": "AQI="}`, `{}`)
 
 	const limits = `"limits": [{"name": "l", "algorithm": "token_bucket", "rate": 1, "per": "1s", "burst": 2}]`

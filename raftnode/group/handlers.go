@@ -27,6 +27,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		rpc.MethodBarrier:         handler(gs.Group, (*Group).barrierAsLeader),
 		rpc.MethodRelease:         handler(gs.Group, (*Group).releaseAsLeader),
 		rpc.MethodChangeCatalog:   handler(findCatalog, (*Catalog).changeAsLeader),
+		rpc.MethodLendCatalog:     handler(findCatalog, (*Catalog).lend),
 		rpc.MethodAddRestoreChunk: handler(gs.findShard, (*Shard).addChunkAsLeader),
 		rpc.MethodPurge:           handler(gs.findShard, (*Shard).purgeAsLeader),
 		rpc.MethodConfirmWebhook:  handler(gs.findShard, (*Shard).confirmWebhook),

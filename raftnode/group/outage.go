@@ -60,6 +60,8 @@ func (c *Catalog) Resume(ctx context.Context) {
 		switch {
 		case c.Current():
 			return c.Replica.SaveProgress()
+		case !c.wasCurrent() && c.lacksCommands():
+			c.usable.Store(false) // until it has borrowed them
 		case c.hasLeader():
 			leaderlessSince = time.Now()
 		case time.Since(leaderlessSince) >= c.downAfter() && c.mayUseOwnCopy() && !c.usable.Swap(true):
@@ -76,6 +78,12 @@ func (c *Catalog) mayUseOwnCopy() bool {
 		return false
 	}
 	return c.timeAfterDowntime() > 0 || c.catalogView().NextExpiry() == math.MaxUint64
+}
+
+// lacksCommands reports whether a node that responds has applied more of the catalog than this one.
+func (c *Catalog) lacksCommands() bool {
+	_, applied := c.Replica.LastCommand()
+	return slices.ContainsFunc(c.peers.Others(), func(m member.Member) bool { return c.lastCommandOf(m.ID) > applied })
 }
 
 // wasCurrent reports whether the copy has been current since the node started.

@@ -12,6 +12,7 @@
 //   - detector.go, failover.go, stuck_disk.go: replacing a leader that has failed, sooner than the library would.
 //   - followers.go: what a leader knows about its followers.
 //   - unsure.go: elections after a power failure with --fsync-interval.
+//   - borrow.go: commands from another replica, while Raft delivers none.
 //   - snapshots.go: when it takes a snapshot.
 //   - pacing.go: slows down traffic to followers that no commit waits for.
 //   - fsm.go: connects the state machine to the library.

@@ -1,12 +1,15 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/snapshot"
@@ -44,12 +47,15 @@ type raftFSM struct {
 	// broken is why an entry was not applied. Once it is set, all later entries and snapshots fail until
 	// the process exits. Only Raft's state machine goroutine uses it.
 	broken error
-	// aheadUntil is the last command that [Replica.resume] has applied, until Raft has come that far. Then it is 0.
-	aheadUntil uint64
+
+	lock *semaphore.Weighted // a mutex for the state machine, and for changes of aheadUntil
+	// aheadUntil is the last command that [Replica.resume] or [Replica.Borrow] has applied, until Raft has come that far.
+	// Then it is 0.
+	aheadUntil atomic.Uint64
 }
 
 func newRaftFSM(r *Replica) *raftFSM {
-	return &raftFSM{StateMachine: r.cfg.Machine, replica: r, waitStored: r.log.WaitFor}
+	return &raftFSM{StateMachine: r.cfg.Machine, replica: r, waitStored: r.log.WaitFor, lock: semaphore.NewWeighted(1)}
 }
 
 // Apply returns the state machine's result, or an error if the entry was not applied.
@@ -57,22 +63,13 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	if m.broken == nil {
 		m.broken = m.waitStored(l.Index)
 	}
+	if m.broken == nil {
+		_, m.broken = m.replica.saveProgress(l.Index)
+	}
 	if m.broken != nil {
 		return m.broken
 	}
-	if l.Index <= m.aheadUntil {
-		if l.Index == m.aheadUntil {
-			m.aheadUntil = 0
-		}
-		m.replica.cfg.OnApply(m.replica.cfg.ID, l, nil)
-		return nil
-	}
-	if _, m.broken = m.replica.saveProgress(l.Index); m.broken != nil {
-		return m.broken
-	}
-	start := time.Now()
-	res, err := m.StateMachine.Apply(l.Index, l.Data)
-	m.replica.metrics.apply.Observe(time.Since(start).Seconds())
+	res, err := m.applyOnce(l)
 	if err != nil {
 		m.broken = fmt.Errorf("can't apply entry %d of %s: %w; "+
 			"this node is stopping, because skipping an entry would make it diverge from the others",
@@ -84,13 +81,31 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	return res
 }
 
+func (m *raftFSM) acquire() { _ = m.lock.Acquire(context.Background(), 1) }
+
+// applyOnce applies a command, unless the state machine is ahead of Raft. Nobody waits for the result of such a command.
+func (m *raftFSM) applyOnce(l *raft.Log) (any, error) {
+	m.acquire()
+	defer m.lock.Release(1)
+	if ahead := m.aheadUntil.Load(); l.Index <= ahead {
+		m.aheadUntil.CompareAndSwap(l.Index, 0)
+		return nil, nil
+	}
+	m.aheadUntil.Store(0)
+	start := time.Now()
+	defer func() { m.replica.metrics.apply.Observe(time.Since(start).Seconds()) }()
+	return m.StateMachine.Apply(l.Index, l.Data)
+}
+
 var errKeepsLog = errors.New("the shard is being split")
 
 func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if m.broken != nil {
 		return nil, m.broken
 	}
-	if m.aheadUntil > 0 { // Raft would give the snapshot too low an index
+	m.acquire()
+	defer m.lock.Release(1)
+	if m.aheadUntil.Load() > 0 { // Raft would give the snapshot too low an index
 		return nil, raft.ErrNothingNewToSnapshot
 	}
 	if keeps := m.replica.cfg.KeepsLog; keeps != nil && keeps() {
@@ -101,7 +116,15 @@ func (m *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 
 func (m *raftFSM) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	m.aheadUntil = 0
+	m.acquire()
+	defer m.lock.Release(1)
+	if ahead := m.aheadUntil.Load(); ahead > 0 {
+		list, err := m.replica.snapshots.List() // this snapshot is the newest
+		if err != nil || len(list) > 0 && list[0].Index < ahead {
+			return err
+		}
+	}
+	m.aheadUntil.Store(0)
 	m.replica.cfg.ClusterTime.RecordArrival()
 	if err := m.StateMachine.LoadSnapshot(r); err != nil {
 		return fmt.Errorf("load a snapshot of %s: %w", m.replica, err)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -22,6 +23,7 @@ func TestNothingIsAppliedAfterAFailure(t *testing.T) {
 		var lastApplied uint64
 		onApply := func(_ uint32, l *raft.Log, _ any) { lastApplied = l.Index }
 		m := &raftFSM{
+			lock:       semaphore.NewWeighted(1),
 			waitStored: func(index uint64) error { return run("write", index) },
 			StateMachine: StateMachine{
 				Apply: func(index uint64, _ []byte) (any, error) { return nil, run("apply", index) },

@@ -138,13 +138,14 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 			return fmt.Errorf("write the initial members: %w", err)
 		}
 	}
-	machine, config := newRaftFSM(r), r.raftConfig(hlog)
-	loaded, err := r.resume(machine)
+	r.machine = newRaftFSM(r)
+	config := r.raftConfig(hlog)
+	loaded, err := r.resume(r.machine)
 	if err != nil {
 		return err
 	}
 	config.NoSnapshotRestoreOnStart = loaded || r.cfg.Seed != nil
-	r.raft, err = raft.NewRaft(config, machine, r.log, r.log, r.visibleSnapshots(), r.transport)
+	r.raft, err = raft.NewRaft(config, r.machine, r.log, r.log, r.visibleSnapshots(), r.transport)
 	if err != nil {
 		return err
 	}

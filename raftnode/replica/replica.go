@@ -63,6 +63,7 @@ type Config struct {
 type Replica struct {
 	cfg       Config
 	raft      *raft.Raft
+	machine   *raftFSM
 	log       *disk.LogStore
 	snapshots disk.Snapshots
 	progress  savedProgress

@@ -25,6 +25,7 @@ import (
 type savedProgress struct {
 	lock  *semaphore.Weighted // a mutex that is held during a write
 	saved uint64              // as on disk, or 0; guarded by lock
+	begun bool                // the state has been current, now or before the start; guarded by lock
 	// resumed is set before the library runs.
 	resumed *Resumed
 }
@@ -34,6 +35,8 @@ type Resumed struct {
 	Stamp uint64 // of the last command
 	// AppendedAt is when a leader wrote that command, by its clock. It is zero if the log lacks it.
 	AppendedAt time.Time
+
+	index uint64 // up to which the log is committed
 }
 
 // Resumed returns nil unless the replica began with a state that is at least as new as any that it had before.
@@ -43,6 +46,9 @@ func (r *Replica) Resumed() *Resumed { return r.progress.resumed }
 // replica saves its progress from now on. If the write fails, the process ends.
 func (r *Replica) SaveProgress() bool {
 	_, applied := r.LastCommand()
+	if r.machine.aheadUntil.Load() > 0 { // the log may lack that command
+		return false
+	}
 	saves, err := r.saveProgress(applied)
 	return saves && err == nil
 }
@@ -55,10 +61,11 @@ func (r *Replica) saveProgress(index uint64) (saves bool, _ error) {
 	p := &r.progress
 	_ = p.lock.Acquire(context.Background(), 1)
 	defer p.lock.Release(1)
-	if p.saved == 0 && !r.cfg.IsCurrent() { // a new or repaired replica passes through states that are long gone
+	if !p.begun && !r.cfg.IsCurrent() { // a new or repaired replica passes through states that are long gone
 		return false, nil
 	}
-	if index > p.saved {
+	p.begun = true
+	if index > p.saved && index >= r.machine.aheadUntil.Load() {
 		committed := max(index, r.Committed())
 		if err := r.log.SaveCommitted(committed); err != nil {
 			return false, err
@@ -90,10 +97,10 @@ func (r *Replica) resume(m *raftFSM) (bool, error) {
 		if _, err := m.StateMachine.Apply(i, entry.Data); err != nil {
 			return false, fmt.Errorf("apply entry %d: %w", i, err)
 		}
-		m.aheadUntil = i
+		m.aheadUntil.Store(i)
 	}
 	stamp, last := m.Last()
-	r.progress.saved, r.progress.resumed = saved, &Resumed{Stamp: stamp}
+	r.progress.saved, r.progress.begun, r.progress.resumed = saved, true, &Resumed{Stamp: stamp, index: saved}
 	if r.log.GetLog(last, &entry) == nil {
 		r.progress.resumed.AppendedAt = entry.AppendedAt
 	}

@@ -24,6 +24,8 @@ const (
 	MethodQuery        uint8 = 9  // see raftnode.Node.QueryPeers
 	MethodHandOver     uint8 = 18 // []limiter.Key -> nothing; older nodes answer that they have no such method
 
+	MethodLendCatalog uint8 = 22 // an index -> the next committed commands, from any node; unknown up to 0.4.0
+
 	// Calls to the leader of a group. The request comes with the group's id.
 	MethodChangeCatalog   uint8 = 6  // catalogfsm.Command -> its index and result
 	MethodTransfer        uint8 = 10 // name of a node, or "" for any -> member id of the new leader
