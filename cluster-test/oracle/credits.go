@@ -103,6 +103,24 @@ func (m *model) settleCredits(h *hold, cost int64) {
 	m.store(b)
 }
 
+// claimedBy returns the tokens that a receipt says were drawn.
+func (b *bucket) claimedBy(c wire.Charge) (drawn []token) {
+	window := c.At
+	if i := b.set.CreditLimit(); i >= 0 {
+		window = b.set.Limits[i].windowOf(c.At)
+	}
+	for _, d := range c.Draws {
+		t := token{slices.IndexFunc(b.wallet.grants, func(g grant) bool { return g.number == d.Grant }), window}
+		if d.Grant == 0 {
+			t.grant = noGrant
+		} else if t.grant < 0 {
+			t.grant = unknownGrant
+		}
+		drawn = append(drawn, slices.Repeat([]token{t}, int(d.Tokens))...)
+	}
+	return drawn
+}
+
 // undoDrawn returns the last tokens of a cost. given of them can be used again, and rest are for its allowance.
 func (b *bucket) undoDrawn(drawn []token, tokens, cost int64) (given, rest int64) {
 	for _, t := range slices.Backward(drawn) {
@@ -118,6 +136,9 @@ func (b *bucket) undoDrawn(drawn []token, tokens, cost int64) (given, rest int64
 // undoToken returns a token to whatever has paid it. The debts of one window are all alike.
 func (b *bucket) undoToken(t token) (given int64) {
 	w, i := &b.wallet, b.set.CreditLimit()
+	if t.grant == unknownGrant {
+		return 0
+	}
 	if t.grant != noGrant {
 		return w.grants[t.grant].returnOne(b.at.wall, t.window >= w.start)
 	}
@@ -183,6 +204,8 @@ func (m *model) changeCredits(op *Op) outcome {
 	case added.expiry() <= now:
 		return fail(api.InvalidRequest)
 	default:
+		w.counter = max(w.counter+1, now/1e6)
+		added.number = w.counter
 		i, w.grants = len(w.grants), append(w.grants, added)
 		b.payDebts()
 	}

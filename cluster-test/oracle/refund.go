@@ -23,7 +23,7 @@ func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 		return fail(api.InvalidRequest), false
 	case op.Receipt != "":
 		rest := int64(api.MaxCost)
-		if drawn := m.drawn[op.Receipt.Text()]; drawn != nil && !m.isFromGap(op) { // even after a reset
+		if drawn := m.drawnFor(op, b); drawn != nil && !m.isFromGap(op) { // even after a reset
 			take, _ := op.Receipt.Charge()
 			given[max(0, b.set.CreditLimit())], rest = b.undoDrawn(drawn, op.Cost, take.Cost)
 		}
@@ -46,6 +46,19 @@ func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 	a := b.describe(binding, 1)
 	a.Refunded = given[binding]
 	return outcome{verdict: Refunded, answer: a}, slices.Max(given) > 0 || hasWallet
+}
+
+// drawnFor returns the tokens beyond the allowance that paid for the take of a refund.
+//
+// A lost take can lie after the end of its gap, because the gap ends at the time that a majority of the clocks confirm,
+// and a clock can be wrong. Its refund should do nothing. But format 4 knows lost takes only by their time, so it
+// believes the receipt, and returns credits that the log has never charged for that take. The model does the same.
+func (m *model) drawnFor(op *Op, b *bucket) []token {
+	if drawn := m.drawn[op.Receipt.Text()]; drawn != nil || len(m.gaps) == 0 || b.name.isOverflow() {
+		return drawn
+	}
+	c, _ := op.Receipt.Charge()
+	return b.claimedBy(c)
 }
 
 // undoTake gives back what a receipt says was paid, as if it were a reservation that is canceled. A limit with credits

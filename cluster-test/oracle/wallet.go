@@ -21,7 +21,7 @@ type wallet struct {
 	repaid []token // former debts, in the order of their payment
 
 	start, end, allowance int64 // of the window in which it was last changed
-	uses                  int
+	counter               int64 // the highest grant.number or grant.lastUse
 	allowanceUsed         int64 // when a grant last paid, or 0 after a reset
 
 	changed bool    // since it was loaded
@@ -34,7 +34,8 @@ type grant struct {
 	earliest        int64 // time since it was added
 	void, forgotten bool
 	spentInWindow   int64
-	lastUse         int
+	lastUse         int64
+	number          int64 // names it in receipts
 }
 
 // token is a token that the allowance hasn't covered.
@@ -43,7 +44,10 @@ type token struct {
 	window int64 // of a debt: the start of the window in which it was served, or 0 if that had ended
 }
 
-const noGrant = -1
+const (
+	noGrant      = -1
+	unknownGrant = -2 // a receipt names it, but the wallet doesn't have it
+)
 
 func (w wallet) clone() wallet {
 	w.grants, w.debts, w.repaid = slices.Clone(w.grants), slices.Clone(w.debts), slices.Clone(w.repaid)
@@ -98,15 +102,20 @@ func (w *wallet) spendOne(now int64) int {
 		}
 	}
 	if first != noGrant {
-		w.uses++
 		g := &w.grants[first]
-		g.Spent, g.spentInWindow, g.lastUse = g.Spent+1, g.spentInWindow+1, w.uses
+		if g.lastUse != w.counter {
+			w.counter++
+		}
+		g.Spent, g.spentInWindow, g.lastUse = g.Spent+1, g.spentInWindow+1, w.counter
 	}
 	return first
 }
 
 // hasGotBack reports whether a refund without a receipt must have returned a token.
 func (w *wallet) hasGotBack(t token) bool {
+	if t.grant == unknownGrant {
+		return false
+	}
 	if t.grant != noGrant {
 		return w.grants[t.grant].Spent == 0 && !w.grants[t.grant].forgotten
 	}
