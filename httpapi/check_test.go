@@ -2,15 +2,21 @@ package httpapi
 
 import (
 	"bufio"
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
+	"github.com/rlstore/rlstore/limiter/guard"
 )
 
 func TestACheckChargesTheFirstSourceThatARequestHas(t *testing.T) {
@@ -114,4 +120,63 @@ func TestABatchHasTheHeadersForMiddlewareOnRequest(t *testing.T) {
 		`map[RateLimit:"default";r=0;t=3600;a=0;w=3600 RateLimit-Policy:"default";q=1;w=3600 Retry-After:3600 `+
 			`X-RateLimit-Limit:1 X-RateLimit-Remaining:0 X-RateLimit-Reset:3600]`)
 	wantWithout(t, node.post("/v1/take/batch", batch), "headers")
+}
+
+// startingCatalog becomes usable after it has refused to check a token.
+type startingCatalog struct {
+	*testNode
+	refused atomic.Bool
+}
+
+func (c *startingCatalog) CatalogUsable() bool { return c.refused.Load() }
+
+func (c *startingCatalog) FreshCatalog() (*catalogfsm.View, error) {
+	if !c.refused.Swap(true) {
+		return nil, api.NewProblem(api.NoLeader, "this node is starting")
+	}
+	return c.testNode.FreshCatalog()
+}
+
+func TestACheckWaitsUntilAStartingNodeKnowsItsTokens(t *testing.T) {
+	catalog := new(startingCatalog)
+	node := newTestNode(t, func(c *Config) {
+		catalog.testNode = c.Catalog.(*testNode)
+		c.Guard = guard.New(catalog, nil)
+	})
+	node.createToken("admin", api.RoleAdmin)
+	valid := strings.TrimPrefix(node.createToken("proxy", api.RoleTake), "Authorization: Bearer ")
+	node.setAuth(true)
+	for token, status := range map[string]int{valid: http.StatusOK, "rls_wrong": http.StatusUnauthorized} {
+		catalog.refused.Store(false)
+		wantResponse(t, node.get("/v1/check/api", api.HeaderToken+": "+token), status)
+	}
+}
+
+func TestAStoppingNodeAnswersAProxyOnItsOpenConnection(t *testing.T) {
+	node := newTestNode(t)
+	conn := dial(t, node.addr)
+	reader := bufio.NewReader(conn)
+	check := func() *http.Response {
+		fmt.Fprint(conn, "HEAD /v1/check/api HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		res, err := http.ReadResponse(reader, &http.Request{Method: http.MethodHead})
+		testutil.Must(t, err)
+		testutil.Equal(t, "the status", res.StatusCode, http.StatusOK)
+		return res
+	}
+	testutil.Equal(t, "a running node closes the connection", check().Close, false)
+
+	node.server.lingerTime = time.Hour
+	ctx, cancel := context.WithCancel(t.Context())
+	var stopped sync.WaitGroup
+	defer stopped.Wait()
+	defer cancel()
+	stopped.Go(func() { node.server.Shutdown(ctx) })
+	testutil.Eventually(t, "the node refuses connections", func() bool {
+		other, err := net.Dial("tcp", node.addr)
+		if err == nil {
+			other.Close()
+		}
+		return err != nil
+	})
+	testutil.Equal(t, "a stopping node closes the connection", check().Close, true)
 }

@@ -61,7 +61,15 @@ func (h *Handler) admit(r *http.Request, route *Route) (guard.Identity, error) {
 	if route.Name == "take-batch" && r.Header.Get("Content-Type") == api.MediaBatch {
 		return h.Guard.AdmitBatch(r)
 	}
-	return h.Guard.Admit(r, route.Role, route.Scope)
+	identity, err := h.Guard.Admit(r, route.Role, route.Scope)
+	if err == nil || route.Name != "check" || h.edge != nil {
+		return identity, err
+	}
+	// A node that is starting can't check tokens yet. Our clients then ask another node, but most proxies don't.
+	if api.AsProblem(err).Code == api.NoLeader && h.Limiter.AwaitCatalog(r.Context(), false) == nil {
+		return h.Guard.Admit(r, route.Role, route.Scope)
+	}
+	return identity, err
 }
 
 // runRoute parses the query and calls f. It turns panics into errors, except [http.ErrAbortHandler].

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,8 @@ const (
 	// idleTimeout is longer than the 90 s of Go's HTTP client. If the server closed an idle connection first, a
 	// request could get lost.
 	idleTimeout = 2 * time.Minute
+	// lingerTime is how long a stopping server still answers proxies on their open connections.
+	lingerTime = 500 * time.Millisecond
 )
 
 // Server is an HTTP server that also manages streams (see stream.go). [http.Server] stops tracking a connection
@@ -27,6 +30,9 @@ type Server struct {
 	http          *http.Server
 	handler       http.Handler
 	upgradedConns atomic.Int64
+	listener      atomic.Pointer[net.Listener]
+	servesProxies atomic.Bool // set by the first check
+	lingerTime    time.Duration
 
 	stopping       context.Context // ends with Shutdown or Close
 	beginStop      context.CancelFunc
@@ -40,10 +46,10 @@ type stoppingKey struct{}
 // minutes.
 func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 	base, cancel := context.WithCancel(context.Background())
-	s := &Server{handler: handler, cancelRequests: cancel}
+	s := &Server{handler: handler, cancelRequests: cancel, lingerTime: lingerTime}
 	s.stopping, s.beginStop = context.WithCancel(base)
 	s.http = &http.Server{
-		Handler:           http.HandlerFunc(s.serveOrUpgrade),
+		Handler:           http.HandlerFunc(s.serve),
 		BaseContext:       func(net.Listener) context.Context { return context.WithValue(base, stoppingKey{}, s.stopping) },
 		ReadHeaderTimeout: 5 * time.Second, // headers fit into one or two packets
 		ReadTimeout:       readTimeout,
@@ -59,13 +65,43 @@ func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 }
 
 // Serve is like [http.Server.Serve].
-func (s *Server) Serve(l net.Listener) error { return s.http.Serve(l) }
+func (s *Server) Serve(l net.Listener) error {
+	s.listener.Store(&l)
+	err := s.http.Serve(l)
+	if s.stopping.Err() != nil {
+		return http.ErrServerClosed
+	}
+	return err
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	if strings.HasPrefix(r.URL.Path, checkPath) {
+		s.servesProxies.Store(true)
+		if s.stopping.Err() != nil {
+			w.Header().Set("Connection", "close")
+		}
+	}
+	s.serveOrUpgrade(w, r)
+}
+
+// linger refuses new connections, and gives proxies time to leave the open ones. [http.Server.Shutdown] drops requests
+// that are on their way, and a proxy can't safely repeat a check.
+func (s *Server) linger(ctx context.Context) {
+	(*s.listener.Load()).Close()
+	select {
+	case <-time.After(s.lingerTime):
+	case <-ctx.Done():
+	}
+}
 
 // Shutdown answers the requests and batches in progress, and closes all connections. A batch that arrives on a
 // stream at that moment gets no answer, so its client retries it elsewhere. If ctx ends first, Shutdown returns an
 // error, and the caller should call Close.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.beginStop()
+	if s.servesProxies.Load() {
+		s.linger(ctx)
+	}
 	if err := s.http.Shutdown(ctx); err != nil {
 		return err
 	}
