@@ -15,8 +15,12 @@ const redisVersion = "7.0.15"
 func (c *conn) auth(args []string) any {
 	secret := args[len(args)-1]
 	if _, err := c.Guard.AdmitToken(secret, c.addr); err != nil {
-		if api.AsProblem(err).Code == api.Unauthorized {
+		switch api.AsProblem(err).Code {
+		case api.Unauthorized:
 			return errors.New("WRONGPASS the password must be a valid rlstore access token")
+		case api.NoLeader:
+			// The token may be valid. Clients send it only once per connection, so make them connect again.
+			c.closing = true
 		}
 		return err
 	}
