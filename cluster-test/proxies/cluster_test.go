@@ -23,6 +23,7 @@ type cluster struct {
 	nodes process.Cluster
 	ca    string // the file's content
 	admin *client.Client
+	redis []string         // the address of each node's Redis port
 	each  []*client.Client // one for each node
 }
 
@@ -40,9 +41,11 @@ func startCluster(t *testing.T) *cluster {
 		nodes: process.NewCluster(bin, dir, 3, "--shards=1", "--root-token-file="+dir+"/root.token"),
 		ca:    testutil.ReadFile(t, dir+"/certs/ca/ca.crt"),
 	}
-	for _, n := range c.nodes {
+	for i, n := range c.nodes {
 		testutil.Must(t, certs.CreateNode(dir+"/certs", n.ID, "rlstore", nil))
 		n.Args, n.TLS = append(n.Args, "--certs-dir="+dir+"/certs/"+n.ID), true
+		c.redis = append(c.redis, process.FreeAddr())
+		n.Args = append(n.Args, "--redis-addr="+c.redis[i])
 	}
 	testutil.Must(t, c.nodes.Start(t.Context()))
 	t.Cleanup(c.nodes.Kill)

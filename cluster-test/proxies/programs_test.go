@@ -51,7 +51,8 @@ var programs = []program{
 func pageFile(t *testing.T, name string) string {
 	t.Helper()
 	block := regexp.MustCompile("(?s)```\\w+\n((?:#|--) " + regexp.QuoteMeta(name) + "\n.*?)```")
-	m := block.FindStringSubmatch(testutil.ReadFile(t, "../../docs/proxies.md"))
+	pages := testutil.ReadFile(t, "../../docs/proxies.md") + testutil.ReadFile(t, "../../docs/redis.md")
+	m := block.FindStringSubmatch(pages)
 	if m == nil {
 		t.Fatalf("the page has no file %s", name)
 	}

@@ -51,6 +51,7 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	for _, p := range open {
 		setLimit(t, c, p, 1, "check:", "on_unavailable: open\ncheck:")
 	}
+	t.Run("silent node", func(t *testing.T) { testASilentNodeIsLeft(t, c, proxies) })
 	t.Run("killed leader", func(t *testing.T) { testAKilledLeaderAdmitsNoMore(t, c, proxies) })
 	c.leader(t).Proc.Kill()
 	step("no majority", func(t *testing.T, _ *cluster, p *proxy) { testThePolicyDecidesInAnOutage(t, p, open[p.name]) })
@@ -248,9 +249,7 @@ func testAKilledLeaderAdmitsNoMore(t *testing.T, c *cluster, proxies []*proxy) {
 	for i, p := range proxies {
 		t.Logf("%s admitted %d requests, and %d failed", p.name, admitted[i].Load(), failed[i].Load())
 		testutil.Between(t, "admitted by "+p.name, admitted[i].Load(), limit-5*callers, limit)
-		testutil.Eventually(t, p.name+" avoids the dead node", func() bool {
-			return newUser(p).statuses(request{}, 6) == "[200 200 200 200 200 200]"
-		})
+		waitUntilAllPass(t, p)
 	}
 }
 
