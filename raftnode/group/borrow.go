@@ -17,7 +17,9 @@ const BorrowEvery = 200 * time.Millisecond
 // catalog would make a node with a hanging disk refuse takes.
 func (c *Catalog) Borrow(ctx context.Context) {
 	isStranded := c.Replica.Resumed() != nil && !c.hasLeader()
-	if !c.wasCurrent() && !isStranded || c.cfg.RemovalBegun(c.self) {
+	hasCopy := c.wasCurrent() || isStranded
+	leads := c.Replica.IsLeader() && c.newerLeader() == "" // its callers wait for the results
+	if !hasCopy || leads || c.cfg.RemovalBegun(c.self) {
 		return
 	}
 	for _, m := range c.peers.Others() {

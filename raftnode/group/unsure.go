@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
@@ -57,6 +58,11 @@ func (s *Shard) recordGap(ctx context.Context) error {
 	if max(s.Machine.Stats().Format, s.cfg.activeFormat()) < 4 {
 		return nil
 	}
+	// All voters have just voted. Without the clock of one of them, a single wrong one would end the gap too early.
+	poll.Within(ctx, peers.ReachableFor, 50*time.Millisecond, func() bool {
+		clocks, members := s.memberClocks()
+		return len(clocks) == members
+	})
 	return poll.Until(ctx, 50*time.Millisecond, func() bool {
 		clocks, members := s.memberClocks()
 		if len(clocks) <= members/2 { // cluster time has missed the outage, so only they know how long it was

@@ -81,15 +81,19 @@ func (m *raftFSM) Apply(l *raft.Log) any {
 	return res
 }
 
+// errAppliedAhead is the result of a command that the state machine had before Raft delivered it. Only a leader that
+// has been replaced can be waiting for one.
+var errAppliedAhead = errors.New("this node lost the leadership before it had the result")
+
 func (m *raftFSM) acquire() { _ = m.lock.Acquire(context.Background(), 1) }
 
-// applyOnce applies a command, unless the state machine is ahead of Raft. Nobody waits for the result of such a command.
+// applyOnce applies a command, unless the state machine is ahead of Raft.
 func (m *raftFSM) applyOnce(l *raft.Log) (any, error) {
 	m.acquire()
 	defer m.lock.Release(1)
 	if ahead := m.aheadUntil.Load(); l.Index <= ahead {
 		m.aheadUntil.CompareAndSwap(l.Index, 0)
-		return nil, nil
+		return errAppliedAhead, nil
 	}
 	m.aheadUntil.Store(0)
 	start := time.Now()
