@@ -32,4 +32,5 @@ fi
 
 go build -o bin/rlstore ./cmd/rlstore
 go build -o bin/compare ./bench/compare
+sync # or the first measurement would wait for the disk to write these programs
 exec bin/compare "$@"

@@ -85,9 +85,7 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 	d.watchCluster()
 	node, forward := d.target(shard)
 	start := time.Now()
-	attempt, stop := node.UntilSilent(ctx, d.routes.Load().refreshTook, d.hasHealthyNode)
-	defer stop()
-	reply, err := node.Send(attempt, r, forward)
+	reply, err := node.SendUnlessSilent(ctx, r, forward, d.routes.Load().refreshTook, d.hasHealthyNode)
 	if err == nil {
 		node.RecordBatch(time.Since(start), d.routes.Load().warmConns)
 	}
@@ -99,8 +97,8 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 		return reply, err
 	}
 	// Callers must not mistake these for the end of their own context.
-	if cause := context.Cause(attempt); cause == transport.ErrSilent {
-		err = &connerr.NoResponseError{Nodes: []string{node.String()}, Err: cause}
+	if err == transport.ErrSilent {
+		err = &connerr.NoResponseError{Nodes: []string{node.String()}, Err: err}
 	} else if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		err = &connerr.NoResponseError{Nodes: []string{node.String()}, Err: errAttemptTimeout}
 	}

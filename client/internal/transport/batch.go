@@ -25,6 +25,10 @@ const (
 func (n *Node) Send(ctx context.Context, batch batcher.Request, forward Forwarding) (*wire.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, AttemptTimeout)
 	defer cancel()
+	return n.send(ctx, batch, forward)
+}
+
+func (n *Node) send(ctx context.Context, batch batcher.Request, forward Forwarding) (*wire.Reply, error) {
 	// A frame has no headers.
 	canStream := n.transport.ownsHTTP() && forward == n.transport.cfg.Streams && len(batch.Traces) == 0
 	if canStream {

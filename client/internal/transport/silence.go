@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A node that is paused, or has lost its power or its network, closes no connection. A late answer alone doesn't show
@@ -26,7 +30,7 @@ const (
 	maxSilence = time.Minute
 )
 
-// ErrSilent is the cause with which [Node.UntilSilent] ends a context.
+// ErrSilent is the error of [Node.SendUnlessSilent] if it has left the node.
 var ErrSilent = errors.New("no response, not even to a ping")
 
 // pulse tracks whether a node answers.
@@ -35,6 +39,19 @@ type pulse struct {
 	deadline atomic.Pointer[time.Time] // for any answer; nil unless a request has been late since the last one
 	heardAt  atomic.Pointer[time.Time] // of the last answer
 	isKnown  atomic.Bool               // the node has answered a batch, so its round trip is known or being measured
+
+	mu       sync.Mutex // guards the rest
+	waiting  []*attempt // the oldest first
+	watching bool       // watchAttempts is running
+}
+
+// attempt is a batch that waits for its answer.
+type attempt struct {
+	start     time.Time
+	roundTrip time.Duration
+	canLeave  func() bool
+	cancel    context.CancelFunc
+	wasLeft   atomic.Bool
 }
 
 func (n *Node) isSilent() bool {
@@ -47,25 +64,70 @@ func (p *pulse) recordAnswer() {
 	p.deadline.Store(nil)
 }
 
-// UntilSilent returns a context for one request. It also ends if the node is silent, and canLeave says that there is
-// another one. guess is the round trip to assume for a node that has not answered yet.
-func (n *Node) UntilSilent(ctx context.Context, guess time.Duration, canLeave func() bool) (context.Context, func()) {
-	roundTrip := guess
+// SendUnlessSilent is like [Node.Send], but gives up if the node is silent, and canLeave says that there is another
+// one. guess is the round trip to assume for a node that has not answered yet.
+func (n *Node) SendUnlessSilent(ctx context.Context, batch batcher.Request, forward Forwarding, guess time.Duration,
+	canLeave func() bool) (*wire.Reply, error) {
+	a := &attempt{start: time.Now(), roundTrip: guess, canLeave: canLeave}
 	if n.pulse.isKnown.Load() {
-		roundTrip = n.RoundTrip()
+		a.roundTrip = n.RoundTrip()
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	late := time.AfterFunc(LateAfter+roundTrip, func() {
-		for ctx.Err() == nil {
-			if n.isSilent() && canLeave() {
-				cancel(ErrSilent)
-				return
-			}
-			n.expectAnswer(roundTrip)
-			_ = backoff.Sleep(ctx, silencePoll)
+	ctx, a.cancel = context.WithTimeout(ctx, AttemptTimeout)
+	defer a.cancel()
+	if n.pulse.add(a) {
+		n.transport.tasks.Go(n.watchAttempts)
+	}
+	defer n.pulse.remove(a)
+	reply, err := n.send(ctx, batch, forward)
+	if a.wasLeft.Load() && errors.Is(err, context.Canceled) {
+		return nil, ErrSilent
+	}
+	return reply, err
+}
+
+// add adds an attempt, and reports whether [Node.watchAttempts] must be started.
+func (p *pulse) add(a *attempt) (isFirst bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	isFirst, p.watching, p.waiting = !p.watching, true, append(p.waiting, a)
+	return isFirst
+}
+
+func (p *pulse) remove(a *attempt) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.waiting = slices.DeleteFunc(p.waiting, func(other *attempt) bool { return other == a })
+}
+
+// stillWaiting returns the attempts. If there are none, the next one needs a new watcher.
+func (p *pulse) stillWaiting() []*attempt {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.watching = len(p.waiting) > 0
+	return slices.Clone(p.waiting)
+}
+
+// watchAttempts looks at the oldest attempt until there is none. A timer for each would cost a twentieth of the speed.
+func (n *Node) watchAttempts() {
+	for wait := LateAfter; backoff.Sleep(n.transport.tasks.Context(), wait) == nil; {
+		waiting := n.pulse.stillWaiting()
+		if len(waiting) == 0 {
+			return
 		}
-	})
-	return ctx, func() { late.Stop(); cancel(nil) }
+		oldest := waiting[0]
+		if wait = LateAfter + oldest.roundTrip - time.Since(oldest.start); wait > 0 {
+			continue
+		}
+		wait = silencePoll
+		if !n.isSilent() || !oldest.canLeave() {
+			n.expectAnswer(oldest.roundTrip)
+			continue
+		}
+		for _, a := range waiting {
+			a.wasLeft.Store(true)
+			a.cancel()
+		}
+	}
 }
 
 // expectAnswer pings the node until it answers or refuses, unless it has only just answered.
