@@ -29,7 +29,7 @@ func driverPrograms(t *testing.T) (programs []program) {
 	// A subtest reports what is missing, but doesn't run if -run selects a scenario.
 	t.Run("needs Node.js", func(t *testing.T) { needNodeModules(t) })
 	t.Run("needs Python", func(t *testing.T) { needPython(t, "h11") })
-	if installNodeModules() == nil {
+	if _, err := exec.LookPath("npm"); err == nil && installNodeModules() == nil {
 		testutil.Must(t, buildNodePackage())
 		programs = append(programs, program{"node", []string{"node", "node/test/driver.mjs"}})
 	}

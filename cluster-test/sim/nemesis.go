@@ -99,11 +99,11 @@ func (n *nemesis) run(d time.Duration) {
 		if len(n.mend) >= n.w.maxFaults {
 			continue
 		}
-		f := pick(n.rng, kinds)
-		for withoutVotingRule() && !strings.HasPrefix(f.name, "power-loss") {
-			f = pick(n.rng, kinds)
+		if withoutVotingRule() {
+			n.loseOneOfTwoCopies()
+		} else {
+			n.cause(pick(n.rng, kinds))
 		}
-		n.cause(f)
 	}
 }
 

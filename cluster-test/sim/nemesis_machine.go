@@ -54,6 +54,25 @@ func (n *nemesis) cutPower(nodes ...*node) func() {
 	return func() { n.begin(last) }
 }
 
+// loseOneOfTwoCopies causes what the voting rule is for. A leader commits entries with one follower, and is cut off. That
+// follower loses power, and then meets a node that never had them.
+func (n *nemesis) loseOneOfTwoCopies() {
+	i := slices.IndexFunc(n.w.members(), func(m *node) bool { return m.running() && m.proc.srv.Node().CheckLeader(1) == nil })
+	if i < 0 {
+		return
+	}
+	leader, all := n.w.members()[i], ids(n.w.nodes)
+	others := slices.DeleteFunc(slices.Clone(n.w.members()), func(m *node) bool { return m == leader })
+	reconnectSpare := n.separate(ids(others[1:]), all)
+	time.Sleep(200 * time.Millisecond)
+	reconnectLeader := n.separate([]string{leader.id}, all)
+	restart := n.cutPower(others[0])
+	restart()
+	reconnectSpare()
+	time.Sleep(5 * time.Second)
+	reconnectLeader()
+}
+
 // restart stops a node cleanly and starts it again at once, perhaps with another --fsync-interval.
 func (n *nemesis) restart() func() {
 	node := n.anyNode()

@@ -125,7 +125,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	}
 	w.intervals = pick(w.source(ofIntervals), fsyncIntervals)
 	if withoutVotingRule() {
-		w.intervals = fsyncIntervals[1]
+		w.intervals = fsyncIntervals[2]
 	}
 	if w.maxFaults = 3; seed%4 != 0 && !withoutVotingRule() {
 		n = w.planGrowth(w.source(ofGrowth))
