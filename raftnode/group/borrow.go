@@ -41,7 +41,7 @@ func (c *Catalog) borrowFrom(ctx context.Context, m member.Member) error {
 	defer cancel()
 	var commands []replica.Command
 	_, applied := c.Replica.LastCommand()
-	if err := rpc.Call(ctx, c.cfg.Port, m, rpc.MethodLendCatalog, groupCall[uint64]{Request: applied}, &commands); err != nil {
+	if err := rpc.Call(ctx, c.cfg.Port, m, rpc.MethodLendCatalog, rpc.GroupCall[uint64]{Request: applied}, &commands); err != nil {
 		return err
 	}
 	return c.Replica.Borrow(ctx, commands)

@@ -123,7 +123,7 @@ func (ds *downloads) handlePage(ctx context.Context, req pageRequest) ([]byte, e
 
 // downloadHandler is the receiving side of [Groups.download].
 func downloadHandler[Req any](gs *Groups, f func(*Shard, context.Context, Req) (Content, error)) mesh.Handler {
-	return rpc.BytesHandler(func(ctx context.Context, call groupCall[Req]) ([]byte, error) {
+	return rpc.BytesHandler(func(ctx context.Context, call rpc.GroupCall[Req]) ([]byte, error) {
 		s, err := gs.readable(call.Group)
 		if err != nil {
 			return nil, err
@@ -150,7 +150,7 @@ func (gs *Groups) download(ctx context.Context, from member.Member, shard uint32
 		page, id = b[:len(b)-8], binary.LittleEndian.Uint64(b[len(b)-8:])
 		return nil
 	}
-	if err := fetch(method, groupCall[any]{shard, req}); err != nil {
+	if err := fetch(method, rpc.GroupCall[any]{Group: shard, Request: req}); err != nil {
 		return nil, err
 	}
 	return func(w io.Writer) (size int64, err error) {

@@ -11,8 +11,6 @@ import (
 // During an upgrade, nodes of two versions exchange these messages. Package catalogfsm records the commands,
 // policies, overrides and tokens in full.
 func TestMessagesBetweenNodesNeverChange(t *testing.T) {
-	testutil.KeepsJSON[groupCall[string]](t, `{"group": 1, "request": "n2"}`)
-
 	const id = `"n2#5123421f"`
 	wantCall(t, (*Group).transferAsLeader, `"n2"`, id)
 	wantCall(t, (*Group).pinAsLeader, id, `{}`)

@@ -7,12 +7,6 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// groupCall is a request about one group.
-type groupCall[T any] struct {
-	Group   uint32 `json:"group"`
-	Request T      `json:"request"`
-}
-
 // Handlers returns the handlers for the calls that other nodes make to the groups.
 func (gs *Groups) Handlers() mesh.Handlers {
 	findCatalog := func(uint32) (*Catalog, error) { return gs.Catalog() }
@@ -47,7 +41,7 @@ func (gs *Groups) Handlers() mesh.Handlers {
 // handler answers a call from onLeader by running f on the group that the call is about.
 func handler[G, Req, Resp any](find func(uint32) (G, error),
 	f func(G, context.Context, Req) (Resp, error)) mesh.Handler {
-	return rpc.Handler(func(ctx context.Context, c groupCall[Req]) (any, error) {
+	return rpc.Handler(func(ctx context.Context, c rpc.GroupCall[Req]) (any, error) {
 		g, err := find(c.Group)
 		if err != nil {
 			return nil, err

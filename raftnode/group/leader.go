@@ -88,18 +88,10 @@ func onLeaderOf[G, Req, Resp any](ctx context.Context, gs *Groups, group uint32,
 	})
 }
 
-// timeWithin shortens a wait, if that is needed to tell the caller in time that nothing was applied.
-func timeWithin(ctx context.Context, wait time.Duration) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
-		return min(wait, time.Until(deadline)*3/4)
-	}
-	return wait
-}
-
 func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, findLeader func() member.ID,
 	method uint8, req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
 	name := describe.ShardName(group)
-	done := poll.Within(ctx, timeWithin(ctx, findLeaderTimeout), 20*time.Millisecond, func() bool {
+	done := poll.Within(ctx, rpc.TimeWithin(ctx, findLeaderTimeout), 20*time.Millisecond, func() bool {
 		next, leader := cfg.Peers.NextLeader(group), findLeader()
 		switch m, known := cfg.Peers.Member(leader); {
 		case leader == cfg.Self.ID:
@@ -110,7 +102,7 @@ func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, f
 			if onlyReads(method) { // the old leader may never answer
 				defer context.AfterFunc(next, cancel)()
 			}
-			err = callProblem(group, leader, rpc.Call(ctx, cfg.Port, m, method, groupCall[Req]{group, req}, &resp))
+			err = callProblem(group, leader, rpc.Call(ctx, cfg.Port, m, method, rpc.GroupCall[Req]{Group: group, Request: req}, &resp))
 			if err != nil && onlyReads(method) && api.AsProblem(err).Outcome == api.Unknown {
 				err = api.NewProblem(api.NoLeader, "node %s, the leader of %s, did not respond", leader.Name(), name)
 			}

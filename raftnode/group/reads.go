@@ -90,7 +90,7 @@ func readProblem(shard uint32, from member.Member, err error) error {
 func (gs *Groups) retryRead(ctx context.Context, wait time.Duration, read func(*catalogfsm.View) error) (err error) {
 	view := gs.cfg.CatalogMachine.View
 	if err = read(view()); err != nil && view().HasGrown() {
-		poll.Within(ctx, timeWithin(ctx, wait), 20*time.Millisecond, func() bool {
+		poll.Within(ctx, rpc.TimeWithin(ctx, wait), 20*time.Millisecond, func() bool {
 			err = read(view())
 			return err == nil || !api.AsProblem(err).Retryable
 		})
@@ -113,7 +113,7 @@ func (gs *Groups) PolicyMemory(ctx context.Context) map[string]int {
 			}, func(m member.Member) error {
 				ctx, cancel := context.WithTimeout(ctx, policyMemoryTimeout)
 				defer cancel()
-				return rpc.Call(ctx, gs.cfg.Port, m, rpc.MethodPolicyMemory, groupCall[struct{}]{Group: id}, &byShard[id])
+				return rpc.Call(ctx, gs.cfg.Port, m, rpc.MethodPolicyMemory, rpc.GroupCall[struct{}]{Group: id}, &byShard[id])
 			})
 		})
 	}

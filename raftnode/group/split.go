@@ -136,7 +136,7 @@ func (gs *Groups) AwaitSplits(ctx context.Context) (view *catalogfsm.View, err e
 	if err := catalog.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	if !poll.Within(ctx, timeWithin(ctx, time.Minute), 20*time.Millisecond, func() bool {
+	if !poll.Within(ctx, rpc.TimeWithin(ctx, time.Minute), 20*time.Millisecond, func() bool {
 		view = gs.cfg.CatalogMachine.View()
 		return len(view.Splits) == 0
 	}) {

@@ -37,11 +37,11 @@ func (gs *Groups) StalePeek(ctx context.Context, shard uint32, op wire.Op,
 		return err
 	}
 	remote := func(m member.Member) error {
-		ctx, cancel := context.WithTimeout(ctx, timeWithin(ctx, stalePeekTimeout))
+		ctx, cancel := context.WithTimeout(ctx, rpc.TimeWithin(ctx, stalePeekTimeout))
 		defer cancel()
 		var b wire.Batch
 		b.Add(op)
-		call, sentAt := groupCall[peekRequest]{shard, peekRequest{b.Ops, set.Encoded, slot}}, time.Now()
+		call, sentAt := rpc.GroupCall[peekRequest]{Group: shard, Request: peekRequest{b.Ops, set.Encoded, slot}}, time.Now()
 		err := rpc.Call(ctx, gs.cfg.Port, m, rpc.MethodStalePeek, call, &resp)
 		resp.Age += time.Since(sentAt)
 		return err

@@ -18,3 +18,7 @@ func TestTheNumbersOfTheMethodsNeverChange(t *testing.T) {
 		MethodSummarize, MethodStalePeek, MethodPolicyMemory, MethodReadUsage, MethodSaveShard, MethodPage, MethodEvents,
 	}), "[30 31 32 33 34 35 36]")
 }
+
+func TestTheEncodingOfAGroupCallNeverChanges(t *testing.T) {
+	testutil.KeepsJSON[GroupCall[string]](t, `{"group": 1, "request": "n2"}`)
+}

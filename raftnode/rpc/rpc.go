@@ -58,6 +58,20 @@ const (
 // Timeout bounds the calls that background tasks make.
 const Timeout = 5 * time.Second
 
+// TimeWithin shortens a wait, if that is needed to tell the caller in time that nothing was applied.
+func TimeWithin(ctx context.Context, wait time.Duration) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(wait, time.Until(deadline)*3/4)
+	}
+	return wait
+}
+
+// GroupCall is a request about one group.
+type GroupCall[T any] struct {
+	Group   uint32 `json:"group"`
+	Request T      `json:"request"`
+}
+
 // Call sends req to a node as JSON, and decodes the answer into resp; either may be nil. If to has
 // no ID, any node at the address may answer. The errors are those of [mesh.Port.Call].
 func Call(ctx context.Context, port *mesh.Port, to member.Member, method uint8, req, resp any) error {

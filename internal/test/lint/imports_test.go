@@ -21,6 +21,7 @@ var layers = []string{
 	"server edge",
 	"httpapi raftnode rlsapi respapi dashboard limiter/memnode cmd/rlstore/loadgen client/rlgrpc client/rlotel",
 	"raftnode/backup raftnode/recovery raftnode/relay raftnode/bootstrap",
+	"raftnode/reads",
 	"raftnode/group",
 	"raftnode/coalescer observe/webhook",
 	"raftnode/replica raftnode/peers limiter/guard limiter/usage observe/events",
