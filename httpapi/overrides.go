@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/observe/audit"
@@ -36,7 +37,7 @@ func (h *Handler) listOverrides(w http.ResponseWriter, r *request) error {
 func (h *Handler) overrideCondition(r *request, e editRequest) catalogfsm.Condition {
 	c := e.condition
 	c.IgnoreOthers = c.IfRevision != nil && r.Header.Get(api.HeaderScope) == api.ScopeOverrides &&
-		h.Catalog.CatalogView().Format >= 4
+		formats.ScopedConditions.In(h.Catalog.CatalogView().Format)
 	return c
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/observe/audit"
 )
 
@@ -79,7 +80,7 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 		if err != nil {
 			return err
 		}
-		if view.Format < 4 {
+		if !formats.Splits.In(view.Format) || !formats.Webhooks.In(view.Format) {
 			change = withoutDefaults(change)
 		}
 	}

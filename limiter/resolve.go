@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -62,7 +63,7 @@ func (r *resolver) resolveOps(pl *plan) {
 			}
 		}
 		planned.problem = pl.checkOp(&op, planned.set, policyErr)
-		if pl.format < batcher.NewestFormat && op.Format() > max(1, pl.format) && planned.problem == nil {
+		if pl.format < batcher.NewestFormat && op.Format() > max(formats.First, pl.format) && planned.problem == nil {
 			planned.problem, pl.needsRewrite = batcher.Downgrade(&op, pl.format), true
 		}
 		planned.wantsReceipt = op.WantsReceipt

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -35,7 +36,7 @@ type Limit struct {
 func New(from wire.Limit, zone *calendar.Zone, format uint8) Limit {
 	l := Limit{
 		Rate: uint64(from.Rate), Per: uint64(from.PerNS), Burst: from.Burst, Algorithm: from.Algorithm,
-		Legacy: format < 3, exactWaits: format >= 4,
+		Legacy: !formats.ExactLevels.In(format), exactWaits: formats.ExactWaits.In(format),
 	}
 	switch {
 	case l.Algorithm == wire.FixedWindow && l.Legacy:

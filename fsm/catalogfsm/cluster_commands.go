@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // Init is the first command of a cluster. It changes nothing if the catalog already has a slot
@@ -25,7 +26,7 @@ func (cmd *Init) check() error {
 		return errors.New("a new catalog needs a cluster id and a slot map with version 1 or higher")
 	}
 	_, err := cmd.SlotMap.Table()
-	return cmp.Or(err, header.CheckFormat(max(1, cmd.Format)))
+	return cmp.Or(err, header.CheckFormat(max(formats.First, cmd.Format)))
 }
 
 func (cmd *Init) apply(v *View, _ uint64) *Result {
@@ -35,7 +36,7 @@ func (cmd *Init) apply(v *View, _ uint64) *Result {
 	v.ClusterID, v.SlotMap = cmd.ClusterID, cmd.SlotMap
 	v.routes, _ = cmd.SlotMap.Table() // check has already validated it
 	v.Settings.BucketMemory = cmd.BucketMemory
-	v.Format = max(1, cmd.Format)
+	v.Format = max(formats.First, cmd.Format)
 	v.resolveAll()
 	return &Result{}
 }

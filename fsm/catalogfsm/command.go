@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -84,21 +85,20 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
 	case c.SetSettings != nil && c.SetSettings.WebhookURL != "":
-		return checkFormat4("a webhook URL", active)
+		return require("a webhook URL", formats.Webhooks, active)
 	case c.BeginSplit != nil:
-		return checkFormat4("a split", active)
+		return require("a split", formats.Splits, active)
 	case c.SetPlacement != nil, c.Vacate != nil, c.SetSettings != nil && c.SetSettings.ReplicationFactor != "":
-		return checkFormat4("a replication factor", active)
+		return require("a replication factor", formats.Splits, active)
 	}
 	return policy.CheckPolicyFormat(&p, active)
 }
 
-func checkFormat4(what string, active uint8) *api.Problem {
-	if active >= 4 {
+func require(what string, rule formats.Rule, active uint8) *api.Problem {
+	if rule.In(active) {
 		return nil
 	}
-	return api.NewProblem(api.Conflict, "%s needs format 4, but the cluster uses format %d; "+
-		"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", what, active)
+	return api.NewProblem(api.Conflict, "%s needs %s", what, formats.TooOld(rule.Since(), active))
 }
 
 // unwrap returns the one command that is set in c.

@@ -8,13 +8,14 @@ import (
 	"github.com/gaissmai/bart"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // maxOverrides returns how many overrides all policies may have together. Each takes about 250 bytes on every node, if
 // it shares its limits with others.
 func maxOverrides(format uint8) int {
-	if format < 4 {
+	if !formats.ManyOverrides.In(format) {
 		return 200_000
 	}
 	return 2_000_000

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // restoreTimeout is how long a restore may take: 1 hour of cluster time, in nanoseconds.
@@ -87,7 +88,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	if err != nil {
 		return rejected(api.InvalidRequest, "the catalog of the snapshot is damaged; nothing was changed: %v", err)
 	}
-	if v.Format >= 4 {
+	if formats.RevokedTokens.In(v.Format) {
 		v.adoptRevocations(saved)
 	}
 	if cmd.Tokens != nil {

@@ -6,16 +6,12 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // CheckTokenBackups returns a problem if a cluster with this format can neither save nor restore tokens.
 func CheckTokenBackups(active uint8) *api.Problem {
-	const needed = 3
-	if active < needed {
-		return api.NewProblem(api.Conflict, "a snapshot with access tokens needs format %d, but the cluster uses "+
-			"format %d; upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", needed, active)
-	}
-	return nil
+	return require("a snapshot with access tokens", formats.TokenBackups, active)
 }
 
 // maxRevoked is how many revoked tokens a catalog remembers. Beyond that, it forgets the oldest.
@@ -23,7 +19,7 @@ const maxRevoked = 5 * maxTokens
 
 // noteRevoked remembers the hashes of revoked tokens, if the format has room for them.
 func (v *View) noteRevoked(hashes ...[32]byte) {
-	if v.Format >= 4 {
+	if formats.RevokedTokens.In(v.Format) {
 		v.revoked = slices.Concat(v.revoked, hashes)
 		v.revoked = v.revoked[max(0, len(v.revoked)-maxRevoked):]
 	}
@@ -100,7 +96,7 @@ func (cmd *RestoreTokens) add(v, saved *View, savedAt, now uint64) *api.Problem 
 			}
 			t.Expires = expiresAt(now, api.Duration(min(left-cmd.Age, math.MaxInt64)))
 		}
-		t.Restored = v.Format >= 4
+		t.Restored = formats.RevokedTokens.In(v.Format)
 		v.tokens[hash], inUse[t.Name] = &t, true
 	}
 	if len(v.tokens) > maxTokens {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -38,7 +39,7 @@ type storedOverride struct {
 }
 
 func (w *snapshotWriter) writeOverride(o *override) {
-	if w.format < 4 {
+	if !formats.ManyOverrides.In(w.format) {
 		w.writeJSON(recOverride, storedOverride{o.document(), o.expires})
 		return
 	}

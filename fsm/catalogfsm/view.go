@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -41,7 +42,7 @@ type View struct {
 
 func emptyView() *View {
 	return &View{
-		Format: 1, tokens: map[[32]byte]*Token{},
+		Format: formats.First, tokens: map[[32]byte]*Token{},
 		Enforcement: api.Enforcement{Enforcement: api.EnforcementEnforce},
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // Size is the length of a header in bytes.
@@ -33,7 +35,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Every entry starts in format 1, because its writer doesn't know which format the cluster uses. The replica that
 // proposes the entry sets the real format with [SetFormat].
 func Begin(dst []byte, kind uint8) []byte {
-	return append(dst, 1, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
+	return append(dst, formats.First, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }
 
 // Seal writes the stamp and the checksum to the header, and returns the entry. From then on, only [SetFormat]
@@ -65,7 +67,7 @@ func SetFormat(entry []byte, format uint8) {
 
 // CheckFormat returns an error if this build doesn't know a format.
 func CheckFormat(format uint8) error {
-	if format < 1 || format > Newest {
+	if format < formats.First || format > Newest {
 		return fmt.Errorf("fsm: the data has format %d, and this build knows only formats up to %d: "+
 			"it was written by a newer rlstore", format, Newest)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/queue"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -147,7 +148,7 @@ func (ids *IDs) Add(req Request, limits Limits, res *wire.Result, overflow bool,
 	rec = append(rec, req.ID...)
 	flags := codec.FlagIf(overflow, savedOverflow) | codec.FlagIf(res.WaitUS != 0, savedHasWait) |
 		codec.FlagIf(res.Shadowed, savedShadowed) |
-		codec.FlagIf(format >= 3 && strings.HasPrefix(req.ID, api.DisposableID), savedDisposable)
+		codec.FlagIf(formats.DisposableIDs.In(format) && strings.HasPrefix(req.ID, api.DisposableID), savedDisposable)
 	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex)|codec.FlagIf(res.Credits != 0, savedHasCredits))
 	rec = append(rec, byte(len(res.Limits))|codec.FlagIf(req.Caller != 0, savedHasCaller)|
 		codec.FlagIf(res.Receipt != "", savedHasReceipt))

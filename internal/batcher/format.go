@@ -2,23 +2,24 @@ package batcher
 
 import (
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // NewestFormat is the oldest format that has all operations, so [Downgrade] changes nothing.
-const NewestFormat = 4
+const NewestFormat = uint8(formats.ExtendedOps)
 
 // Downgrade removes from op what a cluster with the active format doesn't know, and can do without. If op needs more
 // than that format has, Downgrade returns a problem.
 func Downgrade(op *wire.Op, active uint8) *api.Problem {
-	if active < 3 {
+	if !formats.Usage.In(active) {
 		op.WantsUsed = false
 	}
-	if active < 4 {
+	if !formats.ExtendedOps.In(active) {
 		op.WantsReceipt, op.Rejects, op.SpentAt, op.SpentOverNS = false, false, 0, 0
 	}
 	needed := op.Format()
-	if needed <= max(1, active) {
+	if needed <= max(formats.First, active) {
 		return nil
 	}
 	what := "importing usage"
@@ -36,6 +37,5 @@ func Downgrade(op *wire.Op, active uint8) *api.Problem {
 	case op.Receipt != "":
 		what = "a refund with a receipt"
 	}
-	return api.NewProblem(api.Conflict, "%s needs format %d, but the cluster uses format %d; "+
-		"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", what, needed, active)
+	return api.NewProblem(api.Conflict, "%s needs %s", what, formats.TooOld(needed, active))
 }

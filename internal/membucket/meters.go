@@ -6,17 +6,17 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A key has meters if the store records its usage. The answers to its leases and syncs say so. This file has what a
 // table remembers from all answers, so that it can also record a key that first appears in an outage.
 
-// meterFormat is the oldest format with meters.
-const meterFormat = 4
-
 // storeHasMeters reports whether the store understands [wire.Op.WantsReceipt].
-func (t *Table) storeHasMeters() bool { return t.cfg.Format == nil || t.cfg.Format() >= meterFormat }
+func (t *Table) storeHasMeters() bool {
+	return t.cfg.Format == nil || formats.Ledger.In(t.cfg.Format())
+}
 
 // noticeRestore retires all entries if an answer has another [wire.Windows.Restore] than the last one, because the store
 // may no longer know their leases. It never calls [Config.Send].

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -17,7 +18,7 @@ func overrideLimits(p *api.Policy, limits []api.Limit, format uint8) []api.Limit
 			l.Keep = p.Limits[j].Keep
 		}
 	}
-	if format < 4 {
+	if !formats.ExtendedSets.In(format) {
 		return limits
 	}
 	credits := CreditHeir(p, limits)

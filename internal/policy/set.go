@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -105,7 +106,7 @@ func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 	}
 	if o.Action == "" && !slices.ContainsFunc(limits, allowsNothing) {
 		var inherited []wire.Meter
-		if format >= 4 {
+		if formats.ExtendedSets.In(format) {
 			inherited = new(limitSetOf(&p)).OwnMeters()
 		}
 		p.Limits = limits

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -156,8 +157,8 @@ func CheckFormat(s *Set, active uint8) *api.Problem {
 
 // CheckPolicyFormat is like [CheckFormat], but for a whole policy.
 func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
-	if len(p.Plans) > 0 && active < 4 {
-		return checkFormat("plans need", 4, active)
+	if len(p.Plans) > 0 && !formats.Plans.In(active) {
+		return checkFormat("plans need", formats.Plans.Since(), active)
 	}
 	for part := p; part != nil; part = AnonymousPart(part) {
 		if problem := CheckFormat(Resolve(part), active); problem != nil {
@@ -165,10 +166,10 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 		}
 	}
 	if HasShadowLimit(p) { // the set doesn't show it if all limits are
-		return checkFormat("the enforcement of a limit needs", 3, active)
+		return checkFormat("the enforcement of a limit needs", formats.ShadowLimits.Since(), active)
 	}
 	if p.Check != nil {
-		return checkFormat("the field check needs", 3, active)
+		return checkFormat("the field check needs", formats.CheckField.Since(), active)
 	}
 	return nil
 }
@@ -176,36 +177,36 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 // CheckOverrideFormat is like [CheckFormat], but for an override.
 func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
 	if o.Plan != "" {
-		return checkFormat("plans need", 4, active)
+		return checkFormat("plans need", formats.Plans.Since(), active)
 	}
-	if o.Network != "" && active < 3 {
-		return checkFormat("an override for a network needs", 3, active)
+	if o.Network != "" && !formats.NetworkOverrides.In(active) {
+		return checkFormat("an override for a network needs", formats.NetworkOverrides.Since(), active)
 	}
 	if o.Action != "" {
-		return checkFormat("an override that allows or denies all takes needs", 3, active)
+		return checkFormat("an override that allows or denies all takes needs", formats.Actions.Since(), active)
 	}
 	return CheckPolicyFormat(&api.Policy{Limits: o.Limits}, active)
 }
 
 // CheckImportFormat returns a problem if a cluster that uses the active format can't import usage.
 func CheckImportFormat(active uint8) *api.Problem {
-	return checkRouteFormat("importing usage needs", 3, active)
+	return checkRouteFormat("importing usage needs", formats.Usage, active)
 }
 
 // CheckOverrideEditFormat returns a problem if a cluster that uses the active format can't apply an
 // [api.OverrideEdit].
 func CheckOverrideEditFormat(active uint8) *api.Problem {
-	return checkRouteFormat("changing many overrides at once needs", 3, active)
+	return checkRouteFormat("changing many overrides at once needs", formats.OverrideEdits, active)
 }
 
 // CheckPurgeFormat returns a problem if a cluster that uses the active format can't purge a policy.
 func CheckPurgeFormat(active uint8) *api.Problem {
-	return checkRouteFormat("purging a policy needs", 4, active)
+	return checkRouteFormat("purging a policy needs", formats.Purges, active)
 }
 
 // checkRouteFormat is for requests that need a format whatever they contain, so that no document is to blame.
-func checkRouteFormat(whatNeeds string, needed, active uint8) *api.Problem {
-	p := checkFormat(whatNeeds, needed, active)
+func checkRouteFormat(whatNeeds string, rule formats.Rule, active uint8) *api.Problem {
+	p := checkFormat(whatNeeds, rule.Since(), active)
 	if p != nil {
 		p = api.NewProblem(api.Conflict, "%s", p.Detail)
 	}
@@ -216,6 +217,5 @@ func checkFormat(whatNeeds string, needed, active uint8) *api.Problem {
 	if needed <= active {
 		return nil
 	}
-	return api.NewProblem(api.InvalidPolicy, "%s format %d, but the cluster uses format %d; "+
-		"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", whatNeeds, needed, active)
+	return api.NewProblem(api.InvalidPolicy, "%s %s", whatNeeds, formats.TooOld(needed, active))
 }

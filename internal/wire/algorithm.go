@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // Algorithm is how a limit counts tokens.
@@ -34,10 +35,10 @@ type Traits struct {
 
 // Algorithms has the traits of each [Algorithm]. Only tests change it.
 var Algorithms = [...]Traits{
-	TokenBucket:   {Name: api.AlgorithmTokenBucket, Format: 1, Refills: true, External: true},
-	FixedWindow:   {Name: api.AlgorithmFixedWindow, Format: 1, Window: true, Calendar: true, External: true},
-	SlidingWindow: {Name: api.AlgorithmSlidingWindow, Format: 1, Window: true},
-	Concurrency:   {Name: api.AlgorithmConcurrency, Format: 1, Permits: true},
+	TokenBucket:   {Name: api.AlgorithmTokenBucket, Format: formats.First, Refills: true, External: true},
+	FixedWindow:   {Name: api.AlgorithmFixedWindow, Format: formats.First, Window: true, Calendar: true, External: true},
+	SlidingWindow: {Name: api.AlgorithmSlidingWindow, Format: formats.First, Window: true},
+	Concurrency:   {Name: api.AlgorithmConcurrency, Format: formats.First, Permits: true},
 }
 
 // Traits returns the properties of a. An unknown algorithm has none.

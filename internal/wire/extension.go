@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // The first byte of an operation or a result has no room for more flags. So from format 4 on, an extension may come
@@ -57,11 +58,11 @@ func (op *Op) extensionFlags() uint64 {
 func (op *Op) Format() uint8 {
 	switch {
 	case op.Kind == Unblock || op.extensionFlags() != 0:
-		return 4
+		return formats.ExtendedOps.Since()
 	case op.Kind == SetUsed || op.WantsUsed:
-		return 3
+		return formats.Usage.Since()
 	}
-	return 1
+	return formats.First
 }
 
 func appendOpExtension(dst []byte, op *Op) []byte {

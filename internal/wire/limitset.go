@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/tokenmath"
 )
 
@@ -149,12 +150,15 @@ func (s *LimitSet) Format() (format uint8) {
 	for i := range s.Limits {
 		format = max(format, s.Limits[i].Algorithm.Traits().Format)
 	}
-	if s.hasBilling() || s.hasBlocks() || slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }) {
-		format = max(format, 3)
+	needs := func(rule formats.Rule, used bool) {
+		if used {
+			format = max(format, rule.Since())
+		}
 	}
-	if s.Meters != nil || s.hasShares() || s.CreditLimit() >= 0 {
-		format = max(format, 4)
-	}
+	needs(formats.Usage, s.hasBilling())
+	needs(formats.Blocks, s.hasBlocks())
+	needs(formats.ShadowLimits, slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }))
+	needs(formats.ExtendedSets, s.Meters != nil || s.hasShares() || s.CreditLimit() >= 0)
 	return format
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/raftnode/group"
 )
 
@@ -68,7 +69,7 @@ func (c *contents) split(file io.Reader, routes *[api.Slots]uint32, now func() i
 // [catalogfsm.TickEvery] older. The last edit tells by how much, because it has both kinds of time.
 func stampTime(m *catalogfsm.Machine, savedAt int64) int64 {
 	v, lag, newest := m.View(), time.Duration(0), uint64(0)
-	if v.Format >= 4 || len(v.Tokens(0)) > 0 {
+	if formats.TimelyRestores.In(v.Format) || len(v.Tokens(0)) > 0 {
 		return savedAt
 	}
 	stamp, _ := m.Last()

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
@@ -69,7 +70,7 @@ func (state NodeState) Groups() (ids []uint32) {
 
 // SetFormat sets ClusterFormat. It omits format 1, because versions that predate the field would reject the file.
 func (state *NodeState) SetFormat(format uint8) {
-	if format > 1 {
+	if formats.FormatInNodeFile.In(format) {
 		state.ClusterFormat = format
 	}
 }

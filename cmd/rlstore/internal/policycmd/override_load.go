@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
@@ -44,7 +45,7 @@ func (l *overrideLoad) run(ctx context.Context) error {
 		return err
 	}
 	for _, o := range l.list { // don't store half of a file that can't work
-		if policy.CheckOverrideFormat(&o, 2) != nil {
+		if policy.CheckOverrideFormat(&o, formats.OverrideEdits.Since()-1) != nil {
 			return fmt.Errorf("nothing was changed, because the cluster is too old for the override for %s; "+
 				"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", o.ID())
 		}

@@ -1,0 +1,107 @@
+// Package formats is the one table of what each format changes. Other code asks whether a format has a [Rule], and never
+// compares a format with a number; internal/test/lint checks that.
+//
+// A released rule never moves to another format. docs/decisions/0021-formats.md says how to add a format.
+package formats
+
+import "fmt"
+
+// A Rule is a feature or a behavior that a format has introduced, and that all later ones have. Its value is that format.
+type Rule uint8
+
+// First is the format of a new log. Where a message or a file has no format, it has this one.
+const First = 1
+
+// Format 2, released with 0.2.0.
+const (
+	// EditsOnDenial: a denied take also switches a bucket to an edited policy.
+	EditsOnDenial Rule = 2
+	// FormatInNodeFile: node.json has the cluster's format.
+	FormatInNodeFile Rule = 2
+)
+
+// Format 3, released with 0.3.0.
+const (
+	// ExactLevels: a sliding window remembers when its tokens were taken, an edit leaves a bounded debt, and a calendar
+	// window doesn't begin twice.
+	ExactLevels Rule = 3
+	// IdleEdits: a peek switches a bucket to new numbers, so that an edit reaches idle buckets.
+	IdleEdits Rule = 3
+	// WholeOverdraws: the wait after an overdraw is for its whole cost, not for at most the smallest burst.
+	WholeOverdraws Rule = 3
+	// SettledInTokens: the end of a reservation never describes a concurrency limit if there is another one.
+	SettledInTokens Rule = 3
+	// SweepGrace: a full bucket stays for a moment after it was used.
+	SweepGrace Rule = 3
+	// DisposableIDs: a shard that is short of memory forgets disposable request ids early.
+	DisposableIDs Rule = 3
+	// Usage: keep, starts_on, imports, and peeks that ask what was used.
+	Usage Rule = 3
+	// Blocks: block_for.
+	Blocks Rule = 3
+	// Actions: overrides that allow or deny all takes.
+	Actions Rule = 3
+	// ShadowLimits: a limit has an enforcement of its own.
+	ShadowLimits Rule = 3
+	// NetworkOverrides: an override can name a network.
+	NetworkOverrides Rule = 3
+	// OverrideEdits: one command changes many overrides.
+	OverrideEdits Rule = 3
+	// CheckField: a policy has the field check.
+	CheckField Rule = 3
+	// TokenBackups: a backup can contain access tokens.
+	TokenBackups Rule = 3
+)
+
+// Format 4, released with 0.4.0.
+const (
+	// Ledger: usage, blocks and warnings are in a ledger, not in hidden buckets. Usage is what the caller has stated.
+	Ledger Rule = 4
+	// ExtendedOps: operations can have receipts, priority, budgets and the time of a sync. They can unblock a key and
+	// change credits.
+	ExtendedOps Rule = 4
+	// ExtendedSets: limits can have credits, headroom and several warnings. An override inherits those, and the meters.
+	ExtendedSets Rule = 4
+	// SharedSets: sets of limits are identified by their content, and whatever uses one stores the revision.
+	SharedSets Rule = 4
+	// ParkedLevels: a key keeps the level of a limit that it has lost.
+	ParkedLevels Rule = 4
+	// ExactWaits: a full sliding window merges its oldest takes rather than others, which would lengthen a wait.
+	ExactWaits Rule = 4
+	// DenialWarnings: a denial counts as 100% for warn_at, and a key under an action gets no warnings.
+	DenialWarnings Rule = 4
+	// ExemptRefunds: a refund without a receipt does nothing while takes charge nothing.
+	ExemptRefunds Rule = 4
+	// KeysInBurstErrors: if a cost in an atomic batch exceeds a burst, the error names its key.
+	KeysInBurstErrors Rule = 4
+	// Splits: shards fork, replicas move, and a slot can be set apart. A shard knows whose keys have overflowed.
+	Splits Rule = 4
+	// TimelyRestores: time passes while a restore uploads, a restore keeps leases, and a catalog's backup is up to date.
+	TimelyRestores Rule = 4
+	// ErasedSpans: a shard remembers the time that a restore or a loss of power has erased.
+	ErasedSpans Rule = 4
+	// Webhooks: warnings wait in their shard's outbox.
+	Webhooks Rule = 4
+	// Purges: a policy can be deleted with all its state.
+	Purges Rule = 4
+	// Plans: a policy has plans, which overrides name.
+	Plans Rule = 4
+	// ManyOverrides: there can be two million overrides, and a snapshot packs them.
+	ManyOverrides Rule = 4
+	// ScopedConditions: a conditional edit can ignore changes to other parts of its policy.
+	ScopedConditions Rule = 4
+	// RevokedTokens: the catalog remembers revoked tokens, so that a restore doesn't bring them back.
+	RevokedTokens Rule = 4
+)
+
+// In reports whether a format has the rule.
+func (r Rule) In(format uint8) bool { return format >= uint8(r) }
+
+// Since returns the first format that has the rule.
+func (r Rule) Since() uint8 { return uint8(r) }
+
+// TooOld returns the end of a sentence that says what needs a newer format than the active one, and what to do.
+func TooOld(needed, active uint8) string {
+	return fmt.Sprintf("format %d, but the cluster uses format %d; "+
+		"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", needed, active)
+}
