@@ -1,0 +1,61 @@
+package compat
+
+import (
+	"crypto/sha256"
+	"encoding/gob"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/rlstore/rlstore/cluster-test/compat/script"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// player returns the path of testdata/player, built with the state machine of a release. The program imports internal
+// packages, so an overlay puts its files into the release's module.
+func (v *version) player(t *testing.T) string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	const dir, program = "cluster-test/compat", "testdata/player"
+	files, err := filepath.Glob("script/*.go")
+	testutil.Must(t, err)
+
+	replace, sum := map[string]string{}, sha256.New()
+	for _, file := range append(files, program+"/main.go") {
+		replace[filepath.Join(v.src, dir, file)] = filepath.Join(current.src, dir, file)
+		sum.Write([]byte(testutil.ReadFile(t, file)))
+	}
+	path := filepath.Join(v.bin, fmt.Sprintf("player-%.10x", sum.Sum(nil)))
+	createOnce(t, path, func(file string) {
+		overlay, err := json.Marshal(map[string]any{"Replace": replace})
+		testutil.Must(t, err)
+		testutil.Must(t, os.WriteFile(file+".json", overlay, 0o600))
+		mustRun(t, v.src, "go", "build", "-buildvcs=false", "-overlay", file+".json", "-o", file, "./"+dir+"/"+program)
+	})
+	return path
+}
+
+// startPlayer starts the player of a release, and returns a function that is like [script.PlayAll].
+func (v *version) startPlayer(t *testing.T) func([]script.Step) [][]script.Fact {
+	cmd := exec.Command(v.player(t))
+	cmd.Stderr = os.Stderr
+	stdin, err := cmd.StdinPipe()
+	testutil.Must(t, err)
+	stdout, err := cmd.StdoutPipe()
+	testutil.Must(t, err)
+	testutil.Must(t, cmd.Start())
+	t.Cleanup(func() {
+		stdin.Close()
+		cmd.Wait()
+	})
+
+	scripts, answers := gob.NewEncoder(stdin), gob.NewDecoder(stdout)
+	return func(steps []script.Step) (facts [][]script.Fact) {
+		testutil.Must(t, scripts.Encode(steps))
+		testutil.Must(t, answers.Decode(&facts))
+		return facts
+	}
+}

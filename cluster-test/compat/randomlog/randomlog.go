@@ -1,0 +1,157 @@
+// Package randomlog generates scripts that mix all features of the state machine in package fsm. It plays each step at
+// once, so that later steps can use receipts, holds and backups.
+//
+// A log has few keys and small limits, so that features meet in one bucket. Each log leaves out some features, and
+// uses others often; see Groce et al., "Swarm Testing" (2012). The logs are not meant to be realistic: they also have what
+// no node would send, as long as a machine accepts it.
+package randomlog
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/compat/script"
+)
+
+// Log is a script, with what this version's machine has shown in each step.
+type Log struct {
+	Summary string
+	Steps   []script.Step
+	Facts   [][]script.Fact
+}
+
+// Generate returns the log for a seed. It ends early if the machine panics.
+func Generate(seed uint64) (log *Log) {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), player: script.NewPlayer(), log: new(Log)}
+	defer func() {
+		cause := recover()
+		if cause != nil && cause != (machinePanicked{}) {
+			panic(fmt.Sprintf("seed %d: %v", seed, cause))
+		}
+		log = g.log
+	}()
+
+	formats := pick(g, formatHistories...)
+	g.format, g.ignoresFormat = formats[0], g.oneIn(4)
+	g.log.Summary = fmt.Sprint("formats ", formats)
+	g.chooseFeatures()
+	g.chooseTimes()
+	g.chooseKeys()
+	g.createPolicies()
+	g.createCluster(g.randomRoutes())
+
+	rounds := pick(g, 100, 200, 300) / len(formats)
+	for _, g.format = range formats {
+		for range rounds {
+			g.round()
+		}
+	}
+	g.readEverything()
+	return g.log
+}
+
+// formatHistories lists the formats that a log goes through.
+var formatHistories = [][]uint8{
+	{1}, {2}, {3}, {3}, {4}, {4}, {4}, {4}, {4}, {4}, {4},
+	{1, 2}, {1, 3}, {2, 3}, {1, 4}, {2, 4}, {3, 4}, {3, 4}, {3, 4}, {2, 3, 4}, {1, 2, 3, 4},
+}
+
+type generator struct {
+	*rand.Rand
+	player *script.Player
+	log    *Log
+
+	format        uint8
+	ignoresFormat bool             // it also uses the features of later formats
+	percent       map[*feature]int // how often this log uses each feature
+
+	clock
+	catalog
+	cluster
+	callers
+}
+
+// round lets time pass, perhaps changes something, and sends an entry of operations.
+func (g *generator) round() {
+	g.passTime()
+	for _, e := range events {
+		if g.uses(e.feature) {
+			e.happen(g)
+		}
+	}
+	s := g.busyShard()
+	g.sendOperations(s)
+	if g.oneIn(8) {
+		g.snapshot(s.machine)
+	}
+}
+
+// events are what happens between entries of operations.
+var events = []struct {
+	*feature
+	happen func(*generator)
+}{
+	{sometimes(8, 1), (*generator).editPolicy},
+	{sometimes(6, 1), (*generator).editOverride},
+	{sometimes(1, 1), (*generator).deletePolicy},
+	{sometimes(1, 4), (*generator).purge},
+	{sometimes(5, 1), (*generator).tick},
+	{sometimes(2, 1), (*generator).setClock},
+	{sometimes(1, 4), (*generator).skipGap},
+	{sometimes(1, 1), (*generator).limitMemory},
+	{sometimes(1, 1), (*generator).disownSlots},
+	{sometimes(2, 4), (*generator).setWebhook},
+	{sometimes(3, 4), (*generator).acknowledge},
+	{sometimes(1, 4), (*generator).fork},
+	{sometimes(2, 1), (*generator).reload},
+	{sometimes(1, 1), (*generator).saveBackup},
+	{sometimes(1, 1), (*generator).restoreBackup},
+	{sometimes(1, 4), (*generator).recoverCluster},
+	{sometimes(1, 1), (*generator).applyDamagedEntry},
+	{sometimes(15, 1), (*generator).stalePeek},
+	{sometimes(4, 1), (*generator).list},
+	{sometimes(2, 1), (*generator).inspect},
+	{sometimes(10, 1), (*generator).replayTake},
+}
+
+// machinePanicked ends [Generate].
+type machinePanicked struct{}
+
+// play adds a step to the log.
+func (g *generator) play(s script.Step) []script.Fact {
+	facts := g.player.Play(&s)
+	g.log.Steps = append(g.log.Steps, s)
+	g.log.Facts = append(g.log.Facts, facts)
+	if len(named(script.Panic, facts)) > 0 {
+		panic(machinePanicked{})
+	}
+	return facts
+}
+
+func named(name string, facts []script.Fact) []script.Fact {
+	return slices.DeleteFunc(slices.Clone(facts), func(f script.Fact) bool { return f.Name != name })
+}
+
+func failed(facts []script.Fact) bool { return len(named(script.Failure, facts)) > 0 }
+
+func (g *generator) oneIn(n int) bool { return g.IntN(n) == 0 }
+
+// between returns a number from low to high, inclusive.
+func (g *generator) between(low, high int64) int64 { return low + g.Int64N(high-low+1) }
+
+// amount returns a number of tokens from 1 to most, or rarely one near the bounds of the arithmetic.
+func (g *generator) amount(most int64) int64 {
+	if g.uses(hugeAmounts) {
+		return pick[int64](g, api.MaxCost, api.MaxCost-1, api.MaxCost/2+1, 1<<g.IntN(40))
+	}
+	return g.between(1, most)
+}
+
+func pick[T any](g *generator, choices ...T) T { return choices[g.IntN(len(choices))] }
+
+// remember appends to a list that keeps only its newest elements.
+func remember[T any](list []T, element T, keep int) []T {
+	return append(list[max(0, len(list)+1-keep):], element)
+}

@@ -1,0 +1,53 @@
+package randomlog
+
+import (
+	"github.com/rlstore/rlstore/cluster-test/compat/script"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+func (g *generator) snapshot(machine int) {
+	g.play(script.Step{Action: script.Snapshot, Machine: machine})
+}
+
+func (g *generator) stalePeek() {
+	s := g.busyShard()
+	op := g.newOp(s, wire.Peek)
+	if g.uses(invalidOps) {
+		g.spoil(&op)
+	}
+	limits := &script.Policy{Set: op.set.Encoded}
+	g.play(script.Step{Action: script.Peek, Machine: s.machine, Data: wire.AppendOp(nil, op.Op), Policy: limits})
+}
+
+func (g *generator) list() {
+	t := g.randomTarget()
+	g.listOn(g.shardOf(t.slot()), t.policy, pick(g, "", t.key))
+}
+
+func (g *generator) listOn(s *shard, p *namedPolicy, key string) {
+	stamp := g.stamp(s) + uint64(pick(g, 0, 0, g.unit, g.longPause()))
+	g.play(script.Step{Action: script.List, Machine: s.machine, Policy: g.editionOf(p).encode(), Key: key, Stamp: stamp})
+}
+
+func (g *generator) inspect() { g.inspectShard(g.busyShard()) }
+
+func (g *generator) inspectShard(s *shard) {
+	g.play(script.Step{Action: script.Inspect, Machine: s.machine, Stamp: g.stamp(s)})
+}
+
+func (g *generator) replayTake() {
+	t := g.randomTarget()
+	limits := &script.Policy{Set: t.policy.newest().forKey(t.key).Encoded}
+	g.play(script.Step{Action: script.ReplayTake, Policy: limits, Key: t.key, Cost: g.cost(), Stamp: uint64(g.wall)})
+}
+
+// readEverything ends a log.
+func (g *generator) readEverything() {
+	for _, s := range g.shards {
+		g.snapshot(s.machine)
+		g.inspectShard(s)
+		for _, p := range g.policies {
+			g.listOn(s, p, "")
+		}
+	}
+}
