@@ -84,4 +84,4 @@ func (n *Node) PurgePolicy(ctx context.Context, name string, revision uint64) er
 }
 
 // PolicyMemory returns how many bytes of bucket-memory each policy uses, counting each shard once.
-func (n *Node) PolicyMemory() map[string]int { return n.groups.PolicyMemory(n.ctx) }
+func (n *Node) PolicyMemory() map[string]int { return n.Reads.PolicyMemory(n.ctx) }

@@ -4,6 +4,7 @@
 // The subpackages do most of the work. From the top down:
 //
 //   - backup saves and restores the whole cluster, and recovery creates a new one from a stopped node's files.
+//   - reads reads shards from any of their holders, for backups, listings and stale peeks.
 //   - group runs the catalog and the shards: their leaders, members and repairs. It also routes takes.
 //   - placement decides which nodes hold each shard.
 //   - coalescer combines the waiting takes of a shard into log entries.

@@ -24,6 +24,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/reads"
 	"github.com/rlstore/rlstore/raftnode/relay"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
@@ -31,6 +32,7 @@ import (
 // Node is the running node of this process: its Raft groups, raft port and background tasks.
 type Node struct {
 	Backups *backup.Service
+	Reads   *reads.Reader
 
 	cfg            Config
 	self           member.Member
@@ -128,9 +130,12 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		DiskLow: n.DiskLow, DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 		Webhooks: n.webhooks,
 	})
+	n.Reads = reads.New(reads.Config{
+		Self: n.self.ID, Groups: reads.From(n.groups), CatalogMachine: n.catalogMachine, Peers: n.peers, Port: n.port,
+	})
 	n.Backups = &backup.Service{
-		Groups: n.groups, CatalogMachine: n.catalogMachine, ChangeCatalog: n.ChangeCatalog, DiskLow: n.DiskLow,
-		WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
+		Groups: n.groups, Reads: n.Reads, CatalogMachine: n.catalogMachine, ChangeCatalog: n.ChangeCatalog,
+		DiskLow: n.DiskLow, WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
 	}
 	n.bootstrap = bootstrap.New(boot, nodeFile, n.port, n.peers, n.logger)
 	return n
@@ -148,7 +153,7 @@ func (n *Node) meshIdentity() mesh.Identity {
 // Start makes the node answer other nodes, and starts its background tasks. It returns before the node is in a
 // cluster: poll [Node.ReadinessChecks].
 func (n *Node) Start(h Handlers) {
-	n.port.Start(n.peers.Handlers(), n.bootstrap.Handlers(), n.groups.Handlers(), mesh.Handlers{
+	n.port.Start(n.peers.Handlers(), n.bootstrap.Handlers(), n.groups.Handlers(), n.Reads.Handlers(), mesh.Handlers{
 		rpc.MethodClusterInfo: rpc.Handler(n.handleClusterInfo),
 		rpc.MethodJoin:        rpc.Handler(n.handleJoin),
 		rpc.MethodEvents:      rpc.Handler(n.handleEvents),
@@ -279,6 +284,7 @@ func (n *Node) Close() error {
 	n.stop()
 	n.starting.Wait() // it may be opening the groups
 	n.placing.Wait()
+	n.Reads.Close()
 	errs := []error{n.groups.Close()}
 	n.webhooks.Close()
 	if err := n.port.Close(); err != nil && !errors.Is(err, net.ErrClosed) {

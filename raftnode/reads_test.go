@@ -41,7 +41,7 @@ func wantListed(t *testing.T, n *Node, keys int, midway func()) {
 	t.Helper()
 	var rows []string
 	mustSucceed(t, func() error {
-		scan, err := n.ScanUsage(t.Context(), "p", "")
+		scan, err := n.Reads.ScanUsage(t.Context(), "p", "")
 		if rows = nil; err != nil {
 			return err
 		}
@@ -112,7 +112,7 @@ func TestAStalePeekAsksAHolderEvenWithoutALeader(t *testing.T) {
 	c.mustTake(1)
 	peek := func(n *Node) (age time.Duration) {
 		testutil.Eventually(t, "the peek sees the take", func() bool {
-			reply, a, _ := n.groups.StalePeek(t.Context(), 1, wire.Op{Kind: wire.Peek, Key: keyOf(n, 1), Cost: 1}, testSet)
+			reply, a, _ := n.Reads.StalePeek(t.Context(), 1, wire.Op{Kind: wire.Peek, Key: keyOf(n, 1), Cost: 1}, testSet)
 			r, err := wire.DecodeReply(reply)
 			if age = a; err != nil {
 				return false

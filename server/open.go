@@ -200,7 +200,7 @@ func (b *builder) addLimiter() {
 		RestoredAt: b.restoredAt,
 	}
 	b.limiter = limiter.New(limiter.Config{
-		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups()},
+		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups(), b.node.Reads},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,
 		HandOverOnPeers: b.Server.handOverOnPeers,
 	})
@@ -217,7 +217,7 @@ func (b *builder) addAPI() {
 	handler := httpapi.New(httpapi.Config{
 		Limiter: b.limiter, Catalog: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
-		Activity: b.activity, Usage: usage.NewReporter(b.node, b.limiter.CollectSpent), Guard: g, Audit: b.audit,
+		Activity: b.activity, Usage: usage.NewReporter(b.node.Reads, b.limiter.CollectSpent), Guard: g, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
 	limit := quota.LimitConns(b.registry)

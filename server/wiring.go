@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/reads"
 )
 
 // The packages of a node declare small interfaces instead of importing each other. These types implement them.
@@ -33,7 +34,10 @@ func (m members) Drain(ctx context.Context) error {
 }
 
 // nodeShards implements limiter.Shards.
-type nodeShards struct{ *group.Groups }
+type nodeShards struct {
+	*group.Groups
+	*reads.Reader // for StalePeek
+}
 
 func (s nodeShards) Leader(shard uint32) limiter.Leader {
 	return limiter.Leader(s.Groups.Leader(shard))

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/raftnode/reads"
 )
 
 // How a backup is restored. The node that receives it coordinates:
@@ -105,8 +106,8 @@ func (s *Service) isRestored(ctx context.Context, id uint64) bool {
 	if !view.HasGrown() {
 		return true
 	}
-	scan, err := s.Groups.BeginScan(ctx)
-	return err == nil && !slices.ContainsFunc(scan.Shards, func(s group.ShardSummary) bool { return s.LastRestoreID < id })
+	scan, err := s.Reads.BeginScan(ctx)
+	return err == nil && !slices.ContainsFunc(scan.Shards, func(s reads.ShardSummary) bool { return s.LastRestoreID < id })
 }
 
 // handOver makes all nodes report and give up what they hold in memory.
@@ -144,11 +145,11 @@ func wholeFile(file *os.File) io.Reader { return io.NewSectionReader(file, 0, ma
 
 // checkEmpty returns an error if the cluster has policies or buckets.
 func (s *Service) checkEmpty(ctx context.Context) error {
-	scan, err := s.Groups.BeginScan(ctx)
+	scan, err := s.Reads.BeginScan(ctx)
 	if err != nil {
 		return err
 	}
-	hasBuckets := slices.ContainsFunc(scan.Shards, func(s group.ShardSummary) bool { return s.Buckets > 0 })
+	hasBuckets := slices.ContainsFunc(scan.Shards, func(s reads.ShardSummary) bool { return s.Buckets > 0 })
 	if hasBuckets || s.CatalogMachine.View().PolicyCount() > 0 {
 		return catalogfsm.ErrNotEmpty
 	}

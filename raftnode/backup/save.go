@@ -11,12 +11,14 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/raftnode/reads"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
 // Service saves and restores the data of a cluster through one of its nodes.
 type Service struct {
 	Groups         *group.Groups
+	Reads          *reads.Reader
 	CatalogMachine *catalogfsm.Machine // this node's copy
 	// ChangeCatalog and DiskLow are the node's methods of the same names.
 	ChangeCatalog func(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
@@ -50,7 +52,7 @@ func (s *Service) Save(ctx context.Context, w io.Writer, withTokens bool) error 
 		s.CollectSpent(ctx)
 	}
 	restored := s.CatalogMachine.View().LastRestoreID
-	scan, err := s.Groups.BeginScan(ctx)
+	scan, err := s.Reads.BeginScan(ctx)
 	if err != nil {
 		return err
 	}

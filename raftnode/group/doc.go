@@ -5,7 +5,8 @@
 // each node leads. [Groups] holds them all, and does the work that compares them, such as spreading the leaders over
 // the nodes.
 //
-// Takes reach a shard through [Groups.Submit] (takes.go), or through [Groups.Forward] if another node leads it.
+// Takes reach a shard through [Groups.Submit] (takes.go), or through [Groups.Forward] if another node leads it. Package reads
+// has the reads that don't go through the log.
 //
 // A node may lack a shard. The catalog's leader decides where each belongs (plan.go), nodes open and drop their replicas
 // (replicas.go), and each leader changes its members (moves.go). split.go and children.go turn a shard into two.

@@ -66,9 +66,6 @@ type Groups struct {
 	cfg  *Config
 	open atomic.Pointer[openGroups] // never nil; replaced by Open, and then by Run
 
-	downloads    downloads
-	readingUsage *semaphore.Weighted // so that all listings together use one processor for reading
-
 	// These belong to Run.
 	children [api.MaxShards + 1]atomic.Pointer[child] // by id
 	released chan *Shard
@@ -99,7 +96,6 @@ func (o *openGroups) with(id uint32, s *Shard) *openGroups {
 // New returns the groups of a node, which are not open yet.
 func New(cfg Config) *Groups {
 	gs := &Groups{cfg: &cfg, released: make(chan *Shard), wake: make(chan struct{}, 1)}
-	gs.readingUsage = semaphore.NewWeighted(1)
 	gs.open.Store(&openGroups{})
 	return gs
 }
@@ -284,7 +280,6 @@ func (gs *Groups) NewestFormat(members []member.Member) uint8 {
 
 // Close closes all groups.
 func (gs *Groups) Close() error {
-	gs.downloads.close()
 	err := closeAll(gs.All())
 	for _, s := range gs.Shards() {
 		s.coalescer.Close()

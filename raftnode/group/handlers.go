@@ -25,13 +25,6 @@ func (gs *Groups) Handlers() mesh.Handlers {
 		rpc.MethodAddRestoreChunk: handler(gs.findShard, (*Shard).addChunkAsLeader),
 		rpc.MethodPurge:           handler(gs.findShard, (*Shard).purgeAsLeader),
 		rpc.MethodConfirmWebhook:  handler(gs.findShard, (*Shard).confirmWebhook),
-		rpc.MethodSummarize:       handler(gs.findShard, (*Shard).summarizeAsLeader),
-		rpc.MethodStalePeek:       handler(gs.readable, (*Shard).stalePeekAsHolder),
-		rpc.MethodPolicyMemory:    handler(gs.readable, (*Shard).policyMemory),
-		rpc.MethodReadUsage:       downloadHandler(gs, (*Shard).readUsageAsHolder),
-		rpc.MethodReadCredits:     downloadHandler(gs, (*Shard).readCreditsAsHolder),
-		rpc.MethodSaveShard:       downloadHandler(gs, (*Shard).save),
-		rpc.MethodPage:            rpc.BytesHandler(gs.downloads.handlePage),
 		rpc.MethodAwaitCatalog: rpc.Handler(func(ctx context.Context, index uint64) (any, error) {
 			return nil, awaitIndex(ctx, gs.cfg.CatalogMachine.Last, index)
 		}),

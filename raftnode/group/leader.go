@@ -15,9 +15,9 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// findLeaderTimeout is how long to look for a leader that accepts a change. That is enough for an
+// FindLeaderTimeout is how long to look for a leader that accepts a change. That is enough for an
 // election, and a caller who waits for 5 s still learns that nothing was applied.
-const findLeaderTimeout = 3 * time.Second
+const FindLeaderTimeout = 3 * time.Second
 
 // findLeader returns the member id of the group's leader as far as this node or its peers know, or "".
 func (g *Group) findLeader() member.ID {
@@ -44,8 +44,8 @@ func (g *Group) newerLeader() member.ID {
 	return g.peers.LeaderSince(g.ID, term)
 }
 
-// findLeader is like [Group.findLeader], also for a group that this node lacks.
-func (gs *Groups) findLeader(group uint32) member.ID {
+// FindLeader returns the member id of a group's leader, or "". This node need not have the group.
+func (gs *Groups) FindLeader(group uint32) member.ID {
 	if g, err := gs.Group(group); err == nil {
 		return g.findLeader()
 	}
@@ -69,40 +69,56 @@ func (g *Group) getsHeartbeats() bool {
 // It retries only if nothing was applied and a retry may help. Errors are *api.Problem.
 func onLeader[Req, Resp any](ctx context.Context, g *Group, method uint8, req Req,
 	f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
-	return callLeader(ctx, g.cfg, g.ID, g.findLeader, method, req, f)
+	local := func(ctx context.Context) (err error) {
+		resp, err = f(ctx, req)
+		return err
+	}
+	err = callLeader(ctx, g.cfg, g.ID, g.findLeader, method, req, &resp, local)
+	return resp, err
 }
 
 // onLeaderOf is like [onLeader], for a group that this node may lack. find and f are those of its [handler].
 func onLeaderOf[G, Req, Resp any](ctx context.Context, gs *Groups, group uint32, method uint8, req Req,
-	find func(uint32) (G, error), f func(G, context.Context, Req) (Resp, error)) (none Resp, _ error) {
-	if err := gs.checkID(group); err != nil {
-		return none, err
-	}
-	findLeader := func() member.ID { return gs.findLeader(group) }
-	return callLeader(ctx, gs.cfg, group, findLeader, method, req, func(ctx context.Context, req Req) (Resp, error) {
+	find func(uint32) (G, error), f func(G, context.Context, Req) (Resp, error)) (resp Resp, err error) {
+	local := func(ctx context.Context) error {
 		g, err := find(group)
 		if err != nil {
-			return none, err
+			return err
 		}
-		return f(g, ctx, req)
-	})
+		resp, err = f(g, ctx, req)
+		return err
+	}
+	err = gs.CallLeader(ctx, group, method, req, &resp, local)
+	return resp, err
 }
 
-func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, findLeader func() member.ID,
-	method uint8, req Req, f func(context.Context, Req) (Resp, error)) (resp Resp, err error) {
+// CallLeader sends req to the leader of a group, and decodes its answer into resp. If this node is the leader, it runs
+// local instead. It retries only if nothing was applied and a retry may help. Errors are *api.Problem.
+func (gs *Groups) CallLeader(ctx context.Context, group uint32, method uint8, req, resp any,
+	local func(context.Context) error) error {
+	if err := gs.checkID(group); err != nil {
+		return err
+	}
+	findLeader := func() member.ID { return gs.FindLeader(group) }
+	return callLeader(ctx, gs.cfg, group, findLeader, method, req, resp, local)
+}
+
+func callLeader(ctx context.Context, cfg *Config, group uint32, findLeader func() member.ID,
+	method uint8, req, resp any, local func(context.Context) error) (err error) {
 	name := describe.ShardName(group)
-	done := poll.Within(ctx, rpc.TimeWithin(ctx, findLeaderTimeout), 20*time.Millisecond, func() bool {
+	done := poll.Within(ctx, rpc.TimeWithin(ctx, FindLeaderTimeout), 20*time.Millisecond, func() bool {
 		next, leader := cfg.Peers.NextLeader(group), findLeader()
 		switch m, known := cfg.Peers.Member(leader); {
 		case leader == cfg.Self.ID:
-			resp, err = f(ctx, req)
+			err = local(ctx)
 		case known:
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			if onlyReads(method) { // the old leader may never answer
 				defer context.AfterFunc(next, cancel)()
 			}
-			err = callProblem(group, leader, rpc.Call(ctx, cfg.Port, m, method, rpc.GroupCall[Req]{Group: group, Request: req}, &resp))
+			call := rpc.GroupCall[any]{Group: group, Request: req}
+			err = callProblem(group, leader, rpc.Call(ctx, cfg.Port, m, method, call, resp))
 			if err != nil && onlyReads(method) && api.AsProblem(err).Outcome == api.Unknown {
 				err = api.NewProblem(api.NoLeader, "node %s, the leader of %s, did not respond", leader.Name(), name)
 			}
@@ -112,7 +128,7 @@ func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, f
 		return err == nil || api.AsProblem(err).Outcome == api.Unknown || !api.AsProblem(err).Retryable
 	})
 	if err == nil {
-		return resp, nil
+		return nil
 	}
 	p := api.AsProblem(err)
 	if !done { // the time ran out
@@ -121,7 +137,7 @@ func callLeader[Req, Resp any](ctx context.Context, cfg *Config, group uint32, f
 		}
 		p.RetryAfter = time.Second
 	}
-	return resp, p
+	return p
 }
 
 // onlyReads reports whether a call to a leader changes nothing, so that it can be repeated if its answer is lost.
@@ -139,7 +155,7 @@ func (gs *Groups) CheckLeader(group uint32) error {
 	}
 	p := replica.NotLeader(group)
 	p.SlotMapVersion = gs.cfg.CatalogMachine.View().SlotMapVersion()
-	if m, ok := gs.cfg.Peers.Member(gs.findLeader(group)); ok {
+	if m, ok := gs.cfg.Peers.Member(gs.FindLeader(group)); ok {
 		p.Leader = m.HTTP
 	}
 	return p
@@ -177,6 +193,29 @@ func (g *Group) CatchUp(ctx context.Context) error {
 		return api.NewProblem(api.NoLeader, "this node has not caught up with %s yet; use another node", g)
 	}
 	return nil
+}
+
+// ConfirmLeader returns an error unless this node is serving as the leader, and a majority confirms that.
+func (g *Group) ConfirmLeader(ctx context.Context) error {
+	_, err := g.lastCommandAsLeader(ctx, struct{}{})
+	return err
+}
+
+// Staleness returns how long ago this replica last heard from its leader. It is 0 on a leader that hears from its
+// followers. known is false until the replica has heard from a leader.
+func (g *Group) Staleness() (_ time.Duration, known bool) {
+	if !g.Serving() {
+		heard := g.Replica.LastContact()
+		if heard.IsZero() {
+			return 0, false
+		}
+		return time.Since(heard), true
+	}
+	silence := time.Since(g.Replica.ConfirmedAt())
+	if silence > g.cfg.ElectionTimeout/3 { // it may have been replaced
+		return silence, true
+	}
+	return 0, true
 }
 
 // lastCommandAsLeader returns the index of the last command that the leader has applied.

@@ -29,8 +29,8 @@ func (g *Group) downAfter() time.Duration { return max(peers.ReachableFor, 3*g.c
 // isDown reports whether the group has lacked a leader for longer than an election takes.
 func (g *Group) isDown() bool { return g.Replica.LeaderlessFor() >= g.downAfter() && !g.hasLeader() }
 
-// isDown is like [Group.isDown], also for a shard that this node lacks.
-func (gs *Groups) isDown(id uint32) bool {
+// IsDown reports whether a shard has lacked a leader for longer than an election takes. This node need not have it.
+func (gs *Groups) IsDown(id uint32) bool {
 	if s := gs.Shard(id); s != nil {
 		return s.isDown()
 	}

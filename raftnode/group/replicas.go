@@ -77,7 +77,13 @@ func (g *Group) isWanted() bool {
 
 // IsHeld reports whether this node's replica is in place, rather than arriving or about to be dropped. Only then is it
 // sure to get the leader's entries.
-func (s *Shard) IsHeld() bool { return s.isWanted() && s.Replica.IsVoter(s.self) }
+func (s *Shard) IsHeld() bool { return s.isWanted() && s.IsVoter() }
+
+// IsVoter reports whether this node's replica has a vote.
+func (s *Shard) IsVoter() bool { return s.Replica.IsVoter(s.self) }
+
+// IsLeaving reports whether this node's replica is about to be dropped, and may no longer get entries.
+func (s *Shard) IsLeaving() bool { return !s.isWanted() && !s.Serving() }
 
 // openWanted opens empty replicas of the shards that this node should hold. Their leaders then fill them.
 func (gs *Groups) openWanted(ctx context.Context) {

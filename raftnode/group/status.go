@@ -61,7 +61,7 @@ func (gs *Groups) ShardStatus(id uint32) api.ShardStatus {
 		known.Voters = slices.Sorted(slices.Values(goal))
 	}
 	s := api.ShardStatus{ID: id, Term: known.Term, Members: []api.MemberStatus{}}
-	if leader := gs.findLeader(id); leader != "" {
+	if leader := gs.FindLeader(id); leader != "" {
 		s.Leader = new(leader.Name())
 		if serving, _ := gs.cfg.Peers.ServingLeader(id); serving == leader { // that news comes before its membership
 			s.Term = max(s.Term, gs.cfg.Peers.ServingTerm(id))

@@ -41,7 +41,7 @@ const (
 	MethodRelease         uint8 = 21 // member id -> whether it may delete its replica; needs format 4
 
 	// Reads of a shard that the caller may lack. They need format 4. Most requests come with the shard's id.
-	MethodSummarize    uint8 = 30 // a policy -> group.ShardSummary; only to the leader
+	MethodSummarize    uint8 = 30 // a policy -> reads.ShardSummary; only to the leader
 	MethodStalePeek    uint8 = 31 // a peek and its limits -> the reply and its age
 	MethodPolicyMemory uint8 = 32 // nothing -> bytes by policy
 	MethodReadUsage    uint8 = 33 // a policy and a stripe -> the first page of some rows

@@ -1,4 +1,4 @@
-package group
+package reads
 
 import (
 	"bytes"
@@ -14,7 +14,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
@@ -22,6 +21,7 @@ import (
 // page is its bytes, followed by the download's id as a little-endian u64. That is 0 on the last page.
 const (
 	pageBytes = 256 << 10 // forwarded takes share the connection
+	idBytes   = 8
 	// downloadIdleTime is how long a node keeps a download whose caller fetches nothing.
 	downloadIdleTime = 2 * time.Minute
 	maxDownloads     = 64
@@ -29,11 +29,11 @@ const (
 	pageTimeout = time.Minute
 )
 
-// Content writes some data once, and then frees it.
-type Content func(io.Writer) (int64, error)
+// content writes some data once, and then frees it.
+type content func(io.Writer) (int64, error)
 
 // WriteTo calls c.
-func (c Content) WriteTo(w io.Writer) (int64, error) { return c(w) }
+func (c content) WriteTo(w io.Writer) (int64, error) { return c(w) }
 
 // downloads holds what other nodes are fetching from this one.
 type downloads struct {
@@ -53,9 +53,12 @@ type pageRequest struct {
 }
 
 // begin returns the first page of c.
-func (ds *downloads) begin(ctx context.Context, c Content) ([]byte, error) {
+func (ds *downloads) begin(ctx context.Context, c content) ([]byte, error) {
 	r, w := io.Pipe()
-	go func() { _, err := c(w); w.CloseWithError(err) }()
+	go func() {
+		_, err := c(w)
+		w.CloseWithError(err)
+	}()
 	id := rand.Uint64() | 1 // random, so that a restart doesn't reuse it
 	if !ds.add(id, r) {
 		r.Close()
@@ -86,7 +89,9 @@ func (ds *downloads) page(ctx context.Context, id uint64) ([]byte, error) {
 	}
 	d.expiry.Reset(downloadIdleTime)
 	page, err := io.ReadAll(io.LimitReader(d, pageBytes))
-	if err = cmp.Or(err, ctx.Err()); err != nil || len(page) < pageBytes {
+	err = cmp.Or(err, ctx.Err())
+	isLast := len(page) < pageBytes
+	if err != nil || isLast {
 		ds.end(id)
 		id = 0
 	}
@@ -121,62 +126,59 @@ func (ds *downloads) handlePage(ctx context.Context, req pageRequest) ([]byte, e
 	return ds.page(ctx, req.ID)
 }
 
-// downloadHandler is the receiving side of [Groups.download].
-func downloadHandler[Req any](gs *Groups, f func(*Shard, context.Context, Req) (Content, error)) mesh.Handler {
-	return rpc.BytesHandler(func(ctx context.Context, call rpc.GroupCall[Req]) ([]byte, error) {
-		s, err := gs.readable(call.Group)
-		if err != nil {
-			return nil, err
-		}
-		c, err := f(s, ctx, call.Request)
-		if err != nil {
-			return nil, err
-		}
-		return gs.downloads.begin(ctx, c)
-	})
-}
-
 // download fetches the first page of a reply. The result fetches the rest.
-func (gs *Groups) download(ctx context.Context, from member.Member, shard uint32, method uint8, req any) (Content, error) {
+func (r *Reader) download(ctx context.Context, from member.Member, shard uint32, method uint8, req any) (content, error) {
 	var page []byte
 	var id uint64
 	fetch := func(method uint8, req any) error {
 		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 		defer cancel()
-		b, err := rpc.CallBytes(ctx, gs.cfg.Port, from, method, req)
-		if err != nil || len(b) < 8 {
-			return readProblem(shard, from, cmp.Or(err, io.ErrUnexpectedEOF))
+		b, err := rpc.CallBytes(ctx, r.cfg.Port, from, method, req)
+		if err != nil {
+			return readProblem(shard, from, err)
 		}
-		page, id = b[:len(b)-8], binary.LittleEndian.Uint64(b[len(b)-8:])
+		end := len(b) - idBytes
+		if end < 0 {
+			return readProblem(shard, from, io.ErrUnexpectedEOF)
+		}
+		page, id = b[:end], binary.LittleEndian.Uint64(b[end:])
 		return nil
 	}
 	if err := fetch(method, rpc.GroupCall[any]{Group: shard, Request: req}); err != nil {
 		return nil, err
 	}
-	return func(w io.Writer) (size int64, err error) {
-		for err == nil {
-			var n int
-			n, err = w.Write(page)
-			if size += int64(n); id == 0 {
+	return func(w io.Writer) (size int64, _ error) {
+		for {
+			n, err := w.Write(page)
+			size += int64(n)
+			if id == 0 {
 				return size, err
 			}
 			if err == nil {
 				err = fetch(rpc.MethodPage, pageRequest{ID: id})
 			}
+			if err != nil {
+				r.cancelDownload(ctx, from, id)
+				return size, err
+			}
 		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		_ = rpc.Call(ctx, gs.cfg.Port, from, rpc.MethodPage, pageRequest{id, true}, nil) // or else it expires
-		return size, err
 	}, nil
 }
 
+// cancelDownload asks the sender to free a download, even if ctx has ended. If the call fails, the download expires.
+func (r *Reader) cancelDownload(ctx context.Context, from member.Member, id uint64) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	_ = rpc.Call(ctx, r.cfg.Port, from, rpc.MethodPage, pageRequest{ID: id, Cancel: true}, nil)
+}
+
 // downloadAll is like download, for content that fits into memory.
-func (gs *Groups) downloadAll(ctx context.Context, m member.Member, id uint32, method uint8, req any) (*bytes.Buffer, error) {
-	var b bytes.Buffer
-	c, err := gs.download(ctx, m, id, method, req)
-	if err == nil {
-		_, err = c(&b)
+func (r *Reader) downloadAll(ctx context.Context, m member.Member, id uint32, method uint8, req any) (*bytes.Buffer, error) {
+	c, err := r.download(ctx, m, id, method, req)
+	if err != nil {
+		return nil, err
 	}
+	var b bytes.Buffer
+	_, err = c.WriteTo(&b)
 	return &b, err
 }

@@ -1,4 +1,4 @@
-package group
+package reads
 
 import (
 	"context"
@@ -28,12 +28,12 @@ type peekReply struct {
 
 // StalePeek reads a bucket from this node's replica, or else from another node's. age is how long ago that replica last
 // heard from its leader, at most; it is 0 on a leader that hears from its followers.
-func (gs *Groups) StalePeek(ctx context.Context, shard uint32, op wire.Op,
+func (r *Reader) StalePeek(ctx context.Context, shard uint32, op wire.Op,
 	set *policy.Set) (_ []byte, age time.Duration, err error) {
 	var resp peekReply
 	slot := set.Slot(op.Key)
-	local := func(s *Shard) (err error) {
-		resp, err = s.stalePeek(op, set, slot)
+	local := func(s Shard) (err error) {
+		resp, err = r.stalePeek(s, op, set, slot)
 		return err
 	}
 	remote := func(m member.Member) error {
@@ -41,48 +41,46 @@ func (gs *Groups) StalePeek(ctx context.Context, shard uint32, op wire.Op,
 		defer cancel()
 		var b wire.Batch
 		b.Add(op)
-		call, sentAt := rpc.GroupCall[peekRequest]{Group: shard, Request: peekRequest{b.Ops, set.Encoded, slot}}, time.Now()
-		err := rpc.Call(ctx, gs.cfg.Port, m, rpc.MethodStalePeek, call, &resp)
+		call := rpc.GroupCall[peekRequest]{Group: shard, Request: peekRequest{Op: b.Ops, Set: set.Encoded, Slot: slot}}
+		sentAt := time.Now()
+		err := rpc.Call(ctx, r.cfg.Port, m, rpc.MethodStalePeek, call, &resp)
 		resp.Age += time.Since(sentAt)
 		return err
 	}
-	err = gs.retryRead(ctx, 2*stalePeekTimeout, func(view *catalogfsm.View) error {
+	err = r.retry(ctx, 2*stalePeekTimeout, func(view *catalogfsm.View) error {
 		if view.SlotMapVersion() > 1 {
 			shard = view.Route(slot)
 		}
-		return gs.tryHolders(shard, leaderFirst, local, remote)
+		return r.tryHolders(shard, leaderFirst, local, remote)
 	})
 	return resp.Reply, resp.Age, err
 }
 
-func (s *Shard) stalePeekAsHolder(_ context.Context, req peekRequest) (peekReply, error) {
+func (r *Reader) stalePeekAsHolder(s Shard, req peekRequest) (peekReply, error) {
 	op, _, err := wire.CutOp(req.Op)
 	if err != nil || req.Slot >= api.Slots {
 		return peekReply{}, api.NewProblem(api.InvalidRequest, "a forwarded peek is malformed")
 	}
-	return s.stalePeek(op, &policy.Set{Encoded: req.Set}, req.Slot)
+	return r.stalePeek(s, op, &policy.Set{Encoded: req.Set}, req.Slot)
 }
 
 // stalePeek follows the key into a child that the caller's catalog doesn't have yet.
-func (s *Shard) stalePeek(op wire.Op, set *policy.Set, slot uint16) (resp peekReply, _ error) {
-	if !s.Serving() {
-		heard := s.Replica.LastContact()
-		if heard.IsZero() {
-			return resp, api.NewProblem(api.NoLeader, "node %s does not know of a leader for %s yet", s.self.Name(), s)
-		}
-		resp.Age = time.Since(heard)
-	} else if silence := time.Since(s.Replica.ConfirmedAt()); silence > s.cfg.ElectionTimeout/3 {
-		resp.Age = silence // it may have been replaced
+func (r *Reader) stalePeek(s Shard, op wire.Op, set *policy.Set, slot uint16) (peekReply, error) {
+	age, known := s.Replica.Staleness()
+	if !known {
+		return peekReply{}, api.NewProblem(api.NoLeader, "node %s does not know of a leader for %s yet", r.cfg.Self.Name(), s)
 	}
 	if s.Machine.Owns(slot) {
-		if resp.Reply = s.Machine.StalePeek(op, set); s.Machine.Owns(slot) { // or else it has forked meanwhile
-			return resp, nil
+		reply := s.Machine.StalePeek(op, set)
+		if s.Machine.Owns(slot) { // or else it has forked meanwhile
+			return peekReply{Reply: reply, Age: age}, nil
 		}
 	}
-	for _, child := range s.groups.Shards() {
-		if child.ID > s.ID && child.Machine.Owns(slot) {
-			return child.stalePeek(op, set, slot)
+	for id := s.ID + 1; id <= api.MaxShards; id++ {
+		child, isHere := r.cfg.Groups.Shard(id)
+		if isHere && child.Machine.Owns(slot) {
+			return r.stalePeek(child, op, set, slot)
 		}
 	}
-	return peekReply{}, s.errNotCurrent()
+	return peekReply{}, r.errNotCurrent(s)
 }
