@@ -3,7 +3,6 @@ package clustertest
 import (
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -99,32 +98,13 @@ func (c *cluster) waysOverHTTP(t *testing.T, n *node, shard uint32) (ways []wayI
 		"http":   takeAt(n),
 		"edge":   takeAt(edge),
 		"client": func(key string) error { _, err := cl.Take(t.Context(), p.Name, key, 1); return err },
-		"check": func(key string) error {
-			req, _ := http.NewRequest(http.MethodGet, n.URL()+"/v1/check/"+p.Name, nil)
-			req.Header.Set("X-Key", key)
-			resp, err := process.HTTPClient.Do(req)
-			if err != nil {
-				return err
-			}
-			if resp.Body.Close(); resp.StatusCode != http.StatusOK {
-				return errors.New(resp.Status)
-			}
-			return nil
-		},
+		"check":  func(key string) error { return n.proxyCheck(t.Context(), p.Name, key) },
 	} {
 		key := keyIn(shard, name)
 		used := func() int64 { return plenty - n.mustPeek(t, p.Name, key).Remaining }
 		ways = append(ways, wayIn{name, func() error { return take(key) }, used})
 	}
 	return ways
-}
-
-func (c *cluster) endpoints() string {
-	var urls []string
-	for _, n := range c.nodes {
-		urls = append(urls, n.URL())
-	}
-	return strings.Join(urls, ",")
 }
 
 func redisWay(t *testing.T, addr string, shard uint32) wayIn {

@@ -163,15 +163,21 @@ func (c *cluster) others(n *node) []*node {
 
 func (c *cluster) client(t testing.TB) *client.Client {
 	t.Helper()
-	var urls []string
-	for _, n := range c.nodes {
-		urls = append(urls, n.URL())
-	}
-	cl, err := client.New(urls, client.WithTimeout(waitTimeout))
+	cl, err := client.New(c.urls(), client.WithTimeout(waitTimeout))
 	testutil.Must(t, err)
 	t.Cleanup(func() { cl.Close() })
 	return cl
 }
+
+func (c *cluster) urls() (urls []string) {
+	for _, n := range c.nodes {
+		urls = append(urls, n.URL())
+	}
+	return urls
+}
+
+// endpoints returns the value of --endpoints for all nodes.
+func (c *cluster) endpoints() string { return strings.Join(c.urls(), ",") }
 
 // shardOf returns the shard of a key.
 func shardOf(key string) uint32 {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,6 +45,21 @@ func (n *node) callWithRetry(method, path string, in, out any) error {
 func (n *node) take(r api.TakeRequest) (d api.Decision, err error) {
 	err = n.call("POST", "/v1/take", r, &d)
 	return d, err
+}
+
+// proxyCheck sends a proxy's check, and returns an error unless it passes. The policy must read its key from X-Key.
+func (n *node) proxyCheck(ctx context.Context, policy, key string) error {
+	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, n.URL()+"/v1/check/"+policy, nil)
+	req.Header.Set("X-Key", key)
+	resp, err := process.HTTPClient.Do(req)
+	if err != nil {
+		return err
+	}
+	resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return errors.New(resp.Status)
+	}
+	return nil
 }
 
 // peek returns a bucket's state. query can be "?consistency=stale".

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -193,18 +192,7 @@ func (o *partialOutage) check(t *testing.T, phase string, catalogIsUp bool, node
 			fails("GET", "/v1/policies", nil, "catalog")
 			fails("GET", "/v1/usage?policy=unknown&key="+o.tag, nil, "catalog")
 		}
-		works(n, "a proxy's check", func() error {
-			req, _ := http.NewRequestWithContext(t.Context(), "GET", n.URL()+"/v1/check/"+o.policy, nil)
-			req.Header.Set("X-Key", o.key)
-			resp, err := process.HTTPClient.Do(req)
-			if err != nil {
-				return err
-			}
-			if resp.Body.Close(); resp.StatusCode != http.StatusOK {
-				return errors.New(resp.Status)
-			}
-			return nil
-		})
+		works(n, "a proxy's check", func() error { return n.proxyCheck(t.Context(), o.policy, o.key) })
 		works(n, "the Redis port", func() error {
 			r := redis.NewClient(&redis.Options{Addr: o.redis[n], MaxRetries: -1})
 			defer r.Close()
