@@ -35,6 +35,10 @@ func compileSearches(ctx context.Context) ([]*search, error) {
 	if err != nil {
 		return nil, err
 	}
+	compat, err := compile(ctx, "cluster-test/compat")
+	if err != nil {
+		return nil, err
+	}
 	programs := make([]program, 1+len(properties))
 	for i, pkg := range slices.Concat([]string{"cluster-test/faults"}, properties) {
 		if programs[i], err = compile(ctx, pkg); err != nil {
@@ -54,6 +58,14 @@ func compileSearches(ctx context.Context) ([]*search, error) {
 			return run{
 				name: fmt.Sprint("seed ", seed), repeat: fmt.Sprintf("make faults FAULTS_LENGTH=1m FAULTS_SEED=%d", seed),
 				program: faults, args: []string{"-test.v", "-length=1m"}, env: []string{fmt.Sprint("TEST_SEED=", seed)},
+			}
+		}},
+		{name: "logs", share: 1, usual: 10 * time.Second, run: func(seed uint64, _ int) run {
+			const count = 200
+			seeds := fmt.Sprintf("%d-%d", seed*count, (seed+1)*count-1)
+			return run{
+				name: "seeds " + seeds, repeat: "go test ./cluster-test/compat -run RandomLogs -logs " + seeds,
+				program: compat, args: []string{"-test.run=RandomLogs", "-logs=" + seeds},
 			}
 		}},
 		{name: "properties", share: 2, usual: 10 * time.Second, run: func(seed uint64, number int) run {
