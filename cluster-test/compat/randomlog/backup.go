@@ -44,6 +44,9 @@ func (g *generator) restoreBackup() {
 	if g.oneIn(3) {
 		g.meanwhile()
 	}
+	if g.oneIn(10) {
+		g.restoreForgedChunk(id+1, chunks)
+	}
 	replace := !g.oneIn(10)
 	for _, s := range g.shards {
 		g.apply(s, fsm.EncodeRestoreEnd(g.stamp(s), id, replace))

@@ -9,6 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+const keptCharges = 16
+
 // callers has what the callers of a log remember.
 type callers struct {
 	keys      []string
@@ -52,12 +54,18 @@ func (b *batch) add(r request) {
 }
 
 func (g *generator) sendOperations(s *shard) {
-	var w fsm.EntryWriter
 	var batches []*batch
 	for range pick(g, 1, 1, 1, 2, 3) {
-		b := g.nextBatch(s)
+		batches = append(batches, g.nextBatch(s))
+	}
+	g.send(s, batches...)
+}
+
+// send puts some batches into one entry.
+func (g *generator) send(s *shard, batches ...*batch) {
+	var w fsm.EntryWriter
+	for _, b := range batches {
 		w.Add(&b.Batch, b.sets)
-		batches = append(batches, b)
 	}
 	stamp := g.stamp(s)
 	if g.uses(lateStamps) {
@@ -72,12 +80,14 @@ func (g *generator) nextBatch(s *shard) *batch {
 	if len(g.batches) > 0 && g.uses(retries) {
 		return pick(g, g.batches...)
 	}
-	b := &batch{Batch: wire.Batch{Atomic: g.uses(atomicBatches), CallerID: pick[uint64](g, 0, 1, 1, 1, 1, 1, 2)}}
+	b := new(batch)
+	b.CallerID = pick[uint64](g, 0, 1, 1, 1, 1, 1, 2)
+	b.Atomic = g.uses(atomicBatches) && suits(wire.Take, g.targetFor(s, wire.Take).limits())
 	if g.uses(sessions) {
 		b.Session = g.nextSession()
 	}
 	requests := pick(g, 1, 1, 2, 2, 3, 5)
-	if g.uses(longBatches) {
+	if g.uses(longBatches) && (!b.Atomic || g.oneIn(4)) {
 		requests = 40 // more than a machine decodes at a time
 	}
 	allHaveIDs := b.Atomic && g.uses(requestIDs)
@@ -119,11 +129,14 @@ func (g *generator) learn(b *batch, encoded []byte) {
 		switch {
 		case result.Status == wire.StatusLeased:
 			g.leases = remember(g.leases, answered, 6)
+			g.spendFromMemory(answered[0], wire.FromLease)
 			g.holds = remember(g.holds, r, 8)
+		case r[0].Kind == wire.Sync && r[0].SpentAt != 0:
+			g.spendFromMemory(r[0], wire.FromSoft)
 		case result.Status == wire.StatusHeld:
 			g.holds = remember(g.holds, r, 8)
 		case result.Status == wire.StatusAllowed && r[0].Kind == wire.Take, result.Receipt != "" && g.oneIn(2):
-			g.charges = remember(g.charges, answered, 16)
+			g.charges = remember(g.charges, answered, keptCharges)
 		}
 	}
 }

@@ -21,10 +21,11 @@ type catalog struct {
 
 // namedPolicy is all that has existed under one name.
 type namedPolicy struct {
-	doc       api.Policy
-	deleted   bool
-	overrides map[string]*api.Override // by key
-	editions  []*edition               // the newest is the last
+	doc         api.Policy
+	deleted     bool
+	needsRepair bool                     // see repairPolicies
+	overrides   map[string]*api.Override // by key
+	editions    []*edition               // the newest is the last
 }
 
 // edition is a policy at one revision.
@@ -172,7 +173,16 @@ func (g *generator) editOverride() {
 	g.publish(p, []string{key})
 }
 
-// deletePolicy deletes a policy until its next edit.
+// repairPolicies soon replaces deleted policies and odd sets, because most operations with them only fail.
+func (g *generator) repairPolicies() {
+	for _, p := range g.policies {
+		if p.needsRepair && g.oneIn(5) {
+			p.deleted = false
+			g.publish(p, nil)
+		}
+	}
+}
+
 func (g *generator) deletePolicy() {
 	p := pick(g, g.policies...)
 	p.deleted = true
@@ -194,16 +204,24 @@ func (g *generator) resolve(p *namedPolicy) {
 	p.doc.Revision = g.revision
 	e := &edition{set: policy.Unknown(p.doc.Name), overrides: map[string]*policy.Set{}}
 	p.editions = remember(p.editions, e, 4)
+	p.needsRepair = p.deleted
 	if p.deleted {
 		return
+	}
+	perhapsOdd := func(s *policy.Set) *policy.Set {
+		if !g.uses(oddSets) {
+			return s
+		}
+		p.needsRepair = true
+		return g.odd(s)
 	}
 	format := g.format
 	if g.has(4) {
 		format = 4
 	}
-	e.set = g.perhapsOdd(policy.Resolve(&p.doc))
+	e.set = perhapsOdd(policy.Resolve(&p.doc))
 	for _, key := range slices.Sorted(maps.Keys(p.overrides)) {
-		e.overrides[key] = g.perhapsOdd(policy.ResolveOverride(p.doc, p.overrides[key], format))
+		e.overrides[key] = perhapsOdd(policy.ResolveOverride(p.doc, p.overrides[key], format))
 	}
 }
 

@@ -79,7 +79,7 @@ func (g *generator) createCluster(routes []api.SlotRange) {
 	g.shards, g.routes, g.version = nil, routes, 1
 	callerMemory := 0
 	if g.uses(fewCallerBytes) {
-		callerMemory = pick(g, 1000, 4000, 16000)
+		callerMemory = pick(g, 2000, 8000, 30000)
 	}
 	knowsTimeOfDay := !g.oneIn(20)
 	for _, r := range routes {
@@ -97,7 +97,7 @@ func (g *generator) createCluster(routes []api.SlotRange) {
 	if g.uses(littleMemory) {
 		g.limitMemory()
 	}
-	if g.has(4) && g.oneIn(2) {
+	if g.oneIn(2) {
 		g.setWebhook()
 	}
 }
@@ -113,6 +113,18 @@ func (g *generator) applyInto(s *shard, entry []byte, child int) []script.Fact {
 	s.index += pick[uint64](g, 1, 1, 1, 2) // Raft has entries of its own
 	g.lastEntry = entry
 	return g.play(script.Step{Action: script.Apply, Machine: s.machine, Index: s.index, Data: entry, Into: child})
+}
+
+// upgrade makes the cluster use a format. The shards switch with their next entries, so a backup may have both formats.
+func (g *generator) upgrade(format uint8) {
+	if format <= g.format {
+		return
+	}
+	g.format = format
+	if g.oneIn(3) {
+		g.tick()
+		g.saveBackup()
+	}
 }
 
 func (g *generator) fork() {
@@ -160,6 +172,9 @@ func (g *generator) limitMemory() {
 }
 
 func (g *generator) setWebhook() {
+	if g.format < 4 { // the entry would stop the shards
+		return
+	}
 	g.revision++
 	revision := pick(g, g.revision, g.revision, g.revision, 1)
 	seed := pick(g, 0, g.Uint64(), g.Uint64(), g.Uint64())
@@ -169,6 +184,9 @@ func (g *generator) setWebhook() {
 }
 
 func (g *generator) acknowledge() {
+	if g.format < 4 { // the entry would stop the shard
+		return
+	}
 	s := g.busyShard()
 	acks := []fsm.Ack{{Dropped: true}} // no warning has this id
 	for _, item := range g.player.Machine(s.machine).Outbox().All() {

@@ -19,7 +19,7 @@ func sometimes(percent int, format uint8) *feature {
 var (
 	fixedWindows   = sometimes(45, 1)
 	slidingWindows = sometimes(30, 1)
-	concurrency    = sometimes(12, 1)
+	concurrency    = sometimes(9, 1)
 	months         = sometimes(15, 1)
 	warnings       = sometimes(35, 1)
 	hugeAmounts    = sometimes(1, 1)
@@ -47,6 +47,21 @@ var (
 	plans          = sometimes(25, 4)
 )
 
+// The kinds of requests besides takes.
+var (
+	resets       = sometimes(1, 1)
+	unblocks     = sometimes(1, 4)
+	imports      = sometimes(2, 3)
+	voids        = sometimes(1, 4)
+	grants       = sometimes(5, 4)
+	syncs        = sometimes(4, 1)
+	leases       = sometimes(5, 1)
+	permits      = sometimes(5, 1)
+	reservations = sometimes(12, 1)
+	peeks        = sometimes(8, 1)
+	refunds      = sometimes(15, 1)
+)
+
 // The features of requests.
 var (
 	costs         = sometimes(15, 1)
@@ -55,14 +70,14 @@ var (
 	requestIDs    = sometimes(20, 1)
 	retries       = sometimes(8, 1)
 	invalidOps    = sometimes(2, 1)
-	strayKeys     = sometimes(3, 1)
+	strayKeys     = sometimes(2, 1)
 	freshKeys     = sometimes(4, 1)
 	wantsUsed     = sometimes(50, 3)
 	budgets       = sometimes(25, 4)
-	brokenBudgets = sometimes(3, 4)
+	brokenBudgets = sometimes(1, 4)
 	priority      = sometimes(25, 4)
 	rejects       = sometimes(20, 4)
-	extensions    = always(4) // receipts, and the other fields that need no feature of their own
+	extensions    = sometimes(90, 4) // receipts, and other fields without a feature of their own. No log leaves them out
 )
 
 // The features of batches and entries.
@@ -77,17 +92,62 @@ var (
 	fewCallerBytes = sometimes(15, 1)
 )
 
-// always returns a feature that no log leaves out.
-func always(format uint8) *feature { return sometimes(100, format) }
+// What happens between entries of operations.
+var (
+	edits           = sometimes(8, 1)
+	overrides       = sometimes(6, 1)
+	deletions       = sometimes(1, 1)
+	purges          = sometimes(1, 4)
+	ticks           = sometimes(5, 1)
+	clockJumps      = sometimes(2, 1)
+	gaps            = sometimes(1, 4)
+	memoryLimits    = sometimes(1, 1)
+	disownedSlots   = sometimes(1, 1)
+	webhooks        = sometimes(2, 4)
+	acks            = sometimes(3, 4)
+	forks           = sometimes(1, 4)
+	reloads         = sometimes(2, 1)
+	backups         = sometimes(1, 1)
+	restores        = sometimes(1, 1)
+	recoveries      = sometimes(1, 4)
+	damagedEntries  = sometimes(1, 1)
+	stalePeeks      = sometimes(15, 1)
+	listings        = sometimes(4, 1)
+	inspections     = sometimes(2, 1)
+	replays         = sometimes(10, 1)
+	forgedSnapshots = sometimes(1, 1)
+	openCaptures    = sometimes(2, 1)
+)
 
-func (g *generator) chooseFeatures() {
+// themes are groups of features whose rules depend on each other. Chance alone would rarely use all of them often.
+var themes = []struct {
+	name     string
+	features []*feature
+}{
+	{"anything", nil},
+	{"anything", nil},
+	{"debts", []*feature{credits, grants, voids, overdraws, reservations, refunds, keep, warnings}},
+	{"credits", []*feature{credits, grants, budgets, atomicBatches, waits, refunds, headroom, priority, overrides, plans}},
+	{"budgets", []*feature{budgets, reservations, permits, concurrency, refunds, peeks, overdraws, waits, requestIDs, retries}},
+	{"denials", []*feature{budgets, atomicBatches, blocks, actions, overrides, shadowLimits, shadowPolicies, warnings, keep}},
+	{"atomic batches", []*feature{atomicBatches, pools, waits, budgets, maxKeys, requestIDs, retries, edits, fixedWindows, keep}},
+	{"overflow", []*feature{littleMemory, maxKeys, fixedWindows, keep, leases, refunds, budgets, forks, backups, restores}},
+	{"usage from memory", []*feature{fixedWindows, keep, leases, syncs, refunds, resets, imports, gaps, backups, restores}},
+	{"edits", []*feature{edits, overrides, olderSets, listings, stalePeeks, reservations, waits, fixedWindows, keep}},
+}
+
+// chooseFeatures returns the name of the log's theme.
+func (g *generator) chooseFeatures() string {
 	g.percent = map[*feature]int{}
 	for _, f := range features {
 		g.percent[f] = min(f.percent*pick(g, 0, 0, 1, 1, 1, 1, 3), 85)
-		if f.percent == 100 {
-			g.percent[f] = 90
-		}
 	}
+	theme := pick(g, themes...)
+	for _, f := range theme.features {
+		g.percent[f] = min(f.percent*pick(g, 2, 3), 85)
+	}
+	g.percent[extensions] = extensions.percent
+	return theme.name
 }
 
 // uses decides whether to use a feature this time.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // mainTag is the tag of most keys. It is also the name of a policy, whose pool therefore has the same slot.
@@ -50,6 +51,8 @@ type target struct {
 	key    string
 }
 
+func (t target) limits() *policy.Set { return t.policy.newest().forKey(t.key) }
+
 func (t target) slot() uint16 { return t.policy.newest().set.Slot(t.key) }
 
 func (g *generator) randomTarget() target {
@@ -61,7 +64,7 @@ func (g *generator) randomTarget() target {
 
 // targetWhere returns a target that fits, if it finds one soon.
 func (g *generator) targetWhere(fits func(target) bool) (t target, ok bool) {
-	for range 8 {
+	for range 12 {
 		if t = g.randomTarget(); fits(t) {
 			return t, true
 		}

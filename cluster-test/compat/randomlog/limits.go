@@ -142,11 +142,8 @@ func (g *generator) edited(limits []api.Limit, names []string) []api.Limit {
 	return limits
 }
 
-// perhapsOdd usually returns s. Otherwise, it changes s in a way that the checks of a policy would reject.
-func (g *generator) perhapsOdd(s *policy.Set) *policy.Set {
-	if !g.uses(oddSets) {
-		return s
-	}
+// odd returns a copy of s with a change that the checks of a policy would reject.
+func (g *generator) odd(s *policy.Set) *policy.Set {
 	set := s.Clone()
 	pick(g, oddities...)(g, set, &set.Limits[g.IntN(len(set.Limits))])
 	return policy.NewSet(*set)

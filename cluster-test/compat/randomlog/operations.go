@@ -10,24 +10,32 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// newOp returns an operation on a bucket, which usually is in the shard and has limits that suit the kind.
+// newOp returns an operation on a bucket. Usually, the shard owns the bucket, and the kind changes if no limits suit it.
 func (g *generator) newOp(s *shard, kind wire.Kind) operation {
 	stray := g.uses(strayKeys)
-	t, _ := g.targetWhere(func(t target) bool {
-		return stray || g.shardOf(t.slot()) == s && suits(kind, t.policy.newest().forKey(t.key))
-	})
-	op := operation{Op: wire.Op{Kind: kind, Key: t.key}, target: t, set: g.editionOf(t.policy).forKey(t.key)}
-	if !stray && !suits(kind, op.set) {
-		op.Kind = wire.Take
-		if hasPermits(op.set) {
-			op.Kind = pick(g, wire.Acquire, wire.Reserve)
-		}
+	t := g.randomTarget()
+	if !stray {
+		t = g.targetFor(s, kind)
 	}
-	if kind == wire.Peek {
-		op.Kind = kind
+	op := operation{Op: wire.Op{Kind: kind, Key: t.key}, target: t, set: g.editionOf(t.policy).forKey(t.key)}
+	switch {
+	case stray || suits(kind, op.set):
+	case hasPermits(op.set):
+		op.Kind = pick(g, wire.Acquire, wire.Reserve)
+	default:
+		op.Kind = wire.Take
 	}
 	g.fill(&op)
 	return op
+}
+
+func (g *generator) targetFor(s *shard, kind wire.Kind) target {
+	isOwned := func(t target) bool { return g.shardOf(t.slot()) == s }
+	t, ok := g.targetWhere(func(t target) bool { return isOwned(t) && suits(kind, t.limits()) })
+	if !ok {
+		t, _ = g.targetWhere(isOwned)
+	}
+	return t
 }
 
 func hasPermits(set *policy.Set) bool {
@@ -42,7 +50,7 @@ func suits(kind wire.Kind, set *policy.Set) bool {
 	case wire.Take:
 		return !hasPermits(set)
 	case wire.Lease, wire.Sync:
-		return !hasPermits(set) && set.PoolLimits == 0
+		return !hasPermits(set) && set.PoolLimits == 0 && set.CreditLimit() < 0
 	case wire.AddCredits, wire.VoidCredits:
 		return set.CreditLimit() >= 0
 	}
@@ -54,7 +62,7 @@ func (g *generator) fill(op *operation) {
 	op.WantsReceipt = g.uses(extensions)
 	op.Priority = op.Kind.AllowsBudgets() && g.uses(priority)
 	if op.Kind.MovesTokensOfKey() {
-		op.Cost = g.cost()
+		op.Cost = g.costFor(op.set)
 	}
 	if op.Kind.MovesTokensOfKey() && op.Kind != wire.Lease && g.uses(requestIDs) {
 		op.RequestID = g.requestID()
@@ -110,6 +118,14 @@ func (g *generator) fillSync(op *operation) {
 }
 
 func (g *generator) cost() int64 { return g.amount(pick[int64](g, 1, 1, 3, 3, 6, 15)) }
+
+// costFor returns a cost that rarely exceeds the burst of a set.
+func (g *generator) costFor(set *policy.Set) int64 {
+	if g.oneIn(8) {
+		return g.cost()
+	}
+	return max(1, min(g.cost(), set.MinBurst-set.Headroom))
+}
 
 func (g *generator) perhapsCosts(set *policy.Set) wire.Costs {
 	if !g.uses(costs) {

@@ -35,17 +35,21 @@ func Generate(seed uint64) (log *Log) {
 
 	formats := pick(g, formatHistories...)
 	g.format, g.ignoresFormat = formats[0], g.oneIn(4)
-	g.log.Summary = fmt.Sprint("formats ", formats)
-	g.chooseFeatures()
+	theme := g.chooseFeatures()
+	g.log.Summary = fmt.Sprintf("formats %v, about %s", formats, theme)
 	g.chooseTimes()
 	g.chooseKeys()
 	g.createPolicies()
 	g.createCluster(g.randomRoutes())
 
 	rounds := pick(g, 100, 200, 300) / len(formats)
-	for _, g.format = range formats {
+	for _, format := range formats {
+		g.upgrade(format)
 		for range rounds {
 			g.round()
+			if g.oneIn(roundsPerFlood) {
+				g.flood()
+			}
 		}
 	}
 	g.readEverything()
@@ -76,6 +80,7 @@ type generator struct {
 // round lets time pass, perhaps changes something, and sends an entry of operations.
 func (g *generator) round() {
 	g.passTime()
+	g.repairPolicies()
 	for _, e := range events {
 		if g.uses(e.feature) {
 			e.happen(g)
@@ -93,27 +98,29 @@ var events = []struct {
 	*feature
 	happen func(*generator)
 }{
-	{sometimes(8, 1), (*generator).editPolicy},
-	{sometimes(6, 1), (*generator).editOverride},
-	{sometimes(1, 1), (*generator).deletePolicy},
-	{sometimes(1, 4), (*generator).purge},
-	{sometimes(5, 1), (*generator).tick},
-	{sometimes(2, 1), (*generator).setClock},
-	{sometimes(1, 4), (*generator).skipGap},
-	{sometimes(1, 1), (*generator).limitMemory},
-	{sometimes(1, 1), (*generator).disownSlots},
-	{sometimes(2, 4), (*generator).setWebhook},
-	{sometimes(3, 4), (*generator).acknowledge},
-	{sometimes(1, 4), (*generator).fork},
-	{sometimes(2, 1), (*generator).reload},
-	{sometimes(1, 1), (*generator).saveBackup},
-	{sometimes(1, 1), (*generator).restoreBackup},
-	{sometimes(1, 4), (*generator).recoverCluster},
-	{sometimes(1, 1), (*generator).applyDamagedEntry},
-	{sometimes(15, 1), (*generator).stalePeek},
-	{sometimes(4, 1), (*generator).list},
-	{sometimes(2, 1), (*generator).inspect},
-	{sometimes(10, 1), (*generator).replayTake},
+	{edits, (*generator).editPolicy},
+	{overrides, (*generator).editOverride},
+	{deletions, (*generator).deletePolicy},
+	{purges, (*generator).purge},
+	{ticks, (*generator).tick},
+	{clockJumps, (*generator).setClock},
+	{gaps, (*generator).skipGap},
+	{memoryLimits, (*generator).limitMemory},
+	{disownedSlots, (*generator).disownSlots},
+	{webhooks, (*generator).setWebhook},
+	{acks, (*generator).acknowledge},
+	{forks, (*generator).fork},
+	{reloads, (*generator).reload},
+	{backups, (*generator).saveBackup},
+	{restores, (*generator).restoreBackup},
+	{recoveries, (*generator).recoverCluster},
+	{damagedEntries, (*generator).applyDamagedEntry},
+	{forgedSnapshots, (*generator).loadForgedSnapshot},
+	{openCaptures, (*generator).capture},
+	{stalePeeks, (*generator).stalePeek},
+	{listings, (*generator).list},
+	{inspections, (*generator).inspect},
+	{replays, (*generator).replayTake},
 }
 
 // machinePanicked ends [Generate].

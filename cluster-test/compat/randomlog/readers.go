@@ -9,6 +9,10 @@ func (g *generator) snapshot(machine int) {
 	g.play(script.Step{Action: script.Snapshot, Machine: machine})
 }
 
+func (g *generator) capture() {
+	g.play(script.Step{Action: script.Capture, Machine: g.busyShard().machine})
+}
+
 func (g *generator) stalePeek() {
 	s := g.busyShard()
 	op := g.newOp(s, wire.Peek)
@@ -37,7 +41,7 @@ func (g *generator) inspectShard(s *shard) {
 
 func (g *generator) replayTake() {
 	t := g.randomTarget()
-	limits := &script.Policy{Set: t.policy.newest().forKey(t.key).Encoded}
+	limits := &script.Policy{Set: t.limits().Encoded}
 	g.play(script.Step{Action: script.ReplayTake, Policy: limits, Key: t.key, Cost: g.cost(), Stamp: uint64(g.wall)})
 }
 

@@ -50,6 +50,20 @@ func (g *generator) refundOfTake() request {
 	})
 }
 
+// spendFromMemory remembers a take that a process has decided from a lease, or has reported with a sync.
+func (g *generator) spendFromMemory(op operation, source wire.Source) {
+	charge := wire.Charge{Charged: true, Recorded: true, At: op.SpentAt}
+	if source == wire.FromLease {
+		charge, _ = op.Receipt.Charge() // without a receipt, it says that nothing was charged
+	}
+	charge.Source, charge.Cost = source, g.between(1, 3)
+	op.Op = wire.Op{Key: op.Key, Cost: charge.Cost}
+	if g.uses(extensions) {
+		op.Receipt = charge.Receipt(op.set.Policy, op.Key)
+	}
+	g.charges = remember(g.charges, request{op}, keptCharges)
+}
+
 // forge changes one field of a charge. Receipts are not signed, so a caller can do that.
 func (g *generator) forge(c *wire.Charge, op *operation) {
 	switch g.IntN(9) {

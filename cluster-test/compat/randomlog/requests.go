@@ -11,17 +11,17 @@ var kinds = []struct {
 	*feature
 	wire.Kind
 }{
-	{sometimes(1, 1), wire.Reset},
-	{sometimes(1, 4), wire.Unblock},
-	{sometimes(2, 3), wire.SetUsed},
-	{sometimes(1, 4), wire.VoidCredits},
-	{sometimes(5, 4), wire.AddCredits},
-	{sometimes(4, 1), wire.Sync},
-	{sometimes(5, 1), wire.Lease},
-	{sometimes(5, 1), wire.Acquire},
-	{sometimes(12, 1), wire.Reserve},
-	{sometimes(8, 1), wire.Peek},
-	{sometimes(15, 1), wire.Refund},
+	{resets, wire.Reset},
+	{unblocks, wire.Unblock},
+	{imports, wire.SetUsed},
+	{voids, wire.VoidCredits},
+	{grants, wire.AddCredits},
+	{syncs, wire.Sync},
+	{leases, wire.Lease},
+	{permits, wire.Acquire},
+	{reservations, wire.Reserve},
+	{peeks, wire.Peek},
+	{refunds, wire.Refund},
 }
 
 func (g *generator) randomKind() wire.Kind {
@@ -53,7 +53,8 @@ func (g *generator) nextRequest(s *shard, atomic bool) request {
 	if g.uses(invalidOps) {
 		g.spoil(&r[g.IntN(len(r))])
 	}
-	if r[0].RequestID != "" || r[0].Kind.MakesHold() {
+	hasID := r[0].RequestID != "" || r[0].Kind.MakesHold()
+	if hasID && r[0].set != nil {
 		g.retryable = remember(g.retryable, r, 10)
 	}
 	return r
@@ -80,9 +81,7 @@ func (g *generator) retry() request {
 
 // refreshLimits gives op the limits that its key has now.
 func (g *generator) refreshLimits(op *operation) {
-	if op.set != nil {
-		op.set = g.editionOf(op.policy).forKey(op.key)
-	}
+	op.set = g.editionOf(op.policy).forKey(op.key)
 }
 
 // withBudgets returns op as a request, which may have more budgets.
@@ -90,14 +89,18 @@ func (g *generator) withBudgets(op operation) request {
 	op.Budget = wire.Budget{}
 	r := request{op}
 	broken := g.uses(brokenBudgets)
-	isAllowed := op.Kind.AllowsBudgets() && op.set != nil && op.set.PoolLimits == 0
-	if !isAllowed && !broken || op.set == nil || !g.uses(budgets) {
+	isAllowed := op.Kind.AllowsBudgets() && op.set.PoolLimits == 0
+	if !isAllowed && !broken {
+		return r
+	}
+	if !g.uses(budgets) {
 		return r
 	}
 	op.Rejects, r[0].Rejects = false, false
 	fits := func(t target) bool {
 		isRepeated := slices.ContainsFunc(r, func(other operation) bool { return other.target == t })
-		return t.slot() == op.slot() && t.policy.newest().set.PoolLimits == 0 && !isRepeated
+		isSuitable := op.Kind != wire.Take || !hasPermits(t.limits()) || g.oneIn(10)
+		return t.slot() == op.slot() && t.limits().PoolLimits == 0 && isSuitable && !isRepeated
 	}
 	for range pick(g, 1, 1, 1, 2, 2, wire.MaxBudgets-1) {
 		t, ok := g.targetWhere(fits)

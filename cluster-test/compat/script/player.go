@@ -25,6 +25,7 @@ type machine struct {
 	*fsm.Machine
 	shard        uint32
 	callerMemory int
+	captures     []*fsm.Capture // that are open
 }
 
 // NewPlayer returns a player without machines.
@@ -73,8 +74,9 @@ func (p *Player) perform(s *Step) error {
 	case Apply:
 		return p.apply(m, s)
 	case Snapshot:
-		_, err := p.write(m.Capture())
-		return err
+		return p.snapshot(m)
+	case Capture:
+		m.captures = append(m.captures, m.Capture())
 	case Reload:
 		return p.copy(m.Capture(), m)
 	case Load:
@@ -107,13 +109,13 @@ func (p *Player) perform(s *Step) error {
 }
 
 func (p *Player) create(number int, shard uint32, callerMemory int) *machine {
-	return p.adopt(number, machine{fsm.New(shard, fsm.Options{CallerMemory: callerMemory}), shard, callerMemory})
+	return p.adopt(number, fsm.New(shard, fsm.Options{CallerMemory: callerMemory}), shard, callerMemory)
 }
 
-func (p *Player) adopt(number int, m machine) *machine {
+func (p *Player) adopt(number int, m *fsm.Machine, shard uint32, callerMemory int) *machine {
 	m.SetObserver(observer{p})
-	p.machines[number] = &m
-	return &m
+	p.machines[number] = &machine{Machine: m, shard: shard, callerMemory: callerMemory}
+	return p.machines[number]
 }
 
 func (p *Player) apply(m *machine, s *Step) error {
@@ -133,11 +135,19 @@ func (p *Player) apply(m *machine, s *Step) error {
 	p.addJSON("stats", m.Stats())
 	p.printf("must sync", "%t", fsm.MustSync(s.Data))
 	if f := applied.Forked; f != nil {
-		p.adopt(s.Into, machine{f.Machine, f.Child, m.callerMemory})
+		p.adopt(s.Into, f.Machine, f.Child, m.callerMemory)
 		p.addJSON("fork", f.Fork)
 		p.addJSON("stats of the child", f.Machine.Stats())
 	}
 	return nil
+}
+
+func (p *Player) snapshot(m *machine) (err error) {
+	for _, c := range append(m.captures, m.Capture()) {
+		_, err = p.write(c)
+	}
+	m.captures = nil
+	return err
 }
 
 // write reports the snapshot of a capture, and releases the capture.
@@ -179,7 +189,7 @@ func (p *Player) reassign(m *machine, s *Step) error {
 	children, err := m.Reassign(ShardsBySlot(s.Routes), s.Version)
 	p.addJSON("stats", m.Stats())
 	for _, shard := range slices.Sorted(maps.Keys(children)) {
-		child := p.adopt(s.Into+int(shard), machine{children[shard], shard, m.callerMemory})
+		child := p.adopt(s.Into+int(shard), children[shard], shard, m.callerMemory)
 		p.addJSON(fmt.Sprint("stats of child ", shard), child.Stats())
 	}
 	return err

@@ -17,6 +17,7 @@ const (
 	Create     Action = "create"     // Shard, CallerMemory
 	Apply      Action = "apply"      // Index, Data is the entry; a fork's child gets the number Into
 	Snapshot   Action = "snapshot"   // writes one
+	Capture    Action = "capture"    // stays open until the next Snapshot, which writes it first
 	Reload     Action = "reload"     // loads the machine's own snapshot
 	Load       Action = "load"       // Data is a snapshot
 	Copy       Action = "copy"       // loads a snapshot into a new machine with the number Into
