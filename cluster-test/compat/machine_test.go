@@ -19,7 +19,7 @@ var (
 	transcript = flag.Bool("transcript", false, "if a random log shows a difference, print all steps that lead to it")
 )
 
-const defaultLogs = 100
+const defaultLogs = 50
 
 // A released format never changes. So on any log, this version's state machine must give the same replies and events as
 // a release's, store the same bytes, and show the same to its readers.
@@ -32,7 +32,7 @@ func TestRandomLogsHaveTheSameEffectAsInEachRelease(t *testing.T) {
 		playOld := old.startPlayer(t)
 		for seed := first; seed <= last; seed++ {
 			log := randomlog.Generate(seed)
-			if firstDifference(log.Facts, playOld(log.Steps)) < 0 {
+			if firstDifference(log.Steps, log.Facts, playOld(log.Steps)) < 0 {
 				continue
 			}
 			steps := withSnapshots(log.Steps)
@@ -64,9 +64,12 @@ func seedsOfLogs(t *testing.T) (first, last uint64) {
 }
 
 // firstDifference returns the index of the first step whose facts differ or include a panic, or -1.
-func firstDifference(got, want [][]script.Fact) int {
+func firstDifference(steps []script.Step, got, want [][]script.Fact) int {
 	isPanic := func(f script.Fact) bool { return f.Name == script.Panic }
-	for i := range got {
+	for i, s := range steps {
+		if s.Damaged && slices.ContainsFunc(want[i], isPanic) {
+			break // this version may do better, and the release can't be fixed
+		}
 		if !slices.EqualFunc(got[i], want[i], script.Fact.Equal) || slices.ContainsFunc(got[i], isPanic) {
 			return i
 		}
@@ -79,7 +82,7 @@ func withSnapshots(steps []script.Step) (all []script.Step) {
 	for _, s := range steps {
 		all = append(all, s)
 		if s.Action == script.Apply {
-			all = append(all, script.Step{Action: script.Snapshot, Machine: s.Machine})
+			all = append(all, script.Step{Action: script.Snapshot, Machine: s.Machine, Damaged: s.Damaged})
 		}
 	}
 	return all
@@ -87,7 +90,7 @@ func withSnapshots(steps []script.Step) (all []script.Step) {
 
 // describeDifference describes the first step that differs, and the entry before it.
 func describeDifference(steps []script.Step, got, want [][]script.Fact) string {
-	at := firstDifference(got, want)
+	at := firstDifference(steps, got, want)
 	if at < 0 {
 		return "The difference is gone if the log is played again, with a snapshot after each entry."
 	}

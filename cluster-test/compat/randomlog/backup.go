@@ -3,6 +3,7 @@ package randomlog
 import (
 	"slices"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/compat/script"
 	"github.com/rlstore/rlstore/fsm"
 )
@@ -54,7 +55,7 @@ func (g *generator) restoreBackup() {
 	}
 	if g.oneIn(5) { // it must have no effect
 		s := g.busyShard()
-		g.apply(s, fsm.EncodeRestoreEnd(g.stamp(s), id, true))
+		g.apply(s, fsm.EncodeRestoreEnd(g.stamp(s), pick(g, id, 0), true))
 	}
 }
 
@@ -83,7 +84,16 @@ func (g *generator) meanwhile() {
 	g.wait(pick(g, g.pace, g.unit, 3*g.unit))
 	g.sendOperations(g.busyShard())
 	g.inspect()
-	pick(g, g.reload, g.fork, g.tick)()
+	pick(g, g.reload, g.forkCopy, g.tick)()
+}
+
+// forkCopy forks only a copy of a shard. Nodes don't fork during a restore, because both sides would get all its keys.
+func (g *generator) forkCopy() {
+	s, child := g.copyOfShard(), g.newMachine()
+	fork := fsm.Fork{Version: g.version + 1, Child: maxShards + 1, To: api.Slot(g.busyKey())}
+	if !failed(g.applyInto(s, fsm.EncodeFork(g.stamp(s), fork), child)) {
+		g.snapshot(child)
+	}
 }
 
 // recoverCluster stops all shards for a while, and continues with a slot map that may have a shard more.

@@ -9,7 +9,10 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-const keptCharges = 16
+const (
+	keptCharges = 16
+	keptHolds   = 8
+)
 
 // callers has what the callers of a log remember.
 type callers struct {
@@ -126,18 +129,28 @@ func (g *generator) learn(b *batch, encoded []byte) {
 			_, _ = reply.Next(&result) // the comparison shows if a reply is malformed
 			op.Receipt = result.Receipt
 		})
-		switch {
-		case result.Status == wire.StatusLeased:
-			g.leases = remember(g.leases, answered, 6)
-			g.spendFromMemory(answered[0], wire.FromLease)
-			g.holds = remember(g.holds, r, 8)
-		case r[0].Kind == wire.Sync && r[0].SpentAt != 0:
-			g.spendFromMemory(r[0], wire.FromSoft)
-		case result.Status == wire.StatusHeld:
-			g.holds = remember(g.holds, r, 8)
-		case result.Status == wire.StatusAllowed && r[0].Kind == wire.Take, result.Receipt != "" && g.oneIn(2):
-			g.charges = remember(g.charges, answered, keptCharges)
+		if result.Status != wire.StatusError {
+			g.learnFrom(answered, &result)
 		}
+	}
+}
+
+// learnFrom gets a request whose operations have the receipts of their results, and the last of these results.
+func (g *generator) learnFrom(r request, result *wire.Result) {
+	op := r[0]
+	switch {
+	case op.Kind == wire.Lease && result.Status == wire.StatusLeased:
+		g.holds = remember(g.holds, r, keptHolds)
+		g.leases = remember(g.leases, r, keptHolds)
+		g.spendFromMemory(op, wire.FromLease)
+	case op.Kind.MakesHold() && result.Status == wire.StatusHeld:
+		g.holds = remember(g.holds, r, keptHolds)
+	case op.Kind == wire.Sync && op.SpentAt != 0:
+		g.spendFromMemory(op, wire.FromSoft)
+	case op.Kind == wire.Take && result.Status == wire.StatusAllowed:
+		g.charges = remember(g.charges, r, keptCharges)
+	case op.set != nil && result.Receipt != "" && g.oneIn(2): // an overdraw, or a receipt for nothing
+		g.charges = remember(g.charges, r, keptCharges)
 	}
 }
 

@@ -76,6 +76,11 @@ func (g *generator) createPolicies() {
 
 func (g *generator) randomPolicy(name string) api.Policy {
 	doc := policy.New(name)
+	if g.uses(simplePolicies) {
+		doc.Limits = []api.Limit{{Name: limitNames[0], Algorithm: api.AlgorithmTokenBucket, Per: g.period()}}
+		g.chooseAmounts(&doc.Limits[0])
+		return doc
+	}
 	doc.Limits = g.randomLimits(limitNames)
 	if g.uses(credits) {
 		doc.Limits = g.withCredits(doc.Limits)

@@ -17,6 +17,7 @@ type cluster struct {
 	routes   []api.SlotRange
 	version  uint64 // of routes
 	machines int    // the highest number that the script has given to a machine
+	lastCopy int    // the machine that copyOfShard has made
 
 	backup []int // the machines of the last backup
 }

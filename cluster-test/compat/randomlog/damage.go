@@ -16,6 +16,7 @@ func (g *generator) copyOfShard() *shard {
 	original := g.busyShard()
 	s := *original
 	s.machine = g.newMachine()
+	g.lastCopy = s.machine
 	g.play(script.Step{Action: script.Copy, Machine: original.machine, Into: s.machine})
 	return &s
 }

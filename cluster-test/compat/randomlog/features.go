@@ -17,6 +17,7 @@ func sometimes(percent int, format uint8) *feature {
 
 // The features of limits.
 var (
+	severalLimits  = sometimes(70, 1)
 	fixedWindows   = sometimes(45, 1)
 	slidingWindows = sometimes(30, 1)
 	concurrency    = sometimes(9, 1)
@@ -33,6 +34,7 @@ var (
 
 // The features of policies and overrides.
 var (
+	simplePolicies = sometimes(12, 1)
 	pools          = sometimes(20, 1)
 	maxKeys        = sometimes(15, 1)
 	shadowPolicies = sometimes(12, 1)
@@ -74,7 +76,7 @@ var (
 	freshKeys     = sometimes(4, 1)
 	wantsUsed     = sometimes(50, 3)
 	budgets       = sometimes(25, 4)
-	brokenBudgets = sometimes(1, 4)
+	brokenBudgets = sometimes(2, 4)
 	priority      = sometimes(25, 4)
 	rejects       = sometimes(20, 4)
 	extensions    = sometimes(90, 4) // receipts, and other fields without a feature of their own. No log leaves them out
@@ -118,37 +120,6 @@ var (
 	forgedSnapshots = sometimes(1, 1)
 	openCaptures    = sometimes(2, 1)
 )
-
-// themes are groups of features whose rules depend on each other. Chance alone would rarely use all of them often.
-var themes = []struct {
-	name     string
-	features []*feature
-}{
-	{"anything", nil},
-	{"anything", nil},
-	{"debts", []*feature{credits, grants, voids, overdraws, reservations, refunds, keep, warnings}},
-	{"credits", []*feature{credits, grants, budgets, atomicBatches, waits, refunds, headroom, priority, overrides, plans}},
-	{"budgets", []*feature{budgets, reservations, permits, concurrency, refunds, peeks, overdraws, waits, requestIDs, retries}},
-	{"denials", []*feature{budgets, atomicBatches, blocks, actions, overrides, shadowLimits, shadowPolicies, warnings, keep}},
-	{"atomic batches", []*feature{atomicBatches, pools, waits, budgets, maxKeys, requestIDs, retries, edits, fixedWindows, keep}},
-	{"overflow", []*feature{littleMemory, maxKeys, fixedWindows, keep, leases, refunds, budgets, forks, backups, restores}},
-	{"usage from memory", []*feature{fixedWindows, keep, leases, syncs, refunds, resets, imports, gaps, backups, restores}},
-	{"edits", []*feature{edits, overrides, olderSets, listings, stalePeeks, reservations, waits, fixedWindows, keep}},
-}
-
-// chooseFeatures returns the name of the log's theme.
-func (g *generator) chooseFeatures() string {
-	g.percent = map[*feature]int{}
-	for _, f := range features {
-		g.percent[f] = min(f.percent*pick(g, 0, 0, 1, 1, 1, 1, 3), 85)
-	}
-	theme := pick(g, themes...)
-	for _, f := range theme.features {
-		g.percent[f] = min(f.percent*pick(g, 2, 3), 85)
-	}
-	g.percent[extensions] = extensions.percent
-	return theme.name
-}
 
 // uses decides whether to use a feature this time.
 func (g *generator) uses(f *feature) bool {

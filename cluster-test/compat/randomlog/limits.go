@@ -16,7 +16,11 @@ var (
 )
 
 func (g *generator) randomLimits(names []string) (limits []api.Limit) {
-	for _, name := range names[:min(len(names), pick(g, 1, 1, 1, 2, 2, 3))] {
+	count := 1
+	if g.uses(severalLimits) {
+		count = min(len(names), pick(g, 2, 2, 3))
+	}
+	for _, name := range names[:count] {
 		limits = append(limits, g.randomLimit(name))
 	}
 	return limits

@@ -176,6 +176,9 @@ func (g *generator) newHold(op *operation) *wire.HoldArgs {
 	binary.BigEndian.PutUint32(random[:], g.Uint32())
 	binary.BigEndian.PutUint32(random[10:], uint32(g.lastID))
 	hold := &wire.HoldArgs{ID: wire.NewHoldID(op.Key, random).WithSlot(op.set.Slot(op.Key)), TTLMS: g.lifetimeMS()}
+	if len(g.holds) > 0 && g.uses(invalidOps) {
+		hold.ID = pick(g, g.holds...)[0].Hold.ID
+	}
 	if op.Kind == wire.Reserve {
 		hold.CancelOnExpiry, hold.NoPermit = g.oneIn(2), g.oneIn(20)
 	}
@@ -197,13 +200,11 @@ func (g *generator) actOnHold() operation {
 		g.holds = slices.Delete(g.holds, i, i+1)
 	}
 	kind := creator.Kind
-	if !kind.MakesHold() || g.oneIn(12) {
+	if g.oneIn(12) {
 		kind = pick(g, wire.Reserve, wire.Acquire)
 	}
 	op := wire.Op{Kind: pick(g, holdActions[kind]...), Hold: new(wire.HoldArgs), WantsReceipt: g.uses(extensions)}
-	if creator.Hold != nil {
-		op.Hold.ID = creator.Hold.ID
-	}
+	op.Hold.ID = creator.Hold.ID
 	switch op.Kind {
 	case wire.RenewPermit, wire.RenewReservation:
 		op.Hold.TTLMS = g.lifetimeMS()

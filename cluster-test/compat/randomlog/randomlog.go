@@ -128,6 +128,7 @@ type machinePanicked struct{}
 
 // play adds a step to the log.
 func (g *generator) play(s script.Step) []script.Fact {
+	s.Damaged = s.Machine != 0 && s.Machine == g.lastCopy
 	facts := g.player.Play(&s)
 	g.log.Steps = append(g.log.Steps, s)
 	g.log.Facts = append(g.log.Facts, facts)

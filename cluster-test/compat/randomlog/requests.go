@@ -104,7 +104,7 @@ func (g *generator) withBudgets(op operation) request {
 	}
 	for range pick(g, 1, 1, 1, 2, 2, wire.MaxBudgets-1) {
 		t, ok := g.targetWhere(fits)
-		if ok || broken {
+		if ok || broken && g.oneIn(3) {
 			op.target, op.Key = t, t.key
 			g.refreshLimits(&op)
 			r = append(r, op)
@@ -117,7 +117,24 @@ func (g *generator) withBudgets(op operation) request {
 		r[i].Budget = wire.Budget{Index: uint8(i), Count: uint8(len(r))}
 	}
 	if broken {
-		return pick(g, r, r, r[1:], r[:len(r)-1])
+		return g.breakBudgets(r)
+	}
+	return r
+}
+
+// breakBudgets may remove a budget, or make the last one ask for something else.
+func (g *generator) breakBudgets(r request) request {
+	last := &r[len(r)-1]
+	switch g.IntN(8) {
+	case 0:
+		return r[1:]
+	case 1:
+		return r[:len(r)-1]
+	case 2, 3:
+		last.Cost++
+	case 4, 5:
+		last.Op = wire.Op{Kind: last.Kind, Key: last.Key, Budget: last.Budget}
+		g.fill(last)
 	}
 	return r
 }

@@ -37,6 +37,7 @@ type Step struct {
 	Action  Action
 	Machine int // a number that the script has chosen
 	Into    int
+	Damaged bool // the machine is a copy that may have got damaged or forged data
 
 	Shard        uint32
 	CallerMemory int
