@@ -7,7 +7,9 @@ import (
 
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -35,24 +37,24 @@ func EncodeRestoreEnd(stamp, id uint64, replace bool) []byte {
 	return header.Seal(e, stamp)
 }
 
-// restoreState tracks restores from a backup.
-type restoreState struct {
-	lastFinished uint64 // id of the last restore that replaced the buckets
-	id           uint64 // id of the restore in progress, or 0
-	chunks       [][]byte
+// pendingRestore is a restore from a backup that hasn't ended.
+type pendingRestore struct {
+	id     uint64 // 0 if there is none
+	chunks [][]byte
 }
 
-// addChunk applies an entry made by [EncodeRestoreChunk].
-func (rs *restoreState) addChunk(body []byte) error {
+// addChunk applies an entry made by [EncodeRestoreChunk]. lastFinished is the id of the last restore that replaced the
+// buckets.
+func (p *pendingRestore) addChunk(body []byte, lastFinished uint64) error {
 	r := codec.NewReader(body)
 	id, number := r.Uvarint(), r.Uvarint()
 	switch {
 	case r.Err() != nil:
 		return codec.ErrMalformed
-	case number == 0 && id > max(rs.id, rs.lastFinished):
-		rs.id, rs.chunks = id, nil
-	case number == uint64(len(rs.chunks))+1 && id == rs.id:
-		rs.chunks = append(rs.chunks, bytes.Clone(r.Rest()))
+	case number == 0 && id > max(p.id, lastFinished):
+		*p = pendingRestore{id: id}
+	case number == uint64(len(p.chunks))+1 && id == p.id:
+		p.chunks = append(p.chunks, bytes.Clone(r.Rest()))
 	}
 	return nil
 }
@@ -66,48 +68,51 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 		return err
 	}
 	chunks := m.restore.chunks
-	m.restore.id, m.restore.chunks = 0, nil
+	m.restore = pendingRestore{}
 	if !replace {
 		return nil
 	}
-	m.restore.lastFinished = id
+	facts := m.store.Facts
+	facts.LastRestore = id
+	clear(facts.Cursors[:])
+
 	sr := snapshotReader{state: m.newState()}
-	start := m.moment().ShiftTo(m.stamp - m.timeSince(chunks))
-	sr.state.stamp = start.Stamp
+	start := facts.Now().ShiftTo(facts.Stamp - timeSince(chunks, &facts))
+	sr.state.store.Stamp = start.Stamp
 	for _, chunk := range chunks {
 		if err := sr.readChunk(chunk, start.Wall); err != nil {
 			return err
 		}
 	}
-	sr.state.metadata = m.metadata
+	st := &sr.state
+	st.store.Facts, st.webhook, st.restore = facts, m.webhook, pendingRestore{}
 	sr.keepOutbox(m.outbox)
-	sr.state.sweepCursor, sr.state.parkedCursor = 0, 0
-	if m.format >= 4 {
-		sr.state.erased = sr.state.erased.restoredAt(m.moment().Wall)
+	if formats.ErasedSpans.In(facts.Format) {
+		st.books.Erased = st.books.Erased.RestoredAt(facts.Now().Wall)
 	}
-	sr.state.upgrade()
-	m.state = sr.state
+	st.upgrade()
+	m.state = *st
 	return nil
 }
 
-// timeSince returns how many nanoseconds the state in the chunks has to catch up. In formats 1 to 3, it stood still.
-func (m *Machine) timeSince(chunks [][]byte) uint64 {
-	if m.format < 4 {
+// timeSince returns how many nanoseconds the state in the chunks has to catch up with a shard.
+func timeSince(chunks [][]byte, shard *store.Facts) uint64 {
+	if !formats.TimelyRestores.In(shard.Format) {
 		return 0
 	}
-	since := m.stamp // cluster time has no earlier moments
+	since := shard.Stamp // cluster time has no earlier moments
 	for _, chunk := range chunks {
-		var sr snapshotReader
-		if _, saved, err := sr.openChunk(chunk); err == nil { // readChunk reports the error
-			since = min(since, uint64(max(0, m.moment().Wall-saved)))
+		if _, saved, err := openChunk(chunk); err == nil { // readChunk reports the error
+			since = min(since, uint64(max(0, shard.Now().Wall-saved)))
 		}
 	}
 	return since
 }
 
 // openChunk reads the first record of a chunk, and returns the chunk's time of day.
-func (sr *snapshotReader) openChunk(chunk []byte) (in *snapshot.Reader, wall int64, err error) {
-	if in, err = snapshot.NewReader(bytes.NewReader(chunk)); err != nil {
+func openChunk(chunk []byte) (in *snapshot.Reader, wall int64, err error) {
+	in, err = snapshot.NewReader(bytes.NewReader(chunk))
+	if err != nil {
 		return nil, 0, err
 	}
 	h := in.Header()
@@ -118,36 +123,20 @@ func (sr *snapshotReader) openChunk(chunk []byte) (in *snapshot.Reader, wall int
 	if err != nil || typ != recMeta {
 		return nil, 0, errors.Join(err, errors.New("a chunk doesn't begin with its time"))
 	}
-	err = sr.readRecord(typ, meta)
-	return in, momentAt(h.TimeNS, sr.state.wallOffset).Wall, err
+	facts := store.Facts{Stamp: h.TimeNS}
+	err = readMeta(codec.NewReader(meta), &facts)
+	return in, facts.Now().Wall, err
 }
 
 // readChunk adds one chunk of a backup to the new state. wall is the time of day at the state's stamp.
 func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
-	in, saved, err := sr.openChunk(chunk)
+	in, saved, err := openChunk(chunk)
 	if err != nil {
 		return err
 	}
 	// A reservation must not give back tokens to a window that began after the backup was saved.
 	sr.backupAge = uint64(max(0, wall-saved))
-	sr.sets, sr.ledger = nil, ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.stamp, Merge: true}
+	sr.store = store.Reader{Store: sr.state.store}
+	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.store.Stamp, Merge: true}
 	return in.Each(sr.readRecord)
-}
-
-// mergeOverflow handles an overflow bucket that an earlier chunk has already stored. b replaces it and keeps the
-// lower of the two levels for each limit.
-func (st *state) mergeOverflow(b *bucket) {
-	b.place = st.findRecord(b.set, b.key, b.place.Hash)
-	var old bucket
-	if !b.place.Found || old.unpack(st.table.Get(b.place), &st.sets, st.stamp) != Intact {
-		return
-	}
-	if old.set.format != b.set.format { // the backup was saved while the shards switched formats
-		return
-	}
-	for i := range b.set.limits {
-		if lim := &b.set.limits[i]; lim.Left(old.levels[i], b.at.Stamp) < lim.Left(b.levels[i], b.at.Stamp) {
-			b.levels[i] = old.levels[i]
-		}
-	}
 }

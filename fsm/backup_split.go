@@ -6,9 +6,14 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/outbox"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -17,7 +22,7 @@ import (
 const chunkBytes = 256 << 10
 
 // Split distributes the buckets and holds of a backed-up shard among the shards of another cluster. It
-// passes them to send in chunks for [EncodeRestoreChunk]. routes maps each slot to its new shard.
+// passes them to send in chunks for [EncodeRestoreChunk]. routes maps each slot to its new shard; see divide.go.
 //
 // The shards of the other cluster have their own cluster times. So Split advances every bucket to the shard's
 // stamp, which [Machine.PassTime] has brought to the present, and the restore resumes from there:
@@ -29,210 +34,182 @@ const chunkBytes = 256 << 10
 //   - A reservation keeps its age. If that puts it in an earlier window, it refunds nothing.
 //   - A lease stays, so that its holder can report it. Before format 4, and for an overflow bucket, its tokens count as
 //     spent.
-//   - An overflow bucket goes to every shard whose keys may have used it. Of those
-//     with the same number, the emptiest counts.
+//   - Of the overflow buckets with the same number that a shard gets, the emptiest counts.
 //   - Rows of usage stay as they are. Those for overflow are added up in one shard.
-//   - Every shard learns which time the restore erases; see erased.go.
+//   - Every shard learns which time the restore erases; see erased.go in package books.
 func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	s := splitter{from: m, send: send}
+	to := &backupHeirs{from: &m.state, send: send, chunks: make([]chunk, slices.Max(routes[:])+1)}
+	for shard := range to.chunks {
+		to.chunks[shard] = to.newChunk()
+	}
+	erased := m.books.ErasedBetween(m.store.Now().Wall, books.UntilRestored)
 	for _, shard := range routes {
-		for int(shard) >= len(s.chunks) {
-			s.chunks = append(s.chunks, s.newChunk())
+		to.chunks[shard].books.Erased = erased
+	}
+	if err := m.divide(routes, to); err != nil {
+		return err
+	}
+	for shard := range to.chunks {
+		if err := to.flush(uint32(shard)); err != nil {
+			return err
 		}
 	}
-	s.setBytes = make([]int, len(s.chunks))
-	erased := m.erasedBetween(m.moment().Wall, untilRestored)
-	for _, shard := range routes {
-		s.chunks[shard].erased = erased
+	return nil
+}
+
+// backupHeirs copies the parts of a backed-up shard into chunks, and sends each when it is full.
+type backupHeirs struct {
+	from   *state
+	chunks []chunk // by shard
+	send   func(shard uint32, chunk []byte) error
+}
+
+// chunk collects what a shard gets next.
+type chunk struct {
+	*Machine
+	setBytes int // the size of its encoded sets
+}
+
+// newChunk returns an empty chunk with the same format and time as the source.
+func (to *backupHeirs) newChunk() chunk {
+	from, m := to.from.store, New(0, Options{})
+	m.store.Facts = store.Facts{Format: from.Format, Stamp: from.Stamp, WallOffset: from.WallOffset}
+	m.store.TagsOverflowed = from.TagsOverflowed
+	return chunk{Machine: m}
+}
+
+// adopt returns the chunk's copy of a set.
+func (c *chunk) adopt(s *bucket.Set) *bucket.Set {
+	s, isNew := c.store.Sets.Adopt(s)
+	if isNew {
+		c.setBytes += len(s.Encoded)
 	}
-	for _, parked := range [...]bool{false, true} {
-		for stripe := range table.Stripes {
-			for rec := range m.tableOf(parked).Stripe(stripe).Records {
-				if err := s.addBucket(routes, rec, parked); err != nil {
-					return err
-				}
+	return s
+}
+
+func (to *backupHeirs) takeRecords(shelf store.Shelf, shardsOf func(*bucket.Set, string) []uint32) error {
+	from := to.from.store
+	var b bucket.Bucket
+	for s, rec := range from.All(shelf) {
+		if from.Unpack(&b, rec) != store.Intact {
+			continue // the key gets a fresh bucket
+		}
+		b.Key = rec.Key()
+		to.bringToPresent(shelf, &b)
+		for i, shard := range shardsOf(s, b.Key) {
+			err := to.put(shard, shelf, &b)
+			if err == nil && i > 0 && formats.Splits.In(from.Format) {
+				err = to.put(shard, shelf, store.BaselineOf(&b))
+			}
+			if err != nil {
+				return err
 			}
 		}
 	}
-	if err := s.addLedger(routes); err != nil {
-		return err
-	}
-	if err := s.addOutbox(routes); err != nil {
-		return err
-	}
-	for _, h := range sortedByID(m.holds.All()) {
-		if h.kind == wire.Lease && m.format < 4 {
-			continue
-		}
-		if err := s.addHold(routes[h.ID.Slot()], h); err != nil {
-			return err
-		}
-	}
-	settled := m.settled.Capture()
-	for h := range settled.All {
-		slot := h.ID.Slot() % api.Slots // a backup can be forged
-		if m.owned.version > 1 && !m.owned.has(slot) {
-			continue // a fork has given it to both sides
-		}
-		shard := routes[slot]
-		s.chunks[shard].settled.Add(*h)
-		if err := s.flushIfFull(shard); err != nil {
-			return err
-		}
-	}
-	for shard := range s.chunks {
-		if err := s.flush(uint32(shard)); err != nil {
-			return err
-		}
-	}
 	return nil
 }
 
-// splitter holds the state of one call to [Machine.Split].
-type splitter struct {
-	from     *Machine
-	chunks   []*Machine // by shard; the first is unused
-	setBytes []int      // by shard: the size of the limit sets in its chunk
-	send     func(shard uint32, chunk []byte) error
-}
-
-// newChunk returns an empty machine with the same format and time as the source.
-func (s *splitter) newChunk() *Machine {
-	chunk := New(0, Options{})
-	chunk.format, chunk.stamp, chunk.wallOffset = s.from.format, s.from.stamp, s.from.wallOffset
-	chunk.tagsOverflowed = s.from.tagsOverflowed
-	return chunk
-}
-
-// addBucket copies a bucket to the chunk for its new shard.
-func (s *splitter) addBucket(routes *[api.Slots]uint32, rec table.Record, parked bool) error {
-	m, b := s.from, bucket{key: rec.Key(), parked: parked}
-	if b.unpack(rec, &m.sets, m.stamp) != Intact {
-		return nil // corrupt, so the key gets a fresh bucket
+// bringToPresent advances a record that was just unpacked to the stamp of its shard.
+func (to *backupHeirs) bringToPresent(shelf store.Shelf, b *bucket.Bucket) {
+	from := to.from.store
+	switch {
+	case b.Set.IsTally:
+		b.At.Stamp = from.Stamp
+	case shelf == store.Parked:
+		b.Advance(from.Now())
+	default:
+		from.Advance(b, from.Now())
+		for i := range b.Set.Limits {
+			if l := &b.Set.Limits[i]; l.Algorithm == algorithm.WeightedWindow {
+				l.MergeWeighted(&b.Levels[i], b.At.Stamp)
+			}
+		}
 	}
-	if isBaseline(b.key) {
+}
+
+func (to *backupHeirs) put(shard uint32, shelf store.Shelf, b *bucket.Bucket) error {
+	c := &to.chunks[shard]
+	copied := *b
+	copied.Set, copied.Place = c.adopt(b.Set), table.Place{Hash: b.Set.BucketHashOf(b.Key)}
+	c.store.PutRecord(shelf, &copied)
+	return to.flushIfFull(shard)
+}
+
+func (to *backupHeirs) takeLedger(shardOf func(ledger.Account, string) uint32) error {
+	var shard uint32
+	choose := func(a ledger.Account, key string) *ledger.Ledger {
+		shard = shardOf(a, key)
+		return to.chunks[shard].ledger
+	}
+	return to.from.ledger.CopyTo(choose, func() error { return to.flushIfFull(shard) })
+}
+
+func (to *backupHeirs) takeWarning(shard uint32, it outbox.Item) error {
+	to.chunks[shard].enqueue(it.Message)
+	return to.flushIfFull(shard)
+}
+
+func (to *backupHeirs) takeHold(shard uint32, old *bucket.Hold) error {
+	from := to.from.store
+	if old.Kind == wire.Lease && !formats.TimelyRestores.In(from.Format) {
 		return nil
 	}
-	keyHash, slot := b.set.keyHashAndSlot(b.key)
-	if account, hidden := m.hiddenAccount(b.set); hidden {
-		slot = slotIn(account, b.key)
+	c, h := &to.chunks[shard], *old
+	h.Set = c.adopt(old.Set)
+	h.Expires = max(h.Expires, from.Stamp)
+	h.CreatedAt = from.Stamp - ageInBackup(old, from.Stamp) // may be before cluster time began
+	c.store.AddHold(&h)
+	if h.Role == holds.Lease && store.IsOverflowKey(h.Key) { // the buckets of all shards are merged
+		c.store.EndLease(&h)
 	}
-	b.place.Hash = b.set.bucketHash(keyHash)
-	if b.set.tally != nil {
-		b.at.Stamp = m.stamp
-		return s.put(routes[slot], b)
-	}
-	if parked {
-		b.advance(m.moment())
-		return s.put(routes[slot], b)
-	}
-	m.advanceThroughExpiries(&b)
-	for i := range b.set.limits {
-		if l, v := &b.set.limits[i], &b.levels[i]; l.Algorithm == algorithm.WeightedWindow {
-			l.MergeWeighted(v, b.at.Stamp)
-		}
-	}
-	if !isOverflowKey(b.key) || b.set.pooled {
-		return s.put(routes[slot], b)
-	}
-	first, last := m.overflowSlots(b.key)
-	shards := slices.Compact(slices.Clone(routes[first : last+1]))
-	slices.Sort(shards)
-	for _, shard := range slices.Compact(shards) {
-		err := s.put(shard, b)
-		if err == nil && shard != routes[first] && m.format >= 4 {
-			err = s.put(shard, b.baseline())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return to.flushIfFull(shard)
 }
 
-// addLedger copies the records of the ledger to the chunks for their new shards.
-func (s *splitter) addLedger(routes *[api.Slots]uint32) error {
-	var shard uint32
-	return s.from.ledger.CopyTo(func(a ledger.Account, key string) *ledger.Ledger {
-		shard = routes[slotIn(a, key)]
-		return s.chunks[shard].ledger
-	}, func() error { return s.flushIfFull(shard) })
-}
-
-// slotIn returns the slot of a key in an account.
-func slotIn(a ledger.Account, key string) uint16 {
-	if a.Pooled {
-		key = poolWarningKey(a.Policy)
-	}
-	return api.Slot(key)
-}
-
-func (s *splitter) put(shard uint32, b bucket) (err error) {
-	chunk := s.chunks[shard]
-	if b.set, err = s.intern(shard, b.set); err != nil {
-		return err
-	}
-	chunk.putRecord(&b)
-	return s.flushIfFull(shard)
-}
-
-// addHold copies a hold to the chunk for a shard.
-func (s *splitter) addHold(shard uint32, old *hold) (err error) {
-	chunk, h := s.chunks[shard], *old
-	if h.set, err = s.intern(shard, old.set); err != nil {
-		return err
-	}
-	h.Expires = max(h.Expires, s.from.stamp)
-	age := s.from.stamp - h.createdAt
-	for _, l := range old.set.current().limits {
-		// Only a fraction of a charge to the previous window still counts as used. Backdate the hold, so that
-		// settling it refunds nothing.
-		if l.Algorithm == algorithm.WeightedWindow && s.from.stamp/l.Per != old.createdAt/l.Per {
+// ageInBackup returns the nanoseconds since a hold was made. But in a weighted window, only a fraction of a charge to the
+// previous window still counts as used. Such a hold is backdated, so that settling it refunds nothing.
+func ageInBackup(h *bucket.Hold, now uint64) uint64 {
+	age := now - h.CreatedAt
+	for _, l := range h.Set.Current().Limits {
+		if l.Algorithm == algorithm.WeightedWindow && now/l.Per != h.CreatedAt/l.Per {
 			age = max(age, 2*l.Per)
 		}
 	}
-	h.createdAt = s.from.stamp - age // may be before cluster time began
-	chunk.addHold(&h)
-	if h.Role == holds.Lease && isOverflowKey(h.Key) { // the buckets of all shards are merged
-		chunk.endLease(&h)
-	}
-	return s.flushIfFull(shard)
+	return age
 }
 
-// intern returns the copy of set that belongs to the shard's chunk.
-func (s *splitter) intern(shard uint32, set *limitSet) (*limitSet, error) {
-	sets := &s.chunks[shard].sets
-	if sets.byBytes[set.key()] == nil {
-		s.setBytes[shard] += len(set.encoded)
+func (to *backupHeirs) takeSettled(shard uint32, h *holds.Settled) error {
+	owned := &to.from.store.Owned
+	if hasForked := owned.Version > 1; hasForked && !owned.Has(slotOfSettled(h)) {
+		return nil // the fork has given it to both sides
 	}
-	e, err := sets.intern(string(set.encoded), set.format)
-	return e.set, err
+	to.chunks[shard].decider.Settled.Add(*h)
+	return to.flushIfFull(shard)
 }
 
-func (s *splitter) flushIfFull(shard uint32) error {
-	chunk := s.chunks[shard]
-	size := chunk.tableBytes() + chunk.ledger.Bytes() + chunk.callerMemory.Used() + chunk.outbox.Backlog().Bytes
-	if size+s.setBytes[shard] < chunkBytes {
+func (to *backupHeirs) flushIfFull(shard uint32) error {
+	c := &to.chunks[shard]
+	size := c.setBytes + c.tableBytes() + c.ledger.Bytes() + c.callerMemory.Used() + c.outbox.Backlog().Bytes
+	if size < chunkBytes {
 		return nil
 	}
-	return s.flush(shard)
+	return to.flush(shard)
 }
 
 // flush sends what has been collected for a shard.
-func (s *splitter) flush(shard uint32) error {
-	chunk := s.chunks[shard]
-	records := chunk.table.Len() + chunk.parked.Len() + chunk.ledger.Len() + chunk.outbox.Backlog().Len
-	if records+chunk.holds.Len()+chunk.settled.Len()+len(chunk.erased) == 0 {
+func (to *backupHeirs) flush(shard uint32) error {
+	c := to.chunks[shard]
+	records := c.store.Len() + c.ledger.Len() + c.outbox.Backlog().Len
+	if records+c.store.Holds.Len()+c.decider.Settled.Len()+len(c.books.Erased) == 0 {
 		return nil
 	}
-	s.chunks[shard], s.setBytes[shard] = s.newChunk(), 0
+	to.chunks[shard] = to.newChunk()
 	var file bytes.Buffer
-	c := chunk.Capture()
-	defer c.Release()
-	if _, err := c.WriteTo(&file); err != nil {
+	capture := c.Capture()
+	defer capture.Release()
+	if _, err := capture.WriteTo(&file); err != nil {
 		return err
 	}
-	return s.send(shard, file.Bytes())
+	return to.send(shard, file.Bytes())
 }

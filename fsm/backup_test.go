@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -84,7 +85,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 
 		for _, shards := range []int{1, 2, 5} {
 			t.Run(fmt.Sprintf("round %d, %d shards", round, shards), func(t *testing.T) {
-				rigs := restoreBackup(t, log.Rand, cloneMachine(t, r.m), shards, log.Uint64N(maxPer), r.m.moment().Wall)
+				rigs := restoreBackup(t, log.Rand, cloneMachine(t, r.m), shards, log.Uint64N(maxPer), r.m.store.Now().Wall)
 				routes, _ := api.EvenSlotMap(uint32(shards)).Table()
 				for _, s := range log.sets {
 					for k := range log.keys {
@@ -116,14 +117,14 @@ func TestTheSizeOfAChunkIncludesItsLimits(t *testing.T) {
 
 // compareBucket checks that a key has the same state in both machines. It returns false if it skipped the key.
 func compareBucket(t *testing.T, original, restored *Machine, s *policy.Set, key string) bool {
-	decoded := must(decodeLimitSet(string(s.Encoded), original.format))
-	hash := decoded.bucketHash(api.Hash(key))
-	where := original.findRecord(decoded, key, hash)
-	var b bucket
-	if !where.Found || b.unpack(original.table.Get(where), &original.sets, original.stamp) != Intact {
+	st := original.store
+	decoded := must(st.Sets.Decode(s.Encoded, st.Format)).Set
+	where := st.Find(decoded, key, decoded.BucketHashOf(key))
+	var b bucket.Bucket
+	if !where.Found || st.Unpack(&b, st.Record(where)) != Intact {
 		return false // the key is unused, or uses an overflow bucket
 	}
-	encoded, _ := wire.AppendWithRevision(nil, string(b.set.encoded), b.revision)
+	encoded, _ := wire.AppendWithRevision(nil, string(b.Set.Encoded), b.Revision)
 	edited := !bytes.Equal(encoded, s.Encoded)
 	got, want := stalePeek(restored, s, key), stalePeek(original, s, key)
 	if len(got.Limits) != len(want.Limits) || got.Status != want.Status {

@@ -24,7 +24,7 @@ type account struct {
 func listUsage(s *policy.Set, rigs ...*rig) map[account]int64 {
 	all := map[account]int64{}
 	for _, r := range rigs {
-		reader := r.m.ReadUsage(s, "", r.m.stamp)
+		reader := r.m.ReadUsage(s, "", r.m.store.Stamp)
 		for rows, ok := reader.Next(); ok; rows, ok = reader.Next() {
 			for _, u := range rows {
 				all[account{u.Key, u.Start}] += u.Used
@@ -68,7 +68,7 @@ func TestUsageIsWhatTheCallersStated(t *testing.T) {
 		if !maps.Equal(got, want) {
 			t.Fatalf("round %d: the usage is\n%v, want\n%v", round, got, want)
 		}
-		restored := restoreBackup(t, rng, cloneMachine(t, b.m), 3, second, b.m.moment().Wall)[1:]
+		restored := restoreBackup(t, rng, cloneMachine(t, b.m), 3, second, b.m.store.Now().Wall)[1:]
 		if got := listUsage(b.set, restored...); !maps.Equal(got, listed) {
 			t.Fatalf("round %d: after a restore, the usage is\n%v, want\n%v", round, got, listed)
 		}

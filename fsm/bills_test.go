@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -44,7 +45,7 @@ func newShop(t *testing.T, format uint8, limits ...api.Limit) *shop {
 
 func (s *shop) LimitsFor(key string) *policy.Set {
 	if o := s.overrides[key]; o != nil {
-		return policy.ResolveOverride(s.doc, o, s.m.format)
+		return policy.ResolveOverride(s.doc, o, s.m.store.Format)
 	}
 	return nil
 }
@@ -70,7 +71,7 @@ func withLimits(limits ...api.Limit) *api.Override { return &api.Override{Limits
 
 func (s *shop) do(op wire.Op) wire.Result {
 	s.t.Helper()
-	op.WantsReceipt = s.m.format >= 4
+	op.WantsReceipt = s.m.store.Format >= 4
 	res := s.applyOp(s.now, s.set().ForKey(op.Key), op)
 	if res.Status == wire.StatusError {
 		s.t.Fatalf("%s: %s", op.Kind, res.Detail)
@@ -98,11 +99,11 @@ func (s *shop) hold(kind wire.Kind, cost int64) (commit func(int64) wire.Result)
 
 // restore replaces the shard by the one that has the key "k" in a cluster that is restored from a saved machine.
 func (s *shop) restore(saved *Machine, shards int) {
-	wall := momentAt(s.now, s.m.wallOffset).Wall
+	wall := store.MomentAt(s.now, s.m.store.WallOffset).Wall
 	testutil.Must(s.t, saved.PassTime(nil, wall))
 	rigs := restoreBackup(s.t, rand.New(rand.NewPCG(1, 2)), saved, shards, s.now, wall)
 	s.rig = rigs[must(api.EvenSlotMap(uint32(shards)).Table())[api.Slot("k")]]
-	s.now = s.m.stamp
+	s.now = s.m.store.Stamp
 }
 
 // wantBill compares all rows except those of the limit "hour", as "key first-day: used", in order.
@@ -281,7 +282,7 @@ var bills = map[string]func(s *shop){
 		s.wantBill("k Jan 1: 150")
 	},
 	"a sync for an earlier window": func(s *shop) {
-		spentAt := s.m.moment().Wall
+		spentAt := s.m.store.Now().Wall
 		s.now = untilFebruary
 		s.take("k", 1)
 		s.do(wire.Op{Kind: wire.Sync, Key: "k", Cost: 612, SpentAt: spentAt})
@@ -389,7 +390,7 @@ var bills = map[string]func(s *shop){
 		lease := func(n int) (wire.Result, wire.Op) {
 			s.now += second
 			res := s.do(holdOp(wire.Lease, "k", n, 90))
-			return res, wire.Op{Kind: wire.Sync, Key: "k", Cost: 40, Receipt: res.Receipt, SpentAt: s.m.moment().Wall}
+			return res, wire.Op{Kind: wire.Sync, Key: "k", Cost: 40, Receipt: res.Receipt, SpentAt: s.m.store.Now().Wall}
 		}
 		first, reportFirst := lease(1)
 		unreported, _ := lease(2)
@@ -409,7 +410,7 @@ var bills = map[string]func(s *shop){
 	"refunds of soft takes from a time that a restore has erased": func(s *shop) {
 		s.take("k", 500)
 		backup := cloneMachine(s.t, s.m)
-		start := s.m.moment().Wall
+		start := s.m.store.Now().Wall
 		softAt := func(after int64) wire.Result {
 			c := wire.Charge{Source: wire.FromSoft, Charged: true, Recorded: true, At: start + after, Cost: 2}
 			return wire.Result{Receipt: c.Receipt("p", "k")}
@@ -499,7 +500,7 @@ var bills = map[string]func(s *shop){
 		s.wantBill("k Jan 1: 100")
 	},
 	"refunds of soft takes before their sync, and after a reset": func(s *shop) {
-		c := wire.Charge{Source: wire.FromSoft, Charged: true, Recorded: true, At: s.m.moment().Wall, Cost: 500}
+		c := wire.Charge{Source: wire.FromSoft, Charged: true, Recorded: true, At: s.m.store.Now().Wall, Cost: 500}
 		soft := wire.Result{Receipt: c.Receipt("p", "k")}
 		s.take("k", 56)
 		s.refund(500, soft)
@@ -513,7 +514,7 @@ var bills = map[string]func(s *shop){
 	},
 	"syncs after the key has left memory for good": func(s *shop) {
 		s.take("k", 5)
-		sync := wire.Op{Kind: wire.Sync, Key: "k", Cost: 100, SpentAt: s.m.moment().Wall}
+		sync := wire.Op{Kind: wire.Sync, Key: "k", Cost: 100, SpentAt: s.m.store.Now().Wall}
 		s.override("k", withLimits(api.Limit{Name: "hour", Algorithm: api.AlgorithmConcurrency, Max: 1}))
 		s.do(sync)
 		s.applyOp(0, policy.Unknown("p"), sync)

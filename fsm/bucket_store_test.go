@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -33,15 +34,15 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 			t.Run(tt.name+" found "+found, func(t *testing.T) {
 				r := newRig(t)
 				r.applyOp(1, set, take(key, 3))
-				stored := r.m.sets.get(0)
-				tt.damage(r.m.table.Edit(r.m.findRecord(stored, key, stored.bucketHashOf(key))))
+				stored := r.m.store.Sets.Get(0)
+				tt.damage(r.m.store.Table(store.Buckets).Edit(r.m.store.Find(stored, key, stored.BucketHashOf(key))))
 				wantNoSnapshot(t, r.m)
 				want := map[string]uint64{tt.want: 1}
 				switch found {
 				case "by a take":
 					testutil.Equal(t, "a take of the burst", r.applyOp(1, set, take(key, 5)).Status, wire.StatusAllowed)
 				case "by a tick":
-					r.apply(EncodeTick(1 + sweepGrace))
+					r.apply(EncodeTick(1 + store.SweepGrace))
 				case "by a stale peek":
 					want = nil // it only reads
 					testutil.Equal(t, "tokens", stalePeek(r.m, set, key).Limits[0].Remaining, 5)

@@ -73,7 +73,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 				}
 			}
 			for range 2 { // the first tick settles the reservations, and the second forgets them
-				r.apply(EncodeTick(r.m.stamp + retries.SessionWindow))
+				r.apply(EncodeTick(r.m.store.Stamp + retries.SessionWindow))
 			}
 			if used := r.m.callerMemory.Used(); used != 0 {
 				t.Errorf("%d bytes are still used after everything has expired", used)

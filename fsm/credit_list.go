@@ -5,8 +5,10 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -47,7 +49,7 @@ func (m *Machine) appendCredits(list *api.CreditList, p *policy.Set, q CreditQue
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 
-	at := momentAt(max(now, m.stamp), m.wallOffset)
+	at := store.MomentAt(max(now, m.store.Stamp), m.store.WallOffset)
 	for _, pooled := range [...]bool{false, true} {
 		account, keys := ledger.Account{Policy: p.Policy, Pooled: pooled}, []string{q.Key}
 		switch {
@@ -68,18 +70,22 @@ func (m *Machine) appendCredits(list *api.CreditList, p *policy.Set, q CreditQue
 }
 
 // debtOf returns what a key still owes once its allowance has paid.
-func (m *Machine) debtOf(k ledger.Key, w *ledger.Wallet, p *policy.Set, at algorithm.Moment) int64 {
-	if w.Debt() > 0 {
-		if e, _ := decodeEdition(p.ForKey(k.Name).Encoded, m.format); e.set != nil && !e.set.err.failed() {
-			var b bucket
-			if m.viewBucket(&b, e, k.Name, k.Hash); b.credits.open {
-				if b.set.limits[b.set.creditLimit].Calendar().Count(b.at.Wall, at.Wall) > 0 { // the shard was idle
-					b.advance(at)
-					m.attachCredits(&b)
-				}
-				return b.credits.debt
-			}
-		}
+func (st *state) debtOf(k ledger.Key, w *ledger.Wallet, p *policy.Set, at algorithm.Moment) int64 {
+	if w.Debt() == 0 {
+		return 0
 	}
-	return w.Debt()
+	e := st.validLimits(p.ForKey(k.Name))
+	if e.Set == nil {
+		return w.Debt()
+	}
+	var b bucket.Bucket
+	st.books.View(&b, e, k.Name, k.Hash)
+	if !b.Credits.Open {
+		return w.Debt()
+	}
+	if windows := b.Set.Limits[b.Set.CreditLimit].Calendar(); windows.Count(b.At.Wall, at.Wall) > 0 { // the shard was idle
+		b.Refill(at)
+		st.books.AttachCredits(&b)
+	}
+	return b.Credits.Debt
 }

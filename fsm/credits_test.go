@@ -91,10 +91,10 @@ func (s *customers) step(apply func(entry []byte) []byte) {
 	}
 }
 
-// books are sums over all keys of a policy.
-type books struct{ used, fromCredits, spent, remaining, balance, debt, grants int64 }
+// totals are sums over all keys of a policy.
+type totals struct{ used, fromCredits, spent, remaining, balance, debt, grants int64 }
 
-func booksOf(set *policy.Set, machines ...*Machine) (b books) {
+func booksOf(set *policy.Set, machines ...*Machine) (b totals) {
 	for _, m := range machines {
 		for stripe := range UsageStripes {
 			list := m.ReadCredits(set, "", 0, stripe)
@@ -103,7 +103,7 @@ func booksOf(set *policy.Set, machines ...*Machine) (b books) {
 				b.spent, b.remaining, b.grants = b.spent+g.Spent, b.remaining+max(0, g.Remaining), b.grants+1
 			}
 		}
-		reader := m.ReadUsage(set, "", m.stamp)
+		reader := m.ReadUsage(set, "", m.store.Stamp)
 		for rows, ok := reader.Next(); ok; rows, ok = reader.Next() {
 			for _, u := range rows {
 				if u.LimitName == "day" {
@@ -166,7 +166,7 @@ func TestCreditsSurviveARestoreAndAForkButNotAPurge(t *testing.T) {
 	testutil.Equal(t, "the child has grants", booksOf(s.org, r.last.Forked.Machine).grants > 0, true)
 
 	r.apply(EncodePurge(s.now, "org", 1))
-	testutil.Equal(t, "after a purge", booksOf(s.org, r.m), books{})
+	testutil.Equal(t, "after a purge", booksOf(s.org, r.m), totals{})
 	testutil.Equal(t, "its memory", r.m.PolicyMemory()["org"], 0)
 }
 

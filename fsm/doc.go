@@ -58,35 +58,26 @@
 //
 // # Reading the code
 //
-// To follow a take, read machine.go, batch.go, operation.go, bucket_ops.go, bucket.go and package algorithm,
-// in that order. The transcripts in testdata/scenarios show each feature at work. These files explain the rules of a
-// feature:
+// The rules are in packages that can be read alone. Each imports only later ones:
 //
-//	bucket.go          what an edit of the policy does to a bucket
+//	decide    the path of an operation: admit, judge, commit; start at its package comment to follow a take
+//	books     what an operation does to usage, credits, blocks and warnings
+//	legacy    what formats 1 to 3 do instead
+//	store     the records of buckets and holds, their memory, and the sweep
+//	bucket    one key's limits: prices, verdicts and edits
+//
+// Below them, algorithm has the arithmetic. ledger, retries, holds and outbox own their data. The transcripts in
+// testdata/scenarios show each feature at work.
+//
+// This package has what concerns a shard as a whole:
+//
+//	machine.go         applies the entries of entry.go; upkeep.go removes what has expired
 //	switches.go        how an edit reaches idle buckets
-//	parked.go          levels of limits that a key has lost
-//	shortcut.go        a faster way for the most common take
-//	atomic.go          all or none: atomic batches, and the requests of budgets.go
-//	credits.go         prepaid credits and debts
-//	headroom.go        tokens that are kept for requests with priority
-//	hold.go            reservations and permits
-//	lease.go           leases, and why they stay within the limits
-//	pool.go            limits that all keys of a policy share
-//	warning.go         warn_at
-//	block.go           block_for, and overrides that deny
-//	shadow_limit.go    limits on trial
-//	billing.go         keep: what counts as usage; usage.go lists it, and import.go sets it
-//	refund.go          refunds and receipts; reset.go has resets and purges
-//	overflow.go        what happens when the memory for buckets is full; bucket_memory.go counts it
+//	usage.go           lists usage; credit_list.go lists credits
 //	outbox.go          the warnings that wait for delivery as webhooks
-//	sweep.go           when buckets are deleted
-//	fork.go            how a shard becomes two
-//	backup_split.go    what a backup keeps; backup_restore.go says how it is restored
+//	divide.go          how a shard is divided, by a fork (fork.go) or for a restore (backup_split.go)
+//	backup_restore.go  how a backup is restored
 //	pass_time.go       how a backup or a stopped node's state catches up with the present
-//	erased.go          receipts and leases from a time that a restore has erased
-//
-// Three parts own their data, and have packages of their own: ledger (usage, credits, blocks and warnings), retries (saved
-// answers) and holds (their index). Files named format3_* have rules that only formats 1 to 3 use.
 //
 // We "load" a snapshot, which is Raft's copy of one shard. We "restore" a backup, which is an operator's copy of the
 // whole cluster.

@@ -5,29 +5,23 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/decide"
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/wire"
 )
-
-// batch is a decoded batch of an entry. Its operations are still encoded.
-type batch struct {
-	wire.Batch           // without Policies; Ops aliases the entry, and has the operations that are not decoded yet
-	sets       []edition // the limits of its policies
-	decoded    int       // how many operations decodeNext has returned
-	offset     uint32    // number of its first operation in the entry
-}
 
 // opsEntry is a decoded entry of operations.
 type opsEntry struct {
-	sets      []edition // the table of the entry
-	batchSets []edition // backing array for batch.sets
-	batches   []batch
+	sets      []bucket.Edition // the table of the entry
+	batchSets []bucket.Edition // backing array for the sets of the batches
+	batches   []decide.Batch
 	ops       int
 }
 
 // decode reads the body of an entry, except the operations of the batches. It interns the sets.
 // It allocates no more than a constant times len(body).
-func (e *opsEntry) decode(body []byte, sets *internedSets, format uint8) error {
+func (e *opsEntry) decode(body []byte, sets *store.Sets, format uint8) error {
 	r := codec.NewReader(body)
 	e.sets, e.batchSets, e.batches = e.sets[:0], e.batchSets[:0], e.batches[:0]
 	e.ops = 0
@@ -36,7 +30,7 @@ func (e *opsEntry) decode(body []byte, sets *internedSets, format uint8) error {
 		if r.Err() != nil {
 			return codec.ErrMalformed
 		}
-		s, err := sets.intern(encoded, format)
+		s, err := sets.Intern(encoded, format)
 		if err != nil {
 			return fmt.Errorf("set %d: %w", len(e.sets), err)
 		}
@@ -56,12 +50,12 @@ func (e *opsEntry) decode(body []byte, sets *internedSets, format uint8) error {
 	return nil
 }
 
-func (e *opsEntry) decodeBatch(r *codec.Reader) (in batch, err error) {
+func (e *opsEntry) decodeBatch(r *codec.Reader) (in decide.Batch, err error) {
 	in.ReadHeader(r)
 	if r.Err() != nil {
 		return in, r.Err()
 	}
-	in.offset = uint32(e.ops)
+	in.Offset = uint32(e.ops)
 	first := len(e.batchSets)
 	for n := r.Uvarint(); n > 0; n-- {
 		i := r.Uvarint()
@@ -70,7 +64,7 @@ func (e *opsEntry) decodeBatch(r *codec.Reader) (in batch, err error) {
 		}
 		e.batchSets = append(e.batchSets, e.sets[i])
 	}
-	in.sets = e.batchSets[first:len(e.batchSets):len(e.batchSets)]
+	in.Sets = e.batchSets[first:len(e.batchSets):len(e.batchSets)]
 	n := r.Uvarint()
 	if n == 0 || n > api.MaxBatch {
 		return in, fmt.Errorf("%d operations, not 1 to %d", n, api.MaxBatch)
@@ -82,33 +76,13 @@ func (e *opsEntry) decodeBatch(r *codec.Reader) (in batch, err error) {
 	return in, nil
 }
 
-// decodeNext decodes the batch's next operation into op.
-func (in *batch) decodeNext(op *operation) (err error) {
-	if op.Op, in.Ops, err = wire.CutOp(in.Ops); err != nil {
-		return fmt.Errorf("operation %d: %w", in.decoded, err)
-	}
-	op.caller = in.CallerID
-	op.offset = in.offset + uint32(in.decoded)
-	if !op.Kind.ActsOnHold() {
-		if op.PolicyIndex >= len(in.sets) {
-			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.PolicyIndex, len(in.sets))
-		}
-		op.locate(in.sets[op.PolicyIndex])
-	}
-	in.decoded++
-	if in.decoded == in.N && len(in.Ops) != 0 {
-		return errors.New("there are bytes after its last operation")
-	}
-	return nil
-}
-
 // decodeSlots reads the body of an entry made by [EncodeSlots].
-func decodeSlots(body []byte, shard uint32) (o ownedSlots, err error) {
+func decodeSlots(body []byte, shard uint32) (o store.Slots, err error) {
 	r := codec.NewReader(body)
-	o.version = r.Uvarint()
+	o.Version = r.Uvarint()
 	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
 		from, to, owner := r.Fixed(2), r.Fixed(2), r.Fixed(4)
-		if err := o.add(from, to, owner == uint64(shard)); err != nil {
+		if err := o.AddRange(from, to, owner == uint64(shard)); err != nil {
 			return o, err
 		}
 	}

@@ -6,17 +6,20 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/outbox"
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // Fork divides a shard's state between it and a new shard, its child; see docs/decisions/0034.
 //
-//   - Buckets, parked levels, holds, warnings and the ledger's records follow their slots. A pool has a single slot.
-//   - Both sides keep the time, the log's index, the saved answers and the settled holds.
-//   - An overflow bucket goes to each side whose keys may have used it; see [bucket.baseline].
+// divide.go says what goes where. Both sides keep the time, the log's index, the saved answers and the settled holds.
 //
 // A fork has no effect if the shard has that version of the slot map already.
 type Fork struct {
@@ -58,122 +61,128 @@ func decodeFork(body []byte) (f Fork, err error) {
 }
 
 func (m *Machine) applyFork(body []byte) (*Forked, error) {
-	f, err := decodeFork(body)
-	switch {
-	case m.format < 4:
+	if !formats.Splits.In(m.store.Format) {
 		return nil, errors.New("a fork needs format 4")
-	case err != nil || f.Version <= m.owned.version:
+	}
+	f, err := decodeFork(body)
+	if err != nil || f.Version <= m.store.Owned.Version {
 		return nil, err
 	}
-	child := New(f.Child, m.options)
-	child.options.Observer = nil
-	child.metadata, child.erased, child.tagsOverflowed = m.metadata, m.erased, m.tagsOverflowed
-	child.memoryLimit, child.restore.chunks = f.MemoryLimit, slices.Clone(m.restore.chunks)
-	m.divideSlots(child, &f)
-
-	sets := make([]*limitSet, len(m.sets.byID)) // the child's, by the parent's ids
-	for id, s := range m.sets.byID {
-		if s != nil {
-			sets[id] = child.sets.mustIntern(string(s.encoded), s.format).set
-		}
-	}
-	m.divideBuckets(child, sets, false)
-	m.divideBuckets(child, sets, true)
-	m.divideOutbox(child)
-	m.ledger.Divide(child.ledger, func(a ledger.Account, key string) bool { return child.owned.has(slotIn(a, key)) })
-	for _, h := range sortedByID(m.holds.All()) {
-		if child.owned.has(h.ID.Slot()) {
-			m.moveHold(child, h, sets[h.set.id])
-		}
-	}
-
-	settled := m.settled.Capture()
-	for h := range settled.All {
-		child.settled.Add(*h)
-	}
-	m.sessions.CopyTo(child.sessions)
-	m.requestIDs.CopyTo(child.requestIDs, func(setID uint32) uint32 {
-		sets[setID].refs++
-		return sets[setID].id
-	})
-	child.sets.upgrade(child.format)
-	child.sets.removeUnused()
-	child.publishStats()
-	return &Forked{f, child}, nil
+	return &Forked{f, m.fork(&f)}, nil
 }
 
-func (m *Machine) divideSlots(child *Machine, f *Fork) {
-	before := m.owned
-	m.owned, child.owned = ownedSlots{version: f.Version}, ownedSlots{version: f.Version}
+// The sides of a fork, as shards for [state.divide].
+const (
+	neitherSide = iota // the shard doesn't own the slot
+	parentSide
+	childSide
+)
+
+// fork divides m, and returns its child.
+func (m *Machine) fork(f *Fork) *Machine {
+	child := m.newChild(f)
+	before := m.store.Owned
+	m.store.Owned, child.store.Owned = store.Slots{Version: f.Version}, store.Slots{Version: f.Version}
+	var sides [api.Slots]uint32
 	for slot := range uint16(api.Slots) {
-		heir := m
-		if f.From <= slot && slot <= f.To {
-			heir = child
-		}
-		_ = heir.owned.add(uint64(slot), uint64(slot), before.has(slot))
-	}
-}
-
-func (m *Machine) divideBuckets(child *Machine, sets []*limitSet, parked bool) {
-	var baselines []bucket
-	m.tableOf(parked).Divide(child.tableOf(parked), func(rec table.Record) (setID uint32, fate table.Fate) {
-		s, key := m.sets.get(rec.SetID()), rec.Key()
-		if s == nil || isBaseline(key) { // without a set, it is corrupt
-			return 0, table.Stays
-		}
-		_, slot := s.keyHashAndSlot(key)
-		first, last := slot, slot
-		if isOverflowKey(key) && !s.pooled {
-			first, last = m.overflowSlots(key)
-		}
 		switch {
-		case !child.owned.hasAny(first, last):
-			return 0, table.Stays
-		case m.owned.hasAny(first, last):
-			fate = table.IsCopied
-			if b := (bucket{key: key}); b.unpack(rec, &m.sets, m.stamp) == Intact {
-				b.set = sets[s.id]
-				baselines = append(baselines, b.baseline())
-			}
+		case !before.Has(slot):
+		case f.From <= slot && slot <= f.To:
+			sides[slot] = childSide
+			child.store.Owned.Add(slot)
 		default:
-			fate = table.Moves
-			m.releaseRecord(rec, parked)
+			sides[slot] = parentSide
+			m.store.Owned.Add(slot)
 		}
-		s = sets[s.id]
-		s.refs++
-		child.countBucket(s, key, parked, 1)
-		return s.id, fate
+	}
+	to := forkHeirs{parent: &m.state, child: &child.state}
+	_ = m.divide(&sides, to) // moving can't fail
+	to.copyAnswers()
+	child.store.Sets.Upgrade(child.store.Format)
+	child.store.Sets.RemoveUnused()
+	child.publishStats()
+	return child
+}
+
+// newChild returns a machine that has no records yet, but knows all that m knows about the shard as a whole.
+func (m *Machine) newChild(f *Fork) *Machine {
+	options := m.options
+	options.Observer = nil
+	child := New(f.Child, options)
+	child.store.Facts, child.store.TagsOverflowed = m.store.Facts, m.store.TagsOverflowed
+	child.store.MemoryLimit = f.MemoryLimit
+	child.books.Erased = m.books.Erased
+	child.restore = pendingRestore{m.restore.id, slices.Clone(m.restore.chunks)}
+	child.webhook = WebhookState{Revision: m.webhook.Revision, Seed: m.webhook.Seed} // the parent reports the drops
+	return child
+}
+
+// forkHeirs moves the parts of the child's side, and leaves the rest where it is.
+type forkHeirs struct{ parent, child *state }
+
+func (f forkHeirs) takeRecords(shelf store.Shelf, shardsOf func(*bucket.Set, string) []uint32) error {
+	var baselines []*bucket.Bucket
+	f.parent.store.Divide(shelf, f.child.store, func(s *bucket.Set, rec table.Record) table.Fate {
+		sides := shardsOf(s, rec.Key())
+		switch {
+		case !slices.Contains(sides, childSide):
+			return table.Stays
+		case !slices.Contains(sides, parentSide):
+			return table.Moves
+		}
+		b := bucket.Bucket{Key: rec.Key()}
+		if f.parent.store.Unpack(&b, rec) == store.Intact {
+			baselines = append(baselines, store.BaselineOf(&b))
+		}
+		return table.IsCopied
 	})
-	for i := range baselines {
-		child.putRecord(&baselines[i])
+	for _, b := range baselines {
+		b.Set, _ = f.child.store.Sets.Adopt(b.Set)
+		f.child.store.PutRecord(shelf, b)
 	}
+	return nil
 }
 
-// moveHold gives a hold to the child, whose copy of its set is s.
-func (m *Machine) moveHold(child *Machine, h *hold, s *limitSet) {
-	m.removeHold(h)
+func (f forkHeirs) takeLedger(shardOf func(ledger.Account, string) uint32) error {
+	f.parent.ledger.Divide(f.child.ledger, func(a ledger.Account, key string) bool { return shardOf(a, key) == childSide })
+	return nil
+}
+
+func (f forkHeirs) takeWarning(side uint32, it outbox.Item) error {
+	if side == childSide {
+		f.parent.outbox.Remove(it.ID())
+		f.child.enqueue(it.Message)
+	}
+	return nil
+}
+
+func (f forkHeirs) takeHold(side uint32, h *bucket.Hold) error {
+	if side != childSide {
+		return nil
+	}
+	f.parent.store.RemoveHold(h)
 	moved := *h
-	moved.set = s
-	child.addHold(&moved)
-	if u := h.usage; u != nil && u.unconfirmed && u.key == "" && !s.pooled { // its shared row has stayed
-		for i := range s.meters {
-			mt, tokens := &s.meters[i].Meter, s.meters[i].costOf(h.price())
-			m.ledger.Settle(s.ledgerKey(""), mt, u.at, u.marks[i], 0, -tokens)
-			child.ledger.Settle(s.ledgerKey(""), mt, u.at, u.marks[i], 0, tokens)
+	moved.Set, _ = f.child.store.Sets.Adopt(h.Set)
+	f.child.store.AddHold(&moved)
+	f.parent.books.HandOver(&moved, f.child.books)
+	return nil
+}
+
+func (f forkHeirs) takeSettled(_ uint32, h *holds.Settled) error {
+	f.child.decider.Settled.Add(*h)
+	return nil
+}
+
+// copyAnswers gives the child all sessions and request ids, because they don't say which keys they concern.
+func (f forkHeirs) copyAnswers() {
+	from, to := &f.parent.store.Sets, &f.child.store.Sets
+	adopted := make([]*bucket.Set, len(from.ByID())) // by the parent's ids
+	f.parent.decider.Sessions.CopyTo(f.child.decider.Sessions)
+	f.parent.decider.RequestIDs.CopyTo(f.child.decider.RequestIDs, func(setID uint32) uint32 {
+		if adopted[setID] == nil {
+			adopted[setID], _ = to.Adopt(from.Get(setID))
 		}
-	}
-}
-
-// Slots returns the slots that the shard owns.
-func (m *Machine) Slots() []api.SlotRange {
-	m.statsMu.Lock()
-	defer m.statsMu.Unlock()
-	return m.published.ranges(m.shard)
-}
-
-// Owns reports whether the shard owns a slot.
-func (m *Machine) Owns(slot uint16) bool {
-	m.statsMu.Lock()
-	defer m.statsMu.Unlock()
-	return m.published.has(slot)
+		to.Ref(adopted[setID])
+		return adopted[setID].ID
+	})
 }

@@ -37,7 +37,7 @@ func (f family) owner(slot uint16) int {
 func (f *family) fork(now uint64, from, to uint16) (parent int, entry []byte) {
 	parent = f.owner(from)
 	r, id := (*f)[parent], len(*f)+1
-	entry = EncodeFork(now, Fork{Version: uint64(id), Child: uint32(id), From: from, To: to, MemoryLimit: r.m.memoryLimit})
+	entry = EncodeFork(now, Fork{Version: uint64(id), Child: uint32(id), From: from, To: to, MemoryLimit: r.m.store.MemoryLimit})
 	r.apply(entry)
 	*f = append(*f, &rig{t: r.t, m: r.last.Forked.Machine})
 	for _, other := range *f {

@@ -201,7 +201,7 @@ func recordLog(t *testing.T, path string, format uint8, fill func(*recorder)) {
 
 func recordRandomEntries(r *recorder) {
 	l := newLogMaker(1, 8)
-	l.format3 = r.m.format >= 3
+	l.format3 = r.m.store.Format >= 3
 	for range 10 { // only edited policies have warnings
 		l.editPolicy()
 	}
@@ -212,7 +212,7 @@ func recordRandomEntries(r *recorder) {
 		}
 	}
 	both, one := testSet("parks", 1, 1, day, 5, 1, day, 5), testSet("parks", 1, 1, day, 5)
-	r.add(ownAllSlots(r.m.format), EncodeMemoryLimit(l.now, 0), EncodePurge(l.now, "p1", l.revision))
+	r.add(ownAllSlots(r.m.store.Format), EncodeMemoryLimit(l.now, 0), EncodePurge(l.now, "p1", l.revision))
 	for _, set := range []*policy.Set{both, one, both} {
 		r.add(entryOf(l.now, batchOf(take("k", 2)), set))
 		r.addSnapshot()
@@ -222,7 +222,7 @@ func recordRandomEntries(r *recorder) {
 // recordUpgrade switches to the newest format while buckets and holds have the old one.
 func recordUpgrade(r *recorder) {
 	l := newLogMaker(3, 40)
-	l.format3, l.format4 = r.m.format >= 3, false
+	l.format3, l.format4 = r.m.store.Format >= 3, false
 	for range 10 {
 		l.editPolicy()
 	}
@@ -242,7 +242,7 @@ func recordUpgrade(r *recorder) {
 // recordRestores restores a backup of two shards into one, among restores that must have no effect.
 func recordRestores(r *recorder) {
 	l := newLogMaker(2, 8)
-	l.format3 = r.m.format >= 3
+	l.format3 = r.m.store.Format >= 3
 	for range 10 {
 		l.editPolicy()
 	}

@@ -5,13 +5,17 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-const second = 1_000_000_000
+const (
+	millisecond = bucket.Millisecond
+	second      = 1000 * millisecond
+)
 
 // testSet returns a set of token buckets named a, b and so on. numbers lists the rate, period (in
 // nanoseconds) and burst of each.

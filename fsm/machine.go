@@ -1,14 +1,15 @@
 package fsm
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/decide"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -19,39 +20,14 @@ type Machine struct {
 
 	mu sync.RWMutex // held by Apply for a whole entry; guards everything below except stats
 	state
-	broken   error // the first error from Apply; nothing is applied after it
-	counters Counters
+	broken  error // the first error from Apply; nothing is applied after it
+	reports store.Reports
+	events  []api.Event // the warnings of the current entry
+	entry   opsEntry    // memory for applyOps
 
 	statsMu   sync.Mutex // so that nobody has to wait for mu
 	stats     Stats
-	published ownedSlots // a copy of owned
-
-	effects effects
-	buffers buffers
-}
-
-// effects collects the side effects of an entry's operations. Apply resets it, and reads it after the last one.
-type effects struct {
-	newBuckets int         // including those that found no room; the sweep checks more buckets for each
-	ledgerLen  int         // the number of records in the ledger before the entry
-	events     []api.Event // warnings, for [Applied]
-}
-
-// buffers is memory that Apply reuses, to save allocations. Each field's comment names the only function that
-// accesses it directly; others get it as an argument.
-type buffers struct {
-	entry   opsEntry                     // applyOps
-	reply   replyWriter                  // applyBatch
-	ops     [table.MaxPrefetch]operation // applyEach, decodeAhead
-	takes   [table.MaxPrefetch]plainTake // applyEach, decodeAhead
-	hashes  [table.MaxPrefetch]uint64    // applyEach, decodeAhead
-	budgets transaction                  // applyRequest
-	bucket  bucket                       // applyRequest
-	swept   bucket                       // sweep
-	result  result                       // applyRequest
-	tally   bucket                       // putTally
-	draws   []wire.Draw                  // payCredits
-	marks   []wire.Mark                  // recordServed
+	published store.Slots // a copy of the owned slots
 }
 
 // Applied is the result of an entry.
@@ -70,24 +46,15 @@ type Options struct {
 	CallerMemory int
 	Observer     Observer // may be nil
 
-	noShortcut bool // see shortcut.go
+	noShortcut bool // see shortcut.go in package decide
 }
 
-// Observer receives reports from Apply on how a shard manages its memory and its ledger. The replies don't show this.
-type Observer interface {
-	// Swept reports that the sweep has deleted a bucket. set is encoded. Both arguments are valid only during the call.
-	Swept(set []byte, key string)
-	// SweptParked is the same for a parked level. Its limit is the first one in set.
-	SweptParked(set []byte, key string)
-	// Erased reports that the refund with this number in the entry is for a take that a reset or a restore has erased.
-	Erased(offset uint32)
-	// Overflowed reports that the operation with this number in the entry found no room for a new bucket.
-	Overflowed(offset uint32)
-}
+// Observer receives reports from Apply on how a shard manages its memory and its ledger.
+type Observer = store.Observer
 
 // New returns the machine of a new shard. It owns no slots until it applies an entry made by [EncodeSlots].
 func New(shard uint32, o Options) *Machine {
-	m := &Machine{shard: shard, options: o}
+	m := &Machine{shard: shard, options: o, reports: store.Reports{Observer: o.Observer}}
 	m.state = m.newState()
 	m.publishStats()
 	return m
@@ -97,7 +64,7 @@ func New(shard uint32, o Options) *Machine {
 func (m *Machine) SetObserver(o Observer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.options.Observer = o
+	m.reports.Observer = o
 }
 
 // Apply applies one committed entry. index is its index in the log. After an error, the
@@ -118,38 +85,38 @@ func (m *Machine) Apply(index uint64, entry []byte) (*Applied, error) {
 }
 
 func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
-	if index <= m.index {
-		return nil, fmt.Errorf("fsm: the entries up to index %d have been applied already", m.index)
+	facts := &m.store.Facts
+	if index <= facts.Index {
+		return nil, fmt.Errorf("fsm: the entries up to index %d have been applied already", facts.Index)
 	}
 	kind, stamp, body, err := header.Open(entry)
 	if err != nil {
 		return nil, err
 	}
-	previous := m.moment().Wall
-	m.index = index
-	m.stamp = max(m.stamp, stamp)
-	if format := header.Format(entry); format > m.format {
-		m.format = format
+	previous := facts.Now().Wall
+	facts.Index, facts.Stamp = index, max(facts.Stamp, stamp)
+	if format := header.Format(entry); format > facts.Format {
+		facts.Format = format
 		m.upgrade()
 	}
-	m.effects = effects{ledgerLen: m.ledger.Len()}
+	m.events = nil
 	applied := &Applied{}
 	switch kind {
 	case kindOps, kindSyncedOps:
 		applied.Replies, err = m.applyOps(body)
 	case kindSlots:
-		m.owned, err = decodeSlots(body, m.shard)
+		facts.Owned, err = decodeSlots(body, m.shard)
 	case kindTick:
 		err = m.applyTick(body)
 	case kindClock:
-		m.wallOffset, err = decodeClock(body)
+		facts.WallOffset, err = decodeClock(body)
 	case kindGap:
-		m.wallOffset, err = decodeClock(body)
-		m.erased = m.erasedBetween(previous, m.moment().Wall)
+		facts.WallOffset, err = decodeClock(body)
+		m.books.Erased = m.books.ErasedBetween(previous, facts.Now().Wall)
 	case kindMemoryLimit:
-		m.memoryLimit, err = decodeMemoryLimit(body)
+		facts.MemoryLimit, err = decodeMemoryLimit(body)
 	case kindRestoreChunk:
-		err = m.restore.addChunk(body)
+		err = m.restore.addChunk(body, facts.LastRestore)
 	case kindRestoreEnd:
 		err = m.applyRestoreEnd(body)
 	case kindFork:
@@ -166,91 +133,40 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	if err != nil {
 		return nil, fmt.Errorf("fsm: the entry is malformed: %w", err)
 	}
-	applied.Events = m.effects.events
-	m.sets.removeUnused()
+	applied.Events = m.events
+	m.store.Sets.RemoveUnused()
 	return applied, nil
 }
 
-// upgrade brings the state to the rules of its format. Buckets and holds follow when they are next used.
-func (st *state) upgrade() {
-	if st.format >= 4 {
-		isOlder := func(s *limitSet) bool { return s != nil && s.format < 4 } // those formats don't record it
-		st.tagsOverflowed = st.tagsOverflowed || st.overflowBuckets > 0 && slices.ContainsFunc(st.sets.byID, isOlder)
-		st.moveToLedger()
-	}
-	st.sets.upgrade(st.format)
-}
-
 func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
-	entry := &m.buffers.entry
-	if err := entry.decode(body, &m.sets, m.format); err != nil {
+	entry, st := &m.entry, m.store
+	if err := entry.decode(body, &st.Sets, st.Format); err != nil {
 		return nil, err
 	}
 	for _, e := range entry.sets {
-		for i := 0; i < len(e.set.limits) && !e.set.err.failed(); i++ {
-			e.set.limits[i].Prepare(m.moment().Wall)
+		for i := 0; i < len(e.Set.Limits) && e.Set.Problem == nil; i++ {
+			e.Set.Limits[i].Prepare(st.Now().Wall)
 		}
 	}
-	m.expire(expirePerEntry + expirePerOp*entry.ops)
-	if replies, err = m.applyBatches(entry.batches); err != nil {
-		return nil, err
-	}
-	clear(entry.batches) // so that body can be freed
-	m.sweep(sweepPerEntry + entry.ops/opsPerSweep + m.effects.newBuckets*sweepPerNewBucket)
-	m.ledger.Sweep(m.moment(), sweepPerEntry+max(0, m.ledger.Len()-m.effects.ledgerLen)*sweepPerNewBucket)
-	return replies, nil
-}
+	st.NewBuckets = 0
+	recordsBefore := m.ledger.Len()
+	m.decider.Expire(expirePerEntry + expirePerOp*entry.ops)
 
-func (m *Machine) applyTick(body []byte) error {
-	if len(body) != 0 {
-		return errors.New("a tick must have no body")
-	}
-	m.expire(expirePerTick)
-	m.sweep(sweepPerTick)
-	m.ledger.Sweep(m.moment(), sweepPerTick)
-	return nil
-}
-
-// applyBatches returns the reply of every batch. They share one buffer, but a caller may append
-// to each.
-func (m *Machine) applyBatches(batches []batch) ([][]byte, error) {
-	buf := make([]byte, 0, estimateReplyBytes(batches))
-	replies := make([][]byte, len(batches))
-	for i := range batches {
+	// The replies share one buffer, but a caller may append to each.
+	buf := make([]byte, 0, decide.ReplyBytes(entry.batches))
+	replies = make([][]byte, len(entry.batches))
+	for i := range entry.batches {
 		start := len(buf)
-		var err error
-		if buf, err = m.applyBatch(buf, &batches[i]); err != nil {
+		buf, err = m.decider.ApplyBatch(buf, &entry.batches[i])
+		if err != nil {
 			return nil, fmt.Errorf("batch %d: %w", i, err)
 		}
 		replies[i] = slices.Clip(buf[start:])
 	}
-	return replies, nil
-}
+	clear(entry.batches) // so that body can be freed
 
-// applyBatch appends a batch's reply to dst.
-func (m *Machine) applyBatch(dst []byte, in *batch) (_ []byte, err error) {
-	start := len(dst)
-	session, stored, rejection := m.sessions.Begin(&in.Session, in.CallerID, m.stamp)
-	if stored != nil {
-		dst = append(dst, stored...)
-		wire.MarkReplayed(dst[start:])
-		return dst, nil
-	}
-	reply := &m.buffers.reply
-	reply.begin(dst, in.N, m.position(in.offset))
-	switch {
-	case rejection.Code != "":
-		reply.addErrors(refused(rejection), in.N)
-	case in.Atomic:
-		err = m.applyAtomic(in, reply)
-	default:
-		err = m.applyEach(in, reply)
-	}
-	dst = reply.finish()
-	if session != nil && err == nil {
-		m.sessions.SaveReply(session, in.Session.Seq, dst[start:])
-	}
-	return dst, err
+	m.sweepAfter(entry.ops, max(0, m.ledger.Len()-recordsBefore))
+	return replies, nil
 }
 
 // Last returns the stamp and the index of the last applied entry.
@@ -259,55 +175,11 @@ func (m *Machine) Last() (stamp, index uint64) {
 	return s.Stamp, s.Index
 }
 
-// NewestCatalogRevision returns the newest catalog revision that the shard still refers to, through a policy, a
-// restore or the webhook setting.
-func (m *Machine) NewestCatalogRevision() uint64 {
-	stats := m.Stats()
-	newest := max(stats.LastRestoreID, stats.PendingRestoreID, stats.Webhook.Revision)
-	for _, revision := range m.PolicyRevisions() { // order-free: a maximum
-		newest = max(newest, revision)
-	}
-	return newest
-}
-
-// PolicyRevisions returns the newest revision of each policy that the shard still refers to. It reads all buckets.
-func (m *Machine) PolicyRevisions() map[string]uint64 {
+// StalePeek answers a peek without the log. The answer reflects the last entry that this
+// replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
+// goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
+func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	bySet := make([]uint64, len(m.sets.byID))
-	for _, h := range m.holds.All() {
-		bySet[h.set.id] = max(bySet[h.set.id], h.revision)
-	}
-	for stripe := range table.Stripes {
-		for rec := range m.table.Stripe(stripe).Records {
-			if s := m.sets.get(rec.SetID()); s != nil {
-				bySet[s.id] = max(bySet[s.id], s.revisionIn(rec.Words()))
-			}
-		}
-	}
-	newest := map[string]uint64{}
-	for id, s := range m.sets.byID {
-		if s != nil {
-			name := policyOf(s.keyspace)
-			newest[name] = max(newest[name], s.ownRevision, bySet[id])
-		}
-	}
-	return newest
-}
-
-// newestRevision returns the newest revision among the buckets whose sets match. It reads all buckets.
-func (st *state) newestRevision(matches func(*limitSet) bool) (newest uint64) {
-	for stripe := range table.Stripes {
-		for rec := range st.table.Stripe(stripe).Records {
-			if s := st.sets.get(rec.SetID()); s != nil && matches(s) {
-				newest = max(newest, s.revisionIn(rec.Words()))
-			}
-		}
-	}
-	return newest
-}
-
-// position returns where an operation is in the log. offset is its number in the entry.
-func (m *Machine) position(offset uint32) api.Commit {
-	return api.Commit{Shard: m.shard, Index: m.index, Offset: offset, TimeNS: m.stamp}
+	return m.decider.StalePeek(op, ps.Encoded)
 }

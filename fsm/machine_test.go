@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -75,11 +76,11 @@ func compareReplicas(t *testing.T, log *logMaker) {
 }
 
 // memoryOf returns the keys and bytes that each policy is accounted for. "" has the bytes of all.
-func memoryOf(m *Machine) map[string]policyMemory {
-	all := map[string]policyMemory{"": {bytes: m.usedMemory()}}
-	for name, u := range m.sets.memory {
-		if u.keys != 0 || u.bytes != 0 {
-			all[name] = policyMemory{keys: u.keys, bytes: u.bytes}
+func memoryOf(m *Machine) map[string]store.Size {
+	all := map[string]store.Size{"": {Bytes: m.store.UsedMemory()}}
+	for name, size := range m.store.Sizes() {
+		if size.Keys != 0 || size.Bytes != 0 {
+			all[name] = store.Size{Keys: size.Keys, Bytes: size.Bytes}
 		}
 	}
 	return all

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -16,7 +17,7 @@ import (
 // A replica must keep running if it can decode an entry.
 func TestInvalidLimitsFailOnlyTheOperation(t *testing.T) {
 	r := newRig(t)
-	many := slices.Repeat([]int64{1, second, 1}, maxLimits+1)
+	many := slices.Repeat([]int64{1, second, 1}, bucket.MaxLimits+1)
 	unknown := testSet("p", 1, 1, second, 1).LimitSet
 	unknown.Limits[0].Algorithm = 9
 	twice := testSet("p", 1, 1, second, 1, 1, second, 1).LimitSet

@@ -53,7 +53,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			if entry := log.entry(); entry[1] != kindClock { // corrections change when a window begins
 				r.apply(entry)
 			}
-			now := max(log.now, r.m.stamp)
+			now := max(log.now, r.m.store.Stamp)
 			set, op := log.sets[log.IntN(len(log.sets))], take(fmt.Sprint("key", log.IntN(3)), 1+log.Int64N(8))
 			if log.IntN(2) == 0 {
 				op.MaxWaitMS = log.Int64N(5000)

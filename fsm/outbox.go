@@ -5,9 +5,11 @@ import (
 	"errors"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/outbox"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -45,12 +47,12 @@ func (m *Machine) Outbox() *outbox.Queue {
 }
 
 // emit publishes a warning of a key with these limits. The event shares no memory with the entry.
-func (m *Machine) emit(s *limitSet, warning api.Event) {
-	m.effects.events = append(m.effects.events, warning)
+func (m *Machine) emit(s *bucket.Set, warning api.Event) {
+	m.events = append(m.events, warning)
 	if m.webhook.IsOn() {
-		_, slot := s.keyHashAndSlot(warning.Key)
-		m.enqueue(outbox.NewMessage(warning.Warning(), slot, m.moment().Wall,
-			m.webhook.Seed, m.index, uint64(len(m.effects.events))))
+		_, slot := s.KeyHashAndSlot(warning.Key)
+		m.enqueue(outbox.NewMessage(warning.Warning(), slot, m.store.Now().Wall,
+			m.webhook.Seed, m.store.Index, uint64(len(m.events))))
 	}
 }
 
@@ -62,7 +64,7 @@ func (st *state) enqueue(message outbox.Message) {
 
 func (st *state) countDrop() {
 	if w := &st.webhook; w.IsOn() {
-		w.dropped, w.droppedAt = w.Dropped(st.stamp)+1, st.stamp
+		w.dropped, w.droppedAt = w.Dropped(st.store.Stamp)+1, st.store.Stamp
 	}
 }
 
@@ -75,17 +77,18 @@ func EncodeWebhook(stamp, revision, seed uint64) []byte {
 	return header.Seal(binary.AppendUvarint(e, seed), stamp)
 }
 
-func (m *Machine) applyWebhook(body []byte) error {
+func (st *state) applyWebhook(body []byte) error {
+	if !formats.Webhooks.In(st.store.Format) {
+		return errWebhookFormat
+	}
 	r := codec.NewReader(body)
 	switch revision, seed := r.Uvarint(), r.Uvarint(); {
-	case m.format < 4:
-		return errWebhookFormat
-	case revision < m.webhook.Revision:
+	case revision < st.webhook.Revision:
 	case seed == 0:
-		m.webhook = WebhookState{Revision: revision}
-		m.outbox.Clear()
+		st.webhook = WebhookState{Revision: revision}
+		st.outbox.Clear()
 	default:
-		m.webhook.Revision, m.webhook.Seed = revision, seed
+		st.webhook.Revision, st.webhook.Seed = revision, seed
 	}
 	return r.End()
 }
@@ -105,28 +108,18 @@ func EncodeAcks(stamp uint64, acks []Ack) []byte {
 	return header.Seal(e, stamp)
 }
 
-func (m *Machine) applyAcks(body []byte) error {
-	if m.format < 4 {
+func (st *state) applyAcks(body []byte) error {
+	if !formats.Webhooks.In(st.store.Format) {
 		return errWebhookFormat
 	}
 	r := codec.NewReader(body)
 	for r.Len() > outbox.IDSize {
-		if id, dropped := outbox.ID(r.Bytes(outbox.IDSize)), r.Byte() != 0; m.outbox.Remove(id) && dropped {
-			m.countDrop()
+		id, dropped := outbox.ID(r.Bytes(outbox.IDSize)), r.Byte() != 0
+		if st.outbox.Remove(id) && dropped {
+			st.countDrop()
 		}
 	}
 	return r.End()
-}
-
-// divideOutbox gives the child of a fork the warnings of its slots.
-func (m *Machine) divideOutbox(child *Machine) {
-	child.webhook.dropped, child.webhook.droppedAt = 0, 0 // the parent reports them
-	for _, it := range m.outbox.All() {
-		if child.owned.has(it.Slot()) {
-			m.outbox.Remove(it.ID())
-			child.enqueue(it.Message)
-		}
-	}
 }
 
 // keepOutbox makes a restored state continue with the shard's queue, because those warnings are still owed. The
@@ -140,17 +133,6 @@ func (sr *snapshotReader) keepOutbox(current *outbox.Queue) {
 	for range sr.droppedMessages {
 		sr.state.countDrop()
 	}
-}
-
-// addOutbox copies the warnings of a backup to the chunks for their new shards.
-func (s *splitter) addOutbox(routes *[api.Slots]uint32) error {
-	for _, it := range s.from.outbox.All() {
-		s.chunks[routes[it.Slot()]].enqueue(it.Message)
-		if err := s.flushIfFull(routes[it.Slot()]); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func (c *Capture) writeOutbox(w *snapshot.Writer) {

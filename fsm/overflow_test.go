@@ -99,7 +99,8 @@ func TestInventedLimitsForExistingKeysStayWithinTheMemory(t *testing.T) {
 		b.Atomic = i%2 == 0
 		r.applyBatch(1, b, withBurst(6+i))
 	}
-	if used := r.m.Stats().BucketMemory + r.m.sets.memory[wire.AdHocPrefix].sets*bytesPerSet; used > limit+bytesPerSet {
+	const bytesPerSet = 1 << 10 // as the store estimates it
+	if used := r.m.Stats().BucketMemory + r.m.store.Sizes()[wire.AdHocPrefix].Sets*bytesPerSet; used > limit+bytesPerSet {
 		t.Errorf("buckets and their limits use %d of %d bytes", used, limit)
 	}
 	for _, key := range []string{strconv.Itoa(keys - 1), "new"} {

@@ -26,9 +26,9 @@ func (m *Machine) PassTime(changes []policy.Change, now int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	// A restore counts all buckets as just used, so the full ones would hold on to their places under max_keys.
-	m.sweep(m.table.Len() + m.parked.Len() + 1)
-	m.ledger.Sweep(m.moment(), m.ledger.Len()+1)
-	m.sets.removeUnused()
+	m.store.Sweep(m.store.Len() + 1)
+	m.ledger.Sweep(m.store.Now(), m.ledger.Len()+1)
+	m.store.Sets.RemoveUnused()
 	m.publishStats()
 	return nil
 }
@@ -37,24 +37,26 @@ func (m *Machine) PassTime(changes []policy.Change, now int64) error {
 func (m *Machine) idleUntil(wall int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.wallOffset == 0 || m.stamp > calendar.MaxTime || wall <= m.moment().Wall {
+	st := m.store
+	knowsTimeOfDay := st.WallOffset != 0 && st.Stamp <= calendar.MaxTime
+	if !knowsTimeOfDay || wall <= st.Now().Wall {
 		return
 	}
-	m.erased = m.erasedBetween(m.moment().Wall, wall+1)
-	end := m.stamp + uint64(wall-m.moment().Wall)
-	for h := m.holds.FirstExpired(end); h != nil; h = m.holds.FirstExpired(end) {
-		m.stamp = max(m.stamp, h.Expires)
-		m.expireHold(h)
+	m.books.Erased = m.books.ErasedBetween(st.Now().Wall, wall+1)
+	end := st.Stamp + uint64(wall-st.Now().Wall)
+	for h := st.Holds.FirstExpired(end); h != nil; h = st.Holds.FirstExpired(end) {
+		st.Stamp = max(st.Stamp, h.Expires)
+		m.decider.ExpireHold(h)
 	}
-	m.stamp = end
-	m.settled.Expire(end, m.settled.Len())
+	st.Stamp = end
+	m.decider.Settled.Expire(end, m.decider.Settled.Len())
 }
 
 // applyWithoutLog applies an entry of operations, but keeps the index and the stamp.
 func (m *Machine) applyWithoutLog(entry []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.effects = effects{ledgerLen: m.ledger.Len()}
+	m.events = nil
 	_, err := m.applyOps(entry[header.Size:])
 	return err
 }

@@ -1,8 +1,11 @@
 package fsm
 
 import (
+	"errors"
+
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // Reassign gives a recovered shard exactly the slots that routes has for it. It makes up for the forks that its log
@@ -12,30 +15,30 @@ import (
 func (m *Machine) Reassign(routes *[api.Slots]uint32, version uint64) (children map[uint32]*Machine, _ error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.format < 4 { // the cluster has split, so it was upgraded
-		m.format = 4
+	if !formats.Splits.In(m.store.Format) { // the cluster has split, so it was upgraded
+		m.store.Format = formats.Splits.Since()
 		m.upgrade()
 	}
-	var slots [api.MaxShards + 1]ownedSlots
+	var slots [api.MaxShards + 1]store.Slots
 	for slot, shard := range routes {
-		_ = slots[shard].add(uint64(slot), uint64(slot), shard == m.shard || m.owned.has(uint16(slot)))
+		if shard == m.shard || m.store.Owned.Has(uint16(slot)) {
+			slots[shard].Add(uint16(slot))
+		}
+	}
+	if m.shard != 0 && slots[0].Len() > 0 {
+		return nil, errors.New("the slot map gives slots to the catalog")
 	}
 	children = map[uint32]*Machine{}
 	for id := range uint32(len(slots)) {
-		if id == m.shard || slots[id].count == 0 {
+		if id == m.shard || slots[id].Len() == 0 {
 			continue
 		}
-		m.owned = slots[id] // a fork takes a single range, so it must see no others
-		entry := EncodeFork(m.stamp, Fork{Version: version, Child: id, To: api.Slots - 1, MemoryLimit: m.memoryLimit})
-		forked, err := m.applyFork(entry[header.Size:])
-		if err != nil {
-			return nil, err
-		}
-		children[id] = forked.Machine
+		m.store.Owned = slots[id] // a fork takes a single range, so it must see no others
+		children[id] = m.fork(&Fork{Version: version, Child: id, To: api.Slots - 1, MemoryLimit: m.store.MemoryLimit})
 	}
-	m.owned = slots[m.shard]
-	m.owned.version = version
-	m.sets.removeUnused()
+	m.store.Owned = slots[m.shard]
+	m.store.Owned.Version = version
+	m.store.Sets.RemoveUnused()
 	m.publishStats()
 	return children, nil
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
@@ -15,7 +16,7 @@ import (
 // Long error messages can make a reply far larger than its batch.
 func TestAReplyLargerThanASnapshotRecordSurvivesARestart(t *testing.T) {
 	var limits []wire.Limit
-	for i := range maxLimits {
+	for i := range bucket.MaxLimits {
 		limits = append(limits, wire.Limit{Name: fmt.Sprintf("%064d", i), Rate: 1, PerNS: 1e9, Burst: 1})
 	}
 	typo := take("k", 1)

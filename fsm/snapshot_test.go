@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -63,7 +64,7 @@ func craftSnapshot(t testing.TB, set []byte, typ uint8, payload []byte) io.Reade
 
 // craftItems returns an empty bucket and a reservation for set 0, by record type.
 func craftItems(key string, limits int) map[uint8][]byte {
-	const set, age, cost, ttl = 0, 0, 1, 1
+	const flagCancelOnExpiry, set, age, cost, ttl = 2, 0, 0, 1, 1
 	return map[uint8][]byte{
 		recBuckets: append(codec.AppendString([]byte{set, age}, key), make([]byte, 2*limits)...),
 		recHolds:   append(codec.AppendString(append(make([]byte, 16), flagCancelOnExpiry, set), key), cost, age, ttl),
@@ -76,8 +77,8 @@ func TestLoadSnapshotRejectsWhatTheTableCannotStore(t *testing.T) {
 		keyLen, limits int
 		valid          bool
 	}{
-		{"the largest bucket", api.MaxKey, maxLimits, true},
-		{"too many limits", 1, maxLimits + 1, false},
+		{"the largest bucket", api.MaxKey, bucket.MaxLimits, true},
+		{"too many limits", 1, bucket.MaxLimits + 1, false},
 		{"an empty key", 0, 1, false},
 		{"an oversized key", api.MaxKey + 1, 1, false},
 	} {

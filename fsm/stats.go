@@ -1,24 +1,19 @@
 package fsm
 
-import "github.com/rlstore/rlstore/fsm/outbox"
-
-// Corruption says how a stored bucket was corrupt. The machine replaces such a bucket with a new one.
-type Corruption uint8
-
-// The kinds of corruption.
-const (
-	Intact          Corruption = iota
-	badSet                     // its limits are unknown, or don't match its size
-	futureStamp                // its stamp is later than the last entry
-	badTokens                  // more tokens than the burst, or too large a debt
-	badField                   // a part of a level other than its tokens is out of range
-	CorruptionKinds            // the number of kinds, including Intact
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/outbox"
+	"github.com/rlstore/rlstore/fsm/store"
 )
 
-var corruptionNames = [CorruptionKinds]string{"none", "bad_set", "future_stamp", "bad_tokens", "bad_fraction"}
+// Corruption says how a stored bucket was corrupt. The machine replaces such a bucket with a new one.
+type Corruption = store.Corruption
 
-// String returns the name used in metrics.
-func (c Corruption) String() string { return corruptionNames[c] }
+// The first value of [Corruption], which says that there is none, and the number of values.
+const (
+	Intact          = store.Intact
+	CorruptionKinds = store.CorruptionKinds
+)
 
 // Stats describes the state of a machine after its last entry.
 type Stats struct {
@@ -55,57 +50,65 @@ type Stats struct {
 }
 
 // Counters are totals since the process started. They are not part of the state.
-type Counters struct {
-	Swept              uint64                  // full buckets that were deleted
-	ExpiredLeaseTokens uint64                  // tokens of expired leases
-	Overflowed         uint64                  // operations that used an overflow bucket
-	OverflowPolicy     string                  // policy of the last of these
-	Corrupt            [CorruptionKinds]uint64 // corrupt buckets that were replaced
-}
+type Counters = store.Counters
 
 // publishStats makes the state after an entry available to Stats.
 func (m *Machine) publishStats() {
+	st := m.store
+	leases, leasedTokens := st.Leases()
 	m.statsMu.Lock()
 	defer m.statsMu.Unlock()
-	m.published = m.owned
+	m.published = st.Owned
 	m.stats = Stats{
-		Format:             m.format,
-		Index:              m.index,
-		Stamp:              m.stamp,
-		Buckets:            m.table.Len() + m.parked.Len() + m.ledger.Len(),
-		OverflowBuckets:    m.overflowBuckets,
+		Format:             st.Format,
+		Index:              st.Index,
+		Stamp:              st.Stamp,
+		Buckets:            st.Len() + m.ledger.Len(),
+		OverflowBuckets:    st.OverflowBuckets(),
 		TableBytes:         m.tableBytes(),
-		BucketMemory:       m.usedMemory(),
-		ClusterMemoryLimit: m.memoryLimit,
-		ShardMemoryLimit:   m.owned.share(m.memoryLimit),
-		Sets:               len(m.sets.byBytes),
-		RequestIDs:         m.requestIDs.Len(),
-		Sessions:           m.sessions.Len(),
-		Holds:              m.holds.Len(),
-		SettledHolds:       m.settled.Len(),
+		BucketMemory:       st.UsedMemory(),
+		ClusterMemoryLimit: st.MemoryLimit,
+		ShardMemoryLimit:   st.Owned.Share(st.MemoryLimit),
+		Sets:               st.Sets.Len(),
+		RequestIDs:         m.decider.RequestIDs.Len(),
+		Sessions:           m.decider.Sessions.Len(),
+		Holds:              st.Holds.Len(),
+		SettledHolds:       m.decider.Settled.Len(),
 		CallerMemory:       m.callerMemory.Used(),
 		MaxCallerMemory:    m.callerMemory.Total,
-		Leases:             m.holds.leaseCount,
-		LeasedTokens:       m.holds.leasedTokens,
-		LastRestoreID:      m.restore.lastFinished,
+		Leases:             leases,
+		LeasedTokens:       leasedTokens,
+		LastRestoreID:      st.LastRestore,
 		PendingRestoreID:   m.restore.id,
 		RestoreChunks:      len(m.restore.chunks),
-		SlotMapVersion:     m.owned.version,
-		Slots:              m.owned.count,
-		WallOffset:         m.wallOffset,
+		SlotMapVersion:     st.Owned.Version,
+		Slots:              st.Owned.Len(),
+		WallOffset:         st.WallOffset,
 		Webhook:            m.webhook,
 		Outbox:             m.outbox.Backlog(),
-		Counters:           m.counters,
+		Counters:           m.reports.Counters,
 	}
 }
 
-func (st *state) tableBytes() int {
-	return st.table.Bytes() + st.parked.Bytes() + st.ledger.TableBytes()
-}
+func (st *state) tableBytes() int { return st.store.TableBytes() + st.ledger.TableBytes() }
 
 // Stats returns the statistics as of the last entry. It may be called from any goroutine.
 func (m *Machine) Stats() Stats {
 	m.statsMu.Lock()
 	defer m.statsMu.Unlock()
 	return m.stats
+}
+
+// Slots returns the slots that the shard owns.
+func (m *Machine) Slots() []api.SlotRange {
+	m.statsMu.Lock()
+	defer m.statsMu.Unlock()
+	return m.published.Ranges(m.shard)
+}
+
+// Owns reports whether the shard owns a slot.
+func (m *Machine) Owns(slot uint16) bool {
+	m.statsMu.Lock()
+	defer m.statsMu.Unlock()
+	return m.published.Has(slot)
 }

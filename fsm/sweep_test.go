@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -52,9 +53,9 @@ func TestAFullBucketStaysForASecondUnlessItsRoomIsNeeded(t *testing.T) {
 		set := testSet("p", 1, 1000, second, 5).LimitSet
 		set.MaxKeys = maxKeys
 		r.applyOp(0, policy.NewSet(set), take("k", 1))
-		r.apply(EncodeTick(sweepGrace - 1))
+		r.apply(EncodeTick(store.SweepGrace - 1))
 		testutil.Equal(t, fmt.Sprint("buckets with max_keys ", maxKeys), r.m.Stats().Buckets, want)
-		r.apply(EncodeTick(sweepGrace))
+		r.apply(EncodeTick(store.SweepGrace))
 		testutil.Equal(t, "buckets after the grace", r.m.Stats().Buckets, 0)
 	}
 }

@@ -5,7 +5,10 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -31,7 +34,7 @@ type Edit = policy.Edit
 func (m *Machine) Switches(limitsOf func(name string) (*policy.Set, bool),
 	edits []Edit) iter.Seq2[*wire.Batch, []*policy.Set] {
 	return func(yield func(*wire.Batch, []*policy.Set) bool) {
-		if m.Stats().Format < 3 { // a peek would change nothing
+		if !formats.IdleEdits.In(m.Stats().Format) { // a peek would change nothing
 			return
 		}
 		finder := switchFinder{m: m, limitsOf: limitsOf, needed: map[setChange]bool{}}
@@ -58,14 +61,14 @@ func (m *Machine) Switches(limitsOf func(name string) (*policy.Set, bool),
 type switchFinder struct {
 	m        *Machine
 	limitsOf func(name string) (*policy.Set, bool)
-	needed   map[setChange]bool // caches limitSet.changesNumbersOf
+	needed   map[setChange]bool // caches bucket.Set.ChangesNumbersOf
 
 	lastDecoded *policy.Set // most keys have the same limits
-	decoded     *limitSet
+	decoded     *bucket.Set
 }
 
 type setChange struct {
-	from *limitSet
+	from *bucket.Set
 	to   *policy.Set
 }
 
@@ -95,7 +98,7 @@ func (f *switchFinder) all(edits []Edit) iter.Seq[keySwitch] {
 		if edits != nil && len(whole) == 0 {
 			return
 		}
-		edited := func(s *limitSet) bool { return edits == nil || whole[policyOf(s.keyspace)] }
+		edited := func(s *bucket.Set) bool { return edits == nil || whole[bucket.PolicyOf(s.Keyspace)] }
 		suspects := f.suspects(edited)
 		for stripe := range table.Stripes {
 			if len(suspects) > 0 && !yieldAll(f.inStripe(stripe, suspects)) || !yieldAll(f.parkedInStripe(stripe, edited)) {
@@ -107,37 +110,42 @@ func (f *switchFinder) all(edits []Edit) iter.Seq[keySwitch] {
 
 // newest returns the catalog's limits for the policy of s, or nil if its buckets can't switch to them. With a new pool,
 // or without the old one, a key has another bucket. A policy that is off stores nothing.
-func (f *switchFinder) newest(s *limitSet) *policy.Set {
-	p, ok := f.limitsOf(s.policyName)
-	if !ok || p.Policy != s.policyName || (p.PoolLimits > 0) != s.pooled || p.Enforcement == wire.EnforceOff {
+func (f *switchFinder) newest(s *bucket.Set) *policy.Set {
+	p, ok := f.limitsOf(s.Policy)
+	if !ok || p.Policy != s.Policy {
+		return nil
+	}
+	if (p.PoolLimits > 0) != s.Pooled || p.Enforcement == wire.EnforceOff {
 		return nil
 	}
 	return p
 }
 
 // suspects maps the edited sets whose buckets may have to switch to the catalog's limits of their policies.
-func (f *switchFinder) suspects(edited func(*limitSet) bool) map[*limitSet]*policy.Set {
+func (f *switchFinder) suspects(edited func(*bucket.Set) bool) map[*bucket.Set]*policy.Set {
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
-	suspects := map[*limitSet]*policy.Set{}
-	for _, s := range f.m.sets.byBytes { // order-free: entries are independent
-		if !edited(s) {
+	suspects := map[*bucket.Set]*policy.Set{}
+	for _, s := range f.m.store.Sets.ByID() {
+		if s == nil || !edited(s) {
 			continue
 		}
 		p := f.newest(s)
-		if p != nil && p.Revision > s.ownRevision && (p.Overrides != nil || f.isNeeded(setChange{s.current(), p})) {
+		if p == nil || p.Revision <= s.OwnRevision {
+			continue
+		}
+		if p.Overrides != nil || f.isNeeded(setChange{s.Current(), p}) {
 			suspects[s] = p
 		}
 	}
 	return suspects
 }
 
-// inStripe returns the switches for one stripe of the table.
-func (f *switchFinder) inStripe(stripe int, suspects map[*limitSet]*policy.Set) (found []keySwitch) {
+// inStripe returns the switches for one stripe of the buckets.
+func (f *switchFinder) inStripe(stripe int, suspects map[*bucket.Set]*policy.Set) (found []keySwitch) {
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
-	for rec := range f.m.table.Stripe(stripe).Records {
-		from := f.m.sets.get(rec.SetID())
+	for from, rec := range f.m.store.InStripe(store.Buckets, stripe) {
 		if newest := suspects[from]; newest != nil {
 			found = f.appendIfNeeded(found, rec, from, newest)
 		}
@@ -146,14 +154,15 @@ func (f *switchFinder) inStripe(stripe int, suspects map[*limitSet]*policy.Set) 
 }
 
 // parkedInStripe returns the switches for one stripe of the parked levels.
-func (f *switchFinder) parkedInStripe(stripe int, edited func(*limitSet) bool) (found []keySwitch) {
+func (f *switchFinder) parkedInStripe(stripe int, edited func(*bucket.Set) bool) (found []keySwitch) {
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
-	for rec := range f.m.parked.Stripe(stripe).Records {
-		if s := f.m.sets.get(rec.SetID()); s != nil && edited(s) {
-			if to := f.reviving(s, rec.Key()); to != nil {
-				found = append(found, keySwitch{rec.Key(), to})
-			}
+	for s, rec := range f.m.store.InStripe(store.Parked, stripe) {
+		if !edited(s) {
+			continue
+		}
+		if to := f.reviving(s, rec.Key()); to != nil {
+			found = append(found, keySwitch{rec.Key(), to})
 		}
 	}
 	return found
@@ -161,13 +170,13 @@ func (f *switchFinder) parkedInStripe(stripe int, edited func(*limitSet) bool) (
 
 // reviving returns a key's limits if it has no bucket, and they include that of its parked level. Otherwise, it returns
 // nil.
-func (f *switchFinder) reviving(parked *limitSet, key string) *policy.Set {
+func (f *switchFinder) reviving(parked *bucket.Set, key string) *policy.Set {
 	p := f.newest(parked)
-	if p == nil || f.m.findRecord(parked, key, parked.bucketHashOf(key)).Found {
+	if p == nil || f.m.store.Find(parked, key, parked.BucketHashOf(key)).Found {
 		return nil
 	}
 	p = p.ForKey(key)
-	if to := f.decode(p); to == nil || to.err.failed() || !to.hasLimitOf(parked, 0) {
+	if to := f.decode(p); to == nil || to.Problem != nil || !to.HasLimitOf(parked, 0) {
 		return nil
 	}
 	return p
@@ -179,38 +188,37 @@ func (f *switchFinder) ofKeys(name string, keys []string) (found []keySwitch) {
 	if !ok || p.Policy != name {
 		return nil
 	}
-	probe := &limitSet{keyspace: name, nameHash: table.HashOfPolicy(name)}
-	if p.PoolLimits > 0 {
-		probe.keyspace += poolMark
-	}
+	probe := bucket.Probe(name, p.PoolLimits > 0)
 	f.m.mu.RLock()
 	defer f.m.mu.RUnlock()
+	st := f.m.store
 	for _, key := range keys {
-		if place := f.m.findRecord(probe, key, probe.bucketHashOf(key)); place.Found {
-			rec := f.m.table.Get(place)
-			if from := f.m.sets.get(rec.SetID()); from != nil && f.newest(from) != nil {
-				found = f.appendIfNeeded(found, rec, from, p)
-			}
-		} else if f.m.parked.Len() > 0 {
-			b := bucket{key: key, edition: edition{set: probe}, place: place}
-			if f.m.findParked(&b, func(s *limitSet) bool { return f.reviving(s, key) != nil }).Found {
-				found = append(found, keySwitch{key, p.ForKey(key)})
-			}
+		place := st.Find(probe, key, probe.BucketHashOf(key))
+		from := st.SetAt(place)
+		revives := func(s *bucket.Set) bool { return f.reviving(s, key) != nil }
+		switch {
+		case from != nil && f.newest(from) != nil:
+			found = f.appendIfNeeded(found, st.Record(place), from, p)
+		case !place.Found && st.FindParked(probe, key, place.Hash, revives).Found:
+			found = append(found, keySwitch{key, p.ForKey(key)})
 		}
 	}
 	return found
 }
 
 // appendIfNeeded appends the switch for a record with the set from, if it needs one.
-func (f *switchFinder) appendIfNeeded(dst []keySwitch, rec table.Record, from *limitSet, newest *policy.Set) []keySwitch {
+func (f *switchFinder) appendIfNeeded(dst []keySwitch, rec table.Record, from *bucket.Set, newest *policy.Set) []keySwitch {
 	key := rec.Key()
-	if isOverflowKey(key) || from.revisionIn(rec.Words()) >= newest.Revision { // other limits have other overflow buckets
+	if store.IsOverflowKey(key) { // other limits have other overflow buckets
 		return dst
 	}
-	if key == poolKey {
-		key = poolWarningKey(from.policyName) // any key of the policy reaches its pool
+	if store.RevisionIn(from, rec.Words()) >= newest.Revision {
+		return dst
 	}
-	if change := (setChange{from.current(), newest.ForKey(key)}); f.isNeeded(change) {
+	if key == bucket.PoolKey {
+		key = bucket.KeyInSlotOfPool(from.Policy) // any key of the policy reaches its pool
+	}
+	if change := (setChange{from.Current(), newest.ForKey(key)}); f.isNeeded(change) {
 		dst = append(dst, keySwitch{key, change.to})
 	}
 	return dst
@@ -220,17 +228,18 @@ func (f *switchFinder) isNeeded(c setChange) bool {
 	needed, known := f.needed[c]
 	if !known {
 		to := f.decode(c.to)
-		needed = to != nil && to.changesNumbersOf(c.from)
+		needed = to != nil && to.ChangesNumbersOf(c.from)
 		f.needed[c] = needed
 	}
 	return needed
 }
 
 // decode returns nil if p is malformed.
-func (f *switchFinder) decode(p *policy.Set) *limitSet {
+func (f *switchFinder) decode(p *policy.Set) *bucket.Set {
 	if p != f.lastDecoded {
-		e, _ := decodeEdition(p.Encoded, f.m.format)
-		f.lastDecoded, f.decoded = p, e.set
+		st := f.m.store
+		e, _ := st.Sets.Decode(p.Encoded, st.Format)
+		f.lastDecoded, f.decoded = p, e.Set
 	}
 	return f.decoded
 }

@@ -4,35 +4,16 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/legacy"
+	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
-// A key's usage of a limit is the current row of the meter that follows it. Without a meter, it is what the level has
-// used.
-
-// describeUsed adds what each limit has used to the answer to a peek. It changes nothing in m.
-func (m *Machine) describeUsed(op *operation, b *bucket, res *result) {
-	res.HasUsed = true
-	m.holds.attachPermits(b) // storing an edit clears them
-	used := b.used()
-	for i := range res.Limits {
-		res.Limits[i].Used = min(max(0, used[i]), algorithm.MaxBurst)
-	}
-	m.describeTallies(b, res)
-	if b.set.meters == nil {
-		return
-	}
-	k := m.accountOf(op, res.overflow)
-	for i := range b.set.meters {
-		if mt := &b.set.meters[i]; mt.limit >= 0 && k.Name != "" {
-			res.Limits[mt.limit].Used = m.ledger.Used(k, mt.Name, b.at.Wall) + m.openingBalance(b, mt)
-		}
-	}
-}
-
-// Usage is what a key has used of a limit.
+// Usage is what a key has used of a limit. That is a row of the meter that follows it. Without a meter, it is what the
+// level has used.
 type Usage struct {
 	Key, LimitName string // Key is "" for overflow, whose rows must be added up; some may be negative
 	Used, Limit    int64
@@ -53,34 +34,37 @@ type Usage struct {
 }
 
 // TimeOfDay returns the shard's time of day at a cluster time, in nanoseconds since 1970.
-func (m *Machine) TimeOfDay(stamp uint64) int64 { return momentAt(stamp, m.Stats().WallOffset).Wall }
+func (m *Machine) TimeOfDay(stamp uint64) int64 {
+	return store.MomentAt(stamp, m.Stats().WallOffset).Wall
+}
 
 // UsageReader reads all usage of a policy, in any order. It changes nothing, and may run in any goroutine.
 type UsageReader struct {
 	// Parts asks for rows that must be added up with stray ones. Their Used may be 0 or negative.
 	Parts bool
 
-	m       *Machine
-	policy  *policy.Set
-	now     uint64
-	stripes []int                   // that remain
-	decoded map[*policy.Set]edition // the catalog's limits
-	b       bucket
-	rows    []Usage
-	current map[rowName]int // see mergeLevel
+	m        *Machine
+	policy   *policy.Set
+	now      uint64
+	stripes  []int                          // that remain
+	decoded  map[*policy.Set]bucket.Edition // the catalog's limits
+	b        bucket.Bucket
+	rows     []Usage
+	recorded int             // how many of rows are from the ledger; they come first
+	current  map[rowName]int // see mergeLevel
 }
 
 // ReadUsage returns a reader of the usage as of the cluster time now, or later. p is the policy in the catalog. If key
 // isn't "", the reader may skip other keys.
 func (m *Machine) ReadUsage(p *policy.Set, key string, now uint64) *UsageReader {
-	r := &UsageReader{m: m, policy: p, now: now, decoded: map[*policy.Set]edition{}}
-	named := limitSet{nameHash: table.HashOfPolicy(p.Policy)}
-	own, overflow := table.StripeOf(named.bucketHashOf(key)), table.StripeOf(named.bucketHashOf(overflowTally))
+	r := &UsageReader{m: m, policy: p, now: now, decoded: map[*policy.Set]bucket.Edition{}}
+	named := bucket.Probe(p.Policy, false)
+	own, overflow := table.StripeOf(named.BucketHashOf(key)), table.StripeOf(named.BucketHashOf(legacy.OverflowTally))
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	hasOverflow := m.overflowBuckets > 0 || m.ledger.HasSharedRows()
+	readsAll := key == "" || m.store.OverflowBuckets() > 0 || m.ledger.HasSharedRows()
 	for stripe := range table.Stripes {
-		if key == "" || hasOverflow || stripe == own || stripe == overflow {
+		if readsAll || stripe == own || stripe == overflow {
 			r.stripes = append(r.stripes, stripe)
 		}
 	}
@@ -106,46 +90,52 @@ func (r *UsageReader) Next() (rows []Usage, ok bool) {
 func (r *UsageReader) readStripe(stripe int) []Usage {
 	r.m.mu.RLock()
 	defer r.m.mu.RUnlock()
+	st := r.m.store
 	r.rows = r.rows[:0]
 	clear(r.current)
-	wall, pooled := momentAt(r.now, r.m.wallOffset).Wall, r.policy.PoolLimits > 0
+	wall, pooled := store.MomentAt(r.now, st.WallOffset).Wall, r.policy.PoolLimits > 0
 	r.m.ledger.Rows(r.policy.Policy, stripe, wall, func(row *ledger.Row) {
 		r.add(Usage{
-			row.Key, row.Meter, row.Used, r.limitOf(row, wall), row.Start, row.End, row.NextEnd,
-			row.Unconfirmed, row.Pooled != pooled, row.Origin, row.FromCredits,
+			Key: row.Key, LimitName: row.Meter, Used: row.Used, Limit: r.limitOf(row, wall),
+			Start: row.Start, End: row.End, NextEnd: row.NextEnd,
+			Unconfirmed: row.Unconfirmed, Stray: row.Pooled != pooled, Origin: row.Origin, FromCredits: row.FromCredits,
 		})
 	})
-	recorded := len(r.rows)
-	for rec := range r.m.table.Stripe(stripe).Records {
-		switch s := r.m.sets.get(rec.SetID()); {
-		case s == nil:
-		case s.tally != nil:
-			if t := s.tally; t.policy == r.policy.Policy && wall < t.until {
-				r.add(Usage{rec.Key(), t.limitName, tokensOfTally(rec), t.limit, t.start, t.end, t.nextEnd, 0, false, 0, 0})
-			}
-		case s.policyName == r.policy.Policy && s.pooled == pooled && len(r.policy.Limits) > 0:
-			r.readBucket(rec, s.current(), recorded)
+	r.recorded = len(r.rows)
+	isOfPolicy := func(s *bucket.Set) bool { return s.Policy == r.policy.Policy && s.Pooled == pooled }
+	for s, rec := range st.InStripe(store.Buckets, stripe) {
+		switch {
+		case s.IsTally:
+			r.readTally(rec.Key(), legacy.ReadTally(s, rec), wall)
+		case isOfPolicy(s) && len(r.policy.Limits) > 0:
+			r.readBucket(rec, s.Current())
 		}
 	}
-	for rec := range r.m.parked.Stripe(stripe).Records {
-		if s := r.m.sets.get(rec.SetID()); s != nil && s.policyName == r.policy.Policy && s.pooled == pooled {
-			r.readParked(rec.Key(), s, recorded)
+	for s, rec := range st.InStripe(store.Parked, stripe) {
+		if isOfPolicy(s) {
+			r.readParked(rec.Key(), s)
 		}
 	}
 	return r.rows
 }
 
+func (r *UsageReader) readTally(key string, t legacy.Tally, wall int64) {
+	if t.Policy == r.policy.Policy && wall < t.Until {
+		r.add(Usage{Key: key, LimitName: t.LimitName, Used: t.Used, Limit: t.Limit, Start: t.Start, End: t.End, NextEnd: t.NextEnd})
+	}
+}
+
 // readParked adds a parked level whose limit has returned, but whose bucket has yet to.
-func (r *UsageReader) readParked(key string, parked *limitSet, recorded int) {
-	m, b, newest := r.m, &r.b, r.limitsOf(key)
-	b.key, b.place = key, m.findRecord(parked, key, parked.bucketHashOf(key))
-	if b.place.Found || !newest.set.hasLimitOf(parked, 0) {
+func (r *UsageReader) readParked(key string, parked *bucket.Set) {
+	st, b, newest := r.m.store, &r.b, r.limitsOf(key)
+	b.Key, b.Place = key, st.Find(parked, key, parked.BucketHashOf(key))
+	if b.Place.Found || !newest.Set.HasLimitOf(parked, 0) {
 		return
 	}
-	b.init(newest, momentAt(max(r.now, m.stamp), m.wallOffset))
-	m.unpark(b, nil)
-	m.attachCredits(b)
-	r.addLevel(b.set.indexOf(parked.limitNames[0]), b.set, recorded)
+	b.Init(newest, store.MomentAt(max(r.now, st.Stamp), st.WallOffset))
+	st.Unpark(b, nil)
+	r.m.books.AttachCredits(b)
+	r.addLevel(b.Set.IndexOf(parked.Names[0]), b.Set)
 }
 
 // limitOf returns the limit that a row shows. A current one follows the catalog, even if its key has no bucket that
@@ -154,77 +144,80 @@ func (r *UsageReader) limitOf(row *ledger.Row, wall int64) int64 {
 	if row.Key == "" {
 		return 0
 	}
-	if s := r.limitsOf(row.Key).set; wall < row.End && s != nil && s.records() {
-		for i := range s.meters {
-			if s.meters[i].Name == row.Meter {
-				return s.meters[i].Limit
+	if s := r.limitsOf(row.Key).Set; wall < row.End && s != nil && s.Records() {
+		for i := range s.Meters {
+			if s.Meters[i].Name == row.Meter {
+				return s.Meters[i].Limit
 			}
 		}
 	}
 	return row.Limit
 }
 
-// readBucket adds the limits of a bucket whose usage is not recorded. stored is the set of its record. The first rows
-// so far, up to recorded, are from the ledger.
-func (r *UsageReader) readBucket(rec table.Record, stored *limitSet, recorded int) {
-	m, b := r.m, &r.b
-	b.key = rec.Key()
-	newest := r.limitsOf(b.key)
-	isOverflow := isOverflowKey(b.key) // other limits have other overflow buckets
-	if strings.HasPrefix(b.key, poolKey) || !isOverflow && newest.set.isAllRecorded(stored) ||
-		b.unpack(rec, &m.sets, m.stamp) != Intact {
+// readBucket adds the limits of a bucket whose usage is not recorded. stored is the set of its record.
+func (r *UsageReader) readBucket(rec table.Record, stored *bucket.Set) {
+	st, b := r.m.store, &r.b
+	b.Key = rec.Key()
+	var newest bucket.Edition
+	if !store.IsOverflowKey(b.Key) { // other limits have other overflow buckets
+		newest = r.limitsOf(b.Key)
+	}
+	if strings.HasPrefix(b.Key, bucket.PoolKey) || isAllRecorded(newest.Set, stored) {
 		return
 	}
-	m.advanceTo(b, momentAt(max(r.now, b.at.Stamp), m.wallOffset))
-	if !isOverflow && newest.set != nil {
-		b.place.Hash = b.set.bucketHashOf(b.key)
-		m.adopt(b, newest)
+	if st.Unpack(b, rec) != store.Intact {
+		return
 	}
-	m.holds.attachPermits(b)
-	m.attachCredits(b)
-	for i := range b.set.numKeyLimits {
-		r.addLevel(i, stored, recorded)
+	st.Advance(b, store.MomentAt(max(r.now, b.At.Stamp), st.WallOffset))
+	if newest.Set != nil {
+		b.Place.Hash = b.Set.BucketHashOf(b.Key)
+		st.Adopt(b, newest)
+	}
+	st.AttachPermits(b)
+	r.m.books.AttachCredits(b)
+	for i := range b.Set.KeyLimits {
+		r.addLevel(i, stored)
 	}
 }
 
-// addLevel adds limit i of r.b, unless its usage is recorded. The arguments are those of readBucket.
-func (r *UsageReader) addLevel(i int, stored *limitSet, recorded int) {
-	b, name := &r.b, r.b.set.limitNames[i]
-	if b.set.isRecorded(i, stored) {
+// addLevel adds limit i of r.b, unless its usage is recorded. stored is the set of its record.
+func (r *UsageReader) addLevel(i int, stored *bucket.Set) {
+	b, name := &r.b, r.b.Set.Names[i]
+	if isRecorded(b.Set, i, stored) {
 		return
 	}
-	if mt := b.set.meterOf(i); mt != nil {
+	if mt := b.Set.MeterOf(i); mt != nil {
 		name = mt.Name
 	}
-	l := &b.set.limits[i]
-	u := Usage{Key: b.key, LimitName: name, Used: b.usedOf(i), Limit: l.Burst}
-	if b.drawsOnCredits(i) {
-		u.FromCredits = b.credits.spent
+	l := &b.Set.Limits[i]
+	u := Usage{Key: b.Key, LimitName: name, Used: b.UsedOf(i), Limit: l.Burst}
+	if b.DrawsOnCredits(i) {
+		u.FromCredits = b.Credits.Spent
 	}
 	if l.Algorithm.Traits().Calendar && u.Used > 0 {
-		u.Start = l.Calendar().Start(b.at.Wall)
-		u.End, _ = l.Calendar().NthStart(b.at.Wall, 1)
-		if r.mergeLevel(&u, recorded, b.at.Wall) {
+		u.Start = l.Calendar().Start(b.At.Wall)
+		u.End, _ = l.Calendar().NthStart(b.At.Wall, 1)
+		if r.mergeLevel(&u, b.At.Wall) {
 			return
 		}
 	}
 	r.add(u)
 }
 
-// isRecorded reports whether the usage of limit i is in the ledger or a tally, for a bucket that is stored with
+// isRecorded reports whether the usage of limit i of s is in the ledger or a tally, for a bucket that is stored with
 // another set. It isn't if the limit has only just got keep.
-func (s *limitSet) isRecorded(i int, stored *limitSet) bool {
-	j := stored.indexOf(s.limitNames[i])
-	if mt := s.meterOf(i); mt != nil {
-		return j < 0 || stored.hasMeter(mt.Name) || stored.meterOf(j) != nil
+func isRecorded(s *bucket.Set, i int, stored *bucket.Set) bool {
+	j := stored.IndexOf(s.Names[i])
+	if mt := s.MeterOf(i); mt != nil {
+		return j < 0 || stored.HasMeter(mt.Name) || stored.MeterOf(j) != nil
 	}
-	return s.limits[i].Algorithm.Traits().Calendar && j >= 0 && stored.keep(j) > 0
+	return s.Limits[i].Algorithm.Traits().Calendar && j >= 0 && stored.Keep(j) > 0
 }
 
 // isAllRecorded reports whether isRecorded is true for all limits of a key. s may be nil.
-func (s *limitSet) isAllRecorded(stored *limitSet) bool {
-	for i := 0; s != nil && i < s.numKeyLimits; i++ {
-		if !s.isRecorded(i, stored) {
+func isAllRecorded(s, stored *bucket.Set) bool {
+	for i := 0; s != nil && i < s.KeyLimits; i++ {
+		if !isRecorded(s, i, stored) {
 			return false
 		}
 	}
@@ -235,11 +228,12 @@ type rowName struct{ key, limit string }
 
 // mergeLevel handles a level whose key also has a current row of that name, because the limit had keep earlier in this
 // window. Both count the same tokens, so the row gets the higher number. It reports whether there is such a row.
-func (r *UsageReader) mergeLevel(u *Usage, recorded int, wall int64) bool {
-	if len(r.current) == 0 && recorded > 0 {
+func (r *UsageReader) mergeLevel(u *Usage, wall int64) bool {
+	if len(r.current) == 0 && r.recorded > 0 {
 		r.current = map[rowName]int{{}: 0} // not empty, even if no row is current
-		for i, row := range r.rows[:recorded] {
-			if row.Start <= wall && wall < row.End && row.Key != "" && !row.Stray {
+		for i, row := range r.rows[:r.recorded] {
+			isCurrent := row.Start <= wall && wall < row.End
+			if isCurrent && row.Key != "" && !row.Stray {
 				r.current[rowName{row.Key, row.LimitName}] = i
 			}
 		}
@@ -252,23 +246,21 @@ func (r *UsageReader) mergeLevel(u *Usage, recorded int, wall int64) bool {
 }
 
 // limitsOf returns the limits that the catalog has for a key. The set is nil if there are none.
-func (r *UsageReader) limitsOf(key string) edition {
+func (r *UsageReader) limitsOf(key string) bucket.Edition {
 	p := r.policy.ForKey(key)
 	e, ok := r.decoded[p]
 	if !ok {
-		if e, _ = decodeEdition(p.Encoded, r.m.format); e.set != nil && e.set.err.failed() {
-			e.set = nil
-		}
+		e = r.m.validLimits(p)
 		r.decoded[p] = e
 	}
 	return e
 }
 
 func (r *UsageReader) add(u Usage) {
-	if isBaseline(u.Key) {
+	if store.IsBaseline(u.Key) {
 		u.Used = -u.Used
 	}
-	if isOverflowKey(u.Key) {
+	if store.IsOverflowKey(u.Key) {
 		u.Key, u.Limit = "", 0
 	}
 	if !r.Parts && u.Key != "" {

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models atomic batches. The rules are at atomicBatch in package fsm.
+// This file models atomic batches. The rules are in fsm/decide/request.go.
 
 // applyAtomic applies all takes of a batch, or none.
 func (m *model) applyAtomic(ops []Op) []outcome {

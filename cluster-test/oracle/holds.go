@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models reservations and permits. The rules are in docs/http-api.md and at hold in package fsm.
+// This file models reservations and permits. The rules are in docs/http-api.md and in fsm/bucket/hold.go.
 
 // hold is a reservation, a permit or a lease (see lease.go). A reservation's tokens are charged but can still
 // be returned. A permit counts once against each concurrency limit, and so does a reservation.

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models leases. The rules are in lease.go in package fsm.
+// This file models leases. The rules are in fsm/bucket/lease.go.
 
 // leased returns how many tokens are in leases.
 func (b *bucket) leased() (sum int64) {

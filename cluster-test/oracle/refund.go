@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models refunds and receipts. The rules are in refund.go in package fsm.
+// This file models refunds and receipts. The rules are in fsm/books/refund.go.
 
 // refund applies a refund. The answer says what the binding limit got.
 func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {

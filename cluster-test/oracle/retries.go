@@ -6,7 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file models request ids and sessions. The rules are in request_ids.go and session.go in package fsm.
+// This file models request ids and sessions. The rules are in fsm/retries.
 
 // Times are in nanoseconds. The oracle has no limit for the memory; see [Shard.TrustQuota].
 const (

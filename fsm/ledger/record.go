@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -27,7 +28,7 @@ type label struct {
 	name string // of the meter, or of the limit that warns
 
 	// A record with a window is kept until Window.Until. Otherwise, its first value is the cluster time at which it ends.
-	Window
+	meter.Window
 
 	percent, per int64 // see Warning
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
 )
 
 // For each meter, the row of a key that ends last is in Ledger.latest, and the others are in Ledger.archive.
@@ -16,21 +17,21 @@ func isSharedName(name string) bool { return name != "" && name[0] == sharedMark
 
 // locate replaces the key "" with a name for one window. Those keys may have different billing days, so their windows
 // can overlap, and none of their rows may end another.
-func (k *Key) locate(w *Window) {
+func (k *Key) locate(w *meter.Window) {
 	if k.Name == "" {
 		name := binary.BigEndian.AppendUint64([]byte{sharedMark}, uint64(w.Start))
 		*k = k.Key(string(binary.BigEndian.AppendUint64(name, uint64(w.End))))
 	}
 }
 
-func (l *Ledger) findLatest(k *Key, meter string) record {
-	return l.find(&l.latest, k, kindRow, func(lab *label, _ table.Record) bool { return lab.name == meter })
+func (l *Ledger) findLatest(k *Key, name string) record {
+	return l.find(&l.latest, k, kindRow, func(lab *label, _ table.Record) bool { return lab.name == name })
 }
 
 // eachArchived calls visit for a key's archived rows of one meter, in an order that differs between replicas.
-func (l *Ledger) eachArchived(k *Key, meter string, visit func(*label, values)) {
+func (l *Ledger) eachArchived(k *Key, name string, visit func(*label, values)) {
 	l.find(&l.archive, k, kindRow, func(lab *label, r table.Record) bool {
-		if lab.name == meter {
+		if lab.name == name {
 			visit(lab, valuesOf(r))
 		}
 		return false
@@ -39,19 +40,19 @@ func (l *Ledger) eachArchived(k *Key, meter string, visit func(*label, values)) 
 
 // findRow returns the row that contains a time. If number isn't 0, the row must have it, and may also have ended at
 // that time: an edit can follow a take within the same nanosecond.
-func (l *Ledger) findRow(k *Key, meter string, at int64, number uint32) record {
+func (l *Ledger) findRow(k *Key, name string, at int64, number uint32) record {
 	matches := func(lab *label, v values) bool {
 		if number == 0 {
-			return lab.contains(at)
+			return lab.Contains(at)
 		}
 		return v.mark().Number == number && lab.Start <= at && at <= lab.End
 	}
-	if r := l.findLatest(k, meter); r.label != nil && matches(r.label, r.values) {
+	if r := l.findLatest(k, name); r.label != nil && matches(r.label, r.values) {
 		return r
 	}
 	var best *label
-	var bestMark Mark
-	l.eachArchived(k, meter, func(lab *label, v values) {
+	var bestMark meter.Mark
+	l.eachArchived(k, name, func(lab *label, v values) {
 		// Rows from format 3 may overlap, and all replicas must choose the same one.
 		if matches(lab, v) && (best == nil || compareWindows(&lab.Window, &best.Window) > 0) {
 			best, bestMark = lab, v.mark()
@@ -67,7 +68,7 @@ func (l *Ledger) findRow(k *Key, meter string, at int64, number uint32) record {
 }
 
 // findMarked is like findRow, but also accepts the key "".
-func (l *Ledger) findMarked(k *Key, m *Meter, at int64, number uint32) record {
+func (l *Ledger) findMarked(k *Key, m *meter.Meter, at int64, number uint32) record {
 	if k.Name == "" {
 		shared := *k
 		shared.locate(m.WindowAt(at))
@@ -76,13 +77,13 @@ func (l *Ledger) findMarked(k *Key, m *Meter, at int64, number uint32) record {
 	return l.findRow(k, m.Name, at, number)
 }
 
-func compareWindows(a, b *Window) int {
+func compareWindows(a, b *meter.Window) int {
 	return cmp.Or(cmp.Compare(a.End, b.End), cmp.Compare(a.Start, b.Start),
 		cmp.Compare(a.Until, b.Until), cmp.Compare(a.NextEnd, b.NextEnd))
 }
 
 // open returns the row that contains a time, and adds it if necessary. If isNow is true, the row follows m.
-func (l *Ledger) open(k *Key, m *Meter, at int64, isNow bool) record {
+func (l *Ledger) open(k *Key, m *meter.Meter, at int64, isNow bool) record {
 	w := m.WindowAt(at)
 	k.locate(w)
 	r := l.findLatest(k, m.Name)
@@ -97,7 +98,7 @@ func (l *Ledger) open(k *Key, m *Meter, at int64, isNow bool) record {
 	case !isNow:
 		return r
 	case r.End != w.End || r.Start < w.Start:
-		return l.succeed(k, m, r, Window{r.Start, at, w.NextEnd, max(r.Until, w.NextEnd)}, at)
+		return l.succeed(k, m, r, meter.Window{Start: r.Start, End: at, NextEnd: w.NextEnd, Until: max(r.Until, w.NextEnd)}, at)
 	case r.Until < w.Until || r.NextEnd != w.NextEnd:
 		longer := *r.label
 		longer.Until, longer.NextEnd = max(r.Until, w.Until), w.NextEnd
@@ -110,7 +111,7 @@ func (l *Ledger) open(k *Key, m *Meter, at int64, isNow bool) record {
 }
 
 // succeed archives a key's latest row with the given window, and adds the row that contains a later time.
-func (l *Ledger) succeed(k *Key, m *Meter, last record, ended Window, at int64) record {
+func (l *Ledger) succeed(k *Key, m *meter.Meter, last record, ended meter.Window, at int64) record {
 	l.archiveAs(k, last, ended)
 	w := *m.WindowAt(at)
 	w.Start = max(w.Start, ended.End)
@@ -119,7 +120,7 @@ func (l *Ledger) succeed(k *Key, m *Meter, last record, ended Window, at int64) 
 }
 
 // archiveAs moves a latest row to the archive, unless it says nothing.
-func (l *Ledger) archiveAs(k *Key, r record, w Window) {
+func (l *Ledger) archiveAs(k *Key, r record, w meter.Window) {
 	l.remove(r)
 	if r.values[rowUsed] != 0 || r.values[rowUnconfirmed] != 0 || r.origin().WasSet() {
 		l.insert(&l.archive, k, rowLabel(k, r.name, w), r.values)
@@ -127,7 +128,7 @@ func (l *Ledger) archiveAs(k *Key, r record, w Window) {
 }
 
 // addAmongOthers adds a row for a time that no row contains. latest is missing, or begins after that time.
-func (l *Ledger) addAmongOthers(k *Key, m *Meter, at int64, latest record) record {
+func (l *Ledger) addAmongOthers(k *Key, m *meter.Meter, at int64, latest record) record {
 	w, number, s := *m.WindowAt(at), uint32(0), &l.latest
 	makeWay := func(other *label, v values) {
 		number = max(number, v.mark().Number)
@@ -145,12 +146,12 @@ func (l *Ledger) addAmongOthers(k *Key, m *Meter, at int64, latest record) recor
 	return l.findRow(k, m.Name, at, 0)
 }
 
-func newRow(m *Meter, at int64, number uint32) values {
+func newRow(m *meter.Meter, at int64, number uint32) values {
 	return values{rowLimit: m.Limit, rowMark: int64(number), rowOrigin: int64(originAt(at, 0))}
 }
 
-func rowLabel(k *Key, meter string, w Window) label {
-	return label{kind: kindRow, Account: k.Account, name: meter, Window: w}
+func rowLabel(k *Key, name string, w meter.Window) label {
+	return label{kind: kindRow, Account: k.Account, name: name, Window: w}
 }
 
 // AddRow adds a row from a backup or an older format. The result doesn't depend on the order of the calls. Several
@@ -158,7 +159,7 @@ func rowLabel(k *Key, meter string, w Window) label {
 func (l *Ledger) AddRow(row Row) {
 	k, w := row.Account.Key(row.Key), row.Window
 	k.locate(&w)
-	v := values{row.Used, row.Unconfirmed, row.Limit, row.value(), int64(row.Origin)}
+	v := values{row.Used, row.Unconfirmed, row.Limit, valueOfMark(row.Mark), int64(row.Origin)}
 	r, s := l.findLatest(&k, row.Meter), &l.latest
 	switch {
 	case r.label == nil:

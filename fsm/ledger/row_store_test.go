@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
 )
 
 func TestThePartsOfAnOverflowRowAddUpInAnyOrder(t *testing.T) {
@@ -11,7 +12,7 @@ func TestThePartsOfAnOverflowRowAddUpInAnyOrder(t *testing.T) {
 	for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 		l, sum := new(Ledger), int64(0)
 		for _, i := range order {
-			l.AddRow(Row{Account: Account{Policy: "p"}, Window: Window{0, 50, 100, 100}, Used: used[i], Origin: origins[i]})
+			l.AddRow(Row{Account: Account{Policy: "p"}, Window: meter.Window{End: 50, NextEnd: 100, Until: 100}, Used: used[i], Origin: origins[i]})
 		}
 		for stripe := range table.Stripes {
 			l.Rows("p", stripe, 0, func(r *Row) { sum += r.Used })

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
 )
 
 // A restore erases the takes since its backup, but those from memory count after all if they are reported later. A record
@@ -35,7 +36,7 @@ func (l *Ledger) Salvage(k Key, first, last, until int64) {
 		first, last, until = min(first, latest[salvagedFirst]), max(last, latest[salvagedLast]), max(until, r.Until)
 		l.remove(r)
 	}
-	lab := label{kind: kindSalvaged, Account: k.Account, Window: Window{Until: until}}
+	lab := label{kind: kindSalvaged, Account: k.Account, Window: meter.Window{Until: until}}
 	l.insert(&l.archive, &k, lab, values{salvagedFirst: first, salvagedLast: last})
 }
 

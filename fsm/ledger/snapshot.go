@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
 	"github.com/rlstore/rlstore/internal/codec"
 )
 
@@ -158,7 +159,7 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 	case itemLabel:
 		lab := label{kind: kind(r.Number(0, uint64(kindSalvaged)))}
 		lab.Policy, lab.Pooled, lab.name = string(r.Bytes(r.Uvarint())), r.Byte() != 0, string(r.Bytes(r.Uvarint()))
-		lab.Window = Window{r.Varint(), r.Varint(), r.Varint(), r.Varint()}
+		lab.Window = meter.Window{Start: r.Varint(), End: r.Varint(), NextEnd: r.Varint(), Until: r.Varint()}
 		lab.percent, lab.per = r.Varint(), r.Varint()
 		if lab.kind == kindRow && (lab.Start > lab.End || lab.End > calendar.MaxTime+1 || lab.Until <= 0) {
 			r.Fail(codec.ErrMalformed)

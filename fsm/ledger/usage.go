@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -22,13 +23,13 @@ type Row struct {
 	Account
 	Key   string // "" for the keys that found no room
 	Meter string
-	Window
+	meter.Window
 
 	// Used is negative if a take was refunded before it was reported, or in another account.
 	Used        int64
 	Unconfirmed int64 // leased tokens that nobody has reported
 	Limit       int64 // as of the end of the window, or the last edit
-	Mark
+	meter.Mark
 	Origin Origin
 
 	FromCredits int64 // the part of Used that credits have paid for
@@ -51,14 +52,6 @@ func (o Origin) Since() int64 { return int64(o &^ 7) }
 // WasSet reports whether a reset or an import has replaced all that was counted before.
 func (o Origin) WasSet() bool { return o&(byReset|byImport) != 0 }
 
-// Mark identifies the row in which something was recorded, among those of its key and meter.
-type Mark struct {
-	// Number differs from those of the key's earlier rows, and changes with each reset. A mark with the number 0 fits
-	// any row.
-	Number  uint32
-	Imports uint32 // how often an import had set the row
-}
-
 // The positions of a row's values.
 const (
 	rowUsed = iota
@@ -69,9 +62,11 @@ const (
 	rowFromCredits
 )
 
-func (m Mark) value() int64   { return int64(m.Number) | int64(m.Imports)<<32 }
-func markOf(value int64) Mark { return Mark{uint32(value), uint32(value >> 32)} }
-func (v *values) mark() Mark  { return markOf(v[rowMark]) }
+func valueOfMark(m meter.Mark) int64 { return int64(m.Number) | int64(m.Imports)<<32 }
+func markOf(value int64) meter.Mark {
+	return meter.Mark{Number: uint32(value), Imports: uint32(value >> 32)}
+}
+func (v *values) mark() meter.Mark { return markOf(v[rowMark]) }
 
 func (v *values) origin() Origin { return Origin(v[rowOrigin]) }
 
@@ -94,7 +89,7 @@ func (v *values) add(used, unconfirmed int64) {
 }
 
 // Record counts tokens that a key is served now, or that it leases.
-func (l *Ledger) Record(k Key, m *Meter, now, used, unconfirmed int64) Mark {
+func (l *Ledger) Record(k Key, m *meter.Meter, now, used, unconfirmed int64) meter.Mark {
 	if unconfirmed == 0 {
 		if mark, ok := l.recordInPlace(&k, m, now, used); ok {
 			return mark
@@ -107,37 +102,37 @@ func (l *Ledger) Record(k Key, m *Meter, now, used, unconfirmed int64) Mark {
 }
 
 // recordInPlace is a faster [Ledger.Record] for a key whose latest row has exactly the meter's window and limit.
-func (l *Ledger) recordInPlace(k *Key, m *Meter, now, used int64) (_ Mark, ok bool) {
+func (l *Ledger) recordInPlace(k *Key, m *meter.Meter, now, used int64) (_ meter.Mark, ok bool) {
 	w := m.WindowAt(now)
 	place := l.latest.Find(k.Hash, k.Name, func(r table.Record) bool {
 		lab := l.labels.get(r.SetID())
 		return lab != nil && lab.Window == *w && lab.kind == kindRow && lab.name == m.Name && lab.Account == k.Account
 	})
 	if !place.Found {
-		return Mark{}, false
+		return meter.Mark{}, false
 	}
 	r := l.latest.Edit(place)
 	words := r.Words()
 	if len(words) != wordsPerRecord*table.WordSize {
-		return Mark{}, false
+		return meter.Mark{}, false
 	}
 	value := func(i int) int64 { return int64(binary.LittleEndian.Uint64(words[(i-1)*table.WordSize:])) }
 	if value(rowLimit) != m.Limit || now < Origin(value(rowOrigin)).Since() {
-		return Mark{}, false
+		return meter.Mark{}, false
 	}
 	r.PutHeader(r.SetID(), uint64(min(int64(r.Stamp())+used, api.MaxCost)))
 	return markOf(value(rowMark)), true
 }
 
 // RecordLate counts tokens that a key was served at an earlier time. m may be newer than that, so it ends no row.
-func (l *Ledger) RecordLate(k Key, m *Meter, at, used int64) {
+func (l *Ledger) RecordLate(k Key, m *meter.Meter, at, used int64) {
 	r := l.open(&k, m, at, false)
 	r.count(at, used, 0)
 	r.save()
 }
 
 // RecordFromCredits changes how many of the tokens that were served at some time count as paid by credits.
-func (l *Ledger) RecordFromCredits(k Key, m *Meter, at, tokens int64) {
+func (l *Ledger) RecordFromCredits(k Key, m *meter.Meter, at, tokens int64) {
 	r := l.open(&k, m, at, false)
 	if o := r.origin(); o&byReset == 0 || o.Since() <= at {
 		r.values[rowFromCredits] = min(max(0, r.values[rowFromCredits]+tokens), api.MaxCost)
@@ -147,7 +142,7 @@ func (l *Ledger) RecordFromCredits(k Key, m *Meter, at, tokens int64) {
 
 // Settle corrects what [Ledger.Record] has counted at some time, now that the real cost is known. used and unconfirmed
 // are the differences. An import since then has replaced what was counted, so nothing is taken from it.
-func (l *Ledger) Settle(k Key, m *Meter, at int64, mark Mark, used, unconfirmed int64) {
+func (l *Ledger) Settle(k Key, m *meter.Meter, at int64, mark meter.Mark, used, unconfirmed int64) {
 	r := l.findMarked(&k, m, at, mark.Number)
 	switch {
 	case r.label == nil && used > 0:
@@ -164,7 +159,7 @@ func (l *Ledger) Settle(k Key, m *Meter, at int64, mark Mark, used, unconfirmed 
 
 // Undo subtracts tokens that were counted at some time, in the row with this number. It reports whether a reset or a
 // purge has erased them already.
-func (l *Ledger) Undo(k Key, m *Meter, at int64, number uint32, tokens int64) (erased bool) {
+func (l *Ledger) Undo(k Key, m *meter.Meter, at int64, number uint32, tokens int64) (erased bool) {
 	r := l.findMarked(&k, m, at, number)
 	if r.label == nil {
 		return l.findMarked(&k, m, at, 0).label != nil
@@ -179,7 +174,7 @@ func (l *Ledger) Undo(k Key, m *Meter, at int64, number uint32, tokens int64) (e
 
 // Offset is like [Ledger.Undo] for tokens that may not be in the row: because they are yet to be reported, or because the
 // policy's other account has them, maybe in another shard. So the row may become negative. A listing adds up both accounts.
-func (l *Ledger) Offset(k Key, m *Meter, at, tokens int64) (erased bool) {
+func (l *Ledger) Offset(k Key, m *meter.Meter, at, tokens int64) (erased bool) {
 	r := l.open(&k, m, at, false)
 	switch o := r.origin(); {
 	case !o.WasSet() || o.Since() <= at:
@@ -193,7 +188,7 @@ func (l *Ledger) Offset(k Key, m *Meter, at, tokens int64) (erased bool) {
 }
 
 // Refund subtracts tokens from a key's current row, but not below 0.
-func (l *Ledger) Refund(k Key, m *Meter, now, tokens int64) {
+func (l *Ledger) Refund(k Key, m *meter.Meter, now, tokens int64) {
 	if r := l.findMarked(&k, m, now, 0); r.label != nil {
 		r.add(-min(tokens, max(0, r.values[rowUsed])), 0)
 		r.save()
@@ -201,11 +196,11 @@ func (l *Ledger) Refund(k Key, m *Meter, now, tokens int64) {
 }
 
 // Import sets what a key has used in the current window.
-func (l *Ledger) Import(k Key, m *Meter, now, used int64) {
+func (l *Ledger) Import(k Key, m *meter.Meter, now, used int64) {
 	r := l.open(&k, m, now, true)
 	mark := r.mark()
 	mark.Imports++
-	r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = used, 0, mark.value()
+	r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = used, 0, valueOfMark(mark)
 	r.values[rowOrigin] = int64(originAt(now, byImport))
 	r.save()
 }
@@ -216,14 +211,14 @@ func (l *Ledger) Reset(k Key, now int64) {
 	var done []*label
 	isCurrent := func(lab *label, r table.Record) bool {
 		v := valuesOf(r)
-		return lab.contains(now) && (v[rowUsed] != 0 || v[rowUnconfirmed] != 0 || !slices.Contains(done, lab))
+		return lab.Contains(now) && (v[rowUsed] != 0 || v[rowUnconfirmed] != 0 || !slices.Contains(done, lab))
 	}
 	for _, s := range [...]*shelf{&l.latest, &l.archive} {
 		for r := l.find(s, &k, kindRow, isCurrent); r.label != nil; r = l.find(s, &k, kindRow, isCurrent) {
 			mark := r.mark()
 			mark.Number++
 			done = append(done, r.label)
-			r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = 0, 0, mark.value()
+			r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = 0, 0, valueOfMark(mark)
 			r.values[rowOrigin], r.values[rowFromCredits] = int64(originAt(now, byReset)), 0
 			r.save()
 		}
@@ -231,8 +226,8 @@ func (l *Ledger) Reset(k Key, now int64) {
 }
 
 // Follow applies an edit of a meter to a key's current row, if it has one.
-func (l *Ledger) Follow(k Key, m *Meter, now int64) {
-	if r := l.findLatest(&k, m.Name); r.label != nil && r.contains(now) {
+func (l *Ledger) Follow(k Key, m *meter.Meter, now int64) {
+	if r := l.findLatest(&k, m.Name); r.label != nil && r.Contains(now) {
 		l.Record(k, m, now, 0, 0)
 	}
 }

@@ -3,6 +3,7 @@ package ledger
 import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
 )
 
 // Warning identifies a threshold of a limit. One from format 3 has the percent 0, and stands for the limit's lowest.
@@ -18,6 +19,15 @@ const warnedTotal = 1
 type Quiet struct {
 	Start, End int64 // times of day
 	Nanos      uint64
+}
+
+// QuietAfter returns how long a limit doesn't repeat a warning: until its window ends, or else for the given nanoseconds.
+func QuietAfter(l *algorithm.Limit, at algorithm.Moment, nanos uint64) Quiet {
+	if !l.Algorithm.Traits().Calendar {
+		return Quiet{Nanos: nanos}
+	}
+	end, _ := l.Calendar().NthStart(at.Wall, 1)
+	return Quiet{Start: l.Calendar().Start(at.Wall), End: end}
 }
 
 func (l *Ledger) findWarning(k *Key, w Warning) record {
@@ -49,7 +59,7 @@ func (l *Ledger) SetWarned(k Key, w Warning, total int64, now uint64, q Quiet) {
 	l.remove(l.findWarning(&k, w))
 	lab := label{kind: kindWarning, Account: k.Account, name: w.Limit, percent: w.Percent, per: w.Per}
 	v := values{warnedTotal: total}
-	if lab.Window = (Window{Start: q.Start, End: q.End, Until: q.End}); lab.usesClusterTime() {
+	if lab.Window = (meter.Window{Start: q.Start, End: q.End, Until: q.End}); lab.usesClusterTime() {
 		v[0] = int64(now + q.Nanos)
 	}
 	l.insert(&l.latest, &k, lab, v)

@@ -100,6 +100,18 @@ func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 // Since returns the first format that has the rule.
 func (r Rule) Since() uint8 { return uint8(r) }
 
+// OfSets returns the first format in which a set of limits has the same rules as in the given one. A bucket keeps the
+// rules of its set until it is next used.
+func OfSets(format uint8) uint8 {
+	switch {
+	case SharedSets.In(format):
+		return SharedSets.Since()
+	case ExactLevels.In(format):
+		return ExactLevels.Since()
+	}
+	return First
+}
+
 // TooOld returns the end of a sentence that says what needs a newer format than the active one, and what to do.
 func TooOld(needed, active uint8) string {
 	return fmt.Sprintf("format %d, but the cluster uses format %d; "+

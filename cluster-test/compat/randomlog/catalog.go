@@ -82,7 +82,7 @@ func (g *generator) randomPolicy(name string) api.Policy {
 		return doc
 	}
 	doc.Limits = g.randomLimits(limitNames)
-	if g.uses(credits) {
+	if g.usesCredits() {
 		doc.Limits = g.withCredits(doc.Limits)
 	}
 	g.choosePool(&doc)
@@ -143,7 +143,7 @@ func (g *generator) editPolicy() {
 		g.chooseZone(doc)
 	case change <= 4:
 		g.chooseSettings(doc)
-	case change <= 6 && g.uses(credits):
+	case change <= 6 && g.usesCredits():
 		doc.Limits = g.withCredits(doc.Limits)
 	case change <= 9 && doc.Pool != nil:
 		doc.Pool = g.edited(doc.Pool, poolNames)

@@ -96,6 +96,23 @@ func TestTheClientNeedsNoOtherModule(t *testing.T) {
 	}
 }
 
+func TestTheRoomsOfTheStateMachineKnowOnlyLowerOnes(t *testing.T) {
+	for room, unknown := range map[string]string{
+		"bucket": "ledger store books legacy decide",
+		"store":  "books legacy decide",
+		"legacy": "books decide",
+		"books":  "legacy decide",
+		"decide": "legacy",
+	} {
+		deps := dependencies(t, "./fsm/"+room)
+		for other := range strings.FieldsSeq(unknown) {
+			if slices.Contains(deps, module+"/fsm/"+other) {
+				t.Errorf("fsm/%s depends on fsm/%s", room, other)
+			}
+		}
+	}
+}
+
 // Only server connects the two sides.
 func TestRequestsAndReplicationStayApart(t *testing.T) {
 	requests := []string{"./httpapi/...", "./rlsapi/...", "./respapi", "./client/...", "./limiter"}

@@ -1,0 +1,120 @@
+// Package books connects a key's bucket with what a shard never forgets about the key: its usage, credits, blocks and
+// warnings. Package bucket decides what the levels are charged, and package ledger stores the records. This package
+// says what each operation does to those records.
+//
+// Load and save the buckets of keys with [Books.Load] and [Books.Save], not with the store. They bring the key's wallet,
+// rows and warnings along.
+//
+// These files explain the rules:
+//
+//	usage.go         what counts as usage; usage_holds.go has that of holds, and usage_edit.go what an edit does to it
+//	credits.go       how credits pay; grants.go adds and voids them
+//	refund.go        refunds and receipts
+//	erased.go        receipts and leases from a time that a restore has erased
+//	blocks.go        block_for, and overrides that deny
+//	warnings.go      warn_at
+//	keeper.go        what formats 1 to 3 did instead
+//
+// It follows the rules of package fsm: it is deterministic, and its constants and messages are part of the format.
+package books
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Books keeps the ledger of one shard.
+type Books struct {
+	Erased ErasedSpans
+
+	store        *store.Store
+	ledger       *ledger.Ledger
+	beforeLedger Keeper
+	emit         Emitter
+	marks        []wire.Mark // memory for RecordTake
+}
+
+// Emitter publishes a warning of a key with these limits. The event shares no memory with the entry.
+type Emitter func(*bucket.Set, api.Event)
+
+// New returns the books of a shard. beforeLedger stands in for the ledger while the store has one of the formats 1 to 3.
+func New(st *store.Store, l *ledger.Ledger, beforeLedger Keeper, emit Emitter) *Books {
+	return &Books{store: st, ledger: l, beforeLedger: beforeLedger, emit: emit}
+}
+
+// View is like [store.Store.View], but also attaches the key's credits. It changes nothing in the shard.
+func (bk *Books) View(b *bucket.Bucket, e bucket.Edition, key string, hash uint64) {
+	bk.store.View(b, e, key, hash)
+	bk.AttachCredits(b)
+}
+
+// Load is like View, but for an operation that may change the bucket.
+func (bk *Books) Load(b *bucket.Bucket, e bucket.Edition, key string, hash uint64) {
+	bk.store.Load(b, e, key, hash)
+	bk.AttachCredits(b)
+}
+
+// Save writes a changed bucket and its pool to where Load found them.
+func (bk *Books) Save(b *bucket.Bucket) {
+	bk.SaveWithoutPool(b)
+	b.Edit = bucket.Unedited
+	if b.Set.Pooled {
+		bk.store.PutPool(b)
+	}
+}
+
+// SaveWithoutPool stores the key's own levels and its wallet, and emits any warnings that are due.
+func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
+	bk.followEdit(b)
+	if b.Credits.Open {
+		bk.payCredits(b, b.At.Wall, nil)
+	}
+	bk.store.Put(b)
+	if b.Set.Warnings != nil {
+		bk.warnIfReached(b, 0)
+	}
+}
+
+// SaveIfEdited stores a bucket that has switched to new limits but is otherwise unchanged. Without this, an empty
+// bucket would keep refilling at its old rate, while denials report a wait based on the new rate.
+func (bk *Books) SaveIfEdited(b *bucket.Bucket) {
+	if b.Edit == bucket.Unedited || b.Set.Off || !formats.EditsOnDenial.In(bk.store.Format) {
+		return
+	}
+	bk.store.Relocate(b) // the other buckets of its request may have moved it
+	if b.Place.Found || b.Revived {
+		bk.SaveWithoutPool(b)
+	}
+	if b.Set.Pooled {
+		bk.store.PutPool(b)
+	}
+}
+
+func accountOf(s *bucket.Set) ledger.Account {
+	return ledger.Account{Policy: s.Policy, Pooled: s.Pooled}
+}
+
+// KeyOf returns the name of a key's records in the ledger.
+func KeyOf(s *bucket.Set, key string) ledger.Key {
+	return ledger.Key{Account: accountOf(s), Name: key, Hash: s.BucketHashOf(key)}
+}
+
+// keyOfBucket is like KeyOf, but needs no hashing.
+func keyOfBucket(b *bucket.Bucket) ledger.Key {
+	return ledger.Key{Account: accountOf(b.Set), Name: b.Key, Hash: b.Place.Hash}
+}
+
+// isKeysOwn reports whether b belongs to one key, rather than to a pool or to the keys that found no room.
+func isKeysOwn(b *bucket.Bucket) bool { return !store.IsOverflowKey(b.Key) && b.Key != bucket.PoolKey }
+
+// SlotOf returns the slot of a key in an account.
+func SlotOf(a ledger.Account, key string) uint16 {
+	if a.Pooled {
+		key = bucket.KeyInSlotOfPool(a.Policy)
+	}
+	return api.Slot(key)
+}

@@ -1,0 +1,89 @@
+package bucket
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A limit with credits is a fixed window that can draw on the key's wallet; see docs/decisions/0035.
+//
+//   - Its level is only the allowance. Credits and debts are in the wallet, where no edit, reset or sweep reaches them.
+//   - Any allowance first pays the debt, including that of windows in which the key was idle.
+//   - It never lends the allowance of a later window to a take that waits.
+//   - A key with a wallet always gets a bucket of its own. An overflow bucket has only its allowance.
+
+// DenyRetry is the wait that is reported if only an operator or a top-up can help, in nanoseconds. A shard doesn't know
+// when that will be.
+const DenyRetry = 60_000 * Millisecond
+
+// Wallet is what a bucket needs of a key's grants.
+type Wallet interface {
+	// Balance returns the credits that won't have expired by a time of day.
+	Balance(at int64) int64
+}
+
+// Credits is a bucket's copy of the numbers in its key's wallet. An operation decides on these, and package books then
+// changes the wallet.
+type Credits struct {
+	Open   bool   // the bucket has a limit with credits, and is a key's own
+	Wallet Wallet // nil if the key has none
+
+	Balance, Debt int64 // at most one of them is above 0
+	Spent         int64 // credits, in this window
+
+	// The wallet has yet to learn of these.
+	Due       int64 // tokens that the allowance didn't cover
+	Repaid    bool  // the allowance has lowered the debt
+	RepaidTo  int64
+	RepaidNow int64 // the part that this window has paid
+}
+
+// Payment says how a limit with credits was paid. It is empty if the allowance covered everything.
+type Payment struct {
+	Allowance int64
+	Draws     []wire.Draw
+}
+
+// DrawsOnCredits reports whether limit i can use b.Credits.
+func (b *Bucket) DrawsOnCredits(i int) bool { return b.Credits.Open && i == b.Set.CreditLimit }
+
+// SpendAllowance charges up to some tokens to the allowance, and returns how many.
+func (b *Bucket) SpendAllowance(tokens int64) int64 {
+	level := &b.Levels[b.Set.CreditLimit]
+	tokens = min(tokens, max(0, level.Tokens))
+	level.Tokens -= tokens
+	return tokens
+}
+
+// AllowanceUsed returns what the limit with credits has used of its allowance, or 0 if there is no such limit.
+func (b *Bucket) AllowanceUsed() int64 {
+	if i := b.Set.CreditLimit; i >= 0 {
+		return b.Set.Limits[i].Used(b.Levels[i], b.At.Stamp)
+	}
+	return 0
+}
+
+// Spend charges tokens to the allowance, then to the credits, and then as a debt.
+func (b *Bucket) Spend(tokens int64) {
+	c := &b.Credits
+	due := tokens - b.SpendAllowance(tokens)
+	paid := min(due, c.Balance)
+	c.Balance -= paid
+	c.Spent += paid
+	c.Debt = min(c.Debt+due-paid, api.MaxCost)
+	c.Due += due
+}
+
+// creditWait is [View.limitWait] for the limit with credits, if it lacks some of the tokens.
+func (b *Bucket) creditWait(tokens int64) uint64 {
+	l, level := &b.Set.Limits[b.Set.CreditLimit], b.Levels[b.Set.CreditLimit]
+	if next, ok := l.Calendar().NthStart(b.At.Wall, 1); ok && b.Credits.Wallet != nil {
+		tokens -= min(b.Credits.Balance, b.Credits.Wallet.Balance(next))
+	}
+	level.Tokens -= b.Credits.Debt
+	if wait := l.Wait(level, b.At, tokens, 0); wait != algorithm.Never && wait != 0 {
+		return wait
+	}
+	return DenyRetry
+}

@@ -1,0 +1,101 @@
+package bucket
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/meter"
+)
+
+// EditKind says how much an edit changes. The later kinds include the earlier ones.
+type EditKind uint8
+
+// The values of [EditKind].
+const (
+	Unedited   EditKind = iota
+	Edited              // the set or the revision is another one
+	Renumbered          // see [Set.ChangesNumbersOf]
+)
+
+// Adopt switches b to the limits of e. b must already be advanced.
+//
+// If an operation's limits differ from the bucket's, the policy has been edited. Then:
+//
+//   - The set with the higher revision wins, and appears in the reply. So a node with an old
+//     copy of the catalog can't bring back old limits. In a tie, the operation's set wins. Ties occur when
+//     the cluster's enforcement changes, which doesn't raise the policies' revisions.
+//   - Limits are matched by name. The old limit is first advanced to now, and then converted; see
+//     [algorithm.Limit.Convert].
+//   - A new limit starts fresh. A removed one is forgotten, unless the store parks it.
+//   - The result is stored even if the operation is denied, but not after an error.
+//
+// Buckets that get no operation are switched by their leader; see switches.go in package fsm.
+func (b *Bucket) Adopt(e Edition) {
+	if b.Edition == e || b.Revision > e.Revision {
+		return
+	}
+	b.Edit = max(b.Edit, Edited)
+	s := e.Set
+	if b.Set == s {
+		b.Revision = e.Revision
+		return
+	}
+	old := *b
+	for i := range s.Limits {
+		b.Levels[i] = old.ConvertedLevel(s, i)
+	}
+	b.Edition = e
+	if s.Meters != nil || s.Keeps != nil || old.Set.Keeps != nil {
+		b.MetersEdited = true
+	}
+	if e.Revision > old.Revision && s.ChangesNumbersOf(old.Set) {
+		b.Edit = Renumbered
+	}
+	b.Clamp()
+}
+
+// ConvertedLevel returns the level that limit i of s would have if b adopted s.
+func (b *Bucket) ConvertedLevel(s *Set, i int) algorithm.Level {
+	if j := b.Set.IndexOf(s.Names[i]); j >= 0 {
+		return b.Set.Limits[j].Convert(b.Levels[j], b.At, &s.Limits[i])
+	}
+	return s.Limits[i].Fresh(b.At)
+}
+
+// Upgrade gives a stored bucket the rules of the shard's format. now is any moment, for its time of day.
+func (b *Bucket) Upgrade(now algorithm.Moment) {
+	old := b.Set
+	if old.Upgraded == nil {
+		return
+	}
+	b.Set = old.Upgraded
+	for i := range b.Set.Limits {
+		if old.Limits[i].Legacy {
+			b.Levels[i] = b.Set.Limits[i].Upgrade(b.Levels[i], now.ShiftTo(b.At.Stamp))
+		}
+	}
+}
+
+// ChangesNumbersOf reports whether a limit of s has the same name as one of old, but other numbers, or whether s records
+// usage differently. Only then does it matter when a bucket switches to s.
+func (s *Set) ChangesNumbersOf(old *Set) bool {
+	for i, name := range s.Names {
+		j := old.IndexOf(name)
+		if j < 0 {
+			continue
+		}
+		if !s.Limits[i].Equal(&old.Limits[j]) || s.Keep(i) != old.Keep(j) {
+			return true
+		}
+	}
+	return !slices.EqualFunc(s.Meters, old.Meters, func(a, b meter.Meter) bool { return a.Equal(&b) })
+}
+
+// HasLimitOf reports whether s has limit i of other, maybe with another size. s may be nil.
+func (s *Set) HasLimitOf(other *Set, i int) bool {
+	if s == nil {
+		return false
+	}
+	j := s.IndexOf(other.Names[i])
+	return j >= 0 && s.Limits[j].Algorithm == other.Limits[i].Algorithm && s.Limits[j].Per == other.Limits[i].Per
+}

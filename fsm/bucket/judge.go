@@ -1,0 +1,219 @@
+package bucket
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// View is a bucket as one operation sees it.
+type View struct {
+	*Bucket
+	Priority   bool   // it may use the headroom
+	BlockedFor uint64 // nanoseconds for which its key is denied in any case, by a block or an override
+}
+
+// Ask is what a take, a reservation or a permit wants of a bucket.
+type Ask struct {
+	Price     Price
+	MaxWaitMS int64
+	Overdraw  bool // see wire.Op
+	Rejects   bool // likewise
+
+	// PermitExpires is the stamp until which it counts against a concurrency limit. If it is 0, it can't count, and such a
+	// limit refuses it.
+	PermitExpires uint64
+
+	// The takes of an atomic batch must not exceed a burst together. So there, these are the costs of the earlier takes.
+	InBatch                bool
+	Earlier, EarlierInPool int64
+}
+
+// Outcome is the kind of a verdict. In shadow mode, the caller goes ahead whatever it is.
+type Outcome uint8
+
+// The values of [Outcome].
+const (
+	Exempt    Outcome = iota // the limits are off, so nothing is charged
+	Passed                   // it is charged, and may have to wait
+	Denied                   // nothing is charged
+	Overdrawn                // it is denied, but charged as far as the limits allow
+	TooCostly                // it exceeds a burst, which is a problem unless the set is in shadow mode
+)
+
+// Verdict is the decision on an [Ask].
+type Verdict struct {
+	Outcome Outcome
+	Unpaid  LimitMask // if it has passed: the shadow limits that can't pay
+	Price   Price
+	Wait    uint64 // if it has passed: nanoseconds
+
+	exhausted     LimitMask // if it is overdrawn: as of before its charge
+	maxWaitMS     int64     // that the wait after a denial allows for
+	permitExpires uint64
+}
+
+// Judge decides what a take, a reservation or a permit gets, and writes that to verdict. It changes nothing in the bucket.
+func (v View) Judge(ask *Ask, verdict *Verdict) *api.Problem {
+	s, p := v.Set, ask.Price
+	*verdict = Verdict{Price: p}
+	if s.Off {
+		return nil
+	}
+	if s.NeedsPermit && !s.Denies && ask.PermitExpires == 0 {
+		return s.errPermitRequired()
+	}
+	if ask.Overdraw && !v.Allows(p) {
+		v.judgeOverdraw(ask, verdict)
+		return nil
+	}
+	if tooCostly := v.checkBursts(ask); tooCostly != nil {
+		if !s.Shadow {
+			return tooCostly
+		}
+		verdict.Outcome, verdict.maxWaitMS = TooCostly, ask.MaxWaitMS
+		return nil
+	}
+	if v.BlockedFor > 0 { // waiting for tokens wouldn't help
+		verdict.Outcome = Denied
+		return nil
+	}
+
+	wait, passes := uint64(0), v.Allows(p)
+	if !passes && ask.MaxWaitMS != 0 {
+		wait, passes = v.canBorrow(p, ask.MaxWaitMS)
+	}
+	if !passes {
+		verdict.Outcome, verdict.maxWaitMS = Denied, ask.MaxWaitMS
+		return nil
+	}
+	verdict.Outcome, verdict.Wait, verdict.Unpaid = Passed, wait, v.unpaid(p)
+	verdict.permitExpires = ask.PermitExpires
+	return nil
+}
+
+// judgeOverdraw decides an overdraw that doesn't fit.
+func (v View) judgeOverdraw(ask *Ask, verdict *Verdict) {
+	chargeWouldHarm := v.Set.HasReceipts() || v.Set.headroom != nil
+	if v.BlockedFor > 0 || ask.Rejects && chargeWouldHarm {
+		verdict.Outcome = Denied
+		return
+	}
+	verdict.Outcome, verdict.exhausted = Overdrawn, v.exhausted(ask.Price)
+}
+
+// checkBursts returns a problem if no wait would let ask pass.
+func (v View) checkBursts(ask *Ask) *api.Problem {
+	s := v.Set
+	if !ask.InBatch {
+		return ask.Price.checkBurst(s, v.Priority)
+	}
+	if total := ask.EarlierInPool + ask.Price.Cost; s.Pooled && total > s.poolBurst {
+		return s.errExceedsBurst(total, s.poolBurst)
+	}
+	return Uniform(ask.Earlier+ask.Price.Cost).checkBurst(s, v.Priority)
+}
+
+// Allows reports whether every enforced limit can pay p now, and the key isn't blocked.
+func (v View) Allows(p Price) bool {
+	for i := range v.Set.Limits {
+		n := p.required(v.Set, i)
+		if n > 0 && v.left(i) < n && !v.Set.IsShadow(i) {
+			return false
+		}
+	}
+	return v.BlockedFor == 0
+}
+
+// Apply charges what a verdict says, and reports whether that has changed the bucket. For an overdraw, it sets overdrawn
+// to what each limit was charged.
+func (v View) Apply(verdict *Verdict, overdrawn *PerLimit) (changed bool) {
+	switch verdict.Outcome {
+	case Passed:
+		v.charge(verdict.Price, verdict.Wait) // Judge has made sure that it succeeds
+		if v.Set.NeedsPermit {
+			v.countPermit(verdict.permitExpires)
+		}
+		return true
+	case Overdrawn:
+		v.Measure(overdrawn, func() { v.overdraw(verdict.Price) })
+		return true
+	}
+	return false
+}
+
+// Assume charges a denied take as if it had waited for its tokens, so that the waits of later takes include it. The
+// bucket must not be stored afterwards.
+func (v View) Assume(p Price) { v.charge(p, v.wait(p)) }
+
+// AssumeHold is like Assume for a reservation or a permit, which doesn't wait.
+func (v View) AssumeHold(ask *Ask) {
+	v.charge(ask.Price, 0)
+	v.countPermit(ask.PermitExpires)
+}
+
+// charge deducts price p from the limits, for a caller that acts after wait. It returns
+// false if a limit can't lend that much, in which case the bucket is invalid.
+func (v View) charge(p Price, wait uint64) bool {
+	ok := true
+	for i := range v.Set.Limits {
+		l, level := &v.Set.Limits[i], &v.Levels[i]
+		switch n := p.ForLimit(v.Set, i); {
+		case n == 0:
+		case v.DrawsOnCredits(i):
+			v.Spend(n)
+		case !v.Set.IsShadow(i):
+			ok = l.Charge(level, v.At, n, wait) && ok
+		case v.left(i) >= n:
+			l.Charge(level, v.At, n, 0)
+		}
+	}
+	return ok
+}
+
+func (b *Bucket) overdraw(p Price) {
+	for i := range b.Set.Limits {
+		n := p.ForLimit(b.Set, i)
+		if b.DrawsOnCredits(i) {
+			b.Spend(n)
+		} else {
+			b.Set.Limits[i].Overdraw(&b.Levels[i], b.At, n)
+		}
+	}
+}
+
+// Peek describes the bucket in res, for a take of op.Cost.
+func (v View) Peek(op *Op, res *Result) *api.Problem {
+	res.Status = wire.StatusState
+	if op.Cost == 0 {
+		v.DescribePeek(op, res, 1)
+		return nil
+	}
+	tooCostly := op.Price().checkBurst(v.Set, v.Priority)
+	switch {
+	case tooCostly != nil && v.Set.Enforced():
+		return tooCostly
+	case tooCostly != nil: // the take would pass
+		v.DescribeState(res)
+	case !v.Allows(Uniform(op.Cost)):
+		v.DescribeDenial(res, Uniform(op.Cost), 0)
+	default:
+		v.DescribeForCost(res, op.Cost)
+	}
+	return nil
+}
+
+// Sync charges tokens that a caller has already spent from memory, and describes the bucket in res. It reports whether
+// the bucket has changed, and then sets charged to what each limit was charged.
+func (v View) Sync(op *Op, res *Result, charged *PerLimit) (changed bool, _ *api.Problem) {
+	s := v.Set
+	if !s.Off && (s.NeedsPermit || s.Pooled) {
+		return false, s.errNotFromMemory()
+	}
+	changed = op.Cost > 0 && !s.Off
+	if changed {
+		v.Measure(charged, func() { v.chargeSpent(op.Cost, op.SpentAt) })
+	}
+	res.Status = wire.StatusState
+	v.DescribeForCost(res, 1)
+	return changed, nil
+}

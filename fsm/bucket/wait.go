@@ -1,0 +1,173 @@
+package bucket
+
+import (
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/calendar"
+)
+
+// canBorrow reports whether a take that may wait for up to maxWaitMS can go into debt, and how long it must wait, in
+// nanoseconds.
+func (v View) canBorrow(p Price, maxWaitMS int64) (wait uint64, ok bool) {
+	wait = v.wait(p)
+	if wait > uint64(maxWaitMS)*Millisecond {
+		return wait, false
+	}
+	if wait > 0 && !v.canLend(p) {
+		return wait, false
+	}
+	trial := *v.Bucket // only a limit knows how large a debt its level can store
+	after := View{Bucket: &trial, Priority: v.Priority}
+	return wait, after.charge(p, wait) && after.hasHeadroom(p)
+}
+
+// canLend reports whether a take at price p may wait for its tokens; see credits.go and lease.go.
+func (v View) canLend(p Price) bool {
+	s := v.Set
+	if i := s.CreditLimit; i >= 0 && max(0, v.left(i)) < p.ForLimit(s, i) {
+		return false
+	}
+	if v.leasedTokens == 0 {
+		return true
+	}
+	for i := range s.Limits {
+		l := &s.Limits[i]
+		lends := l.Algorithm.Traits().Refills && p.ForLimit(s, i) <= l.Burst-v.leasedTokens
+		if !lends && !s.IsShadow(i) {
+			return false
+		}
+	}
+	return true
+}
+
+// wait returns the nanoseconds until a take at price p passes.
+func (v View) wait(p Price) (longest uint64) {
+	for i := range v.Set.Limits {
+		if !v.Set.IsShadow(i) {
+			longest = max(longest, v.limitWait(i, p.ForLimit(v.Set, i)))
+		}
+	}
+	return longest
+}
+
+// retryAfter returns the nanoseconds after which a denied take passes, possibly with a wait. wait is v.wait(p).
+//
+// If the tokens arrive in 23s and the take may wait for 20s, it can retry in 3s. But that needs a loan, which a
+// limit may refuse. If no loan is possible, the result is the whole wait.
+func (v View) retryAfter(wait uint64, p Price, maxWaitMS int64) uint64 {
+	isEndless := wait > calendar.MaxTime || v.At.Stamp+wait < wait
+	if isEndless || !v.canLend(p) {
+		return wait
+	}
+	retry := wait - min(wait, uint64(maxWaitMS)*Millisecond)
+	for i := range v.Set.Limits {
+		if !v.Set.IsShadow(i) {
+			retry = max(retry, v.Set.Limits[i].UntilLends(v.At.Stamp, wait))
+		}
+	}
+	switch {
+	case retry == 0: // the debt is as large as a level can store
+		return wait
+	case v.leasedTokens != 0: // canLend has shown that all limits are token buckets, which can lend at any time
+		return retry
+	}
+	later := *v.Bucket // try it, because the debt may still be too large
+	later.Refill(v.At.ShiftTo(v.At.Stamp + retry))
+	if _, ok := (View{Bucket: &later, Priority: v.Priority}).canBorrow(p, maxWaitMS); !ok {
+		return wait
+	}
+	return retry
+}
+
+// CountsAlike reports whether b's limits count a take in the same windows after two different waits.
+func (b *Bucket) CountsAlike(shorterUS, longerUS uint64) bool {
+	early, late := b.At.Wall+int64(shorterUS)*1000, b.At.Wall+int64(longerUS)*1000
+	for i := range b.Set.Limits {
+		l := &b.Set.Limits[i]
+		traits := l.Algorithm.Traits()
+		if !traits.Window || b.Set.IsShadow(i) {
+			continue
+		}
+		if !traits.Calendar || l.Calendar().Count(early, late) > 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// limitWait returns how long a take of cost has to wait for limit i; see algorithm.Limit.Wait. It assumes
+// that all leases run until they expire.
+func (v View) limitWait(i int, cost int64) uint64 {
+	l, reserved := &v.Set.Limits[i], v.Set.reserved(i, v.Priority)
+	switch {
+	case cost == 0, i == v.Set.CreditLimit && v.left(i) >= cost:
+		return 0
+	case i == v.Set.CreditLimit:
+		return v.creditWait(cost + reserved)
+	case reserved > 0 && l.CountsPermits():
+		return v.permitWait(l.Burst - reserved)
+	}
+	cost = min(cost+reserved, max(cost, l.Burst))
+	f := v.forecast(i)
+	for _, lease := range v.leases {
+		if w := l.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.Expires-f.at.Stamp {
+			return f.waitFrom(v.At, w)
+		}
+		f.expire(lease)
+	}
+	return f.waitFrom(v.At, l.Wait(f.level, f.at, cost, 0))
+}
+
+// cappedWait is like limitWait, but a cost that can never pass counts as the burst.
+func (v View) cappedWait(i int, cost int64) uint64 {
+	if i != v.Set.CreditLimit {
+		cost = min(cost, v.Set.Limits[i].Burst)
+	}
+	return v.limitWait(i, cost)
+}
+
+// UntilFresh returns the nanoseconds until limit i is fresh, if nobody takes tokens and all leases run until they
+// expire. For a concurrency limit, see [Bucket.describePermits].
+func (b *Bucket) UntilFresh(i int) uint64 {
+	l := &b.Set.Limits[i]
+	if b.Credits.Debt > 0 && i == b.Set.CreditLimit && l.Burst > 0 {
+		return b.creditWait(l.Burst)
+	}
+	if len(b.leases) == 0 { // every take gets here, so skip the forecast
+		return l.UntilFresh(b.Levels[i], b.At)
+	}
+	f := b.forecast(i)
+	for _, lease := range b.leases {
+		f.expire(lease)
+	}
+	return f.waitFrom(b.At, l.UntilFresh(f.level, f.at))
+}
+
+// forecast predicts one level, assuming that nobody takes tokens and all leases run until they
+// expire.
+type forecast struct {
+	limit        *algorithm.Limit
+	level        algorithm.Level
+	at           algorithm.Moment
+	leasedTokens int64
+}
+
+func (b *Bucket) forecast(i int) forecast {
+	return forecast{&b.Set.Limits[i], b.Levels[i], b.At, b.leasedTokens}
+}
+
+// expire advances the level to the expiry of the next lease, and removes that lease.
+func (f *forecast) expire(lease *Hold) {
+	at := f.at.ShiftTo(lease.Expires)
+	f.limit.Advance(&f.level, f.at.Stamp, at, f.leasedTokens)
+	f.limit.Clamp(&f.level, at.Stamp, f.leasedTokens)
+	f.at = at
+	f.leasedTokens -= lease.Cost
+}
+
+// waitFrom converts a wait that begins at f.at to one that begins at start.
+func (f *forecast) waitFrom(start algorithm.Moment, wait uint64) uint64 {
+	if wait == algorithm.Never {
+		return wait
+	}
+	return f.at.Stamp - start.Stamp + wait
+}

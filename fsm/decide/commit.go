@@ -1,0 +1,273 @@
+package decide
+
+import (
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// commitAll makes the verdicts of a request without problems true, and remembers the results of its request ids.
+func (r *request) commitAll() {
+	switch {
+	case r.commitsAtOnce():
+		r.commit(r.steps, r.drafts.list, true)
+	case r.isGroup:
+		r.commitOneByOne()
+	case r.steps[0].draft != nil:
+		r.commit(r.steps, r.drafts.list, false)
+	}
+	for i := range r.steps {
+		s := &r.steps[i]
+		s.res.FitTo(s.op)
+		if s.op.RequestID != "" && s.draft != nil {
+			r.saveResult(s.op, &s.res)
+		}
+	}
+}
+
+// commitOneByOne commits each budget of a request as if it were alone. If one of them is a denied overdraw, the caller
+// learns that all are.
+func (r *request) commitOneByOne() {
+	denied := false
+	for i := range r.steps {
+		s := &r.steps[i]
+		if s.draft == nil {
+			continue
+		}
+		if s.res.Overflow {
+			r.commitOnOverflow(s)
+		} else {
+			r.commitAlone(s)
+		}
+		denied = denied || s.res.Status == wire.StatusDenied
+	}
+	for i := 0; denied && i < len(r.steps); i++ {
+		r.steps[i].res.Status, r.steps[i].res.Shadowed = wire.StatusDenied, false
+	}
+}
+
+// commitAlone commits one budget.
+func (r *request) commitAlone(s *step) {
+	r.Store.Relocate(&s.draft.Bucket) // saving the others may have moved it
+	r.commit(r.steps[s.index:s.index+1], []*draft{s.draft}, false)
+}
+
+// commit pays for some steps, saves their drafts, and then tells the books what was served and denied. For atOnce, see
+// [request.commitsAtOnce].
+func (r *request) commit(steps []step, drafts []*draft, atOnce bool) {
+	if len(drafts) == 0 { // all steps are retries
+		return
+	}
+	if atOnce {
+		r.beginAtOnce()
+	}
+	for i := range steps {
+		if s := &steps[i]; r.withdrawn {
+			r.withdraw(s)
+		} else {
+			r.pay(s, atOnce)
+		}
+	}
+	for _, d := range drafts {
+		if d.mustSave {
+			r.save(d)
+		} else if !atOnce && r.savesEdit(steps[0].op, d) {
+			r.Books.SaveIfEdited(&d.Bucket)
+		}
+	}
+	if r.batch != nil && !r.withdrawn {
+		r.savePools()
+	}
+	for i := range steps {
+		r.post(&steps[i], atOnce)
+	}
+}
+
+// pay does what must precede saving the draft of s. It draws on credits, adds a hold or applies a refund.
+func (r *request) pay(s *step, atOnce bool) {
+	op, d := s.op, s.draft
+	change := bucket.Change{Price: s.Verdict.Price}
+	switch op.Kind {
+	case wire.Take:
+		s.Payment = bucket.Payment{Draws: s.Payment.Draws[:0]}
+		if s.due > 0 {
+			r.Books.Pay(&d.Bucket, s.Ask.Price, s.due, &s.Payment)
+		}
+		if atOnce {
+			change.Price = bucket.Uniform(d.spent)
+		} else if s.Verdict.Outcome == bucket.Overdrawn {
+			change.Levels = &s.Overdrawn
+		}
+	case wire.Sync:
+		r.Books.RecordSync(op, &d.Bucket, &s.res)
+		change.Levels = &s.moved
+	case wire.Refund:
+		r.refund(s)
+		change.Levels = &s.moved
+	case wire.Reserve, wire.Acquire, wire.Lease:
+		r.grantHold(s)
+	}
+	if s.charges {
+		d.change, d.mustSave = change, true
+	}
+}
+
+// refund applies the refund of s to its draft and to the books, and describes it.
+func (r *request) refund(s *step) {
+	v := s.view()
+	var given bucket.PerLimit
+	v.Measure(&s.moved, func() { s.charges = r.Books.Refund(s.op, v.Bucket, &given) })
+	s.res.Status = wire.StatusRefunded
+	v.DescribeForCost(&s.res, 1)
+	s.res.Refunded = given[s.res.BindingIndex]
+}
+
+// grantHold adds the hold of s, unless it is denied or a retry, and completes its result.
+func (r *request) grantHold(s *step) {
+	op, res := s.op, &s.res
+	if res.Status == wire.StatusDenied {
+		return
+	}
+	var h *bucket.Hold
+	if s.isRetry {
+		h = r.Store.Holds.Get(holdID(op)) // that of a lease is always live
+	} else {
+		h = r.addHold(s)
+	}
+	res.HoldResult.ID = op.Hold.ID
+	if op.Kind == wire.Lease {
+		res.HoldResult.Granted = h.Cost
+		r.Books.DescribeLease(op, h, res)
+	}
+}
+
+func (r *request) addHold(s *step) *bucket.Hold {
+	op, b := s.op, &s.draft.Bucket
+	h := r.newHold(op, b)
+	h.Uncharged, h.Unpaid = !s.charges, s.Verdict.Unpaid
+	if s.charges {
+		h.Cost = s.Verdict.Price.Cost // a lease may get less than it wants
+	}
+	r.Books.RecordHold(op, b, h)
+	if s.due > 0 {
+		var paid bucket.Payment
+		r.Books.Pay(b, h.Price(), s.due, &paid)
+		if h.Kind == wire.Reserve {
+			h.Paid = paid
+		}
+	}
+	r.Store.AddHold(h)
+	if s.charges && h.Kind == wire.Lease {
+		r.Store.AttachLeases(b)
+		s.view().Describe(&s.res, &s.Verdict)
+	}
+	return h
+}
+
+// withdraw replaces the verdict of s with a denial, because its group is denied.
+func (r *request) withdraw(s *step) {
+	s.Verdict = bucket.Verdict{Outcome: bucket.Denied}
+	s.Payment = bucket.Payment{}
+	if s.Ask.Overdraw { // nothing is overdrawn either
+		s.Ask = bucket.Ask{Price: bucket.Uniform(s.op.Cost)}
+	}
+	switch res := &s.res; {
+	case r.batch != nil:
+		*res = r.batch.ifDenied[s.index]
+		budgets := r.steps[s.index-int(s.op.Budget.Index):][:s.op.Budget.Len()]
+		if s.lacks || !anyLacks(budgets) { // otherwise, that budget must bind
+			res.Limits[res.BindingIndex].RetryAfterUS = r.batch.retryAfterUS
+		}
+	case !s.lacks:
+		v := s.uncharged()
+		r.Store.AttachPermits(v.Bucket) // saving an edit clears them
+		res.Reset()
+		beginResult(res, wire.StatusDenied, v.Bucket)
+		v.DescribeState(res)
+	}
+}
+
+func anyLacks(steps []step) bool {
+	for i := range steps {
+		if steps[i].lacks {
+			return true
+		}
+	}
+	return false
+}
+
+// save stores a draft that has been charged.
+func (r *request) save(d *draft) {
+	b := &d.Bucket
+	if r.isGroup {
+		r.Store.Relocate(b) // saving the others may have moved it
+	}
+	if d.pool != nil {
+		r.Books.SaveWithoutPool(b)
+	} else {
+		r.Books.Save(b)
+	}
+	r.Books.Keeper().NoteChange(b, &d.change)
+	d.mustSave = false
+}
+
+func (r *request) savePools() {
+	for _, pool := range r.drafts.pools { // order-free: they have different buckets
+		if pool.spent > 0 {
+			r.Store.PutPool(&pool.Bucket)
+		}
+	}
+}
+
+// savesEdit reports whether an operation that has charged nothing stores an edit of its limits.
+//
+// The times in a peek's answer are true only if the new numbers apply from now on. Any other edit can wait, so
+// that looking at a bucket doesn't drop a limit that was renamed by mistake.
+func (r *request) savesEdit(op *bucket.Op, d *draft) bool {
+	if op.Kind != wire.Peek {
+		return d.Edit != bucket.Unedited
+	}
+	return d.Edit == bucket.Renumbered && formats.IdleEdits.In(r.Store.Format)
+}
+
+// post does what follows saving the draft of s. It records usage, and draws the consequences of a denial.
+func (r *request) post(s *step, atOnce bool) {
+	op, res, b := s.op, &s.res, &s.draft.Bucket
+	switch {
+	case op.Kind == wire.Take && (res.Set.HasReceipts() || op.SharesReceipt):
+		r.Books.RecordTake(op, &s.Take, res)
+	case op.Kind == wire.Peek:
+		r.completePeek(op, b, res)
+	}
+	if atOnce {
+		b = &s.draft.before
+	} else if s.startsBlock {
+		r.startBlock(s)
+	}
+	if s.exhausted != 0 && s.draft.blockedFor == 0 {
+		r.Books.WarnOfDenial(b, s.exhausted)
+	}
+}
+
+// completePeek adds what a peek learns from the books.
+func (d *Decider) completePeek(op *bucket.Op, b *bucket.Bucket, res *bucket.Result) {
+	if op.WantsReceipt && b.Set.HasReceipts() {
+		res.Receipt = new(wire.Charge).Receipt("", "") // it only says that takes get one
+	}
+	if op.WantsUsed {
+		d.Books.DescribeUsed(op, b, res)
+	}
+}
+
+// startBlock blocks the key of s, and adds that to its result.
+func (r *request) startBlock(s *step) {
+	wait := r.Books.StartBlock(s.res.Set, s.op.Key)
+	s.res.DescribeBlock(wait, false)
+	if r.batch == nil {
+		return
+	}
+	r.batch.ifDenied[s.index].DescribeBlock(wait, false)
+	if s.lacks {
+		r.batch.retryAfterUS = max(r.batch.retryAfterUS, wire.CeilMicros(wait))
+	}
+}

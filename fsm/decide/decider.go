@@ -1,0 +1,133 @@
+// Package decide applies the batches of a log entry to a shard, and writes their replies.
+//
+// A take has one path, with three steps:
+//
+//	admit.go    errors, retries and the key's bucket
+//	judge.go    a verdict, on a draft of that bucket; the shard doesn't change
+//	commit.go   the levels, and then the books
+//
+// request.go runs them. A single take, a hold, a request with budgets and an atomic batch differ only in how many verdicts
+// they commit. Peeks, refunds and syncs go the same way, because they need the same bucket. shortcut.go is a faster way for
+// the most common take, and TestTheShortcutChangesNothing holds it to the same answers.
+//
+// These files explain the other rules:
+//
+//	budgets.go       requests with several budgets
+//	format4.go       accidents that the released formats have frozen
+//	holds.go         renewing and ending reservations, permits and leases
+//	reset.go         resets; import.go sets what a key has used
+//
+// It follows the rules of package fsm: it is deterministic, and its constants and messages are part of the format.
+package decide
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/holds"
+	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/retries"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Decider applies operations to the store and the books of one shard. It owns the answers that the shard remembers for
+// retries.
+type Decider struct {
+	RequestIDs *retries.IDs
+	Sessions   *retries.Sessions
+	Settled    *holds.SettledLog
+
+	Config
+
+	// The rest is memory that is reused, to save allocations.
+	reply      replyWriter
+	ahead      lookahead
+	request    request       // for all but atomic batches, which can be large
+	result     bucket.Result // for applyOutsideRequest
+	bucket     bucket.Bucket // for operations outside a request, and the ends of holds
+	settlement bucket.Settlement
+}
+
+// Config connects a decider to the other parts of its shard.
+type Config struct {
+	Shard        uint32
+	Store        *store.Store
+	Books        *books.Books
+	Ledger       *ledger.Ledger // only to prefetch its rows
+	CallerMemory *fair.Share    // that of the store's holds; saved answers count against it, too
+	NoShortcut   bool           // for tests
+}
+
+// New returns a decider that remembers no answers.
+func New(c Config) *Decider {
+	d := &Decider{
+		RequestIDs: retries.NewIDs(c.CallerMemory),
+		Sessions:   retries.NewSessions(c.CallerMemory),
+		Settled:    holds.NewSettledLog(c.CallerMemory),
+		Config:     c,
+	}
+	d.request.Decider = d
+	return d
+}
+
+// ApplyBatch applies a batch at the store's index and stamp, and appends its reply to dst. It fails only if an operation
+// is malformed.
+func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
+	start := len(dst)
+	session, stored, refusal := d.Sessions.Begin(&in.Session, in.CallerID, d.Store.Stamp)
+	if stored != nil {
+		dst = append(dst, stored...)
+		wire.MarkReplayed(dst[start:])
+		return dst, nil
+	}
+	d.reply.begin(dst, in.N, d.position(in.Offset))
+	switch {
+	case refusal.Code != "":
+		d.reply.addProblem(refused(refusal), in.N)
+	case in.Atomic:
+		err = d.applyAtomic(in)
+	default:
+		err = d.applyEach(in)
+	}
+	dst = d.reply.finish()
+	if session != nil && err == nil {
+		d.Sessions.SaveReply(session, in.Session.Seq, dst[start:])
+	}
+	return dst, err
+}
+
+// Take decides a single take without a batch. The result is valid until the next call.
+func (d *Decider) Take(e bucket.Edition, key string, cost int64) (*bucket.Result, *api.Problem) {
+	ops := d.ahead.ops[:1]
+	ops[0] = bucket.Op{Op: wire.Op{Kind: wire.Take, Key: key, Cost: cost}}
+	ops[0].Locate(e)
+	d.request.run(ops)
+	s := &d.request.steps[0]
+	return &s.res, s.problem
+}
+
+// forgetPerEntry is how many expired answers an entry removes, on top of one for each answer it can add.
+const forgetPerEntry = 1024
+
+// Expire settles at most budget expired holds, the oldest first, and removes expired answers.
+func (d *Decider) Expire(budget int) {
+	st := d.Store
+	for range budget {
+		h := st.Holds.FirstExpired(st.Stamp)
+		if h == nil {
+			break
+		}
+		d.ExpireHold(h)
+	}
+	budget += forgetPerEntry
+	d.RequestIDs.Expire(st.Stamp, budget, func(l retries.Limits) { st.Sets.Unref(st.Sets.Get(l.SetID)) })
+	d.Sessions.Expire(st.Stamp, budget)
+	d.Settled.Expire(st.Stamp, budget)
+}
+
+// position returns where an operation is in the log. offset is its number in the entry.
+func (d *Decider) position(offset uint32) api.Commit {
+	return api.Commit{Shard: d.Shard, Index: d.Store.Index, Offset: offset, TimeNS: d.Store.Stamp}
+}

@@ -1,0 +1,53 @@
+package decide
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/retries"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// fingerprint identifies an operation. A retry has the same fingerprint, even if the policy was edited in
+// between.
+func fingerprint(kind wire.Kind, s *bucket.Set, keyHash uint64, p bucket.Price, budget wire.Budget) uint64 {
+	if kind == wire.Lease { // its hold doesn't record how much it asked for
+		p.Cost = 0
+	}
+	kindAndPolicy := table.Mix(s.NameHash + uint64(kind) + uint64(budget.Count)<<8)
+	return table.Mix(table.Mix(kindAndPolicy^keyHash) ^ uint64(p.ID()))
+}
+
+func fingerprintOf(op *bucket.Op) uint64 {
+	return fingerprint(op.Kind, op.Set, op.KeyHash, op.Price(), op.Budget)
+}
+
+// fingerprintOfHold returns the fingerprint of the operation that created h.
+func fingerprintOfHold(h *bucket.Hold) uint64 {
+	return fingerprint(h.Kind, h.Set, h.KeyHash, h.Price(), h.Budget)
+}
+
+// replay answers op with its saved result, if its request id has one.
+func (d *Decider) replay(op *bucket.Op, res *bucket.Result) (found bool, _ *api.Problem) {
+	saved := d.RequestIDs.Find(op.Caller, savedID(op), d.Store.Stamp)
+	if saved == nil {
+		return false, nil
+	}
+	res.Hold = &res.HoldResult
+	fingerprint, overflow := saved.Decode(&res.Result)
+	if fingerprint != fingerprintOf(op) {
+		return true, api.NewProblem(api.RequestIDReused,
+			"the request_id %s was used for another operation, policy, key or cost", op.RequestID)
+	}
+	res.Set, res.Revision, res.Overflow = d.Store.Sets.Get(saved.SetID), saved.Revision, overflow
+	return true, nil
+}
+
+// saveResult remembers the result of an operation with a new request id.
+func (d *Decider) saveResult(op *bucket.Op, res *bucket.Result) {
+	d.Store.Sets.Ref(res.Set)
+	res.Commit, res.Hold = d.position(op.Offset), &res.HoldResult
+	req := retries.Request{Caller: op.Caller, ID: savedID(op), Fingerprint: fingerprintOf(op)}
+	limits := retries.Limits{SetID: res.Set.ID, Revision: res.Revision}
+	d.RequestIDs.Add(req, limits, &res.Result, res.Overflow, d.Store.Format)
+}

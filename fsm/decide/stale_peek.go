@@ -1,0 +1,51 @@
+package decide
+
+import (
+	"cmp"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// StalePeek answers a peek from the shard as it is, and returns a reply with one result. limits is the caller's encoded
+// set. It ignores op.Cost and reports the wait for one token.
+//
+// It writes to nothing in the shard, not even to buffers or caches, so several goroutines may call it at once.
+func (d *Decider) StalePeek(op wire.Op, limits []byte) []byte {
+	var res bucket.Result
+	var sets [][]byte
+	if problem := d.stalePeek(&bucket.Op{Op: op}, limits, &res); problem != nil {
+		res.Result = ResultOf(problem)
+	} else {
+		sets = [][]byte{res.EncodeForReply(res.Variant())}
+	}
+	reply := wire.BeginReply(nil, 1, d.position(0))
+	reply = wire.AppendResult(reply, &res.Result)
+	return wire.FinishReply(reply, 0, sets)
+}
+
+func (d *Decider) stalePeek(op *bucket.Op, limits []byte, res *bucket.Result) *api.Problem {
+	e, err := d.Store.Sets.Decode(limits, d.Store.Format)
+	switch {
+	case err != nil:
+		return bucket.Invalidf("%v", err)
+	case op.Kind != wire.Peek:
+		return bucket.Invalidf("a %s needs the log", op.Kind)
+	}
+	op.Locate(e)
+	if problem := cmp.Or(d.checkOp(op), e.Set.Problem); problem != nil {
+		return problem
+	}
+	b := new(bucket.Bucket)
+	blockedFor, _ := d.chooseBucket(b, op, (*books.Books).View)
+	beginResult(res, wire.StatusState, b)
+	bucket.View{Bucket: b, Priority: op.Priority}.DescribePeek(op, res, 1)
+	res.DescribeBlock(blockedFor, true)
+	if op.WantsUsed {
+		d.Books.DescribeUsed(op, b, res)
+	}
+	res.FitTo(op)
+	return nil
+}

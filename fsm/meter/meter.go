@@ -1,0 +1,67 @@
+// Package meter says under which name and in which windows a key's usage is recorded. A set of limits has meters, and
+// the ledger has their rows.
+package meter
+
+import (
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Window is the time that a row covers. All fields are times of day.
+type Window struct {
+	Start, End int64 // End is excluded
+	NextEnd    int64 // until then, it counts as the previous window
+	Until      int64 // when it is no longer kept
+}
+
+// Contains reports whether a time of day is in the window.
+func (w *Window) Contains(wall int64) bool { return w.Start <= wall && wall < w.End }
+
+// Mark identifies the row in which something was recorded, among those of its key and meter.
+type Mark struct {
+	// Number differs from those of the key's earlier rows, and changes with each reset. A mark with the number 0 fits
+	// any row.
+	Number  uint32
+	Imports uint32 // how often an import had set the row
+}
+
+// Meter is a decoded [wire.Meter].
+type Meter struct {
+	wire.Meter
+	ID         uint16 // see wire.MeterID
+	LimitIndex int    // of the limit that it follows in its set, or -1
+
+	calendar calendar.Calendar
+	last     Window // caches WindowAt
+}
+
+// New returns a meter whose windows follow a time zone.
+func New(m wire.Meter, limitIndex int, zone *calendar.Zone, format uint8) Meter {
+	l := algorithm.New(wire.Limit{Algorithm: wire.FixedWindow, PerNS: m.PerNS, StartsOn: m.StartsOn}, zone, format)
+	return Meter{Meter: m, ID: wire.MeterID(m.Name), LimitIndex: limitIndex, calendar: l.Calendar()}
+}
+
+// Equal reports whether two meters record alike.
+func (m *Meter) Equal(other *Meter) bool {
+	return m.Meter == other.Meter && m.calendar.Zone.Equal(other.calendar.Zone)
+}
+
+// WindowAt returns the window that contains a time of day. The result is valid until the next call.
+func (m *Meter) WindowAt(wall int64) *Window {
+	if m.last.Contains(wall) {
+		return &m.last
+	}
+	after := func(windows int64) int64 {
+		if start, ok := m.calendar.NthStart(wall, windows); ok {
+			return start
+		}
+		return calendar.MaxTime + 1
+	}
+	kept := m.Keep + 1
+	if m.PerNS == 0 { // a date in the oldest kept month may be one window further back for keys with another billing day
+		kept++
+	}
+	m.last = Window{m.calendar.Start(wall), after(1), after(2), after(kept)}
+	return &m.last
+}
