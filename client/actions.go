@@ -5,7 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -22,18 +21,18 @@ type recentActions struct {
 
 type policyKey struct{ policy, key string }
 
-// learn notes the set in the store's answer for an item.
-func (a *recentActions) learn(item *batcher.Item, set *wire.LimitSet) {
+// learn notes the set in the store's answer to an operation.
+func (a *recentActions) learn(policy string, op *wire.Op, set *wire.LimitSet) {
 	isAction := set.IsFromAction()
-	if !isAction && (!a.any.Load() || item.Kind == wire.Refund) { // the answer to a refund doesn't show a deny
+	if !isAction && (!a.any.Load() || op.Kind == wire.Refund) { // the answer to a refund doesn't show a deny
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	known := a.byKey[policyKey{item.Policy, item.Key}]
+	known := a.byKey[policyKey{policy, op.Key}]
 	switch {
 	case !isAction:
-		delete(a.byKey, policyKey{item.Policy, item.Key})
+		delete(a.byKey, policyKey{policy, op.Key})
 		return
 	case known != nil && known.Revision == set.Revision && known.Enforcement == set.Enforcement:
 		return
@@ -46,12 +45,15 @@ func (a *recentActions) learn(item *batcher.Item, set *wire.LimitSet) {
 			break
 		}
 	}
-	a.byKey[policyKey{strings.Clone(item.Policy), strings.Clone(item.Key)}] = set.Clone()
+	a.byKey[policyKey{strings.Clone(policy), strings.Clone(op.Key)}] = set.Clone()
 }
 
-// get returns the set with which an action last decided an item's key, or nil.
-func (a *recentActions) get(item *batcher.Item) *wire.LimitSet {
+// get returns the set with which an action last decided a key, or nil.
+func (a *recentActions) get(policy, key string) *wire.LimitSet {
+	if !a.any.Load() {
+		return nil
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.byKey[policyKey{item.Policy, item.Key}]
+	return a.byKey[policyKey{policy, key}]
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -20,7 +19,7 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 	call := s.c.newCall(len(requests))
 	defer s.c.freeCall(call)
 	for i, r := range requests {
-		call.Items[i] = batcher.Item{Op: r.Op, Policy: r.Policy}
+		call.Items[i] = newItem(r.Policy, r.Op, nil)
 	}
 	results, err := s.c.decideEach(ctx, call)
 	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(requests))

@@ -1,38 +1,35 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// storeCall gets results from the store for one caller. Package batcher batches and retries its items. This file
-// adds the client's timeout, tracing and errors.
+// storeCall gets results for one caller. Its steps are in decide.go. This file has the one that asks the store: package
+// batcher batches and retries the items, and the call adds the client's timeout, tracing and errors.
 type storeCall struct {
 	batcher.Call
 	client    *Client
-	start     time.Time         // the client's timeout counts from here
-	results   []BatchResult     // by Item.Index
-	encodable []encodableResult // like results; only for a door
-	merges    []budgetMerge     // like results; only if items share one
-	operation string            // what decideEach tells the tracer; "" means a batch
+	start     time.Time           // the client's timeout counts from here
+	results   []BatchResult       // by Item.Index
+	encodable []encodableResponse // like results; only for a door
+	operation string              // for the tracer
+	onlyStore bool                // no failure rule applies
 
-	// Only for a call with one result.
+	// Only for a call with one item.
 	refunded int64
 	hold     wire.HoldResult
 
-	itemBuffer   []batcher.Item // backing array for Items
-	singleResult [1]BatchResult // the results of submitItem
-
-	singleEncodable [1]encodableResult // backing array for encodable
+	// These are kept for the next call.
+	itemBuffer      []batcher.Item // backing array for Items
+	singleResult    [1]BatchResult
+	singleEncodable [1]encodableResponse
 }
 
 // newCall returns a call with n items, which the caller must set. Pass it to freeCall afterwards.
@@ -43,51 +40,26 @@ func (c *Client) newCall(n int) *storeCall {
 		call.Receive = call.receive
 	}
 	call.itemBuffer = slices.Grow(call.itemBuffer[:0], n)[:n]
-	call.Items = call.itemBuffer
+	call.Items, call.operation = call.itemBuffer, "batch"
 	return call
 }
 
 // freeCall lets another caller reuse the memory of a call.
 func (c *Client) freeCall(call *storeCall) {
-	call.Atomic, call.encodable, call.operation = false, nil, ""
+	call.Atomic, call.onlyStore, call.encodable = false, false, nil
 	call.results, call.singleResult = nil, [1]BatchResult{}
 	call.refunded, call.hold = 0, wire.HoldResult{}
 	c.callPool.Put(call)
 }
 
-// opResult is the result of a single operation.
-type opResult struct {
-	Decision
-	refunded int64           // tokens that a refund gave back
-	hold     wire.HoldResult // set for a reservation or a permit
-}
+// untraced is the operation of a call that the client makes by itself.
+const untraced = ""
 
-// submitOp applies options to an operation, and waits for the batcher to get its result from the store.
-func (c *Client) submitOp(ctx context.Context, policy string, op wire.Op, opts ...TakeOption) (opResult, error) {
-	item := newItem(policy, op, opts)
-	return c.submitItem(ctx, time.Now(), &item)
-}
-
-// submitItem is like submitOp. start is when the caller began to wait.
-func (c *Client) submitItem(ctx context.Context, start time.Time, item *batcher.Item) (opResult, error) {
-	if err := checkItem(item); err != nil {
-		return opResult{}, err
-	}
-	if item.Also != nil {
-		return c.submitBudgets(ctx, item)
-	}
-	call := c.newCall(1)
-	defer c.freeCall(call)
-	call.start, call.Items[0], call.results = start, *item, call.singleResult[:]
-	call.run(ctx, item.Kind.String())
-	return opResult{call.results[0].Decision, call.refunded, call.hold}, call.results[0].Err
-}
-
-// run gets a result or an error for each item. operation is for the tracer.
-func (call *storeCall) run(ctx context.Context, operation string) {
-	if tracer := call.client.tracer; tracer != nil {
+// run gets a result or an error from the store for each item.
+func (call *storeCall) run(ctx context.Context) {
+	if tracer := call.client.tracer; tracer != nil && call.operation != untraced {
 		var end func(error)
-		call.Trace, end = tracer(ctx, operation, call.Items[0].Policy)
+		call.Trace, end = tracer(ctx, call.operation, call.Items[0].Policy)
 		defer func() { end(call.firstError()) }()
 	}
 	if err := call.connect(ctx); err != nil {
@@ -147,8 +119,8 @@ func (call *storeCall) wait(ctx context.Context) {
 }
 
 func (call *storeCall) hasFailureRule() bool {
-	for rest := call.Items; len(rest) > 0 && !call.Atomic; rest = rest[rest[0].Budget.Len():] {
-		if call.client.hasFailureRule(&rest[0]) && call.client.allFailOpen(rest[:rest[0].Budget.Count]) {
+	for i := range call.Items {
+		if !call.onlyStore && call.client.hasFailureRule(&call.Items[i]) {
 			return true
 		}
 	}
@@ -165,52 +137,29 @@ func (call *storeCall) firstError() error {
 	return nil
 }
 
-// receive records an item's result. Senders call it concurrently, but for different items.
-func (call *storeCall) receive(item *batcher.Item, set *wire.LimitSet, r *wire.Result) {
-	if r.Status == wire.StatusError {
-		call.results[item.Index].Err = cmp.Or(call.results[item.Index].Err, errorFromProblem(r.Problem()))
-		// Forget a deleted policy, so that its failure rule no longer applies. Other budgets only share its error.
-		name, _ := api.CutAnonymous(item.Policy)
-		if r.Code == api.UnknownPolicy && (item.Budget.Count == 0 || strings.Contains(r.Detail, strconv.Quote(name))) {
-			call.client.dir.Policies.Learn([]wire.LimitSet{{Policy: item.Policy}})
-		}
+// receive records the store's response for an item, and learns from it. Senders call it concurrently, but for different
+// items.
+func (call *storeCall) receive(item *batcher.Item, resp whole.Response) {
+	c := call.client
+	if failure := resp.Failure(); failure != nil {
+		call.results[item.Index].Err = errorFromProblem(failure.Problem())
 		return
 	}
-	call.keepEncodable(item, set, r)
-	call.client.memory.After(item.Policy, &item.Op, set, r)
-	if set != nil {
-		call.client.actions.learn(item, set)
-		if item.Budget.Count != 0 && call.encodable == nil {
-			call.receiveBudget(item, set, r)
-			return
+	if len(resp) == 1 { // saves a copy of the operation
+		c.learn(item.Policy, &item.Op, &resp[0])
+	} else {
+		for i := range resp {
+			op := item.OpAt(i)
+			c.learn(item.BudgetAt(i).Policy, &op, &resp[i])
 		}
 	}
-	d := &call.results[item.Index].Decision
-	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
-	d.inline, d.costs = item.Inline, item.Costs
-	d.Commit, d.Duplicate = r.Commit, r.Duplicate
-	if call.encodable == nil {
-		d.Receipt = r.Receipt.Text()
-	}
-	call.keepSingle(r)
-	if set == nil {
-		return
-	}
-	d.Allowed = r.Allowed(set) && (r.Status != wire.StatusState || item.Kind == wire.Peek)
-	d.Wait, d.Shadowed = wire.FromMicros(r.WaitUS), r.Shadowed
-	if i := r.ShadowedBy(set); i >= 0 {
-		d.ShadowedBy = set.Limits[i].Name
-	}
-	r.ClearRetriesIfExempt(set)
-	d.State.fill(set, r, item.Kind)
+	call.setResponse(item, resp)
 }
 
-// keepSingle records the parts of a result that only a single operation returns.
-func (call *storeCall) keepSingle(r *wire.Result) {
-	if len(call.results) == 1 {
-		call.refunded = max(call.refunded, r.Refunded) // of all budgets
-		if r.Hold != nil {
-			call.hold = *r.Hold
-		}
+// learn notes the store's result for one budget.
+func (c *Client) learn(policy string, op *wire.Op, res *whole.Result) {
+	c.memory.After(policy, op, res.Set, &res.Result)
+	if res.Set != nil {
+		c.actions.learn(policy, op, res.Set)
 	}
 }

@@ -1,8 +1,11 @@
 package client
 
 import (
+	"cmp"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -28,12 +31,40 @@ func checkItem(item *batcher.Item) error {
 		return invalidRequest("Anonymous needs a policy; it doesn't work with inline limits")
 	case item.Inline != "" && item.Policy != "":
 		return invalidRequest("with inline limits, the policy name must be empty")
-	case item.Inline == "" && item.Policy == "" && !item.Kind.ActsOnHold():
-		return invalidRequest("the policy name is empty")
-	case len(item.Policy) > maxPolicyName:
-		return errorFromProblem(api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", item.Policy))
-	case item.Also != nil:
-		return checkAlso(item)
+	case item.Inline == "" && !item.Kind.ActsOnHold():
+		if err := checkPolicyName(item.Policy); err != nil {
+			return toClientError(err)
+		}
+	}
+	if len(item.Also) == 0 && len(item.Receipts) <= 1 {
+		return nil
+	}
+	return toClientError(checkAlso(item))
+}
+
+func checkPolicyName(name string) error {
+	switch {
+	case name == "":
+		return api.NewProblem(api.InvalidRequest, "the policy name is empty")
+	case len(name) > maxPolicyName:
+		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
+	}
+	return nil
+}
+
+// checkAlso is the part of checkItem for further budgets. It returns a problem.
+func checkAlso(item *batcher.Item) error {
+	if !item.Kind.AllowsBudgets() {
+		return api.NewProblem(api.InvalidRequest, "Also is only for takes, peeks, refunds, reservations and permits")
+	}
+	if err := item.CheckAlso(); err != nil {
+		return err
+	}
+	for i, b := range item.Also {
+		op := item.OpAt(1 + i)
+		if err := cmp.Or(op.Check(), checkPolicyName(b.Policy)); err != nil {
+			return whole.Blame(1+i, err)
+		}
 	}
 	return nil
 }

@@ -26,6 +26,8 @@ type Client struct {
 	actions   recentActions
 	closed    atomic.Bool // Close has begun, so no more calls may start
 
+	watchingOff atomic.Bool // see [Client.watchOffPolicies]
+
 	callPool sync.Pool // of *storeCall; without it, a take needs 1.4 to 1.9 times the processor time
 }
 
@@ -72,6 +74,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
+	c.dir.Policies.OnOff = c.watchOffPolicies
 	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
 	if c.maxInFlight != nil {
 		c.senders.MaxInFlight = *c.maxInFlight

@@ -103,18 +103,14 @@ type RefundResult struct {
 	Duplicate bool  // the request id was seen before, and this repeats the original response
 }
 
-// fill sets all fields of s that describe the policy's limits and mode.
-func (s *State) fill(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
+// fillLimits sets all fields of s that describe the policy's limits.
+func (s *State) fillLimits(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	binding := limitState(&set.Limits[r.BindingIndex], r.Limits[r.BindingIndex])
 	s.LimitName, s.Unit = binding.Name, binding.Unit
 	s.Limit, s.Remaining = binding.Limit, binding.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = binding.RetryAfter, binding.ResetAfter, binding.Window
 	s.Rate, s.Per = binding.Rate, binding.Per
-	s.Mode, s.Source = set.ModeName(), set.StoreSourceName()
-	if kind == wire.Take || kind.MakesHold() {
-		s.Source = set.SourceName()
-	}
-	s.PolicyRevision, s.Credits, s.HasCredits = set.Revision, r.Credits, r.HasCredits(set)
+	s.Credits, s.HasCredits = r.Credits, r.HasCredits(set)
 	if len(r.Limits) > 1 || kind == wire.Peek {
 		s.Limits = limitStates(set, r.Limits)
 	}

@@ -97,7 +97,7 @@ func (l *Limiter) reserve(ctx context.Context, n int, maxWait time.Duration) *Li
 	switch {
 	case err != nil:
 		r.err = err
-	case ctx.Err() != nil && (d.Source == api.SourceOpen || d.Source == api.SourceLocal):
+	case ctx.Err() != nil && d.Commit == (api.Commit{}): // no shard has had a part in it
 		// A failure rule must not let Wait succeed after its deadline.
 		r.err = fmt.Errorf("rlstore: %w: %w", ctx.Err(), ErrOutcomeUnknown)
 	case !d.Allowed:

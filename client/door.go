@@ -5,12 +5,12 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -30,31 +30,16 @@ func (d door) Credits(ctx context.Context, policy, key string) (api.CreditList, 
 	return list, nil
 }
 
-func (d door) RefreshRules(ctx context.Context) {
-	names := d.c.dir.Policies.Lenient()
-	call := d.c.newCall(len(names))
-	defer d.c.freeCall(call)
-	for i, name := range names {
-		call.Items[i] = batcher.Item{Policy: name, Op: wire.Op{Kind: wire.Peek, Key: name}} // any key will do
-	}
-	_, _ = d.c.decideEach(ctx, call) // the client learns from each answer
-}
+func (d door) RefreshRules(ctx context.Context) { d.c.refreshPolicies(ctx, d.c.dir.Policies.Lenient()) }
 
 func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 	call := d.c.newCall(b.N)
 	defer d.c.freeCall(call)
-	for i, op := range b.All() {
-		call.Items[i] = batcher.Item{Op: op}
-		if item := &call.Items[i]; !op.Kind.ActsOnHold() {
-			ref := &b.Policies[op.PolicyIndex]
-			item.Policy, item.Inline = ref.Name, string(ref.Inline)
-		}
+	call.Items = call.Items[:0]
+	for r := range whole.Requests(b) {
+		call.Items = append(call.Items, batcher.Item{Request: r})
 	}
-	if b.N == 1 { // most are, so their memory is used again
-		call.encodable = call.singleEncodable[:]
-	} else {
-		call.encodable = make([]encodableResult, b.N)
-	}
+	call.makeEncodable(b.N)
 	decide := d.c.decideEach
 	if b.Atomic {
 		decide = d.c.takeAtomically
@@ -70,71 +55,60 @@ func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 	}
 	var reply wire.ReplyBuilder
 	dst := wire.BeginReply(make([]byte, 0, 160+32*b.N), b.N, api.Commit{})
-	for i := range results {
-		if err := results[i].Err; err != nil {
-			dst = wire.AppendError(dst, asProblem(err))
-		} else {
-			dst = reply.Append(dst, &call.encodable[i].Result, call.encodable[i].set)
+	for i, resp := range call.encodable {
+		for j := range resp {
+			if err := results[i].Err; err != nil {
+				dst = wire.AppendError(dst, asProblem(err))
+			} else {
+				dst = reply.Append(dst, &resp[j].Result.Result, resp[j].set)
+			}
 		}
 	}
 	return reply.Finish(dst), nil
 }
 
-// unenforced returns the set of a take that has failed in an outage, if a node would have passed it without a shard.
-// Only a door relies on that, because only it refreshes the policies that are off.
-func (c *Client) unenforced(item *batcher.Item, err error) *wire.LimitSet {
-	if item.Kind != wire.Take || !stillWantsDecision(err) || !breaker.IsOutage(err) {
-		return nil
-	}
-	if action := c.actions.get(item); action != nil && action.Enforcement == wire.EnforceOff {
-		return action
-	}
-	if set := c.dir.Policies.Get(item.Policy); set != nil && set.Enforcement == wire.EnforceOff && !set.IsFromAction() {
-		return set
-	}
-	return nil
-}
+// encodableResponse is a response as a node would send it. It has a result for each budget.
+type encodableResponse []encodableResult
 
-// denyRetry is the wait that a shard reports for an override with the action deny.
-const denyRetry = wire.Span(time.Minute)
-
-// repeatDenial denies a take that has failed in an outage, if an override last denied its key and the policy's other keys
-// get answers. An error would let the key through a proxy that fails open. It reports whether it did.
-func (call *storeCall) repeatDenial(item *batcher.Item, err error) bool {
-	c := call.client
-	action, policy := c.actions.get(item), c.dir.Policies.Get(item.Policy)
-	if action == nil || action.Enforcement != wire.EnforceFully || policy == nil || !c.hasFailureRule(item) ||
-		!stillWantsDecision(err) || !breaker.IsOutage(err) {
-		return false
-	}
-	call.results[item.Index] = BatchResult{}
-	call.setFromMemory(item, new(c.memory.AllowUncharged(item.Policy, policy)), action)
-	res := &call.encodable[item.Index].Result
-	res.Status, res.BindingIndex = wire.StatusDenied, len(res.Limits)-1 // see [wire.LimitSet.WithBlock]
-	res.Limits[res.BindingIndex] = wire.LimitValues{RetryAfterUS: denyRetry.Micros(), ResetAfterUS: denyRetry.Micros()}
-	return true
-}
-
-// encodableResult is a result as a node would send it.
 type encodableResult struct {
-	wire.Result
-	set []byte // encoded; nil if the result has no limits
+	whole.Result
+	set []byte // Result.Set, encoded; nil if the result has no limits
 }
 
-// keepEncodable copies the result of an item, if the caller wants it in that form.
-func (call *storeCall) keepEncodable(item *batcher.Item, set *wire.LimitSet, r *wire.Result) {
-	if call.encodable == nil {
+// makeEncodable makes room for the responses of a call whose items have this many budgets in all.
+func (call *storeCall) makeEncodable(budgets int) {
+	if budgets == 1 { // most have, so their memory is used again
+		call.encodable = call.singleEncodable[:]
+		call.encodable[0] = slices.Grow(call.encodable[0][:0], 1)[:1]
 		return
 	}
-	e := &call.encodable[item.Index]
-	e.Result = *r
-	e.Limits, e.OwnCommit = slices.Clone(r.Limits), true
-	if r.Hold != nil {
-		e.Hold = new(*r.Hold)
+	rest := make([]encodableResult, budgets)
+	call.encodable = make([]encodableResponse, len(call.Items))
+	for i := range call.Items {
+		n := call.Items[i].Len()
+		call.encodable[i], rest = rest[:n], rest[n:]
 	}
-	if e.set = nil; set != nil {
-		e.set = wire.AppendLimitSet(nil, set)
+}
+
+// copy sets e to resp, without retaining its limits.
+func (e encodableResponse) copy(resp whole.Response) {
+	for i := range resp {
+		res := &resp[i]
+		e[i] = encodableResult{Result: whole.Result{Result: res.Result}}
+		e[i].Limits, e[i].OwnCommit = slices.Clone(res.Limits), true
+		if res.Hold != nil {
+			e[i].Hold = new(*res.Hold)
+		}
+		if res.Set != nil {
+			e[i].set = wire.AppendLimitSet(nil, res.Set)
+		}
 	}
+}
+
+// describe sets the only result of e. It reuses its memory.
+func (e encodableResponse) describe(answer *steps.Answer, kind wire.Kind) {
+	answer.Describe(&e[0].Result, kind)
+	e[0].set = wire.AppendLimitSet(e[0].set[:0], e[0].Set)
 }
 
 // asProblem returns the problem with which a node would report one of the client's errors.

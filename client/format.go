@@ -19,7 +19,7 @@ func (call *storeCall) fitToFormat(ctx context.Context) {
 	if active >= batcher.NewestFormat {
 		return
 	}
-	isTooNew := func(item batcher.Item) bool { return batcher.Downgrade(&item.Op, active) != nil }
+	isTooNew := func(item batcher.Item) bool { return item.Downgrade(active) != nil }
 	anyTooNew := slices.ContainsFunc(call.Items, isTooNew)
 	if anyTooNew {
 		ctx, cancel := c.withTimeoutSince(ctx, call.start, false)
@@ -28,11 +28,11 @@ func (call *storeCall) fitToFormat(ctx context.Context) {
 		active = c.dir.Format()
 	}
 	for i := range call.Items {
-		if p := batcher.Downgrade(&call.Items[i].Op, active); p != nil {
+		if p := call.Items[i].Downgrade(active); p != nil {
 			call.results[call.Items[i].Index].Err = errorFromProblem(p)
 		}
 	}
 	if anyTooNew {
-		call.Items = slices.DeleteFunc(slices.Clone(call.Items), isTooNew) // decideEach still needs the original
+		call.Items = slices.DeleteFunc(slices.Clone(call.Items), isTooNew) // decide still needs the original
 	}
 }

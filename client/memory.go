@@ -2,31 +2,103 @@ package client
 
 import (
 	"context"
-	"time"
+	"slices"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Package membucket decides what needs no store. This file connects it to the client.
 
-// mayUseMemory reports whether to pass an item to [membucket.Table.Before]. A wait is only valid for takes.
+// mayUseMemory reports whether to pass an item to memory before it has been checked.
 func mayUseMemory(item *batcher.Item) bool {
-	return item.Inline == "" && item.Also == nil && (item.MaxWaitMS == 0 || item.Kind == wire.Take)
+	switch {
+	case item.Kind.ActsOnHold(): // it has no key
+		return false
+	case len(item.Also) > 0: // memory decides nothing
+		return true
+	}
+	isMisplacedWait := item.MaxWaitMS != 0 && item.Kind != wire.Take
+	return item.Inline == "" && !isMisplacedWait && len(item.Receipts) <= 1
 }
 
-// awaitMemory finishes a decision if it is pending. start is when the caller began to wait.
-func (c *Client) awaitMemory(ctx context.Context, start time.Time, item *batcher.Item,
-	mem membucket.Decision) (membucket.Decision, error) {
-	if mem.Verdict != membucket.Pending {
-		return mem, nil
+// decideFromMemory answers the items that are invalid or that memory decides at once, and removes them from the call.
+// It returns what the others wait for.
+func (call *storeCall) decideFromMemory() []steps.Wait {
+	items := call.Items
+	isMixed := slices.ContainsFunc(items[1:], func(item batcher.Item) bool { return item.Kind != items[0].Kind })
+	memory := steps.Memory{Table: call.client.memory, StoreDecides: call.Atomic || isMixed}
+	var buffer budgetBuffer
+	var mem membucket.Decision
+	left := 0
+	for i := range items {
+		item := &items[i]
+		// This comes before the check, which takes longer than a take from memory.
+		if mayUseMemory(item) && memory.BeforeStore(item.Index, &item.Op, buffer.namesOf(item), &mem) {
+			call.setFromBucket(item, &mem)
+			continue
+		}
+		if !call.Atomic { // checkAtomic has seen those
+			call.results[item.Index].Err = checkItem(item)
+		}
+		if call.results[item.Index].Err != nil {
+			continue
+		}
+		if left != i {
+			items[left] = *item
+		}
+		left++
 	}
-	ctx, cancel := c.withTimeoutSince(ctx, start, c.hasFailureRule(item))
+	call.Items = items[:left]
+	return memory.Waits
+}
+
+// awaitMemory waits for leases and reports, and removes the items that memory then decides from the call. An item
+// whose wait fails isn't sent either, because the caller's time is up.
+func (call *storeCall) awaitMemory(ctx context.Context, waits []steps.Wait) {
+	items, rest := call.Items, call.Items[:0]
+	for i := range items {
+		item := &items[i]
+		var mem membucket.Decision
+		var err error
+		for ; len(waits) > 0 && waits[0].Request <= item.Index; waits = waits[1:] {
+			if waits[0].Request == item.Index && err == nil { // earlier ones belong to invalid items
+				mem, err = call.await(ctx, item, waits[0].Decision)
+			}
+		}
+		switch {
+		case mem.Decided():
+			call.setFromBucket(item, &mem)
+		case err != nil && call.Atomic:
+			call.failAll(err)
+			return
+		case err != nil:
+			call.results[item.Index].Err = err
+			call.decideInOutage(ctx, call.start, item)
+		default:
+			rest = append(rest, *item)
+		}
+	}
+	call.Items = rest
+}
+
+// failAll ends the call before anything is sent.
+func (call *storeCall) failAll(err error) {
+	for i := range call.results {
+		call.results[i].Err = err
+	}
+	call.Items = nil
+}
+
+// await finishes a pending decision about an item.
+func (call *storeCall) await(ctx context.Context, item *batcher.Item, mem membucket.Decision) (membucket.Decision, error) {
+	c := call.client
+	ctx, cancel := c.withTimeoutSince(ctx, call.start, !call.onlyStore && c.hasFailureRule(item))
 	defer cancel()
 	shard := c.senders.ForKey(item.Policy, item.Key)
-	mem, err := shard.Await(ctx, start, mem)
+	mem, err := shard.Await(ctx, call.start, mem)
 	if err != nil {
 		return mem, c.outageError(ErrUnavailable, shard.LastError(), err)
 	}
@@ -47,56 +119,5 @@ func (c *Client) handOverTag(ctx context.Context, policy, tag string) {
 	defer cancel()
 	for _, d := range pending {
 		_, _ = d.Await(ctx)
-	}
-}
-
-// decide finishes a take, a refund or a reset. mem is the result of [membucket.Table.Before].
-func (c *Client) decide(ctx context.Context, item *batcher.Item, mem membucket.Decision) (res opResult, err error) {
-	start := time.Now()
-	if mem, err = c.awaitMemory(ctx, start, item, mem); mem.Decided() {
-		res.setFromMemory(item, &mem, nil)
-		res.refunded = mem.Refunded
-		return res, nil
-	}
-	if err == nil {
-		res, err = c.submitItem(ctx, start, item)
-	}
-	if err != nil && item.Also == nil { // submitBudgets has applied its own rule
-		var policy *wire.LimitSet
-		if mem, policy, err = c.decideInOutage(ctx, start, item, err); err == nil {
-			res.setFromMemory(item, &mem, policy)
-		}
-	}
-	return res, err
-}
-
-// setFromMemory sets d to the decision of a lease, a bucket or a failure rule. policy is only needed if that rule is
-// open, and is nil even then if the client doesn't know it.
-func (d *Decision) setFromMemory(item *batcher.Item, mem *membucket.Decision, policy *wire.LimitSet) {
-	if item.Kind == wire.Take {
-		d.Receipt = mem.ReceiptText(item.Cost)
-	}
-	if mem.Source == wire.FromOpen {
-		d.Allowed, d.Policy, d.Key, d.Cost, d.Source = true, item.Policy, item.Key, item.Cost, api.SourceOpen
-		if policy != nil {
-			d.Mode, d.PolicyRevision = policy.ModeName(), policy.Revision
-		}
-		return
-	}
-	set, limits := mem.LastState.Set, membucket.Cached(mem.LastState, limitStates)
-	binding := &limits[mem.Binding]
-	d.Allowed = mem.Verdict == membucket.Allowed
-	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
-	d.LimitName, d.Unit = binding.Name, binding.Unit
-	d.Limit, d.Window, d.Rate, d.Per = binding.Limit, binding.Window, binding.Rate, binding.Per
-	d.Remaining = mem.Remaining
-	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter.Duration(), mem.ResetAfter.Duration(), mem.Wait
-	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
-	d.Source = mem.Source.String()
-	if mem.Source != wire.FromLocal {
-		d.Commit = mem.LastState.Commit
-	}
-	if len(limits) > 1 {
-		d.Limits = limits
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -28,16 +28,32 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	if err := c.checkOpen(ctx); err != nil {
 		return d, cmp.Or(checkItem(&item), err)
 	}
-	var mem membucket.Decision
-	if mayUseMemory(&item) {
-		mem = c.memory.Before(item.Policy, &item.Op, nil)
-	}
-	if !mem.Decided() {
-		res, err := c.decide(ctx, &item, mem)
+	if len(item.Also) > 0 || item.Inline != "" {
+		res, err := c.submit(ctx, &item)
 		return res.Decision, err
 	}
-	d.setFromMemory(&item, &mem, nil)
-	return d, nil
+	// This is decideFromMemory for one budget, without the cost of a call.
+	mem := c.memory.Before(item.Policy, &item.Op, nil)
+	if mem.Decided() {
+		d.setFromBucket(&item, &mem)
+		return d, nil
+	}
+	return c.finishTake(ctx, &item, &mem)
+}
+
+// finishTake decides a take that memory has not decided at once.
+func (c *Client) finishTake(ctx context.Context, item *batcher.Item, mem *membucket.Decision) (Decision, error) {
+	if err := checkItem(item); err != nil {
+		return Decision{}, err
+	}
+	var waits []steps.Wait
+	if mem.Verdict == membucket.Pending {
+		waits = []steps.Wait{{Decision: *mem}}
+	}
+	call := c.newSingleCall(item)
+	defer c.freeCall(call)
+	call.finish(ctx, waits)
+	return call.results[0].Decision, call.results[0].Err
 }
 
 // TakeOnNode sends a take to the JSON API, so that a node, not this client, applies the failure rule. It is for
@@ -66,7 +82,7 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
 	item := newItem(policy, wire.Op{}, opts)
-	if item != (batcher.Item{Policy: item.Policy, Op: wire.Op{Priority: item.Priority}}) {
+	if item.Op != (wire.Op{Priority: item.Priority}) || item.Inline != "" || item.Also != nil {
 		return api.Explanation{}, invalidRequest("Explain accepts no option except Anonymous and Priority")
 	}
 	name, anonymous := api.CutAnonymous(item.Policy)
@@ -92,9 +108,8 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if len(d.Budgets) > 1 {
 		return c.refundBudgets(ctx, &d)
 	}
-	refund := batcher.Item{Policy: d.Policy, Inline: d.inline, Op: wire.Op{
-		Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.chargedCosts(),
-	}}
+	refund := newItem(d.Policy, wire.Op{Kind: wire.Refund, Key: d.Key, Cost: d.Cost, Costs: d.chargedCosts()}, nil)
+	refund.Inline = d.inline
 	receipt, err := wire.ParseReceipt(d.Receipt)
 	if err != nil {
 		return toClientError(err)
@@ -109,10 +124,10 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 	case d.Source == api.SourceLocal:
 		c.memory.RefundLocal(d.Policy, d.Key, d.Cost)
 	case d.Source == api.SourceLease, d.Source == api.SourceSoft:
-		_, err = c.giveBack(ctx, refund)
+		_, err = c.submit(ctx, &refund)
 	default:
 		refund.RequestID = refundID(d.Commit)
-		_, err = c.submitItem(ctx, time.Now(), &refund)
+		_, err = c.submit(ctx, &refund)
 	}
 	return err
 }
@@ -135,7 +150,7 @@ func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 	cost, costs, _ := parsed.Price()
 	undo := func(item *batcher.Item) {
 		item.Costs = costs
-		setReceipts(item, parsed)
+		item.SetReceipts(parsed)
 	}
 	return c.RefundN(ctx, policy, key, cost, append([]TakeOption{undo}, opts...)...)
 }
@@ -145,13 +160,13 @@ func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (RefundResult, error) {
 	op := wire.Op{Kind: wire.Refund, Key: key, Cost: cost, WantsReceipt: true}
-	res, err := c.giveBack(ctx, newItem(policy, op, opts))
+	res, err := c.submitOp(ctx, policy, op, opts...)
 	return RefundResult{State: res.State, Refunded: res.refunded, Duplicate: res.Duplicate}, err
 }
 
 // Reset makes a bucket full again. It also sets the usage of the current window to 0, unless it has [KeepUsage].
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
-	_, err := c.giveBack(ctx, newItem(policy, wire.Op{Kind: wire.Reset, Key: key}, opts))
+	_, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Reset, Key: key}, opts...)
 	return err
 }
 
@@ -159,13 +174,4 @@ func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOpti
 func (c *Client) Unblock(ctx context.Context, policy, key string, opts ...TakeOption) error {
 	_, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Unblock, Key: key}, opts...)
 	return err
-}
-
-// giveBack applies a refund or a reset, which may concern takes from memory.
-func (c *Client) giveBack(ctx context.Context, item batcher.Item) (opResult, error) {
-	var mem membucket.Decision
-	if mayUseMemory(&item) {
-		mem = c.memory.Before(item.Policy, &item.Op, nil)
-	}
-	return c.decide(ctx, &item, mem)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -28,7 +29,41 @@ const (
 // It doesn't apply if the client can't verify the nodes' certificates.
 func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r } }
 
-var failOpen = membucket.Decision{Verdict: membucket.Allowed, Source: wire.FromOpen}
+// assumedOpen stands for an unknown policy under the rule [Open]. It has no limits.
+var assumedOpen = &wire.LimitSet{OnUnavailable: wire.FailOpen}
+
+// budgetBuffer has room for the budgets of any valid request.
+type budgetBuffer [wire.MaxBudgets]steps.Budget
+
+// namesOf returns the budgets of an item, with only their policies and keys.
+func (buffer *budgetBuffer) namesOf(item *batcher.Item) []steps.Budget {
+	budgets := buffer[:min(item.Len(), len(buffer))] // checkItem refuses more
+	for i := range budgets {
+		b := item.BudgetAt(i)
+		budgets[i] = steps.Budget{Policy: b.Policy, Key: b.Key}
+	}
+	return budgets
+}
+
+// known returns the budgets of an item, with what the store has last said about them. If it has said nothing about a
+// policy, unknown is its rule.
+func (c *Client) known(item *batcher.Item, unknown Rule, buffer *budgetBuffer) []steps.Budget {
+	budgets := buffer.namesOf(item)
+	for i := range budgets {
+		b := &budgets[i]
+		if b.Policy == "" { // inline limits have no failure rule
+			continue
+		}
+		b.Set, b.Action = c.dir.Policies.Get(b.Policy), c.actions.get(b.Policy, b.Key)
+		if b.Set == nil {
+			b.Action = nil // the policy has been deleted
+		}
+		if b.Set == nil && unknown == Open {
+			b.Set = assumedOpen
+		}
+	}
+	return budgets
+}
 
 // stillWantsDecision reports whether a call ended without a decision while its caller still wants one.
 func stillWantsDecision(err error) bool {
@@ -36,46 +71,56 @@ func stillWantsDecision(err error) bool {
 		!errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed)
 }
 
-// hasFailureRule reports whether a failure rule or a soft bucket may decide a take.
+// hasFailureRule reports whether an item is a take that this client would decide in an outage.
 func (c *Client) hasFailureRule(item *batcher.Item) bool {
-	if item.Kind != wire.Take || item.Inline != "" {
+	if item.Kind != wire.Take {
 		return false
 	}
-	if set := c.dir.Policies.Get(item.Policy); set != nil {
-		return set.OnUnavailable != wire.FailClosed || set.Mode == wire.ModeSoft && membucket.CanDecide(&item.Op)
-	}
-	return c.defaultRule == Open
+	var buffer budgetBuffer
+	budgets := c.known(item, c.defaultRule, &buffer)
+	return steps.Unenforced(item.Kind, budgets) || steps.HasFailureRule(budgets, membucket.CanDecide(&item.Op))
 }
 
-// decideInOutage decides a take or peek that began at start and failed with err. If it can't, it returns err.
-// It also returns the policy, if the client knows it.
-func (c *Client) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item,
-	err error) (mem membucket.Decision, set *wire.LimitSet, _ error) {
-	mayHaveRule := item.Inline == "" && (item.Kind == wire.Take || item.Kind == wire.Peek)
+// decideInOutage replaces the error of an item if that is an outage, and a rule decides the item. The call began at
+// start.
+func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item) {
+	c, err := call.client, call.results[item.Index].Err
+	mayHaveRule := !call.onlyStore && (item.Kind == wire.Take || item.Kind == wire.Peek)
 	if !mayHaveRule || !stillWantsDecision(err) || !breaker.IsOutage(err) {
-		return mem, nil, err
+		return
 	}
-	// An open breaker fails a take without asking any node, so ask now for the rule of an unknown policy.
-	// External limits have no policy to ask for.
-	unknown := c.dir.Policies.Get(item.Policy) == nil && !wire.IsExternal(item.Policy)
-	if unknown && errors.Is(err, batcher.ErrBreakerOpen) {
-		ctx, cancel := context.WithDeadline(ctx, start.Add(c.timeout))
-		defer cancel()
-		c.dir.FetchPolicy(ctx, item.Policy, item.Key)
+	if errors.Is(err, batcher.ErrBreakerOpen) {
+		c.fetchUnknownPolicies(ctx, start, item)
 	}
-	action := c.actions.get(item)
-	switch set = c.dir.Policies.Get(item.Policy); {
-	case set == nil:
-		if c.defaultRule == Open && !transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
-			mem = failOpen
+	unknown := c.defaultRule
+	if transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
+		unknown = Closed
+	}
+	var outage time.Duration
+	if c.dir.Connected() {
+		outage = c.senders.ForKey(item.Policy, item.Key).Breaker.Outage()
+	}
+	var buffer budgetBuffer
+	var room [1]steps.Answer
+	answers := steps.InOutage(room[:0], c.memory, &item.Op, c.known(item, unknown, &buffer), outage)
+	if len(answers) > 0 {
+		call.results[item.Index] = BatchResult{}
+		call.setAnswers(item, answers)
+	}
+}
+
+// fetchUnknownPolicies asks for the rules of an item's unknown policies, because an open breaker fails it without asking
+// any node. Inline and external limits have no policy to ask for.
+func (c *Client) fetchUnknownPolicies(ctx context.Context, start time.Time, item *batcher.Item) {
+	if item.Inline != "" {
+		return
+	}
+	for i := range item.Len() {
+		b := item.BudgetAt(i)
+		if c.dir.Policies.Get(b.Policy) == nil && !wire.IsExternal(b.Policy) {
+			ctx, cancel := context.WithDeadline(ctx, start.Add(c.timeout))
+			c.dir.FetchPolicy(ctx, b.Policy, b.Key)
+			cancel()
 		}
-	case action != nil && action.Enforcement == wire.EnforceFully: // like a node, never allow a denied key
-	default:
-		outage := c.senders.ForKey(item.Policy, item.Key).Breaker.Outage() // there are routes: set came from a node
-		mem = c.memory.AfterOutage(item.Policy, &item.Op, set, outage)
 	}
-	if !mem.Decided() {
-		return mem, nil, err
-	}
-	return mem, set, nil
 }

@@ -232,6 +232,27 @@ func TestDefaultRuleAppliesToUnknownPolicies(t *testing.T) {
 	})
 }
 
+func TestAnIdleClientNoticesThatAPolicyIsEnforcedAgain(t *testing.T) {
+	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
+		c, admin := store.Client(), store.Client()
+		for range 2 {
+			_, err := admin.SetEnforcement(t.Context(), api.EnforcementOff)
+			testutil.Must(t, err)
+			testutil.Equal(t, "source", mustTake(t, c, "closed", "k").Source, api.SourceOff)
+			time.Sleep(time.Minute)
+			_, err = admin.SetEnforcement(t.Context(), api.EnforcementEnforce)
+			testutil.Must(t, err)
+			time.Sleep(6 * time.Second) // the documented bound is five
+
+			store.SetOutage(rltest.NoLeader)
+			_, err = c.Take(t.Context(), "closed", "k", 1)
+			testutil.ErrorIs(t, "a take in an outage", err, client.ErrUnavailable)
+			store.SetOutage(rltest.Healthy)
+			time.Sleep(time.Minute)
+		}
+	})
+}
+
 // mustOverride gives a key its own daily limit.
 func mustOverride(t *testing.T, c *client.Client, policy, key string, rate int64) {
 	t.Helper()

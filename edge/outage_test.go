@@ -89,9 +89,6 @@ func TestAnEdgeKeepsTheThreeOutcomesApartWithoutHome(t *testing.T) {
 	e.want(t, take("open"), http.StatusOK, `"allowed":true`, `"source":"open"`)
 	e.want(t, take("local"), http.StatusOK, `"source":"local"`)
 	e.want(t, "GET /v1/check/open", http.StatusOK)
-	const also = `POST /v1/take {"policy":"open","key":"k","also":[{"key":"{k}","policy":`
-	e.want(t, also+`"open"}]}`, http.StatusOK, `"allowed":true`, `"source":"open"`, `"budgets"`)
-	e.want(t, also+`"local"}]}`, http.StatusServiceUnavailable, `"outcome":"not_applied"`)
 	e.want(t, "GET /readyz", http.StatusOK)
 
 	l.down.Store(false)
@@ -103,7 +100,7 @@ func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
 	h := startHome(t)
 	for name, rest := range map[string]string{
 		"open": "on_unavailable: open", "edited": "on_unavailable: open", "deleted": "on_unavailable: open",
-		"off": "enforcement: off", "closed": "",
+		"closed": "",
 	} {
 		h.mustPut(t, name, five+rest)
 	}
@@ -113,7 +110,7 @@ func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
 	e := startEdge(t, h.url, edge.Config{}, l.connectTo(strings.TrimPrefix(h.url, "http://")),
 		client.WithTimeout(time.Second))
 	for policy, source := range map[string]string{
-		"open": "override", "closed": "override", "off": "off", "edited": "store", "deleted": "store",
+		"open": "override", "closed": "override", "edited": "store", "deleted": "store",
 	} {
 		e.await(t, take(policy), `"source":"`+source+`"`)
 	}
@@ -130,9 +127,7 @@ func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
 	}
 	e.want(t, take("open"), http.StatusOK, `"allowed":false`, `"source":"override"`, `"retry_after_ms":60000`)
 	e.want(t, strings.Replace(take("open"), "take", "take?deny_status=429", 1), http.StatusTooManyRequests, "an override")
-	for _, request := range []string{other("open"), take("closed"), take("off")} {
-		e.want(t, request, http.StatusOK, `"allowed":true`)
-	}
+	e.want(t, other("open"), http.StatusOK, `"allowed":true`)
 }
 
 func TestACutOffEdgeKeepsAnOverrideThatEqualledItsPolicy(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
 )
@@ -45,7 +46,7 @@ func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 
 // section is a run of requests that fits in one binary batch. Only requests with several budgets need more than one.
 type section struct {
-	wire.Batch
+	whole.Writer
 	results []api.BatchResult // those of invalid takes already contain their errors
 }
 
@@ -57,20 +58,9 @@ func (body *batchBody) parse(results []api.BatchResult) ([]*section, error) {
 	var sections []*section
 	var s *section
 	var start int // of s in results
-	type policyID struct{ name, limits string }
-	indexes := map[policyID]int{} // into s.Policies
-	indexOf := func(ref wire.PolicyRef) int {
-		id := policyID{ref.Name, string(ref.Inline)}
-		i, known := indexes[id]
-		if !known {
-			i = len(s.Policies)
-			indexes[id], s.Policies = i, append(s.Policies, ref)
-		}
-		return i
-	}
 	for i := range body.Requests {
-		op := operation{Op: wire.Op{Kind: wire.Take}}
-		if err := op.parse(&body.Requests[i]); err != nil {
+		op := whole.Request{Op: wire.Op{Kind: wire.Take}}
+		if err := parseOp(&op, &body.Requests[i]); err != nil {
 			p := api.AsProblem(err)
 			if body.Atomic {
 				return nil, api.NewProblem(p.Code, "request %d: %s", i, p.Detail)
@@ -78,13 +68,13 @@ func (body *batchBody) parse(results []api.BatchResult) ([]*section, error) {
 			results[i].Error = p
 			continue
 		}
-		if s == nil || s.N+op.Budget.Len() > api.MaxBatch {
-			s, start = &section{Batch: wire.Batch{Atomic: body.Atomic}}, i
+		if s == nil || s.N+op.Len() > api.MaxBatch {
+			s, start = new(section), i
+			s.Atomic = body.Atomic
 			sections = append(sections, s)
-			clear(indexes)
 		}
-		op.PolicyIndex, s.results = indexOf(op.policy), results[start:i+1]
-		op.addTo(&s.Batch, func(name string) int { return indexOf(wire.PolicyRef{Name: name}) })
+		s.Add(&op)
+		s.results = results[start : i+1]
 	}
 	if body.Atomic && len(sections) > 1 {
 		return nil, api.NewProblem(api.InvalidRequest,
@@ -114,27 +104,18 @@ func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 	}
 	i, withHeaders := 0, r.Header.Get(api.HeaderHeaders) == "true"
 	var res result
-	var also []furtherBudget
-	for _, op := range b.All() {
-		if ref := b.Policies[op.PolicyIndex]; op.Budget.Index == 0 {
-			res, also = result{op: operation{Op: op, policy: ref}}, also[:0]
-		} else {
-			also = append(also, furtherBudget{Budget: api.Budget{Policy: ref.Name, Key: op.Key}})
-		}
-		if res.op.also = also; op.Budget.HasNext() {
-			continue
-		}
+	for res.op = range whole.Requests(b) {
 		for results[i].Error != nil {
 			i++
 		}
-		switch err := res.decodeRequest(reply); {
+		switch err := res.read(reply); {
 		case err == nil:
 			results[i].Decision = new(res.decision())
 			if withHeaders {
 				results[i].Headers = h.headersFor(r, &res)
 			}
 		case res.Code == api.NotLeader && h.edge == nil:
-			results[i].Error = h.Limiter.NotLeaderForKey(res.op.policy.Name, res.op.Key)
+			results[i].Error = h.Limiter.NotLeaderForKey(res.op.Policy, res.op.Key)
 		case res.Status == wire.StatusError:
 			results[i].Error = api.AsProblem(err)
 		default:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/quota"
 )
@@ -20,7 +21,7 @@ type voidBody struct {
 	ID     string  `json:"id"`
 }
 
-func (b *voidBody) fill(op *operation) error {
+func (b *voidBody) fill(op *whole.Request) error {
 	op.Grant = &wire.Grant{ID: b.ID}
 	return (&keyBody{Policy: b.Policy, Key: b.Key}).fill(op)
 }
@@ -32,7 +33,7 @@ type creditBody struct {
 	Reason    string  `json:"reason"`
 }
 
-func (b *creditBody) fill(op *operation) error {
+func (b *creditBody) fill(op *whole.Request) error {
 	if err := b.voidBody.fill(op); err != nil {
 		return err
 	}

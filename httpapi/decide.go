@@ -8,6 +8,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
 )
@@ -81,22 +82,18 @@ func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.HoldArgs) error {
 // runOne completes op from body and runs it. A stale peek reads this node's own replica.
 func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*result, error) {
 	op.WantsUsed = op.Kind == wire.Peek
-	res := &result{op: operation{Op: op}}
-	err := res.op.parse(body)
-	if err != nil {
+	res := &result{op: whole.Request{Op: op}}
+	if err := parseOp(&res.op, body); err != nil {
 		return nil, err
 	}
-	var b wire.Batch
-	if !op.Kind.ActsOnHold() {
-		b.Policies = []wire.PolicyRef{res.op.policy}
-	}
-	res.op.addTo(&b, b.AddPolicy)
+	var b whole.Writer
+	b.Add(&res.op)
 
 	var opts limiter.Options
 	if stale {
 		opts.StaleAge = new(time.Duration)
 	}
-	encoded, err := r.do(&b, opts)
+	encoded, err := r.do(&b.Batch, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -107,5 +104,5 @@ func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*resu
 	if err != nil {
 		return nil, err
 	}
-	return res, res.decodeRequest(reply)
+	return res, res.read(reply)
 }

@@ -17,7 +17,7 @@ import (
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
 func (h *Handler) setRateLimitHeaders(header http.Header, r *request, res *result) {
 	res.setRateLimit(header)
-	own := res.own().set
+	own := res.budgets[0].Set
 	name, _ := api.CutAnonymous(own.Policy)
 	if p, _ := h.policyHTTP(r.Context(), name, own.Revision); slices.Contains(p.Headers, policy.XRateLimit) {
 		limitheader.SetXRateLimit(header, res.headerLimit(res.BindingIndex))

@@ -23,7 +23,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		res := result{set: &wire.LimitSet{}, Result: wire.Result{Status: wire.StatusAllowed}}
+		res := result{budgetResult: budgetResult{set: &wire.LimitSet{}, Result: &wire.Result{Status: wire.StatusAllowed}}}
 		var policies, states httpsfv.List
 		for i := range 1 + rng.IntN(4) {
 			limit := wire.Limit{

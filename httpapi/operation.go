@@ -1,23 +1,16 @@
 package httpapi
 
 import (
-	"cmp"
 	"encoding/json"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// operation is an operation with its policy.
-type operation struct {
-	wire.Op
-	policy wire.PolicyRef // empty for operations on a hold
-	also   []furtherBudget
-}
-
-// parse completes op from body and checks it.
-func (op *operation) parse(body opBody) error {
+// parseOp completes op from body and checks it.
+func parseOp(op *whole.Request, body opBody) error {
 	if err := body.fill(op); err != nil {
 		return err
 	}
@@ -29,7 +22,7 @@ func (op *operation) parse(body opBody) error {
 // from an empty one, and package policydoc needs the raw text of the limits to report their errors.
 type opBody interface {
 	// fill copies the fields to op, which already has its kind and the hold in the URL.
-	fill(op *operation) error
+	fill(op *whole.Request) error
 }
 
 func newOpBody(kind wire.Kind) opBody {
@@ -67,7 +60,7 @@ type keyBody struct {
 	Anonymous bool            `json:"anonymous"`
 }
 
-func (b *keyBody) fill(op *operation) error {
+func (b *keyBody) fill(op *whole.Request) error {
 	switch {
 	case b.Policy != nil && b.Limits != nil:
 		return api.NewProblem(api.InvalidRequest, "set either policy or limits, not both")
@@ -83,9 +76,9 @@ func (b *keyBody) fill(op *operation) error {
 	if err := wire.CheckNotExternal(valueOr(b.Policy, "")); err != nil {
 		return err
 	}
-	op.Key, op.policy = *b.Key, wire.PolicyRef{Name: valueOr(b.Policy, ""), Inline: b.Limits}
+	op.Key, op.Policy, op.Inline = *b.Key, valueOr(b.Policy, ""), string(b.Limits)
 	if b.Anonymous {
-		op.policy.Name = api.Anonymous(*b.Policy)
+		op.Policy = api.Anonymous(*b.Policy)
 	}
 	return nil
 }
@@ -95,7 +88,7 @@ type resetBody struct {
 	KeepUsage bool `json:"keep_usage"`
 }
 
-func (b *resetBody) fill(op *operation) error {
+func (b *resetBody) fill(op *whole.Request) error {
 	op.KeepUsage = b.KeepUsage
 	return b.keyBody.fill(op)
 }
@@ -107,7 +100,7 @@ type costBody struct {
 	RequestID *string          `json:"request_id"`
 }
 
-func (b *costBody) fill(op *operation) error {
+func (b *costBody) fill(op *whole.Request) error {
 	if b.RequestID != nil && *b.RequestID == "" {
 		return api.NewProblem(api.InvalidRequest, "request_id is empty; set it or remove the field")
 	}
@@ -121,7 +114,7 @@ type takeBody struct {
 	Overdraw  bool  `json:"overdraw"`
 }
 
-func (b *takeBody) fill(op *operation) error {
+func (b *takeBody) fill(op *whole.Request) error {
 	op.MaxWaitMS, op.Overdraw = b.MaxWaitMS, b.Overdraw
 	return b.costBody.fill(op)
 }
@@ -131,7 +124,7 @@ type refundBody struct {
 	Receipt *string `json:"receipt"`
 }
 
-func (b *refundBody) fill(op *operation) error {
+func (b *refundBody) fill(op *whole.Request) error {
 	if err := b.costBody.fill(op); err != nil || b.Receipt == nil {
 		return err
 	}
@@ -139,12 +132,12 @@ func (b *refundBody) fill(op *operation) error {
 		return api.NewProblem(api.InvalidRequest, "receipt is empty; set it or remove the field")
 	}
 	receipts, err := wire.ParseReceipts(*b.Receipt)
-	if err := cmp.Or(err, receipts.CheckAlso(len(op.also))); err != nil {
+	if err != nil {
 		return err
 	}
-	op.Receipt = receipts[0]
-	for i := range op.also {
-		op.also[i].receipt = receipts[1+i]
+	op.SetReceipts(receipts)
+	if err := op.CheckAlso(); err != nil {
+		return err
 	}
 	if b.Cost == nil && b.Costs == nil {
 		op.Cost, op.Costs, _ = receipts.Price()
@@ -157,7 +150,7 @@ type permitBody struct {
 	renewBody
 }
 
-func (b *permitBody) fill(op *operation) error {
+func (b *permitBody) fill(op *whole.Request) error {
 	if err := b.costBody.fill(op); err != nil {
 		return err
 	}
@@ -170,7 +163,7 @@ type reservationBody struct {
 	OnExpiry *string `json:"on_expiry"`
 }
 
-func (b *reservationBody) fill(op *operation) error {
+func (b *reservationBody) fill(op *whole.Request) error {
 	if err := b.permitBody.fill(op); err != nil {
 		return err
 	}
@@ -188,7 +181,7 @@ type commitBody struct {
 	Costs map[string]int64 `json:"costs"`
 }
 
-func (b *commitBody) fill(op *operation) error {
+func (b *commitBody) fill(op *whole.Request) error {
 	if b.Cost == nil && len(b.Costs) == 0 {
 		return api.NewProblem(api.InvalidRequest, "cost or costs is required")
 	}
@@ -200,7 +193,7 @@ type renewBody struct {
 	TTL *string `json:"ttl"`
 }
 
-func (b *renewBody) fill(op *operation) error {
+func (b *renewBody) fill(op *whole.Request) error {
 	if b.TTL == nil {
 		op.Hold.TTLMS = api.DefaultTTL
 		return nil
@@ -215,7 +208,7 @@ func (b *renewBody) fill(op *operation) error {
 
 type emptyBody struct{}
 
-func (*emptyBody) fill(*operation) error { return nil }
+func (*emptyBody) fill(*whole.Request) error { return nil }
 
 // valueOr returns an optional field, or fallback if it is missing.
 func valueOr[T any](field *T, fallback T) T {

@@ -1,53 +1,83 @@
 package httpapi
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// result is an operation's result, which will be sent as JSON.
+// result is the response to a request, which will be sent as JSON.
 type result struct {
-	wire.Result
-	op    operation
-	set   *wire.LimitSet // nil if the result has no bucket state, for example after a reset
-	ageMS *int64         // only for a stale peek
+	budgetResult // the tightest budget, or the one that says why the request has failed
+	op           whole.Request
+	budgets      whole.Response
+	summary      whole.Summary
+	ageMS        *int64 // only for a stale peek
 
-	budgets []result // if the request has several; the fields above are then those of the tightest one
+	onlyBudget [1]whole.Result // saves an allocation for most requests
 }
 
-// decodeNext reads the result from a reply. If the operation has failed, it returns that problem.
-func (res *result) decodeNext(reply *wire.Reply) error {
-	if ok, err := reply.Next(&res.Result); !ok {
-		return cmp.Or(err, fmt.Errorf("the reply has only %d results", reply.N))
+// budgetResult is the result of one budget.
+type budgetResult struct {
+	*wire.Result
+	set *wire.LimitSet // nil if the result has no bucket state, for example after a reset
+	key string
+}
+
+// read reads the response to res.op from a reply. If the request has failed, it returns that problem.
+func (res *result) read(reply *wire.Reply) error {
+	if res.budgets == nil {
+		res.budgets = res.onlyBudget[:]
 	}
-	if res.Code == api.InvalidPolicy && res.op.policy.Inline != nil { // the reply has only the first error
-		if _, err := policydoc.ParseInline(res.op.policy.Inline); err != nil {
+	if err := res.budgets.Read(reply, res.op.Len()); err != nil {
+		res.Result = new(wire.Result)
+		return err
+	}
+	failure := res.budgets.Failure()
+	if failure == nil {
+		res.summary = res.budgets.Summarize()
+		res.budgetResult = res.budget(res.summary.Top)
+		return nil
+	}
+	res.Result = &failure.Result
+	if res.Code == api.InvalidPolicy && res.op.Inline != "" { // the reply has only the first error
+		if _, err := policydoc.ParseInline([]byte(res.op.Inline)); err != nil {
 			return err
 		}
 	}
-	if res.Status == wire.StatusError {
-		return res.Problem()
+	return res.Problem()
+}
+
+func (res *result) budget(i int) budgetResult {
+	return budgetResult{&res.budgets[i].Result, res.budgets[i].Set, res.op.BudgetAt(i).Key}
+}
+
+// describe returns the state of the tightest budget. If there are several, it also lists them.
+func (res *result) describe(state func(budgetResult) api.State) api.State {
+	s := state(res.budgetResult)
+	if len(res.budgets) > 1 {
+		s.Budgets = make([]api.State, len(res.budgets))
+		for i := range s.Budgets {
+			s.Budgets[i] = state(res.budget(i))
+		}
 	}
-	if res.Status.HasLimits() {
-		res.set = &reply.Sets[res.SetIndex]
-		res.ClearRetriesIfExempt(res.set)
-	}
-	return nil
+	return s
 }
 
 // response returns the body of a response with status 200.
 func (res *result) response() any {
 	switch res.op.Kind {
 	case wire.Peek:
-		return api.PeekResponse{State: res.stateWithUsed(), AgeMS: res.ageMS}
+		return api.PeekResponse{State: res.describe(budgetResult.stateWithUsed), AgeMS: res.ageMS}
 	case wire.Refund:
-		r := api.RefundResponse{State: res.state(false), Refunded: res.Refunded, Duplicate: res.Duplicate}
+		r := api.RefundResponse{
+			State: res.describe(budgetResult.storeState), Refunded: res.summary.Refunded, Duplicate: res.Duplicate,
+		}
 		if r.Source != api.SourceOverride {
 			r.Source = res.set.Source.String()
 		}
@@ -80,10 +110,10 @@ func (res *result) response() any {
 }
 
 // state returns the state of the bucket. It lists all limits if there are several or listLimits is set.
-func (res *result) state(listLimits bool) api.State {
+func (res *budgetResult) state(listLimits bool) api.State {
 	binding, limit := &res.Limits[res.BindingIndex], &res.set.Limits[res.BindingIndex]
 	s := api.State{
-		Policy: res.set.Policy, Key: res.op.Key,
+		Policy: res.set.Policy, Key: res.key,
 		Limit: limit.Burst, Remaining: binding.Remaining, Unit: limit.Unit,
 		RetryAfterMS: ceilDiv(binding.RetryAfterUS, 1e3), ResetAfterMS: ceilDiv(binding.ResetAfterUS, 1e3),
 		Mode: res.set.ModeName(), Source: res.set.StoreSourceName(), PolicyRevision: res.set.Revision,
@@ -91,12 +121,6 @@ func (res *result) state(listLimits bool) api.State {
 	}
 	if res.HasCredits(res.set) {
 		s.Credits = new(res.Credits)
-	}
-	if res.budgets != nil {
-		s.Budgets = make([]api.State, len(res.budgets))
-		for i := range res.budgets {
-			s.Budgets[i] = res.budgets[i].state(listLimits)
-		}
 	}
 	if listLimits || len(res.set.Limits) > 1 {
 		for i, l := range res.Limits {
@@ -110,32 +134,32 @@ func (res *result) state(listLimits bool) api.State {
 	return s
 }
 
+// storeState returns the state for a refund.
+func (res budgetResult) storeState() api.State { return res.state(false) }
+
 // stateWithUsed returns the state for a peek.
-func (res *result) stateWithUsed() api.State {
+func (res budgetResult) stateWithUsed() api.State {
 	s := res.state(true)
 	for i := range s.Limits {
 		s.Limits[i].Used = new(res.Used(res.set, i))
 	}
 	s.Used = s.Limits[res.BindingIndex].Used
-	for i := range res.budgets {
-		s.Budgets[i] = res.budgets[i].stateWithUsed()
-	}
+	return s
+}
+
+// decidedState returns the state for a decision, whose source is who has made it.
+func (res budgetResult) decidedState() api.State {
+	s := res.state(false)
+	s.Source = res.set.SourceName()
 	return s
 }
 
 func (res *result) decision() api.Decision {
-	d := api.Decision{
-		Allowed: res.Allowed(res.set), State: res.state(false), Duplicate: res.Duplicate,
-		WaitMS: ceilDiv(res.WaitUS, 1e3), Shadowed: res.Shadowed, Receipt: res.Receipt.Text(),
+	return api.Decision{
+		Allowed: res.Allowed(res.set), State: res.describe(budgetResult.decidedState), Duplicate: res.Duplicate,
+		WaitMS: ceilDiv(res.summary.WaitUS, 1e3), Shadowed: res.summary.Shadowed, ShadowedBy: res.summary.ShadowedBy,
+		Receipt: res.budgets.Receipt(),
 	}
-	d.Source = res.set.SourceName()
-	if i := res.ShadowedBy(res.set); i >= 0 {
-		d.ShadowedBy = res.set.Limits[i].Name
-	}
-	if res.budgets != nil {
-		res.addBudgets(&d)
-	}
-	return d
 }
 
 // denial is a denied take as a problem document.

@@ -37,6 +37,28 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
+// BenchmarkPlanBudgets plans a batch of 1,000 takes with three budgets each, without and with failure rules.
+func BenchmarkPlanBudgets(b *testing.B) {
+	c := newFakeCluster(b)
+	c.putBudgetPolicies()
+	for _, policies := range [][]string{{"closed", "api", "small"}, {"open", "open2", "closed"}} {
+		b.Run(policies[0], func(b *testing.B) {
+			var ops []namedOp
+			for i := range 1000 {
+				ops = append(ops, together(fmt.Sprintf("user{1}:%d", i), 1, policies...)...)
+			}
+			batch := batchOf(ops...)
+			b.ReportAllocs()
+			for b.Loop() {
+				pl, err := c.n1.makePlan(b.Context(), batch, Options{})
+				if err != nil || !pl.wholeInOnePart {
+					b.Fatal(pl, err)
+				}
+			}
+		})
+	}
+}
+
 // BenchmarkDecideFromMemory compares takes that are decided from memory with strict ones. The fake log answers at once.
 func BenchmarkDecideFromMemory(b *testing.B) {
 	c := newFakeCluster(b)

@@ -25,22 +25,43 @@ func together(key string, cost int64, policies ...string) (ops []namedOp) {
 func (c *fakeCluster) putBudgetPolicies() {
 	for name, field := range map[string]string{
 		"closed": "", "open": "on_unavailable: open", "open2": "on_unavailable: open", "local": "on_unavailable: local",
-		"soft": "mode: soft", "leased": "mode: leased", "off": "enforcement: off", "off2": "enforcement: off",
+		"soft": "mode: soft", "leased": "mode: leased", "off": "enforcement: off",
 	} {
 		c.putPolicy(name, "limits: [{rate: 1000, per: 24h}]\n"+field)
 	}
 }
 
-func TestBudgetsPassInAnOutageOnlyIfAllAreOpen(t *testing.T) {
+func TestEachRequestForAKeyKeepsItsOwnFailureRule(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.putBudgetPolicies()
 		c.removeLeaders()
-		c.n1.run(together("k", 1, "open", "open2")...).want("allowed 1000 by open, allowed 1000 by open")
-		c.n1.run(together("k", 1, "off", "off2")...).want("allowed 1000 by off, allowed 1000 by off")
-		for _, other := range []string{"closed", "local", "soft", "off"} {
-			c.n1.run(together("k", 1, "open", other)...).want("failed: no-leader")
-			c.n1.run(append(together("k", 1, other, "open"), take("open", "k"))...).
-				want("no-leader, no-leader, allowed 1000 by open")
+		c.n1.run(append(together("k", 1, "closed", "open"), take("open", "k"))...).
+			want("no-leader, no-leader, allowed 1000 by open")
+	})
+}
+
+func TestALeaseOutlastsOtherTakesWhileTheStoreHasPlenty(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.putBudgetPolicies()
+		c.n1.sources(take("leased", "k"), 20, 0)
+		lease := c.n1.run(take("leased", "k")).results[0].Commit
+		c.n1.run(together("k", 100, "leased", "closed")...)
+		testutil.Equal(t, "the commit of the next take", c.n1.run(take("leased", "k")).results[0].Commit, lease)
+
+		// Each of these would leave plenty, but together they need the lease's tokens.
+		rest := slices.Repeat(together("k", 1, "leased", "open"), 1000-122)
+		for _, res := range c.n1.run(rest...).results {
+			testutil.Equal(t, "status", res.Status, wire.StatusAllowed)
+		}
+	})
+}
+
+func TestAMixedBatchSeesTakesFromMemory(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.putBudgetPolicies()
+		for _, mode := range []string{"soft", "leased"} {
+			c.n1.sources(take(mode, "k").cost(10), 70, 0)
+			c.n1.run(take(mode, "k").cost(300), take(mode, "k"), peek(mode, "k")).want("allowed 0, denied 0, state 0")
 		}
 	})
 }

@@ -28,7 +28,8 @@ func (pl *plan) attachPolicyLimits(reply []byte) []byte {
 	if sets == nil {
 		return reply
 	}
-	return wire.WithOverrides(reply, func(i int) bool { return i < len(pl.ops) && pl.ops[i].overridden }, sets)
+	isOverridden := func(result int) bool { return result < len(pl.budgets) && pl.budgets[result].isOverridden() }
+	return wire.WithOverrides(reply, isOverridden, sets)
 }
 
 // maxPolicyBytes limits the size of the policies in an error. That is enough for a few hundred policies.

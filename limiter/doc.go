@@ -5,8 +5,9 @@
 //
 //	planAndSend                                                                   limiter.go
 //	    makePlan                                                                  plan.go
-//	        resolveOps           finds the limits and shard of each operation     resolve.go
+//	        resolveRequests      finds the limits and shard of each request       resolve.go
 //	        decideFromMemory     decides what needs no shard                      memory.go
+//	        markFailureRules     finds what may be decided in an outage           unavailable.go
 //	        split                groups the others into parts                     split.go
 //	    sendPlan                                                                  send.go
 //	        sendPart             for each part; shards work in parallel
@@ -20,6 +21,8 @@
 //	        applyFailureRules    for parts whose shard is down                    unavailable.go
 //	        mergeReplies         puts the results in order                        reply.go
 //
+// The rules for memory and for outages are in package steps, which the Go client follows, too.
+//
 // The other files:
 //
 //   - loopback.go connects the limiter to package batcher, which fetches tokens for memory.go and probes shards
@@ -29,6 +32,7 @@
 //   - adapter.go encodes batches for Envoy and Redis clients.
 //   - client_hints.go adds policies to replies and errors, for the Go client's routes and failure rules.
 //   - handover.go makes all nodes report their takes from memory before a refund or a reset.
+//   - stale_peek.go answers a peek from any replica.
 //   - hot.go finds the keys that need leases in auto mode.
 //   - load.go finds overloaded shards, and atomic batches that a split could break.
 //   - metrics.go has the metrics of the limiter's own work. Results go to an [activity.Recorder].

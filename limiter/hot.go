@@ -74,7 +74,7 @@ func (h *hotKeys) countTakes(now time.Duration, part *batchPart) {
 	}
 	h.batches++
 	for _, op := range part.batch.All() {
-		if op.Kind != wire.Take || op.Budget.Count != 0 || !isAuto(part.sets[op.PolicyIndex]) {
+		if op.Kind != wire.Take || op.HasAlso() || !isAuto(part.sets[op.PolicyIndex]) {
 			continue
 		}
 		id := bucketID{part.sets[op.PolicyIndex].Policy, op.Key}

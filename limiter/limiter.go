@@ -10,7 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/util/background"
@@ -155,31 +154,4 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 		l.noteAtomic(pl)
 	}
 	return pl.attachPolicyLimits(reply), nil
-}
-
-// stalePeek answers a batch of one peek from any replica. It reads several budgets one after the other.
-func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) (reply []byte, err error) {
-	op, _, err := wire.CutOp(b.Ops)
-	if err != nil || b.N != op.Budget.Len() || op.Kind != wire.Peek {
-		return nil, api.NewProblem(api.InvalidRequest, "only a single peek can be stale")
-	}
-	opts.NoForward = true // so awaitPolicies doesn't wait
-	if err := l.awaitPolicies(ctx, b, opts); err != nil {
-		return nil, err
-	}
-	pl := newPlan(b, opts)
-	l.resolver.resolveOps(pl)
-	for i, op := range b.All() {
-		planned := &pl.ops[i]
-		if planned.problem != nil {
-			return nil, planned.problem
-		}
-		op.Budget, op.WantsReceipt = wire.Budget{}, planned.wantsReceipt
-		reply, age, err := l.shards.StalePeek(ctx, planned.shard, op, planned.set)
-		if *opts.StaleAge = max(*opts.StaleAge, age); err != nil || b.N == 1 {
-			return reply, err
-		}
-		planned.partIndex, pl.parts = uint16(i), append(pl.parts, &batchPart{reply: reply})
-	}
-	return mergeReplies(pl), nil
 }

@@ -73,7 +73,7 @@ func (m *loadMonitor) report(now time.Duration, slotMapVersion uint64) api.Load 
 
 // noteAtomic records if the keys of an atomic batch share their shard only by luck.
 func (l *Limiter) noteAtomic(pl *plan) {
-	if slices.ContainsFunc(pl.ops, func(planned plannedOp) bool { return planned.slot != pl.ops[0].slot }) {
+	if slices.ContainsFunc(pl.requests, func(r plannedRequest) bool { return r.slot != pl.requests[0].slot }) {
 		l.load.crossSlotUntil.Store(int64(l.clock.Now() + reportCrossSlotFor))
 	}
 }

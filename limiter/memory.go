@@ -6,6 +6,8 @@ import (
 
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -20,54 +22,50 @@ func (l *Limiter) usesMemory(s *policy.Set) bool {
 		(s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || isAuto(s) || l.memory.Holds(s.Policy))
 }
 
-// decideFromMemory is the step before the shards. It requests all leases before it waits for any.
+// decideFromMemory is the step before the shards.
 func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
-	var pending []pendingOp
-	for i, op := range pl.batch.All() {
-		planned := &pl.ops[i]
-		set := planned.set
-		if !planned.needsShard() || set == nil {
+	memory := steps.Memory{Table: l.memory, StoreDecides: pl.batch.Atomic || !pl.oneKind}
+	var buffer budgetBuffer
+	var d membucket.Decision
+	for i, ops := range whole.Split(pl.batch) {
+		r := &pl.requests[i]
+		if !r.needsShard() || r.kind.ActsOnHold() {
 			continue
 		}
-		if isAuto(set) { // the shard's leader says whether the key is hot
-			set = set.Hot
+		known := pl.known(r, ops, &buffer)
+		for j, b := range pl.budgetsOf(r) {
+			if isAuto(b.set) { // the shard's leader says whether the key is hot
+				known[j].Set = &b.set.Hot.LimitSet
+			}
 		}
-		if d := l.memory.Before(set.Policy, &op, &set.LimitSet); d.Verdict == membucket.Pending {
-			pending = append(pending, pendingOp{planned, op, d})
-		} else {
-			pl.setDecision(planned, &op, d)
+		if memory.BeforeStore(i, &ops[0], known, &d) {
+			pl.setAnswer(r, &ops[0], d)
 		}
 	}
-	if len(pending) == 0 {
-		return
+	if len(memory.Waits) > 0 {
+		l.awaitMemory(ctx, pl, memory.Waits)
 	}
+}
+
+// awaitMemory finishes the step before the shards. If a wait fails, the shard gets a try.
+func (l *Limiter) awaitMemory(ctx context.Context, pl *plan, waits []steps.Wait) {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, shardTimeoutWithin(ctx))
 	defer cancel()
-	for _, p := range pending {
-		d, _ := l.senders.ForShard(p.planned.shard).Await(ctx, start, p.decision) // after an error, the shard gets a try
-		pl.setDecision(p.planned, &p.op, d)
+	for i, ops := range whole.Split(pl.batch) {
+		r := &pl.requests[i]
+		for ; len(waits) > 0 && waits[0].Request == i; waits = waits[1:] {
+			if d, _ := l.senders.ForShard(r.shard).Await(ctx, start, waits[0].Decision); d.Decided() {
+				pl.setAnswer(r, &ops[0], d)
+			}
+		}
 	}
 }
 
-type pendingOp struct {
-	planned  *plannedOp
-	op       wire.Op
-	decision membucket.Decision
-}
-
-// memoryDecision is the result of an operation that needed no shard.
-type memoryDecision struct {
-	membucket.Decision
-	receipt wire.Receipt
-}
-
-// setDecision stores d if it has decided the operation.
-func (pl *plan) setDecision(planned *plannedOp, op *wire.Op, d membucket.Decision) {
-	if d.Decided() {
-		planned.fromMemory, planned.decisionIndex = true, uint16(len(pl.memoryDecisions))
-		pl.memoryDecisions = append(pl.memoryDecisions, memoryDecision{d, d.Receipt(op)})
-	}
+// setAnswer records that a bucket in memory has decided a request. Such a request has one budget.
+func (pl *plan) setAnswer(r *plannedRequest, op *wire.Op, d membucket.Decision) {
+	r.fromMemory, r.firstAnswer = true, uint16(len(pl.answers))
+	pl.answers = append(pl.answers, steps.NewAnswer(d, op, nil))
 }
 
 // learnReplies is the step after the shards, for those that have answered.

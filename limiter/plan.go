@@ -7,159 +7,197 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// plan records who decides each operation of a batch.
+// plan records who decides each request of a batch.
 type plan struct {
 	batch     *wire.Batch
 	forbidden forbidden
-	format    uint8         // of the cluster
-	sets      []*policy.Set // the limits of batch.Policies; nil if the name or the limits are invalid
-	ops       []plannedOp   // one for each operation
+	format    uint8            // of the cluster
+	sets      []*policy.Set    // the limits of batch.Policies; nil if the name or the limits are invalid
+	requests  []plannedRequest // in order
+	budgets   []plannedBudget  // of all requests, so there is one for each operation
 
-	overridden []*policy.Set // the sets that an override replaces for at least one operation
+	overridden []*policy.Set // the sets that an override replaces for at least one budget
 
-	slotMapVersion uint64       // by which the operations were routed
+	slotMapVersion uint64       // by which the requests were routed
 	straddles      *api.Problem // if set, a single part has keys of several shards; see [plan.straddle]
 
-	parts           []*batchPart // for the shards
-	wholeInOnePart  bool         // parts[0] is the entire batch, in order
-	memoryDecisions []memoryDecision
+	parts          []*batchPart   // for the shards
+	wholeInOnePart bool           // parts[0] is the entire batch, in order
+	answers        []steps.Answer // for the budgets of the requests that are fromMemory
 
 	smallEntries bool // see smallEntryOps
-	oneKind      bool // all operations are of the same kind
+	oneKind      bool // all requests are of the same kind
 	usesMemory   bool // package membucket sees the replies
 	needsRewrite bool // the batch can't be sent as it is: some limits or operations have changed
+
+	// These save allocations if the batch has one operation.
+	onlyRequest [1]plannedRequest
+	onlyBudget  [1]plannedBudget
 }
 
 func newPlan(b *wire.Batch, opts Options) *plan {
-	return &plan{batch: b, forbidden: opts.forbidden, ops: make([]plannedOp, b.N), oneKind: true}
+	pl := &plan{batch: b, forbidden: opts.forbidden, oneKind: true}
+	pl.requests, pl.budgets = slices.Grow(pl.onlyRequest[:0], b.N), slices.Grow(pl.onlyBudget[:0], b.N)
+	return pl
 }
 
-// plannedOp is one operation of a plan. If none of problem, unenforced and fromMemory is set, a shard decides.
-type plannedOp struct {
-	set     *policy.Set  // its limits; nil if it acts on a hold
+// plannedRequest is one request of a plan. If none of problem, unenforced and fromMemory is set, a shard decides.
+type plannedRequest struct {
 	problem *api.Problem // if it is invalid
 	destination
-	slot          uint16
-	partIndex     uint16 // index in plan.parts, if a shard decides
-	decisionIndex uint16 // index in plan.memoryDecisions, if fromMemory
-	kind          wire.Kind
-	budget        wire.Budget
-	wantsReceipt  bool // and the cluster's format has receipts
-	overridden    bool // set is an override's
-	unenforced    bool // it passes, because its policy's enforcement is off
-	fromMemory    bool // a lease, a soft bucket or a failure rule has decided it
+	slot         uint16
+	from, to     uint16 // its range in plan.budgets
+	partIndex    uint16 // index in plan.parts, if a shard decides
+	firstAnswer  uint16 // index in plan.answers, if fromMemory
+	kind         wire.Kind
+	wantsReceipt bool // and the cluster's format has receipts
+	unenforced   bool // see [steps.Unenforced]
+	fromMemory   bool // a lease, a soft bucket or a failure rule has decided it
 }
 
-func (planned *plannedOp) needsShard() bool {
-	return planned.problem == nil && !planned.unenforced && !planned.fromMemory
+func (r *plannedRequest) needsShard() bool { return r.problem == nil && !r.unenforced && !r.fromMemory }
+
+// plannedBudget has the limits for one operation. Both sets are nil if it acts on a hold.
+type plannedBudget struct {
+	set       *policy.Set // of its key
+	policySet *policy.Set // of its policy
+}
+
+// isOverridden reports whether the key has an override.
+func (b *plannedBudget) isOverridden() bool {
+	return b.set != b.policySet && b.set != b.policySet.Hot
+}
+
+func (pl *plan) budgetsOf(r *plannedRequest) []plannedBudget { return pl.budgets[r.from:r.to] }
+
+// budgetBuffer has room for the budgets of any request.
+type budgetBuffer [wire.MaxBudgets]steps.Budget
+
+// rulesOf returns the budgets of a valid request as package steps needs them, except for their keys. Those are still
+// encoded in the batch.
+func (pl *plan) rulesOf(r *plannedRequest, buffer *budgetBuffer) []steps.Budget {
+	for i, b := range pl.budgetsOf(r) {
+		switch {
+		case b.set == nil:
+			buffer[i] = steps.Budget{}
+		case b.set.Action != wire.NoAction:
+			buffer[i] = steps.Budget{Policy: b.set.Policy, Set: &b.policySet.LimitSet, Action: &b.set.LimitSet}
+		default:
+			buffer[i] = steps.Budget{Policy: b.set.Policy, Set: &b.set.LimitSet}
+		}
+	}
+	return buffer[:r.to-r.from]
+}
+
+// known is like rulesOf, but adds the keys from the request's operations.
+func (pl *plan) known(r *plannedRequest, ops []wire.Op, buffer *budgetBuffer) []steps.Budget {
+	budgets := pl.rulesOf(r, buffer)
+	for i := range budgets {
+		budgets[i].Key = ops[i].Key
+	}
+	return budgets
 }
 
 // makePlan checks b, decides what it can from memory, and splits the rest by shard. It charges the takes from memory,
 // unless it returns an error.
 //
-// The kind of batch determines who may decide instead of a shard. The first row that matches applies.
+// The kind of batch determines who may decide instead of a shard. The first row that matches applies. Where memory has
+// "reports", it decides nothing, but the shard first learns what it holds.
 //
-//	batch                    memory  failure rules  because
-//	fromPeer                 no      no             the first node does both
-//	fromSelf                 no      no             it needs the shard's own answer
-//	atomic, or in a session  no      no             it must be in one log entry; the Go client does both itself
-//	only takes               yes     yes
-//	another single kind      yes     fromAdapter    memory may have the tokens of a refund
-//	mixed, fromAdapter       no      yes            Envoy peeks before it takes, and Redis pipelines mix both
-//	mixed, fromAPI           no      no             a peek or a refund must see the takes before it
+//	batch                memory   failure rules  because
+//	fromPeer             no       no             the first node does both
+//	fromSelf             no       no             it needs the shard's own answer
+//	in a session         no       no             the Go client does both itself
+//	atomic               reports  no             it must be in one log entry
+//	only takes           yes      yes
+//	another single kind  yes      fromAdapter    memory may have the tokens of a refund
+//	mixed, fromAdapter   reports  yes            Envoy peeks before it takes, and Redis pipelines mix both
+//	mixed, fromAPI       reports  no             a peek or a refund must see the takes before it
 func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*plan, error) {
 	pl := newPlan(b, opts)
-	l.resolver.resolveOps(pl)
+	l.resolver.resolveRequests(pl)
 	if err := pl.checkAtomic(); err != nil {
 		return nil, err
 	}
 	pl.allowUnenforced()
 	l.leaseHotKeys(pl)
-	pl.usesMemory = opts.origin.isCaller() && !pl.mustStayWhole() && slices.ContainsFunc(pl.sets, l.usesMemory)
-	pl.smallEntries = opts.origin.isCaller() && !pl.mustStayWhole() && b.N > smallEntryOps && l.lanes.hasSeveralCallers()
-	if pl.usesMemory && (opts.origin == fromAdapter || pl.oneKind && pl.ops[0].kind == wire.Take) {
-		pl.markFailureRules()
-	}
-	if pl.usesMemory && pl.oneKind {
+	isCaller := opts.origin.isCaller()
+	pl.usesMemory = isCaller && b.Session.Seq == 0 && slices.ContainsFunc(pl.sets, l.usesMemory)
+	pl.smallEntries = isCaller && !pl.mustStayWhole() && b.N > smallEntryOps && l.lanes.hasSeveralCallers()
+	if pl.usesMemory {
 		l.decideFromMemory(ctx, pl)
+	}
+	onlyTakes := pl.oneKind && pl.requests[0].kind == wire.Take
+	if pl.usesMemory && !b.Atomic && (onlyTakes || opts.origin == fromAdapter) {
+		pl.markFailureRules()
 	}
 	pl.route(l.catalog)
 	return pl, pl.split()
 }
 
-// checkAtomic returns an error if the batch is atomic and has an invalid operation.
+// checkAtomic returns an error if the batch is atomic and has an invalid request.
 func (pl *plan) checkAtomic() error {
 	if !pl.batch.Atomic {
 		return nil
 	}
-	i := 0
-	for request := range pl.requests() {
-		if bad := request[0].problem; bad != nil {
+	for i := range pl.requests {
+		if bad := pl.requests[i].problem; bad != nil {
 			p := *bad
 			p.Detail = fmt.Sprintf("request %d: %s", i, cmp.Or(p.Detail, p.Title))
 			return &p
 		}
-		i++
 	}
 	return nil
 }
 
-// allowUnenforced lets takes pass if their policy is off. If the batch must stay whole, either all
+// allowUnenforced lets takes pass if their budgets are off or exempt. If the batch must stay whole, either all
 // of it passes or all of it goes to its shard.
 func (pl *plan) allowUnenforced() {
-	off := func(planned plannedOp) bool {
-		return planned.kind == wire.Take && planned.problem == nil && planned.set.Enforcement == wire.EnforceOff
-	}
-	if pl.mustStayWhole() && slices.ContainsFunc(pl.ops, func(planned plannedOp) bool { return !off(planned) }) {
+	isOff := func(b plannedBudget) bool { return b.set != nil && b.set.Enforcement == wire.EnforceOff }
+	if !slices.ContainsFunc(pl.budgets, isOff) { // the usual case
 		return
 	}
-	for i := range pl.ops {
-		pl.ops[i].unenforced = off(pl.ops[i])
+	var buffer budgetBuffer
+	allPass := true
+	for i := range pl.requests {
+		r := &pl.requests[i]
+		r.unenforced = r.problem == nil && steps.Unenforced(r.kind, pl.rulesOf(r, &buffer))
+		allPass = allPass && r.unenforced
 	}
-	if pl.batch.HasBudgets() {
-		pl.enforceBudgetsTogether()
+	if pl.mustStayWhole() && !allPass {
+		for i := range pl.requests {
+			pl.requests[i].unenforced = false
+		}
 	}
 }
 
-// markFailureRules marks the operations that a failure rule or a soft bucket may decide in an outage. It treats all
-// operations on a key alike, so that they stay in one part and keep their order.
-func (pl *plan) markFailureRules() {
-	softMayDecide := false
-	for _, op := range pl.batch.All() {
-		if softMayDecide = op.Kind != wire.Refund && membucket.CanDecide(&op); softMayDecide {
-			break
-		}
-	}
-	for i := range pl.ops {
-		if set := pl.ops[i].set; set != nil {
-			pl.ops[i].hasFailureRule = set.OnUnavailable != wire.FailClosed || set.Mode == wire.ModeSoft && softMayDecide
-		}
-	}
-	if pl.batch.HasBudgets() {
-		pl.markBudgetRules()
-	}
-}
-
-// leaseHotKeys switches the operations on hot keys to leased mode.
+// leaseHotKeys switches the budgets with hot keys to leased mode.
 func (l *Limiter) leaseHotKeys(pl *plan) {
 	if !slices.ContainsFunc(pl.sets, isAuto) {
 		return
 	}
-	for i, op := range pl.batch.All() {
-		planned := &pl.ops[i]
-		set := planned.set
-		if !planned.needsShard() || !isAuto(set) {
+	for i, ops := range whole.Split(pl.batch) {
+		r := &pl.requests[i]
+		if !r.needsShard() {
 			continue
 		}
-		if set.HotKeys[op.Key] || l.hot.isHot(l.clock.Now(), bucketID{set.Policy, op.Key}) {
-			planned.set, pl.needsRewrite = set.Hot, true
+		budgets := pl.budgetsOf(r)
+		for j := range budgets {
+			if set := budgets[j].set; isAuto(set) && l.isHot(set, ops[j].Key) {
+				budgets[j].set, pl.needsRewrite = set.Hot, true
+			}
 		}
 	}
+}
+
+func (l *Limiter) isHot(set *policy.Set, key string) bool {
+	return set.HotKeys[key] || l.hot.isHot(l.clock.Now(), bucketID{set.Policy, key})
 }
 
 // isAuto reports whether the policy's keys can become hot.

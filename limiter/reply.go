@@ -2,6 +2,8 @@ package limiter
 
 import (
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -30,21 +32,22 @@ func mergeReplies(pl *plan) []byte {
 	}
 	// Each result now has its own commit, which nearly always fits in 24 bytes.
 	dst := wire.BeginReply(make([]byte, 0, size+24*pl.batch.N+64), pl.batch.N, api.Commit{})
-	for i := range pl.ops {
-		planned := &pl.ops[i]
-		switch {
-		case planned.problem != nil:
-			dst = wire.AppendError(dst, planned.problem)
-		case planned.unenforced:
-			dst = rb.appendUnenforced(dst, planned)
-		case planned.fromMemory:
-			d := &pl.memoryDecisions[planned.decisionIndex]
-			set := d.Describe(&rb.res, planned.kind, &planned.set.LimitSet)
-			rb.res.Receipt = d.receipt
-			dst = rb.Append(dst, &rb.res, wire.AppendLimitSet(nil, set))
-		default:
-			n := planned.partIndex
-			dst = rb.appendNext(dst, pl.parts[n], replies[n], renumbered[n])
+	for i := range pl.requests {
+		r := &pl.requests[i]
+		for j, b := range pl.budgetsOf(r) {
+			switch {
+			case r.problem != nil:
+				dst = wire.AppendError(dst, r.problem)
+			case r.unenforced:
+				steps.DescribeUnenforced(&rb.res, &b.set.LimitSet, r.wantsReceipt)
+				dst = rb.appendDescribed(dst)
+			case r.fromMemory:
+				pl.answers[int(r.firstAnswer)+j].Describe(&rb.res, r.kind)
+				dst = rb.appendDescribed(dst)
+			default:
+				n := r.partIndex
+				dst = rb.appendNext(dst, pl.parts[n], replies[n], renumbered[n])
+			}
 		}
 	}
 	dst = rb.Finish(dst)
@@ -57,20 +60,17 @@ func mergeReplies(pl *plan) []byte {
 // replyBuilder encodes the results of a plan.
 type replyBuilder struct {
 	wire.ReplyBuilder
-	res wire.Result // reused for each result
+	res whole.Result // reused for each result
 }
 
-// appendUnenforced appends the result of a take that passes because its policy is off.
-func (rb *replyBuilder) appendUnenforced(dst []byte, planned *plannedOp) []byte {
-	s := planned.set
-	rb.res = wire.Result{Status: wire.StatusAllowed, OwnCommit: true, Limits: rb.res.Limits[:0]}
-	if planned.wantsReceipt && (s.AllMeters() != nil || s.CreditLimit() >= 0) {
-		rb.res.Receipt = wire.ReceiptForNothing
+// appendDescribed appends rb.res with its set, and with a commit of its own.
+func (rb *replyBuilder) appendDescribed(dst []byte) []byte {
+	var set []byte
+	if rb.res.Set != nil {
+		set = wire.AppendLimitSet(nil, rb.res.Set)
 	}
-	for _, l := range s.Limits {
-		rb.res.Limits = append(rb.res.Limits, wire.LimitValues{Remaining: l.Burst})
-	}
-	return rb.Append(dst, &rb.res, encodeSet(&s.LimitSet))
+	rb.res.OwnCommit = true
+	return rb.Append(dst, &rb.res.Result, set)
 }
 
 // appendNext appends the next result in a part's reply, or the part's error. renumbered maps the
@@ -79,7 +79,7 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, r
 	if part.err != nil {
 		return wire.AppendError(dst, part.err)
 	}
-	if _, err := r.Next(&rb.res); err != nil {
+	if _, err := r.Next(&rb.res.Result); err != nil {
 		part.err = malformedReply(err)
 		return wire.AppendError(dst, part.err)
 	}
@@ -87,7 +87,7 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, r
 	if rb.res.Status.HasLimits() {
 		rb.res.SetIndex = renumbered[rb.res.SetIndex]
 	}
-	return wire.AppendResult(dst, &rb.res)
+	return wire.AppendResult(dst, &rb.res.Result)
 }
 
 // encodeSet encodes a set for a reply.

@@ -6,22 +6,23 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A split gives keys to a new shard while batches for them are on their way; see docs/decisions/0034. A part that finds
-// the slot map changed before one of its attempts is deferred. When the other parts are done, its operations are divided
+// the slot map changed before one of its attempts is deferred. When the other parts are done, its requests are divided
 // again.
 
 // errRerouted is the error of a deferred part.
 var errRerouted = api.NewProblem(api.NoLeader, "a shard was split while the request was on its way; try again")
 
-// route finds the shards of the operations, all by the same version of the slot map.
+// route finds the shards of the requests, all by the same version of the slot map.
 func (pl *plan) route(c Catalog) {
 	for pl.slotMapVersion != c.SlotMapVersion() {
 		pl.slotMapVersion = c.SlotMapVersion()
-		for i := range pl.ops {
-			pl.ops[i].shard = c.Route(pl.ops[i].slot)
+		for i := range pl.requests {
+			pl.requests[i].shard = c.Route(pl.requests[i].slot)
 		}
 	}
 }
@@ -40,16 +41,16 @@ func (pl *plan) reroute(c Catalog) (parts []*batchPart, _ error) {
 		part.full = true
 	}
 	pl.straddle()
-	for i, op := range pl.batch.All() {
-		planned := &pl.ops[i]
-		if !planned.needsShard() {
+	for i, ops := range whole.Split(pl.batch) {
+		r := &pl.requests[i]
+		if !r.needsShard() {
 			continue
 		}
-		if was := old[planned.partIndex]; isDeferred(was) {
-			part := pl.addToPart(planned, &op)
+		if was := old[r.partIndex]; isDeferred(was) {
+			part := pl.addToPart(r, ops)
 			part.unknown = cmp.Or(part.unknown, was.unknown)
 		} else {
-			planned.partIndex = uint16(slices.Index(pl.parts, was))
+			r.partIndex = uint16(slices.Index(pl.parts, was))
 		}
 	}
 	if p := pl.checkParts(); p != nil {
@@ -65,27 +66,27 @@ func (pl *plan) straddle() {
 	if !pl.mustStayWhole() || pl.slotMapVersion <= 1 {
 		return
 	}
-	first := slices.IndexFunc(pl.ops, func(planned plannedOp) bool { return planned.needsShard() })
-	other := slices.IndexFunc(pl.ops, func(planned plannedOp) bool {
-		return planned.needsShard() && planned.shard != pl.ops[first].shard
+	first := slices.IndexFunc(pl.requests, func(r plannedRequest) bool { return r.needsShard() })
+	other := slices.IndexFunc(pl.requests, func(r plannedRequest) bool {
+		return r.needsShard() && r.shard != pl.requests[first].shard
 	})
 	// Only an error can tell a client that it routes by the pool of a deleted policy.
 	if other < 0 || slices.ContainsFunc(pl.sets, func(s *policy.Set) bool { return s != nil && len(s.Limits) == 0 }) {
 		return
 	}
 	var a, b wire.Op
-	for i, op := range pl.batch.All() {
+	for i, ops := range whole.Split(pl.batch) {
 		switch {
-		case op.RequestID == "" && !pl.batch.Session.MayRepeat(): // it is no retry
+		case ops[0].RequestID == "" && !pl.batch.Session.MayRepeat(): // it is no retry
 			return
 		case i == first:
-			a = op
+			a = ops[0]
 		case i == other:
-			b = op
+			b = ops[0]
 		}
 	}
-	pl.straddles = pl.crossShard(&a, &b, pl.ops[first].shard, pl.ops[other].shard)
-	for i := range pl.ops {
-		pl.ops[i].shard = pl.ops[first].shard
+	pl.straddles = pl.crossShard(&a, &b, pl.requests[first].shard, pl.requests[other].shard)
+	for i := range pl.requests {
+		pl.requests[i].shard = pl.requests[first].shard
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -35,8 +37,8 @@ func newResolver(catalog Catalog, allowInline bool) resolver {
 	return resolver{catalog, allowInline, inline, external}
 }
 
-// resolveOps finds the limits and the shard of each operation, or what is wrong with it.
-func (r *resolver) resolveOps(pl *plan) {
+// resolveRequests finds the limits and the shard of each request, or what is wrong with it.
+func (r *resolver) resolveRequests(pl *plan) {
 	b := pl.batch
 	pl.format, pl.slotMapVersion = r.catalog.ActiveFormat(), r.catalog.SlotMapVersion()
 	pl.sets = make([]*policy.Set, len(b.Policies))
@@ -47,38 +49,54 @@ func (r *resolver) resolveOps(pl *plan) {
 			pl.sets[i], problems[i] = r.resolve(&b.Policies[i])
 		}
 	}
-	var keys [wire.MaxBudgets]string // of the current request
-	for i, op := range b.All() {
-		planned := &pl.ops[i]
-		planned.kind, planned.budget = op.Kind, op.Budget
-		var set *policy.Set
-		var policyErr *api.Problem
-		if !op.Kind.ActsOnHold() {
-			set, policyErr = pl.sets[op.PolicyIndex], problems[op.PolicyIndex]
-			planned.set = set.ForKey(op.Key)
-			planned.overridden = planned.set != set
-			if planned.overridden && !slices.Contains(pl.overridden, set) {
-				pl.overridden = append(pl.overridden, set)
-				pl.needsRewrite = true
+	for _, ops := range whole.Split(b) {
+		own, from := &ops[0], len(pl.budgets)
+		pl.requests = append(pl.requests, plannedRequest{kind: own.Kind, from: uint16(from), to: uint16(from + len(ops))})
+		request := &pl.requests[len(pl.requests)-1]
+		for i := range ops {
+			if p := pl.addBudget(&ops[i], problems); p != nil && request.problem == nil {
+				request.problem = whole.Blame(i, p)
 			}
 		}
-		planned.problem = pl.checkOp(&op, planned.set, policyErr)
-		if pl.format < batcher.NewestFormat && op.Format() > max(formats.First, pl.format) && planned.problem == nil {
-			planned.problem, pl.needsRewrite = batcher.Downgrade(&op, pl.format), true
+		if request.problem == nil && len(ops) > 1 {
+			var buffer budgetBuffer
+			request.problem = steps.CheckTogether(pl.known(request, ops, &buffer))
 		}
-		planned.wantsReceipt = op.WantsReceipt
-		if planned.problem == nil {
-			slot := slotOf(&op, planned.set)
-			planned.slot, planned.shard = slot, r.catalog.Route(slot)
-			pl.needsRewrite = pl.needsRewrite || op.Kind.MakesHold() && op.Hold.ID.Slot() != slot
+		request.wantsReceipt = own.WantsReceipt
+		pl.oneKind = pl.oneKind && own.Kind == pl.requests[0].kind
+		if request.problem != nil {
+			continue
 		}
-		pl.oneKind = pl.oneKind && op.Kind == pl.ops[0].kind
-		if op.Budget.Count != 0 {
-			if keys[op.Budget.Index] = op.Key; !op.Budget.HasNext() {
-				checkBudgets(pl.ops[i-int(op.Budget.Index):i+1], &keys)
-			}
+		request.slot = slotOf(own, pl.budgets[from].set)
+		request.shard = r.catalog.Route(request.slot)
+		if own.Kind.MakesHold() && own.Hold.ID.Slot() != request.slot {
+			pl.needsRewrite = true
 		}
 	}
+}
+
+// addBudget looks up the limits for an operation, and fits it to the cluster's format. It returns a problem if the
+// operation must not reach a log. problems are those of the batch's policies.
+func (pl *plan) addBudget(op *wire.Op, problems []*api.Problem) *api.Problem {
+	var b plannedBudget
+	var policyErr *api.Problem
+	if !op.Kind.ActsOnHold() {
+		b.policySet, policyErr = pl.sets[op.PolicyIndex], problems[op.PolicyIndex]
+		b.set = b.policySet.ForKey(op.Key)
+	}
+	pl.budgets = append(pl.budgets, b)
+	if b.set != b.policySet && !slices.Contains(pl.overridden, b.policySet) {
+		pl.overridden = append(pl.overridden, b.policySet)
+		pl.needsRewrite = true
+	}
+	if p := pl.checkOp(op, b.set, policyErr); p != nil {
+		return p
+	}
+	if pl.format < batcher.NewestFormat && op.Format() > max(formats.First, pl.format) {
+		pl.needsRewrite = true
+		return batcher.Downgrade(op, pl.format)
+	}
+	return nil
 }
 
 // slotOf returns the slot of an operation. s is nil if the operation acts on a hold.
@@ -173,7 +191,7 @@ func (pl *plan) checkOp(op *wire.Op, set *policy.Set, policyErr *api.Problem) *a
 		if policySet := pl.sets[op.PolicyIndex]; set != policySet {
 			source = "the key's override"
 		}
-		if op.Budget.Count != 0 {
+		if op.HasAlso() {
 			source += fmt.Sprintf(" (%s, key %q)", set.Policy, op.Key)
 		}
 		if op.Cost <= set.MinBurst {

@@ -37,7 +37,7 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte,
 		l.applyFailureRules(pl)
 	}
 	// A single part can answer for the batch, unless its error would hide takes that were charged from memory.
-	if len(pl.parts) == 1 && len(pl.memoryDecisions) == 0 {
+	if len(pl.parts) == 1 && len(pl.answers) == 0 {
 		part := pl.parts[0]
 		if pl.straddles != nil && part.reply != nil && part.err != nil && part.err.Code == api.NotLeader {
 			return nil, pl.straddles // the shard has refused an atomic batch

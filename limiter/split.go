@@ -6,6 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -27,14 +28,14 @@ type batchPart struct {
 	inOutage bool // err is an outage, so failure rules apply
 }
 
-// destination is what the operations of a part have in common.
+// destination is what the requests of a part have in common.
 type destination struct {
 	shard          uint32
 	hasFailureRule bool // the policies' failure rules decide if the shard can't
 }
 
-// maxPartBytes is the size in bytes at which a part is full. The last operation can exceed it, and the
-// part still fits in a log entry.
+// maxPartBytes is the size in bytes at which a part is full. The last request can exceed it, and the
+// part still fits in a log entry, unless that request has several budgets.
 const maxPartBytes = wire.MaxEntry - wire.MaxOpBytes
 
 // smallEntryOps is the maximum number of operations per entry while the node has several callers. Applying them takes
@@ -60,13 +61,13 @@ func (pl *plan) split() error {
 	pl.wholeInOnePart = pl.canSendUnchanged()
 	if pl.wholeInOnePart {
 		pl.parts = []*batchPart{
-			{destination: pl.ops[0].destination, slotMapVersion: pl.slotMapVersion, batch: pl.batch, sets: pl.sets},
+			{destination: pl.requests[0].destination, slotMapVersion: pl.slotMapVersion, batch: pl.batch, sets: pl.sets},
 		}
 		return nil
 	}
-	for i, op := range pl.batch.All() {
-		if planned := &pl.ops[i]; planned.needsShard() {
-			pl.addToPart(planned, &op)
+	for i, ops := range whole.Split(pl.batch) {
+		if r := &pl.requests[i]; r.needsShard() {
+			pl.addToPart(r, ops)
 		}
 	}
 	if p := pl.checkParts(); p != nil {
@@ -75,19 +76,21 @@ func (pl *plan) split() error {
 	return nil
 }
 
-// addToPart adds an operation to a part for its shard, and returns that part.
-func (pl *plan) addToPart(planned *plannedOp, op *wire.Op) *batchPart {
-	n := pl.partFor(planned)
-	planned.partIndex = uint16(n)
+// addToPart adds a request's operations to a part for its shard, and returns that part.
+func (pl *plan) addToPart(r *plannedRequest, ops []wire.Op) *batchPart {
+	n := pl.partFor(r)
+	r.partIndex = uint16(n)
 	part := pl.parts[n]
-	if pl.format < batcher.NewestFormat {
-		_ = batcher.Downgrade(op, pl.format) // resolveOps has refused what it can't fit
+	for i, b := range pl.budgetsOf(r) {
+		if pl.format < batcher.NewestFormat {
+			_ = batcher.Downgrade(&ops[i], pl.format) // addBudget has refused what it can't fit
+		}
+		part.add(&ops[i], b.set, pl.batch.Policies)
 	}
-	part.add(op, planned.set, pl.batch.Policies)
 	// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
 	smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N >= smallEntryOps
 	entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setBytes >= maxPartBytes
-	part.full = (smallEntryFull || entryFull) && !op.Budget.HasNext()
+	part.full = smallEntryFull || entryFull
 	return part
 }
 
@@ -101,15 +104,15 @@ func (pl *plan) checkParts() *api.Problem {
 	return nil
 }
 
-// partFor returns the index of a part with room for an operation. It adds a part if there is none.
-func (pl *plan) partFor(planned *plannedOp) int {
+// partFor returns the index of a part with room for a request. It adds a part if there is none.
+func (pl *plan) partFor(r *plannedRequest) int {
 	for n, part := range pl.parts {
-		if part.destination == planned.destination && !part.full {
+		if part.destination == r.destination && !part.full {
 			return n
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &batchPart{destination: planned.destination, slotMapVersion: pl.slotMapVersion, batch: &wire.Batch{
+	pl.parts = append(pl.parts, &batchPart{destination: r.destination, slotMapVersion: pl.slotMapVersion, batch: &wire.Batch{
 		Atomic: b.Atomic, Session: b.Session, CallerID: b.CallerID, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
@@ -143,9 +146,9 @@ func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Sessio
 
 // canSendUnchanged reports whether the batch fits in a single part, exactly as it is.
 func (pl *plan) canSendUnchanged() bool {
-	first := &pl.ops[0]
-	for i := range pl.ops {
-		if planned := &pl.ops[i]; !planned.needsShard() || planned.destination != first.destination {
+	first := &pl.requests[0]
+	for i := range pl.requests {
+		if r := &pl.requests[i]; !r.needsShard() || r.destination != first.destination {
 			return false
 		}
 	}

@@ -9,10 +9,66 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // shardTimeout is how long a take waits for its shard before the failure rule decides. Most elections are faster.
 const shardTimeout = 2 * time.Second
+
+// markFailureRules marks the requests that a failure rule or a soft bucket may decide in an outage. It treats all
+// requests for a key alike, so that they stay in one part and keep their order.
+func (pl *plan) markFailureRules() {
+	if !slices.ContainsFunc(pl.requests, func(r plannedRequest) bool { return r.needsShard() }) {
+		return
+	}
+	fitsSoft := pl.anyFitsSoft()
+	var buffer budgetBuffer
+	for i := range pl.requests {
+		if r := &pl.requests[i]; r.needsShard() {
+			r.hasFailureRule = steps.HasFailureRule(pl.rulesOf(r, &buffer), fitsSoft)
+		}
+	}
+	if pl.batch.HasBudgets() {
+		pl.shareFailureRules(fitsSoft)
+	}
+}
+
+// anyFitsSoft reports whether a soft bucket could decide any take or peek of the batch.
+func (pl *plan) anyFitsSoft() bool {
+	for _, op := range pl.batch.All() {
+		if op.Kind != wire.Refund && membucket.CanDecide(&op) {
+			return true
+		}
+	}
+	return false
+}
+
+// shareFailureRules corrects the marks where two requests for one key can disagree, because one has further budgets.
+// If any request for their slot is marked, all are.
+func (pl *plan) shareFailureRules(fitsSoft bool) {
+	var disputed, marked [api.Slots]bool
+	var buffer budgetBuffer
+	for i := range pl.requests {
+		r := &pl.requests[i]
+		if !r.needsShard() {
+			continue
+		}
+		marked[r.slot] = marked[r.slot] || r.hasFailureRule
+		budgets := pl.rulesOf(r, &buffer)
+		for j := range budgets {
+			alone := steps.HasFailureRule(budgets[j:j+1], fitsSoft)
+			disputed[r.slot] = disputed[r.slot] || alone != r.hasFailureRule
+		}
+	}
+	for i := range pl.requests {
+		if r := &pl.requests[i]; disputed[r.slot] {
+			r.hasFailureRule = marked[r.slot]
+		}
+	}
+}
 
 // sendWithBreaker sends a part that has failure rules. If the shard is down or doesn't answer in time, it leaves
 // the part to those rules.
@@ -52,22 +108,20 @@ func shardTimeoutWithin(ctx context.Context) time.Duration {
 	return shardTimeout
 }
 
-// applyFailureRules decides the operations that were left to their failure rules. If no rule decides an operation, it
+// applyFailureRules decides the requests that were left to their failure rules. If no rule decides a request, it
 // keeps its part's error.
 func (l *Limiter) applyFailureRules(pl *plan) {
 	if !slices.ContainsFunc(pl.parts, func(part *batchPart) bool { return part.inOutage }) {
 		return
 	}
-	var votes outageVotes
-	for i, op := range pl.batch.All() {
-		if planned := &pl.ops[i]; planned.needsShard() && pl.parts[planned.partIndex].inOutage {
-			outage := l.senders.ForShard(planned.shard).Breaker.Outage()
-			if op.Budget.Count != 0 {
-				votes.add(pl, i, &op, l.memory.AfterOutage(planned.set.Policy, &op, &pl.ruleOf(planned, &op).LimitSet, outage))
-				continue
-			}
-			d := l.memory.AfterOutage(planned.set.Policy, &op, &planned.set.LimitSet, outage)
-			pl.setDecision(planned, &op, d)
+	var buffer budgetBuffer
+	for i, ops := range whole.Split(pl.batch) {
+		r := &pl.requests[i]
+		if !r.needsShard() || !pl.parts[r.partIndex].inOutage {
+			continue
 		}
+		first, outage := len(pl.answers), l.senders.ForShard(r.shard).Breaker.Outage()
+		pl.answers = steps.InOutage(pl.answers, l.memory, &ops[0], pl.known(r, ops, &buffer), outage)
+		r.fromMemory, r.firstAnswer = len(pl.answers) > first, uint16(first)
 	}
 }

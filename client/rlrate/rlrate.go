@@ -92,7 +92,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 		return err
 	}
 	// A failure rule must not let Wait succeed after its deadline.
-	if ctx.Err() != nil && (d.Source == api.SourceOpen || d.Source == api.SourceLocal) {
+	if ctx.Err() != nil && d.Commit == (api.Commit{}) { // no shard has had a part in it
 		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown)
 	}
 	if !d.Allowed && d.Source == api.SourceOverride {

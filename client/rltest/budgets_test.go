@@ -113,25 +113,41 @@ func TestALargeBatchKeepsEachRequestWhole(t *testing.T) {
 	testutil.Equal(t, "tokens after an atomic batch", results[1].Budgets[2].Remaining, 97)
 }
 
-func TestTheClientFailsOpenOnlyIfAllBudgetsDo(t *testing.T) {
+func TestTheClientFailsOpenOnlyForBudgetsThatTheStoreWouldAccept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, budgetPolicies)
-		c, local := store.Client(), client.Also("local", "{acme}")
-		_, err := c.Take(t.Context(), "team", "{acme}", 1, acme, local)
+		c := store.Client()
+		_, err := c.Take(t.Context(), "team", "{acme}", 1, acme)
 		testutil.Must(t, err)
-		if _, err = c.Take(t.Context(), "team", "k", 1, client.Also("none", "k")); !errors.Is(err, client.ErrUnknownPolicy) {
-			t.Errorf("got %v for an unknown policy", err)
-		}
 		store.SetOutage(rltest.NoLeader)
 		d, err := c.Take(t.Context(), "team", "{acme}", 1, acme)
 		testutil.Must(t, errors.Join(err, c.Refund(t.Context(), d)))
 		testutil.Equal(t, "the decision", fmt.Sprintln(d.Allowed, d.Policy, d.Budgets[1].Source), "true team open\n")
-		for _, also := range []client.TakeOption{local, client.Also("org", "elsewhere"), client.Also("none", "{acme}")} {
-			if d, err = c.Take(t.Context(), "team", "{acme}", 1, also); !errors.Is(err, client.ErrUnavailable) {
-				t.Errorf("got %+v, %v", d, err)
-			}
+		for _, also := range [][2]string{{"org", "elsewhere"}, {"team", "{acme}"}, {"none", "{acme}"}} {
+			_, err = c.Take(t.Context(), "team", "{acme}", 1, client.Also(also[0], also[1]))
+			testutil.ErrorIs(t, fmt.Sprint("a take with ", also), err, client.ErrUnavailable)
 		}
 	})
+}
+
+func TestTheClientForgetsOnlyTheBudgetWhosePolicyWasDeleted(t *testing.T) {
+	for deleted, kept := range map[string]string{"team": "org", "org": "team"} {
+		synctest.Test(t, func(t *testing.T) {
+			store := rltest.New(t, budgetPolicies)
+			c, key := store.Client(), "{acme}"
+			_, err := c.Take(t.Context(), "team", key, 1, acme)
+			testutil.Must(t, errors.Join(err, store.Client().DeletePolicy(t.Context(), deleted)))
+			for range 2 {
+				_, err = c.Take(t.Context(), "team", key, 1, acme)
+				testutil.ErrorIs(t, "a take after the deletion", err, client.ErrUnknownPolicy)
+			}
+			store.SetOutage(rltest.NoLeader)
+			_, err = c.Take(t.Context(), deleted, "k", 1)
+			testutil.ErrorIs(t, "the deleted policy", err, client.ErrUnavailable)
+			_, err = c.Take(t.Context(), kept, "k", 1)
+			testutil.Must(t, err)
+		})
+	}
 }
 
 func TestHeadroomIsExactHoweverTakesInterleave(t *testing.T) {

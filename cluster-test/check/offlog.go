@@ -51,6 +51,7 @@ func (c *checker) checkOffLog() {
 			refunds[name] += op.cost()
 		}
 	}
+	banned := c.bannedTakes()
 	for _, op := range c.History.Ops {
 		name := oracle.BucketName{Policy: op.Policy, Key: op.Key}
 		if op.Kind != wire.Take || op.Outcome != Done {
@@ -60,7 +61,7 @@ func (c *checker) checkOffLog() {
 		overflowed := a.Overflowed() // such a take doesn't count against the key's own bucket
 		if op.offLog() {
 			hasOffLogTake[name] = hasOffLogTake[name] || !op.skipsLimits()
-			if !c.mayDecide(op) {
+			if !c.mayDecide(op, banned[op]) {
 				c.add(WrongSource, "%s was decided by the source %q, but its policy doesn't allow that", op, a.Source)
 				continue
 			}
@@ -107,8 +108,30 @@ func (c *checker) stableSince(op *Op) uint64 {
 	return since
 }
 
-// mayDecide reports whether the policy allows the source of an answer.
-func (c *checker) mayDecide(op *Op) bool {
+// bannedTakes returns all budgets of the takes whose answers say that an override denies one of their keys.
+func (c *checker) bannedTakes() map[*Op]bool {
+	isBanned := func(op *Op) bool {
+		if op.Outcome != Done || op.Kind != wire.Take || op.Answer.Source != api.SourceOverride {
+			return false
+		}
+		set := c.setOf(op)
+		return set != nil && set.Action == wire.Deny
+	}
+	banned := map[*Op]bool{}
+	for _, op := range c.History.Ops {
+		if slices.ContainsFunc(op.Budgets(), isBanned) {
+			for _, budget := range op.Budgets() {
+				banned[budget] = true
+			}
+		}
+	}
+	return banned
+}
+
+// mayDecide reports whether the policy allows the source of an answer. Without a bucket, a take is denied only if it is
+// banned.
+func (c *checker) mayDecide(op *Op, banned bool) bool {
+	isRight := op.Answer.Allowed != banned
 	doc := c.catalog.Policy(op.Policy, op.Answer.Revision)
 	if doc == nil {
 		return false
@@ -120,13 +143,13 @@ func (c *checker) mayDecide(op *Op) bool {
 		return doc.Mode == "soft"
 	case api.SourceOpen:
 		unenforcedLocal := doc.OnUnavailable == "local" && doc.Enforcement != "enforce"
-		return op.Answer.Allowed && (doc.OnUnavailable == "open" || unenforcedLocal)
+		return isRight && (doc.OnUnavailable == "open" || unenforcedLocal)
 	case api.SourceLocal:
 		return doc.OnUnavailable == "local"
 	case api.SourceOff:
-		return op.Answer.Allowed
+		return isRight
 	case api.SourceOverride:
-		return op.Answer.Allowed && c.setOf(op).Action == wire.Allow
+		return isRight && c.setOf(op).Action != wire.NoAction
 	}
 	return false
 }

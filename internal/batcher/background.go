@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -30,10 +31,10 @@ func (s *Sender) Await(ctx context.Context, start time.Time, d membucket.Decisio
 
 // SendInBackground sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
 func (senders *Senders) SendInBackground(req *membucket.Request) {
-	c := &Call{Receive: func(item *Item, set *wire.LimitSet, res *wire.Result) { req.SetResult(item.Index, set, res) }}
+	c := &Call{Receive: func(item *Item, resp whole.Response) { req.SetResult(item.Index, resp[0].Set, &resp[0].Result) }}
 	c.ignoreBreaker = req.Final
 	for i, op := range req.Ops {
-		c.Items = append(c.Items, Item{Op: op, Policy: req.Policy, Index: i})
+		c.Items = append(c.Items, Item{Request: whole.Request{Op: op, Policy: req.Policy}, Index: i})
 	}
 	senders.Start(c, time.Now()) // not in the goroutine, so that requests keep their order
 	senders.Tasks.Go(func() {

@@ -7,12 +7,13 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const (
-	// maxBatchItems limits the number of items in a batch shared by several calls.
-	maxBatchItems = 4096
+	// maxBatchOps limits the number of operations in a batch shared by several calls.
+	maxBatchOps = 4096
 	// MaxBatchBytes limits the size of the items in a shared batch. It leaves room for the limits, so that
 	// the batch fits in one log entry.
 	MaxBatchBytes = wire.MaxEntry / 4 * 3
@@ -26,8 +27,8 @@ type batch struct {
 
 	parts     []*part // a placeholder replaces each part that returns early
 	partsLeft int     // number of parts that have not returned to their calls
-	itemCount int     // number of items in all parts
-	bytes     int     // size of those items
+	ops       int     // number of operations in all parts
+	bytes     int     // their size
 
 	// These are set when the batch leaves the queue, and never change afterwards.
 	session wire.Session
@@ -62,15 +63,15 @@ func (b *batch) beginAttempt() bool {
 
 func (b *batch) queued() bool { return b.body == nil }
 
-func (b *batch) hasRoom(items, bytes int) bool {
-	return !b.exclusive && b.itemCount+items <= maxBatchItems && b.bytes+bytes <= MaxBatchBytes
+func (b *batch) hasRoom(ops, bytes int) bool {
+	return !b.exclusive && b.ops+ops <= maxBatchOps && b.bytes+bytes <= MaxBatchBytes
 }
 
 func (b *batch) add(p *part, bytes int) {
 	p.batch = b
 	b.parts = append(b.parts, p)
 	b.partsLeft++
-	b.itemCount += len(p.items)
+	b.ops += p.ops
 	b.bytes += bytes
 }
 
@@ -85,7 +86,7 @@ func (b *batch) detach(p *part) {
 // placeholder of the same length takes its place. The part itself can't stay, because its call may reuse it.
 func (b *batch) remove(p *part) {
 	b.detach(p)
-	b.parts[slices.Index(b.parts, p)] = &part{items: make([]*Item, len(p.items))}
+	b.parts[slices.Index(b.parts, p)] = &part{ops: p.ops}
 }
 
 func isPlaceholder(p *part) bool { return p.batch == nil }
@@ -102,37 +103,14 @@ func (b *batch) waitingParts(yield func(*part) bool) {
 // encode encodes the request, without the parts that were withdrawn from the queue.
 func (b *batch) encode(session wire.Session) {
 	b.parts = slices.DeleteFunc(b.parts, isPlaceholder)
-	out := wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}
-	type policy struct{ name, inline string }
-	indexes := map[policy]int{} // into out.Policies
-	var last policy             // most items have the same policy as the previous one
-	var index int
+	out := whole.Writer{Batch: wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}}
 	for _, p := range b.parts {
 		for _, item := range p.items {
-			op := item.Op
-			if !op.Kind.ActsOnHold() {
-				if next := (policy{item.Policy, item.Inline}); next != last {
-					var known bool
-					if index, known = indexes[next]; !known {
-						index, indexes[next] = len(out.Policies), len(out.Policies)
-						out.Policies = append(out.Policies, item.policyRef())
-					}
-					last = next
-				}
-				op.PolicyIndex = index
-			}
-			out.Add(op)
+			out.Add(&item.Request)
 		}
 	}
-	b.session, b.itemCount, b.traces = session, out.N, tracesOf(b.parts)
-	b.body = wire.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out)
-}
-
-func (item *Item) policyRef() wire.PolicyRef {
-	if item.Inline != "" {
-		return wire.PolicyRef{Inline: []byte(item.Inline)}
-	}
-	return wire.PolicyRef{Name: item.Policy}
+	b.session, b.ops, b.traces = session, out.N, tracesOf(b.parts)
+	b.body = wire.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out.Batch)
 }
 
 // tracesOf returns the traceparents of the sampled parts. If none is sampled, it returns an unsampled one,
@@ -156,35 +134,35 @@ func tracesOf(parts []*part) (sampled []string) {
 
 var errWrongReply = errors.New("the reply does not match the batch")
 
-// deliver passes the final results of a reply to their calls, and returns how many there were. err is the worst
+// deliver passes the final responses of a reply to their calls, and returns how many there were. err is the worst
 // error of the other items, or nil if there are none.
 //
 // If an earlier attempt has an unknown outcome, deliver passes on errors only from the batch's own shard. Nobody else
 // knows whether that attempt was applied.
 func (b *batch) deliver(r *wire.Reply, earlierUnknown, fromOwnShard bool) (delivered int, err error) {
-	if r.N != b.itemCount {
+	if r.N != b.ops {
 		return 0, errWrongReply
 	}
-	var res wire.Result
-	final := true // a request's first budget decides for all, because a part of it can't be sent again
+	var resp whole.Response
 	for _, p := range b.parts {
+		if isPlaceholder(p) {
+			for range p.ops {
+				if err := resp.Read(r, 1); err != nil {
+					return delivered, err
+				}
+			}
+		}
 		for _, item := range p.items {
-			if _, err := r.Next(&res); err != nil {
+			if err := resp.Read(r, item.Len()); err != nil {
 				return delivered, err
 			}
-			if isPlaceholder(p) || item.answered {
+			if item.answered {
 				continue
 			}
-			var set *wire.LimitSet
-			if res.Status.HasLimits() {
-				set = &r.Sets[res.SetIndex]
-			} else if res.Status == wire.StatusError {
-				problem := res.Problem()
-				if item.Budget.Index == 0 {
-					final = (!earlierUnknown || fromOwnShard) && isPermanentRefusal(problem) &&
-						problem.Code != api.SessionStale
-				}
-				if !final {
+			if failure := resp.Failure(); failure != nil {
+				problem := failure.Problem()
+				isTrusted := !earlierUnknown || fromOwnShard
+				if !isTrusted || !isPermanentRefusal(problem) || problem.Code == api.SessionStale {
 					err = worseError(err, problem)
 					continue
 				}
@@ -196,7 +174,7 @@ func (b *batch) deliver(r *wire.Reply, earlierUnknown, fromOwnShard bool) (deliv
 			}
 			item.answered = true
 			delivered++
-			p.call.Receive(item, set, &res)
+			p.call.Receive(item, resp)
 		}
 	}
 	return delivered, err

@@ -8,33 +8,34 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/whole"
 )
 
-// Item is an operation with its policy.
+// Item is a request on its way to the store.
 type Item struct {
-	wire.Op
-	Policy string // a name; the sender sets PolicyIndex from it
-	Inline string // a JSON array of limits, instead of Policy
-	Index  int    // for the caller's use
-	Also   *Also  // for the caller's use, until it has an item for each budget
+	whole.Request
+	Index int // for the caller's use
 
-	Failure  *Failure // set if the call has ended without a result for the item
+	Failure  *Failure // set if the call has ended without a response for the item
 	answered bool
 }
 
-// Also holds what the items for a request's further budgets will need.
-type Also struct {
-	Budgets  []api.Budget
-	Receipts wire.Receipts // for a refund; they include the request's own
-}
-
-// Size estimates the item's size in a batch, without the name of its policy.
+// Size estimates the item's size in a batch, without the names of its policies.
 func (item *Item) Size() int {
 	const opBytes, holdBytes = 16, 32
-	n := opBytes + len(item.Key) + len(item.RequestID) + len(item.Costs) + len(item.Receipt) + len(item.Inline)
+	perBudget := opBytes + len(item.RequestID) + len(item.Costs)
 	if item.Hold != nil {
-		n += holdBytes
+		perBudget += holdBytes
+	}
+	n := item.Len()*perBudget + len(item.Key) + len(item.Inline)
+	for _, b := range item.Also {
+		n += len(b.Key)
+	}
+	for _, receipt := range item.Receipts {
+		n += len(receipt)
+	}
+	if item.Receipts == nil {
+		n += len(item.Receipt)
 	}
 	return n
 }
@@ -50,7 +51,7 @@ type Failure struct {
 // ErrBreakerOpen is the [Failure.StopErr] of items that were not sent because their shard is down.
 var ErrBreakerOpen = errors.New("the shard is not responding; calls fail immediately until it is back")
 
-// Call is one caller's operations. Those for the same shard are sent in one batch, in order.
+// Call is one caller's requests. Those for the same shard are sent in one batch, in order.
 //
 // Set the exported fields, and pass the call to [Senders.Start]. It ends when Wait returns true, or with Stop.
 // Until then, the caller may only read the items' operations and policies. Afterwards, no sender touches the
@@ -60,10 +61,9 @@ type Call struct {
 	Atomic bool   // all items go to the shard of the first one, which checks that it owns the others
 	Trace  string // a traceparent, or ""
 
-	// Receive gets each item's final result, which may be an error. set is nil if the result has no limits. Senders
-	// call it concurrently for different items, with their lock held, so it must not block or call back into a
-	// sender. It must not retain set or res.
-	Receive func(item *Item, set *wire.LimitSet, res *wire.Result)
+	// Receive gets each item's final response, which may be a failure. Senders call it concurrently for different
+	// items, with their lock held, so it must not block or call back into a sender. It must not retain the response.
+	Receive func(*Item, whole.Response)
 
 	ignoreBreaker bool // send even if the breaker is open, because this is a key's last sync or returned lease
 
@@ -83,6 +83,7 @@ type part struct {
 	call   *Call
 	sender *Sender
 	items  []*Item
+	ops    int // of its items, once it is in a batch
 
 	batch   *batch  // nil once the sender is done with the part
 	failure Failure // applies to the items without a result
@@ -112,17 +113,14 @@ func (senders *Senders) Start(c *Call, began time.Time) {
 // addParts adds one part for each shard of the items to c.pending, and returns the new parts.
 func (c *Call) addParts(items []*Item) []*part {
 	old := len(c.pending)
-	if c.Atomic || len(c.Items) == items[0].Budget.Len() {
+	if c.Atomic || len(c.Items) == 1 {
 		shard := c.senders.Cluster.Shard(items[0].Policy, &items[0].Op)
 		c.singlePart = part{call: c, sender: c.senders.ForShard(shard), items: items}
 		c.pending = append(c.pending, &c.singlePart)
 		return c.pending
 	}
-	var shard uint32
 	for _, item := range items {
-		if item.Budget.Index == 0 { // further budgets follow it, even if a node must refuse them
-			shard = c.senders.Cluster.Shard(item.Policy, &item.Op)
-		}
+		shard := c.senders.Cluster.Shard(item.Policy, &item.Op)
 		if n := slices.IndexFunc(c.pending[old:], func(p *part) bool { return p.sender.shard == shard }); n >= 0 {
 			p := c.pending[old+n]
 			p.items = append(p.items, item)

@@ -1,6 +1,8 @@
 // Package batcher delivers operations to their shards, and ensures that each is applied at most once. The Go client
 // sends all its operations through it. A node uses it for lease requests, syncs and probes.
 //
+// An [Item] is a whole request, so its budgets always share a batch and an outcome.
+//
 // There is one [Sender] per shard. It collects the operations of concurrent calls in batches, and numbers the
 // batches within a session, so that the shard recognizes a repeated one (docs/decisions/0003).
 //

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/background"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -139,8 +140,9 @@ func (r response) reply(b *wire.Batch) []byte {
 // take starts a take. The function that it returns waits for at most d, and describes the outcome.
 func (f *fakeCluster) take(key string) (outcome func(d time.Duration) string) {
 	result, cost := "", int64(len(key))
-	c := &Call{Items: []Item{{Policy: "p", Op: wire.Op{Key: key, Cost: cost}}}}
-	c.Receive = func(_ *Item, _ *wire.LimitSet, res *wire.Result) {
+	c := &Call{Items: []Item{{Request: whole.Request{Policy: "p", Op: wire.Op{Key: key, Cost: cost}}}}}
+	c.Receive = func(_ *Item, resp whole.Response) {
+		res := &resp[0]
 		if result = string(res.Code); res.Status == wire.StatusAllowed && res.Limits[0].Remaining == cost {
 			result = "allowed"
 		}

@@ -9,6 +9,15 @@ import (
 // NewestFormat is the oldest format that has all operations, so [Downgrade] changes nothing.
 const NewestFormat = uint8(formats.ExtendedOps)
 
+// Downgrade is [Downgrade] for all operations of an item.
+func (item *Item) Downgrade(active uint8) *api.Problem {
+	first := item.OpAt(0) // it needs the same format as the others
+	if p := Downgrade(&first, active); p != nil {
+		return p
+	}
+	return Downgrade(&item.Op, active)
+}
+
 // Downgrade removes from op what a cluster with the active format doesn't know, and can do without. If op needs more
 // than that format has, Downgrade returns a problem.
 func Downgrade(op *wire.Op, active uint8) *api.Problem {
@@ -30,7 +39,7 @@ func Downgrade(op *wire.Op, active uint8) *api.Problem {
 		what = "changing credits"
 	case op.KeepUsage:
 		what = "a reset that keeps usage"
-	case op.Budget.Count != 0:
+	case op.HasAlso():
 		what = "a request with also"
 	case op.Priority:
 		what = "a request with priority"

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -25,8 +26,8 @@ func ProbeOp(c Cluster, shard uint32) wire.Op {
 // probe returns an error if the shard doesn't answer. It bypasses the queue, because the batches there may be stuck for
 // reasons of their own.
 func (s *Sender) probe() error {
-	item := &Item{Op: ProbeOp(s.senders.Cluster, s.shard)}
-	p := &part{call: &Call{Receive: func(*Item, *wire.LimitSet, *wire.Result) {}}, items: []*Item{item}}
+	item := &Item{Request: whole.Request{Op: ProbeOp(s.senders.Cluster, s.shard)}}
+	p := &part{call: &Call{Receive: func(*Item, whole.Response) {}}, items: []*Item{item}, ops: 1}
 	ctx, cancel := context.WithTimeout(s.senders.Tasks.Context(), backgroundTimeout)
 	defer cancel()
 	b := &batch{cancel: cancel}

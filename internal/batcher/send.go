@@ -195,7 +195,7 @@ func (s *Sender) hasMoved(b *batch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	moved := func(item *Item) bool {
-		return !item.answered && item.Budget.Index == 0 && s.senders.Cluster.Shard(item.Policy, &item.Op) != s.shard
+		return !item.answered && s.senders.Cluster.Shard(item.Policy, &item.Op) != s.shard
 	}
 	for p := range b.waitingParts {
 		if b.atomic && moved(p.items[0]) || !b.atomic && slices.ContainsFunc(p.items, moved) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -145,9 +146,9 @@ func TestAnItemFollowsItsKeyOnlyIfItWasNotApplied(t *testing.T) {
 func TestACallSendsOneBatchToEachShard(t *testing.T) {
 	withCluster(t, nil, func(t *testing.T, f *fakeCluster) {
 		f.move("b", 2)
-		c := &Call{Receive: func(*Item, *wire.LimitSet, *wire.Result) {}}
+		c := &Call{Receive: func(*Item, whole.Response) {}}
 		for _, key := range []string{"a", "b", "c"} {
-			c.Items = append(c.Items, Item{Policy: "p", Op: wire.Op{Key: key, Cost: 1}})
+			c.Items = append(c.Items, Item{Request: whole.Request{Policy: "p", Op: wire.Op{Key: key, Cost: 1}}})
 		}
 		f.Start(c, time.Now())
 		testutil.Equal(t, "the call has ended", c.Wait(t.Context(), time.Hour), true)

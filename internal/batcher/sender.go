@@ -108,17 +108,18 @@ func (s *Sender) enqueue(p *part) {
 	for _, item := range p.items {
 		exclusive = exclusive || item.Inline != ""
 		bytes += item.Size()
+		p.ops += item.Len()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n := len(s.queue); n == 0 || exclusive || !s.queue[n-1].hasRoom(len(p.items), bytes) {
+	if n := len(s.queue); n == 0 || exclusive || !s.queue[n-1].hasRoom(p.ops, bytes) {
 		s.queue = append(s.queue, &batch{parts: make([]*part, 0, 16), exclusive: exclusive, atomic: p.call.Atomic})
 	}
 	s.queue[len(s.queue)-1].add(p, bytes)
 	s.startWorker()
 }
 
-// largeQueue is the number of queued items that justifies another batch in flight.
+// largeQueue is the number of queued operations that justifies another batch in flight.
 const largeQueue = 512
 
 // startWorker starts a worker if one is needed. s.mu is held.
@@ -139,7 +140,7 @@ func (s *Sender) startWorker() {
 	}
 	queued := 0
 	for _, b := range s.queue {
-		queued += b.itemCount
+		queued += b.ops
 	}
 	if queued < largeQueue && slices.ContainsFunc(s.inFlight, func(b *batch) bool { return !b.stalled && !b.slow }) {
 		s.watchForSlowBatches()

@@ -51,7 +51,7 @@ func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == 
 func CanDecide(op *wire.Op) bool {
 	withoutID := op.RequestID == "" || op.Kind == wire.Take && strings.HasPrefix(op.RequestID, api.DisposableID)
 	return (op.Kind == wire.Peek || (op.Kind == wire.Take || op.Kind == wire.Refund) && op.Cost > 0) &&
-		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil && !op.KeepUsage && op.Budget.Count == 0 &&
+		op.Cost <= api.MaxCost && withoutID && op.Costs == "" && op.Hold == nil && !op.KeepUsage && !op.HasAlso() &&
 		(op.Receipt == "" || op.Kind == wire.Refund) &&
 		(!op.Overdraw || op.Kind == wire.Take && op.MaxWaitMS == 0)
 }
@@ -62,8 +62,8 @@ func storeDenies(op *wire.Op) bool { return op.MaxWaitMS != 0 || op.Overdraw }
 // Before is the step before the store. It doesn't block. set holds the key's current limits, or is nil if the caller
 // doesn't know them.
 //
-// It decides the takes of busy keys, and refunds of tokens that the store doesn't know to be spent. If the store
-// has to decide and needs to know about those tokens, the verdict is Pending until it does.
+// It decides the takes of busy keys, and refunds of tokens that the store doesn't know to be spent. For other
+// operations, it is like [Table.LeaveToStore].
 func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision {
 	e := t.find(policy, op.Key)
 	if e == nil {
@@ -72,6 +72,7 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 	now := t.now()
 	switch {
 	case set != nil && !e.follows(set):
+		return e.handOver(now)
 	case op.Kind == wire.Take && CanDecide(op):
 		e.countTake()
 		if !storeDenies(op) {
@@ -80,16 +81,28 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 		return e.take(now, op.Cost, true)
 	case op.Kind == wire.Refund && CanDecide(op):
 		return e.refund(now, op)
-	case op.Kind != wire.Refund && !op.Kind.Overwrites() && !op.Overdraw:
-		return Decision{Verdict: Undecided}
 	}
-	return e.handOver(now)
+	return e.leaveToStore(now, op)
+}
+
+// LeaveToStore is like Before if the store must decide op for a key, which needn't be op.Key. If the store's answer
+// could depend on what this process holds of that key, the verdict is Pending until the store knows. Otherwise, it is
+// Undecided.
+func (t *Table) LeaveToStore(policy, key string, op *wire.Op, set *wire.LimitSet) Decision {
+	e := t.find(policy, key)
+	switch {
+	case e == nil:
+		return Decision{Verdict: Undecided}
+	case set != nil && !e.follows(set):
+		return e.handOver(t.now())
+	}
+	return e.leaveToStore(t.now(), op)
 }
 
 // HandOver tells the store what this process has spent of a key's tokens, and leaves the key to the store until it is
 // busy again. Call it if somebody else is about to refund or reset the key. The verdict is Pending or Undecided.
 func (t *Table) HandOver(policy, key string) Decision {
-	return t.Before(policy, &wire.Op{Kind: wire.Reset, Key: key}, nil)
+	return t.LeaveToStore(policy, key, &wire.Op{Kind: wire.Reset}, nil)
 }
 
 // HandOverAll calls HandOver for all keys of a policy and its anonymous part, or of all policies if the name is "". It
@@ -164,7 +177,7 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 		t.noticeRestore(res.Windows.Restore)
 	}
 	// One of several budgets can have a receipt without having meters.
-	if op.WantsReceipt && op.Kind == wire.Take && op.Budget.Count == 0 && set != nil && t.cfg.Policy != nil {
+	if op.WantsReceipt && op.Kind == wire.Take && !op.HasAlso() && set != nil && t.cfg.Policy != nil {
 		t.meters.learn(policy, set, res)
 	}
 	if set == nil { // the answer to a reset describes no bucket
@@ -185,8 +198,6 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 // AfterOutage is the step after the store, if it has not answered op. outage is how long it has been unresponsive.
 // A soft bucket decides if it can, and otherwise the policy's on_unavailable. If the verdict is Undecided, the
 // operation must fail.
-//
-// For one of several budgets, only the rule "open" decides, and nothing changes. The caller must ask for all of them.
 func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
 	if op.Kind != wire.Take && op.Kind != wire.Peek {
 		return Decision{Verdict: Undecided}
@@ -201,7 +212,7 @@ func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outa
 	}
 	expired := set.UnavailableForMS > 0 && outage >= fromMillis(set.UnavailableForMS)
 	switch {
-	case set.OnUnavailable == wire.FailClosed, expired, op.Budget.Count != 0 && set.OnUnavailable != wire.FailOpen:
+	case set.OnUnavailable == wire.FailClosed, expired:
 		return Decision{Verdict: Undecided}
 	case set.OnUnavailable == wire.FailOpen || set.Enforcement != wire.EnforceFully:
 		return t.AllowUncharged(policy, set)

@@ -51,6 +51,8 @@ type spender interface {
 
 	// These are called with entry.mu held.
 	refund(now instant, tokens int64, c *wire.Charge) Decision // Undecided if the store must refund them
+	letPass(cost int64) bool                                   // the store can charge cost without knowing more
+	learn(now instant, set *wire.LimitSet, res *wire.Result)   // from the store's answer to another operation
 	maintain(now instant) (next instant)
 	handleResult(now instant, r *Request)
 	stop(now instant) // ends all spending, and tells the store what it doesn't know yet
@@ -95,6 +97,24 @@ func (e *entry) refund(now instant, op *wire.Op) Decision {
 		if d := e.spender.refund(now, tokens, charge); d.Decided() {
 			return d
 		}
+	}
+	return e.retire(now)
+}
+
+// leaveToStore hands the key over if the store's answer to op could depend on this entry. Otherwise, the store would
+// allow tokens that a soft bucket has spent, deny tokens that wait in a lease, or cut a refund short.
+//
+// A peek changes nothing, so it doesn't end the entry either. Envoy may peek before each take.
+func (e *entry) leaveToStore(now instant, op *wire.Op) Decision {
+	charges := op.Kind == wire.Take || op.Kind == wire.Reserve || op.Kind == wire.Acquire
+	if !charges && op.Kind != wire.Refund && !op.Kind.Overwrites() {
+		return Decision{Verdict: Undecided}
+	}
+	e.mu.Lock()
+	defer e.unlockAndSend()
+	hasOneCost := charges && op.Costs == ""
+	if hasOneCost && !e.retired && e.spender.letPass(op.Cost) {
+		return Decision{Verdict: Undecided}
 	}
 	return e.retire(now)
 }
@@ -162,8 +182,8 @@ func (e *entry) learn(now instant, op *wire.Op, set *wire.LimitSet, res *wire.Re
 	// A busy key can get a new entry while a refund or a reset is on its way. That entry doesn't know about it.
 	if set == nil || op.Kind == wire.Refund || e.isOutdatedBy(set) {
 		e.retireWithoutSending(now)
-	} else if s, ok := e.spender.(*soft); ok {
-		s.learn(now, set, res)
+	} else {
+		e.spender.learn(now, set, res)
 	}
 }
 

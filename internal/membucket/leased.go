@@ -45,6 +45,9 @@ type leased struct {
 	askedAt instant     // when the last lease was requested
 	spare   *spareLease // if set, there is an allowance, and no denial in the fast path
 
+	// The tokens that the store has beside the leases: those of its last answer, less what letPass has let through since.
+	storeHas int64
+
 	demand       demand
 	recentDemand demand       // of the last few round trips; only if the store is far away
 	denied       atomic.Int64 // tokens denied in a shortage, and not yet added to the demand
@@ -84,7 +87,7 @@ func endedLeaseOf(id wire.HoldID, spent int64, requestedAt instant, ttl time.Dur
 const maxDenialAge = time.Second
 
 func newLeased(e *entry, now instant) (_ *leased, firstMaintenance instant) {
-	l := &leased{entry: e, metered: e.state.hasMeters()}
+	l := &leased{entry: e, metered: e.state.hasMeters(), storeHas: e.state.available()}
 	l.demand.add(now, l.quarterTTL(), 1)
 	return l, now.add(l.quarterTTL())
 }
@@ -156,6 +159,29 @@ func (l *leased) refund(now instant, tokens int64, c *wire.Charge) (d Decision) 
 		}
 	}
 	return d
+}
+
+// letPass reports whether the store has so many tokens for a take that it won't miss those in the lease. Returning the
+// lease for each such take would leave a busy key to the store. Half the burst must remain, because other processes may
+// have taken tokens since the store's last answer. l.mu is held.
+func (l *leased) letPass(cost int64) bool {
+	plenty := l.storeHas - l.state.minBurst/2
+	if l.pending != nil {
+		plenty -= l.pending.leaseOp().Cost
+	}
+	if cost <= 0 || cost > plenty {
+		return false
+	}
+	l.storeHas -= cost
+	return true
+}
+
+// learn notices that others have taken tokens. It never raises storeHas, because further takes may be on their way. l.mu
+// is held.
+func (l *leased) learn(_ instant, _ *wire.LimitSet, res *wire.Result) {
+	for _, v := range res.Limits {
+		l.storeHas = min(l.storeHas, v.Remaining)
+	}
 }
 
 // renew requests the next lease when an allowance runs low, at most once per allowance.
@@ -328,6 +354,7 @@ func (l *leased) handleResult(now instant, r *Request) {
 			l.closeLease(now)
 		}
 		l.setState(r.state)
+		l.storeHas = r.state.available()
 		denial := l.denialAfter(now, r)
 		if usable {
 			l.addLease(now, &spareLease{r, ttl, now, denial})

@@ -85,8 +85,11 @@ func (r *Request) SetNotApplied() { r.notApplied = true }
 // Key returns the key that all operations are about. Those that end a lease don't name it.
 func (r *Request) Key() string { return r.entry.key }
 
-// lease returns the arguments of the lease that r requests.
-func (r *Request) lease() *wire.HoldArgs { return r.Ops[len(r.Ops)-1].Hold }
+// leaseOp returns the operation with which r requests a lease.
+func (r *Request) leaseOp() *wire.Op { return &r.Ops[len(r.Ops)-1] }
+
+// lease returns the arguments of that lease.
+func (r *Request) lease() *wire.HoldArgs { return r.leaseOp().Hold }
 
 // failed reports whether the last operation (the lease or a sync) went unanswered.
 func (r *Request) failed() bool { return !r.answered[len(r.Ops)-1] }

@@ -20,6 +20,9 @@ func (d *Decision) Describe(res *wire.Result, kind wire.Kind, policy *wire.Limit
 		for _, l := range policy.Limits {
 			res.Limits = append(res.Limits, wire.LimitValues{Remaining: l.Burst})
 		}
+		if policy.Enforcement == wire.EnforceOff { // its own source shows whether the key is exempt
+			return policy.ForReply()
+		}
 		return d.withSource(policy)
 	}
 	if d.Source != wire.FromLocal {

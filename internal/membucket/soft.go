@@ -119,6 +119,9 @@ func (s *soft) refund(now instant, tokens int64, c *wire.Charge) Decision {
 	return s.bucket.refund(now, tokens, c)
 }
 
+// letPass is never true: the store must count the bucket's takes, and the bucket must not spend what the store charges.
+func (s *soft) letPass(int64) bool { return false }
+
 // learn adopts the level in the store's answer to another operation, if it certainly includes all syncs. s.mu is held.
 func (s *soft) learn(now instant, set *wire.LimitSet, res *wire.Result) {
 	c, last := &res.Commit, &s.state.Commit

@@ -15,6 +15,8 @@ import (
 //   - If one is denied, all are. Only those that lack tokens have a wait.
 //   - All have the same id of a hold. It settles them together.
 //   - If one take has a receipt, all do.
+//
+// Above the log, only package whole uses the fields to find where a request begins and ends.
 type Budget struct {
 	Index uint8 // 0 for the request's own
 	Count uint8 // 2 to [MaxBudgets]
@@ -22,6 +24,20 @@ type Budget struct {
 
 // MaxBudgets is the largest [Budget.Count].
 const MaxBudgets = 1 + api.MaxAlso
+
+// CheckAlso returns a problem if a request has too many further budgets.
+func CheckAlso(n int) error {
+	if n > api.MaxAlso {
+		return invalidf("also has %d budgets; the maximum is %d", n, api.MaxAlso)
+	}
+	return nil
+}
+
+// HasAlso reports whether op is one of several budgets of its request.
+func (op *Op) HasAlso() bool { return op.Budget.Count != 0 }
+
+// Len returns how many operations the request has.
+func (b Budget) Len() int { return max(1, int(b.Count)) }
 
 // HasNext reports whether the next operation belongs to the same request, so that a batch must not end here.
 func (b Budget) HasNext() bool { return b.Index+1 < b.Count }

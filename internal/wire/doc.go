@@ -4,7 +4,7 @@
 //   - batch.go, op.go, costs.go, hold.go: a batch and its operations.
 //   - reply.go: their results.
 //   - extension.go: what format 4 adds to both.
-//   - budget.go, budget_request.go, credit.go: requests with several budgets, and prepaid credits.
+//   - budget.go, budget_receipts.go, credit.go: requests with several budgets, and prepaid credits.
 //   - meter.go, receipt.go: how usage is recorded, and how a refund finds it again.
 //   - limitset.go, limitset_encoding.go: the limits that an operation was decided with.
 //   - external.go: the limits of Envoy rules and Redis commands, which are encoded in a policy name.

@@ -169,6 +169,9 @@ func (r *Result) Used(set *LimitSet, i int) int64 {
 	return max(0, set.Limits[i].Burst-r.Limits[i].Remaining)
 }
 
+// HasCredits reports whether r.Credits is a balance. Only a shard knows that, and no failure rule.
+func (r *Result) HasCredits(set *LimitSet) bool { return r.Commit.Shard != 0 && set.CreditLimit() >= 0 }
+
 // Problem returns the error of a result with [StatusError].
 func (r *Result) Problem() *api.Problem { return api.NewProblem(r.Code, "%s", r.Detail) }
 

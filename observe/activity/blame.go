@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -66,30 +67,36 @@ func blameIn(b *wire.Batch, reply []byte) (takes blame) {
 
 // blameBudgets judges the budgets of each denied request. Only those that lack tokens have a wait.
 func blameBudgets(b *wire.Batch, reply []byte) blame {
-	takes, i := make(blame, b.N), -1
-	var strongest evidence
+	takes := make(blame, 0, b.N)
 	for res := range b.Results(reply) {
-		budget := res.Op.Budget
-		if i++; budget.Count == 0 || res.Status != wire.StatusDenied {
-			continue
+		takes = append(takes, suspect{evidence: evidenceAgainstBudget(res)})
+	}
+	rest := takes[:b.N] // a replayed reply has no results, and blames nobody
+	for _, ops := range whole.Split(b) {
+		request := rest[:len(ops)]
+		rest = rest[len(ops):]
+		strongest := notEnforced
+		for _, s := range request {
+			strongest = max(strongest, s.evidence)
 		}
-		switch v := res.Limits[res.BindingIndex]; {
-		case res.LimitSet.Enforcement != wire.EnforceFully:
-		case v.RetryAfterUS > 0:
-			takes[i].evidence = lacksTokens
-		case v.Remaining == 0: // no wait helps an overdraw that exceeds the burst
-			takes[i].evidence = mayLackTokens
-		default:
-			takes[i].evidence = hadTokens
-		}
-		if strongest = max(strongest, takes[i].evidence); !budget.HasNext() {
-			for j := i - int(budget.Index); j <= i; j++ {
-				takes[j].aborted = takes[j].evidence < strongest
-			}
-			strongest = notEnforced
+		for i := range request {
+			request[i].aborted = request[i].evidence < strongest
 		}
 	}
 	return takes
+}
+
+func evidenceAgainstBudget(res *wire.OpResult) evidence {
+	if res.Status != wire.StatusDenied || res.LimitSet.Enforcement != wire.EnforceFully {
+		return notEnforced
+	}
+	switch v := res.Limits[res.BindingIndex]; {
+	case v.RetryAfterUS > 0:
+		return lacksTokens
+	case v.Remaining == 0: // no wait helps an overdraw that exceeds the burst
+		return mayLackTokens
+	}
+	return hadTokens
 }
 
 // aborts reports whether result i was only denied with others. It judges the batch at its first denial.

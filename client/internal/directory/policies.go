@@ -21,6 +21,9 @@ const maxPolicies = 20_000
 // PolicyCache holds the newest known revision of each policy, for routing and failure rules. It is safe
 // for concurrent use.
 type PolicyCache struct {
+	// OnOff, if set before the first use, is called when a policy turns out to be off. It must not block or use the cache.
+	OnOff func()
+
 	mu       sync.RWMutex
 	byName   map[string]*wire.LimitSet
 	hasPools atomic.Bool // some policy has had a pool
@@ -50,6 +53,9 @@ func (c *PolicyCache) Learn(sets []wire.LimitSet) (changed bool) {
 			set = set.Clone()
 			c.byName[set.Policy], changed = set, true
 			c.hasPools.Store(c.hasPools.Load() || set.PoolLimits > 0)
+			if isOff(set) && c.OnOff != nil {
+				c.OnOff()
+			}
 		}
 	}
 	return changed
@@ -97,11 +103,22 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 }
 
 // Lenient returns the names of the policies whose takes may pass in an outage.
-func (c *PolicyCache) Lenient() (names []string) {
+func (c *PolicyCache) Lenient() []string {
+	return c.namesWith(func(set *wire.LimitSet) bool {
+		return set.OnUnavailable != wire.FailClosed || set.Mode == wire.ModeSoft || set.Enforcement == wire.EnforceOff
+	})
+}
+
+// Off returns the names of the policies that are not enforced.
+func (c *PolicyCache) Off() []string { return c.namesWith(isOff) }
+
+func isOff(set *wire.LimitSet) bool { return set.Enforcement == wire.EnforceOff && !set.IsFromAction() }
+
+func (c *PolicyCache) namesWith(matches func(*wire.LimitSet) bool) (names []string) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	for name, set := range c.byName {
-		if set.OnUnavailable != wire.FailClosed || set.Mode == wire.ModeSoft || set.Enforcement == wire.EnforceOff {
+		if matches(set) {
 			names = append(names, name)
 		}
 	}

@@ -1,0 +1,269 @@
+package steps_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// policies have 1,000 tokens, which don't come back during a test. Memory rarely reports in the background.
+var policies = map[string]string{
+	"closed":       "",
+	"open":         "on_unavailable: open",
+	"open2":        "on_unavailable: open",
+	"unseen":       "on_unavailable: open", // no case uses any key of it but the exempt one
+	"local":        "on_unavailable: local",
+	"off":          "enforcement: off",
+	"off-open":     "enforcement: off\non_unavailable: open",
+	"shadow":       "enforcement: shadow",
+	"shadow-open":  "enforcement: shadow\non_unavailable: open",
+	"shadow-local": "enforcement: shadow\non_unavailable: local",
+	"soft":         "mode: soft\nsync_interval: 1m",
+	"leased":       "mode: leased\nlease_ttl: 1m",
+	"auto":         "mode: auto\nlease_ttl: 1m", // the keys of memoryCases are hot
+	"jobs":         "limits: [{algorithm: concurrency, max: 9}]",
+}
+
+// The policies have overrides for these keys.
+var actions = map[string]string{"{k}exempt": api.ActionAllow, "{k}banned": api.ActionDeny}
+
+func (c *cluster) putPolicies(t *testing.T) {
+	admin := c.client(t)
+	for name, doc := range policies {
+		if name != "jobs" {
+			doc += "\nlimits: [{rate: 1, per: 24h, burst: 1000}]"
+		}
+		if name == "auto" {
+			doc += "\nhot_keys:"
+			for i := range memoryCases {
+				doc += fmt.Sprintf("\n- auto%d", i)
+			}
+		}
+		_, err := admin.PutPolicyYAML(t.Context(), name, []byte(doc))
+		testutil.Must(t, err)
+		for key, action := range actions {
+			_, err := admin.PutOverride(t.Context(), name, api.Override{Key: key, Action: action})
+			testutil.Must(t, err)
+		}
+	}
+}
+
+// eachWay runs test for each way at the same time, each with a cluster of its own.
+func eachWay(t *testing.T, ways []way, test func(*testing.T, way, *cluster, func(call) answer)) {
+	var tests sync.WaitGroup // unlike t.Parallel, this doesn't make them take turns while they wait for a timeout
+	for _, w := range ways {
+		tests.Go(func() {
+			t.Run(w.name, func(t *testing.T) {
+				c := startCluster(t)
+				c.putPolicies(t)
+				test(t, w, c, w.start(t, c))
+			})
+		})
+	}
+	tests.Wait()
+}
+
+// want checks an answer against a text such as "allowed" or "allowed by open".
+func want(t *testing.T, what string, got answer, text string) {
+	t.Helper()
+	verdict, source, _ := strings.Cut(text, " by ")
+	if got.verdict != verdict || got.source != "" && source != "" && got.source != source {
+		t.Errorf("%s: got %v, want %s", what, got, text)
+	}
+}
+
+// ruleCases are takes. A budget is a policy, or "policy/key" for a key with an action. Each budget gets the first place
+// once, which must not change the answer.
+var ruleCases = []struct{ budgets, healthy, inOutage string }{
+	{"closed", "allowed by store", "failed"},
+	{"open", "allowed by store", "allowed by open"},
+	{"local", "allowed by store", "allowed by local"},
+	{"soft", "allowed", "allowed by soft"},
+	{"leased", "allowed", "failed"},
+
+	{"off", "allowed by off", "allowed by off"},
+	{"off-open", "allowed by off", "allowed by off"},
+	{"shadow", "allowed by store", "failed"},
+	{"shadow-open", "allowed by store", "allowed by open"},
+	{"shadow-local", "allowed by store", "allowed by open"},
+
+	{"closed/exempt", "allowed by override", "allowed by override"},
+	{"open/exempt", "allowed by override", "allowed by override"},
+	{"local/exempt", "allowed by override", "allowed by override"},
+	{"unseen/exempt", "allowed by override", "allowed by override"},
+
+	{"closed/banned", "denied by override", "failed"},
+	{"open/banned", "denied by override", "denied by override"},
+	{"local/banned", "denied by override", "denied by override"},
+	{"soft/banned", "denied by override", "denied by override"},
+	{"off/banned", "allowed by off", "allowed by off"},
+	{"shadow-open/banned", "allowed by override", "allowed by open"},
+
+	{"open open2", "allowed by store", "allowed by open"},
+	{"open closed", "allowed by store", "failed"},
+	{"open local", "allowed by store", "failed"},
+	{"open soft", "allowed by store", "failed"},
+
+	{"off off-open", "allowed by off", "allowed by off"},
+	{"off closed/exempt", "allowed", "allowed"},
+	{"open off", "allowed by store", "failed"},
+	{"open off-open", "allowed by store", "allowed by open"},
+	{"open shadow", "allowed by store", "failed"},
+	{"open shadow-open", "allowed by store", "allowed by open"},
+	{"open shadow-local", "allowed by store", "failed"},
+
+	{"open open2/exempt", "allowed by store", "allowed by open"},
+	{"open unseen/exempt", "allowed by store", "allowed by open"},
+	{"open closed/exempt", "allowed by store", "allowed by open"},
+	{"closed open/exempt", "allowed by store", "failed"},
+	{"local open/exempt", "allowed by store", "failed"},
+
+	{"open open2/banned", "denied by override", "denied by override"},
+	{"open open2/banned closed/exempt", "denied by override", "denied by override"},
+	{"open shadow-open/banned", "allowed by store", "allowed by open"},
+	{"open closed/banned", "denied by override", "failed"},
+	{"closed open/banned", "denied by override", "failed"},
+}
+
+// takesOf returns the takes of a case that a way in can send.
+func takesOf(budgets string, w way) (takes []call) {
+	var all []api.Budget
+	for text := range strings.FieldsSeq(budgets) {
+		policy, key, _ := strings.Cut(text, "/")
+		all = append(all, api.Budget{Policy: policy, Key: "{k}" + key})
+	}
+	if w.onlyTakes && len(all) > 1 {
+		return nil
+	}
+	for first := range all {
+		takes = append(takes, call{route: "take", cost: 1, budgets: slices.Concat(all[first:], all[:first])})
+	}
+	return takes
+}
+
+var outages = map[string]func(*cluster){
+	"without a leader": func(c *cluster) { c.leaderless.Store(true) },
+	"cut off":          func(c *cluster) { c.leaderless.Store(true); c.cutOff.Store(true) },
+}
+
+func TestAllWaysInFollowTheSameRules(t *testing.T) {
+	for name, begin := range outages {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			eachWay(t, ways, func(t *testing.T, w way, c *cluster, send func(call) answer) {
+				for _, tc := range ruleCases {
+					for _, take := range takesOf(tc.budgets, w) {
+						want(t, fmt.Sprint(take.budgets), send(take), tc.healthy)
+					}
+				}
+				begin(c)
+				for _, tc := range ruleCases {
+					for _, take := range takesOf(tc.budgets, w) {
+						want(t, fmt.Sprint(take.budgets, " in the outage"), send(take), tc.inOutage)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A client that has met only an exempt key has never seen its policy's failure rule.
+func TestAnExemptBudgetNeedsNoFailureRule(t *testing.T) {
+	t.Parallel()
+	eachWay(t, waysWithAlso, func(t *testing.T, w way, c *cluster, send func(call) answer) {
+		want(t, "the open budget", send(takesOf("open", w)[0]), "allowed")
+		want(t, "the exempt budget", send(takesOf("unseen/exempt", w)[0]), "allowed")
+		outages["cut off"](c)
+		want(t, "both", send(takesOf("open unseen/exempt", w)[0]), "allowed by open")
+	})
+}
+
+func TestAPeekInAnOutagePredictsItsTake(t *testing.T) {
+	t.Parallel()
+	cases := map[string]string{
+		"open": "allowed", "open/exempt": "allowed", "local/exempt": "allowed", "closed": "failed",
+		"open/banned": "denied", "local/banned": "denied", "closed/banned": "failed",
+	}
+	eachWay(t, peekingWays, func(t *testing.T, w way, c *cluster, send func(call) answer) {
+		for budget := range cases {
+			send(takesOf(budget, w)[0])
+		}
+		outages["cut off"](c)
+		for budget, verdict := range cases {
+			want(t, budget, send(takesOf(budget, w)[0]), verdict)
+		}
+	})
+}
+
+// memoryCases are calls that the store decides, after memory has spent some of a key's tokens. "*" is that key's policy.
+var memoryCases = []struct {
+	spent   int64
+	route   string
+	budgets string
+	cost    int64
+	id      string
+	want    string
+	left    int64
+}{
+	{spent: 1000, route: "take", budgets: "* closed", cost: 900, want: "denied"},
+	{spent: 700, route: "take", budgets: "* closed", cost: 300, want: "allowed"},
+	{spent: 700, route: "take", budgets: "closed *", cost: 300, want: "allowed"},
+	{spent: 700, route: "take", budgets: "closed *", cost: 301, want: "denied", left: 300},
+	{spent: 100, route: "take", budgets: "closed *", cost: 10, want: "allowed", left: 890},
+	{spent: 700, route: "reservations", budgets: "closed *", cost: 300, want: "allowed"},
+	{spent: 700, route: "reservations", budgets: "closed *", cost: 301, want: "denied", left: 300},
+	{spent: 700, route: "atomic", budgets: "closed *", cost: 300, want: "allowed"},
+	{spent: 700, route: "atomic", budgets: "closed *", cost: 301, want: "denied", left: 300},
+	{spent: 990, route: "permits", budgets: "jobs *", want: "allowed", left: 9},
+	{spent: 1000, route: "permits", budgets: "jobs *", want: "denied"},
+	{spent: 700, route: "peek", budgets: "closed *", want: "300", left: 300},
+	{spent: 700, route: "refund", budgets: "closed *", cost: 200, want: "500", left: 500},
+
+	// One budget less must not change the answer.
+	{spent: 700, route: "take", budgets: "*", cost: 300, id: "a", want: "allowed"},
+	{spent: 700, route: "take", budgets: "*", cost: 301, id: "b", want: "denied", left: 300},
+	{spent: 700, route: "reservations", budgets: "*", cost: 300, want: "allowed"},
+	{spent: 700, route: "reservations", budgets: "*", cost: 301, want: "denied", left: 300},
+	{spent: 700, route: "atomic", budgets: "*", cost: 300, want: "allowed"},
+	{spent: 700, route: "atomic", budgets: "*", cost: 301, want: "denied", left: 300},
+}
+
+func TestTheStoreKnowsWhatMemoryHasSpent(t *testing.T) {
+	t.Parallel()
+	eachWay(t, waysWithAlso, func(t *testing.T, _ way, _ *cluster, send func(call) answer) {
+		for _, mode := range []string{"soft", "leased", "auto"} {
+			for i, tc := range memoryCases {
+				what, key := fmt.Sprintf("%s, %+v", mode, tc), fmt.Sprint(mode, i)
+				take := func(cost int64) answer {
+					return send(call{route: "take", cost: cost, budgets: []api.Budget{{Policy: mode, Key: key}}})
+				}
+				fromMemory := false
+				for range tc.spent / 10 {
+					a := take(10)
+					want(t, what+": a take before", a, "allowed")
+					fromMemory = fromMemory || a.source != api.SourceStore
+				}
+				testutil.Equal(t, what+": memory has decided", fromMemory, true)
+
+				c := call{route: tc.route, cost: tc.cost}
+				if tc.id != "" {
+					c.id = mode + tc.id
+				}
+				for policy := range strings.FieldsSeq(strings.Replace(tc.budgets, "*", mode, 1)) {
+					c.budgets = append(c.budgets, api.Budget{Policy: policy, Key: key})
+				}
+				want(t, what, send(c), tc.want)
+
+				if tc.left > 0 {
+					want(t, what+": a take of the rest", take(tc.left), "allowed")
+				}
+				want(t, what+": a take beyond the limit", take(1), "denied")
+			}
+		}
+	})
+}
