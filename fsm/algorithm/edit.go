@@ -35,7 +35,7 @@ func (l *Limit) continues(old *Limit, at Moment) bool {
 func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	switch {
 	case !to.continues(l, at) || l.CountsPermits():
-		return to.WithUsed(min(max(l.Used(v, at.Stamp), 0), MaxBurst), at)
+		return to.WithUsed(min(max(l.Used(&v, at.Stamp), 0), MaxBurst), at)
 	case l.Equal(to):
 		return v
 	}
@@ -51,7 +51,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 }
 
 // Used returns how many tokens count as used. For a concurrency limit, these are permits.
-func (l *Limit) Used(v Level, now uint64) int64 {
+func (l *Limit) Used(v *Level, now uint64) int64 {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
 		return v.groups.sum()

@@ -9,7 +9,7 @@ func (l *Limit) freshFixed(at Moment) Level {
 	return Level{Tokens: l.Burst, WindowStart: l.Calendar().Start(at.Wall)}
 }
 
-func (l *Limit) checkFixed(v Level) error {
+func (l *Limit) checkFixed(v *Level) error {
 	switch start := v.WindowStart; {
 	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
 		return ErrTokensOutOfRange
@@ -21,7 +21,7 @@ func (l *Limit) checkFixed(v Level) error {
 
 // lastWindow returns the start of v's window, or of the current window if the clock was set back by more than
 // one window. wall is the time of day.
-func (l *Limit) lastWindow(v Level, wall int64) int64 {
+func (l *Limit) lastWindow(v *Level, wall int64) int64 {
 	if start := v.WindowStart; start > wall {
 		if next, _ := l.Calendar().NthStart(wall, 1); start > next {
 			return l.Calendar().Start(wall)
@@ -33,7 +33,11 @@ func (l *Limit) lastWindow(v Level, wall int64) int64 {
 // advanceFixed refills v once for each window that has begun since cluster time from, according to the
 // current clock. A refill excludes leased tokens, so a debt doesn't shrink while all tokens are leased.
 func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int64) {
-	last, start := l.lastWindow(*v, at.ShiftTo(from).Wall), l.Calendar().Start(at.Wall)
+	before := at.ShiftTo(from).Wall
+	if v.WindowStart == l.known.Start && v.WindowStart <= before && l.known.Contains(at.Wall) { // the usual case
+		return
+	}
+	last, start := l.lastWindow(v, before), l.Calendar().Start(at.Wall)
 	if start <= last {
 		return
 	}
@@ -49,14 +53,14 @@ func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int6
 
 // isFreshFixed reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of
 // clock corrections. It allows one extra window, because the next window may already have refilled v.
-func (l *Limit) isFreshFixed(v Level, idle uint64) bool {
+func (l *Limit) isFreshFixed(v *Level, idle uint64) bool {
 	refill := max(1, l.Burst) // a limit with credits may have no allowance
 	windows := (l.Burst-v.Tokens+refill-1)/refill + 1
 	return int64(idle/l.Period()) >= windows
 }
 
 // waitFixed returns the nanoseconds until a window begins in which cost tokens are available.
-func (l *Limit) waitFixed(v Level, wall, cost, leasedTokens int64) uint64 {
+func (l *Limit) waitFixed(v *Level, wall, cost, leasedTokens int64) uint64 {
 	if v.Tokens >= cost {
 		return 0
 	}
@@ -64,7 +68,10 @@ func (l *Limit) waitFixed(v Level, wall, cost, leasedTokens int64) uint64 {
 	if cost > refill || refill <= 0 {
 		return Never
 	}
-	windows := (cost - v.Tokens + refill - 1) / refill
+	windows := int64(1)
+	if missing := cost - v.Tokens; missing > refill { // a division is slow, and rarely needed
+		windows = (missing + refill - 1) / refill
+	}
 	start, ok := l.Calendar().NthStart(l.lastWindow(v, wall), windows)
 	if !ok {
 		return Never
@@ -80,7 +87,7 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 	if wait > calendar.MaxTime-uint64(wall) {
 		return false
 	}
-	windows := l.Calendar().Count(l.lastWindow(*v, wall), wall+int64(wait))
+	windows := l.Calendar().Count(l.lastWindow(v, wall), wall+int64(wait))
 	if windows > 0 { // the tokens of the skipped windows are forfeited
 		if windows-1 > MaxBurst/max(1, l.Burst) {
 			return false

@@ -22,7 +22,7 @@ func (l *Limit) Clamp(v *Level, now uint64, leasedTokens int64) (removed int64) 
 		removed = v.Tokens - most
 		v.Tokens, v.Fraction = most, 0
 	}
-	if uncounted := leasedTokens - l.Used(*v, now); uncounted > 0 {
+	if uncounted := leasedTokens - l.Used(v, now); uncounted > 0 {
 		v.Excess += uncounted
 		removed += uncounted
 	}

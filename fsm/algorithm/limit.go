@@ -53,7 +53,7 @@ func New(from wire.Limit, zone *calendar.Zone, format uint8) Limit {
 }
 
 // CountsPermits reports whether l is a concurrency limit, which has no tokens.
-func (l *Limit) CountsPermits() bool { return l.Algorithm.Traits().Permits }
+func (l *Limit) CountsPermits() bool { return l.Algorithm.CountsPermits() }
 
 // Never is the wait for something that won't happen within 584 years.
 const Never = math.MaxUint64
@@ -76,7 +76,7 @@ var (
 )
 
 // Check returns the invariant that v violates, or nil. now is the cluster time of v.
-func (l *Limit) Check(v Level, now uint64) error {
+func (l *Limit) Check(v *Level, now uint64) error {
 	if v.Excess < 0 || v.Excess > 0 && (l.Legacy || v.Tokens > 0) {
 		return ErrFieldOutOfRange
 	}
@@ -115,14 +115,14 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 // IsFresh reports whether a level has fully recovered by the given moment. from is the cluster time of its last update.
 func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 	if l.Algorithm == wire.FixedWindow {
-		return l.isFreshFixed(v, at.Stamp-from)
+		return l.isFreshFixed(&v, at.Stamp-from)
 	}
 	l.Advance(&v, from, at, 0)
-	return l.Used(v, at.Stamp) == 0
+	return l.Used(&v, at.Stamp) == 0
 }
 
 // Left returns how many whole tokens are left. A negative result is a debt.
-func (l *Limit) Left(v Level, now uint64) int64 {
+func (l *Limit) Left(v *Level, now uint64) int64 {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
 		return l.leftSliding(v, now)
@@ -135,7 +135,7 @@ func (l *Limit) Left(v Level, now uint64) int64 {
 // Wait returns the nanoseconds until a take of cost passes, if nobody else takes tokens and leasedTokens stay
 // leased. cost is at most the burst. The take passes at any later time, too, so a bucket's wait is the longest
 // wait among its limits.
-func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
+func (l *Limit) Wait(v *Level, at Moment, cost, leasedTokens int64) uint64 {
 	if cost == 0 {
 		return 0
 	}
@@ -160,7 +160,7 @@ func (l *Limit) Wait(v Level, at Moment, cost, leasedTokens int64) uint64 {
 
 // UntilFresh returns the nanoseconds until the level is fresh, if nobody takes tokens. It is 0 for
 // a concurrency limit.
-func (l *Limit) UntilFresh(v Level, at Moment) uint64 {
+func (l *Limit) UntilFresh(v *Level, at Moment) uint64 {
 	switch l.Algorithm {
 	case wire.TokenBucket:
 		return l.untilTokens(v, l.Burst)
@@ -195,7 +195,7 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 // Overdraw charges a denied take, up to a debt of one burst. A fixed window stops at zero, so that the next one
 // starts full.
 func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
-	most := l.MaxCharge(*v, at.Stamp)
+	most := l.MaxCharge(v, at.Stamp)
 	if l.Algorithm == wire.FixedWindow {
 		most = max(0, v.Tokens)
 	}
@@ -244,7 +244,7 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 	}
 	switch l.Algorithm {
 	case wire.FixedWindow:
-		if l.Calendar().Start(at.ShiftTo(chargedAt).Wall) != l.lastWindow(*v, at.Wall) {
+		if l.Calendar().Start(at.ShiftTo(chargedAt).Wall) != l.lastWindow(v, at.Wall) {
 			return 0
 		}
 	case wire.SlidingWindow:
@@ -268,7 +268,7 @@ func (l *Limit) counts(chargedAt uint64, at Moment) bool {
 
 // MaxCharge returns how many tokens can be charged before the debt reaches one burst or the largest debt that a
 // level can store, whichever is smaller.
-func (l *Limit) MaxCharge(v Level, now uint64) int64 {
+func (l *Limit) MaxCharge(v *Level, now uint64) int64 {
 	return max(0, l.Left(v, now)-max(-l.Burst, l.Burst-MaxBurst))
 }
 

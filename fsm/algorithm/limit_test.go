@@ -23,11 +23,11 @@ func TestATakePassesAfterItsWaitAndNotANanosecondSooner(t *testing.T) {
 			later := at.ShiftTo(at.Stamp + d)
 			l.Advance(&level, at.Stamp, later, 0)
 			at = later
-			return l.Left(level, at.Stamp)
+			return l.Left(&level, at.Stamp)
 		}
 		for range 100 {
 			cost := 1 + r.Int64N(rate)
-			wait := l.Wait(level, at, cost, 0)
+			wait := l.Wait(&level, at, cost, 0)
 			if wait > 0 && leftAfter(wait-1) >= cost {
 				t.Fatalf("%+v: a take of %d passes before its wait of %d ns is over", l, cost, wait)
 			}
@@ -81,7 +81,7 @@ func TestRefillsAreExactAndDoNotOverflow(t *testing.T) {
 			t.Fatalf("%s: the charge failed", tt.name)
 		}
 		tt.limit.Advance(&level, 0, Moment{}.ShiftTo(tt.after), 0)
-		if got := tt.limit.Left(level, tt.after); got != tt.want {
+		if got := tt.limit.Left(&level, tt.after); got != tt.want {
 			t.Errorf("%s: %d tokens are left, want %d", tt.name, got, tt.want)
 		}
 	}
@@ -123,15 +123,15 @@ func TestOverdrawingLeavesADebtOfAtMostOneBurst(t *testing.T) {
 	} {
 		level := tt.limit.Fresh(Moment{})
 		tt.limit.Overdraw(&level, Moment{}, tt.cost)
-		testutil.Equal(t, tt.name+": tokens left", tt.limit.Left(level, 0), tt.wantLeft)
-		testutil.Equal(t, tt.name+": the wait", tt.limit.Wait(level, Moment{}, 1, 0), tt.wantWait)
+		testutil.Equal(t, tt.name+": tokens left", tt.limit.Left(&level, 0), tt.wantLeft)
+		testutil.Equal(t, tt.name+": the wait", tt.limit.Wait(&level, Moment{}, 1, 0), tt.wantWait)
 	}
 }
 
 func TestALimitLendsOnlyWhatALevelCanStore(t *testing.T) {
 	for _, l := range []Limit{bucket, fixed, sliding, weighted} {
 		level := l.Fresh(Moment{})
-		if !l.Charge(&level, Moment{}, MaxBurst, 0) || l.Check(level, 0) != nil {
+		if !l.Charge(&level, Moment{}, MaxBurst, 0) || l.Check(&level, 0) != nil {
 			t.Errorf("%+v can't store the largest debt", l)
 		}
 		if l.Charge(&level, Moment{}, 1, 0) {

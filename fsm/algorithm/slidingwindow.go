@@ -85,7 +85,7 @@ func (l *Limit) clampSliding(v *Level, now uint64, leasedTokens int64) (added in
 	return added
 }
 
-func (l *Limit) leftSliding(v Level, now uint64) int64 {
+func (l *Limit) leftSliding(v *Level, now uint64) int64 {
 	left := l.Burst - v.groups.sum()
 	if v.groups.queue(now) > 0 { // no take may overtake one that waits
 		return min(left, 0)
@@ -93,7 +93,7 @@ func (l *Limit) leftSliding(v Level, now uint64) int64 {
 	return left
 }
 
-func (l *Limit) waitSliding(v Level, now uint64, cost, leasedTokens int64) uint64 {
+func (l *Limit) waitSliding(v *Level, now uint64, cost, leasedTokens int64) uint64 {
 	if cost > l.Burst-leasedTokens {
 		return Never
 	}
@@ -105,7 +105,7 @@ func (l *Limit) waitSliding(v Level, now uint64, cost, leasedTokens int64) uint6
 	return wait
 }
 
-func (l *Limit) untilFreshSliding(v Level, now uint64) uint64 {
+func (l *Limit) untilFreshSliding(v *Level, now uint64) uint64 {
 	if len(v.groups) == 0 {
 		return 0
 	}
@@ -212,7 +212,7 @@ func (l *Limit) unpackSliding(src []byte, stamp uint64) (gs groups) {
 	return gs
 }
 
-func (l *Limit) checkSliding(v Level, now uint64) error {
+func (l *Limit) checkSliding(v *Level, now uint64) error {
 	var sum int64
 	var previous uint64
 	for _, g := range v.groups {

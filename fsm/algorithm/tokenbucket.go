@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/internal/tokenmath"
 )
 
-func (l *Limit) checkTokenBucket(v Level) error {
+func (l *Limit) checkTokenBucket(v *Level) error {
 	switch {
 	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
 		return ErrTokensOutOfRange
@@ -35,7 +35,7 @@ func (l *Limit) refill(v *Level, dt uint64) {
 }
 
 // untilTokens returns the nanoseconds until there are want tokens. want must not exceed the burst.
-func (l *Limit) untilTokens(v Level, want int64) uint64 {
+func (l *Limit) untilTokens(v *Level, want int64) uint64 {
 	if v.Tokens >= want {
 		return 0
 	}

@@ -18,7 +18,7 @@ import (
 // window. As long as something is charged to the next window, the current one admits nothing.
 const WeightedWindow wire.Algorithm = 255
 
-func (l *Limit) checkWeighted(v Level) error {
+func (l *Limit) checkWeighted(v *Level) error {
 	switch {
 	case v.Current > MaxBurst:
 		return ErrTokensOutOfRange
@@ -43,7 +43,7 @@ func (l *Limit) advanceWeighted(v *Level, from, now uint64, leasedTokens int64) 
 }
 
 // usedWeighted returns how many tokens count as used, rounded up.
-func (l *Limit) usedWeighted(v Level, now uint64) int64 {
+func (l *Limit) usedWeighted(v *Level, now uint64) int64 {
 	hi, lo := bits.Mul64(v.Previous, l.Per-now%l.Per)
 	weighted, rest := bits.Div64(hi, lo, l.Per)
 	if rest > 0 {
@@ -52,7 +52,7 @@ func (l *Limit) usedWeighted(v Level, now uint64) int64 {
 	return int64(weighted + v.Current + v.Next)
 }
 
-func (l *Limit) leftWeighted(v Level, now uint64) int64 {
+func (l *Limit) leftWeighted(v *Level, now uint64) int64 {
 	left := l.Burst - l.usedWeighted(v, now)
 	if v.Next > 0 {
 		return min(left, 0)
@@ -75,7 +75,7 @@ func (l *Limit) earliestPass(previous, current, cost uint64) (elapsed uint64, ok
 	return l.Per - covered, covered > 0
 }
 
-func (l *Limit) waitWeighted(v Level, now uint64, cost, leasedTokens int64) uint64 {
+func (l *Limit) waitWeighted(v *Level, now uint64, cost, leasedTokens int64) uint64 {
 	elapsed := now % l.Per
 	c := uint64(cost)
 	leased := uint64(leasedTokens)
@@ -100,7 +100,7 @@ func (l *Limit) waitWeighted(v Level, now uint64, cost, leasedTokens int64) uint
 }
 
 // untilFreshWeighted returns the nanoseconds until no tokens count as used.
-func (l *Limit) untilFreshWeighted(v Level, now uint64) uint64 {
+func (l *Limit) untilFreshWeighted(v *Level, now uint64) uint64 {
 	left := l.Per - now%l.Per // of the current window
 	switch {
 	case v.Next > 0:
@@ -157,7 +157,7 @@ func (l *Limit) undoChargeWeighted(v *Level, now uint64, tokens int64, chargedAt
 
 // MergeWeighted moves the tokens that still count from a weighted window's previous window to the current one.
 func (l *Limit) MergeWeighted(v *Level, now uint64) {
-	v.Previous, v.Current = 0, min(uint64(l.usedWeighted(*v, now))-v.Next, MaxBurst)
+	v.Previous, v.Current = 0, min(uint64(l.usedWeighted(v, now))-v.Next, MaxBurst)
 }
 
 // UntilLends returns the nanoseconds until l can be charged for a take that goes ahead after wait. Only a weighted

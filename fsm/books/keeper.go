@@ -23,7 +23,8 @@ type Keeper interface {
 
 	// FollowEdit applies an edit to the current usage of b's key. b's record still has the old limits.
 	FollowEdit(b *bucket.Bucket)
-	// NoteChange learns what an operation has done to the levels of b, after b was saved.
+	// NoteChange learns what an operation has done to the levels of b, after b was saved. It may be skipped if no
+	// set that is involved has tallies.
 	NoteChange(b *bucket.Bucket, c *bucket.Change)
 	// RecordEnd records the final price of a reservation or a lease that has been removed, after its bucket was saved. It
 	// reports whether that whole price is billed, whatever the limits were charged.

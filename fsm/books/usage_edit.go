@@ -10,9 +10,14 @@ import (
 // before anything is recorded or paid under them.
 func (bk *Books) followEdit(b *bucket.Bucket) {
 	if b.MetersEdited {
-		b.MetersEdited = false
-		bk.Keeper().FollowEdit(b)
+		bk.followMeters(b)
 	}
+}
+
+// followMeters is the rare part of followEdit, so that the rest can be inlined.
+func (bk *Books) followMeters(b *bucket.Bucket) {
+	b.MetersEdited = false
+	bk.Keeper().FollowEdit(b)
 }
 
 func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {

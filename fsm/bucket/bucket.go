@@ -102,7 +102,11 @@ func (b *Bucket) IsFresh(at algorithm.Moment) bool {
 
 // Left returns the tokens of limit i, including its credits and its headroom. A negative result is a debt.
 func (b *Bucket) Left(i int) int64 {
-	left := b.Set.Limits[i].Left(b.Levels[i], b.At.Stamp)
+	return b.withCredits(i, b.Set.Limits[i].Left(&b.Levels[i], b.At.Stamp))
+}
+
+// withCredits adds the credits of limit i to what its level has left, and subtracts the debt.
+func (b *Bucket) withCredits(i int, left int64) int64 {
 	if b.DrawsOnCredits(i) {
 		return max(0, left) + b.Credits.Balance - b.Credits.Debt
 	}
@@ -119,7 +123,7 @@ func (b *Bucket) Total(i int) int64 {
 
 // UsedOf returns how many tokens limit i counts as used.
 func (b *Bucket) UsedOf(i int) int64 {
-	used := b.Set.Limits[i].Used(b.Levels[i], b.At.Stamp)
+	used := b.Set.Limits[i].Used(&b.Levels[i], b.At.Stamp)
 	if b.DrawsOnCredits(i) {
 		used += b.Credits.Spent + b.Credits.Debt
 	}
@@ -135,6 +139,15 @@ func (b *Bucket) Measure(by *PerLimit, change func()) {
 	change()
 	for i := range b.Set.Limits {
 		by[i] += b.UsedOf(i)
+	}
+}
+
+// MeasureForTallies is like Measure, but leaves by alone unless b has tallies, because nothing else needs it.
+func (b *Bucket) MeasureForTallies(by *PerLimit, change func()) {
+	if b.Set.HasTallies() {
+		b.Measure(by, change)
+	} else {
+		change()
 	}
 }
 

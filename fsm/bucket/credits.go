@@ -59,7 +59,7 @@ func (b *Bucket) SpendAllowance(tokens int64) int64 {
 // AllowanceUsed returns what the limit with credits has used of its allowance, or 0 if there is no such limit.
 func (b *Bucket) AllowanceUsed() int64 {
 	if i := b.Set.CreditLimit; i >= 0 {
-		return b.Set.Limits[i].Used(b.Levels[i], b.At.Stamp)
+		return b.Set.Limits[i].Used(&b.Levels[i], b.At.Stamp)
 	}
 	return 0
 }
@@ -82,7 +82,7 @@ func (b *Bucket) creditWait(tokens int64) uint64 {
 		tokens -= min(b.Credits.Balance, b.Credits.Wallet.Balance(next))
 	}
 	level.Tokens -= b.Credits.Debt
-	if wait := l.Wait(level, b.At, tokens, 0); wait != algorithm.Never && wait != 0 {
+	if wait := l.Wait(&level, b.At, tokens, 0); wait != algorithm.Never && wait != 0 {
 		return wait
 	}
 	return DenyRetry

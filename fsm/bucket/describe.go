@@ -53,16 +53,12 @@ func (v View) describe(res *Result, nextCost int64, newPermit uint64) {
 	const none = math.MinInt64
 	least := int64(none) // tokens left in the binding limit
 	for i := range v.Set.Limits {
-		left := v.left(i)
-		var retry uint64
+		res.Limits = append(res.Limits, wire.LimitValues{})
+		left, values := v.left(i), &res.Limits[i]
+		values.Remaining, values.ResetAfterUS = remaining(left), wire.CeilMicros(v.UntilFresh(i))
 		if nextCost != 0 {
-			retry = v.cappedWait(i, nextCost) // a shadow limit may be smaller
+			values.RetryAfterUS = wire.CeilMicros(v.cappedWait(i, nextCost)) // a shadow limit may be smaller
 		}
-		res.Limits = append(res.Limits, wire.LimitValues{
-			Remaining:    remaining(left),
-			RetryAfterUS: wire.CeilMicros(retry),
-			ResetAfterUS: wire.CeilMicros(v.UntilFresh(i)),
-		})
 		if v.Set.IsShadow(i) {
 			continue
 		}

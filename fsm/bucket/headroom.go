@@ -32,7 +32,9 @@ func (s *Set) reserved(i int, priority bool) int64 {
 }
 
 // left returns the part of [Bucket.Left] that the operation may use.
-func (v View) left(i int) int64 { return v.Left(i) - v.Set.reserved(i, v.Priority) }
+func (v View) left(i int) int64 {
+	return v.withCredits(i, v.Set.Limits[i].Left(&v.Levels[i], v.At.Stamp)) - v.Set.reserved(i, v.Priority)
+}
 
 // hasHeadroom reports whether the headroom is still there after the bucket was charged p.
 func (v View) hasHeadroom(p Price) bool {

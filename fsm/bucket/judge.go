@@ -28,6 +28,12 @@ type Ask struct {
 	Earlier, EarlierInPool int64
 }
 
+// Begin makes ask one without options. That is faster than assigning a literal, which would be built on the stack.
+func (ask *Ask) Begin(p Price) {
+	*ask = Ask{}
+	ask.Price = p
+}
+
 // Outcome is the kind of a verdict. In shadow mode, the caller goes ahead whatever it is.
 type Outcome uint8
 
@@ -55,7 +61,8 @@ type Verdict struct {
 // Judge decides what a take, a reservation or a permit gets, and writes that to verdict. It changes nothing in the bucket.
 func (v View) Judge(ask *Ask, verdict *Verdict) *api.Problem {
 	s, p := v.Set, ask.Price
-	*verdict = Verdict{Price: p}
+	*verdict = Verdict{}
+	verdict.Price = p
 	if s.Off {
 		return nil
 	}
@@ -203,7 +210,7 @@ func (v View) Peek(op *Op, res *Result) *api.Problem {
 }
 
 // Sync charges tokens that a caller has already spent from memory, and describes the bucket in res. It reports whether
-// the bucket has changed, and then sets charged to what each limit was charged.
+// the bucket has changed, and then sets charged as [Bucket.MeasureForTallies] does.
 func (v View) Sync(op *Op, res *Result, charged *PerLimit) (changed bool, _ *api.Problem) {
 	s := v.Set
 	if !s.Off && (s.NeedsPermit || s.Pooled) {
@@ -211,7 +218,7 @@ func (v View) Sync(op *Op, res *Result, charged *PerLimit) (changed bool, _ *api
 	}
 	changed = op.Cost > 0 && !s.Off
 	if changed {
-		v.Measure(charged, func() { v.chargeSpent(op.Cost, op.SpentAt) })
+		v.MeasureForTallies(charged, func() { v.chargeSpent(op.Cost, op.SpentAt) })
 	}
 	res.Status = wire.StatusState
 	v.DescribeForCost(res, 1)

@@ -56,7 +56,7 @@ func (p Price) ForMeter(mt *meter.Meter) int64 {
 
 // required is like ForLimit, but a concurrency limit always needs one permit.
 func (p Price) required(s *Set, i int) int64 {
-	if s.Limits[i].CountsPermits() {
+	if s.NeedsPermit && s.Limits[i].CountsPermits() {
 		return 1
 	}
 	return p.ForLimit(s, i)

@@ -82,6 +82,9 @@ type BeforeLedger struct {
 	Private any // belongs to package legacy
 }
 
+// HasTallies reports whether the usage of a set is what its levels are charged, as in format 3.
+func (s *BeforeLedger) HasTallies() bool { return s.Keeps != nil }
+
 // Keep returns for how many finished windows limit i keeps usage in formats 1 to 3.
 func (s *BeforeLedger) Keep(i int) int64 {
 	if i >= len(s.Keeps) {
@@ -174,7 +177,7 @@ func (s *Set) KeyHashAndSlot(key string) (hash uint64, slot uint16) {
 		return hash, s.slot
 	}
 	if tag := api.Tag(key); len(tag) != len(key) {
-		return hash, api.Slot(key)
+		return hash, uint16(api.Hash(tag) % api.Slots)
 	}
 	return hash, uint16(hash % api.Slots)
 }

@@ -140,7 +140,7 @@ func (b *Bucket) chargeCapped(i int, tokens int64) (charged int64) {
 	case b.DrawsOnCredits(i):
 		b.Spend(tokens)
 	case !l.CountsPermits():
-		tokens = min(tokens, l.MaxCharge(b.Levels[i], b.At.Stamp))
+		tokens = min(tokens, l.MaxCharge(&b.Levels[i], b.At.Stamp))
 		l.Charge(&b.Levels[i], b.At, tokens, 0)
 	}
 	return tokens
@@ -152,7 +152,7 @@ func (b *Bucket) maxCharge() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.Set.Limits {
 		if b.Set.enforcesTokens(i) && !b.DrawsOnCredits(i) {
-			least = min(least, b.Set.Limits[i].MaxCharge(b.Levels[i], b.At.Stamp))
+			least = min(least, b.Set.Limits[i].MaxCharge(&b.Levels[i], b.At.Stamp))
 		}
 	}
 	return least

@@ -107,14 +107,17 @@ func (v View) limitWait(i int, cost int64) uint64 {
 		return v.permitWait(l.Burst - reserved)
 	}
 	cost = min(cost+reserved, max(cost, l.Burst))
+	if len(v.leases) == 0 {
+		return l.Wait(&v.Levels[i], v.At, cost, 0)
+	}
 	f := v.forecast(i)
 	for _, lease := range v.leases {
-		if w := l.Wait(f.level, f.at, cost, f.leasedTokens); w < lease.Expires-f.at.Stamp {
+		if w := l.Wait(&f.level, f.at, cost, f.leasedTokens); w < lease.Expires-f.at.Stamp {
 			return f.waitFrom(v.At, w)
 		}
 		f.expire(lease)
 	}
-	return f.waitFrom(v.At, l.Wait(f.level, f.at, cost, 0))
+	return f.waitFrom(v.At, l.Wait(&f.level, f.at, cost, 0))
 }
 
 // cappedWait is like limitWait, but a cost that can never pass counts as the burst.
@@ -133,13 +136,13 @@ func (b *Bucket) UntilFresh(i int) uint64 {
 		return b.creditWait(l.Burst)
 	}
 	if len(b.leases) == 0 { // every take gets here, so skip the forecast
-		return l.UntilFresh(b.Levels[i], b.At)
+		return l.UntilFresh(&b.Levels[i], b.At)
 	}
 	f := b.forecast(i)
 	for _, lease := range b.leases {
 		f.expire(lease)
 	}
-	return f.waitFrom(b.At, l.UntilFresh(f.level, f.at))
+	return f.waitFrom(b.At, l.UntilFresh(&f.level, f.at))
 }
 
 // forecast predicts one level, assuming that nobody takes tokens and all leases run until they

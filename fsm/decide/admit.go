@@ -115,34 +115,26 @@ func (r *request) admitRequestID(s *step) (problem *api.Problem) {
 // earlier step has.
 func (r *request) draftFor(op *bucket.Op) *draft {
 	if r.isGroup {
-		return r.draftInGroup(op)
+		if d := r.drafts.find(r.Store, op.Edition, op.Key); d != nil {
+			return r.recheckBlock(d, op)
+		}
 	}
 	d := r.drafts.spare()
-	r.load(d, op)
+	blockedFor, isOverflow := r.chooseBucket(&d.Bucket, op, (*books.Books).Load)
+	d.blockedFor = blockedFor
+	if isOverflow {
+		r.countOverflow(op)
+	}
+	if r.isGroup {
+		return r.recheckBlock(r.drafts.addToGroup(r.Store, d, op.Edition), op)
+	}
 	r.drafts.add(d)
 	return d
 }
 
-func (r *request) draftInGroup(op *bucket.Op) *draft {
-	d := r.drafts.find(r.Store, op.Edition, op.Key)
-	if d == nil {
-		d = r.drafts.spare()
-		r.load(d, op)
-		d = r.drafts.addToGroup(r.Store, d, op.Edition)
-	}
-	r.recheckBlock(d, op)
-	return d
-}
-
-// load loads the bucket that op must use, and counts it if that is an overflow bucket.
-func (r *request) load(d *draft, op *bucket.Op) {
-	var isOverflow bool
-	d.blockedFor, isOverflow = r.chooseBucket(&d.Bucket, op, (*books.Books).Load)
-	if !isOverflow {
-		return
-	}
-	r.Store.NoteOverflow(op.Set, op.KeyHash, op.Slot)
-	if o := r.Store.Reports().Observer; o != nil {
+func (d *Decider) countOverflow(op *bucket.Op) {
+	d.Store.NoteOverflow(op.Set, op.KeyHash, op.Slot)
+	if o := d.Store.Reports().Observer; o != nil {
 		o.Overflowed(op.Offset)
 	}
 }

@@ -65,12 +65,12 @@ func (r *request) commit(steps []step, drafts []*draft, atOnce bool) {
 		if s := &steps[i]; r.withdrawn {
 			r.withdraw(s)
 		} else {
-			r.pay(s, atOnce)
+			r.pay(s)
 		}
 	}
 	for _, d := range drafts {
-		if d.mustSave {
-			r.save(d)
+		if d.chargedBy != nil {
+			r.save(d, atOnce)
 		} else if !atOnce && r.savesEdit(steps[0].op, d) {
 			r.Books.SaveIfEdited(&d.Bucket)
 		}
@@ -84,31 +84,23 @@ func (r *request) commit(steps []step, drafts []*draft, atOnce bool) {
 }
 
 // pay does what must precede saving the draft of s. It draws on credits, adds a hold or applies a refund.
-func (r *request) pay(s *step, atOnce bool) {
+func (r *request) pay(s *step) {
 	op, d := s.op, s.draft
-	change := bucket.Change{Price: s.Verdict.Price}
 	switch op.Kind {
 	case wire.Take:
-		s.Payment = bucket.Payment{Draws: s.Payment.Draws[:0]}
+		s.Payment.Allowance, s.Payment.Draws = 0, s.Payment.Draws[:0]
 		if s.due > 0 {
 			r.Books.Pay(&d.Bucket, s.Ask.Price, s.due, &s.Payment)
 		}
-		if atOnce {
-			change.Price = bucket.Uniform(d.spent)
-		} else if s.Verdict.Outcome == bucket.Overdrawn {
-			change.Levels = &s.Overdrawn
-		}
 	case wire.Sync:
 		r.Books.RecordSync(op, &d.Bucket, &s.res)
-		change.Levels = &s.moved
 	case wire.Refund:
 		r.refund(s)
-		change.Levels = &s.moved
 	case wire.Reserve, wire.Acquire, wire.Lease:
 		r.grantHold(s)
 	}
 	if s.charges {
-		d.change, d.mustSave = change, true
+		d.chargedBy = s
 	}
 }
 
@@ -116,7 +108,7 @@ func (r *request) pay(s *step, atOnce bool) {
 func (r *request) refund(s *step) {
 	v := s.view()
 	var given bucket.PerLimit
-	v.Measure(&s.moved, func() { s.charges = r.Books.Refund(s.op, v.Bucket, &given) })
+	v.MeasureForTallies(&s.moved, func() { s.charges = r.Books.Refund(s.op, v.Bucket, &given) })
 	s.res.Status = wire.StatusRefunded
 	v.DescribeForCost(&s.res, 1)
 	s.res.Refunded = given[s.res.BindingIndex]
@@ -197,7 +189,7 @@ func anyLacks(steps []step) bool {
 }
 
 // save stores a draft that has been charged.
-func (r *request) save(d *draft) {
+func (r *request) save(d *draft, atOnce bool) {
 	b := &d.Bucket
 	if r.isGroup {
 		r.Store.Relocate(b) // saving the others may have moved it
@@ -207,8 +199,10 @@ func (r *request) save(d *draft) {
 	} else {
 		r.Books.Save(b)
 	}
-	r.Books.Keeper().NoteChange(b, &d.change)
-	d.mustSave = false
+	if b.Set.HasTallies() {
+		r.Books.Keeper().NoteChange(b, d.change(atOnce))
+	}
+	d.chargedBy = nil
 }
 
 func (r *request) savePools() {

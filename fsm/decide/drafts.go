@@ -18,9 +18,7 @@ type draft struct {
 type draftState struct {
 	blockedFor uint64 // see bucket.View
 
-	// change is what commit has yet to save, if mustSave.
-	change   bucket.Change
-	mustSave bool
+	chargedBy *step // the last step that commit has paid for, until it has saved the draft
 
 	spent int64      // the sum of the costs of a group's takes that don't overdraw
 	pool  *poolDraft // only in an atomic batch, if the policy has a pool
@@ -126,6 +124,20 @@ func (d *draft) addSpent(cost int64) {
 	if d.pool != nil {
 		d.pool.CopyFrom(&d.Bucket)
 		d.pool.spent += cost
+	}
+}
+
+// change returns what commit has just saved. atOnce says that it was for all takes of a group.
+func (d *draft) change(atOnce bool) *bucket.Change {
+	switch s := d.chargedBy; {
+	case atOnce:
+		return &bucket.Change{Price: bucket.Uniform(d.spent)}
+	case s.op.Kind == wire.Sync, s.op.Kind == wire.Refund:
+		return &bucket.Change{Levels: &s.moved}
+	case s.Verdict.Outcome == bucket.Overdrawn:
+		return &bucket.Change{Levels: &s.Overdrawn}
+	default:
+		return &bucket.Change{Price: s.Verdict.Price}
 	}
 }
 

@@ -73,9 +73,12 @@ func (r *request) commitOnOverflow(s *step) {
 	}
 }
 
-// recheckBlock sets for how long op's key is blocked under the limits of a draft that a group may share. A lone operation
-// goes by the limits of the key's own bucket, even if it then gets an overflow bucket that has newer ones.
-func (r *request) recheckBlock(d *draft, op *bucket.Op) { d.blockedFor = r.Books.BlockedFor(op, d.Set) }
+// recheckBlock sets for how long op's key is blocked under the limits of a draft that a group may share, and returns d.
+// A lone operation goes by the limits of the key's own bucket, even if it then gets an overflow bucket that has newer ones.
+func (r *request) recheckBlock(d *draft, op *bucket.Op) *draft {
+	d.blockedFor = r.Books.BlockedFor(op, d.Set)
+	return d
+}
 
 // fitsQuota reports whether op's caller has room for some more bytes. A group adds up all that it needs, but a lone hold
 // with a request id needs room only for the larger of the two.

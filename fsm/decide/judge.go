@@ -39,7 +39,8 @@ func (r *request) judge(s *step) (problem *api.Problem) {
 
 func (r *request) judgeTake(s *step) *api.Problem {
 	op, v := s.op, s.view()
-	s.Ask = bucket.Ask{Price: op.Price(), MaxWaitMS: op.MaxWaitMS, Overdraw: op.Overdraw, Rejects: op.Rejects}
+	s.Ask.Begin(op.Price())
+	s.Ask.MaxWaitMS, s.Ask.Overdraw, s.Ask.Rejects = op.MaxWaitMS, op.Overdraw, op.Rejects
 	if r.batch != nil {
 		r.askInBatch(s)
 	}
@@ -125,7 +126,7 @@ func (r *request) judgeHold(s *step) *api.Problem {
 
 func (r *request) judgeNewHold(s *step) *api.Problem {
 	op, v := s.op, s.view()
-	s.Ask = bucket.Ask{Price: op.Price()}
+	s.Ask.Begin(op.Price())
 	if op.Kind == wire.Lease {
 		return v.JudgeLease(op.Hold.Need, op.Cost, &s.Verdict)
 	}

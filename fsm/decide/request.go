@@ -50,7 +50,7 @@ type step struct {
 	progress
 	books.Take // for a hold, too
 	res        bucket.Result
-	moved      bucket.PerLimit // what a refund or a sync has charged each limit
+	moved      bucket.PerLimit // what a refund or a sync has charged each limit; only if it has tallies
 }
 
 // progress is the part of a step that starts as 0. The rest keeps its memory, and is set before it is read.
@@ -96,10 +96,13 @@ func (r *request) run(ops []bucket.Op) {
 func (r *request) begin(ops []bucket.Op) {
 	r.isGroup = r.batch != nil || ops[0].IsBudget()
 	r.quota, r.withdrawn = 0, false
-	r.steps = slices.Grow(r.steps[:0], len(ops))[:len(ops)]
+	if len(r.steps) != len(ops) {
+		r.steps = slices.Grow(r.steps[:0], len(ops))[:len(ops)]
+	}
 	for i := range r.steps {
 		s := &r.steps[i]
-		s.progress = progress{op: &ops[i], index: i}
+		s.progress = progress{}
+		s.op, s.index = &ops[i], i
 		s.res.Reset()
 	}
 }

@@ -54,8 +54,9 @@ func (ahead *lookahead) expand(i int, caller uint64, offset uint32) {
 	if t.Edition == nil {
 		return
 	}
-	op.Op = wire.Op{Kind: wire.Take, Cost: t.Cost, Key: t.Key, WantsReceipt: t.WantsReceipt, Budget: t.Budget}
-	op.Caller, op.Offset, op.SharesReceipt = caller, offset, false
+	*op = bucket.Op{} // a literal with fields would be built on the stack, and then copied
+	op.Kind, op.Cost, op.Key, op.WantsReceipt, op.Budget = wire.Take, t.Cost, t.Key, t.WantsReceipt, t.Budget
+	op.Caller, op.Offset = caller, offset
 	op.Edition, op.Slot, op.KeyHash, op.BucketHash = *t.Edition, t.slot, t.keyHash, ahead.hashes[i]
 }
 

@@ -64,6 +64,10 @@ func (st *Store) Advance(b *bucket.Bucket, to algorithm.Moment) {
 	if b.Set.Upgraded != nil {
 		b.Upgrade(to)
 	}
+	if st.holdSums.leases == 0 {
+		b.Refill(to)
+		return
+	}
 	b.SetLeases(st.Holds.Leases(b.Set.NameOf(b.Key)))
 	b.Advance(to)
 }

@@ -31,10 +31,11 @@ import (
 
 // NeedsOverflowBucket reports whether a loaded bucket is new, and there is no room to store it.
 func (st *Store) NeedsOverflowBucket(b *bucket.Bucket) bool {
-	if b.Place.Found || b.Revived || b.Credits.Wallet != nil {
-		return false
-	}
-	return !st.HasRoom(b.Set, b.Key)
+	return !b.Place.Found && !st.mayAdd(b)
+}
+
+func (st *Store) mayAdd(b *bucket.Bucket) bool {
+	return b.Revived || b.Credits.Wallet != nil || st.HasRoom(b.Set, b.Key)
 }
 
 // NoteOverflow records that a key with this hash and slot uses an overflow bucket of s.
@@ -102,7 +103,7 @@ func (st *Store) MergeOverflow(b *bucket.Bucket) {
 	}
 	for i := range b.Set.Limits {
 		l := &b.Set.Limits[i]
-		if l.Left(old.Levels[i], b.At.Stamp) < l.Left(b.Levels[i], b.At.Stamp) {
+		if l.Left(&old.Levels[i], b.At.Stamp) < l.Left(&b.Levels[i], b.At.Stamp) {
 			b.Levels[i] = old.Levels[i]
 		}
 	}

@@ -43,7 +43,7 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 		}
 		l := &b.Set.Limits[i]
 		level, found := st.parkedLevel(b, i)
-		if found && l.Used(level, b.At.Stamp) > l.Used(b.Levels[i], b.At.Stamp) {
+		if found && l.Used(&level, b.At.Stamp) > l.Used(&b.Levels[i], b.At.Stamp) {
 			b.Levels[i], changed = level, true
 		}
 	}

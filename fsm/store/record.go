@@ -24,15 +24,14 @@ func (st *Store) Unpack(b *bucket.Bucket, rec table.Record) Corruption {
 
 // unpack is like [Store.Unpack]. s is the record's set, or nil if that is unknown.
 func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corruption {
-	words := rec.Words()
-	if s == nil || s.Problem != nil || len(words) < recordWords(s)*wordSize {
+	if s == nil || s.Problem != nil {
 		return badSet
 	}
-	excess := words[recordWords(s)*wordSize:]
-	if len(excess) != 0 && len(excess) != len(s.Limits)*wordSize {
+	words, size := rec.Words(), recordWords(s)*wordSize
+	if len(words) != size && len(words) != size+len(s.Limits)*wordSize {
 		return badSet
 	}
-	stamp := rec.Stamp()
+	stamp, excess := rec.Stamp(), words[size:]
 	b.Begin(bucket.Edition{Set: s, Revision: RevisionIn(s, words)}, stamp)
 	if stamp > now {
 		return futureStamp
@@ -44,7 +43,7 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 		if len(excess) != 0 {
 			level.Excess = int64(binary.LittleEndian.Uint64(excess[i*wordSize:]))
 		}
-		switch l.Check(*level, stamp) {
+		switch l.Check(level, stamp) {
 		case nil:
 		case algorithm.ErrTokensOutOfRange:
 			return badTokens
@@ -55,10 +54,9 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 	return Intact
 }
 
-// pack is the inverse of unpack.
-func pack(b *bucket.Bucket, rec table.Record) {
+// pack is the inverse of unpack. words are those of rec.
+func pack(b *bucket.Bucket, rec table.Record, words []byte) {
 	rec.PutHeader(b.Set.ID, b.At.Stamp)
-	words := rec.Words()
 	for i := range b.Set.Limits {
 		l := &b.Set.Limits[i]
 		size := l.Words() * wordSize

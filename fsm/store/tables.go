@@ -30,19 +30,23 @@ func (st *Store) SetAt(at table.Place) *bucket.Set {
 // PutRecord replaces or adds b's record as it is. Most callers need [Store.Put].
 func (st *Store) PutRecord(shelf Shelf, b *bucket.Bucket) {
 	t, words := &st.tables[shelf], wordsOf(b)
-	st.Sets.Ref(b.Set)
 	if b.Place.Found {
 		rec := t.Edit(b.Place)
-		old := st.Sets.Get(rec.SetID())
-		if recordWords(old) == recordWords(b.Set) && len(rec.Words()) == words*wordSize {
-			st.Sets.Unref(old)
-			pack(b, rec)
+		stored, old := rec.Words(), st.Sets.Get(rec.SetID())
+		if len(stored) == words*wordSize && recordWords(old) == recordWords(b.Set) { // so it counts for the same memory
+			if old != b.Set {
+				st.Sets.Ref(b.Set)
+				st.Sets.Unref(old)
+			}
+			pack(b, rec, stored)
 			return
 		}
 		st.deleteAt(shelf, b.Place)
 		b.Place.Found = false
 	}
-	pack(b, t.Insert(b.Place.Hash, b.Key, words))
+	st.Sets.Ref(b.Set)
+	rec := t.Insert(b.Place.Hash, b.Key, words)
+	pack(b, rec, rec.Words())
 	st.count(shelf, b.Set, b.Key, 1)
 }
 

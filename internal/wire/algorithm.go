@@ -49,6 +49,9 @@ func (a Algorithm) Traits() Traits {
 	return Algorithms[a]
 }
 
+// CountsPermits is like a.Traits().Permits, but copies nothing. Every take asks it.
+func (a Algorithm) CountsPermits() bool { return int(a) < len(Algorithms) && Algorithms[a].Permits }
+
 // AlgorithmNamed returns the algorithm with this name in policies. An unknown name counts as the default.
 func AlgorithmNamed(name string) Algorithm {
 	return Algorithm(max(0, slices.IndexFunc(Algorithms[:], func(t Traits) bool { return t.Name == name })))

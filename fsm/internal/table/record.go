@@ -29,6 +29,9 @@ const WordSize = 8
 // MaxPayload is how many bytes the key and the words of a record may have together.
 const MaxPayload = pageSize - offKey
 
+// Record.Words takes the flag of a dead record for 2,048 words. If those fitted into a page, this wouldn't compile.
+const _ = uint(1<<11*WordSize - pageSize)
+
 // RecordSize returns the size of a record in bytes.
 func RecordSize(keyLen, words int) int { return offKey + keyLen + words*WordSize }
 
@@ -71,8 +74,10 @@ func (r Record) Key() string {
 
 // Words returns the bytes after the key, or nil if their length is corrupt.
 func (r Record) Words() []byte {
-	start, end := offKey+r.keyLen(), r.size()
-	if end > len(r) || r[offDead]&deadFlag != 0 {
+	lengths := int(binary.LittleEndian.Uint32(r.head()[offLengths-1:]) >> 8) // in one read, so that this is inlined
+	start := offKey + lengths%(1<<12)
+	end := start + lengths>>12*WordSize // with the flag of a dead record, that is beyond any page
+	if end > len(r) {
 		return nil
 	}
 	return r[start:end]
