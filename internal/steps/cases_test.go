@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -264,6 +265,33 @@ func TestTheStoreKnowsWhatMemoryHasSpent(t *testing.T) {
 				}
 				want(t, what+": a take beyond the limit", take(1), "denied")
 			}
+		}
+	})
+}
+
+func TestTakesWithAndWithoutAlsoAreChargedOnceHoweverTheyInterleave(t *testing.T) {
+	t.Parallel()
+	const callers, takesEach = 4, 100
+	eachWay(t, waysWithAlso, func(t *testing.T, _ way, _ *cluster, send func(call) answer) {
+		for _, mode := range []string{"soft", "leased"} {
+			budgets := []api.Budget{{Policy: mode, Key: mode}, {Policy: "closed", Key: mode}}
+			var allowed atomic.Int64
+			var running sync.WaitGroup
+			for range callers {
+				running.Go(func() {
+					for i := range takesEach {
+						take := call{route: "take", cost: 2, budgets: budgets[:1]}
+						if i%10 == 9 {
+							take.budgets = budgets
+						}
+						if send(take).verdict == "allowed" {
+							allowed.Add(take.cost)
+						}
+					}
+				})
+			}
+			running.Wait()
+			want(t, mode+": the tokens left", send(call{route: "peek", budgets: budgets}), fmt.Sprint(1000-allowed.Load()))
 		}
 	})
 }
