@@ -8,7 +8,7 @@
 //	        resolveRequests      finds the limits and shard of each request       resolve.go
 //	        decideFromMemory     decides what needs no shard                      memory.go
 //	        markFailureRules     finds what may be decided in an outage           unavailable.go
-//	        split                groups the others into parts                     split.go
+//	        split                groups what needs a shard into parts             split.go
 //	    sendPlan                                                                  send.go
 //	        sendPart             for each part; shards work in parallel
 //	            sendWithBreaker  only if the part has failure rules               unavailable.go
