@@ -44,7 +44,7 @@ func (bk *Books) blockedFor(op *bucket.Op, s *bucket.Set) uint64 {
 	case s.Off, !asksForTokens:
 		return 0
 	case s.Denies:
-		return bucket.DenyRetry
+		return wire.DenyRetry
 	}
 	return bk.findBlock(s, op.Key).Remaining()
 }

@@ -13,10 +13,6 @@ import (
 //   - It never lends the allowance of a later window to a take that waits.
 //   - A key with a wallet always gets a bucket of its own. An overflow bucket has only its allowance.
 
-// DenyRetry is the wait that is reported if only an operator or a top-up can help, in nanoseconds. A shard doesn't know
-// when that will be.
-const DenyRetry = 60_000 * Millisecond
-
 // Wallet is what a bucket needs of a key's grants.
 type Wallet interface {
 	// Balance returns the credits that won't have expired by a time of day.
@@ -85,5 +81,5 @@ func (b *Bucket) creditWait(tokens int64) uint64 {
 	if wait := l.Wait(&level, b.At, tokens, 0); wait != algorithm.Never && wait != 0 {
 		return wait
 	}
-	return DenyRetry
+	return wire.DenyRetry // only a top-up helps, and it may come at any time
 }

@@ -1,8 +1,6 @@
 package steps
 
 import (
-	"time"
-
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -20,9 +18,6 @@ func NewAnswer(d membucket.Decision, op *wire.Op, set *wire.LimitSet) Answer {
 	return Answer{d, set, d.Receipt(op)}
 }
 
-// banRetry is the wait that a shard reports for an override with the action deny.
-const banRetry = wire.Span(time.Minute)
-
 // Describe writes the answer to res as a shard would, for an operation of this kind. It reuses res.Limits.
 func (a *Answer) Describe(res *whole.Result, kind wire.Kind) {
 	set := a.set
@@ -34,7 +29,8 @@ func (a *Answer) Describe(res *whole.Result, kind wire.Kind) {
 	res.Receipt = a.receipt
 	if hasNoBucket && set.HasBlockLimit() && set.IsFromAction() {
 		res.BindingIndex = len(res.Limits) - 1 // see [wire.LimitSet.WithBlock]
-		res.Limits[res.BindingIndex] = wire.LimitValues{RetryAfterUS: banRetry.Micros(), ResetAfterUS: banRetry.Micros()}
+		wait := wire.CeilMicros(wire.DenyRetry)
+		res.Limits[res.BindingIndex] = wire.LimitValues{RetryAfterUS: wait, ResetAfterUS: wait}
 	}
 }
 

@@ -98,6 +98,10 @@ type LimitValues struct {
 	Used         int64  // only with Result.HasUsed
 }
 
+// DenyRetry is the wait that a result reports if no refill would help, as under an override with the action deny. Nobody
+// knows when that will end. It is in nanoseconds, and part of the format.
+const DenyRetry = 60_000_000_000
+
 // CeilMicros converts nanoseconds to the microseconds of a result.
 func CeilMicros(ns uint64) uint64 {
 	us := ns / 1000

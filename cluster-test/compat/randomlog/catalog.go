@@ -82,7 +82,7 @@ func (g *generator) randomPolicy(name string) api.Policy {
 		return doc
 	}
 	doc.Limits = g.randomLimits(limitNames)
-	if g.usesCredits() {
+	if g.uses(credits) {
 		doc.Limits = g.withCredits(doc.Limits)
 	}
 	g.choosePool(&doc)
@@ -143,7 +143,7 @@ func (g *generator) editPolicy() {
 		g.chooseZone(doc)
 	case change <= 4:
 		g.chooseSettings(doc)
-	case change <= 6 && g.usesCredits():
+	case change <= 6 && g.uses(credits):
 		doc.Limits = g.withCredits(doc.Limits)
 	case change <= 9 && doc.Pool != nil:
 		doc.Pool = g.edited(doc.Pool, poolNames)
@@ -220,13 +220,9 @@ func (g *generator) resolve(p *namedPolicy) {
 		p.needsRepair = true
 		return g.odd(s)
 	}
-	format := g.format
-	if g.has(4) {
-		format = 4
-	}
 	e.set = perhapsOdd(policy.Resolve(&p.doc))
 	for _, key := range slices.Sorted(maps.Keys(p.overrides)) {
-		e.overrides[key] = perhapsOdd(policy.ResolveOverride(p.doc, p.overrides[key], format))
+		e.overrides[key] = perhapsOdd(policy.ResolveOverride(p.doc, p.overrides[key], g.format))
 	}
 }
 

@@ -126,5 +126,6 @@ func (g *generator) uses(f *feature) bool {
 	return g.has(f.format) && g.IntN(100) < g.percent[f]
 }
 
-// has reports whether the log may use what a format has added.
-func (g *generator) has(format uint8) bool { return g.format >= format || g.ignoresFormat }
+// has reports whether the log may use what a format has added. Every node keeps that out of an older log, so what a machine
+// would do with it there is no promise.
+func (g *generator) has(format uint8) bool { return g.format >= format }

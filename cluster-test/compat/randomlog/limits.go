@@ -99,10 +99,6 @@ func (g *generator) chooseOptions(l *api.Limit) {
 	}
 }
 
-// usesCredits is like uses, but never ignores the format. What credits would do to the tallies of format 3 is no promise,
-// because every node keeps such limits out of its log.
-func (g *generator) usesCredits() bool { return g.format >= credits.format && g.uses(credits) }
-
 // withCredits gives one of the limits credits, and makes it a fixed window if necessary.
 func (g *generator) withCredits(limits []api.Limit) []api.Limit {
 	limits = slices.Clone(limits)
@@ -165,7 +161,7 @@ var oddities = []func(g *generator, s *wire.LimitSet, l *wire.Limit){
 	func(g *generator, _ *wire.LimitSet, l *wire.Limit) { l.PerNS = pick(g, 0, 1, millisecond, 366*day) },
 	func(_ *generator, _ *wire.LimitSet, l *wire.Limit) { l.Shadow = true },
 	func(g *generator, _ *wire.LimitSet, l *wire.Limit) {
-		l.Credits = g.format >= credits.format && !l.Algorithm.Traits().Permits // a permit is no token
+		l.Credits = g.has(credits.format) && !l.Algorithm.Traits().Permits // a permit is no token
 	},
 	func(_ *generator, _ *wire.LimitSet, l *wire.Limit) { l.Keep = 2 },
 	func(_ *generator, _ *wire.LimitSet, l *wire.Limit) { l.Headroom = 100 },

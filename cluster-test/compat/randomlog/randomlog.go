@@ -2,8 +2,8 @@
 // once, so that later steps can use receipts, holds and backups.
 //
 // A log has few keys and small limits, so that features meet in one bucket. Each log leaves out some features, and
-// uses others often; see Groce et al., "Swarm Testing" (2012). The logs are not meant to be realistic: they also have what
-// no node would send, as long as a machine accepts it.
+// uses others often; see Groce et al., "Swarm Testing" (2012). The logs are not meant to be realistic: they also have
+// limits and operations that a node would refuse as invalid.
 package randomlog
 
 import (
@@ -34,7 +34,7 @@ func Generate(seed uint64) (log *Log) {
 	}()
 
 	formats := pick(g, formatHistories...)
-	g.format, g.ignoresFormat = formats[0], g.oneIn(4)
+	g.format = formats[0]
 	theme := g.chooseFeatures()
 	g.log.Summary = fmt.Sprintf("formats %v, about %s", formats, theme)
 	g.chooseTimes()
@@ -67,9 +67,8 @@ type generator struct {
 	player *script.Player
 	log    *Log
 
-	format        uint8
-	ignoresFormat bool             // it also uses the features of later formats
-	percent       map[*feature]int // how often this log uses each feature
+	format  uint8
+	percent map[*feature]int // how often this log uses each feature
 
 	clock
 	catalog
