@@ -136,6 +136,7 @@ func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	}
 	// A reservation must not give back tokens to a window that began after the backup was saved.
 	sr.backupAge = uint64(max(0, wall-saved))
+	sr.format = uint8(in.Header().Version)
 	sr.store = store.Reader{Store: sr.state.store}
 	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.store.Stamp, Merge: true}
 	return in.Each(sr.readRecord)

@@ -36,7 +36,7 @@
 //     and a key together identify a bucket.
 //  3. A take is charged to all limits of its bucket, or to none. A denied take charges nothing,
 //     unless it sets Overdraw. A peek charges nothing, but may switch its bucket to edited limits. A failed operation
-//     changes nothing, except that it settles its hold if that has expired.
+//     charges nothing. It may settle its hold if that has expired, and note that its key has overflowed.
 //  4. An atomic batch, or a request with several budgets, is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
 //  6. An operation with a request id is applied only once per caller within 5 minutes. A batch in a

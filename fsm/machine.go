@@ -144,7 +144,10 @@ func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
 		return nil, err
 	}
 	for _, e := range entry.sets {
-		for i := 0; i < len(e.Set.Limits) && e.Set.Problem == nil; i++ {
+		if e.Set.Problem != nil {
+			continue
+		}
+		for i := range e.Set.Limits {
 			e.Set.Limits[i].Prepare(st.Now().Wall)
 		}
 	}

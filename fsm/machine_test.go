@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"runtime"
 	"sync"
 	"testing"
+	"weak"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/store"
@@ -139,4 +141,16 @@ func TestAnIndexIsAppliedOnce(t *testing.T) {
 	if _, err := r.m.Apply(1, EncodeTick(0)); err == nil {
 		t.Fatal("index 1 was applied twice")
 	}
+}
+
+func TestApplyKeepsNoBytesOfItsEntry(t *testing.T) {
+	op := wire.Op{Kind: wire.Take, Key: "k", Cost: 1, Costs: wire.NewCosts(map[string]int64{"a": 2})}
+	entry := bytes.Clone(entryOf(1, batchOf(op), testSet("q", 1, 100, second, 100, 100, second, 100)))
+	pointer, r := weak.Make(&entry[0]), newRig(t)
+	must(r.m.Apply(10, entry))
+	runtime.GC()
+	if pointer.Value() != nil {
+		t.Error("the entry can't be freed")
+	}
+	runtime.KeepAlive(r)
 }

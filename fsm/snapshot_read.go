@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -31,9 +32,9 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	if err := h.Check(want); err != nil {
 		return err
 	}
-	sr := snapshotReader{state: m.newState()}
+	sr := snapshotReader{state: m.newState(), format: uint8(h.Version)}
 	st := sr.state.store
-	st.Format, st.Index, st.Stamp = uint8(h.Version), h.Index, h.TimeNS
+	st.Format, st.Index, st.Stamp = sr.format, h.Index, h.TimeNS
 	sr.store = store.Reader{Store: st}
 	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: h.TimeNS}
 	if err := in.Each(sr.readRecord); err != nil {
@@ -52,6 +53,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 // snapshotReader builds a state from the records of a snapshot.
 type snapshotReader struct {
 	state     state
+	format    uint8 // of the file
 	store     store.Reader
 	ledger    ledger.Reader
 	session   *retries.Session // owner of the reply records that follow
@@ -67,7 +69,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recMeta:
 		return readMeta(r, &st.store.Facts)
 	case recLegacySet, recFormat3Set, recSet:
-		return sr.store.ReadSet(payload, uint8(slices.Index(setRecords[:], typ)))
+		return sr.readSet(typ, payload)
 	case recParkedCursor:
 		st.store.Cursors[store.Parked] = uint64(r.Number(0, 1<<table.HashBits-1))
 	case recSession:
@@ -98,6 +100,14 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		}
 	}
 	return r.End()
+}
+
+func (sr *snapshotReader) readSet(typ uint8, encoded []byte) error {
+	format := uint8(slices.Index(setRecords[:], typ))
+	if format > sr.format {
+		return fmt.Errorf("a file in format %d has limits in format %d", sr.format, format)
+	}
+	return sr.store.ReadSet(encoded, format)
 }
 
 // itemReader returns the function that reads one of the many items in a record, or nil if the type has none.

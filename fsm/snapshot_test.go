@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/snapshot"
@@ -99,6 +100,20 @@ func TestLoadSnapshotRejectsAPoolWithoutAName(t *testing.T) {
 	file := craftSnapshot(t, wire.AppendLimitSet(nil, &info), recHolds, craftItems("k", 2)[recHolds])
 	if err := New(testShard, Options{}).LoadSnapshot(file); err == nil {
 		t.Error("LoadSnapshot accepted the snapshot")
+	}
+}
+
+// Package legacy would meet limits that it hasn't decoded.
+func TestLoadSnapshotRejectsLimitsThatAreNewerThanTheFile(t *testing.T) {
+	var file bytes.Buffer
+	w := snapshot.NewWriter(&file, snapshot.Header{Kind: snapshot.KindBuckets, Version: uint16(formats.Usage), Group: testShard})
+	w.Record(recSet, testSet("p", 0, 1, day, 5).Encoded)
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	err := New(testShard, Options{}).LoadSnapshot(&file)
+	if err == nil || !strings.Contains(err.Error(), "has limits in format 4") {
+		t.Errorf("got the error %v", err)
 	}
 }
 

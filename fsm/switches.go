@@ -101,7 +101,10 @@ func (f *switchFinder) all(edits []Edit) iter.Seq[keySwitch] {
 		edited := func(s *bucket.Set) bool { return edits == nil || whole[bucket.PolicyOf(s.Keyspace)] }
 		suspects := f.suspects(edited)
 		for stripe := range table.Stripes {
-			if len(suspects) > 0 && !yieldAll(f.inStripe(stripe, suspects)) || !yieldAll(f.parkedInStripe(stripe, edited)) {
+			if len(suspects) > 0 && !yieldAll(f.inStripe(stripe, suspects)) {
+				return
+			}
+			if !yieldAll(f.parkedInStripe(stripe, edited)) {
 				return
 			}
 		}

@@ -71,7 +71,7 @@ func (bk *Books) Save(b *bucket.Bucket) {
 func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
 	bk.followEdit(b)
 	if b.Credits.Open {
-		bk.payCredits(b, b.At.Wall, nil)
+		bk.payCredits(b, 0, b.At.Wall, nil)
 	}
 	bk.store.Put(b)
 	if b.Set.Warnings != nil {

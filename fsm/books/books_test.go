@@ -18,7 +18,7 @@ import (
 func take(s *shardtest.Shard, e bucket.Edition, cost int64) wire.Receipt {
 	op, b := shardtest.Op(e, wire.Op{Kind: wire.Take, Key: "k", Cost: cost, WantsReceipt: true}), s.Bucket(e, "k")
 	t := shardtest.Charge(b, cost)
-	s.Books.Pay(b, t.Ask.Price, b.Credits.Due, &t.Payment)
+	s.Books.Pay(b, &t.Verdict, &t.Payment)
 	s.Books.Save(b)
 	res := bucket.Result{Result: wire.Result{Status: wire.StatusAllowed}, Edition: e}
 	s.Books.RecordTake(op, t, &res)

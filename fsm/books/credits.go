@@ -76,32 +76,29 @@ func (bk *Books) closeWallet(b *bucket.Bucket, w *ledger.Wallet) {
 	bk.AttachCredits(b)
 }
 
-// payCredits applies b.Credits to the wallet, and appends its draws to dst. What is due was served at a time of day. b must
-// be saved.
-func (bk *Books) payCredits(b *bucket.Bucket, servedAt int64, dst []wire.Draw) []wire.Draw {
+// payCredits applies b.Credits to the wallet, draws on it for tokens that were served at a time of day, and appends the
+// draws to dst. b must be saved.
+func (bk *Books) payCredits(b *bucket.Bucket, due, servedAt int64, dst []wire.Draw) []wire.Draw {
 	c := &b.Credits
-	if c.Due == 0 && c.Debt == 0 && !c.Repaid {
+	if due == 0 && c.Debt == 0 && !c.Repaid {
 		return dst
 	}
 	w := bk.openWallet(b)
-	dst, paid := w.Spend(dst, c.Due, servedAt, b.At.Wall)
+	dst, paid := w.Spend(dst, due, servedAt, b.At.Wall)
 	if paid > 0 {
 		w.AllowanceUsed = b.AllowanceUsed()
 	}
 	bk.ledger.CloseWallet(w)
 	bk.recordFromCredits(b, servedAt, paid)
-	c.Due = 0
 	return dst
 }
 
-// Pay draws on the wallet for the tokens that are due because b was charged p just now. It reuses the memory of paid.
-// b must be saved.
-func (bk *Books) Pay(b *bucket.Bucket, p bucket.Price, due int64, paid *bucket.Payment) {
+// Pay draws on the wallet for a verdict that was applied to b just now. It reuses the memory of paid. b must be saved.
+func (bk *Books) Pay(b *bucket.Bucket, v *bucket.Verdict, paid *bucket.Payment) {
 	bk.followEdit(b)
-	b.Credits.Due = due
-	paid.Allowance, paid.Draws = 0, bk.payCredits(b, b.At.Wall, paid.Draws[:0])
+	paid.Allowance, paid.Draws = 0, bk.payCredits(b, v.Due, b.At.Wall, paid.Draws[:0])
 	if len(paid.Draws) > 0 {
-		paid.Allowance = max(0, p.ForCredits(b.Set)-due)
+		paid.Allowance = max(0, v.Price.ForCredits(b.Set)-v.Due)
 	}
 }
 
@@ -143,7 +140,9 @@ func (bk *Books) ReturnUnused(b *bucket.Bucket, h *bucket.Hold, final bucket.Pri
 }
 
 // PayExtra draws on the wallet for what b was charged beyond the estimate of a reservation. b must be saved.
-func (bk *Books) PayExtra(b *bucket.Bucket, h *bucket.Hold) { bk.payCredits(b, bk.madeAt(h), nil) }
+func (bk *Books) PayExtra(b *bucket.Bucket, h *bucket.Hold, due int64) {
+	bk.payCredits(b, due, bk.madeAt(h), nil)
+}
 
 // madeAt returns the time of day at which a hold was made.
 func (bk *Books) madeAt(h *bucket.Hold) int64 {
@@ -157,7 +156,7 @@ func (bk *Books) madeAt(h *bucket.Hold) int64 {
 // cancelled reservations return.
 func (bk *Books) PrepareReset(b *bucket.Bucket, cancelled []*bucket.Hold) {
 	bk.followEdit(b)
-	bk.payCredits(b, b.At.Wall, nil)
+	bk.payCredits(b, 0, b.At.Wall, nil)
 	for _, h := range cancelled {
 		bk.ReturnUnused(b, h, bucket.Price{})
 	}

@@ -28,9 +28,8 @@ type Credits struct {
 	Balance, Debt int64 // at most one of them is above 0
 	Spent         int64 // credits, in this window
 
-	// The wallet has yet to learn of these.
-	Due       int64 // tokens that the allowance didn't cover
-	Repaid    bool  // the allowance has lowered the debt
+	// How the numbers above differ from the wallet's because time has passed.
+	Repaid    bool // the allowance has lowered the debt
 	RepaidTo  int64
 	RepaidNow int64 // the part that this window has paid
 }
@@ -60,15 +59,23 @@ func (b *Bucket) AllowanceUsed() int64 {
 	return 0
 }
 
-// Spend charges tokens to the allowance, then to the credits, and then as a debt.
-func (b *Bucket) Spend(tokens int64) {
+// beyondAllowance returns what the wallet would have to pay of p.
+func (b *Bucket) beyondAllowance(p Price) int64 {
+	if !b.Credits.Open || b.Set.CreditLimit < 0 { // a later take of an atomic batch may have brought other limits
+		return 0
+	}
+	return max(0, p.ForCredits(b.Set)-max(0, b.Levels[b.Set.CreditLimit].Tokens))
+}
+
+// Spend charges tokens to the allowance, then to the credits, and then as a debt. It returns what the wallet must pay.
+func (b *Bucket) Spend(tokens int64) (due int64) {
 	c := &b.Credits
-	due := tokens - b.SpendAllowance(tokens)
+	due = tokens - b.SpendAllowance(tokens)
 	paid := min(due, c.Balance)
 	c.Balance -= paid
 	c.Spent += paid
 	c.Debt = min(c.Debt+due-paid, api.MaxCost)
-	c.Due += due
+	return due
 }
 
 // creditWait is [View.limitWait] for the limit with credits, if it lacks some of the tokens.

@@ -109,7 +109,7 @@ func (v View) DescribeDenial(res *Result, p Price, maxWaitMS int64) {
 // describeDenialOfAnyCost is like DescribeDenial, but p may exceed a burst, which can happen if the limits are
 // not enforced. No wait would help then, so it reports none.
 func (v View) describeDenialOfAnyCost(res *Result, p Price, maxWaitMS int64) {
-	if p.checkBurst(v.Set, v.Priority) != nil {
+	if p.excess(v.Set, v.Priority).exists() {
 		v.DescribeState(res)
 	} else {
 		v.DescribeDenial(res, p, maxWaitMS)

@@ -1,5 +1,6 @@
 // Package bucket has the rules for one key's limits: what a take costs, whether it passes, what it charges, and how the
-// answer describes the limits. It works on values in memory, and knows nothing of where they are stored, or of the ledger.
+// answer describes the limits. It works on values in memory, and calls neither the store nor the ledger. A bucket and a set
+// only carry what the store needs to find them again.
 //
 // To decide a take, a reservation, a permit or a lease:
 //

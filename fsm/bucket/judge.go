@@ -52,6 +52,7 @@ type Verdict struct {
 	Unpaid  LimitMask // if it has passed: the shadow limits that can't pay
 	Price   Price
 	Wait    uint64 // if it has passed: nanoseconds
+	Due     int64  // if it is charged: what the key's wallet must pay
 
 	exhausted     LimitMask // if it is overdrawn: as of before its charge
 	maxWaitMS     int64     // that the wait after a denial allows for
@@ -73,9 +74,9 @@ func (v View) Judge(ask *Ask, verdict *Verdict) *api.Problem {
 		v.judgeOverdraw(ask, verdict)
 		return nil
 	}
-	if tooCostly := v.checkBursts(ask); tooCostly != nil {
+	if e := v.excess(ask); e.exists() {
 		if !s.Shadow {
-			return tooCostly
+			return s.errExceedsBurst(e)
 		}
 		verdict.Outcome, verdict.maxWaitMS = TooCostly, ask.MaxWaitMS
 		return nil
@@ -94,7 +95,7 @@ func (v View) Judge(ask *Ask, verdict *Verdict) *api.Problem {
 		return nil
 	}
 	verdict.Outcome, verdict.Wait, verdict.Unpaid = Passed, wait, v.unpaid(p)
-	verdict.permitExpires = ask.PermitExpires
+	verdict.Due, verdict.permitExpires = v.beyondAllowance(p), ask.PermitExpires
 	return nil
 }
 
@@ -106,18 +107,19 @@ func (v View) judgeOverdraw(ask *Ask, verdict *Verdict) {
 		return
 	}
 	verdict.Outcome, verdict.exhausted = Overdrawn, v.exhausted(ask.Price)
+	verdict.Due = v.beyondAllowance(ask.Price)
 }
 
-// checkBursts returns a problem if no wait would let ask pass.
-func (v View) checkBursts(ask *Ask) *api.Problem {
+// excess says whether no wait would let ask pass.
+func (v View) excess(ask *Ask) excess {
 	s := v.Set
 	if !ask.InBatch {
-		return ask.Price.checkBurst(s, v.Priority)
+		return ask.Price.excess(s, v.Priority)
 	}
-	if total := ask.EarlierInPool + ask.Price.Cost; s.Pooled && total > s.poolBurst {
-		return s.errExceedsBurst(total, s.poolBurst)
+	if e := excessOf(ask.EarlierInPool+ask.Price.Cost, s.poolBurst); s.Pooled && e.exists() {
+		return e
 	}
-	return Uniform(ask.Earlier+ask.Price.Cost).checkBurst(s, v.Priority)
+	return Uniform(ask.Earlier+ask.Price.Cost).excess(s, v.Priority)
 }
 
 // Allows reports whether every enforced limit can pay p now, and the key isn't blocked.
@@ -132,7 +134,7 @@ func (v View) Allows(p Price) bool {
 }
 
 // Apply charges what a verdict says, and reports whether that has changed the bucket. For an overdraw, it sets overdrawn
-// to what each limit was charged.
+// to what each limit was charged, unless that is nil.
 func (v View) Apply(verdict *Verdict, overdrawn *PerLimit) (changed bool) {
 	switch verdict.Outcome {
 	case Passed:
@@ -142,7 +144,11 @@ func (v View) Apply(verdict *Verdict, overdrawn *PerLimit) (changed bool) {
 		}
 		return true
 	case Overdrawn:
-		v.Measure(overdrawn, func() { v.overdraw(verdict.Price) })
+		if overdrawn == nil {
+			v.overdraw(verdict.Price)
+		} else {
+			v.Measure(overdrawn, func() { v.overdraw(verdict.Price) })
+		}
 		return true
 	}
 	return false
@@ -195,11 +201,10 @@ func (v View) Peek(op *Op, res *Result) *api.Problem {
 		v.DescribePeek(op, res, 1)
 		return nil
 	}
-	tooCostly := op.Price().checkBurst(v.Set, v.Priority)
-	switch {
-	case tooCostly != nil && v.Set.Enforced():
-		return tooCostly
-	case tooCostly != nil: // the take would pass
+	switch e := op.Price().excess(v.Set, v.Priority); {
+	case e.exists() && v.Set.Enforced():
+		return v.Set.errExceedsBurst(e)
+	case e.exists(): // the take would pass
 		v.DescribeState(res)
 	case !v.Allows(Uniform(op.Cost)):
 		v.DescribeDenial(res, Uniform(op.Cost), 0)

@@ -150,8 +150,10 @@ func TestCreditsPayAfterTheAllowanceAndBeforeADebt(t *testing.T) {
 	l.Algorithm, l.Credits = wire.FixedWindow, true
 	v := View{Bucket: newBucket(limits(l))}
 	v.Credits = Credits{Open: true, Balance: 5}
-	decide(v, Ask{Price: Uniform(12)})
-	testutil.Equal(t, "after a take", v.Credits, Credits{Open: true, Balance: 3, Spent: 2, Due: 2})
-	decide(v, Ask{Price: Uniform(10), Overdraw: true})
-	testutil.Equal(t, "after an overdraw", v.Credits, Credits{Open: true, Debt: 7, Spent: 5, Due: 12})
+	verdict, _, _ := decide(v, Ask{Price: Uniform(12)})
+	testutil.Equal(t, "due for a take", verdict.Due, 2)
+	testutil.Equal(t, "after a take", v.Credits, Credits{Open: true, Balance: 3, Spent: 2})
+	verdict, _, _ = decide(v, Ask{Price: Uniform(10), Overdraw: true})
+	testutil.Equal(t, "due for an overdraw", verdict.Due, 10)
+	testutil.Equal(t, "after an overdraw", v.Credits, Credits{Open: true, Debt: 7, Spent: 5})
 }

@@ -51,7 +51,7 @@ func (v View) JudgeLease(need, want int64, verdict *Verdict) *api.Problem {
 	case !s.Denies && s.needsStore():
 		return s.errNotFromMemory()
 	case need > s.minBurst: // even in shadow mode; callers send such a cost as a take
-		return s.errExceedsBurst(need, s.minBurst)
+		return s.errExceedsBurst(excessOf(need, s.minBurst))
 	}
 	problem := v.Judge(&Ask{Price: Uniform(need)}, verdict)
 	if verdict.Outcome == Passed {

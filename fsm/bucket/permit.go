@@ -40,7 +40,10 @@ func (b *Bucket) ClearPermits() {
 func (b *Bucket) countPermit(expires uint64) {
 	for i := range b.Set.Limits {
 		if l, level := &b.Set.Limits[i], &b.Levels[i]; l.CountsPermits() {
-			free := min(level.Tokens, l.Burst-int64(len(b.permits))) // a level from the pool counts no permits
+			free := l.Burst - int64(len(b.permits))
+			if i < b.Set.KeyLimits { // a level from the pool says nothing about the key's permits
+				free = min(free, level.Tokens) // an earlier budget may have counted one
+			}
 			level.Tokens, level.NextPermit = free-1, expires
 		}
 	}

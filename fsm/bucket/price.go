@@ -71,29 +71,36 @@ func (p Price) ID() int64 {
 	return int64(table.Mix(api.Hash(string(p.Named))+uint64(p.Cost)) | 1<<63)
 }
 
-// checkBurst returns a problem if the price would be denied no matter how long the caller waits.
-func (p Price) checkBurst(s *Set, priority bool) *api.Problem {
+// excess says why a price would be denied no matter how long the caller waits. The zero value says that it wouldn't.
+type excess struct {
+	cost, burst int64
+	limit       int // -1 if all limits have the same cost
+}
+
+func (e excess) exists() bool { return e.cost > 0 }
+
+// excessOf compares a cost that all limits have with the smallest of their bursts.
+func excessOf(cost, burst int64) excess {
+	if cost <= burst {
+		return excess{}
+	}
+	return excess{cost, burst, -1}
+}
+
+// excess compares p with the bursts of s, less the headroom.
+func (p Price) excess(s *Set, priority bool) excess {
 	if p.Named == "" && s.headroom == nil {
-		if p.Cost > s.minBurst {
-			return s.errExceedsBurst(p.Cost, s.minBurst)
-		}
-		return nil
+		return excessOf(p.Cost, s.minBurst)
 	}
 	for i := range s.Limits {
 		if s.IsShadow(i) || s.Denies || i == s.CreditLimit {
 			continue
 		}
-		switch cost, burst := p.required(s, i), s.Limits[i].Burst; {
-		case cost > burst:
-			return api.NewProblem(api.CostExceedsBurst,
-				"the cost for %q is %d, but that limit allows at most %d at once", s.Names[i], cost, burst)
-		case cost > burst-s.reserved(i, priority):
-			return api.NewProblem(api.CostExceedsBurst,
-				"the cost for %q is %d, but that limit keeps %d of its %d for requests with priority",
-				s.Names[i], cost, s.headroom[i], burst)
+		if cost, burst := p.required(s, i), s.Limits[i].Burst; cost > burst-s.reserved(i, priority) {
+			return excess{cost, burst, i}
 		}
 	}
-	return nil
+	return excess{}
 }
 
 // CheckNames looks for typos in the costs of a request, which has a set for each budget. An override may have fewer limits

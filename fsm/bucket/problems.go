@@ -28,8 +28,17 @@ func (s *Set) errPermitRequired() *api.Problem {
 	return api.NewProblem(api.PermitRequired, "policy %q limits concurrency, so it needs a permit", s.Policy)
 }
 
-func (s *Set) errExceedsBurst(cost, burst int64) *api.Problem {
-	return api.NewProblem(api.CostExceedsBurst, "the cost is %d, but policy %q has a burst of %d", cost, s.Policy, burst)
+func (s *Set) errExceedsBurst(e excess) *api.Problem {
+	switch {
+	case e.limit < 0:
+		return api.NewProblem(api.CostExceedsBurst, "the cost is %d, but policy %q has a burst of %d", e.cost, s.Policy, e.burst)
+	case e.cost > e.burst:
+		return api.NewProblem(api.CostExceedsBurst,
+			"the cost for %q is %d, but that limit allows at most %d at once", s.Names[e.limit], e.cost, e.burst)
+	}
+	return api.NewProblem(api.CostExceedsBurst,
+		"the cost for %q is %d, but that limit keeps %d of its %d for requests with priority",
+		s.Names[e.limit], e.cost, s.headroom[e.limit], e.burst)
 }
 
 // errNotFromMemory is the problem of a lease or a sync with limits that need the store.

@@ -8,8 +8,9 @@ import (
 
 // Settlement is what the end of a reservation or a lease has done to a bucket.
 type Settlement struct {
-	wire.HoldResult      // without ID and Granted
-	Changed         bool // any level has
+	wire.HoldResult       // without ID and Granted
+	Changed         bool  // any level has; only for a reservation
+	Due             int64 // what the key's wallet must pay
 
 	Change Change
 
@@ -59,6 +60,8 @@ func (b *Bucket) SettleReservation(h *Hold, final Price, credits Returned, into 
 		var refunded, charged int64
 		hasDrawn := h.Paid.Draws != nil && h.Set.IndexOf(name) == h.Set.CreditLimit
 		switch {
+		case cost >= estimate && b.DrawsOnCredits(i):
+			charged, into.Due = cost-estimate, b.Spend(cost-estimate)
 		case cost >= estimate:
 			charged = b.chargeCapped(i, cost-estimate)
 		case hasDrawn:
@@ -88,7 +91,6 @@ func (b *Bucket) SettleReservation(h *Hold, final Price, credits Returned, into 
 // the lease.
 func (b *Bucket) SettleLease(h *Hold, spent int64, into *Settlement) {
 	into.begin(h)
-	into.Changed = true
 	if spent < h.Cost {
 		into.Refunded = h.Cost - spent
 		for i := range b.Set.Limits {
@@ -134,12 +136,9 @@ func (b *Bucket) undoHold(i int, tokens int64, h *Hold) (given int64) {
 }
 
 // chargeCapped charges limit i up to a debt of one burst, and returns how many tokens it charged. A
-// concurrency limit has no tokens, so it accepts any number. So does a limit with credits.
+// concurrency limit has no tokens, so it accepts any number.
 func (b *Bucket) chargeCapped(i int, tokens int64) (charged int64) {
-	switch l := &b.Set.Limits[i]; {
-	case b.DrawsOnCredits(i):
-		b.Spend(tokens)
-	case !l.CountsPermits():
+	if l := &b.Set.Limits[i]; !l.CountsPermits() {
 		tokens = min(tokens, l.MaxCharge(&b.Levels[i], b.At.Stamp))
 		l.Charge(&b.Levels[i], b.At, tokens, 0)
 	}

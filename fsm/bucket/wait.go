@@ -15,7 +15,8 @@ func (v View) canBorrow(p Price, maxWaitMS int64) (wait uint64, ok bool) {
 	if wait > 0 && !v.canLend(p) {
 		return wait, false
 	}
-	trial := *v.Bucket // only a limit knows how large a debt its level can store
+	var trial Bucket // only a limit knows how large a debt its level can store
+	trial.CopyFrom(v.Bucket)
 	after := View{Bucket: &trial, Priority: v.Priority}
 	return wait, after.charge(p, wait) && after.hasHeadroom(p)
 }

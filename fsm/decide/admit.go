@@ -11,6 +11,9 @@ import (
 )
 
 // admit checks an operation, answers it if it repeats a request id, and otherwise gives it the draft of its bucket.
+//
+// It charges nothing. But three things stay even if the operation then fails: the note that a key has overflowed, the end
+// of an expired lease with the same id, and the usage of a sync whose policy is gone.
 func (r *request) admit(s *step) *api.Problem {
 	op := s.op
 	if r.batch != nil && op.Kind != wire.Take {

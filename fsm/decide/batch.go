@@ -102,6 +102,7 @@ func (d *Decider) applyEach(in *Batch) error {
 	d.bucket.Key = "" // so that the entry can be freed
 	clear(ahead.takes[:min(in.N, len(ahead.takes))])
 	clear(ahead.ops[:usedOps])
+	d.request.forgetEntry()
 	return nil
 }
 

@@ -41,7 +41,10 @@ func (r *request) commitOneByOne() {
 		}
 		denied = denied || s.res.Status == wire.StatusDenied
 	}
-	for i := 0; denied && i < len(r.steps); i++ {
+	if !denied {
+		return
+	}
+	for i := range r.steps {
 		r.steps[i].res.Status, r.steps[i].res.Shadowed = wire.StatusDenied, false
 	}
 }
@@ -62,10 +65,10 @@ func (r *request) commit(steps []step, drafts []*draft, atOnce bool) {
 		r.beginAtOnce()
 	}
 	for i := range steps {
-		if s := &steps[i]; r.withdrawn {
-			r.withdraw(s)
+		if r.withdrawn {
+			r.withdraw(&steps[i])
 		} else {
-			r.pay(s)
+			r.pay(&steps[i])
 		}
 	}
 	for _, d := range drafts {
@@ -89,8 +92,8 @@ func (r *request) pay(s *step) {
 	switch op.Kind {
 	case wire.Take:
 		s.Payment.Allowance, s.Payment.Draws = 0, s.Payment.Draws[:0]
-		if s.due > 0 {
-			r.Books.Pay(&d.Bucket, s.Ask.Price, s.due, &s.Payment)
+		if s.Verdict.Due > 0 {
+			r.Books.Pay(&d.Bucket, &s.Verdict, &s.Payment)
 		}
 	case wire.Sync:
 		r.Books.RecordSync(op, &d.Bucket, &s.res)
@@ -141,9 +144,9 @@ func (r *request) addHold(s *step) *bucket.Hold {
 		h.Cost = s.Verdict.Price.Cost // a lease may get less than it wants
 	}
 	r.Books.RecordHold(op, b, h)
-	if s.due > 0 {
+	if s.Verdict.Due > 0 {
 		var paid bucket.Payment
-		r.Books.Pay(b, h.Price(), s.due, &paid)
+		r.Books.Pay(b, &s.Verdict, &paid)
 		if h.Kind == wire.Reserve {
 			h.Paid = paid
 		}
@@ -166,8 +169,7 @@ func (r *request) withdraw(s *step) {
 	switch res := &s.res; {
 	case r.batch != nil:
 		*res = r.batch.ifDenied[s.index]
-		budgets := r.steps[s.index-int(s.op.Budget.Index):][:s.op.Budget.Len()]
-		if s.lacks || !anyLacks(budgets) { // otherwise, that budget must bind
+		if s.lacks || !anyLacks(r.budgetsWith(s)) { // otherwise, that budget must bind
 			res.Limits[res.BindingIndex].RetryAfterUS = r.batch.retryAfterUS
 		}
 	case !s.lacks:
@@ -177,6 +179,12 @@ func (r *request) withdraw(s *step) {
 		beginResult(res, wire.StatusDenied, v.Bucket)
 		v.DescribeState(res)
 	}
+}
+
+// budgetsWith returns the steps of an atomic batch that belong to the same request as s.
+func (r *request) budgetsWith(s *step) []step {
+	first := s.index - int(s.op.Budget.Index)
+	return r.steps[first : first+s.op.Budget.Len()]
 }
 
 func anyLacks(steps []step) bool {
@@ -228,7 +236,7 @@ func (r *request) savesEdit(op *bucket.Op, d *draft) bool {
 func (r *request) post(s *step, atOnce bool) {
 	op, res, b := s.op, &s.res, &s.draft.Bucket
 	switch {
-	case op.Kind == wire.Take && (res.Set.HasReceipts() || op.SharesReceipt):
+	case op.Kind == wire.Take && s.isForBooks():
 		r.Books.RecordTake(op, &s.Take, res)
 	case op.Kind == wire.Peek:
 		r.completePeek(op, b, res)

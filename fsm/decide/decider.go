@@ -8,7 +8,8 @@
 //
 // request.go runs them. A single take, a hold, a request with budgets and an atomic batch differ only in how many verdicts
 // they commit. Peeks, refunds and syncs go the same way, because they need the same bucket. shortcut.go is a faster way for
-// the most common take, and TestTheShortcutChangesNothing holds it to the same answers.
+// the most common take, and TestTheShortcutChangesNothing holds it to the same answers. Nothing is judged twice, except some
+// budgets that share an overflow bucket; see format4.go.
 //
 // These files explain the other rules:
 //

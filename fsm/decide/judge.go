@@ -47,7 +47,11 @@ func (r *request) judgeTake(s *step) *api.Problem {
 	if problem := v.Judge(&s.Ask, &s.Verdict); problem != nil {
 		return problem
 	}
-	s.apply()
+	var overdrawn *bucket.PerLimit
+	if s.isForBooks() || v.Set.HasTallies() {
+		overdrawn = &s.Overdrawn
+	}
+	s.charges = v.Apply(&s.Verdict, overdrawn)
 	v.Describe(&s.res, &s.Verdict)
 	if r.isGroup && !s.Ask.Overdraw {
 		s.addToGroup()
@@ -76,12 +80,6 @@ func (s *step) addToGroup() {
 		s.view().Assume(s.Ask.Price)
 		d.addSpent(s.op.Cost)
 	}
-}
-
-// apply charges the draft of s as its verdict says.
-func (s *step) apply() {
-	s.charges = s.view().Apply(&s.Verdict, &s.Overdrawn)
-	s.due, s.draft.Credits.Due = s.draft.Credits.Due, 0
 }
 
 // maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
@@ -114,7 +112,7 @@ func (r *request) judgeHold(s *step) *api.Problem {
 	case isGranted && op.Kind == wire.Lease && leases >= maxLeases:
 		return api.NewProblem(api.Overloaded, "the bucket has as many leases as it can store")
 	}
-	s.apply()
+	s.charges = v.Apply(&s.Verdict, nil)
 	if !s.charges || op.Kind != wire.Lease { // a bucket can't be described without its leases; see addHold
 		v.Describe(&s.res, &s.Verdict)
 	}

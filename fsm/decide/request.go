@@ -11,7 +11,7 @@ import (
 )
 
 // request decides operations that are applied together or not at all: a single one, the budgets of one request, or the
-// takes of an atomic batch. It judges each on a draft of its bucket, and changes the shard only if none has failed.
+// takes of an atomic batch. It judges each on a draft of its bucket, and charges nothing unless all can be committed.
 //
 //   - If several operations use the same bucket or pool, each sees the charges of the earlier ones.
 //   - If one is denied, all are. The results show the limits' values from before the request. But an overdraw is charged
@@ -65,7 +65,6 @@ type progress struct {
 	lacks       bool             // its own denial keeps the others from being charged
 	startsBlock bool             // its own denial blocks its key
 	exhausted   bucket.LimitMask // the limits that have denied it
-	due         int64            // its part of bucket.Credits.Due
 }
 
 // run decides ops. Afterwards, each step has a problem or a result. It keeps the memory of r for the next call.
@@ -107,6 +106,14 @@ func (r *request) begin(ops []bucket.Op) {
 	}
 }
 
+// forgetEntry drops what the steps have kept of the entry's bytes.
+func (r *request) forgetEntry() {
+	steps := r.steps[:cap(r.steps)]
+	for i := range steps {
+		steps[i].Ask.Price, steps[i].Verdict.Price = bucket.Price{}, bucket.Price{}
+	}
+}
+
 func (r *request) failAll(problem *api.Problem) {
 	for i := range r.steps {
 		r.steps[i].problem = problem
@@ -128,6 +135,9 @@ func (r *request) answer() {
 func (s *step) view() bucket.View {
 	return bucket.View{Bucket: &s.draft.Bucket, Priority: s.op.Priority, BlockedFor: s.draft.blockedFor}
 }
+
+// isForBooks reports whether the take of s is recorded, or gets a receipt.
+func (s *step) isForBooks() bool { return s.res.Set.HasReceipts() || s.op.SharesReceipt }
 
 // uncharged is like view, but without the charges of a group.
 func (s *step) uncharged() bucket.View {

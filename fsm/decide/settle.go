@@ -68,7 +68,7 @@ func (d *Decider) settleLevels(h *bucket.Hold, final bucket.Price) wire.HoldResu
 	credits := d.Books.ReturnUnused(b, h, final)
 	b.SettleReservation(h, final, credits, settlement)
 	if settlement.Changed || mayWarn || h.Paid.Draws != nil {
-		d.Books.PayExtra(b, h)
+		d.Books.PayExtra(b, h, settlement.Due)
 		d.Books.AttachCredits(b) // what the allowance has got back pays a debt first
 		d.Books.Save(b)
 	}
@@ -82,8 +82,8 @@ func (d *Decider) settleAfterReset(h *bucket.Hold, final bucket.Price) {
 	d.Books.ReturnUnused(b, h, final)
 	if b.Credits.Open {
 		estimate := h.Price().ForCredits(b.Set)
-		b.Spend(max(0, final.Instead(b.Set.Names[b.Set.CreditLimit], estimate)-estimate))
-		d.Books.PayExtra(b, h)
+		extra := max(0, final.Instead(b.Set.Names[b.Set.CreditLimit], estimate)-estimate)
+		d.Books.PayExtra(b, h, b.Spend(extra))
 	}
 	d.Books.Save(b)
 }

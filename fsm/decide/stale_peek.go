@@ -2,6 +2,7 @@ package decide
 
 import (
 	"cmp"
+	"sync"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/books"
@@ -26,6 +27,9 @@ func (d *Decider) StalePeek(op wire.Op, limits []byte) []byte {
 	return wire.FinishReply(reply, 0, sets)
 }
 
+// peekBuckets saves each stale peek an allocation of some kilobytes.
+var peekBuckets = sync.Pool{New: func() any { return new(bucket.Bucket) }}
+
 func (d *Decider) stalePeek(op *bucket.Op, limits []byte, res *bucket.Result) *api.Problem {
 	e, err := d.Store.Sets.Decode(limits, d.Store.Format)
 	switch {
@@ -38,7 +42,8 @@ func (d *Decider) stalePeek(op *bucket.Op, limits []byte, res *bucket.Result) *a
 	if problem := cmp.Or(d.checkOp(op), e.Set.Problem); problem != nil {
 		return problem
 	}
-	b := new(bucket.Bucket)
+	b := peekBuckets.Get().(*bucket.Bucket)
+	defer peekBuckets.Put(b)
 	blockedFor, _ := d.chooseBucket(b, op, (*books.Books).View)
 	beginResult(res, wire.StatusState, b)
 	bucket.View{Bucket: b, Priority: op.Priority}.DescribePeek(op, res, 1)

@@ -1,5 +1,5 @@
 // Package store keeps the records of a shard: its buckets, parked levels and holds, and the sets of limits that they
-// share. It decides what has room, and what can be deleted. It knows nothing of operations.
+// share. It decides what has room, and what can be deleted. It doesn't know what an operation asks for.
 //
 // To change a bucket, call [Store.Load], change its levels, and call [Store.Put] before any other record is stored or
 // deleted. Otherwise, call [Store.Relocate] first. At the end of each entry, call [Sets.RemoveUnused].

@@ -72,7 +72,7 @@ const (
 	DenialWarnings Rule = 4
 	// ExemptRefunds: a refund without a receipt does nothing while takes charge nothing.
 	ExemptRefunds Rule = 4
-	// KeysInBurstErrors: if a cost in an atomic batch exceeds a burst, the error names its key.
+	// KeysInBurstErrors: if a cost in an atomic batch, or for a budget, exceeds a burst, the error names its key.
 	KeysInBurstErrors Rule = 4
 	// Splits: shards fork, replicas move, and a slot can be set apart. A shard knows whose keys have overflowed.
 	Splits Rule = 4

@@ -159,7 +159,7 @@ var oddities = []func(g *generator, s *wire.LimitSet, l *wire.Limit){
 	func(_ *generator, _ *wire.LimitSet, l *wire.Limit) { l.Rate, l.Burst = 0, 0 },
 	func(_ *generator, _ *wire.LimitSet, l *wire.Limit) { l.Algorithm = 9 },
 	func(g *generator, _ *wire.LimitSet, l *wire.Limit) { l.PerNS = pick(g, 0, 1, millisecond, 366*day) },
-	func(_ *generator, _ *wire.LimitSet, l *wire.Limit) { l.Shadow = true },
+	func(_ *generator, _ *wire.LimitSet, l *wire.Limit) { l.Shadow = !l.Algorithm.Traits().Permits },
 	func(g *generator, _ *wire.LimitSet, l *wire.Limit) {
 		l.Credits = g.has(credits.format) && !l.Algorithm.Traits().Permits // a permit is no token
 	},
