@@ -21,6 +21,8 @@ type recentActions struct {
 
 type policyKey struct{ policy, key string }
 
+func isExemption(action *wire.LimitSet) bool { return action.Enforcement == wire.EnforceOff }
+
 // learn notes the set in the store's answer to an operation.
 func (a *recentActions) learn(policy string, op *wire.Op, set *wire.LimitSet) {
 	isAction := set.IsFromAction()
@@ -56,4 +58,17 @@ func (a *recentActions) get(policy, key string) *wire.LimitSet {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.byKey[policyKey{policy, key}]
+}
+
+// exemptions returns the latest revision at which each policy had an exempt key.
+func (a *recentActions) exemptions() map[string]uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	revisions := map[string]uint64{}
+	for id, set := range a.byKey {
+		if isExemption(set) {
+			revisions[id.policy] = max(revisions[id.policy], set.Revision)
+		}
+	}
+	return revisions
 }

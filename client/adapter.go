@@ -31,6 +31,17 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 			Window: r.Window, Wait: r.Wait, Err: r.Err, Receipt: receipt,
 			Credits: r.HasCredits && r.LimitName != api.BlockLimit && r.LimitName != api.DenyLimit,
 		}
+		if r.Source == api.SourceOpen {
+			s.describeAsFull(&answers[i], requests[i].Policy)
+		}
 	}
 	return answers
+}
+
+// describeAsFull describes a policy's first limit as a node does under on_unavailable: open.
+func (s adapterStore) describeAsFull(res *adapter.Result, policy string) {
+	if set := s.c.dir.Policies.Get(policy); set != nil && len(set.Limits) > 0 {
+		l := &set.Limits[0]
+		res.Limit, res.Remaining, res.Window = l.Burst, l.Burst, l.Window()
+	}
 }

@@ -161,5 +161,8 @@ func (c *Client) learn(policy string, op *wire.Op, res *whole.Result) {
 	c.memory.After(policy, op, res.Set, &res.Result)
 	if res.Set != nil {
 		c.actions.learn(policy, op, res.Set)
+		if isExemption(res.Set) {
+			c.watchUnenforced()
+		}
 	}
 }

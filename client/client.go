@@ -26,7 +26,7 @@ type Client struct {
 	actions   recentActions
 	closed    atomic.Bool // Close has begun, so no more calls may start
 
-	watchingOff atomic.Bool // see [Client.watchOffPolicies]
+	watching atomic.Bool // see [Client.watchUnenforced]
 
 	callPool sync.Pool // of *storeCall; without it, a take needs 1.4 to 1.9 times the processor time
 }
@@ -74,7 +74,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
-	c.dir.Policies.OnOff = c.watchOffPolicies
+	c.dir.Policies.OnOff = c.watchUnenforced
 	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
 	if c.maxInFlight != nil {
 		c.senders.MaxInFlight = *c.maxInFlight

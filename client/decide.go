@@ -90,7 +90,7 @@ func (c *Client) takeAtomically(ctx context.Context, call *storeCall) ([]BatchRe
 		return nil, err
 	}
 	call.begin()
-	call.Atomic, call.onlyStore = true, true
+	call.Atomic, call.onlyStore = true, !c.areUnenforced(call.Items)
 	call.finish(ctx, call.decideFromMemory())
 	if err := call.results[0].Err; !c.dir.Connected() || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
 		return nil, err

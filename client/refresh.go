@@ -64,24 +64,35 @@ func (c *Client) addSuspects(names []string, item *batcher.Item) []string {
 	return names
 }
 
-// refreshOffEvery bounds how long the client believes that a policy is off once it is enforced again.
-const refreshOffEvery = 5 * time.Second
+// refreshEvery bounds how long the client believes that a policy is off, or a key exempt, once that has ended.
+const refreshEvery = 5 * time.Second
 
-// watchOffPolicies refreshes the policies that are off, until there are none. Their takes pass in an outage, even with
-// on_unavailable: closed. It doesn't block.
-func (c *Client) watchOffPolicies() {
-	if c.watchingOff.Load() || c.watchingOff.Swap(true) {
+// watchUnenforced refreshes the policies that are off or have exempt keys, until there are none. Their takes pass in an
+// outage, even with on_unavailable: closed. It doesn't block.
+func (c *Client) watchUnenforced() {
+	if c.watching.Load() || c.watching.Swap(true) {
 		return
 	}
 	c.tasks.Go(func() {
 		ctx := c.tasks.Context()
-		for backoff.Sleep(ctx, refreshOffEvery) == nil {
-			c.watchingOff.Store(false) // first, so that a policy that is switched off now gets a new watcher
-			names := c.dir.Policies.Off()
-			if len(names) == 0 || c.watchingOff.Swap(true) {
+		for backoff.Sleep(ctx, refreshEvery) == nil {
+			c.watching.Store(false) // first, so that a policy that is switched off now gets a new watcher
+			names := c.unenforcedPolicies()
+			if len(names) == 0 || c.watching.Swap(true) {
 				return
 			}
 			c.refreshPolicies(ctx, names)
 		}
 	})
+}
+
+// unenforcedPolicies leaves out a policy that has changed since its keys were exempt; see [mayHaveLostExemption].
+func (c *Client) unenforcedPolicies() []string {
+	names := c.dir.Policies.Off()
+	for name, revision := range c.actions.exemptions() {
+		if set := c.dir.Policies.Get(name); set != nil && set.Revision <= revision && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
 }

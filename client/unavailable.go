@@ -55,14 +55,21 @@ func (c *Client) known(item *batcher.Item, unknown Rule, buffer *budgetBuffer) [
 			continue
 		}
 		b.Set, b.Action = c.dir.Policies.Get(b.Policy), c.actions.get(b.Policy, b.Key)
-		if b.Set == nil {
-			b.Action = nil // the policy has been deleted
+		if b.Set == nil || mayHaveLostExemption(b) { // without a set, the policy has been deleted
+			b.Action = nil
 		}
 		if b.Set == nil && unknown == Open {
 			b.Set = assumedOpen
 		}
 	}
 	return budgets
+}
+
+// mayHaveLostExemption reports whether a key's policy has changed since the key was last exempt, and has no failure rule.
+// Such a policy must not let a key pass that may be banned by now.
+func mayHaveLostExemption(b *steps.Budget) bool {
+	isClosed := b.Set.OnUnavailable == wire.FailClosed
+	return isClosed && b.Action != nil && isExemption(b.Action) && b.Action.Revision < b.Set.Revision
 }
 
 // stillWantsDecision reports whether a call ended without a decision while its caller still wants one.
@@ -77,8 +84,18 @@ func (c *Client) hasFailureRule(item *batcher.Item) bool {
 		return false
 	}
 	var buffer budgetBuffer
-	budgets := c.known(item, c.defaultRule, &buffer)
-	return steps.Unenforced(item.Kind, budgets) || steps.HasFailureRule(budgets, membucket.CanDecide(&item.Op))
+	return steps.HasFailureRule(c.known(item, c.defaultRule, &buffer), membucket.CanDecide(&item.Op))
+}
+
+// areUnenforced reports whether all budgets of some items were last known to be off or exempt.
+func (c *Client) areUnenforced(items []batcher.Item) bool {
+	var buffer budgetBuffer
+	for i := range items {
+		if !steps.Unenforced(items[i].Kind, c.known(&items[i], Closed, &buffer)) {
+			return false
+		}
+	}
+	return true
 }
 
 // decideInOutage replaces the error of an item if that is an outage, and a rule decides the item. The call began at

@@ -47,15 +47,20 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 	}
 }
 
-// awaitMemory finishes the step before the shards. If a wait fails, the shard gets a try.
+// awaitMemory finishes the step before the shards. If a wait fails, the shard gets a try. But a request that would wait
+// for its shard throughout an outage must not overtake the takes of a soft bucket when that ends.
 func (l *Limiter) awaitMemory(ctx context.Context, pl *plan, waits []steps.Wait) {
 	start := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, shardTimeoutWithin(ctx))
+	short, cancel := context.WithTimeout(ctx, shardTimeoutWithin(ctx))
 	defer cancel()
+	var buffer budgetBuffer
 	for i, ops := range whole.Split(pl.batch) {
 		r := &pl.requests[i]
 		for ; len(waits) > 0 && waits[0].Request == i; waits = waits[1:] {
-			if d, _ := l.senders.ForShard(r.shard).Await(ctx, start, waits[0].Decision); d.Decided() {
+			d := waits[0].Decision
+			if d.AwaitsSoftTakes() && !steps.HasFailureRule(pl.rulesOf(r, &buffer), membucket.CanDecide(&ops[0])) {
+				_, _ = d.Await(ctx) // if ctx ends, the request isn't sent
+			} else if d, _ = l.senders.ForShard(r.shard).Await(short, start, d); d.Decided() {
 				pl.setAnswer(r, &ops[0], d)
 			}
 		}

@@ -134,7 +134,8 @@ func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*p
 		l.decideFromMemory(ctx, pl)
 	}
 	onlyTakes := pl.oneKind && pl.requests[0].kind == wire.Take
-	if pl.usesMemory && !b.Atomic && (onlyTakes || opts.origin == fromAdapter) {
+	mayHaveRules := pl.usesMemory || opts.origin == fromAdapter && pl.anyIsOff() // Envoy peeks at those, too
+	if mayHaveRules && !b.Atomic && (onlyTakes || opts.origin == fromAdapter) {
 		pl.markFailureRules()
 	}
 	pl.route(l.catalog)
@@ -159,8 +160,7 @@ func (pl *plan) checkAtomic() error {
 // allowUnenforced lets takes pass if their budgets are off or exempt. If the batch must stay whole, either all
 // of it passes or all of it goes to its shard.
 func (pl *plan) allowUnenforced() {
-	isOff := func(b plannedBudget) bool { return b.set != nil && b.set.Enforcement == wire.EnforceOff }
-	if !slices.ContainsFunc(pl.budgets, isOff) { // the usual case
+	if !pl.anyIsOff() { // the usual case
 		return
 	}
 	var buffer budgetBuffer
@@ -175,6 +175,13 @@ func (pl *plan) allowUnenforced() {
 			pl.requests[i].unenforced = false
 		}
 	}
+}
+
+// anyIsOff reports whether any budget is off or exempt.
+func (pl *plan) anyIsOff() bool {
+	return slices.ContainsFunc(pl.budgets, func(b plannedBudget) bool {
+		return b.set != nil && b.set.Enforcement == wire.EnforceOff
+	})
 }
 
 // leaseHotKeys switches the budgets with hot keys to leased mode.

@@ -34,8 +34,8 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte,
 	}
 	if pl.usesMemory {
 		l.learnReplies(pl)
-		l.applyFailureRules(pl)
 	}
+	l.applyFailureRules(pl)
 	// A single part can answer for the batch, unless its error would hide takes that were charged from memory.
 	if len(pl.parts) == 1 && len(pl.answers) == 0 {
 		part := pl.parts[0]

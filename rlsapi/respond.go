@@ -23,7 +23,8 @@ func (s *service) respond(
 		status := d.status()
 		resp.Statuses = append(resp.Statuses, status)
 		denies := d.isOver() && !d.quota
-		if d.binding != nil && (shown == nil || denies || status.LimitRemaining < shown.LimitRemaining) {
+		isKnown := d.binding != nil && (d.binding.limit != nil || d.binding.Limit > 0 || denies) // see client.WithUnavailable
+		if isKnown && (shown == nil || denies || status.LimitRemaining < shown.LimitRemaining) {
 			shown = status
 		}
 	}

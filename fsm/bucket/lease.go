@@ -53,6 +53,7 @@ func (v View) JudgeLease(need, want int64, verdict *Verdict) *api.Problem {
 	case need > s.minBurst: // even in shadow mode; callers send such a cost as a take
 		return s.errExceedsBurst(excessOf(need, s.minBurst))
 	}
+	v.Priority = true // only an overflow bucket with the limits of a denied key gets here with headroom
 	problem := v.Judge(&Ask{Price: Uniform(need)}, verdict)
 	if verdict.Outcome == Passed {
 		share := v.available() / int64(len(v.leases)+2)

@@ -287,7 +287,7 @@ func (b *bucket) newAllowance(now instant, cost int64) (d Decision) {
 		a.receipts, a.until = b.receiptsAt(at), min(a.until, now.add(time.Duration(b.step-at%b.step)))
 	}
 	l, v := &b.state.Set.Limits[a.binding], &b.levels[a.binding]
-	a.otherTokens = v.tokens - a.granted
+	a.otherTokens.Store(v.tokens - a.granted)
 	a.perToken = timePerToken(l)
 	switch {
 	case !isWindow(l):
@@ -373,6 +373,29 @@ func (b *bucket) refund(now instant, tokens int64, c *wire.Charge) Decision {
 	d := b.describe(now, 1)
 	d.Verdict, d.Refunded = Allowed, given[d.Binding]
 	return d
+}
+
+// keepsHalf reports whether each level would still have half its burst after a take.
+func (b *bucket) keepsHalf(now instant, cost int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	for i, v := range b.levels {
+		if v.tokens-cost < b.state.Set.Limits[i].Burst/2 {
+			return false
+		}
+	}
+	return true
+}
+
+// lower charges tokens that no sync must report.
+func (b *bucket) lower(now instant, tokens int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	for i := range b.levels {
+		b.levels[i].charge(&b.state.Set.Limits[i], now, tokens)
+	}
 }
 
 // maxFlush bounds the operations of a sync after a long outage.

@@ -46,6 +46,12 @@ type Decision struct {
 // Decided reports whether the operation was allowed or denied.
 func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == Denied }
 
+// AwaitsSoftTakes reports whether the operation waits until the store knows of takes from a soft bucket. If it went ahead
+// without them, the store could allow more than the limit.
+func (d *Decision) AwaitsSoftTakes() bool {
+	return d.Verdict == Pending && d.cost == 0 && d.request.entry.mode == wire.ModeSoft
+}
+
 // CanDecide reports whether a lease or a soft bucket can decide op. They handle takes, peeks and refunds, but not
 // Costs or several budgets, nor request ids unless a take's is disposable. They leave invalid operations to the store, too.
 func CanDecide(op *wire.Op) bool {
@@ -149,7 +155,7 @@ func (d Decision) Poll() Decision {
 		return d
 	}
 	switch e := r.entry; {
-	case r.failed():
+	case r.failed() && !d.AwaitsSoftTakes():
 		return Decision{Verdict: Undecided}
 	case cost > 0:
 		d = e.take(e.table.now(), cost, d.storeDenies)

@@ -32,8 +32,8 @@
 //   - Nothing is spent from a lease from before a restore once an answer about any key with meters has shown that restore.
 //     If the restore has erased a lease of such a key, its spent tokens are charged like those of a soft bucket.
 //   - A refund either undoes takes that the store has not heard of, or reaches the store after all of them.
-//   - A take, reservation or permit that the store decides arrives after all takes from this process's soft bucket. It
-//     also arrives after the return of the lease, unless the store was last seen to have half the burst to spare.
+//   - A take, reservation or permit that the store decides arrives after all takes from this process's soft bucket, and
+//     after the return of its lease. The exception is a key that was last seen to have half the burst to spare.
 //   - A lease that nobody uses for half its life is returned within the next quarter.
 //   - If I processes share a soft bucket with burst B and rate r, and sync every S (including
 //     the time that a sync takes), they exceed the limit by at most (I-1)*(B+2rS) tokens over

@@ -51,7 +51,9 @@ type spender interface {
 
 	// These are called with entry.mu held.
 	refund(now instant, tokens int64, c *wire.Charge) Decision // Undecided if the store must refund them
-	letPass(cost int64) bool                                   // the store can charge cost without knowing more
+	hasPlenty(now instant, cost int64) bool                    // the store can allow cost without knowing more
+	expect(now instant, cost int64)                            // the store is about to charge cost
+	makeWay(now instant) Decision                              // begins to hand the key over, because tokens are short
 	learn(now instant, set *wire.LimitSet, res *wire.Result)   // from the store's answer to another operation
 	maintain(now instant) (next instant)
 	handleResult(now instant, r *Request)
@@ -104,19 +106,35 @@ func (e *entry) refund(now instant, op *wire.Op) Decision {
 // leaveToStore hands the key over if the store's answer to op could depend on this entry. Otherwise, the store would
 // allow tokens that a soft bucket has spent, deny tokens that wait in a lease, or cut a refund short.
 //
-// A peek changes nothing, so it doesn't end the entry either. Envoy may peek before each take.
+// A single peek changes nothing, so it doesn't end the entry either. Envoy may peek before each take. One with several
+// budgets predicts its take.
 func (e *entry) leaveToStore(now instant, op *wire.Op) Decision {
 	charges := op.Kind == wire.Take || op.Kind == wire.Reserve || op.Kind == wire.Acquire
-	if !charges && op.Kind != wire.Refund && !op.Kind.Overwrites() {
+	asksForTokens := charges || op.Kind == wire.Peek && op.HasAlso()
+	if !asksForTokens && op.Kind != wire.Refund && !op.Kind.Overwrites() {
 		return Decision{Verdict: Undecided}
 	}
 	e.mu.Lock()
 	defer e.unlockAndSend()
-	hasOneCost := charges && op.Costs == ""
-	if hasOneCost && !e.retired && e.spender.letPass(op.Cost) {
-		return Decision{Verdict: Undecided}
+	cost := highestCost(op)
+	switch {
+	case !asksForTokens || e.retired:
+		return e.retire(now)
+	case !e.spender.hasPlenty(now, cost):
+		return e.spender.makeWay(now)
+	case charges:
+		e.spender.expect(now, cost)
 	}
-	return e.retire(now)
+	return Decision{Verdict: Undecided}
+}
+
+// highestCost returns the most that op needs of any limit.
+func highestCost(op *wire.Op) int64 {
+	cost := max(1, op.Cost)
+	for _, n := range op.Costs.All() {
+		cost = max(cost, n)
+	}
+	return cost
 }
 
 // handOver is like retire, but locks e.mu.

@@ -32,18 +32,18 @@ func (f *fastPath) take(now instant, cost int64, d *Decision) bool {
 // has already charged, or from a bucket, which later subtracts what was spent. Concurrent takes share only an atomic
 // counter, not a lock.
 type allowance struct {
-	tokens  atomic.Int64 // tokens left, or allowanceClosed
-	renewed atomic.Bool  // the next lease was requested, because this one runs low
+	tokens      atomic.Int64 // tokens left, or allowanceClosed
+	otherTokens atomic.Int64 // tokens of the bucket that are not in the allowance
+	renewed     atomic.Bool  // the next lease was requested, because this one runs low
 
 	// These never change.
-	source      wire.Source
-	until       instant // when the allowance expires
-	granted     int64   // tokens at the start
-	renewBelow  int64   // with fewer tokens left, the next lease is requested
-	otherTokens int64   // tokens of the bucket that are not in the allowance
-	binding     int     // index in state.Set.Limits of the binding limit
-	state       *BucketState
-	receipts    *receipts // nil if the key has no meters
+	source     wire.Source
+	until      instant // when the allowance expires
+	granted    int64   // tokens at the start
+	renewBelow int64   // with fewer tokens left, the next lease is requested
+	binding    int     // index in state.Set.Limits of the binding limit
+	state      *BucketState
+	receipts   *receipts // nil if the key has no meters
 
 	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds
 	// perToken. For a lease, perToken is 0: the store has already charged all its
@@ -95,7 +95,7 @@ func (a *allowance) allow(now instant, left int64, d *Decision) {
 	d.Binding = a.binding
 	d.LastState = a.state
 	d.receipts = a.receipts
-	d.Remaining = left + a.otherTokens
+	d.Remaining = left + a.otherTokens.Load()
 	d.ResetAfter = a.resetAt.left(now).Plus(a.perToken.Times(uint64(a.granted - left)))
 }
 

@@ -45,7 +45,7 @@ type leased struct {
 	askedAt instant     // when the last lease was requested
 	spare   *spareLease // if set, there is an allowance, and no denial in the fast path
 
-	// The tokens that the store has beside the leases: those of its last answer, less what letPass has let through since.
+	// The tokens that the store has beside the leases: those of its last answer, less what it is expected to have charged since.
 	storeHas int64
 
 	demand       demand
@@ -161,26 +161,38 @@ func (l *leased) refund(now instant, tokens int64, c *wire.Charge) (d Decision) 
 	return d
 }
 
-// letPass reports whether the store has so many tokens for a take that it won't miss those in the lease. Returning the
+// hasPlenty reports whether the store has so many tokens for a take that it won't miss those in the lease. Returning the
 // lease for each such take would leave a busy key to the store. Half the burst must remain, because other processes may
 // have taken tokens since the store's last answer. l.mu is held.
-func (l *leased) letPass(cost int64) bool {
+func (l *leased) hasPlenty(_ instant, cost int64) bool {
 	plenty := l.storeHas - l.state.minBurst/2
 	if l.pending != nil {
 		plenty -= l.pending.leaseOp().Cost
 	}
-	if cost <= 0 || cost > plenty {
-		return false
-	}
-	l.storeHas -= cost
-	return true
+	return cost <= plenty
 }
 
-// learn notices that others have taken tokens. It never raises storeHas, because further takes may be on their way. l.mu
+func (l *leased) expect(_ instant, cost int64) { l.storeHas -= cost }
+
+// makeWay first finds out whether the store answers, because a lease that has ended is of no use in an outage. The
+// decision then hands the key over. l.mu is held.
+func (l *leased) makeWay(now instant) Decision {
+	if l.fast.allowance.Load() == nil {
+		return l.retire(now)
+	}
+	r := l.newRequest(now)
+	r.Ops = append(r.Ops, wire.Op{Kind: wire.Peek, Key: l.key})
+	return Decision{Verdict: Pending, request: r}
+}
+
+// learn notices that others have taken tokens. It never raises a number, because further takes may be on their way. l.mu
 // is held.
 func (l *leased) learn(_ instant, _ *wire.LimitSet, res *wire.Result) {
 	for _, v := range res.Limits {
 		l.storeHas = min(l.storeHas, v.Remaining)
+	}
+	if a := l.fast.allowance.Load(); a != nil && a.binding < len(res.Limits) {
+		a.otherTokens.Store(min(a.otherTokens.Load(), res.Limits[a.binding].Remaining))
 	}
 }
 
@@ -321,7 +333,7 @@ func (l *leased) handleResult(now instant, r *Request) {
 		}
 	}
 	l.unreported = append(l.unreported, r.unknown...)
-	if len(r.Ops) == len(r.reports) { // no lease was requested
+	if r.leaseOp().Kind != wire.Lease {
 		if r.unknown != nil {
 			l.reportEnded(now)
 		}
@@ -402,10 +414,11 @@ func (l *leased) startLease(now instant, s *spareLease) {
 	v := r.state.Values[r.state.Binding]
 	a := &allowance{
 		source: wire.FromLease, until: min(spendUntil(r.createdAt, s.ttl), windowEndOf(r)), receipts: r.receipts,
-		granted: r.granted, renewBelow: max(r.granted/4, l.reserve(now)), otherTokens: v.Remaining,
+		granted: r.granted, renewBelow: max(r.granted/4, l.reserve(now)),
 		state: r.state, binding: r.state.Binding, resetAt: countdown{s.arrived, wire.SpanOfMicros(v.ResetAfterUS)},
 	}
 	a.tokens.Store(r.granted)
+	a.otherTokens.Store(v.Remaining)
 	edited := s.ttl != l.ttl
 	l.id, l.requestedAt, l.ttl, l.windowEnd = r.lease().ID, r.createdAt, s.ttl, windowEndOf(r)
 	if l.table.trip.ifFar() != 0 {

@@ -79,6 +79,14 @@ func (t *Table) remember(policy, key string, state *BucketState) {
 	}
 }
 
+// keepLevel gives a key a local bucket with the level of its soft bucket, if there is room.
+func (t *Table) keepLevel(now instant, id entryID, state *BucketState) {
+	if l := t.addLocal(now, id.policy, id.key, state, true); l != nil {
+		l.usedAt.Store(int64(now))
+		l.update(now, now, state)
+	}
+}
+
 // decideBy decides a take or a peek by the rule "local" of set. The key's last state may be from a revision with other
 // limits or another rule, so the bucket first switches to set. Then its answer names the revision that has decided.
 //

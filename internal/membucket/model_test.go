@@ -78,7 +78,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 	s.index++
 	s.advance(now)
 	res := &wire.Result{Commit: api.Commit{Index: s.index}}
-	cost, have := op.Cost, s.limit.Left(s.level, s.at.Stamp)
+	cost, have := op.Cost, s.limit.Left(&s.level, s.at.Stamp)
 	switch op.Kind {
 	case wire.Take:
 		res.Status = wire.StatusDenied
@@ -132,14 +132,14 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 
 // values describes the level to a caller that wants cost tokens next.
 func (s *modelStore) values(cost int64) wire.LimitValues {
-	retry := s.limit.Wait(s.level, s.at, cost, s.outstanding)
+	retry := s.limit.Wait(&s.level, s.at, cost, s.outstanding)
 	if retry == algorithm.Never {
 		retry = second / 1000 // leases have to end first
 	}
 	return wire.LimitValues{
-		Remaining:    max(0, s.limit.Left(s.level, s.at.Stamp)),
+		Remaining:    max(0, s.limit.Left(&s.level, s.at.Stamp)),
 		RetryAfterUS: wire.CeilMicros(retry),
-		ResetAfterUS: wire.CeilMicros(s.limit.UntilFresh(s.level, s.at)),
+		ResetAfterUS: wire.CeilMicros(s.limit.UntilFresh(&s.level, s.at)),
 	}
 }
 

@@ -20,7 +20,7 @@ func (d *Decision) Describe(res *wire.Result, kind wire.Kind, policy *wire.Limit
 		for _, l := range policy.Limits {
 			res.Limits = append(res.Limits, wire.LimitValues{Remaining: l.Burst})
 		}
-		if policy.Enforcement == wire.EnforceOff { // its own source shows whether the key is exempt
+		if policy.Enforcement == wire.EnforceOff && (kind != wire.Peek || policy.IsFromAction()) { // see SourceName
 			return policy.ForReply()
 		}
 		return d.withSource(policy)

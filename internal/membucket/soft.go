@@ -17,9 +17,11 @@ const minSyncInterval = 10 * time.Millisecond
 // The first takes wait for a sync, because earlier takes of this process may still be on their way to the store. After
 // a sync interval without takes, the entry retires, because its level is out of date.
 type soft struct {
-	*entry         // its mu guards ready
+	*entry         // its mu guards ready and duringSync
 	bucket *bucket // never changes
 	ready  bool    // the store has answered a sync, or is unavailable
+
+	duringSync *BucketState // the latest answer to another operation since the pending sync was sent
 }
 
 func newSoft(e *entry, now instant) (_ *soft, firstMaintenance instant) {
@@ -119,16 +121,38 @@ func (s *soft) refund(now instant, tokens int64, c *wire.Charge) Decision {
 	return s.bucket.refund(now, tokens, c)
 }
 
-// letPass is never true: the store must count the bucket's takes, and the bucket must not spend what the store charges.
-func (s *soft) letPass(int64) bool { return false }
+// hasPlenty reports whether the store would allow a take even if it knew of the bucket's own. Half the burst must remain,
+// as for a lease.
+func (s *soft) hasPlenty(now instant, cost int64) bool {
+	return s.ready && s.bucket.keepsHalf(now, cost)
+}
 
-// learn adopts the level in the store's answer to another operation, if it certainly includes all syncs. s.mu is held.
+// makeWay leaves the level behind, in case an outage has just begun.
+func (s *soft) makeWay(now instant) Decision {
+	if s.ready {
+		s.table.keepLevel(now, s.entryID, s.bucket.currentState(now))
+	}
+	return s.retire(now)
+}
+
+// expect keeps the bucket from spending what the store charges.
+func (s *soft) expect(now instant, cost int64) { s.bucket.lower(now, cost) }
+
+// learn adopts the level in the store's answer to another operation, if it certainly includes all syncs. During a sync,
+// that shows only in the sync's answer. s.mu is held.
 func (s *soft) learn(now instant, set *wire.LimitSet, res *wire.Result) {
-	c, last := &res.Commit, &s.state.Commit
-	if s.pending == nil && (c.Index > last.Index || c.Index == last.Index && c.Offset > last.Offset) {
+	switch {
+	case !isLater(res.Commit, s.state.Commit):
+	case s.pending == nil:
 		s.setState(newBucketState(set, res))
 		s.bucket.update(now, now, s.state)
+	case s.duringSync == nil || isLater(res.Commit, s.duringSync.Commit):
+		s.duringSync = newBucketState(set, res)
 	}
+}
+
+func isLater(c, than api.Commit) bool {
+	return c.Index > than.Index || c.Index == than.Index && c.Offset > than.Offset
 }
 
 // maintain syncs if there was a take since the last sync.
@@ -178,6 +202,8 @@ func (s *soft) handleResult(now instant, r *Request) {
 		}
 	}
 	s.bucket.restoreSpent(failed)
+	other := s.duringSync
+	s.duringSync = nil
 	switch {
 	case r.Final && r.failed(): // the next maintenance tries again
 	case s.retired, r.rejected, r.state != nil && !s.hasModeOf(r.state.Set):
@@ -188,6 +214,10 @@ func (s *soft) handleResult(now instant, r *Request) {
 		s.setState(r.state)
 		s.bucket.setStep(now, r.state.windows.Step)
 		s.bucket.update(now, r.createdAt, r.state)
+		if other != nil && isLater(other.Commit, r.state.Commit) {
+			s.setState(other)
+			s.bucket.update(now, now, other)
+		}
 		if edited { // the interval may be shorter now
 			s.scheduleMaintenance(now, now.add(s.syncInterval()))
 		}

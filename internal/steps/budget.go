@@ -45,12 +45,24 @@ func (b *Budget) isOff() bool {
 	return b.Action == nil && b.Set != nil && b.Set.Enforcement == wire.EnforceOff && !b.Set.IsFromAction()
 }
 
+func (b *Budget) isUnenforced() bool { return b.isOff() || b.isExempt() }
+
+// withBudgets returns an operation that says how many budgets its request has. That of a client doesn't until it is sent.
+func withBudgets(op *wire.Op, budgets []Budget) *wire.Op {
+	if len(budgets) == 1 || op.HasAlso() {
+		return op
+	}
+	first := *op
+	first.Budget.Count = uint8(len(budgets))
+	return &first
+}
+
 // Unenforced reports whether a request passes without being counted, because each budget is off or exempt.
 //
 // A node then doesn't ask the store. A client's knowledge may be out of date, so it relies on this only in an outage.
 func Unenforced(kind wire.Kind, budgets []Budget) bool {
 	for i := range budgets {
-		if !budgets[i].isOff() && !budgets[i].isExempt() {
+		if !budgets[i].isUnenforced() {
 			return false
 		}
 	}

@@ -25,6 +25,7 @@ var policies = map[string]string{
 	"shadow-open":  "enforcement: shadow\non_unavailable: open",
 	"shadow-local": "enforcement: shadow\non_unavailable: local",
 	"soft":         "mode: soft\nsync_interval: 1m",
+	"soft-open":    "mode: soft\nsync_interval: 1m\non_unavailable: open",
 	"leased":       "mode: leased\nlease_ttl: 1m",
 	"auto":         "mode: auto\nlease_ttl: 1m", // the keys of memoryCases are hot
 	"jobs":         "limits: [{algorithm: concurrency, max: 9}]",
@@ -109,10 +110,11 @@ var ruleCases = []struct{ budgets, healthy, inOutage string }{
 	{"open closed", "allowed by store", "failed"},
 	{"open local", "allowed by store", "failed"},
 	{"open soft", "allowed by store", "failed"},
+	{"open soft-open", "allowed by store", "allowed by open"},
 
 	{"off off-open", "allowed by off", "allowed by off"},
 	{"off closed/exempt", "allowed", "allowed"},
-	{"open off", "allowed by store", "failed"},
+	{"open off", "allowed by store", "allowed"},
 	{"open off-open", "allowed by store", "allowed by open"},
 	{"open shadow", "allowed by store", "failed"},
 	{"open shadow-open", "allowed by store", "allowed by open"},
@@ -128,7 +130,8 @@ var ruleCases = []struct{ budgets, healthy, inOutage string }{
 	{"open open2/banned closed/exempt", "denied by override", "denied by override"},
 	{"open shadow-open/banned", "allowed by store", "allowed by open"},
 	{"open closed/banned", "denied by override", "failed"},
-	{"closed open/banned", "denied by override", "failed"},
+	{"closed open/banned", "denied by override", "denied by override"},
+	{"open local/banned", "denied by override", "denied by override"},
 }
 
 // takesOf returns the takes of a case that a way in can send.
@@ -188,6 +191,7 @@ func TestAPeekInAnOutagePredictsItsTake(t *testing.T) {
 	t.Parallel()
 	cases := map[string]string{
 		"open": "allowed", "open/exempt": "allowed", "local/exempt": "allowed", "closed": "failed",
+		"off": "allowed", "closed/exempt": "allowed",
 		"open/banned": "denied", "local/banned": "denied", "closed/banned": "failed",
 	}
 	eachWay(t, peekingWays, func(t *testing.T, w way, c *cluster, send func(call) answer) {
@@ -198,6 +202,70 @@ func TestAPeekInAnOutagePredictsItsTake(t *testing.T) {
 		for budget, verdict := range cases {
 			want(t, budget, send(takesOf(budget, w)[0]), verdict)
 		}
+	})
+}
+
+func TestAnAtomicBatchThatIsOffPassesInAnOutage(t *testing.T) {
+	t.Parallel()
+	eachWay(t, waysWithAlso, func(t *testing.T, w way, c *cluster, send func(call) answer) {
+		batch := takesOf("off off-open", w)[0]
+		batch.route = "atomic"
+		want(t, "before", send(batch), "allowed")
+		outages["cut off"](c)
+		want(t, "in the outage", send(batch), "allowed")
+	})
+}
+
+func TestAKeyThatHasLostItsExemptionFailsAClosedPolicyInAnOutage(t *testing.T) {
+	t.Parallel()
+	eachWay(t, ways, func(t *testing.T, w way, c *cluster, send func(call) answer) {
+		want(t, "while exempt", send(takesOf("closed/exempt", w)[0]), "allowed")
+		_, err := c.client(t).PutOverride(t.Context(), "closed", api.Override{Key: "{k}exempt", Action: api.ActionDeny})
+		testutil.Must(t, err)
+		want(t, "another key", send(takesOf("closed", w)[0]), "allowed")
+		outages["cut off"](c)
+		want(t, "in the outage", send(takesOf("closed/exempt", w)[0]), "failed")
+	})
+}
+
+func TestAKeyWithPlentyStaysInMemoryBesideRequestsWithAlso(t *testing.T) {
+	t.Parallel()
+	eachWay(t, waysWithAlso, func(t *testing.T, _ way, _ *cluster, send func(call) answer) {
+		for _, mode := range []string{"soft", "leased"} {
+			budgets := []api.Budget{{Policy: mode, Key: mode}, {Policy: "closed", Key: mode}}
+			plain := call{route: "take", cost: 1, budgets: budgets[:1]}
+			for range 50 {
+				send(plain)
+			}
+			for _, route := range []string{"take", "peek"} {
+				send(call{route: route, cost: 1, budgets: budgets})
+				if a := send(plain); a.source == api.SourceStore {
+					t.Errorf("%s: the store has decided a plain take after a %s with also", mode, route)
+				}
+			}
+		}
+	})
+}
+
+func TestARequestThatFailsInAnOutageLeavesMemoryAsItWas(t *testing.T) {
+	t.Parallel()
+	eachWay(t, waysWithAlso, func(t *testing.T, _ way, c *cluster, send func(call) answer) {
+		take := func(cost int64, policies ...string) answer {
+			c := call{route: "take", cost: cost}
+			for _, policy := range policies {
+				c.budgets = append(c.budgets, api.Budget{Policy: policy, Key: "k"})
+			}
+			return send(c)
+		}
+		for range 40 {
+			take(10, "soft")
+			take(10, "leased")
+		}
+		outages["cut off"](c)
+		want(t, "soft with also", take(500, "soft", "closed"), "failed")
+		want(t, "more than the soft bucket has", take(601, "soft"), "denied")
+		want(t, "leased with also", take(500, "leased", "closed"), "failed")
+		want(t, "a take from the lease", take(1, "leased"), "allowed by lease")
 	})
 }
 

@@ -30,13 +30,11 @@ type Wait struct {
 //
 // The budgets need a Set only if that is certain to be up to date.
 func (m *Memory) BeforeStore(request int, op *wire.Op, budgets []Budget, d *membucket.Decision) (decided bool) {
+	op = withBudgets(op, budgets)
 	for i := range budgets {
-		switch b := &budgets[i]; {
-		case len(budgets) == 1 && !m.StoreDecides:
+		if b := &budgets[i]; len(budgets) == 1 && !m.StoreDecides {
 			*d = m.Table.Before(b.Policy, op, b.limits())
-		case len(budgets) > 1 && op.Kind == wire.Peek: // it predicts a take, which would hand the key over
-			*d = m.Table.HandOver(b.Policy, b.Key)
-		default:
+		} else {
 			*d = m.Table.LeaveToStore(b.Policy, b.Key, op, b.limits())
 		}
 		if d.Verdict == membucket.Pending {

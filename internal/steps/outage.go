@@ -11,21 +11,26 @@ import (
 // HasFailureRule reports whether the policies of a request let this process decide it in an outage. fitsSoft says
 // whether a soft bucket could; see [membucket.CanDecide].
 //
-// Buckets in memory can't charge several budgets together, so those must all be open. An exempt key needs no rule: it
-// would deny nothing, and a client that has seen only such keys of a policy doesn't know the rule.
+// Buckets in memory can't charge several budgets together, so those must all be open, unless one denies the request
+// anyway. A key that is exempt or off needs no rule, because it would deny nothing.
 func HasFailureRule(budgets []Budget, fitsSoft bool) bool {
 	if len(budgets) == 1 {
-		set := budgets[0].Set
-		return set != nil && (set.OnUnavailable != wire.FailClosed || set.Mode == wire.ModeSoft && fitsSoft)
+		return budgets[0].isUnenforced() || budgets[0].hasRule(fitsSoft)
 	}
+	allPass := true
 	for i := range budgets {
 		b := &budgets[i]
-		isOpen := b.Set != nil && b.Set.OnUnavailable == wire.FailOpen
-		if !isOpen && !b.isExempt() {
-			return false
+		if b.isBanned() && b.hasRule(true) {
+			return true
 		}
+		isOpen := b.Set != nil && b.Set.OnUnavailable == wire.FailOpen
+		allPass = allPass && (isOpen || b.isUnenforced())
 	}
-	return true
+	return allPass
+}
+
+func (b *Budget) hasRule(fitsSoft bool) bool {
+	return b.Set != nil && (b.Set.OnUnavailable != wire.FailClosed || b.Set.Mode == wire.ModeSoft && fitsSoft)
 }
 
 // InOutage decides a request that the store has not answered for this long. It appends an answer for each budget to
@@ -36,7 +41,6 @@ func HasFailureRule(budgets []Budget, fitsSoft bool) bool {
 //	request                            answer             because
 //	neither a take nor a single peek   none               only the store can keep or change anything
 //	can't be together                  none               the store would refuse it
-//	a take; all are off or exempt      allowed            the store would not count it
 //	has no failure rule                none               see HasFailureRule
 //	a budget is banned                 denied             a proxy that fails open would let an error pass
 //	any other                          by each budget     see answerByRule
@@ -45,12 +49,7 @@ func InOutage(answers []Answer, t *membucket.Table, op *wire.Op, budgets []Budge
 	if op.Kind != wire.Take && !isSinglePeek || CheckTogether(budgets) != nil {
 		return answers
 	}
-	if Unenforced(op.Kind, budgets) {
-		for i := range budgets {
-			answers = append(answers, answerByAction(t, op, &budgets[i], membucket.Allowed))
-		}
-		return answers
-	}
+	op = withBudgets(op, budgets)
 	if !HasFailureRule(budgets, membucket.CanDecide(op)) {
 		return answers
 	}
@@ -81,9 +80,9 @@ func hasBan(budgets []Budget) bool {
 }
 
 // answerByRule lets a soft bucket or the failure rule decide one budget. If a request has several, that charges nothing,
-// because they are all open.
+// because each is open, off or exempt.
 func answerByRule(t *membucket.Table, op *wire.Op, b *Budget, outage time.Duration) Answer {
-	if b.isExempt() {
+	if b.isUnenforced() {
 		return answerByAction(t, op, b, membucket.Allowed)
 	}
 	return NewAnswer(t.AfterOutage(b.Policy, op, b.Set, outage), op, b.Set)

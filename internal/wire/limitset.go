@@ -275,14 +275,14 @@ func (s *LimitSet) UsageLimit() *Limit {
 // ModeName returns the value of [api.State.Mode].
 func (s *LimitSet) ModeName() string { return modeNames[s.Mode] }
 
-// StoreSourceName returns the source of a bucket's state, rather than of a decision: "override", "overflow"
-// or "store".
+// StoreSourceName returns the source of a bucket's state, rather than of a decision. That is "override", "overflow"
+// or "store", unless a failure rule has made the state up.
 func (s *LimitSet) StoreSourceName() string {
 	switch {
 	case s.IsFromAction():
 		return api.SourceOverride
-	case s.Source == FromOverflow:
-		return api.SourceOverflow
+	case s.Source == FromOverflow, s.Source == FromOpen, s.Source == FromLocal:
+		return s.Source.String()
 	}
 	return api.SourceStore
 }
