@@ -54,6 +54,8 @@ require (
 	google.golang.org/protobuf v1.36.12
 )
 
+require github.com/dchest/siphash v1.2.3
+
 require (
 	cel.dev/expr v0.25.3 // indirect
 	github.com/armon/go-metrics v0.4.1 // indirect

@@ -49,7 +49,11 @@ type Usage struct {
 	// Unconfirmed is how many leased tokens nobody has reported, such as those of a killed process. They are not in Used.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
-	FromCredits int64 `json:"from_credits,omitempty"` // the part of Used that credits have paid for
+	// These say how Used was paid, and add up to it. A row from before format 5 has only FromCredits.
+	Included    int64 `json:"included,omitempty"`     // the limit has covered them
+	FromCredits int64 `json:"from_credits,omitempty"` // grants have paid them
+	Owed        int64 `json:"owed,omitempty"`         // they are a debt, which later grants or allowances will pay
+	Overage     int64 `json:"overage,omitempty"`      // nothing has covered them, and rlstore won't collect them
 
 	// Only a fixed_window limit has a window. It excludes its end.
 	WindowStart *time.Time `json:"window_start"`

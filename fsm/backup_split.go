@@ -47,6 +47,7 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 	erased := m.books.ErasedBetween(m.store.Now().Wall, books.UntilRestored)
 	for _, shard := range routes {
 		to.chunks[shard].books.Erased = erased
+		to.chunks[shard].books.Inherited = m.books.Inherited.With(m.store.Secret)
 	}
 	if err := m.divide(routes, to); err != nil {
 		return err

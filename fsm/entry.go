@@ -79,6 +79,8 @@ import (
 //	until the end of the entry; each: 16 bytes id; u8 1 if it was dropped, 0 if it was delivered
 //
 // Kind 13, synced ops, from format 4 on: like kind 1, if an operation adds or voids credits; see [MustSync].
+//
+// Kind 14, secret, from format 5 on: 16 bytes; see [EncodeSecret].
 const (
 	kindOps          = 1
 	kindSlots        = 2
@@ -93,6 +95,7 @@ const (
 	kindWebhook      = 11
 	kindAcks         = 12
 	kindSyncedOps    = 13
+	kindSecret       = 14
 )
 
 // MustSync reports whether an entry has to wait for the disk even with --fsync-interval. A shard may lose its last

@@ -111,7 +111,7 @@ func (m *Machine) newChild(f *Fork) *Machine {
 	child := New(f.Child, options)
 	child.store.Facts, child.store.TagsOverflowed = m.store.Facts, m.store.TagsOverflowed
 	child.store.MemoryLimit = f.MemoryLimit
-	child.books.Erased = m.books.Erased
+	child.books.Erased, child.books.Inherited = m.books.Erased, m.books.Inherited
 	child.restore = pendingRestore{m.restore.id, slices.Clone(m.restore.chunks)}
 	child.webhook = WebhookState{Revision: m.webhook.Revision, Seed: m.webhook.Seed} // the parent reports the drops
 	return child

@@ -125,6 +125,8 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		err = m.applyPurge(body)
 	case kindWebhook:
 		err = m.applyWebhook(body)
+	case kindSecret:
+		err = m.applySecret(body)
 	case kindAcks:
 		err = m.applyAcks(body)
 	default:

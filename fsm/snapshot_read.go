@@ -68,7 +68,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	switch typ {
 	case recMeta:
 		return readMeta(r, &st.store.Facts)
-	case recLegacySet, recFormat3Set, recSet:
+	case recLegacySet, recFormat3Set, recSet, recFormat5Set:
 		return sr.readSet(typ, payload)
 	case recParkedCursor:
 		st.store.Cursors[store.Parked] = uint64(r.Number(0, 1<<table.HashBits-1))
@@ -85,6 +85,8 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		st.books.Erased = st.books.Erased.Read(r)
 	case recTagsOverflowed:
 		st.store.TagsOverflowed = true
+	case recSecrets:
+		sr.readSecrets(r)
 	case recWebhook:
 		return sr.readWebhook(r)
 	case recChunk:

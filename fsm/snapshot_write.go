@@ -50,6 +50,11 @@ import (
 //	17 empty, if a key with a tag may have used an overflow bucket
 //	18 the [WebhookState], unless it is zero: uvarint revision, seed, dropped warnings, stamp of the last drop
 //	19 the outbox, many per record, in its order; each: uvarint length, [outbox.Message]
+//
+// From format 5 on:
+//
+//	20 sets, like type 12, with the rules of format 5
+//	21 the secrets, if there are any, of 16 bytes each: the shard's own, and then those of restored backups
 const (
 	recMeta           = 1
 	recLegacySet      = 2
@@ -70,6 +75,8 @@ const (
 	recTagsOverflowed = 17
 	recWebhook        = 18
 	recOutbox         = 19
+	recFormat5Set     = 20
+	recSecrets        = 21
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -83,6 +90,7 @@ type Capture struct {
 	store      *store.Capture
 	ledger     *ledger.Capture
 	erased     books.ErasedSpans
+	secrets    books.Secrets
 	outbox     []outbox.Item
 	webhook    WebhookState
 	restore    pendingRestore
@@ -102,6 +110,7 @@ func (m *Machine) Capture() *Capture {
 		store:      m.store.Capture(),
 		ledger:     m.ledger.Capture(),
 		erased:     m.books.Erased,
+		secrets:    m.books.Inherited,
 		outbox:     m.outbox.All(),
 		webhook:    m.webhook,
 		restore:    m.restore,
@@ -159,6 +168,7 @@ var setRecords = [...]uint8{
 	formats.First:       recLegacySet,
 	formats.ExactLevels: recFormat3Set,
 	formats.SharedSets:  recSet,
+	formats.Postings:    recFormat5Set,
 }
 
 func (c *Capture) writeFormat4(w *snapshot.Writer) error {
@@ -178,6 +188,7 @@ func (c *Capture) writeFormat4(w *snapshot.Writer) error {
 		w.Record(recTagsOverflowed, nil)
 	}
 	c.writeOutbox(w)
+	c.writeSecrets(w)
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/outbox"
 	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Corruption says how a stored bucket was corrupt. The machine replaces such a bucket with a new one.
@@ -43,6 +44,8 @@ type Stats struct {
 	Slots              int    // how many the shard owns
 	WallOffset         int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
 
+	HasSecret bool `json:",omitempty"` // see [EncodeSecret]
+
 	Webhook WebhookState
 	Outbox  outbox.Backlog
 
@@ -70,6 +73,7 @@ func (m *Machine) publishStats() {
 		ClusterMemoryLimit: st.MemoryLimit,
 		ShardMemoryLimit:   st.Owned.Share(st.MemoryLimit),
 		Sets:               st.Sets.Len(),
+		HasSecret:          st.Secret != wire.Secret{},
 		RequestIDs:         m.decider.RequestIDs.Len(),
 		Sessions:           m.decider.Sessions.Len(),
 		Holds:              st.Holds.Len(),

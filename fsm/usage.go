@@ -30,7 +30,9 @@ type Usage struct {
 	Stray  bool
 	Origin ledger.Origin // only for a row of the ledger
 
-	FromCredits int64 // see [api.Usage]
+	// See [api.Usage]. What the others leave of Used is included, unless HasParts is false.
+	FromCredits, Owed, Overage int64
+	HasParts                   bool
 }
 
 // TimeOfDay returns the shard's time of day at a cluster time, in nanoseconds since 1970.

@@ -29,7 +29,8 @@ import (
 
 // Books keeps the ledger of one shard.
 type Books struct {
-	Erased ErasedSpans
+	Erased    ErasedSpans
+	Inherited Secrets
 
 	store        *store.Store
 	ledger       *ledger.Ledger

@@ -25,6 +25,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/fair"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Store holds the records of one shard. It is identical on all replicas that have applied the same entries, except for
@@ -64,6 +65,7 @@ type Facts struct {
 	Owned       Slots
 	MemoryLimit int64           // for the buckets of all shards, in bytes; 0 means no limit
 	LastRestore uint64          // id of the last restore that replaced the buckets
+	Secret      wire.Secret     // seals receipts; 0 until the log has set it
 	Cursors     [shelves]uint64 // the next hash that the sweep looks at
 }
 

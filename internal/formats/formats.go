@@ -94,6 +94,16 @@ const (
 	RevokedTokens Rule = 4
 )
 
+// Format 5, not released yet.
+const (
+	// Postings: each token that is served is posted to one window, and paid in one way. A refund comes off that window.
+	Postings Rule = 5
+	// SealedReceipts: the store seals its receipts with the cluster's secret, and each refunds its take once. A commit has one.
+	SealedReceipts Rule = 5
+	// Overage: a limit can serve beyond its allowance and its credits.
+	Overage Rule = 5
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 
@@ -104,6 +114,8 @@ func (r Rule) Since() uint8 { return uint8(r) }
 // rules of its set until it is next used.
 func OfSets(format uint8) uint8 {
 	switch {
+	case Postings.In(format):
+		return Postings.Since()
 	case SharedSets.In(format):
 		return SharedSets.Since()
 	case ExactLevels.In(format):

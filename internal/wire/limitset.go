@@ -98,6 +98,8 @@ type Limit struct {
 	Credits    bool                 // only for one fixed window of a key; its Rate and Burst may be 0
 	Headroom   uint8                // percent
 	MoreWarnAt [MaxWarnAt - 1]uint8 // the thresholds above WarnAt, in ascending order, and then zeros
+
+	Overage bool // it denies nothing; only for a fixed window with Keep. It needs format 5, and is not in replies
 }
 
 // MaxWarnAt is how many thresholds a limit may have.

@@ -11,7 +11,7 @@ import (
 )
 
 // Receipt is an encoded [Charge]. The caller keeps it, so that a refund can undo one take without the shard having to
-// remember every take. It is not signed, because whoever may send it may also refund without one.
+// remember every take. From format 5 on, the store adds a [Seal] to its own receipts.
 //
 //	u8       bits 0-2: the source; 8 charged, 16 recorded, 32 as overflow, 64 has details, 128 pooled
 //	         The rest is only there if the take was charged or recorded:
@@ -69,10 +69,23 @@ const (
 
 // Append appends c's receipt for a key. policy is [LimitSet.Policy].
 func (c *Charge) Append(dst []byte, policy, key string) []byte {
-	start, hasDetails := len(dst), c.WaitNS != 0 || c.Costs != "" || c.Unpaid != ""
+	start := len(dst)
+	dst = c.appendFields(dst)
+	if !c.Charged && !c.Recorded {
+		return dst
+	}
+	if len(c.Draws) > 0 {
+		dst = AppendDraws(binary.AppendUvarint(dst, uint64(c.Allowance)), c.Draws)
+	}
+	return binary.LittleEndian.AppendUint32(dst, receiptSum(policy, key, codec.String(dst[start:])))
+}
+
+// appendFields appends all that comes before the draws.
+func (c *Charge) appendFields(dst []byte) []byte {
 	if !c.Charged && !c.Recorded {
 		return append(dst, byte(c.Source))
 	}
+	hasDetails := c.WaitNS != 0 || c.Costs != "" || c.Unpaid != ""
 	dst = append(dst, byte(c.Source)|codec.FlagIf(c.Charged, receiptCharged)|codec.FlagIf(c.Recorded, receiptRecorded)|
 		codec.FlagIf(c.AsOverflow, receiptAsOverflow)|codec.FlagIf(hasDetails, receiptHasDetails)|
 		codec.FlagIf(c.Pooled, receiptPooled))
@@ -85,10 +98,7 @@ func (c *Charge) Append(dst []byte, policy, key string) []byte {
 		dst = binary.AppendUvarint(dst, uint64(c.WaitNS))
 		dst = codec.AppendString(codec.AppendString(dst, string(c.Costs)), string(c.Unpaid))
 	}
-	if len(c.Draws) > 0 {
-		dst = AppendDraws(binary.AppendUvarint(dst, uint64(c.Allowance)), c.Draws)
-	}
-	return binary.LittleEndian.AppendUint32(dst, receiptSum(policy, key, codec.String(dst[start:])))
+	return dst
 }
 
 // Receipt is like [Charge.Append], but returns the receipt.
@@ -143,6 +153,9 @@ func (r Receipt) Text() string {
 
 // AppendText appends [Receipt.Text] for a receipt that isn't "". It needs no escaping in JSON, a header or a shell.
 func (r Receipt) AppendText(dst []byte) []byte {
+	if text, isPacked := r.packedText(); isPacked {
+		return append(dst, text...)
+	}
 	return base64.RawURLEncoding.AppendEncode(append(dst, receiptPrefix...), codec.Bytes(string(r)))
 }
 
