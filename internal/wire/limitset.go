@@ -99,7 +99,7 @@ type Limit struct {
 	Headroom   uint8                // percent
 	MoreWarnAt [MaxWarnAt - 1]uint8 // the thresholds above WarnAt, in ascending order, and then zeros
 
-	Overage bool // it denies nothing; only for a fixed window with Keep. It needs format 5, and is not in replies
+	Overage bool // it denies nothing; only for a fixed window whose usage is kept. It needs format 5, and is not in replies
 }
 
 // MaxWarnAt is how many thresholds a limit may have.
@@ -107,6 +107,12 @@ const MaxWarnAt = 5
 
 // Share returns some percent of the limit's capacity, rounded up.
 func (l *Limit) Share(percent uint8) int64 { return (l.Burst*int64(percent) + 99) / 100 }
+
+// CapsCost reports whether a cost above the limit's burst can never be allowed.
+func (l *Limit) CapsCost() bool {
+	canExceed := l.Shadow || l.Credits || l.Overage
+	return !canExceed && l.Burst > 0 && !l.Algorithm.Traits().Permits
+}
 
 // Window returns how long a window lasts, or how long an empty token bucket takes to fill. A
 // calendar month counts as 31 days. A concurrency limit has no window: the result is 0.
@@ -161,7 +167,12 @@ func (s *LimitSet) Format() (format uint8) {
 	needs(formats.Blocks, s.hasBlocks())
 	needs(formats.ShadowLimits, slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }))
 	needs(formats.ExtendedSets, s.Meters != nil || s.hasShares() || s.CreditLimit() >= 0)
+	needs(formats.Overage, s.hasOverage())
 	return format
+}
+
+func (s *LimitSet) hasOverage() bool {
+	return slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Overage })
 }
 
 func (s *LimitSet) hasBilling() bool {
@@ -194,11 +205,11 @@ func (s *LimitSet) ForReply() *LimitSet {
 	if s.Action == Allow {
 		c.Source = fromAllow
 	}
-	if s.hasBilling() || s.hasShares() {
+	if s.hasBilling() || s.hasShares() || s.hasOverage() {
 		c.Limits = slices.Clone(s.Limits)
 		for i := range c.Limits {
 			l := &c.Limits[i]
-			l.Keep, l.StartsOn, l.Headroom = 0, 0, 0
+			l.Keep, l.StartsOn, l.Headroom, l.Overage = 0, 0, 0, false
 			if clear(l.MoreWarnAt[:]); l.Credits {
 				l.WarnAt = 0
 			}
@@ -255,14 +266,13 @@ func (s *LimitSet) Clone() *LimitSet {
 }
 
 // SmallestBurstIndex returns the index of the limit with the smallest burst. Takes with a higher cost can
-// never be allowed. It ignores shadow limits, concurrency limits, credits and blocks, and returns -1 if there
-// are no others.
+// never be allowed. It ignores shadow limits, concurrency limits, credits, overage and blocks, and returns -1 if
+// there are no others.
 func (s *LimitSet) SmallestBurstIndex() (limit int) {
 	limit = -1
 	for i := range s.Limits {
 		l := &s.Limits[i]
-		if !l.Algorithm.Traits().Permits && !l.Shadow && !l.Credits && l.Burst > 0 &&
-			(limit < 0 || l.Burst < s.Limits[limit].Burst) {
+		if l.CapsCost() && (limit < 0 || l.Burst < s.Limits[limit].Burst) {
 			limit = i
 		}
 	}

@@ -15,7 +15,7 @@ import (
 //	uvarint number of limits, at most 64, plus 128 times the flags:
 //	        1 shadow, 2 off, 4 has a zone, 8 has modes, 16 has a source,
 //	        32 has a maximum number of keys, 64 has a pool, 128 has units,
-//	        256 has billing, 512 has blocks, 1024 has meters, 2048 has shares
+//	        256 has billing, 512 has blocks, 1024 has meters, 2048 has shares, 4096 has overage
 //	limits: each uvarint length, name; u8 algorithm: 0 token bucket, 1 fixed
 //	        window, 2 sliding window, 3 concurrency; uvarint rate;
 //	        uvarint per in nanoseconds, 0 for a month; uvarint burst
@@ -39,8 +39,10 @@ import (
 //	meters: u8 number of meters, 1 to 32; each uvarint length, name; uvarint per; u8 starts_on;
 //	        uvarint keep; uvarint limit; uvarint length, the limit that it follows
 //	shares: for each limit, in percent: u8 headroom; 5 u8 warn_at
+//	overage: for each limit: u8 1 if it has overage, or else 0
 //
-// Only log entries have a zone, a maximum number of keys, billing, blocks, meters or shares, and only replies have a source.
+// Only log entries have a zone, a maximum number of keys, billing, blocks, meters, shares or overage, and only replies have
+// a source.
 const (
 	setIsShadow = 1 << iota
 	setIsOff
@@ -54,6 +56,7 @@ const (
 	setHasBlocks
 	setHasMeters
 	setHasShares
+	setHasOverage
 )
 
 // These share a byte with warn_at, which clients ignore. So older ones can decode them.
@@ -71,7 +74,7 @@ const (
 	maxSetMillis   = 1 << 40
 
 	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling |
-		setHasBlocks | setHasMeters | setHasShares
+		setHasBlocks | setHasMeters | setHasShares | setHasOverage
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -96,6 +99,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if s.hasShares() {
 		flags |= setHasShares
+	}
+	if s.hasOverage() {
+		flags |= setHasOverage
 	}
 	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
@@ -144,6 +150,11 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	if flags&setHasShares != 0 {
 		for _, l := range s.Limits {
 			dst = append(append(dst, l.Headroom, l.WarnAt), l.MoreWarnAt[:]...)
+		}
+	}
+	if flags&setHasOverage != 0 {
+		for _, l := range s.Limits {
+			dst = append(dst, codec.FlagIf(l.Overage, 1))
 		}
 	}
 	return dst
@@ -257,6 +268,11 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 			l := &s.Limits[i]
 			l.Headroom, l.WarnAt = uint8(r.Number(0, 100)), uint8(r.Number(0, 100))
 			copy(l.MoreWarnAt[:], r.Bytes(MaxWarnAt-1))
+		}
+	}
+	if flags&setHasOverage != 0 {
+		for i := range s.Limits {
+			s.Limits[i].Overage = r.Number(0, 1) == 1
 		}
 	}
 	return s

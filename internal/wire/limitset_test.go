@@ -46,6 +46,8 @@ var setLayouts = []struct {
 		[]byte{1, 'p', 0, 0x81, 0x82, 4, 1, 'a', 0, 1, 2, 3, 1, 0}},
 	{LimitSet{Policy: "p", Action: Deny, BlockForMS: []int64{5}, Limits: limitA},
 		[]byte{1, 'p', 0, 0x81, 0x80, 4, 1, 'a', 0, 1, 2, 3, 2, 1, 5}},
+	{LimitSet{Policy: "p", Limits: append(limitA, Limit{Name: "b", Algorithm: FixedWindow, Overage: true})},
+		[]byte{1, 'p', 0, 0x82, 0x80, 32, 1, 'a', 0, 1, 2, 3, 1, 'b', 1, 0, 0, 0, 0, 1}},
 }
 
 func TestSetsKeepTheirLayout(t *testing.T) {
