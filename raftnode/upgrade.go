@@ -6,6 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/access"
 )
 
 // FinalizeUpgrade switches the cluster to the newest format that all members know. A single catalog entry
@@ -31,6 +32,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 		}
 		newest = min(newest, s.NewestFormat)
 	}
-	_, err = n.ChangeCatalog(ctx, catalogfsm.Command{SetFormat: &catalogfsm.SetFormat{Format: newest}})
+	set := &catalogfsm.SetFormat{Format: newest, Secret: access.NewReceiptSecret(newest)}
+	_, err = n.ChangeCatalog(ctx, catalogfsm.Command{SetFormat: set})
 	return err
 }

@@ -19,6 +19,7 @@ type Init struct {
 
 	BucketMemory api.Bytes `json:"bucket_memory,omitempty"`
 	Format       uint8     `json:"format,omitempty"` // 0 means 1
+	Secret       []byte    `json:"secret,omitempty"` // from access.NewReceiptSecret
 }
 
 func (cmd *Init) check() error {
@@ -26,7 +27,7 @@ func (cmd *Init) check() error {
 		return errors.New("a new catalog needs a cluster id and a slot map with version 1 or higher")
 	}
 	_, err := cmd.SlotMap.Table()
-	return cmp.Or(err, header.CheckFormat(max(formats.First, cmd.Format)))
+	return cmp.Or(err, header.CheckFormat(max(formats.First, cmd.Format)), checkSecret(cmd.Secret, cmd.Format))
 }
 
 func (cmd *Init) apply(v *View, _ uint64) *Result {
@@ -36,23 +37,26 @@ func (cmd *Init) apply(v *View, _ uint64) *Result {
 	v.ClusterID, v.SlotMap = cmd.ClusterID, cmd.SlotMap
 	v.routes, _ = cmd.SlotMap.Table() // check has already validated it
 	v.Settings.BucketMemory = cmd.BucketMemory
-	v.Format = max(formats.First, cmd.Format)
+	v.Format, v.secret = max(formats.First, cmd.Format), cmd.Secret
 	v.resolveAll()
 	return &Result{}
 }
 
 // SetFormat raises the format of the cluster. A replica that doesn't know the format stops.
 type SetFormat struct {
-	Format uint8 `json:"format"`
+	Format uint8  `json:"format"`
+	Secret []byte `json:"secret,omitempty"` // from access.NewReceiptSecret
 }
 
-func (cmd *SetFormat) check() error { return header.CheckFormat(cmd.Format) }
+func (cmd *SetFormat) check() error {
+	return cmp.Or(header.CheckFormat(cmd.Format), checkSecret(cmd.Secret, cmd.Format))
+}
 
 func (cmd *SetFormat) apply(v *View, _ uint64) *Result {
 	if cmd.Format <= v.Format {
 		return &Result{Unchanged: true}
 	}
-	v.Format = cmd.Format
+	v.setFormat(cmd.Format, cmd.Secret)
 	v.resolveAll()
 	return &Result{}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -55,7 +56,8 @@ func randomCommand(t testing.TB, rng *rand.Rand, restoreID uint64) Command {
 	case 21:
 		return Command{SetSettings: &SetSettings{api.Settings{BucketMemory: api.Bytes(1+rng.IntN(2)) << 30}}}
 	case 22:
-		return Command{SetFormat: &SetFormat{Format: uint8(1 + rng.IntN(int(header.Newest)))}}
+		format := uint8(1 + rng.IntN(int(header.Newest)))
+		return Command{SetFormat: &SetFormat{Format: format, Secret: access.NewReceiptSecret(format)}}
 	case 23:
 		return Command{BeginRestore: &BeginRestore{}}
 	case 24, 25:

@@ -17,6 +17,7 @@ type Recovery struct {
 	MemberID    string // of its only member, even if the old cluster had removed it
 	Revision    uint64 // the newest in any shard, which may be ahead of the catalog
 	Format      uint8  // the newest in any shard or in node.json
+	Secret      []byte // from access.NewReceiptSecret, in case the catalog has lost its own; the shards keep theirs
 	AuthEnabled bool   // from node.json, because the catalog may have lost the entry that enabled it
 
 	PolicyRevisions map[string]uint64 // the newest of each policy in any shard
@@ -85,7 +86,7 @@ func (m *Machine) Recover(c Recovery) (reverted []string, err error) {
 	v.ClusterID = c.ClusterID
 	v.Revision = max(v.Revision, c.Revision) + LostRevisions
 	v.AuthEnabled = v.AuthEnabled || c.AuthEnabled
-	v.Format = max(v.Format, c.Format)
+	v.setFormat(c.Format, c.Secret)
 	v.pendingRestore = pendingRestore{} // nobody will finish it
 	for name, p := range v.Policies() {
 		survived := found.Policy(name).Doc.Revision

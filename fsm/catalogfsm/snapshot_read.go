@@ -46,6 +46,9 @@ func readSnapshot(r io.Reader) (snapshot.Header, *View, error) {
 		return h, nil, errors.New("the catalog's snapshot is empty")
 	}
 	v.Format = uint8(h.Version)
+	if err := checkSecret(v.secret, v.Format); err != nil {
+		return h, nil, err
+	}
 	for _, p := range sr.policies {
 		overrides := noOverrides.with(p.overrides...)
 		if overrides.checkPlans(&p.doc) != nil {
@@ -118,7 +121,7 @@ func (sr *snapshotReader) readHead(payload []byte) (err error) {
 	v.RemovedMembers = head.Removed
 	v.SlotMap, v.AuthEnabled, v.Settings.BucketMemory = head.SlotMap, head.Auth, head.BucketMemory
 	v.Settings.ReplicationFactor, v.Placement, v.Splits = head.ReplicationFactor, head.Placement, head.Splits
-	v.Settings.WebhookURL = head.WebhookURL
+	v.Settings.WebhookURL, v.secret = head.WebhookURL, head.Secret
 	v.LastRestoreID, v.pendingRestore = head.Restored, pendingRestore{id: head.Restoring, expires: head.RestoreExpires}
 	if v.SlotMap.Version != 0 {
 		v.routes, err = v.SlotMap.Table()

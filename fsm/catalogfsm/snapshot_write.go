@@ -57,6 +57,9 @@ type storedHead struct {
 	Placement         Placement `json:"placement,omitzero"`
 	Splits            []Split   `json:"splits,omitempty"`
 	WebhookURL        string    `json:"webhook_url,omitempty"`
+
+	// From format 5 on.
+	Secret []byte `json:"secret,omitempty"`
 }
 
 // Capture is the catalog as of one entry. Apply may run at the same time.
@@ -102,7 +105,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		Auth: v.AuthEnabled, BucketMemory: v.Settings.BucketMemory,
 		Restored: v.LastRestoreID, Restoring: v.pendingRestore.id, RestoreExpires: v.pendingRestore.expires,
 		ReplicationFactor: v.Settings.ReplicationFactor, Placement: v.Placement, Splits: v.Splits,
-		WebhookURL: v.Settings.WebhookURL,
+		WebhookURL: v.Settings.WebhookURL, Secret: v.secret,
 	}
 	if v.Enforcement.Revision != 0 {
 		head.Enforcement = &v.Enforcement

@@ -30,6 +30,7 @@ type View struct {
 	Settings      api.Settings
 	LastRestoreID uint64 // id of the last restore, or 0
 
+	secret         []byte            // see [View.Secret]
 	policies       sortedMap[Policy] // by name
 	expiring       sortedMap[Policy] // those with overrides that expire, by expiryKey
 	log            editLog

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -49,6 +50,7 @@ func New(cfg Config) (*Node, error) {
 	n := &Node{now: cfg.Now, start: cfg.Now(), warn: cfg.OnWarning, catalog: catalogfsm.New()}
 	slots := api.EvenSlotMap(cfg.Shards)
 	first := &catalogfsm.Init{ClusterID: cmp.Or(cfg.ClusterID, "memory"), SlotMap: slots, Format: header.Newest}
+	first.Secret = access.NewReceiptSecret(first.Format)
 	if _, err := n.Change(catalogfsm.Command{Init: first}); err != nil {
 		return nil, err
 	}
@@ -56,6 +58,9 @@ func New(cfg Config) (*Node, error) {
 		shard := fsm.New(i+1, fsm.Options{})
 		n.shards = append(n.shards, shard)
 		n.apply(shard, fsm.EncodeSlots(n.CatalogTime(), slots.Version, slots.Ranges))
+		if secret, found := n.CatalogView().Secret(); found {
+			n.apply(shard, fsm.EncodeSecret(n.CatalogTime(), secret))
+		}
 		n.apply(shard, fsm.EncodeClock(n.CatalogTime(), n.now().UnixNano()))
 		if cfg.BucketMemory > 0 {
 			n.apply(shard, fsm.EncodeMemoryLimit(n.CatalogTime(), cfg.BucketMemory))

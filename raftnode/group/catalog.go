@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -57,6 +58,7 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 	if state.Plan != nil {
 		init.BucketMemory, init.Format = state.Plan.BucketMemory, state.Plan.Format
 	}
+	init.Secret = access.NewReceiptSecret(init.Format)
 	return catalogfsm.Encode(stamp, catalogfsm.Command{Init: init})
 }
 

@@ -158,6 +158,7 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 	var shardMachine *fsm.Machine
 	var seed *replica.Seed
 	var syncEvery time.Duration
+	var prerequisite func(uint8) ([]byte, error)
 	machine, isCurrent := replica.Adapt(cfg.CatalogMachine), gs.catalogCurrent
 	if id != CatalogID {
 		shardMachine = fsm.New(id, fsm.Options{CallerMemory: cfg.CallerMemory})
@@ -166,6 +167,7 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 		}
 		machine, isCurrent, syncEvery = replica.Adapt(shardMachine), nil, cfg.SyncEvery
 		g.slotMapVersion = func() uint64 { return shardMachine.Stats().SlotMapVersion }
+		prerequisite = func(format uint8) ([]byte, error) { return g.secretEntry(shardMachine, format) }
 	}
 	g.wasDamaged = g.repairState() != nil && !g.repairState().Returning
 	g.repairing.Store(g.wasDamaged)
@@ -180,7 +182,7 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 		ID: id, MemberID: g.self, Machine: machine, ClusterTime: g.clusterTime,
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
 		FirstStart: firstStart, FirstMembers: founders, Seed: seed, KeepsLog: g.keepsLog, IsCurrent: isCurrent,
-		Format: cfg.activeFormat, RepairState: g.repairState, DiskFull: cfg.DiskFull,
+		Format: cfg.activeFormat, Prerequisite: prerequisite, RepairState: g.repairState, DiskFull: cfg.DiskFull,
 		SyncEvery: syncEvery, MustSync: fsm.MustSync,
 		OnApply:         gs.onApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/coalescer"
@@ -62,6 +63,19 @@ func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
 	others := func(r api.SlotRange) bool { return r.Shard != s.ID }
 	owned := slices.DeleteFunc(slices.Clone(view.SlotMap.Ranges), others)
 	return fsm.EncodeSlots(stamp, view.SlotMapVersion(), owned), nil
+}
+
+// secretEntry returns the entry that gives a shard the cluster's secret, or nil if the shard has it or the format has
+// none. It is the shard's first entry in format 5. So no receipt lacks a seal, even if a later leader's catalog lags.
+func (g *Group) secretEntry(shard *fsm.Machine, format uint8) ([]byte, error) {
+	if !formats.SealedReceipts.In(format) || shard.Stats().HasSecret {
+		return nil, nil
+	}
+	secret, found := g.catalogView().Secret()
+	if !found { // at startup, node.json is ahead of the catalog
+		return nil, errors.New("this node's copy of the catalog has no secret for receipts yet")
+	}
+	return fsm.EncodeSecret(g.clusterTime.Now(), secret), nil
 }
 
 // Serve accepts takes, and keeps the shard's settings in step with the catalog.

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -71,7 +72,8 @@ func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, down: map[uint32]bool{}}
 	c.n1, c.n2, c.n3, c.n4 = c.addNode("n1"), c.addNode("n2"), c.addNode("n3"), c.addNode("n4")
 	slots, holders := api.EvenSlotMap(2), []string{"n2", "n3", "n4"}
-	c.change(catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: "c", SlotMap: slots, Format: header.Newest}})
+	init := &catalogfsm.Init{ClusterID: "c", SlotMap: slots, Format: header.Newest, Secret: access.NewReceiptSecret(header.Newest)}
+	c.change(catalogfsm.Command{Init: init})
 	placement := catalogfsm.Placement{Holders: [][]string{holders, holders, holders}}
 	c.change(catalogfsm.Command{SetPlacement: &catalogfsm.SetPlacement{Placement: placement}})
 	c.change(putPolicy())

@@ -6,6 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
@@ -15,6 +16,7 @@ func TestAReadTriesTheHoldersInOrder(t *testing.T) {
 	neverGrown := func(c *cluster) {
 		c.n3.cfg.CatalogMachine = catalogfsm.New()
 		init := &catalogfsm.Init{ClusterID: "c", SlotMap: api.EvenSlotMap(2), Format: header.Newest}
+		init.Secret = access.NewReceiptSecret(init.Format)
 		c.change(catalogfsm.Command{Init: init}, c.n3)
 	}
 	for name, test := range map[string]struct {

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -33,7 +34,8 @@ var lostAt = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func newLostCluster(t *testing.T, format uint8) *lostCluster {
 	c, slots := &lostCluster{t: t, format: format, catalog: catalogfsm.New()}, api.EvenSlotMap(1)
-	c.change(catalogfsm.Command{Init: &catalogfsm.Init{ClusterID: oldCluster, SlotMap: slots, Format: format}})
+	init := &catalogfsm.Init{ClusterID: oldCluster, SlotMap: slots, Format: format, Secret: access.NewReceiptSecret(format)}
+	c.change(catalogfsm.Command{Init: init})
 	doc, _ := policydoc.Parse([]byte("{limits: [{rate: 10, per: 10h}], block_for: 30m}"), "p")
 	c.change(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
 	c.append(1, fsm.EncodeSlots(1, 1, slots.Ranges))

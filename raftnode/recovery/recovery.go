@@ -19,6 +19,7 @@ import (
 
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
@@ -211,6 +212,7 @@ func (r *Report) read(sources []*source, now time.Time, use func(*state) error) 
 			r.DataDir)
 	}
 	recovery.Held = r.shardsOf(sources)
+	recovery.Secret = access.NewReceiptSecret(recovery.Format)
 	if r.Reverted, err = catalog.catalog.Recover(recovery); err != nil {
 		return err
 	}

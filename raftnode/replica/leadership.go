@@ -126,10 +126,13 @@ func (r *Replica) prepare(ctx context.Context) error {
 	stamp, _ := r.cfg.Machine.Last()
 	r.cfg.ClusterTime.BecomeLeader(stamp)
 	first, err := r.hooks.FirstEntry(r.cfg.ClusterTime.Now())
-	if err != nil || first == nil {
+	if err == nil && first != nil {
+		err = Await(ctx, r.raft.Apply(first, enqueueTimeout)) // not Propose: every group begins in format 1
+	}
+	if err != nil {
 		return err
 	}
-	return Await(ctx, r.raft.Apply(first, enqueueTimeout)) // not Propose: every group begins in format 1
+	return r.applyPrerequisite(ctx, r.cfg.Format())
 }
 
 // retryTransferAfter is how long to wait after a failed transfer before another one to the same node.

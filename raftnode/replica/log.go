@@ -16,11 +16,40 @@ import (
 // enqueueTimeout is how long Raft's main loop may take to accept an entry. It may be busy with a write to the log.
 const enqueueTimeout = 5 * time.Second
 
-// Propose writes the cluster's format into an entry, and hands the entry to Raft. It doesn't wait for the outcome.
+// Propose writes the cluster's format into an entry, and hands the entry to Raft. It doesn't wait for the outcome,
+// but it waits for that of a [Config.Prerequisite].
 func (r *Replica) Propose(entry []byte) raft.ApplyFuture {
-	header.SetFormat(entry, r.cfg.Format())
+	format := r.cfg.Format()
+	if err := r.applyPrerequisite(context.Background(), format); err != nil {
+		r.cfg.Logger.Debug("could not switch to the cluster's format yet", "error", err)
+		return notProposed{}
+	}
+	header.SetFormat(entry, format)
 	return r.raft.Apply(entry, enqueueTimeout)
 }
+
+// applyPrerequisite applies the entry that must come before all others in a format, unless the machine has it. To
+// propose it first would not be enough, because Raft may lose one entry and accept the next.
+func (r *Replica) applyPrerequisite(ctx context.Context, format uint8) error {
+	if r.cfg.Prerequisite == nil {
+		return nil
+	}
+	entry, err := r.cfg.Prerequisite(format)
+	if err != nil || entry == nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, enqueueTimeout)
+	defer cancel()
+	header.SetFormat(entry, format)
+	return Await(ctx, r.raft.Apply(entry, enqueueTimeout))
+}
+
+// notProposed is the future of an entry that Raft never got.
+type notProposed struct{}
+
+func (notProposed) Error() error  { return raft.ErrNotLeader }
+func (notProposed) Index() uint64 { return 0 }
+func (notProposed) Response() any { return nil }
 
 // Apply proposes an entry, and returns its index and the state machine's result.
 func (r *Replica) Apply(ctx context.Context, entry []byte) (index uint64, result any, err error) {

@@ -41,6 +41,9 @@ type Config struct {
 
 	// Format returns the format that the cluster has agreed on.
 	Format func() uint8
+	// Prerequisite, if set, returns an entry that the machine must apply before any other in a format, or nil if it has.
+	// It may be applied twice.
+	Prerequisite func(format uint8) ([]byte, error)
 	// RepairState returns the progress of the replica's repair, or nil if it has all its data.
 	RepairState func() *disk.RepairState
 	// DiskFull reports whether the replica must not write more entries.

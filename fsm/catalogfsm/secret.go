@@ -1,0 +1,36 @@
+package catalogfsm
+
+import (
+	"errors"
+
+	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+func checkSecret(secret []byte, format uint8) error {
+	size := 0
+	if formats.SealedReceipts.In(format) {
+		size = len(wire.Secret{})
+	}
+	if len(secret) != size {
+		return errors.New("a catalog has a secret of 16 bytes from format 5 on, and none before")
+	}
+	return nil
+}
+
+// Secret returns the key with which the shards seal receipts. A cluster has one from format 5 on. Never show it to a
+// caller, and never log it.
+func (v *View) Secret() (_ wire.Secret, found bool) {
+	if v.secret == nil {
+		return wire.Secret{}, false
+	}
+	return wire.Secret(v.secret), true
+}
+
+// setFormat raises the format. The cluster keeps its first secret for good.
+func (v *View) setFormat(format uint8, secret []byte) {
+	v.Format = max(v.Format, format)
+	if v.secret == nil {
+		v.secret = secret
+	}
+}
