@@ -13,7 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// The simulation rarely edits a limit while its key is in debt. This test does little else.
+// The simulation rarely edits a limit while its key is in debt. This test does little else. It uses format 4, the last in
+// which the oracle knows credits.
 func TestTheOracleAgreesOnCreditsAcrossEdits(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	for range 1000 {
@@ -70,7 +71,7 @@ func drawCreditCommands(rng *rand.Rand) (commands []string) {
 func runWithOracle(t *testing.T, commands []string) (transcript string, err error) {
 	model := oracle.NewShard(testShard)
 	s := &scenario{
-		rig: newRigWithOptions(t, Options{Observer: model}), sets: map[string]*policy.Set{}, receipts: map[string]wire.Receipt{},
+		rig: newRigInFormat(t, 4, Options{Observer: model}), sets: map[string]*policy.Set{}, receipts: map[string]wire.Receipt{},
 	}
 	must(model.Apply(s.index, s.entry, nil))
 	s.run([]string{"policy", "org", "1"}, "bill 40 2s 40 fixed keep")

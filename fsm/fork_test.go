@@ -78,16 +78,20 @@ func (l *logMaker) slotsToFork() (from, to uint16) {
 // One of the two replicas often restarts, so its tables have another layout, and its sets have other ids.
 func TestReplicasAndTheOracleAgreeAcrossForks(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(6) {
-		log := newLogMaker(seed+round, []int{4, 20, 300}[round%3])
+	for round := range uint64(9) {
+		log, format := newLogMaker(seed+round, []int{4, 20, 300}[round%3]), header.Newest
+		if log.noBooks = round >= 6; round < 3 { // the last format in which the oracle knows the books
+			format = 4
+		}
 		models := []*oracle.Shard{oracle.NewShard(testShard)}
-		steady, restarting := family{newRigWithOptions(t, Options{Observer: models[0]})}, family{newRig(t)}
+		steady := family{newRigInFormat(t, format, Options{Observer: models[0]})}
+		restarting := family{newRigInFormat(t, format, Options{})}
 		askOracle := func(i int, entry []byte) {
 			if _, err := models[i].Apply(steady[i].index, entry, steady[i].last.Replies); err != nil {
 				t.Fatalf("round %d, shard %d: %v", round, i+1, err)
 			}
 		}
-		askOracle(0, ownAllSlots(header.Newest))
+		askOracle(0, ownAllSlots(format))
 		for n := 1; n < 600; n++ {
 			if n >= 300 && n%100 == 0 {
 				from, to := log.slotsToFork()

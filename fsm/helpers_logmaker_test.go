@@ -22,6 +22,7 @@ type logMaker struct {
 	large    bool // numbers near their bounds
 	format3  bool // billing, blocks, actions and shadow limits
 	format4  bool // with format3: meters, receipts, late reports, unblocks and purges
+	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies from format 5 on
 	seqs     [4]uint64
 	w        EntryWriter
 
@@ -166,7 +167,7 @@ func (l *logMaker) editPolicy() {
 			n.PerNS, info.Zone = 0, []api.ZoneShift{{0, 3600}, {1_000_000, 7200}}
 		}
 		if n.Algorithm == wire.FixedWindow && l.format3 {
-			n.Keep = []int64{0, 1, 3, api.MaxKeep}[l.IntN(4)]
+			n.Keep = l.keep([]int64{0, 1, 3, api.MaxKeep}[l.IntN(4)])
 			if n.PerNS == 0 && l.IntN(2) == 0 {
 				n.StartsOn = uint8(1 + l.IntN(31))
 			}
@@ -182,9 +183,17 @@ func (l *logMaker) editPolicy() {
 	if l.format3 {
 		l.sets[i] = l.withCallerRules(l.sets[i])
 	}
-	if l.extended() && numbers[2] <= maxBurst && l.IntN(3) == 0 {
+	if l.extended() && numbers[2] <= maxBurst && l.IntN(3) == 0 && !l.noBooks {
 		l.sets[i] = l.withMeter(l.sets[i])
 	}
+}
+
+// keep returns the keep of a limit, unless the log has none.
+func (l *logMaker) keep(windows int64) int64 {
+	if l.noBooks {
+		return 0
+	}
+	return windows
 }
 
 // withMeter gives a set a meter, like the one that an override inherits from its policy.
@@ -211,7 +220,7 @@ func (l *logMaker) withOneEdit(s *policy.Set) *policy.Set {
 	case field == 1 && n.PerNS == 0:
 		n.StartsOn = uint8(l.IntN(3))
 	default:
-		n.Keep = l.Int64N(4)
+		n.Keep = l.keep(l.Int64N(4))
 	}
 	return policy.NewSet(*info)
 }
@@ -386,7 +395,9 @@ func (l *logMaker) extend(op *wire.Op) {
 			op.Costs = wire.NewCosts(map[string]int64{meters[l.IntN(len(meters))].Name: l.cost()})
 		}
 	case wire.Refund:
-		l.addReceipt(op, earlier)
+		if !l.noBooks {
+			l.addReceipt(op, earlier)
+		}
 	}
 }
 

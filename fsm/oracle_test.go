@@ -15,13 +15,16 @@ import (
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(22) {
+	for round := range uint64(28) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
 		model := oracle.NewShard(testShard)
 		r := &rig{t: t, m: New(testShard, Options{Observer: model})}
-		// Most logs begin with the newest format. Some are upgraded, and some stay as they are.
-		formats := [][2]uint8{{4, 4}, {4, 4}, {4, 4}, {4, 4}, {3, 4}, {2, 4}, {1, 4}, {2, 3}, {3, 3}, {2, 2}, {1, 1}}[round%11]
+		// Some logs are upgraded, and some stay as they are.
+		formats := [][2]uint8{
+			{4, 4}, {4, 4}, {4, 4}, {4, 4}, {3, 4}, {2, 4}, {1, 4}, {2, 3}, {3, 3}, {2, 2}, {1, 1}, {5, 5}, {4, 5}, {2, 5},
+		}[round%14]
+		log.noBooks = formats[1] >= 5
 		entry := ownAllSlots(formats[0])
 		for format := formats[0]; r.index < 1000; entry = log.entry() {
 			header.SetFormat(entry, format)
@@ -38,6 +41,13 @@ func TestTheOracleAgrees(t *testing.T) {
 			log.format3, log.format4 = format >= 3, format >= 4
 		}
 	}
+}
+
+// newRigInFormat returns a rig that has applied only the entry of ownAllSlots.
+func newRigInFormat(t *testing.T, format uint8, o Options) *rig {
+	r := &rig{t: t, m: New(testShard, o)}
+	r.apply(ownAllSlots(format))
+	return r
 }
 
 // A denied take passes after RetryAfter, but not a microsecond earlier, if nobody else takes

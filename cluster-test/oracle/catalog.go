@@ -127,6 +127,7 @@ type catalogBody struct {
 
 	// The model ignores these.
 	ClusterID string `json:"cluster_id"`
+	Secret    string `json:"secret"`
 	Author    string `json:"author"`
 	Reason    string `json:"reason"`
 	At        string `json:"at"`

@@ -28,6 +28,7 @@ const (
 	entryAcks    = 12
 
 	entrySyncedOps = 13 // applied like entryOps
+	entrySecret    = 14 // for receipts, which the model believes
 
 	entryCatalog = 64 // all changes of the catalog
 )
@@ -133,7 +134,7 @@ func decode(data []byte, sets map[string]*LimitSet, format byte) (*logEntry, err
 		e.memory = int64(r.Uvarint())
 	case entryPurge:
 		e.policy, e.revision = r.Text(), r.Uvarint()
-	case entryCatalog, entryWebhook, entryAcks:
+	case entryCatalog, entryWebhook, entryAcks, entrySecret:
 		e.body = r.Bytes(uint64(r.Len()))
 	default:
 		return nil, fmt.Errorf("its kind is %d", e.kind)
@@ -200,7 +201,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 
 // inFormat returns s with the rules of a format.
 func (s *LimitSet) inFormat(format byte) *LimitSet {
-	return cmp.Or(s.later[format], s)
+	return cmp.Or(s.later[min(format, 4)], s) // format 5 changes only the books
 }
 
 func newSet(info *wire.LimitSet, format byte) *LimitSet {

@@ -13,7 +13,9 @@
 // It knows credits, headroom and several budgets only as package workload uses them: with enforced limits, and without
 // waits, permits, leases, pools, blocks, overflow or atomic batches.
 //
-// It knows formats 1 to 4, and the upgrades between them.
+// It knows formats 1 to 5, and the upgrades between them. From format 5 on, it believes the machine's numbers for each
+// policy that has ever had keep or credits, and for each that has shared a request or an atomic batch with one. There, it
+// checks only retries and how holds end (believe.go). The till in package check tests those numbers by the documented sums.
 //
 // Each part of the model begins by saying where its rules are written. If the oracle and the machine disagree, that
 // text says which of them is right.

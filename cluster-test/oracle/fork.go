@@ -59,7 +59,7 @@ func (m *model) clone(shard uint32) *model {
 	c.format, c.now, c.offset = m.format, m.now, m.offset
 	c.keys, c.blocks, c.books = maps.Clone(m.keys), maps.Clone(m.blocks), maps.Clone(m.books)
 	c.wallets, c.drawn, c.latest = maps.Clone(m.wallets), maps.Clone(m.drawn), m.latest
-	c.endings, c.ids = maps.Clone(m.endings), maps.Clone(m.ids)
+	c.endings, c.ids, c.hasBooks = maps.Clone(m.endings), maps.Clone(m.ids), maps.Clone(m.hasBooks)
 	c.gaps, c.returned, c.canceled = slices.Clone(m.gaps), slices.Clone(m.returned), slices.Clone(m.canceled)
 	for name, b := range m.buckets {
 		c.buckets[name] = b.clone()

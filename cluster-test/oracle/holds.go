@@ -277,6 +277,10 @@ func (m *model) settleBudget(h *hold, by wire.Kind, cost Price) *ending {
 	if h.kind == wire.Acquire {
 		return e
 	}
+	if m.believes(h.bucket.Policy) {
+		e.given = max(0, h.cost-cost.Cost) // at most
+		return e
+	}
 	defer func() { e.committed = m.committed(h, cost, e.committed) }()
 	if h.wasReset && h.set.CreditLimit() >= 0 {
 		m.settleCredits(h, cost.Cost)

@@ -197,13 +197,7 @@ func (m *model) makeLease(op *Op, b *bucket) (out outcome, changed bool) {
 	case op.Need > b.set.minBurst && !b.set.Off:
 		return fail(api.CostExceedsBurst), false
 	}
-	h := newHold(op, b)
-	if b.set.LeaseTTL > 0 {
-		h.expires = min(h.expires, m.now+uint64(b.set.LeaseTTL)*1e6)
-	}
-	if h.awaitsReport() { // it ends before its window does
-		h.expires = min(h.expires, m.now+uint64(max(1, b.set.windowsEnd(b.at.wall)-b.at.wall-1)))
-	}
+	h := newLease(op, b)
 	h.uncharged = b.set.Off || !b.admits(flat(op.Need))
 	switch {
 	case b.set.Off:
@@ -223,6 +217,18 @@ func (m *model) makeLease(op *Op, b *bucket) (out outcome, changed bool) {
 	}
 	out.answer.Granted = h.cost
 	return out, !h.uncharged
+}
+
+// newLease is like [newHold], but the limits can shorten a lease.
+func newLease(op *Op, b *bucket) *hold {
+	h := newHold(op, b)
+	if b.set.LeaseTTL > 0 {
+		h.expires = min(h.expires, b.at.now+uint64(b.set.LeaseTTL)*1e6)
+	}
+	if h.awaitsReport() { // it ends before its window does
+		h.expires = min(h.expires, b.at.now+uint64(max(1, b.set.windowsEnd(b.at.wall)-b.at.wall-1)))
+	}
+	return h
 }
 
 // fairShare returns the most tokens that a new lease gets, unless it needs more.

@@ -29,6 +29,7 @@ type model struct {
 	parked   map[BucketName]parkedLevels
 	books    map[BucketName]*receiptBook
 	wallets  map[BucketName]wallet
+	hasBooks map[string]bool    // by policy; see [model.believes]
 	drawn    map[string][]token // by the receipt of their take
 	gaps     []gap
 	holds    holdIndex
@@ -43,7 +44,7 @@ func newModel(shard uint32) *model {
 	return &model{
 		shard: shard, buckets: map[BucketName]*bucket{}, keys: map[string]int{}, blocks: map[BucketName]block{},
 		parked: map[BucketName]parkedLevels{}, books: map[BucketName]*receiptBook{},
-		wallets: map[BucketName]wallet{}, drawn: map[string][]token{},
+		wallets: map[BucketName]wallet{}, drawn: map[string][]token{}, hasBooks: map[string]bool{},
 		holds:   holdIndex{byID: map[[16]byte]*hold{}, byBucket: map[BucketName][]*hold{}},
 		endings: map[[16]byte]*ending{}, ids: idMemory{}, sessions: sessionMemory{},
 	}
@@ -93,6 +94,8 @@ type outcome struct {
 	answer  *Answer  // the expected answer, without its Commit; nil for a reset
 	used    []int64  // by each limit, if a peek asks for that
 	first   *Place   // the original, if this is a retry
+
+	believed bool // the numbers are the machine's
 
 	bucket BucketName // that it uses, if it gets that far
 	set    *LimitSet  // of that bucket

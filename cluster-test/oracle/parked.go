@@ -71,6 +71,9 @@ func (m *model) park(b *bucket) {
 
 // sweepParked deletes a parked level that the machine has deleted. It returns an error unless the level was full.
 func (m *model) sweepParked(name BucketName, limit limitID) error {
+	if m.believes(name.Policy) {
+		return nil
+	}
 	b := m.parked[name][limit]
 	if b == nil {
 		return fmt.Errorf("the sweep has deleted the parked level %q of %q, which should not exist", limit, name)

@@ -16,6 +16,7 @@ import (
 // Place is an operation in a shard's log, and what happened to it.
 type Place struct {
 	Commit  api.Commit
+	Format  uint8 // of the shard
 	Op      *Op
 	Verdict Verdict
 	Code    api.Code // if it failed
@@ -103,7 +104,7 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 		return nil, fmt.Errorf("%d replies to %d batches", len(replies), len(e.batches))
 	}
 	s.m.begin(e)
-	if e.kind == entryClock || e.kind == entryGap {
+	if setsClock := e.kind == entryClock || e.kind == entryGap; setsClock && s.m.format < 5 {
 		if err := s.followClock(); err != nil {
 			return nil, err
 		}
@@ -120,6 +121,7 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 			s.noteTag(&in.ops[k])
 			in.ops[k].erased = slices.Contains(s.erased, commit.Offset)
 			places[k] = &Place{Commit: commit, Op: &in.ops[k], Bucket: in.ops[k].name(), at: s.m.instant()}
+			places[k].Format = s.m.format
 		}
 		if err := s.applyBatch(in, places, replies[i]); err != nil {
 			return nil, fmt.Errorf("batch %d: %w", i, err)
@@ -218,6 +220,9 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 		for _, p := range places {
 			p.Batch = places
 		}
+		if s.m.noteBooks(in.ops) {
+			return s.agreeAll(places, results, s.m.believeAll(in.ops, results))
+		}
 		return s.agreeAll(places, results, s.m.applyAtomic(in.ops))
 	}
 	for i, end := 0, 0; i < len(places); i = end {
@@ -229,6 +234,10 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 		outcomes := failAll(end-i, api.TooManyRequests)
 		switch {
 		case !inQuota(results[i]):
+		case p.Op.Kind.ActsOnHold():
+			outcomes[0] = s.m.believeEnding(p.Op, results[i])
+		case s.m.noteBooks(in.ops[i:end]):
+			outcomes = s.m.believeAll(in.ops[i:end], results[i:end])
 		case len(outcomes) > 1:
 			outcomes = s.m.applyBudgets(in.ops[i:end])
 		default:
@@ -264,11 +273,11 @@ func (s *Shard) agreeAll(places []*Place, results []result, outcomes []outcome) 
 
 // agree returns an error unless an operation's result is the expected one. It completes the place.
 func (s *Shard) agree(p *Place, r result, out outcome) error {
-	if out.answer != nil && !p.Op.wantsReceipt && p.Op.Grant == nil {
+	if out.answer != nil && !p.Op.wantsReceipt && p.Op.Grant == nil && !out.believed {
 		out.answer.Credits = 0
 	}
 	diff := r.diff(&out, p.Commit.TimeNS)
-	if diff == "" && out.verdict.Decided() {
+	if diff == "" && out.verdict.Decided() && !out.believed {
 		diff = diffReceipt(p, &out, r.answer.Receipt)
 	} else if diff == "" && out.verdict == Repeated && p.Op.wantsReceipt && r.answer.Receipt != out.first.Answer.Receipt {
 		diff = "its receipt is not the first one"
@@ -284,7 +293,7 @@ func (s *Shard) agree(p *Place, r result, out outcome) error {
 	if out.answer != nil {
 		p.Answer = r.answer
 	}
-	if p.Op.Kind == wire.Take && out.verdict.Decided() {
+	if p.Op.Kind == wire.Take && out.verdict.Decided() && !out.believed {
 		s.m.noteReceipt(p.Op.name(), out.set, r.answer.Receipt)
 	}
 	if out.drawn != nil {
@@ -329,6 +338,9 @@ func (r result) diff(out *outcome, now uint64) string {
 
 // DiffPeek returns how the answer to a stale peek differs from the state of its bucket, or "".
 func (s *Shard) DiffPeek(set *LimitSet, key string, a *Answer) string {
+	if s.m.believes(set.Policy) || s.m.format >= 5 && set.hasBooks() {
+		return ""
+	}
 	name := set.bucket(key)
 	if a.Overflowed() {
 		name = set.overflowBucket(overflowNumber(key))

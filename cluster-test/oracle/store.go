@@ -232,6 +232,10 @@ func (m *model) purge(policy string, revision uint64) {
 
 // sweep deletes a bucket that the machine has deleted. It returns an error unless the bucket was like a new one.
 func (m *model) sweep(name BucketName) error {
+	if m.believes(name.Policy) {
+		m.delete(name)
+		return nil
+	}
 	stored := m.buckets[name]
 	if stored == nil {
 		return fmt.Errorf("the sweep has deleted the bucket %q, which should not exist", name)
