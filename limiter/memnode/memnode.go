@@ -30,6 +30,7 @@ type Config struct {
 	BucketMemory int64            // in bytes; 0 means no limit
 	Now          func() time.Time // must never go back
 	OnWarning    func(api.Event)  // may be nil; it must not call the node
+	Format       uint8            // default: the newest
 }
 
 // Node implements [limiter.Catalog], [limiter.Shards], usage.Node and httpapi.Catalog, which document its methods.
@@ -49,7 +50,8 @@ type Node struct {
 func New(cfg Config) (*Node, error) {
 	n := &Node{now: cfg.Now, start: cfg.Now(), warn: cfg.OnWarning, catalog: catalogfsm.New()}
 	slots := api.EvenSlotMap(cfg.Shards)
-	first := &catalogfsm.Init{ClusterID: cmp.Or(cfg.ClusterID, "memory"), SlotMap: slots, Format: header.Newest}
+	first := &catalogfsm.Init{ClusterID: cmp.Or(cfg.ClusterID, "memory"), SlotMap: slots}
+	first.Format = cmp.Or(cfg.Format, header.Newest)
 	first.Secret = access.NewReceiptSecret(first.Format)
 	if _, err := n.Change(catalogfsm.Command{Init: first}); err != nil {
 		return nil, err
@@ -72,7 +74,7 @@ func New(cfg Config) (*Node, error) {
 // apply applies an entry to a shard. n.mu is held, or n is not shared yet.
 func (n *Node) apply(shard *fsm.Machine, entry []byte) *fsm.Applied {
 	n.index++
-	header.SetFormat(entry, header.Newest)
+	header.SetFormat(entry, n.ActiveFormat())
 	applied, err := shard.Apply(n.index, entry)
 	n.applyErr = cmp.Or(n.applyErr, err)
 	if err == nil && n.warn != nil {
@@ -152,7 +154,7 @@ func (n *Node) Cluster() api.Cluster {
 	c := api.Cluster{
 		ClusterID: v.ClusterID, NodeID: ID, SlotMap: v.SlotMap, Enforcement: v.Enforcement.Enforcement,
 		Nodes:  []api.ClusterNode{{ID: ID, HTTP: n.URL(), Reachable: true}},
-		Format: api.Format{Active: header.Newest, Newest: header.Newest},
+		Format: api.Format{Active: v.Format, Newest: header.Newest},
 	}
 	for group := range uint32(len(n.shards) + 1) {
 		c.Shards = append(c.Shards, api.ShardStatus{
@@ -254,7 +256,7 @@ func (n *Node) PolicyMemory() map[string]int {
 func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.start)) }
 
 func (n *Node) CatalogView() *catalogfsm.View            { return n.catalog.View() }
-func (n *Node) ActiveFormat() uint8                      { return header.Newest }
+func (n *Node) ActiveFormat() uint8                      { return n.CatalogView().Format }
 func (n *Node) CatalogUsable() bool                      { return true }
 func (n *Node) CatalogCurrent() bool                     { return true }
 func (n *Node) CheckLeader(uint32) error                 { return nil }
