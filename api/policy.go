@@ -116,6 +116,22 @@ type Limit struct {
 	Keep     int64 `json:"keep,omitempty"`      // for how many finished windows each key's usage is kept
 	StartsOn int64 `json:"starts_on,omitempty"` // with Per Month: the day on which a window starts; 0 means 1
 	Credits  bool  `json:"credits,omitempty"`   // a key spends its credits once Rate is used up; Rate may be 0
+
+	// Overage lets a key go on after its allowance and its credits; see [Usage.Overage]. It needs Keep, and Rate may be 0.
+	// Plans and overrides don't inherit it. In a plan, set Rate as well.
+	Overage bool `json:"overage,omitempty"`
+}
+
+// MarshalJSON keeps a Rate of 0 if l has overage, because a plan without a rate would get that of its policy.
+func (l Limit) MarshalJSON() ([]byte, error) {
+	type fields Limit
+	if !l.Overage || l.Rate != 0 {
+		return json.Marshal(fields(l))
+	}
+	return json.Marshal(struct {
+		fields
+		Rate int64 `json:"rate"`
+	}{fields: fields(l)})
 }
 
 // Values of [Limit.Algorithm].

@@ -31,6 +31,9 @@ func Limits(limits []api.Limit) string {
 		if l.Credits {
 			text += ", plus credits"
 		}
+		if l.Overage {
+			text += ", then overage"
+		}
 		if l.Headroom != "" {
 			text += ", headroom " + l.Headroom
 		}

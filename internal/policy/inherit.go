@@ -28,6 +28,13 @@ func overrideLimits(p *api.Policy, limits []api.Limit, format uint8) []api.Limit
 		if !wire.TraitsOf(*l).Permits {
 			l.WarnAt = cmp.Or(l.WarnAt, parent.WarnAt)
 		}
+		if l.Overage {
+			l.Keep = cmp.Or(l.Keep, parent.Keep)
+			l.Overage = l.Keep > 0 // if an edit has removed the policy's keep, nobody could bill the tokens
+		}
+		if l.Overage {
+			l.Headroom = ""
+		}
 	}
 	return limits
 }
@@ -60,8 +67,8 @@ func CreditHeir(p *api.Policy, limits []api.Limit) int {
 	return i
 }
 
-// allowsNothing reports whether l has lost the credits that it relied on, because its policy was edited.
-func allowsNothing(l api.Limit) bool { return l.Rate == 0 && l.Max == 0 && !l.Credits }
+// allowsNothing reports whether l has lost the credits or the overage that it relied on, because its policy was edited.
+func allowsNothing(l api.Limit) bool { return l.Rate == 0 && l.Max == 0 && !l.Credits && !l.Overage }
 
 func indexOf(limits []api.Limit, name string) int {
 	return slices.IndexFunc(limits, func(l api.Limit) bool { return l.Name == name })

@@ -13,9 +13,12 @@ import (
 // PlanNames returns the names of p's plans, sorted.
 func PlanNames(p *api.Policy) []string { return slices.Sorted(maps.Keys(p.Plans)) }
 
-// PlanLimits returns all limits of p, with the numbers of one of its plans.
+// PlanLimits returns all limits of p, with the numbers of one of its plans. They have overage only where the plan says so.
 func PlanLimits(p *api.Policy, plan string) []api.Limit {
 	limits := slices.Clone(p.Limits)
+	for i := range limits {
+		limits[i].Overage = false
+	}
 	for _, own := range p.Plans[plan] {
 		i := indexOf(limits, own.Name)
 		if i < 0 {
@@ -25,7 +28,8 @@ func PlanLimits(p *api.Policy, plan string) []api.Limit {
 		if l.Burst != 0 && l.Burst == l.Rate { // the default burst follows the rate
 			l.Burst = cmp.Or(own.Rate, l.Rate)
 		}
-		if own.Rate != 0 || l.Credits { // a window has no other number, so this 0 is meant
+		l.Overage = own.Overage
+		if own.Rate != 0 || l.Credits || l.Overage { // a window has no other number, so this 0 is meant
 			l.Rate = own.Rate
 		}
 		l.Burst, l.Max = cmp.Or(own.Burst, l.Burst), cmp.Or(own.Max, l.Max)
@@ -67,6 +71,24 @@ func CheckOverrideFits(p *api.Policy, o *api.Override) *api.Problem {
 	case credits >= 0 && credits != CreditHeir(p, o.Limits):
 		return api.NewProblem(api.InvalidPolicy, "an override can only inherit credits, and policy %s has no limit %q "+
 			"with credits; add them to the policy first", p.Name, o.Limits[credits].Name)
+	}
+	return checkOverageFits(p, o.Limits)
+}
+
+// checkOverageFits is the part of [CheckOverrideFits] about overage.
+func checkOverageFits(p *api.Policy, limits []api.Limit) *api.Problem {
+	if !slices.ContainsFunc(limits, hasOverage) {
+		return nil
+	}
+	if p.Mode != api.ModeStrict || p.OnUnavailable == api.FailLocal {
+		return api.NewProblem(api.InvalidPolicy, "only the store can count overage, so policy %s needs mode strict, "+
+			"and on_unavailable closed or open; change the policy first", p.Name)
+	}
+	for i, parent := range parentsOf(p, limits) {
+		if l := limits[i]; l.Overage && l.Keep == 0 && parent.Keep == 0 {
+			return api.NewProblem(api.InvalidPolicy, "overage is billed from the record of usage, but limit %q has no keep, "+
+				"and inherits none from policy %s; add keep", l.Name, p.Name)
+		}
 	}
 	return nil
 }

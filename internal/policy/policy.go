@@ -82,6 +82,18 @@ func HasCredits(p *api.Policy) bool { return slices.ContainsFunc(p.Limits, hasCr
 
 func hasCredits(l api.Limit) bool { return l.Credits }
 
+// HasOverage reports whether a limit of p has overage, even in a plan or its anonymous part.
+func HasOverage(p *api.Policy) bool {
+	for _, limits := range p.Plans { // order-free: any one is enough
+		if slices.ContainsFunc(limits, hasOverage) {
+			return true
+		}
+	}
+	return anyLimit(p, hasOverage)
+}
+
+func hasOverage(l api.Limit) bool { return l.Overage }
+
 // HasHeadroom reports whether a limit of p has headroom, even in its pool or its anonymous part.
 func HasHeadroom(p *api.Policy) bool {
 	return anyLimit(p, func(l api.Limit) bool { return l.Headroom != "" })

@@ -57,7 +57,7 @@ func NewSet(set wire.LimitSet) *Set {
 	if i := set.SmallestBurstIndex(); i >= 0 && set.Action != wire.Deny {
 		s.MinBurst = min(s.MinBurst, set.Limits[i].Burst)
 		for _, l := range set.Limits {
-			if l.Headroom != 0 && !l.Credits && !l.Shadow && l.Burst > 0 && !l.Algorithm.Traits().Permits {
+			if l.Headroom != 0 && l.CapsCost() {
 				s.Headroom = max(s.Headroom, s.MinBurst-(l.Burst-l.Share(l.Headroom)))
 			}
 		}
@@ -134,7 +134,7 @@ func limitSetOf(p *api.Policy) wire.LimitSet {
 		n := wire.Limit{
 			Name: l.Name, Algorithm: wire.AlgorithmNamed(l.Algorithm),
 			Rate: l.Rate, PerNS: int64(l.Per), Burst: l.Burst, Unit: l.Unit, Headroom: ParsePercent(l.Headroom),
-			Shadow: l.Enforcement == api.EnforcementShadow, Credits: l.Credits,
+			Shadow: l.Enforcement == api.EnforcementShadow, Credits: l.Credits, Overage: l.Overage,
 		}
 		if shares := parseWarnAt(l.WarnAt); len(shares) > 0 {
 			n.WarnAt = shares[0]
@@ -168,12 +168,14 @@ func limitSetOf(p *api.Policy) wire.LimitSet {
 
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
 // concurrency limit, which an override can add to any policy: then only the store decides. Memory
-// knows nothing of shadow limits, credits and headroom either, but may fail open.
+// knows nothing of shadow limits, credits, overage and headroom either, but may fail open.
 func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	if slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Algorithm.Traits().Permits }) {
 		return
 	}
-	needsStore := slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Shadow || l.Credits || l.Headroom != 0 })
+	needsStore := slices.ContainsFunc(set.Limits, func(l wire.Limit) bool {
+		return l.Shadow || l.Credits || l.Overage || l.Headroom != 0
+	})
 	millis := func(d api.Duration) int64 { return time.Duration(d).Milliseconds() }
 	switch {
 	case needsStore && p.OnUnavailable == api.FailLocal:

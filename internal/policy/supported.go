@@ -42,6 +42,9 @@ func CheckSupported(p *api.Policy) error {
 	if len(p.BlockFor) > wire.MaxBlocks || slices.ContainsFunc(p.BlockFor, outOfRange) {
 		return fmt.Errorf("policy %q: invalid block_for %v", p.Name, p.BlockFor)
 	}
+	if slices.ContainsFunc(p.Pool, hasOverage) {
+		return fmt.Errorf("policy %q: a pool can't have overage", p.Name)
+	}
 	if p.MaxKeys < 0 {
 		return fmt.Errorf("policy %q: invalid max_keys %d", p.Name, p.MaxKeys)
 	}
@@ -93,7 +96,8 @@ func supportedLimit(l api.Limit) error {
 	case t.Refills:
 		ok = ok && l.Burst > 0
 	case t.Calendar:
-		ok = (l.Rate > 0 || l.Rate == 0 && l.Credits) && (l.Per > 0 || l.Per == api.Month)
+		needsNoAllowance := l.Credits || l.Overage
+		ok = (l.Rate > 0 || l.Rate == 0 && needsNoAllowance) && (l.Per > 0 || l.Per == api.Month)
 	case t.Permits:
 		ok = l.Max > 0
 	}
@@ -102,6 +106,9 @@ func supportedLimit(l api.Limit) error {
 	}
 	if l.Enforcement != "" && (l.Enforcement != api.EnforcementShadow || wire.TraitsOf(l).Permits) {
 		return fmt.Errorf("invalid enforcement %q for a %s limit", l.Enforcement, l.Algorithm)
+	}
+	if l.Overage && (!wire.TraitsOf(l).Calendar || l.Enforcement != "") {
+		return errors.New("only an enforced fixed_window limit can have overage")
 	}
 	if share := ParsePercent(l.Headroom); l.Headroom != "" && (share == 0 || share == 100) {
 		return fmt.Errorf("invalid headroom %q", l.Headroom)
@@ -157,6 +164,9 @@ func CheckFormat(s *Set, active uint8) *api.Problem {
 
 // CheckPolicyFormat is like [CheckFormat], but for a whole policy.
 func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
+	if HasOverage(p) && !formats.Overage.In(active) {
+		return checkFormat("overage needs", formats.Overage.Since(), active)
+	}
 	if len(p.Plans) > 0 && !formats.Plans.In(active) {
 		return checkFormat("plans need", formats.Plans.Since(), active)
 	}

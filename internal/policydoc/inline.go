@@ -36,6 +36,9 @@ func ParseInline(jsonLimits []byte) (*policy.Set, error) {
 		if l.Credits || l.Headroom != "" {
 			c.errorf(nil, fmt.Sprintf("limits[%d]", i), "credits and headroom only work in a policy")
 		}
+		if l.Overage {
+			c.errorf(nil, fmt.Sprintf("limits[%d]", i), "overage only works in a policy or an override")
+		}
 	}
 	if errs := c.errors(); len(errs) > 0 {
 		for i := range errs {

@@ -18,6 +18,11 @@ import (
 // readAllLimits reads limits, pool and max_keys from a policy or its anonymous part.
 func (c *checker) readAllLimits(n *yaml.Node, path string, fields fieldMap) (limits, pool []api.Limit, maxKeys int64) {
 	limits = c.readRequiredLimits(n, path, fields)
+	for i, l := range limits { // unlike those of an override, they can't inherit keep
+		if l.Overage && l.Keep == 0 && wire.TraitsOf(l).Calendar {
+			c.errorf(fields["limits"].Content[i], joinPath(path, fmt.Sprintf("limits[%d].overage", i)), overageNeedsKeep, l.Name)
+		}
+	}
 	if v := fields["pool"]; v != nil {
 		pool = c.readLimits(v, joinPath(path, "pool"), true)
 	}
@@ -78,6 +83,9 @@ func (c *checker) readLimits(n *yaml.Node, path string, pool bool) []api.Limit {
 		if pool && l.Keep != 0 {
 			c.errorf(v, at+".keep", "usage is kept for each key, so a pool can't have keep; move it to limits")
 		}
+		if l.Overage {
+			c.checkOverage(cmp.Or(findField(v, "overage"), v), at+".overage", *l, pool)
+		}
 		if l.Credits {
 			c.checkCredits(cmp.Or(findField(v, "credits"), v), at+".credits", *l, limits[:i])
 		}
@@ -121,6 +129,9 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 	if v := fields["credits"]; v != nil {
 		l.Credits = c.readBool(v, path+".credits")
 	}
+	if v := fields["overage"]; v != nil {
+		l.Overage = c.readBool(v, path+".overage")
+	}
 	if wire.TraitsOf(l).Permits {
 		c.readMax(n, path, fields, &l)
 	} else {
@@ -152,6 +163,22 @@ func (c *checker) checkCredits(n *yaml.Node, path string, l api.Limit, before []
 		c.errorf(n, path, "a limit that is only tried can't spend credits; remove credits or enforcement")
 	case policy.HasCredits(&api.Policy{Limits: before}):
 		c.errorf(n, path, "a key has one balance, so only one limit can have credits; remove one")
+	}
+}
+
+const overageNeedsKeep = "overage is billed from the record of usage, so limit %s needs keep; add one, such as keep: 12"
+
+// checkOverage reports why l can't have overage, apart from a missing keep.
+func (c *checker) checkOverage(n *yaml.Node, path string, l api.Limit, pool bool) {
+	switch {
+	case pool:
+		c.errorf(n, path, "overage is billed to a key, so a pool can't have it; move it to limits")
+	case !wire.TraitsOf(l).Calendar:
+		c.errorf(n, path, "overage needs an allowance for each window; use algorithm: fixed_window")
+	case l.Enforcement != "":
+		c.errorf(n, path, "a limit that is only tried can't have overage; remove overage or enforcement")
+	case l.Headroom != "":
+		c.errorf(n, path, "a limit with overage denies nothing, so it can't keep headroom free; remove one")
 	}
 }
 
@@ -197,6 +224,8 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 	traits := wire.TraitsOf(*l)
 	rateOK, perOK := false, false
 	if v := fields["rate"]; l.Credits && (v == nil || isZero(v)) { // JSON omits a rate of 0
+		rateOK = true
+	} else if l.Overage && v != nil && isZero(v) {
 		rateOK = true
 	} else if v := c.require(n, path, fields, "rate", "missing; add the tokens per period, such as 100"); v != nil {
 		switch _, err := human.Int(v.Value); {

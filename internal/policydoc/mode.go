@@ -109,6 +109,8 @@ func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) 
 			"remove the field", quote(n.Value))
 	case n.Value != api.FailOpen && policy.HasCredits(p):
 		c.errorf(n, path, "%s does not work with credits, which only the store can spend; remove the field", quote(n.Value))
+	case n.Value != api.FailOpen && policy.HasOverage(p):
+		c.errorf(n, path, "%s does not work with overage, which only the store can count; remove the field", quote(n.Value))
 	case n.Value != api.FailOpen && policy.HasHeadroom(p):
 		c.errorf(n, path, "%s does not work with headroom, which only the store can keep free; remove the field",
 			quote(n.Value))

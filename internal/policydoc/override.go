@@ -29,7 +29,7 @@ var overrideFields = []string{
 }
 
 // OverridesOf parses the overrides of the policy that it returns, which may be nil. It is called only for a limit with
-// rate 0: that means deny, unless the limit inherits credits.
+// rate 0: that means deny, unless the limit inherits credits or has overage.
 type OverridesOf func() *api.Policy
 
 func (of OverridesOf) get() *api.Policy {
@@ -212,7 +212,7 @@ func (c *checker) findCreditHeir(list *yaml.Node) *yaml.Node {
 
 var zeroRate = regexp.MustCompile(`^0+(\.0+)?$`)
 
-// hasZeroRate reports whether a limit has rate 0, and is not just being tried.
+// hasZeroRate reports whether a limit has rate 0, and neither has overage nor is just being tried.
 func hasZeroRate(limit *yaml.Node) bool {
 	zero := false
 	for i := 0; limit.Kind == yaml.MappingNode && i+1 < len(limit.Content); i += 2 {
@@ -220,6 +220,8 @@ func hasZeroRate(limit *yaml.Node) bool {
 		case name == "rate":
 			zero = zeroRate.MatchString(value)
 		case name == "enforcement" && value != api.EnforcementEnforce:
+			return false
+		case name == "overage" && new(checker).readBool(limit.Content[i+1], ""):
 			return false
 		}
 	}

@@ -36,7 +36,7 @@ var (
 	anonymousFields = []string{"limits", "pool", "max_keys"}
 	limitFields     = []string{
 		"name", "algorithm", "rate", "per", "burst", "max", "unit", "warn_at", "keep", "starts_on", "enforcement",
-		"credits", "headroom",
+		"credits", "headroom", "overage",
 	}
 )
 

@@ -1,6 +1,7 @@
 package policydoc
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -73,6 +74,13 @@ func (c *checker) readPlan(n *yaml.Node, path string, limits []api.Limit) []api.
 			plan = append(plan, c.readPlanLimit(v, at, fields, base))
 		}
 	}
+	for _, base := range limits {
+		onlyOverage := base.Overage && base.Rate == 0 && !base.Credits
+		if onlyOverage && !slices.ContainsFunc(plan, func(l api.Limit) bool { return l.Name == base.Name }) {
+			c.errorf(n, path, "a plan doesn't inherit overage, so limit %s would allow nothing; "+
+				"give it a rate or overage: true in this plan", base.Name)
+		}
+	}
 	return plan
 }
 
@@ -102,12 +110,20 @@ func (c *checker) readPlanLimit(n *yaml.Node, path string, fields fieldMap, base
 	} else if t.Refills {
 		allowed = []string{"rate", "burst"}
 	}
+	if v := fields["overage"]; v != nil {
+		l.Overage = c.readPlanOverage(v, path+".overage", *base)
+	}
+	// A stored plan always has its rate, so that 0 means 0.
+	if fields["overage"] != nil && fields["rate"] == nil {
+		l.Rate = base.Rate
+	}
+	mayBeZero := base.Credits || l.Overage
 	for _, name := range limitFields {
 		switch v, at := fields[name], joinPath(path, name); {
-		case v == nil || name == "name":
+		case v == nil || name == "name" || name == "overage":
 		case !slices.Contains(allowed, name):
 			c.errorf(v, at, "a plan can only change the %s of limit %s; remove this field", describe.And(allowed), l.Name)
-		case !base.Credits || !isZero(v):
+		case !mayBeZero || !isZero(v):
 			*numbers[name], _ = c.readWholeNumber(v, at, api.MaxCost)
 		}
 	}
@@ -116,9 +132,22 @@ func (c *checker) readPlanLimit(n *yaml.Node, path string, fields fieldMap, base
 	case l == api.Limit{Name: l.Name} && !base.Credits: // JSON omits a rate of 0
 		c.errorf(n, path, "nothing differs from limit %s; add %s", l.Name, describe.Or(allowed))
 	case base.Per > 0:
-		c.checkSpeed(fields["rate"], path+".rate", l.Rate, base.Per)
+		c.checkSpeed(cmp.Or(fields["rate"], n), path+".rate", l.Rate, base.Per)
 	}
 	return l
+}
+
+// readPlanOverage reads whether a plan gives overage to base.
+func (c *checker) readPlanOverage(n *yaml.Node, path string, base api.Limit) bool {
+	if !c.readBool(n, path) {
+		return false
+	}
+	base.Headroom = "" // it doesn't apply to the keys of this plan
+	c.checkOverage(n, path, base, false)
+	if base.Keep == 0 && wire.TraitsOf(base).Calendar {
+		c.errorf(n, path, overageNeedsKeep, base.Name)
+	}
+	return true
 }
 
 // readAssignment reads the fields of an override with a plan.

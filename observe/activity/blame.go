@@ -154,8 +154,7 @@ func denyingLimit(res *wire.OpResult) int {
 	}
 	// In shadow mode, a cost may exceed a burst. No wait would help, so that limit needn't be the binding one.
 	tooSmall := func(l wire.Limit) bool {
-		return !l.Shadow && !l.Credits && l.Burst > 0 && !l.Algorithm.Traits().Permits &&
-			res.Op.Costs.Of(l.Name, res.Op.Cost) > l.Burst
+		return l.CapsCost() && res.Op.Costs.Of(l.Name, res.Op.Cost) > l.Burst
 	}
 	if i := slices.IndexFunc(set.Limits, tooSmall); i >= 0 && res.Shadowed && !set.HasBlockLimit() {
 		return i
