@@ -6,7 +6,7 @@ import "time"
 const (
 	WindowCurrent  = "current"
 	WindowPrevious = "previous"
-	WindowAll      = "all" // the current window and all that are kept
+	WindowAll      = "all" // the current window, all that are kept, and those that takes wait for
 )
 
 // Bounds of GET and POST /v1/usage.
@@ -37,6 +37,7 @@ type UsageQuery struct {
 	Above     string // only rows that have used more than this share of their limit, such as "80%"
 	Window    string // "" means WindowCurrent; or a date or time inside the window, such as "2026-11-05"
 	Limit     int    // how many rows; 0 means DefaultUsageRows, or all rows in CSV
+	Wide      bool   // CSV also gets the columns included, from_credits, owed and overage; JSON always has them
 }
 
 // Usage is what one key has used of one limit in one window.
@@ -61,6 +62,9 @@ type Usage struct {
 
 	Overflow bool `json:"overflow,omitempty"` // see OverflowKey; Limit is 0
 }
+
+// HasParts reports whether the row says how all of Used was paid. A limit without keep or credits doesn't.
+func (u *Usage) HasParts() bool { return u.Included+u.FromCredits+u.Owed+u.Overage == u.Used }
 
 // UsageList is the response to GET /v1/usage, with the largest share of a limit first.
 type UsageList struct {

@@ -30,6 +30,7 @@ const usageIdleTimeout = time.Minute
 // is unavailable. To limit the whole call, give ctx a deadline.
 func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageList, err error) {
 	c.handOverTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
+	q.Wide = false // JSON doesn't need it, and older nodes refuse it
 	return downloadJSON[api.UsageList](ctx, c, "/v1/usage", usageParameters(q))
 }
 
@@ -115,6 +116,9 @@ func usageParameters(q api.UsageQuery) url.Values {
 	}
 	if q.Limit != 0 {
 		values.Set("limit", strconv.Itoa(q.Limit))
+	}
+	if q.Wide {
+		values.Set("wide", "true")
 	}
 	return values
 }

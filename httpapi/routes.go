@@ -110,7 +110,7 @@ var boundedRoutes = []Route{
 var unboundedRoutes = []Route{
 	route("snapshot-save", "GET /v1/snapshot?tokens", admin, clusterWide, (*Handler).saveBackup),
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
-	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&tag&search&above&window&limit", read, namespaced,
+	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&tag&search&above&window&limit&wide", read, namespaced,
 		(*Handler).listUsage),
 	route("credit-list", "GET /v1/credits?policy&key&tag", takeOrRead, namespaced, (*Handler).listCredits),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),

@@ -24,7 +24,7 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 	query := api.UsageQuery{
 		Policy: q.policy(r), LimitName: q.Get("limit_name"), Prefix: q.Get("prefix"), Key: q.Get("key"),
 		Tag: q.Get("tag"), Search: q.Get("search"), Above: q.Get("above"), Window: q.Get("window"),
-		Limit: q.count("limit", 0, api.MaxUsageRows),
+		Limit: q.count("limit", 0, api.MaxUsageRows), Wide: q.flag("wide", false),
 	}
 	if query.Policy == "" {
 		q.failf("query parameter policy is required")
@@ -57,7 +57,7 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 
 // writeUsage writes CSV. After an error, the response is either a problem or lacks its last chunk.
 func (h *Handler) writeUsage(w *bufio.Writer, r *request, q api.UsageQuery, warn func(string)) (err error) {
-	out := usagecsv.NewWriter(w)
+	out := usagecsv.NewWriter(w, q.Wide)
 	if q.Limit == 0 {
 		err = h.Usage.Each(r.Context(), q, warn, out.Write)
 	} else {

@@ -119,7 +119,7 @@ func TestImportingAnExportGivesTheSameKeys(t *testing.T) {
 		"key", "1.2E+15", api.OverflowKey,
 	}
 	var file bytes.Buffer
-	w := NewWriter(&file)
+	w := NewWriter(&file, true)
 	var keys []string
 	for seen := map[string]bool{"": true}; len(keys) < 5000; {
 		var key string

@@ -4,6 +4,7 @@ package usagecsv
 import (
 	"encoding/csv"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -13,22 +14,70 @@ import (
 // Writer writes rows under a header. Call Flush after the last one.
 type Writer struct {
 	csv        *csv.Writer
+	wide       bool
 	start, end timeCell
 }
 
-// NewWriter returns a writer that has buffered the header.
-func NewWriter(w io.Writer) *Writer {
-	out := &Writer{csv: csv.NewWriter(w)}
-	_ = out.csv.Write([]string{"key", "limit_name", "used", "limit", "window_start", "window_end"}) // Flush reports it
+var (
+	columns     = []string{"key", "limit_name", "used", "limit", "window_start", "window_end"}
+	wideColumns = []string{"included", "from_credits", "owed", "overage"}
+)
+
+// NewWriter returns a writer that has buffered the header. For wide, see [api.UsageQuery.Wide].
+func NewWriter(w io.Writer, wide bool) *Writer {
+	out, header := &Writer{csv: csv.NewWriter(w), wide: wide}, columns
+	if wide {
+		header = slices.Concat(columns, wideColumns)
+	}
+	_ = out.csv.Write(header) // Flush reports it
 	return out
 }
 
 // Write buffers a row.
 func (w *Writer) Write(u *api.Usage) error {
-	return w.csv.Write([]string{
+	cells := append(make([]string, 0, 10),
 		escape(u.Key), escape(u.LimitName), strconv.FormatInt(u.Used, 10), strconv.FormatInt(u.Limit, 10),
 		w.start.format(u.WindowStart), w.end.format(u.WindowEnd),
-	})
+	)
+	if w.wide {
+		parts := Parts(u, "")
+		cells = append(cells, parts[:]...)
+	}
+	return w.csv.Write(cells)
+}
+
+// Parts returns the cells of the wide columns. Those that the row doesn't know get the text unknown.
+func Parts(u *api.Usage, unknown string) [4]string {
+	text := func(n int64) string { return strconv.FormatInt(n, 10) }
+	if !u.HasParts() {
+		return [...]string{unknown, text(u.FromCredits), unknown, unknown}
+	}
+	return [...]string{text(u.Included), text(u.FromCredits), text(u.Owed), text(u.Overage)}
+}
+
+// Narrow copies what a wide [Writer] has written, without the wide columns. It reports whether any row has credits, a debt
+// or overage.
+func Narrow(w io.Writer, wide io.Reader) (hidesParts bool, _ error) {
+	in, out := csv.NewReader(wide), csv.NewWriter(w)
+	in.ReuseRecord = true
+	isPositive := func(cell string) bool { return cell != "" && cell != "0" }
+	for isHeader := true; ; isHeader = false {
+		cells, err := in.Read()
+		if err != nil {
+			out.Flush()
+			if err == io.EOF {
+				err = out.Error()
+			}
+			return hidesParts, err
+		}
+		if !isHeader && len(cells) > len(columns) {
+			afterIncluded := cells[len(columns)+1:]
+			hidesParts = hidesParts || slices.ContainsFunc(afterIncluded, isPositive)
+		}
+		if err := out.Write(cells[:min(len(cells), len(columns))]); err != nil {
+			return hidesParts, err
+		}
+	}
 }
 
 // Flush writes what is buffered.

@@ -157,7 +157,8 @@ func (l *listing) hold(u fsm.Usage) {
 		u = other
 	default:
 		u.Used, u.Unconfirmed = min(u.Used+other.Used, api.MaxCost), min(u.Unconfirmed+other.Unconfirmed, api.MaxCost)
-		u.FromCredits += other.FromCredits
+		u.FromCredits, u.Owed, u.Overage = u.FromCredits+other.FromCredits, u.Owed+other.Owed, u.Overage+other.Overage
+		u.HasParts = u.HasParts || other.HasParts
 	}
 	l.held[idOf(&u)] = u
 }
@@ -179,11 +180,29 @@ func (l *listing) visitRow(u *fsm.Usage) error {
 	}
 	l.row = api.Usage{
 		Key: cmp.Or(u.Key, api.OverflowKey), LimitName: u.LimitName, Used: u.Used, Limit: u.Limit,
-		Unconfirmed: u.Unconfirmed, FromCredits: min(u.FromCredits, u.Used), Overflow: u.Key == "",
+		Unconfirmed: u.Unconfirmed, Overflow: u.Key == "",
 	}
+	setParts(&l.row, u)
 	if u.End != 0 {
 		l.start, l.end = time.Unix(0, u.Start).In(l.filter.zone), time.Unix(0, u.End).In(l.filter.zone)
 		l.row.WindowStart, l.row.WindowEnd = &l.start, &l.end
 	}
 	return l.visit(&l.row)
+}
+
+// setParts says how row.Used was paid. Parts from several shards may be negative or add up to more. Then the overage gives
+// way first, because it would be billed.
+func setParts(row *api.Usage, u *fsm.Usage) {
+	rest := row.Used
+	cut := func(part int64) int64 {
+		part = min(max(0, part), rest)
+		rest -= part
+		return part
+	}
+	row.FromCredits = cut(u.FromCredits)
+	if u.HasParts {
+		row.Owed = cut(u.Owed)
+		row.Overage = cut(u.Overage)
+		row.Included = rest
+	}
 }

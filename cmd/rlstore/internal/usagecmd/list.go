@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/usagecsv"
 )
 
 // New returns the usage commands.
@@ -30,10 +31,12 @@ func newList(a *cli.App) *cobra.Command {
 		Long: `Show how much each key has used, with the largest share of a limit first. Keys that have used
 nothing have no row. Finished windows are available if the limit has the field keep.
 
+--wide adds how the tokens were paid: USED is the sum of INCLUDED, FROM CREDITS, OWED and OVERAGE.
+
 -o csv prints all rows, in any order, unless you set -n. It prints nothing until all of them have
 arrived. --timeout limits how long the command retries, not how long a large list may take.`,
 		Example: `  rlstore usage list api --above 80%
-  rlstore usage list api --window previous -o csv > last-month.csv`,
+  rlstore usage list api --window previous --wide -o csv > last-month.csv`,
 		SuggestFor:  []string{"export", "get", "show"},
 		Annotations: cli.NeedsRole(api.RoleRead, cli.PrintsCSV),
 		Args:        cli.ArgsBetween(1, 1),
@@ -54,7 +57,15 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 				return err
 			}
 			defer warnIncomplete(a, list.Incomplete)
-			return a.Print(list, func(w io.Writer) { writeList(w, list) })
+			var hidesParts bool // JSON has them all
+			err = a.Print(list, func(w io.Writer) {
+				writeList(w, list, q.Wide)
+				hidesParts = !q.Wide && slices.ContainsFunc(list.Usage, exceedsAllowance)
+			})
+			if hidesParts {
+				fmt.Fprintln(a.Stderr, wideHint)
+			}
+			return err
 		}),
 	}
 	flags := cmd.Flags()
@@ -68,8 +79,13 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 		"the `window`: current (the default), previous, all, or a date or time inside it, such as 2026-11-05")
 	flags.IntVarP(&q.Limit, "limit", "n", 0,
 		fmt.Sprintf("largest `number` of rows (default %d, or all with -o csv)", api.DefaultUsageRows))
+	flags.BoolVar(&q.Wide, "wide", false, "add the columns included, from_credits, owed and overage")
 	return cmd
 }
+
+const wideHint = "Some of this usage was paid with credits, is owed, or is overage. To see how much, add --wide."
+
+func exceedsAllowance(u api.Usage) bool { return u.FromCredits+u.Owed+u.Overage > 0 }
 
 // printCSV downloads to a temporary file first, because a part of the rows would look like all of them.
 func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, a *cli.App) error {
@@ -81,7 +97,7 @@ func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, a *cli.Ap
 		defer os.Remove(f.Name())
 	}
 	defer f.Close()
-	err = c.UsageCSV(ctx, q, f)
+	err = downloadWide(ctx, c, q, f)
 	if incomplete, ok := errors.AsType[*client.IncompleteError](err); ok {
 		defer warnIncomplete(a, incomplete.Reasons)
 	} else if err != nil {
@@ -90,10 +106,30 @@ func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, a *cli.Ap
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	if _, err := io.Copy(a.Stdout, f); err != nil {
+	var hidesParts bool
+	if q.Wide {
+		_, err = io.Copy(a.Stdout, f)
+	} else {
+		hidesParts, err = usagecsv.Narrow(a.Stdout, f)
+	}
+	if err != nil {
 		return fmt.Errorf("the output is incomplete, so don't use it: %w", err)
 	}
+	if hidesParts {
+		fmt.Fprintln(a.Stderr, wideHint)
+	}
 	return nil
+}
+
+// downloadWide asks for the wide columns even if q doesn't, because they decide whether to print [wideHint].
+func downloadWide(ctx context.Context, c *client.Client, q api.UsageQuery, w io.Writer) error {
+	wide := q
+	wide.Wide = true
+	err := c.UsageCSV(ctx, wide, w)
+	if p, ok := errors.AsType[*api.Problem](err); ok && p.Code == api.InvalidRequest && !q.Wide {
+		return c.UsageCSV(ctx, q, w) // nodes before 0.5.0 refuse the parameter
+	}
+	return err
 }
 
 func warnIncomplete(a *cli.App, reasons []string) {
@@ -102,7 +138,7 @@ func warnIncomplete(a *cli.App, reasons []string) {
 	}
 }
 
-func writeList(w io.Writer, list api.UsageList) {
+func writeList(w io.Writer, list api.UsageList, wide bool) {
 	if len(list.Usage) == 0 {
 		fmt.Fprintln(w, "No usage matches. Keys that have used nothing have no row.")
 		return
@@ -111,6 +147,10 @@ func writeList(w io.Writer, list api.UsageList) {
 	anyUnconfirmed := slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Unconfirmed > 0 })
 	if anyUnconfirmed {
 		header = append(header, "UNCONFIRMED")
+	}
+	narrow := len(header)
+	if wide {
+		header = append(header, "INCLUDED", "FROM CREDITS", "OWED", "OVERAGE")
 	}
 	cli.WriteRow(w, header...)
 	for _, u := range list.Usage {
@@ -124,7 +164,11 @@ func writeList(w io.Writer, list api.UsageList) {
 		if u.WindowStart != nil && u.WindowEnd != nil {
 			window = windowText(*u.WindowStart, *u.WindowEnd)
 		}
-		cli.WriteRow(w, []any{u.Key, u.LimitName, u.Used, limit, share, window, u.Unconfirmed}[:len(header)]...)
+		cells := []any{u.Key, u.LimitName, u.Used, limit, share, window, u.Unconfirmed}[:narrow]
+		for _, part := range usagecsv.Parts(&u, "-") {
+			cells = append(cells, part)
+		}
+		cli.WriteRow(w, cells[:len(header)]...)
 	}
 	if anyUnconfirmed {
 		fmt.Fprintln(w, "\nUnconfirmed tokens are leased, and nobody has reported how many of them were served.\n"+
