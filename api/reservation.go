@@ -42,6 +42,9 @@ type SettleResponse struct {
 	Charged   int64  `json:"charged"`
 	Duplicate bool   `json:"duplicate"` // the reservation had already been settled this way
 	Commit    Commit `json:"commit"`
+
+	// Receipt is like that of a take, for the final cost. Only a commit has one, if a policy has keep or credits.
+	Receipt string `json:"receipt,omitempty"`
 }
 
 // How long a reservation or permit lives, in milliseconds.

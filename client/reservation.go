@@ -25,6 +25,9 @@ type Settlement struct {
 	Charged   int64      // tokens charged beyond the estimate; capped if the debt would get too large
 	Duplicate bool       // it was already settled in the same way
 	Commit    api.Commit // the log entry of the settlement
+
+	// Receipt lets [Client.RefundReceipt] undo the final cost. Only a commit has one, if a policy has keep or credits.
+	Receipt string
 }
 
 // Reserve charges cost tokens to key as an estimate. Settle it with [Reservation.Commit] or
@@ -61,7 +64,7 @@ func (c *Client) Reservation(id string) (*Reservation, error) {
 // repeat. It fails with [ErrAlreadySettled] if the reservation was settled at another cost,
 // and with [ErrNotFound] if the store has no record of it.
 func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error) {
-	return r.settle(ctx, wire.Op{Kind: wire.CommitHold, Cost: cost})
+	return r.settle(ctx, wire.Op{Kind: wire.CommitHold, Cost: cost, WantsReceipt: true})
 }
 
 // CommitCosts is like [Reservation.Commit], with a cost per limit. Limits that it doesn't name keep their
@@ -70,7 +73,7 @@ func (r *Reservation) CommitCosts(ctx context.Context, costs map[string]int64) (
 	if len(costs) == 0 {
 		return Settlement{}, invalidRequest("costs must name at least one limit")
 	}
-	return r.settle(ctx, wire.Op{Kind: wire.CommitHold, Costs: wire.NewCosts(costs)})
+	return r.settle(ctx, wire.Op{Kind: wire.CommitHold, Costs: wire.NewCosts(costs), WantsReceipt: true})
 }
 
 // Renew extends the reservation to ttl from now. It fails like [Permit.Renew].
@@ -99,7 +102,7 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 	}
 	return Settlement{
 		Committed: res.hold.Committed, Refunded: res.hold.Refunded, Charged: res.hold.Charged,
-		Duplicate: res.Duplicate, Commit: res.Commit,
+		Duplicate: res.Duplicate, Commit: res.Commit, Receipt: res.Receipt,
 	}, nil
 }
 

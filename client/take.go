@@ -135,8 +135,11 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 // refundID returns the request id for the refund of the decision with this commit.
 func refundID(c api.Commit) string { return fmt.Sprintf("refund:%d/%d/%d", c.Shard, c.Index, c.Offset) }
 
-// RefundReceipt undoes the take with this [Decision.Receipt], which may come from any process or way in. Two calls
-// refund twice, unless they share a [RequestID]. To undo only a part, use [Client.RefundN] with [Receipt].
+// RefundReceipt undoes the take with this [Decision.Receipt], which may come from any process or way in, or the
+// commit with this [Settlement.Receipt]. To undo only a part, use [Client.RefundN] with [Receipt].
+//
+// Refunds with a receipt from the store add up to at most its take's cost. If the take was decided from memory, or before
+// format 5, two calls refund twice, unless they share a [RequestID].
 // Repeat the take's [Also] options, in the same order.
 func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 	opts ...TakeOption) (RefundResult, error) {
@@ -155,8 +158,8 @@ func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 	return c.RefundN(ctx, policy, key, cost, append([]TakeOption{undo}, opts...)...)
 }
 
-// RefundN returns cost tokens to key, in the current window unless it has a [Receipt]. Two calls refund twice, unless
-// they share a [RequestID].
+// RefundN returns cost tokens to key, in the current window unless it has a [Receipt]. Without one, two calls refund
+// twice, unless they share a [RequestID]. With one, see [Client.RefundReceipt].
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (RefundResult, error) {
 	op := wire.Op{Kind: wire.Refund, Key: key, Cost: cost, WantsReceipt: true}

@@ -185,7 +185,7 @@ func (b *commitBody) fill(op *whole.Request) error {
 	if b.Cost == nil && len(b.Costs) == 0 {
 		return api.NewProblem(api.InvalidRequest, "cost or costs is required")
 	}
-	op.Cost, op.Costs = valueOr(b.Cost, 0), wire.NewCosts(b.Costs)
+	op.Cost, op.Costs, op.WantsReceipt = valueOr(b.Cost, 0), wire.NewCosts(b.Costs), true
 	return nil
 }
 

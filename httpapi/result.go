@@ -99,7 +99,7 @@ func (res *result) response() any {
 	case wire.CommitHold, wire.CancelReservation:
 		return api.SettleResponse{
 			Committed: res.Hold.Committed, Refunded: res.Hold.Refunded, Charged: res.Hold.Charged,
-			Duplicate: res.Duplicate, Commit: res.Commit,
+			Duplicate: res.Duplicate, Commit: res.Commit, Receipt: res.Receipt.Text(),
 		}
 	case wire.RenewPermit, wire.RenewReservation:
 		return api.RenewResponse{Renewed: true, TTLMS: res.op.Hold.TTLMS, Commit: res.Commit}
