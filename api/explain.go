@@ -25,6 +25,11 @@ type Explanation struct {
 	// Headroom has, by the name of a limit, the tokens that only requests with priority get.
 	Headroom map[string]int64 `json:"headroom,omitempty"`
 
+	// Overage names the limits that deny nothing, because they have [Limit.Overage].
+	Overage []string `json:"overage,omitempty"`
+	// Debt is what the key owes, if a limit has credits; see [CreditList.Debt].
+	Debt int64 `json:"debt,omitempty"`
+
 	Headers []string `json:"headers,omitempty"` // see [Policy.Headers]
 	Check   *Check   `json:"check,omitempty"`   // see [Policy.Check]
 

@@ -17,6 +17,9 @@ type CreditQuery struct {
 	Policy string `json:"policy"`
 	Key    string `json:"key"` // only this key, unless it is ""
 	Tag    string `json:"tag"` // likewise; see [api.Tag]
+
+	// Pooled selects what a deleted policy has left while it had a pool, or while it had none. It needs format 5.
+	Pooled *bool `json:"pooled,omitempty"`
 }
 
 // Slots returns the slots that q must read, or nil for all. p is its policy, which has no limits if it was deleted.
@@ -54,6 +57,8 @@ func (m *Machine) appendCredits(list *api.CreditList, p *policy.Set, q CreditQue
 		account, keys := ledger.Account{Policy: p.Policy, Pooled: pooled}, []string{q.Key}
 		switch {
 		case len(p.Limits) > 0 && pooled != (p.PoolLimits > 0):
+			continue
+		case q.Pooled != nil && pooled != *q.Pooled:
 			continue
 		case q.Key == "":
 			keys = m.ledger.WalletKeys(account, q.Tag, stripe)

@@ -2,8 +2,10 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -38,6 +40,12 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	clusterEnforcement := h.Catalog.CatalogView().Enforcement.Enforcement
+	var own *policy.Set // replies lack the headroom and the overage
+	if set, ok := h.Catalog.CatalogView().LimitSet(res.set.Policy); ok {
+		own = set.ForKey(*req.Key)
+	}
+	res.set = res.set.Clone()
+	overage := markOverage(res.set, own)
 	smallestBurst := res.set.SmallestBurstIndex()
 	// A cost above the burst only gets here if the policy is not enforced.
 	exceedsBurst := smallestBurst >= 0 && cost > res.set.Limits[smallestBurst].Burst &&
@@ -61,8 +69,16 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	if override, ok := p.OverrideFor(*req.Key, h.Catalog.CatalogTime()); ok {
 		out.Override, out.Plan = &override, override.Plan
 	}
-	if set, ok := h.Catalog.CatalogView().LimitSet(res.set.Policy); ok { // replies lack the headroom
-		out.Headroom = headroomOf(set.ForKey(*req.Key))
+	if own != nil {
+		out.Headroom, out.Overage = headroomOf(own), overage
+	}
+	if out.Credits != nil {
+		query := fsm.CreditQuery{Policy: name, Key: *req.Key}
+		sums, err := h.Usage.EachGrant(r.Context(), query, func(*api.Grant) error { return nil })
+		if err != nil {
+			return err
+		}
+		out.Debt = sums.Debt
 	}
 	for _, shard := range h.Cluster().Shards {
 		if shard.ID == out.Shard {
@@ -70,6 +86,21 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		}
 	}
 	return respondOK(w, out)
+}
+
+// markOverage marks the limits of a reply that have overage in own, and returns their names. own may be nil.
+func markOverage(reply *wire.LimitSet, own *policy.Set) (names []string) {
+	if own == nil || own.Action != wire.NoAction {
+		return nil
+	}
+	for i := range reply.Limits {
+		l := &reply.Limits[i]
+		l.Overage = slices.ContainsFunc(own.Limits, func(o wire.Limit) bool { return o.Name == l.Name && o.Overage })
+		if l.Overage {
+			names = append(names, l.Name)
+		}
+	}
+	return names
 }
 
 func headroomOf(set *policy.Set) map[string]int64 {

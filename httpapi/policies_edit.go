@@ -132,6 +132,9 @@ func (h *Handler) storePolicy(w http.ResponseWriter, r *request, e editRequest, 
 	if doc.ZoneRules, err = policydoc.ZoneRules(doc.TimeZone, h.Now()); err != nil {
 		return err
 	}
+	if err := h.checkKeepsCredits(r, doc); err != nil {
+		return err
+	}
 	put.Condition, put.Note = e.condition, e.note
 	return h.applyEdit(w, r, audit.Change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
 }

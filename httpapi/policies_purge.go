@@ -7,7 +7,9 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/observe/audit"
 )
@@ -75,4 +77,33 @@ func (h *Handler) deletedPolicies() (list []api.DeletedPolicy) {
 	}
 	slices.SortStableFunc(list, func(a, b api.DeletedPolicy) int { return cmp.Compare(b.MemoryBytes, a.MemoryBytes) })
 	return list
+}
+
+// checkKeepsCredits returns a problem if doc takes the name of a deleted policy whose credits or debts its keys couldn't
+// reach: a pool moves all keys to one slot. For a policy that exists, the catalog checks that.
+func (h *Handler) checkKeepsCredits(r *request, doc *api.Policy) error {
+	view := h.Catalog.CatalogView()
+	if view.Policy(doc.Name) != nil || !formats.Postings.In(view.Format) {
+		return nil
+	}
+	if h.Catalog.PolicyMemory()[doc.Name] == 0 { // a listing would need all shards, but a new name must not
+		return nil
+	}
+
+	hadPool := len(doc.Pool) == 0
+	query := fsm.CreditQuery{Policy: doc.Name, Pooled: &hadPool}
+	left, err := h.Usage.EachGrant(r.Context(), query, func(*api.Grant) error { return nil })
+	switch {
+	case err != nil && api.AsProblem(err).Code != api.UnknownPolicy:
+		return err
+	case left.Balance == 0 && left.Debt == 0:
+		return nil
+	}
+	remedy := "without a pool"
+	if hadPool {
+		remedy = "with a pool"
+	}
+	return api.NewProblem(api.Conflict, "the deleted policy %s has left %d credits and a debt of %d, and its keys would move "+
+		"away from them; create it %s as before, or first run 'rlstore policy delete %[1]s --purge'",
+		doc.Name, left.Balance, left.Debt, remedy)
 }

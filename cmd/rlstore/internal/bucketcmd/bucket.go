@@ -34,7 +34,10 @@ func NewPeek(a *cli.App) *cobra.Command {
 			answer := api.PeekResponse{State: apiState(s)}
 			o.completeLongWaits(ctx, c, &answer.State)
 			addUsed(&answer.State, &s)
-			return a.Print(answer, func(w io.Writer) { writeState(w, o.key, answer.State, o.verbose) })
+			return a.Print(answer, func(w io.Writer) {
+				writeState(w, o.key, answer.State, o.verbose)
+				writeDebts(ctx, w, c, answer.State)
+			})
 		}),
 	}
 	o.registerVerbose(cmd)

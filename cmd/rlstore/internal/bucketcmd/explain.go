@@ -60,7 +60,10 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	case block.Name == api.BlockLimit:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		remedy := "unblock"
-		if slices.ContainsFunc(limits, func(l api.LimitState) bool { return l.Remaining < x.Cost && !l.Shadow }) {
+		denies := func(l api.LimitState) bool {
+			return l.Remaining < x.Cost && !l.Shadow && !slices.Contains(x.Overage, l.Name)
+		}
+		if slices.ContainsFunc(limits, denies) {
 			remedy = "reset --keep-usage' and 'rlstore unblock"
 		}
 		next = fmt.Sprintf("in %s, or after 'rlstore %s'", describe.DurationMS(x.RetryAfterMS), remedy)
@@ -92,7 +95,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	cli.WriteRow(w, "enforcement", enforcement)
 	for _, l := range limits {
 		cli.WriteRow(w, "limit "+l.Name, levelText(l))
-		if tokens := x.Headroom[l.Name]; tokens > 0 {
+		if slices.Contains(x.Overage, l.Name) {
+			cli.WriteRow(w, "", "overage: this limit denies nothing, and lists what it doesn't cover in 'rlstore usage list --wide'")
+		} else if tokens := x.Headroom[l.Name]; tokens > 0 {
 			cli.WriteRow(w, "", "headroom: only requests with priority get the last "+describe.Amounts(l.Unit, tokens))
 		} else if l.Used != nil && *l.Used < l.Limit-l.Remaining { // only with keep, where Used is the record of usage
 			cli.WriteRow(w, "", fmt.Sprintf("the limit also counts %s: used before the key's billing window began, or leased",
@@ -101,6 +106,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	if x.Credits != nil {
 		cli.WriteRow(w, "credits", fmt.Sprintf("%d, included in what is left; see 'rlstore credit list'", *x.Credits))
+	}
+	if x.Debt > 0 {
+		cli.WriteRow(w, "debt", fmt.Sprintf("%d; the next credits or allowance pay it first", x.Debt))
 	}
 	leader := "no leader"
 	if x.Leader != nil {
@@ -129,7 +137,13 @@ func reasonText(x *api.Explanation) string {
 		left = describe.Amounts(x.Unit, x.Remaining)
 	}
 	text := fmt.Sprintf("limit %s has %s left, and the take costs %s", x.Binding, left, describe.Amounts(x.Unit, x.Cost))
+	if x.Debt > 0 {
+		text += fmt.Sprintf("; the key owes %d", x.Debt)
+	}
 	for _, l := range x.Limits {
+		if x.Passes && l.Remaining < x.Cost && slices.Contains(x.Overage, l.Name) {
+			text += "; what limit " + l.Name + " doesn't cover is overage"
+		}
 		if x.Passes && l.Shadow && l.Remaining < x.Cost {
 			text += "; limit " + l.Name + " would deny it, but is on trial"
 		}

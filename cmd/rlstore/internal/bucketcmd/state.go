@@ -129,6 +129,22 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	}
 }
 
+// writeDebts adds a line for each budget that has a debt. A peek doesn't say that, so it asks for the key's credits.
+func writeDebts(ctx context.Context, w io.Writer, c *client.Client, s api.State) {
+	budgets := s.Budgets
+	if budgets == nil {
+		budgets = []api.State{s}
+	}
+	for _, b := range budgets {
+		if b.Credits == nil {
+			continue
+		}
+		if list, err := c.Credits(ctx, b.Policy, b.Key); err == nil && list.Debt > 0 {
+			fmt.Fprintf(w, "The debt of %q is %d. Its next credits or allowance pay that first.\n", b.Key, list.Debt)
+		}
+	}
+}
+
 // writeBudgets describes the tightest budget, and then each one.
 func writeBudgets(w io.Writer, verdict string, s api.State, verbose bool) {
 	lines := func(s api.State, verbose bool) string {

@@ -49,7 +49,16 @@ A key gets each id only once, so the command is safe to repeat.`,
 			if err != nil {
 				return err
 			}
-			return printChange(a, res, fmt.Sprint("added ", res.Amount), "was added before")
+			done := fmt.Sprint("added ", res.Amount)
+			if res.Spent > 0 { // nothing else can spend a new grant
+				done += fmt.Sprintf(", of which %d paid a debt", res.Spent)
+			}
+			var debt int64
+			if res.Balance == 0 {
+				list, _ := c.Credits(ctx, grant.Policy, grant.Key) // the grant is added, so this must not fail the command
+				debt = list.Debt
+			}
+			return printChange(a, res, debt, done, "was added before")
 		}),
 	}
 	flags := cmd.Flags()
@@ -80,12 +89,16 @@ func checkID(id string) error {
 	return nil
 }
 
-func printChange(a *cli.App, res api.CreditResponse, done, ifDuplicate string) error {
+func printChange(a *cli.App, res api.CreditResponse, debt int64, done, ifDuplicate string) error {
 	return a.Print(res, func(w io.Writer) {
 		if res.Duplicate {
 			done = fmt.Sprintf("duplicate: grant %q %s", res.ID, ifDuplicate)
 		}
-		fmt.Fprintf(w, "%s; the balance of %q is %d\n", done, res.Key, res.Balance)
+		fmt.Fprintf(w, "%s; the balance of %q is %d", done, res.Key, res.Balance)
+		if debt > 0 {
+			fmt.Fprintf(w, ", and it still owes %d", debt)
+		}
+		fmt.Fprintln(w)
 	})
 }
 
@@ -104,7 +117,7 @@ func newVoid(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printChange(a, res, fmt.Sprintf("voided %d, and %d stay spent", res.Voided, res.Spent), "was voided before")
+			return printChange(a, res, 0, fmt.Sprintf("voided %d, and %d stay spent", res.Voided, res.Spent), "was voided before")
 		}),
 	}
 	cmd.Flags().StringVar(&id, "id", "", "the `id` of the grant (required)")

@@ -78,6 +78,7 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 			fmt.Fprintf(w, "warning: policy %s has credits, so the cluster will refuse to add or remove its pool\n", old.Name)
 			continue
 		}
+		warnAboutLostCredits(w, old, &d.Policy)
 		reset := false
 		// Compare the policies, and then their anonymous parts.
 		for a, b := old, &d.Policy; a != nil && b != nil; a, b = policy.AnonymousPart(a), policy.AnonymousPart(b) {
@@ -94,6 +95,14 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 	}
 	return "This adds or removes a pool, so all buckets in these policies will start full again: " +
 		strings.Join(resets, ", ")
+}
+
+// warnAboutLostCredits warns if an edit turns credits off. Their owners have paid for them.
+func warnAboutLostCredits(w io.Writer, old, new *api.Policy) {
+	if policy.HasCredits(old) && !policy.HasCredits(new) {
+		fmt.Fprintf(w, "warning: policy %s: this turns credits off, so no key can spend its balance until a limit has "+
+			"credits: true again; 'rlstore credit list %[1]s' shows the balances\n", old.Name)
+	}
 }
 
 // warnAboutRenamedLimits warns if an edit drops one name and adds another. Such a rename refills every bucket. It
