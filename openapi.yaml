@@ -295,6 +295,7 @@ paths:
         - {name: above, in: query, description: "only rows that have used more than this share, such as 80%", schema: {type: string}}
         - {name: window, in: query, description: "current, previous, all, or a date or time inside the window", schema: {type: string, default: current}}
         - {name: limit, in: query, description: "number of rows; by default 1000 in JSON, and all in CSV", schema: {type: integer, minimum: 1, maximum: 100000}}
+        - {name: wide, in: query, description: "CSV also gets the columns included, from_credits, owed and overage", schema: {type: boolean, default: false}}
       responses:
         "200":
           description: "The rows, with the largest share of a limit first. With Accept: text/csv, all rows as CSV in any order, and the header X-Rlstore-Incomplete instead of the field incomplete"
@@ -1214,7 +1215,7 @@ components:
     Priority: {type: boolean, description: "the request may use the headroom of its limits"}
     Budgets: {type: array, items: {$ref: "#/components/schemas/State"}, description: "with also: each budget, the request's own first. The other fields describe the one with the longest wait, or else the tightest one"}
     CreditBalance: {type: integer, minimum: 0, description: "the key's balance, if a limit has credits and the store has answered. That limit's remaining includes it"}
-    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_.-]+$", description: "what a take has charged and recorded, if a policy has keep or credits; a refund with it undoes only that take"}
+    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_.-]+$", description: "what a take has charged and recorded, if a policy has keep or credits; a refund with it undoes only that take. Refunds with a receipt from the store add up to at most its cost"}
     PolicyName: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,63}(/[a-z0-9][a-z0-9._-]{0,63})?$"}
     Key: {type: string, description: "who or what to charge: 1 to 512 bytes of UTF-8 without control characters", minLength: 1, maxLength: 512}
     IsAnonymous: {type: boolean, description: "the key has no identity, for example an address; use the policy's anonymous limits"}
@@ -1446,6 +1447,7 @@ components:
         charged: {type: integer, minimum: 0}
         duplicate: {type: boolean, description: "it had already ended the same way"}
         commit: {$ref: "#/components/schemas/Commit"}
+        receipt: {$ref: "#/components/schemas/Receipt"}
     RenewRequest:
       description: "The new time to live, from now"
       type: object
@@ -1693,6 +1695,8 @@ components:
         leader: {type: [string, "null"]}
         plan: {type: string, description: "that of the override"}
         headroom: {type: object, additionalProperties: {type: integer}, description: "by limit: the tokens that only requests with priority get"}
+        overage: {type: array, items: {type: string}, description: "the limits that deny nothing, because they have overage"}
+        debt: {type: integer, minimum: 0, description: "what the key owes, if a limit has credits"}
     Top:
       description: "The busiest keys and callers over the last few minutes"
       type: object
@@ -1736,7 +1740,7 @@ components:
       properties:
         name: {type: string, description: "if missing: default for a single limit, otherwise limit-1, limit-2, …"}
         algorithm: {enum: [token_bucket, fixed_window, sliding_window, concurrency]}
-        rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits; responses then omit it"}
+        rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits or overage; without overage, responses then omit it"}
         per: {$ref: "#/components/schemas/Duration"}
         burst: {type: integer, minimum: 1, maximum: 9007199254740991, description: only for token_bucket; same as rate by default}
         max: {type: integer, minimum: 1, maximum: 9007199254740991, description: "only for concurrency: permits held at the same time"}
@@ -1747,11 +1751,12 @@ components:
         enforcement: {enum: [enforce, shadow], description: "shadow tries the limit: it never denies, and the other limits are charged as usual"}
         credits: {type: boolean, description: "for one fixed_window limit: a key spends its credits once rate is used up"}
         headroom: {type: string, description: "1% to 99%: the share that only requests with priority get"}
+        overage: {type: boolean, description: "for a fixed_window limit with keep: it denies nothing, and lists what it doesn't cover as overage. Plans and overrides don't inherit it"}
     Pool: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 4, description: "limits for all keys together"}
     Blocks: {type: array, items: {$ref: "#/components/schemas/Duration"}, maxItems: 16, description: "the lengths of a key's first and further blocks"}
     MaxKeys: {type: integer, minimum: 1, maximum: 2147483647, description: "how many keys can have buckets of their own; others share overflow buckets. No limit by default"}
     Plans:
-      description: "Named variants of the policy's limits. Each limit has only its name and what differs: rate, burst or max"
+      description: "Named variants of the policy's limits. Each limit has only its name and what differs: rate, burst, max or overage"
       type: object
       additionalProperties: {type: array, items: {$ref: "#/components/schemas/Limit"}, maxItems: 16}
     AnonymousPolicy:
@@ -2156,7 +2161,10 @@ components:
         used: {type: integer, minimum: 0, description: "may exceed the limit"}
         limit: {type: integer, minimum: 0}
         unconfirmed: {type: integer, minimum: 0, description: "leased tokens that nobody has reported, such as those of a killed process; they are not in used"}
+        included: {type: integer, minimum: 0, description: "the part of used that the limit has covered. With keep or credits, it adds up to used with from_credits, owed and overage, except in rows from before format 5"}
         from_credits: {type: integer, minimum: 0, description: "the part of used that credits have paid for"}
+        owed: {type: integer, minimum: 0, description: "the part of used that is a debt, which later credits or allowances will pay"}
+        overage: {type: integer, minimum: 0, description: "the part of used that nothing has covered, and that rlstore won't collect"}
         window_start: {type: [string, "null"], format: date-time, description: "null unless the algorithm is fixed_window"}
         window_end: {type: [string, "null"], format: date-time}
         overflow: {type: boolean, description: "the row has the tokens of all keys that had no room for their own count"}

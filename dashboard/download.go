@@ -22,6 +22,9 @@ func (d *dashboard) downloadUsage(req *pageRequest) (any, error) {
 			"there are no downloads, because --ui-key-length hides keys; use 'rlstore usage list POLICY -o csv'")
 	}
 	query := usageQuery(req)
+	if wide := req.FormValue("wide"); wide != "" {
+		query.Set("wide", wide)
+	}
 	r := req.apiRequest()
 	r.Header.Set("Accept", api.MediaCSV)
 	r.Method, r.URL = http.MethodGet, &url.URL{Path: "/v1/usage", RawQuery: query.Encode()}

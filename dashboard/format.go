@@ -140,6 +140,10 @@ func describeLimit(l api.Limit) string {
 		l.Enforcement = ""
 		return describeLimit(l) + " (on trial)"
 	}
+	if l.Overage {
+		l.Overage = false
+		return describeLimit(l) + ", then overage"
+	}
 	if l.Credits {
 		l.Credits = false
 		return describeLimit(l) + ", then credits"

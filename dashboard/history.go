@@ -17,6 +17,17 @@ type history struct {
 	Bars      []bar // newest first; a window in which the key used nothing has none
 }
 
+// current returns the bar of the current window. It needn't be the newest, because a take can wait for a later one.
+func (h history) current() (_ bar, ok bool) {
+	now := time.Now()
+	for _, b := range h.Bars {
+		if !b.WindowStart.After(now) && b.WindowEnd.After(now) {
+			return b, true
+		}
+	}
+	return bar{}, false
+}
+
 // bar is a window in a chart. Positions and sizes are percentages of the chart.
 type bar struct {
 	usageRow

@@ -42,7 +42,7 @@ func (b *bucket) Levels() (levels []level) {
 			})
 		}
 		for _, h := range b.Histories {
-			if newest := h.Bars[0]; h.LimitName == l.Name && newest.WindowEnd.After(time.Now()) {
+			if newest, ok := h.current(); ok && h.LimitName == l.Name {
 				l.Unconfirmed = newest.Unconfirmed
 				// A debt can empty the whole next window. Half a window leaves room for the time between the two reads.
 				middleOfNext := newest.WindowEnd.Add(newest.WindowEnd.Sub(*newest.WindowStart) / 2)
@@ -69,7 +69,10 @@ func (l level) Bar() level {
 
 // UsedUpLimit returns the name of an enforced limit that has nothing left, or "".
 func (b *bucket) UsedUpLimit() string {
-	if i := slices.IndexFunc(b.Limits, func(l api.LimitState) bool { return l.Remaining == 0 && !l.Shadow }); i >= 0 {
+	denies := func(l api.LimitState) bool {
+		return l.Remaining == 0 && !l.Shadow && !slices.Contains(b.Overage, l.Name)
+	}
+	if i := slices.IndexFunc(b.Limits, denies); i >= 0 {
 		return b.Limits[i].Name
 	}
 	return ""
@@ -106,6 +109,8 @@ func (l level) Remark() string {
 			amount(missing-l.Used-l.Unconfirmed))
 	case over <= 0:
 		return ""
+	case l.Own.Overage:
+		return "This limit denies nothing. What it doesn't cover is overage."
 	case traits.Calendar && l.outlasts:
 		return fmt.Sprintf("That is %s over the limit, because a reservation cost more than its estimate or a take "+
 			"waits. The key has a debt, so the next window starts with less.", amount(over))

@@ -141,6 +141,12 @@ func usagePage(req *pageRequest) (any, error) {
 	return data, nil
 }
 
+// KeepsBooks reports whether rows can say how their tokens were paid.
+func (d usageData) KeepsBooks() bool {
+	return slices.ContainsFunc(d.Limits(), func(l api.Limit) bool { return l.Keep > 0 || l.Credits }) ||
+		slices.ContainsFunc(d.Rows, func(u usageRow) bool { return u.Overage > 0 }) // an override has keep of its own
+}
+
 // Limits returns the limits of the part of the policy that the page lists.
 func (d usageData) Limits() []api.Limit {
 	if _, anonymous := api.CutAnonymous(d.Name); anonymous && d.Policy.Anonymous != nil {

@@ -20,6 +20,8 @@ export interface Settlement {
   charged: number;
   /** An earlier commit or attempt had already settled the reservation at this cost. */
   duplicate: boolean;
+  /** Lets `refund` undo the final cost. A commit has one if a policy has `keep` or credits. */
+  receipt?: string;
 }
 
 /** Tokens that were charged as an estimate. */
@@ -71,8 +73,8 @@ export class Hold {
       }
       throw error;
     });
-    const { committed = 0, refunded = 0, charged = 0, duplicate = false } = answer ?? {};
-    return { committed, refunded, charged, duplicate };
+    const { committed = 0, refunded = 0, charged = 0, duplicate = false, receipt } = answer ?? {};
+    return { committed, refunded, charged, duplicate, ...(receipt ? { receipt } : {}) };
   }
 
   async end(action: "cancel" | "release"): Promise<void> {

@@ -13,6 +13,8 @@ export interface Limit {
   warn_at?: string;
   headroom?: string;
   credits?: boolean;
+  /** The limit denies nothing. An override doesn't inherit this. */
+  overage?: boolean;
   enforcement?: string;
   keep?: number;
   starts_on?: number;

@@ -23,8 +23,17 @@ export interface Usage {
   used: number;
   /** Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`. */
   unconfirmed: number;
-  /** The part of `used` that credits have paid for, if there is one. */
+  /**
+   * The part of `used` that the limit has covered. With `keep` or credits, it adds up to `used` with `fromCredits`, `owed`
+   * and `overage`, except in rows from before format 5. Each of the four is missing if it is 0.
+   */
+  included?: number;
+  /** The part of `used` that credits have paid for. */
   fromCredits?: number;
+  /** The part of `used` that is a debt. Later credits or allowances will pay it. */
+  owed?: number;
+  /** The part of `used` that nothing has covered, and that rlstore won't collect. Bill this. */
+  overage?: number;
   limit: number;
   /** Only a `fixed_window` limit has a window. */
   windowStart: Date | null;
@@ -47,7 +56,10 @@ export interface WireUsageList {
     limit_name: string;
     used: number;
     unconfirmed?: number;
+    included?: number;
     from_credits?: number;
+    owed?: number;
+    overage?: number;
     limit: number;
     window_start: string | null;
     window_end: string | null;
@@ -74,7 +86,10 @@ export function toUsageList(wire: WireUsageList): UsageList {
     limitName: row.limit_name,
     used: row.used,
     unconfirmed: row.unconfirmed ?? 0,
+    ...(row.included ? { included: row.included } : {}),
     ...(row.from_credits ? { fromCredits: row.from_credits } : {}),
+    ...(row.owed ? { owed: row.owed } : {}),
+    ...(row.overage ? { overage: row.overage } : {}),
     limit: row.limit,
     windowStart: row.window_start ? new Date(row.window_start) : null,
     windowEnd: row.window_end ? new Date(row.window_end) : null,

@@ -532,6 +532,23 @@ test("grants and plans keep their dates", async () => {
   assert.equal((await client.getPlan("paid", "new")).startsOn, 17);
 });
 
+test("rows say how tokens were paid, and a commit's receipt refunds it once", async () => {
+  await node.send("PUT", "/v1/policies/metered", {
+    limits: [{ algorithm: "fixed_window", rate: 10, per: "month", keep: 1, credits: true, overage: true }],
+  });
+  const parts = async () => {
+    const [{ included, fromCredits, owed, overage }] = (await client.usage("metered", { window: "all" })).usage;
+    return [included, fromCredits, owed, overage];
+  };
+  await client.addCredits("metered", "k", { id: "x", amount: 5 });
+  await client.take("metered", "k", { cost: 3 });
+  const { receipt } = await client.withReservation("metered", "k", { cost: 1 }, (reservation) => reservation.commit(20));
+  assert.deepEqual(await parts(), [10, 5, undefined, 8]);
+  await client.refund("metered", "k", { receipt });
+  await client.refund("metered", "k", { receipt });
+  assert.deepEqual(await parts(), [3, undefined, undefined, undefined]);
+});
+
 test("a node that lacks priority fails only the takes that have it", async (t) => {
   const old = await relayed(t, (forward, response, request, body) => {
     if (!body.requests.some((take) => "priority" in take || "also" in take)) return forward();

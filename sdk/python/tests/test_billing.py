@@ -51,6 +51,23 @@ def test_overdraw(connect, endpoints, policy):
     assert [row.used for row in client.usage(p).usage] == [30]
 
 
+def test_parts_of_a_row_and_the_receipt_of_a_commit(connect, endpoints, policy):
+    month = {"algorithm": "fixed_window", "rate": 10, "per": "month", "keep": 1, "credits": True, "overage": True}
+    client, p = connect(endpoints, timeout=30), policy(month)
+
+    def parts():
+        return [(r.included, r.from_credits, r.owed, r.overage) for r in client.usage(p, window="all").usage]
+
+    client.add_credits(p, "k", 5, id="x")
+    client.take(p, "k", cost=3)
+    with client.reserve(p, "k", cost=1) as reservation:
+        receipt = reservation.commit(20).receipt
+    assert parts() == [(10, 5, 0, 8)]
+    client.refund(p, "k", receipt=receipt)
+    client.refund(p, "k", receipt=receipt)
+    assert parts() == [(3, 0, 0, 0)]
+
+
 def test_grants_and_billing_days(connect, endpoints, policy):
     month = {"name": "month", "algorithm": "fixed_window", "rate": 0, "per": "month", "keep": 1, "credits": True}
     client, p = connect(endpoints, timeout=30), policy(month, plans={"pro": [{"name": "month", "rate": 5}]})

@@ -99,6 +99,8 @@ class Settlement:
     """What was charged beyond the estimate."""
     duplicate: bool = False
     """The reservation had already ended in the same way."""
+    receipt: str | None = field(default=None, compare=False)
+    """Lets a refund undo the final cost. A commit has one if a policy has keep or credits."""
 
 
 @dataclass(slots=True)
@@ -157,6 +159,12 @@ class Usage:
     """Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`."""
     from_credits: int = 0
     """The part of `used` that credits have paid for."""
+    included: int = 0
+    """The part that the limit has covered. With keep or credits, the four parts add up to `used` from format 5 on."""
+    owed: int = 0
+    """The part that is a debt. Later credits or allowances will pay it."""
+    overage: int = 0
+    """The part that nothing has covered, and that rlstore won't collect. Bill this."""
 
 
 @dataclass(slots=True)

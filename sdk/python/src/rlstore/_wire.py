@@ -163,8 +163,9 @@ def parse_time(text: str | None) -> datetime | None:
 
 def _usage(r: Json) -> Usage:
     window = parse_time(r["window_start"]), parse_time(r["window_end"])
-    optional = r.get("overflow", False), r.get("unconfirmed", 0), r.get("from_credits", 0)
-    return Usage(r["key"], r["limit_name"], r["used"], r["limit"], *window, *optional)
+    optional = r.get("overflow", False), r.get("unconfirmed", 0)
+    parts = {name: r.get(name, 0) for name in ("included", "from_credits", "owed", "overage")}
+    return Usage(r["key"], r["limit_name"], r["used"], r["limit"], *window, *optional, **parts)
 
 
 def usage_list(r: Json) -> UsageList:
@@ -176,7 +177,7 @@ def refund(r: Json) -> Refund:
 
 
 def settled(r: Json) -> Settlement:
-    return Settlement(r["committed"], r["refunded"], r["charged"], r["duplicate"])
+    return Settlement(r["committed"], r["refunded"], r["charged"], r["duplicate"], r.get("receipt"))
 
 
 def override(r: Json) -> Override:
