@@ -78,6 +78,12 @@ func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	s.ask("ann", 40000, false, 200, `"tokens":40100`)
 	s.ask("bob", 40000, false, 429, "your team limit")
 
+	// The bill has only what neither a plan nor credits have covered, whatever the last plan's limit is.
+	s.changePlan("metered")
+	s.ask("eve", 50, false, 200, `"tokens":100`)
+	s.want("billing", "GET /billing/acme/bill?window=current", "", 200,
+		`{"used":51200,"included":50100,"fromCredits":1000,"owed":0,"overage":100,"extraCents":200}`)
+
 	s.want("nobody", "POST /ask", `{"prompt":"x"}`, 401, "API key")
 	s.want("ann", "POST /ask", `{}`, 400, "prompt")
 	s.want("ann", "POST /billing/acme/payments", payment, 401, "secret")

@@ -10,6 +10,7 @@ const {
 if (!WEBHOOK_SECRET || !BILLING_SECRET) throw new Error("set WEBHOOK_SECRET and BILLING_SECRET; see README.md");
 
 const MAX_ANSWER = 100; // tokens
+const CENTS_PER_TOKEN = 2; // of overage
 
 // Replace these three with your sign-in, your model and your mail service. Here, each character is a token.
 const usersByApiKey = new Map([
@@ -58,7 +59,7 @@ Tokens left this month
 `);
 });
 
-// Your payment provider calls the next two routes. Use its own way to verify that.
+// Your payment provider calls the next three routes. Use its own way to verify that.
 app.use("/billing", express.json(), (request, response, next) => {
   if (hashed(request.get("X-Billing-Secret")) === hashed(BILLING_SECRET)) return next();
   response.status(401).json({ error: "wrong billing secret" });
@@ -74,6 +75,15 @@ app.put("/billing/:org/plan", async ({ params, body }, response) => {
 app.post("/billing/:org/payments", async ({ params, body }, response) => {
   const { balance } = await client.addCredits("org", keyOf(params.org), { id: body?.id, amount: body?.tokens });
   response.json({ balance });
+});
+
+// Only overage costs extra. The plan or credits have paid for the other tokens, and rlstore collects what is owed.
+app.get("/billing/:org/bill", async ({ params, query }, response) => {
+  const { usage } = await client.usage("org", { key: keyOf(params.org), limitName: "month", window: query.window ?? "previous" });
+  const own = usage.filter((row) => !row.overflow);
+  const sum = (part) => own.reduce((total, row) => total + (row[part] ?? 0), 0);
+  const tokens = Object.fromEntries(["used", "included", "fromCredits", "owed", "overage"].map((part) => [part, sum(part)]));
+  response.json({ ...tokens, extraCents: tokens.overage * CENTS_PER_TOKEN });
 });
 
 // rlstore repeats a warning until this succeeds, always with the same id.
