@@ -55,6 +55,7 @@
 //     memory usage stay too high until the replica loads a snapshot. [Capture.WriteTo] fails rather than write a
 //     corrupt bucket.
 //  10. From format 4 on, usage is what a key was served, at the cost that its caller stated. No limit affects it.
+//     From format 5 on, each of those tokens is posted to one window, and paid in one way; see package ledger.
 //
 // # Reading the code
 //

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/legacy"
 	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -97,11 +98,9 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 	clear(r.current)
 	wall, pooled := store.MomentAt(r.now, st.WallOffset).Wall, r.policy.PoolLimits > 0
 	r.m.ledger.Rows(r.policy.Policy, stripe, wall, func(row *ledger.Row) {
-		r.add(Usage{
-			Key: row.Key, LimitName: row.Meter, Used: row.Used, Limit: r.limitOf(row, wall),
-			Start: row.Start, End: row.End, NextEnd: row.NextEnd,
-			Unconfirmed: row.Unconfirmed, Stray: row.Pooled != pooled, Origin: row.Origin, FromCredits: row.FromCredits,
-		})
+		if u := r.usageOf(row, wall); !row.IsBrief || row.Contains(wall) {
+			r.add(u)
+		}
 	})
 	r.recorded = len(r.rows)
 	isOfPolicy := func(s *bucket.Set) bool { return s.Policy == r.policy.Policy && s.Pooled == pooled }
@@ -110,7 +109,7 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 		case s.IsTally:
 			r.readTally(rec.Key(), legacy.ReadTally(s, rec), wall)
 		case isOfPolicy(s) && len(r.policy.Limits) > 0:
-			r.readBucket(rec, s.Current())
+			r.readBucket(rec, s.AsRecorded())
 		}
 	}
 	for s, rec := range st.InStripe(store.Parked, stripe) {
@@ -119,6 +118,38 @@ func (r *UsageReader) readStripe(stripe int) []Usage {
 		}
 	}
 	return r.rows
+}
+
+func (r *UsageReader) usageOf(row *ledger.Row, wall int64) Usage {
+	u := Usage{
+		Key: row.Key, LimitName: row.Meter, Used: row.Used, Limit: r.limitOf(row, wall),
+		Start: row.Start, End: row.End, NextEnd: row.NextEnd,
+		Unconfirmed: row.Unconfirmed, Stray: row.Pooled != (r.policy.PoolLimits > 0), Origin: row.Origin,
+		FromCredits: row.FromCredits, Overage: row.Overage, HasParts: row.HasParts,
+	}
+	if row.IsBrief {
+		u.NextEnd = 0
+	}
+	if row.HasParts {
+		u.Owed = row.Owed + r.owedInWallet(row)
+	}
+	return u
+}
+
+// owedInWallet returns a row's part of its key's debt, once the allowances so far have paid.
+func (r *UsageReader) owedInWallet(row *ledger.Row) int64 {
+	if row.Key == "" || !r.m.ledger.HasWallets() {
+		return 0
+	}
+	st, k := r.m.store, row.Account.Key(row.Key)
+	w := r.m.ledger.Wallet(k)
+	if w == nil || w.Debt() == 0 {
+		return 0
+	}
+	debt := r.m.debtOf(k, w, r.policy, store.MomentAt(max(r.now, st.Stamp), st.WallOffset))
+	s := r.limitsOf(row.Key).Set
+	hasCredits := s != nil && s.CreditLimit >= 0 && s.LimitOfMeter(row.Meter) == s.CreditLimit
+	return w.OwedFor(row, hasCredits, w.Debt()-debt)
 }
 
 func (r *UsageReader) readTally(key string, t legacy.Tally, wall int64) {
@@ -192,9 +223,12 @@ func (r *UsageReader) addLevel(i int, stored *bucket.Set) {
 		name = mt.Name
 	}
 	l := &b.Set.Limits[i]
-	u := Usage{Key: b.Key, LimitName: name, Used: b.UsedOf(i), Limit: l.Burst}
+	u := Usage{Key: b.Key, LimitName: name, Used: b.UsedOf(i), Limit: l.Burst, HasParts: formats.Postings.In(b.Set.Format)}
 	if b.DrawsOnCredits(i) {
 		u.FromCredits = b.Credits.Spent
+		if u.HasParts {
+			u.Owed = b.Credits.Debt
+		}
 	}
 	if l.Algorithm.Traits().Calendar && u.Used > 0 {
 		u.Start = l.Calendar().Start(b.At.Wall)

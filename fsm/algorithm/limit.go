@@ -274,7 +274,7 @@ func (l *Limit) MaxCharge(v *Level, now uint64) int64 {
 
 // InBounds reports whether the arithmetic of this package can handle l.
 func InBounds(l wire.Limit) bool {
-	if l.Credits && l.Rate == 0 && l.Burst == 0 {
+	if (l.Credits || l.Overage) && l.Rate == 0 && l.Burst == 0 {
 		l.Rate, l.Burst = 1, 1
 	}
 	burstOK := 1 <= l.Burst && l.Burst <= MaxBurst

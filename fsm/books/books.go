@@ -7,13 +7,14 @@
 //
 // These files explain the rules:
 //
-//	usage.go         what counts as usage; usage_holds.go has that of holds, and usage_edit.go what an edit does to it
-//	credits.go       how credits pay; grants.go adds and voids them
-//	refund.go        refunds and receipts
+//	post.go          what counts as usage, and how it is paid; settle.go corrects that at the end of a reservation
+//	refund.go        refunds; receipts.go says how much one may return
+//	usage_edit.go    what an edit, a reset and an import do to usage
+//	credits.go       a bucket's copy of its wallet; grants.go adds and voids credits
 //	erased.go        receipts and leases from a time that a restore has erased
 //	blocks.go        block_for, and overrides that deny
 //	warnings.go      warn_at
-//	keeper.go        what formats 1 to 3 did instead
+//	cashier.go       what format 4 does instead; keeper.go has the same for formats 1 to 3
 //
 // It follows the rules of package fsm: it is deterministic, and its constants and messages are part of the format.
 package books
@@ -36,7 +37,15 @@ type Books struct {
 	ledger       *ledger.Ledger
 	beforeLedger Keeper
 	emit         Emitter
-	marks        []wire.Mark // memory for RecordTake
+
+	sealedIn uint64 // the index of the last entry that has sealed a receipt
+	seals    int64  // how many
+
+	// The rest is memory that is reused, to save allocations.
+	marks      []wire.Mark
+	receipt    []byte
+	bucket     bucket.Bucket // for the ends of holds
+	settlement bucket.Settlement
 }
 
 // Emitter publishes a warning of a key with these limits. The event shares no memory with the entry.
@@ -71,8 +80,8 @@ func (bk *Books) Save(b *bucket.Bucket) {
 // SaveWithoutPool stores the key's own levels and its wallet, and emits any warnings that are due.
 func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
 	bk.followEdit(b)
-	if b.Credits.Open {
-		bk.payCredits(b, 0, b.At.Wall, nil)
+	if c := &b.Credits; c.Debt > 0 || c.Repaid {
+		bk.ledger.CloseWallet(bk.openWallet(b))
 	}
 	bk.store.Put(b)
 	if b.Set.Warnings != nil {
@@ -116,6 +125,9 @@ func isKeysOwn(b *bucket.Bucket) bool { return !store.IsOverflowKey(b.Key) && b.
 func SlotOf(a ledger.Account, key string) uint16 {
 	if a.Pooled {
 		key = bucket.KeyInSlotOfPool(a.Policy)
+	}
+	if slot, isShared := ledger.SlotOfRefunds(key); isShared {
+		return slot
 	}
 	return api.Slot(key)
 }

@@ -3,159 +3,154 @@ package books
 import (
 	"slices"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/meter"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A refund without a receipt gives tokens to the limits until they are full, and lowers the current rows. Under an
-// override with an action, the limits get nothing. From format 4 on, it does nothing at all if takes record nothing:
-// while the policy is off, or the key exempt.
+// A refund takes tokens off one window of each meter; see [ledger.Ledger.Return]. A billed limit gets only what that leaves for
+// its allowance.
 //
-// A refund with a receipt undoes one take, whatever the limits say by now:
+// Without a receipt, that is the current window, and the other limits get tokens until they are full. Under an override
+// that denies, they get nothing, because its takes charge nothing. While the policy is off or the key exempt, nothing happens.
 //
-//   - It returns its own cost, but no more than the take's.
-//   - It lowers the rows in which the take was recorded. If a reset or a restore has erased the take, it does nothing at all,
-//     except that credits return after a reset.
-//   - The limits get tokens back as from a cancelled reservation, so a window that has begun since gets none. What an
-//     overdraw or a shadow limit hasn't paid comes off first.
-//   - If the take was charged to an overflow bucket and the refund isn't, or the other way round, the limits get nothing.
-//     Nor do they if a pool was added or removed since, because that gave the key a new bucket.
+// With a receipt, it is the window of the take, whatever the limits say by now. receipts.go says how much that may return.
+// The other limits get tokens back as from a cancelled reservation, less what an overdraw or a shadow limit hasn't paid. No
+// limit gets any if:
+//
+//   - a reset, an import or a restore has erased the take.
+//   - the take was charged to an overflow bucket and the refund isn't, or the other way round.
+//   - a pool was added or removed since, because that gave the key a new bucket.
 
-// CheckReceipt returns a problem if a refund has the receipt of another key.
-func CheckReceipt(op *bucket.Op) *api.Problem {
-	if op.Receipt != "" && !op.Receipt.IsFor(op.Set.Policy, op.Key) {
-		return bucket.Invalidf("the receipt is for another policy or key, or it is damaged")
-	}
-	return nil
-}
-
-// Refund applies a refund that has passed [CheckReceipt], and sets given to what each limit got back. It reports whether
-// b must be saved.
-func (bk *Books) Refund(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) (changed bool) {
+func (p poster) Refund(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) (changed bool) {
 	*given = bucket.PerLimit{}
-	hasWallet := b.Credits.Wallet != nil && !b.Set.Acts
-	switch {
-	case op.Receipt != "":
-		bk.undoTake(op, b, given)
-	case !b.Set.Off || !formats.ExemptRefunds.In(bk.store.Format):
-		bk.refundCurrent(op, b, given)
+	if op.Receipt == "" && b.Set.Off {
+		return false
 	}
-	if hasWallet {
-		bk.closeWallet(b, bk.openWallet(b)) // what the allowance has got back pays a debt first
+	p.followEdit(b)
+	hasWallet := b.Credits.Wallet != nil
+	p.syncWallet(b)
+	if op.Receipt == "" {
+		p.refundCurrent(op, b, given)
+	} else if u, counts := p.claim(op); counts {
+		p.undoTake(op, b, &u, given)
 	}
-	return hasWallet || slices.Max(given[:]) > 0
+	p.AttachCredits(b) // what the allowance has got back pays a debt first
+	return hasWallet && !b.Set.Acts || slices.Max(given[:]) > 0
 }
 
-// refundCurrent applies a refund without a receipt.
-func (bk *Books) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) {
-	s, p := b.Set, op.Price()
+func (p poster) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) {
+	s, price, now := b.Set, op.Price(), b.At.Wall
 	if s.Meters != nil {
-		bk.followEdit(b)
-		k := bk.currentRowsOf(op, b, store.IsOverflowKey(b.Key))
-		for i := range s.Meters {
-			bk.ledger.Refund(k, &s.Meters[i], b.At.Wall, p.ForMeter(&s.Meters[i]))
+		k := p.currentRowsOf(op, b, store.IsOverflowKey(b.Key))
+		for j := range s.Meters {
+			mt := &s.Meters[j]
+			back := p.ledger.Return(k, mt, now, &ledger.Refund{At: now, Tokens: price.ForMeter(mt), Priority: op.Priority})
+			if i := mt.LimitIndex; s.IsBilled(i) {
+				given[i] = back.ToWallet + b.Refund(i, back.ToOwnAllowance+back.ToCurrentAllowance)
+			}
 		}
-	}
-	if s.Acts { // its takes charge nothing, so it would get the tokens of others from the pool
-		return
 	}
 	for i := range s.Limits {
-		tokens := p.ForLimit(s, i)
-		if b.DrawsOnCredits(i) && b.Credits.Wallet != nil {
-			credits := bk.refundCredits(b, tokens)
-			given[i], tokens = credits.Given, credits.ForAllowance
+		if !s.Acts && !s.IsBilled(i) {
+			given[i] = b.Refund(i, price.ForLimit(s, i))
 		}
-		given[i] += b.Refund(i, tokens)
 	}
 }
 
-// refundCredits is like undoPayment for a refund without a receipt.
-func (bk *Books) refundCredits(b *bucket.Bucket, tokens int64) bucket.Returned {
-	w := bk.openWallet(b)
-	usedSinceLastDraw := max(0, b.AllowanceUsed()-w.AllowanceUsed)
-	forAllowanceFirst := min(max(0, tokens-w.Debt()), usedSinceLastDraw)
-	r := w.Refund(tokens-forAllowanceFirst, b.At.Wall)
-	bk.recordFromCredits(b, b.At.Wall, -r.ToGrants)
-	bk.closeWallet(b, w)
-	return bucket.Returned{Given: r.Total() - r.Gone, ForAllowance: tokens - r.Total()}
+// undoneRow is what a refund with a receipt has taken off the row of one meter.
+type undoneRow struct {
+	meter *meter.Meter
+	at    int64
+	back  ledger.Returned
 }
 
-// undoTake applies a refund with a receipt.
-func (bk *Books) undoTake(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) {
-	c, _ := op.Receipt.Charge() // Op.Check has decoded it
-	if bk.wasErased(op, &c) {
-		if !bk.wasSalvaged(op, &c) {
-			bk.reportErased(op)
-			return
-		}
-		c.Marks, c.AsOverflow = nil, false // those rows are gone, and the sync has chosen others
+func (p poster) undoTake(op *bucket.Op, b *bucket.Bucket, u *undo, given *bucket.PerLimit) {
+	s := b.Set
+	rows := p.undoRows(op, b, u)
+	erased := u.Pooled != s.Pooled || slices.ContainsFunc(rows, func(r undoneRow) bool { return r.back.Erased })
+	if erased {
+		p.reportErased(op)
 	}
-	s, isOverflow := b.Set, store.IsOverflowKey(b.Key)
-	asked, taken := op.Price(), bucket.Price{Cost: c.Cost, Named: c.Costs}
-	erased := c.Recorded && bk.undoUsage(op, b, &c)
+	isOtherBucket := (u.Source == wire.FromOverflow) != store.IsOverflowKey(b.Key)
+	if u.IsFromMemory() {
+		isOtherBucket = store.IsOverflowKey(b.Key)
+	}
 
-	credits := bucket.Returned{ForAllowance: api.MaxCost}
-	if c.Draws != nil && !isOverflow {
-		tokens := min(asked.ForCredits(s), taken.ForCredits(s))
-		credits = bk.undoPayment(b, bucket.Payment{Allowance: c.Allowance, Draws: c.Draws}, tokens, c.At, !erased)
-		given[max(0, s.CreditLimit)] = credits.Given
+	var undone bucket.LimitMask // the limits whose rows have said what they get
+	for _, row := range rows {
+		if row.back.Erased || isOtherBucket {
+			row.back.ToOwnAllowance = 0
+		}
+		i := s.LimitOfMeter(row.meter.Name)
+		if i < 0 {
+			i = s.IndexOf(row.meter.Follows) // it may have lost its keep
+		}
+		tokens := giveBack(b, i, &row.back, row.at)
+		if i < 0 {
+			given[max(0, s.CreditLimit)] += tokens
+		} else {
+			given[i], undone = given[i]+tokens, undone|1<<i
+		}
 	}
-	isOtherBucket := (c.Source == wire.FromOverflow) != isOverflow
-	if erased || !c.Charged || isOtherBucket {
+	if erased || isOtherBucket || !u.Charged {
 		return
 	}
-
-	// The time of day survives a restore, unlike cluster time. A take that has waited was charged to a later window.
-	chargedAt := b.At.Stamp - uint64(max(0, b.At.Wall-c.At-c.WaitNS))
 	for i, name := range s.Names {
-		tokens := min(asked.Of(name), taken.Of(name)) - c.Unpaid.Of(name, 0)
-		mayHaveHadCredits := s.CreditLimit < 0 && s.Limits[i].Algorithm.Traits().Calendar
-		if i == s.CreditLimit || mayHaveHadCredits {
-			tokens = min(tokens, credits.ForAllowance)
-		}
-		if tokens > 0 {
-			given[i] += b.UndoCharge(i, tokens, &s.Limits[i], chargedAt)
+		if tokens := u.ofLimit(name); tokens > 0 && !s.IsBilled(i) && !undone.Has(i) {
+			given[i] += b.UndoChargeAt(i, tokens, u.At+u.WaitNS-u.seal.AgoNS)
 		}
 	}
 }
 
-// undoUsage lowers the rows of a receipt. It reports whether the limits no longer count the take.
-func (bk *Books) undoUsage(op *bucket.Op, b *bucket.Bucket, c *wire.Charge) (erased bool) {
-	bk.followEdit(b)
-	s, isFromMemory := b.Set, c.Marks == nil
-	k := bk.rowsOf(op, isFromMemory && store.IsOverflowKey(b.Key)) // only the store knows where that was recorded
-	if c.AsOverflow {
+// undoRows takes a refund off the rows that its receipt names. A meter that the take didn't have may have its tokens, too,
+// from an opening balance or a sync.
+func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undoneRow) {
+	s, now := b.Set, b.At.Wall
+	isMarked := u.Marks != nil
+	k := p.rowsOf(op, !isMarked && store.IsOverflowKey(b.Key)) // otherwise, only the store knows where it was recorded
+	if u.AsOverflow {
 		k.Name = ""
 	}
-	poolChanged := c.Pooled != s.Pooled
-	undo := func(mt *meter.Meter, row uint32) {
-		tokens := min(op.Price().ForMeter(mt), bucket.Price{Cost: c.Cost, Named: c.Costs}.ForMeter(mt))
-		if poolChanged && k.Name != "" { // the row is in another account
-			row = 0
+	isElsewhere := u.Pooled != s.Pooled && k.Name != ""
+	undoRow := func(mt *meter.Meter, f ledger.Refund) {
+		f.Tokens, f.FromMemory, f.Priority = u.ofMeter(mt), u.IsFromMemory(), u.seal.Priority
+		f.Unsealed, f.Draws = !u.isSealed || f.Row == 0, u.Draws
+		if isElsewhere {
+			p.ledger.ReturnElsewhere(k, mt, f.At, f.Tokens)
+		} else {
+			rows = append(rows, undoneRow{mt, f.At, p.ledger.Return(k, mt, now, &f)})
 		}
-		erased = bk.undoRow(k, mt, c, row, tokens) || erased
 	}
 
-	if isFromMemory {
-		for i := range s.Meters {
-			undo(&s.Meters[i], 0)
+	for n, mark := range u.Marks {
+		if mt := p.meterWithID(k, s, mark.Meter, !isElsewhere); mt != nil {
+			undoRow(mt, ledger.Refund{At: u.postedAt(n, now), Row: mark.Row})
 		}
 	}
-	for _, mark := range c.Marks {
-		if mt := bk.meterWithID(k, s, mark.Meter, !poolChanged); mt != nil {
-			undo(mt, mark.Row)
+	for i := range s.Meters {
+		mt := &s.Meters[i]
+		hasMark := slices.ContainsFunc(u.Marks, func(m wire.Mark) bool { return m.Meter == mt.ID })
+		if !hasMark && !isElsewhere && (u.Charged || !isMarked) {
+			undoRow(mt, ledger.Refund{At: min(max(0, u.At-u.seal.AgoNS), now)})
 		}
 	}
-	erased = erased || poolChanged
-	if erased {
-		bk.reportErased(op)
+	return rows
+}
+
+// giveBack gives limit i of b what has come back to its allowances, and returns how many tokens the key can use again. They
+// were posted at a time of day. i may be -1.
+func giveBack(b *bucket.Bucket, i int, back *ledger.Returned, at int64) (given int64) {
+	given = back.ToWallet
+	if i >= 0 && back.ToCurrentAllowance > 0 {
+		given += b.Refund(i, back.ToCurrentAllowance)
 	}
-	return erased
+	if i >= 0 && back.ToOwnAllowance > 0 {
+		given += b.UndoChargeAt(i, back.ToOwnAllowance, at)
+	}
+	return given
 }
 
 // meterWithID returns the meter that a receipt names, or nil. If s has lost it, and mayBeFormer is true, the key's own
@@ -170,19 +165,7 @@ func (bk *Books) meterWithID(k ledger.Key, s *bucket.Set, id uint16, mayBeFormer
 	if name == "" || k.Name == "" || !mayBeFormer {
 		return nil
 	}
-	return &meter.Meter{Meter: wire.Meter{Name: name, Follows: name}} // the row of a key needs no calendar to be found
-}
-
-// undoRow lowers one row. row is its number, or 0 if that is unknown. It reports whether a reset has erased the take.
-func (bk *Books) undoRow(k ledger.Key, mt *meter.Meter, c *wire.Charge, row uint32, tokens int64) (erased bool) {
-	if row == 0 {
-		return bk.ledger.Offset(k, mt, c.At, tokens)
-	}
-	erased = bk.ledger.Undo(k, mt, c.At, row, tokens)
-	if erased && c.Source == wire.FromLease {
-		bk.ledger.UndoCarried(k, mt.Name, c.At, tokens)
-	}
-	return erased
+	return meter.Former(name)
 }
 
 func (bk *Books) reportErased(op *bucket.Op) {

@@ -13,16 +13,6 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Usage is what a key was served, at the cost that the caller stated. The limits decide whether a take is served, but
-// what they are charged doesn't matter. These are recorded for each meter of the key:
-//
-//   - A take that is allowed, if only by shadow enforcement.
-//   - A take that overdraws, even if its key is blocked. But see [wire.Op.Rejects] and [wire.Op.WantsReceipt].
-//   - A sync, at the time when its tokens were spent. They were served, whatever the key's limits say by now.
-//   - Reservations, permits and leases; see usage_holds.go. Refunds and resets take usage away.
-//
-// A set that is off, or whose override has an action, records no takes or holds, and ends no row.
-
 // rowsOf returns under which key the ledger records op. A key shares the rows for overflow only if it has no bucket
 // of its own, and the ledger doesn't know it. So the ledger may grow when the memory is full, but only by the kept
 // windows of the keys that it has.
@@ -46,66 +36,15 @@ func (bk *Books) currentRowsOf(op *bucket.Op, b *bucket.Bucket, overflow bool) l
 	return k
 }
 
-// Take says what was asked and decided about a take, and how that was paid.
-type Take struct {
-	Ask       bucket.Ask
-	Verdict   bucket.Verdict
-	Payment   bucket.Payment
-	Overdrawn bucket.PerLimit // what each limit was charged; only if the verdict is [bucket.Overdrawn]
-}
-
-// RecordTake records a take by its result, and gives it a receipt. Call it after its bucket was saved.
-func (bk *Books) RecordTake(op *bucket.Op, t *Take, res *bucket.Result) {
-	s, p := res.Set, t.Ask.Price
-	c := wire.Charge{
-		At: bk.store.Now().Wall, WaitNS: int64(res.WaitUS) * 1000, Cost: p.Cost, Costs: p.Named,
-		Pooled: s.Pooled, Marks: bk.marks[:0], Allowance: t.Payment.Allowance, Draws: t.Payment.Draws,
-	}
-	isServed := res.Status == wire.StatusAllowed || t.Ask.Overdraw && !t.Ask.Rejects
-	if isServed && s.Records() {
-		bk.recordServed(op, t, res, &c)
-	}
-	if !op.WantsReceipt {
-		return
-	}
-	if res.Overflow {
-		c.Source = wire.FromOverflow
-	}
-	c.Charged, c.Unpaid = t.charged(s)
-	res.SetReceipt(&c, op.Key)
-	if s.FromMemory && s.Meters != nil {
-		res.Windows = bk.windowsOf(s, c.At)
-	}
-}
-
-// recordServed adds a take to the rows of its meters, and notes in c where.
-func (bk *Books) recordServed(op *bucket.Op, t *Take, res *bucket.Result, c *wire.Charge) {
-	k := bk.rowsOf(op, res.Overflow)
-	mayNotServe := res.Status != wire.StatusAllowed && !op.WantsReceipt // a released client can't say whether it does
-	for i := range res.Set.Meters {
-		mt := &res.Set.Meters[i]
-		cost := t.Ask.Price.ForMeter(mt)
-		if mayNotServe {
-			cost = min(cost, t.overdrawnFor(mt))
-		}
-		if cost > 0 {
-			mark := bk.ledger.Record(k, mt, c.At, cost, 0)
-			c.Marks = append(c.Marks, wire.Mark{Meter: mt.ID, Row: mark.Number})
-		}
-	}
-	c.Recorded, c.AsOverflow = len(c.Marks) > 0, k.Name == ""
-	bk.marks = c.Marks
-}
-
-// overdrawnFor returns what a denied take was charged for the limit that a meter follows, or else its highest charge.
-func (t *Take) overdrawnFor(mt *meter.Meter) int64 {
+// chargedFor returns what a denied take was charged for the limit that a meter follows, or else its highest charge.
+func (t *Take) chargedFor(mt *meter.Meter) int64 {
 	switch {
 	case t.Verdict.Outcome != bucket.Overdrawn:
 		return 0
 	case mt.LimitIndex < 0:
-		return slices.Max(t.Overdrawn[:])
+		return slices.Max(t.Charged[:])
 	}
-	return t.Overdrawn[mt.LimitIndex]
+	return t.Charged[mt.LimitIndex]
 }
 
 // charged reports whether any limit was charged, and then the part of the price that each wasn't; see [wire.Charge].
@@ -113,7 +52,7 @@ func (t *Take) charged(s *bucket.Set) (_ bool, unpaid wire.Costs) {
 	switch outcome := t.Verdict.Outcome; {
 	case outcome == bucket.Passed && t.Verdict.Unpaid == 0:
 		return true, ""
-	case outcome == bucket.Passed, outcome == bucket.Overdrawn && t.Overdrawn != bucket.PerLimit{}:
+	case outcome == bucket.Passed, outcome == bucket.Overdrawn && t.Charged != bucket.PerLimit{}:
 		return true, t.unpaid(s)
 	}
 	return false, ""
@@ -125,8 +64,8 @@ func (t *Take) unpaid(s *bucket.Set) wire.Costs {
 		switch cost := t.Ask.Price.ForLimit(s, i); {
 		case t.Verdict.Unpaid.Has(i):
 			costs[name] = cost
-		case t.Verdict.Outcome == bucket.Overdrawn && t.Overdrawn[i] < cost:
-			costs[name] = cost - max(0, t.Overdrawn[i])
+		case t.Verdict.Outcome == bucket.Overdrawn && t.Charged[i] < cost:
+			costs[name] = cost - max(0, t.Charged[i])
 		}
 	}
 	return wire.NewCosts(costs)
@@ -135,31 +74,16 @@ func (t *Take) unpaid(s *bucket.Set) wire.Costs {
 // NoteChange does nothing, because usage never depends on a level.
 func (ledgerKeeper) NoteChange(*bucket.Bucket, *bucket.Change) {}
 
-// RecordSync records tokens that were spent from a soft bucket. Call it before b is saved.
-func (bk *Books) RecordSync(op *bucket.Op, b *bucket.Bucket, res *bucket.Result) {
-	s, now := b.Set, b.At.Wall
-	if s.Meters == nil {
-		return
+// beginSync describes the windows of a sync's key, and reports whether there is anything to record.
+func (bk *Books) beginSync(op *bucket.Op, b *bucket.Bucket, res *bucket.Result) bool {
+	if b.Set.Meters == nil {
+		return false
 	}
 	bk.followEdit(b)
 	if op.WantsReceipt {
-		res.Windows = bk.windowsOf(s, now)
+		res.Windows = bk.windowsOf(b.Set, b.At.Wall)
 	}
-	if op.Cost == 0 {
-		return
-	}
-	k := bk.rowsOf(op, res.Overflow)
-	for i := range s.Meters {
-		switch mt := &s.Meters[i]; {
-		case op.SpentAt != 0 && op.SpentAt < now:
-			bk.ledger.RecordLate(k, mt, op.SpentAt, op.Cost)
-		case s.Records():
-			bk.ledger.Record(k, mt, now, op.Cost, 0)
-		default:
-			bk.ledger.RecordLate(k, mt, now, op.Cost)
-		}
-	}
-	bk.noteSalvaged(op, k, s.Meters)
+	return op.Cost != 0
 }
 
 // RecordStranded records a sync that no limit can be charged for any more, because its policy was deleted, or has got a
@@ -180,8 +104,13 @@ func (bk *Books) RecordStranded(op *bucket.Op) bool {
 		return false
 	}
 	k := bk.rowsOf(op, !place.Found && !bk.store.HasRoom(s, op.Key))
+	now := bk.store.Now().Wall
 	for i := range s.Meters {
-		bk.ledger.RecordLate(k, &s.Meters[i], min(op.SpentAt, bk.store.Now().Wall), op.Cost)
+		if bk.hasPostings() {
+			bk.ledger.Post(k, &s.Meters[i], now, new(postingOfReport(op, min(op.SpentAt, now-1))))
+		} else {
+			bk.ledger.RecordLate(k, &s.Meters[i], min(op.SpentAt, now), op.Cost)
+		}
 	}
 	bk.noteSalvaged(op, k, s.Meters)
 	return true

@@ -4,6 +4,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/meter"
+	"github.com/rlstore/rlstore/fsm/store"
 )
 
 // followEdit applies an edit to the current usage of b's key. Call it before b's record gets the new limits, and
@@ -28,8 +29,15 @@ func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
 	for i := range b.Set.Meters {
 		mt := &b.Set.Meters[i]
 		lk.ledger.Follow(k, mt, b.At.Wall)
-		if balance := lk.openingBalance(b, mt); balance > 0 {
+		switch balance := lk.openingBalance(b, mt); {
+		case balance == 0:
+		case mt.HasParts:
+			lk.ledger.PostOpening(k, mt, b.At.Wall, balance, min(balance, lk.spentBeforeMeter(b, mt)))
+		default:
 			lk.ledger.Record(k, mt, b.At.Wall, balance, 0)
+		}
+		if j := mt.LimitIndex; b.Set.IsBilled(j) { // a larger allowance pays what a commit has carried
+			lk.ledger.LowerOwed(k, mt, b.At.Wall, max(0, -b.Left(j)))
 		}
 	}
 }
@@ -42,7 +50,7 @@ func (bk *Books) openingBalance(b *bucket.Bucket, mt *meter.Meter) int64 {
 		return 0
 	}
 	old := bk.store.SetAt(bk.store.Find(b.Set, b.Key, b.Place.Hash))
-	if old == nil || !lacksOnlyMeter(old.Current(), mt) {
+	if old == nil || !lacksOnlyMeter(old.AsRecorded(), mt) {
 		return 0
 	}
 	l := &b.Set.Limits[mt.LimitIndex]
@@ -51,8 +59,25 @@ func (bk *Books) openingBalance(b *bucket.Bucket, mt *meter.Meter) int64 {
 	}
 	stored := new(bucket.Bucket) // b without the charges of this operation
 	bk.View(stored, b.Edition, b.Key, b.Place.Hash)
-	recorded := bk.ledger.UsedSince(keyOfBucket(b), mt.Name, l.Calendar().Start(b.At.Wall))
-	return max(0, stored.UsedOf(mt.LimitIndex)-recorded)
+	start := l.Calendar().Start(b.At.Wall)
+	used := stored.UsedOf(mt.LimitIndex)
+	if w := bk.ledger.Wallet(keyOfBucket(b)); w != nil && mt.HasCredits { // debts count in their own windows
+		c := &stored.Credits
+		used -= min(w.OwedBefore(start), c.Debt+c.RepaidNow)
+	}
+	return max(0, used-bk.ledger.UsedSince(keyOfBucket(b), mt.Name, start))
+}
+
+// spentBeforeMeter returns the credits in the opening balance of a meter. Only format 4 spends credits without one.
+func (bk *Books) spentBeforeMeter(b *bucket.Bucket, mt *meter.Meter) int64 {
+	w := bk.ledger.Wallet(keyOfBucket(b))
+	if w == nil || !mt.HasCredits {
+		return 0
+	}
+	if last, spent := w.Period(); b.At.Wall < last.End {
+		return spent
+	}
+	return 0
 }
 
 // lacksOnlyMeter reports whether s has the limit that a meter follows, but records nothing for it.
@@ -71,18 +96,18 @@ func (lk ledgerKeeper) ResetUsage(op *bucket.Op, b *bucket.Bucket, holds []*buck
 		}
 	}
 	lk.ledger.Reset(k, b.At.Wall)
-	for _, h := range holds {
-		if h.IsUnconfirmed() {
-			lk.carryLease(h)
-		}
-	}
+	lk.carryLeases(holds)
 }
 
-// carryLease keeps the takes of an unreported lease refundable, because they will count despite a reset.
-func (bk *Books) carryLease(h *bucket.Hold) {
-	u := h.Usage
-	for i, mark := range u.Marks {
-		bk.ledger.Carry(KeyOf(h.Set, u.Key), h.Set.Meters[i].Name, u.At, mark)
+// carryLeases keeps the takes of unreported leases refundable, because they will count although their rows were renumbered.
+func (bk *Books) carryLeases(holds []*bucket.Hold) {
+	for _, h := range holds {
+		if !h.IsUnconfirmed() {
+			continue
+		}
+		for i, mark := range h.Usage.Marks {
+			bk.ledger.Carry(KeyOf(h.Set, h.Usage.Key), h.Set.Meters[i].Name, h.Usage.At, mark)
+		}
 	}
 }
 
@@ -95,8 +120,23 @@ func (lk ledgerKeeper) ImportUsage(op *bucket.Op, b *bucket.Bucket) {
 	named := bucket.Price{Cost: -1, Named: op.Costs}
 	for i := range b.Set.Meters {
 		mt := &b.Set.Meters[i]
-		if tokens := named.ForMeter(mt); tokens >= 0 {
+		switch tokens := named.ForMeter(mt); {
+		case tokens < 0:
+		case mt.HasParts:
+			lk.ledger.ImportParts(lk.rowsOf(op, false), mt, b.At.Wall, tokens, beyondLimit(b.Set, mt, tokens))
+		default:
 			lk.ledger.Import(lk.rowsOf(op, false), mt, b.At.Wall, tokens)
 		}
 	}
+	if lk.hasPostings() {
+		lk.carryLeases(store.SortedByID(lk.store.Holds.Of(b.Set.NameOf(b.Key))))
+	}
+}
+
+// beyondLimit returns how many imported tokens are overage.
+func beyondLimit(s *bucket.Set, mt *meter.Meter, tokens int64) int64 {
+	if !s.IsBilled(mt.LimitIndex) || s.Acts { // the set of an action lacks the key's plan
+		return 0
+	}
+	return max(0, tokens-s.Limits[mt.LimitIndex].Burst)
 }

@@ -9,17 +9,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A hold's usage belongs to the window in which it was made.
-//
-//   - A reservation counts with its estimate while it is open, and then with its whole final cost.
-//   - A permit counts with its cost.
-//   - A lease counts as unconfirmed until it is reported, and then with what was spent. If it is never reported, it stays
-//     unconfirmed.
-//   - The lease of a released client counts like a reservation, because that client may spend it in a later window, and
-//     doesn't report it once it has expired.
-
-// RecordHold records a hold that is about to be added to b. It may shorten a lease.
-func (bk *Books) RecordHold(op *bucket.Op, b *bucket.Bucket, h *bucket.Hold) {
+// recordEstimate counts a hold without paying for it: a lease that is yet to be reported, or any hold of format 4. It may
+// shorten a lease.
+func (bk *Books) recordEstimate(op *bucket.Op, b *bucket.Bucket, h *bucket.Hold) {
 	s := b.Set
 	if !s.Records() {
 		return
@@ -59,7 +51,20 @@ func (bk *Books) DescribeLease(op *bucket.Op, h *bucket.Hold, res *bucket.Result
 	res.Receipt, res.Windows = c.Receipt(h.Set.Policy, op.Key), bk.windowsOf(h.Set, u.At)
 }
 
+// RecordEnd records the final price of a lease, or of a reservation in format 4. If that is billed, it reports the whole cost
+// as committed.
+func (bk *Books) RecordEnd(h *bucket.Hold, final bucket.Price, r wire.HoldResult) wire.HoldResult {
+	if bk.Keeper().RecordEnd(h, final) {
+		r.Committed = h.StatedCost(final)
+	}
+	return r
+}
+
 func (lk ledgerKeeper) RecordEnd(h *bucket.Hold, final bucket.Price) (billed bool) {
+	if h.IsUnconfirmed() && lk.hasPostings() {
+		lk.postLease(h, final.Cost)
+		return true
+	}
 	if h.Usage != nil {
 		lk.settleMarked(h, final)
 	}

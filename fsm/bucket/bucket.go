@@ -142,9 +142,9 @@ func (b *Bucket) Measure(by *PerLimit, change func()) {
 	}
 }
 
-// MeasureForTallies is like Measure, but leaves by alone unless b has tallies, because nothing else needs it.
-func (b *Bucket) MeasureForTallies(by *PerLimit, change func()) {
-	if b.Set.HasTallies() {
+// MeasureForBooks is like Measure, but leaves by alone unless b has tallies or billed limits, because nothing else needs it.
+func (b *Bucket) MeasureForBooks(by *PerLimit, change func()) {
+	if b.Set.HasTallies() || b.Set.Billed != 0 {
 		b.Measure(by, change)
 	} else {
 		change()
@@ -161,13 +161,23 @@ func (b *Bucket) UndoCharge(i int, tokens int64, charged *algorithm.Limit, charg
 	return b.Set.Limits[i].UndoCharge(&b.Levels[i], b.At, tokens, charged, chargedAt) - b.clampLimit(i)
 }
 
+// UndoChargeAt is like UndoCharge for a charge under today's limit, at a time of day. That survives a restore, unlike cluster
+// time. It may be in the future, for a take that waits.
+func (b *Bucket) UndoChargeAt(i int, tokens, wall int64) (given int64) {
+	return b.UndoCharge(i, tokens, &b.Set.Limits[i], b.At.Stamp-uint64(max(0, b.At.Wall-wall)))
+}
+
 // chargeSpent charges every limit for tokens that were already spent, at the given time of day or, if that is 0, just
 // now. A fixed window is not charged for tokens of an earlier one.
 func (b *Bucket) chargeSpent(cost, spentAt int64) {
 	for i := range b.Set.Limits {
 		l := &b.Set.Limits[i]
 		isOver := spentAt != 0 && l.Algorithm.Traits().Calendar && spentAt < l.Calendar().Start(b.At.Wall)
-		if !isOver {
+		switch {
+		case isOver:
+		case b.Set.Billed.Has(i) && l.Algorithm.Traits().Calendar:
+			b.ChargeAllowance(i, cost)
+		default:
 			l.ChargeSpent(&b.Levels[i], b.At.Stamp, cost)
 		}
 	}

@@ -27,6 +27,7 @@ type Credits struct {
 
 	Balance, Debt int64 // at most one of them is above 0
 	Spent         int64 // credits, in this window
+	WithPriority  int64 // tokens, in this window; see headroom.go
 
 	// How the numbers above differ from the wallet's because time has passed.
 	Repaid    bool // the allowance has lowered the debt

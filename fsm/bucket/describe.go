@@ -25,6 +25,9 @@ func (v View) Describe(res *Result, verdict *Verdict) {
 		return
 	case Denied:
 		v.DescribeDenial(res, p, verdict.maxWaitMS)
+		if verdict.IsServed {
+			res.Exhausted = verdict.exhausted
+		}
 	case TooCostly:
 		v.describeDenialOfAnyCost(res, p, verdict.maxWaitMS)
 	case Overdrawn:
@@ -141,10 +144,10 @@ func (v View) DescribeInDeniedBatch(res *Result, ask *Ask, uncharged *Bucket) {
 func (v View) exhausted(p Price) (limits LimitMask) {
 	for i := range v.Set.Limits {
 		left := max(0, v.Left(i))
-		if v.Set.IsShadow(i) || left >= p.required(v.Set, i) {
+		if v.Set.neverDenies(i) || left >= p.required(v.Set, i) {
 			continue
 		}
-		if left == 0 || v.Set.reserved(i, v.Priority) == 0 {
+		if left == 0 || v.reserved(i) == 0 {
 			limits |= 1 << i
 		}
 	}

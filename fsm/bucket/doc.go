@@ -13,6 +13,7 @@
 //
 //	judge.go          the order of the rules for a take
 //	edit.go           what an edit of the policy does to a bucket
+//	billed.go         limits whose tokens are usage
 //	credits.go        prepaid credits and debts, as a bucket sees them
 //	headroom.go       tokens that are kept for requests with priority
 //	shadow_limit.go   limits on trial

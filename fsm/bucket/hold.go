@@ -1,6 +1,8 @@
 package bucket
 
 import (
+	"maps"
+
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/meter"
 	"github.com/rlstore/rlstore/internal/formats"
@@ -30,6 +32,7 @@ type Hold struct {
 	holds.Entry             // its Cost is charged to each limit, except concurrency limits
 	Edition                 // the limits that it was charged to
 	KeyHash     uint64      // api.Hash of the key that the caller asked for, which may have no bucket
+	CallersKey  string      // that key, for the receipt of a reservation on an overflow bucket; from format 5 on
 	Costs       wire.Costs  // per-limit costs, which override Cost
 	CreatedAt   uint64      // stamp
 	Wall        int64       // the same as a time of day; a snapshot has it only if CountsByWindow
@@ -52,10 +55,21 @@ type HoldUsage struct {
 	At          int64        // time of day
 	Marks       []meter.Mark // one for each meter of the hold's set
 	Unconfirmed bool
+	Priority    bool // from format 5 on
 }
 
 // Price returns what h was charged.
 func (h *Hold) Price() Price { return Price{h.Cost, h.Costs} }
+
+// FinalPrice returns what each limit costs if a reservation is committed with a price; see [Price.Instead].
+func (h *Hold) FinalPrice(final Price) Price {
+	if final.Named == "" {
+		return final
+	}
+	costs := maps.Collect(h.Costs.All())
+	maps.Insert(costs, final.Named.All()) // order-free: NewCosts sorts them
+	return Price{h.Cost, wire.NewCosts(costs)}
+}
 
 // BucketHash returns the hash of h's bucket.
 func (h *Hold) BucketHash() uint64 { return h.Set.BucketHashOf(h.Key) }

@@ -18,6 +18,7 @@ type Ask struct {
 	MaxWaitMS int64
 	Overdraw  bool // see wire.Op
 	Rejects   bool // likewise
+	MayReject bool // its sender is too old to say whether it serves a denied overdraw
 
 	// PermitExpires is the stamp until which it counts against a concurrency limit. If it is 0, it can't count, and such a
 	// limit refuses it.
@@ -52,15 +53,42 @@ type Verdict struct {
 	Unpaid  LimitMask // if it has passed: the shadow limits that can't pay
 	Price   Price
 	Wait    uint64 // if it has passed: nanoseconds
-	Due     int64  // if it is charged: what the key's wallet must pay
+	Due     int64  // if it is charged: what the allowance of the limit with credits doesn't cover
 
-	exhausted     LimitMask // if it is overdrawn: as of before its charge
+	IsServed     bool // the caller may go ahead, so the billed limits are charged whatever the outcome
+	MayFallShort bool // a limit may be charged less than the price
+
+	mayOwe        bool      // it is an overdraw
+	exhausted     LimitMask // if it is charged despite a denial: as of before that
 	maxWaitMS     int64     // that the wait after a denial allows for
 	permitExpires uint64
 }
 
 // Judge decides what a take, a reservation or a permit gets, and writes that to verdict. It changes nothing in the bucket.
 func (v View) Judge(ask *Ask, verdict *Verdict) *api.Problem {
+	problem := v.judge(ask, verdict)
+	switch verdict.Outcome {
+	case Passed:
+		verdict.MayFallShort = (verdict.Unpaid|v.Set.Overage)&v.Set.Billed != 0
+	case Overdrawn:
+		verdict.MayFallShort = true
+	case Denied, TooCostly:
+		if !v.isServedAnyway(ask) {
+			return nil
+		}
+		verdict.MayFallShort, verdict.mayOwe = true, ask.Overdraw && !ask.Rejects
+		if verdict.Outcome == Denied {
+			verdict.exhausted = v.exhausted(ask.Price)
+		}
+	default:
+		return problem
+	}
+	verdict.IsServed, verdict.Due = true, v.beyondAllowance(ask.Price)
+	return nil
+}
+
+// judge finds the outcome.
+func (v View) judge(ask *Ask, verdict *Verdict) *api.Problem {
 	s, p := v.Set, ask.Price
 	*verdict = Verdict{}
 	verdict.Price = p
@@ -95,7 +123,7 @@ func (v View) Judge(ask *Ask, verdict *Verdict) *api.Problem {
 		return nil
 	}
 	verdict.Outcome, verdict.Wait, verdict.Unpaid = Passed, wait, v.unpaid(p)
-	verdict.Due, verdict.permitExpires = v.beyondAllowance(p), ask.PermitExpires
+	verdict.permitExpires = ask.PermitExpires
 	return nil
 }
 
@@ -107,7 +135,6 @@ func (v View) judgeOverdraw(ask *Ask, verdict *Verdict) {
 		return
 	}
 	verdict.Outcome, verdict.exhausted = Overdrawn, v.exhausted(ask.Price)
-	verdict.Due = v.beyondAllowance(ask.Price)
 }
 
 // excess says whether no wait would let ask pass.
@@ -126,32 +153,44 @@ func (v View) excess(ask *Ask) excess {
 func (v View) Allows(p Price) bool {
 	for i := range v.Set.Limits {
 		n := p.required(v.Set, i)
-		if n > 0 && v.left(i) < n && !v.Set.IsShadow(i) {
+		if n > 0 && v.left(i) < n && !v.Set.neverDenies(i) {
 			return false
 		}
 	}
 	return v.BlockedFor == 0
 }
 
-// Apply charges what a verdict says, and reports whether that has changed the bucket. For an overdraw, it sets overdrawn
-// to what each limit was charged, unless that is nil.
-func (v View) Apply(verdict *Verdict, overdrawn *PerLimit) (changed bool) {
+// Apply charges what a verdict says, and reports whether that has changed the bucket. If the verdict may fall short, it
+// sets charged to what each limit was charged, unless that is nil.
+func (v View) Apply(verdict *Verdict, charged *PerLimit) (changed bool) {
+	switch {
+	case !verdict.IsServed:
+		return false
+	case verdict.MayFallShort && charged != nil:
+		v.Measure(charged, func() { v.apply(verdict) })
+	default:
+		v.apply(verdict)
+	}
+	if v.Priority && v.Set.IsBilled(v.Set.CreditLimit) {
+		v.Credits.WithPriority += verdict.Price.ForCredits(v.Set)
+	}
+	return true
+}
+
+func (v View) apply(verdict *Verdict) {
 	switch verdict.Outcome {
 	case Passed:
 		v.charge(verdict.Price, verdict.Wait) // Judge has made sure that it succeeds
 		if v.Set.NeedsPermit {
 			v.countPermit(verdict.permitExpires)
 		}
-		return true
 	case Overdrawn:
-		if overdrawn == nil {
-			v.overdraw(verdict.Price)
-		} else {
-			v.Measure(overdrawn, func() { v.overdraw(verdict.Price) })
+		for i := range v.Set.Limits {
+			v.overdrawLimit(i, verdict.Price.ForLimit(v.Set, i))
 		}
-		return true
+	default:
+		v.chargeBilled(verdict.Price, verdict.mayOwe)
 	}
-	return false
 }
 
 // Assume charges a denied take as if it had waited for its tokens, so that the waits of later takes include it. The
@@ -172,6 +211,8 @@ func (v View) charge(p Price, wait uint64) bool {
 		l, level := &v.Set.Limits[i], &v.Levels[i]
 		switch n := p.ForLimit(v.Set, i); {
 		case n == 0:
+		case v.Set.Billed.Has(i) && v.Set.neverDenies(i):
+			v.cover(i, n)
 		case v.DrawsOnCredits(i):
 			v.Spend(n)
 		case !v.Set.IsShadow(i):
@@ -183,14 +224,14 @@ func (v View) charge(p Price, wait uint64) bool {
 	return ok
 }
 
-func (b *Bucket) overdraw(p Price) {
-	for i := range b.Set.Limits {
-		n := p.ForLimit(b.Set, i)
-		if b.DrawsOnCredits(i) {
-			b.Spend(n)
-		} else {
-			b.Set.Limits[i].Overdraw(&b.Levels[i], b.At, n)
-		}
+func (b *Bucket) overdrawLimit(i int, tokens int64) {
+	switch {
+	case b.Set.Overage.Has(i):
+		b.cover(i, tokens)
+	case b.DrawsOnCredits(i):
+		b.Spend(tokens)
+	default:
+		b.Set.Limits[i].Overdraw(&b.Levels[i], b.At, tokens)
 	}
 }
 
@@ -215,7 +256,7 @@ func (v View) Peek(op *Op, res *Result) *api.Problem {
 }
 
 // Sync charges tokens that a caller has already spent from memory, and describes the bucket in res. It reports whether
-// the bucket has changed, and then sets charged as [Bucket.MeasureForTallies] does.
+// the bucket has changed, and then sets charged as [Bucket.MeasureForBooks] does.
 func (v View) Sync(op *Op, res *Result, charged *PerLimit) (changed bool, _ *api.Problem) {
 	s := v.Set
 	if !s.Off && (s.NeedsPermit || s.Pooled) {
@@ -223,7 +264,7 @@ func (v View) Sync(op *Op, res *Result, charged *PerLimit) (changed bool, _ *api
 	}
 	changed = op.Cost > 0 && !s.Off
 	if changed {
-		v.MeasureForTallies(charged, func() { v.chargeSpent(op.Cost, op.SpentAt) })
+		v.MeasureForBooks(charged, func() { v.chargeSpent(op.Cost, op.SpentAt) })
 	}
 	res.Status = wire.StatusState
 	v.DescribeForCost(res, 1)

@@ -55,6 +55,8 @@ func (v View) JudgeLease(need, want int64, verdict *Verdict) *api.Problem {
 	}
 	v.Priority = true // only an overflow bucket with the limits of a denied key gets here with headroom
 	problem := v.Judge(&Ask{Price: Uniform(need)}, verdict)
+	verdict.IsServed = verdict.Outcome == Passed // otherwise, nobody knows yet how much its holder will spend
+	verdict.MayFallShort = false
 	if verdict.Outcome == Passed {
 		share := v.available() / int64(len(v.leases)+2)
 		verdict.Price = Uniform(max(need, min(want, share)))

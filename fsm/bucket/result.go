@@ -28,6 +28,11 @@ func (res *Result) SetReceipt(c *wire.Charge, key string) {
 	res.Receipt = wire.Receipt(codec.String(res.receipt))
 }
 
+// SetSealedReceipt is like SetReceipt, from format 5 on.
+func (res *Result) SetSealedReceipt(c *wire.Charge, key string, seal *wire.Seal, secret *wire.Secret) {
+	res.Receipt, res.receipt = c.Sealed(res.receipt, res.Set.Policy, key, seal, secret)
+}
+
 // FitTo removes what the sender of op may not understand.
 func (res *Result) FitTo(op *Op) {
 	if !op.WantsReceipt {

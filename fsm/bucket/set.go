@@ -36,6 +36,8 @@ type Set struct {
 	Limits       []algorithm.Limit
 	KeyLimits    int       // Limits[:KeyLimits] apply per key; the rest belong to the pool
 	ShadowLimits LimitMask // see shadow_limit.go
+	Billed       LimitMask // see billed.go
+	Overage      LimitMask // billed limits that deny nothing
 	LevelWords   int       // size of the levels in a record
 	ZoneShifts   int       // how many changes of the clock its time zone has
 	LimitsHash   uint64    // sets with equal limits share their overflow buckets
@@ -146,8 +148,32 @@ func (s *Set) MeterOf(i int) *meter.Meter {
 }
 
 // HasMeter reports whether s has a meter with this name.
-func (s *Set) HasMeter(name string) bool {
-	return slices.ContainsFunc(s.Meters, func(mt meter.Meter) bool { return mt.Name == name })
+func (s *Set) HasMeter(name string) bool { return s.MeterNamed(name) != nil }
+
+// MeterNamed returns the meter with this name, or nil.
+func (s *Set) MeterNamed(name string) *meter.Meter {
+	for j := range s.Meters {
+		if s.Meters[j].Name == name {
+			return &s.Meters[j]
+		}
+	}
+	return nil
+}
+
+// LimitOfMeter returns the index of the billed limit that the meter with this name follows, or -1.
+func (s *Set) LimitOfMeter(name string) int {
+	if mt := s.MeterNamed(name); mt != nil && s.IsBilled(mt.LimitIndex) {
+		return mt.LimitIndex
+	}
+	return -1
+}
+
+// AsRecorded returns a stored set with the meters that its buckets have had so far. The tallies of format 3 have become rows.
+func (s *Set) AsRecorded() *Set {
+	if s.IsShared() {
+		return s
+	}
+	return s.Current()
 }
 
 // Probe returns a set that is only good for finding the records of a policy.

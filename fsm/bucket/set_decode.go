@@ -57,6 +57,9 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 	if formats.Ledger.In(format) {
 		s.addMeters(source.AllMeters(), zone)
 	}
+	if formats.Postings.In(format) && s.Problem == nil {
+		s.addBilling(source.Limits, zone)
+	}
 	s.IsPlain = s.isPlain()
 	return s, nil
 }
@@ -77,7 +80,7 @@ func (s *Set) addLimits(limits []wire.Limit, zone *calendar.Zone) {
 		if source.Shadow {
 			s.ShadowLimits |= 1 << i
 		}
-		if source.Shadow || source.Credits || s.Denies { // no cost is too high
+		if source.Shadow || source.Credits || source.Overage || s.Denies { // no cost is too high
 			continue
 		}
 		if !l.CountsPermits() {
@@ -94,6 +97,25 @@ func (s *Set) addMeters(meters []wire.Meter, zone *calendar.Zone) {
 		s.Meters = append(s.Meters, meter.New(m, s.IndexOf(m.Follows), zone, s.Format))
 	}
 	s.WindowStep = wire.WindowStep(meters)
+}
+
+// addBilling finds the billed limits. A limit with credits always is one.
+func (s *Set) addBilling(limits []wire.Limit, zone *calendar.Zone) {
+	if i := s.CreditLimit; i >= 0 && s.MeterOf(i) == nil && !s.HasMeter(s.Names[i]) {
+		s.Meters = append(s.Meters, meter.Brief(&limits[i], i, zone, s.Format))
+	}
+	for j := range s.Meters {
+		mt := &s.Meters[j]
+		i := mt.LimitIndex
+		if i < 0 || i >= s.KeyLimits || s.Limits[i].CountsPermits() {
+			continue
+		}
+		s.Billed |= 1 << i
+		mt.HasCredits = i == s.CreditLimit
+		if limits[i].Overage {
+			s.Overage |= 1 << i
+		}
+	}
 }
 
 func warningsOf(set *wire.LimitSet) (list []Warning) {

@@ -12,14 +12,33 @@ type Settlement struct {
 	Changed         bool  // any level has; only for a reservation
 	Due             int64 // what the key's wallet must pay
 
+	// Package books settles the billed limits first, and says here what each has got back or was charged.
+	Refunds, Charges PerLimit
+
 	Change Change
+
+	unpaid map[string]int64 // what the other limits weren't charged
 
 	levels, unused PerLimit // the memory of Change
 }
 
-func (s *Settlement) begin(h *Hold) {
+// Begin prepares s for the end of a hold.
+func (s *Settlement) Begin(h *Hold) {
 	*s = Settlement{}
 	s.Change = Change{Levels: &s.levels, Hold: h, Unused: &s.unused}
+}
+
+// Unpaid returns the part of a reservation's final price that some limits were not charged.
+func (s *Settlement) Unpaid() wire.Costs { return wire.NewCosts(s.unpaid) }
+
+func (s *Settlement) noteUnpaid(limit string, tokens int64) {
+	if tokens <= 0 {
+		return
+	}
+	if s.unpaid == nil {
+		s.unpaid = map[string]int64{}
+	}
+	s.unpaid[limit] = tokens
 }
 
 // Returned says what has come back from a [Payment].
@@ -28,8 +47,8 @@ type Returned struct {
 	ForAllowance int64 // what remains for the allowance that the payment had used
 }
 
-// SettleReservation changes the charge of h to final. It may put each limit up to one burst into debt. If h has drawn on
-// credits, the caller must first return what it hasn't used of them.
+// SettleReservation changes the charge of h to final. It may put each limit up to one burst into debt. The caller must first
+// call [Settlement.Begin], and settle the billed limits. In format 4, it must return the credits that h hasn't used.
 //
 // For example, a limit with a burst of 100 has 80 left after a reservation of 20. A final cost of 5 refunds 15. A
 // final cost of 500 charges only 180 more, which leaves a debt of 100, so 200 are committed. The ledger gets all 500.
@@ -39,7 +58,6 @@ type Returned struct {
 // the one that changed most.
 func (b *Bucket) SettleReservation(h *Hold, final Price, credits Returned, into *Settlement) {
 	s := b.Set
-	into.begin(h)
 	into.Committed = h.Cost
 	capped := final
 	if h.Costs == "" && final.Named == "" {
@@ -60,10 +78,15 @@ func (b *Bucket) SettleReservation(h *Hold, final Price, credits Returned, into 
 		var refunded, charged int64
 		hasDrawn := h.Paid.Draws != nil && h.Set.IndexOf(name) == h.Set.CreditLimit
 		switch {
+		case s.Billed.Has(i):
+			refunded, charged = into.Refunds[i], into.Charges[i]
+		case h.Uncharged:
+			estimate = 0
 		case cost >= estimate && b.DrawsOnCredits(i):
 			charged, into.Due = cost-estimate, b.Spend(cost-estimate)
 		case cost >= estimate:
 			charged = b.chargeCapped(i, cost-estimate)
+			into.noteUnpaid(name, final.Instead(name, estimate)-estimate-charged)
 		case hasDrawn:
 			refunded = credits.Given + b.undoHold(i, credits.ForAllowance, h)
 		default:
@@ -90,7 +113,7 @@ func (b *Bucket) SettleReservation(h *Hold, final Price, credits Returned, into 
 // SettleLease gives back what a lease hasn't spent, or charges what it has spent beyond its tokens. b must no longer have
 // the lease.
 func (b *Bucket) SettleLease(h *Hold, spent int64, into *Settlement) {
-	into.begin(h)
+	into.Begin(h)
 	if spent < h.Cost {
 		into.Refunded = h.Cost - spent
 		for i := range b.Set.Limits {
@@ -146,11 +169,11 @@ func (b *Bucket) chargeCapped(i int, tokens int64) (charged int64) {
 }
 
 // maxCharge returns how many tokens can be charged to every limit, including as debt. Concurrency limits
-// don't count.
+// and billed ones don't count.
 func (b *Bucket) maxCharge() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.Set.Limits {
-		if b.Set.enforcesTokens(i) && !b.DrawsOnCredits(i) {
+		if b.Set.enforcesTokens(i) && !b.DrawsOnCredits(i) && !b.Set.Billed.Has(i) {
 			least = min(least, b.Set.Limits[i].MaxCharge(&b.Levels[i], b.At.Stamp))
 		}
 	}

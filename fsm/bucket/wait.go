@@ -24,7 +24,7 @@ func (v View) canBorrow(p Price, maxWaitMS int64) (wait uint64, ok bool) {
 // canLend reports whether a take at price p may wait for its tokens; see credits.go and lease.go.
 func (v View) canLend(p Price) bool {
 	s := v.Set
-	if i := s.CreditLimit; i >= 0 && max(0, v.left(i)) < p.ForLimit(s, i) {
+	if i := s.CreditLimit; i >= 0 && !s.Overage.Has(i) && max(0, v.left(i)) < p.ForLimit(s, i) {
 		return false
 	}
 	if v.leasedTokens == 0 {
@@ -85,7 +85,7 @@ func (b *Bucket) CountsAlike(shorterUS, longerUS uint64) bool {
 	for i := range b.Set.Limits {
 		l := &b.Set.Limits[i]
 		traits := l.Algorithm.Traits()
-		if !traits.Window || b.Set.IsShadow(i) {
+		if !traits.Window || b.Set.neverDenies(i) {
 			continue
 		}
 		if !traits.Calendar || l.Calendar().Count(early, late) > 0 {
@@ -100,7 +100,7 @@ func (b *Bucket) CountsAlike(shorterUS, longerUS uint64) bool {
 func (v View) limitWait(i int, cost int64) uint64 {
 	l, reserved := &v.Set.Limits[i], v.Set.reserved(i, v.Priority)
 	switch {
-	case cost == 0, i == v.Set.CreditLimit && v.left(i) >= cost:
+	case cost == 0, v.Set.Overage.Has(i), i == v.Set.CreditLimit && v.left(i) >= cost:
 		return 0
 	case i == v.Set.CreditLimit:
 		return v.creditWait(cost + reserved)

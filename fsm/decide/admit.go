@@ -38,7 +38,7 @@ func (r *request) admit(s *step) *api.Problem {
 		return op.Set.Problem
 	}
 	if op.Costs != "" && !r.isGroup && !op.Set.Off { // for budgets, see checkLimitsOfBudgets
-		if problem := bucket.CheckNames(op.Costs, "", op.Set); problem != nil {
+		if problem := bucket.CheckNames(op.Costs, r.Books.NamesInReceipt(op), op.Set); problem != nil {
 			return problem
 		}
 	}

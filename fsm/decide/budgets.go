@@ -135,7 +135,7 @@ func asksTheSame(op, other *bucket.Op) bool {
 }
 
 // checkLimitsOfBudgets returns a problem if a request that is no retry doesn't suit the limits of its budgets together.
-func checkLimitsOfBudgets(ops []bucket.Op) *api.Problem {
+func (d *Decider) checkLimitsOfBudgets(ops []bucket.Op) *api.Problem {
 	op := &ops[0]
 	if op.Costs == "" && op.Kind != wire.Acquire {
 		return nil
@@ -150,6 +150,11 @@ func checkLimitsOfBudgets(ops []bucket.Op) *api.Problem {
 	}
 	if allOff := !slices.ContainsFunc(sets, func(s *bucket.Set) bool { return !s.Off }); allOff {
 		return nil
+	}
+	for i := range ops {
+		if checked := d.Books.NamesInReceipt(&ops[i]); checked != "" {
+			return bucket.CheckNames(op.Costs, checked, sets...)
+		}
 	}
 	for _, s := range sets {
 		if problem := checkRenamedMeters(s, op.Costs); problem != nil {
@@ -185,7 +190,7 @@ func (r *request) checkWaits() {
 	for i := range r.steps {
 		s := &r.steps[i]
 		isTooEarly := s.res.WaitUS < res.WaitUS && !s.draft.CountsAlike(s.res.WaitUS, res.WaitUS)
-		if s.charges && isTooEarly {
+		if s.Verdict.Outcome == bucket.Passed && isTooEarly {
 			v := slowest.uncharged()
 			res.Reset()
 			beginResult(res, wire.StatusDenied, v.Bucket)

@@ -86,17 +86,17 @@ func (r *request) commit(steps []step, drafts []*draft, atOnce bool) {
 	}
 }
 
-// pay does what must precede saving the draft of s. It draws on credits, adds a hold or applies a refund.
+// pay does what must precede saving the draft of s. It pays for a take, adds a hold or applies a refund.
 func (r *request) pay(s *step) {
 	op, d := s.op, s.draft
 	switch op.Kind {
 	case wire.Take:
-		s.Payment.Allowance, s.Payment.Draws = 0, s.Payment.Draws[:0]
-		if s.Verdict.Due > 0 {
-			r.Books.Pay(&d.Bucket, &s.Verdict, &s.Payment)
+		if s.isForBooks() {
+			s.ClearPayment()
+			r.Books.Cashier().PayTake(op, &d.Bucket, &s.Take, &s.res)
 		}
 	case wire.Sync:
-		r.Books.RecordSync(op, &d.Bucket, &s.res)
+		r.Books.Cashier().RecordSync(op, &d.Bucket, &s.moved, &s.res)
 	case wire.Refund:
 		r.refund(s)
 	case wire.Reserve, wire.Acquire, wire.Lease:
@@ -111,7 +111,7 @@ func (r *request) pay(s *step) {
 func (r *request) refund(s *step) {
 	v := s.view()
 	var given bucket.PerLimit
-	v.MeasureForTallies(&s.moved, func() { s.charges = r.Books.Refund(s.op, v.Bucket, &given) })
+	v.MeasureForBooks(&s.moved, func() { s.charges = r.Books.Cashier().Refund(s.op, v.Bucket, &given) })
 	s.res.Status = wire.StatusRefunded
 	v.DescribeForCost(&s.res, 1)
 	s.res.Refunded = given[s.res.BindingIndex]
@@ -139,18 +139,13 @@ func (r *request) grantHold(s *step) {
 func (r *request) addHold(s *step) *bucket.Hold {
 	op, b := s.op, &s.draft.Bucket
 	h := r.newHold(op, b)
-	h.Uncharged, h.Unpaid = !s.charges, s.Verdict.Unpaid
-	if s.charges {
+	h.Uncharged, h.Unpaid = s.Verdict.Outcome != bucket.Passed, s.Verdict.Unpaid
+	if h.Uncharged {
+		s.Verdict.Price = h.Price()
+	} else {
 		h.Cost = s.Verdict.Price.Cost // a lease may get less than it wants
 	}
-	r.Books.RecordHold(op, b, h)
-	if s.Verdict.Due > 0 {
-		var paid bucket.Payment
-		r.Books.Pay(b, &s.Verdict, &paid)
-		if h.Kind == wire.Reserve {
-			h.Paid = paid
-		}
-	}
+	r.Books.Cashier().RecordHold(op, b, &s.Take, h)
 	r.Store.AddHold(h)
 	if s.charges && h.Kind == wire.Lease {
 		r.Store.AttachLeases(b)
@@ -162,7 +157,7 @@ func (r *request) addHold(s *step) *bucket.Hold {
 // withdraw replaces the verdict of s with a denial, because its group is denied.
 func (r *request) withdraw(s *step) {
 	s.Verdict = bucket.Verdict{Outcome: bucket.Denied}
-	s.Payment = bucket.Payment{}
+	s.ClearPayment()
 	if s.Ask.Overdraw { // nothing is overdrawn either
 		s.Ask = bucket.Ask{Price: bucket.Uniform(s.op.Cost)}
 	}
@@ -237,7 +232,7 @@ func (r *request) post(s *step, atOnce bool) {
 	op, res, b := s.op, &s.res, &s.draft.Bucket
 	switch {
 	case op.Kind == wire.Take && s.isForBooks():
-		r.Books.RecordTake(op, &s.Take, res)
+		r.Books.Cashier().RecordTake(op, &s.Take, res)
 	case op.Kind == wire.Peek:
 		r.completePeek(op, b, res)
 	}

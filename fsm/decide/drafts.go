@@ -135,7 +135,7 @@ func (d *draft) change(atOnce bool) *bucket.Change {
 	case s.op.Kind == wire.Sync, s.op.Kind == wire.Refund:
 		return &bucket.Change{Levels: &s.moved}
 	case s.Verdict.Outcome == bucket.Overdrawn:
-		return &bucket.Change{Levels: &s.Overdrawn}
+		return &bucket.Change{Levels: &s.Charged}
 	default:
 		return &bucket.Change{Price: s.Verdict.Price}
 	}

@@ -7,6 +7,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/holds"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -20,6 +22,9 @@ func (d *Decider) newHold(op *bucket.Op, b *bucket.Bucket) *bucket.Hold {
 		Edition: b.Edition, KeyHash: op.KeyHash,
 		Costs:     wire.Costs(strings.Clone(string(op.Costs))),
 		CreatedAt: b.At.Stamp, Wall: b.At.Wall, Caller: op.Caller,
+	}
+	if h.Kind == wire.Reserve && store.IsOverflowKey(b.Key) && formats.SealedReceipts.In(d.Store.Format) {
+		h.CallersKey = strings.Clone(op.Key)
 	}
 	if h.Kind == wire.Lease && b.Set.LeaseTTLMS != 0 {
 		h.Expires = min(h.Expires, d.expiryAfter(b.Set.LeaseTTLMS))
@@ -66,7 +71,7 @@ func (d *Decider) applyToHold(op *bucket.Op, res *bucket.Result) *api.Problem {
 		if problem := d.checkFinalPrice(op, live); problem != nil {
 			return problem
 		}
-		reportSettled(res, d.settle(live, op.Kind, op.Price()))
+		reportSettled(op, res, d.settle(live, op.Kind, op.Price()))
 	}
 	return nil
 }
@@ -100,7 +105,7 @@ func (d *Decider) applyToSettled(op *bucket.Op, res *bucket.Result) *api.Problem
 	if ended.EndedBy != op.Kind || hasOtherPrice {
 		return api.NewProblem(api.AlreadySettled, "%s", ended)
 	}
-	reportSettled(res, ended)
+	reportSettled(op, res, ended)
 	res.Duplicate = true
 	return nil
 }
@@ -113,13 +118,15 @@ func errUnknownHold(op *bucket.Op) *api.Problem {
 }
 
 // reportSettled writes the outcome of a settled hold to res.
-func reportSettled(res *bucket.Result, ended *holds.Settled) {
+func reportSettled(op *bucket.Op, res *bucket.Result, ended *holds.Settled) {
 	if ended.IsPermit() {
 		res.Status = wire.StatusReleased
 		return
 	}
 	res.Status = wire.StatusSettled
 	res.HoldResult = wire.HoldResult{Committed: ended.Committed, Refunded: ended.Refunded, Charged: ended.Charged}
+	res.Receipt = ended.Receipt
+	res.FitTo(op)
 }
 
 // ExpireHold settles a hold that has expired.

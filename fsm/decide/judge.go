@@ -24,7 +24,7 @@ func (r *request) judge(s *step) (problem *api.Problem) {
 	case wire.Sync:
 		s.charges, problem = v.Sync(op, &s.res, &s.moved)
 	case wire.Refund: // what it gives back depends on the ledger, so the rest is up to commit
-		return books.CheckReceipt(op)
+		return r.Books.Cashier().CheckRefund(op)
 	default:
 		problem = r.judgeHold(s)
 	}
@@ -41,17 +41,14 @@ func (r *request) judgeTake(s *step) *api.Problem {
 	op, v := s.op, s.view()
 	s.Ask.Begin(op.Price())
 	s.Ask.MaxWaitMS, s.Ask.Overdraw, s.Ask.Rejects = op.MaxWaitMS, op.Overdraw, op.Rejects
+	s.Ask.MayReject = !op.WantsReceipt
 	if r.batch != nil {
 		r.askInBatch(s)
 	}
 	if problem := v.Judge(&s.Ask, &s.Verdict); problem != nil {
 		return problem
 	}
-	var overdrawn *bucket.PerLimit
-	if s.isForBooks() || v.Set.HasTallies() {
-		overdrawn = &s.Overdrawn
-	}
-	s.charges = v.Apply(&s.Verdict, overdrawn)
+	s.apply()
 	v.Describe(&s.res, &s.Verdict)
 	if r.isGroup && !s.Ask.Overdraw {
 		s.addToGroup()
@@ -80,6 +77,15 @@ func (s *step) addToGroup() {
 		s.view().Assume(s.Ask.Price)
 		d.addSpent(s.op.Cost)
 	}
+}
+
+// apply charges the draft of s as its verdict says.
+func (s *step) apply() {
+	var charged *bucket.PerLimit
+	if s.isForBooks() || s.draft.Set.HasTallies() {
+		charged = &s.Charged
+	}
+	s.charges = s.view().Apply(&s.Verdict, charged)
 }
 
 // maxLeases is how many leases one bucket may have; further requests fail as overloaded. The bound matters
@@ -112,7 +118,7 @@ func (r *request) judgeHold(s *step) *api.Problem {
 	case isGranted && op.Kind == wire.Lease && leases >= maxLeases:
 		return api.NewProblem(api.Overloaded, "the bucket has as many leases as it can store")
 	}
-	s.charges = v.Apply(&s.Verdict, nil)
+	s.apply()
 	if !s.charges || op.Kind != wire.Lease { // a bucket can't be described without its leases; see addHold
 		v.Describe(&s.res, &s.Verdict)
 	}
@@ -150,7 +156,8 @@ func (r *request) noteDenial(s *step) {
 	s.exhausted = res.Exhausted
 	s.startsBlock = blockedFor == 0 && books.StartsBlock(s.op, res)
 	if r.isGroup && res.Status == wire.StatusDenied {
-		s.lacks = !s.Ask.Overdraw || res.Set.Denies // a key under deny can't overdraw, so no budget does
+		stopsOverdraw := res.Set.Denies && !formats.Postings.In(r.Store.Format) // up to format 4, a banned key spares all budgets
+		s.lacks = !s.Ask.Overdraw || stopsOverdraw
 		r.withdrawn = r.withdrawn || s.lacks
 	}
 	if r.batch != nil && s.lacks {
@@ -191,7 +198,7 @@ func (r *request) judgeGroup(ops []bucket.Op) {
 
 	isNewBudgets := r.batch == nil && retries == 0
 	if first == nil && isNewBudgets {
-		first = checkLimitsOfBudgets(ops)
+		first = r.checkLimitsOfBudgets(ops)
 	}
 	switch {
 	case first != nil:

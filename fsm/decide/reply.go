@@ -8,7 +8,7 @@ import (
 
 // ReplyBytes returns a capacity that the replies to these batches rarely exceed.
 func ReplyBytes(batches []Batch) (size int) {
-	const perReply, perResult, perLimit, perMeter = 64, 3, 12, 24
+	const perReply, perResult, perLimit, perMeter = 64, 3, 12, 48
 	for i := range batches {
 		perOp := 0
 		for _, e := range batches[i].Sets {

@@ -15,7 +15,7 @@ import (
 //
 //   - If several operations use the same bucket or pool, each sees the charges of the earlier ones.
 //   - If one is denied, all are. The results show the limits' values from before the request. But an overdraw is charged
-//     to each budget, whichever has denied it, unless an override denies one of the keys.
+//     to each budget, whichever has denied it.
 //   - If one fails, all do. An operation without a problem of its own gets the first one. If the shard doesn't own one
 //     of the slots, all get that problem, so that the caller sends them all elsewhere.
 //   - Request ids are remembered with the results. If all operations are retries, they get their original
@@ -50,7 +50,7 @@ type step struct {
 	progress
 	books.Take // for a hold, too
 	res        bucket.Result
-	moved      bucket.PerLimit // what a refund or a sync has charged each limit; only if it has tallies
+	moved      bucket.PerLimit // what a refund or a sync has charged each limit; see bucket.Bucket.MeasureForBooks
 }
 
 // progress is the part of a step that starts as 0. The rest keeps its memory, and is set before it is read.

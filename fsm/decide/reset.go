@@ -17,7 +17,7 @@ func (d *Decider) reset(op *bucket.Op) {
 	st, b := d.Store, d.loadOwn(op)
 	all := store.SortedByID(st.Holds.Of(op.Set.NameOf(op.Key)))
 	cancelled := slices.DeleteFunc(slices.Clone(all), func(h *bucket.Hold) bool { return outlivesReset(h, op) })
-	d.Books.PrepareReset(b, cancelled)
+	d.Books.Cashier().PrepareReset(b, cancelled)
 
 	st.Delete(b)
 	st.ForgetParked(b, func(*bucket.Set) bool { return true })

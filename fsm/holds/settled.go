@@ -3,6 +3,7 @@ package holds
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 
 	"github.com/rlstore/rlstore/fsm/internal/queue"
 	"github.com/rlstore/rlstore/internal/codec"
@@ -27,11 +28,14 @@ type Settled struct {
 	EndedAt     uint64 // stamp
 	Caller      uint64 // who made it
 
-	Committed, Refunded, Charged int64 // see wire.HoldResult
+	Committed, Refunded, Charged int64        // see wire.HoldResult
+	Receipt                      wire.Receipt // of a commit, from format 5 on
 }
 
 // IsPermit reports whether the hold was a permit.
 func (h *Settled) IsPermit() bool { return h.EndedBy == wire.ReleasePermit }
+
+func (h *Settled) bytes() int { return settledBytes + len(h.Receipt) }
 
 func (h *Settled) isForgotten(now uint64) bool { return now-h.EndedAt >= settledWindow }
 
@@ -63,7 +67,7 @@ func (l *SettledLog) Find(id wire.HoldID, now uint64) *Settled {
 
 // Add returns the stored copy of h.
 func (l *SettledLog) Add(h Settled) *Settled {
-	l.memory.Add(h.Caller, settledBytes)
+	l.memory.Add(h.Caller, h.bytes())
 	n := l.queue.Push(h)
 	l.byID[h.ID] = n
 	return l.queue.Get(n)
@@ -76,31 +80,38 @@ func (l *SettledLog) Expire(now uint64, budget int) {
 		if l.byID[h.ID] == q.Head() { // otherwise, the id was used again
 			delete(l.byID, h.ID)
 		}
-		l.memory.Add(h.Caller, -settledBytes)
+		l.memory.Add(h.Caller, -h.bytes())
 		q.Pop()
 	}
 }
 
 const (
-	flagExpired   = 1 << 4
-	flagHasCaller = 1 << 5
+	flagExpired    = 1 << 4
+	flagHasCaller  = 1 << 5
+	flagHasReceipt = 1 << 6
 )
 
 // Append appends h as a snapshot with the stamp now has it:
 //
 //	16 bytes id
 //	u8       bits 0-3: kind of the operation that settled it; bit 4: it expired;
-//	         bit 5: it has a caller; other bits are 0
+//	         bit 5: it has a caller; bit 6: it has a receipt; bit 7 is 0
 //	u64      fingerprint
 //	uvarint  age; uvarint final price; uvarint committed, refunded, charged
 //	u64      caller, if it has one
+//	uvarint  length, receipt, if it has one
 func (h *Settled) Append(dst []byte, now uint64) []byte {
-	how := byte(h.EndedBy) | codec.FlagIf(h.Expired, flagExpired) | codec.FlagIf(h.Caller != 0, flagHasCaller)
+	how := byte(h.EndedBy) | codec.FlagIf(h.Expired, flagExpired) | codec.FlagIf(h.Caller != 0, flagHasCaller) |
+		codec.FlagIf(h.Receipt != "", flagHasReceipt)
 	dst = binary.LittleEndian.AppendUint64(append(append(dst, h.ID[:]...), how), h.Fingerprint)
 	for _, v := range [...]int64{int64(now - h.EndedAt), h.FinalPrice, h.Committed, h.Refunded, h.Charged} {
 		dst = binary.AppendUvarint(dst, uint64(v))
 	}
-	return codec.AppendUnlessZero(dst, h.Caller)
+	dst = codec.AppendUnlessZero(dst, h.Caller)
+	if h.Receipt != "" {
+		dst = codec.AppendString(dst, string(h.Receipt))
+	}
+	return dst
 }
 
 // Load adds a hold that [Settled.Append] has written.
@@ -108,11 +119,14 @@ func (l *SettledLog) Load(r *codec.Reader, now uint64) {
 	var h Settled
 	copy(h.ID[:], r.Bytes(16))
 	how := r.Byte()
-	h.EndedBy, h.Expired = wire.Kind(how&^(flagExpired|flagHasCaller)), how&flagExpired != 0
+	h.EndedBy, h.Expired = wire.Kind(how&^(flagExpired|flagHasCaller|flagHasReceipt)), how&flagExpired != 0
 	h.Fingerprint, h.EndedAt, h.FinalPrice = r.Fixed(8), now-r.Uvarint(), int64(r.Uvarint())
 	h.Committed, h.Refunded, h.Charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	if how&flagHasCaller != 0 {
 		h.Caller = r.Fixed(8)
+	}
+	if how&flagHasReceipt != 0 {
+		h.Receipt = wire.Receipt(strings.Clone(r.Text()))
 	}
 	if r.Err() == nil {
 		l.Add(h)

@@ -35,11 +35,16 @@ func (l *Ledger) Carry(k Key, name string, at int64, mark meter.Mark) {
 // UndoCarried subtracts tokens of a lease from a time of day, if it counts after the row's last reset.
 func (l *Ledger) UndoCarried(k Key, name string, at, tokens int64) {
 	row := l.findRow(&k, name, at, 0)
-	want := values{carriedAt: at, carriedRow: int64(row.mark().Number)}
-	isTheLease := func(lab *label, r table.Record) bool { return lab.name == name && valuesOf(r) == want }
-	if row.label != nil && l.find(&l.archive, &k, kindCarried, isTheLease).label != nil {
+	if row.label != nil && l.isCarried(&k, name, at, row.mark().Number) {
 		row.values[rowOrigin] |= int64(offsets) // the report may come later
 		row.add(-tokens, 0)
 		row.save()
 	}
+}
+
+// isCarried reports whether a lease from a time of day counts in the row with this number.
+func (l *Ledger) isCarried(k *Key, name string, at int64, number uint32) bool {
+	want := values{carriedAt: at, carriedRow: int64(number)}
+	isTheLease := func(lab *label, r table.Record) bool { return lab.name == name && valuesOf(r) == want }
+	return l.find(&l.archive, k, kindCarried, isTheLease).label != nil
 }

@@ -7,7 +7,8 @@ import "github.com/rlstore/rlstore/fsm/internal/table"
 // A row that many keys share stays, unless its pool moves. But those keys may still get refunds or settle reservations,
 // so the other ledger gets an empty row that can become negative. A listing adds them up.
 func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
-	l.divideWallets(to, moves)
+	l.wallets.divide(l, to, &to.wallets, moves)
+	l.refunds.divide(l, to, &to.refunds, moves)
 
 	type tally struct {
 		id             uint32 // in the other ledger
@@ -25,6 +26,9 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 			if isSharedName(key) && !lab.Pooled {
 				if k, v := lab.Key(key), valuesOf(r); lab.kind == kindRow {
 					v[rowUsed], v[rowUnconfirmed], v[rowOrigin] = 0, 0, v[rowOrigin]|int64(offsets)
+					if lab.hasParts {
+						clear(v[rowUnsealed:])
+					}
 					addEmptyRows = append(addEmptyRows, func() { to.insert(s.to, &k, *lab, v) })
 				}
 				return 0, table.Stays
@@ -36,7 +40,7 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 			if t.records == 0 {
 				t.id = to.ref(*lab)
 			}
-			t.records, t.bytes = t.records+1, t.bytes+RecordBytes(key)
+			t.records, t.bytes = t.records+1, t.bytes+bytesOf(r)
 			if isSharedName(key) {
 				l.shared, to.shared = l.shared-1, to.shared+1
 			}

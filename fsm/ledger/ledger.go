@@ -9,9 +9,9 @@
 //  3. [Ledger.Bytes] is close to the real size of the records, and the same on all replicas. The caller decides
 //     whether a new key has room.
 //
-// usage.go, carried.go and salvaged.go have the rules for usage, wallet.go for credits, block.go for blocks, and
-// warning.go for warnings. The other files store them. A [Ledger] is not safe for concurrent use, but several goroutines
-// may read it while nobody writes.
+// Start with [Ledger.Post] and [Ledger.Return], which count tokens and pay for them. parts.go says what a row knows.
+// usage.go has the rules for rows, wallet.go for credits, refunds.go for receipts, block.go for blocks, and warning.go for
+// warnings. A [Ledger] is not safe for concurrent use, but several goroutines may read it while nobody writes.
 package ledger
 
 import (
@@ -29,7 +29,8 @@ type Ledger struct {
 	// search through them.
 	latest, archive shelf
 
-	wallets wallets
+	wallets cabinet[Wallet, *Wallet]
+	refunds cabinet[refundLog, *refundLog]
 	labels  labels
 	bytes   int
 	shared  int            // rows for the keys that found no room
@@ -61,8 +62,10 @@ func (a Account) Key(name string) Key {
 	return Key{a, name, table.Hash(table.HashOfPolicy(a.Policy), api.Hash(name))}
 }
 
-// Len returns the number of records and wallets.
-func (l *Ledger) Len() int { return l.latest.Len() + l.archive.Len() + len(l.wallets.places) }
+// Len returns the number of records, wallets and logs of refunds.
+func (l *Ledger) Len() int {
+	return l.latest.Len() + l.archive.Len() + len(l.wallets.places) + len(l.refunds.places)
+}
 
 // Bytes returns the memory that the records count for.
 func (l *Ledger) Bytes() int { return l.bytes }
@@ -85,7 +88,8 @@ func (l *Ledger) Prefetch(hashes []uint64) { l.latest.Prefetch(hashes) }
 func (l *Ledger) Sweep(now algorithm.Moment, budget int) {
 	if l.Len() > 0 {
 		l.deleteIf(budget, func(lab *label, r table.Record) bool { return lab.isOver(r, now) })
-		l.sweepWallets(now.Wall, budget)
+		l.wallets.sweep(l, now.Wall, budget)
+		l.refunds.sweep(l, now.Wall, budget)
 	}
 }
 
@@ -93,7 +97,8 @@ func (l *Ledger) Sweep(now algorithm.Moment, budget int) {
 func (l *Ledger) Purge(policy string) {
 	if l.bytesBy[policy] > 0 {
 		l.deleteIf(l.Len()+1, func(lab *label, _ table.Record) bool { return lab.Policy == policy })
-		l.removeWallets(func(w *Wallet) bool { return w.key.Policy == policy })
+		l.wallets.purge(l, policy)
+		l.refunds.purge(l, policy)
 	}
 }
 

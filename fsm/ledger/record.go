@@ -31,6 +31,10 @@ type label struct {
 	meter.Window
 
 	percent, per int64 // see Warning
+
+	// Only for a row, from format 5 on.
+	hasParts bool // see parts.go
+	isBrief  bool // see [meter.Meter]
 }
 
 func (lab *label) usesClusterTime() bool { return lab.Until == 0 }
@@ -44,24 +48,35 @@ func (lab *label) isOver(r table.Record, now algorithm.Moment) bool {
 }
 
 // values are a record's own numbers. The first takes the place of a bucket's stamp.
-type values [1 + wordsPerRecord]int64
+type values [rowValues]int64
 
+// wordsPerRecord is how many further values a record has. Only a row with parts can have more.
 const wordsPerRecord = 5
 
 func valuesOf(r table.Record) (v values) {
 	v[0] = int64(r.Stamp())
-	if words := r.Words(); len(words) == wordsPerRecord*table.WordSize {
-		for i := range v[1:] {
+	words := r.Words()
+	if n := len(words) / table.WordSize; wordsPerRecord <= n && n < len(v) {
+		for i := range n {
 			v[1+i] = int64(binary.LittleEndian.Uint64(words[i*table.WordSize:]))
 		}
 	}
 	return v
 }
 
+// words returns how many words a record needs for v.
+func (v *values) words() int {
+	n := len(v) - 1
+	for n > wordsPerRecord && v[n] == 0 {
+		n--
+	}
+	return n
+}
+
 func (v *values) store(r table.Record, labelID uint32) {
 	r.PutHeader(labelID, uint64(v[0]))
 	words := r.Words()
-	for i := range len(words) / table.WordSize {
+	for i := range min(len(words)/table.WordSize, len(v)-1) {
 		binary.LittleEndian.PutUint64(words[i*table.WordSize:], uint64(v[1+i]))
 	}
 }
@@ -72,6 +87,10 @@ const labelBytes = 320
 // RecordBytes returns the memory that one record of a key counts for.
 func RecordBytes(key string) int {
 	return table.RecordSize(len(key), wordsPerRecord) + table.IndexBytes
+}
+
+func bytesOf(r table.Record) int {
+	return table.RecordSize(len(r.Key()), max(wordsPerRecord, len(r.Words())/table.WordSize)) + table.IndexBytes
 }
 
 // labels interns the labels that records use.
@@ -113,7 +132,7 @@ func (l *Ledger) ref(lab label) uint32 {
 // release updates the counters for a record that is about to be deleted. It may be corrupt.
 func (l *Ledger) release(r table.Record) {
 	if lab := l.labels.get(r.SetID()); lab != nil {
-		l.countRecord(lab, r.Key(), -1)
+		l.countRecord(lab, r, -1)
 		l.unref(r.SetID(), 1)
 	}
 }
@@ -129,9 +148,9 @@ func (l *Ledger) unref(id uint32, records int) {
 }
 
 // countRecord updates the counters when a record is added (delta 1) or removed (delta -1).
-func (l *Ledger) countRecord(lab *label, key string, delta int) {
-	l.count(lab.Account, delta*RecordBytes(key))
-	if isSharedName(key) {
+func (l *Ledger) countRecord(lab *label, r table.Record, delta int) {
+	l.count(lab.Account, delta*bytesOf(r))
+	if isSharedName(r.Key()) {
 		l.shared += delta
 	}
 }
@@ -181,8 +200,27 @@ func anyRecord(*label, table.Record) bool { return true }
 // insert adds a record.
 func (l *Ledger) insert(s *shelf, k *Key, lab label, v values) {
 	id := l.ref(lab)
-	v.store(s.Insert(k.Hash, k.Name, wordsPerRecord), id)
-	l.countRecord(l.labels.byID[id], k.Name, 1)
+	stored := s.Insert(k.Hash, k.Name, v.words())
+	v.store(stored, id)
+	l.countRecord(l.labels.byID[id], stored, 1)
+}
+
+// replace gives a row its values and another label, and finds it again. k must be located.
+func (l *Ledger) replace(k *Key, r record, lab label) record {
+	l.remove(r)
+	l.insert(r.shelf, k, lab, r.values)
+	return l.find(r.shelf, k, kindRow, func(other *label, stored table.Record) bool {
+		return *other == lab && valuesOf(stored) == r.values
+	})
+}
+
+// resave is like [record.save] for a row whose size may have changed. k must be located.
+func (l *Ledger) resave(k *Key, r *record) {
+	if len(r.shelf.Get(r.place).Words()) == r.words()*table.WordSize {
+		r.save()
+	} else {
+		*r = l.replace(k, *r, *r.label)
+	}
 }
 
 // save writes back the values of a record.

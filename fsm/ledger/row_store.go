@@ -99,9 +99,10 @@ func (l *Ledger) open(k *Key, m *meter.Meter, at int64, isNow bool) record {
 		return r
 	case r.End != w.End || r.Start < w.Start:
 		return l.succeed(k, m, r, meter.Window{Start: r.Start, End: at, NextEnd: w.NextEnd, Until: max(r.Until, w.NextEnd)}, at)
-	case r.Until < w.Until || r.NextEnd != w.NextEnd:
+	case r.Until < w.Until || r.NextEnd != w.NextEnd || r.isBrief && !m.IsBrief:
 		longer := *r.label
 		longer.Until, longer.NextEnd = max(r.Until, w.Until), w.NextEnd
+		longer.isBrief = r.isBrief && m.IsBrief
 		l.remove(r)
 		l.insert(&l.latest, k, longer, r.values)
 		r = l.findLatest(k, m.Name)
@@ -115,15 +116,18 @@ func (l *Ledger) succeed(k *Key, m *meter.Meter, last record, ended meter.Window
 	l.archiveAs(k, last, ended)
 	w := *m.WindowAt(at)
 	w.Start = max(w.Start, ended.End)
-	l.insert(&l.latest, k, rowLabel(k, m.Name, w), newRow(m, at, last.mark().Number+1))
+	l.insert(&l.latest, k, labelFor(k, m, w), newRow(m, at, last.mark().Number+1))
 	return l.findLatest(k, m.Name)
 }
 
 // archiveAs moves a latest row to the archive, unless it says nothing.
 func (l *Ledger) archiveAs(k *Key, r record, w meter.Window) {
 	l.remove(r)
-	if r.values[rowUsed] != 0 || r.values[rowUnconfirmed] != 0 || r.origin().WasSet() {
-		l.insert(&l.archive, k, rowLabel(k, r.name, w), r.values)
+	hasCounts := r.values[rowUsed] != 0 || r.values[rowUnconfirmed] != 0 || r.words() > wordsPerRecord
+	if hasCounts || r.origin().WasSet() {
+		lab := *r.label
+		lab.Window = w
+		l.insert(&l.archive, k, lab, r.values)
 	}
 }
 
@@ -142,7 +146,7 @@ func (l *Ledger) addAmongOthers(k *Key, m *meter.Meter, at int64, latest record)
 	if latest.label != nil {
 		makeWay(latest.label, latest.values)
 	}
-	l.insert(s, k, rowLabel(k, m.Name, w), newRow(m, at, number+1))
+	l.insert(s, k, labelFor(k, m, w), newRow(m, at, number+1))
 	return l.findRow(k, m.Name, at, 0)
 }
 
@@ -150,31 +154,44 @@ func newRow(m *meter.Meter, at int64, number uint32) values {
 	return values{rowLimit: m.Limit, rowMark: int64(number), rowOrigin: int64(originAt(at, 0))}
 }
 
-func rowLabel(k *Key, name string, w meter.Window) label {
-	return label{kind: kindRow, Account: k.Account, name: name, Window: w}
+func labelFor(k *Key, m *meter.Meter, w meter.Window) label {
+	return label{kind: kindRow, Account: k.Account, name: m.Name, Window: w, hasParts: m.HasParts, isBrief: m.IsBrief}
 }
 
-// AddRow adds a row from a backup or an older format. The result doesn't depend on the order of the calls. Several
-// shards may have a row with the same window for the keys that found no room; those are added up.
+// AddRow adds a row from an older format. The result doesn't depend on the order of the calls.
 func (l *Ledger) AddRow(row Row) {
-	k, w := row.Account.Key(row.Key), row.Window
-	k.locate(&w)
-	v := values{row.Used, row.Unconfirmed, row.Limit, valueOfMark(row.Mark), int64(row.Origin)}
-	r, s := l.findLatest(&k, row.Meter), &l.latest
+	lab := label{kind: kindRow, Account: row.Account, name: row.Meter, Window: row.Window}
+	l.addRow(lab, row.Key, values{row.Used, row.Unconfirmed, row.Limit, valueOfMark(row.Mark), int64(row.Origin)})
+}
+
+// addRow is like AddRow. Several shards may have a row with the same window for the keys that found no room; those are added up.
+func (l *Ledger) addRow(lab label, key string, v values) {
+	k, w := lab.Key(key), &lab.Window
+	k.locate(w)
+	r, s := l.findLatest(&k, lab.name), &l.latest
 	switch {
 	case r.label == nil:
-	case row.Key == "":
+	case key == "":
 		l.remove(r)
+		if r.hasParts && !lab.hasParts {
+			v.addParts()
+		} else if lab.hasParts && !r.hasParts {
+			r.addParts()
+		}
+		if lab.hasParts = lab.hasParts || r.hasParts; lab.hasParts {
+			v.mergeParts(&r.values)
+		}
+		lab.isBrief = lab.isBrief && r.isBrief
 		// If either part may be negative, so may the sum, because a third part may follow.
 		a, b := v.origin(), r.origin()
 		v[rowOrigin], v[rowLimit] = int64(min(a&^offsets, b&^offsets)|(a|b)&offsets), max(v[rowLimit], r.values[rowLimit])
 		v.add(r.values[rowUsed], r.values[rowUnconfirmed])
 		w.Until, w.NextEnd = max(w.Until, r.Until), max(w.NextEnd, r.NextEnd)
-	case compareWindows(&w, &r.Window) > 0:
+	case compareWindows(w, &r.Window) > 0:
 		l.remove(r)
 		l.insert(&l.archive, &k, *r.label, r.values)
 	default:
 		s = &l.archive
 	}
-	l.insert(s, &k, rowLabel(&k, row.Meter, w), v)
+	l.insert(s, &k, lab, v)
 }

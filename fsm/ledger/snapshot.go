@@ -26,6 +26,13 @@ import (
 //	4 cursor    u8 stripe, uvarint place of the sweep in the wallets
 //	5 wallet    see wallet_snapshot.go
 //
+// From format 5 on, the kind of a label has 16 added for a row with parts, and 32 for a brief one. A record of a row with parts
+// ends with a u8, and that many further varints. There are also these types:
+//
+//	6 wallet    one that knows rows
+//	7 cursor    like 4, for the logs of refunds
+//	8 refunds   see refunds.go
+//
 // Labels are sorted by their bytes, and numbered from 0. Records are sorted by hash, key, label and values.
 const (
 	itemCursors = iota
@@ -34,6 +41,14 @@ const (
 	itemArchived
 	itemWalletCursor
 	itemWallet
+	itemWalletWithRows
+	itemRefundsCursor
+	itemRefunds
+)
+
+const (
+	labelHasParts = 16
+	labelIsBrief  = 32
 )
 
 // Capture is a frozen view of a ledger. Another goroutine may read it while the ledger changes.
@@ -41,7 +56,8 @@ type Capture struct {
 	labels  labels // only byID
 	shelves [2]*table.Capture
 	cursors [2]uint64
-	wallets walletCapture
+	wallets cabinetCapture[Wallet, *Wallet]
+	refunds cabinetCapture[refundLog, *refundLog]
 }
 
 // Capture freezes the ledger until [Capture.Release], which needs the same lock.
@@ -49,7 +65,7 @@ func (l *Ledger) Capture() *Capture {
 	return &Capture{
 		labels{byID: slices.Clone(l.labels.byID)},
 		[2]*table.Capture{l.latest.Capture(), l.archive.Capture()}, [2]uint64{l.latest.cursor, l.archive.cursor},
-		l.wallets.capture(),
+		l.wallets.capture(), l.refunds.capture(),
 	}
 }
 
@@ -63,12 +79,16 @@ func (c *Capture) Release() {
 func (c *Capture) Write(now uint64, write func(item []byte)) error {
 	item := binary.AppendUvarint(binary.AppendUvarint([]byte{itemCursors}, c.cursors[0]), c.cursors[1])
 	write(item)
-	c.wallets.write(write)
+	c.wallets.write(itemWalletCursor, write)
+	if !c.refunds.isUnused() {
+		c.refunds.write(itemRefundsCursor, write)
+	}
 	numbers := c.writeLabels(write)
 	type entry struct {
-		hash   uint64
-		key    string
-		number int
+		hash     uint64
+		key      string
+		number   int
+		hasParts bool
 		values
 	}
 	var entries []entry
@@ -78,7 +98,7 @@ func (c *Capture) Write(now uint64, write func(item []byte)) error {
 			entries = entries[:0]
 			for r := range stripe.Records {
 				if lab := c.labels.get(r.SetID()); lab != nil {
-					e := entry{lab.Key(r.Key()).Hash, r.Key(), numbers[r.SetID()], valuesOf(r)}
+					e := entry{lab.Key(r.Key()).Hash, r.Key(), numbers[r.SetID()], lab.hasParts, valuesOf(r)}
 					if lab.usesClusterTime() {
 						e.values[0] -= int64(now)
 					}
@@ -93,7 +113,8 @@ func (c *Capture) Write(now uint64, write func(item []byte)) error {
 			})
 			for _, e := range entries {
 				item = binary.AppendUvarint(append(item[:0], byte(itemLatest+i)), uint64(e.number))
-				write(appendVarints(codec.AppendString(item, e.key), e.values[:]...))
+				item = e.appendTo(codec.AppendString(item, e.key), e.hasParts)
+				write(item)
 			}
 			written += len(entries)
 		}
@@ -110,7 +131,8 @@ func (c *Capture) writeLabels(write func([]byte)) (numbers []int) {
 	var ids []int
 	for id, lab := range c.labels.byID {
 		if lab != nil {
-			item := append(codec.AppendString([]byte{itemLabel, byte(lab.kind)}, lab.Policy), codec.FlagIf(lab.Pooled, 1))
+			kind := byte(lab.kind) | codec.FlagIf(lab.hasParts, labelHasParts) | codec.FlagIf(lab.isBrief, labelIsBrief)
+			item := append(codec.AppendString([]byte{itemLabel, kind}, lab.Policy), codec.FlagIf(lab.Pooled, 1))
 			item = codec.AppendString(item, lab.name)
 			items[id] = appendVarints(item, lab.Start, lab.End, lab.NextEnd, lab.Until, lab.percent, lab.per)
 			ids = append(ids, id)
@@ -123,6 +145,22 @@ func (c *Capture) writeLabels(write func([]byte)) (numbers []int) {
 		write(items[id])
 	}
 	return numbers
+}
+
+func (v *values) appendTo(dst []byte, hasParts bool) []byte {
+	dst = appendVarints(dst, v[:1+wordsPerRecord]...)
+	if !hasParts {
+		return dst
+	}
+	further := v[1+wordsPerRecord : 1+v.words()]
+	return appendVarints(append(dst, byte(len(further))), further...)
+}
+
+func (v *values) readFurther(r *codec.Reader) {
+	further := v[1+wordsPerRecord:]
+	for i := range r.Number(0, uint64(len(further))) {
+		further[i] = r.Varint()
+	}
 }
 
 func appendVarints(dst []byte, numbers ...int64) []byte {
@@ -154,10 +192,20 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 		if stripe, place := r.Byte(), r.Number(0, math.MaxInt32); !lr.Merge {
 			l.wallets.sweptStripe, l.wallets.sweptPlace = int(stripe), int(place)
 		}
-	case itemWallet:
-		l.readWallet(r)
+	case itemRefundsCursor:
+		if stripe, place := r.Byte(), r.Number(0, math.MaxInt32); !lr.Merge {
+			l.refunds.sweptStripe, l.refunds.sweptPlace = int(stripe), int(place)
+		}
+	case itemWallet, itemWalletWithRows:
+		l.readWallet(r, typ == itemWalletWithRows)
+	case itemRefunds:
+		l.readRefunds(r)
 	case itemLabel:
-		lab := label{kind: kind(r.Number(0, uint64(kindSalvaged)))}
+		how := r.Number(0, labelHasParts|labelIsBrief)
+		lab := label{kind: kind(how % labelHasParts), hasParts: how&labelHasParts != 0, isBrief: how&labelIsBrief != 0}
+		if lab.kind > kindSalvaged || lab.kind != kindRow && how >= labelHasParts {
+			r.Fail(codec.ErrMalformed)
+		}
 		lab.Policy, lab.Pooled, lab.name = string(r.Bytes(r.Uvarint())), r.Byte() != 0, string(r.Bytes(r.Uvarint()))
 		lab.Window = meter.Window{Start: r.Varint(), End: r.Varint(), NextEnd: r.Varint(), Until: r.Varint()}
 		lab.percent, lab.per = r.Varint(), r.Varint()
@@ -173,6 +221,9 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 			return
 		}
 		lab := &lr.labels[number]
+		if lab.hasParts {
+			v.readFurther(r)
+		}
 		if lab.usesClusterTime() {
 			v[0] = max(0, v[0]+int64(lr.Now))
 		}
@@ -187,7 +238,10 @@ func (l *Ledger) load(archived bool, lab *label, key string, v values, merge boo
 	k, s := lab.Key(key), &l.latest
 	switch {
 	case merge && lab.kind == kindRow && isSharedName(key):
-		l.AddRow(rowOf(lab, key, v))
+		if !lab.hasParts {
+			v[rowOldFromCredits] = 0
+		}
+		l.addRow(*lab, "", v)
 		return
 	case archived:
 		s = &l.archive
@@ -205,7 +259,7 @@ func (l *Ledger) CopyTo(choose func(a Account, key string) *Ledger, copied func(
 				if lab == nil {
 					continue
 				}
-				to := choose(lab.Account, rowOf(lab, r.Key(), values{}).Key)
+				to := choose(lab.Account, keyOf(r.Key()))
 				to.load(s == &l.archive, lab, r.Key(), valuesOf(r), false)
 				if err := copied(); err != nil {
 					return err
@@ -213,5 +267,13 @@ func (l *Ledger) CopyTo(choose func(a Account, key string) *Ledger, copied func(
 			}
 		}
 	}
-	return l.copyWalletsTo(choose, copied)
+	copyItem := func(k Key, item []byte) error {
+		to := Reader{Ledger: choose(k.Account, k.Name)}
+		to.ReadItem(codec.NewReader(item))
+		return copied()
+	}
+	if err := l.wallets.eachItem(copyItem); err != nil {
+		return err
+	}
+	return l.refunds.eachItem(copyItem)
 }

@@ -32,7 +32,10 @@ type Row struct {
 	meter.Mark
 	Origin Origin
 
-	FromCredits int64 // the part of Used that credits have paid for
+	// These are parts of Used. Owed lacks the debts in the key's wallet; see [Wallet.OwedFor].
+	FromCredits, Owed, Overage int64
+	HasParts                   bool // otherwise, it is from before format 5, and has only FromCredits
+	IsBrief                    bool // see [meter.Meter]
 }
 
 // Origin says since when a row has been counting, as a time of day. Its lowest bits say how that began.
@@ -59,7 +62,7 @@ const (
 	rowLimit
 	rowMark
 	rowOrigin
-	rowFromCredits
+	rowOldFromCredits // only without parts
 )
 
 func valueOfMark(m meter.Mark) int64 { return int64(m.Number) | int64(m.Imports)<<32 }
@@ -135,7 +138,7 @@ func (l *Ledger) RecordLate(k Key, m *meter.Meter, at, used int64) {
 func (l *Ledger) RecordFromCredits(k Key, m *meter.Meter, at, tokens int64) {
 	r := l.open(&k, m, at, false)
 	if o := r.origin(); o&byReset == 0 || o.Since() <= at {
-		r.values[rowFromCredits] = min(max(0, r.values[rowFromCredits]+tokens), api.MaxCost)
+		r.values[rowOldFromCredits] = min(max(0, r.values[rowOldFromCredits]+tokens), api.MaxCost)
 		r.save()
 	}
 }
@@ -208,19 +211,20 @@ func (l *Ledger) Import(k Key, m *meter.Meter, now, used int64) {
 // Reset sets all current rows of a key to 0. It also renumbers those that refunds have emptied, or their receipts could
 // lower what is recorded later.
 func (l *Ledger) Reset(k Key, now int64) {
-	var done []*label
+	var done []label
 	isCurrent := func(lab *label, r table.Record) bool {
 		v := valuesOf(r)
-		return lab.Contains(now) && (v[rowUsed] != 0 || v[rowUnconfirmed] != 0 || !slices.Contains(done, lab))
+		return lab.Contains(now) && (v[rowUsed] != 0 || v[rowUnconfirmed] != 0 || !slices.Contains(done, *lab))
 	}
 	for _, s := range [...]*shelf{&l.latest, &l.archive} {
 		for r := l.find(s, &k, kindRow, isCurrent); r.label != nil; r = l.find(s, &k, kindRow, isCurrent) {
 			mark := r.mark()
 			mark.Number++
-			done = append(done, r.label)
+			done = append(done, *r.label)
 			r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = 0, 0, valueOfMark(mark)
-			r.values[rowOrigin], r.values[rowFromCredits] = int64(originAt(now, byReset)), 0
-			r.save()
+			r.values[rowOrigin], r.values[rowOldFromCredits] = int64(originAt(now, byReset)), 0
+			clear(r.values[rowOldFromCredits:])
+			l.resave(&k, &r)
 		}
 	}
 }
@@ -288,19 +292,33 @@ func (l *Ledger) Rows(policy string, stripe int, now int64, visit func(*Row)) {
 	for _, s := range [...]*shelf{&l.latest, &l.archive} {
 		for r := range s.Stripe(stripe).Records {
 			if lab := l.labels.get(r.SetID()); lab != nil && lab.kind == kindRow && lab.Policy == policy && now < lab.Until {
-				row = rowOf(lab, r.Key(), valuesOf(r))
+				row = rowOf(lab, r.Key(), valuesOf(r), now)
 				visit(&row)
 			}
 		}
 	}
 }
 
-func rowOf(lab *label, key string, v values) Row {
-	if isSharedName(key) {
-		key = ""
+// keyOf returns the key of a record, or "" for a row that many keys share.
+func keyOf(name string) string {
+	if isSharedName(name) {
+		return ""
 	}
-	return Row{
-		lab.Account, key, lab.name, lab.Window, v[rowUsed], v[rowUnconfirmed], v[rowLimit], v.mark(), v.origin(),
-		max(0, min(v[rowFromCredits], v[rowUsed])),
+	return name
+}
+
+func rowOf(lab *label, name string, v values, now int64) Row {
+	row := Row{
+		Account: lab.Account, Key: keyOf(name), Meter: lab.name, Window: lab.Window,
+		Used: v[rowUsed], Unconfirmed: v[rowUnconfirmed], Limit: v[rowLimit], Mark: v.mark(), Origin: v.origin(),
+		HasParts: lab.hasParts, IsBrief: lab.isBrief,
 	}
+	if !lab.hasParts {
+		v.addParts()
+	}
+	row.FromCredits, row.Overage = v[rowFromCredits], v[rowOverage]
+	if now < v[rowCarriedStart] {
+		row.Owed = v[rowCarriedOwed]
+	}
+	return row
 }

@@ -18,22 +18,23 @@ import (
 //
 // Only a wallet from [Ledger.OpenWallet] may be changed.
 type Wallet struct {
-	key   Key
-	epoch uint64 // see wallets.epoch
-	bytes int    // as last counted
+	folder
 
-	live    []grant     // in the order in which they are spent
-	ended   []grant     // in the order in which they ended
-	debts   []debt      // oldest first
-	repaid  []repayment // likewise
-	balance int64       // what remains of the live grants
-	texts   int         // the length of all ids and reasons
-	counter int64       // the highest grant.number or grant.lastUse
+	live    []grant   // in the order in which they are spent
+	ended   []grant   // in the order in which they ended
+	debts   []debt    // oldest first
+	paid    []payment // likewise
+	balance int64     // what remains of the live grants
+	texts   int       // the length of all ids and reasons
+	counter int64     // the highest grant.number or grant.lastUse
 
 	period Period
 	spent  int64 // the sum of grant.spentInPeriod
 
-	// AllowanceUsed is how much of the allowance was used when the wallet last paid. Any more came later, after a reset
+	knowsRows bool  // it has the rules of format 5; see wallet_rows.go
+	unsealed  int64 // how much of what it has spent or owes is from before that
+
+	// Only in format 4: AllowanceUsed is how much of the allowance was used when the wallet last paid. Any more came later, after a reset
 	// or with a larger plan.
 	AllowanceUsed int64
 }
@@ -141,16 +142,23 @@ func (w *Wallet) AppendGrants(dst []api.Grant, now int64) []api.Grant {
 func (w *Wallet) clone() *Wallet {
 	c := *w
 	c.live, c.ended, c.debts = slices.Clone(w.live), slices.Clone(w.ended), slices.Clone(w.debts)
-	c.repaid = slices.Clone(w.repaid)
+	c.paid = slices.Clone(w.paid)
 	return &c
 }
 
-func (w *Wallet) isEmpty() bool { return len(w.live)+len(w.ended)+len(w.debts)+len(w.repaid) == 0 }
+func (w *Wallet) isEmpty() bool { return len(w.live)+len(w.ended)+len(w.debts)+len(w.paid) == 0 }
 
 // isBehind reports whether advance would change anything.
 func (w *Wallet) isBehind(now int64) bool {
-	return len(w.live) > 0 && w.live[0].hasExpired(now) || len(w.ended) > 0 && w.ended[0].isForgotten(now) ||
-		now >= w.period.End && slices.ContainsFunc(w.repaid, paidBy(0))
+	if len(w.live) > 0 && w.live[0].hasExpired(now) || len(w.ended) > 0 && w.ended[0].isForgotten(now) {
+		return true
+	}
+	return now >= w.period.End && slices.ContainsFunc(w.paid, w.isForgotten(now))
+}
+
+// isForgotten matches the payments by allowances that the wallet no longer needs, now that its period has ended.
+func (w *Wallet) isForgotten(now int64) func(payment) bool {
+	return func(p payment) bool { return p.grant == 0 && (!w.knowsRows || now-p.paidAt >= grantMemory) }
 }
 
 // advance ends the grants that have expired, and forgets those that ended long ago.
@@ -164,10 +172,10 @@ func (w *Wallet) advance(now int64) {
 	for len(w.ended) > 0 && w.ended[0].isForgotten(now) {
 		g := &w.ended[0]
 		w.texts, w.spent = w.texts-len(g.ID)-len(g.Reason), w.spent-g.spentInPeriod
-		w.ended, w.repaid = w.ended[1:], slices.DeleteFunc(w.repaid, paidBy(g.number))
+		w.ended, w.paid = w.ended[1:], slices.DeleteFunc(w.paid, paidBy(g.number))
 	}
 	if now >= w.period.End {
-		w.repaid = slices.DeleteFunc(w.repaid, paidBy(0))
+		w.paid = slices.DeleteFunc(w.paid, w.isForgotten(now))
 	}
 }
 
@@ -211,19 +219,6 @@ func (w *Wallet) Void(id string, now int64) (wasVoid bool) {
 	return wasVoid
 }
 
-// Spend pays for tokens that were served at some time. It appends the draws, and returns the part that grants paid.
-func (w *Wallet) Spend(draws []wire.Draw, tokens, servedAt, now int64) (_ []wire.Draw, paid int64) {
-	for paid < tokens && len(w.live) > 0 {
-		d := w.drawFirst(tokens-paid, now)
-		draws, paid = append(draws, d), paid+d.Tokens
-	}
-	if owed := min(tokens-paid, api.MaxCost-w.Debt()); owed > 0 {
-		w.addDebt(owed, servedAt)
-		draws = append(draws, wire.Draw{Tokens: owed})
-	}
-	return draws[max(0, len(draws)-wire.MaxDraws):], paid
-}
-
 // drawFirst spends up to some tokens of the first live grant.
 func (w *Wallet) drawFirst(tokens, now int64) wire.Draw {
 	g := &w.live[0]
@@ -238,4 +233,36 @@ func (w *Wallet) drawFirst(tokens, now int64) wire.Draw {
 		w.end(0, now)
 	}
 	return d
+}
+
+// lastUsed returns the matching grant that has paid last, or nil.
+func (w *Wallet) lastUsed(matches func(*grant) bool) (last *grant) {
+	for g := range w.all {
+		if matches(g) && (last == nil || g.lastUse > last.lastUse) {
+			last = g
+		}
+	}
+	return last
+}
+
+// giveBack returns tokens that g has spent. It may move g.
+func (w *Wallet) giveBack(r *Undone, g *grant, tokens int64, ofPeriod bool, now int64) {
+	hadEnded, inPeriod := g.Remaining() == 0, min(g.spentInPeriod, g.Spent-tokens)
+	if ofPeriod {
+		inPeriod = max(0, g.spentInPeriod-tokens)
+	}
+	g.Spent, r.ToGrants, w.spent = g.Spent-tokens, r.ToGrants+tokens, w.spent-g.spentInPeriod+inPeriod
+	g.spentInPeriod = inPeriod
+
+	switch {
+	case g.isVoid:
+		g.Voided, r.Gone = g.Voided+tokens, r.Gone+tokens
+	case g.hasExpired(now):
+		g.Expired, r.Gone = g.Expired+tokens, r.Gone+tokens
+	case tokens > 0:
+		if w.balance += tokens; hadEnded {
+			w.insertLive(*g)
+			w.ended = slices.DeleteFunc(w.ended, func(g grant) bool { return g.Remaining() > 0 })
+		}
+	}
 }

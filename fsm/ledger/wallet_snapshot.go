@@ -7,7 +7,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
-	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -21,21 +20,24 @@ import (
 //	uvarint  number of repayments; each like a debt, then varint grant
 //	uvarint  number of grants; each as in wire.AppendGrant, then u8 1 if it is void;
 //	         varint number, last use, end, spent in the period
+//
+// A wallet that knows rows has another type of item. There, a varint of unsealed tokens precedes the debts. A debt
+// ends with: uvarint length, meter; uvarint row. A payment
+// ends with: varint time of day. Only its first item has debts and payments.
 const grantsPerItem = 64
 
 // items iterates over the items of w, which share one buffer.
 func (w *Wallet) items(yield func([]byte) bool) {
-	item := append(codec.AppendString(append(make([]byte, 0, 256), itemWallet), w.key.Policy), codec.FlagIf(w.key.Pooled, 1))
-	item = appendVarints(codec.AppendString(item, w.key.Name), w.counter, w.period.Start, w.period.End, w.period.Allowance,
-		w.AllowanceUsed)
-	item = append(item, byte(len(w.debts)))
-	for _, d := range w.debts {
-		item = appendDebt(item, d)
+	item := append(make([]byte, 0, 256), itemWallet)
+	if w.knowsRows {
+		item[0] = itemWalletWithRows
 	}
-	item = binary.AppendUvarint(item, uint64(len(w.repaid)))
-	for _, r := range w.repaid {
-		item = appendVarints(appendDebt(item, r.debt), r.grant)
+	item = appendVarints(appendKey(item, w.key), w.counter, w.period.Start, w.period.End, w.period.Allowance, w.AllowanceUsed)
+	if w.knowsRows {
+		item = appendVarints(item, w.unsealed)
 	}
+	beforeDebts := len(item)
+	item = w.appendDebts(item)
 
 	for head, rest := len(item), slices.Concat(w.live, w.ended); ; {
 		n := min(len(rest), grantsPerItem)
@@ -47,35 +49,77 @@ func (w *Wallet) items(yield func([]byte) bool) {
 		if rest = rest[n:]; !yield(item) || len(rest) == 0 {
 			return
 		}
+		if w.knowsRows {
+			item = append(item[:beforeDebts], 0, 0)
+			head = len(item)
+		}
 	}
 }
 
-func appendDebt(dst []byte, d debt) []byte {
-	return appendVarints(binary.AppendUvarint(binary.AppendUvarint(dst, uint64(d.at)), uint64(d.tokens)), d.from, d.to)
+// appendDebts appends the debts and the payments.
+func (w *Wallet) appendDebts(dst []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(w.debts)))
+	for _, d := range w.debts {
+		dst = w.appendDebt(dst, d)
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(w.paid)))
+	for _, p := range w.paid {
+		dst = appendVarints(w.appendDebt(dst, p.debt), p.grant)
+		if w.knowsRows {
+			dst = appendVarints(dst, p.paidAt)
+		}
+	}
+	return dst
 }
 
-func readDebt(r *codec.Reader) debt {
-	return debt{r.Number(0, calendar.MaxTime), r.Number(1, api.MaxCost), r.Varint(), r.Varint()}
+func (w *Wallet) appendDebt(dst []byte, d debt) []byte {
+	dst = appendVarints(binary.AppendUvarint(binary.AppendUvarint(dst, uint64(d.at)), uint64(d.tokens)), d.from, d.to)
+	if w.knowsRows {
+		dst = binary.AppendUvarint(codec.AppendString(dst, d.meter), uint64(d.row))
+	}
+	return dst
+}
+
+func (w *Wallet) readDebt(r *codec.Reader) debt {
+	d := debt{at: r.Number(0, calendar.MaxTime), tokens: r.Number(1, api.MaxCost), from: r.Varint(), to: r.Varint()}
+	if w.knowsRows {
+		d.meter, d.row = strings.Clone(r.Text()), uint32(r.Uvarint())
+	}
+	return d
+}
+
+func (w *Wallet) readDebts(r *codec.Reader) {
+	mostDebts, mostPayments := maxDebtsOfRows-len(w.debts), maxPayments-len(w.paid)
+	if !w.knowsRows { // each item has them all
+		w.debts, w.paid, mostDebts, mostPayments = nil, nil, maxDebts, maxRepayments
+	}
+	for range r.Number(0, uint64(mostDebts)) {
+		w.debts = append(w.debts, w.readDebt(r))
+	}
+	for range r.Number(0, uint64(mostPayments)) {
+		p := payment{debt: w.readDebt(r), grant: r.Varint()}
+		if w.knowsRows {
+			p.paidAt = r.Varint()
+		}
+		w.paid = append(w.paid, p)
+	}
 }
 
 // readWallet reads an item after its type.
-func (l *Ledger) readWallet(r *codec.Reader) {
-	k := Account{strings.Clone(r.Text()), r.Byte() != 0}.Key(r.Text())
-	if k.Name == "" || len(k.Name) > api.MaxKey {
-		r.Fail(codec.ErrMalformed)
+func (l *Ledger) readWallet(r *codec.Reader, knowsRows bool) {
+	k := readKey(r)
+	if r.Err() != nil {
 		return
 	}
 	w := l.OpenWallet(k, nil, 0)
 	defer l.CloseWallet(w)
 
-	w.counter, w.period, w.debts, w.repaid = r.Varint(), Period{r.Varint(), r.Varint(), r.Varint()}, nil, nil
+	w.knowsRows, w.counter, w.period = knowsRows, r.Varint(), Period{r.Varint(), r.Varint(), r.Varint()}
 	w.AllowanceUsed = r.Varint()
-	for range r.Number(0, maxDebts) {
-		w.debts = append(w.debts, readDebt(r))
+	if knowsRows {
+		w.unsealed = r.Varint()
 	}
-	for range r.Number(0, maxRepayments) {
-		w.repaid = append(w.repaid, repayment{readDebt(r), r.Varint()})
-	}
+	w.readDebts(r)
 	for range r.Number(0, grantsPerItem) {
 		g := grant{Grant: *wire.ReadGrant(r), isVoid: r.Byte() != 0, number: r.Varint(), lastUse: r.Varint(), endedAt: r.Varint()}
 		g.spentInPeriod = r.Varint()
@@ -88,37 +132,14 @@ func (l *Ledger) readWallet(r *codec.Reader) {
 	}
 }
 
-// walletCapture is the part of a [Capture] for wallets.
-type walletCapture struct {
-	all                     []*Wallet
-	sweptStripe, sweptPlace int
+func appendKey(dst []byte, k Key) []byte {
+	return codec.AppendString(append(codec.AppendString(dst, k.Policy), codec.FlagIf(k.Pooled, 1)), k.Name)
 }
 
-func (ws *wallets) capture() walletCapture {
-	ws.epoch++
-	return walletCapture{slices.Concat(ws.stripes[:]...), ws.sweptStripe, ws.sweptPlace}
-}
-
-func (c *walletCapture) write(write func(item []byte)) {
-	write(binary.AppendUvarint([]byte{itemWalletCursor, byte(c.sweptStripe)}, uint64(c.sweptPlace)))
-	for _, w := range c.all {
-		for item := range w.items {
-			write(item)
-		}
+func readKey(r *codec.Reader) Key {
+	k := Account{strings.Clone(r.Text()), r.Byte() != 0}.Key(r.Text())
+	if k.Name == "" || len(k.Name) > api.MaxKey {
+		r.Fail(codec.ErrMalformed)
 	}
-}
-
-// copyWalletsTo is the part of [Ledger.CopyTo] for wallets.
-func (l *Ledger) copyWalletsTo(choose func(a Account, key string) *Ledger, copied func() error) error {
-	for stripe := range table.Stripes {
-		for _, w := range l.wallets.stripes[stripe] {
-			for item := range w.items {
-				choose(w.key.Account, w.key.Name).readWallet(codec.NewReader(item[1:]))
-				if err := copied(); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	return nil
+	return k
 }

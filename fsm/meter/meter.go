@@ -5,6 +5,7 @@ package meter
 import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -32,6 +33,11 @@ type Meter struct {
 	ID         uint16 // see wire.MeterID
 	LimitIndex int    // of the limit that it follows in its set, or -1
 
+	// These are from format 5 on.
+	HasParts   bool // its rows know how their tokens were paid
+	HasCredits bool // it follows the limit with credits
+	IsBrief    bool // that limit has no keep, so a row is listed only while it is current; see [Brief]
+
 	calendar calendar.Calendar
 	last     Window // caches WindowAt
 }
@@ -39,12 +45,35 @@ type Meter struct {
 // New returns a meter whose windows follow a time zone.
 func New(m wire.Meter, limitIndex int, zone *calendar.Zone, format uint8) Meter {
 	l := algorithm.New(wire.Limit{Algorithm: wire.FixedWindow, PerNS: m.PerNS, StartsOn: m.StartsOn}, zone, format)
-	return Meter{Meter: m, ID: wire.MeterID(m.Name), LimitIndex: limitIndex, calendar: l.Calendar()}
+	return Meter{
+		Meter: m, ID: wire.MeterID(m.Name), LimitIndex: limitIndex, HasParts: formats.Postings.In(format), calendar: l.Calendar(),
+	}
 }
+
+// Brief returns a meter for a limit that has credits but no keep. Its rows stay for a little while, because a late commit or
+// a refund must know what their windows have used: for one more window, or for short ones up to 16 in ten minutes.
+func Brief(l *wire.Limit, limitIndex int, zone *calendar.Zone, format uint8) Meter {
+	const tenMinutes = 600_000_000_000
+	m := wire.Meter{Name: l.Name, PerNS: l.PerNS, StartsOn: l.StartsOn, Keep: 1, Limit: l.Burst, Follows: l.Name}
+	if l.PerNS != 0 {
+		m.Keep = min(max(1, tenMinutes/l.PerNS), 16)
+	}
+	brief := New(m, limitIndex, zone, format)
+	brief.IsBrief = true
+	return brief
+}
+
+// Former returns a meter of which only the name is known. That is enough to find the rows of a key, but not to add any.
+func Former(name string) *Meter {
+	return &Meter{Meter: wire.Meter{Name: name, Follows: name}, LimitIndex: -1}
+}
+
+// IsFormer reports whether m is from [Former].
+func (m *Meter) IsFormer() bool { return m.Keep == 0 }
 
 // Equal reports whether two meters record alike.
 func (m *Meter) Equal(other *Meter) bool {
-	return m.Meter == other.Meter && m.calendar.Zone.Equal(other.calendar.Zone)
+	return m.Meter == other.Meter && m.IsBrief == other.IsBrief && m.calendar.Zone.Equal(other.calendar.Zone)
 }
 
 // WindowAt returns the window that contains a time of day. The result is valid until the next call.

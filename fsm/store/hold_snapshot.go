@@ -31,7 +31,9 @@ import (
 //	         The fields of format 4:
 //	uvarint  revision; uvarint a bit for each limit that it can give nothing back to
 //	u8       1 it has lapsed, 2 the ledger has recorded it, 4 as unconfirmed, 8 it was reset,
-//	         16 it has drawn on credits, 32 it is one of several budgets
+//	         16 it has drawn on credits, 32 it is one of several budgets; from format 5 on: 64 it was
+//	         recorded with priority, 128 it has the key that the caller asked for
+//	         if it has that key: uvarint length, key
 //	         if it has drawn: uvarint tokens from the allowance; the draws of wire.AppendDraws
 //	         if it is a budget: u8 index, u8 count
 //	         if its set has type 12 and warnings: uvarint time of day
@@ -53,6 +55,8 @@ const (
 	flagWasReset    = 8
 	flagHasDraws    = 16
 	flagIsBudget    = 32
+	flagPriority    = 64
+	flagCallersKey  = 128
 )
 
 // WriteHolds passes each hold to write, sorted by id. The bytes are valid only during the call.
@@ -105,7 +109,12 @@ func appendExtension(dst []byte, h *bucket.Hold) []byte {
 		codec.FlagIf(h.IsUnconfirmed(), flagUnconfirmed)|
 		codec.FlagIf(h.WasReset, flagWasReset)|
 		codec.FlagIf(h.Paid.Draws != nil, flagHasDraws)|
-		codec.FlagIf(h.Budget.Count != 0, flagIsBudget))
+		codec.FlagIf(h.Budget.Count != 0, flagIsBudget)|
+		codec.FlagIf(h.Usage != nil && h.Usage.Priority, flagPriority)|
+		codec.FlagIf(h.CallersKey != "", flagCallersKey))
+	if h.CallersKey != "" {
+		dst = codec.AppendString(dst, h.CallersKey)
+	}
 	if h.Paid.Draws != nil {
 		dst = binary.AppendUvarint(dst, uint64(h.Paid.Allowance))
 		dst = wire.AppendDraws(dst, h.Paid.Draws)
@@ -180,6 +189,9 @@ func readExtension(r *codec.Reader, h *bucket.Hold) {
 	h.Revision, h.Unpaid = r.Uvarint(), readMask(r)
 	flags := r.Byte()
 	h.WasReset = flags&flagWasReset != 0
+	if flags&flagCallersKey != 0 {
+		h.CallersKey = strings.Clone(r.Text())
+	}
 	if flags&flagHasDraws != 0 {
 		h.Paid = bucket.Payment{Allowance: r.Number(0, api.MaxCost), Draws: wire.ReadDraws(r)}
 	}
@@ -200,6 +212,7 @@ func readExtension(r *codec.Reader, h *bucket.Hold) {
 		Key:         strings.Clone(r.Text()),
 		At:          r.Number(0, calendar.MaxTime),
 		Unconfirmed: flags&flagUnconfirmed != 0,
+		Priority:    flags&flagPriority != 0,
 	}
 	for range h.Set.Meters {
 		h.Usage.Marks = append(h.Usage.Marks, meter.Mark{Number: uint32(r.Uvarint()), Imports: uint32(r.Uvarint())})

@@ -23,7 +23,7 @@ func (st *Store) Leases() (n int, tokens uint64) { return st.holdSums.leases, st
 func HoldBytes(key string, costs wire.Costs) int { return 448 + len(key) + len(costs) }
 
 func quotaOf(h *bucket.Hold) int {
-	size := HoldBytes(h.Key, h.Costs) + 16*len(h.Paid.Draws)
+	size := HoldBytes(h.Key, h.Costs) + 16*len(h.Paid.Draws) + len(h.CallersKey)
 	if u := h.Usage; u != nil {
 		size += 64 + len(u.Key) + 8*len(u.Marks)
 	}

@@ -17,8 +17,8 @@ import (
 // cost counts.
 type Costs string
 
-// maxCosts exceeds the number of limits in any policy, including its pool.
-const maxCosts = 32
+// MaxCosts exceeds the number of limits in any policy, including its pool.
+const MaxCosts = 32
 
 // NewCosts encodes a map from limit names to costs.
 func NewCosts(costs map[string]int64) Costs {
@@ -71,8 +71,8 @@ func (c Costs) check() error {
 	n := 0
 	for name, cost := range c.All() {
 		n++
-		if n > maxCosts || name == "" || len(name) > 64 {
-			return invalidf("costs can have up to %d limit names, each 1 to 64 bytes long", maxCosts)
+		if n > MaxCosts || name == "" || len(name) > 64 {
+			return invalidf("costs can have up to %d limit names, each 1 to 64 bytes long", MaxCosts)
 		}
 		if cost < 0 || cost > api.MaxCost {
 			return invalidf("the cost for %q is %d; it must be 0 to %d", name, cost, api.MaxCost)

@@ -72,7 +72,7 @@ func Op(e bucket.Edition, op wire.Op) *bucket.Op {
 // Charge charges a take to a bucket in memory, and panics unless it passes.
 func Charge(b *bucket.Bucket, cost int64) *books.Take {
 	t, v := &books.Take{Ask: bucket.Ask{Price: bucket.Uniform(cost)}}, bucket.View{Bucket: b}
-	if v.Judge(&t.Ask, &t.Verdict) != nil || !v.Apply(&t.Verdict, &t.Overdrawn) {
+	if v.Judge(&t.Ask, &t.Verdict) != nil || !v.Apply(&t.Verdict, &t.Charged) {
 		panic("the take doesn't pass")
 	}
 	return t

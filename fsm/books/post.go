@@ -1,0 +1,182 @@
+package books
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/meter"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// Every token that a key is served is posted once for each of its meters: to the window whose allowance it uses, at the
+// cost that the caller has stated. The level of the meter's limit says how much the allowance has covered. The ledger
+// pays the rest; see [ledger.Posting]. If the key lacks that limit, all tokens are included.
+//
+// [bucket.Verdict.IsServed] says which takes and holds count. A sync always does, because its tokens are spent.
+
+// posted says where a take was posted.
+type posted struct {
+	marks      []wire.Mark
+	immediate  uint32 // see [wire.Seal]
+	asOverflow bool
+}
+
+func (p poster) PayTake(op *bucket.Op, b *bucket.Bucket, t *Take, res *bucket.Result) {
+	if !t.Verdict.IsServed || !b.Set.Records() {
+		return
+	}
+	p.followEdit(b)
+	k, now := p.rowsOf(op, res.Overflow), b.At.Wall
+	wait := int64(res.WaitUS) * 1000
+	for i := range b.Set.Meters {
+		mt := &b.Set.Meters[i]
+		posting := ledger.Posting{At: now}
+		if wait > 0 && !b.Set.ChargesAtOnce(mt.LimitIndex) && !mt.WindowAt(now).Contains(now+wait) {
+			posting.At += wait
+		} else if wait > 0 {
+			t.posted.immediate |= 1 << len(t.posted.marks)
+		}
+		if t.describe(&posting, b, mt, op.Priority); posting.Tokens > 0 {
+			mark := p.post(k, b, mt, &posting)
+			t.posted.marks = append(t.posted.marks, wire.Mark{Meter: mt.ID, Row: mark.Number})
+		}
+	}
+	t.posted.asOverflow = k.Name == ""
+}
+
+// describe fills in the posting of a take or a hold for one meter.
+func (t *Take) describe(p *ledger.Posting, b *bucket.Bucket, mt *meter.Meter, priority bool) {
+	s, i, v := b.Set, mt.LimitIndex, &t.Verdict
+	p.Tokens = v.Price.ForMeter(mt)
+	switch {
+	case v.Outcome == bucket.Overdrawn && t.Ask.MayReject && !s.Shadow: // only what it was charged is certain
+		p.Tokens = min(p.Tokens, t.chargedFor(mt))
+	case s.IsBilled(i) && v.MayFallShort && !b.DrawsOnCredits(i):
+		p.Beyond = max(0, p.Tokens-t.Charged[i])
+	}
+	if s.IsBilled(i) && b.DrawsOnCredits(i) {
+		p.Beyond, p.MayOwe = min(v.Due, p.Tokens), t.Ask.Overdraw && !t.Ask.Rejects && !s.Overage.Has(i)
+		p.Priority = priority && s.HasHeadroom(i)
+	}
+}
+
+// post posts tokens for a meter of b's key. b.Credits must have been charged for them already.
+func (bk *Books) post(k ledger.Key, b *bucket.Bucket, mt *meter.Meter, p *ledger.Posting) meter.Mark {
+	if p.Beyond > 0 && b.DrawsOnCredits(mt.LimitIndex) {
+		return bk.postWithWallet(k, b, mt, p)
+	}
+	mark, _ := bk.ledger.Post(k, mt, b.At.Wall, p)
+	return mark
+}
+
+func (bk *Books) postWithWallet(k ledger.Key, b *bucket.Bucket, mt *meter.Meter, p *ledger.Posting) meter.Mark {
+	p.Wallet = bk.openWallet(b)
+	mark, _ := bk.ledger.Post(k, mt, b.At.Wall, p)
+	bk.ledger.CloseWallet(p.Wallet)
+	return mark
+}
+
+// A hold's tokens belong to the window in which it was made.
+//
+//   - A reservation counts with its estimate while it is open; settle.go corrects that.
+//   - A permit counts with its cost.
+//   - A lease counts as unconfirmed until it is reported, and then with what was spent. If it is never reported, it stays
+//     unconfirmed.
+//   - The lease of a released client counts like a reservation, because that client may spend it in a later window, and
+//     doesn't report it once it has expired.
+
+func (p poster) RecordHold(op *bucket.Op, b *bucket.Bucket, t *Take, h *bucket.Hold) {
+	s := b.Set
+	if h.Kind == wire.Lease && op.WantsReceipt || !s.Records() {
+		p.recordEstimate(op, b, h)
+		return
+	}
+	p.followEdit(b)
+	k := p.rowsOf(op, store.IsOverflowKey(b.Key))
+	h.Usage = &bucket.HoldUsage{Key: strings.Clone(k.Name), At: b.At.Wall, Priority: op.Priority}
+	h.Unpaid &^= s.Billed // their rows know what they were charged
+	for i := range s.Meters {
+		mt := &s.Meters[i]
+		posting := ledger.Posting{At: b.At.Wall, Unsealed: h.Kind == wire.Lease}
+		t.describe(&posting, b, mt, op.Priority)
+		h.Usage.Marks = append(h.Usage.Marks, p.post(k, b, mt, &posting))
+	}
+	if h.Kind == wire.Reserve {
+		p.noteAllowances(b)
+	}
+}
+
+// noteAllowances tells the current rows of b's key what their levels have used, for the sake of late commits.
+func (bk *Books) noteAllowances(b *bucket.Bucket) {
+	if !isKeysOwn(b) {
+		return
+	}
+	for j := range b.Set.Meters {
+		if mt := &b.Set.Meters[j]; hasWindowsOfLimit(b.Set, mt) {
+			l, level := &b.Set.Limits[mt.LimitIndex], &b.Levels[mt.LimitIndex]
+			used := l.Used(level, b.At.Stamp) + min(0, level.Tokens) // a debt is for a later window
+			bk.ledger.NoteAllowance(keyOfBucket(b), mt, b.At.Wall, used)
+		}
+	}
+}
+
+// hasWindowsOfLimit reports whether each row of a meter has one allowance.
+func hasWindowsOfLimit(s *bucket.Set, mt *meter.Meter) bool {
+	if !s.IsBilled(mt.LimitIndex) {
+		return false
+	}
+	l := &s.Limits[mt.LimitIndex]
+	return l.Algorithm.Traits().Calendar && int64(l.Per) == mt.PerNS
+}
+
+func (p poster) RecordSync(op *bucket.Op, b *bucket.Bucket, charged *bucket.PerLimit, res *bucket.Result) {
+	s, now := b.Set, b.At.Wall
+	if !p.beginSync(op, b, res) {
+		return
+	}
+	k, at := p.rowsOf(op, res.Overflow), min(cmp.Or(op.SpentAt, now), now)
+	if at == now && !s.Records() { // such a set must end no row
+		at = max(0, now-1)
+	}
+	for j := range s.Meters {
+		mt := &s.Meters[j]
+		posting := postingOfReport(op, at)
+		switch i := mt.LimitIndex; {
+		case !s.IsBilled(i) || !s.Records():
+		case b.IsOfCurrentWindow(i, at):
+			posting.Beyond = max(0, op.Cost-charged[i])
+		case k.Name != "" && hasWindowsOfLimit(s, mt):
+			posting.Beyond = max(0, op.Cost-p.ledger.Room(k, mt, at, now))
+		}
+		_, back := p.ledger.Post(k, mt, now, &posting)
+		giveBack(b, mt.LimitIndex, &back, at)
+	}
+	p.noteSalvaged(op, k, s.Meters)
+}
+
+// postingOfReport returns the posting of a sync whose last token was spent at a time of day.
+func postingOfReport(op *bucket.Op, at int64) ledger.Posting {
+	return ledger.Posting{At: at, Tokens: op.Cost, Unsealed: true, FirstAt: max(1, at-op.SpentOverNS)}
+}
+
+// postLease confirms what a lease has spent, after its bucket was saved.
+func (bk *Books) postLease(h *bucket.Hold, spent int64) {
+	u, s, now := h.Usage, h.Set.Current(), bk.store.Now().Wall
+	k := KeyOf(s, u.Key)
+	for i := range h.Set.Meters {
+		mt := s.MeterNamed(h.Set.Meters[i].Name)
+		bk.ledger.Settle(k, mt, u.At, u.Marks[i], 0, -h.Cost)
+		if spent == 0 {
+			continue
+		}
+		posting := ledger.Posting{At: u.At, Tokens: spent, Unsealed: true, FirstAt: max(1, u.At)}
+		if _, back := bk.ledger.Post(k, mt, now, &posting); back.ToOwnAllowance > 0 && !h.Uncharged {
+			b := bk.loadBucketOf(h)
+			giveBack(b, b.Set.LimitOfMeter(mt.Name), &back, u.At)
+			bk.Save(b)
+		}
+	}
+}

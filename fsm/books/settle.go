@@ -1,0 +1,192 @@
+package books
+
+import (
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/fsm/meter"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// The end of a reservation concerns the window in which it was made, even if that is over. A lower cost returns tokens like
+// a refund. A higher one uses that window's allowance, and only the rest touches credits or a later window.
+
+// holdRow is a row in which a reservation counts.
+type holdRow struct {
+	key   ledger.Key
+	meter *meter.Meter
+	at    int64
+	mark  meter.Mark // 0 if it got there in an opening balance
+}
+
+// rowsOfHold returns the rows of a reservation. now has the limits of its bucket, which may have gained a meter since.
+func (bk *Books) rowsOfHold(h *bucket.Hold, now *bucket.Set) (rows []holdRow) {
+	at := bk.madeAt(h)
+	if u := h.Usage; u != nil {
+		for i := range h.Set.Meters {
+			mt := h.Set.Current().MeterNamed(h.Set.Meters[i].Name)
+			rows = append(rows, holdRow{KeyOf(h.Set, u.Key), mt, at, u.Marks[i]})
+		}
+	}
+	k := KeyOf(h.Set, h.Key)
+	if store.IsOverflowKey(h.Key) {
+		k.Name = ""
+	}
+	for i := range now.Meters {
+		mt := &now.Meters[i]
+		if wasCharged(h) && h.Set.IndexOf(mt.Follows) >= 0 && !isMarkedFor(h, mt) {
+			rows = append(rows, holdRow{key: k, meter: mt, at: at})
+		}
+	}
+	return rows
+}
+
+func (p poster) Settle(h *bucket.Hold, final bucket.Price) (wire.HoldResult, wire.Receipt) {
+	settlement := &p.settlement
+	settlement.Begin(h)
+	var rows []holdRow
+	// Open reservations don't count toward warn_at. This one counts now, so save the bucket even if its cost is unchanged.
+	isAsEstimated := h.Costs == "" && final == h.Price()
+	if isAsEstimated && h.Set.Warnings == nil || h.Usage == nil && !wasCharged(h) {
+		rows = p.rowsOfHold(h, h.Set.Current())
+		settlement.Committed = h.Cost
+	} else {
+		b := p.loadBucketOf(h)
+		p.followEdit(b)
+		rows = p.rowsOfHold(h, b.Set)
+		p.settleRows(b, h, final, rows)
+		b.SettleReservation(h, final, bucket.Returned{}, settlement)
+		if settlement.Changed || rows != nil || h.Set.Warnings != nil && !h.Uncharged {
+			p.Save(b)
+		}
+	}
+	if rows != nil || IsBilled(h) {
+		settlement.Committed = h.StatedCost(final)
+	} else if h.Uncharged {
+		settlement.Committed = 0
+	}
+	return settlement.HoldResult, p.receiptOfCommit(h, final, rows)
+}
+
+// settleRows settles a reservation with its rows, and with the billed limits of b.
+func (p poster) settleRows(b *bucket.Bucket, h *bucket.Hold, final bucket.Price, rows []holdRow) {
+	if rows == nil {
+		return
+	}
+	p.syncWallet(b)
+	for n := range rows {
+		row := &rows[n]
+		i := b.Set.LimitOfMeter(row.meter.Name)
+		if extra := correction(h, row.meter, final); extra > 0 {
+			p.postExtra(b, h, row, extra)
+		} else if given := p.returnUnused(b, h, row, -extra); i >= 0 {
+			p.settlement.Refunds[i] += given
+		}
+	}
+	p.AttachCredits(b)
+	p.syncWallet(b)
+	p.noteAllowances(b)
+}
+
+// returnUnused takes tokens of a reservation off one of its rows, and returns how many the key can use again.
+func (p poster) returnUnused(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens int64) (given int64) {
+	isFromFormat4 := !formats.Postings.In(h.Set.Format)
+	back := p.ledger.Return(row.key, row.meter, b.At.Wall, &ledger.Refund{
+		At: row.at, Row: row.mark.Number, Tokens: tokens, Draws: h.Paid.Draws,
+		Priority: h.Usage != nil && h.Usage.Priority, Unsealed: isFromFormat4 || row.mark.Number == 0,
+	})
+	j := h.Set.IndexOf(row.meter.Follows)
+	if h.WasReset || isFromFormat4 && h.Uncharged || j < 0 || h.Unpaid.Has(j) { // the level doesn't count the estimate
+		back.ToOwnAllowance = 0
+	}
+	return giveBack(b, b.Set.LimitOfMeter(row.meter.Name), &back, row.at)
+}
+
+// postExtra posts what a reservation costs beyond its estimate.
+func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens int64) {
+	s, mt := b.Set, row.meter
+	posting := ledger.Posting{At: row.at, Tokens: tokens}
+	i := s.LimitOfMeter(mt.Name)
+	if i < 0 && mt.HasCredits { // the limit has another name by now
+		i = s.CreditLimit
+	}
+	if s.IsBilled(i) {
+		posting.Beyond = tokens - p.useAllowance(b, i, row, tokens)
+		posting.MayOwe = wasCharged(h) && !s.Overage.Has(i) && !s.IsShadow(i)
+		posting.Priority = h.Usage != nil && h.Usage.Priority && b.DrawsOnCredits(i) && s.HasHeadroom(i)
+		p.settlement.Charges[i] += tokens
+	}
+	if posting.Beyond > 0 && b.DrawsOnCredits(i) {
+		row.mark = p.postWithWallet(row.key, b, mt, &posting)
+		return
+	}
+	if posting.Beyond > 0 {
+		if posting.MayOwe {
+			borrow(b, i, &posting)
+		}
+		p.settlement.Charges[i] -= posting.Beyond - posting.Carried.Tokens
+	}
+	row.mark, _ = p.ledger.Post(row.key, mt, b.At.Wall, &posting)
+}
+
+// useAllowance charges tokens to the allowance of a reservation's window, and returns how many have fit.
+func (p poster) useAllowance(b *bucket.Bucket, i int, row *holdRow, tokens int64) int64 {
+	if b.IsOfCurrentWindow(i, row.at) {
+		return b.ChargeAllowance(i, tokens)
+	}
+	if l := &b.Set.Limits[i]; row.key.Name == "" || int64(l.Per) != row.meter.PerNS {
+		return 0
+	}
+	return min(tokens, p.ledger.Room(row.key, row.meter, row.at, b.At.Wall))
+}
+
+// borrow lets limit i, which has no credits, pay for the rest of a posting with the allowance of later windows.
+func borrow(b *bucket.Bucket, i int, p *ledger.Posting) {
+	charged, owed := b.Borrow(i, p.Beyond)
+	l := &b.Set.Limits[i]
+	if !l.Algorithm.Traits().Calendar { // it has no windows to carry them to
+		p.Beyond -= charged
+		return
+	}
+	start := l.Calendar().Start(b.At.Wall)
+	if owed > 0 { // a debt is at most one burst, so the next window pays it
+		start, _ = l.Calendar().NthStart(start, 1)
+	}
+	end, _ := l.Calendar().NthStart(start, 1)
+	p.Carried = ledger.Carried{Tokens: charged, Owed: owed, Start: start, End: end}
+}
+
+// loadBucketOf loads the bucket that settles a hold. It is valid until the next call.
+//
+// The set of an action lacks the key's plan, and its smaller allowance would waste credits. So then the hold's own limits
+// apply, until the key's next operation.
+func (bk *Books) loadBucketOf(h *bucket.Hold) *bucket.Bucket {
+	b := &bk.bucket
+	bk.Load(b, h.Edition, h.Key, h.BucketHash())
+	if b.Set.Acts && (h.Set.CreditLimit >= 0 || h.Set.Current().Billed != 0) {
+		bk.Load(b, bucket.Edition{Set: h.Set, Revision: b.Revision}, h.Key, h.BucketHash())
+	}
+	return b
+}
+
+// PrepareReset leaves the rows of earlier windows alone, unless credits have paid for them.
+func (p poster) PrepareReset(b *bucket.Bucket, cancelled []*bucket.Hold) {
+	p.followEdit(b)
+	p.syncWallet(b)
+	for _, h := range cancelled {
+		if h.Kind != wire.Reserve {
+			continue
+		}
+		for _, row := range p.rowsOfHold(h, b.Set) {
+			if row.meter.HasCredits {
+				p.returnUnused(b, h, &row, h.Price().ForMeter(row.meter))
+			}
+		}
+	}
+	p.AttachCredits(b)
+	p.syncWallet(b)
+	for i := range b.Set.Meters {
+		p.ledger.LowerOwed(keyOfBucket(b), &b.Set.Meters[i], b.At.Wall, 0)
+	}
+}

@@ -1,0 +1,67 @@
+package bucket
+
+// From format 5 on, a limit that a meter follows is billed. Its level is the allowance, and it is charged for all that
+// the key is served, even if shadow mode or an overdraw has got that past a denial. What the level can't cover is left to package
+// books, so it never holds more than the allowance has paid.
+
+// IsBilled reports whether limit i is billed. i may be -1.
+func (s *Set) IsBilled(i int) bool { return i >= 0 && s.Billed.Has(i) }
+
+// isServedAnyway reports whether the caller goes ahead with an ask that is denied, and that counts as usage.
+func (v View) isServedAnyway(ask *Ask) bool {
+	reportsWork := ask.Overdraw && !ask.Rejects && !ask.MayReject
+	return v.Set.Billed != 0 && v.Set.Records() && (v.Set.Shadow || reportsWork)
+}
+
+// chargeBilled charges only the billed limits.
+func (b *Bucket) chargeBilled(p Price, mayOwe bool) {
+	for i := range b.Set.Limits {
+		switch n := p.ForLimit(b.Set, i); {
+		case !b.Set.Billed.Has(i):
+		case mayOwe:
+			b.overdrawLimit(i, n)
+		default:
+			b.cover(i, n)
+		}
+	}
+}
+
+// cover charges limit i as many of some tokens as it and its credits have.
+func (b *Bucket) cover(i int, tokens int64) {
+	if b.DrawsOnCredits(i) {
+		b.Spend(min(tokens, max(0, b.Left(i))))
+	} else {
+		b.ChargeAllowance(i, tokens)
+	}
+}
+
+// ChargeAllowance charges limit i as many of some tokens as its level has, and returns how many.
+func (b *Bucket) ChargeAllowance(i int, tokens int64) int64 {
+	l, level := &b.Set.Limits[i], &b.Levels[i]
+	tokens = min(tokens, max(0, l.Left(level, b.At.Stamp)))
+	if tokens > 0 {
+		l.Charge(level, b.At, tokens, 0)
+	}
+	return tokens
+}
+
+// Borrow charges limit i up to a debt of one burst. It returns how many tokens that was, and how many of them are a debt.
+func (b *Bucket) Borrow(i int, tokens int64) (charged, owed int64) {
+	charged = b.chargeCapped(i, tokens)
+	return charged, min(charged, max(0, -b.Left(i)))
+}
+
+// IsOfCurrentWindow reports whether limit i would still count tokens from a time of day.
+func (b *Bucket) IsOfCurrentWindow(i int, wall int64) bool {
+	l := &b.Set.Limits[i]
+	return !l.Algorithm.Traits().Calendar || wall >= l.Calendar().Start(b.At.Wall)
+}
+
+// ChargesAtOnce reports whether a take that waits is charged to the current window of limit i all the same. Such a limit
+// never lends.
+func (s *Set) ChargesAtOnce(i int) bool {
+	return i >= 0 && (i == s.CreditLimit || s.neverDenies(i))
+}
+
+// neverDenies reports whether limit i is on trial, or has overage.
+func (s *Set) neverDenies(i int) bool { return (s.ShadowLimits | s.Overage).Has(i) }

@@ -1,0 +1,150 @@
+package ledger
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/meter"
+)
+
+// From format 5 on, a row knows how its tokens were paid:
+//
+//	used = included + from credits + owed + overage
+//
+// It stores neither included, which is the rest, nor the debts of a limit with credits, which are in the wallet. An older row
+// gets its parts when it next changes. All that credits hadn't paid then counts as included.
+
+// The positions of the further values of a row with parts. A record ends after the last one that isn't 0, so a row that
+// has only included tokens is no larger than an older one.
+const (
+	// rowUnsealed counts the tokens whose receipts have no seal: those from memory, and from before the row had parts.
+	// Anybody can make up such a receipt, so it reaches no others.
+	rowUnsealed = rowOldFromCredits + iota
+	rowFromCredits
+	rowOverage
+	rowPriority // tokens of takes with priority; only if the limit has credits and headroom
+
+	// Without credits, a commit can charge a later window's allowance.
+	rowCarried
+	rowCarriedOwed  // the part whose window has yet to begin
+	rowCarriedStart // of the last window that pays, as a time of day
+	rowCarriedEnd
+
+	rowLent // how much of the window's allowance has gone to other rows; see [Ledger.NoteAllowance]
+
+	// A take from memory can be refunded before it is reported.
+	rowEarlyRefunds
+	rowEarlyUntil // the time of day of the latest such take
+
+	rowValues
+)
+
+// findWithParts is like findMarked, and gives the row its parts.
+func (l *Ledger) findWithParts(k *Key, m *meter.Meter, at int64, number uint32) record {
+	r := l.findMarked(k, m, at, number)
+	if r.label == nil || r.hasParts {
+		return r
+	}
+	located := *k
+	located.locate(&r.Window)
+	return l.addParts(&located, r)
+}
+
+// openWithParts is like open, and gives the row its parts.
+func (l *Ledger) openWithParts(k *Key, m *meter.Meter, at int64, isNow bool) record {
+	r := l.open(k, m, at, isNow)
+	if isNow { // the row may be in the archive, behind that of a take that waits
+		r.values[rowLimit] = m.Limit
+	}
+	if r.hasParts {
+		return r
+	}
+	return l.addParts(k, r)
+}
+
+func (l *Ledger) addParts(k *Key, r record) record {
+	lab := *r.label
+	lab.hasParts = true
+	r.values.addParts()
+	return l.replace(k, r, lab)
+}
+
+func (v *values) addParts() {
+	v[rowFromCredits] = max(0, min(v[rowOldFromCredits], v[rowUsed]))
+	v[rowUnsealed] = v[rowUsed]
+}
+
+// raise adds tokens to one of the counts.
+func (v *values) raise(i int, tokens int64) { v[i] = min(v[i]+tokens, api.MaxCost) }
+
+// lower takes up to some tokens off one of the counts, and returns how many.
+func (v *values) lower(i int, most int64) (tokens int64) {
+	tokens = max(0, min(most, v[i]))
+	v[i] -= tokens
+	return tokens
+}
+
+// covered returns the tokens of a row that the allowance of its own window has paid.
+func (l *Ledger) covered(k Key, m *meter.Meter, r *record) int64 {
+	tokens := r.values[rowUsed] - r.values[rowFromCredits] - r.values[rowOverage] - r.values[rowCarried]
+	if w := l.Wallet(k); w != nil {
+		tokens -= w.leftToLaterAllowances(r.id(m))
+	}
+	return max(0, tokens)
+}
+
+// Room returns what is left of the allowance of a window that has ended. It is 0 if the window is no longer kept.
+func (l *Ledger) Room(k Key, m *meter.Meter, at, now int64) int64 {
+	r := l.findWithParts(&k, m, at, 0)
+	switch {
+	case r.label != nil && now < r.Until:
+		return max(0, r.values[rowLimit]-r.values[rowLent]-l.covered(k, m, &r))
+	case now < m.WindowAt(at).Until:
+		return m.Limit
+	}
+	return 0
+}
+
+// NoteAllowance tells a key's current row how much of its allowance is used. That includes debts of earlier windows, which
+// [Ledger.Room] must know of once the level has forgotten them. It doesn't accept the key "".
+func (l *Ledger) NoteAllowance(k Key, m *meter.Meter, now, used int64) {
+	if r := l.findWithParts(&k, m, now, 0); r.label != nil {
+		r.values[rowLent] = used - l.covered(k, m, &r)
+		l.resave(&k, &r)
+	}
+}
+
+// LowerOwed tells a key's current row that its level has at most this debt, because of an edit or a reset. It doesn't
+// accept the key "".
+func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt int64) {
+	if r := l.findMarked(&k, m, now, 0); r.label != nil && r.values[rowCarriedOwed] > debt {
+		r.values[rowCarriedOwed] = debt
+		l.resave(&k, &r)
+	}
+}
+
+// UsedWithPriority returns how many tokens of a key's current row had priority. It doesn't accept the key "".
+func (l *Ledger) UsedWithPriority(k Key, meter string, now int64) int64 {
+	return l.findRow(&k, meter, now, 0).values[rowPriority]
+}
+
+// ImportParts is [Ledger.Import] for a row with parts. Like a reset, it renumbers the row, so that no earlier take can
+// lower it.
+func (l *Ledger) ImportParts(k Key, m *meter.Meter, now, used, overage int64) {
+	r := l.openWithParts(&k, m, now, true)
+	mark := r.mark()
+	mark.Number++
+	r.values = values{
+		rowUsed: used, rowOverage: overage,
+		rowLimit: m.Limit, rowMark: valueOfMark(mark), rowOrigin: int64(originAt(now, byImport)),
+	}
+	l.resave(&k, &r)
+}
+
+// mergeParts adds the parts of another shard's row for the keys that found no room.
+func (v *values) mergeParts(other *values) {
+	for _, i := range [...]int{rowUnsealed, rowOverage, rowCarried, rowCarriedOwed, rowEarlyRefunds} {
+		v.raise(i, other[i])
+	}
+	for _, i := range [...]int{rowCarriedStart, rowCarriedEnd, rowEarlyUntil} {
+		v[i] = max(v[i], other[i])
+	}
+}

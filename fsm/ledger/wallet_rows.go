@@ -1,0 +1,254 @@
+package ledger
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/meter"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// From format 5 on, a wallet knows which row each debt and each payment belongs to. So receipts and reservations needn't
+// say how they were paid.
+//
+// A grant may have spent more than its payments add up to: in format 4, or in payments that the wallet has forgotten. The
+// rows still count those credits, and we call them unlisted.
+
+const (
+	// maxDebtsOfRows bounds a wallet's debts. Those of further rows are added to the last.
+	maxDebtsOfRows = 1024
+	// maxPayments bounds its payments. The oldest are forgotten.
+	maxPayments = 256
+)
+
+// LearnRows switches a wallet to the rules of format 5.
+func (w *Wallet) LearnRows() {
+	if w.knowsRows {
+		return
+	}
+	w.knowsRows, w.AllowanceUsed, w.unsealed = true, 0, w.Debt()
+	for g := range w.all {
+		w.unsealed += g.Spent
+	}
+	for i := range w.paid {
+		w.paid[i].paidAt = w.period.Start
+	}
+}
+
+// KnowsRows reports whether a wallet has the rules of format 5.
+func (w *Wallet) KnowsRows() bool { return w.knowsRows }
+
+// rowID names a row for a wallet.
+type rowID struct {
+	meter      string
+	hasCredits bool // so the debts of format 4, which name no row, may be its own
+	number     uint32
+
+	// If the row is gone, only a time of day in it is known.
+	start, end int64
+	at         int64
+}
+
+// id returns the name of a row of m, which may be nil.
+func (r *record) id(m *meter.Meter) rowID {
+	return idOfRow(r.name, m != nil && m.HasCredits, &r.Window, r.mark().Number, r.origin())
+}
+
+func idOfRow(name string, hasCredits bool, w *meter.Window, number uint32, o Origin) rowID {
+	id := rowID{meter: name, hasCredits: hasCredits, number: number, start: w.Start, end: w.End}
+	if o.WasSet() {
+		id.at = o.Since()
+	}
+	return id
+}
+
+// has reports whether a debt is for the row.
+func (id rowID) has(d *debt) bool {
+	isGone := id.end == 0
+	switch {
+	case d.meter != "" && (d.meter != id.meter || d.row != id.number):
+		return false
+	case d.meter == "" && !id.hasCredits:
+		return false
+	case isGone:
+		return d.covers(id.at)
+	case d.meter == "":
+		return max(id.start, id.at) <= d.at && d.at < id.end
+	}
+	return id.start <= d.at && d.at <= id.end
+}
+
+// debtAt returns a debt of the row, for tokens that were served at a time of day.
+func (r *record) debtAt(at, tokens int64) debt { return r.debtOf(r.mark().Number, at, tokens) }
+
+func (lab *label) debtOf(number uint32, at, tokens int64) debt {
+	return debt{at: at, tokens: tokens, from: lab.Start, to: lab.End, meter: lab.name, row: number}
+}
+
+func (d *debt) isOfSameRow(other *debt) bool {
+	return d.row == other.row && d.from == other.from && d.to == other.to && d.meter == other.meter
+}
+
+// pay lets the grants pay for some tokens of a row. The rest may become a debt.
+func (w *Wallet) pay(d debt, mayOwe bool, now int64) (paid, owed int64) {
+	due := d.tokens
+	for paid < due && len(w.live) > 0 {
+		draw := w.drawFirst(due-paid, now)
+		d.tokens = draw.Tokens
+		w.addPayment(&payment{d, draw.Grant, now})
+		paid += draw.Tokens
+	}
+	d.tokens = min(due-paid, api.MaxCost-w.Debt())
+	if !mayOwe || d.tokens == 0 {
+		return paid, 0
+	}
+	if n := len(w.debts); n == maxDebtsOfRows || n > 0 && w.debts[n-1].isOfSameRow(&d) {
+		w.debts[n-1].tokens += d.tokens
+	} else {
+		w.debts = append(w.debts, d)
+	}
+	return paid, d.tokens
+}
+
+func (w *Wallet) addPayment(p *payment) {
+	n := len(w.paid)
+	if n > 0 {
+		last := &w.paid[n-1]
+		hasSamePayer := last.grant == p.grant && (p.grant != 0 && last.paidAt >= w.period.Start || last.paidAt == p.paidAt)
+		if hasSamePayer && last.isOfSameRow(&p.debt) {
+			last.tokens = min(last.tokens+p.tokens, api.MaxCost)
+			return
+		}
+	}
+	w.paid = append(w.paid[max(0, n+1-maxPayments):], *p)
+}
+
+// unpay takes up to some tokens off a row's debts, and then off its payments, the last one first. It returns how many in all,
+// and how many of them grants had paid.
+func (w *Wallet) unpay(id rowID, most, now int64, back *Returned) (tokens, toGrants int64) {
+	for i := len(w.debts) - 1; i >= 0 && tokens < most; i-- {
+		if id.has(&w.debts[i]) {
+			tokens += w.lowerDebt(i, most-tokens)
+		}
+	}
+	back.ToWallet += tokens
+
+	for i := len(w.paid) - 1; i >= 0 && tokens < most; i-- {
+		p := &w.paid[i]
+		if !id.has(&p.debt) {
+			continue
+		}
+		n := min(p.tokens, most-tokens)
+		p.tokens, tokens = p.tokens-n, tokens+n
+		isOfPeriod := p.paidAt >= w.period.Start
+		if p.grant != 0 {
+			toGrants += n
+			w.returnToGrant(p.grant, n, isOfPeriod, now, back)
+		} else if isOfPeriod && now < w.period.End {
+			back.ToCurrentAllowance += n
+		}
+	}
+	w.paid = slices.DeleteFunc(w.paid, func(p payment) bool { return p.tokens == 0 })
+	return tokens, toGrants
+}
+
+func (w *Wallet) returnToGrant(number, tokens int64, isOfPeriod bool, now int64, back *Returned) {
+	if g := w.find(func(g *grant) bool { return g.number == number }); g != nil {
+		var r Undone
+		w.giveBack(&r, g, min(tokens, g.Spent), isOfPeriod, now)
+		back.ToWallet += r.ToGrants - r.Gone
+	}
+}
+
+// sumPayments adds up the payments that match.
+func (w *Wallet) sumPayments(matches func(*payment) bool) (tokens int64) {
+	for i := range w.paid {
+		if matches(&w.paid[i]) {
+			tokens += w.paid[i].tokens
+		}
+	}
+	return tokens
+}
+
+func (w *Wallet) paidByGrants(id rowID) int64 {
+	return w.sumPayments(func(p *payment) bool { return p.grant != 0 && id.has(&p.debt) })
+}
+
+// leftToLaterAllowances returns what a row owes, and what allowances have paid of its debts.
+func (w *Wallet) leftToLaterAllowances(id rowID) int64 {
+	return w.owedFor(id, 0) + w.sumPayments(func(p *payment) bool { return p.grant == 0 && id.has(&p.debt) })
+}
+
+// OwedFor returns what a row owes once allowances have paid some tokens that the wallet doesn't know of yet. hasCredits says
+// that the row is of the key's limit with credits.
+func (w *Wallet) OwedFor(r *Row, hasCredits bool, repaid int64) int64 {
+	return w.owedFor(idOfRow(r.Meter, hasCredits, &r.Window, r.Number, r.Origin), repaid)
+}
+
+func (w *Wallet) owedFor(id rowID, repaid int64) (tokens int64) {
+	for i := range w.debts {
+		d := &w.debts[i]
+		paid := min(repaid, d.tokens)
+		repaid -= paid
+		if id.has(d) {
+			tokens += d.tokens - paid
+		}
+	}
+	return tokens
+}
+
+// OwedBefore returns the debts for tokens that were served before a time of day.
+func (w *Wallet) OwedBefore(wall int64) (tokens int64) {
+	for _, d := range w.debts {
+		if d.at < wall {
+			tokens += d.tokens
+		}
+	}
+	return tokens
+}
+
+func (w *Wallet) unlisted(g *grant) int64 {
+	return g.Spent - w.sumPayments(func(p *payment) bool { return p.grant == g.number })
+}
+
+// returnUnlisted returns unlisted credits of a row that ends at a time of day: to the grants of some draws, and then to those
+// that existed by then and have paid last.
+func (w *Wallet) returnUnlisted(tokens, end int64, draws []wire.Draw, now int64, back *Returned) {
+	isOfPeriod := end > w.period.Start
+	for _, d := range slices.Backward(draws) {
+		tokens -= w.returnDraw(d.Grant, min(tokens, d.Tokens), isOfPeriod, now, back)
+	}
+	mayHavePaid := func(g *grant) bool { return g.number <= end/1e6+1 && w.unlisted(g) > 0 }
+	for _, matches := range [...]func(*grant) bool{mayHavePaid, func(g *grant) bool { return w.unlisted(g) > 0 }} {
+		for tokens > 0 {
+			g := w.lastUsed(matches)
+			if g == nil {
+				break
+			}
+			tokens -= w.returnDraw(g.number, tokens, isOfPeriod, now, back)
+		}
+	}
+}
+
+// returnDraw gives a grant up to some of its unlisted credits, and returns how many.
+func (w *Wallet) returnDraw(number, most int64, isOfPeriod bool, now int64, back *Returned) (tokens int64) {
+	if g := w.find(func(g *grant) bool { return g.number == number }); g != nil {
+		tokens = max(0, min(most, w.unlisted(g)))
+		w.returnToGrant(number, tokens, isOfPeriod, now, back)
+	}
+	return tokens
+}
+
+// returnDraws returns up to some tokens of a charge from format 4 whose row is gone. It reaches nothing that was posted since.
+func (w *Wallet) returnDraws(id rowID, tokens int64, draws []wire.Draw, now int64, back *Returned) {
+	for _, d := range slices.Backward(draws) {
+		n := max(0, min(tokens, d.Tokens, w.unsealed))
+		tokens -= n
+		if d.Grant == 0 {
+			n, _ = w.unpay(id, n, now, back)
+		} else {
+			n = w.returnDraw(d.Grant, n, id.at >= w.period.Start, now, back)
+		}
+		w.unsealed -= n
+	}
+}
