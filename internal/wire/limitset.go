@@ -99,7 +99,7 @@ type Limit struct {
 	Headroom   uint8                // percent
 	MoreWarnAt [MaxWarnAt - 1]uint8 // the thresholds above WarnAt, in ascending order, and then zeros
 
-	Overage bool // it denies nothing; only for a fixed window whose usage is kept. It needs format 5, and is not in replies
+	Overage bool `json:",omitempty"` // it denies nothing; only for a fixed window whose usage is kept. It needs format 5, and is not in replies
 }
 
 // MaxWarnAt is how many thresholds a limit may have.
