@@ -41,6 +41,9 @@ func (g *generator) inspectShard(s *shard) {
 
 func (g *generator) replayTake() {
 	t := g.randomTarget()
+	if set := t.limits(); set.AllMeters() != nil || set.CreditLimit() >= 0 { // a replay has the books of the newest format
+		return
+	}
 	limits := &script.Policy{Set: t.limits().Encoded}
 	g.play(script.Step{Action: script.ReplayTake, Policy: limits, Key: t.key, Cost: g.cost(), Stamp: uint64(g.wall)})
 }
