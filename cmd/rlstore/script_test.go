@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,6 +32,7 @@ import (
 //	dev [ARGS…]                starts rlstore dev on free ports and waits until it is ready;
 //	                           sets $RLSTORE_ENDPOINTS, and $HTTP3 to the port of n3
 //	exec await-leaders         waits until its leaders stay put
+//	post PATH JSON             sends it to n3, for what no command does, and expects status 200
 //	stopdev                    stops it with SIGTERM, and expects exit code 0
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
@@ -41,6 +43,7 @@ func TestTranscripts(t *testing.T) {
 			"ports":     ports,
 			"listening": listening,
 			"dev":       startDev,
+			"post":      postJSON,
 			"stopdev":   stopDev,
 		},
 		Setup: func(e *testscript.Env) error {
@@ -85,6 +88,15 @@ func listening(ts *testscript.TestScript, _ bool, _ []string) {
 		conn, err := net.Dial("tcp", "127.0.0.1:"+ts.Getenv("HTTP"))
 		return err == nil && conn.Close() == nil
 	}))
+}
+
+func postJSON(ts *testscript.TestScript, _ bool, args []string) {
+	resp, err := http.Post("http://127.0.0.1:"+ts.Getenv("HTTP3")+args[0], api.MediaJSON, strings.NewReader(args[1]))
+	ts.Check(err)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		ts.Fatalf("got %s", resp.Status)
+	}
 }
 
 // devKey is the key for a script's rlstore dev process.
