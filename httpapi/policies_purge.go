@@ -2,9 +2,11 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
@@ -79,22 +81,32 @@ func (h *Handler) deletedPolicies() (list []api.DeletedPolicy) {
 	return list
 }
 
+// newNameWait is how long the creation of a policy waits for a shard that is down, if no other shard knows its name.
+const newNameWait = 500 * time.Millisecond
+
 // checkKeepsCredits returns a problem if doc takes the name of a deleted policy whose credits or debts its keys couldn't
 // reach: a pool moves all keys to one slot. For a policy that exists, the catalog checks that.
 func (h *Handler) checkKeepsCredits(r *request, doc *api.Policy) error {
-	view := h.Catalog.CatalogView()
-	if view.Policy(doc.Name) != nil || !formats.Postings.In(view.Format) {
-		return nil
-	}
-	if h.Catalog.PolicyMemory()[doc.Name] == 0 { // a listing would need all shards, but a new name must not
+	view, hadPool := h.Catalog.CatalogView(), len(doc.Pool) == 0
+	old := view.Policy(doc.Name) // this node may not have seen its deletion yet
+	keysStay := old != nil && (len(old.Doc.Pool) > 0) != hadPool
+	if keysStay || !formats.Postings.In(view.Format) {
 		return nil
 	}
 
-	hadPool := len(doc.Pool) == 0
+	ctx, cancel := context.WithCancel(r.Context())
+	defer cancel()
+	leftNothing := h.Catalog.PolicyMemory()[doc.Name] == 0 // as far as replicas know, which may lag
+	if leftNothing {
+		defer time.AfterFunc(newNameWait, cancel).Stop()
+	}
 	query := fsm.CreditQuery{Policy: doc.Name, Pooled: &hadPool}
-	left, err := h.Usage.EachGrant(r.Context(), query, func(*api.Grant) error { return nil })
+	left, err := h.Usage.EachGrant(ctx, query, func(*api.Grant) error { return nil })
+	exists := h.Catalog.CatalogView().Policy(doc.Name) != nil // the listing has caught up with the catalog
 	switch {
-	case err != nil && api.AsProblem(err).Code != api.UnknownPolicy:
+	case exists:
+		return nil
+	case err != nil && !leftNothing && api.AsProblem(err).Code != api.UnknownPolicy:
 		return err
 	case left.Balance == 0 && left.Debt == 0:
 		return nil
