@@ -87,6 +87,9 @@ func (c *checker) checkBounds(places []*place) {
 
 // granted reports whether a caller was told that it got tokens or a permit here, and these count.
 func (p *place) granted() bool {
+	if p.Op.Budget.Count != 0 && p.Answer != nil && !p.Answer.WithinLimits() { // callers aren't told which budget is shadowed
+		return false
+	}
 	return p.owner != nil && p.owner.Answer.WithinLimits() && p.Verdict != oracle.HoldRetried
 }
 
@@ -150,7 +153,7 @@ func (n *count) admit(p *place) (excess int64) {
 	if p.Op.Kind == wire.Lease {
 		tokens = a.Granted
 	}
-	if tokens == 0 || n.Shadow || n.Credits { // the limit is skipped, denies nothing, or is left to the till
+	if tokens == 0 || n.Shadow || n.Credits || n.Overage { // the limit is skipped, denies nothing, or is left to the till
 		return 0
 	}
 	if n.Algorithm != wire.TokenBucket {

@@ -137,7 +137,11 @@ func (c *checker) checkAnswer(op *Op, p *place) {
 		p.Verdict != oracle.HoldRetried && duplicate && op.RequestID == "":
 		c.add(WrongPlace, "%s was told %s, but there it was %s %s", op, op.position(), p.Verdict, p.Code)
 	default:
-		if diff := op.Answer.Diff(p.Answer, p.Commit.TimeNS, op.Kind == wire.Peek); diff != "" {
+		told := *op.Answer
+		if p.Op.Budget.Count != 0 && p.Format >= 5 { // shadowed describes the whole request
+			told.Shadowed = p.Answer.Shadowed
+		}
+		if diff := told.Diff(p.Answer, p.Commit.TimeNS, op.Kind == wire.Peek); diff != "" {
 			c.add(WrongAnswer, "%s at %s: %s", op, op.position(), diff)
 		} else if op.Answer.Receipt != p.Answer.Receipt && op.Kind != wire.Peek {
 			c.add(WrongAnswer, "%s at %s: the receipt is %q, want %q", op, op.position(), op.Answer.Receipt, p.Answer.Receipt)

@@ -41,6 +41,8 @@ type Sale struct {
 	// MayOverflow means that the store may have had no room for its key.
 	MayOverflow bool
 	HasAlso     bool // it is one of several budgets
+	Shadow      bool // its policy is in shadow mode; only for [Till.CheckAdmissions]
+	Postings    bool // it was decided in format 5 or later
 }
 
 // Listing is a complete answer to GET /v1/usage with window=all.
@@ -48,6 +50,7 @@ type Listing struct {
 	Call, Return int64 // like those of an [Op]
 	Policy       string
 	Rows         []api.Usage
+	Postings     bool // all rows are from format 5 or later
 }
 
 // Add adds a sale. The sales that the store has decided must be added in that order.
@@ -75,6 +78,9 @@ func (t *Till) Check(l *Listing, latest int64) (found Violations) {
 	for _, row := range l.Rows {
 		if t.records(row.LimitName) { // the other rows show levels
 			rows[row.Key], listed = append(rows[row.Key], row), listed+row.Used
+			if l.Postings && !addsUp(&row) {
+				report(row.Key, fmt.Sprintf("has a row whose parts don't add up: %s", parts(&row)))
+			}
 		}
 	}
 	delete(rows, api.OverflowKey)
@@ -95,6 +101,17 @@ func (t *Till) Check(l *Listing, latest int64) (found Violations) {
 		report(api.OverflowKey, fmt.Sprintf("and the keys have used %d together, want %v", listed, total))
 	}
 	return found
+}
+
+// addsUp reports whether each token of a row was paid in one way.
+func addsUp(row *api.Usage) bool {
+	sum := row.Included + row.FromCredits + row.Owed + row.Overage
+	return sum == row.Used && min(row.Included, row.FromCredits, row.Owed, row.Overage) >= 0
+}
+
+func parts(row *api.Usage) string {
+	return fmt.Sprintf("used %d, included %d, from_credits %d, owed %d, overage %d",
+		row.Used, row.Included, row.FromCredits, row.Owed, row.Overage)
 }
 
 // records reports whether any key has had a meter with this name.
@@ -143,7 +160,7 @@ func (t *Till) story(key string, l *Listing) (text string) {
 			text    any
 		}{
 			{len(s.Costs) > 0, s.Costs}, {s.Overdraw, "overdraw"}, {s.KeepUsage, "keep_usage"}, {s.Off, "off"},
-			{s.Priority, "priority"}, {s.Grant != nil, s.Grant}, {a.Credits != 0, fmt.Sprint("credits ", a.Credits)},
+			{a.WaitMS > 0, fmt.Sprint("waits ", a.WaitMS)}, {s.Priority, "priority"}, {s.Grant != nil, s.Grant}, {a.Credits != 0, fmt.Sprint("credits ", a.Credits)},
 			{s.Kind == wire.Reserve && !a.Allowed, "denied"},
 			{s.Node != "", s.Node}, {a.Revision != 0, fmt.Sprint("revision ", a.Revision)},
 			{a.Receipt+s.Receipt != "", a.Receipt + s.Receipt}, {s.holdID() != nil, fmt.Sprintf("hold %x", s.holdID())},

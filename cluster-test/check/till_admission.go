@@ -56,7 +56,7 @@ func (e *entitlement) add(s *Sale) (_ Kind, what string) {
 		return "", ""
 	}
 	most := e.balance
-	if s.Limit.Credits {
+	if s.Limit.Credits && !s.Off {
 		e.balance = s.Answer.Credits
 	}
 	if what == "" && e.balance > most {
@@ -73,7 +73,7 @@ func (e *entitlement) admit(s *Sale, l *oracle.Limit) (what string) {
 	cost := s.Meters[0].Cost(s.price())
 	e.estimates[string(s.Answer.Hold)] = cost
 	start, end := s.Meters[0].Window(s.From)
-	if s.To >= end || s.MayOverflow {
+	if mayExceed := s.Shadow || l.Shadow || l.Overage || s.Answer.WaitMS > 0; mayExceed || s.To >= end || s.MayOverflow {
 		return ""
 	}
 	if start != e.window {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
@@ -17,7 +18,7 @@ import (
 // bill is the usage of a key.
 type bill struct {
 	accounts map[string]*account // by the name of their meter
-	sold     map[string]*Sale    // takes by their receipts, and open reservations by their ids
+	sold     map[string]*Sale    // takes and commits by their receipts, and open reservations by their ids
 	revision uint64              // of its meters
 }
 
@@ -54,7 +55,8 @@ type posting struct {
 	// Refunds may have brought its row to 0 since. The store needn't keep such a row, nor refund the posting a second time.
 	emptied bool
 
-	leased int64 // tokens that a listing must show as unconfirmed, unless they are used
+	refunded int64 // with the receipt of its sale, from format 5 on
+	leased   int64 // tokens that a listing must show as unconfirmed, unless they are used
 }
 
 // fromMemory reports whether the store learns of the sale from a later report, if at all.
@@ -184,11 +186,26 @@ func (b *bill) each(s *Sale, f func(a *account, cost int64)) {
 // sell records a take or a reservation.
 func (b *bill) sell(s *Sale) {
 	shared := b.mayShare(s)
-	b.each(s, func(a *account, cost int64) {
-		a.bySale[s] = a.post(s, exactly(cost), s.From, s.To)
+	for _, m := range s.Meters {
+		a, wait := b.accounts[m.Name], s.wait(&m)
+		a.bySale[s] = a.post(s, exactly(m.Cost(s.price())), s.From+wait.lo, s.To+wait.hi)
 		a.bySale[s].shared = shared
-	})
+	}
 	b.sold[s.Answer.Receipt+string(s.Answer.Hold)] = s
+}
+
+// wait returns how many nanoseconds after its decision a take counts for a meter. Most waits end exactly when a window
+// begins, so wait_ms is too coarse.
+func (s *Sale) wait(m *oracle.Meter) span {
+	if !s.Postings || !m.Lends || s.Answer.WaitMS == 0 {
+		return span{}
+	}
+	told := span{(s.Answer.WaitMS-1)*1e6 + 1, s.Answer.WaitMS * 1e6}
+	receipt, _ := wire.ParseReceipt(s.Answer.Receipt)
+	if c, err := receipt.Charge(); err == nil && told.has(c.WaitNS) {
+		return exactly(c.WaitNS)
+	}
+	return told
 }
 
 // mayShare reports whether a sale may be in the row for overflow. A key that has usage keeps its own rows.
@@ -218,8 +235,13 @@ func (b *bill) undo(s *Sale) {
 	}
 	for _, m := range take.Meters {
 		a := b.accounts[m.Name]
-		if p := a.bySale[take]; !p.reset {
-			a.lower(s, min(m.Cost(s.price()), m.Cost(take.price())), p)
+		p := a.bySale[take]
+		cost := min(m.Cost(s.price()), m.Cost(take.price())-p.refunded)
+		if s.Postings && !take.fromMemory() {
+			p.refunded += cost
+		}
+		if erased := p.reset || p.imported && s.Postings; !erased {
+			a.lower(s, cost, p)
 		}
 	}
 }
@@ -238,6 +260,25 @@ func (b *bill) settle(s *Sale) {
 		} else if !p.imported && !p.reset {
 			a.lower(s, -more, p)
 		}
+	}
+	if s.Answer.Receipt != "" {
+		b.noteReceiptOfCommit(s, made)
+	}
+}
+
+// noteReceiptOfCommit lets a refund undo the final cost of a reservation. The receipt has a part for each budget.
+func (b *bill) noteReceiptOfCommit(commit, made *Sale) {
+	final := *commit
+	final.Meters = made.Meters
+	for _, m := range made.Meters {
+		a := b.accounts[m.Name]
+		estimate := a.bySale[made]
+		p := a.post(commit, span{}, estimate.from, estimate.to)
+		p.shared, p.unsure = estimate.shared, estimate.unsure || estimate.reset || estimate.imported
+		a.bySale[&final] = p
+	}
+	for receipt := range strings.SplitSeq(commit.Answer.Receipt, ".") {
+		b.sold[receipt] = &final
 	}
 }
 

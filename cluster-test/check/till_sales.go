@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -89,6 +90,7 @@ func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 			Op: op, Meters: inCatalog.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
 			Off:         set.Off || acts || p.Answer != nil && p.Answer.Source == api.SourceOff,
 			MayOverflow: op.Answer.Overflowed(), HasAlso: p.Op.Budget.Count != 0,
+			Shadow: set.IsShadow(), Postings: formats.Postings.In(p.Format),
 		})
 		if len(inCatalog.Limits) > 0 {
 			sales[len(sales)-1].Limit = &inCatalog.Limits[0]

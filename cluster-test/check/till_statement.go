@@ -14,12 +14,14 @@ type Statement struct {
 	Call, Return int64 // like those of an [Op]
 	Policy       string
 	Credits      api.CreditList
+	Postings     bool // see [Listing]
 
 	// AtRest means that the listings of usage are from the same state as Credits. The policy must have had no resets,
 	// imports or refunds without a receipt.
 	AtRest      bool
 	Usage       []api.Usage // the rows of its limit with credits
 	NoAllowance bool        // no key has ever had one
+	NoOverage   bool        // it has never had overage or shadow enforcement
 	// If HasParent, each request also had a budget whose key is the {tag} of its own. ParentUsage has those rows.
 	HasParent   bool
 	ParentUsage []api.Usage
@@ -114,8 +116,30 @@ func (s *Statement) checkPayments(report reporter) {
 	if !maps.Equal(spent, fromCredits) {
 		report("from_credits is %v, but the grants have spent %v", fromCredits, spent)
 	}
-	if debt := s.Credits.Debt; debt > unpaid || debt < unpaid && s.NoAllowance {
+	if s.Postings {
+		s.checkParts(report)
+	} else if debt := s.Credits.Debt; debt > unpaid || debt < unpaid && s.NoAllowance {
 		report("%d tokens were served without credits, but the debt is %d", unpaid, debt)
+	}
+}
+
+// checkParts checks how the rows say that their tokens were paid.
+func (s *Statement) checkParts(report reporter) {
+	var owed int64
+	for _, row := range s.Usage {
+		owed += row.Owed
+		if !addsUp(&row) {
+			report("%q has a row whose parts don't add up: %s", row.Key, parts(&row))
+		}
+		if s.NoAllowance && row.Included > 0 {
+			report("%q has no allowance, but %s", row.Key, parts(&row))
+		}
+		if s.NoOverage && row.Overage > 0 {
+			report("%q was always enforced, but %s", row.Key, parts(&row))
+		}
+	}
+	if owed != s.Credits.Debt {
+		report("the rows owe %d, but the debt is %d", owed, s.Credits.Debt)
 	}
 }
 

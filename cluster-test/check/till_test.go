@@ -91,3 +91,30 @@ func TestTheTillFindsWrongCreditsAndBudgets(t *testing.T) {
 		}
 	}
 }
+
+func TestTheTillFindsWrongPartsOfRows(t *testing.T) {
+	inFormat5 := func() *books {
+		b := newBooks()
+		b.Postings, b.NoOverage = true, true
+		b.Usage[0].Included, b.Usage[1].Included = 10, 3
+		return b
+	}
+	testutil.Must(t, inFormat5().check())
+	for _, c := range []struct {
+		name, want string
+		change     func(b *books, row *api.Usage)
+	}{
+		{"nothing pays a token", "don't add up", func(_ *books, r *api.Usage) { r.Included-- }},
+		{"a part is negative", "don't add up", func(_ *books, r *api.Usage) { r.Included, r.Overage = 11, -1 }},
+		{"a debt is forgotten", "the rows owe 1, but the debt is 0", func(_ *books, r *api.Usage) { r.Included, r.Owed = 9, 1 }},
+		{"a debt is made up", "the rows owe 0, but the debt is 1", func(b *books, _ *api.Usage) { b.Credits.Debt = 1 }},
+		{"a token is free", "has no allowance", func(b *books, _ *api.Usage) { b.NoAllowance = true }},
+		{"a token is billed", "always enforced", func(_ *books, r *api.Usage) { r.Included, r.Overage = 9, 1 }},
+	} {
+		b := inFormat5()
+		c.change(b, &b.Usage[0])
+		if err := b.check(); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: the till says %v, want %q", c.name, err, c.want)
+		}
+	}
+}

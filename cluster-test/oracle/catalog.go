@@ -282,12 +282,15 @@ func resolveOverride(doc *api.Policy, o *api.Override, format int) *LimitSet {
 // limitsOfPlan returns the limits of a policy with the rates of a plan.
 func limitsOfPlan(doc *api.Policy, plan string) []api.Limit {
 	limits := slices.Clone(doc.Limits)
+	for i := range limits {
+		limits[i].Overage = false // a plan doesn't inherit it
+	}
 	for _, own := range doc.Plans[plan] {
 		l := &limits[slices.IndexFunc(limits, func(l api.Limit) bool { return l.Name == own.Name })]
 		if l.Burst == l.Rate { // the default
 			l.Burst = own.Rate
 		}
-		l.Rate = own.Rate
+		l.Rate, l.Overage = own.Rate, own.Overage
 	}
 	return limits
 }

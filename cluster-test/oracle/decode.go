@@ -214,7 +214,7 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 		l := Limit{
 			Name: in.Name, Algorithm: in.Algorithm, Rate: in.Rate, Per: in.PerNS, Burst: in.Burst,
 			unit: in.Unit, warnAt: in.WarnAt, old: format < 3, ledger: format >= 4, Shadow: in.Shadow,
-			Credits: in.Credits, headroom: in.Headroom,
+			Credits: in.Credits, Overage: in.Overage, headroom: in.Headroom,
 		}
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep

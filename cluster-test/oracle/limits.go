@@ -47,6 +47,7 @@ type Limit struct {
 	Burst     int64 // capacity; a window's rate, or a concurrency limit's permits
 	Shadow    bool  // it is on trial
 	Credits   bool
+	Overage   bool
 	headroom  uint8           // percent
 	zone      []api.ZoneShift // of a fixed window
 	startsOn  int             // the day on which a monthly window begins; 0 means 1
@@ -94,6 +95,12 @@ func (s *LimitSet) complete() {
 	}
 }
 
+// IsShadow reports whether the whole policy is in shadow mode.
+func (s *LimitSet) IsShadow() bool { return s.shadow }
+
+// lends reports whether a take that waits uses the allowance of a later window.
+func (l *Limit) lends() bool { return !l.Shadow && !l.Credits && !l.Overage }
+
 func (l Limit) decides() bool { return !l.Shadow }
 
 // caps reports whether a cost above the burst of l is an error.
@@ -101,7 +108,7 @@ func (s *LimitSet) caps(l *Limit) bool { return l.decides() && !l.Credits && s.A
 
 // valid reports whether the numbers are within bounds.
 func (l *Limit) valid() bool {
-	if l.Credits && l.Rate == 0 {
+	if (l.Credits || l.Overage) && l.Rate == 0 {
 		return l.Burst == 0
 	}
 	within := l.Burst >= 1 && l.Burst <= maxNumber
@@ -123,7 +130,8 @@ func (s *LimitSet) Same(o *LimitSet) bool {
 // SameLimits reports whether both have the same limits.
 func (s *LimitSet) SameLimits(o *LimitSet) bool {
 	same := func(a, b Limit) bool {
-		return a.same(&b) && a.Shadow == b.Shadow && a.Credits == b.Credits && a.headroom == b.headroom
+		return a.same(&b) && a.Shadow == b.Shadow && a.Credits == b.Credits && a.headroom == b.headroom &&
+			a.Overage == b.Overage
 	}
 	return s.Pool == o.Pool && s.Action == o.Action && slices.EqualFunc(s.Limits, o.Limits, same)
 }
@@ -162,6 +170,7 @@ func resolve(p *api.Policy, action string) *LimitSet {
 	s.shadow = p.Enforcement == "shadow" || !someDecide // a block from shadow mode counts only there
 	for _, l := range limits {
 		n := Limit{Name: l.Name, Rate: l.Rate, Per: int64(l.Per), Burst: l.Burst, unit: l.Unit, Credits: l.Credits}
+		n.Overage = l.Overage
 		n.Shadow = l.Enforcement == "shadow" && someDecide // otherwise, the whole policy is in shadow mode
 		_, _ = fmt.Sscanf(l.WarnAt, "%d%%", &n.warnAt)     // it stays 0 if there is none
 		_, _ = fmt.Sscanf(l.Headroom, "%d%%", &n.headroom)

@@ -13,11 +13,12 @@ import (
 type Meter struct {
 	Name    string
 	Follows string // the key's limit that takes its place, or ""
+	Lends   bool   // from format 5 on, a take that waits counts in the window in which its wait ends
 	windows Limit  // only the calendar, keep and the burst that its rows show are set
 }
 
 func newMeter(name, follows string, per int64, startsOn int, keep, limit int64, zone []api.ZoneShift) Meter {
-	m := Meter{name, follows, Limit{Algorithm: wire.FixedWindow, Per: per, Burst: limit, keep: keep, zone: zone}}
+	m := Meter{name, follows, true, Limit{Algorithm: wire.FixedWindow, Per: per, Burst: limit, keep: keep, zone: zone}}
 	if per == 0 {
 		m.windows.startsOn = startsOn
 	}
@@ -29,6 +30,7 @@ func (s *LimitSet) ownMeters() (meters []Meter) {
 	for _, l := range s.Limits[:s.keyLimits()] {
 		if l.keep > 0 {
 			meters = append(meters, newMeter(l.Name, l.Name, l.Per, l.startsOn, l.keep, l.Burst, l.zone))
+			meters[len(meters)-1].Lends = l.lends()
 		}
 	}
 	return meters
@@ -49,11 +51,11 @@ func (s *LimitSet) inherit(policy []Meter) {
 				return l.Algorithm == wire.FixedWindow && l.Per == m.windows.Per && !taken[l.Name]
 			})
 		}
-		if m.Follows = ""; k < 0 {
+		if m.Follows, m.Lends = "", false; k < 0 {
 			continue
 		}
 		l := &limits[k]
-		m.Follows, taken[l.Name] = l.Name, true
+		m.Follows, m.Lends, taken[l.Name] = l.Name, l.lends(), true
 		m.windows.keep, m.windows.Burst = max(m.windows.keep, l.keep), l.Burst
 		if l.startsOn != 0 && m.windows.Per == 0 {
 			m.windows.startsOn = l.startsOn

@@ -104,6 +104,7 @@ func (c *Client) useReservation(ctx context.Context, op *check.Op) (*oracle.Answ
 	}
 	return &oracle.Answer{
 		Committed: s.Committed, Given: s.Refunded, Charged: s.Charged, Duplicate: s.Duplicate, Commit: &s.Commit,
+		Receipt: s.Receipt,
 	}, err
 }
 

@@ -240,6 +240,7 @@ func (r *response) answer(op *check.Op) *oracle.Answer {
 	if op.Kind == wire.CommitHold || op.Kind == wire.CancelReservation {
 		return &oracle.Answer{
 			Committed: r.Committed, Given: r.Refunded, Charged: r.Charged, Duplicate: r.Duplicate, Commit: &r.Commit,
+			Receipt: r.Receipt,
 		}
 	}
 	a := &oracle.Answer{

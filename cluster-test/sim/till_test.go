@@ -29,16 +29,44 @@ import (
 func TestBillsAreRightAcrossRestoresAndFullMemory(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range uint64(2) {
-		if err := runShop(t, seed+round, 4).Err(); err != nil {
+		if err := runShop(t, seed+round, 4, postings).Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed+round, err)
 		}
 	}
 }
 
+func TestBillsAreRightInFormat4(t *testing.T) {
+	defer useFormat(4)()
+	testutil.Must(t, runShop(t, testutil.Seed(t), 4, oldBooks).Err())
+}
+
+// It is not enough that the rows of format 4 have no parts. They must also differ from what callers were told.
+func TestTheTillFailsOnFormat4(t *testing.T) {
+	defer useFormat(4)()
+	found := runShop(t, testutil.Seed(t), 1, postings)
+	for _, want := range []string{"parts don't add up", "has used"} {
+		i := slices.IndexFunc(found, func(v check.Violation) bool { return strings.Contains(v.Text, want) })
+		if i < 0 {
+			t.Fatalf("the till never says %q", want)
+		}
+		t.Logf("%.300s", found[i].Text)
+	}
+}
+
+func useFormat(format uint8) (undo func()) {
+	newest := header.Newest
+	header.Newest = format
+	return func() { header.Newest = newest }
+}
+
+// rules says what the till expects, and so which requests the caller sends.
+type rules bool
+
+const oldBooks, postings rules = false, true // those of formats 4 and 5
+
 func TestTheTillFailsOnFormat3(t *testing.T) {
-	defer func(newest uint8) { header.Newest = newest }(header.Newest)
-	header.Newest = 3
-	found := runShop(t, testutil.Seed(t), 1)
+	defer useFormat(3)()
+	found := runShop(t, testutil.Seed(t), 1, oldBooks)
 	if len(found) == 0 {
 		t.Fatal("the till agrees with all listings")
 	}
@@ -86,7 +114,7 @@ type shopPolicy struct {
 
 // runShop runs that many clusters. Each begins with a backup of the one before, and the third runs out of memory
 // and splits its shards.
-func runShop(t *testing.T, seed uint64, clusters int) check.Violations {
+func runShop(t *testing.T, seed uint64, clusters int, expected rules) check.Violations {
 	s := &shop{
 		t: t, rng: rand.New(rand.NewPCG(seed, 0)),
 		policies: map[string]*shopPolicy{}, expiring: map[string]*check.Sale{}, reserved: map[string]*check.Op{},
@@ -96,7 +124,7 @@ func runShop(t *testing.T, seed uint64, clusters int) check.Violations {
 		s.t, s.start = t, time.Now()
 		s.load = &workload.Workload{
 			Policies: workload.NewPolicies(s.rng), Journal: workload.NewJournal(), Errorf: t.Errorf, Patient: true,
-			Nodes: func() []string { return s.w.known() },
+			Nodes: func() []string { return s.w.known() }, OldBooks: expected == oldBooks,
 		}
 		s.caller = s.load.NewCaller(1, s.rng, &s.client, &s.http)
 		if header.Newest >= 4 {
@@ -282,7 +310,7 @@ func (s *shop) newSale(op *check.Op) *check.Sale {
 	start, set := s.start.UnixNano(), s.policies[op.Policy].limits(op.Key)
 	return &check.Sale{
 		Op: op, Meters: set.Meters, Limit: &set.Limits[0], Early: op.Call, Late: op.Return,
-		Off:  s.policies[op.Policy].isOff(op),
+		Off: s.policies[op.Policy].isOff(op), Shadow: set.IsShadow(), Postings: !s.load.OldBooks,
 		From: start + op.Call - int64(s.lag+clockError), To: start + op.Return + int64(clockError),
 	}
 }
@@ -400,8 +428,17 @@ func (s *shop) list(policies []api.Policy) {
 		s.expire()
 		testutil.Must(s.t, s.caller.ListUsageOf(pick(s.rng, s.w.known()), p.Name))
 		listings := s.load.Journal.History().Listings
-		if s.found == nil {
-			s.found = s.policies[p.Name].till.Check(listings[len(listings)-1], time.Now().UnixNano())
+		found := s.policies[p.Name].till.Check(listings[len(listings)-1], time.Now().UnixNano())
+		s.note(found)
+	}
+}
+
+// note keeps what is wrong with a listing. A wrong row stays wrong, so most of that is known already.
+func (s *shop) note(found check.Violations) {
+	for _, v := range found {
+		aboutParts := func(v check.Violation) bool { return strings.Contains(v.Text, "parts don't add up") }
+		if !slices.ContainsFunc(s.found, func(o check.Violation) bool { return aboutParts(o) == aboutParts(v) }) {
+			s.found = append(s.found, v)
 		}
 	}
 }

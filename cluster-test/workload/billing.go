@@ -118,7 +118,9 @@ func (c *Caller) undo() {
 	}
 	i := pick(c.rng, []int{len(c.receipts) - 1, c.rng.IntN(len(c.receipts))})
 	take := c.receipts[i]
-	c.receipts = slices.Delete(c.receipts, i, i+1)
+	if !c.refundsAgain(take) {
+		c.receipts = slices.Delete(c.receipts, i, i+1)
+	}
 	op := &check.Op{
 		Kind: wire.Refund, Policy: take.Policy, Key: take.Key, Cost: take.Cost, Costs: take.Costs,
 		Receipt: take.Answer.Receipt,
@@ -127,6 +129,12 @@ func (c *Caller) undo() {
 		op.Cost = 1 + c.rng.Int64N(2*take.Cost)
 	}
 	c.sendBilled(op)
+}
+
+// refundsAgain decides whether to keep a receipt after its refund. Only those of the store refund at most once.
+func (c *Caller) refundsAgain(take *check.Op) bool {
+	fromMemory := take.Answer.Source == api.SourceLease || take.Answer.Source == api.SourceSoft
+	return !c.w.OldBooks && !fromMemory && c.rng.IntN(2) == 0
 }
 
 // support does what a support team does to a key.
@@ -173,7 +181,7 @@ func (c *Caller) remember(op *check.Op) {
 
 // ListUsageOf records the usage of a policy, as seen by a node.
 func (c *Caller) ListUsageOf(addr, policy string) error {
-	return c.w.Journal.list(policy, func() ([]api.Usage, error) { return c.usageOf(addr, policy) })
+	return c.w.Journal.list(policy, !c.w.OldBooks, func() ([]api.Usage, error) { return c.usageOf(addr, policy) })
 }
 
 func (c *Caller) usageOf(addr, policy string) ([]api.Usage, error) {

@@ -142,6 +142,9 @@ func repair(p *api.Policy) {
 			p.Limits[i].Enforcement = ""
 		}
 	}
+	if p.Limits[0].Overage {
+		p.Limits[0].Headroom = ""
+	}
 	if a := p.Anonymous; a != nil {
 		limits = slices.Concat(limits, a.Limits, a.Pool)
 	}

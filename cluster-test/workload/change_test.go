@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -28,7 +29,7 @@ func TestTheEditorChangesEveryFieldInBothDirections(t *testing.T) {
 	}
 	edited := NewPolicies(rng).edited()
 	for _, p := range drawCustomers(rng)[1:] {
-		edited = append(edited, editedPolicy{Policy: p, changes: customerChanges})
+		edited = append(edited, editedPolicy{Policy: p, changes: slices.Concat(customerChanges, postingChanges)})
 	}
 	for range 5000 {
 		e := &edited[rng.IntN(len(edited))]

@@ -17,6 +17,9 @@ func (c *Caller) Shop() {
 	op := c.newPurchase()
 	switch k := c.rng.IntN(40); {
 	case k < 12:
+		if op.Also == nil && !c.w.OldBooks {
+			op.MaxWaitMS = c.maxWaitMS()
+		}
 		c.buy(op, wire.Take)
 	case k < 16:
 		op.Overdraw, op.Cost = true, 1+c.rng.Int64N(30)
@@ -95,18 +98,21 @@ func (c *Caller) sendBudgets(op *check.Op) {
 	}
 }
 
-// revise refunds an earlier take, or settles or extends a reservation.
+// revise refunds an earlier take or commit, or settles or extends a reservation.
 func (c *Caller) revise() {
 	i := pick(c.rng, []int{len(c.purchases) - 1, c.rng.IntN(len(c.purchases))})
 	of := c.purchases[i]
 	c.purchases = slices.Delete(c.purchases, i, i+1)
 	op := &check.Op{Policy: of.Policy, Key: of.Key, Hold: of.Answer.Hold}
 	switch k := c.rng.IntN(6); {
-	case of.Kind == wire.Take:
+	case of.Kind != wire.Reserve:
 		op.Kind, op.Cost, op.Costs = wire.Refund, pick(c.rng, []int64{of.Cost, 1 + c.rng.Int64N(of.Cost)}), of.Costs
 		op.Also, op.Receipt = of.Also, of.Answer.Receipt
-		for _, b := range of.Also {
-			op.Receipt += "." + b.Answer.Receipt
+		for i := 0; of.Kind == wire.Take && i < len(of.Also); i++ { // that of a commit has all parts
+			op.Receipt += "." + of.Also[i].Answer.Receipt
+		}
+		if c.refundsAgain(of) {
+			c.purchases = append(c.purchases, of)
 		}
 	case k == 0:
 		op.Kind, op.TTLMS = wire.RenewReservation, 1+c.rng.Int64N(4000)
@@ -117,6 +123,11 @@ func (c *Caller) revise() {
 		op.Kind, op.Cost = wire.CommitHold, c.rng.Int64N(pick(c.rng, []int64{of.Cost + 1, 30}))
 	}
 	c.sendBudgets(op)
+	if op.Kind == wire.CommitHold && op.Cost > 0 && op.Answer != nil && op.Answer.Receipt != "" {
+		commit := *op
+		commit.Also = of.Also
+		c.purchases = append(c.purchases, &commit)
+	}
 }
 
 // correctTeam resets a team, or refunds it without a receipt.

@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/check"
 )
 
-// The policies of customers. They are always strict and enforced, and have the same windows.
+// The policies of customers. They are always strict, and have the same windows.
 const (
 	prepaid = "prepaid" // has credits, and no allowance
 	user    = "user"    // has credits and plans; each request also has the budget of its organization
@@ -63,12 +63,25 @@ var customerChanges = []change{
 	},
 }
 
+// postingChanges are like customerChanges, but the books of format 4 don't add up with them.
+var postingChanges = []change{
+	func(rng *rand.Rand, p *api.Policy) { p.Enforcement = pick(rng, []string{"", "shadow"}) },
+	func(rng *rand.Rand, p *api.Policy) { p.BlockFor = []api.Duration{millis(rng, 10, 1000)} },
+	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Overage = rng.IntN(2) == 0 },
+}
+
 // EditCustomers changes one of these policies or the plan of a user, and returns the policy's name.
 func (c *Caller) EditCustomers() string {
 	key := c.anyTag() + pick(c.rng, append(slices.Clip(userNames), "*"))
-	switch k := c.rng.IntN(8); {
-	case k < 3:
-		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[1:]), customerChanges)
+	changes, choices := slices.Concat(customerChanges, postingChanges), 11
+	if c.w.OldBooks {
+		changes, choices = customerChanges, 8
+	}
+	switch k := c.rng.IntN(choices); {
+	case k == 10:
+		return c.banOrPardonTeam()
+	case k < 3, k >= 8:
+		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[1:]), changes)
 		_ = c.put(p)
 		return p.Name
 	case k < 4:
@@ -79,10 +92,21 @@ func (c *Caller) EditCustomers() string {
 	return user
 }
 
+// banOrPardonTeam changes the override of a team. The other budgets of a banned team's overdraw must still pay.
+func (c *Caller) banOrPardonTeam() string {
+	if c.rng.IntN(3) == 0 {
+		_, _ = c.cl.PutOverride(context.Background(), team, api.Override{Key: c.anyTag(), Action: api.ActionDeny})
+	} else {
+		_ = c.cl.DeleteOverride(context.Background(), team, c.anyTag())
+	}
+	return team
+}
+
 // listCredits records the grants of a policy, as seen by a node. If no caller is running, it can add the usage.
 func (c *Caller) listCredits(addr, policy string, atRest bool) (err error) {
 	s := &check.Statement{
 		Call: c.w.Journal.Now(), Policy: policy, AtRest: atRest, NoAllowance: policy == prepaid, HasParent: policy == user,
+		NoOverage: policy == prepaid, Postings: !c.w.OldBooks,
 	}
 	kept := func(policy string) (rows []api.Usage) {
 		if atRest && err == nil {
@@ -105,7 +129,7 @@ func (c *Caller) listCredits(addr, policy string, atRest bool) (err error) {
 	return err
 }
 
-func sameUsage(a, b api.Usage) bool { return a.Used == b.Used }
+func sameUsage(a, b api.Usage) bool { return a.Used == b.Used && a.Owed == b.Owed }
 
 // ListStatements records the credits and the usage of the customers, as seen by a node. No other caller may be running.
 func (c *Caller) ListStatements(addr string) error {

@@ -15,9 +15,11 @@ import (
 type Workload struct {
 	Policies Policies
 	Journal  *Journal
-	Nodes    func() []string                  // returns the host:port of each node's API
-	Pace     time.Duration                    // average pause of a caller
-	Patient  bool                             // callers never give up on an answer early
+	Nodes    func() []string // returns the host:port of each node's API
+	Pace     time.Duration   // average pause of a caller
+	Patient  bool            // callers never give up on an answer early
+	// OldBooks is for a cluster in format 4 or older. Callers then leave out what only format 5 gets right.
+	OldBooks bool
 	Errorf   func(format string, args ...any) // reports a violation that package check can't see
 }
 
