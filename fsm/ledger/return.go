@@ -44,6 +44,7 @@ func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Retur
 		l.returnWithoutRow(k, m, now, f, &back)
 		return back
 	}
+	isCarriedLease := f.FromMemory && k.Name != "" && f.Row != 0 && f.Row != r.mark().Number
 	v := &r.values
 	tokens := v.reachOf(f, isSharedName(located.Name))
 	v[rowUsed] = max(v[rowUsed]-tokens, -api.MaxCost)
@@ -72,6 +73,9 @@ func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Retur
 		w.returnUnlisted(max(0, min(tokens, unlisted)), r.End, f.Draws, now, &back)
 	}
 	back.ToOwnAllowance = tokens - v.lower(rowFromCredits, tokens) // if the wallet lacks them, their grants are forgotten
+	if isCarriedLease { // the level has been reset since, and was never charged for them
+		back.ToOwnAllowance = 0
+	}
 	l.resave(&located, &r)
 	l.closeAfterReturn(w, m, now)
 	return back
