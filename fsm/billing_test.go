@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -48,7 +49,8 @@ func TestUsageIsWhatTheCallersStated(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range uint64(12) {
 		rng := rand.New(rand.NewPCG(seed, round))
-		b := &biller{rig: newRig(t), Rand: rng, want: map[account]int64{}, maxKeys: []int64{0, 3, 0}[round%3]}
+		b := &biller{Rand: rng, want: map[account]int64{}, maxKeys: []int64{0, 3, 0}[round%3]}
+		b.rig = newRigInFormat(t, []uint8{header.Newest, 4}[round%2], Options{})
 		if round%3 == 2 {
 			b.apply(EncodeMemoryLimit(0, 4000))
 		}
@@ -56,6 +58,7 @@ func TestUsageIsWhatTheCallersStated(t *testing.T) {
 		for range 1000 {
 			b.step()
 		}
+		b.apply(EncodeTick(b.now + 2*billedWindow)) // the last waits end
 		maps.DeleteFunc(b.want, func(_ account, used int64) bool { return used == 0 })
 		listed := listUsage(b.set, b.rig)
 		got, want := listed, b.want
@@ -143,7 +146,11 @@ func (b *biller) step() {
 	case k < 50:
 		op := take(here.key, cost)
 		op.MaxWaitMS = b.Int64N(2) * 3000
-		if b.applyOp(b.now, b.set, op).Status == wire.StatusAllowed {
+		res := b.applyOp(b.now, b.set, op)
+		if at := b.now + res.WaitUS*1000; b.m.store.Format >= 5 { // it counts in the window that it waits for
+			here.start = int64(at - at%billedWindow)
+		}
+		if res.Status == wire.StatusAllowed {
 			b.want[here] += cost
 		}
 	case k < 72 || len(b.holds) == 0:

@@ -38,9 +38,17 @@ func every(per time.Duration, l api.Limit) api.Limit {
 func newShop(t *testing.T, format uint8, limits ...api.Limit) *shop {
 	s := &shop{rig: &rig{t: t, m: New(testShard, Options{})}, doc: policy.New("p"), overrides: map[string]*api.Override{}}
 	s.doc.Limits, s.doc.Revision = limits, 1
-	s.apply(ownAllSlots(format))
+	s.upgrade(format)
 	s.apply(EncodeClock(0, zoneRulesFrom.AddDate(0, 0, 9).UnixNano()))
 	return s
+}
+
+// upgrade raises the format, as the shard's leader would.
+func (s *shop) upgrade(format uint8) {
+	s.apply(ownAllSlots(format))
+	if format >= 5 {
+		s.apply(EncodeSecret(0, wire.Secret{1}))
+	}
 }
 
 func (s *shop) LimitsFor(key string) *policy.Set {
@@ -537,7 +545,9 @@ var bills = map[string]func(s *shop){
 
 func TestBillsAreRight(t *testing.T) {
 	for name, run := range bills {
-		t.Run(name, func(t *testing.T) { run(newShop(t, header.Newest, monthly("bill", 1000, 12))) })
+		for _, format := range []uint8{4, header.Newest} {
+			t.Run(fmt.Sprint(name, ", format ", format), func(t *testing.T) { run(newShop(t, format, monthly("bill", 1000, 12))) })
+		}
 	}
 }
 

@@ -18,10 +18,10 @@ import (
 func take(s *shardtest.Shard, e bucket.Edition, cost int64) wire.Receipt {
 	op, b := shardtest.Op(e, wire.Op{Kind: wire.Take, Key: "k", Cost: cost, WantsReceipt: true}), s.Bucket(e, "k")
 	t := shardtest.Charge(b, cost)
-	s.Books.Pay(b, &t.Verdict, &t.Payment)
-	s.Books.Save(b)
 	res := bucket.Result{Result: wire.Result{Status: wire.StatusAllowed}, Edition: e}
-	s.Books.RecordTake(op, t, &res)
+	s.Books.Cashier().PayTake(op, b, t, &res)
+	s.Books.Save(b)
+	s.Books.Cashier().RecordTake(op, t, &res)
 	return res.Receipt
 }
 
@@ -29,7 +29,8 @@ func take(s *shardtest.Shard, e bucket.Edition, cost int64) wire.Receipt {
 func refund(s *shardtest.Shard, e bucket.Edition, cost int64, receipt wire.Receipt) int64 {
 	b := s.Bucket(e, "k")
 	var given bucket.PerLimit
-	if s.Books.Refund(shardtest.Op(e, wire.Op{Kind: wire.Refund, Key: "k", Cost: cost, Receipt: receipt}), b, &given) {
+	op := shardtest.Op(e, wire.Op{Kind: wire.Refund, Key: "k", Cost: cost, Receipt: receipt})
+	if s.Books.Cashier().Refund(op, b, &given) {
 		s.Books.Save(b)
 	}
 	return given[0]
