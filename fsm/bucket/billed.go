@@ -1,5 +1,7 @@
 package bucket
 
+import "github.com/rlstore/rlstore/internal/formats"
+
 // From format 5 on, a limit that a meter follows is billed. Its level is the allowance, and it is charged for all that
 // the key is served, even if shadow mode or an overdraw has got that past a denial. What the level can't cover is left to package
 // books, so it never holds more than the allowance has paid.
@@ -10,7 +12,7 @@ func (s *Set) IsBilled(i int) bool { return i >= 0 && s.Billed.Has(i) }
 // isServedAnyway reports whether the caller goes ahead with an ask that is denied, and that counts as usage.
 func (v View) isServedAnyway(ask *Ask) bool {
 	reportsWork := ask.Overdraw && !ask.Rejects && !ask.MayReject
-	return v.Set.Billed != 0 && v.Set.Records() && (v.Set.Shadow || reportsWork)
+	return formats.Postings.In(v.Set.Format) && v.Set.Records() && (v.Set.Shadow || reportsWork)
 }
 
 // chargeBilled charges only the billed limits.

@@ -73,7 +73,8 @@ func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Retur
 		w.returnUnlisted(max(0, min(tokens, unlisted)), r.End, f.Draws, now, &back)
 	}
 	back.ToOwnAllowance = tokens - v.lower(rowFromCredits, tokens) // if the wallet lacks them, their grants are forgotten
-	if isCarriedLease { // the level has been reset since, and was never charged for them
+	// A reset has filled the level since, and the lease's report hasn't charged it.
+	if isCarriedLease {
 		back.ToOwnAllowance = 0
 	}
 	l.resave(&located, &r)
