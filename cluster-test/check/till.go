@@ -29,7 +29,7 @@ type Till struct {
 type Sale struct {
 	*Op                   // without an Answer, it may have been decided from memory
 	Meters []oracle.Meter // of its key
-	Limit  *oracle.Limit  // the first of its key; only for [Till.CheckAdmissions]
+	Limit  *oracle.Limit  // the first of its key
 	// It was decided between these times of day, by the store's clock.
 	From, To int64
 	// The store has learned of it between these times, by the recorder's clock. Late is Forever if it may never have.

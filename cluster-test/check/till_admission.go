@@ -12,7 +12,7 @@ import (
 // allowance and the credits, or that got the headroom without priority, and credits that could be spent twice.
 func (t *Till) CheckAdmissions() (found Violations) {
 	for _, key := range t.Keys() {
-		e := entitlement{estimates: map[string]int64{}}
+		e := entitlement{estimates: map[string]int64{}, urgent: map[int64]int64{}, urgentHolds: map[string]*Sale{}}
 		for _, s := range t.sales[key] {
 			if kind, what := e.add(s); what != "" {
 				found.add(kind, "%s %s%s", s.Op, what, t.story(key, &Listing{Return: s.Early}))
@@ -30,6 +30,9 @@ type entitlement struct {
 	allowance int64            // at least this much of it is used
 	balance   int64            // at most this much is left
 	estimates map[string]int64 // of reservations, by id
+
+	urgent      map[int64]int64  // at most this much was used with priority, by the start of the window
+	urgentHolds map[string]*Sale // reservations with priority, by id
 }
 
 const unknownBalance = math.MaxInt64 / 2
@@ -47,10 +50,17 @@ func (e *entitlement) add(s *Sale) (_ Kind, what string) {
 	case wire.CommitHold, wire.CancelReservation:
 		e.giveBack(max(0, e.estimates[string(s.Hold)]-s.Cost))
 		delete(e.estimates, string(s.Hold))
+		if made := e.urgentHolds[string(s.Hold)]; made != nil {
+			e.noteUrgent(made, max(0, s.Cost-made.Cost))
+		}
 		return "", ""
 	case wire.Take, wire.Reserve:
 		if s.Answer.Allowed {
 			what = e.admit(s, s.Limit)
+		}
+		if s.Priority && s.served() {
+			e.urgentHolds[string(s.Answer.Hold)] = s
+			e.noteUrgent(s, s.Meters[0].Cost(s.price()))
 		}
 	default:
 		return "", ""
@@ -63,6 +73,15 @@ func (e *entitlement) add(s *Sale) (_ Kind, what string) {
 		return WrongCredits, fmt.Sprintf("leaves %d credits, want at most %d", e.balance, most)
 	}
 	return OverAdmitted, what
+}
+
+// noteUrgent adds tokens with priority to each window that a sale may be in.
+func (e *entitlement) noteUrgent(s *Sale, tokens int64) {
+	first, _ := s.Meters[0].Window(s.From)
+	last, _ := s.Meters[0].Window(s.To)
+	if e.urgent[first] += tokens; last != first {
+		e.urgent[last] += tokens
+	}
 }
 
 func (e *entitlement) giveBack(tokens int64) {
@@ -84,7 +103,11 @@ func (e *entitlement) admit(s *Sale, l *oracle.Limit) (what string) {
 	if e.allowance += covered; l.Credits {
 		left, e.balance = left+e.balance, e.balance-(cost-covered)
 	}
-	if headroom := l.Headroom(s.Priority); cost > 0 && cost+headroom > left {
+	headroom := l.Headroom(s.Priority)
+	if l.Credits && s.Postings { // takes with priority have used some of it
+		headroom = max(0, headroom-e.urgent[start])
+	}
+	if cost > 0 && cost+headroom > left {
 		return fmt.Sprintf("was allowed, but at most %d tokens were left, and %d are headroom", left, headroom)
 	}
 	return ""

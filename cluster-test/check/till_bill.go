@@ -105,16 +105,32 @@ func (b *bill) add(s *Sale) {
 	case s.Kind == wire.CommitHold, s.Kind == wire.CancelReservation:
 		b.settle(s)
 	case s.Kind == wire.Reset && !s.KeepUsage:
-		b.each(s, func(a *account, _ int64) { a.clear(s) })
-		maps.DeleteFunc(b.sold, func(_ string, sold *Sale) bool {
-			// A reset leaves shared buckets alone, and reservations that have other budgets, too.
-			return sold.Kind == wire.Reserve && !sold.Answer.Overflowed() && !sold.HasAlso
-		})
+		b.reset(s)
 	case s.Kind == wire.SetUsed:
 		for _, m := range s.Meters {
 			if used := s.imports(&m); used >= 0 {
 				b.accounts[m.Name].clear(s)
 				b.accounts[m.Name].post(s, exactly(used), s.From, s.To)
+			}
+		}
+	}
+}
+
+// reset clears the current rows, and ends the key's reservations.
+func (b *bill) reset(s *Sale) {
+	b.each(s, func(a *account, _ int64) { a.clear(s) })
+	for _, id := range slices.Sorted(maps.Keys(b.sold)) {
+		// A reset leaves shared buckets alone, and reservations that have other budgets, too.
+		made := b.sold[id]
+		if made.Kind != wire.Reserve || made.Answer.Overflowed() || made.HasAlso {
+			continue
+		}
+		delete(b.sold, id)
+		if s.Postings && made.Limit.Credits { // it is canceled even in an earlier window, unless it has expired
+			m := &made.Meters[0]
+			estimate := *b.accounts[m.Name].bySale[made]
+			if estimate.unsure = true; !estimate.reset {
+				b.accounts[m.Name].lower(s, m.Cost(made.price()), &estimate)
 			}
 		}
 	}

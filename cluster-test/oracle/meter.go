@@ -51,7 +51,7 @@ func (s *LimitSet) inherit(policy []Meter) {
 				return l.Algorithm == wire.FixedWindow && l.Per == m.windows.Per && !taken[l.Name]
 			})
 		}
-		if m.Follows, m.Lends = "", false; k < 0 {
+		if m.Follows, m.Lends = "", true; k < 0 {
 			continue
 		}
 		l := &limits[k]
