@@ -138,6 +138,6 @@ func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	sr.backupAge = uint64(max(0, wall-saved))
 	sr.format = uint8(in.Header().Version)
 	sr.store = store.Reader{Store: sr.state.store}
-	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.store.Stamp, Merge: true}
+	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.store.Stamp, Merge: true, Format: sr.format}
 	return in.Each(sr.readRecord)
 }

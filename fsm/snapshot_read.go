@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -36,7 +37,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	st := sr.state.store
 	st.Format, st.Index, st.Stamp = sr.format, h.Index, h.TimeNS
 	sr.store = store.Reader{Store: st}
-	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: h.TimeNS}
+	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: h.TimeNS, Format: sr.format}
 	if err := in.Each(sr.readRecord); err != nil {
 		return err
 	}
@@ -63,6 +64,8 @@ type snapshotReader struct {
 	droppedMessages int // the outboxes of a backup may not fit into one
 }
 
+var errUnknownType = errors.New("the type is unknown")
+
 func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	st, r := &sr.state, codec.NewReader(payload)
 	switch typ {
@@ -86,6 +89,9 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recTagsOverflowed:
 		st.store.TagsOverflowed = true
 	case recSecrets:
+		if !formats.SealedReceipts.In(sr.format) {
+			return errUnknownType
+		}
 		sr.readSecrets(r)
 	case recWebhook:
 		return sr.readWebhook(r)
@@ -95,7 +101,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	default:
 		readItem := sr.itemReader(typ)
 		if readItem == nil {
-			return errors.New("the type is unknown")
+			return errUnknownType
 		}
 		for r.Len() > 0 {
 			readItem(r)
@@ -128,7 +134,7 @@ func (sr *snapshotReader) itemReader(typ uint8) func(*codec.Reader) {
 	case recHolds:
 		return func(r *codec.Reader) { sr.store.ReadHold(r, sr.backupAge) }
 	case recSettled:
-		return func(r *codec.Reader) { sr.state.decider.Settled.Load(r, sr.state.store.Stamp) }
+		return func(r *codec.Reader) { sr.state.decider.Settled.Load(r, sr.state.store.Stamp, sr.format) }
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package bucket
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -23,6 +24,9 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 	}
 	if len(rest) != 0 || !bytes.Equal(wire.AppendLimitSet(nil, &source), own) {
 		return nil, errors.New("it is not encoded in the canonical form")
+	}
+	if needed := source.Format(); formats.Overage.In(needed) && needed > format {
+		return nil, fmt.Errorf("it needs format %d", needed)
 	}
 	s := &Set{
 		Format:      formats.OfSets(format),

@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/queue"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -114,18 +115,20 @@ func (h *Settled) Append(dst []byte, now uint64) []byte {
 	return dst
 }
 
-// Load adds a hold that [Settled.Append] has written.
-func (l *SettledLog) Load(r *codec.Reader, now uint64) {
+// Load adds a hold that [Settled.Append] has written in a format.
+func (l *SettledLog) Load(r *codec.Reader, now uint64, format uint8) {
 	var h Settled
 	copy(h.ID[:], r.Bytes(16))
 	how := r.Byte()
-	h.EndedBy, h.Expired = wire.Kind(how&^(flagExpired|flagHasCaller|flagHasReceipt)), how&flagExpired != 0
+	hasReceipt := how&flagHasReceipt != 0 && formats.SealedReceipts.In(format)
+	how &^= codec.FlagIf(hasReceipt, flagHasReceipt)
+	h.EndedBy, h.Expired = wire.Kind(how&^(flagExpired|flagHasCaller)), how&flagExpired != 0
 	h.Fingerprint, h.EndedAt, h.FinalPrice = r.Fixed(8), now-r.Uvarint(), int64(r.Uvarint())
 	h.Committed, h.Refunded, h.Charged = int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
 	if how&flagHasCaller != 0 {
 		h.Caller = r.Fixed(8)
 	}
-	if how&flagHasReceipt != 0 {
+	if hasReceipt {
 		h.Receipt = wire.Receipt(strings.Clone(r.Text()))
 	}
 	if r.Err() == nil {

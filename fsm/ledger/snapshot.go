@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/meter"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // In a snapshot, the ledger is a sequence of items. Each begins with its type:
@@ -173,6 +174,7 @@ func appendVarints(dst []byte, numbers ...int64) []byte {
 // Reader adds the items of one snapshot, or of one chunk of a backup, to a ledger.
 type Reader struct {
 	Ledger *Ledger
+	Format uint8  // of the file
 	Now    uint64 // the cluster time that stands for the snapshot's stamp
 	Merge  bool   // it reads a chunk, so the ledger may have the same keys' rows already
 
@@ -181,8 +183,12 @@ type Reader struct {
 
 // ReadItem reads one item. A backup can be forged, so it rejects what could stop a replica.
 func (lr *Reader) ReadItem(r *codec.Reader) {
-	l := lr.Ledger
-	switch typ := r.Byte(); typ {
+	l, typ, hasPostings := lr.Ledger, r.Byte(), formats.Postings.In(lr.Format)
+	if typ > itemWallet && !hasPostings {
+		r.Fail(codec.ErrMalformed)
+		return
+	}
+	switch typ {
 	case itemCursors:
 		latest, archive := r.Number(0, 1<<table.HashBits-1), r.Number(0, 1<<table.HashBits-1)
 		if !lr.Merge {
@@ -203,7 +209,7 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 	case itemLabel:
 		how := r.Number(0, labelHasParts|labelIsBrief)
 		lab := label{kind: kind(how % labelHasParts), hasParts: how&labelHasParts != 0, isBrief: how&labelIsBrief != 0}
-		if lab.kind > kindSalvaged || lab.kind != kindRow && how >= labelHasParts {
+		if lab.kind > kindSalvaged || how >= labelHasParts && (lab.kind != kindRow || !hasPostings) {
 			r.Fail(codec.ErrMalformed)
 		}
 		lab.Policy, lab.Pooled, lab.name = string(r.Bytes(r.Uvarint())), r.Byte() != 0, string(r.Bytes(r.Uvarint()))
@@ -268,7 +274,7 @@ func (l *Ledger) CopyTo(choose func(a Account, key string) *Ledger, copied func(
 		}
 	}
 	copyItem := func(k Key, item []byte) error {
-		to := Reader{Ledger: choose(k.Account, k.Name)}
+		to := Reader{Ledger: choose(k.Account, k.Name), Format: formats.Postings.Since()}
 		to.ReadItem(codec.NewReader(item))
 		return copied()
 	}

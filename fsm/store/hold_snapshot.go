@@ -188,6 +188,9 @@ func readMask(r *codec.Reader) bucket.LimitMask {
 func readExtension(r *codec.Reader, h *bucket.Hold) {
 	h.Revision, h.Unpaid = r.Uvarint(), readMask(r)
 	flags := r.Byte()
+	if !formats.Postings.In(h.Set.Format) {
+		flags &^= flagPriority | flagCallersKey
+	}
 	h.WasReset = flags&flagWasReset != 0
 	if flags&flagCallersKey != 0 {
 		h.CallersKey = strings.Clone(r.Text())
