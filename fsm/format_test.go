@@ -49,6 +49,11 @@ var recordedLogs = map[string]struct {
 	"format4_fork.bin":    {4, recordFork},
 	"format4_restore.bin": {4, recordRestores},
 	"format4_upgrade.bin": {3, recordUpgrade},
+	"format5.bin":         {5, recordRandomEntries},
+	"format5_credits.bin": {5, recordCredits},
+	"format5_fork.bin":    {5, recordFork},
+	"format5_restore.bin": {5, recordRestores},
+	"format5_upgrade.bin": {4, recordUpgradeOfCredits},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
@@ -81,8 +86,8 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 			}
 		}
 	}
-	testutil.Equal(t, "kinds of entries", len(kinds), kindSyncedOps)
-	testutil.Equal(t, "types of snapshot records", len(types), recOutbox)
+	testutil.Equal(t, "kinds of entries", len(kinds), kindSecret)
+	testutil.Equal(t, "types of snapshot records", len(types), recSecrets)
 }
 
 func replayLog(t *testing.T, path string, format uint8) {
@@ -195,6 +200,9 @@ func recordLog(t *testing.T, path string, format uint8, fill func(*recorder)) {
 	var file bytes.Buffer
 	r := &recorder{&rig{t: t, m: New(testShard, Options{})}, snapshot.NewWriter(&file, snapshot.Header{})}
 	r.apply(ownAllSlots(format))
+	if format >= 5 {
+		r.add(EncodeSecret(0, wire.Secret{1}))
+	}
 	fill(r)
 	testutil.Must(t, errors.Join(r.out.Close(), os.WriteFile(path, file.Bytes(), 0o644)))
 }
@@ -261,6 +269,7 @@ func recordRestores(r *recorder) {
 	var chunks [][]byte
 	for shard := range 2 {
 		old, key := newRig(r.t), fmt.Sprint("k", shard)
+		old.apply(EncodeSecret(0, wire.Secret{2}))
 		old.apply(EncodeClock(l.now, saved))
 		for range 30 {
 			old.apply(batch())
@@ -305,7 +314,7 @@ func recordFork(r *recorder) {
 	few := policy.NewSet(wire.LimitSet{Policy: "few", Revision: 1, MaxKeys: 1, Limits: []wire.Limit{
 		{Name: "l", Rate: 10, PerNS: day, Burst: 10},
 	}})
-	r.add(ownAllSlots(4), entryOf(l.now, takesOf(9, 1, func(i int) string { return fmt.Sprint("{tag}", i) }), few))
+	r.add(ownAllSlots(r.m.store.Format), entryOf(l.now, takesOf(9, 1, func(i int) string { return fmt.Sprint("{tag}", i) }), few))
 	fork := Fork{Version: 2, Child: 9, From: 1024, To: 3071, MemoryLimit: 1 << 30, Founders: []string{"n1#0a n1:9101"}}
 	for range 2 { // the second has no effect
 		r.add(EncodeFork(l.now, fork))
@@ -324,6 +333,26 @@ func recordCredits(r *recorder) {
 		s.step(func(entry []byte) []byte { r.add(entry); return r.last.Replies[0] })
 		if i%100 == 99 {
 			r.add(EncodeAcks(s.now, []Ack{{waitingIn(r.m)[0].ID(), i > 200}}))
+			r.addSnapshot()
+		}
+	}
+}
+
+// recordUpgradeOfCredits switches to the newest format while there are grants, debts, reservations and receipts. Later, the
+// organizations get overage.
+func recordUpgradeOfCredits(r *recorder) {
+	s := newCustomers(2)
+	for i := range 400 {
+		switch i {
+		case 150:
+			r.add(ownAllSlots(header.Newest), EncodeSecret(s.now, wire.Secret{1}))
+		case 330:
+			edited := s.org.Clone()
+			edited.Revision, edited.Limits[0].Overage = 2, true
+			s.org = policy.NewSet(*edited)
+		}
+		s.step(func(entry []byte) []byte { r.add(entry); return r.last.Replies[0] })
+		if i == 149 || i == 152 || i%100 == 99 {
 			r.addSnapshot()
 		}
 	}
