@@ -30,10 +30,7 @@ func TestACommitAtAnEdgeHasAReceiptForAllBudgets(t *testing.T) {
 		h.mustPut(t, name, "limits: [{algorithm: fixed_window, rate: 100, per: month, keep: 1}]")
 	}
 	e := startEdge(t, h.url, edge.Config{})
-	c, err := client.New([]string{h.url})
-	testutil.Must(t, err)
-	defer c.Close()
-	also := client.Also("org", "{a}")
+	c, also := h.admin, client.Also("org", "{a}")
 	r, err := c.Reserve(t.Context(), "user", "{a}ann", 10, also)
 	testutil.Must(t, err)
 

@@ -27,7 +27,7 @@ func TestBatchResultsAndErrorsAreInOrder(t *testing.T) {
 	wantJSON(t, node.post("/v1/take/batch", `{"atomic":false,"requests":[{"policy":"api","key":"user:42"}]}`).body,
 		`{"results":[{"allowed":true,"policy":"api","key":"user:42","limit":200,"remaining":199,
 		"retry_after_ms":0,"reset_after_ms":10,"mode":"strict","source":"store","policy_revision":2,
-		"commit":{"shard":1,"index":11,"offset":0,"time_ns":3600000000000},
+		"commit":{"shard":1,"index":13,"offset":0,"time_ns":3600000000000},
 		"wait_ms":0,"shadowed":false,"duplicate":false}]}`)
 }
 

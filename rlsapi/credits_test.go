@@ -10,6 +10,18 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+func TestALimitWithOverageAllowsAnyNumberOfHits(t *testing.T) {
+	for _, setting := range []string{"false", "true"} {
+		store := rltest.New(t, `{name: p, limits: [{algorithm: fixed_window, rate: 0, per: month, keep: 1, overage: true}]}`)
+		f := startOn(t, store, "{key: a, policy: p}", vars{chargeOnlyIfAllowed: setting})
+		for range 2 {
+			resp, err := f.ask("a=k,+8 a=other,+8")
+			testutil.Must(t, err)
+			testutil.Equal(t, "the code", resp.OverallCode.String(), "OK")
+		}
+	}
+}
+
 func TestDeniedRequestsSpendNeitherCreditsNorHeadroom(t *testing.T) {
 	for _, setting := range []string{"false", "true"} {
 		store := rltest.New(t, `{name: prepaid, limits: [{algorithm: fixed_window, rate: 0, per: month, credits: true}]}
