@@ -11,8 +11,9 @@
 //  5. A request explains each operation in the logs, and its caller was not told that nothing was applied (owner.go).
 //  6. No limit admitted more than it promises. This doesn't use the oracle's arithmetic (bound.go).
 //  7. Takes that were decided without the log stayed within the promise of their mode (offlog.go).
-//  8. Each listing of usage equals the [Till], which adds up what callers were told (till*.go). Credits add up
-//     and are spent once, the headroom is kept, and an organization has used as much as its users.
+//  8. Each listing of usage equals the [Till], which adds up what callers were told (till*.go). The parts of each
+//     row add up. Credits add up and are spent once, the headroom is kept, and an organization has used as much as its
+//     users.
 //  9. After a split, each key's history continues in one shard, and no retry is charged again (splits.go).
 //
 // The input must meet these conditions:
