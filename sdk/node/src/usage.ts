@@ -24,8 +24,8 @@ export interface Usage {
   /** Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`. */
   unconfirmed: number;
   /**
-   * The part of `used` that the limit has covered. With `keep` or credits, it adds up to `used` with `fromCredits`, `owed`
-   * and `overage`, except in rows from before format 5. Each of the four is missing if it is 0.
+   * The part of `used` that the limit has covered. With `keep` or credits, it adds up to `used` with `fromCredits`,
+   * `owed` and `overage`, except in rows from before format 5. Each of the four is missing if it is 0.
    */
   included?: number;
   /** The part of `used` that credits have paid for. */

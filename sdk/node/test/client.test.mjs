@@ -92,7 +92,8 @@ describe("client", { concurrency: 3 }, () => {
     const { usage, total } = await client.usage("plans", { limitName: "month", prefix: "a+&", above: "50%", limit: 1 });
     const [{ windowStart, windowEnd, ...row }] = usage;
     assert.deepEqual([usage.length, total], [1, 2]);
-    assert.deepEqual(row, { key: "a+&1", limitName: "month", used: 9, unconfirmed: 0, limit: 10, overflow: false });
+    const numbers = { used: 9, included: 9, unconfirmed: 0, limit: 10 };
+    assert.deepEqual(row, { key: "a+&1", limitName: "month", ...numbers, overflow: false });
     assert.ok(windowStart.getTime() < windowEnd.getTime());
     assert.equal((await client.peek("plans", "b")).used, 10);
     await assert.rejects(client.usage("plans", { window: "previous" }), { code: "invalid-request" });
@@ -542,7 +543,7 @@ test("rows say how tokens were paid, and a commit's receipt refunds it once", as
   };
   await client.addCredits("metered", "k", { id: "x", amount: 5 });
   await client.take("metered", "k", { cost: 3 });
-  const { receipt } = await client.withReservation("metered", "k", { cost: 1 }, (reservation) => reservation.commit(20));
+  const { receipt } = await client.withReservation("metered", "k", { cost: 1 }, (r) => r.commit(20));
   assert.deepEqual(await parts(), [10, 5, undefined, 8]);
   await client.refund("metered", "k", { receipt });
   await client.refund("metered", "k", { receipt });

@@ -60,7 +60,7 @@ def test_parts_of_a_row_and_the_receipt_of_a_commit(connect, endpoints, policy):
 
     client.add_credits(p, "k", 5, id="x")
     client.take(p, "k", cost=3)
-    with client.reserve(p, "k", cost=1) as reservation:
+    with rlstore.Client(endpoints, timeout=30) as own, own.reserve(p, "k", cost=1) as reservation:
         receipt = reservation.commit(20).receipt
     assert parts() == [(10, 5, 0, 8)]
     client.refund(p, "k", receipt=receipt)
