@@ -214,6 +214,16 @@ func TestTokensGoToTheWindowWhoseAllowanceTheyUse(t *testing.T) {
 			a.wantRows(row{included: 130, credits: 20})
 			a.wantLeft(70)
 		},
+		"a commit after an edit, and after an action has ended": func(a account) {
+			a.putPolicy(limits(prepaid(100)))
+			id := a.reserve(10)
+			a.putPolicy(limits(prepaid(200)))
+			a.override("action", "deny")
+			a.deny(1)
+			a.removeOverride()
+			a.commit(id, 150)
+			a.wantRows(row{included: 150})
+		},
 		"a take that waits": func(a account) {
 			a.putPolicy(limits(bill(100)))
 			a.take(100)
