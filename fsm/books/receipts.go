@@ -42,7 +42,7 @@ func (p poster) RecordTake(op *bucket.Op, t *Take, res *bucket.Result) {
 	c.Charged, c.Unpaid = t.charged(s)
 	seal := wire.Seal{Priority: op.Priority, Immediate: t.posted.immediate}
 	p.number(&seal, s, &c)
-	res.SetSealedReceipt(&c, op.Key, &seal, &p.store.Secret)
+	res.SetSealedReceipt(&c, op.Key, &seal, (*signer)(&p.store.Secret))
 	if s.FromMemory && s.Meters != nil {
 		res.Windows = p.windowsOf(s, c.At)
 	}
@@ -108,7 +108,7 @@ func (p poster) receiptOfCommit(h *bucket.Hold, final bucket.Price, rows []holdR
 	}
 	seal := wire.Seal{Priority: h.Usage != nil && h.Usage.Priority, AgoNS: max(0, c.At-p.madeAt(h))}
 	p.number(&seal, s, &c)
-	receipt, _ := c.Sealed(nil, s.Policy, key, &seal, &p.store.Secret)
+	receipt, _ := c.Sealed(nil, s.Policy, key, &seal, (*signer)(&p.store.Secret))
 	return receipt
 }
 
@@ -195,12 +195,12 @@ func checkKeyOfReceipt(op *bucket.Op) *api.Problem {
 
 // hasSealed reports whether this cluster, or one whose backup it has inherited, has issued the receipt of op.
 func (bk *Books) hasSealed(op *bucket.Op, u *undo) bool {
-	fits := func(secret wire.Secret) bool {
+	fits := func(secret *wire.Secret) bool {
 		var genuine wire.Receipt
-		genuine, bk.receipt = u.Sealed(bk.receipt, op.Set.Policy, op.Key, &u.seal, &secret)
+		genuine, bk.receipt = u.Sealed(bk.receipt, op.Set.Policy, op.Key, &u.seal, (*signer)(secret))
 		return genuine == op.Receipt
 	}
-	return fits(bk.store.Secret) || slices.ContainsFunc(bk.Inherited, fits)
+	return fits(&bk.store.Secret) || slices.ContainsFunc(bk.Inherited, func(s wire.Secret) bool { return fits(&s) })
 }
 
 // claim works out how much a refund with a receipt may return, and remembers that. It reports whether the take still counts.

@@ -29,8 +29,8 @@ func (res *Result) SetReceipt(c *wire.Charge, key string) {
 }
 
 // SetSealedReceipt is like SetReceipt, from format 5 on.
-func (res *Result) SetSealedReceipt(c *wire.Charge, key string, seal *wire.Seal, secret *wire.Secret) {
-	res.Receipt, res.receipt = c.Sealed(res.receipt, res.Set.Policy, key, seal, secret)
+func (res *Result) SetSealedReceipt(c *wire.Charge, key string, seal *wire.Seal, signer wire.Signer) {
+	res.Receipt, res.receipt = c.Sealed(res.receipt, res.Set.Policy, key, seal, signer)
 }
 
 // FitTo removes what the sender of op may not understand.

@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"github.com/dchest/siphash"
-
 	"github.com/rlstore/rlstore/internal/codec"
 )
 
@@ -16,11 +14,16 @@ import (
 //	u8       3 draws, of two uvarints each:
 //	         0; 1 plus the flags: bit 0 priority, the others Seal.Immediate
 //	         Seal.AgoNS; 1 plus Seal.Minutes
-//	         the upper 62 bits of the SipHash-2-4 of the policy, the key and the bytes before it; 1
+//	         the upper 62 bits of the signature of the policy, the key and the bytes before it; 1
 const sealDraws = 3
 
 // Secret is the key with which a cluster seals receipts.
 type Secret [16]byte
+
+// Signer signs with a [Secret]. Only shards have one.
+type Signer interface {
+	Sign(message []byte) uint64
+}
 
 // Seal is the part of a receipt that proves that the store has issued it, and tells it from all others.
 type Seal struct {
@@ -33,7 +36,7 @@ type Seal struct {
 }
 
 // Sealed returns the sealed receipt of a charge without draws. It is in buf, which it also returns for the next call.
-func (c *Charge) Sealed(buf []byte, policy, key string, s *Seal, secret *Secret) (Receipt, []byte) {
+func (c *Charge) Sealed(buf []byte, policy, key string, s *Seal, signer Signer) (Receipt, []byte) {
 	buf = codec.AppendString(codec.AppendString(buf[:0], policy), key)
 	start := len(buf)
 	buf = c.appendFields(buf)
@@ -46,8 +49,7 @@ func (c *Charge) Sealed(buf []byte, policy, key string, s *Seal, secret *Secret)
 	buf = binary.AppendUvarint(buf, uint64(s.AgoNS))
 	buf = binary.AppendUvarint(buf, uint64(1+s.Minutes))
 
-	tag := siphash.Hash(binary.LittleEndian.Uint64(secret[:]), binary.LittleEndian.Uint64(secret[8:]), buf)
-	buf = append(binary.AppendUvarint(buf, tag>>2), 1)
+	buf = append(binary.AppendUvarint(buf, signer.Sign(buf)>>2), 1)
 	buf = binary.LittleEndian.AppendUint32(buf, receiptSum(policy, key, codec.String(buf[start:])))
 	return Receipt(codec.String(buf[start:])), buf
 }

@@ -313,7 +313,7 @@ func (a account) madeUpReceipts(at time.Time, cost int64) (receipts []string) {
 		c := wire.Charge{Source: source, Charged: true, Recorded: true, At: at.UnixNano(), Cost: cost}
 		receipts = append(receipts, c.Receipt(a.Policy, a.Key).Text())
 
-		sealed, _ := c.Sealed(nil, a.Policy, a.Key, &wire.Seal{Serial: 1, Minutes: 10_000}, &wire.Secret{1})
+		sealed, _ := c.Sealed(nil, a.Policy, a.Key, &wire.Seal{Serial: 1, Minutes: 10_000}, guess{})
 		receipts = append(receipts, sealed.Text())
 
 		c.Draws = []wire.Draw{{Grant: 1, Tokens: cost}}
@@ -329,3 +329,8 @@ func (a account) tryRefund(receipt string) {
 		testutil.Equal(a.t, "the problem with the receipt", problem.Code, api.InvalidRequest)
 	}
 }
+
+// guess signs without knowing the secret.
+type guess struct{}
+
+func (guess) Sign(message []byte) uint64 { return api.Hash(string(message)) }
