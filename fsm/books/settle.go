@@ -106,6 +106,9 @@ func (p poster) returnUnused(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tok
 // postExtra posts what a reservation costs beyond its estimate.
 func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens int64) {
 	s, mt := b.Set, row.meter
+	if edited := s.MeterNamed(mt.Name); edited != nil && row.at == b.At.Wall { // a posting of this moment sets the row's limit
+		mt = edited
+	}
 	posting := ledger.Posting{At: row.at, Tokens: tokens}
 	i := s.LimitOfMeter(mt.Name)
 	if i < 0 && mt.HasCredits { // the limit has another name by now

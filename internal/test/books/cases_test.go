@@ -224,6 +224,16 @@ func TestTokensGoToTheWindowWhoseAllowanceTheyUse(t *testing.T) {
 			a.commit(id, 150)
 			a.wantRows(row{included: 150})
 		},
+		"a reservation, an edit and a commit at the same moment": func(a account) {
+			a.putPolicy(limits(prepaid(200)))
+			a.grant(100)
+			first, second := a.reserve(60), a.reserve(40)
+			a.putPolicy(limits(prepaid(100)))
+			a.commit(first, 70)
+			a.advance(window)
+			a.commit(second, 90)
+			a.wantRows(row{included: 100, credits: 60})
+		},
 		"a take that waits": func(a account) {
 			a.putPolicy(limits(bill(100)))
 			a.take(100)
