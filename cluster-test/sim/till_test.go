@@ -43,15 +43,22 @@ func TestBillsAreRightInFormat4(t *testing.T) {
 // It is not enough that the rows of format 4 have no parts. They must also differ from what callers were told.
 func TestTheTillFailsOnFormat4(t *testing.T) {
 	defer useFormat(4)()
-	found := runShop(t, testutil.Seed(t), 1, postings)
-	for _, want := range []string{"parts don't add up", "has used"} {
-		i := slices.IndexFunc(found, func(v check.Violation) bool { return strings.Contains(v.Text, want) })
-		if i < 0 {
-			t.Fatalf("the till never says %q", want)
+	seed := testutil.Seed(t)
+	for round := range uint64(12) { // a third of the runs happen to bill the right totals
+		found := runShop(t, seed+round, 1, postings)
+		if !slices.ContainsFunc(found, isAboutParts) {
+			t.Fatal("the till finds the parts of all rows")
 		}
-		t.Logf("%.300s", found[i].Text)
+		isAboutTotal := func(v check.Violation) bool { return strings.Contains(v.Text, "has used") }
+		if i := slices.IndexFunc(found, isAboutTotal); i >= 0 {
+			t.Logf("%.300s", found[i].Text)
+			return
+		}
 	}
+	t.Fatal("the till agrees with the totals of all listings")
 }
+
+func isAboutParts(v check.Violation) bool { return strings.Contains(v.Text, "parts don't add up") }
 
 func useFormat(format uint8) (undo func()) {
 	newest := header.Newest
@@ -436,8 +443,7 @@ func (s *shop) list(policies []api.Policy) {
 // note keeps what is wrong with a listing. A wrong row stays wrong, so most of that is known already.
 func (s *shop) note(found check.Violations) {
 	for _, v := range found {
-		aboutParts := func(v check.Violation) bool { return strings.Contains(v.Text, "parts don't add up") }
-		if !slices.ContainsFunc(s.found, func(o check.Violation) bool { return aboutParts(o) == aboutParts(v) }) {
+		if !slices.ContainsFunc(s.found, func(o check.Violation) bool { return isAboutParts(o) == isAboutParts(v) }) {
 			s.found = append(s.found, v)
 		}
 	}
