@@ -73,6 +73,10 @@ func (bk *Books) post(k ledger.Key, b *bucket.Bucket, mt *meter.Meter, p *ledger
 }
 
 func (bk *Books) postWithWallet(k ledger.Key, b *bucket.Bucket, mt *meter.Meter, p *ledger.Posting) meter.Mark {
+	if l := &b.Set.Limits[b.Set.CreditLimit]; int64(l.Per) != mt.PerNS {
+		p.AllowanceStart = l.Calendar().Start(p.At)
+		p.AllowanceEnd, _ = l.Calendar().NthStart(p.At, 1)
+	}
 	p.Wallet = bk.openWallet(b)
 	mark, _ := bk.ledger.Post(k, mt, b.At.Wall, p)
 	bk.ledger.CloseWallet(p.Wallet)
@@ -115,7 +119,7 @@ func (bk *Books) noteAllowances(b *bucket.Bucket) {
 		return
 	}
 	for j := range b.Set.Meters {
-		if mt := &b.Set.Meters[j]; hasWindowsOfLimit(b.Set, mt) {
+		if mt := &b.Set.Meters[j]; hasWindowsOfLimit(b.Set, mt) && !b.HasMovedOn(mt.LimitIndex) {
 			l, level := &b.Set.Limits[mt.LimitIndex], &b.Levels[mt.LimitIndex]
 			used := l.Used(level, b.At.Stamp) + min(0, level.Tokens) // a debt is for a later window
 			bk.ledger.NoteAllowance(keyOfBucket(b), mt, b.At.Wall, used)

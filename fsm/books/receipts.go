@@ -51,15 +51,17 @@ func (p poster) RecordTake(op *bucket.Op, t *Take, res *bucket.Result) {
 // withNamesOfMeters returns the named costs of a price. If an override has renamed a limit, they also have its meter's name,
 // which outlasts the override.
 func withNamesOfMeters(p bucket.Price, s *bucket.Set) wire.Costs {
-	isRenamed := func(mt meter.Meter) bool { return mt.Follows != mt.Name && p.Named.Of(mt.Follows, -1) >= 0 }
-	if p.Named == "" || !slices.ContainsFunc(s.Meters, isRenamed) {
-		return p.Named
+	if p.Named == "" {
+		return ""
 	}
 	costs := maps.Collect(p.Named.All())
 	for _, mt := range s.Meters {
-		if isRenamed(mt) && len(costs) < wire.MaxCosts {
-			costs[mt.Name] = costs[mt.Follows]
+		if cost, isNamed := costs[mt.Follows]; isNamed {
+			costs[mt.Name] = cost
 		}
+	}
+	if len(costs) > wire.MaxCosts {
+		maps.DeleteFunc(costs, func(name string, _ int64) bool { return s.IndexOf(name) < 0 && !s.HasMeter(name) })
 	}
 	return wire.NewCosts(costs)
 }
@@ -86,7 +88,7 @@ func (bk *Books) number(seal *wire.Seal, s *bucket.Set, c *wire.Charge) {
 // receiptOfCommit returns the receipt of a reservation that has been settled in some rows.
 func (p poster) receiptOfCommit(h *bucket.Hold, final bucket.Price, rows []holdRow) wire.Receipt {
 	s, price := h.Set.Current(), h.FinalPrice(final)
-	if !s.HasReceipts() && h.Budget.Count == 0 {
+	if rows == nil && !s.HasReceipts() && h.Budget.Count == 0 {
 		return ""
 	}
 	c := wire.Charge{
@@ -145,7 +147,7 @@ func (u *undo) postedAt(n int, now int64) int64 {
 }
 
 func (u *undo) ofMeter(mt *meter.Meter) int64 {
-	return max(0, u.after.ForMeter(mt)-u.before.ForMeter(mt))
+	return max(0, u.after.Of(mt.Name)-u.before.Of(mt.Name))
 }
 
 // ofLimit returns the tokens for a limit that isn't billed. What it hasn't paid comes off first.
@@ -239,27 +241,26 @@ func (u *undo) refundedWith(op *bucket.Op) bucket.Price {
 		return after
 	}
 	costs := map[string]int64{}
-	add := func(name string) { costs[name] = min(taken.Of(name), u.before.Of(name)+askedOf(op, name)) }
+	add := func(name string, taken, asked int64) { costs[name] = min(taken, u.before.Of(name)+asked) }
 	for _, named := range [...]wire.Costs{taken.Named, u.before.Named} {
 		for name := range named.All() {
-			add(name)
+			add(name, taken.Of(name), asked.Of(name))
 		}
 	}
-	for name := range asked.Named.All() {
-		if op.Set.IndexOf(name) >= 0 || op.Set.HasMeter(name) { // others would only grow the log
-			add(name)
+	for _, name := range op.Set.Names {
+		add(name, taken.Of(name), asked.Of(name))
+	}
+	for i := range op.Set.Meters { // their names outlast overrides, so they decide
+		mt := &op.Set.Meters[i]
+		if u.isSealed {
+			add(mt.Name, taken.Of(mt.Name), asked.ForMeter(mt))
+		} else {
+			add(mt.Name, taken.ForMeter(mt), asked.ForMeter(mt))
 		}
 	}
+	maps.DeleteFunc(costs, func(_ string, cost int64) bool { return cost == after.Cost })
 	after.Named = wire.NewCosts(costs)
 	return after
-}
-
-// askedOf returns what a refund asks for a limit or a meter. Either may stand for the other.
-func askedOf(op *bucket.Op, name string) int64 {
-	if mt := op.Set.MeterNamed(name); mt != nil {
-		return op.Price().ForMeter(mt)
-	}
-	return op.Price().Of(name)
 }
 
 // NamesInReceipt returns the costs in the receipt of a refund, whose names are valid even if the limits have others by now.

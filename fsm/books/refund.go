@@ -49,7 +49,10 @@ func (p poster) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.Per
 			mt := &s.Meters[j]
 			back := p.ledger.Return(k, mt, now, &ledger.Refund{At: now, Tokens: price.ForMeter(mt), Priority: op.Priority})
 			if i := mt.LimitIndex; s.IsBilled(i) {
-				given[i] = back.ToWallet + b.Refund(i, back.ToOwnAllowance+back.ToCurrentAllowance)
+				if b.HasMovedOn(i) {
+					back.ToOwnAllowance = 0
+				}
+				given[i] = back.ToKey + b.Refund(i, back.ToOwnAllowance+back.ToCurrentAllowance)
 			}
 		}
 	}
@@ -105,8 +108,8 @@ func (p poster) undoTake(op *bucket.Op, b *bucket.Bucket, u *undo, given *bucket
 	}
 }
 
-// undoRows takes a refund off the rows that its receipt names. A meter that the take didn't have may have its tokens, too,
-// from an opening balance or a sync.
+// undoRows takes a refund off the rows that its receipt names. If it names none, the rows may have its tokens from an
+// opening balance or a sync.
 func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undoneRow) {
 	s, now := b.Set, b.At.Wall
 	isMarked := u.Marks != nil
@@ -117,7 +120,7 @@ func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undon
 	isElsewhere := u.Pooled != s.Pooled && k.Name != ""
 	undoRow := func(mt *meter.Meter, f ledger.Refund) {
 		f.Tokens, f.FromMemory, f.Priority = u.ofMeter(mt), u.IsFromMemory(), u.seal.Priority
-		f.Unsealed, f.Draws = !u.isSealed || f.Row == 0, u.Draws
+		f.Unsealed, f.Draws = !u.isSealed, u.Draws
 		if isElsewhere {
 			p.ledger.ReturnElsewhere(k, mt, f.At, f.Tokens)
 		} else {
@@ -133,7 +136,7 @@ func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undon
 	for i := range s.Meters {
 		mt := &s.Meters[i]
 		hasMark := slices.ContainsFunc(u.Marks, func(m wire.Mark) bool { return m.Meter == mt.ID })
-		if !hasMark && !isElsewhere && (u.Charged || !isMarked) {
+		if !hasMark && !isElsewhere && (!isMarked || u.IsFromMemory()) {
 			undoRow(mt, ledger.Refund{At: min(max(0, u.At-u.seal.AgoNS), now)})
 		}
 	}
@@ -143,11 +146,11 @@ func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undon
 // giveBack gives limit i of b what has come back to its allowances, and returns how many tokens the key can use again. They
 // were posted at a time of day. i may be -1.
 func giveBack(b *bucket.Bucket, i int, back *ledger.Returned, at int64) (given int64) {
-	given = back.ToWallet
+	given = back.ToKey
 	if i >= 0 && back.ToCurrentAllowance > 0 {
 		given += b.Refund(i, back.ToCurrentAllowance)
 	}
-	if i >= 0 && back.ToOwnAllowance > 0 {
+	if i >= 0 && back.ToOwnAllowance > 0 && (!b.HasMovedOn(i) || b.IsOfLaterWindow(i, at)) {
 		given += b.UndoChargeAt(i, back.ToOwnAllowance, at)
 	}
 	return given

@@ -94,7 +94,7 @@ func (p poster) returnUnused(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tok
 	isFromFormat4 := !formats.Postings.In(h.Set.Format)
 	back := p.ledger.Return(row.key, row.meter, b.At.Wall, &ledger.Refund{
 		At: row.at, Row: row.mark.Number, Tokens: tokens, Draws: h.Paid.Draws,
-		Priority: h.Usage != nil && h.Usage.Priority, Unsealed: isFromFormat4 || row.mark.Number == 0,
+		Priority: h.Usage != nil && h.Usage.Priority, IsOldHold: isFromFormat4,
 	})
 	j := h.Set.IndexOf(row.meter.Follows)
 	if h.WasReset || isFromFormat4 && h.Uncharged || j < 0 || h.Unpaid.Has(j) { // the level doesn't count the estimate
@@ -116,12 +116,12 @@ func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens
 	}
 	if s.IsBilled(i) {
 		posting.Beyond = tokens - p.useAllowance(b, i, row, tokens)
-		posting.MayOwe = wasCharged(h) && !s.Overage.Has(i) && !s.IsShadow(i)
+		posting.MayOwe = wasCharged(h) && !hasOverage(b, i, h, row) && !s.IsShadow(i)
 		posting.Priority = h.Usage != nil && h.Usage.Priority && b.DrawsOnCredits(i) && s.HasHeadroom(i)
 		p.settlement.Charges[i] += tokens
 	}
 	if posting.Beyond > 0 && b.DrawsOnCredits(i) {
-		row.mark = p.postWithWallet(row.key, b, mt, &posting)
+		p.postWithWallet(row.key, b, mt, &posting)
 		return
 	}
 	if posting.Beyond > 0 {
@@ -130,12 +130,21 @@ func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens
 		}
 		p.settlement.Charges[i] -= posting.Beyond - posting.Carried.Tokens
 	}
-	row.mark, _ = p.ledger.Post(row.key, mt, b.At.Wall, &posting)
+	p.ledger.Post(row.key, mt, b.At.Wall, &posting)
+}
+
+// hasOverage reports whether limit i serves beyond its allowance in the window of a reservation. If that has ended, a later
+// plan has no say.
+func hasOverage(b *bucket.Bucket, i int, h *bucket.Hold, row *holdRow) bool {
+	if j := h.Set.IndexOf(row.meter.Follows); j >= 0 && !b.IsOfCurrentWindow(i, row.at) {
+		return h.Set.Overage.Has(j)
+	}
+	return b.Set.Overage.Has(i)
 }
 
 // useAllowance charges tokens to the allowance of a reservation's window, and returns how many have fit.
 func (p poster) useAllowance(b *bucket.Bucket, i int, row *holdRow, tokens int64) int64 {
-	if b.IsOfCurrentWindow(i, row.at) {
+	if b.IsOfCurrentWindow(i, row.at) && !b.HasMovedOn(i) {
 		return b.ChargeAllowance(i, tokens)
 	}
 	if l := &b.Set.Limits[i]; row.key.Name == "" || int64(l.Per) != row.meter.PerNS {

@@ -5,6 +5,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/meter"
 	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // followEdit applies an edit to the current usage of b's key. Call it before b's record gets the new limits, and
@@ -22,24 +23,46 @@ func (bk *Books) followMeters(b *bucket.Bucket) {
 }
 
 func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
-	if !b.Set.Records() || !isKeysOwn(b) {
+	if !isKeysOwn(b) {
 		return
 	}
 	k := keyOfBucket(b)
+	if lk.hasPostings() && b.Set.CreditLimit < 0 && !b.Set.Acts {
+		lk.suspendWallet(k, b.At.Wall)
+	}
+	if !b.Set.Records() {
+		return
+	}
 	for i := range b.Set.Meters {
 		mt := &b.Set.Meters[i]
+		if j := mt.LimitIndex; b.Set.IsBilled(j) { // the edit may have changed what a commit has carried
+			lk.ledger.LowerOwed(k, mt, b.At.Wall, max(0, -b.Left(j)))
+		}
 		lk.ledger.Follow(k, mt, b.At.Wall)
 		switch balance := lk.openingBalance(b, mt); {
 		case balance == 0:
-		case mt.HasParts:
-			lk.ledger.PostOpening(k, mt, b.At.Wall, balance, min(balance, lk.spentBeforeMeter(b, mt)))
-		default:
+		case !mt.HasParts:
 			lk.ledger.Record(k, mt, b.At.Wall, balance, 0)
-		}
-		if j := mt.LimitIndex; b.Set.IsBilled(j) { // a larger allowance pays what a commit has carried
-			lk.ledger.LowerOwed(k, mt, b.At.Wall, max(0, -b.Left(j)))
+		case mt.HasCredits && !formats.Postings.In(lk.storedSet(b).Format):
+			lk.ledger.PostOpening(k, mt, b.At.Wall, balance, min(balance, lk.spentInWindow(b)), true)
+		default:
+			lk.ledger.PostOpening(k, mt, b.At.Wall, balance, 0, false)
 		}
 	}
+}
+
+func (bk *Books) suspendWallet(k ledger.Key, now int64) {
+	if w := bk.ledger.Wallet(k); w != nil {
+		w = bk.ledger.OpenWallet(k, w, now)
+		w.LearnRows()
+		w.Suspend(now)
+		bk.ledger.CloseWallet(w)
+	}
+}
+
+// storedSet returns the limits in b's record, or nil if it has none.
+func (bk *Books) storedSet(b *bucket.Bucket) *bucket.Set {
+	return bk.store.SetAt(bk.store.Find(b.Set, b.Key, b.Place.Hash))
 }
 
 // openingBalance returns what a meter starts with if an edit has just given keep to a limit that b's record has. Until
@@ -49,7 +72,7 @@ func (bk *Books) openingBalance(b *bucket.Bucket, mt *meter.Meter) int64 {
 	if mt.LimitIndex < 0 {
 		return 0
 	}
-	old := bk.store.SetAt(bk.store.Find(b.Set, b.Key, b.Place.Hash))
+	old := bk.storedSet(b)
 	if old == nil || !lacksOnlyMeter(old.AsRecorded(), mt) {
 		return 0
 	}
@@ -68,10 +91,10 @@ func (bk *Books) openingBalance(b *bucket.Bucket, mt *meter.Meter) int64 {
 	return max(0, used-bk.ledger.UsedSince(keyOfBucket(b), mt.Name, start))
 }
 
-// spentBeforeMeter returns the credits in the opening balance of a meter. Only format 4 spends credits without one.
-func (bk *Books) spentBeforeMeter(b *bucket.Bucket, mt *meter.Meter) int64 {
+// spentInWindow returns the credits that b's key has spent in this window. Only format 4 spends any without a meter.
+func (bk *Books) spentInWindow(b *bucket.Bucket) int64 {
 	w := bk.ledger.Wallet(keyOfBucket(b))
-	if w == nil || !mt.HasCredits {
+	if w == nil {
 		return 0
 	}
 	if last, spent := w.Period(); b.At.Wall < last.End {

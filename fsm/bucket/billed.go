@@ -59,6 +59,18 @@ func (b *Bucket) IsOfCurrentWindow(i int, wall int64) bool {
 	return !l.Algorithm.Traits().Calendar || wall >= l.Calendar().Start(b.At.Wall)
 }
 
+// HasMovedOn reports whether a take that waits has taken the level of limit i on to a later window. What the current one had
+// left is then no longer in the level.
+func (b *Bucket) HasMovedOn(i int) bool {
+	level := &b.Levels[i]
+	return level.Waiting && level.Tokens < 0 && b.Set.Limits[i].Algorithm.Traits().Calendar
+}
+
+// IsOfLaterWindow reports whether a time of day is beyond the current window of limit i, which must have windows.
+func (b *Bucket) IsOfLaterWindow(i int, wall int64) bool {
+	return b.Set.Limits[i].Calendar().Count(b.At.Wall, max(wall, b.At.Wall)) > 0
+}
+
 // ChargesAtOnce reports whether a take that waits is charged to the current window of limit i all the same. Such a limit
 // never lends.
 func (s *Set) ChargesAtOnce(i int) bool {

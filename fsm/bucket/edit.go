@@ -45,7 +45,7 @@ func (b *Bucket) Adopt(e Edition) {
 		b.Levels[i] = old.ConvertedLevel(s, i)
 	}
 	b.Edition = e
-	if s.Meters != nil || s.Keeps != nil || old.Set.Keeps != nil {
+	if s.Meters != nil || s.Keeps != nil || old.Set.Keeps != nil || old.Set.Billed != 0 {
 		b.MetersEdited = true
 	}
 	if e.Revision > old.Revision && s.ChangesNumbersOf(old.Set) {
@@ -88,11 +88,17 @@ func (s *Set) ChangesNumbersOf(old *Set) bool {
 		if j < 0 {
 			continue
 		}
-		if !s.Limits[i].Equal(&old.Limits[j]) || s.Keep(i) != old.Keep(j) {
+		if !s.Limits[i].Equal(&old.Limits[j]) || s.Keep(i) != old.Keep(j) || s.isBilledOtherwise(i, old, j) {
 			return true
 		}
 	}
 	return !slices.EqualFunc(s.Meters, old.Meters, func(a, b meter.Meter) bool { return a.Equal(&b) })
+}
+
+// isBilledOtherwise reports whether limit i pays for what is beyond its allowance in another way than limit j of old.
+func (s *Set) isBilledOtherwise(i int, old *Set, j int) bool {
+	hasCredits, hadCredits := s.IsBilled(i) && i == s.CreditLimit, old.IsBilled(j) && j == old.CreditLimit
+	return hasCredits != hadCredits || s.Overage.Has(i) != old.Overage.Has(j)
 }
 
 // HasLimitOf reports whether s has limit i of other, maybe with another size. s may be nil.

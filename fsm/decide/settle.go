@@ -29,7 +29,8 @@ func (d *Decider) settle(live *bucket.Hold, by wire.Kind, final bucket.Price) *h
 			var r wire.HoldResult
 			r, receipts[h.Budget.Index] = d.Books.Cashier().Settle(h, final)
 			ended.Committed, ended.Refunded, ended.Charged = r.Committed, r.Refunded, r.Charged
-			needsReceipt = needsReceipt || h.Set.HasReceipts() || h.Set.Shadow // as for a take; see checkRequest
+			isShared := h.Set.HasReceipts() || h.Set.Shadow // as for a take; see checkRequest
+			needsReceipt = needsReceipt || isShared || h.Budget.Count == 0
 		}
 		all = append(all, ended)
 		if rank := rank(h, &ended); slices.Compare(rank[:], best[:]) > 0 {

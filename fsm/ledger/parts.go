@@ -112,13 +112,20 @@ func (l *Ledger) NoteAllowance(k Key, m *meter.Meter, now, used int64) {
 	}
 }
 
-// LowerOwed tells a key's current row that its level has at most this debt, because of an edit or a reset. It doesn't
+// LowerOwed tells a key's current row that its level has at most this debt, because of an edit or a reset. Call it before the
+// row follows the edit. If the limit has shrunk, the rest is overage. Otherwise, the row's own allowance has paid it. It doesn't
 // accept the key "".
 func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt int64) {
-	if r := l.findMarked(&k, m, now, 0); r.label != nil && r.values[rowCarriedOwed] > debt {
-		r.values[rowCarriedOwed] = debt
-		l.resave(&k, &r)
+	r := l.findMarked(&k, m, now, 0)
+	if r.label == nil || r.values[rowCarriedOwed] <= debt {
+		return
 	}
+	v := &r.values
+	tokens := v.uncarry(v[rowCarriedOwed]-debt, now, new(Returned))
+	if m.Limit < v[rowLimit] {
+		v.raise(rowOverage, tokens)
+	}
+	l.resave(&k, &r)
 }
 
 // UsedWithPriority returns how many tokens of a key's current row had priority. It doesn't accept the key "".

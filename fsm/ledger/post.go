@@ -14,6 +14,9 @@ type Posting struct {
 	Tokens int64
 	Beyond int64
 
+	// The window of the allowance, if an override has given it another period than the meter's. Otherwise they are 0.
+	AllowanceStart, AllowanceEnd int64
+
 	// These pay for Beyond, in this order. The rest is overage.
 	Wallet  *Wallet // its grants; it must be open, and may be nil
 	MayOwe  bool    // a debt in that wallet
@@ -46,7 +49,7 @@ func (l *Ledger) Post(k Key, m *meter.Meter, now int64, p *Posting) (meter.Mark,
 
 	rest := p.Beyond - p.Carried.Tokens
 	if p.Wallet != nil {
-		paid, owed := p.Wallet.pay(r.debtAt(p.At, rest), p.MayOwe, now)
+		paid, owed := p.Wallet.pay(r.debtOf(r.mark().Number, p, rest), p.MayOwe, now)
 		v.raise(rowFromCredits, paid)
 		rest -= paid + owed
 	}
@@ -116,7 +119,7 @@ func (l *Ledger) postInPlace(k *Key, m *meter.Meter, now int64, p *Posting) (_ m
 	mark := markOf(value(rowMark))
 	r.PutHeader(r.SetID(), uint64(min(int64(r.Stamp())+p.Tokens, api.MaxCost)))
 	if p.Beyond > 0 {
-		p.Wallet.pay(lab.debtOf(mark.Number, now, p.Beyond), false, now)
+		p.Wallet.pay(lab.debtOf(mark.Number, p, p.Beyond), false, now)
 		binary.LittleEndian.PutUint64(word(rowFromCredits), uint64(min(value(rowFromCredits)+p.Beyond, api.MaxCost)))
 	}
 	return mark, true
@@ -142,11 +145,14 @@ func (l *Ledger) PayDebts(w *Wallet, m *meter.Meter, now int64) {
 	}
 }
 
-// PostOpening counts what a key has used before its limit had a meter. Credits have paid a part of it.
-func (l *Ledger) PostOpening(k Key, m *meter.Meter, now, used, fromCredits int64) {
+// PostOpening counts what a key has used before its limit had a meter. Credits have paid a part of it. If it is
+// from format 4, its takes may have receipts without a seal.
+func (l *Ledger) PostOpening(k Key, m *meter.Meter, now, used, fromCredits int64, unsealed bool) {
 	r := l.openWithParts(&k, m, now, true)
 	r.count(now, used, 0)
-	r.raise(rowUnsealed, used)
+	if unsealed {
+		r.raise(rowUnsealed, used)
+	}
 	r.raise(rowFromCredits, fromCredits)
 	l.resave(&k, &r)
 }

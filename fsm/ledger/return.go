@@ -16,14 +16,16 @@ type Refund struct {
 	Unsealed   bool // nothing proves that they were posted; see rowUnsealed
 	FromMemory bool // they may be yet to be reported
 
-	Draws []wire.Draw // that paid for them, if they were served in format 4
+	// These are for tokens from format 4.
+	IsOldHold bool        // they are a reservation's, so they need no seal
+	Draws     []wire.Draw // that have paid for them
 }
 
 // Returned says what the caller of [Ledger.Return] must give to the level.
 type Returned struct {
 	ToOwnAllowance     int64 // that of their window, which may have ended
 	ToCurrentAllowance int64 // it has paid them as a debt
-	ToWallet           int64 // they are back in live grants, or off a debt
+	ToKey              int64 // they are back in live grants, or off a debt or the overage
 
 	// Erased says that a reset, an import or a purge has removed the tokens from their row and from the levels.
 	Erased bool
@@ -38,17 +40,20 @@ func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Retur
 		return back
 	}
 	located := k
-	r, erased := l.rowFor(&located, m, now, f)
+	r, fate := l.rowFor(&located, m, now, f)
 	if r.label == nil {
-		back.Erased = erased
-		l.returnWithoutRow(k, m, now, f, &back)
+		back.Erased = fate != isNotKept
+		l.returnWithoutRow(k, m, now, f, fate, &back)
 		return back
 	}
 	isCarriedLease := f.FromMemory && k.Name != "" && f.Row != 0 && f.Row != r.mark().Number
-	v := &r.values
+	v, w := &r.values, l.openIfAny(k, now)
 	tokens := v.reachOf(f, isSharedName(located.Name))
+	if w != nil {
+		tokens = max(0, min(tokens, v[rowUsed]-w.paidForOtherWindows(r.id(m), f.At)))
+	}
 	v[rowUsed] = max(v[rowUsed]-tokens, -api.MaxCost)
-	if f.Unsealed {
+	if f.Unsealed || f.IsOldHold {
 		v.lower(rowUnsealed, tokens)
 	}
 	v[rowUnsealed] = min(v[rowUnsealed], max(0, v[rowUsed]))
@@ -61,64 +66,108 @@ func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Retur
 		v[rowEarlyUntil] = max(v[rowEarlyUntil], f.At)
 	}
 
-	tokens -= v.lower(rowOverage, tokens)
-	tokens -= v.uncarry(tokens, now, &back)
-	w := l.openIfAny(k, now)
-	if w != nil {
-		id := r.id(m)
-		unlisted := v[rowFromCredits] - w.paidByGrants(id)
-		n, toGrants := w.unpay(id, tokens, now, &back)
-		v.lower(rowFromCredits, toGrants)
-		tokens -= n
-		w.returnUnlisted(max(0, min(tokens, unlisted)), r.End, f.Draws, now, &back)
-	}
-	back.ToOwnAllowance = tokens - v.lower(rowFromCredits, tokens) // if the wallet lacks them, their grants are forgotten
-	// A reset has filled the level since, and the lease's report hasn't charged it.
-	if isCarriedLease {
+	back.ToOwnAllowance = r.unpay(w, m, tokens, f, now, &back)
+	if isCarriedLease { // a reset has filled the level since, and the lease's report hasn't charged it
 		back.ToOwnAllowance = 0
 	}
+	isCurrent := r.Contains(now)
 	l.resave(&located, &r)
+	if !isCurrent && back.ToCurrentAllowance > 0 && k.Name != "" {
+		l.coverCurrent(k, m, w, now, &back)
+	}
 	l.closeAfterReturn(w, m, now)
 	return back
 }
 
-// rowFor returns the row that a refund lowers, and locates k. If there is none, it reports whether the tokens were erased.
-func (l *Ledger) rowFor(k *Key, m *meter.Meter, now int64, f *Refund) (r record, erased bool) {
+// unpay takes up to some tokens off the parts of a row that its allowance hasn't covered, and returns the rest. w may be nil.
+func (r *record) unpay(w *Wallet, m *meter.Meter, tokens int64, f *Refund, now int64, back *Returned) (rest int64) {
+	v := &r.values
+	overage := v.lower(rowOverage, tokens)
+	back.ToKey += overage
+	tokens -= overage
+	tokens -= v.uncarry(tokens, now, back)
+
+	unlisted := v[rowFromCredits]
+	if w != nil {
+		id := r.id(m)
+		unlisted -= w.paidByGrants(id)
+		n, toGrants := w.unpay(id, f.At, tokens, now, back)
+		v.lower(rowFromCredits, toGrants)
+		tokens -= n
+	}
+	unlisted = v.lower(rowFromCredits, min(tokens, unlisted))
+	if w != nil { // if it lacks them, their grants are forgotten
+		w.returnUnlisted(unlisted, r.End, f.Draws, now, back)
+	}
+	return tokens - unlisted
+}
+
+// coverCurrent spends what has come back to the current allowance on the current row, if that has gone beyond it. Otherwise, the
+// key would have paid for tokens that the allowance has room for.
+func (l *Ledger) coverCurrent(k Key, m *meter.Meter, w *Wallet, now int64, back *Returned) {
+	r := l.findWithParts(&k, m, now, 0)
+	if r.label == nil {
+		return
+	}
+	tokens := back.ToCurrentAllowance
+	back.ToCurrentAllowance = 0
+	rest := r.unpay(w, m, tokens, &Refund{At: now}, now, back)
+	back.ToCurrentAllowance += rest
+	r.values[rowLent] -= min(tokens, max(0, r.values[rowLent]))
+	l.resave(&k, &r)
+}
+
+// fate says what has become of the row of some tokens.
+type fate uint8
+
+const (
+	isThere fate = iota
+	isNotKept
+	wasSet // by a reset or an import
+	wasPurged
+)
+
+// rowFor returns the row that a refund lowers, if it is there, and locates k.
+func (l *Ledger) rowFor(k *Key, m *meter.Meter, now int64, f *Refund) (record, fate) {
 	isKept := !m.IsFormer() && now < m.WindowAt(f.At).Until
 	if k.Name == "" && isKept && (f.FromMemory || f.isProven()) { // another shard may have the tokens
-		return l.openWithParts(k, m, f.At, false), false
+		return l.openWithParts(k, m, f.At, false), isThere
 	}
-	r = l.findWithParts(k, m, f.At, f.Row)
-	switch {
-	case r.label != nil && r.hasLost(f):
-		return record{}, true
-	case r.label != nil:
+	if r := l.findWithParts(k, m, f.At, f.Row); r.label != nil {
+		if fate := r.fateOf(f); fate != isThere {
+			return record{}, fate
+		}
 		k.locate(&r.Window)
-		return r, false
+		return r, isThere
 	}
 	other := l.findWithParts(k, m, f.At, 0)
 	switch {
-	case other.label != nil && f.FromMemory && l.isCarried(k, m.Name, f.At, other.mark().Number):
-		return other, false
 	case other.label == nil && f.FromMemory && isKept:
-		return l.openWithParts(k, m, f.At, false), false
+		return l.openWithParts(k, m, f.At, false), isThere
+	case other.label == nil:
+		return record{}, isNotKept
+	case f.FromMemory && l.isCarried(k, m.Name, f.At, other.mark().Number):
+		return other, isThere
+	case other.origin().WasSet():
+		return record{}, wasSet
 	}
-	return record{}, other.label != nil
+	return record{}, wasPurged
 }
 
 func (f *Refund) isProven() bool { return !f.Unsealed && f.Row != 0 }
 
-// hasLost reports whether the tokens of a refund are from before a row began to count, although it has their number.
-func (v *values) hasLost(f *Refund) bool {
-	switch o := v.origin(); {
-	case f.At >= o.Since():
-		return false
-	case !o.WasSet(): // a purge has deleted their row
-		return f.Row != 0 && !f.FromMemory
-	case o&byReset != 0:
-		return f.Row == 0
+// fateOf says whether a row still has the tokens of a refund, given that their number fits.
+func (v *values) fateOf(f *Refund) fate {
+	o := v.origin()
+	mayHaveKeptNumber := o&byImport != 0 && (f.Unsealed || f.IsOldHold) // as format 4 did
+	switch {
+	case f.At >= o.Since(), f.FromMemory && o&byReset == 0:
+	case o.WasSet() && (f.Row == 0 || mayHaveKeptNumber):
+		return wasSet
+	case !o.WasSet() && f.Row != 0:
+		return wasPurged
 	}
-	return f.Unsealed && !f.FromMemory // an import of format 4 kept the number
+	return isThere
 }
 
 // reachOf returns how many tokens a refund may take off a row. A listing adds up the shared rows of all shards, so one of
@@ -148,8 +197,11 @@ func (v *values) uncarry(most, now int64, back *Returned) int64 {
 }
 
 // returnWithoutRow returns what the wallet has paid for a row that was erased, or is no longer kept.
-func (l *Ledger) returnWithoutRow(k Key, m *meter.Meter, now int64, f *Refund, back *Returned) {
-	if !f.isProven() && f.Draws == nil {
+func (l *Ledger) returnWithoutRow(k Key, m *meter.Meter, now int64, f *Refund, fate fate, back *Returned) {
+	isPosted := f.isProven() && !f.IsOldHold
+	// Anybody can make up draws. If the key's usage is kept, its credits must not return while the bill stays.
+	hasDraws := f.Draws != nil && (f.IsOldHold || m.IsBrief || fate == wasSet)
+	if fate == wasPurged || !isPosted && !hasDraws {
 		return
 	}
 	w := l.openIfAny(k, now)
@@ -157,9 +209,9 @@ func (l *Ledger) returnWithoutRow(k Key, m *meter.Meter, now int64, f *Refund, b
 		return
 	}
 	id := rowID{meter: m.Name, hasCredits: m.HasCredits, at: f.At}
-	if f.isProven() {
+	if isPosted {
 		id.number = f.Row
-		w.unpay(id, f.Tokens, now, back)
+		w.unpay(id, f.At, f.Tokens, now, back)
 	} else {
 		w.returnDraws(id, f.Tokens, f.Draws, now, back)
 	}

@@ -78,11 +78,36 @@ func (id rowID) has(d *debt) bool {
 	return id.start <= d.at && d.at <= id.end
 }
 
-// debtAt returns a debt of the row, for tokens that were served at a time of day.
-func (r *record) debtAt(at, tokens int64) debt { return r.debtOf(r.mark().Number, at, tokens) }
+// debtOf returns a debt of a row for some tokens of a posting.
+func (lab *label) debtOf(number uint32, p *Posting, tokens int64) debt {
+	d := debt{at: p.At, tokens: tokens, from: lab.Start, to: lab.End, meter: lab.name, row: number}
+	if p.AllowanceEnd != 0 {
+		d.from, d.to = max(d.from, p.AllowanceStart), min(d.to, p.AllowanceEnd)
+	}
+	return d
+}
 
-func (lab *label) debtOf(number uint32, at, tokens int64) debt {
-	return debt{at: at, tokens: tokens, from: lab.Start, to: lab.End, meter: lab.name, row: number}
+// isFor reports whether a debt of some row is for the allowance at a time of day. Format 4 didn't always note that.
+func (d *debt) isFor(at int64) bool { return d.meter == "" || d.covers(at) }
+
+// paidForOtherWindows returns the tokens of a row that went beyond other allowances than that at a time of day.
+func (w *Wallet) paidForOtherWindows(id rowID, at int64) (tokens int64) {
+	for i := range w.debts {
+		if d := &w.debts[i]; !d.isFor(at) && id.has(d) {
+			tokens += d.tokens
+		}
+	}
+	return tokens + w.sumPayments(func(p *payment) bool { return !p.isFor(at) && id.has(&p.debt) })
+}
+
+// Suspend tells a wallet that its key's limits have lost their credits. Until they are back, no allowance pays the debt.
+func (w *Wallet) Suspend(now int64) {
+	p := &w.period
+	if p.Allowance > 0 && p.Start < p.End && p.End < now {
+		idle := min((now-p.End)/(p.End-p.Start), w.Debt()/p.Allowance+1)
+		w.LowerDebtTo(max(0, w.Debt()-idle*p.Allowance), 0, now)
+	}
+	p.Allowance = 0
 }
 
 func (d *debt) isOfSameRow(other *debt) bool {
@@ -123,19 +148,19 @@ func (w *Wallet) addPayment(p *payment) {
 	w.paid = append(w.paid[max(0, n+1-maxPayments):], *p)
 }
 
-// unpay takes up to some tokens off a row's debts, and then off its payments, the last one first. It returns how many in all,
-// and how many of them grants had paid.
-func (w *Wallet) unpay(id rowID, most, now int64, back *Returned) (tokens, toGrants int64) {
+// unpay takes up to some tokens off a row's debts, and then off its payments, the last one first: those for the window that
+// contains a time of day. It returns how many in all, and how many of them grants had paid.
+func (w *Wallet) unpay(id rowID, at, most, now int64, back *Returned) (tokens, toGrants int64) {
 	for i := len(w.debts) - 1; i >= 0 && tokens < most; i-- {
-		if id.has(&w.debts[i]) {
+		if d := &w.debts[i]; id.has(d) && d.isFor(at) {
 			tokens += w.lowerDebt(i, most-tokens)
 		}
 	}
-	back.ToWallet += tokens
+	back.ToKey += tokens
 
 	for i := len(w.paid) - 1; i >= 0 && tokens < most; i-- {
 		p := &w.paid[i]
-		if !id.has(&p.debt) {
+		if !id.has(&p.debt) || !p.isFor(at) {
 			continue
 		}
 		n := min(p.tokens, most-tokens)
@@ -156,7 +181,7 @@ func (w *Wallet) returnToGrant(number, tokens int64, isOfPeriod bool, now int64,
 	if g := w.find(func(g *grant) bool { return g.number == number }); g != nil {
 		var r Undone
 		w.giveBack(&r, g, min(tokens, g.Spent), isOfPeriod, now)
-		back.ToWallet += r.ToGrants - r.Gone
+		back.ToKey += r.ToGrants - r.Gone
 	}
 }
 
@@ -245,7 +270,7 @@ func (w *Wallet) returnDraws(id rowID, tokens int64, draws []wire.Draw, now int6
 		n := max(0, min(tokens, d.Tokens, w.unsealed))
 		tokens -= n
 		if d.Grant == 0 {
-			n, _ = w.unpay(id, n, now, back)
+			n, _ = w.unpay(id, id.at, n, now, back)
 		} else {
 			n = w.returnDraw(d.Grant, n, id.at >= w.period.Start, now, back)
 		}
