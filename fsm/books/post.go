@@ -120,11 +120,36 @@ func (bk *Books) noteAllowances(b *bucket.Bucket) {
 	}
 	for j := range b.Set.Meters {
 		if mt := &b.Set.Meters[j]; hasWindowsOfLimit(b.Set, mt) && !b.HasMovedOn(mt.LimitIndex) {
-			l, level := &b.Set.Limits[mt.LimitIndex], &b.Levels[mt.LimitIndex]
-			used := l.Used(level, b.At.Stamp) + min(0, level.Tokens) // a debt is for a later window
-			bk.ledger.NoteAllowance(keyOfBucket(b), mt, b.At.Wall, used)
+			bk.ledger.NoteAllowance(keyOfBucket(b), mt, b.At.Wall, usedOfAllowance(b, mt.LimitIndex))
 		}
 	}
+}
+
+// noteOwnWindows does the same for the limits whose meters have other windows.
+func (bk *Books) noteOwnWindows(b *bucket.Bucket) {
+	for j := range b.Set.Meters {
+		if mt := &b.Set.Meters[j]; mt.Allowances != nil && isKeysOwn(b) && !b.HasMovedOn(mt.LimitIndex) {
+			bk.ledger.SetAllowance(keyOfBucket(b), mt.Allowances, b.At.Wall, usedOfAllowance(b, mt.LimitIndex))
+		}
+	}
+}
+
+// usedOfAllowance returns what limit i has used, without a debt, which is for a later window.
+func usedOfAllowance(b *bucket.Bucket, i int) int64 {
+	return b.Set.Limits[i].Used(&b.Levels[i], b.At.Stamp) + min(0, b.Levels[i].Tokens)
+}
+
+// useRoom charges tokens to the allowance of a window that the level of a meter no longer stands for. It returns how many
+// have fit.
+func (bk *Books) useRoom(k ledger.Key, mt *meter.Meter, at, tokens int64) int64 {
+	if k.Name == "" { // the keys of a shared row have many allowances
+		return 0
+	}
+	tokens = min(tokens, bk.ledger.Room(k, cmp.Or(mt.Allowances, mt), at, bk.store.Now().Wall))
+	if mt.Allowances != nil {
+		bk.ledger.ChangeAllowance(k, mt.Allowances, at, tokens)
+	}
+	return tokens
 }
 
 // hasWindowsOfLimit reports whether each row of a meter has one allowance.
@@ -152,8 +177,8 @@ func (p poster) RecordSync(op *bucket.Op, b *bucket.Bucket, charged *bucket.PerL
 		case !s.IsBilled(i) || !s.Records():
 		case b.IsOfCurrentWindow(i, at):
 			posting.Beyond = max(0, op.Cost-charged[i])
-		case k.Name != "" && hasWindowsOfLimit(s, mt):
-			posting.Beyond = max(0, op.Cost-p.ledger.Room(k, mt, at, now))
+		case k.Name != "":
+			posting.Beyond = op.Cost - p.useRoom(k, mt, at, op.Cost)
 		}
 		_, back := p.ledger.Post(k, mt, now, &posting)
 		giveBack(b, mt.LimitIndex, &back, at)

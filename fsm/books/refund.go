@@ -121,10 +121,13 @@ func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undon
 	undoRow := func(mt *meter.Meter, f ledger.Refund) {
 		f.Tokens, f.FromMemory, f.Priority = u.ofMeter(mt), u.IsFromMemory(), u.seal.Priority
 		f.Unsealed, f.Draws = !u.isSealed, u.Draws
+		f.SharesAllowance = isKeysOwn(b) && u.Source != wire.FromOverflow && isOfCurrentAllowance(b, mt.LimitIndex, f.At)
 		if isElsewhere {
 			p.ledger.ReturnElsewhere(k, mt, f.At, f.Tokens)
 		} else {
-			rows = append(rows, undoneRow{mt, f.At, p.ledger.Return(k, mt, now, &f)})
+			back := p.ledger.Return(k, mt, now, &f)
+			p.freeRoom(k, mt, f.At, back.ToOwnAllowance)
+			rows = append(rows, undoneRow{mt, f.At, back})
 		}
 	}
 
@@ -141,6 +144,21 @@ func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undon
 		}
 	}
 	return rows
+}
+
+// isOfCurrentAllowance reports whether the level of limit i stands for the allowance of a time of day. i may be -1.
+func isOfCurrentAllowance(b *bucket.Bucket, i int, at int64) bool {
+	if !b.Set.IsBilled(i) || !b.Set.Limits[i].Algorithm.Traits().Calendar {
+		return false
+	}
+	return at <= b.At.Wall && b.IsOfCurrentWindow(i, at) && !b.HasMovedOn(i)
+}
+
+// freeRoom is the inverse of [Books.useRoom].
+func (bk *Books) freeRoom(k ledger.Key, mt *meter.Meter, at, tokens int64) {
+	if mt.Allowances != nil && k.Name != "" {
+		bk.ledger.ChangeAllowance(k, mt.Allowances, at, -tokens)
+	}
 }
 
 // giveBack gives limit i of b what has come back to its allowances, and returns how many tokens the key can use again. They

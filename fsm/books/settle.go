@@ -92,15 +92,17 @@ func (p poster) settleRows(b *bucket.Bucket, h *bucket.Hold, final bucket.Price,
 // returnUnused takes tokens of a reservation off one of its rows, and returns how many the key can use again.
 func (p poster) returnUnused(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens int64) (given int64) {
 	isFromFormat4 := !formats.Postings.In(h.Set.Format)
+	i, j := b.Set.LimitOfMeter(row.meter.Name), h.Set.IndexOf(row.meter.Follows)
+	isUncharged := h.WasReset || isFromFormat4 && h.Uncharged || j < 0 || h.Unpaid.Has(j) // the level doesn't count the estimate
 	back := p.ledger.Return(row.key, row.meter, b.At.Wall, &ledger.Refund{
-		At: row.at, Row: row.mark.Number, Tokens: tokens, Draws: h.Paid.Draws,
-		Priority: h.Usage != nil && h.Usage.Priority, IsOldHold: isFromFormat4,
+		At: row.at, Row: row.mark.Number, Tokens: tokens, Draws: h.Paid.Draws, IsOldHold: isFromFormat4,
+		Priority: h.Usage != nil && h.Usage.Priority, SharesAllowance: !isUncharged && isOfCurrentAllowance(b, i, row.at),
 	})
-	j := h.Set.IndexOf(row.meter.Follows)
-	if h.WasReset || isFromFormat4 && h.Uncharged || j < 0 || h.Unpaid.Has(j) { // the level doesn't count the estimate
+	if isUncharged {
 		back.ToOwnAllowance = 0
 	}
-	return giveBack(b, b.Set.LimitOfMeter(row.meter.Name), &back, row.at)
+	p.freeRoom(row.key, row.meter, row.at, back.ToOwnAllowance)
+	return giveBack(b, i, &back, row.at)
 }
 
 // postExtra posts what a reservation costs beyond its estimate.
@@ -147,10 +149,7 @@ func (p poster) useAllowance(b *bucket.Bucket, i int, row *holdRow, tokens int64
 	if b.IsOfCurrentWindow(i, row.at) && !b.HasMovedOn(i) {
 		return b.ChargeAllowance(i, tokens)
 	}
-	if l := &b.Set.Limits[i]; row.key.Name == "" || int64(l.Per) != row.meter.PerNS {
-		return 0
-	}
-	return min(tokens, p.ledger.Room(row.key, row.meter, row.at, b.At.Wall))
+	return p.useRoom(row.key, row.meter, row.at, tokens)
 }
 
 // borrow lets limit i, which has no credits, pay for the rest of a posting with the allowance of later windows.

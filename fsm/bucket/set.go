@@ -32,21 +32,22 @@ type Set struct {
 	Keyspace    string // Policy, plus [PoolMark] if pooled
 	NameHash    uint64 // the hash of Policy, which is part of each bucket's hash
 
-	Names        []string // parallel to Limits
-	Limits       []algorithm.Limit
-	KeyLimits    int       // Limits[:KeyLimits] apply per key; the rest belong to the pool
-	ShadowLimits LimitMask // see shadow_limit.go
-	Billed       LimitMask // see billed.go
-	Overage      LimitMask // billed limits that deny nothing
-	LevelWords   int       // size of the levels in a record
-	ZoneShifts   int       // how many changes of the clock its time zone has
-	LimitsHash   uint64    // sets with equal limits share their overflow buckets
-	NeedsPermit  bool      // it has a concurrency limit, so it must be used through permits
-	HasTokens    bool      // it has a limit of another kind that is not a shadow limit
-	CreditLimit  int       // the index of the limit with credits, or -1
-	IsPlain      bool      // it is one enforced token bucket, and nothing else
-	minBurst     int64     // the largest cost that can pass
-	headroom     []int64   // see headroom.go
+	Names         []string // parallel to Limits
+	Limits        []algorithm.Limit
+	KeyLimits     int       // Limits[:KeyLimits] apply per key; the rest belong to the pool
+	ShadowLimits  LimitMask // see shadow_limit.go
+	HasOwnWindows bool      // a meter has Allowances
+	Billed        LimitMask // see billed.go
+	Overage       LimitMask // billed limits that deny nothing
+	LevelWords    int       // size of the levels in a record
+	ZoneShifts    int       // how many changes of the clock its time zone has
+	LimitsHash    uint64    // sets with equal limits share their overflow buckets
+	NeedsPermit   bool      // it has a concurrency limit, so it must be used through permits
+	HasTokens     bool      // it has a limit of another kind that is not a shadow limit
+	CreditLimit   int       // the index of the limit with credits, or -1
+	IsPlain       bool      // it is one enforced token bucket, and nothing else
+	minBurst      int64     // the largest cost that can pass
+	headroom      []int64   // see headroom.go
 
 	Pooled    bool   // the policy has a pool
 	slot      uint16 // if pooled, the slot that all keys share

@@ -116,6 +116,10 @@ func (s *Set) addBilling(limits []wire.Limit, zone *calendar.Zone) {
 		}
 		s.Billed |= 1 << i
 		mt.HasCredits = i == s.CreditLimit
+		if l := limits[i]; l.Algorithm.Traits().Calendar && l.PerNS != mt.PerNS {
+			l.Name = "\x00" + l.Name // no real meter has such a name
+			mt.Allowances, s.HasOwnWindows = new(meter.Brief(&l, i, zone, s.Format)), true
+		}
 		if limits[i].Overage {
 			s.Overage |= 1 << i
 		}

@@ -112,6 +112,21 @@ func (l *Ledger) NoteAllowance(k Key, m *meter.Meter, now, used int64) {
 	}
 }
 
+// SetAllowance is like NoteAllowance for the rows of [meter.Meter.Allowances], which have nothing else.
+func (l *Ledger) SetAllowance(k Key, m *meter.Meter, now, used int64) {
+	r := l.openWithParts(&k, m, now, true)
+	r.values[rowLent] = used
+	l.resave(&k, &r)
+}
+
+// ChangeAllowance changes what SetAllowance has set for a window that has ended.
+func (l *Ledger) ChangeAllowance(k Key, m *meter.Meter, at, used int64) {
+	if r := l.findWithParts(&k, m, at, 0); r.label != nil {
+		r.values[rowLent] = max(0, r.values[rowLent]+used)
+		l.resave(&k, &r)
+	}
+}
+
 // LowerOwed tells a key's current row that its level has at most this debt, because of an edit or a reset. Call it before the
 // row follows the edit. If the limit has shrunk, the rest is overage. Otherwise, the row's own allowance has paid it. It doesn't
 // accept the key "".

@@ -16,6 +16,8 @@ type Refund struct {
 	Unsealed   bool // nothing proves that they were posted; see rowUnsealed
 	FromMemory bool // they may be yet to be reported
 
+	SharesAllowance bool // their allowance is still the current one, even if their row isn't
+
 	// These are for tokens from format 4.
 	IsOldHold bool        // they are a reservation's, so they need no seal
 	Draws     []wire.Draw // that have paid for them
@@ -31,26 +33,44 @@ type Returned struct {
 	Erased bool
 }
 
+func (r *Returned) add(more *Returned) {
+	r.ToOwnAllowance += more.ToOwnAllowance
+	r.ToCurrentAllowance += more.ToCurrentAllowance
+	r.ToKey += more.ToKey
+	r.Erased = r.Erased || more.Erased
+}
+
 // Return takes tokens off a window in the reverse order of paying: off its overage, then its debt, then its credits, and
 // then its allowance. It doesn't matter how the tokens themselves were paid, so neither do the order and the size of refunds.
 //
 // If the row is gone, its debt and its credits still return.
 func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Returned) {
-	if f.Tokens == 0 {
-		return back
+	for rest := *f; rest.Tokens > 0; {
+		rest.Tokens = l.returnPart(k, m, now, &rest, &back)
 	}
+	return back
+}
+
+// returnPart returns tokens until a grant has got some back that must pay the debt of another window. It reports how many are left.
+// So the same grants pay, whether a refund comes in parts or at once.
+func (l *Ledger) returnPart(k Key, m *meter.Meter, now int64, f *Refund, total *Returned) (left int64) {
+	var back Returned
+	defer total.add(&back)
 	located := k
 	r, fate := l.rowFor(&located, m, now, f)
 	if r.label == nil {
 		back.Erased = fate != isNotKept
 		l.returnWithoutRow(k, m, now, f, fate, &back)
-		return back
+		return 0
 	}
 	isCarriedLease := f.FromMemory && k.Name != "" && f.Row != 0 && f.Row != r.mark().Number
 	v, w := &r.values, l.openIfAny(k, now)
 	tokens := v.reachOf(f, isSharedName(located.Name))
 	if w != nil {
 		tokens = max(0, min(tokens, v[rowUsed]-w.paidForOtherWindows(r.id(m), f.At)))
+		if part := v[rowOverage] + v[rowCarried] + w.untilDebtIsPaid(r.id(m), f.At); part < tokens {
+			tokens, left = part, f.Tokens-part
+		}
 	}
 	v[rowUsed] = max(v[rowUsed]-tokens, -api.MaxCost)
 	if f.Unsealed || f.IsOldHold {
@@ -61,7 +81,7 @@ func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Retur
 		v.lower(rowPriority, tokens)
 	}
 	v[rowPriority] = min(v[rowPriority], max(0, v[rowUsed]))
-	if f.FromMemory && tokens < f.Tokens {
+	if f.FromMemory && tokens < f.Tokens && left == 0 {
 		v.raise(rowEarlyRefunds, f.Tokens-tokens)
 		v[rowEarlyUntil] = max(v[rowEarlyUntil], f.At)
 	}
@@ -72,11 +92,14 @@ func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Retur
 	}
 	isCurrent := r.Contains(now)
 	l.resave(&located, &r)
+	if !isCurrent && f.SharesAllowance {
+		back.ToCurrentAllowance, back.ToOwnAllowance = back.ToCurrentAllowance+back.ToOwnAllowance, 0
+	}
 	if !isCurrent && back.ToCurrentAllowance > 0 && k.Name != "" {
 		l.coverCurrent(k, m, w, now, &back)
 	}
 	l.closeAfterReturn(w, m, now)
-	return back
+	return left
 }
 
 // unpay takes up to some tokens off the parts of a row that its allowance hasn't covered, and returns the rest. w may be nil.

@@ -100,6 +100,28 @@ func (w *Wallet) paidForOtherWindows(id rowID, at int64) (tokens int64) {
 	return tokens + w.sumPayments(func(p *payment) bool { return !p.isFor(at) && id.has(&p.debt) })
 }
 
+// untilDebtIsPaid returns how many tokens [Wallet.unpay] takes until a grant has some back, if another window has a debt for it to
+// pay. Otherwise, it returns [api.MaxCost].
+func (w *Wallet) untilDebtIsPaid(id rowID, at int64) (tokens int64) {
+	for i := range w.debts {
+		if d := &w.debts[i]; id.has(d) && d.isFor(at) {
+			tokens += d.tokens
+		}
+	}
+	if tokens == w.Debt() {
+		return api.MaxCost
+	}
+	for _, p := range slices.Backward(w.paid) {
+		if !id.has(&p.debt) || !p.isFor(at) {
+			continue
+		}
+		if tokens += p.tokens; p.grant != 0 {
+			return tokens
+		}
+	}
+	return api.MaxCost
+}
+
 // Suspend tells a wallet that its key's limits have lost their credits. Until they are back, no allowance pays the debt.
 func (w *Wallet) Suspend(now int64) {
 	p := &w.period

@@ -38,6 +38,10 @@ type Meter struct {
 	HasCredits bool // it follows the limit with credits
 	IsBrief    bool // that limit has no keep, so a row is listed only while it is current; see [Brief]
 
+	// Allowances is set if an override has given its limit another period, so that its rows can't say what an allowance
+	// has left. The rows of that meter do, and are never listed.
+	Allowances *Meter
+
 	calendar calendar.Calendar
 	last     Window // caches WindowAt
 }

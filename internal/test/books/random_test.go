@@ -384,20 +384,6 @@ func (sale *sale) giveBack(tokens int64) {
 	}
 }
 
-// mayFreeGrantsForDebts reports whether a refund may refill several grants while another window has a debt.
-//
-// Known fault: each part pays that debt at once. So the balance is the same, but another grant may have paid.
-func (sale *sale) mayFreeGrantsForDebts() bool {
-	for i, t := range sale.tallies {
-		c := sale.customers[i]
-		owesElsewhere := func(r row) bool { return r.owed > 0 && c.told[r.window] != t }
-		if len(c.grantIDs) > 1 && slices.ContainsFunc(c.rows(), owesElsewhere) {
-			return true
-		}
-	}
-	return false
-}
-
 func (s *seller) refund() {
 	if len(s.sales) == 0 {
 		return
@@ -415,7 +401,7 @@ func (s *seller) refund() {
 	switch {
 	case sale.hasCosts:
 		send()
-	case s.variant.refundsInParts && !sale.mayFreeGrantsForDebts():
+	case s.variant.refundsInParts:
 		for rest := tokens; rest > 0; rest -= (rest + 2) / 3 {
 			send("cost", (rest+2)/3)
 		}

@@ -130,6 +130,8 @@ which only fills the limits. To only end a block, use 'rlstore unblock'.`,
 			case err != nil: // the reset is done all the same
 			case x.Source == api.SourceOverride && !x.Passes:
 				result = "but " + reasonText(&x) + ". To change that, use 'rlstore policy override rm'"
+			case x.Debt > 0:
+				result = fmt.Sprintf("but its new allowance has gone to its debt, and it still owes %d", x.Debt)
 			case x.BlockedForMS > 0:
 				result += ", but " + reasonText(&x) + ". To end that, use 'rlstore unblock'"
 			case x.Source == api.SourceOverflow:

@@ -1,0 +1,146 @@
+package books
+
+import (
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func TestTheBooksAreRightWhereTheyMeetOverrides(t *testing.T) {
+	renamed := []object{{"name": "big", "algorithm": "fixed_window", "rate": 100, "per": "1h"}}
+	shorter := []object{{"name": "bill", "algorithm": "fixed_window", "rate": 100, "per": "1m"}}
+	cases{
+		"a limit's other name doesn't repeat a refund": func(a account) {
+			a.putPolicy(limits(prepaid(100)))
+			a.grant(1000)
+			a.override("limits", renamed)
+			receipt := a.take(200)
+			a.take(500)
+			a.refund("receipt", receipt, "costs", object{"big": 200})
+			a.removeOverride()
+			a.refund("receipt", receipt)
+			a.wantRows(row{included: 100, credits: 400})
+		},
+		"a limit's other name doesn't raise a refund": func(a account) {
+			a.putPolicy(limits(prepaid(100), burst(5000)))
+			a.grant(5000)
+			receipt := a.take(1, "costs", object{"bill": 1, "burst": 1000})
+			a.take(2000)
+			a.override("limits", renamed)
+			a.refund("receipt", receipt, "costs", object{"big": 1000})
+			a.wantRows(row{included: 100, credits: 1900})
+		},
+		"a late commit uses the allowance of a shorter period": func(a account) {
+			a.putPolicy(limits(prepaid(100)))
+			a.grant(1000)
+			a.override("limits", shorter)
+			id := a.reserve(10)
+			a.take(40)
+			a.advance(time.Minute)
+			a.commit(id, 80)
+			a.wantRows(row{included: 100, credits: 20})
+		},
+		"the ended allowance of a shorter period doesn't become credits": func(a account) {
+			a.putPolicy(limits(prepaid(100)))
+			a.grant(1000)
+			a.override("limits", shorter)
+			receipt := a.take(100)
+			a.advance(time.Minute)
+			a.take(200)
+			a.refund("receipt", receipt)
+			a.wantRows(row{included: 100, credits: 100})
+		},
+		"a commit goes by the new plan, unless its window has ended": func(a account) {
+			a.putPolicy(limits(prepaid(100)), "plans", object{"metered": []object{{"name": "bill", "overage": true}}})
+			late, soon := a.reserve(10), a.reserve(10)
+			a.override("plan", "metered")
+			a.commit(soon, 500)
+			a.wantRows(row{included: 100, overage: 410})
+			a.advance(window)
+			a.commit(late, 210)
+			a.wantRows(row{included: 200, owed: 100, overage: 410})
+		},
+		"a smaller plan makes overage of what it no longer collects": func(a account) {
+			a.putPolicy(limits(bill(100)), "plans", object{"small": []object{{"name": "bill", "rate": 10}}})
+			a.commit(a.reserve(10), 200)
+			a.override("plan", "small")
+			a.deny(1)
+			a.wantRows(row{included: 100, owed: 10, overage: 90})
+		},
+		"a window that hasn't paid a debt gets no refund of it": func(a account) {
+			a.putPolicy(limits(bill(100)), "plans", object{"large": []object{{"name": "bill", "rate": 1000}}})
+			receipt := a.commit(a.reserve(10), 150)
+			a.override("plan", "large")
+			a.take(1)
+			a.advance(window)
+			a.take(1000)
+			a.refund("receipt", receipt)
+			a.deny(1)
+		},
+	}.run(t)
+}
+
+func TestTheBooksAreRightWhereTheyMeetOtherFeatures(t *testing.T) {
+	cases{
+		"the receipt of a commit doesn't lower an import": func(a account) {
+			a.putPolicy(limits(bill(1000)))
+			id := a.reserve(100)
+			a.importUsage(500)
+			a.refund("receipt", a.commit(id, 101))
+			a.wantRows(row{included: 501})
+		},
+		"a made-up receipt doesn't lower what was used before keep": func(a account) {
+			a.putPolicy(limits(bill(5000, "keep", 0)))
+			a.take(4000)
+			a.putPolicy(limits(bill(5000)))
+			a.take(1)
+			a.advance(window)
+			for _, receipt := range a.madeUpReceipts(start, 9999) {
+				a.tryRefund(receipt)
+			}
+			a.wantRows(row{included: 4001})
+		},
+		"a commit uses its own window while a take waits for the next": func(a account) {
+			a.putPolicy(limits(bill(100)))
+			id := a.reserve(60)
+			a.take(100, "max_wait_ms", window.Milliseconds())
+			a.commit(id, 90)
+			a.wantRows(row{included: 90}, row{window: 1, included: 100})
+		},
+		"a lower commit gives nothing to the window that a take waits for": func(a account) {
+			a.putPolicy(limits(bill(100)))
+			id := a.reserve(100)
+			a.take(100, "max_wait_ms", window.Milliseconds())
+			a.commit(id, 0)
+			a.advance(window)
+			a.deny(1)
+		},
+		"an allowance that gets a debt back covers its own window first": func(a account) {
+			a.putPolicy(limits(prepaid(100)))
+			receipt := a.overdraw(180)
+			a.advance(window)
+			a.grant(500)
+			a.take(100)
+			a.refund("receipt", receipt)
+			a.wantRows(row{window: 1, included: 100})
+			a.wantCredits(500, 0)
+		},
+		"no allowance pays a debt while credits are off": func(a account) {
+			a.putPolicy(limits(prepaid(100)))
+			a.overdraw(400)
+			a.putPolicy(limits(bill(100)))
+			for range 2 {
+				a.advance(window)
+				a.take(100)
+			}
+			a.advance(window)
+			a.putPolicy(limits(prepaid(100)))
+			a.wantCredits(0, 200)
+		},
+		"a refund of overage says so": func(a account) {
+			a.putPolicy(limits(bill(100, "overage", true)))
+			testutil.Equal(a.t, "refunded", a.refund("receipt", a.take(150), "cost", 40).Refunded, 40)
+		},
+	}.run(t)
+}
