@@ -26,8 +26,8 @@ type Policy struct {
 
 // setKey is all that the limit set of an override depends on.
 type setKey struct {
-	terms    terms
-	startsOn int64 // of the plan that the override covers
+	terms   terms
+	beneath assignment // the plan that the override covers
 }
 
 // noPolicy stands in for the previous version of a new policy.
@@ -39,7 +39,7 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 	if o == nil {
 		return nil
 	}
-	k := setKey{o.terms, o.then.assignment().StartsOn}
+	k := setKey{o.terms, o.then.assignment()}
 	set, ok := p.setByTerms.Load(k)
 	if !ok {
 		set, _ = p.setByTerms.LoadOrStore(k, p.resolveOverride(o.toAPI(0)))
@@ -52,6 +52,9 @@ func (p *Policy) resolveOverride(o api.Override) *policy.Set {
 	doc.Enforcement = p.enforcement
 	if p.whole != nil {
 		o.Limits, o.Plan = policy.LimitsOf(p.whole, &o), ""
+		if o.Then != nil {
+			o.Then.Limits, o.Then.Plan = policy.LimitsOf(p.whole, o.Then), ""
+		}
 	}
 	return policy.ResolveOverride(doc, &o, p.format)
 }

@@ -100,6 +100,8 @@ const (
 	Postings Rule = 5
 	// SealedReceipts: the store seals its receipts with the cluster's secret, and each refunds its take once. A commit has one.
 	SealedReceipts Rule = 5
+	// PlansBeneathActions: under a temporary action, a key keeps the limits of its plan.
+	PlansBeneathActions Rule = 5
 	// Overage: a limit can serve beyond its allowance and its credits.
 	Overage Rule = 5
 )

@@ -104,25 +104,43 @@ func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 			limits[i].StartsOn = o.Then.StartsOn
 		}
 	}
+	var inherited []wire.Meter
+	if formats.ExtendedSets.In(format) {
+		inherited = new(limitSetOf(&p)).OwnMeters()
+	}
 	if o.Action == "" && !slices.ContainsFunc(limits, allowsNothing) {
-		var inherited []wire.Meter
-		if formats.ExtendedSets.In(format) {
-			inherited = new(limitSetOf(&p)).OwnMeters()
-		}
 		p.Limits = limits
 		return resolve(&p, inherited)
 	}
+	if limits := limitsBeneath(&p, o, format); limits != nil {
+		p.Limits = limits
+	} else {
+		inherited = nil
+	}
 	if p.Enforcement == api.EnforcementOff {
-		return Resolve(&p)
+		return resolve(&p, inherited)
 	}
 	p.Mode, p.OnUnavailable = api.ModeStrict, api.FailClosed // memory knows nothing of actions
-	set := limitSetOf(&p)
+	set := resolve(&p, inherited).LimitSet
 	if o.Action == api.ActionAllow {
 		set.Action, set.Enforcement = wire.Allow, wire.EnforceOff
 		return NewSet(set)
 	}
 	set.Action, set.Enforcement = wire.Deny, wire.Enforcement(Enforcements.number(p.Enforcement))
 	return NewSet(set)
+}
+
+// limitsBeneath returns the limits of the plan that a temporary action covers, or nil. The key keeps them meanwhile, because a
+// level forgets a part of its debt if its limit shrinks.
+func limitsBeneath(p *api.Policy, o *api.Override, format uint8) []api.Limit {
+	if o.Then == nil || !formats.PlansBeneathActions.In(format) {
+		return nil
+	}
+	limits := overrideLimits(p, LimitsOf(p, o.Then), format)
+	if slices.ContainsFunc(limits, allowsNothing) {
+		return nil
+	}
+	return limits
 }
 
 func limitSetOf(p *api.Policy) wire.LimitSet {

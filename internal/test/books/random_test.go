@@ -126,13 +126,6 @@ func (s *seller) step() {
 
 // passThrough puts the key under a temporary action for one take. Only a plan can lie beneath an action.
 func (c *customer) passThrough(action string) {
-	// Known fault: an action has the policy's allowance, not the plan's. If that is smaller, the level forgets a part of what
-	// a wait or a commit has taken from the next window.
-	owes := slices.ContainsFunc(c.rows(), func(r row) bool { return r.owed > 0 })
-	hasBorrowed := !c.product.credits && (owes || windowAt(c.waitsUntil) > windowAt(c.now))
-	if c.kind != "" && hasBorrowed {
-		return
-	}
 	if slices.Contains([]string{"", "plan", "metered"}, c.kind) {
 		c.override("action", action, "ttl", "1h")
 		c.decide(5)
