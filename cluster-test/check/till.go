@@ -42,6 +42,7 @@ type Sale struct {
 	MayOverflow bool
 	HasAlso     bool // it is one of several budgets
 	Shadow      bool // its policy is in shadow mode; only for [Till.CheckAdmissions]
+	Banned      bool // the key's override denies it
 	Postings    bool // it was decided in format 5 or later
 }
 

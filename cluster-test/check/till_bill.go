@@ -100,6 +100,10 @@ func (b *bill) add(s *Sale) {
 		b.undo(s)
 	case s.Kind == wire.Refund && s.counts():
 		b.each(s, func(a *account, cost int64) {
+			if s.Postings && s.Banned && len(a.calendars) > 1 { // a ban has the policy's windows, but ends no row
+				a.post(s, span{-cost, 0}, math.MinInt64, s.To)
+				return
+			}
 			a.lower(s, cost, &posting{from: s.From, to: s.To, shared: b.mayShare(s)})
 		})
 	case s.Kind == wire.CommitHold, s.Kind == wire.CancelReservation:
@@ -216,12 +220,19 @@ func (s *Sale) wait(m *oracle.Meter) span {
 	if !s.Postings || !m.Lends || s.Answer.WaitMS == 0 {
 		return span{}
 	}
-	told := span{(s.Answer.WaitMS-1)*1e6 + 1, s.Answer.WaitMS * 1e6}
+	wait := span{(s.Answer.WaitMS-1)*1e6 + 1, s.Answer.WaitMS * 1e6}
 	receipt, _ := wire.ParseReceipt(s.Answer.Receipt)
-	if c, err := receipt.Charge(); err == nil && told.has(c.WaitNS) {
-		return exactly(c.WaitNS)
+	if c, err := receipt.Charge(); err == nil && wait.has(c.WaitNS) {
+		wait = exactly(c.WaitNS)
 	}
-	return told
+	// If the wait ends in the same window, the take counts at once, even if an edit then cuts the row.
+	if _, end := m.Window(s.To); s.From+wait.lo < end {
+		wait.lo = 0
+	}
+	if _, end := m.Window(s.From); s.To+wait.hi < end {
+		wait.hi = 0
+	}
+	return wait
 }
 
 // mayShare reports whether a sale may be in the row for overflow. A key that has usage keeps its own rows.

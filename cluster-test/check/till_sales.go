@@ -90,7 +90,7 @@ func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 			Op: op, Meters: inCatalog.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
 			Off:         set.Off || acts || p.Answer != nil && p.Answer.Source == api.SourceOff,
 			MayOverflow: op.Answer.Overflowed(), HasAlso: p.Op.Budget.Count != 0,
-			Shadow: set.IsShadow(), Postings: formats.Postings.In(p.Format),
+			Shadow: set.IsShadow(), Banned: set.Action == wire.Deny, Postings: formats.Postings.In(p.Format),
 		})
 		if len(inCatalog.Limits) > 0 {
 			sales[len(sales)-1].Limit = &inCatalog.Limits[0]

@@ -318,7 +318,8 @@ func (s *shop) newSale(op *check.Op) *check.Sale {
 	return &check.Sale{
 		Op: op, Meters: set.Meters, Limit: &set.Limits[0], Early: op.Call, Late: op.Return,
 		Off: s.policies[op.Policy].isOff(op), Shadow: set.IsShadow(), Postings: !s.load.OldBooks,
-		From: start + op.Call - int64(s.lag+clockError), To: start + op.Return + int64(clockError),
+		Banned: set.Action == wire.Deny,
+		From:   start + op.Call - int64(s.lag+clockError), To: start + op.Return + int64(clockError),
 	}
 }
 

@@ -123,7 +123,8 @@ func (c *Caller) revise() {
 		op.Kind, op.Cost = wire.CommitHold, c.rng.Int64N(pick(c.rng, []int64{of.Cost + 1, 30}))
 	}
 	c.sendBudgets(op)
-	if op.Kind == wire.CommitHold && op.Cost > 0 && op.Answer != nil && op.Answer.Receipt != "" {
+	// A duplicate may repeat the expiry of its reservation, and the till doesn't learn of that.
+	if a := op.Answer; op.Kind == wire.CommitHold && op.Cost > 0 && a != nil && a.Receipt != "" && !a.Duplicate {
 		commit := *op
 		commit.Also = of.Also
 		c.purchases = append(c.purchases, &commit)
