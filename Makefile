@@ -18,7 +18,7 @@ VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.
 NO_RACE = ./api ./fsm/... ./internal/wire ./internal/test/doctest ./internal/test/lint \
           ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot ./internal/membucket \
           ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv \
-          ./internal/test/promises ./internal/test/books ./raftnode/backup ./raftnode/layout2 ./limiter/usage
+          ./internal/test/promises ./internal/test/laws ./raftnode/backup ./raftnode/layout2 ./limiter/usage
 # These tests of other packages do so much work that the race detector would take most of their time.
 # make race BULK=^None includes them.
 BULK := ^Test(APolicyWithManyKeys|RefundsGiveBackExactly|NoEdit|HostileBodies|LargeBatchIsSplit|AFullBatchCanHave

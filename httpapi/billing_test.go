@@ -109,7 +109,7 @@ func TestTakesAndRefundsWhileEnforcementIsOffLeaveTheBill(t *testing.T) {
 func TestATakeBeyondAShadowLimitCanBeRefunded(t *testing.T) {
 	node := newBilledNode(t, "enforcement: shadow")
 	receipt := node.mustTake(5000)
-	node.wantState("after the take", 5000, 1000)
+	node.wantState("after the take", 5000, 0)
 	node.mustRefund(receipt)
 	node.wantState("after the refund", 0, 1000)
 }

@@ -72,15 +72,7 @@ func (l *Ledger) returnPart(k Key, m *meter.Meter, now int64, f *Refund, total *
 			tokens, left = part, f.Tokens-part
 		}
 	}
-	v[rowUsed] = max(v[rowUsed]-tokens, -api.MaxCost)
-	if f.Unsealed || f.IsOldHold {
-		v.lower(rowUnsealed, tokens)
-	}
-	v[rowUnsealed] = min(v[rowUnsealed], max(0, v[rowUsed]))
-	if f.Priority {
-		v.lower(rowPriority, tokens)
-	}
-	v[rowPriority] = min(v[rowPriority], max(0, v[rowUsed]))
+	v.uncount(f, tokens)
 	if f.FromMemory && tokens < f.Tokens && left == 0 {
 		v.raise(rowEarlyRefunds, f.Tokens-tokens)
 		v[rowEarlyUntil] = max(v[rowEarlyUntil], f.At)
@@ -100,6 +92,19 @@ func (l *Ledger) returnPart(k Key, m *meter.Meter, now int64, f *Refund, total *
 	}
 	l.closeAfterReturn(w, m, now)
 	return left
+}
+
+// uncount takes some tokens of a refund off what a row has used.
+func (v *values) uncount(f *Refund, tokens int64) {
+	v[rowUsed] = max(v[rowUsed]-tokens, -api.MaxCost)
+	if f.Unsealed || f.IsOldHold {
+		v.lower(rowUnsealed, tokens)
+	}
+	if f.Priority {
+		v.lower(rowPriority, tokens)
+	}
+	used := max(0, v[rowUsed])
+	v[rowUnsealed], v[rowPriority] = min(v[rowUnsealed], used), min(v[rowPriority], used)
 }
 
 // unpay takes up to some tokens off the parts of a row that its allowance hasn't covered, and returns the rest. w may be nil.
@@ -138,72 +143,6 @@ func (l *Ledger) coverCurrent(k Key, m *meter.Meter, w *Wallet, now int64, back 
 	back.ToCurrentAllowance += rest
 	r.values[rowLent] -= min(tokens, max(0, r.values[rowLent]))
 	l.resave(&k, &r)
-}
-
-// fate says what has become of the row of some tokens.
-type fate uint8
-
-const (
-	isThere fate = iota
-	isNotKept
-	wasSet // by a reset or an import
-	wasPurged
-)
-
-// rowFor returns the row that a refund lowers, if it is there, and locates k.
-func (l *Ledger) rowFor(k *Key, m *meter.Meter, now int64, f *Refund) (record, fate) {
-	isKept := !m.IsFormer() && now < m.WindowAt(f.At).Until
-	if k.Name == "" && isKept && (f.FromMemory || f.isProven()) { // another shard may have the tokens
-		return l.openWithParts(k, m, f.At, false), isThere
-	}
-	if r := l.findWithParts(k, m, f.At, f.Row); r.label != nil {
-		if fate := r.fateOf(f); fate != isThere {
-			return record{}, fate
-		}
-		k.locate(&r.Window)
-		return r, isThere
-	}
-	other := l.findWithParts(k, m, f.At, 0)
-	switch {
-	case other.label == nil && f.FromMemory && isKept:
-		return l.openWithParts(k, m, f.At, false), isThere
-	case other.label == nil:
-		return record{}, isNotKept
-	case f.FromMemory && l.isCarried(k, m.Name, f.At, other.mark().Number):
-		return other, isThere
-	case other.origin().WasSet():
-		return record{}, wasSet
-	}
-	return record{}, wasPurged
-}
-
-func (f *Refund) isProven() bool { return !f.Unsealed && f.Row != 0 }
-
-// fateOf says whether a row still has the tokens of a refund, given that their number fits.
-func (v *values) fateOf(f *Refund) fate {
-	o := v.origin()
-	mayHaveKeptNumber := o&byImport != 0 && (f.Unsealed || f.IsOldHold) // as format 4 did
-	switch {
-	case f.At >= o.Since(), f.FromMemory && o&byReset == 0:
-	case o.WasSet() && (f.Row == 0 || mayHaveKeptNumber):
-		return wasSet
-	case !o.WasSet() && f.Row != 0:
-		return wasPurged
-	}
-	return isThere
-}
-
-// reachOf returns how many tokens a refund may take off a row. A listing adds up the shared rows of all shards, so one of
-// those may become negative.
-func (v *values) reachOf(f *Refund, isShared bool) int64 {
-	switch {
-	case f.Unsealed:
-		return max(0, min(f.Tokens, v[rowUnsealed], v[rowUsed]))
-	case isShared && f.isProven():
-		v[rowOrigin] |= int64(offsets)
-		return f.Tokens
-	}
-	return max(0, min(f.Tokens, v[rowUsed]))
 }
 
 // uncarry takes up to some tokens off what later allowances pay, and returns how many.

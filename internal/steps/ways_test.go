@@ -32,6 +32,7 @@ import (
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/memnode"
+	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/events"
 	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/rlsapi"
@@ -128,6 +129,7 @@ func startCluster(t *testing.T) *cluster {
 	t.Cleanup(c.limiter.Close)
 	server := httptest.NewServer(httpapi.New(httpapi.Config{
 		Limiter: c.limiter, Catalog: node, Cluster: node.Cluster, Guard: guard.New(node, nil), Now: time.Now,
+		Usage:  usage.NewReporter(node, c.limiter.CollectSpent),
 		Events: events.NewFeed(), Metrics: prometheus.NewRegistry(), Logger: quiet,
 	}))
 	t.Cleanup(server.Close)
