@@ -180,10 +180,23 @@ func (p poster) RecordSync(op *bucket.Op, b *bucket.Bucket, charged *bucket.PerL
 		case k.Name != "":
 			posting.Beyond = op.Cost - p.useRoom(k, mt, at, op.Cost)
 		}
+		if posting.Beyond > 0 && k.Name != "" {
+			p.coverByFormerLimit(k, b, mt, &posting)
+		}
 		_, back := p.ledger.Post(k, mt, now, &posting)
 		giveBack(b, mt.LimitIndex, &back, at)
 	}
 	p.noteSalvaged(op, k, s.Meters)
+}
+
+// coverByFormerLimit includes the tokens of a report that were within the limit when they were spent.
+func (p poster) coverByFormerLimit(k ledger.Key, b *bucket.Bucket, mt *meter.Meter, report *ledger.Posting) {
+	room := p.ledger.FormerRoom(k, mt, report.At, report.FirstAt) - (report.Tokens - report.Beyond)
+	tokens := max(0, min(report.Beyond, room))
+	report.Beyond -= tokens
+	if i := mt.LimitIndex; b.IsOfCurrentWindow(i, report.At) { // they count again if the limit is raised
+		b.Set.Limits[i].ChargeSpent(&b.Levels[i], b.At.Stamp, tokens)
+	}
 }
 
 // postingOfReport returns the posting of a sync whose last token was spent at a time of day.

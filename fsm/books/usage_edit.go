@@ -38,6 +38,9 @@ func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
 		if j := mt.LimitIndex; b.Set.IsBilled(j) { // the edit may have changed what a commit has carried
 			lk.ledger.LowerOwed(k, mt, b.At.Wall, max(0, -b.Left(j)))
 		}
+		if mt.HasParts && lk.mayBeFromMemory(b) {
+			lk.ledger.NoteFormerLimit(k, mt, b.At.Wall)
+		}
 		lk.ledger.Follow(k, mt, b.At.Wall)
 		switch balance := lk.openingBalance(b, mt); {
 		case balance == 0:
@@ -58,6 +61,12 @@ func (bk *Books) suspendWallet(k ledger.Key, now int64) {
 		w.Suspend(now)
 		bk.ledger.CloseWallet(w)
 	}
+}
+
+// mayBeFromMemory reports whether b's key may have takes that are yet to be reported.
+func (bk *Books) mayBeFromMemory(b *bucket.Bucket) bool {
+	stored := bk.storedSet(b)
+	return b.Set.FromMemory || stored != nil && stored.FromMemory
 }
 
 // storedSet returns the limits in b's record, or nil if it has none.

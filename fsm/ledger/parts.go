@@ -34,6 +34,10 @@ const (
 	rowEarlyRefunds
 	rowEarlyUntil // the time of day of the latest such take
 
+	// Such a take can also be reported after its limit has shrunk.
+	rowFormerLimit
+	rowFormerUntil // the time of day of that edit
+
 	rowValues
 )
 
@@ -141,6 +145,24 @@ func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt int64) {
 		v.raise(rowOverage, tokens)
 	}
 	l.resave(&k, &r)
+}
+
+// NoteFormerLimit makes a key's current row remember its limit, if an edit lowers that. Call it before the row follows the edit.
+// It doesn't accept the key "".
+func (l *Ledger) NoteFormerLimit(k Key, m *meter.Meter, now int64) {
+	if r := l.findWithParts(&k, m, now, 0); r.label != nil && m.Limit < r.values[rowLimit] {
+		r.values[rowFormerLimit], r.values[rowFormerUntil] = max(r.values[rowFormerLimit], r.values[rowLimit]), now
+		l.resave(&k, &r)
+	}
+}
+
+// FormerRoom returns what such a limit has left for tokens of the window at a time of day, if it still applied at firstAt.
+func (l *Ledger) FormerRoom(k Key, m *meter.Meter, at, firstAt int64) int64 {
+	r := l.findWithParts(&k, m, at, 0)
+	if r.label == nil || firstAt > r.values[rowFormerUntil] {
+		return 0
+	}
+	return max(0, r.values[rowFormerLimit]-l.covered(k, m, &r))
 }
 
 // UsedWithPriority returns how many tokens of a key's current row had priority. It doesn't accept the key "".

@@ -230,7 +230,7 @@ func (w *world) look() {
 }
 
 // ownToACluster matches what two clusters never have in common: revisions, places in the log, and random ids.
-var ownToACluster = regexp.MustCompile(`"(\w*revision|commit|reservation_id|permit_id|request_id|token)": ?(\{[^}]*\}|"[^"]*"|\d+)`)
+var ownToACluster = regexp.MustCompile(`"(\w*revision|commit|reservation_id|permit_id|receipt|request_id|token)": ?(\{[^}]*\}|"[^"]*"|\d+)`)
 
 // send returns the answer of the first cluster.
 func (w *world) send(route, body string) (first string) {

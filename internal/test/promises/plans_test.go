@@ -45,6 +45,11 @@ func TestSpentTokensStaySpentAcrossPlansInEveryMode(t *testing.T) {
 			_, err := c.PutPolicyYAML(t.Context(), "p", fmt.Appendf(nil, doc, 350))
 			testutil.Must(t, err)
 			wantAllowed("after an edit of pro", 50)
+			list, err := c.Usage(t.Context(), api.UsageQuery{Policy: "p", Window: "all"})
+			testutil.Must(t, err)
+			for _, row := range list.Usage {
+				testutil.Equal(t, mode+", included", row.Included, row.Used)
+			}
 		})
 	}
 }
