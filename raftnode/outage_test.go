@@ -146,8 +146,12 @@ func TestARestartedNodeBorrowsWhatItHasMissedFromAnyNode(t *testing.T) {
 
 	c.close(0)
 	c.close(4)
-	catalog, _ := c.open(4).groups.Catalog()
-	testutil.Equal(t, "the older state that it resumes", catalog.Replica.Resumed(), nil)
+	// It resumes nothing if it has borrowed the deletion. But a late message of the old leader may have brought that, too.
+	n = c.open(4)
+	if catalog, _ := n.groups.Catalog(); catalog.Replica.Resumed() != nil {
+		t.Log("it has resumed revision", n.CatalogView().Revision)
+		testutil.Equal(t, "it has the deleted policy again", n.CatalogView().Policy("old") != nil, false)
+	}
 	for i := range 4 {
 		c.open(i)
 	}
