@@ -154,11 +154,7 @@ func (bk *Books) useRoom(k ledger.Key, mt *meter.Meter, at, tokens int64) int64 
 
 // hasWindowsOfLimit reports whether each row of a meter has one allowance.
 func hasWindowsOfLimit(s *bucket.Set, mt *meter.Meter) bool {
-	if !s.IsBilled(mt.LimitIndex) {
-		return false
-	}
-	l := &s.Limits[mt.LimitIndex]
-	return l.Algorithm.Traits().Calendar && int64(l.Per) == mt.PerNS
+	return s.IsBilled(mt.LimitIndex) && s.Limits[mt.LimitIndex].Algorithm.Traits().Calendar && mt.Allowances == nil
 }
 
 func (p poster) RecordSync(op *bucket.Op, b *bucket.Bucket, charged *bucket.PerLimit, res *bucket.Result) {

@@ -93,7 +93,8 @@ func (p poster) settleRows(b *bucket.Bucket, h *bucket.Hold, final bucket.Price,
 func (p poster) returnUnused(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens int64) (given int64) {
 	isFromFormat4 := !formats.Postings.In(h.Set.Format)
 	i, j := b.Set.LimitOfMeter(row.meter.Name), h.Set.IndexOf(row.meter.Follows)
-	isUncharged := h.WasReset || isFromFormat4 && h.Uncharged || j < 0 || h.Unpaid.Has(j) // the level doesn't count the estimate
+	wasNeverCharged := j < 0 || h.Unpaid.Has(j) || isFromFormat4 && h.Uncharged
+	isUncharged := wasNeverCharged || h.WasReset // the level doesn't count the estimate
 	back := p.ledger.Return(row.key, row.meter, b.At.Wall, &ledger.Refund{
 		At: row.at, Row: row.mark.Number, Tokens: tokens, Draws: h.Paid.Draws, IsOldHold: isFromFormat4,
 		Priority: h.Usage != nil && h.Usage.Priority, SharesAllowance: !isUncharged && isOfCurrentAllowance(b, i, row.at),

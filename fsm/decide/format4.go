@@ -6,8 +6,10 @@ import (
 )
 
 // In formats 1 to 4, a group and a lone operation differ in a few details that nobody has chosen. Callers hardly notice,
-// but the replies and the snapshots depend on them, so they are frozen with those formats. This file decides where they
-// apply. The rest of the package only carries them out: see atOnce in commit.go, and the fields that point here.
+// but the replies and the snapshots depend on them, so they are frozen with those formats. Format 5 keeps them.
+//
+// This file decides where they apply. The rest of the package only carries them out: see atOnce in commit.go, and the fields
+// that point here.
 
 // commitsAtOnce reports whether all steps of a group commit together, rather than one by one. Its blocks and edits then
 // come first; see [request.beginAtOnce]. Its denials warn by what the key had used before it, and format 3 counts its
