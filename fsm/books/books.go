@@ -83,6 +83,9 @@ func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
 	if c := &b.Credits; c.Debt > 0 || c.Repaid {
 		bk.ledger.CloseWallet(bk.openWallet(b))
 	}
+	if b.DebtFell {
+		bk.followDebts(b, nil)
+	}
 	if b.Set.HasOwnWindows {
 		bk.noteOwnWindows(b)
 	}

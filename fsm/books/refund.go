@@ -52,7 +52,7 @@ func (p poster) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.Per
 				if b.HasMovedOn(i) {
 					back.ToOwnAllowance = 0
 				}
-				given[i] = back.ToKey + b.Refund(i, back.ToOwnAllowance+back.ToCurrentAllowance)
+				given[i] = back.ToKey + b.Refund(i, back.ToOwnAllowance+back.ToCurrentAllowance+back.ToNextAllowance)
 			}
 		}
 	}
@@ -165,8 +165,8 @@ func (bk *Books) freeRoom(k ledger.Key, mt *meter.Meter, at, tokens int64) {
 // were posted at a time of day. i may be -1.
 func giveBack(b *bucket.Bucket, i int, back *ledger.Returned, at int64) (given int64) {
 	given = back.ToKey
-	if i >= 0 && back.ToCurrentAllowance > 0 {
-		given += b.Refund(i, back.ToCurrentAllowance)
+	if borrowed := back.ToCurrentAllowance + back.ToNextAllowance; i >= 0 && borrowed > 0 {
+		given += b.Refund(i, borrowed)
 	}
 	if i >= 0 && back.ToOwnAllowance > 0 && (!b.HasMovedOn(i) || b.IsOfLaterWindow(i, at)) {
 		given += b.UndoChargeAt(i, back.ToOwnAllowance, at)

@@ -161,12 +161,9 @@ func borrow(b *bucket.Bucket, i int, p *ledger.Posting) {
 		p.Beyond -= charged
 		return
 	}
-	start := l.Calendar().Start(b.At.Wall)
-	if owed > 0 { // a debt is at most one burst, so the next window pays it
-		start, _ = l.Calendar().NthStart(start, 1)
-	}
-	end, _ := l.Calendar().NthStart(start, 1)
-	p.Carried = ledger.Carried{Tokens: charged, Owed: owed, Start: start, End: end}
+	end, _ := l.Calendar().NthStart(b.At.Wall, 1)
+	nextEnd, _ := l.Calendar().NthStart(b.At.Wall, 2) // a debt is at most one burst, so the next window pays it
+	p.Carried = ledger.Carried{Tokens: charged, Owed: owed, End: end, NextEnd: nextEnd}
 }
 
 // loadBucketOf loads the bucket that settles a hold. It is valid until the next call.
@@ -199,6 +196,6 @@ func (p poster) PrepareReset(b *bucket.Bucket, cancelled []*bucket.Hold) {
 	p.AttachCredits(b)
 	p.syncWallet(b)
 	for i := range b.Set.Meters {
-		p.ledger.LowerOwed(keyOfBucket(b), &b.Set.Meters[i], b.At.Wall, 0)
+		p.ledger.ForgetCarried(keyOfBucket(b), &b.Set.Meters[i], b.At.Wall)
 	}
 }

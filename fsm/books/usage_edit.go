@@ -33,11 +33,9 @@ func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
 	if !b.Set.Records() {
 		return
 	}
+	lk.followDebts(b, lk.storedSet(b))
 	for i := range b.Set.Meters {
 		mt := &b.Set.Meters[i]
-		if j := mt.LimitIndex; b.Set.IsBilled(j) { // the edit may have changed what a commit has carried
-			lk.ledger.LowerOwed(k, mt, b.At.Wall, max(0, -b.Left(j)))
-		}
 		if mt.HasParts && lk.mayBeFromMemory(b) {
 			lk.ledger.NoteFormerLimit(k, mt, b.At.Wall)
 		}
@@ -50,6 +48,18 @@ func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
 			lk.ledger.PostOpening(k, mt, b.At.Wall, balance, min(balance, lk.spentInWindow(b)), true)
 		default:
 			lk.ledger.PostOpening(k, mt, b.At.Wall, balance, 0, false)
+		}
+	}
+}
+
+// followDebts tells the rows of b's key what is left of the debts of its levels. If an edit has changed them, before has the
+// earlier limits. Otherwise it is nil.
+func (bk *Books) followDebts(b *bucket.Bucket, before *bucket.Set) {
+	for j := range b.Set.Meters {
+		mt := &b.Set.Meters[j]
+		if b.Set.IsBilled(mt.LimitIndex) && isKeysOwn(b) {
+			hasShrunk := before != nil && before.HasMeter(mt.Name) && mt.Limit < before.MeterNamed(mt.Name).Limit
+			bk.ledger.LowerOwed(keyOfBucket(b), mt, b.At.Wall, max(0, -b.Left(mt.LimitIndex)), hasShrunk)
 		}
 	}
 }
@@ -155,6 +165,7 @@ func (lk ledgerKeeper) ImportUsage(op *bucket.Op, b *bucket.Bucket) {
 		switch tokens := named.ForMeter(mt); {
 		case tokens < 0:
 		case mt.HasParts:
+			lk.ledger.ForgetCarried(keyOfBucket(b), mt, b.At.Wall)
 			lk.ledger.ImportParts(lk.rowsOf(op, false), mt, b.At.Wall, tokens, beyondLimit(b.Set, mt, tokens))
 		default:
 			lk.ledger.Import(lk.rowsOf(op, false), mt, b.At.Wall, tokens)

@@ -53,6 +53,11 @@ func (b *Bucket) Borrow(i int, tokens int64) (charged, owed int64) {
 	return charged, min(charged, max(0, -b.Left(i)))
 }
 
+// noteDebt is called before limit i gets tokens back.
+func (b *Bucket) noteDebt(i int) {
+	b.DebtFell = b.DebtFell || b.Set.Billed.Has(i) && b.Levels[i].Tokens < 0
+}
+
 // IsOfCurrentWindow reports whether limit i would still count tokens from a time of day.
 func (b *Bucket) IsOfCurrentWindow(i int, wall int64) bool {
 	l := &b.Set.Limits[i]

@@ -20,6 +20,7 @@ type Bucket struct {
 	Edit         EditKind // of its limits, or those of its pool
 	MetersEdited bool     // the edit may concern how usage is recorded
 	Revived      bool     // it has no record, but got a parked level back
+	DebtFell     bool     // a billed limit has got tokens back while it was below 0
 
 	Credits Credits
 
@@ -57,7 +58,7 @@ func (b *Bucket) Begin(e Edition, stamp uint64) {
 // CopyFrom makes b a copy of another bucket. It is much faster than an assignment, because it skips the unused levels.
 func (b *Bucket) CopyFrom(other *Bucket) {
 	b.Key, b.Place, b.Edition, b.At = other.Key, other.Place, other.Edition, other.At
-	b.Edit, b.MetersEdited, b.Revived = other.Edit, other.MetersEdited, other.Revived
+	b.Edit, b.MetersEdited, b.Revived, b.DebtFell = other.Edit, other.MetersEdited, other.Revived, other.DebtFell
 	b.Credits, b.permits = other.Credits, other.permits
 	b.leases, b.leasedTokens = other.leases, other.leasedTokens
 	copy(b.Levels[:], other.Levels[:len(other.Set.Limits)])
@@ -153,11 +154,13 @@ func (b *Bucket) MeasureForBooks(by *PerLimit, change func()) {
 
 // Refund gives tokens to limit i until it is full, and returns how many it took.
 func (b *Bucket) Refund(i int, tokens int64) (given int64) {
+	b.noteDebt(i)
 	return b.Set.Limits[i].Refund(&b.Levels[i], tokens) - b.clampLimit(i)
 }
 
 // UndoCharge calls [algorithm.Limit.UndoCharge] for limit i.
 func (b *Bucket) UndoCharge(i int, tokens int64, charged *algorithm.Limit, chargedAt uint64) (given int64) {
+	b.noteDebt(i)
 	return b.Set.Limits[i].UndoCharge(&b.Levels[i], b.At, tokens, charged, chargedAt) - b.clampLimit(i)
 }
 

@@ -22,11 +22,12 @@ const (
 	rowOverage
 	rowPriority // tokens of takes with priority; only if the limit has credits and headroom
 
-	// Without credits, a commit can charge a later window's allowance.
+	// See borrowed.go.
 	rowCarried
-	rowCarriedOwed  // the part whose window has yet to begin
-	rowCarriedStart // of the last window that pays, as a time of day
-	rowCarriedEnd
+	rowCarriedOwed    // the part that the next window pays
+	rowCarriedCurrent // and the current one
+	rowCarriedEnd     // of the current window, as a time of day
+	rowCarriedNextEnd
 
 	rowLent // how much of the window's allowance has gone to other rows; see [Ledger.NoteAllowance]
 
@@ -131,22 +132,6 @@ func (l *Ledger) ChangeAllowance(k Key, m *meter.Meter, at, used int64) {
 	}
 }
 
-// LowerOwed tells a key's current row that its level has at most this debt, because of an edit or a reset. Call it before the
-// row follows the edit. If the limit has shrunk, the rest is overage. Otherwise, the row's own allowance has paid it. It doesn't
-// accept the key "".
-func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt int64) {
-	r := l.findMarked(&k, m, now, 0)
-	if r.label == nil || r.values[rowCarriedOwed] <= debt {
-		return
-	}
-	v := &r.values
-	tokens := v.uncarry(v[rowCarriedOwed]-debt, now, new(Returned))
-	if m.Limit < v[rowLimit] {
-		v.raise(rowOverage, tokens)
-	}
-	l.resave(&k, &r)
-}
-
 // NoteFormerLimit makes a key's current row remember its limit, if an edit lowers that. Call it before the row follows the edit.
 // It doesn't accept the key "".
 func (l *Ledger) NoteFormerLimit(k Key, m *meter.Meter, now int64) {
@@ -185,10 +170,10 @@ func (l *Ledger) ImportParts(k Key, m *meter.Meter, now, used, overage int64) {
 
 // mergeParts adds the parts of another shard's row for the keys that found no room.
 func (v *values) mergeParts(other *values) {
-	for _, i := range [...]int{rowUnsealed, rowOverage, rowCarried, rowCarriedOwed, rowEarlyRefunds} {
+	for _, i := range [...]int{rowUnsealed, rowOverage, rowCarried, rowCarriedOwed, rowCarriedCurrent, rowEarlyRefunds} {
 		v.raise(i, other[i])
 	}
-	for _, i := range [...]int{rowCarriedStart, rowCarriedEnd, rowEarlyUntil} {
+	for _, i := range [...]int{rowCarriedEnd, rowCarriedNextEnd, rowEarlyUntil} {
 		v[i] = max(v[i], other[i])
 	}
 }

@@ -28,13 +28,6 @@ type Posting struct {
 	FirstAt int64
 }
 
-// Carried is the part of a posting that the allowance of a later window pays.
-type Carried struct {
-	Tokens     int64
-	Owed       int64 // the part whose window has yet to begin
-	Start, End int64 // of the last window that pays
-}
-
 // Post counts some tokens and pays for them. It returns their row.
 //
 // Some tokens from memory may have been refunded already. Those return at once.
@@ -74,18 +67,6 @@ func (l *Ledger) Post(k Key, m *meter.Meter, now int64, p *Posting) (meter.Mark,
 		return mark, Returned{}
 	}
 	return mark, l.Return(k, m, now, &Refund{At: p.At, Row: mark.Number, Tokens: refunded, Unsealed: true})
-}
-
-func (v *values) carry(c *Carried, now int64) {
-	if c.Tokens == 0 {
-		return
-	}
-	if now >= v[rowCarriedStart] { // what it has owed is paid
-		v[rowCarriedOwed] = 0
-	}
-	v.raise(rowCarried, c.Tokens)
-	v.raise(rowCarriedOwed, c.Owed)
-	v[rowCarriedStart], v[rowCarriedEnd] = max(v[rowCarriedStart], c.Start), max(v[rowCarriedEnd], c.End)
 }
 
 // postInPlace is a faster [Ledger.Post] for a take that the allowance and the credits cover, if its key's latest row has

@@ -27,6 +27,7 @@ type Refund struct {
 type Returned struct {
 	ToOwnAllowance     int64 // that of their window, which may have ended
 	ToCurrentAllowance int64 // it has paid them as a debt
+	ToNextAllowance    int64 // it would have paid them; only without a wallet
 	ToKey              int64 // they are back in live grants, or off a debt or the overage
 
 	// Erased says that a reset, an import or a purge has removed the tokens from their row and from the levels.
@@ -36,6 +37,7 @@ type Returned struct {
 func (r *Returned) add(more *Returned) {
 	r.ToOwnAllowance += more.ToOwnAllowance
 	r.ToCurrentAllowance += more.ToCurrentAllowance
+	r.ToNextAllowance += more.ToNextAllowance
 	r.ToKey += more.ToKey
 	r.Erased = r.Erased || more.Erased
 }
@@ -143,19 +145,6 @@ func (l *Ledger) coverCurrent(k Key, m *meter.Meter, w *Wallet, now int64, back 
 	back.ToCurrentAllowance += rest
 	r.values[rowLent] -= min(tokens, max(0, r.values[rowLent]))
 	l.resave(&k, &r)
-}
-
-// uncarry takes up to some tokens off what later allowances pay, and returns how many.
-func (v *values) uncarry(most, now int64, back *Returned) int64 {
-	tokens := v.lower(rowCarried, most)
-	v.lower(rowCarriedOwed, tokens)
-	if now < v[rowCarriedEnd] {
-		back.ToCurrentAllowance += tokens
-	}
-	if v[rowCarried] == 0 {
-		v[rowCarriedStart], v[rowCarriedEnd] = 0, 0
-	}
-	return tokens
 }
 
 // returnWithoutRow returns what the wallet has paid for a row that was erased, or is no longer kept.

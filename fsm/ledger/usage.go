@@ -316,9 +316,6 @@ func rowOf(lab *label, name string, v values, now int64) Row {
 	if !lab.hasParts {
 		v.addParts()
 	}
-	row.FromCredits, row.Overage = v[rowFromCredits], v[rowOverage]
-	if now < v[rowCarriedStart] {
-		row.Owed = v[rowCarriedOwed]
-	}
+	row.FromCredits, row.Owed, row.Overage = v[rowFromCredits], v.owed(now), v[rowOverage]
 	return row
 }

@@ -15,7 +15,7 @@ var poolKeyHash = api.Hash(bucket.PoolKey)
 func (st *Store) View(b *bucket.Bucket, e bucket.Edition, key string, hash uint64) (reason Corruption) {
 	e = e.Current()
 	b.Key, b.Place = key, st.Find(e.Set, key, hash)
-	b.Edit, b.MetersEdited, b.Revived = bucket.Unedited, false, false
+	b.Edit, b.MetersEdited, b.Revived, b.DebtFell = bucket.Unedited, false, false, false
 	if b.Place.Found {
 		reason = st.Unpack(b, st.Record(b.Place))
 	}

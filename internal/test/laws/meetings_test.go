@@ -81,6 +81,74 @@ func TestTheBooksAreRightWhereTheyMeetOverrides(t *testing.T) {
 	}.run(t)
 }
 
+func TestADebtWithoutCreditsFollowsItsLevel(t *testing.T) {
+	// owe leaves the first window with 50 beyond its allowance, after the second has used some of its own.
+	owe := func(a account, used int64) (commit, take string) {
+		a.putPolicy(limits(bill(100)), "plans", object{
+			"small": []object{{"name": "bill", "rate": 10}}, "large": []object{{"name": "bill", "rate": 1000}},
+		})
+		id := a.reserve(10)
+		a.advance(window)
+		take = a.take(used)
+		return a.commit(id, 150), take
+	}
+	cases{
+		"a refund in a later window pays it": func(a account) {
+			commit, take := owe(a, 100)
+			a.refund("receipt", take, "cost", 30)
+			a.wantRows(row{included: 130, owed: 20}, row{window: 1, included: 70})
+			a.advance(window)
+			a.take(80)
+			a.refund("receipt", commit)
+			a.take(20)
+			a.deny(1)
+		},
+		"each window gets back only what it has paid": func(a account) {
+			commit, _ := owe(a, 80)
+			a.advance(window)
+			a.take(70)
+			a.refund("receipt", commit)
+			a.take(30)
+			a.deny(1)
+		},
+		"the refund of one debt leaves another": func(a account) {
+			commit, take := owe(a, 100)
+			a.refund("receipt", take, "cost", 60)
+			a.commit(a.reserve(10), 40)
+			a.refund("receipt", commit, "cost", 10)
+			a.wantRows(row{included: 140}, row{window: 1, included: 60, owed: 20})
+		},
+		"two debts are refunded one by one": func(a account) {
+			a.putPolicy(limits(bill(100)))
+			early := a.reserve(10)
+			a.advance(window)
+			a.commit(a.reserve(10), 130)
+			a.refund("receipt", a.commit(early, 150), "cost", 50)
+			a.wantRows(row{included: 100}, row{window: 1, included: 100, owed: 30})
+		},
+		"a larger plan pays it": func(a account) {
+			owe(a, 100)
+			a.override("plan", "large")
+			a.take(1)
+			a.wantRows(row{included: 150}, row{window: 1, included: 101})
+		},
+		"a smaller plan makes overage of it": func(a account) {
+			owe(a, 100)
+			a.override("plan", "small")
+			a.deny(1)
+			a.wantRows(row{included: 100, owed: 10, overage: 40}, row{window: 1, included: 100})
+		},
+		"an import ends it": func(a account) {
+			commit, _ := owe(a, 100)
+			a.importUsage(70)
+			a.wantRows(row{included: 150}, row{window: 1, included: 70})
+			a.refund("receipt", commit)
+			a.take(30)
+			a.deny(1)
+		},
+	}.run(t)
+}
+
 func TestTheBooksAreRightWhereTheyMeetOtherFeatures(t *testing.T) {
 	cases{
 		"the receipt of a commit doesn't lower an import": func(a account) {

@@ -1,0 +1,116 @@
+package ledger
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
+)
+
+// Without credits there is no wallet. A commit that doesn't fit into its own window then borrows from the level: from the
+// allowance of the current window, and as a debt from that of the next one. The level only knows the sum of all debts. So each
+// row remembers its part, and which of the two windows pays it.
+
+// Carried is the part of a posting that the allowances of later windows pay.
+type Carried struct {
+	Tokens       int64
+	Owed         int64 // the part that the next window pays; the current one pays the rest
+	End, NextEnd int64 // of these windows, as times of day
+}
+
+// advanceCarried makes the window of a time of day the current one.
+func (v *values) advanceCarried(now int64) {
+	switch {
+	case now >= v[rowCarriedNextEnd]:
+		clear(v[rowCarriedOwed : rowCarriedNextEnd+1])
+	case now >= v[rowCarriedEnd]:
+		v[rowCarriedCurrent], v[rowCarriedOwed], v[rowCarriedEnd] = v[rowCarriedOwed], 0, v[rowCarriedNextEnd]
+	}
+}
+
+func (v *values) owed(now int64) int64 {
+	if now >= v[rowCarriedEnd] {
+		return 0
+	}
+	return v[rowCarriedOwed]
+}
+
+func (v *values) carry(c *Carried, now int64) {
+	if c.Tokens == 0 {
+		return
+	}
+	v.advanceCarried(now)
+	v.raise(rowCarried, c.Tokens)
+	v.raise(rowCarriedOwed, c.Owed)
+	v.raise(rowCarriedCurrent, c.Tokens-c.Owed)
+	v[rowCarriedEnd], v[rowCarriedNextEnd] = c.End, c.NextEnd
+}
+
+// uncarry takes up to some tokens off what later allowances pay, the latest first, and returns how many.
+func (v *values) uncarry(most, now int64, back *Returned) int64 {
+	v.advanceCarried(now)
+	tokens := v.lower(rowCarried, most)
+	owed := v.lower(rowCarriedOwed, tokens)
+	back.ToNextAllowance += owed
+	back.ToCurrentAllowance += v.lower(rowCarriedCurrent, tokens-owed)
+	if v[rowCarried] == 0 {
+		clear(v[rowCarried : rowCarriedNextEnd+1])
+	}
+	return tokens
+}
+
+// LowerOwed tells a key's rows that their level has at most this debt now. If the limit has shrunk, the rest is overage.
+// Otherwise the current allowance has paid it, the oldest debt first. It doesn't accept the key "".
+func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt int64, hasShrunk bool) {
+	for _, id := range slices.Backward(l.borrowers(&k, m, now)) {
+		r := l.findRow(&k, m.Name, id.start, id.number)
+		v := &r.values
+		v.advanceCarried(now)
+		kept := min(debt, v[rowCarriedOwed])
+		debt -= kept
+		switch tokens := v[rowCarriedOwed] - kept; {
+		case hasShrunk:
+			v.raise(rowOverage, v.uncarry(tokens, now, new(Returned)))
+		case r.Contains(now):
+			v.uncarry(tokens, now, new(Returned))
+		default:
+			v.raise(rowCarriedCurrent, v.lower(rowCarriedOwed, tokens))
+		}
+		l.resave(&k, &r)
+	}
+}
+
+// ForgetCarried tells a key's rows that their level was replaced, and has nothing that they have borrowed. It doesn't accept the
+// key "".
+func (l *Ledger) ForgetCarried(k Key, m *meter.Meter, now int64) {
+	l.LowerOwed(k, m, now, 0, false)
+	for _, id := range l.borrowers(&k, m, now) {
+		r := l.findRow(&k, m.Name, id.start, id.number)
+		clear(r.values[rowCarriedOwed : rowCarriedNextEnd+1])
+		l.resave(&k, &r)
+	}
+}
+
+// borrower names a row for [Ledger.findRow].
+type borrower struct {
+	start  int64
+	number uint32
+}
+
+// borrowers returns the rows that have borrowed from the current or the next window, oldest first.
+func (l *Ledger) borrowers(k *Key, m *meter.Meter, now int64) (rows []borrower) {
+	for _, s := range [...]*shelf{&l.latest, &l.archive} {
+		l.find(s, k, kindRow, func(lab *label, r table.Record) bool {
+			if len(r.Words()) < rowCarriedNextEnd*table.WordSize || lab.name != m.Name {
+				return false
+			}
+			if v := valuesOf(r); now < v[rowCarriedNextEnd] {
+				rows = append(rows, borrower{lab.Start, v.mark().Number})
+			}
+			return false
+		})
+	}
+	slices.SortFunc(rows, func(a, b borrower) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.number, b.number)) })
+	return rows
+}
