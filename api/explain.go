@@ -20,6 +20,11 @@ type Explanation struct {
 
 	Override *Override `json:"override"` // the override that applies to the key, or null
 
+	Ban *Override `json:"ban,omitempty"` // that covers the key, whatever Override says
+
+	// LimitsFrom is the override whose limits the key keeps beneath a temporary allow or deny, if there is one.
+	LimitsFrom *Override `json:"limits_from,omitempty"`
+
 	Plan string `json:"plan,omitempty"` // that of Override
 
 	// Headroom has, by the name of a limit, the tokens that only requests with priority get.

@@ -10,6 +10,8 @@ const (
 	OverrideRemoved  = "override-removed"
 	OverridesEdited  = "overrides-edited" // several at once
 	OverridesExpired = "overrides-expired"
+	BanSet           = "ban-set"
+	BanRemoved       = "ban-removed"
 )
 
 // PolicyRevision is one change to a policy or its overrides.
@@ -26,6 +28,7 @@ type PolicyRevision struct {
 	Override   string  `json:"override,omitempty"`    // key or pattern of the changed override
 	Network    string  `json:"network,omitempty"`     // instead of Override: its network
 	Plan       string  `json:"plan,omitempty"`        // that the override assigns
+	Action     string  `json:"action,omitempty"`      // allow or deny, if the override that is set has that
 	Set        int     `json:"set,omitempty"`         // number of overrides that an edit of several created or replaced
 	Removed    int     `json:"removed,omitempty"`     // number of overrides that it removed
 	Expired    int     `json:"expired,omitempty"`     // number of overrides that expired

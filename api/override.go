@@ -15,18 +15,18 @@ const MaxOverrideEdit = 10_000
 // '*'. Otherwise it matches only that key. Network matches the keys that are addresses or networks inside it.
 //
 // At most one override applies to a key: the one for exactly this key, or else the smallest network, or else the
-// pattern with the longest prefix.
+// pattern with the longest prefix. A ban lies above all of those; see [ActionBan].
 type Override struct {
 	Key     string   `json:"key"`               // empty if Network is set
 	Network string   `json:"network,omitempty"` // such as 10.0.0.0/8
 	Limits  []Limit  `json:"limits,omitempty"`  // replace all limits of the policy
-	Action  string   `json:"action,omitempty"`  // instead of Limits: allow or deny
+	Action  string   `json:"action,omitempty"`  // instead of Limits: allow, deny or ban
 	Reason  string   `json:"reason,omitempty"`
 	TTL     Duration `json:"ttl,omitempty"` // in requests: when to remove the override; 0 means never
 
 	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
-	StartsOn int64  `json:"starts_on,omitempty"` // with Plan: see [Limit.StartsOn]
-	FromFile bool   `json:"from_file,omitempty"` // with Plan: 'rlstore policy apply' has assigned it, and may remove it
+	StartsOn int64  `json:"starts_on,omitempty"` // with Plan: see [Limit.StartsOn]; 0 keeps the key's day
+	FromFile bool   `json:"from_file,omitempty"` // with Plan or a ban: 'rlstore policy apply' has set it, and may remove it
 
 	// Set by the server.
 	ExpiresInMS int64  `json:"expires_in_ms,omitempty"` // 0 means never
@@ -34,17 +34,31 @@ type Override struct {
 	At          string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
 	Revision    uint64 `json:"revision,omitempty"` // revision of the policy after the last change of this override
 
-	// Then is the plan that the key returns to when this temporary override expires or is deleted.
+	// Then is what the key returns to when this temporary override expires or is deleted.
+	//
+	// In a request with Plan and TTL, it sets that plan in the same step. It then has Plan, and maybe StartsOn and Reason. The
+	// server ignores one that has a Revision, because that comes from a response.
 	Then *Override `json:"then,omitempty"`
+
+	// Replaced is only in the response to a write. It lists what the write has ended for good, such as a trial, a deny or
+	// limits of the key's own. A change from one permanent plan to another is not listed.
+	Replaced []Override `json:"replaced,omitempty"`
 }
 
 // ID returns what identifies o within its policy.
-func (o Override) ID() OverrideID { return OverrideID{Key: o.Key, Network: o.Network} }
+func (o Override) ID() OverrideID {
+	id := OverrideID{Key: o.Key, Network: o.Network}
+	if o.Action == ActionBan {
+		id.Action = ActionBan
+	}
+	return id
+}
 
-// OverrideID identifies an override within its policy. Exactly one field is set.
+// OverrideID identifies an override within its policy. It has either a Key or a Network.
 type OverrideID struct {
 	Key     string `json:"key,omitempty"`
 	Network string `json:"network,omitempty"`
+	Action  string `json:"action,omitempty"` // [ActionBan] for a ban; otherwise empty
 }
 
 // String returns the key or pattern, or a text such as "network 10.0.0.0/8".
@@ -70,25 +84,43 @@ type OverrideEditResult struct {
 	Updated   int    `json:"updated"`
 	Unchanged int    `json:"unchanged"` // puts that changed nothing, and deletions of overrides that didn't exist
 	Deleted   int    `json:"deleted"`
+
+	Replaced *ReplacedOverrides `json:"replaced,omitempty"` // nil if the puts have ended nothing
+}
+
+// MaxReplaced is the maximum length of [ReplacedOverrides.Overrides].
+const MaxReplaced = 100
+
+// ReplacedOverrides is [Override.Replaced] for all puts of an [OverrideEdit].
+type ReplacedOverrides struct {
+	Overrides []Override `json:"overrides"` // the first ones
+	Total     int        `json:"total"`
 }
 
 // Values of [Override.Action].
 const (
 	ActionAllow = "allow" // all takes pass, and nothing is charged
 	ActionDeny  = "deny"  // all takes are denied
+
+	// ActionBan denies like ActionDeny, but lies above the key's override and those of wider patterns and networks. Other writes
+	// and removals go on beneath it. Only its TTL ends it, or a removal that names this action.
+	ActionBan = "ban"
 )
 
 // CutPattern reports whether key is a pattern, and returns its prefix.
 func CutPattern(key string) (prefix string, pattern bool) { return strings.CutSuffix(key, "*") }
 
 // OverrideList is one page of the response to GET /v1/policies/{name}/overrides. Keys and patterns
-// come first, sorted as text. Networks follow, sorted by address.
+// come first, sorted as text. Networks follow, sorted by address. After the last override come the bans, in the same order.
 type OverrideList struct {
 	Policy    string     `json:"policy"`
 	Revision  uint64     `json:"revision"` // of the policy
 	Overrides []Override `json:"overrides"`
 	Total     int        `json:"total"`           // on all pages
 	After     string     `json:"after,omitempty"` // if not empty, get the next page with ?after=
+
+	Bans      []Override `json:"bans,omitempty"`
+	TotalBans int        `json:"total_bans,omitempty"` // on all pages
 }
 
 // CheckNote returns an [InvalidRequest] problem if a reason or an author's name is invalid. The what argument names

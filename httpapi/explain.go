@@ -66,9 +66,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	if res.set.Enforcement == wire.EnforceShadow { // also if all of the key's limits are on trial
 		out.Enforcement = policy.MoreLenient(out.Enforcement, api.EnforcementShadow)
 	}
-	if override, ok := p.OverrideFor(*req.Key, h.Catalog.CatalogTime()); ok {
-		out.Override, out.Plan = &override, override.Plan
-	}
+	p.Explain(*req.Key, h.Catalog.CatalogTime(), &out)
 	if own != nil {
 		out.Headroom, out.Overage = headroomOf(own), overage
 	}

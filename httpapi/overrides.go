@@ -22,14 +22,8 @@ func (h *Handler) listOverrides(w http.ResponseWriter, r *request) error {
 	if r.query.err != nil {
 		return r.query.err
 	}
-	list := api.OverrideList{Policy: p.Doc.Name, Revision: p.Doc.Revision}
-	list.Overrides, list.Total = p.OverridePage(after, limit+1, h.Catalog.CatalogTime())
-	if len(list.Overrides) > limit {
-		list.Overrides = list.Overrides[:limit]
-		list.After = catalogfsm.OverrideCursor(list.Overrides[limit-1].ID())
-	}
 	setETag(w, p.Doc.Revision)
-	return respondOK(w, list)
+	return respondOK(w, p.OverrideList(after, limit, h.Catalog.CatalogTime()))
 }
 
 // overrideCondition returns the condition for a change of overrides. Before format 4, If-Match always concerns the
@@ -77,25 +71,33 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: h.overrideCondition(r, e), Note: e.note}
 	what := audit.Change{
 		Policy: e.policy, Override: o.Key, Network: o.Network, Plan: o.Plan, StartsOn: o.StartsOn, Reason: o.Reason,
+		OverrideAction: o.Action, TTL: o.TTL,
+	}
+	if o.Then != nil {
+		what.Then = o.Then.Plan
 	}
 	return h.applyEdit(w, r, what, catalogfsm.Command{PutOverride: &put})
 }
 
 func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {
-	id, err := canonicalID(api.OverrideID{Key: r.query.Get("key"), Network: r.query.Get("network")})
+	id, err := canonicalID(api.OverrideID{Key: r.query.Get("key"), Network: r.query.Get("network"), Action: r.query.Get("action")})
 	if err != nil {
 		return err
 	}
 	del := catalogfsm.DeleteOverride{
-		Policy: e.policy, Key: id.Key, Network: id.Network, Condition: h.overrideCondition(r, e), Note: e.note,
+		Policy: e.policy, Key: id.Key, Network: id.Network, Action: id.Action,
+		Condition: h.overrideCondition(r, e), Note: e.note,
 	}
-	what := audit.Change{Policy: e.policy, Override: id.Key, Network: id.Network, Reason: e.note.Reason}
+	what := audit.Change{Policy: e.policy, Override: id.Key, Network: id.Network, OverrideAction: id.Action, Reason: e.note.Reason}
 	return h.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
 }
 
 // canonicalID checks the id of an override to delete, and returns it as the catalog stores it.
 func canonicalID(id api.OverrideID) (api.OverrideID, error) {
 	switch {
+	case id.Action != "" && id.Action != api.ActionBan:
+		return id, api.NewProblem(api.InvalidRequest,
+			"invalid action %.40q; use ban to lift a ban, or leave it out to remove any other override", id.Action)
 	case id.Key == "" && id.Network == "":
 		return id, api.NewProblem(api.InvalidRequest,
 			"key is required: the override to delete, as in ?key=vip:*; or give a network instead")
@@ -105,7 +107,7 @@ func canonicalID(id api.OverrideID) (api.OverrideID, error) {
 		return id, api.CheckKey(id.Key)
 	}
 	network, err := policy.ParseNetwork(id.Network)
-	return api.OverrideID{Network: network.String()}, err
+	return api.OverrideID{Network: network.String(), Action: id.Action}, err
 }
 
 func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest) error {
@@ -118,6 +120,16 @@ func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest
 		Policy: e.policy, Put: edit.Put, Delete: edit.Delete, Condition: h.overrideCondition(r, e), Note: e.note,
 	}
 	what := audit.Change{Policy: e.policy, Put: len(edit.Put), Delete: len(edit.Delete), Reason: e.note.Reason}
+	for _, o := range edit.Put {
+		if o.Action == api.ActionBan {
+			what.Bans++
+		}
+	}
+	for _, id := range edit.Delete {
+		if id.Action == api.ActionBan {
+			what.Lifts++
+		}
+	}
 	res, err := h.changeCatalog(r, what, catalogfsm.Command{EditOverrides: &cmd})
 	if err != nil {
 		return err

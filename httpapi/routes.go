@@ -69,7 +69,7 @@ var boundedRoutes = []Route{
 	route("override-put", "PUT /v1/policies/{name}/overrides", write, namespaced, serveEdit((*Handler).putOverride)),
 	route("override-edit", "PATCH /v1/policies/{name}/overrides?reason", write, namespaced,
 		serveEdit((*Handler).editOverrides)),
-	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&network&reason", write, namespaced,
+	route("override-delete", "DELETE /v1/policies/{name}/overrides?key&network&action&reason", write, namespaced,
 		serveEdit((*Handler).deleteOverride)),
 	route("policy-revisions", "GET /v1/policies/{name}/revisions", read, namespaced, (*Handler).getRevisions),
 	route("policy-revert", "POST /v1/policies/{name}/revert?reason", write, namespaced,

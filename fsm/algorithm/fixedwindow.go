@@ -15,6 +15,8 @@ func (l *Limit) checkFixed(v *Level) error {
 		return ErrTokensOutOfRange
 	case start < -2*maxPer || start > calendar.MaxTime:
 		return ErrFieldOutOfRange
+	case v.HasMoves():
+		return v.moves.check()
 	}
 	return nil
 }

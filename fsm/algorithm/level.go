@@ -20,12 +20,13 @@ type Level struct {
 	WindowStart int64  // fixed window: the time of day at which its window started; may be before 1970
 	NextPermit  uint64 // concurrency: if no permit is left, the stamp at which the next one is free
 	groups      groups // sliding window
+	moves       moves  // monthly window
 
 	// Weighted window: the tokens charged to each window. The current one contains the bucket's stamp.
 	Previous, Current, Next uint64
 }
 
-// A level is stored as little-endian words, without its Excess. The first word is signed.
+// A level is stored as little-endian words, without its Excess and its moves. The first word is signed.
 const (
 	wordSize = 8
 	// waitingOffset is subtracted from a debt to store Level.Waiting. It is far larger than any debt.

@@ -27,7 +27,9 @@ type Limit struct {
 	Legacy    bool           // it decides as in formats 1 and 2, where a level has no Excess
 	Zone      *calendar.Zone // only for a fixed window
 	LateDays  int64          // see [calendar.Calendar]
+	IsOfPlan  bool           // see [wire.LimitSet.HasPlansDay]
 
+	isMovable  bool            // see moves.go
 	exactWaits bool            // since format 4; see [Limit.makeRoom]
 	known      calendar.Window // see [Limit.Prepare]
 }
@@ -44,6 +46,7 @@ func New(from wire.Limit, zone *calendar.Zone, format uint8) Limit {
 	case l.Algorithm == wire.FixedWindow:
 		if l.Per == 0 {
 			l.LateDays = max(0, int64(from.StartsOn)-1)
+			l.isMovable = formats.BillingDays.In(format)
 		}
 		l.Zone = zone.ForWindows(l.Calendar())
 	case l.Algorithm == wire.SlidingWindow && l.Legacy:
@@ -103,7 +106,11 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	case wire.TokenBucket:
 		l.refill(v, at.Stamp-from)
 	case wire.FixedWindow:
-		l.advanceFixed(v, from, at, leasedTokens)
+		if v.HasMoves() {
+			l.advanceMoved(v, from, at, leasedTokens)
+		} else {
+			l.advanceFixed(v, from, at, leasedTokens)
+		}
 	case wire.SlidingWindow:
 		l.advanceSliding(v, from, at.Stamp, leasedTokens)
 	case WeightedWindow:
@@ -146,6 +153,9 @@ func (l *Limit) Wait(v *Level, at Moment, cost, leasedTokens int64) uint64 {
 		}
 		return l.untilTokens(v, cost)
 	case wire.FixedWindow:
+		if v.HasMoves() {
+			return l.waitMoved(*v, at, cost, leasedTokens)
+		}
 		return l.waitFixed(v, at.Wall, cost, leasedTokens)
 	case wire.SlidingWindow:
 		return l.waitSliding(v, at.Stamp, cost, leasedTokens)
@@ -165,6 +175,9 @@ func (l *Limit) UntilFresh(v *Level, at Moment) uint64 {
 	case wire.TokenBucket:
 		return l.untilTokens(v, l.Burst)
 	case wire.FixedWindow:
+		if v.HasMoves() {
+			return l.waitMoved(*v, at, l.Burst, 0)
+		}
 		return l.waitFixed(v, at.Wall, l.Burst, 0)
 	case wire.SlidingWindow:
 		return l.untilFreshSliding(v, at.Stamp)
@@ -226,7 +239,11 @@ func (l *Limit) Refund(v *Level, tokens int64) int64 {
 	case wire.Concurrency:
 		return 0
 	}
-	return l.refundTokens(v, tokens)
+	tokens = l.refundTokens(v, tokens)
+	if v.HasMoves() {
+		l.trimMoves(v)
+	}
+	return tokens
 }
 
 // UndoCharge undoes part of a charge that was made under oldLimit at cluster time chargedAt. It returns how
@@ -236,6 +253,9 @@ func (l *Limit) Refund(v *Level, tokens int64) int64 {
 // counts. After an edit of the algorithm or the window, both limits must still count them: otherwise, the edit may not
 // have carried them over.
 func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, chargedAt uint64) int64 {
+	if wall := at.ShiftTo(chargedAt).Wall; v.IsBeforeMove(wall) {
+		return l.undoBeforeMove(v, at, tokens, wall)
+	}
 	per := l.Per
 	if l.continues(oldLimit, at) {
 		per = min(per, oldLimit.Per)

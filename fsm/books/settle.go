@@ -147,6 +147,9 @@ func hasOverage(b *bucket.Bucket, i int, h *bucket.Hold, row *holdRow) bool {
 
 // useAllowance charges tokens to the allowance of a reservation's window, and returns how many have fit.
 func (p poster) useAllowance(b *bucket.Bucket, i int, row *holdRow, tokens int64) int64 {
+	if charged, counts := b.Set.Limits[i].ChargeBeforeMove(&b.Levels[i], b.At, tokens, row.at); counts {
+		return charged
+	}
 	if b.IsOfCurrentWindow(i, row.at) && !b.HasMovedOn(i) {
 		return b.ChargeAllowance(i, tokens)
 	}

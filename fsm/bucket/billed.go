@@ -58,10 +58,10 @@ func (b *Bucket) noteDebt(i int) {
 	b.DebtFell = b.DebtFell || b.Set.Billed.Has(i) && b.Levels[i].Tokens < 0
 }
 
-// IsOfCurrentWindow reports whether limit i would still count tokens from a time of day.
+// IsOfCurrentWindow reports whether a time of day belongs to the window that limit i counts now.
 func (b *Bucket) IsOfCurrentWindow(i int, wall int64) bool {
 	l := &b.Set.Limits[i]
-	return !l.Algorithm.Traits().Calendar || wall >= l.Calendar().Start(b.At.Wall)
+	return !l.Algorithm.Traits().Calendar || wall >= l.Calendar().Start(b.At.Wall) && !b.Levels[i].IsBeforeMove(wall)
 }
 
 // HasMovedOn reports whether a take that waits has taken the level of limit i on to a later window. What the current one had

@@ -175,9 +175,9 @@ func (b *Bucket) UndoChargeAt(i int, tokens, wall int64) (given int64) {
 func (b *Bucket) chargeSpent(cost, spentAt int64) {
 	for i := range b.Set.Limits {
 		l := &b.Set.Limits[i]
-		isOver := spentAt != 0 && l.Algorithm.Traits().Calendar && spentAt < l.Calendar().Start(b.At.Wall)
 		switch {
-		case isOver:
+		case spentAt != 0 && !b.IsOfCurrentWindow(i, spentAt):
+			l.ChargeBeforeMove(&b.Levels[i], b.At, cost, spentAt)
 		case b.Set.Billed.Has(i) && l.Algorithm.Traits().Calendar:
 			b.ChargeAllowance(i, cost)
 		default:

@@ -58,6 +58,9 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 	}
 	zone := calendar.NewZone(source.Zone)
 	s.addLimits(source.Limits, zone)
+	for i := range s.KeyLimits {
+		s.Limits[i].IsOfPlan = source.HasPlansDay
+	}
 	if formats.Ledger.In(format) {
 		s.addMeters(source.AllMeters(), zone)
 	}

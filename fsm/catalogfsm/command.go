@@ -2,11 +2,13 @@ package catalogfsm
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
@@ -75,11 +77,14 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 	case c.PutOverride != nil:
 		return policy.CheckOverrideFormat(&c.PutOverride.Override, active)
 	case c.DeleteOverride != nil:
-		return policy.CheckOverrideFormat(&api.Override{Network: c.DeleteOverride.Network}, active)
+		return policy.CheckOverrideFormat(&api.Override{Network: c.DeleteOverride.Network, Action: c.DeleteOverride.Action}, active)
 	case c.EditOverrides != nil:
 		problem := policy.CheckOverrideEditFormat(active)
 		for i := 0; problem == nil && active < header.Newest && i < len(c.EditOverrides.Put); i++ {
 			problem = policy.CheckOverrideFormat(&c.EditOverrides.Put[i], active)
+		}
+		if slices.ContainsFunc(c.EditOverrides.Delete, func(id api.OverrideID) bool { return id.Action != "" }) {
+			problem = cmp.Or(problem, policy.CheckOverrideFormat(&api.Override{Action: api.ActionBan}, active))
 		}
 		return problem
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:

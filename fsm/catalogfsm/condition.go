@@ -55,7 +55,7 @@ func (c Condition) narrowedTo(p *Policy, ids []api.OverrideID) Condition {
 	}
 	since := *c.IfRevision
 	mayHaveChanged := func(id api.OverrideID) bool {
-		if o := p.overrides.get(id); o != nil {
+		if o := p.get(id); o != nil {
 			return o.revision > since
 		}
 		return !c.OnlyTarget && p.history.mayHaveRemoved(id, since)

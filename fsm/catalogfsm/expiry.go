@@ -45,14 +45,14 @@ func expiryKey(expires uint64, name string) string {
 	return string(binary.BigEndian.AppendUint64(nil, expires)) + name
 }
 
-func (p *Policy) expiryKey() string { return expiryKey(p.overrides.nextExpiry(), p.Doc.Name) }
+func (p *Policy) expiryKey() string { return expiryKey(p.nextExpiry(), p.Doc.Name) }
 
 // NextExpiry returns the cluster time at which the first override, token or restore expires, or
 // [math.MaxUint64] if none does.
 func (v *View) NextExpiry() uint64 {
 	next := v.pendingRestore.expires
 	for _, p := range v.expiring.from("") {
-		next = earlier(next, p.overrides.nextExpiry())
+		next = earlier(next, p.nextExpiry())
 		break
 	}
 	for _, t := range v.tokens { // order-free: a minimum
@@ -74,12 +74,15 @@ func (*Expire) apply(v *View, now uint64) *Result {
 	}
 	v.tokens = maps.Clone(v.tokens)
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
+	unexpired := func(o *override) *override {
+		return o.only(func(layer *override) bool { return !hasExpired(layer.expires, now) })
+	}
 	for _, old := range v.expiring.from("") {
-		expired := old.overrides.expired(now)
+		expired := old.expired(now)
 		if len(expired) == 0 {
 			break
 		}
-		v.storePolicy(old.Doc, old.overrides.ending(v.Revision, expired), old.history.with(&api.PolicyRevision{
+		v.storePolicy(old.Doc, old.shortened(v.Revision, expired, unexpired), old.history.with(&api.PolicyRevision{
 			Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
 		}))
 		v.noteOverrideEdits(old.Doc.Name, expired)

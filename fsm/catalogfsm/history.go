@@ -58,9 +58,17 @@ func (h history) mayHaveRemoved(id api.OverrideID, since uint64) bool {
 		return true
 	}
 	return slices.ContainsFunc(h.overrides, func(r *api.PolicyRevision) bool {
-		namesIt := r.Change == api.OverrideRemoved && r.Override == id.Key && r.Network == id.Network
+		namesIt := r.Change == removalOf(id) && r.Override == id.Key && r.Network == id.Network
 		return r.Revision > since && (namesIt || r.Removed > 0 || r.Expired > 0)
 	})
+}
+
+// removalOf returns the name of the change that removes an override or a ban.
+func removalOf(id api.OverrideID) string {
+	if id.Action == api.ActionBan {
+		return api.BanRemoved
+	}
+	return api.OverrideRemoved
 }
 
 // PoolMayHaveChanged reports whether the policy or its anonymous part may have gained or lost a pool since it was created.

@@ -164,7 +164,7 @@ func TestTheCatalogIsBounded(t *testing.T) {
 	full := emptyView()
 	for i := range maxPolicies {
 		doc := testPolicy(t, fmt.Sprintf("p%d", i), 1)
-		full.storePolicy(doc, noOverrides, history{})
+		full.storePolicy(doc, noExceptions, history{})
 	}
 	m := New()
 	m.view.Store(full)

@@ -18,7 +18,7 @@ type override struct {
 	ttl      api.Duration // as written
 	expires  uint64       // cluster time, nanoseconds; 0 is never
 	revision uint64       // of the policy, after the last change of this override
-	then     *override    // the permanent plan that a temporary override covers, or nil
+	then     *override    // what a temporary override covers, or nil; see layers.go
 }
 
 // newOverride returns an override for a document that has passed [policy.CheckOverrideSupported].
@@ -56,11 +56,20 @@ func (o *override) network() (network netip.Prefix) {
 }
 
 func (o *override) id() api.OverrideID {
+	id := api.OverrideID{Key: o.sortKey}
 	if network := o.network(); network.IsValid() {
-		return api.OverrideID{Network: network.String()}
+		id = api.OverrideID{Network: network.String()}
 	}
-	return api.OverrideID{Key: o.sortKey}
+	if o.isBan() {
+		id.Action = api.ActionBan
+	}
+	return id
 }
+
+// action returns "" if o has a plan or limits.
+func (o *override) action() string { return o.terms.first.Value().action }
+
+func (o *override) isBan() bool { return o.action() == api.ActionBan }
 
 // overrideKind is the way in which an override matches keys.
 type overrideKind int
@@ -87,7 +96,7 @@ func (o *override) prefix() string {
 	return prefix
 }
 
-// document returns o as it was written.
+// document returns o as it was written, with the billing day that it has kept.
 func (o *override) document() api.Override {
 	doc, id, note := o.terms.document(), o.id(), o.note.Value()
 	doc.Key, doc.Network, doc.TTL, doc.Revision = id.Key, id.Network, o.ttl, o.revision
@@ -99,22 +108,24 @@ func (o *override) document() api.Override {
 func (o *override) toAPI(now uint64) api.Override {
 	doc := o.document()
 	doc.TTL, doc.ExpiresInMS = 0, expiresIn(o.expires, now)
+	if doc.Plan == "" { // a program that writes it back would be refused
+		doc.StartsOn = 0
+	}
 	if o.then != nil {
-		doc.Then = new(o.then.document())
+		doc.Then = new(o.then.toAPI(now))
 	}
 	return doc
 }
 
-// isUnchangedBy reports whether a put of doc would leave o as it is.
-func (o *override) isUnchangedBy(doc *api.Override) bool {
-	return doc.TTL == 0 && o.expires == 0 && doc.Reason == o.note.Value().Reason &&
-		o.terms == newTerms(doc)
+// isUnchangedBy reports whether o would stay as it is if a put replaced it with next.
+func (o *override) isUnchangedBy(next *override) bool {
+	return o.expires == 0 && next.expires == 0 && o.terms == next.terms && o.note.Value().Reason == next.note.Value().Reason
 }
 
 // terms is an override's action, plan or limits. Equal terms are the same value, and share their memory.
 type terms struct{ first unique.Handle[term] }
 
-// term is an element of a list, because package unique can't compare slices. The last one has only the action or the plan.
+// term is an element of a list, because package unique can't compare slices. The last one has only the action and the assignment.
 type term struct {
 	limit  api.Limit
 	action string

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -26,7 +27,10 @@ func (cmd *PutOverride) apply(v *View, now uint64) *Result {
 	if res.Err != nil {
 		return res
 	}
-	stored := v.Policy(cmd.Policy).overrides.get(cmd.Override.ID()).toAPI(now)
+	stored := v.Policy(cmd.Policy).get(cmd.Override.ID()).toAPI(now)
+	if res.Edit.Replaced != nil {
+		stored.Replaced = res.Edit.Replaced.Overrides
+	}
 	return &Result{
 		Override: &stored, Created: res.Edit.Created > 0, Unchanged: res.Unchanged, PolicyRevision: res.Edit.Revision,
 	}
@@ -37,19 +41,27 @@ type DeleteOverride struct {
 	Policy  string `json:"name"`
 	Key     string `json:"key"`
 	Network string `json:"network,omitempty"` // instead of Key; needs format 3
+	Action  string `json:"action,omitempty"`  // as in [api.OverrideID]; needs format 5
 	Condition
 	Note
 }
 
+func (cmd *DeleteOverride) id() api.OverrideID {
+	return api.OverrideID{Key: cmd.Key, Network: cmd.Network, Action: cmd.Action}
+}
+
 func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
-	id := api.OverrideID{Key: cmd.Key, Network: cmd.Network}
+	id := cmd.id()
 	edit := EditOverrides{Policy: cmd.Policy, Delete: []api.OverrideID{id}, Condition: cmd.Condition, Note: cmd.Note}
 	res := edit.apply(v, now)
 	switch {
 	case res.Err != nil:
 		return res
-	case !res.Unchanged:
-		return &Result{PolicyRevision: res.Edit.Revision}
+	case !res.Unchanged, id.Action == api.ActionBan:
+		return &Result{PolicyRevision: res.Edit.Revision, Unchanged: res.Unchanged}
+	case v.Policy(cmd.Policy).bans.get(id) != nil:
+		return rejected(api.NotFound, "policy %q has a ban of %.140q, but no override beneath it; "+
+			"to lift the ban, use --action ban or ?action=ban", cmd.Policy, id)
 	case id.Network != "":
 		return rejected(api.NotFound, "policy %q has no override for the %s", cmd.Policy, id)
 	case v.Policy(cmd.Policy).overrides.get(api.OverrideID{Network: cmd.Key}) != nil:
@@ -101,7 +113,7 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 	counts := &api.OverrideEditResult{Revision: old.Doc.Revision}
 	var set, removed []*override
 	for _, id := range cmd.Delete {
-		if o := old.overrides.get(id); o != nil {
+		if o := old.get(id); o != nil {
 			removed = append(removed, o)
 		}
 	}
@@ -109,19 +121,18 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 		if problem := policy.CheckOverrideFits(&old.Doc, &doc); problem != nil {
 			return &Result{Err: problem}
 		}
-		existing := old.overrides.get(doc.ID())
+		doc.Author, doc.At, doc.Revision = cmd.Author, cmd.At, v.Revision
+		existing, o := old.get(doc.ID()), old.tableOf(doc.ID()).write(doc, now, v.Format)
 		switch {
 		case existing == nil:
 			counts.Created++
-		case existing.isUnchangedBy(&doc):
+		case existing.isUnchangedBy(o):
 			continue
 		default:
 			counts.Updated++
 		}
-		doc.Author, doc.At, doc.Revision = cmd.Author, cmd.At, v.Revision
-		o := newOverride(doc, expiresAt(now, doc.TTL))
-		if o.expires != 0 {
-			o.then = existing.permanentPlan()
+		if formats.Layers.In(v.Format) {
+			noteReplaced(counts, existing.replacedBy(o, now))
 		}
 		set = append(set, o)
 	}
@@ -129,34 +140,51 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 	if len(set)+len(removed) == 0 {
 		return &Result{Edit: counts, Unchanged: true}
 	}
-	next, limit := old.overrides.ending(v.Revision, removed).with(set...), maxOverrides(v.Format)
-	if added := next.count() - old.overrides.count(); added > 0 && v.overrideCount+added > limit {
+	beneath := func(o *override) *override { return o.then }
+	next, limit := old.shortened(v.Revision, removed, beneath).with(set), maxOverrides(v.Format)
+	if added := next.count() - old.count(); added > 0 && v.overrideCount+added > limit {
 		return rejected(api.InvalidRequest, "the catalog would have more than the maximum of %d overrides; "+
 			"remove %d first", limit, v.overrideCount+added-limit)
 	}
-	if len(next.prefixLengths) > max(maxPrefixes, len(old.overrides.prefixLengths)) {
+	if next.overrides.hasOutgrown(old.overrides) || next.bans.hasOutgrown(old.bans) {
 		return rejected(api.InvalidRequest,
 			"policy %s already has the maximum of %d different prefix lengths; "+
 				"use a pattern of the same length as an existing one",
 			cmd.Policy, maxPrefixes)
 	}
-	v.storePolicy(old.Doc, next, old.history.with(cmd.historyEntry(v.Revision, now, set, removed)))
+	v.storePolicy(old.Doc, next, old.history.with(cmd.historyEntry(v, now, set, removed)))
 	v.noteOverrideEdits(cmd.Policy, slices.Concat(set, removed))
 	counts.Revision = v.Revision
 	return &Result{Edit: counts}
 }
 
+func noteReplaced(result *api.OverrideEditResult, lost []api.Override) {
+	if lost == nil {
+		return
+	}
+	r := cmp.Or(result.Replaced, new(api.ReplacedOverrides))
+	r.Overrides = append(r.Overrides, lost[:min(len(lost), api.MaxReplaced-len(r.Overrides))]...)
+	r.Total += len(lost)
+	result.Replaced = r
+}
+
 // historyEntry names the override if only one has changed, and otherwise counts them.
-func (cmd *EditOverrides) historyEntry(revision, now uint64, set, removed []*override) *api.PolicyRevision {
-	r := &api.PolicyRevision{Revision: revision, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason}
+func (cmd *EditOverrides) historyEntry(v *View, now uint64, set, removed []*override) *api.PolicyRevision {
+	r := &api.PolicyRevision{Revision: v.Revision, TimeNS: now, At: cmd.At, Author: cmd.Author, Reason: cmd.Reason}
 	switch {
 	case len(set)+len(removed) > 1:
 		r.Change, r.Set, r.Removed = api.OverridesEdited, len(set), len(removed)
 	case len(set) == 1:
 		r.Change, r.Override, r.Network = api.OverrideSet, set[0].id().Key, set[0].id().Network
 		r.Reason, r.Plan = cmp.Or(r.Reason, set[0].note.Value().Reason), set[0].assignment().Plan
+		if set[0].isBan() {
+			r.Change = api.BanSet
+		} else if formats.Layers.In(v.Format) {
+			r.Action = set[0].action()
+		}
 	default:
-		r.Change, r.Override, r.Network = api.OverrideRemoved, removed[0].id().Key, removed[0].id().Network
+		id := removed[0].id()
+		r.Change, r.Override, r.Network = removalOf(id), id.Key, id.Network
 	}
 	return r
 }

@@ -2,6 +2,7 @@ package catalogfsm
 
 import (
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -25,7 +26,7 @@ func maxOverrides(format uint8) int {
 // length.
 const maxPrefixes = 64
 
-// overrideTable holds the overrides of one policy. It is immutable: an edit returns a new table that shares nearly all
+// overrideTable holds the overrides of one policy, or its bans. It is immutable: an edit returns a new table that shares nearly all
 // its memory with the old one.
 type overrideTable struct {
 	all      sortedMap[override] // by sort key
@@ -47,11 +48,15 @@ var noOverrides = new(overrideTable)
 func (t *overrideTable) count() int { return t.all.len() }
 
 // match returns the override that applies to key, or nil.
-func (t *overrideTable) match(key string) *override {
-	if o := t.keys.get(key); o != nil {
+func (t *overrideTable) match(key string) *override { return t.matchIf(key, nil) }
+
+// matchIf is like match, but skips the overrides that accepts rejects, unless that is nil.
+func (t *overrideTable) matchIf(key string, accepts func(*override) bool) *override {
+	fits := func(o *override) bool { return o != nil && (accepts == nil || accepts(o)) }
+	if o := t.keys.get(key); fits(o) {
 		return o
 	}
-	network := t.matchNetwork(key)
+	network := t.matchNetwork(key, accepts)
 	// A pattern is how to name one caller of Flask-Limiter, so it may be more specific than a network.
 	if network != nil && !strings.HasPrefix(key, policy.LimiterPrefix) {
 		return network
@@ -60,22 +65,28 @@ func (t *overrideTable) match(key string) *override {
 		if l.bytes > len(key) || network != nil && l.bytes <= len(policy.LimiterPrefix) {
 			continue
 		}
-		if o := t.patterns.get(key[:l.bytes]); o != nil {
+		if o := t.patterns.get(key[:l.bytes]); fits(o) {
 			return o
 		}
 	}
 	return network
 }
 
-// matchNetwork returns the override with the smallest network that contains all of key's addresses, or nil.
-func (t *overrideTable) matchNetwork(key string) (o *override) {
+// matchNetwork returns the override with the smallest network that contains all of key's addresses, or nil. accepts is as for
+// matchIf.
+func (t *overrideTable) matchNetwork(key string, accepts func(*override) bool) *override {
 	if t.networks == nil {
 		return nil
 	}
-	if addresses, ok := policy.NetworkOfKey(policy.CallerOf(key)); ok {
-		o, _ = t.networks.LookupPrefix(addresses)
+	addresses, ok := policy.NetworkOfKey(policy.CallerOf(key))
+	for ok {
+		network, o, found := t.networks.LookupPrefixLPM(addresses)
+		if !found || accepts == nil || accepts(o) {
+			return o
+		}
+		addresses, ok = netip.PrefixFrom(network.Addr(), network.Bits()-1).Masked(), network.Bits() > 0
 	}
-	return o
+	return nil
 }
 
 // get returns the override with exactly this key, pattern or network, or nil.
@@ -151,6 +162,11 @@ func (t *overrideTable) clone() *overrideTable {
 	return &next
 }
 
+// hasOutgrown reports whether an edit of old has added more prefix lengths than a table may have.
+func (t *overrideTable) hasOutgrown(old *overrideTable) bool {
+	return len(t.prefixLengths) > max(maxPrefixes, len(old.prefixLengths))
+}
+
 // countLength adds delta to the number of patterns whose prefix has this length.
 func (t *overrideTable) countLength(bytes, delta int) {
 	i, found := slices.BinarySearchFunc(t.prefixLengths, bytes, func(l prefixLength, b int) int { return b - l.bytes })
@@ -163,20 +179,20 @@ func (t *overrideTable) countLength(bytes, delta int) {
 	}
 }
 
-func (o *override) expiryKey() string { return expiryKey(o.expires, o.sortKey) }
+func (o *override) expiryKey() string { return expiryKey(o.nextExpiry(), o.sortKey) }
 
 // nextExpiry returns when the first override expires, or 0 if none does.
 func (t *overrideTable) nextExpiry() uint64 {
 	for _, o := range t.expiring.from("") {
-		return o.expires
+		return o.nextExpiry()
 	}
 	return 0
 }
 
-// expired returns the overrides that have expired.
+// expired returns the overrides of which a layer has expired.
 func (t *overrideTable) expired(now uint64) (list []*override) {
 	for _, o := range t.expiring.from("") {
-		if o.expires > now {
+		if o.nextExpiry() > now {
 			break
 		}
 		list = append(list, o)

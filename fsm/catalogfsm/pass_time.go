@@ -44,8 +44,12 @@ func (m *Machine) PassTime(from, to int64) []policy.Change {
 func (v *View) overrideExpiries(until uint64) (kept []uint64) {
 	var all []uint64
 	for _, p := range v.expiring.from("") {
-		for _, o := range p.overrides.expired(until) {
-			all = append(all, o.expires)
+		for _, o := range p.expired(until) {
+			for layer := range o.layers() {
+				if hasExpired(layer.expires, until) {
+					all = append(all, layer.expires)
+				}
+			}
 		}
 	}
 	slices.Sort(all)

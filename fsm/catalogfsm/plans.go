@@ -10,14 +10,15 @@ import (
 
 // An override stores only the name of its plan, so editing a plan touches no override.
 
-// assignment has the fields of an [api.Override] with a plan.
+// assignment has the fields of an [api.Override] with a plan. Others may have a billing day that they have kept, and a ban may be
+// from a file.
 type assignment struct {
 	Plan     string `json:"plan,omitempty"`
 	StartsOn int64  `json:"starts_on,omitempty"`
 	FromFile bool   `json:"from_file,omitempty"`
 }
 
-// assignment returns the zero value if o is nil or has no plan.
+// assignment returns the zero value if o is nil or has limits.
 func (o *override) assignment() assignment {
 	if o == nil {
 		return assignment{}
@@ -25,18 +26,7 @@ func (o *override) assignment() assignment {
 	return o.terms.first.Value().assignment
 }
 
-// permanentPlan returns the override that a temporary one must keep if it replaces o, or nil. o may be nil.
-func (o *override) permanentPlan() *override {
-	switch {
-	case o != nil && o.expires != 0:
-		return o.then
-	case o.assignment().Plan != "":
-		return o
-	}
-	return nil
-}
-
-// countPlans adds delta to the keys of o's plan, and of the plan that it covers. o may be nil.
+// countPlans adds delta to the keys of o's plan, and of the plans that it covers. o may be nil.
 func (t *overrideTable) countPlans(o *override, delta int) {
 	for ; o != nil; o = o.then {
 		plan := o.assignment().Plan
@@ -50,19 +40,6 @@ func (t *overrideTable) countPlans(o *override, delta int) {
 			delete(t.planKeys, plan)
 		}
 	}
-}
-
-// ending is like [overrideTable.without], but brings back the plans that the overrides have covered.
-func (t *overrideTable) ending(revision uint64, list []*override) *overrideTable {
-	var uncovered []*override
-	for _, o := range list {
-		if o.then != nil {
-			plan := *o.then
-			plan.revision = revision
-			uncovered = append(uncovered, &plan)
-		}
-	}
-	return t.without(list...).with(uncovered...)
 }
 
 // checkPlans returns a problem if doc lacks a plan that has keys.

@@ -1,10 +1,10 @@
 package catalogfsm
 
 import (
-	"strings"
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -13,7 +13,7 @@ type Policy struct {
 	Doc api.Policy  // normalized, with its revision
 	Set *policy.Set // resolved; with the cluster's enforcement if that is milder
 
-	overrides   *overrideTable // never nil
+	exceptions
 	history     history
 	enforcement string      // the enforcement in effect, as in Set
 	format      uint8       // of the cluster
@@ -24,42 +24,71 @@ type Policy struct {
 	setByTerms sync.Map // setKey to *policy.Set
 }
 
-// setKey is all that the limit set of an override depends on.
+// setKey is all that the limit set of a key with an override or a ban depends on.
 type setKey struct {
-	terms   terms
-	beneath assignment // the plan that the override covers
+	action      string // of a ban or a temporary action above its limits; otherwise ""
+	terms       terms  // those limits; the zero value for the policy's
+	isTemporary bool
+	beneath     assignment // the plan that those cover
 }
 
 // noPolicy stands in for the previous version of a new policy.
-var noPolicy = &Policy{overrides: noOverrides}
+var noPolicy = &Policy{exceptions: noExceptions}
 
-// LimitsFor returns the limits of the override that matches key, or nil.
+// LimitsFor returns the limits of a key that has an override or a ban, and otherwise nil.
 func (p *Policy) LimitsFor(key string) *policy.Set {
+	var k setKey
 	o := p.overrides.match(key)
-	if o == nil {
+	if o != nil && o.isTemporaryAction() {
+		k.action, o = o.action(), p.beneathAction(o, key)
+	}
+	if p.bans.count() > 0 && p.bans.match(key) != nil {
+		k.action = api.ActionDeny
+	}
+	if o != nil {
+		k.terms, k.isTemporary, k.beneath = o.terms, o.expires != 0, o.then.assignment()
+	} else if k.action == "" {
 		return nil
 	}
-	k := setKey{o.terms, o.then.assignment()}
 	set, ok := p.setByTerms.Load(k)
 	if !ok {
-		set, _ = p.setByTerms.LoadOrStore(k, p.resolveOverride(o.toAPI(0)))
+		set, _ = p.setByTerms.LoadOrStore(k, p.resolveOverride(k.action, o))
 	}
 	return set.(*policy.Set)
 }
 
-func (p *Policy) resolveOverride(o api.Override) *policy.Set {
-	doc := p.Doc
-	doc.Enforcement = p.enforcement
-	if p.whole != nil {
-		o.Limits, o.Plan = policy.LimitsOf(p.whole, &o), ""
-		if o.Then != nil {
-			o.Then.Limits, o.Then.Plan = policy.LimitsOf(p.whole, o.Then), ""
-		}
+// beneathAction returns the layer whose limits a key has under the temporary action o, or nil.
+func (p *Policy) beneathAction(o *override, key string) *override {
+	if base := o.base(); base != nil || !formats.Layers.In(p.format) {
+		return base
 	}
-	return policy.ResolveOverride(doc, &o, p.format)
+	return p.overrides.baseOf(key)
 }
 
-// OverrideFor returns the override that applies to key. now is the catalog's cluster time.
+// resolveOverride returns the set of an action above the limits of base. One of them may be missing.
+func (p *Policy) resolveOverride(action string, base *override) *policy.Set {
+	doc := p.Doc
+	doc.Enforcement = p.enforcement
+	o := p.documentOf(base)
+	if action != "" {
+		o = &api.Override{Action: action, Then: o}
+	}
+	return policy.ResolveOverride(doc, o, p.format)
+}
+
+// documentOf returns o and what it covers, or nil if o is nil. An anonymous part has no plans, so it gets their limits.
+func (p *Policy) documentOf(o *override) *api.Override {
+	if o == nil {
+		return nil
+	}
+	doc := o.document()
+	if doc.Then = p.documentOf(o.then); p.whole != nil {
+		doc.Limits, doc.Plan = policy.LimitsOf(p.whole, &doc), ""
+	}
+	return &doc
+}
+
+// OverrideFor returns the override that applies to key, apart from bans. now is the catalog's cluster time.
 func (p *Policy) OverrideFor(key string, now uint64) (api.Override, bool) {
 	o := p.overrides.match(key)
 	if o == nil {
@@ -68,33 +97,17 @@ func (p *Policy) OverrideFor(key string, now uint64) (api.Override, bool) {
 	return o.toAPI(now), true
 }
 
-// networkCursor begins the cursor of a network. No key of an override goes on after a '*'.
-const networkCursor = "*"
-
-// OverrideCursor returns the argument of [Policy.OverridePage] that continues after an override.
-func OverrideCursor(id api.OverrideID) string {
-	if id.Network != "" {
-		return networkCursor + id.Network
+// Explain fills in what the catalog says about a key. now is its cluster time.
+func (p *Policy) Explain(key string, now uint64, out *api.Explanation) {
+	if ban := p.bans.match(key); ban != nil {
+		out.Ban = new(ban.toAPI(now))
 	}
-	return id.Key
-}
-
-// OverridePage returns up to limit overrides, and the total count. Keys and patterns come first, then networks. after
-// is "" for the first page, or else an [OverrideCursor] or any key.
-func (p *Policy) OverridePage(after string, limit int, now uint64) (page []api.Override, total int) {
-	if network, ok := strings.CutPrefix(after, networkCursor); ok {
-		if key := sortKeyOf(api.OverrideID{Network: network}); len(key) > len(networkMark) {
-			after = key
-		}
+	o := p.overrides.match(key)
+	if o == nil {
+		return
 	}
-	page = []api.Override{}
-	for key, o := range p.overrides.all.from(after) {
-		if len(page) >= limit {
-			break
-		}
-		if key != after {
-			page = append(page, o.toAPI(now))
-		}
+	out.Override, out.Plan = new(o.toAPI(now)), o.assignment().Plan
+	if base := p.beneathAction(o, key); base != nil && base != o && base.action() == "" {
+		out.LimitsFrom = new(base.toAPI(now))
 	}
-	return page, p.overrides.count()
 }

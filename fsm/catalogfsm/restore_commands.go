@@ -3,6 +3,7 @@ package catalogfsm
 import (
 	"bytes"
 	"io"
+	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -103,7 +104,7 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	for _, p := range saved.Policies() {
 		doc := p.Doc
 		doc.Revision = v.Revision
-		v.storePolicy(doc, restoredOverrides(p.overrides, h.TimeNS, now), p.history.with(&api.PolicyRevision{
+		v.storePolicy(doc, restoredOverrides(p.exceptions, h.TimeNS, now), p.history.with(&api.PolicyRevision{
 			Revision: v.Revision, Change: api.PolicyRestored, TimeNS: now, Document: &doc,
 			At: cmd.At, Author: cmd.Author, Reason: cmd.Reason,
 		}))
@@ -113,14 +114,21 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 
 // restoredOverrides returns the overrides of a policy from a catalog with the stamp savedAt. Each keeps the lifetime
 // that it had left at that point, so the caller of a restore first calls [Machine.PassTime].
-func restoredOverrides(t *overrideTable, savedAt, now uint64) *overrideTable {
-	var list []*override
-	for _, old := range t.expiring.from("") {
+func restoredOverrides(e exceptions, savedAt, now uint64) exceptions {
+	var restored func(*override) *override
+	restored = func(old *override) *override {
+		if old == nil || old.expires == 0 {
+			return old
+		}
 		o := *old
-		o.expires = now + max(old.expires, savedAt) - savedAt
-		list = append(list, &o)
+		o.expires, o.then = now+max(old.expires, savedAt)-savedAt, restored(old.then)
+		return &o
 	}
-	return t.with(list...)
+	var list []*override
+	for _, o := range e.expired(math.MaxUint64) {
+		list = append(list, restored(o))
+	}
+	return e.with(list)
 }
 
 // PendingRestoreID returns the id of the restore in progress, or 0.

@@ -23,7 +23,7 @@ import (
 //	uvarint  ttl, expiry time, revision
 //	string   author, reason, at
 //
-// If it covers a plan, that follows in the same form.
+// What it covers follows in the same form, from the top down. So do the bans, after all overrides of their policy.
 
 // storedTerms is [terms] in a snapshot.
 type storedTerms struct {
@@ -44,8 +44,8 @@ func (w *snapshotWriter) writeOverride(o *override) {
 		return
 	}
 	w.writePacked(recPackedOverride, o)
-	if o.then != nil {
-		w.writePacked(recCoveredPlan, o.then)
+	for layer := range o.then.layers() {
+		w.writePacked(recCovered, layer)
 	}
 }
 
@@ -55,7 +55,7 @@ func (w *snapshotWriter) writePacked(typ uint8, o *override) {
 		number = uint64(len(w.termsNumbers))
 		w.termsNumbers[o.terms] = number
 		doc := o.terms.document()
-		w.writeJSON(recTerms, storedTerms{doc.Limits, doc.Action, o.assignment()})
+		w.writeJSON(recTerms, storedTerms{doc.Limits, doc.Action, assignment{doc.Plan, doc.StartsOn, doc.FromFile}})
 	}
 	id, note := o.id(), o.note.Value()
 	b := codec.AppendString(codec.AppendString(w.buf[:0], id.Key), id.Network)
@@ -73,6 +73,9 @@ func (sr *snapshotReader) readTerms(payload []byte) error {
 		Key: "*", Limits: t.Limits, Action: t.Action, Plan: t.Plan, StartsOn: t.StartsOn, FromFile: t.FromFile,
 	}
 	sr.terms = append(sr.terms, newTerms(doc))
+	if doc.Plan == "" && 0 <= doc.StartsOn && doc.StartsOn <= 31 { // the catalog has added it; see keepBillingDay
+		doc.StartsOn = 0
+	}
 	return cmp.Or(err, policy.CheckOverrideSupported(doc))
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
@@ -50,11 +51,11 @@ func readSnapshot(r io.Reader) (snapshot.Header, *View, error) {
 		return h, nil, err
 	}
 	for _, p := range sr.policies {
-		overrides := noOverrides.with(p.overrides...)
-		if overrides.checkPlans(&p.doc) != nil {
+		e := noExceptions.with(slices.Concat(p.overrides, p.bans))
+		if e.overrides.checkPlans(&p.doc) != nil {
 			return h, nil, fmt.Errorf("an override of policy %s has an unknown plan", p.doc.Name)
 		}
-		v.setPolicy(v.resolve(p.doc, overrides, p.history))
+		v.setPolicy(v.resolve(p.doc, e, p.history))
 	}
 	v.forgetEdits()
 	return h, v, nil
@@ -72,6 +73,7 @@ type loadedPolicy struct {
 	doc       api.Policy
 	history   history
 	overrides []*override
+	bans      []*override
 }
 
 func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
@@ -141,8 +143,8 @@ func (sr *snapshotReader) readPartOf(p *loadedPolicy, typ uint8, payload []byte)
 		return p.addOverride(readStoredOverride(payload))
 	case recPackedOverride:
 		return p.addOverride(sr.readPackedOverride(payload))
-	case recCoveredPlan:
-		return p.addCoveredPlan(sr.readPackedOverride(payload))
+	case recCovered:
+		return p.addCovered(sr.readPackedOverride(payload))
 	}
 	return errors.New("the type is unknown")
 }
@@ -151,21 +153,31 @@ func (p *loadedPolicy) addOverride(o *override, err error) error {
 	if err != nil {
 		return err
 	}
-	if n := len(p.overrides); n > 0 && o.sortKey <= p.overrides[n-1].sortKey {
+	list := &p.overrides
+	if o.isBan() {
+		list = &p.bans
+	}
+	if n := len(*list); n > 0 && o.sortKey <= (*list)[n-1].sortKey {
 		return errors.New("the overrides are repeated or out of order")
 	}
-	p.overrides = append(p.overrides, o)
+	*list = append(*list, o)
 	return nil
 }
 
-func (p *loadedPolicy) addCoveredPlan(o *override, err error) error {
+func (p *loadedPolicy) addCovered(o *override, err error) error {
 	if err != nil {
 		return err
 	}
-	n := len(p.overrides)
-	if n == 0 || p.overrides[n-1].sortKey != o.sortKey || p.overrides[n-1].expires == 0 || o.permanentPlan() != o {
-		return errors.New("the plan doesn't follow a temporary override of its key")
+	var last *override
+	fits := len(p.overrides) > 0 && !o.isBan()
+	if fits {
+		for last = range p.overrides[len(p.overrides)-1].layers() {
+			fits = fits && last.sortKey == o.sortKey && last.covers(o, header.Newest)
+		}
 	}
-	p.overrides[n-1].then = o
+	if !fits {
+		return errors.New("it doesn't follow a temporary override of its key that can cover it")
+	}
+	last.then = o
 	return nil
 }

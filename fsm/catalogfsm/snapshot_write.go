@@ -33,7 +33,7 @@ const (
 	recTerms          = 7
 	recPackedOverride = 8
 	recRevoked        = 9
-	recCoveredPlan    = 10
+	recCovered        = 10
 )
 
 type storedHead struct {
@@ -125,8 +125,10 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		for _, r := range slices.Concat(p.history.documents, p.history.overrides) {
 			w.writeJSON(recRevision, r)
 		}
-		for _, o := range p.overrides.all.from("") {
-			w.writeOverride(o)
+		for _, t := range [...]*overrideTable{p.overrides, p.bans} {
+			for _, o := range t.all.from("") {
+				w.writeOverride(o)
+			}
 		}
 	}
 	if w.jsonErr != nil {

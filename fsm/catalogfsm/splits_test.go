@@ -54,7 +54,7 @@ func TestBucketMemoryIsALimitPerNode(t *testing.T) {
 	pool := testPolicy(t, "p", 1)
 	pool.Pool = pool.Limits
 	v := splitView(t, BeginSplit{Slot: new(api.Slot("p"))})
-	v.storePolicy(pool, noOverrides, history{})
+	v.storePolicy(pool, noExceptions, history{})
 	wantMiB(v, 511, 511)
 	v = splitView(t, BeginSplit{To: 3})
 	wantMiB(v, 256, 512, 256)

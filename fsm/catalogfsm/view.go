@@ -101,47 +101,47 @@ func (v *View) Documents() []api.Policy {
 }
 
 // storePolicy adds or replaces a policy, and gives it v's revision.
-func (v *View) storePolicy(doc api.Policy, o *overrideTable, h history) {
+func (v *View) storePolicy(doc api.Policy, e exceptions, h history) {
 	doc.Revision = v.Revision
-	v.setPolicy(v.resolve(doc, o, h))
+	v.setPolicy(v.resolve(doc, e, h))
 }
 
 // setPolicy adds or replaces a policy as it is.
 func (v *View) setPolicy(p *Policy) {
 	v.uncount(cmp.Or(v.Policy(p.Doc.Name), noPolicy))
 	v.policies = v.policies.with(func(p *Policy) string { return p.Doc.Name }, p)
-	v.overrideCount += p.overrides.count()
-	if p.overrides.nextExpiry() != 0 {
+	v.overrideCount += p.count()
+	if p.nextExpiry() != 0 {
 		v.expiring = v.expiring.with((*Policy).expiryKey, p)
 	}
 }
 
 // uncount removes a policy's overrides from what v knows about all policies.
 func (v *View) uncount(p *Policy) {
-	v.overrideCount -= p.overrides.count()
+	v.overrideCount -= p.count()
 	v.expiring = v.expiring.without(p.expiryKey())
 }
 
 // resolveAll resolves all policies again, after a change of the cluster's enforcement or format.
 func (v *View) resolveAll() {
 	for _, p := range v.Policies() {
-		v.setPolicy(v.resolve(p.Doc, p.overrides, p.history))
+		v.setPolicy(v.resolve(p.Doc, p.exceptions, p.history))
 	}
 	v.forgetEdits()
 }
 
 // resolve builds a Policy from its document, applying the cluster's enforcement.
-func (v *View) resolve(doc api.Policy, o *overrideTable, h history) *Policy {
-	p := &Policy{Doc: doc, overrides: noOverrides, history: h, format: v.Format}
+func (v *View) resolve(doc api.Policy, e exceptions, h history) *Policy {
+	p := &Policy{Doc: doc, exceptions: noExceptions, history: h, format: v.Format}
 	if part := policy.AnonymousPart(&doc); part != nil {
-		p.anonymous = v.resolve(*part, o, history{})
+		p.anonymous = v.resolve(*part, e, history{})
 		p.anonymous.whole = &p.Doc
 	}
 	p.enforcement = policy.MoreLenient(doc.Enforcement, v.Enforcement.Enforcement)
 	doc.Enforcement = p.enforcement
 	p.Set = policy.Resolve(&doc)
-	if o.count() > 0 {
-		p.overrides, p.Set.Overrides = o, p
+	if e.count() > 0 {
+		p.exceptions, p.Set.Overrides = e, p
 	}
 	return p
 }

@@ -10,8 +10,8 @@ import (
 )
 
 // A [table.Record] has the words of each level; see [algorithm.Limit.Pack]. If its set is shared, the revision
-// comes next. If any level has an Excess, one more
-// word per limit follows. That is rare and ends by itself, so those words don't count against the bucket memory.
+// comes next. If any level has an Excess or moves, one more word per limit follows, and then the moves of all levels if there are
+// any. That is rare and ends by itself, so those words don't count against the bucket memory.
 const wordSize = table.WordSize
 
 // The largest bucket must fit into a record. If it doesn't, this won't compile.
@@ -28,10 +28,15 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 		return badSet
 	}
 	words, size := rec.Words(), recordWords(s)*wordSize
-	if len(words) != size && len(words) != size+len(s.Limits)*wordSize {
+	var excess, moves []byte
+	switch extra := len(words) - size; {
+	case extra == 0:
+	case extra == len(s.Limits)*wordSize, extra == (len(s.Limits)+moveWords(s))*wordSize:
+		excess, moves = words[size:], words[size+len(s.Limits)*wordSize:]
+	default:
 		return badSet
 	}
-	stamp, excess := rec.Stamp(), words[size:]
+	stamp := rec.Stamp()
 	b.Begin(bucket.Edition{Set: s, Revision: RevisionIn(s, words)}, stamp)
 	if stamp > now {
 		return futureStamp
@@ -42,6 +47,10 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 		words = words[l.Words()*wordSize:]
 		if len(excess) != 0 {
 			level.Excess = int64(binary.LittleEndian.Uint64(excess[i*wordSize:]))
+		}
+		if len(moves) != 0 {
+			l.UnpackMoves(level, moves)
+			moves = moves[l.MoveWords()*wordSize:]
 		}
 		switch l.Check(level, stamp) {
 		case nil:
@@ -67,9 +76,27 @@ func pack(b *bucket.Bucket, rec table.Record, words []byte) {
 		binary.LittleEndian.PutUint64(words, b.Revision)
 		words = words[wordSize:]
 	}
-	for i := range len(words) / wordSize {
-		binary.LittleEndian.PutUint64(words[i*wordSize:], uint64(b.Levels[i].Excess))
+	if len(words) != 0 {
+		packExtras(b, words)
 	}
+}
+
+func packExtras(b *bucket.Bucket, words []byte) {
+	moves := words[len(b.Set.Limits)*wordSize:]
+	for i := range b.Set.Limits {
+		binary.LittleEndian.PutUint64(words[i*wordSize:], uint64(b.Levels[i].Excess))
+		if l := &b.Set.Limits[i]; len(moves) != 0 {
+			l.PackMoves(&b.Levels[i], moves)
+			moves = moves[l.MoveWords()*wordSize:]
+		}
+	}
+}
+
+func moveWords(s *bucket.Set) (words int) {
+	for i := range s.Limits {
+		words += s.Limits[i].MoveWords()
+	}
+	return words
 }
 
 // recordWords returns how many words a record needs without any excess.
@@ -82,12 +109,16 @@ func recordWords(s *bucket.Set) int {
 
 // wordsOf returns how many words b's record needs.
 func wordsOf(b *bucket.Bucket) int {
+	extra := 0
 	for i := range b.Set.Limits {
-		if b.Levels[i].Excess != 0 {
-			return recordWords(b.Set) + len(b.Set.Limits)
+		switch level := &b.Levels[i]; {
+		case level.HasMoves():
+			return recordWords(b.Set) + len(b.Set.Limits) + moveWords(b.Set)
+		case level.Excess != 0:
+			extra = len(b.Set.Limits)
 		}
 	}
-	return recordWords(b.Set)
+	return recordWords(b.Set) + extra
 }
 
 // RevisionIn returns the revision of a record that has the set s and these words.

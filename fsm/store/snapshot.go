@@ -22,6 +22,7 @@ import (
 //	for each limit:
 //	           the words of algorithm.Limit.Pack, the first as a varint and the others as uvarints
 //	  uvarint  excess, unless the set has the rules of formats 1 and 2
+//	  u8       for a month, from format 5 on: 1 if the words of algorithm.Limit.PackMoves follow, as they are
 //	uvarint  revision, if the set is shared
 
 // Capture is a store as of one entry. It shares memory with the store. Until Release, the store copies what it changes.
@@ -140,8 +141,20 @@ func (c *Capture) appendRecord(dst []byte, b *bucket.Bucket, rec table.Record) [
 		if !l.Legacy {
 			dst = binary.AppendUvarint(dst, uint64(b.Levels[i].Excess))
 		}
+		if l.MoveWords() > 0 {
+			dst = appendMoves(dst, l, &b.Levels[i])
+		}
 	}
 	return appendRevision(dst, b.Edition)
+}
+
+func appendMoves(dst []byte, l *algorithm.Limit, level *algorithm.Level) []byte {
+	if !level.HasMoves() {
+		return append(dst, 0)
+	}
+	words := make([]byte, l.MoveWords()*wordSize)
+	l.PackMoves(level, words)
+	return append(append(dst, 1), words...)
 }
 
 // Reader fills a store from one snapshot. A backup can be forged, so it rejects what the tables can't store. Its methods
@@ -200,6 +213,11 @@ func (sr *Reader) ReadRecord(r *codec.Reader, shelf Shelf, b *bucket.Bucket) (ok
 		l.Unpack(level, stamp, words)
 		if !l.Legacy {
 			level.Excess = r.Number(0, algorithm.MaxBurst)
+		}
+		if size := l.MoveWords() * wordSize; size > 0 && r.Number(0, 1) == 1 {
+			if words := r.Bytes(uint64(size)); r.Err() == nil {
+				l.UnpackMoves(level, words)
+			}
 		}
 	}
 	b.Begin(readRevision(r, s), stamp)

@@ -104,6 +104,13 @@ const (
 	PlansBeneathActions Rule = 5
 	// Overage: a limit can serve beyond its allowance and its credits.
 	Overage Rule = 5
+	// Bans: an override with the action ban lies above all others, and no other write touches it.
+	Bans Rule = 5
+	// Layers: a temporary action leaves everything beneath it, a trial can set the plan that follows, and a write says what it
+	// has replaced.
+	Layers Rule = 5
+	// BillingDays: a key keeps its billing day unless a plan names another. If it moves, tokens count until their own window ends.
+	BillingDays Rule = 5
 )
 
 // In reports whether a format has the rule.

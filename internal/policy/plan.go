@@ -45,6 +45,16 @@ func LimitsOf(p *api.Policy, o *api.Override) []api.Limit {
 	return startingOn(o.StartsOn, PlanLimits(p, o.Plan))
 }
 
+// BillingDay returns the day on which an override starts the months of its keys, or 0 if it doesn't say.
+func BillingDay(o *api.Override) int64 {
+	for _, l := range o.Limits {
+		if isMonthly(l) && l.StartsOn != 0 {
+			return l.StartsOn
+		}
+	}
+	return o.StartsOn
+}
+
 // startingOn returns limits whose months start on a day. Day 0 changes nothing.
 func startingOn(day int64, limits []api.Limit) []api.Limit {
 	limits = slices.Clone(limits)
@@ -60,6 +70,11 @@ func isMonthly(l api.Limit) bool { return l.Per == api.Month }
 
 // CheckOverrideFits returns a problem if an override relies on something that p lacks.
 func CheckOverrideFits(p *api.Policy, o *api.Override) *api.Problem {
+	if o.Then != nil {
+		if problem := CheckOverrideFits(p, o.Then); problem != nil {
+			return problem
+		}
+	}
 	_, hasPlan := p.Plans[o.Plan]
 	switch credits := slices.IndexFunc(o.Limits, hasCredits); {
 	case o.Plan != "" && len(p.Plans) == 0:

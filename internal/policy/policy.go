@@ -41,7 +41,7 @@ var (
 	Modes        = Choices{api.ModeStrict, api.ModeLeased, api.ModeSoft, api.ModeAuto}
 	FailureRules = Choices{api.FailClosed, api.FailOpen, api.FailLocal}
 	Enforcements = Choices{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff} // strictest first
-	Actions      = Choices{api.ActionAllow, api.ActionDeny}
+	Actions      = Choices{api.ActionAllow, api.ActionDeny, api.ActionBan}
 	Algorithms   = algorithmNames()
 )
 

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"cmp"
 	"math"
 	"math/bits"
 	"slices"
@@ -71,14 +72,21 @@ func NewSet(set wire.LimitSet) *Set {
 func Unknown(name string) *Set { return NewSet(wire.LimitSet{Policy: name}) }
 
 // Resolve returns the set of a normalized policy.
-func Resolve(p *api.Policy) *Set { return resolve(p, nil) }
+func Resolve(p *api.Policy) *Set { return resolve(p, inheritance{}) }
 
-// resolve is like Resolve for the limits of an override, which inherits meters from its policy.
-func resolve(p *api.Policy, inherited []wire.Meter) *Set {
+// inheritance is what the set of an override has beyond its limits.
+type inheritance struct {
+	meters      []wire.Meter // of its policy
+	hasPlansDay bool         // see [wire.LimitSet.HasPlansDay]
+}
+
+// resolve is like Resolve for the limits of an override.
+func resolve(p *api.Policy, inherited inheritance) *Set {
 	set := limitSetOf(p)
-	if meters := overrideMeters(inherited, &set); !slices.Equal(meters, set.OwnMeters()) {
+	if meters := overrideMeters(inherited.meters, &set); !slices.Equal(meters, set.OwnMeters()) {
 		set.Meters, set.Zone = meters, p.ZoneRules
 	}
+	set.HasPlansDay = inherited.hasPlansDay
 	s := NewSet(set)
 	if p.Mode == api.ModeAuto {
 		q := *p
@@ -93,29 +101,41 @@ func resolve(p *api.Policy, inherited []wire.Meter) *Set {
 	return s
 }
 
-// ResolveOverride returns the set for the keys of an override of p, in a cluster that uses a format.
+// ResolveOverride returns the set for the keys of an override of p, in a cluster that uses a format. Even if o has no plan, it may
+// have a billing day.
 func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
-	if o.Then != nil { // a temporary override keeps the billing day of the key's plan
-		p.Limits = startingOn(o.Then.StartsOn, p.Limits)
+	// Under an action, a key keeps its limits, because a level forgets a part of its debt if its limit shrinks.
+	base := o
+	for base.Action != "" && base.Then != nil && formats.PlansBeneathActions.In(format) {
+		base = base.Then
 	}
-	limits := overrideLimits(&p, LimitsOf(&p, o), format)
+	var day int64 // for months that don't have their own
+	if base.Plan == "" && formats.BillingDays.In(format) {
+		day = base.StartsOn
+	}
+	if base.Then != nil {
+		day = cmp.Or(day, base.Then.StartsOn)
+	}
+	p.Limits = startingOn(day, p.Limits)
+	limits := overrideLimits(&p, LimitsOf(&p, base), format)
 	for i, l := range limits {
-		if o.Then != nil && isMonthly(l) && l.StartsOn == 0 {
-			limits[i].StartsOn = o.Then.StartsOn
+		if isMonthly(l) && l.StartsOn == 0 {
+			limits[i].StartsOn = day
 		}
 	}
-	var inherited []wire.Meter
-	if formats.ExtendedSets.In(format) {
-		inherited = new(limitSetOf(&p)).OwnMeters()
-	}
-	if o.Action == "" && !slices.ContainsFunc(limits, allowsNothing) {
+
+	var inherited inheritance
+	hasLimits := base.Action == "" && !slices.ContainsFunc(limits, allowsNothing)
+	if hasLimits {
+		if formats.ExtendedSets.In(format) {
+			inherited.meters = new(limitSetOf(&p)).OwnMeters()
+		}
+		isPermanentPlan := base.Plan != "" && base.TTL == 0
+		inherited.hasPlansDay = isPermanentPlan && base.StartsOn != 0 && formats.BillingDays.In(format)
 		p.Limits = limits
+	}
+	if hasLimits && o.Action == "" {
 		return resolve(&p, inherited)
-	}
-	if limits := limitsBeneath(&p, o, format); limits != nil {
-		p.Limits = limits
-	} else {
-		inherited = nil
 	}
 	if p.Enforcement == api.EnforcementOff {
 		return resolve(&p, inherited)
@@ -128,19 +148,6 @@ func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 	}
 	set.Action, set.Enforcement = wire.Deny, wire.Enforcement(Enforcements.number(p.Enforcement))
 	return NewSet(set)
-}
-
-// limitsBeneath returns the limits of the plan that a temporary action covers, or nil. The key keeps them meanwhile, because a
-// level forgets a part of its debt if its limit shrinks.
-func limitsBeneath(p *api.Policy, o *api.Override, format uint8) []api.Limit {
-	if o.Then == nil || !formats.PlansBeneathActions.In(format) {
-		return nil
-	}
-	limits := overrideLimits(p, LimitsOf(p, o.Then), format)
-	if slices.ContainsFunc(limits, allowsNothing) {
-		return nil
-	}
-	return limits
 }
 
 func limitSetOf(p *api.Policy) wire.LimitSet {

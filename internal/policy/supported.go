@@ -66,7 +66,15 @@ func CheckOverrideSupported(o *api.Override) error {
 			return fmt.Errorf("the override for %q has a key too, or its network is not in canonical form", o.ID())
 		}
 	}
-	if o.Plan != "" || o.StartsOn != 0 || o.FromFile {
+	if then := o.Then; then != nil {
+		if o.Plan == "" || o.TTL == 0 || then.Plan == "" || then.TTL != 0 {
+			return fmt.Errorf("the override for %q can only have then as a temporary plan above a permanent one", o.ID())
+		}
+		if err := CheckOverrideSupported(then); err != nil {
+			return err
+		}
+	}
+	if o.Plan != "" || o.StartsOn != 0 || o.FromFile && o.Action != api.ActionBan {
 		if o.Plan == "" || o.Action != "" || len(o.Limits) > 0 || o.StartsOn < 0 || o.StartsOn > 31 {
 			return fmt.Errorf("the override for %q must have only a plan and a valid starts_on", o.ID())
 		}
@@ -186,6 +194,12 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 
 // CheckOverrideFormat is like [CheckFormat], but for an override.
 func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
+	if o.Action == api.ActionBan {
+		return checkFormat("bans need", formats.Bans.Since(), active)
+	}
+	if o.Then != nil {
+		return checkFormat("the field then needs", formats.Layers.Since(), active)
+	}
 	if o.Plan != "" {
 		return checkFormat("plans need", formats.Plans.Since(), active)
 	}

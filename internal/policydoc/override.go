@@ -24,8 +24,8 @@ const (
 // overrideFields are the fields that a document may have. The server sets the last five. It ignores four
 // of them, but rejects expires_in_ms: ignoring that would make a temporary override permanent.
 var overrideFields = []string{
-	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl",
-	"expires_in_ms", "author", "at", "revision", "then",
+	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "then",
+	"expires_in_ms", "author", "at", "revision", "replaced",
 }
 
 // OverridesOf parses the overrides of the policy that it returns, which may be nil. It is called only for a limit with
@@ -107,6 +107,9 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		if v := fields["starts_on"]; v != nil {
 			c.errorf(v, "starts_on", "this field only works with plan; without one, put it into a limit with per: month")
 		}
+		if v := fields["from_file"]; v != nil && o.Action == api.ActionBan {
+			o.FromFile = c.readBool(v, "from_file")
+		}
 	}
 	if v := fields["reason"]; v != nil {
 		if o.Reason, ok = c.readText(v, "reason"); ok {
@@ -115,6 +118,9 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	}
 	if v := fields["ttl"]; v != nil {
 		o.TTL, _ = c.readDuration(v, "ttl", minOverrideTTL, maxOverrideTTL)
+	}
+	if v := fields["then"]; v != nil && findField(v, "revision") == nil { // otherwise, it is from a response
+		o.Then = c.readThen(v, fields)
 	}
 	if v := fields["expires_in_ms"]; v != nil {
 		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")

@@ -67,7 +67,7 @@ func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
 					c.addProblem(item, "", problem)
 				}
 			}
-			o.FromFile = o.Plan != ""
+			o.FromFile = o.Plan != "" || o.Action == api.ActionBan
 			id := o.ID()
 			if first, ok := lines[id]; ok {
 				c.errorf(item, "", "duplicate override for %s, also defined on line %d", quote(id.String()), first)

@@ -150,6 +150,34 @@ func (c *checker) readPlanOverage(n *yaml.Node, path string, base api.Limit) boo
 	return true
 }
 
+// readThen reads the plan that follows an override with these fields.
+func (c *checker) readThen(n *yaml.Node, above fieldMap) *api.Override {
+	if above["plan"] == nil || above["ttl"] == nil {
+		c.errorf(n, "then", "this field only works with plan and ttl, as in {plan: pro, ttl: 720h, then: {plan: free}}")
+		return nil
+	}
+	fields, ok := c.readMapping(n, "then", "{plan: free}", []string{"plan", "starts_on", "reason", "key"})
+	if !ok {
+		return nil
+	}
+	then := new(api.Override)
+	if v := c.require(n, "then", fields, "plan", "missing; name the plan that follows, such as free"); v != nil {
+		then.Plan = c.readPlanName(v, "then.plan")
+	}
+	if v := fields["starts_on"]; v != nil {
+		then.StartsOn, _ = c.readWholeNumber(v, "then.starts_on", 31)
+	}
+	if v := fields["reason"]; v != nil {
+		if then.Reason, ok = c.readText(v, "then.reason"); ok {
+			c.addProblem(v, "then.reason", api.CheckNote("reason", then.Reason))
+		}
+	}
+	if v, own := fields["key"], above["key"]; v != nil && v.Value != "" && (own == nil || own.Value != v.Value) { // Go writes ""
+		c.errorf(v, "then.key", "the plan that follows is for the same key; remove this field")
+	}
+	return then
+}
+
 // readAssignment reads the fields of an override with a plan.
 func (c *checker) readAssignment(fields fieldMap, o *api.Override) {
 	for _, name := range []string{"limits", "action"} {

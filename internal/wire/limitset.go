@@ -149,6 +149,10 @@ type LimitSet struct {
 	Action     Action  // of the key's override
 	Meters     []Meter // nil unless they differ from OwnMeters; see AllMeters
 
+	// HasPlansDay says that a permanent plan has chosen the day on which the months start. If it moves that to today, a new period
+	// begins with its whole allowance. It needs format 5, and is not in replies.
+	HasPlansDay bool `json:",omitempty"`
+
 	Source Source // what made the decision; only in replies
 }
 
@@ -168,6 +172,7 @@ func (s *LimitSet) Format() (format uint8) {
 	needs(formats.ShadowLimits, slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }))
 	needs(formats.ExtendedSets, s.Meters != nil || s.hasShares() || s.CreditLimit() >= 0)
 	needs(formats.Overage, s.hasOverage())
+	needs(formats.BillingDays, s.HasPlansDay)
 	return format
 }
 
@@ -201,7 +206,7 @@ func (s *LimitSet) hasBlocks() bool { return len(s.BlockForMS) > 0 || s.Action !
 // ForReply returns s without the fields that only shards need. Clients of any version can decode the rest.
 func (s *LimitSet) ForReply() *LimitSet {
 	c := *s
-	c.Zone, c.MaxKeys, c.BlockForMS, c.Action, c.Meters = nil, 0, nil, NoAction, nil
+	c.Zone, c.MaxKeys, c.BlockForMS, c.Action, c.Meters, c.HasPlansDay = nil, 0, nil, NoAction, nil, false
 	if s.Action == Allow {
 		c.Source = fromAllow
 	}

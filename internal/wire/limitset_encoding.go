@@ -57,6 +57,7 @@ const (
 	setHasMeters
 	setHasShares
 	setHasOverage
+	setHasPlansDay // it has no section
 )
 
 // These share a byte with warn_at, which clients ignore. So older ones can decode them.
@@ -74,7 +75,7 @@ const (
 	maxSetMillis   = 1 << 40
 
 	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling |
-		setHasBlocks | setHasMeters | setHasShares | setHasOverage
+		setHasBlocks | setHasMeters | setHasShares | setHasOverage | setHasPlansDay
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -102,6 +103,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if s.hasOverage() {
 		flags |= setHasOverage
+	}
+	if s.HasPlansDay {
+		flags |= setHasPlansDay
 	}
 	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
@@ -211,7 +215,7 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 		r.Fail(fmt.Errorf("too many limits: %d", n))
 		return s
 	}
-	s.Limits = make([]Limit, n)
+	s.Limits, s.HasPlansDay = make([]Limit, n), flags&setHasPlansDay != 0
 	for i := range s.Limits {
 		s.Limits[i] = Limit{
 			Name: r.Text(), Algorithm: Algorithm(r.Byte()),

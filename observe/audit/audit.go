@@ -36,6 +36,12 @@ type Change struct {
 	Enforcement string  `json:"enforcement,omitempty"`
 	Auth        string  `json:"auth,omitempty"` // enabled or disabled
 
+	OverrideAction string       `json:"override_action,omitempty"` // that is set; or ban, if one is lifted
+	TTL            api.Duration `json:"ttl,omitempty"`             // of an override
+	Then           string       `json:"then,omitempty"`            // the plan that follows it
+	Bans           int          `json:"bans,omitempty"`            // how many of Put are bans
+	Lifts          int          `json:"lifts,omitempty"`           // and of Delete
+
 	KeepUsage    bool   `json:"keep_usage,omitempty"` // of a reset
 	BucketMemory string `json:"bucket_memory,omitempty"`
 	Snapshot     string `json:"snapshot,omitempty"` // restored or saved, maybe "with tokens"

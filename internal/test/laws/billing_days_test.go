@@ -1,0 +1,140 @@
+package laws
+
+import (
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// goTo moves the clock to noon of a day in 2026.
+func (s *store) goTo(month time.Month, day int) {
+	s.advance(time.Date(2026, month, day, 12, 0, 0, 0, time.UTC).Sub(s.now))
+}
+
+// wantWaitUntil checks that a take is denied until the beginning of a day in 2026.
+func (a account) wantWaitUntil(cost int64, month time.Month, day int) {
+	a.t.Helper()
+	until := a.now.Add(time.Duration(a.decide(cost).RetryAfterMS) * time.Millisecond)
+	testutil.Equal(a.t, "the end of the wait", until.Round(time.Second), time.Date(2026, month, day, 0, 0, 0, 0, time.UTC))
+}
+
+func TestAKeyKeepsItsBillingDay(t *testing.T) {
+	for name, change := range map[string]func(a account){
+		"a plan":       func(a account) { a.override("plan", "free") },
+		"a trial":      func(a account) { a.override("plan", "free", "ttl", "60d") },
+		"a suspension": func(a account) { a.override("action", "deny"); a.deny(1); a.override("plan", "free") },
+		"a contract": func(a account) {
+			a.override("limits", []object{bill(5000, "per", "month", "starts_on", 17)})
+			a.override("plan", "free")
+		},
+		"the plan of a prefix": func(a account) {
+			a.account("p", "{acme}*").override("plan", "pro", "starts_on", 17)
+			a.removeOverride()
+			a.override("plan", "free")
+		},
+	} {
+		cases{name: func(a account) {
+			a.withPlans()
+			a.goTo(time.January, 20)
+			a.override("plan", "pro", "starts_on", 17)
+			a.take(1000)
+			change(a)
+			a.wantWaitUntil(1, time.February, 17)
+			testutil.Equal(a.t, "the number of rows", len(a.rows()), 1)
+		}}.run(t)
+	}
+	cases{"but not in a file": func(a account) {
+		a.withPlans()
+		a.override("plan", "pro", "starts_on", 17)
+		a.override("plan", "pro", "from_file", true)
+		testutil.Equal(a.t, "the day", a.explain().Override.StartsOn, 0)
+	}}.run(t)
+}
+
+func TestAMoveOfTheBillingDay(t *testing.T) {
+	// move uses 4,000 of the month that ends on February 1, and changes the plan on January 10.
+	move := func(a account, fields ...any) (receipt string) {
+		a.withPlans()
+		a.override("plan", "pro")
+		a.goTo(time.January, 10)
+		receipt = a.take(4000)
+		a.advance(time.Second)
+		a.override(fields...)
+		return receipt
+	}
+	cases{
+		"to today begins a new period, which no earlier refund reaches": func(a account) {
+			receipt := move(a, "plan", "free", "starts_on", 10)
+			a.take(600)
+			a.override("plan", "free", "starts_on", 10, "reason", "the webhook came twice")
+			a.refund("receipt", receipt)
+			a.wantLeft(400)
+			a.wantWaitUntil(401, time.February, 10)
+		},
+		"to today begins none for a trial": func(a account) {
+			move(a, "plan", "free", "starts_on", 10, "ttl", "60d")
+			a.wantWaitUntil(1, time.February, 1)
+		},
+		"to an earlier day lets the tokens count no longer": func(a account) {
+			move(a, "plan", "pro", "starts_on", 5)
+			a.take(700)
+			a.wantWaitUntil(301, time.February, 1)
+			a.wantWaitUntil(4301, time.February, 5)
+			a.goTo(time.February, 1)
+			a.wantLeft(4300)
+		},
+		"to a later day doesn't end them early": func(a account) {
+			move(a, "plan", "pro", "starts_on", 17)
+			a.take(700)
+			a.wantWaitUntil(301, time.January, 17)
+			a.wantWaitUntil(1001, time.February, 1)
+			a.goTo(time.January, 17)
+			a.take(900)
+			a.wantLeft(100)
+			a.goTo(time.February, 1)
+			a.wantLeft(4100)
+		},
+		"leaves a refund with the tokens of its own window": func(a account) {
+			receipt := move(a, "plan", "pro", "starts_on", 5)
+			a.take(700)
+			a.refund("receipt", receipt, "cost", 1000)
+			a.wantLeft(1300)
+			a.goTo(time.February, 1)
+			a.refund("receipt", receipt)
+			a.wantLeft(4300)
+		},
+		"and another keep each window's tokens apart": func(a account) {
+			move(a, "plan", "pro", "starts_on", 5)
+			a.take(700)
+			a.advance(time.Second)
+			a.override("plan", "pro", "starts_on", 8)
+			a.take(30)
+			a.goTo(time.February, 1)
+			a.wantLeft(4270)
+			a.goTo(time.February, 5)
+			a.wantLeft(4970)
+		},
+		"keeps a debt": func(a account) {
+			a.withPlans()
+			a.override("plan", "free")
+			a.goTo(time.January, 10)
+			a.commit(a.reserve(10), 1300)
+			a.advance(time.Second)
+			a.override("plan", "free", "starts_on", 10)
+			a.wantLeft(700)
+		},
+		"charges a higher commit to its reservation's window": func(a account) {
+			a.withPlans()
+			a.override("plan", "pro")
+			a.goTo(time.January, 10)
+			id := a.reserve(10)
+			a.advance(time.Second)
+			a.override("plan", "pro", "starts_on", 5)
+			a.commit(id, 4000)
+			a.wantLeft(1000)
+			a.goTo(time.February, 1)
+			a.wantLeft(5000)
+		},
+	}.run(t)
+}
