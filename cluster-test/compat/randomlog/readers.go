@@ -1,6 +1,8 @@
 package randomlog
 
 import (
+	"slices"
+
 	"github.com/rlstore/rlstore/cluster-test/compat/script"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -41,7 +43,8 @@ func (g *generator) inspectShard(s *shard) {
 
 func (g *generator) replayTake() {
 	t := g.randomTarget()
-	if set := t.limits(); set.AllMeters() != nil || set.CreditLimit() >= 0 { // a replay has the books of the newest format
+	set, hasDay := t.limits(), func(l wire.Limit) bool { return l.StartsOn != 0 }
+	if set.AllMeters() != nil || set.CreditLimit() >= 0 || slices.ContainsFunc(set.Limits, hasDay) { // a replay has the newest rules
 		return
 	}
 	limits := &script.Policy{Set: t.limits().Encoded}
