@@ -23,13 +23,14 @@ import (
 //   - The tokens of a key without usage may be in the row for overflow. The policy's total is still exact.
 type Till struct {
 	sales map[string][]*Sale // by key
+	all   []*Sale
 }
 
 // Sale is an operation that may change a key's usage. A peek only tells the till that the key has these meters.
 type Sale struct {
 	*Op                   // without an Answer, it may have been decided from memory
 	Meters []oracle.Meter // of its key
-	Limit  *oracle.Limit  // the first of its key
+	Limits []oracle.Limit // of its key, and then those of the pool
 	// It was decided between these times of day, by the store's clock.
 	From, To int64
 	// The store has learned of it between these times, by the recorder's clock. Late is Forever if it may never have.
@@ -44,6 +45,7 @@ type Sale struct {
 	Shadow      bool // its policy is in shadow mode; only for [Till.CheckAdmissions]
 	Banned      bool // the key's override denies it
 	Postings    bool // it was decided in format 5 or later
+	Restores    int  // how many came before it; each begins another cluster time
 }
 
 // Listing is a complete answer to GET /v1/usage with window=all.
@@ -51,7 +53,19 @@ type Listing struct {
 	Call, Return int64 // like those of an [Op]
 	Policy       string
 	Rows         []api.Usage
-	Postings     bool // all rows are from format 5 or later
+	Parts
+}
+
+// Parts says which rows must say how they were paid.
+type Parts struct {
+	Postings bool      // the cluster has format 5 or later
+	Since    time.Time // if not zero, it had format 4 until then
+}
+
+// predates reports whether a row is from format 4, and hasn't changed since. It then has only from_credits.
+func (p Parts) predates(row *api.Usage) bool {
+	mayBeOld := !p.Postings || row.WindowStart != nil && row.WindowStart.Before(p.Since)
+	return mayBeOld && row.Included == 0 && row.Owed == 0 && row.Overage == 0
 }
 
 // Add adds a sale. The sales that the store has decided must be added in that order.
@@ -59,7 +73,10 @@ func (t *Till) Add(s *Sale) {
 	if t.sales == nil {
 		t.sales = map[string][]*Sale{}
 	}
-	t.sales[s.Key] = append(t.sales[s.Key], s)
+	if s.Meters == nil && len(s.Limits) > 0 && s.Limits[0].Credits { // it has books even without keep
+		s.Meters = []oracle.Meter{s.Limits[0].AsMeter()}
+	}
+	t.sales[s.Key], t.all = append(t.sales[s.Key], s), append(t.all, s)
 }
 
 // Keys returns the keys that have sales, sorted.
@@ -79,7 +96,7 @@ func (t *Till) Check(l *Listing, latest int64) (found Violations) {
 	for _, row := range l.Rows {
 		if t.records(row.LimitName) { // the other rows show levels
 			rows[row.Key], listed = append(rows[row.Key], row), listed+row.Used
-			if l.Postings && !addsUp(&row) {
+			if !l.predates(&row) && !addsUp(&row) {
 				report(row.Key, fmt.Sprintf("has a row whose parts don't add up: %s", parts(&row)))
 			}
 		}
@@ -88,13 +105,11 @@ func (t *Till) Check(l *Listing, latest int64) (found Violations) {
 	var total span
 	for _, key := range slices.Sorted(maps.Keys(rows)) {
 		var diffs []string
-		sum := span{math.MaxInt64, math.MinInt64}
-		for _, b := range t.bills(key, l, latest) {
+		bills := t.bills(key, l, latest)
+		for _, b := range bills {
 			diffs = append(diffs, b.diff(rows[key]))
-			all := b.total()
-			sum = span{min(sum.lo, all.lo), max(sum.hi, all.hi)}
 		}
-		if total = total.plus(sum); !slices.Contains(diffs, "") {
+		if total = total.plus(totalOfAny(bills)); !slices.Contains(diffs, "") {
 			report(key, diffs[len(diffs)-1])
 		}
 	}
@@ -102,6 +117,16 @@ func (t *Till) Check(l *Listing, latest int64) (found Violations) {
 		report(api.OverflowKey, fmt.Sprintf("and the keys have used %d together, want %v", listed, total))
 	}
 	return found
+}
+
+// totalOfAny returns a span that covers the total of each bill.
+func totalOfAny(bills []*bill) span {
+	sum := span{math.MaxInt64, math.MinInt64}
+	for _, b := range bills {
+		all := b.total()
+		sum = span{min(sum.lo, all.lo), max(sum.hi, all.hi)}
+	}
+	return sum
 }
 
 // addsUp reports whether each token of a row was paid in one way.
@@ -162,7 +187,7 @@ func (t *Till) story(key string, l *Listing) (text string) {
 		}{
 			{len(s.Costs) > 0, s.Costs}, {s.Overdraw, "overdraw"}, {s.KeepUsage, "keep_usage"}, {s.Off, "off"},
 			{a.WaitMS > 0, fmt.Sprint("waits ", a.WaitMS)}, {s.Priority, "priority"}, {s.Grant != nil, s.Grant}, {a.Credits != 0, fmt.Sprint("credits ", a.Credits)},
-			{s.Kind == wire.Reserve && !a.Allowed, "denied"},
+			{s.Kind.MakesHold() && !a.Allowed, "denied"}, {s.Atomic != 0, "atomic"},
 			{s.Node != "", s.Node}, {a.Revision != 0, fmt.Sprint("revision ", a.Revision)},
 			{a.Receipt+s.Receipt != "", a.Receipt + s.Receipt}, {s.holdID() != nil, fmt.Sprintf("hold %x", s.holdID())},
 		} {

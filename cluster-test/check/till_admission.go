@@ -2,7 +2,10 @@ package check
 
 import (
 	"fmt"
+	"maps"
 	"math"
+	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -10,14 +13,94 @@ import (
 
 // CheckAdmissions checks the policy's first limit, a fixed window with keep. It finds requests that got more than the
 // allowance and the credits, or that got the headroom without priority, and credits that could be spent twice.
+// It also finds requests that got too much of a pool or too many permits, and takes of a batch that share a receipt.
 func (t *Till) CheckAdmissions() (found Violations) {
+	report := func(s *Sale, kind Kind, what string) {
+		if what != "" {
+			found.add(kind, "%s %s%s", s.Op, what, t.story(s.Key, &Listing{Return: s.Early}))
+		}
+	}
 	for _, key := range t.Keys() {
-		e := entitlement{estimates: map[string]int64{}, urgent: map[int64]int64{}, urgentHolds: map[string]*Sale{}}
+		e, held := newEntitlement(), permits{expiries: map[string]uint64{}}
 		for _, s := range t.sales[key] {
-			if kind, what := e.add(s); what != "" {
-				found.add(kind, "%s %s%s", s.Op, what, t.story(key, &Listing{Return: s.Early}))
+			kind, what := e.add(s)
+			report(s, kind, what)
+			report(s, OverAdmitted, held.add(s))
+		}
+	}
+	pool, receipts := newEntitlement(), map[string]bool{}
+	for _, s := range t.all {
+		if s.Atomic != 0 && s.Postings && s.served() && s.Answer.Receipt != "" {
+			if receipts[s.Answer.Receipt] {
+				report(s, WrongUsage, "has the receipt of another take, so only one of them can be refunded")
+			}
+			receipts[s.Answer.Receipt] = true
+		}
+		if share := s.ofPool(); share != nil {
+			if kind, what := pool.add(share); what != "" {
+				report(s, kind, what+", in its pool")
 			}
 		}
+	}
+	return found
+}
+
+// ofPool returns the sale as if the first limit of its pool, a fixed window, were its only one; or nil if it doesn't
+// concern a pool.
+func (s *Sale) ofPool() *Sale {
+	if s.Kind.ActsOnHold() {
+		return s
+	}
+	i := slices.IndexFunc(s.Limits, func(l oracle.Limit) bool { return strings.HasPrefix(l.Name, "pool") })
+	if i < 0 || s.Limits[i].Algorithm != wire.FixedWindow {
+		return nil
+	}
+	share := *s
+	share.Limits, share.Meters = s.Limits[i:], []oracle.Meter{s.Limits[i].AsMeter()}
+	return &share
+}
+
+// permits has the permits that a key certainly holds. An open reservation holds one, too.
+type permits struct {
+	now      uint64            // cluster time of the last answer that had one
+	restores int               // of its sale
+	expiries map[string]uint64 // the earliest possible, by id
+}
+
+// add applies a sale, and returns what is wrong with it, or "".
+func (p *permits) add(s *Sale) (what string) {
+	id, ttl := string(s.holdID()), uint64(s.ttl())*1e6
+	i := slices.IndexFunc(s.Limits, func(l oracle.Limit) bool { return l.Algorithm == wire.Concurrency })
+	switch _, isHeld := p.expiries[id]; {
+	case renews(s.Kind) && isHeld:
+		p.expiries[id] = p.now + ttl
+	case s.Kind.ActsOnHold():
+		delete(p.expiries, id)
+	case i >= 0 && s.buys() && s.Answer.Allowed && !s.Shadow && !s.MayOverflow:
+		if s.Restores != p.restores {
+			clear(p.expiries)
+		}
+		p.now, p.restores = s.Answer.Commit.TimeNS, s.Restores
+		maps.DeleteFunc(p.expiries, func(_ string, expiry uint64) bool { return expiry <= p.now })
+		if held := int64(len(p.expiries)); held >= s.Limits[i].Burst {
+			what = fmt.Sprintf("was allowed, but %d of %d permits were held", held, s.Limits[i].Burst)
+		}
+		p.expiries[id] = p.now + ttl
+	}
+	return what
+}
+
+// CheckBatches finds atomic batches that were allowed only in part.
+func CheckBatches(ops []*Op) (found Violations) {
+	allowed := map[int64]bool{}
+	for _, op := range ops {
+		if op.Atomic == 0 || op.Outcome != Done {
+			continue
+		}
+		if others, seen := allowed[op.Atomic]; seen && others != op.Answer.Allowed {
+			found.add(OverAdmitted, "%s is in an atomic batch that was allowed only in part", op)
+		}
+		allowed[op.Atomic] = op.Answer.Allowed
 	}
 	return found
 }
@@ -33,6 +116,10 @@ type entitlement struct {
 
 	urgent      map[int64]int64  // at most this much was used with priority, by the start of the window
 	urgentHolds map[string]*Sale // reservations with priority, by id
+}
+
+func newEntitlement() *entitlement {
+	return &entitlement{estimates: map[string]int64{}, urgent: map[int64]int64{}, urgentHolds: map[string]*Sale{}}
 }
 
 const unknownBalance = math.MaxInt64 / 2
@@ -54,9 +141,9 @@ func (e *entitlement) add(s *Sale) (_ Kind, what string) {
 			e.noteUrgent(made, max(0, s.Cost-made.Cost))
 		}
 		return "", ""
-	case wire.Take, wire.Reserve:
+	case wire.Take, wire.Reserve, wire.Acquire:
 		if s.Answer.Allowed {
-			what = e.admit(s, s.Limit)
+			what = e.admit(s, &s.Limits[0])
 		}
 		if s.Priority && s.served() {
 			e.urgentHolds[string(s.Answer.Hold)] = s
@@ -66,7 +153,7 @@ func (e *entitlement) add(s *Sale) (_ Kind, what string) {
 		return "", ""
 	}
 	most := e.balance
-	if s.Limit.Credits && !s.Off {
+	if s.Limits[0].Credits && !s.Off {
 		e.balance = s.Answer.Credits
 	}
 	if what == "" && e.balance > most {

@@ -70,11 +70,16 @@ func (s *Sale) counts() bool {
 		!slices.Contains([]string{api.SourceOff, api.SourceOpen, api.SourceLocal, api.SourceOverride}, s.Answer.Source)
 }
 
-// served reports whether an answered take or reservation is usage.
+// buys reports whether the sale asks for tokens. A permit keeps its tokens when it ends.
+func (s *Sale) buys() bool {
+	return s.Kind == wire.Take || s.Kind == wire.Reserve || s.Kind == wire.Acquire
+}
+
+// served reports whether such a sale is usage. It must have an answer.
 func (s *Sale) served() bool { return s.counts() && (s.Answer.Allowed || s.Overdraw) }
 
 func (s *Sale) holdID() []byte {
-	if s.Kind == wire.Reserve && s.Answer != nil {
+	if s.Kind.MakesHold() && s.Answer != nil {
 		return s.Answer.Hold
 	}
 	return s.Hold
@@ -92,7 +97,7 @@ func (b *bill) add(s *Sale) {
 				a.post(s, span{0, cost}, s.From, s.To)
 			}
 		})
-	case s.Kind == wire.Take, s.Kind == wire.Reserve:
+	case s.buys():
 		if s.served() {
 			b.sell(s)
 		}
@@ -130,7 +135,7 @@ func (b *bill) reset(s *Sale) {
 			continue
 		}
 		delete(b.sold, id)
-		if s.Postings && made.Limit.Credits { // it is canceled even in an earlier window, unless it has expired
+		if s.Postings && made.Limits[0].Credits { // it is canceled even in an earlier window, unless it has expired
 			m := &made.Meters[0]
 			estimate := *b.accounts[m.Name].bySale[made]
 			if estimate.unsure = true; !estimate.reset {
@@ -182,10 +187,10 @@ func (a *account) follow(m oracle.Meter, now int64, uses bool) {
 
 // uses reports whether the sale records or lowers something in the current row of a meter.
 func (s *Sale) uses(m *oracle.Meter) bool {
-	switch s.Kind {
-	case wire.Take, wire.Reserve:
+	switch {
+	case s.buys():
 		return s.served() && m.Cost(s.price()) > 0
-	case wire.SetUsed:
+	case s.Kind == wire.SetUsed:
 		return s.imports(m) >= 0
 	}
 	return s.counts() && (s.Kind == wire.Refund && s.Receipt == "" || s.Kind == wire.Reset && !s.KeepUsage)
@@ -203,7 +208,7 @@ func (b *bill) each(s *Sale, f func(a *account, cost int64)) {
 	}
 }
 
-// sell records a take or a reservation.
+// sell records a take, a reservation or a permit.
 func (b *bill) sell(s *Sale) {
 	shared := b.mayShare(s)
 	for _, m := range s.Meters {
@@ -264,13 +269,29 @@ func (b *bill) undo(s *Sale) {
 		a := b.accounts[m.Name]
 		p := a.bySale[take]
 		cost := min(m.Cost(s.price()), m.Cost(take.price())-p.refunded)
-		if s.Postings && !take.fromMemory() {
+		isSealed := take.Postings && !take.fromMemory()
+		if isSealed {
 			p.refunded += cost
 		}
 		if erased := p.reset || p.imported && s.Postings; !erased {
 			a.lower(s, cost, p)
 		}
+		if s.Postings && !isSealed { // its own tokens may be gone, and it can't reach those of sealed takes
+			a.post(s, span{0, min(cost, a.refundedSince(p))}, p.from, p.to)
+		}
 	}
+}
+
+// refundedSince returns how much refunds without a receipt may have taken off the row of a take after it.
+func (a *account) refundedSince(take *posting) (tokens int64) {
+	_, row := a.row(take.from, take.to)
+	for _, p := range a.postings {
+		mayBeInRow := row.lo <= p.to && p.from < row.hi
+		if s := p.sale; s.Kind == wire.Refund && s.Receipt == "" && s.Late >= take.sale.Early && mayBeInRow {
+			tokens -= p.tokens.lo
+		}
+	}
+	return tokens
 }
 
 // settle replaces the estimate of a reservation with its cost.

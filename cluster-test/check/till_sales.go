@@ -20,24 +20,29 @@ import (
 // checkUsage compares each listing with the till of its policy, and checks credits and headroom.
 func (c *checker) checkUsage() {
 	tills := map[string]*Till{}
-	for _, l := range c.History.Listings {
-		if tills[l.Policy] == nil {
-			tills[l.Policy] = c.newTill(l.Policy)
+	tillOf := func(policy string) *Till {
+		if tills[policy] == nil {
+			tills[policy] = c.newTill(policy)
 		}
-		c.Violations = append(c.Violations, tills[l.Policy].Check(l, c.latestTimeOfDay)...)
+		return tills[policy]
+	}
+	c.Violations = append(c.Violations, CheckBatches(c.History.Ops)...)
+	for _, l := range c.History.Listings {
+		c.Violations = append(c.Violations, tillOf(l.Policy).Check(l, c.latestTimeOfDay)...)
 	}
 	earliest, guarded := c.latestTimeOfDay, map[string]bool{}
 	for _, p := range c.places {
 		earliest = min(earliest, p.TimeOfDay())
-		if set := p.Op.Set; set.Meters != nil && (set.Limits[0].Credits || set.Limits[0].Headroom(false) > 0) {
+		if set := p.Op.Set; len(set.Limits) > 0 && (set.Limits[0].Credits || set.Meters != nil && set.Limits[0].Headroom(false) > 0) {
 			guarded[set.Policy] = true
 		}
 	}
 	for policy := range guarded {
-		c.Violations = append(c.Violations, c.newTill(policy).CheckAdmissions()...)
+		c.Violations = append(c.Violations, tillOf(policy).CheckAdmissions()...)
 	}
 	for _, s := range c.History.Statements {
-		c.Violations = append(c.Violations, s.Check(c.History.Ops, earliest, c.latestTimeOfDay+int64(idleTime))...)
+		found := s.Check(tillOf(s.Policy), c.History.Ops, earliest, c.latestTimeOfDay+int64(idleTime))
+		c.Violations = append(c.Violations, found...)
 	}
 }
 
@@ -66,7 +71,7 @@ func (c *checker) newTill(policy string) *Till {
 
 // salesOfStore returns what the store has decided for a policy, in the order of each shard.
 func (c *checker) salesOfStore(policy string) (sales []*Sale) {
-	reserved := map[[16]byte]string{} // keys, by the id of their reservation
+	reserved := map[[16]byte]string{} // keys, by the id of their reservation or permit
 	for _, p := range c.places {
 		wall := p.TimeOfDay()
 		for _, id := range p.Canceled {
@@ -75,26 +80,24 @@ func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 				sales = append(sales, &Sale{Op: op, From: wall, To: wall, Early: p.earlyBefore, Late: p.late})
 			}
 		}
-		key, settles := reserved[p.Op.Hold]
-		if !p.Verdict.Decided() || p.Op.Set.Policy != policy && (!settles || p.Verdict != oracle.Settled) {
+		key, isKnown := reserved[p.Op.Hold]
+		changesHold := isKnown && (p.Verdict == oracle.Settled || renews(p.Op.Kind))
+		if !p.Verdict.Decided() || p.Op.Set.Policy != policy && !changesHold {
 			continue
 		}
 		set := cmp.Or(c.decidedBy(p), p.Op.Set)
 		op := p.told(set)
-		if op.Key = cmp.Or(p.Op.Key, key); op.Kind == wire.Reserve && op.Answer.Allowed {
+		if op.Key = cmp.Or(p.Op.Key, key); op.Kind.MakesHold() && op.Answer.Allowed {
 			reserved[p.Op.Hold] = op.Key
 		}
 		inCatalog := cmp.Or(c.catalog.Set(set.Policy, op.Key, set.Revision), set) // it has meters in any format
 		acts := set.Action != wire.NoAction && op.Kind != wire.Refund
 		sales = append(sales, &Sale{
-			Op: op, Meters: inCatalog.Meters, From: wall, To: wall, Early: p.early, Late: p.late,
+			Op: op, Meters: inCatalog.Meters, Limits: inCatalog.Limits, From: wall, To: wall, Early: p.early, Late: p.late,
 			Off:         set.Off || acts || p.Answer != nil && p.Answer.Source == api.SourceOff,
 			MayOverflow: op.Answer.Overflowed(), HasAlso: p.Op.Budget.Count != 0,
 			Shadow: set.IsShadow(), Banned: set.Action == wire.Deny, Postings: formats.Postings.In(p.Format),
 		})
-		if len(inCatalog.Limits) > 0 {
-			sales[len(sales)-1].Limit = &inCatalog.Limits[0]
-		}
 	}
 	return sales
 }
@@ -111,7 +114,7 @@ func (p *place) told(set *oracle.LimitSet) *Op {
 	op := &Op{
 		Kind: p.Op.Kind, Key: p.Op.Key, Cost: p.Op.Cost, Costs: maps.Collect(wire.Costs(p.Op.Price().Costs).All()),
 		Overdraw: p.Op.Overdraw, KeepUsage: p.Op.KeepUsage, Receipt: p.Op.Receipt.Text(), Answer: &a,
-		Policy: set.Policy, Priority: p.Op.Priority, Grant: p.Op.Grant,
+		Policy: set.Policy, Priority: p.Op.Priority, Grant: p.Op.Grant, TTLMS: p.Op.TTL,
 	}
 	if op.Kind.ActsOnHold() {
 		op.Hold = p.Op.Hold[:]

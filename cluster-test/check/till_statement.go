@@ -14,13 +14,14 @@ type Statement struct {
 	Call, Return int64 // like those of an [Op]
 	Policy       string
 	Credits      api.CreditList
-	Postings     bool // see [Listing]
+	Parts
 
 	// AtRest means that the listings of usage are from the same state as Credits. The policy must have had no resets,
 	// imports or refunds without a receipt.
 	AtRest      bool
 	Usage       []api.Usage // the rows of its limit with credits
 	NoAllowance bool        // no key has ever had one
+	NoKeep      bool        // that limit has no rows. It must not have had overage or shadow enforcement
 	NoOverage   bool        // it has never had overage or shadow enforcement
 	// If HasParent, each request also had a budget whose key is the {tag} of its own. ParentUsage has those rows.
 	HasParent   bool
@@ -30,9 +31,9 @@ type Statement struct {
 // RowsKept is how long the policies of a [Statement] must keep their usage.
 const RowsKept = 30 * time.Minute
 
-// Check returns what is wrong with the statement. ops is what callers were told. The store's time of day has stayed
-// between earliest and latest; a wrong clock may have made it forget rows and grants.
-func (s *Statement) Check(ops []*Op, earliest, latest int64) (found Violations) {
+// Check returns what is wrong with the statement. ops is what callers were told, and till has the policy's sales. The
+// store's time of day has stayed between earliest and latest; a wrong clock may have made it forget rows and grants.
+func (s *Statement) Check(till *Till, ops []*Op, earliest, latest int64) (found Violations) {
 	report := func(format string, args ...any) {
 		found.add(WrongCredits, "in the statement of %s at %v, "+format, append([]any{s.Policy, time.Duration(s.Call)}, args...)...)
 	}
@@ -40,7 +41,11 @@ func (s *Statement) Check(ops []*Op, earliest, latest int64) (found Violations) 
 	if time.Duration(latest-earliest) < 90*24*time.Hour {
 		s.checkGrants(report, ops)
 	}
-	if s.AtRest && time.Duration(latest-earliest) < RowsKept {
+	switch {
+	case !s.AtRest || time.Duration(latest-earliest) >= RowsKept:
+	case s.NoKeep:
+		s.checkSpending(report, till, latest)
+	default:
 		s.checkPayments(report)
 		found = append(found, s.checkParent()...)
 	}
@@ -101,33 +106,53 @@ func (s *Statement) checkGrants(report reporter, ops []*Op) {
 	}
 }
 
+// checkSpending compares what callers were served with what the grants have paid and the debt.
+func (s *Statement) checkSpending(report reporter, till *Till, latest int64) {
+	paid, served, stories := s.Credits.Debt, span{}, ""
+	for _, g := range s.Credits.Grants {
+		paid += g.Spent
+	}
+	l := &Listing{Call: s.Call, Return: s.Return}
+	for _, key := range till.Keys() {
+		served = served.plus(totalOfAny(till.bills(key, l, latest)))
+		stories += "\n  " + key + till.story(key, l)
+	}
+	if paid > served.hi || paid < served.lo && s.NoAllowance {
+		report("%v tokens were served, but %d are spent or owed%s", served, paid, stories)
+	}
+}
+
 // checkPayments compares the usage with what the grants have paid.
 func (s *Statement) checkPayments(report reporter) {
-	spent, fromCredits, unpaid := map[string]int64{}, map[string]int64{}, int64(0)
+	spent, fromCredits := map[string]int64{}, map[string]int64{}
 	for _, g := range s.Credits.Grants {
 		addUnlessZero(spent, g.Key, g.Spent)
 	}
 	for _, row := range s.Usage {
 		addUnlessZero(fromCredits, row.Key, row.FromCredits)
-		if unpaid += row.Used - row.FromCredits; row.FromCredits > row.Used {
+		if row.FromCredits > row.Used {
 			report("%q has used %d, but %d from credits", row.Key, row.Used, row.FromCredits)
 		}
 	}
 	if !maps.Equal(spent, fromCredits) {
 		report("from_credits is %v, but the grants have spent %v", fromCredits, spent)
 	}
-	if s.Postings {
-		s.checkParts(report)
-	} else if debt := s.Credits.Debt; debt > unpaid || debt < unpaid && s.NoAllowance {
-		report("%d tokens were served without credits, but the debt is %d", unpaid, debt)
-	}
+	s.checkParts(report)
 }
 
 // checkParts checks how the rows say that their tokens were paid.
 func (s *Statement) checkParts(report reporter) {
-	var owed int64
+	var owed span
 	for _, row := range s.Usage {
-		owed += row.Owed
+		if s.predates(&row) {
+			unpaid := exactly(row.Used - row.FromCredits)
+			if !s.NoAllowance {
+				unpaid = unpaid.orNothing()
+			}
+			owed = owed.plus(unpaid)
+			continue
+		}
+		owed = owed.plus(exactly(row.Owed))
 		if !addsUp(&row) {
 			report("%q has a row whose parts don't add up: %s", row.Key, parts(&row))
 		}
@@ -138,8 +163,8 @@ func (s *Statement) checkParts(report reporter) {
 			report("%q was always enforced, but %s", row.Key, parts(&row))
 		}
 	}
-	if owed != s.Credits.Debt {
-		report("the rows owe %d, but the debt is %d", owed, s.Credits.Debt)
+	if !owed.has(s.Credits.Debt) {
+		report("the rows owe %v, but the debt is %d", owed, s.Credits.Debt)
 	}
 }
 

@@ -50,9 +50,9 @@ func (b *books) check() error {
 	var till check.Till
 	ops := []*check.Op{b.grant, b.first, b.ordinary, b.urgent, b.tooMuch}
 	for _, op := range ops {
-		till.Add(&check.Sale{Op: op, Meters: set.Meters, Limit: &set.Limits[0]})
+		till.Add(&check.Sale{Op: op, Meters: set.Meters, Limits: set.Limits})
 	}
-	return append(till.CheckAdmissions(), b.Check(append(ops, b.duplicate), 0, 0)...).Err()
+	return append(till.CheckAdmissions(), b.Check(&till, append(ops, b.duplicate), 0, 0)...).Err()
 }
 
 func TestTheTillFindsWrongCreditsAndBudgets(t *testing.T) {
@@ -116,5 +116,73 @@ func TestTheTillFindsWrongPartsOfRows(t *testing.T) {
 		if err := b.check(); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: the till says %v, want %q", c.name, err, c.want)
 		}
+	}
+}
+
+func TestOnlyRowsFromBeforeTheUpgradeMayLackTheirParts(t *testing.T) {
+	b := newBooks()
+	b.Parts = check.Parts{Postings: true, Since: time.Unix(1, 0)}
+	testutil.Must(t, b.check())
+	b.Since = time.Unix(0, 0)
+	wantViolation(t, b.check(), "don't add up")
+}
+
+func TestTheTillFindsWrongSpendingWithoutKeep(t *testing.T) {
+	b := newBooks()
+	b.NoKeep, b.Usage, b.Credits.Debt = true, nil, 11
+	wantViolation(t, b.check(), "29 tokens were served, but 30 are spent or owed")
+	b.Credits.Debt = 9
+	testutil.Must(t, b.check())
+	b.NoAllowance = true
+	wantViolation(t, b.check(), "29 tokens were served, but 28 are spent or owed")
+}
+
+// admit returns what the till finds if all these requests were allowed.
+func admit(p api.Policy, ops ...check.Op) error {
+	set := oracle.SetOf(&p, nil)
+	var till check.Till
+	for _, op := range ops {
+		op.Answer.Allowed = true
+		till.Add(&check.Sale{Op: &op, Limits: set.Limits, Postings: true})
+	}
+	return till.CheckAdmissions().Err()
+}
+
+var plenty = api.Limit{Algorithm: "fixed_window", Rate: 100, Per: api.Month, Credits: true}
+
+func TestTheTillFindsTooManyPermits(t *testing.T) {
+	p := api.Policy{Limits: []api.Limit{plenty, {Name: "jobs", Algorithm: "concurrency", Max: 1}}}
+	acquire := func(id byte, at time.Duration) check.Op {
+		a := &oracle.Answer{Hold: []byte{id}, Commit: &api.Commit{TimeNS: uint64(at)}}
+		return check.Op{Kind: wire.Acquire, TTLMS: 1000, Answer: a}
+	}
+	release := check.Op{Kind: wire.ReleasePermit, Hold: []byte{1}, Answer: &oracle.Answer{}}
+	testutil.Must(t, admit(p, acquire(1, 0), release, acquire(2, 0), acquire(3, time.Second)))
+	wantViolation(t, admit(p, acquire(1, 0), acquire(2, time.Second-1)), "1 of 1 permits were held")
+}
+
+func TestTheTillFindsAnExceededPool(t *testing.T) {
+	p := api.Policy{Limits: []api.Limit{plenty}, Pool: []api.Limit{{Name: "pool", Algorithm: "fixed_window", Rate: 10, Per: api.Month}}}
+	take := func(key string, cost int64) check.Op {
+		return check.Op{Kind: wire.Take, Key: key, Cost: cost, Answer: &oracle.Answer{}}
+	}
+	testutil.Must(t, admit(p, take("ann", 6), take("bob", 4)))
+	wantViolation(t, admit(p, take("ann", 6), take("bob", 5)), "in its pool")
+}
+
+func TestTheTillFindsWrongAtomicBatches(t *testing.T) {
+	take := func(a oracle.Answer) *check.Op {
+		return &check.Op{Kind: wire.Take, Atomic: 1, Outcome: check.Done, Answer: &a}
+	}
+	allowed, denied := take(oracle.Answer{Allowed: true, Receipt: "a"}), take(oracle.Answer{})
+	testutil.Must(t, check.CheckBatches([]*check.Op{denied, denied}).Err())
+	wantViolation(t, check.CheckBatches([]*check.Op{allowed, denied}).Err(), "only in part")
+	wantViolation(t, admit(api.Policy{Limits: []api.Limit{plenty}}, *allowed, *allowed), "the receipt of another take")
+}
+
+func wantViolation(t *testing.T, err error, want string) {
+	t.Helper()
+	if !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("the till says %v, want %q", err, want)
 	}
 }

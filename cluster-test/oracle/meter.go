@@ -25,6 +25,13 @@ func newMeter(name, follows string, per int64, startsOn int, keep, limit int64, 
 	return m
 }
 
+// AsMeter returns the meter that a fixed window would have with the longest keep.
+func (l *Limit) AsMeter() Meter {
+	m := newMeter(l.Name, l.Name, l.Per, l.startsOn, api.MaxKeep, l.Burst, l.zone)
+	m.Lends = l.lends()
+	return m
+}
+
 // ownMeters returns a meter for each of the key's limits with keep.
 func (s *LimitSet) ownMeters() (meters []Meter) {
 	for _, l := range s.Limits[:s.keyLimits()] {

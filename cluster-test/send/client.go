@@ -17,8 +17,12 @@ type Client struct {
 	permits sync.Map // *client.Permit by wire.HoldID
 }
 
-// CanSend reports whether c can send op. The Go client can renew and release only the permits that it acquired.
+// CanSend reports whether c can send op. The Go client acquires permits at a cost of 1, and can renew and release only
+// those.
 func (c *Client) CanSend(op *check.Op) bool {
+	if op.Kind == wire.Acquire {
+		return op.Cost == 1
+	}
 	if op.Kind != wire.RenewPermit && op.Kind != wire.ReleasePermit {
 		return true
 	}
@@ -114,7 +118,7 @@ func (c *Client) SendBatch(ctx context.Context, takes []*check.Op) {
 	for _, op := range takes {
 		requests = append(requests, client.Request{
 			Policy: op.Policy, Key: op.Key, Cost: op.Cost, Costs: op.Costs,
-			RequestID: op.RequestID, MaxWait: millis(op.MaxWaitMS),
+			RequestID: op.RequestID, MaxWait: millis(op.MaxWaitMS), Also: also(op), Priority: op.Priority,
 		})
 	}
 	var opts []client.BatchOption
@@ -125,7 +129,9 @@ func (c *Client) SendBatch(ctx context.Context, takes []*check.Op) {
 	for i := range takes {
 		if err != nil {
 			Conclude(takes[i], nil, err)
-			takes[i].Outcome = check.NotApplied // TakeBatch promises this for every error
+			for _, budget := range takes[i].Budgets() {
+				budget.Outcome = check.NotApplied // TakeBatch promises this for every error
+			}
 		} else {
 			Conclude(takes[i], fromDecision(&results[i].Decision), results[i].Err)
 		}

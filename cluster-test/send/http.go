@@ -200,6 +200,7 @@ func request(op *check.Op) (path string, body any) {
 		return "/v1/reservations/" + wire.HoldID(op.Hold).Reservation() + "/renew", api.RenewRequest{TTL: ttl}
 	case wire.Acquire:
 		r := api.PermitRequest{Policy: op.Policy, Key: op.Key, Cost: &op.Cost, TTL: ttl, RequestID: op.RequestID}
+		r.Also, r.Priority = also(op), op.Priority
 		return "/v1/permits", r
 	case wire.RenewPermit:
 		return "/v1/permits/" + wire.HoldID(op.Hold).Permit() + "/renew", api.RenewRequest{TTL: ttl}

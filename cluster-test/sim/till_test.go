@@ -40,6 +40,11 @@ func TestBillsAreRightInFormat4(t *testing.T) {
 	testutil.Must(t, runShop(t, testutil.Seed(t), 4, oldBooks).Err())
 }
 
+func TestBillsAreRightAcrossAnUpgrade(t *testing.T) {
+	defer useFormat(4)()
+	testutil.Must(t, runShop(t, testutil.Seed(t), 2, upgrade).Err())
+}
+
 // It is not enough that the rows of format 4 have no parts. They must also differ from what callers were told.
 func TestTheTillFailsOnFormat4(t *testing.T) {
 	defer useFormat(4)()
@@ -67,9 +72,13 @@ func useFormat(format uint8) (undo func()) {
 }
 
 // rules says what the till expects, and so which requests the caller sends.
-type rules bool
+type rules int
 
-const oldBooks, postings rules = false, true // those of formats 4 and 5
+const (
+	oldBooks rules = iota // those of format 4
+	postings              // those of format 5
+	upgrade               // first the one, and then the other
+)
 
 func TestTheTillFailsOnFormat3(t *testing.T) {
 	defer useFormat(3)()
@@ -106,8 +115,10 @@ type shop struct {
 	expiring   map[string]*check.Sale // what the expiry of each reservation will cancel, by its id
 	reserved   map[string]*check.Op   // likewise
 	customers  []api.Policy           // none before format 4
+	upgrades   bool                   // the cluster is yet to switch to format 5
 	full       bool                   // bucket-memory is used up
 	lag        time.Duration          // of the shard whose time of day is furthest behind
+	restores   int
 	found      check.Violations
 }
 
@@ -123,7 +134,7 @@ type shopPolicy struct {
 // and splits its shards.
 func runShop(t *testing.T, seed uint64, clusters int, expected rules) check.Violations {
 	s := &shop{
-		t: t, rng: rand.New(rand.NewPCG(seed, 0)),
+		t: t, rng: rand.New(rand.NewPCG(seed, 0)), upgrades: expected == upgrade,
 		policies: map[string]*shopPolicy{}, expiring: map[string]*check.Sale{}, reserved: map[string]*check.Op{},
 	}
 	defer ignoreRaftLeaks()
@@ -131,7 +142,7 @@ func runShop(t *testing.T, seed uint64, clusters int, expected rules) check.Viol
 		s.t, s.start = t, time.Now()
 		s.load = &workload.Workload{
 			Policies: workload.NewPolicies(s.rng), Journal: workload.NewJournal(), Errorf: t.Errorf, Patient: true,
-			Nodes: func() []string { return s.w.known() }, OldBooks: expected == oldBooks,
+			Nodes: func() []string { return s.w.known() }, OldBooks: expected != postings,
 		}
 		s.caller = s.load.NewCaller(1, s.rng, &s.client, &s.http)
 		if header.Newest >= 4 {
@@ -152,6 +163,7 @@ func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []b
 	if backup != nil {
 		_, err := s.client.RestoreSnapshot(ctx, bytes.NewReader(backup), int64(len(backup)), false)
 		testutil.Must(s.t, err)
+		s.restores++
 		s.audit()
 	}
 	s.measureLag(shards)
@@ -169,6 +181,9 @@ func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []b
 	for i := range 250 {
 		if s.step(); fill && i == 100 {
 			s.split(shards + 2)
+		}
+		if s.upgrades && i == 100 {
+			s.finalize()
 		}
 	}
 	s.expire()
@@ -202,8 +217,36 @@ func (s *shop) startCluster(seed uint64, shards int) (stop func()) {
 	c := w.caller(0)
 	s.client.Client, s.http.Transport = c.cl, c.http.Transport
 	testutil.Must(s.t, w.waitReady(&nemesis{w: w, op: c}))
+	if s.upgrades { // the nodes get the new version
+		w.stop()
+		header.Newest++
+		for _, n := range w.nodes {
+			testutil.Must(s.t, n.start())
+		}
+		testutil.Must(s.t, w.waitReady(&nemesis{w: w, op: c}))
+	}
 	time.Sleep(3 * time.Second) // until the leaders have spread
 	return func() { c.close(); w.stop() }
+}
+
+// finalize switches to format 5 at a busy time, so that customers have debts, open reservations and receipts.
+func (s *shop) finalize() {
+	rush := func() {
+		for range 100 {
+			s.expire()
+			s.caller.Shop()
+			s.addSales()
+		}
+	}
+	rush()
+	s.expire()
+	status, err := s.client.FinalizeUpgrade(context.Background())
+	testutil.Must(s.t, err)
+	testutil.Equal(s.t, "the format", status.Format.Active, 5)
+	time.Sleep(200 * time.Millisecond) // until all nodes and shards know it
+	s.upgrades = false
+	s.load.Upgraded()
+	rush()
 }
 
 // split returns when the cluster has this many shards.
@@ -304,7 +347,7 @@ func (s *shop) readPolicy(name string) {
 	testutil.Must(s.t, err)
 	p.hadMaxKeys = p.hadMaxKeys || p.MaxKeys > 0
 	for _, key := range p.till.Keys() {
-		if !p.limits(key).Meters[0].SameWindows(&before.limits(key).Meters[0]) {
+		if now := p.limits(key).Meters; now != nil && !now[0].SameWindows(&before.limits(key).Meters[0]) {
 			p.movedAt = edited
 			p.till.Add(s.newSale(&check.Op{
 				Kind: wire.Peek, Policy: name, Key: key, Call: edited + 50e6, Return: edited + 50e6, Answer: &oracle.Answer{},
@@ -316,10 +359,10 @@ func (s *shop) readPolicy(name string) {
 func (s *shop) newSale(op *check.Op) *check.Sale {
 	start, set := s.start.UnixNano(), s.policies[op.Policy].limits(op.Key)
 	return &check.Sale{
-		Op: op, Meters: set.Meters, Limit: &set.Limits[0], Early: op.Call, Late: op.Return,
+		Op: op, Meters: set.Meters, Limits: set.Limits, Early: op.Call, Late: op.Return,
 		Off: s.policies[op.Policy].isOff(op), Shadow: set.IsShadow(), Postings: !s.load.OldBooks,
-		Banned: set.Action == wire.Deny,
-		From:   start + op.Call - int64(s.lag+clockError), To: start + op.Return + int64(clockError),
+		Banned: set.Action == wire.Deny, Restores: s.restores,
+		From: start + op.Call - int64(s.lag+clockError), To: start + op.Return + int64(clockError),
 	}
 }
 
@@ -421,8 +464,10 @@ func (s *shop) audit() {
 	history.Statements = nil
 	testutil.Must(s.t, s.caller.ListStatements(pick(s.rng, s.w.known())))
 	for _, statement := range history.Statements {
-		s.found = append(s.found, statement.Check(history.Ops, s.start.UnixNano(), time.Now().UnixNano())...)
+		till := &s.policies[statement.Policy].till
+		s.found = append(s.found, statement.Check(till, history.Ops, s.start.UnixNano(), time.Now().UnixNano())...)
 	}
+	s.found = append(s.found, check.CheckBatches(history.Ops)...)
 	for _, p := range s.customers {
 		s.found = append(s.found, s.policies[p.Name].till.CheckAdmissions()...)
 	}
@@ -433,6 +478,9 @@ func (s *shop) list(policies []api.Policy) {
 	collected := func(sale *check.Sale) bool { return sale.Node != "" && s.policies[sale.Policy].spendsFromMemory() }
 	s.reported(collected, s.load.Journal.Now())
 	for _, p := range policies {
+		if p.Limits[0].Keep == 0 {
+			continue
+		}
 		s.expire()
 		testutil.Must(s.t, s.caller.ListUsageOf(pick(s.rng, s.w.known()), p.Name))
 		listings := s.load.Journal.History().Listings

@@ -131,10 +131,11 @@ func (c *Caller) undo() {
 	c.sendBilled(op)
 }
 
-// refundsAgain decides whether to keep a receipt after its refund. Only those of the store refund at most once.
+// refundsAgain decides whether to keep a receipt after its refund. Only those that the store has issued in
+// format 5 refund at most once.
 func (c *Caller) refundsAgain(take *check.Op) bool {
 	fromMemory := take.Answer.Source == api.SourceLease || take.Answer.Source == api.SourceSoft
-	return !c.w.OldBooks && !fromMemory && c.rng.IntN(2) == 0
+	return !c.w.OldBooks && take.Call >= c.w.upgraded && !fromMemory && c.rng.IntN(2) == 0
 }
 
 // support does what a support team does to a key.
@@ -181,7 +182,7 @@ func (c *Caller) remember(op *check.Op) {
 
 // ListUsageOf records the usage of a policy, as seen by a node.
 func (c *Caller) ListUsageOf(addr, policy string) error {
-	return c.w.Journal.list(policy, !c.w.OldBooks, func() ([]api.Usage, error) { return c.usageOf(addr, policy) })
+	return c.w.Journal.list(policy, c.w.parts(), func() ([]api.Usage, error) { return c.usageOf(addr, policy) })
 }
 
 func (c *Caller) usageOf(addr, policy string) ([]api.Usage, error) {
@@ -220,7 +221,9 @@ func (c *Caller) ListUsage(nodes []string) {
 		addr := pick(c.rng, nodes)
 		err = c.ListStatements(addr)
 		for _, p := range c.w.Policies.customers {
-			err = errors.Join(err, c.ListUsageOf(addr, p.Name))
+			if p.Limits[0].Keep > 0 {
+				err = errors.Join(err, c.ListUsageOf(addr, p.Name))
+			}
 		}
 		return err == nil
 	}

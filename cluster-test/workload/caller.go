@@ -35,18 +35,18 @@ type Caller struct {
 	receipts     []*check.Op // takes that were not refunded yet
 
 	// Of customers.
-	purchases []*check.Op // takes and reservations
+	purchases []*check.Op // takes, reservations and permits
 	grants    []check.Op  // as they were before they were sent
 }
 
 // Run sends requests until ctx ends, and waits for the last answer.
 func (c *Caller) Run(ctx context.Context) {
 	for c.pause(ctx) {
-		switch k := c.rng.IntN(135); {
+		switch k := c.rng.IntN(145); {
 		case k > 100:
 			c.Shop()
 		case k == 100:
-			_ = c.listCredits(pick(c.rng, c.w.Nodes()), pick(c.rng, []string{prepaid, user}), false)
+			_ = c.listCredits(pick(c.rng, c.w.Nodes()), pick(c.rng, withStatements), false)
 		case k < 7:
 			c.take()
 		case k < 17:

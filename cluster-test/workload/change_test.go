@@ -28,7 +28,7 @@ func TestTheEditorChangesEveryFieldInBothDirections(t *testing.T) {
 		}
 	}
 	edited := NewPolicies(rng).edited()
-	for _, p := range drawCustomers(rng)[1:] {
+	for _, p := range drawCustomers(rng)[unedited:] {
 		edited = append(edited, editedPolicy{Policy: p, changes: slices.Concat(customerChanges, postingChanges)})
 	}
 	for range 5000 {

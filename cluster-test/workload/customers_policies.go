@@ -14,6 +14,9 @@ import (
 // The policies of customers. They are always strict, and have the same windows.
 const (
 	prepaid = "prepaid" // has credits, and no allowance
+	tab     = "tab"     // has credits without keep
+	shared  = "shared"  // has credits and a pool
+	worker  = "worker"  // has credits and permits
 	user    = "user"    // has credits and plans; each request also has the budget of its organization
 	org     = "org"     // has headroom, and no requests of its own
 	team    = "team"    // gets what a [check.Statement] can't follow, and its credits are turned off and on
@@ -31,8 +34,14 @@ func drawCustomers(rng *rand.Rand) []api.Policy {
 	if burst.Headroom = "25%"; rng.IntN(2) == 0 {
 		burst.Algorithm, burst.Burst = "sliding_window", 0
 	}
+	unkept := limit(pick(rng, []int64{0, 0, 6}), true, "")
+	unkept.Keep = 0
+	pool := api.Limit{Name: "pool", Algorithm: "fixed_window", Rate: 24, Per: unkept.Per}
 	return []api.Policy{
 		{Name: prepaid, Limits: []api.Limit{limit(0, true, "")}},
+		{Name: tab, Limits: []api.Limit{unkept}},
+		{Name: shared, Limits: []api.Limit{limit(12, true, "")}, Pool: []api.Limit{pool}},
+		{Name: worker, Limits: []api.Limit{limit(10, true, ""), drawPermits(rng)}},
 		{Name: user, Limits: []api.Limit{limit(10, true, ""), burst}, Plans: drawPlans(rng)},
 		{Name: org, Limits: []api.Limit{limit(30+rng.Int64N(40), false, "30%")}},
 		{Name: team, Limits: []api.Limit{limit(25, true, "")}},
@@ -49,7 +58,10 @@ func drawPlans(rng *rand.Rand) map[string][]api.Limit {
 // Customers returns the first revisions of the policies of [Caller.Shop].
 func (ps Policies) Customers() []api.Policy { return ps.customers }
 
-// customerChanges are for all of these policies but prepaid.
+// unedited is how many of these policies, at the front, never change.
+const unedited = 2
+
+// customerChanges are for the others.
 var customerChanges = []change{
 	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Rate = max(5, p.Limits[0].Rate-5+rng.Int64N(11)) },
 	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Headroom = pick(rng, []string{"", "10%", "35%"}) },
@@ -81,7 +93,7 @@ func (c *Caller) EditCustomers() string {
 	case k == 10:
 		return c.banOrPardonTeam()
 	case k < 3, k >= 8:
-		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[1:]), changes)
+		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[unedited:]), changes)
 		_ = c.put(p)
 		return p.Name
 	case k < 4:
@@ -102,14 +114,22 @@ func (c *Caller) banOrPardonTeam() string {
 	return team
 }
 
+func (ps Policies) customer(name string) api.Policy {
+	return ps.customers[slices.IndexFunc(ps.customers, func(p api.Policy) bool { return p.Name == name })]
+}
+
+// withStatements has the policies whose credits the till checks.
+var withStatements = []string{prepaid, tab, shared, worker, user}
+
 // listCredits records the grants of a policy, as seen by a node. If no caller is running, it can add the usage.
 func (c *Caller) listCredits(addr, policy string, atRest bool) (err error) {
+	limit := c.w.Policies.customer(policy).Limits[0]
 	s := &check.Statement{
-		Call: c.w.Journal.Now(), Policy: policy, AtRest: atRest, NoAllowance: policy == prepaid, HasParent: policy == user,
-		NoOverage: policy == prepaid, Postings: !c.w.OldBooks,
+		Call: c.w.Journal.Now(), Policy: policy, AtRest: atRest, NoAllowance: limit.Rate == 0, HasParent: policy == user,
+		NoOverage: policy == prepaid, NoKeep: limit.Keep == 0, Parts: c.w.parts(),
 	}
 	kept := func(policy string) (rows []api.Usage) {
-		if atRest && err == nil {
+		if atRest && !s.NoKeep && err == nil {
 			rows, err = c.usageOf(addr, policy)
 		}
 		return slices.DeleteFunc(rows, func(row api.Usage) bool { return row.LimitName != keptName })
@@ -132,6 +152,9 @@ func (c *Caller) listCredits(addr, policy string, atRest bool) (err error) {
 func sameUsage(a, b api.Usage) bool { return a.Used == b.Used && a.Owed == b.Owed }
 
 // ListStatements records the credits and the usage of the customers, as seen by a node. No other caller may be running.
-func (c *Caller) ListStatements(addr string) error {
-	return errors.Join(c.listCredits(addr, prepaid, true), c.listCredits(addr, user, true))
+func (c *Caller) ListStatements(addr string) (err error) {
+	for _, policy := range withStatements {
+		err = errors.Join(err, c.listCredits(addr, policy, true))
+	}
+	return err
 }

@@ -72,7 +72,7 @@ func (j *Journal) edit(e check.Edit, request func() (*api.Policy, error)) error 
 }
 
 // list calls request, which lists the usage of a policy, and records the rows unless it fails.
-func (j *Journal) list(policy string, postings bool, request func() ([]api.Usage, error)) error {
+func (j *Journal) list(policy string, parts check.Parts, request func() ([]api.Usage, error)) error {
 	call := j.Now()
 	rows, err := request()
 	if err != nil {
@@ -80,7 +80,7 @@ func (j *Journal) list(policy string, postings bool, request func() ([]api.Usage
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	listing := &check.Listing{Call: call, Return: j.Now(), Policy: policy, Rows: rows, Postings: postings}
+	listing := &check.Listing{Call: call, Return: j.Now(), Policy: policy, Rows: rows, Parts: parts}
 	j.history.Listings = append(j.history.Listings, listing)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
@@ -20,7 +21,19 @@ type Workload struct {
 	Patient  bool            // callers never give up on an answer early
 	// OldBooks is for a cluster in format 4 or older. Callers then leave out what only format 5 gets right.
 	OldBooks bool
+	upgraded int64                            // when OldBooks has ended, on the journal's clock; or 0
 	Errorf   func(format string, args ...any) // reports a violation that package check can't see
+}
+
+// Upgraded notes that the cluster has switched from format 4 to 5. No caller may be running.
+func (w *Workload) Upgraded() { w.OldBooks, w.upgraded = false, w.Journal.Now() }
+
+// parts says which rows of a listing must have their parts.
+func (w *Workload) parts() check.Parts {
+	if w.upgraded == 0 {
+		return check.Parts{Postings: !w.OldBooks}
+	}
+	return check.Parts{Postings: true, Since: w.Journal.start.Add(time.Duration(w.upgraded))}
 }
 
 // NewCaller returns a caller. id must be unique in the run. Callers can share both clients.
