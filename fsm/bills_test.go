@@ -520,6 +520,13 @@ var bills = map[string]func(s *shop){
 		s.refund(500, soft)
 		s.wantBill("k Jan 1: 700")
 	},
+	"the refund of a soft take whose process is ahead of the shard's clock": func(s *shop) {
+		c := wire.Charge{Source: wire.FromSoft, Charged: true, Recorded: true, At: s.m.store.Now().Wall + second/4, Cost: 5}
+		s.refund(5, wire.Result{Receipt: c.Receipt("p", "k")})
+		s.now += second
+		s.do(wire.Op{Kind: wire.Sync, Key: "k", Cost: 30, SpentAt: c.At})
+		s.wantBill("k Jan 1: 25")
+	},
 	"syncs after the key has left memory for good": func(s *shop) {
 		s.take("k", 5)
 		sync := wire.Op{Kind: wire.Sync, Key: "k", Cost: 100, SpentAt: s.m.store.Now().Wall}

@@ -140,7 +140,7 @@ func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undon
 		mt := &s.Meters[i]
 		hasMark := slices.ContainsFunc(u.Marks, func(m wire.Mark) bool { return m.Meter == mt.ID })
 		if !hasMark && !isElsewhere && (!isMarked || u.IsFromMemory()) {
-			undoRow(mt, ledger.Refund{At: min(max(0, u.At-u.seal.AgoNS), now)})
+			undoRow(mt, ledger.Refund{At: min(max(0, u.At-u.seal.AgoNS), now), AheadNS: max(0, u.At-now)})
 		}
 	}
 	return rows

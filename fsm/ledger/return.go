@@ -16,12 +16,18 @@ type Refund struct {
 	Unsealed   bool // nothing proves that they were posted; see rowUnsealed
 	FromMemory bool // they may be yet to be reported
 
+	AheadNS int64 // how long after At their process says that it has spent them, because its clock is ahead
+
 	SharesAllowance bool // their allowance is still the current one, even if their row isn't
 
 	// These are for tokens from format 4.
 	IsOldHold bool        // they are a reservation's, so they need no seal
 	Draws     []wire.Draw // that have paid for them
 }
+
+// maxAheadNS bounds how long a made-up receipt can wait for tokens from memory. A process estimates one time of day for all
+// shards, and those may differ by up to a second.
+const maxAheadNS = 1_000_000_000
 
 // Returned says what the caller of [Ledger.Return] must give to the level.
 type Returned struct {
@@ -77,7 +83,7 @@ func (l *Ledger) returnPart(k Key, m *meter.Meter, now int64, f *Refund, total *
 	v.uncount(f, tokens)
 	if f.FromMemory && tokens < f.Tokens && left == 0 {
 		v.raise(rowEarlyRefunds, f.Tokens-tokens)
-		v[rowEarlyUntil] = max(v[rowEarlyUntil], f.At)
+		v[rowEarlyUntil] = max(v[rowEarlyUntil], f.At+min(f.AheadNS, maxAheadNS))
 	}
 
 	back.ToOwnAllowance = r.unpay(w, m, tokens, f, now, &back)
