@@ -1632,7 +1632,7 @@ components:
         credits: {$ref: "#/components/schemas/CreditBalance"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
-        refunded: {type: integer, minimum: 0, description: "tokens returned"}
+        refunded: {type: integer, minimum: 0, description: "tokens that came off the overage or a debt, or returned to credits or to the limit"}
         duplicate: {type: boolean}
     ResetResponse:
       description: "The response to a reset"

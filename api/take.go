@@ -178,7 +178,7 @@ type PeekResponse struct {
 // RefundResponse is the response to POST /v1/refund. It holds the state after the refund.
 type RefundResponse struct {
 	State
-	Refunded  int64 `json:"refunded"` // tokens returned to the binding limit; a bucket never exceeds its burst
+	Refunded  int64 `json:"refunded"` // tokens returned to the binding limit or its credits, or off its debt or overage
 	Duplicate bool  `json:"duplicate"`
 }
 

@@ -99,7 +99,7 @@ type BatchResult struct {
 // RefundResult is the state after a refund.
 type RefundResult struct {
 	State
-	Refunded  int64 // tokens returned to the tightest limit; fewer than requested if the bucket filled up
+	Refunded  int64 // tokens returned to the tightest limit or its credits, or off its debt or overage
 	Duplicate bool  // the request id was seen before, and this repeats the original response
 }
 
