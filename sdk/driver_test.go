@@ -50,6 +50,8 @@ type config struct {
 	CAFile        string   `json:"ca_file,omitempty"`
 	TimeoutMS     int      `json:"timeout_ms"`
 	OnUnavailable string   `json:"on_unavailable"`
+
+	warns []string // what the driver must write to standard error
 }
 
 // A call keeps its values as they are written, because some are invalid on purpose.
@@ -106,6 +108,10 @@ func startDriver(t *testing.T, p program, cfg config) *driver {
 	}()
 	t.Cleanup(func() {
 		<-d.ended
+		if cfg.warns != nil {
+			testutil.Contains(t, "the warnings of "+d.name, stderr.String(), cfg.warns...)
+			return
+		}
 		// A client may warn that it fails open. Other warnings are about tasks or connections that were left behind.
 		if stderr.Len() > 0 && cfg.OnUnavailable != "open" {
 			t.Errorf("%s wrote to standard error:\n%.4000s", d.name, stderr.String())

@@ -32,6 +32,7 @@ type scenario struct {
 	Endpoints     string
 	TimeoutMS     int    `json:"timeout_ms"`
 	OnUnavailable string `json:"on_unavailable"`
+	Warns         []string
 	Steps         []step
 }
 
@@ -49,6 +50,7 @@ type step struct {
 	Remaining    *int
 	Details      *details
 	Left, Used   *int
+	LeftSoon     *int `json:"left_soon"`
 }
 
 func TestScenarios(t *testing.T) {
@@ -120,7 +122,7 @@ func (r *run) prepare(t *testing.T, s scenario, programs []program) {
 
 	for _, p := range programs {
 		// The default timeout is long, so that no scenario fails because the machine is slow.
-		cfg := config{Token: r.token, TimeoutMS: cmp.Or(s.TimeoutMS, 30_000)}
+		cfg := config{Token: r.token, TimeoutMS: cmp.Or(s.TimeoutMS, 30_000), warns: s.Warns}
 		cfg.OnUnavailable = cmp.Or(s.OnUnavailable, "closed")
 		cfg.Endpoints = urls
 		var rel *relay
@@ -164,9 +166,12 @@ func (r *run) step(t *testing.T, name string, s step) {
 			s.wantAnswers(t, what, answers)
 		}
 		if s.Left != nil {
-			var bucket struct{ Remaining int }
-			r.cluster.must(t, "POST", "/v1/peek", map[string]string{"policy": d.policy, "key": key}, &bucket)
-			testutil.Equal(t, what+": left in the bucket", bucket.Remaining, *s.Left)
+			testutil.Equal(t, what+": left in the bucket", r.left(t, d), *s.Left)
+		}
+		if s.LeftSoon != nil {
+			testutil.Eventually(t, fmt.Sprintf("%s: %d are left", what, *s.LeftSoon), func() bool {
+				return r.left(t, d) == *s.LeftSoon
+			})
 		}
 		if s.Used != nil {
 			var list api.UsageList
@@ -178,6 +183,13 @@ func (r *run) step(t *testing.T, name string, s step) {
 			testutil.Equal(t, what+": the usage", used, *s.Used)
 		}
 	}
+}
+
+// left returns what a node says is left in the driver's bucket.
+func (r *run) left(t *testing.T, d *driver) int {
+	var bucket struct{ Remaining int }
+	r.cluster.must(t, "POST", "/v1/peek", map[string]string{"policy": d.policy, "key": key}, &bucket)
+	return bucket.Remaining
 }
 
 func (s step) wantAnswers(t *testing.T, what string, answers []answer) {
@@ -217,6 +229,15 @@ func (r *run) do(t *testing.T, action string) {
 				t.Fatalf("%s had no call in flight when the leader was killed", d.name)
 			}
 		}
+	case "kill all but the leader":
+		leader := r.cluster.leader(t, key)
+		for _, n := range r.cluster.nodes {
+			if n != leader {
+				n.Proc.Kill()
+			}
+		}
+	case "restart the nodes":
+		r.cluster.heal(t)
 	case "revoke the token":
 		r.cluster.must(t, "DELETE", "/v1/tokens/"+r.name, nil, nil)
 		r.cluster.awaitTokenStatus(t, r.token, http.StatusUnauthorized)

@@ -35,11 +35,12 @@ func (u upstream) RoundTrip(r *http.Request) (*http.Response, error) {
 
 type budget struct{ tokens, slots int64 }
 
-// newTransport estimates 600 tokens out of 1000. left returns the tokens and slots that remain.
-func newTransport(t *testing.T, base http.RoundTripper) (_ *Transport, left func() budget) {
-	const policy = `
+const policy = `
 name: p
 limits: [{name: tokens, algorithm: fixed_window, rate: 1000, per: month}, {algorithm: concurrency, max: 1}]`
+
+// newTransport estimates 600 tokens out of 1000. left returns the tokens and slots that remain.
+func newTransport(t *testing.T, base http.RoundTripper) (_ *Transport, left func() budget) {
 	c := rltest.New(t, policy, rltest.Running()).Client()
 	relay := func(w io.Writer, resp *http.Response) (Costs, error) {
 		var n int64
@@ -52,7 +53,7 @@ limits: [{name: tokens, algorithm: fixed_window, rate: 1000, per: month}, {algor
 	transport := &Transport{Client: c, Base: base, Price: price}
 	return transport, func() budget {
 		transport.Wait()
-		s, err := c.Peek(t.Context(), "p", "k")
+		s, err := transport.Client.Peek(t.Context(), "p", "k")
 		testutil.Must(t, err)
 		return budget{s.Limits[0].Remaining, s.Limits[1].Remaining}
 	}
@@ -83,6 +84,22 @@ func TestEveryRequestIsSettled(t *testing.T) {
 					t.Errorf("%+v are left, want %+v (%v)", got, c.want, err)
 				}
 			})
+		})
+	}
+}
+
+func TestASettlementOutlastsAnOutage(t *testing.T) {
+	for status, want := range map[int]int64{200: 970, 500: 1000} {
+		synctest.Test(t, func(t *testing.T) {
+			transport, left := newTransport(t, upstream{status, 2 * time.Second})
+			store := rltest.New(t, policy, rltest.Running())
+			transport.Client = store.Client()
+			time.AfterFunc(time.Second, func() { store.SetOutage(rltest.NoLeader) })
+			time.AfterFunc(20*time.Second, func() { store.SetOutage(rltest.Healthy) })
+			resp, err := transport.RoundTrip(httptest.NewRequest("GET", "/", nil))
+			testutil.Must(t, err)
+			resp.Body.Close()
+			testutil.Equal(t, "left", left(), budget{want, 1})
 		})
 	}
 }

@@ -13,6 +13,7 @@ import { encodeOverride, overridesPath, toOverride } from "./overrides.js";
 import type { Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
 import type { BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
 import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText, withField } from "./request.js";
+import { Retries } from "./retries.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
 import type { UsageList, UsageOptions } from "./usage.js";
 
@@ -35,7 +36,7 @@ const warnUnknown = {
   addCredits: optionChecker("addCredits", ["id", "amount", "expiresAt", "reason"]),
   removeOverride: optionChecker("removeOverride", ["key", "network"]),
   events: optionChecker("events", ["past", "signal"]),
-  withReservation: optionChecker("withReservation", HOLD),
+  withReservation: optionChecker("withReservation", [...HOLD, "onExpiry"]),
   withPermit: optionChecker("withPermit", HOLD),
 };
 
@@ -80,12 +81,18 @@ export interface HoldOptions extends CostOptions {
   ttlMs?: number;
 }
 
+export interface ReservationOptions extends HoldOptions {
+  /** What happens to the estimate if the reservation expires: `commit` (default) keeps it, `cancel` gives it back. */
+  onExpiry?: "commit" | "cancel";
+}
+
 /** A client of an rlstore cluster. Share one in your process, so that it can combine takes into batches. */
 export class Client {
   /** {@link ClientOptions.onError}, for middleware. */
   readonly onError: (error: RlstoreError) => void;
 
   readonly #cluster: Cluster;
+  readonly #retries: Retries;
   readonly #batchers: Batcher[] = [];
   readonly #failOpen: boolean;
   readonly #streams = new Set<AbortController>();
@@ -103,6 +110,7 @@ export class Client {
     this.#cluster = new Cluster(endpoints, timeoutMs, options);
     this.#failOpen = onUnavailable === "open";
     this.onError = onError;
+    this.#retries = new Retries(this.#cluster, onError);
   }
 
   /** Charges a key, if it has enough tokens. A denial is not an error: check `allowed`. */
@@ -294,19 +302,22 @@ export class Client {
 
   /**
    * Charges an estimated cost, and runs `work`, which commits the real cost. If it returns without a commit, the
-   * estimate stays charged. If it throws before a commit, the estimate is given back.
+   * estimate stays charged. If it throws before a commit, the estimate is given back. A commit or cancel that fails in
+   * an outage is retried in the background until the reservation expires.
    *
    * @throws {DeniedError} if the key has too few tokens.
    */
   withReservation<T>(
     policy: string,
     key: string,
-    options: HoldOptions,
+    options: ReservationOptions,
     work: (reservation: Reservation) => T | Promise<T>,
   ): Promise<T> {
     warnUnknown.withReservation(options);
     return this.#track(async () => {
-      const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options);
+      const { onExpiry = "commit" } = options;
+      check(["commit", "cancel"].includes(onExpiry), 'onExpiry must be "commit" or "cancel"');
+      const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options, onExpiry === "cancel");
       const commits: Promise<unknown>[] = [];
       const send: Reservation["commit"] = async (cost) => hold.commit(encodeCommit(cost));
       const commit: Reservation["commit"] = (cost) => {
@@ -321,10 +332,11 @@ export class Client {
         threw = true;
         throw error;
       } finally {
-        const committed = (await Promise.allSettled(commits)).some(({ status }) => status === "fulfilled");
+        const committed = (await Promise.allSettled(commits)).some(hasRealCost);
+        const report = (error: RlstoreError) => hold.retrying || this.onError(error);
         // If a commit has failed, the work was still done, so its tokens must not come back.
-        if (threw && commits.length === 0) await hold.end("cancel").catch(this.onError);
-        else if (!committed) await send(options.costs ?? options.cost ?? 1).catch(this.onError);
+        if (threw && commits.length === 0) await hold.cancel().catch(report);
+        else if (!committed) await send(options.costs ?? options.cost ?? 1).catch(report);
         hold.stop();
       }
     });
@@ -347,18 +359,21 @@ export class Client {
       try {
         return await work({ decision, signal: hold.signal });
       } finally {
-        await hold.end("release").catch(this.onError);
+        await hold.release().catch(this.onError);
       }
     });
   }
 
-  /** Ends `events`, waits for the calls in flight, including reservations and permits, and disconnects. */
+  /**
+   * Ends `events`, waits for the calls in flight, including reservations and permits, and disconnects. It gives up the
+   * commits and cancels that are retried in the background, and passes each to `onError`.
+   */
   close(): Promise<void> {
     for (const stream of this.#streams) stream.abort();
     this.#closing ??= new Promise<void>((resolve) => {
       if (this.#inFlight === 0) resolve();
       else this.#onIdle = resolve;
-    }).then(() => this.#cluster.close());
+    }).then(() => this.#retries.close()).finally(() => this.#cluster.close());
     return this.#closing;
   }
 
@@ -392,16 +407,18 @@ export class Client {
     return openDecision();
   }
 
-  async #hold(path: string, policy: string, key: string, options: HoldOptions) {
+  async #hold(path: string, policy: string, key: string, options: HoldOptions, cancelOnExpiry = false) {
     const { cost, costs, anonymous, also, priority, ttlMs = 30_000 } = options;
     type Answer = WireDecision & { reservation_id?: string; permit_id?: string };
     const since = performance.now();
-    const json = encode(policy, key, { cost, costs, anonymous, also, priority }, ttlMs);
+    const request = encode(policy, key, { cost, costs, anonymous, also, priority }, ttlMs);
+    const json = withField(request, "on_expiry", cancelOnExpiry && "cancel");
     const wire = await this.#cluster.call<Answer>(path, json, "idempotent");
     const decision = toDecision(wire);
     if (!decision.allowed) throw new DeniedError(decision, decision.policy ?? policy);
     const id = wire.reservation_id ?? wire.permit_id;
-    const hold = new Hold(this.#cluster, id && `${path}/${id}`, ttlMs);
+    const owner = `key ${JSON.stringify(key)} of policy ${JSON.stringify(policy)}`;
+    const hold = new Hold(this.#cluster, this.#retries, owner, id && `${path}/${id}`, ttlMs);
     await hold.start(since);
     return { hold, decision };
   }
@@ -410,6 +427,11 @@ export class Client {
 function repeatOf(...calls: ChargeOptions[]): Repeat {
   if (calls.some((call) => call.requestId === false)) return "unsafe";
   return calls.some((call) => call.requestId !== undefined && isDisposable(call)) ? "disposable" : "idempotent";
+}
+
+/** Reports whether a commit has a valid cost. Even if an outage has failed it, the estimate must not replace it. */
+function hasRealCost(commit: PromiseSettledResult<unknown>): boolean {
+  return commit.status === "fulfilled" || (commit.reason as RlstoreError).retryable;
 }
 
 function asResult(error: unknown): RlstoreError {

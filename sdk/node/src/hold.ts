@@ -2,6 +2,7 @@ import type { Cluster } from "./cluster.js";
 import type { Decision } from "./decision.js";
 import { OutcomeUnknownError, type RlstoreError } from "./errors.js";
 import type { Costs } from "./request.js";
+import { type Ending, finalError, type Retries } from "./retries.js";
 
 /** Allows one piece of work under a concurrency limit. */
 export interface Permit {
@@ -26,13 +27,18 @@ export interface Settlement {
 
 /** Tokens that were charged as an estimate. */
 export interface Reservation extends Permit {
-  /** Replaces the estimate with the real cost, which may be 0 or more than the estimate, and ends the reservation. */
+  /**
+   * Replaces the estimate with the real cost, which may be 0 or more than the estimate, and ends the reservation.
+   * In an outage it throws an `OutcomeUnknownError`, and the client keeps trying until the reservation expires.
+   */
   commit(cost: number | Costs): Promise<Settlement>;
 }
 
 /** A reservation or permit in the cluster, which is renewed until it ends. */
 export class Hold {
   readonly #cluster: Cluster;
+  readonly #retries: Retries;
+  readonly #owner: string; // the key and the policy, for errors
   readonly #path: string | undefined; // undefined if the cluster holds nothing, because enforcement is off
   readonly #ttlMs: number;
   readonly #lost = new AbortController();
@@ -40,9 +46,12 @@ export class Hold {
   #expiry?: NodeJS.Timeout;
   #renewedAt = 0; // a time of `performance.now()`
   #ended = false;
+  #ending?: Ending; // the latest commit or cancel
 
-  constructor(cluster: Cluster, path: string | undefined, ttlMs: number) {
+  constructor(cluster: Cluster, retries: Retries, owner: string, path: string | undefined, ttlMs: number) {
     this.#cluster = cluster;
+    this.#retries = retries;
+    this.#owner = owner;
     this.#path = path;
     this.#ttlMs = ttlMs;
   }
@@ -66,7 +75,7 @@ export class Hold {
   async commit(body: string): Promise<Settlement> {
     const renewing = !this.#ended && this.#path !== undefined;
     this.stop();
-    const answer = await this.#call<Settlement>("commit", body).catch((error: RlstoreError) => {
+    const answer = await this.#settle("commit", body).catch((error: RlstoreError) => {
       if (renewing && error.outcome === "not_applied") {
         this.#ended = false;
         this.#schedule(this.#renewedAt);
@@ -77,9 +86,19 @@ export class Hold {
     return { committed, refunded, charged, duplicate, ...(receipt ? { receipt } : {}) };
   }
 
-  async end(action: "cancel" | "release"): Promise<void> {
+  async cancel(): Promise<void> {
     this.stop();
-    await this.#call(action, "");
+    await this.#settle("cancel", "");
+  }
+
+  async release(): Promise<void> {
+    this.stop();
+    await this.#call("release", "");
+  }
+
+  /** Whether a commit or cancel goes on in the background. */
+  get retrying(): boolean {
+    return this.#ending !== undefined && this.#retries.has(this.#ending);
   }
 
   /** Stops the renewals. */
@@ -87,6 +106,26 @@ export class Hold {
     this.#ended = true;
     clearTimeout(this.#renewal);
     clearTimeout(this.#expiry);
+  }
+
+  /** Sends a commit or cancel, in place of any that is still being retried. */
+  async #settle(action: "commit" | "cancel", body: string): Promise<Settlement | undefined> {
+    if (this.#path === undefined) return;
+    const replaces = this.#ending !== undefined && this.#retries.remove(this.#ending);
+    const ending = (this.#ending = {
+      path: `${this.#path}/${action}`,
+      body,
+      what: `the ${action}${body && ` ${body}`} of a reservation for ${this.#owner}`,
+      until: performance.now() + this.#ttlMs,
+      unknown: replaces, // a retry may be in flight
+    });
+    return this.#call<Settlement>(action, body).catch((cause: RlstoreError) => {
+      ending.unknown ||= cause.outcome === "unknown";
+      const retrying = ending === this.#ending && this.#retries.add(ending, cause);
+      if (!retrying) throw finalError(ending, cause);
+      const message = `${ending.what} is not confirmed, and the client keeps trying: ${cause.message}`;
+      throw new OutcomeUnknownError(cause.code, message, { retryable: true, cause });
+    });
   }
 
   async #renew(): Promise<void> {

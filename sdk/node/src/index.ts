@@ -1,5 +1,6 @@
 export { Client } from "./client.js";
 export type { ClientOptions, HoldOptions, RefundOptions, ResetOptions, TakeOptions, TakeRequest } from "./client.js";
+export type { ReservationOptions } from "./client.js";
 export type { CreditChange, CreditList, CreditOptions, Grant } from "./credits.js";
 export type { BudgetState, Decision, LimitState, Refund, State } from "./decision.js";
 export { DeniedError, NotAppliedError, type Outcome, OutcomeUnknownError, RlstoreError } from "./errors.js";

@@ -21,7 +21,7 @@ async function work(call, { decision, commit }) {
 }
 
 async function run(client, call) {
-  const { op, policy, key, cost, receipt, also, priority, ttl_ms: ttlMs } = call;
+  const { op, policy, key, cost, receipt, also, priority, ttl_ms: ttlMs, on_expiry: onExpiry } = call;
   switch (op) {
     case "take": {
       const decision = await client.take(policy, key, { cost, also, priority });
@@ -32,7 +32,7 @@ async function run(client, call) {
     case "refund":
       return answer("ok", await client.refund(policy, key, { cost, receipt, also, priority }));
     case "reserve":
-      return client.withReservation(policy, key, { cost, ttlMs, also, priority }, (held) => work(call, held));
+      return client.withReservation(policy, key, { cost, ttlMs, onExpiry, also, priority }, (held) => work(call, held));
     case "permit":
       return client.withPermit(policy, key, { ttlMs, also, priority }, (permit) => work(call, permit));
     case "set_plan": // the client doesn't repeat an attempt that has timed out on a busy machine

@@ -30,7 +30,8 @@ def configure(kind):
 def invoke(client, call):
     if call["op"] == "close":
         return client.close()
-    options = {name: call[name] for name in ("cost", "receipt", "also", "priority", "plan", "amount") if name in call}
+    names = ("cost", "receipt", "also", "priority", "plan", "amount", "on_expiry")
+    options = {name: call[name] for name in names if name in call}
     if "grant" in call:
         options["id"] = call["grant"]
     if "ttl_ms" in call:

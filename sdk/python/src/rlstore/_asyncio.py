@@ -64,7 +64,7 @@ class AsyncTransport(Core):
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
         self._tasks: set[asyncio.Task[Any]] = set()  # the loop only has weak references
-        self._probes: set[asyncio.Task[None]] = set()  # `close` cancels them
+        self._background: set[asyncio.Task[None]] = set()  # `close` cancels them
         self._due = False  # _dispatch is scheduled for the loop's next turn
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
@@ -84,6 +84,13 @@ class AsyncTransport(Core):
         task = self._loop.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+        return task
+
+    def background(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start a task that `close` cancels."""
+        task = self._loop.create_task(work)
+        self._background.add(task)
+        task.add_done_callback(self._background.discard)
         return task
 
     def _dispatch_soon(self) -> None:
@@ -118,9 +125,7 @@ class AsyncTransport(Core):
         return exchange.answer()
 
     def send_probe(self, probe: Exchange) -> None:
-        task = self._loop.create_task(self._probe(probe))
-        self._probes.add(task)
-        task.add_done_callback(self._probes.discard)
+        self.background(self._probe(probe))
 
     async def _probe(self, probe: Exchange) -> None:
         await self._send(probe)
@@ -209,12 +214,12 @@ class AsyncTransport(Core):
         while self._tasks or self._takes.busy or self._others.busy:
             await (asyncio.wait(self._tasks) if self._tasks else asyncio.sleep(self.clock.tick))
         self._disconnect()
-        await asyncio.gather(*self._probes, return_exceptions=True)
+        await asyncio.gather(*self._background, return_exceptions=True)
         await asyncio.sleep(0)  # asyncio closes sockets in its next turn
 
     def _disconnect(self) -> None:
-        for probe in self._probes:
-            probe.cancel()
+        for task in self._background:
+            task.cancel()
         for idle in self._idle.values():
             while idle:
                 idle.pop().close()

@@ -72,6 +72,7 @@ class BlockingTransport(Core):
     def __init__(self, config: Config) -> None:
         super().__init__(config)
         self.callers: set[int] = set()  # the threads that are in a call
+        self.on_close: set[Callable[[], None]] = set()  # each ends some work in the background
         self._takes = _Lane(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
@@ -195,6 +196,8 @@ class BlockingTransport(Core):
         others = self.callers - {threading.get_ident()}
         while others := others & self.callers:
             time.sleep(0.005)
+        for end in list(self.on_close):
+            end()
         self._closed = True
         self.disconnect()
 

@@ -136,7 +136,7 @@ class Client(BaseClient[BlockingTransport]):
 
         Args:
             cost: By default 1, or with a receipt, the whole cost of its take.
-            receipt: `Decision.receipt`. The refund then undoes only what that take has charged and recorded.
+            receipt: `Decision.receipt`. The refund then returns at most that take's cost, to the take's window.
             also: Like `policy` and `key`, the same as in the take.
         """
         take = Take(policy, key, costs=costs, anonymous=anonymous, also=also, priority=priority, request_id=request_id)
@@ -154,11 +154,15 @@ class Client(BaseClient[BlockingTransport]):
         ttl: float = 30.0,
         also: Also = None,
         priority: bool = False,
+        on_expiry: Literal["commit", "cancel"] = "commit",
     ) -> Reservation:
-        """Charge an estimate for a `with` block. Entering the block raises `DeniedError` if the limit is reached."""
-        return Reservation(
-            self, Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority), ttl
-        )
+        """Charge an estimate for a `with` block. Entering the block raises `DeniedError` if the limit is reached.
+
+        Args:
+            on_expiry: If the reservation expires, "commit" keeps the estimate charged, and "cancel" gives it back.
+        """
+        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority)
+        return Reservation(self, take, ttl, on_expiry)
 
     def acquire(
         self,
@@ -266,7 +270,10 @@ class Client(BaseClient[BlockingTransport]):
             time.sleep(follower.ended(exchange, problem))
 
     def close(self) -> None:
-        """Wait for the calls in flight. Later calls raise `NotAppliedError`, but open `with` blocks end as usual."""
+        """Wait for the calls in flight. Later calls raise `NotAppliedError`, but open `with` blocks end as usual.
+
+        It gives up the commits and cancels that are retried in the background, with a warning for each.
+        """
         self._closed = True
         self._transport().close()
 
@@ -405,11 +412,11 @@ class AsyncClient(BaseClient[AsyncTransport]):
         ttl: float = 30.0,
         also: Also = None,
         priority: bool = False,
+        on_expiry: Literal["commit", "cancel"] = "commit",
     ) -> AsyncReservation:
         """Charge an estimate for an `async with` block, like `Client.reserve`."""
-        return AsyncReservation(
-            self, Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority), ttl
-        )
+        take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority)
+        return AsyncReservation(self, take, ttl, on_expiry)
 
     def acquire(
         self,

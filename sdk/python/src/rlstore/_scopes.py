@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import threading
 import time
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 from . import _wire
 from ._core import Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError
+from ._retry import Retry
 from ._types import Decision, Settlement, Take
 
 if TYPE_CHECKING:
@@ -36,12 +38,14 @@ class _Scope(Generic[C]):
     decision: Decision
     """The decision that allowed the block."""
 
-    def __init__(self, client: C, take: Take, ttl: float) -> None:
+    def __init__(self, client: C, take: Take, ttl: float, on_expiry: str = "commit") -> None:
         self._client: C = client
-        self._take, self._ttl = take, ttl
+        self._take, self._ttl, self._on_expiry = take, ttl, on_expiry
         self._begun: Call[Grant] | None = None
         self._worked = False  # the block has called commit, so an exception must not give the estimate back
         self._end: Call[Any] | None = None  # the latest commit, cancel or release
+        self._end_by = 0.0  # in time.monotonic; the cluster has expired the scope by then, unless `_end` was applied
+        self._retry: Retry | None = None  # of the latest commit or cancel that has failed
         self._expires = 0.0  # in time.monotonic; never later than in the cluster
 
     @property
@@ -69,7 +73,7 @@ class _Scope(Generic[C]):
     def _begin_call(self) -> Call[Grant]:
         if self._begun:
             raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
-        body = self._client._charge(self._take) | _wire.ttl(self._ttl)
+        body = self._client._charge(self._take) | _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
         self._expires = time.monotonic() + self._ttl
         fail_open = self._client._if_open(lambda: (_wire.open_decision(), None), body)
         self._begun = Call(self._route, body, _wire.grant, fail_open)
@@ -124,6 +128,9 @@ class _Scope(Generic[C]):
         if not self._begun:
             raise RuntimeError("the reservation has not begun; use it in a with statement")
         if self._id is not None:
+            if self._retry:
+                self._retry.stop()
+            self._end_by = time.monotonic() + self._ttl
             self._end = self._follow_up(action, body, _wire.nothing if self._route == PERMITS else _wire.settled)
         return self._end
 
@@ -131,11 +138,33 @@ class _Scope(Generic[C]):
         self._worked = True  # even if the cost is invalid
         return self._end_call("commit", _wire.settlement(cost, costs))
 
+    def _in_background(self, retry: Retry) -> None:
+        """Run the retry's flow and then end it, without keeping the process alive. `close` ends it early."""
+        raise NotImplementedError
+
+    def _keep_trying(self) -> bool:
+        """Retry a commit or cancel that has failed in an outage. Return whether this has begun to."""
+        call = self._end
+        if self._route == PERMITS or call is None or call.error is None:
+            return False
+        if self._retry and self._retry.first is call:
+            return False
+        action = f"commit {json.dumps(call.body)}" if call.body else "cancel"
+        what = f"the {action} of a reservation for key {self._take.key!r} of policy {self._take.policy!r}"
+        self._retry = Retry(call, what, self._end_by, self._retry)
+        if self._client._closed or not self._retry.worthwhile:
+            return False
+        detail = f"{what} is not confirmed, and the client keeps trying: {call.error.detail}"
+        call.error = OutcomeUnknownError(call.error.code, detail)  # it may yet be applied
+        self._in_background(self._retry)
+        return True
+
     def _leave(self, failed: bool) -> Flow:
         """End the scope, unless the block has done so."""
         for interrupted in (self._begun, self._end):  # a grant may yet arrive, or a commit be refused
             if interrupted and not interrupted.finished:
                 yield interrupted
+        self._keep_trying()
         if self._ended:
             return
         if self._route == PERMITS:
@@ -144,10 +173,16 @@ class _Scope(Generic[C]):
             call = self._end_call("cancel", {})
         else:
             call = self._commit_call(None if self._take.costs else self._take.cost, self._take.costs or None)
-        if call is not None:
-            yield call
-            if call.error:  # raising would hide the block's own result or exception, and the ttl ends the scope anyway
-                log.warning("a reservation or permit of policy %r is left to expire: %s", self._take.policy, call.error)
+        if call is None:
+            return
+        yield call
+        if not call.error or self._keep_trying():
+            return
+        # Raising would hide the block's own result or exception, and the ttl ends the scope anyway.
+        if self._retry:
+            self._retry.end()
+        else:
+            log.warning("a permit of policy %r is left to expire: %s", self._take.policy, call.error)
 
 
 class _SyncScope(_Scope["Client"]):
@@ -178,6 +213,24 @@ class _SyncScope(_Scope["Client"]):
             elif self._left.wait(step):
                 return
 
+    def _in_background(self, retry: Retry) -> None:
+        on_close = self._client._transport().on_close
+
+        def run() -> None:
+            for step in retry.flow():
+                if isinstance(step, Call):
+                    self._client._run(step)
+                else:
+                    time.sleep(step)
+            retry.end()
+            on_close.discard(retry.end)
+
+        on_close.add(retry.end)
+        try:
+            threading.Thread(target=run, name="rlstore", daemon=True).start()
+        except RuntimeError:  # as at the end of the process
+            retry.end()
+
     def _spawn(self, flow: Flow, daemon: bool) -> None:
         try:
             threading.Thread(target=self._run, args=(flow,), name="rlstore", daemon=daemon).start()
@@ -205,6 +258,10 @@ class _AsyncScope(_Scope["AsyncClient"]):
             self._renewer.cancel()
         await asyncio.shield(self._client._transport().spawn(self._run(self._leave(failed=kind is not None))))
 
+    def _in_background(self, retry: Retry) -> None:
+        task = self._client._transport().background(self._run(retry.flow()))
+        task.add_done_callback(lambda _: retry.end())
+
     async def _run(self, flow: Flow) -> None:
         """The calls go on even if the task is canceled."""
         for step in flow:
@@ -229,7 +286,7 @@ class Reservation(_SyncScope):
     _route = RESERVATIONS
 
     def commit(self, cost: int | None = None, *, costs: Mapping[str, int] | None = None) -> Settlement:
-        """Replace the estimate with the real cost. If this fails, you can safely repeat it."""
+        """Replace the estimate with the real cost. In an outage it raises an error, and the client keeps trying."""
         return self._settle(self._commit_call(cost, costs))
 
     def cancel(self) -> Settlement:
@@ -237,7 +294,11 @@ class Reservation(_SyncScope):
         return self._settle(self._end_call("cancel", {}))
 
     def _settle(self, call: Call[Settlement] | None) -> Settlement:
-        return self._client._call(call) if call else Settlement()
+        if call is None:
+            return Settlement()
+        self._client._run(call)
+        self._keep_trying()
+        return call.result()
 
 
 class AsyncReservation(_AsyncScope):
@@ -257,4 +318,5 @@ class AsyncReservation(_AsyncScope):
         if call is None:
             return Settlement()
         await asyncio.shield(self._client._start(call))
+        self._keep_trying()
         return call.result()

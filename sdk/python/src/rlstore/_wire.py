@@ -110,6 +110,12 @@ def ttl(seconds: object, most: int = MAX_TTL) -> Json:
     return {"ttl": f"{round(seconds * 1000)}ms"}
 
 
+def on_expiry(action: object) -> Json:
+    if action not in ("commit", "cancel"):
+        raise invalid('on_expiry must be "commit" or "cancel"')
+    return {"on_expiry": action} if action == "cancel" else {}
+
+
 def overrides_path(policy: str) -> str:
     return f"/v1/policies/{quote(string('policy', policy), safe='')}/overrides"
 
