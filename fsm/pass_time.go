@@ -27,7 +27,7 @@ func (m *Machine) PassTime(changes []policy.Change, now int64) error {
 	defer m.mu.Unlock()
 	// A restore counts all buckets as just used, so the full ones would hold on to their places under max_keys.
 	m.store.Sweep(m.store.Len() + 1)
-	m.ledger.Sweep(m.store.Now(), m.ledger.Len()+1)
+	m.ledger.Sweep(m.store.Now(), m.ledger.Len()+1, m.books.IsReserved)
 	m.store.Sets.RemoveUnused()
 	m.publishStats()
 	return nil

@@ -9,6 +9,7 @@
 //
 //	post.go          what counts as usage, and how it is paid; settle.go corrects that at the end of a reservation
 //	refund.go        refunds; receipts.go says how much one may return
+//	allowance.go     the allowances of the windows that a level doesn't stand for
 //	usage_edit.go    what an edit, a reset and an import do to usage
 //	credits.go       a bucket's copy of its wallet; grants.go adds and voids credits
 //	erased.go        receipts and leases from a time that a restore has erased
@@ -79,6 +80,7 @@ func (bk *Books) Save(b *bucket.Bucket) {
 
 // SaveWithoutPool stores the key's own levels and its wallet, and emits any warnings that are due.
 func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
+	isRepaidOrEdited := b.Credits.Repaid || b.Edit != bucket.Unedited
 	bk.followEdit(b)
 	if c := &b.Credits; c.Debt > 0 || c.Repaid {
 		bk.ledger.CloseWallet(bk.openWallet(b))
@@ -86,7 +88,9 @@ func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
 	if b.DebtFell {
 		bk.followDebts(b, nil)
 	}
-	if b.Set.HasOwnWindows {
+	if isRepaidOrEdited {
+		bk.noteAllowances(b)
+	} else if b.Set.HasOwnWindows {
 		bk.noteOwnWindows(b)
 	}
 	bk.store.Put(b)

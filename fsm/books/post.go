@@ -31,10 +31,13 @@ func (p poster) PayTake(op *bucket.Op, b *bucket.Bucket, t *Take, res *bucket.Re
 	p.followEdit(b)
 	k, now := p.rowsOf(op, res.Overflow), b.At.Wall
 	wait := int64(res.WaitUS) * 1000
+	if wait > 0 {
+		p.noteSkippedWindows(b)
+	}
 	for i := range b.Set.Meters {
 		mt := &b.Set.Meters[i]
 		posting := ledger.Posting{At: now}
-		if wait > 0 && !b.Set.ChargesAtOnce(mt.LimitIndex) && !mt.WindowAt(now).Contains(now+wait) {
+		if wait > 0 && !b.Set.ChargesAtOnce(mt.LimitIndex) && !isInSameWindows(mt, now, now+wait) {
 			posting.At += wait
 		} else if wait > 0 {
 			t.posted.immediate |= 1 << len(t.posted.marks)
@@ -45,6 +48,11 @@ func (p poster) PayTake(op *bucket.Op, b *bucket.Bucket, t *Take, res *bucket.Re
 		}
 	}
 	t.posted.asOverflow = k.Name == ""
+}
+
+// isInSameWindows reports whether two times of day have the same row of a meter, and the same allowance.
+func isInSameWindows(mt *meter.Meter, early, late int64) bool {
+	return mt.WindowAt(early).Contains(late) && mt.OfAllowances().WindowAt(early).Contains(late)
 }
 
 // describe fills in the posting of a take or a hold for one meter.
@@ -67,6 +75,10 @@ func (t *Take) describe(p *ledger.Posting, b *bucket.Bucket, mt *meter.Meter, pr
 func (bk *Books) post(k ledger.Key, b *bucket.Bucket, mt *meter.Meter, p *ledger.Posting) meter.Mark {
 	if p.Beyond > 0 && b.DrawsOnCredits(mt.LimitIndex) {
 		return bk.postWithWallet(k, b, mt, p)
+	}
+	if p.Beyond > 0 && b.HasMovedOn(mt.LimitIndex) {
+		bk.notePlan(b, mt)
+		p.Beyond -= bk.useRoom(k, mt, p.At, p.Beyond)
 	}
 	mark, _ := bk.ledger.Post(k, mt, b.At.Wall, p)
 	return mark
@@ -113,50 +125,6 @@ func (p poster) RecordHold(op *bucket.Op, b *bucket.Bucket, t *Take, h *bucket.H
 	}
 }
 
-// noteAllowances tells the current rows of b's key what their levels have used, for the sake of late commits.
-func (bk *Books) noteAllowances(b *bucket.Bucket) {
-	if !isKeysOwn(b) {
-		return
-	}
-	for j := range b.Set.Meters {
-		if mt := &b.Set.Meters[j]; hasWindowsOfLimit(b.Set, mt) && !b.HasMovedOn(mt.LimitIndex) {
-			bk.ledger.NoteAllowance(keyOfBucket(b), mt, b.At.Wall, usedOfAllowance(b, mt.LimitIndex))
-		}
-	}
-}
-
-// noteOwnWindows does the same for the limits whose meters have other windows.
-func (bk *Books) noteOwnWindows(b *bucket.Bucket) {
-	for j := range b.Set.Meters {
-		if mt := &b.Set.Meters[j]; mt.Allowances != nil && isKeysOwn(b) && !b.HasMovedOn(mt.LimitIndex) {
-			bk.ledger.SetAllowance(keyOfBucket(b), mt.Allowances, b.At.Wall, usedOfAllowance(b, mt.LimitIndex))
-		}
-	}
-}
-
-// usedOfAllowance returns what limit i has used, without a debt, which is for a later window.
-func usedOfAllowance(b *bucket.Bucket, i int) int64 {
-	return b.Set.Limits[i].Used(&b.Levels[i], b.At.Stamp) + min(0, b.Levels[i].Tokens)
-}
-
-// useRoom charges tokens to the allowance of a window that the level of a meter no longer stands for. It returns how many
-// have fit.
-func (bk *Books) useRoom(k ledger.Key, mt *meter.Meter, at, tokens int64) int64 {
-	if k.Name == "" { // the keys of a shared row have many allowances
-		return 0
-	}
-	tokens = min(tokens, bk.ledger.Room(k, cmp.Or(mt.Allowances, mt), at, bk.store.Now().Wall))
-	if mt.Allowances != nil {
-		bk.ledger.ChangeAllowance(k, mt.Allowances, at, tokens)
-	}
-	return tokens
-}
-
-// hasWindowsOfLimit reports whether each row of a meter has one allowance.
-func hasWindowsOfLimit(s *bucket.Set, mt *meter.Meter) bool {
-	return s.IsBilled(mt.LimitIndex) && s.Limits[mt.LimitIndex].Algorithm.Traits().Calendar && mt.Allowances == nil
-}
-
 func (p poster) RecordSync(op *bucket.Op, b *bucket.Bucket, charged *bucket.PerLimit, res *bucket.Result) {
 	s, now := b.Set, b.At.Wall
 	if !p.beginSync(op, b, res) {
@@ -171,7 +139,7 @@ func (p poster) RecordSync(op *bucket.Op, b *bucket.Bucket, charged *bucket.PerL
 		posting := postingOfReport(op, at)
 		switch i := mt.LimitIndex; {
 		case !s.IsBilled(i) || !s.Records():
-		case b.IsOfCurrentWindow(i, at):
+		case b.IsOfCurrentWindow(i, at) && (!b.HasMovedOn(i) || k.Name == ""):
 			posting.Beyond = max(0, op.Cost-charged[i])
 		case k.Name != "":
 			posting.Beyond = op.Cost - p.useRoom(k, mt, at, op.Cost)
@@ -180,7 +148,7 @@ func (p poster) RecordSync(op *bucket.Op, b *bucket.Bucket, charged *bucket.PerL
 			p.coverByFormerLimit(k, b, mt, &posting)
 		}
 		_, back := p.ledger.Post(k, mt, now, &posting)
-		giveBack(b, mt.LimitIndex, &back, at)
+		p.giveBack(b, mt.LimitIndex, mt, &back, at)
 	}
 	p.noteSalvaged(op, k, s.Meters)
 }
@@ -213,7 +181,8 @@ func (bk *Books) postLease(h *bucket.Hold, spent int64) {
 		posting := ledger.Posting{At: u.At, Tokens: spent, Unsealed: true, FirstAt: max(1, u.At)}
 		if _, back := bk.ledger.Post(k, mt, now, &posting); back.ToOwnAllowance > 0 && !h.Uncharged {
 			b := bk.loadBucketOf(h)
-			giveBack(b, b.Set.LimitOfMeter(mt.Name), &back, u.At)
+			bk.followEdit(b)
+			bk.giveBack(b, b.Set.LimitOfMeter(mt.Name), mt, &back, u.At)
 			bk.Save(b)
 		}
 	}

@@ -38,6 +38,7 @@ func (p poster) Refund(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) 
 		p.undoTake(op, b, &u, given)
 	}
 	p.AttachCredits(b) // what the allowance has got back pays a debt first
+	p.noteAllowances(b)
 	return hasWallet && !b.Set.Acts || slices.Max(given[:]) > 0
 }
 
@@ -48,10 +49,13 @@ func (p poster) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.Per
 		for j := range s.Meters {
 			mt := &s.Meters[j]
 			back := p.ledger.Return(k, mt, now, &ledger.Refund{At: now, Tokens: price.ForMeter(mt), Priority: op.Priority})
-			if i := mt.LimitIndex; s.IsBilled(i) {
-				if b.HasMovedOn(i) {
-					back.ToOwnAllowance = 0
-				}
+			p.freeRoom(k, mt, now, back.ToOwnAllowance)
+			p.giveToParked(b, mt, &back, now)
+			switch i := mt.LimitIndex; {
+			case !s.IsBilled(i):
+			case b.HasMovedOn(i):
+				given[i] = back.ToKey + p.giveToMovedOn(b, i, &back, now)
+			default:
 				given[i] = back.ToKey + b.Refund(i, back.ToOwnAllowance+back.ToCurrentAllowance+back.ToNextAllowance)
 			}
 		}
@@ -91,7 +95,7 @@ func (p poster) undoTake(op *bucket.Op, b *bucket.Bucket, u *undo, given *bucket
 		if i < 0 {
 			i = s.IndexOf(row.meter.Follows) // it may have lost its keep
 		}
-		tokens := giveBack(b, i, &row.back, row.at)
+		tokens := p.giveBack(b, i, row.meter, &row.back, row.at)
 		if i < 0 {
 			given[max(0, s.CreditLimit)] += tokens
 		} else {
@@ -154,21 +158,21 @@ func isOfCurrentAllowance(b *bucket.Bucket, i int, at int64) bool {
 	return at <= b.At.Wall && b.IsOfCurrentWindow(i, at) && !b.HasMovedOn(i)
 }
 
-// freeRoom is the inverse of [Books.useRoom].
-func (bk *Books) freeRoom(k ledger.Key, mt *meter.Meter, at, tokens int64) {
-	if mt.Allowances != nil && k.Name != "" {
-		bk.ledger.ChangeAllowance(k, mt.Allowances, at, -tokens)
-	}
-}
-
-// giveBack gives limit i of b what has come back to its allowances, and returns how many tokens the key can use again. They
-// were posted at a time of day. i may be -1.
-func giveBack(b *bucket.Bucket, i int, back *ledger.Returned, at int64) (given int64) {
+// giveBack gives limit i of b what has come back to the allowances of a meter, and returns how many tokens the key can use again.
+// They were posted at a time of day. i may be -1.
+func (bk *Books) giveBack(b *bucket.Bucket, i int, mt *meter.Meter, back *ledger.Returned, at int64) (given int64) {
+	bk.giveToParked(b, mt, back, at)
 	given = back.ToKey
-	if borrowed := back.ToCurrentAllowance + back.ToNextAllowance; i >= 0 && borrowed > 0 {
+	if i < 0 {
+		return given
+	}
+	if b.HasMovedOn(i) {
+		return given + bk.giveToMovedOn(b, i, back, at)
+	}
+	if borrowed := back.ToCurrentAllowance + back.ToNextAllowance; borrowed > 0 {
 		given += b.Refund(i, borrowed)
 	}
-	if i >= 0 && back.ToOwnAllowance > 0 && (!b.HasMovedOn(i) || b.IsOfLaterWindow(i, at)) {
+	if back.ToOwnAllowance > 0 {
 		given += b.UndoChargeAt(i, back.ToOwnAllowance, at)
 	}
 	return given

@@ -103,7 +103,7 @@ func (p poster) returnUnused(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tok
 		back.ToOwnAllowance = 0
 	}
 	p.freeRoom(row.key, row.meter, row.at, back.ToOwnAllowance)
-	return giveBack(b, i, &back, row.at)
+	return p.giveBack(b, i, row.meter, &back, row.at)
 }
 
 // postExtra posts what a reservation costs beyond its estimate.
@@ -117,9 +117,14 @@ func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens
 	if i < 0 && mt.HasCredits { // the limit has another name by now
 		i = s.CreditLimit
 	}
-	if s.IsBilled(i) {
+	isGone := hasLostLimit(s, mt)
+	if isGone {
+		posting.Beyond = tokens - p.useFormerAllowance(b, row, tokens)
+	} else if s.IsBilled(i) {
 		posting.Beyond = tokens - p.useAllowance(b, i, row, tokens)
-		posting.MayOwe = wasCharged(h) && !hasOverage(b, i, h, row) && !s.IsShadow(i)
+	}
+	if s.IsBilled(i) {
+		posting.MayOwe = wasCharged(h) && !p.hasOverage(b, i, h, row) && !s.IsShadow(i)
 		posting.Priority = h.Usage != nil && h.Usage.Priority && b.DrawsOnCredits(i) && s.HasHeadroom(i)
 		p.settlement.Charges[i] += tokens
 	}
@@ -127,22 +132,46 @@ func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens
 		p.postWithWallet(row.key, b, mt, &posting)
 		return
 	}
-	if posting.Beyond > 0 {
+	if posting.Beyond > 0 && s.IsBilled(i) {
 		if posting.MayOwe {
-			borrow(b, i, &posting)
+			p.borrow(b, i, &posting)
 		}
 		p.settlement.Charges[i] -= posting.Beyond - posting.Carried.Tokens
 	}
 	p.ledger.Post(row.key, mt, b.At.Wall, &posting)
 }
 
-// hasOverage reports whether limit i serves beyond its allowance in the window of a reservation. If that has ended, a later
-// plan has no say.
-func hasOverage(b *bucket.Bucket, i int, h *bucket.Hold, row *holdRow) bool {
-	if j := h.Set.IndexOf(row.meter.Follows); j >= 0 && !b.IsOfCurrentWindow(i, row.at) {
-		return h.Set.Overage.Has(j)
+// hasLostLimit reports whether an edit of the policy has renamed or removed the limit of a reservation's meter. An override would
+// have left the meter, unless that is brief.
+func hasLostLimit(s *bucket.Set, mt *meter.Meter) bool {
+	mayBeOverride := s.HasMeter(mt.Name) || mt.IsBrief && s.CreditLimit < 0
+	return mt.LimitIndex >= 0 && s.IndexOf(mt.Follows) < 0 && !mayBeOverride
+}
+
+// useFormerAllowance is like useAllowance for such a meter.
+func (p poster) useFormerAllowance(b *bucket.Bucket, row *holdRow, tokens int64) int64 {
+	tokens = p.useRoom(row.key, row.meter, row.at, tokens)
+	p.changeParked(b, row.meter, func(parked *bucket.Bucket) {
+		if parked.IsOfCurrentWindow(0, row.at) {
+			parked.ChargeAllowance(0, tokens)
+		}
+	})
+	return tokens
+}
+
+// hasOverage reports whether limit i serves beyond its allowance in the window of a reservation. If that has ended, its last
+// plan decides.
+func (p poster) hasOverage(b *bucket.Bucket, i int, h *bucket.Hold, row *holdRow) bool {
+	j := h.Set.IndexOf(row.meter.Follows)
+	if j < 0 || b.IsOfCurrentWindow(i, row.at) {
+		return b.Set.Overage.Has(i)
 	}
-	return b.Set.Overage.Has(i)
+	if !store.IsOverflowKey(h.Key) { // only a key's own bucket notes its plan
+		if hasOverage, found := p.ledger.HasOverage(row.key, row.meter.OfAllowances(), row.at); found {
+			return hasOverage
+		}
+	}
+	return h.Set.Overage.Has(j)
 }
 
 // useAllowance charges tokens to the allowance of a reservation's window, and returns how many have fit.
@@ -154,8 +183,13 @@ func (p poster) useAllowance(b *bucket.Bucket, i int, row *holdRow, tokens int64
 }
 
 // borrow lets limit i, which has no credits, pay for the rest of a posting with the allowance of later windows.
-func borrow(b *bucket.Bucket, i int, p *ledger.Posting) {
-	charged, owed := b.Borrow(i, p.Beyond)
+func (bk *Books) borrow(b *bucket.Bucket, i int, p *ledger.Posting) {
+	var skipped int64 // what a take that waits has left of the current window
+	if mt := b.Set.MeterOf(i); b.HasMovedOn(i) && isKeysOwn(b) && !b.IsOfCurrentWindow(i, p.At) {
+		skipped = min(p.Beyond, bk.ledger.Room(keyOfBucket(b), mt.OfAllowances(), b.At.Wall))
+		bk.ledger.Lend(keyOfBucket(b), mt.OfAllowances(), b.At.Wall, skipped)
+	}
+	charged, owed := b.Borrow(i, p.Beyond-skipped)
 	l := &b.Set.Limits[i]
 	if !l.Algorithm.Traits().Calendar { // it has no windows to carry them to
 		p.Beyond -= charged
@@ -163,7 +197,7 @@ func borrow(b *bucket.Bucket, i int, p *ledger.Posting) {
 	}
 	end, _ := l.Calendar().NthStart(b.At.Wall, 1)
 	nextEnd, _ := l.Calendar().NthStart(b.At.Wall, 2) // a debt is at most one burst, so the next window pays it
-	p.Carried = ledger.Carried{Tokens: charged, Owed: owed, End: end, NextEnd: nextEnd}
+	p.Carried = ledger.Carried{Tokens: skipped + charged, Owed: owed, End: end, NextEnd: nextEnd}
 }
 
 // loadBucketOf loads the bucket that settles a hold. It is valid until the next call.
@@ -195,6 +229,7 @@ func (p poster) PrepareReset(b *bucket.Bucket, cancelled []*bucket.Hold) {
 	}
 	p.AttachCredits(b)
 	p.syncWallet(b)
+	p.noteReset(b)
 	for i := range b.Set.Meters {
 		p.ledger.ForgetCarried(keyOfBucket(b), &b.Set.Meters[i], b.At.Wall)
 	}

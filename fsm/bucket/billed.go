@@ -71,6 +71,17 @@ func (b *Bucket) HasMovedOn(i int) bool {
 	return level.Waiting && level.Tokens < 0 && b.Set.Limits[i].Algorithm.Traits().Calendar
 }
 
+// LastWindow returns how many windows from now the debt of limit i ends, and how much it uses of that window. The limit must
+// have windows. Without a debt, both are 0.
+func (b *Bucket) LastWindow(i int) (ahead, used int64) {
+	debt, burst := -b.Levels[i].Tokens, max(1, b.Set.Limits[i].Burst)
+	if debt <= 0 {
+		return 0, 0
+	}
+	whole := (debt - 1) / burst
+	return whole + 1, debt - whole*burst
+}
+
 // IsOfLaterWindow reports whether a time of day is beyond the current window of limit i, which must have windows.
 func (b *Bucket) IsOfLaterWindow(i int, wall int64) bool {
 	return b.Set.Limits[i].Calendar().Count(b.At.Wall, max(wall, b.At.Wall)) > 0

@@ -185,6 +185,20 @@ func (x *Index[H]) Of(bucket Bucket) (all []H) {
 	return all
 }
 
+// Any reports whether a bucket has a hold that matches.
+func (x *Index[H]) Any(bucket Bucket, matches func(H) bool) bool {
+	b := x.byBucket[bucket]
+	if b == nil {
+		return false
+	}
+	for e := b.others; e != nil; e = e.next {
+		if matches(e.hold.(H)) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(b.permits, matches) || slices.ContainsFunc(b.leases, matches)
+}
+
 // Permits returns the permits of a bucket that are not expired, sorted by expiry. The slice is valid until the index
 // changes.
 func (x *Index[H]) Permits(bucket Bucket, now uint64) []H {

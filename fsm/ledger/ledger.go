@@ -21,6 +21,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/meter"
 )
 
 // Ledger holds the records of one shard. The zero value is empty.
@@ -84,10 +85,13 @@ func (l *Ledger) BytesByPolicy() iter.Seq2[string, int] {
 // Prefetch brings the latest records of some keys into the processor's cache; see [table.Table.Prefetch].
 func (l *Ledger) Prefetch(hashes []uint64) { l.latest.Prefetch(hashes) }
 
-// Sweep checks about budget of the latest records, and as many archived ones. It deletes those whose time is up.
-func (l *Ledger) Sweep(now algorithm.Moment, budget int) {
+// Sweep checks about budget of the latest records, and as many archived ones. It deletes those whose time is up,
+// except the rows that isReserved asks for.
+func (l *Ledger) Sweep(now algorithm.Moment, budget int, isReserved func(a Account, key string, w *meter.Window) bool) {
 	if l.Len() > 0 {
-		l.deleteIf(budget, func(lab *label, r table.Record) bool { return lab.isOver(r, now) })
+		l.deleteIf(budget, func(lab *label, r table.Record) bool {
+			return lab.isOver(r, now) && (lab.kind != kindRow || !isReserved(lab.Account, r.Key(), &lab.Window))
+		})
 		l.wallets.sweep(l, now.Wall, budget)
 		l.refunds.sweep(l, now.Wall, budget)
 	}

@@ -20,7 +20,8 @@ const (
 	rowUnsealed = rowOldFromCredits + iota
 	rowFromCredits
 	rowOverage
-	rowPriority // tokens of takes with priority; only if the limit has credits and headroom
+	rowHasOverage // 1 if its limit has overage; see [Ledger.NotePlan]
+	rowPriority   // tokens of takes with priority; only if the limit has credits and headroom
 
 	// See borrowed.go.
 	rowCarried
@@ -96,42 +97,6 @@ func (l *Ledger) covered(k Key, m *meter.Meter, r *record) int64 {
 	return max(0, tokens)
 }
 
-// Room returns what is left of the allowance of a window that has ended. It is 0 if the window is no longer kept.
-func (l *Ledger) Room(k Key, m *meter.Meter, at, now int64) int64 {
-	r := l.findWithParts(&k, m, at, 0)
-	switch {
-	case r.label != nil && now < r.Until:
-		return max(0, r.values[rowLimit]-r.values[rowLent]-l.covered(k, m, &r))
-	case now < m.WindowAt(at).Until:
-		return m.Limit
-	}
-	return 0
-}
-
-// NoteAllowance tells a key's current row how much of its allowance is used. That includes debts of earlier windows, which
-// [Ledger.Room] must know of once the level has forgotten them. It doesn't accept the key "".
-func (l *Ledger) NoteAllowance(k Key, m *meter.Meter, now, used int64) {
-	if r := l.findWithParts(&k, m, now, 0); r.label != nil {
-		r.values[rowLent] = used - l.covered(k, m, &r)
-		l.resave(&k, &r)
-	}
-}
-
-// SetAllowance is like NoteAllowance for the rows of [meter.Meter.Allowances], which have nothing else.
-func (l *Ledger) SetAllowance(k Key, m *meter.Meter, now, used int64) {
-	r := l.openWithParts(&k, m, now, true)
-	r.values[rowLent] = used
-	l.resave(&k, &r)
-}
-
-// ChangeAllowance changes what SetAllowance has set for a window that has ended.
-func (l *Ledger) ChangeAllowance(k Key, m *meter.Meter, at, used int64) {
-	if r := l.findWithParts(&k, m, at, 0); r.label != nil {
-		r.values[rowLent] = max(0, r.values[rowLent]+used)
-		l.resave(&k, &r)
-	}
-}
-
 // NoteFormerLimit makes a key's current row remember its limit, if an edit lowers that. Call it before the row follows the edit.
 // It doesn't accept the key "".
 func (l *Ledger) NoteFormerLimit(k Key, m *meter.Meter, now int64) {
@@ -162,7 +127,7 @@ func (l *Ledger) ImportParts(k Key, m *meter.Meter, now, used, overage int64) {
 	mark := r.mark()
 	mark.Number++
 	r.values = values{
-		rowUsed: used, rowOverage: overage,
+		rowUsed: used, rowOverage: overage, rowHasOverage: r.values[rowHasOverage],
 		rowLimit: m.Limit, rowMark: valueOfMark(mark), rowOrigin: int64(originAt(now, byImport)),
 	}
 	l.resave(&k, &r)

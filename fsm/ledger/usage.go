@@ -223,7 +223,8 @@ func (l *Ledger) Reset(k Key, now int64) {
 			done = append(done, *r.label)
 			r.values[rowUsed], r.values[rowUnconfirmed], r.values[rowMark] = 0, 0, valueOfMark(mark)
 			r.values[rowOrigin], r.values[rowOldFromCredits] = int64(originAt(now, byReset)), 0
-			clear(r.values[rowOldFromCredits:])
+			clear(r.values[rowOldFromCredits:rowHasOverage])
+			clear(r.values[rowHasOverage+1:])
 			l.resave(&k, &r)
 		}
 	}

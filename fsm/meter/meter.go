@@ -3,6 +3,8 @@
 package meter
 
 import (
+	"cmp"
+
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/internal/formats"
@@ -54,8 +56,8 @@ func New(m wire.Meter, limitIndex int, zone *calendar.Zone, format uint8) Meter 
 	}
 }
 
-// Brief returns a meter for a limit that has credits but no keep. Its rows stay for a little while, because a late commit or
-// a refund must know what their windows have used: for one more window, or for short ones up to 16 in ten minutes.
+// Brief returns a meter for a limit that has credits but no keep. Its rows stay for a little while, because a late
+// refund must know what their windows have used: for one more window, or for short ones up to 16 in ten minutes.
 func Brief(l *wire.Limit, limitIndex int, zone *calendar.Zone, format uint8) Meter {
 	const tenMinutes = 600_000_000_000
 	m := wire.Meter{Name: l.Name, PerNS: l.PerNS, StartsOn: l.StartsOn, Keep: 1, Limit: l.Burst, Follows: l.Name}
@@ -71,6 +73,9 @@ func Brief(l *wire.Limit, limitIndex int, zone *calendar.Zone, format uint8) Met
 func Former(name string) *Meter {
 	return &Meter{Meter: wire.Meter{Name: name, Follows: name}, LimitIndex: -1}
 }
+
+// OfAllowances returns the meter whose rows have one allowance each: m.Allowances, or else m.
+func (m *Meter) OfAllowances() *Meter { return cmp.Or(m.Allowances, m) }
 
 // IsFormer reports whether m is from [Former].
 func (m *Meter) IsFormer() bool { return m.Keep == 0 }

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"slices"
+
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
@@ -12,8 +14,8 @@ import (
 // way. So a bucket that is stored without one of its own limits parks that limit's level. A limit
 // with the same name, but another algorithm or period, doesn't count as the same one: it may forget sooner.
 //
-//   - A parked level is a bucket with only that limit, in a table of its own. It refills as before, and nothing is
-//     charged to it. The sweep deletes it once it is full.
+//   - A parked level is a bucket with only that limit, in a table of its own. It refills as before, and no take is
+//     charged to it. From format 5 on, refunds and commits reach it. The sweep deletes it once it is full.
 //   - When the key has that limit again, the level is converted as for any edit, and comes back if it has used more than
 //     the one that the bucket would have. It stays parked until the bucket is stored with that limit.
 //   - The key's bucket is swept as usual. When the limit returns, any operation brings the bucket back, even a peek, and
@@ -127,6 +129,41 @@ func (st *Store) FindParked(s *bucket.Set, key string, hash uint64, matches func
 		stored := st.Sets.Get(rec.SetID())
 		return stored != nil && stored.Keyspace == s.Keyspace && matches(stored)
 	})
+}
+
+// ChangeParked calls change for each parked level of b's key whose set matches, in any order, and stores it. If b has lost limits
+// just now, it first stores b.
+func (st *Store) ChangeParked(b *bucket.Bucket, matches func(*bucket.Set) bool, change func(parked *bucket.Bucket)) {
+	if b.Edit != bucket.Unedited {
+		st.parkNow(b)
+	}
+	if st.tables[Parked].Len() == 0 {
+		return
+	}
+	var done []*bucket.Set
+	isNext := func(s *bucket.Set) bool { return matches(s) && !slices.Contains(done, s) }
+	for {
+		parked := &bucket.Bucket{Key: b.Key, Place: st.FindParked(b.Set, b.Key, b.Place.Hash, isNext)}
+		if !parked.Place.Found {
+			return
+		}
+		rec := st.tables[Parked].Get(parked.Place)
+		done = append(done, st.Sets.Get(rec.SetID()))
+		if st.Unpack(parked, rec) == Intact {
+			parked.Advance(b.At)
+			change(parked)
+			st.PutRecord(Parked, parked)
+		}
+	}
+}
+
+func (st *Store) parkNow(b *bucket.Bucket) {
+	st.Relocate(b)
+	if old := st.SetAt(b.Place); old != nil && lostLimits(old.Current(), b.Set) != 0 {
+		st.Put(b)
+		st.Relocate(b)
+		st.AttachPermits(b)
+	}
 }
 
 // ForgetParked deletes the parked levels of b's key whose sets match.

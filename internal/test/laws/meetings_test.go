@@ -58,8 +58,9 @@ func TestTheBooksAreRightWhereTheyMeetOverrides(t *testing.T) {
 			a.commit(soon, 500)
 			a.wantRows(row{included: 100, overage: 410})
 			a.advance(window)
+			a.removeOverride()
 			a.commit(late, 210)
-			a.wantRows(row{included: 200, owed: 100, overage: 410})
+			a.wantRows(row{included: 100, overage: 610})
 		},
 		"a smaller plan makes overage of what it no longer collects": func(a account) {
 			a.putPolicy(limits(bill(100)), "plans", object{"small": []object{{"name": "bill", "rate": 10}}})
