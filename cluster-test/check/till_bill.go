@@ -230,9 +230,12 @@ func (s *Sale) wait(m *oracle.Meter) span {
 	if c, err := receipt.Charge(); err == nil && wait.has(c.WaitNS) {
 		wait = exactly(c.WaitNS)
 	}
-	// If the wait ends in the same window, the take counts at once, even if an edit then cuts the row.
+	// The take counts from the start of the window that it waits for, or at once, even if an edit then cuts the row.
 	if _, end := m.Window(s.To); s.From+wait.lo < end {
 		wait.lo = 0
+	} else {
+		start, _ := m.Window(s.From + wait.lo)
+		wait.lo = start - s.From
 	}
 	if _, end := m.Window(s.From); s.To+wait.hi < end {
 		wait.hi = 0
