@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -23,6 +24,7 @@ type logMaker struct {
 	format3  bool // billing, blocks, actions and shadow limits
 	format4  bool // with format3: meters, receipts, late reports, unblocks and purges
 	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies from format 5 on
+	format5  bool // with format4: a key's billing day often moves, also by a plan
 	seqs     [4]uint64
 	w        EntryWriter
 
@@ -89,6 +91,10 @@ func (l *logMaker) entry() []byte {
 	case 8:
 		if l.extended() { // so that limits often come and go
 			l.editPolicy()
+		}
+	case 10, 11:
+		if l.format5 {
+			l.moveBillingDay()
 		}
 	case 4:
 		from := uint16(l.IntN(api.Slots))
@@ -186,6 +192,22 @@ func (l *logMaker) editPolicy() {
 	if l.extended() && numbers[2] <= maxBurst && l.IntN(3) == 0 && !l.noBooks {
 		l.sets[i] = l.withMeter(l.sets[i])
 	}
+}
+
+// moveBillingDay gives a policy a month that starts on another day, often today. Or it lets some days pass.
+func (l *logMaker) moveBillingDay() {
+	if l.IntN(4) == 0 {
+		l.now += uint64(l.Int64N(12 * day))
+		return
+	}
+	l.revision++
+	i := l.IntN(2)
+	info := l.sets[i].Clone()
+	info.Revision, info.HasPlansDay, info.Meters = l.revision, l.IntN(2) == 0, nil
+	n := &info.Limits[0]
+	n.Algorithm, n.PerNS, n.Burst = wire.FixedWindow, 0, n.Rate
+	n.StartsOn = uint8([]int{time.Unix(0, l.wall()).UTC().Day(), 1 + l.IntN(31)}[l.IntN(2)])
+	l.sets[i] = policy.NewSet(*info)
 }
 
 // keep returns the keep of a limit, unless the log has none.

@@ -38,7 +38,7 @@ func TestTheOracleAgrees(t *testing.T) {
 			if r.index == 300 {
 				format = formats[1]
 			}
-			log.format3, log.format4 = format >= 3, format >= 4
+			log.format3, log.format4, log.format5 = format >= 3, format >= 4, format >= 5
 		}
 	}
 }

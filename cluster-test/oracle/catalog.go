@@ -32,8 +32,8 @@ type Catalog struct {
 	format    int
 	layout    layout
 	current   map[string]*api.Policy
-	overrides map[string]map[string]*override // by policy and key
-	removed   map[string]bool                 // members, by id
+	overrides map[string]Overrides // by policy
+	removed   map[string]bool      // members, by id
 
 	revisions   map[policyRevision]*resolved
 	deletions   map[string]int      // by policy
@@ -44,7 +44,7 @@ type Catalog struct {
 // NewCatalog returns an empty catalog.
 func NewCatalog() *Catalog {
 	return &Catalog{
-		current: map[string]*api.Policy{}, overrides: map[string]map[string]*override{}, removed: map[string]bool{},
+		current: map[string]*api.Policy{}, overrides: map[string]Overrides{}, removed: map[string]bool{},
 		histories: map[string]*history{},
 		revisions: map[policyRevision]*resolved{}, deletions: map[string]int{}, memoryModes: map[string]bool{},
 	}
@@ -82,32 +82,20 @@ func (c *Catalog) Deletions(policy string) int { return c.deletions[policy] }
 // HadMemoryMode reports whether any revision of a policy had another mode than strict.
 func (c *Catalog) HadMemoryMode(policy string) bool { return c.memoryModes[policy] }
 
-// override is an override of a policy, with the cluster time at which it expires.
-type override struct {
-	api.Override
-	expires uint64 // 0 is never
-}
-
-// resolved holds the limits of a policy and its overrides at a revision.
+// resolved holds a policy and its overrides at a revision.
 type resolved struct {
 	doc       *api.Policy
 	policy    *LimitSet
-	overrides map[string]*LimitSet // by key or pattern
+	overrides Overrides
+	format    int
+	sets      map[string]*LimitSet // by key, as far as they were asked for
 }
 
-// of returns the limits for a key. An exact key wins over any pattern, and otherwise the longest pattern wins.
 func (r *resolved) of(key string) *LimitSet {
-	if s := r.overrides[key]; s != nil && !strings.HasSuffix(key, "*") {
-		return s
+	if r.sets[key] == nil {
+		r.sets[key] = r.overrides.Set(r.doc, key, r.format)
 	}
-	best, decides := -1, r.policy
-	for pattern, s := range r.overrides {
-		prefix, ok := strings.CutSuffix(pattern, "*")
-		if ok && strings.HasPrefix(key, prefix) && len(prefix) > best {
-			best, decides = len(prefix), s
-		}
-	}
-	return decides
+	return r.sets[key]
 }
 
 // catalogBody has the fields of all commands.
@@ -116,8 +104,9 @@ type catalogBody struct {
 	Policy   api.Policy   `json:"policy"`
 	Name     string       `json:"name"` // of a policy
 	Override api.Override `json:"override"`
-	Key      string       `json:"key"` // of an override
-	ID       string       `json:"id"`  // of a member
+	Key      string       `json:"key"`    // of an override
+	Action   string       `json:"action"` // of a ban
+	ID       string       `json:"id"`     // of a member
 	Format   int          `json:"format"`
 
 	IfMatch      *uint64 `json:"if_match"`
@@ -191,16 +180,9 @@ func (c *Catalog) Apply(entry []byte) error {
 			delete(c.histories, body.Name)
 			c.deletions[body.Name]++
 		}
-	case "put_override":
+	case "put_override", "delete_override":
 		if policy != nil {
-			c.putOverride(policy, body.Override)
-		}
-	case "delete_override":
-		if c.overrides[body.Name][body.Key] != nil {
-			delete(c.overrides[body.Name], body.Key)
-			c.revision++
-			c.store(*policy)
-			c.histories[body.Name].add(change{revision: c.revision, removed: body.Key})
+			c.editOverrides(policy, &body)
 		}
 	case "set_settings", "set_placement", "vacate", "begin_split", "finish_split":
 		if c.layout.apply(command, &body) {
@@ -250,33 +232,10 @@ func (c *Catalog) AddRevision(doc *api.Policy) {
 		part.Limits, part.Pool, part.MaxKeys = a.Limits, a.Pool, a.MaxKeys
 		c.AddRevision(&part)
 	}
-	r := &resolved{doc: doc, policy: resolve(doc, ""), overrides: map[string]*LimitSet{}}
-	// Overrides apply to anonymous takes, too.
-	for pattern, o := range c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] {
-		r.overrides[pattern] = resolveOverride(doc, &o.Override, c.format)
-	}
+	r := &resolved{doc: doc, policy: resolve(doc, ""), format: c.format, sets: map[string]*LimitSet{}}
+	r.overrides = c.overrides[strings.TrimSuffix(doc.Name, anonymousSuffix)] // they apply to anonymous takes, too
 	c.revisions[policyRevision{doc.Name, doc.Revision}] = r
 	c.memoryModes[doc.Name] = c.memoryModes[doc.Name] || r.policy.Mode != wire.ModeStrict
-}
-
-// resolveOverride returns the limits of the keys of an override, in a cluster with this format.
-func resolveOverride(doc *api.Policy, o *api.Override, format int) *LimitSet {
-	if o.Action != "" {
-		return resolve(doc, o.Action)
-	}
-	under := *doc
-	under.Limits = inheritKeep(o.Limits, doc.Limits)
-	if format >= 4 {
-		inheritWarnAt(under.Limits, doc.Limits)
-	}
-	if o.Plan != "" {
-		under.Limits = limitsOfPlan(doc, o.Plan)
-	}
-	s := resolve(&under, "")
-	if format >= 4 {
-		s.inherit(resolve(doc, "").Meters)
-	}
-	return s
 }
 
 // limitsOfPlan returns the limits of a policy with the rates of a plan.
@@ -328,42 +287,34 @@ func inheritWarnAt(override, policy []api.Limit) {
 	}
 }
 
-func (c *Catalog) putOverride(doc *api.Policy, to api.Override) {
-	had := c.overrides[doc.Name][to.Key]
-	if had != nil && had.expires == 0 && to.TTL == 0 && had.Reason == to.Reason && had.Action == to.Action &&
-		had.Plan == to.Plan && reflect.DeepEqual(had.Limits, to.Limits) {
-		return // nothing would change
+// target returns the override or the ban that a command writes or removes.
+func (b *catalogBody) target() api.OverrideID {
+	return cmp.Or(b.Override.ID(), api.OverrideID{Key: b.Key, Action: b.Action})
+}
+
+func (c *Catalog) editOverrides(doc *api.Policy, b *catalogBody) {
+	all, made := c.overrides[doc.Name], change{revision: c.revision + 1}
+	var changed bool
+	if b.Override.Revision = made.revision; b.Override.Key != "" {
+		changed = all.Put(b.Override, c.now, c.format)
+	} else {
+		changed, made.removed = all.Remove(b.target(), made.revision), b.target()
 	}
-	o := &override{Override: to}
-	if to.TTL != 0 {
-		o.expires = c.now + uint64(to.TTL)
+	if changed {
+		c.revision, c.overrides[doc.Name] = made.revision, all
+		c.store(*doc)
+		c.histories[doc.Name].add(made)
 	}
-	if c.overrides[doc.Name] == nil {
-		c.overrides[doc.Name] = map[string]*override{}
-	}
-	c.overrides[doc.Name][to.Key] = o
-	c.revision++
-	o.Revision = c.revision
-	c.store(*doc)
-	c.histories[doc.Name].add(change{revision: c.revision})
 }
 
 // expire removes expired overrides, all in one revision.
 func (c *Catalog) expire() {
-	touched := map[string]bool{}
+	next := c.revision + 1
 	for name, all := range c.overrides {
-		for key, o := range all {
-			if o.expires != 0 && o.expires <= c.now {
-				delete(all, key)
-				touched[name] = true
-			}
+		if all.expire(c.now, next) {
+			c.revision, c.overrides[name] = next, all
+			c.store(*c.current[name])
+			c.histories[name].add(change{revision: next, expiry: true})
 		}
-	}
-	if len(touched) > 0 {
-		c.revision++
-	}
-	for name := range touched {
-		c.store(*c.current[name])
-		c.histories[name].add(change{revision: c.revision, expiry: true})
 	}
 }

@@ -153,8 +153,8 @@ func readBatches(r *codec.Reader, cache map[string]*LimitSet, format byte) (batc
 				return nil
 			}
 			s := newSet(&info, 1)
-			s.later = map[byte]*LimitSet{3: newSet(&info, 3), 4: newSet(&info, 4)}
-			s.later[3].later, cache[encoded] = s.later, s
+			s.later = map[byte]*LimitSet{3: newSet(&info, 3), 4: newSet(&info, 4), 5: newSet(&info, 5)}
+			s.later[3].later, s.later[4].later, cache[encoded] = s.later, s.later, s
 		}
 		table[i] = cache[encoded].inFormat(format)
 	}
@@ -201,7 +201,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 
 // inFormat returns s with the rules of a format.
 func (s *LimitSet) inFormat(format byte) *LimitSet {
-	return cmp.Or(s.later[min(format, 4)], s) // format 5 changes only the books
+	return cmp.Or(s.later[format], s)
 }
 
 func newSet(info *wire.LimitSet, format byte) *LimitSet {
@@ -210,7 +210,7 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 		shadow: info.Enforcement == wire.EnforceShadow, Off: info.Enforcement == wire.EnforceOff,
 		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS, Action: info.Action, blockForMS: info.BlockForMS,
 	}
-	for _, in := range info.Limits {
+	for i, in := range info.Limits {
 		l := Limit{
 			Name: in.Name, Algorithm: in.Algorithm, Rate: in.Rate, Per: in.PerNS, Burst: in.Burst,
 			unit: in.Unit, warnAt: in.WarnAt, old: format < 3, ledger: format >= 4, Shadow: in.Shadow,
@@ -219,7 +219,8 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep
 			if l.Per == 0 {
-				l.startsOn = int(in.StartsOn)
+				l.startsOn, l.movable = int(in.StartsOn), format >= 5
+				l.ofPlan = info.HasPlansDay && i < len(info.Limits)-info.PoolLimits
 			}
 		}
 		s.warns = s.warns || l.warnAt > 0 && l.Algorithm != wire.Concurrency

@@ -1,7 +1,6 @@
 package oracle
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -18,8 +17,8 @@ const keptChanges = 20
 // change is a change of a policy's overrides.
 type change struct {
 	revision uint64
-	removed  string // a key or a pattern
-	expiry   bool   // the catalog doesn't remember whose
+	removed  api.OverrideID
+	expiry   bool // the catalog doesn't remember whose
 }
 
 func (h *history) add(c change) {
@@ -32,15 +31,15 @@ func (c *Catalog) onlyOthersChanged(doc *api.Policy, b *catalogBody) bool {
 	if !b.IgnoreOthers && !b.OnlyTarget || doc == nil || *b.IfMatch > doc.Revision {
 		return false
 	}
-	h, key, since := c.histories[doc.Name], cmp.Or(b.Key, b.Override.Key), *b.IfMatch
-	if b.OnlyTarget && key == "" {
+	h, key, since := c.histories[doc.Name], b.target(), *b.IfMatch
+	if b.OnlyTarget && key.Key == "" {
 		return b.Policy.Name != "" && h.edited <= since
 	}
 	if h.edited > since && !b.OnlyTarget {
 		return false
 	}
-	if o := c.overrides[doc.Name][key]; o != nil {
-		return o.Revision <= since
+	if s := c.overrides[doc.Name].stacks[key]; s != nil {
+		return s[0].Revision <= since
 	}
 	newer := slices.DeleteFunc(slices.Clone(h.changes), func(c change) bool { return c.revision <= since })
 	return b.OnlyTarget || len(newer) < keptChanges &&

@@ -428,6 +428,8 @@ func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 		had.Algorithm == wire.FixedWindow && had.windowOf(b.at.to(h.made).wall) == had.windowOf(b.at.wall)
 	carried := counted && !l.old
 	switch {
+	case b.at.to(h.made).wall < v.movedAt():
+		given = l.undoEarlier(v, b.at, tokens, b.at.to(h.made).wall)
 	case l.Algorithm != had.Algorithm && !carried:
 	case l.remembers():
 		if age < l.Per && counted {

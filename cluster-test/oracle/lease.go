@@ -103,6 +103,8 @@ func (l *Limit) untilIn(v *level, at instant, cost, leased int64) uint64 {
 	switch {
 	case l.left(v, at) >= cost:
 		return 0
+	case v.earlierTokens() > 0:
+		return l.untilMoved(v, at, cost, leased)
 	case cost > brings:
 		return never
 	case l.remembers():
@@ -320,7 +322,8 @@ func (b *bucket) sync(op *Op) (out outcome, changed bool) {
 func (b *bucket) chargeSpent(tokens, spentAt int64) {
 	for i, v := range b.levels {
 		switch l := &b.set.Limits[i]; {
-		case l.Algorithm == wire.FixedWindow && spentAt != 0 && spentAt < l.windowOf(b.at.wall):
+		case l.Algorithm == wire.FixedWindow && spentAt != 0 && spentAt < max(l.windowOf(b.at.wall), v.movedAt()):
+			l.chargeEarlier(v, b.at, tokens, spentAt)
 		case l.remembers():
 			l.remember(v, int64(b.at.now), tokens)
 		case l.Algorithm == wire.TokenBucket:

@@ -33,11 +33,13 @@ type level struct {
 	takes  []taken // of a sliding window that remembers them, oldest first
 	excess int64   // see excess.go
 	waits  bool    // takes have waited since the level last owed nothing
+
+	cuts []cutWindow // oldest first; see billing_day.go
 }
 
 func (v *level) clone() *level {
 	c := *v
-	c.takes = slices.Clone(v.takes)
+	c.takes, c.cuts = slices.Clone(v.takes), slices.Clone(v.cuts)
 	if v.units != nil {
 		c.units = new(big.Int).Set(v.units)
 	}
@@ -85,7 +87,7 @@ func (l *Limit) advance(v *level, from uint64, at instant, leased int64) {
 			v.excess = 0
 		}
 	case wire.FixedWindow:
-		l.turn(v, from, at, leased)
+		l.turnMoved(v, from, at, leased)
 	case wire.SlidingWindow:
 		l.slide(v, at.now, leased)
 	}
@@ -116,6 +118,9 @@ func (l *Limit) until(v *level, at instant, cost int64) uint64 {
 	case wire.TokenBucket:
 		return l.wait(v.units, cost)
 	case wire.FixedWindow:
+		if v.earlierTokens() > 0 {
+			return l.untilMoved(v, at, cost, 0)
+		}
 		return l.untilWindow(v, at.wall, cost)
 	case wire.SlidingWindow:
 		return l.untilSliding(v, at.now, cost, 0)
@@ -174,6 +179,7 @@ func (l *Limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 		if l.unuse(v, given); v.units != nil {
 			l.cap(v.units)
 		}
+		v.fitCuts()
 		return given
 	}
 	switch l.Algorithm {
@@ -196,6 +202,8 @@ func (l *Limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 func (l *Limit) carry(v *level, at instant, left int64, to *Limit) *level {
 	same := l.Algorithm == to.Algorithm
 	switch {
+	case l.movesTo(to, at):
+		return l.move(v, at, to)
 	case same && l.remembers():
 		return &level{takes: to.counting(v.takes, int64(at.now))}
 	case same && l.keepsExcess() && (l.Algorithm == wire.TokenBucket || l.sameWindow(to, at)):

@@ -56,6 +56,8 @@ type Limit struct {
 	warnAt    uint8 // percent, or 0
 	old       bool  // it has the rules of formats 1 and 2
 	ledger    bool  // it has those of format 4 or later
+	movable   bool  // it is monthly, and has those of format 5
+	ofPlan    bool  // a permanent plan has set startsOn
 
 	bigRate, bigPer *big.Int
 	full            *big.Int // units
@@ -124,14 +126,16 @@ func (l *Limit) valid() bool {
 // only if s has the rules of format 4.
 func (s *LimitSet) Same(o *LimitSet) bool {
 	return s.Policy == o.Policy && s.Revision == o.Revision && s.SameLimits(o) &&
-		slices.Equal(s.blockForMS, o.blockForMS) && (s.later != nil || slices.EqualFunc(s.Meters, o.Meters, Meter.same))
+		slices.Equal(s.blockForMS, o.blockForMS) && (s.hasOldRules() || slices.EqualFunc(s.Meters, o.Meters, Meter.same))
 }
+
+func (s *LimitSet) hasOldRules() bool { return len(s.Limits) == 0 || !s.Limits[0].ledger }
 
 // SameLimits reports whether both have the same limits.
 func (s *LimitSet) SameLimits(o *LimitSet) bool {
 	same := func(a, b Limit) bool {
 		return a.same(&b) && a.Shadow == b.Shadow && a.Credits == b.Credits && a.headroom == b.headroom &&
-			a.Overage == b.Overage
+			a.Overage == b.Overage && a.ofPlan == b.ofPlan
 	}
 	return s.Pool == o.Pool && s.Action == o.Action && slices.EqualFunc(s.Limits, o.Limits, same)
 }

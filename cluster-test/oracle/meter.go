@@ -79,7 +79,9 @@ func SetOf(doc *api.Policy, o *api.Override) *LimitSet {
 	if o == nil {
 		return resolve(doc, "")
 	}
-	return resolveOverride(doc, o, 4)
+	var all Overrides
+	all.Put(*o, 0, 4)
+	return all.Set(doc, o.Key, 4)
 }
 
 // Window returns the bounds of the window that contains a time of day.

@@ -1,0 +1,163 @@
+package oracle
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// This file models a move of the day on which a monthly window starts, from format 5 on. The rules are in docs/overrides.md:
+//
+//   - If a permanent plan moves the day to today, a new period begins with its whole allowance.
+//   - After any other move, earlier tokens count until their own window would have ended, and no longer.
+//   - A debt stays one.
+
+// cutWindow is a window that a move has cut short. Its times are times of day.
+type cutWindow struct {
+	begun, cut int64
+	end        int64 // that it would have had
+	tokens     int64 // that still count; they are part of what the level has used
+}
+
+// keptCuts is how many such windows a level can tell apart.
+const keptCuts = 2
+
+// movesTo reports whether an edit moves the billing day, and so the current window.
+func (l *Limit) movesTo(to *Limit, at instant) bool {
+	return l.movable && to.movable && max(1, l.startsOn) != max(1, to.startsOn) && !l.sameWindow(to, at)
+}
+
+func (l *Limit) beganToday(at instant) bool {
+	days := Limit{Per: int64(24 * time.Hour), zone: l.zone}
+	return days.windowOf(l.windowOf(at.wall)) == days.windowOf(at.wall)
+}
+
+// move is [Limit.carry] for such an edit.
+func (l *Limit) move(v *level, at instant, to *Limit) *level {
+	debt := max(0, -l.whole(v))
+	if v.waits { // takes that wait are no debt
+		debt = 0
+	}
+	w := cutWindow{begun: max(l.windowOf(at.wall), v.movedAt()), cut: max(1, at.wall)}
+	w.end, _ = l.windowAfter(at.wall, 1)
+	w.tokens = max(0, min(v.spent[0]+v.excess, maxNumber)-debt-v.earlierTokens())
+
+	moved := to.fresh(at)
+	if moved.cuts = append(slices.Clone(v.cuts), w); to.ofPlan && to.beganToday(at) {
+		moved.cuts = []cutWindow{{cut: w.cut}}
+	}
+	if len(moved.cuts) > keptCuts {
+		moved.cuts = slices.Replace(moved.cuts, 0, 2, joined(moved.cuts[0], moved.cuts[1]))
+	}
+	to.use(moved, moved.earlierTokens())
+	moved.spent[0] = min(moved.spent[0]+debt, 2*to.Rate, maxNumber)
+	return moved
+}
+
+// joined returns one window for two. It ends with the one that has more tokens.
+func joined(first, second cutWindow) cutWindow {
+	if first.tokens == 0 {
+		return second
+	}
+	both := cutWindow{first.begun, second.cut, second.end, min(first.tokens+second.tokens, maxNumber)}
+	if first.tokens > second.tokens {
+		both.end = first.end
+	}
+	return both
+}
+
+// movedAt returns the time of day of the last move that matters, or 0.
+func (v *level) movedAt() int64 {
+	if len(v.cuts) == 0 {
+		return 0
+	}
+	return v.cuts[len(v.cuts)-1].cut
+}
+
+func (v *level) earlierTokens() (sum int64) {
+	for _, w := range v.cuts {
+		sum += w.tokens
+	}
+	return sum
+}
+
+// cutWindowOf returns the window that has a time of day, unless its tokens no longer count. Then it returns nil.
+func (v *level) cutWindowOf(wall int64, at instant) *cutWindow {
+	for i, w := range slices.Backward(v.cuts) {
+		if w.begun <= wall && wall < w.cut && at.wall < w.end {
+			return &v.cuts[i]
+		}
+	}
+	return nil
+}
+
+// turnMoved is [Limit.turn] for a level with such windows. Their tokens count in each window that begins before their end.
+func (l *Limit) turnMoved(v *level, from uint64, at instant, leased int64) {
+	last, start := v.start, l.windowOf(at.wall)
+	l.endCuts(v, start)
+	if l.turn(v, from, at, leased); v.start != last {
+		l.use(v, v.earlierTokens())
+	}
+	if l.endCuts(v, at.wall); v.earlierTokens() == 0 && v.movedAt() <= start {
+		v.cuts = nil
+	}
+}
+
+func (l *Limit) endCuts(v *level, wall int64) {
+	for i, w := range v.cuts {
+		if w.end <= wall {
+			l.unuse(v, min(w.tokens, v.spent[0]+v.excess))
+			v.cuts[i].tokens = 0
+		}
+	}
+}
+
+// untilMoved is [Limit.untilIn] for a level with earlier tokens. It looks at each time at which a window begins or ends.
+func (l *Limit) untilMoved(v *level, at instant, cost, leased int64) uint64 {
+	if l.whole(v) >= cost {
+		return 0
+	}
+	next, _ := l.windowAfter(at.wall, 1)
+	for _, w := range v.cuts {
+		if w.tokens > 0 {
+			next = min(next, w.end)
+		}
+	}
+	if next > maxWall {
+		return math.MaxUint64
+	}
+	step, c := uint64(next-at.wall), v.clone()
+	later := at.to(at.now + step)
+	l.advance(c, at.now, later, leased)
+	l.clamp(c, later, leased)
+	if rest := l.untilIn(c, later, cost, leased); rest != math.MaxUint64 {
+		return step + rest
+	}
+	return math.MaxUint64
+}
+
+// undoEarlier returns tokens that were charged at a time of day before the last move, as far as they still count.
+func (l *Limit) undoEarlier(v *level, at instant, tokens, charged int64) (given int64) {
+	if w := v.cutWindowOf(charged, at); w != nil {
+		given = min(tokens, w.tokens, v.spent[0]+v.excess)
+		l.unuse(v, given)
+		w.tokens -= given
+	}
+	return given
+}
+
+// chargeEarlier charges tokens that were spent from memory before the current window began, or before the last move.
+func (l *Limit) chargeEarlier(v *level, at instant, tokens, spent int64) {
+	if w := v.cutWindowOf(spent, at); w != nil {
+		tokens = min(tokens, max(0, l.whole(v)))
+		l.use(v, tokens)
+		w.tokens += tokens
+	}
+}
+
+// fitCuts follows a refund that was larger than the current window's own tokens. The rest comes off the latest ones.
+func (v *level) fitCuts() {
+	for i, w := range slices.Backward(v.cuts) {
+		v.cuts[i].tokens -= min(w.tokens, max(0, v.earlierTokens()-v.spent[0]-v.excess))
+	}
+}
