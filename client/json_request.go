@@ -21,6 +21,9 @@ type jsonRequest struct {
 	policyPath string        // path of the policy that the request is about, or ""
 	err        error         // an invalid argument; fail with this error instead of sending
 
+	removes []api.OverrideID // the overrides that the request deletes
+	terms   terms            // from options; only [Client.PutOverride] uses them
+
 	maybeApplied bool // one of the attempts so far may have been applied
 }
 
@@ -56,6 +59,9 @@ func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err err
 	}
 	if req.err != nil {
 		return req.err
+	}
+	if req.terms != (terms{}) {
+		return invalidRequest("the options ExpiresIn and Then only work with SetPlan, Ban and PutOverride")
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()

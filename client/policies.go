@@ -8,13 +8,10 @@ import (
 	"math"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/backoff"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Policies returns all policies, sorted by name.
@@ -99,8 +96,8 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 		switch {
 		case err == nil && purges && mayBeDeleted: // this may be a new policy with the same name
 			return conflict
-		case err == nil && len(current.Plans) > 0 && req.maybeApplied && editsOverrides && req.deletes():
-			return conflict // if it has ended a temporary override, a second deletion would take the key's plan
+		case err == nil && req.maybeApplied && c.mayHaveAny(ctx, current.Name, req.removes):
+			return conflict // if it has ended a temporary override, a second deletion would take what was beneath
 		case err == nil:
 			if len(current.Plans) > 0 && !editsOverrides { // customers may change plans all the time
 				req.Header.Set(api.HeaderScope, api.ScopeTarget)
@@ -128,11 +125,6 @@ func (c *Client) retryOnConflict(ctx context.Context, req *jsonRequest) error {
 	}
 }
 
-func (req *jsonRequest) deletes() bool {
-	edit, _ := req.JSON.(api.OverrideEdit)
-	return req.Method == http.MethodDelete || len(edit.Delete) > 0
-}
-
 func etag(revision uint64) string { return fmt.Sprintf(`"%d"`, revision) }
 
 // policyRequest returns a request for a policy, or for a path below it.
@@ -149,92 +141,6 @@ func policyRequest(method, name, subpath string, opts ...PolicyOption) *jsonRequ
 	req.policyPath = "/v1/policies/" + strings.Join(parts, "/")
 	req.Path = req.policyPath + subpath
 	return req
-}
-
-// Overrides returns all overrides of a policy: keys and patterns first, then networks. It reads them page by page, so
-// it may miss changes that are made in the meantime.
-func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, error) {
-	all := []api.Override{}
-	for req := policyRequest(http.MethodGet, policy, "/overrides"); ; {
-		page, err := sendAndDecode[api.OverrideList](ctx, c, req)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, page.Overrides...)
-		if page.After == "" {
-			return all, nil
-		}
-		req.Query.Set("after", page.After)
-	}
-}
-
-// PutOverride creates or replaces an override, which gives the keys that match o.Key or o.Network their own
-// limits, or allows or denies all of their takes. [IfMatch] compares the policy's revision. [Reason] replaces o.Reason.
-//
-// Without o.TTL, an override from [Client.Overrides] keeps its remaining time. To make it permanent, set
-// o.ExpiresInMS to 0.
-func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
-	opts ...PolicyOption) (api.Override, error) {
-	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
-	o.Reason = cmp.Or(req.Query.Get("reason"), o.Reason)
-	req.Query.Del("reason")
-	req.JSON = withRemainingTTL(o)
-	return sendAndDecode[api.Override](ctx, c, req)
-}
-
-// SetPlan gives a key one of the policy's plans, in place of any override that it has. Spent tokens stay spent.
-// startsOn is the day on which the key's months start, or 0 for the policy's day. For a trial that ends by itself, or
-// for a pattern, use [Client.PutOverride].
-func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn int, opts ...PolicyOption) error {
-	if _, pattern := api.CutPattern(key); pattern {
-		return newError(ErrInvalidRequest, fmt.Errorf("%.140q would match other keys, too; use PutOverride", key), nil)
-	}
-	if plan == "" {
-		return newError(ErrInvalidRequest, errors.New("the plan is empty; to remove a plan, use DeleteOverride"), nil)
-	}
-	_, err := c.PutOverride(ctx, policy, api.Override{Key: key, Plan: plan, StartsOn: int64(startsOn)}, opts...)
-	return err
-}
-
-// withRemainingTTL turns an override from a response into one for a request.
-func withRemainingTTL(o api.Override) api.Override {
-	if o.TTL == 0 && o.ExpiresInMS > 0 {
-		o.TTL = api.Duration(max(wire.SpanOfMillis(o.ExpiresInMS).Duration(), time.Second)) // the shortest TTL
-	}
-	o.ExpiresInMS, o.Then = 0, nil
-	return o
-}
-
-// EditOverrides makes up to [api.MaxOverrideEdit] changes to a policy's overrides in one revision, or none of them.
-// It treats each of edit.Put as [Client.PutOverride] does. [Reason] replaces edit.Reason, not the overrides' reasons.
-//
-// If a reply is lost, the client sends the edit again, and the result may count its changes as unchanged. A cluster
-// that uses a format below 3 answers with an [api.Conflict] problem.
-func (c *Client) EditOverrides(ctx context.Context, policy string, edit api.OverrideEdit,
-	opts ...PolicyOption) (api.OverrideEditResult, error) {
-	req := policyRequest(http.MethodPatch, policy, "/overrides", opts...)
-	edit.Put, edit.Reason = slices.Clone(edit.Put), cmp.Or(req.Query.Get("reason"), edit.Reason)
-	for i, o := range edit.Put {
-		edit.Put[i] = withRemainingTTL(o)
-	}
-	req.Query.Del("reason")
-	req.JSON, req.timeout = edit, slowAttemptTimeout
-	return sendAndDecode[api.OverrideEditResult](ctx, c, req)
-}
-
-// DeleteOverride deletes the override with exactly this key or pattern. If there is none, it
-// fails with [ErrNotFound]. After a temporary override, the key returns to its plan: see [api.Override.Then].
-func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
-	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
-	req.Query.Set("key", key)
-	return c.sendWithRetries(ctx, req)
-}
-
-// DeleteNetworkOverride is like [Client.DeleteOverride], for the override with exactly this network.
-func (c *Client) DeleteNetworkOverride(ctx context.Context, policy, network string, opts ...PolicyOption) error {
-	req := policyRequest(http.MethodDelete, policy, "/overrides", opts...)
-	req.Query.Set("network", network)
-	return c.sendWithRetries(ctx, req)
 }
 
 // PolicyOption is an option for changing a policy.

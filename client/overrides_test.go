@@ -1,0 +1,139 @@
+package client_test
+
+import (
+	"io"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+const plansPolicy = `
+name: api
+limits: [{name: month, algorithm: fixed_window, rate: 10, per: month}]
+plans: {free: [], pro: [{rate: 100}], team: [{rate: 1000}]}
+`
+
+// limitOf returns the limit of a key, or 0 if its takes are denied.
+func limitOf(t *testing.T, c *client.Client, key string) int64 {
+	t.Helper()
+	d, err := c.Take(t.Context(), "api", key, 1)
+	testutil.Must(t, err)
+	if !d.Allowed {
+		return 0
+	}
+	return d.Limit
+}
+
+func TestABanStaysUntilItIsLiftedOrExpires(t *testing.T) {
+	store, ctx := rltest.New(t, plansPolicy), t.Context()
+	c := store.Client()
+	_, err := c.Ban(ctx, "api", "acme")
+	testutil.Must(t, err)
+	_, err = c.Ban(ctx, "api", "briefly", client.ExpiresIn(time.Hour))
+	testutil.Must(t, err)
+	_, err = c.PutOverride(ctx, "api", api.Override{Network: "10.0.0.0/8", Action: api.ActionBan})
+	testutil.Must(t, err)
+	keys := []string{"acme", "briefly", "10.1.2.3"}
+	for _, key := range keys {
+		testutil.Must(t, c.SetPlan(ctx, "api", key, "pro", 0))
+		testutil.Equal(t, "banned "+key, limitOf(t, c, key), 0)
+	}
+	bans, err := c.Bans(ctx, "api")
+	testutil.Must(t, err)
+	testutil.Equal(t, "bans", len(bans), 3)
+
+	store.Advance(time.Hour)
+	for range 2 {
+		testutil.Must(t, c.LiftBan(ctx, "api", "acme", client.Reason("paid")))
+		testutil.Must(t, c.LiftNetworkBan(ctx, "api", "10.0.0.0/8"))
+	}
+	for _, key := range keys {
+		testutil.Equal(t, key, limitOf(t, c, key), 100)
+	}
+}
+
+func TestTrialsAndDowngradesKeepTheBillingDay(t *testing.T) {
+	store, ctx := rltest.New(t, plansPolicy), t.Context()
+	c := store.Client()
+	testutil.Must(t, c.SetPlan(ctx, "api", "acme", "pro", 17))
+	testutil.Must(t, c.SetPlan(ctx, "api", "acme", "team", 0, client.ExpiresIn(time.Hour-time.Nanosecond)))
+	testutil.Equal(t, "during the trial", limitOf(t, c, "acme"), 1000)
+	store.Advance(time.Hour)
+	testutil.Equal(t, "after the trial", limitOf(t, c, "acme"), 100)
+
+	testutil.Must(t, c.SetPlan(ctx, "api", "acme", "pro", 0, client.ExpiresIn(time.Hour), client.Then("free")))
+	testutil.Equal(t, "before the downgrade", limitOf(t, c, "acme"), 100)
+	store.Advance(time.Hour)
+	testutil.Equal(t, "after the downgrade", limitOf(t, c, "acme"), 10)
+	list, err := c.Overrides(ctx, "api")
+	testutil.Must(t, err)
+	testutil.Equal(t, "billing day", list[0].StartsOn, 17)
+}
+
+func TestMistakesWithBansAndTrialsChangeNothing(t *testing.T) {
+	c, ctx := rltest.New(t, plansPolicy).Client(), t.Context()
+	_, err := c.Ban(ctx, "api", "*")
+	wantError(t, "a pattern", err, client.ErrInvalidRequest)
+	wantError(t, "no time", c.SetPlan(ctx, "api", "k", "pro", 0, client.ExpiresIn(0)), client.ErrInvalidRequest)
+	wantError(t, "no end", c.SetPlan(ctx, "api", "k", "pro", 0, client.Then("free")), client.ErrInvalidPolicy)
+	_, err = c.EditOverrides(ctx, "api", api.OverrideEdit{Put: []api.Override{{Key: "k", Plan: "pro"}}}, client.ExpiresIn(time.Hour))
+	wantError(t, "an edit", err, client.ErrInvalidRequest)
+	testutil.Equal(t, "limit", limitOf(t, c, "k"), 10)
+}
+
+// An older node ignores then, and rejects replaced.
+func TestOlderNodesGetNoNewFields(t *testing.T) {
+	c, ctx := scriptedClient(t, func(r *http.Request) any {
+		if r.Method == http.MethodGet {
+			return api.Cluster{Format: api.Format{Active: 4}}
+		}
+		body, _ := io.ReadAll(r.Body)
+		testutil.Equal(t, "request", string(body), `{"key":"k","plan":"pro"}`)
+		return api.Override{}
+	}), t.Context()
+	err := c.SetPlan(ctx, "api", "k", "pro", 0, client.ExpiresIn(time.Hour), client.Then("free"))
+	wantError(t, "SetPlan", err, client.ErrInvalidPolicy)
+	downgrade := api.Override{Key: "k", Plan: "pro", TTL: api.Duration(time.Hour), Then: &api.Override{Plan: "free"}}
+	_, err = c.EditOverrides(ctx, "api", api.OverrideEdit{Put: []api.Override{downgrade}})
+	wantError(t, "EditOverrides", err, client.ErrInvalidPolicy)
+
+	beneath := api.Override{Key: "k", Plan: "free", Revision: 3}
+	_, err = c.PutOverride(ctx, "api", api.Override{Key: "k", Plan: "pro", Then: &beneath, Replaced: []api.Override{beneath}})
+	testutil.Must(t, err)
+}
+
+func TestARetriedRemovalSparesWhatWasBeneath(t *testing.T) {
+	withStore(t, apiPolicy, func(t *testing.T, store *rltest.Store) {
+		ctx, loseReply := t.Context(), false
+		c := newClient(t, []string{"n0"}, withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+			resp, err := store.RoundTrip(r)
+			if loseReply && r.Method != http.MethodGet {
+				loseReply = false
+				return nil, io.ErrUnexpectedEOF
+			}
+			return resp, err
+		})))
+		for _, o := range []api.Override{
+			{Key: "acme", Limits: []api.Limit{{Rate: 7, Per: api.Duration(time.Second)}}},
+			{Key: "acme", Action: api.ActionDeny, TTL: api.Duration(time.Hour)},
+			{Key: "acme", Action: api.ActionBan},
+		} {
+			_, err := c.PutOverride(ctx, "api", o)
+			testutil.Must(t, err)
+		}
+		loseReply = true
+		testutil.Must(t, c.LiftBan(ctx, "api", "acme"))
+		loseReply = true
+		wantError(t, "removing the deny", c.DeleteOverride(ctx, "api", "acme"), client.ErrOutcomeUnknown)
+		testutil.Equal(t, "the contract's limit", limitOf(t, store.Client(), "acme"), 7)
+
+		loseReply = true
+		_, err := c.EditOverrides(ctx, "api", api.OverrideEdit{Delete: []api.OverrideID{{Key: "acme"}}})
+		testutil.Must(t, err) // nothing was beneath
+	})
+}
