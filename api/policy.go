@@ -122,10 +122,10 @@ type Limit struct {
 	Overage bool `json:"overage,omitempty"`
 }
 
-// MarshalJSON keeps a Rate of 0 if l has overage, because a plan without a rate would get that of its policy.
+// MarshalJSON keeps a Rate of 0 where a plan means it: with overage, or with nothing but a name.
 func (l Limit) MarshalJSON() ([]byte, error) {
 	type fields Limit
-	if !l.Overage || l.Rate != 0 {
+	if meansZero := l.Overage || l == (Limit{Name: l.Name}); !meansZero || l.Rate != 0 {
 		return json.Marshal(fields(l))
 	}
 	return json.Marshal(struct {

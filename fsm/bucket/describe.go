@@ -54,6 +54,7 @@ func (v View) DescribeState(res *Result) { v.describe(res, 0, 0) }
 func (v View) describe(res *Result, nextCost int64, newPermit uint64) {
 	res.Limits, res.Credits = res.Limits[:0], v.Credits.Balance
 	const none = math.MinInt64
+	res.BindingIndex = 0
 	least := int64(none) // tokens left in the binding limit
 	for i := range v.Set.Limits {
 		res.Limits = append(res.Limits, wire.LimitValues{})
@@ -62,7 +63,7 @@ func (v View) describe(res *Result, nextCost int64, newPermit uint64) {
 		if nextCost != 0 {
 			values.RetryAfterUS = wire.CeilMicros(v.cappedWait(i, nextCost)) // a shadow limit may be smaller
 		}
-		if v.Set.IsShadow(i) {
+		if v.Set.IsShadow(i) || v.Set.Closed.Has(i) { // a closed limit binds only the takes that it denies
 			continue
 		}
 		if least == none || tokenmath.Tighter(left, max(1, v.Total(i)), least, max(1, v.Total(res.BindingIndex))) {

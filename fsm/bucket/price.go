@@ -93,7 +93,7 @@ func (p Price) excess(s *Set, priority bool) excess {
 		return excessOf(p.Cost, s.minBurst)
 	}
 	for i := range s.Limits {
-		if s.neverDenies(i) || s.Denies || i == s.CreditLimit {
+		if s.neverDenies(i) || s.Denies || i == s.CreditLimit || s.Closed.Has(i) {
 			continue
 		}
 		if cost, burst := p.required(s, i), s.Limits[i].Burst; cost > burst-s.reserved(i, priority) {

@@ -40,12 +40,13 @@ func (res *Result) FitTo(op *Op) {
 	}
 }
 
-// IsOwnFault reports whether one of the key's own limits has denied res, rather than its pool or only the headroom.
+// IsOwnFault reports whether one of the key's own limits has denied res, rather than its pool, a closed limit or only the
+// headroom.
 func (res *Result) IsOwnFault(priority bool) bool {
 	s := res.Set
 	for i := range s.KeyLimits {
 		onlyHeadroom := s.reserved(i, priority) > 0 && !res.Exhausted.Has(i)
-		if res.Limits[i].RetryAfterUS > 0 && !s.IsShadow(i) && !onlyHeadroom {
+		if res.Limits[i].RetryAfterUS > 0 && !(s.ShadowLimits | s.Closed).Has(i) && !onlyHeadroom {
 			return true
 		}
 	}

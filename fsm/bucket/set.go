@@ -39,6 +39,7 @@ type Set struct {
 	HasOwnWindows bool      // a meter has Allowances
 	Billed        LimitMask // see billed.go
 	Overage       LimitMask // billed limits that deny nothing
+	Closed        LimitMask // see [wire.Limit.IsClosed]
 	LevelWords    int       // size of the levels in a record
 	ZoneShifts    int       // how many changes of the clock its time zone has
 	LimitsHash    uint64    // sets with equal limits share their overflow buckets

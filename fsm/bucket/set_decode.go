@@ -32,7 +32,7 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 		Format:      formats.OfSets(format),
 		Encoded:     own,
 		OwnRevision: source.Revision,
-		Problem:     checkSet(&source),
+		Problem:     checkSet(&source, format),
 		Policy:      source.Policy,
 		Keyspace:    source.Policy,
 		NameHash:    table.HashOfPolicy(source.Policy),
@@ -87,7 +87,10 @@ func (s *Set) addLimits(limits []wire.Limit, zone *calendar.Zone) {
 		if source.Shadow {
 			s.ShadowLimits |= 1 << i
 		}
-		if source.Shadow || source.Credits || source.Overage || s.Denies { // no cost is too high
+		if source.IsClosed() && formats.ClosedLimits.In(s.Format) {
+			s.Closed |= 1 << i
+		}
+		if source.Shadow || source.Credits || source.Overage || s.Closed.Has(i) || s.Denies { // no cost is too high
 			continue
 		}
 		if !l.CountsPermits() {
@@ -153,7 +156,7 @@ func (s *Set) isPlain() bool {
 }
 
 // checkSet returns the error that every operation gets if the set is invalid.
-func checkSet(set *wire.LimitSet) *api.Problem {
+func checkSet(set *wire.LimitSet, format uint8) *api.Problem {
 	switch n := len(set.Limits); {
 	case n == 0:
 		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", set.Policy)
@@ -169,6 +172,9 @@ func checkSet(set *wire.LimitSet) *api.Problem {
 		}
 	}
 	for i, l := range set.Limits {
+		if l.IsClosed() && formats.ClosedLimits.In(format) {
+			l.Rate, l.Burst = 1, 1
+		}
 		switch {
 		case l.Algorithm.Traits().Name == "":
 			return Invalidf("limit %q of policy %q has the unknown algorithm %d", l.Name, set.Policy, l.Algorithm)

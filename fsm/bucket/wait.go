@@ -3,6 +3,7 @@ package bucket
 import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // canBorrow reports whether a take that may wait for up to maxWaitMS can go into debt, and how long it must wait, in
@@ -24,6 +25,11 @@ func (v View) canBorrow(p Price, maxWaitMS int64) (wait uint64, ok bool) {
 // canLend reports whether a take at price p may wait for its tokens; see credits.go and lease.go.
 func (v View) canLend(p Price) bool {
 	s := v.Set
+	for i := 0; s.Closed != 0 && i < len(s.Limits); i++ {
+		if s.Closed.Has(i) && !s.IsShadow(i) && p.ForLimit(s, i) > 0 {
+			return false
+		}
+	}
 	if i := s.CreditLimit; i >= 0 && !s.Overage.Has(i) && max(0, v.left(i)) < p.ForLimit(s, i) {
 		return false
 	}
@@ -102,6 +108,8 @@ func (v View) limitWait(i int, cost int64) uint64 {
 	switch {
 	case cost == 0, v.Set.Overage.Has(i), i == v.Set.CreditLimit && v.left(i) >= cost:
 		return 0
+	case v.Set.Closed.Has(i):
+		return wire.DenyRetry // only another plan helps, and it may come at any time
 	case i == v.Set.CreditLimit:
 		return v.creditWait(cost + reserved)
 	case reserved > 0 && l.CountsPermits():
@@ -123,7 +131,7 @@ func (v View) limitWait(i int, cost int64) uint64 {
 
 // cappedWait is like limitWait, but a cost that can never pass counts as the burst.
 func (v View) cappedWait(i int, cost int64) uint64 {
-	if i != v.Set.CreditLimit {
+	if i != v.Set.CreditLimit && !v.Set.Closed.Has(i) {
 		cost = min(cost, v.Set.Limits[i].Burst)
 	}
 	return v.limitWait(i, cost)

@@ -143,3 +143,20 @@ func TestPlansCreditsAndSharesNeedFormat4(t *testing.T) {
 		}
 	}
 }
+
+func TestBansDowngradesAndClosedLimitsNeedFormat5(t *testing.T) {
+	closed, ban := testPolicy(t, "p", 1), api.Override{Key: "k", Action: api.ActionBan}
+	closed.Plans = map[string][]api.Limit{"none": {{Name: closed.Limits[0].Name}}}
+	for i, cmd := range []Command{
+		{PutPolicy: &PutPolicy{Policy: closed}},
+		setOf(ban),
+		setOf(api.Override{Key: "k", Plan: "pro", TTL: 1, Then: &api.Override{Plan: "free"}}),
+		{DeleteOverride: &DeleteOverride{Key: "k", Action: api.ActionBan}},
+		{EditOverrides: &EditOverrides{Put: []api.Override{ban}}},
+		{EditOverrides: &EditOverrides{Delete: []api.OverrideID{ban.ID()}}},
+	} {
+		if cmd.CheckFormat(4) == nil || cmd.CheckFormat(5) != nil {
+			t.Errorf("command %d doesn't need exactly format 5", i)
+		}
+	}
+}

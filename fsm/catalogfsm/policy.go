@@ -83,7 +83,7 @@ func (p *Policy) documentOf(o *override) *api.Override {
 	}
 	doc := o.document()
 	if doc.Then = p.documentOf(o.then); p.whole != nil {
-		doc.Limits, doc.Plan = policy.LimitsOf(p.whole, &doc), ""
+		doc.Limits = policy.LimitsOf(p.whole, &doc)
 	}
 	return &doc
 }

@@ -1,12 +1,14 @@
 package catalogfsm
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/snapshot"
 )
 
@@ -149,6 +151,9 @@ type snapshotWriter struct {
 
 func (w *snapshotWriter) writeJSON(typ uint8, v any) {
 	b, err := json.Marshal(v)
+	if !formats.ClosedLimits.In(w.format) { // those formats leave out a plan's rate of 0
+		b = bytes.ReplaceAll(b, []byte(`,"rate":0}`), []byte(`}`))
+	}
 	w.jsonErr = errors.Join(w.jsonErr, err)
 	_ = w.Record(typ, b) // Close returns its error
 }

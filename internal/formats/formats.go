@@ -111,6 +111,8 @@ const (
 	Layers Rule = 5
 	// BillingDays: a key keeps its billing day unless a plan names another. If it moves, tokens count until their own window ends.
 	BillingDays Rule = 5
+	// ClosedLimits: a plan can give a limit the rate 0, which denies the takes that cost something of it.
+	ClosedLimits Rule = 5
 )
 
 // In reports whether a format has the rule.

@@ -67,7 +67,8 @@ func CreditHeir(p *api.Policy, limits []api.Limit) int {
 	return i
 }
 
-// allowsNothing reports whether l has lost the credits or the overage that it relied on, because its policy was edited.
+// allowsNothing reports whether no tokens of l can be taken. A plan means that. In other limits of an override, it means that an
+// edit of the policy has removed the credits or the overage that they relied on.
 func allowsNothing(l api.Limit) bool { return l.Rate == 0 && l.Max == 0 && !l.Credits && !l.Overage }
 
 func indexOf(limits []api.Limit, name string) int {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // PlanNames returns the names of p's plans, sorted.
@@ -32,14 +33,23 @@ func PlanLimits(p *api.Policy, plan string) []api.Limit {
 		if own.Rate != 0 || l.Credits || l.Overage { // a window has no other number, so this 0 is meant
 			l.Rate = own.Rate
 		}
+		if own == (api.Limit{Name: own.Name}) { // and so is one that is all that differs
+			l.Rate, l.Burst = 0, 0
+		}
 		l.Burst, l.Max = cmp.Or(own.Burst, l.Burst), cmp.Or(own.Max, l.Max)
 	}
 	return limits
 }
 
-// LimitsOf returns the limits that an override of p gives its keys, or nil if it has an action.
+// HasClosedLimit reports whether a plan of p has a limit that allows nothing.
+func HasClosedLimit(p *api.Policy) bool {
+	return slices.ContainsFunc(PlanNames(p), func(plan string) bool { return slices.ContainsFunc(PlanLimits(p, plan), allowsNothing) })
+}
+
+// LimitsOf returns the limits that an override of p gives its keys, or nil if it has an action. If o has both a plan and limits,
+// those are the plan's.
 func LimitsOf(p *api.Policy, o *api.Override) []api.Limit {
-	if o.Plan == "" {
+	if o.Plan == "" || o.Limits != nil {
 		return o.Limits
 	}
 	return startingOn(o.StartsOn, PlanLimits(p, o.Plan))
@@ -112,6 +122,9 @@ func checkOverageFits(p *api.Policy, limits []api.Limit) *api.Problem {
 func supportedPlans(p *api.Policy) error {
 	for _, name := range PlanNames(p) {
 		for _, l := range PlanLimits(p, name) {
+			if allowsNothing(l) && !wire.TraitsOf(l).Permits {
+				continue
+			}
 			if err := supportedLimit(l); err != nil {
 				return fmt.Errorf("plan %q: %w", name, err)
 			}

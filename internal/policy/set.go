@@ -125,7 +125,7 @@ func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 	}
 
 	var inherited inheritance
-	hasLimits := base.Action == "" && !slices.ContainsFunc(limits, allowsNothing)
+	hasLimits := base.Plan != "" || base.Action == "" && !slices.ContainsFunc(limits, allowsNothing)
 	if hasLimits {
 		if formats.ExtendedSets.In(format) {
 			inherited.meters = new(limitSetOf(&p)).OwnMeters()
@@ -166,6 +166,8 @@ func limitSetOf(p *api.Policy) wire.LimitSet {
 			copy(n.MoreWarnAt[:], shares[1:])
 		}
 		switch t := n.Algorithm.Traits(); {
+		case allowsNothing(l) && !t.Calendar: // clients of any version know an empty window, and the key's level is parked meanwhile
+			n.Algorithm = wire.FixedWindow
 		case t.Calendar:
 			n.Burst, n.Keep, n.StartsOn, set.Zone = l.Rate, l.Keep, uint8(l.StartsOn), p.ZoneRules
 			if l.Per == api.Month {
@@ -193,13 +195,13 @@ func limitSetOf(p *api.Policy) wire.LimitSet {
 
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
 // concurrency limit, which an override can add to any policy: then only the store decides. Memory
-// knows nothing of shadow limits, credits, overage and headroom either, but may fail open.
+// knows nothing of shadow limits, credits, overage, headroom and closed limits either, but may fail open.
 func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	if slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Algorithm.Traits().Permits }) {
 		return
 	}
 	needsStore := slices.ContainsFunc(set.Limits, func(l wire.Limit) bool {
-		return l.Shadow || l.Credits || l.Overage || l.Headroom != 0
+		return l.Shadow || l.Credits || l.Overage || l.Headroom != 0 || l.IsClosed()
 	})
 	millis := func(d api.Duration) int64 { return time.Duration(d).Milliseconds() }
 	switch {

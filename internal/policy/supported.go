@@ -175,6 +175,9 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 	if HasOverage(p) && !formats.Overage.In(active) {
 		return checkFormat("overage needs", formats.Overage.Since(), active)
 	}
+	if !formats.ClosedLimits.In(active) && HasClosedLimit(p) {
+		return checkFormat("a plan with rate 0 needs", formats.ClosedLimits.Since(), active)
+	}
 	if len(p.Plans) > 0 && !formats.Plans.In(active) {
 		return checkFormat("plans need", formats.Plans.Since(), active)
 	}

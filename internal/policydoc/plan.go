@@ -117,19 +117,21 @@ func (c *checker) readPlanLimit(n *yaml.Node, path string, fields fieldMap, base
 	if fields["overage"] != nil && fields["rate"] == nil {
 		l.Rate = base.Rate
 	}
-	mayBeZero := base.Credits || l.Overage
+	isRateZero := fields["rate"] != nil && isZero(fields["rate"])
 	for _, name := range limitFields {
 		switch v, at := fields[name], joinPath(path, name); {
 		case v == nil || name == "name" || name == "overage":
 		case !slices.Contains(allowed, name):
 			c.errorf(v, at, "a plan can only change the %s of limit %s; remove this field", describe.And(allowed), l.Name)
-		case !mayBeZero || !isZero(v):
+		case name != "rate" || !isRateZero:
 			*numbers[name], _ = c.readWholeNumber(v, at, api.MaxCost)
 		}
 	}
 	switch {
 	case len(c.errs) > earlierErrs:
-	case l == api.Limit{Name: l.Name} && !base.Credits: // JSON omits a rate of 0
+	case isRateZero && l.Burst != 0:
+		c.errorf(fields["burst"], path+".burst", "a limit with rate 0 allows nothing, so it has no burst; remove this field")
+	case l == api.Limit{Name: l.Name} && !isRateZero && !base.Credits: // released clients omit a rate of 0
 		c.errorf(n, path, "nothing differs from limit %s; add %s", l.Name, describe.Or(allowed))
 	case base.Per > 0:
 		c.checkSpeed(cmp.Or(fields["rate"], n), path+".rate", l.Rate, base.Per)

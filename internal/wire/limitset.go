@@ -108,6 +108,11 @@ const MaxWarnAt = 5
 // Share returns some percent of the limit's capacity, rounded up.
 func (l *Limit) Share(percent uint8) int64 { return (l.Burst*int64(percent) + 99) / 100 }
 
+// IsClosed reports whether the limit denies every cost above 0. Only a plan can make one so.
+func (l *Limit) IsClosed() bool {
+	return l.Algorithm == FixedWindow && l.Rate == 0 && l.Burst == 0 && !l.Credits && !l.Overage
+}
+
 // CapsCost reports whether a cost above the limit's burst can never be allowed.
 func (l *Limit) CapsCost() bool {
 	canExceed := l.Shadow || l.Credits || l.Overage
@@ -172,6 +177,7 @@ func (s *LimitSet) Format() (format uint8) {
 	needs(formats.ShadowLimits, slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }))
 	needs(formats.ExtendedSets, s.Meters != nil || s.hasShares() || s.CreditLimit() >= 0)
 	needs(formats.Overage, s.hasOverage())
+	needs(formats.ClosedLimits, slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.IsClosed() }))
 	needs(formats.BillingDays, s.HasPlansDay)
 	return format
 }
