@@ -149,7 +149,7 @@ func (r *UsageReader) owedInWallet(row *ledger.Row) int64 {
 	debt := r.m.debtOf(k, w, r.policy, store.MomentAt(max(r.now, st.Stamp), st.WallOffset))
 	s := r.limitsOf(row.Key).Set
 	hasCredits := s != nil && s.CreditLimit >= 0 && s.LimitOfMeter(row.Meter) == s.CreditLimit
-	return w.OwedFor(row, hasCredits, w.Debt()-debt)
+	return w.OwedFor(row, hasCredits, max(0, w.Debt()-debt))
 }
 
 func (r *UsageReader) readTally(key string, t legacy.Tally, wall int64) {

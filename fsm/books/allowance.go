@@ -21,7 +21,7 @@ func hasAllowances(b *bucket.Bucket, mt *meter.Meter) bool {
 // noteAllowances tells the rows of b's key what its levels have used, and on which plan.
 func (bk *Books) noteAllowances(b *bucket.Bucket) {
 	for j := range b.Set.Meters {
-		if mt := &b.Set.Meters[j]; hasAllowances(b, mt) && !b.Set.Acts { // the set of an action lacks the key's plan
+		if mt := &b.Set.Meters[j]; hasAllowances(b, mt) {
 			bk.noteLevel(b, mt, mt.Allowances != nil)
 			bk.notePlan(b, mt)
 		}

@@ -12,6 +12,7 @@
 //	allowance.go     the allowances of the windows that a level doesn't stand for
 //	usage_edit.go    what an edit, a reset and an import do to usage
 //	credits.go       a bucket's copy of its wallet; grants.go adds and voids credits
+//	debt_edit.go     what an edit does to debts
 //	erased.go        receipts and leases from a time that a restore has erased
 //	blocks.go        block_for, and overrides that deny
 //	warnings.go      warn_at
@@ -60,13 +61,13 @@ func New(st *store.Store, l *ledger.Ledger, beforeLedger Keeper, emit Emitter) *
 // View is like [store.Store.View], but also attaches the key's credits. It changes nothing in the shard.
 func (bk *Books) View(b *bucket.Bucket, e bucket.Edition, key string, hash uint64) {
 	bk.store.View(b, e, key, hash)
-	bk.AttachCredits(b)
+	bk.attachToLoaded(b)
 }
 
 // Load is like View, but for an operation that may change the bucket.
 func (bk *Books) Load(b *bucket.Bucket, e bucket.Edition, key string, hash uint64) {
 	bk.store.Load(b, e, key, hash)
-	bk.AttachCredits(b)
+	bk.attachToLoaded(b)
 }
 
 // Save writes a changed bucket and its pool to where Load found them.
@@ -86,7 +87,7 @@ func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
 		bk.ledger.CloseWallet(bk.openWallet(b))
 	}
 	if b.DebtFell {
-		bk.followDebts(b, nil)
+		bk.followDebts(b, false)
 	}
 	if isRepaidOrEdited {
 		bk.noteAllowances(b)

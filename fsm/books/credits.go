@@ -4,6 +4,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/meter"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // An operation decides on a copy of its key's wallet; see [bucket.Credits]. The functions in this file make that copy, and
@@ -13,11 +14,12 @@ import (
 func (bk *Books) AttachCredits(b *bucket.Bucket) {
 	b.Credits = bucket.Credits{}
 	if b.Set.CreditLimit >= 0 {
-		bk.attachWallet(b)
+		bk.attachWallet(b, nil)
 	}
 }
 
-func (bk *Books) attachWallet(b *bucket.Bucket) {
+// attachWallet continues from what the allowance has paid before an edit, unless beforeEdit is nil.
+func (bk *Books) attachWallet(b *bucket.Bucket, beforeEdit *bucket.Credits) {
 	c := &b.Credits
 	c.Open = isKeysOwn(b)
 	if !c.Open {
@@ -37,18 +39,24 @@ func (bk *Books) attachWallet(b *bucket.Bucket) {
 	if start < last.End {
 		c.Spent = spent
 	}
-	if c.Debt == 0 || b.Set.Acts {
+	if c.Debt == 0 || bk.lacksPlan(b.Set) {
 		return
 	}
 
 	owed := c.Debt
-	if last.Allowance > 0 && last.End > 0 {
-		idle := min(windows.Count(last.End, start), owed/last.Allowance+1) // so that the product can't overflow
-		c.Debt = max(0, owed-idle*last.Allowance)
+	if beforeEdit != nil {
+		c.Debt, c.RepaidNow = beforeEdit.Debt, beforeEdit.RepaidNow
+	} else {
+		c.Debt = w.DebtAfterIdle(windows, b.At.Wall)
 	}
-	c.RepaidNow = b.SpendAllowance(c.Debt)
-	c.Debt -= c.RepaidNow
+	paid := b.SpendAllowance(c.Debt)
+	c.Debt, c.RepaidNow = c.Debt-paid, c.RepaidNow+paid
 	c.Repaid, c.RepaidTo = c.Debt < owed, c.Debt
+}
+
+// lacksPlan reports whether s has the policy's limits instead of the key's, as the set of an action does up to format 4.
+func (bk *Books) lacksPlan(s *bucket.Set) bool {
+	return s.Acts && !formats.PlansBeneathActions.In(bk.store.Format)
 }
 
 // openWallet returns the wallet of b's key for changes, after telling it what the allowance has paid. The caller must
@@ -63,7 +71,7 @@ func (bk *Books) openWallet(b *bucket.Bucket) *ledger.Wallet {
 	if c.Repaid {
 		w.LowerDebtTo(c.RepaidTo, c.RepaidNow, b.At.Wall)
 	}
-	if i := b.Set.CreditLimit; i >= 0 && !b.Set.Acts { // the set of an action lacks the key's plan
+	if i := b.Set.CreditLimit; i >= 0 && !bk.lacksPlan(b.Set) {
 		l := &b.Set.Limits[i]
 		end, _ := l.Calendar().NthStart(b.At.Wall, 1)
 		w.Enter(ledger.Period{Start: l.Calendar().Start(b.At.Wall), End: end, Allowance: l.Burst})
@@ -75,7 +83,6 @@ func (bk *Books) openWallet(b *bucket.Bucket) *ledger.Wallet {
 // closeWallet lets the tokens that a wallet has gained pay its debts, and updates b.Credits.
 func (bk *Books) closeWallet(b *bucket.Bucket, w *ledger.Wallet) {
 	if w.KnowsRows() {
-		bk.followEdit(b)
 		bk.ledger.PayDebts(w, creditMeterOf(b.Set), b.At.Wall)
 	} else {
 		bk.payDebts(b, w)

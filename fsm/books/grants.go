@@ -10,7 +10,11 @@ import (
 // ChangeCredits adds or voids a grant. b is the key's own bucket, even if there is no room for it.
 func (bk *Books) ChangeCredits(op *bucket.Op, b *bucket.Bucket, res *bucket.Result) (problem *api.Problem) {
 	bk.lowerWarnedTotals(b)
-	repaid := b.Credits.Repaid
+	mustSave := b.Credits.Repaid
+	if b.MetersEdited && bk.hasPostings() {
+		bk.followEdit(b)
+		mustSave = true
+	}
 	w := bk.openWallet(b)
 	if op.Kind == wire.VoidCredits {
 		res.Duplicate, problem = voidGrant(w, op.Grant.ID, b.At.Wall)
@@ -19,7 +23,7 @@ func (bk *Books) ChangeCredits(op *bucket.Op, b *bucket.Bucket, res *bucket.Resu
 	}
 	bk.closeWallet(b, w)
 	res.Status, res.Grant, res.Credits = wire.StatusGrant, w.Grant(op.Grant.ID), w.Balance(b.At.Wall)
-	if repaid {
+	if mustSave {
 		bk.Save(b)
 	}
 	return problem

@@ -29,6 +29,7 @@ func (p poster) Refund(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) 
 	if op.Receipt == "" && b.Set.Off {
 		return false
 	}
+	isEdited := b.MetersEdited
 	p.followEdit(b)
 	hasWallet := b.Credits.Wallet != nil
 	p.syncWallet(b)
@@ -39,7 +40,7 @@ func (p poster) Refund(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) 
 	}
 	p.AttachCredits(b) // what the allowance has got back pays a debt first
 	p.noteAllowances(b)
-	return hasWallet && !b.Set.Acts || slices.Max(given[:]) > 0
+	return isEdited || hasWallet || slices.Max(given[:]) > 0
 }
 
 func (p poster) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) {

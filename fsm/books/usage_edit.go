@@ -26,14 +26,18 @@ func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
 	if !isKeysOwn(b) {
 		return
 	}
+	lk.followDebts(b, true)
+	if b.Set.Records() {
+		lk.followRows(b)
+	}
+	if lk.hasPostings() {
+		lk.followWallet(b)
+	}
+}
+
+// followRows gives the current rows of b's key their new limits, and their opening balances.
+func (lk ledgerKeeper) followRows(b *bucket.Bucket) {
 	k := keyOfBucket(b)
-	if lk.hasPostings() && b.Set.CreditLimit < 0 && !b.Set.Acts {
-		lk.suspendWallet(k, b.At.Wall)
-	}
-	if !b.Set.Records() {
-		return
-	}
-	lk.followDebts(b, lk.storedSet(b))
 	for i := range b.Set.Meters {
 		mt := &b.Set.Meters[i]
 		if mt.HasParts && lk.mayBeFromMemory(b) {
@@ -49,27 +53,6 @@ func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
 		default:
 			lk.ledger.PostOpening(k, mt, b.At.Wall, balance, 0, false)
 		}
-	}
-}
-
-// followDebts tells the rows of b's key what is left of the debts of its levels. If an edit has changed them, before has the
-// earlier limits. Otherwise it is nil.
-func (bk *Books) followDebts(b *bucket.Bucket, before *bucket.Set) {
-	for j := range b.Set.Meters {
-		mt := &b.Set.Meters[j]
-		if b.Set.IsBilled(mt.LimitIndex) && isKeysOwn(b) {
-			hasShrunk := before != nil && before.HasMeter(mt.Name) && mt.Limit < before.MeterNamed(mt.Name).Limit
-			bk.ledger.LowerOwed(keyOfBucket(b), mt, b.At.Wall, max(0, -b.Left(mt.LimitIndex)), hasShrunk)
-		}
-	}
-}
-
-func (bk *Books) suspendWallet(k ledger.Key, now int64) {
-	if w := bk.ledger.Wallet(k); w != nil {
-		w = bk.ledger.OpenWallet(k, w, now)
-		w.LearnRows()
-		w.Suspend(now)
-		bk.ledger.CloseWallet(w)
 	}
 }
 
@@ -133,7 +116,7 @@ func lacksOnlyMeter(s *bucket.Set, mt *meter.Meter) bool {
 func (lk ledgerKeeper) ResetUsage(op *bucket.Op, b *bucket.Bucket, holds []*bucket.Hold) {
 	k := lk.currentRowsOf(op, b, false)
 	for i := range b.Set.Meters {
-		if !b.Set.Acts && lk.store.HasMemory(b.Set, ledger.RecordBytes(k.Name)) {
+		if !lk.lacksPlan(b.Set) && lk.store.HasMemory(b.Set, ledger.RecordBytes(k.Name)) {
 			lk.ledger.RecordLate(k, &b.Set.Meters[i], b.At.Wall, 0)
 		}
 	}
@@ -178,7 +161,7 @@ func (lk ledgerKeeper) ImportUsage(op *bucket.Op, b *bucket.Bucket) {
 
 // beyondLimit returns how many imported tokens are overage.
 func beyondLimit(s *bucket.Set, mt *meter.Meter, tokens int64) int64 {
-	if !s.IsBilled(mt.LimitIndex) || s.Acts { // the set of an action lacks the key's plan
+	if !s.IsBilled(mt.LimitIndex) {
 		return 0
 	}
 	return max(0, tokens-s.Limits[mt.LimitIndex].Burst)

@@ -33,6 +33,9 @@ type Credits struct {
 	Repaid    bool // the allowance has lowered the debt
 	RepaidTo  int64
 	RepaidNow int64 // the part that this window has paid
+
+	// FromLevel is what the level owed when an edit gave it credits. The numbers above have it, but the wallet doesn't yet.
+	FromLevel int64
 }
 
 // Payment says how a limit with credits was paid. It is empty if the allowance covered everything.

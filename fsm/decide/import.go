@@ -31,7 +31,7 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 		if i < 0 {
 			continue
 		}
-		if s.IsBilled(i) && !s.Acts { // the rest is overage
+		if s.IsBilled(i) { // the rest is overage
 			tokens = min(tokens, s.Limits[i].Burst)
 		}
 		if s.Meters != nil {

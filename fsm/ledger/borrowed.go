@@ -60,31 +60,51 @@ func (v *values) uncarry(most, now int64, back *Returned) int64 {
 	return tokens
 }
 
-// LowerOwed tells a key's rows that their level has at most this debt now. If the limit has shrunk, the rest is overage.
-// Otherwise the current allowance has paid it, the oldest debt first. It doesn't accept the key "".
-func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt int64, hasShrunk bool) {
+// LowerOwed tells a key's rows that their level has at most this debt now. Of the rest, up to unpaid tokens become overage, and
+// it returns how many. The current allowance has paid the others, the oldest debt first. It doesn't accept the key "".
+func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt, unpaid int64) (overage int64) {
 	for _, id := range slices.Backward(l.borrowers(&k, m, now)) {
 		r := l.findRow(&k, m.Name, id.start, id.number)
 		v := &r.values
 		v.advanceCarried(now)
 		kept := min(debt, v[rowCarriedOwed])
-		debt -= kept
-		switch tokens := v[rowCarriedOwed] - kept; {
-		case hasShrunk:
-			v.raise(rowOverage, v.uncarry(tokens, now, new(Returned)))
-		case r.Contains(now):
-			v.uncarry(tokens, now, new(Returned))
-		default:
-			v.raise(rowCarriedCurrent, v.lower(rowCarriedOwed, tokens))
+		lost := min(unpaid-overage, v[rowCarriedOwed]-kept)
+		paid := v[rowCarriedOwed] - kept - lost
+		debt, overage = debt-kept, overage+lost
+		v.raise(rowOverage, v.uncarry(lost, now, new(Returned)))
+		if r.Contains(now) {
+			v.uncarry(paid, now, new(Returned))
+		} else {
+			v.raise(rowCarriedCurrent, v.lower(rowCarriedOwed, paid))
 		}
 		l.resave(&k, &r)
+	}
+	return overage
+}
+
+// MoveOwed lets an open wallet pay or owe the debt of a level. If the rows owe less, the rest is older than their parts, and the
+// current row has it.
+func (l *Ledger) MoveOwed(w *Wallet, m *meter.Meter, now, debt int64) {
+	k := w.key
+	move := func(r *record, tokens int64) {
+		paid, _ := w.pay(r.debtOf(r.mark().Number, &Posting{At: min(now, r.End-1)}, tokens), true, now)
+		r.values.raise(rowFromCredits, paid)
+		l.resave(&k, r)
+		debt -= tokens
+	}
+	for _, id := range l.borrowers(&k, m, now) {
+		r := l.findRow(&k, m.Name, id.start, id.number)
+		move(&r, r.values.uncarry(min(debt, r.values.owed(now)), now, new(Returned)))
+	}
+	if r := l.findWithParts(&k, m, now, 0); r.label != nil {
+		move(&r, min(debt, l.covered(k, m, &r)))
 	}
 }
 
 // ForgetCarried tells a key's rows that their level was replaced, and has nothing that they have borrowed. It doesn't accept the
 // key "".
 func (l *Ledger) ForgetCarried(k Key, m *meter.Meter, now int64) {
-	l.LowerOwed(k, m, now, 0, false)
+	l.LowerOwed(k, m, now, 0, 0)
 	for _, id := range l.borrowers(&k, m, now) {
 		r := l.findRow(&k, m.Name, id.start, id.number)
 		clear(r.values[rowCarriedOwed : rowCarriedNextEnd+1])

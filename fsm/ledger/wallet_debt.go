@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/calendar"
 )
 
 // debt is what a key owes for one window.
@@ -40,6 +41,40 @@ func (w *Wallet) Debt() (tokens int64) {
 		tokens += d.tokens
 	}
 	return tokens
+}
+
+// DebtAfterIdle returns what is left of the debt once the windows between the wallet's period and the current one have paid.
+func (w *Wallet) DebtAfterIdle(windows calendar.Calendar, now int64) int64 {
+	owed, last := w.Debt(), w.period
+	if last.Allowance <= 0 || last.End <= 0 {
+		return owed
+	}
+	idle := min(windows.Count(last.End, windows.Start(now)), owed/last.Allowance+1) // so that the product can't overflow
+	return max(0, owed-idle*last.Allowance)
+}
+
+// EndIdleDebt removes a key's debt if idle windows have paid all of it, and reports whether the key is free of debt. windows is nil
+// if its limits have no credits.
+func (l *Ledger) EndIdleDebt(k Key, windows *calendar.Calendar, now int64) (isFree bool) {
+	w := l.Wallet(k)
+	if w == nil || w.Debt() == 0 {
+		return true
+	}
+	if windows == nil || w.DebtAfterIdle(*windows, now) > 0 {
+		return false
+	}
+	w = l.openIfAny(k, now)
+	w.LowerDebtTo(0, 0, now)
+	l.CloseWallet(w)
+	return true
+}
+
+// SuspendWallet says that a key's limits have lost their credits. Until they are back, no allowance pays its debt.
+func (l *Ledger) SuspendWallet(k Key, now int64) {
+	if w := l.openIfAny(k, now); w != nil {
+		w.period.Allowance = 0
+		l.CloseWallet(w)
+	}
 }
 
 // LowerDebtTo removes the oldest debts, because allowances have paid them. The current one has paid the last byPeriod, and

@@ -118,16 +118,6 @@ func (w *Wallet) untilDebtIsPaid(id rowID, at int64) (tokens int64) {
 	return api.MaxCost
 }
 
-// Suspend tells a wallet that its key's limits have lost their credits. Until they are back, no allowance pays the debt.
-func (w *Wallet) Suspend(now int64) {
-	p := &w.period
-	if p.Allowance > 0 && p.Start < p.End && p.End < now {
-		idle := min((now-p.End)/(p.End-p.Start), w.Debt()/p.Allowance+1)
-		w.LowerDebtTo(max(0, w.Debt()-idle*p.Allowance), 0, now)
-	}
-	p.Allowance = 0
-}
-
 func (d *debt) isOfSameRow(other *debt) bool {
 	return d.row == other.row && d.from == other.from && d.to == other.to && d.meter == other.meter
 }

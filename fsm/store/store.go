@@ -51,7 +51,7 @@ type Store struct {
 // Config connects a store to the other parts of its shard.
 type Config struct {
 	Decode       Decoder
-	Ledger       *ledger.Ledger // shares the bucket memory; the store only asks for its size
+	Ledger       *ledger.Ledger // shares the bucket memory, and knows which keys have debts
 	CallerMemory *fair.Share    // holds count against it
 	Reports      *Reports
 }

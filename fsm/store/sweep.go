@@ -2,7 +2,9 @@ package store
 
 import (
 	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/internal/formats"
 )
 
@@ -11,7 +13,7 @@ import (
 // There is no grace where it could keep a new key from getting a bucket: with max_keys, or if memory gets scarce.
 const SweepGrace = 1000 * bucket.Millisecond
 
-// Sweep checks about budget buckets, and as many parked levels. It deletes those that are full again and have no holds,
+// Sweep checks about budget buckets, and as many parked levels. It deletes those that are full again and have no holds or debts,
 // because they are equivalent to new ones. It goes in the order of their hashes, and its position is part of the state.
 // How far it goes depends only on budget and on the number of buckets, not on the layout in memory.
 // So all replicas delete the same buckets at the same entry.
@@ -52,7 +54,7 @@ func (st *Store) sweepsBucket(b *bucket.Bucket, key string) bool {
 	if b.Set.IsTally {
 		return st.Now().Wall >= b.Set.KeptUntil
 	}
-	if !b.IsFresh(st.Now()) || st.Holds.Has(b.Set.NameOf(key)) {
+	if !b.IsFresh(st.Now()) || st.Holds.Has(b.Set.NameOf(key)) || !st.endDebt(b.Set.Current(), key) {
 		return false
 	}
 	reports := st.config.Reports
@@ -61,6 +63,20 @@ func (st *Store) sweepsBucket(b *bucket.Bucket, key string) bool {
 		reports.Observer.Swept(b.Set.Encoded, key)
 	}
 	return true
+}
+
+// endDebt reports whether a key's wallet is free of debt, once its idle windows have paid. A debtor keeps its bucket, because only that
+// learns of an edit that changes what those windows pay.
+func (st *Store) endDebt(s *bucket.Set, key string) bool {
+	if !formats.Postings.In(st.Format) || !st.config.Ledger.HasWallets() {
+		return true
+	}
+	var windows *calendar.Calendar
+	if s.CreditLimit >= 0 {
+		windows = new(s.Limits[s.CreditLimit].Calendar())
+	}
+	account := ledger.Account{Policy: s.Policy, Pooled: s.Pooled}
+	return st.config.Ledger.EndIdleDebt(account.Key(key), windows, st.Now().Wall)
 }
 
 // sweepsParked is like sweepsBucket for a parked level.
