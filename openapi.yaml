@@ -732,14 +732,14 @@ paths:
     get:
       operationId: override-list
       tags: [policies]
-      summary: "List a policy's overrides"
+      summary: "List a policy's overrides and bans"
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/Limit"}
         - {$ref: "#/components/parameters/After"}
       responses:
         "200":
-          description: "One page: keys and patterns, then networks"
+          description: "One page: keys and patterns, then networks, then bans"
           headers:
             ETag: {$ref: "#/components/headers/ETag"}
           content:
@@ -748,7 +748,7 @@ paths:
     put:
       operationId: override-put
       tags: [policies]
-      summary: "Create or replace an override"
+      summary: "Create or replace an override or a ban"
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/IfMatch"}
@@ -802,11 +802,12 @@ paths:
     delete:
       operationId: override-delete
       tags: [policies]
-      summary: "Delete an override"
+      summary: "Delete an override, or lift a ban"
       parameters:
         - {$ref: "#/components/parameters/Name"}
         - {$ref: "#/components/parameters/OverrideKey"}
         - {$ref: "#/components/parameters/OverrideNetwork"}
+        - {$ref: "#/components/parameters/OverrideAction"}
         - {$ref: "#/components/parameters/IfMatch"}
         - {$ref: "#/components/parameters/MatchScope"}
         - {$ref: "#/components/parameters/Author"}
@@ -1182,10 +1183,11 @@ components:
     PermitID: {name: id, in: path, required: true, description: The permit's ID, schema: {$ref: "#/components/schemas/PermitID"}}
     DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {enum: ["429", "403"]}}
     Consistency: {name: consistency, in: query, description: "with stale, the node may answer from any replica; age_ms says how long ago that last heard from the leader", schema: {enum: [linearizable, stale]}}
-    Limit: {name: limit, in: query, description: Maximum number of overrides in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
+    Limit: {name: limit, in: query, description: Maximum number of overrides and bans in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
     After: {name: after, in: query, description: The value of after in the previous page, schema: {type: string}}
     OverrideKey: {name: key, in: query, description: The override's key or pattern, schema: {type: string}}
     OverrideNetwork: {name: network, in: query, description: "The override's network, instead of key", schema: {type: string}}
+    OverrideAction: {name: action, in: query, description: "Lifts the ban, and changes nothing else. It also succeeds if there is no ban", schema: {enum: [ban]}}
     Reason: {name: reason, in: query, description: "Why you are making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
     Verbose: {name: verbose, in: query, description: List all checks, schema: {type: string}}
     Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
@@ -1550,7 +1552,7 @@ components:
       additionalProperties: false
       required: [name, limit, remaining, retry_after_ms, reset_after_ms]
       properties:
-        name: {type: string, description: "(block) for a key's block and (deny) for an override that denies it; both come last and have the limit 0"}
+        name: {type: string, description: "(block) for a key's block and (deny) for a ban or an override that denies it; both come last and have the limit 0"}
         shadow: {type: boolean, description: "the limit's own enforcement is shadow"}
         limit: {type: integer, minimum: 0}
         remaining: {type: integer, minimum: 0}
@@ -1687,6 +1689,8 @@ components:
         headers: {type: array, items: {enum: [x-ratelimit]}, description: "the additional response headers that the policy asks for"}
         check: {$ref: "#/components/schemas/Check"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
+        ban: {$ref: "#/components/schemas/Override", description: "the ban that covers the key, whatever override says"}
+        limits_from: {$ref: "#/components/schemas/Override", description: "the override whose limits the key keeps beneath a temporary allow or deny"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         policy_enforcement: {$ref: "#/components/schemas/Enforcements"}
         cluster_enforcement: {$ref: "#/components/schemas/Enforcements"}
@@ -1850,24 +1854,36 @@ components:
           items: {anyOf: [{$ref: "#/components/schemas/Limit"}, {type: object, required: [rate], properties: {rate: {const: 0}}}]}
           minItems: 1
           maxItems: 16
-        action: {enum: [allow, deny]}
+        action: {enum: [allow, deny, ban], description: "a ban denies like deny, but stays above all overrides until its ttl ends or it is lifted"}
         reason: {type: string, maxLength: 256}
         ttl: {$ref: "#/components/schemas/Duration"}
         author: {type: string, description: "ignored"}
         at: {type: string, description: "ignored"}
         revision: {type: integer, minimum: 0, description: "ignored"}
         plan: {type: string, description: "instead of limits: one of the policy's plans"}
-        starts_on: {type: integer, minimum: 1, maximum: 31, description: "with plan: the day on which the key's months start"}
-        from_file: {type: boolean, description: "with plan: rlstore policy apply has assigned it, and may remove it"}
+        starts_on: {type: integer, minimum: 1, maximum: 31, description: "with plan: the day on which the key's months start. If missing, the key keeps its day; with from_file, it gets the policy's"}
+        from_file: {type: boolean, description: "with plan or a ban: rlstore policy apply has set it, and may remove it"}
+        then: {anyOf: [{$ref: "#/components/schemas/NextPlan"}, {$ref: "#/components/schemas/Override", description: "ignored, because it has a revision"}]}
+        replaced: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "ignored"}
+    NextPlan:
+      description: "With plan and ttl: the plan that the key gets afterwards. It needs format 5; a node of 0.4.0 ignores it"
+      type: object
+      additionalProperties: false
+      required: [plan]
+      properties:
+        plan: {type: string}
+        starts_on: {type: integer, minimum: 1, maximum: 31, description: "that of the temporary plan by default"}
+        reason: {type: string, maxLength: 256}
+        key: {type: string, description: "empty, or the key of the temporary plan"}
     Override:
-      description: "A stored override, which replaces the policy's limits for some keys"
+      description: "A stored override, which replaces the policy's limits for some keys, or a ban"
       type: object
       additionalProperties: false
       required: [key, revision]
       properties:
         key: {type: string, description: "a key, or a pattern that ends with *; empty if network is set", maxLength: 512}
         network: {type: string, description: "matches the keys that are addresses or networks inside it"}
-        action: {enum: [allow, deny], description: "instead of limits"}
+        action: {enum: [allow, deny, ban], description: "instead of limits"}
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
         reason: {type: string, maxLength: 256}
         expires_in_ms: {type: integer, minimum: 0, description: "omitted if the override never expires"}
@@ -1876,17 +1892,19 @@ components:
         revision: {type: integer, minimum: 0, description: "revision of the policy after the change"}
         plan: {type: string, description: "instead of limits: one of the policy's plans"}
         starts_on: {type: integer, minimum: 1, maximum: 31, description: "with plan: the day on which the key's months start"}
-        from_file: {type: boolean, description: "with plan: rlstore policy apply has assigned it, and may remove it"}
-        then: {$ref: "#/components/schemas/Override", description: "the plan that the key returns to after this temporary override"}
+        from_file: {type: boolean, description: "with plan or a ban: rlstore policy apply has set it, and may remove it"}
+        then: {$ref: "#/components/schemas/Override", description: "what the key returns to after this temporary override; it may be temporary, too"}
+        replaced: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "only in the response to a write: the trials, actions, limits or longer ban that it has ended. A change of permanent plans is not listed"}
     OverrideID:
-      description: "Identifies an override by its key or its network"
+      description: "Identifies an override or a ban by its key or its network"
       type: object
       additionalProperties: false
       properties:
         key: {type: string}
         network: {type: string}
+        action: {enum: [ban], description: "only for a ban"}
     OverrideEdit:
-      description: "Up to 10,000 changes, each to a different override"
+      description: "Up to 10,000 changes, each to a different override or ban"
       type: object
       additionalProperties: false
       properties:
@@ -1904,8 +1922,17 @@ components:
         updated: {type: integer, minimum: 0}
         unchanged: {type: integer, minimum: 0, description: "puts that changed nothing, and deletions of missing overrides"}
         deleted: {type: integer, minimum: 0}
+        replaced: {$ref: "#/components/schemas/ReplacedOverrides"}
+    ReplacedOverrides:
+      description: "What the puts of an edit have ended, as in the field replaced of an Override"
+      type: object
+      additionalProperties: false
+      required: [overrides, total]
+      properties:
+        overrides: {type: array, items: {$ref: "#/components/schemas/Override"}, maxItems: 100, description: "the first ones"}
+        total: {type: integer, minimum: 1}
     OverrideList:
-      description: "One page of overrides: keys and patterns sorted as text, then networks sorted by address"
+      description: "One page of overrides: keys and patterns sorted as text, then networks sorted by address. After the last override come the bans, in the same order"
       type: object
       additionalProperties: false
       required: [policy, revision, overrides, total]
@@ -1915,6 +1942,8 @@ components:
         overrides: {type: array, items: {$ref: "#/components/schemas/Override"}}
         total: {type: integer, minimum: 0, description: "total across all pages"}
         after: {type: string, description: "if set, get the next page with ?after="}
+        bans: {type: array, items: {$ref: "#/components/schemas/Override"}}
+        total_bans: {type: integer, minimum: 0, description: "total across all pages; left out if there are none"}
     PolicyRevision:
       description: "One change to a policy or its overrides"
       type: object
@@ -1922,7 +1951,7 @@ components:
       required: [revision, change, time_ns]
       properties:
         revision: {type: integer, minimum: 0}
-        change: {enum: [created, edited, reverted, restored, override-set, override-removed, overrides-edited, overrides-expired]}
+        change: {enum: [created, edited, reverted, restored, override-set, override-removed, overrides-edited, overrides-expired, ban-set, ban-removed]}
         time_ns: {type: integer, minimum: 0, description: "the catalog's cluster time in nanoseconds"}
         at: {type: string}
         author: {type: string}
@@ -1935,6 +1964,7 @@ components:
         removed: {type: integer, minimum: 0, description: "for overrides-edited"}
         expired: {type: integer, minimum: 0}
         plan: {type: string, description: "that the override assigns"}
+        action: {enum: [allow, deny], description: "that the override has"}
     Snapshot:
       description: "A snapshot of a cluster"
       type: object
@@ -2446,8 +2476,8 @@ components:
         term: {type: integer, minimum: 0, description: "for leader"}
         policy: {type: string, description: "for policy"}
         change: {type: string, description: "for policy: deleted, or a change as in the PolicyRevision schema; for member: joined or removed; for drain: begun or ended; for enforcement: the new value"}
-        override: {type: string, description: "for policy: key or pattern of the changed override"}
-        network: {type: string, description: "for policy: network of the changed override"}
+        override: {type: string, description: "for policy: key or pattern of the changed override or ban"}
+        network: {type: string, description: "for policy: network of the changed override or ban"}
         revision: {type: integer, minimum: 0, description: "for policy and enforcement"}
         key: {type: string, description: "for warning"}
         limit_name: {type: string, description: "for warning"}

@@ -99,7 +99,7 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 		api.ReservationRequest{}, api.ReservationResponse{}, api.SettleRequest{}, api.SettleResponse{},
 		api.PermitRequest{}, api.PermitResponse{}, api.RenewRequest{}, api.RenewResponse{}, api.ReleaseResponse{},
 		api.ExplainRequest{}, api.Explanation{}, api.Limit{}, api.Policy{}, api.PolicyList{}, api.OverrideList{},
-		api.OverrideID{}, api.OverrideEdit{}, api.OverrideEditResult{},
+		api.OverrideID{}, api.OverrideEdit{}, api.OverrideEditResult{}, api.ReplacedOverrides{},
 		api.PolicyRevision{}, api.RevisionList{}, api.RevertRequest{}, api.Enforcement{}, api.Cluster{}, api.SlotMap{},
 		api.SlotRange{}, api.MemberRequest{}, api.TransferRequest{}, api.NewToken{}, api.Token{}, api.CreatedToken{},
 		api.TokenList{}, api.Auth{}, api.RejectedCaller{}, api.TransferResponse{}, api.Event{}, api.Version{},
