@@ -287,6 +287,38 @@ func TestNoEditLetsALeasedKeyExceedItsLimit(t *testing.T) {
 	})
 }
 
+func TestABanOfAPrefixStopsMemoryAsSoonAsADenyOfTheKey(t *testing.T) {
+	policies := memoryModes("{rate: 1, per: 8760h, burst: 1000}")
+	for name := range policies {
+		policies[name] += ", plans: {pro: [{burst: 1000000}]}"
+	}
+	inEveryWay(t, policies, func(t *testing.T, store *rltest.Store, w way) {
+		admin := store.Client()
+		timeToStop := func(o api.Override) time.Duration {
+			testutil.Must(t, admin.SetPlan(t.Context(), "p", "k", "pro", 0))
+			time.Sleep(time.Hour) // memory forgets the last round
+			var d client.Decision
+			for range 1000 {
+				d = w.take(1, 0)
+			}
+			if d.Source != api.SourceLease && d.Source != api.SourceSoft {
+				t.Fatalf("the source is %s, want memory", d.Source)
+			}
+			_, err := admin.PutOverride(t.Context(), "p", o)
+			testutil.Must(t, err)
+			start := time.Now()
+			for w.take(1, 0).Allowed {
+				time.Sleep(10 * time.Millisecond)
+			}
+			return time.Since(start)
+		}
+		deny, ban := timeToStop(api.Override{Key: "k", Action: "deny"}), timeToStop(api.Override{Key: "k*", Action: "ban"})
+		if ban > max(deny, 1500*time.Millisecond) { // a soft bucket syncs at some moment of each second
+			t.Errorf("a ban takes %v, but a deny only %v", ban, deny)
+		}
+	})
+}
+
 func TestNoEditLosesOrForgetsTokens(t *testing.T) {
 	const burst = 100_000
 	seed := testutil.Seed(t)

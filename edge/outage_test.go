@@ -130,6 +130,36 @@ func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
 	e.want(t, other("open"), http.StatusOK, `"allowed":true`)
 }
 
+func TestABanReachesAnEdgeThatDecidesFromMemoryAndOutlastsHome(t *testing.T) {
+	t.Parallel()
+	h := startHome(t)
+	for source, rest := range map[string]string{
+		"lease": "mode: leased, on_unavailable: open", "soft": "mode: soft, on_unavailable: local",
+	} {
+		t.Run(source, func(t *testing.T) {
+			t.Parallel()
+			h.mustPut(t, source, "{limits: [{rate: 1, per: 1h}], plans: {pro: [{rate: 1000000}]}, "+rest+"}")
+			testutil.Must(t, h.admin.SetPlan(t.Context(), source, "k", "pro", 0))
+			var l link
+			e := startEdge(t, h.url, edge.Config{}, l.connectTo(strings.TrimPrefix(h.url, "http://")),
+				client.WithTimeout(time.Second))
+			fromMemory := `"source":"` + source + `"`
+			e.await(t, take(source), fromMemory)
+
+			_, err := h.admin.PutOverride(t.Context(), source, api.Override{Key: "k*", Action: api.ActionBan})
+			testutil.Must(t, err)
+			e.await(t, take(source), `"source":"override"`)
+			l.down.Store(true)
+			e.want(t, take(source), http.StatusOK, `"allowed":false`, `"source":"override"`)
+
+			l.down.Store(false)
+			testutil.Must(t, h.admin.LiftBan(t.Context(), source, "k*"))
+			e.await(t, take(source), fromMemory)
+			e.want(t, take(source), http.StatusOK, `"allowed":true`, `"limit":1000000,`)
+		})
+	}
+}
+
 func TestACutOffEdgeKeepsAnOverrideThatEqualledItsPolicy(t *testing.T) {
 	t.Parallel()
 	h := startHome(t)

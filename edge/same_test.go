@@ -43,6 +43,7 @@ const requests = `
 200 POST /v1/peek {"policy":"blocks","key":"WHO"}
 200 POST /v1/take {"policy":"one","key":"WHO-allow","cost":3}
 429 POST /v1/take?deny_status=429 {"policy":"one","key":"WHO-deny"}
+429 POST /v1/take?deny_status=429 {"policy":"one","key":"WHO-ban"}
 200 POST /v1/take {"policy":"one","key":"WHO-limits"}
 200 POST /v1/take/batch {"requests":[{"policy":"one","key":"WHO-b"},{"policy":"two","key":"WHO-b"},{"key":"k"}]}
 200 POST /v1/take/batch {"requests":[{"policy":"none","key":"k"},{"policy":"one","key":"k","cost":9}]}
@@ -171,6 +172,7 @@ func TestAnEdgeAnswersLikeANode(t *testing.T) {
 	for _, who := range []string{"node", "edge"} {
 		_, err := h.admin.EditOverrides(t.Context(), "one", api.OverrideEdit{Put: []api.Override{
 			{Key: who + "-allow", Action: "allow"}, {Key: who + "-deny", Action: "deny"},
+			{Key: who + "-ban", Action: "allow"}, {Key: who + "-b*", Action: "ban"},
 			{Key: who + "-limits", Limits: []api.Limit{{Rate: 1, Per: api.Duration(3600e9), Burst: 7}}},
 		}})
 		testutil.Must(t, err)

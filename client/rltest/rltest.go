@@ -71,7 +71,7 @@ func At(t time.Time) Option { return func(c *clock) { c.start = t } }
 func Running() Option { return func(c *clock) { c.runningSince = time.Now() } }
 
 // New returns a store with policies, which are YAML documents as for rlstore policy apply, and with the
-// overrides that they list. The end of the test closes it.
+// overrides and bans that they list. The end of the test closes it.
 func New(t testing.TB, policies string, opts ...Option) *Store {
 	t.Helper()
 	s, err := Open(policies, opts...)
@@ -148,8 +148,8 @@ func (s *Store) putOverrides(d *policydoc.Doc) error {
 // Now returns the store's time of day.
 func (s *Store) Now() time.Time { return s.clock.start.Add(s.clock.Now()) }
 
-// Advance moves the store's time forward by d: buckets refill, windows start, reservations and
-// permits expire. Leases and soft buckets use the same time. They may need a moment after Advance to
+// Advance moves the store's time forward by d: buckets refill, windows start, reservations, permits,
+// trials and bans expire. Leases and soft buckets use the same time. They may need a moment after Advance to
 // report to the store, for example to return a lease. It panics if d is negative.
 func (s *Store) Advance(d time.Duration) {
 	if d < 0 {

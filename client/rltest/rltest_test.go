@@ -178,8 +178,12 @@ overrides:
   - {key: "vip:*", limits: [{rate: 5, per: 1h}]}
   - {network: 10.0.0.0/8, action: allow}
   - {key: 10.0.0.1, action: deny}
+  - {key: "vip:evil:1", action: allow}
+  - {key: "vip:evil:*", action: ban}
 `).Client()
-	for key, want := range map[string]bool{"other": false, "vip:1": true, "10.0.0.2": true, "10.0.0.1": false} {
+	for key, want := range map[string]bool{
+		"other": false, "vip:1": true, "10.0.0.2": true, "10.0.0.1": false, "vip:evil:1": false,
+	} {
 		take(t, c, "api", key, 1)
 		testutil.Equal(t, "second take of "+key, take(t, c, "api", key, 1).Allowed, want)
 	}
