@@ -68,6 +68,7 @@ type answer struct {
 type details struct {
 	Credits   int
 	Plan, Key string
+	Replaced  string // the plans or actions, with commas
 	Budgets   [2]int // what each has left
 }
 

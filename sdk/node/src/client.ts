@@ -9,8 +9,8 @@ import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning 
 import { type ClusterEvent, type EventsOptions, EventStream } from "./events.js";
 import { Hold, type Permit, type Reservation } from "./hold.js";
 import { optionChecker } from "./options.js";
-import { encodeOverride, overridesPath, toOverride } from "./overrides.js";
-import type { Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
+import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./overrides.js";
+import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
 import type { BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
 import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText, withField } from "./request.js";
 import { Retries } from "./retries.js";
@@ -20,7 +20,7 @@ import type { UsageList, UsageOptions } from "./usage.js";
 const BUDGET = ["anonymous", "also", "priority"];
 const CHARGE = ["cost", "costs", ...BUDGET, "requestId"];
 const HOLD = ["cost", "costs", ...BUDGET, "ttlMs"];
-const TERMS = ["limits", "plan", "startsOn", "action", "ttlMs", "reason"];
+const TERMS = ["limits", "plan", "startsOn", "action", "ttlMs", "then", "reason"];
 const warnUnknown = {
   client: optionChecker("Client", ["endpoints", "token", "ca", "plainToken", "timeoutMs", "onUnavailable", "onError"]),
   take: optionChecker("take", [...CHARGE, "overdraw", "headers"]),
@@ -32,9 +32,10 @@ const warnUnknown = {
   reset: optionChecker("reset", ["anonymous", "keepUsage"]),
   unblock: optionChecker("unblock", ["anonymous"]),
   setOverride: optionChecker("setOverride", ["key", "network", ...TERMS]),
-  setPlan: optionChecker("setPlan", ["startsOn", "reason"]),
+  setPlan: optionChecker("setPlan", ["startsOn", "ttlMs", "then", "reason"]),
+  ban: optionChecker("ban", ["ttlMs", "reason"]),
   addCredits: optionChecker("addCredits", ["id", "amount", "expiresAt", "reason"]),
-  removeOverride: optionChecker("removeOverride", ["key", "network"]),
+  removeOverride: optionChecker("removeOverride", ["key", "network", "action"]),
   events: optionChecker("events", ["past", "signal"]),
   withReservation: optionChecker("withReservation", [...HOLD, "onExpiry"]),
   withPermit: optionChecker("withPermit", HOLD),
@@ -214,39 +215,56 @@ export class Client {
     warnUnknown.setOverride(options);
     return this.#track(async () => {
       const [path, json] = [overridesPath(policy, options), encodeOverride(options)];
+      if (options.then) checkThenWorks(await this.#cluster.call("/v1/cluster", "", "read-only", { method: "GET" }));
       // A second attempt could undo a change that someone else has made in between.
       return toOverride(await this.#cluster.call<WireOverride>(path, json, "unsafe", { method: "PUT" }));
     });
   }
 
-  /** Gives one key a plan, in place of any override. Spent tokens stay spent. The token needs the role `write`. */
+  /**
+   * Gives one key a plan, in place of any override. A ban stays, and spent tokens stay spent. With `ttlMs`, the plan is
+   * a trial. The token needs the role `write`.
+   */
   async setPlan(policy: string, key: string, plan: string, options: PlanOptions = {}): Promise<Override> {
     warnUnknown.setPlan(options);
-    checkKey(key);
-    check(!key.endsWith("*"), "a key that ends with * would match other keys, too; use setOverride");
+    checkOneKey(key);
     check(isText(plan), "plan must be the name of a plan; to remove one, use removeOverride");
-    return this.setOverride(policy, { key, plan, startsOn: options.startsOn, reason: options.reason });
+    const { startsOn, ttlMs, then, reason } = options;
+    return this.setOverride(policy, { key, plan, startsOn, ttlMs, then, reason });
   }
 
-  /** Returns the override that has the key's `plan`, if any, also beneath a temporary ban or temporary limits. */
+  /** Returns the override that has the key's `plan`, if any, also beneath a ban or another temporary override. */
   getPlan(policy: string, key: string): Promise<Override | undefined> {
-    type Answer = { override: WireOverride | null };
     return this.#track(async () => {
-      const json = encode(policy, key, { requestId: false });
-      const { override } = await this.#cluster.call<Answer>("/v1/explain", json, "read-only");
-      const withPlan = override?.plan ? override : override?.then;
-      return withPlan && toOverride(withPlan);
+      return toPlan(await this.#cluster.call("/v1/explain", encode(policy, key, { requestId: false }), "read-only"));
     });
   }
 
-  /** Removes an override, or fails with the code `not-found`. The token needs the role `write`. */
-  removeOverride(policy: string, id: OverrideId): Promise<void> {
+  /**
+   * Removes an override, or fails with the code `not-found`. With the action `ban`, it lifts a ban instead. The token
+   * needs the role `write`.
+   */
+  removeOverride(policy: string, id: OverrideId & Pick<OverrideOptions, "action">): Promise<void> {
     warnUnknown.removeOverride(id);
     return this.#track(async () => {
       const path = overridesPath(policy, id);
       const query = new URLSearchParams(id.key === undefined ? { network: id.network! } : { key: id.key });
+      // A stored override, which may allow or deny, is a valid id. The node rejects a misspelled action.
+      if (id.action && !["allow", "deny"].includes(id.action)) query.set("action", id.action);
       await this.#cluster.call(`${path}?${query.toString()}`, "", "unsafe", { method: "DELETE" });
     });
+  }
+
+  /** Denies all takes of one key until `liftBan`, or for `ttlMs`. Its plan stays. The token needs the role `write`. */
+  async ban(policy: string, key: string, options: BanOptions = {}): Promise<Override> {
+    warnUnknown.ban(options);
+    checkOneKey(key);
+    return this.setOverride(policy, { key, action: "ban", ttlMs: options.ttlMs, reason: options.reason });
+  }
+
+  /** Ends the ban of exactly this key or pattern, if there is one. The token needs the role `write`. */
+  liftBan(policy: string, key: string): Promise<void> {
+    return this.removeOverride(policy, { key, action: "ban" });
   }
 
   /** Gives a key prepaid credits, once for each `id`. The token needs the role `write`. */

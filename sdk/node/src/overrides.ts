@@ -1,4 +1,5 @@
-import { check, checkPolicy, isCount, isText } from "./request.js";
+import { NotAppliedError } from "./errors.js";
+import { check, checkKey, checkPolicy, isCount, isText } from "./request.js";
 
 /** A limit as a policy document has it, such as `{ rate: 100, per: "1m" }`. */
 export interface Limit {
@@ -33,33 +34,41 @@ export interface OverrideOptions extends OverrideId {
   limits?: readonly Limit[];
   /** Instead of `limits`: one of the policy's plans. */
   plan?: string;
-  /** With `plan`: the day on which the key's month starts. Pass it again with each change of plan. */
+  /** With `plan`: the day on which the key's month starts. By default, the key keeps its day. */
   startsOn?: number;
-  /** Instead of `limits`: allow or deny all takes. */
-  action?: "allow" | "deny";
+  /** Instead of `limits`: allow or deny all takes. A ban denies them too, and stays above all other overrides. */
+  action?: "allow" | "deny" | "ban";
   /** Remove the override after this time; never by default. */
   ttlMs?: number;
+  /** With `plan` and `ttlMs`: the plan that follows. By default, the key returns to the plan that it has now. */
+  then?: string;
   reason?: string;
 }
 
-export type PlanOptions = Pick<OverrideOptions, "startsOn" | "reason">;
+export type PlanOptions = Pick<OverrideOptions, "startsOn" | "ttlMs" | "then" | "reason">;
+export type BanOptions = Pick<OverrideOptions, "ttlMs" | "reason">;
 
 /** An override as the cluster has stored it. */
-export interface Override extends Omit<OverrideOptions, "ttlMs"> {
+export interface Override extends Omit<OverrideOptions, "ttlMs" | "then"> {
   /** Missing if it never expires. */
   expiresInMs?: number;
   author?: string;
   at?: Date;
   /** The policy's revision after the last change of this override. */
   revision: number;
-  /** The plan that the key returns to after this temporary override. */
+  /** What the key returns to after this temporary override. */
   next?: Override;
-  /** `rlstore policy apply` has assigned the plan. */
+  /** `rlstore policy apply` has set the plan or the ban. */
   fromFile?: boolean;
+  /** Only in the result of a write: what it has ended for good, such as a trial, a deny or the key's own limits. */
+  replaced?: Override[];
 }
 
-export interface WireOverride extends Omit<Override, "startsOn" | "expiresInMs" | "at" | "next" | "fromFile"> {
+type Converted = "startsOn" | "expiresInMs" | "at" | "next" | "fromFile" | "replaced";
+
+export interface WireOverride extends Omit<Override, Converted> {
   then?: WireOverride;
+  replaced?: WireOverride[];
   from_file?: boolean;
   starts_on?: number;
   expires_in_ms?: number;
@@ -74,10 +83,30 @@ export function overridesPath(policy: string, { key, network }: OverrideId): str
   return `/v1/policies/${encodeURIComponent(policy)}/overrides`;
 }
 
+/** Keeps a customer who chooses a name such as `a*` from getting others a plan or a ban. */
+export function checkOneKey(key: string): void {
+  checkKey(key);
+  check(!key.endsWith("*"), "a key that ends with * would match other keys, too; use setOverride");
+}
+
+export interface WireCluster {
+  format?: { active: number };
+}
+
+/** An older node would store an override without its `then`, and report success. */
+export function checkThenWorks({ format }: WireCluster): void {
+  const active = format?.active ?? 1;
+  if (active >= 5) return;
+  const advice = "upgrade all nodes, then run 'rlstore cluster finalize-upgrade'";
+  throw new NotAppliedError("invalid-policy", `then needs format 5, but the cluster uses format ${active}; ${advice}`);
+}
+
 export function encodeOverride(options: OverrideOptions): string {
   const { key, network, limits, plan, startsOn, action, ttlMs, reason } = options;
   check(ttlMs === undefined || isCount(ttlMs, 1000), "ttlMs must be a whole number, at least 1000");
-  const body = { key, network, limits, plan, starts_on: startsOn, action, reason, ttl: ttlMs && `${ttlMs}ms` };
+  check(options.then === undefined || isText(options.then), "then must be the name of a plan");
+  const [ttl, then] = [ttlMs && `${ttlMs}ms`, options.then && { plan: options.then }];
+  const body = { key, network, limits, plan, starts_on: startsOn, action, reason, ttl, then };
   // JSON would turn NaN into null, and a limit would get its default instead.
   return JSON.stringify(body, (name, value) => {
     const valid = typeof value !== "bigint" && (typeof value !== "number" || Number.isSafeInteger(value));
@@ -87,7 +116,8 @@ export function encodeOverride(options: OverrideOptions): string {
 }
 
 export function toOverride(wire: WireOverride): Override {
-  const { key, starts_on: startsOn, expires_in_ms: expiresInMs, at, then, from_file: fromFile, ...rest } = wire;
+  const { key, starts_on: startsOn, expires_in_ms: expiresInMs, from_file: fromFile, ...others } = wire;
+  const { at, then, replaced, ...rest } = others;
   const override: Override = rest;
   if (key) override.key = key;
   if (startsOn) override.startsOn = startsOn;
@@ -95,5 +125,18 @@ export function toOverride(wire: WireOverride): Override {
   if (at) override.at = new Date(at);
   if (then) override.next = toOverride(then); // a field named `then` would look like a promise
   if (fromFile) override.fromFile = true;
+  if (replaced) override.replaced = replaced.map(toOverride);
   return override;
+}
+
+export interface WireExplanation {
+  override: WireOverride | null;
+  limits_from?: WireOverride;
+}
+
+/** Returns the first layer that has a plan. Beneath a temporary action, it may belong to a pattern or a network. */
+export function toPlan(explanation: WireExplanation): Override | undefined {
+  let layer = explanation.limits_from ?? explanation.override ?? undefined;
+  while (layer && !layer.plan) layer = layer.then;
+  return layer && toOverride(layer);
 }

@@ -179,6 +179,11 @@ describe("client", { concurrency: 3 }, () => {
     await client.setOverride("team/plan", { network: "192.0.2.0/24", action: "deny" });
     assert.equal((await client.take("team/plan", "192.0.2.7")).allowed, false);
     await client.removeOverride("team/plan", { network: "192.0.2.0/24" });
+    const ban = { network: "192.0.2.0/24", action: "ban" };
+    await client.setOverride("team/plan", ban);
+    await assert.rejects(client.removeOverride("team/plan", { ...ban, action: "bann" }), { code: "invalid-request" });
+    await client.removeOverride("team/plan", ban);
+    assert.equal((await client.peek("team/plan", "192.0.2.7")).limit, 1);
     await assert.rejects(client.setOverride("team/plan", { action: "deny" }), { code: "invalid-request" });
 
     await client.takeBatch(Array(2).fill({ policy: "team/plan", key }));
@@ -531,6 +536,14 @@ test("grants and plans keep their dates", async () => {
   await eventually(() => client.setPlan("paid", "new", "pro", { startsOn: 17 }));
   await eventually(() => client.setOverride("paid", { key: "new", action: "deny", ttlMs: 3_600_000 }));
   assert.equal((await client.getPlan("paid", "new")).startsOn, 17);
+});
+
+test("a downgrade is not sent to a cluster that may ignore it", async (t) => {
+  const paths = [];
+  const older = await relayed(t, (forward, response, { url }) => paths.push(url) && { format: { active: 4 } });
+  const downgrade = older.setPlan("paid", "k", "pro", { ttlMs: 1000, then: "free" });
+  await assert.rejects(downgrade, { outcome: "not_applied", message: /format 5/ });
+  assert.deepEqual(new Set(paths), new Set(["/v1/cluster"]));
 });
 
 test("rows say how tokens were paid, and a commit's receipt refunds it once", async () => {

@@ -6,8 +6,9 @@ import { Client, DeniedError, RlstoreError } from "../dist/index.js";
 
 class WorkFailed extends Error {}
 
-const answer = (result, { remaining, source, receipt, credits, balance, plan, key, budgets } = {}) => ({
+const answer = (result, { remaining, source, receipt, credits, balance, plan, replaced, key, budgets } = {}) => ({
   result, remaining, source, receipt, plan,
+  replaced: replaced?.map((each) => each.plan ?? each.action).join(),
   credits: credits ?? balance,
   key: budgets && key,
   budgets: budgets?.map((budget) => budget.remaining),
@@ -18,6 +19,12 @@ async function work(call, { decision, commit }) {
   if (call.commit !== undefined) await commit(call.commit);
   if (call.fail) throw new WorkFailed();
   return answer("allowed", decision);
+}
+
+// The client doesn't repeat an attempt that has timed out on a busy machine.
+function edit(send) {
+  const again = (error) => (error.outcome === "unknown" ? edit(send) : failure(error));
+  return send().then((override) => answer("ok", override), again);
 }
 
 async function run(client, call) {
@@ -35,11 +42,14 @@ async function run(client, call) {
       return client.withReservation(policy, key, { cost, ttlMs, onExpiry, also, priority }, (held) => work(call, held));
     case "permit":
       return client.withPermit(policy, key, { ttlMs, also, priority }, (permit) => work(call, permit));
-    case "set_plan": // the client doesn't repeat an attempt that has timed out on a busy machine
-      return client.setPlan(policy, key, call.plan).then(
-        (override) => answer("ok", override),
-        (error) => (error.outcome === "unknown" ? run(client, call) : failure(error)),
-      );
+    case "set_plan":
+      return edit(() => client.setPlan(policy, key, call.plan, { ttlMs, then: call.then }));
+    case "set_override":
+      return edit(() => client.setOverride(policy, { key, plan: call.plan, action: call.action, ttlMs }));
+    case "ban":
+      return edit(() => client.ban(policy, key, { ttlMs }));
+    case "lift_ban":
+      return edit(() => client.liftBan(policy, key));
     case "get_plan":
       return answer("ok", await client.getPlan(policy, key));
     case "add_credits":

@@ -30,7 +30,7 @@ def configure(kind):
 def invoke(client, call):
     if call["op"] == "close":
         return client.close()
-    names = ("cost", "receipt", "also", "priority", "plan", "amount", "on_expiry")
+    names = ("cost", "receipt", "also", "priority", "plan", "then", "action", "amount", "on_expiry")
     options = {name: call[name] for name in names if name in call}
     if "grant" in call:
         options["id"] = call["grant"]
@@ -44,7 +44,8 @@ def describe(result):
     if result is None:
         return {"result": "ok"}
     if isinstance(result, rlstore.Override):
-        return {"result": "ok", "plan": result.plan}
+        replaced = ",".join(each.plan or each.action for each in result.replaced)
+        return {"result": "ok", "plan": result.plan, "replaced": replaced}
     if isinstance(result, rlstore.CreditChange | rlstore.CreditList):
         return {"result": "ok", "credits": result.balance}
     details = {"credits": result.credits, "key": result.key, "budgets": [each.remaining for each in result.budgets]}

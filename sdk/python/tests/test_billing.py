@@ -1,6 +1,7 @@
 """What a billing service needs. Each test runs with both clients."""
 
 import asyncio
+import http.server
 import inspect
 import socket
 import threading
@@ -84,6 +85,8 @@ def test_grants_and_billing_days(connect, endpoints, policy):
     client.set_plan(p, "new", "pro", starts_on=17)
     client.set_override(p, "new", action="deny", ttl=3600)
     assert client.get_plan(p, "new").starts_on == 17
+    trial = client.set_plan(p, "new", "pro", ttl=3600)
+    assert (trial.starts_on, trial.then.plan, trial.then.expires_in) == (17, "pro", None)
 
 
 def test_overrides(connect, endpoints, policy):
@@ -101,6 +104,19 @@ def test_overrides(connect, endpoints, policy):
     for bad in [{}, {"key": "k"}, {"key": "k", "limits": "5/minute"}, {"key": "k", "action": "deny", "ttl": 0}]:
         with pytest.raises(rlstore.NotAppliedError, match="invalid"):
             client.set_override(p, **bad)
+
+
+def test_a_downgrade_is_not_sent_to_a_cluster_that_may_ignore_it(connect):
+    class OlderNode(http.server.BaseHTTPRequestHandler):  # a PUT would get the status 501
+        def do_GET(self):
+            self.wfile.write(b'HTTP/1.0 200 OK\r\nContent-Length: 23\r\n\r\n{"format":{"active":4}}')
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), OlderNode) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        client = connect(f"http://127.0.0.1:{server.server_port}", timeout=60)
+        with pytest.raises(rlstore.NotAppliedError, match="format 5"):
+            client.set_plan("api", "k", "pro", ttl=60, then="free")
+        server.shutdown()
 
 
 def test_an_edit_is_not_repeated_after_an_unknown_outcome(connect):

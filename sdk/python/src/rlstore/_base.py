@@ -114,12 +114,17 @@ class BaseClient(ABC, Generic[C]):
     def _unblock_call(self, policy: str, key: str, anonymous: bool) -> Call[None]:
         return Call("/v1/unblock", _wire.bucket(policy, key, anonymous), _wire.nothing, repeatable=False)
 
+    def _cluster_call(self) -> Call[_wire.Json]:
+        return Call("/v1/cluster", {}, dict, method="GET")
+
     def _set_override_call(self, policy: str, body: _wire.Json) -> Call[Override]:
         # A late repetition could undo someone else's edit.
         return Call(_wire.overrides_path(policy), body, _wire.override, method="PUT", repeatable=False)
 
-    def _remove_override_call(self, policy: str, key: str | None, network: str | None) -> Call[None]:
-        path = f"{_wire.overrides_path(policy)}?{urlencode(_wire.override_id(key, network))}"
+    def _remove_override_call(self, policy: str, query: _wire.Json, action: str | None) -> Call[None]:
+        if action is not None:
+            query["action"] = _wire.string("action", action)
+        path = f"{_wire.overrides_path(policy)}?{urlencode(query)}"
         return Call(path, {}, _wire.nothing, method="DELETE", repeatable=False)
 
 

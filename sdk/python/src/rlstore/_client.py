@@ -191,8 +191,9 @@ class Client(BaseClient[BlockingTransport]):
         limits: _wire.Limits = None,
         plan: str | None = None,
         starts_on: int | None = None,
-        action: Literal["allow", "deny"] | None = None,
+        action: Literal["allow", "deny", "ban"] | None = None,
         ttl: float | None = None,
+        then: str | None = None,
         reason: str | None = None,
     ) -> Override:
         """Give a key, a pattern that ends with `*`, or a network a plan, limits or an action. It needs the role write.
@@ -200,25 +201,52 @@ class Client(BaseClient[BlockingTransport]):
         Args:
             limits: As in a policy, such as `[{"rate": 100, "per": "1m"}]`.
             plan: One of the policy's plans.
-            starts_on: With a plan, the day on which the key's month starts. Pass it again with each change of plan.
+            starts_on: With a plan, the day on which the key's month starts. By default, the key keeps its day.
             ttl: The seconds after which the override ends. By default, it stays.
+            then: With a plan and a ttl, the plan that follows. By default, the key returns to the plan that it has now.
         """
-        terms = _wire.override_terms(limits, ttl, plan=plan, starts_on=starts_on, action=action, reason=reason)
-        return self._call(self._set_override_call(policy, _wire.override_id(key, network) | terms))
+        terms = _wire.override_terms(limits, ttl, then, plan=plan, starts_on=starts_on, action=action, reason=reason)
+        body = _wire.override_id(key, network) | terms
+        if then is not None:
+            _wire.check_then_works(self._call(self._cluster_call()))
+        return self._call(self._set_override_call(policy, body))
 
-    def remove_override(self, policy: str, key: str | None = None, *, network: str | None = None) -> None:
-        """Let the policy's own limits apply again. Without such an override, the error's code is "not-found"."""
-        self._call(self._remove_override_call(policy, key, network))
+    def remove_override(
+        self, policy: str, key: str | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
+    ) -> None:
+        """Remove an override, or fail with the code "not-found". With the action "ban", lift a ban instead."""
+        self._call(self._remove_override_call(policy, _wire.override_id(key, network), action))
 
     def set_plan(
-        self, policy: str, key: str, plan: str, *, starts_on: int | None = None, reason: str | None = None
+        self,
+        policy: str,
+        key: str,
+        plan: str,
+        *,
+        starts_on: int | None = None,
+        ttl: float | None = None,
+        then: str | None = None,
+        reason: str | None = None,
     ) -> Override:
-        """Give one key a plan, in place of any override. Spent tokens stay spent. It needs the role write."""
-        _wire.check_plan(key, plan)
-        return self.set_override(policy, key, plan=plan, starts_on=starts_on, reason=reason)
+        """Give one key a plan, in place of any override. It needs the role write.
+
+        A ban stays, and spent tokens stay spent. With `ttl`, the plan is a trial. `set_override` explains the options.
+        """
+        _wire.check_one_key(key)
+        _wire.string("plan", plan)
+        return self.set_override(policy, key, plan=plan, starts_on=starts_on, ttl=ttl, then=then, reason=reason)
+
+    def ban(self, policy: str, key: str, *, ttl: float | None = None, reason: str | None = None) -> Override:
+        """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
+        _wire.check_one_key(key)
+        return self.set_override(policy, key, action="ban", ttl=ttl, reason=reason)
+
+    def lift_ban(self, policy: str, key: str) -> None:
+        """End the ban of exactly this key or pattern, if there is one. It needs the role write."""
+        self.remove_override(policy, key, action="ban")
 
     def get_plan(self, policy: str, key: str) -> Override | None:
-        """Return the override that has the key's `plan`, if any, also beneath a temporary ban or temporary limits."""
+        """Return the override that has the key's `plan`, if any, also beneath a ban or another temporary override."""
         return self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_plan))
 
     def add_credits(
@@ -445,27 +473,51 @@ class AsyncClient(BaseClient[AsyncTransport]):
         limits: _wire.Limits = None,
         plan: str | None = None,
         starts_on: int | None = None,
-        action: Literal["allow", "deny"] | None = None,
+        action: Literal["allow", "deny", "ban"] | None = None,
         ttl: float | None = None,
+        then: str | None = None,
         reason: str | None = None,
     ) -> Override:
         """Give a key or a network a plan, limits or an action, like `Client.set_override`."""
-        terms = _wire.override_terms(limits, ttl, plan=plan, starts_on=starts_on, action=action, reason=reason)
-        return await self._call(self._set_override_call(policy, _wire.override_id(key, network) | terms))
+        terms = _wire.override_terms(limits, ttl, then, plan=plan, starts_on=starts_on, action=action, reason=reason)
+        body = _wire.override_id(key, network) | terms
+        if then is not None:
+            _wire.check_then_works(await self._call(self._cluster_call()))
+        return await self._call(self._set_override_call(policy, body))
 
-    async def remove_override(self, policy: str, key: str | None = None, *, network: str | None = None) -> None:
-        """Let the policy's own limits apply again. Without such an override, the error's code is "not-found"."""
-        await self._call(self._remove_override_call(policy, key, network))
+    async def remove_override(
+        self, policy: str, key: str | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
+    ) -> None:
+        """Remove an override, or fail with the code "not-found". With the action "ban", lift a ban instead."""
+        await self._call(self._remove_override_call(policy, _wire.override_id(key, network), action))
 
     async def set_plan(
-        self, policy: str, key: str, plan: str, *, starts_on: int | None = None, reason: str | None = None
+        self,
+        policy: str,
+        key: str,
+        plan: str,
+        *,
+        starts_on: int | None = None,
+        ttl: float | None = None,
+        then: str | None = None,
+        reason: str | None = None,
     ) -> Override:
-        """Give one key a plan, in place of any override. Spent tokens stay spent. It needs the role write."""
-        _wire.check_plan(key, plan)
-        return await self.set_override(policy, key, plan=plan, starts_on=starts_on, reason=reason)
+        """Give one key a plan, like `Client.set_plan`."""
+        _wire.check_one_key(key)
+        _wire.string("plan", plan)
+        return await self.set_override(policy, key, plan=plan, starts_on=starts_on, ttl=ttl, then=then, reason=reason)
+
+    async def ban(self, policy: str, key: str, *, ttl: float | None = None, reason: str | None = None) -> Override:
+        """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
+        _wire.check_one_key(key)
+        return await self.set_override(policy, key, action="ban", ttl=ttl, reason=reason)
+
+    async def lift_ban(self, policy: str, key: str) -> None:
+        """End the ban of exactly this key or pattern, if there is one. It needs the role write."""
+        await self.remove_override(policy, key, action="ban")
 
     async def get_plan(self, policy: str, key: str) -> Override | None:
-        """Return the override that has the key's `plan`, if any, also beneath a temporary ban or temporary limits."""
+        """Return the override that has the key's `plan`, if any, also beneath a ban or another temporary override."""
         return await self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_plan))
 
     async def add_credits(

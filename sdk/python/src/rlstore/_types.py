@@ -117,6 +117,10 @@ class Override:
     """The policy's revision after the change."""
     plan: str | None = None
     starts_on: int | None = None
+    then: "Override | None" = field(default=None, compare=False)
+    """What the key returns to after this temporary override."""
+    replaced: Sequence["Override"] = field(default=(), compare=False)
+    """Only in the result of a write: what it has ended for good, such as a trial, a deny or the key's own limits."""
 
 
 @dataclass(slots=True)

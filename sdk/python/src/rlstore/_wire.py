@@ -126,13 +126,21 @@ def override_id(key: str | None, network: str | None) -> Json:
     return {"key": string("key", key)} if network is None else {"network": string("network", network)}
 
 
-def check_plan(key: str, plan: str) -> None:
-    string("plan", plan)
+def check_one_key(key: str) -> None:
+    """Keep a customer who chooses a name such as "a*" from getting others a plan or a ban."""
     if string("key", key).endswith("*"):
         raise invalid("a key that ends with * would match other keys, too; use set_override")
 
 
-def override_terms(limits: Limits, seconds: float | None, **others: str | int | None) -> Json:
+def check_then_works(cluster: Json) -> None:
+    """An older node would store an override without its `then`, and report success."""
+    active = cluster.get("format", {}).get("active", 1)
+    if active < 5:
+        advice = "upgrade all nodes, then run 'rlstore cluster finalize-upgrade'"
+        raise NotAppliedError("invalid-policy", f"then needs format 5, but the cluster uses format {active}; {advice}")
+
+
+def override_terms(limits: Limits, seconds: float | None, then: str | None, **others: str | int | None) -> Json:
     """The node checks the values. Here they only have to be JSON."""
     try:
         terms = {"limits": limits and [dict(limit) for limit in limits], **others}
@@ -140,7 +148,8 @@ def override_terms(limits: Limits, seconds: float | None, **others: str | int | 
     except (TypeError, ValueError) as error:
         raise invalid(f'limits must be a list like [{{"rate": 100, "per": "1m"}}], and reason text: {error}') from None
     expiry = {} if seconds is None else ttl(seconds, MAX_OVERRIDE_TTL)
-    return {name: value for name, value in terms.items() if value is not None} | expiry
+    successor = {} if then is None else {"then": {"plan": string("then", then)}}
+    return {name: value for name, value in terms.items() if value is not None} | expiry | successor
 
 
 def _state(r: Json) -> tuple[int, int, float, float, str]:
@@ -189,13 +198,18 @@ def settled(r: Json) -> Settlement:
 def override(r: Json) -> Override:
     expires_in = r["expires_in_ms"] / 1000 if "expires_in_ms" in r else None
     terms = r.get("limits", []), r.get("action"), expires_in, r.get("reason")
-    return Override(r["key"] or None, r.get("network"), *terms, r["revision"], r.get("plan"), r.get("starts_on"))
+    plan = r.get("plan"), r.get("starts_on")
+    then = override(r["then"]) if "then" in r else None
+    replaced = tuple(override(each) for each in r.get("replaced", ()))
+    return Override(r["key"] or None, r.get("network"), *terms, r["revision"], *plan, then, replaced)
 
 
 def explained_plan(r: Json) -> Override | None:
-    top = r["override"] or {}
-    with_plan = top if "plan" in top else top.get("then")
-    return override(with_plan) if with_plan else None
+    """Return the first layer that has a plan. Beneath a temporary action, it may belong to a pattern or a network."""
+    layer = r.get("limits_from") or r["override"]
+    while layer and "plan" not in layer:
+        layer = layer.get("then")
+    return override(layer) if layer else None
 
 
 def nothing(_: Json) -> None:
