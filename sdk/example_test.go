@@ -84,6 +84,19 @@ func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
 	s.want("billing", "GET /billing/acme/bill?window=current", "", 200,
 		`{"used":51200,"included":50100,"fromCredits":1000,"owed":0,"overage":100,"extraCents":200}`)
 
+	// A ban outlasts a change of plan, and a downgrade comes by itself.
+	s.edit("PUT /billing/acme/ban", `{"reason":"chargeback"}`, 204, "")
+	s.changePlan("pro")
+	s.ask("eve", 1, false, 403, "suspended")
+	s.wantAccount("eve", "Plan: pro")
+	s.edit("DELETE /billing/acme/ban", "", 204, "")
+	s.ask("eve", 1, false, 200, `"tokens":2`)
+	testutil.EventuallyOK(t, "the downgrade is set", func() error {
+		until := time.Now().Add(2 * time.Second).Format(time.RFC3339Nano)
+		return s.try("billing", "PUT /billing/acme/plan", `{"plan":"pro","then":"starter","until":"`+until+`"}`, 200, "pro")
+	})
+	testutil.EventuallyOK(t, "the plan ends", func() error { return s.try("eve", "GET /account", "", 200, "Plan: starter") })
+
 	s.want("nobody", "POST /ask", `{"prompt":"x"}`, 401, "API key")
 	s.want("ann", "POST /ask", `{}`, 400, "prompt")
 	s.want("ann", "POST /billing/acme/payments", payment, 401, "secret")
@@ -188,11 +201,13 @@ func (s *shop) wantAccount(user string, texts ...string) {
 	testutil.Must(s.t, s.try(user, "GET /account", "", 200, texts...))
 }
 
-// changePlan repeats a request that has failed, as a payment provider does.
+// edit repeats a request that has failed, as a payment provider does.
+func (s *shop) edit(route, body string, status int, text string) {
+	testutil.EventuallyOK(s.t, route+" succeeds", func() error { return s.try("billing", route, body, status, text) })
+}
+
 func (s *shop) changePlan(plan string) {
-	testutil.EventuallyOK(s.t, "the plan changes", func() error {
-		return s.try("billing", "PUT /billing/acme/plan", fmt.Sprintf(`{"plan":%q}`, plan), 200, plan)
-	})
+	s.edit("PUT /billing/acme/plan", fmt.Sprintf(`{"plan":%q}`, plan), 200, plan)
 }
 
 func (s *shop) awaitEmail(text string) {

@@ -59,16 +59,28 @@ Tokens left this month
 `);
 });
 
-// Your payment provider calls the next three routes. Use its own way to verify that.
+// Your payment provider calls the routes below /billing. Use its own way to verify that.
 app.use("/billing", express.json(), (request, response, next) => {
   if (hashed(request.get("X-Billing-Secret")) === hashed(BILLING_SECRET)) return next();
   response.status(401).json({ error: "wrong billing secret" });
 });
 
 // The new plan applies at once. What the organization has spent this month stays spent.
+// With `until`, the plan ends by itself: after a trial, the old plan is back, and after a downgrade, the plan `then`.
 app.put("/billing/:org/plan", async ({ params, body }, response) => {
-  const { plan } = await client.setPlan("org", keyOf(params.org), body?.plan);
+  const ttlMs = body?.until === undefined ? undefined : Date.parse(body.until) - Date.now();
+  const { plan } = await client.setPlan("org", keyOf(params.org), body?.plan, { ttlMs, then: body?.then });
   response.json({ plan });
+});
+
+// A ban stays until it is lifted, even if the subscription sends its plan again.
+app.put("/billing/:org/ban", async ({ params, body }, response) => {
+  await client.ban("org", keyOf(params.org), { reason: body?.reason });
+  response.sendStatus(204);
+});
+app.delete("/billing/:org/ban", async ({ params }, response) => {
+  await client.liftBan("org", keyOf(params.org));
+  response.sendStatus(204);
 });
 
 // A payment may arrive twice, but its id adds credits only once.
@@ -94,7 +106,9 @@ app.post("/warnings", express.raw({ type: "*/*" }), async ({ headers, body }, re
 });
 
 app.use((error, request, response, next) => {
-  if (error instanceof DeniedError) {
+  if (error instanceof DeniedError && error.decision.source === "override") {
+    response.status(403).json({ error: "your account is suspended" });
+  } else if (error instanceof DeniedError) {
     response.status(429).set(error.decision.headers).json({ error: `your ${error.policy} limit is reached` });
   } else if (error instanceof RlstoreError) {
     console.error(error.message);
