@@ -15,7 +15,7 @@
 //	debt_edit.go     what an edit does to debts
 //	erased.go        receipts and leases from a time that a restore has erased
 //	blocks.go        block_for, and overrides that deny
-//	warnings.go      warn_at
+//	warnings.go      warn_at; rearm.go says when a warning may come again
 //	cashier.go       what format 4 does instead; keeper.go has the same for formats 1 to 3
 //
 // It follows the rules of package fsm: it is deterministic, and its constants and messages are part of the format.
@@ -68,6 +68,9 @@ func (bk *Books) View(b *bucket.Bucket, e bucket.Edition, key string, hash uint6
 func (bk *Books) Load(b *bucket.Bucket, e bucket.Edition, key string, hash uint64) {
 	bk.store.Load(b, e, key, hash)
 	bk.attachToLoaded(b)
+	if b.Set.Warnings != nil {
+		bk.rearm(b)
+	}
 }
 
 // Save writes a changed bucket and its pool to where Load found them.
@@ -96,6 +99,7 @@ func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
 	}
 	bk.store.Put(b)
 	if b.Set.Warnings != nil {
+		bk.noteRefundedCredits(b)
 		bk.warnIfReached(b, 0)
 	}
 }

@@ -22,6 +22,7 @@ func (bk *Books) ChangeCredits(op *bucket.Op, b *bucket.Bucket, res *bucket.Resu
 		res.Duplicate, problem = bk.addGrant(w, op)
 	}
 	bk.closeWallet(b, w)
+	bk.rearm(b)
 	res.Status, res.Grant, res.Credits = wire.StatusGrant, w.Grant(op.Grant.ID), w.Balance(b.At.Wall)
 	if mustSave {
 		bk.Save(b)

@@ -19,7 +19,7 @@ type Keeper interface {
 	Unblock(s *bucket.Set, key string)
 
 	// ClaimWarning records that a key has reached a percentage of its total. It returns false if the key has had that warning.
-	ClaimWarning(s *bucket.Set, w *bucket.Warning, percent uint8, key string, total int64) bool
+	ClaimWarning(b *bucket.Bucket, w *bucket.Warning, percent uint8, key string, total int64) bool
 
 	// FollowEdit applies an edit to the current usage of b's key. b's record still has the old limits.
 	FollowEdit(b *bucket.Bucket)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/store"
@@ -15,11 +16,42 @@ import (
 // spent in this window. Open reservations don't count, because a generous estimate would use up the window's only warning.
 //
 // The ledger remembers each threshold that was reached, for the limit's window or period. So it warns once, even if the
-// level goes up and down or the leader changes, until the total grows. These records need no room, because only a key
+// level goes up and down or the leader changes; rearm.go has the exceptions. These records need no room, because only a key
 // with a bucket gets them.
 
-// WarnOfDenial emits the warnings for a denial by the exhausted limits of b. That counts as 100%, unless the key has used
-// nothing.
+// deniedPercent is the least that a key must have used for a denial to count as 100%. With less, the take was just too large.
+const deniedPercent = 75
+
+// share is what a key or a pool has used of one limit.
+type share struct {
+	used, total int64
+	hasCredits  bool // some are left
+}
+
+func (bk *Books) shareOf(b *bucket.Bucket, i int) share {
+	total := b.Total(i)
+	used := total - b.Left(i) + b.Levels[i].Excess - bk.store.Estimated(b, i)
+	return share{used, total, b.DrawsOnCredits(i) && b.Credits.Balance != 0}
+}
+
+func (sh share) reaches(percent int64) bool {
+	if percent == 100 && sh.hasCredits { // after a downgrade, it can be above its total
+		return false
+	}
+	return sh.used >= tokensOf(percent, sh.total)
+}
+
+func tokensOf(percent, total int64) int64 { return (total*percent + 99) / 100 }
+
+// warnedKey returns the key that has the warnings of limit i of b, and the one that they show.
+func warnedKey(b *bucket.Bucket, i int) (key, shown string) {
+	if i >= b.Set.KeyLimits {
+		return bucket.KeyInSlotOfPool(b.Set.Policy), ""
+	}
+	return b.Key, b.Key
+}
+
+// WarnOfDenial emits the warnings for a denial by the exhausted limits of b.
 func (bk *Books) WarnOfDenial(b *bucket.Bucket, exhausted bucket.LimitMask) {
 	if formats.DenialWarnings.In(bk.store.Format) {
 		bk.warnIfReached(b, exhausted)
@@ -28,7 +60,7 @@ func (bk *Books) WarnOfDenial(b *bucket.Bucket, exhausted bucket.LimitMask) {
 
 // warnIfReached emits the warnings that are due for b.
 func (bk *Books) warnIfReached(b *bucket.Bucket, exhausted bucket.LimitMask) {
-	if b.Set.Acts && formats.DenialWarnings.In(bk.store.Format) { // its limits are the policy's, whatever plan the key had
+	if b.Set.Acts && formats.DenialWarnings.In(bk.store.Format) { // its limits may be the policy's, whatever plan the key had
 		return
 	}
 	for n := range b.Set.Warnings {
@@ -37,29 +69,39 @@ func (bk *Books) warnIfReached(b *bucket.Bucket, exhausted bucket.LimitMask) {
 	}
 }
 
-func (bk *Books) warnOfLimit(b *bucket.Bucket, w *bucket.Warning, isExhausted bool) {
-	s, i := b.Set, w.Limit
-	key, shown := b.Key, b.Key
-	if i >= s.KeyLimits {
-		key, shown = bucket.KeyInSlotOfPool(s.Policy), ""
-	}
-	total := b.Total(i)
-	used := total - b.Left(i) + b.Levels[i].Excess - bk.store.Estimated(b, i)
-	if used <= 0 || store.IsOverflowKey(key) {
+// warnUnderAction emits the warnings for a hold that has ended while its key has an action, which may outlast the window.
+// b was saved. A limit that is smaller than the hold's may be the policy's, so its warnings wait for the end of the action.
+func (bk *Books) warnUnderAction(b *bucket.Bucket, h *bucket.Hold) {
+	if !b.Set.Acts || !formats.TrueWarnings.In(bk.store.Format) {
 		return
 	}
-	for _, percent := range w.Percents {
-		reached := used >= (total*int64(percent)+99)/100
-		if percent == 100 {
-			hasCredits := b.DrawsOnCredits(i) && b.Credits.Balance != 0 // after a downgrade, it can be above its total
-			reached = isExhausted || reached && !hasCredits
+	for n := range b.Set.Warnings {
+		w := &b.Set.Warnings[n]
+		if j := h.Set.IndexOf(b.Set.Names[w.Limit]); j >= 0 && b.Set.Limits[w.Limit].Burst >= h.Set.Limits[j].Burst {
+			bk.rearmIfGrown(b, w)
+			bk.warnOfLimit(b, w, false)
 		}
-		if !reached || !bk.Keeper().ClaimWarning(s, w, percent, key, total) {
+	}
+}
+
+func (bk *Books) warnOfLimit(b *bucket.Bucket, w *bucket.Warning, isExhausted bool) {
+	s, i := b.Set, w.Limit
+	key, shown := warnedKey(b, i)
+	sh := bk.shareOf(b, i)
+	if sh.used <= 0 || store.IsOverflowKey(key) {
+		return
+	}
+	if formats.TrueWarnings.In(bk.store.Format) {
+		isExhausted = isExhausted && sh.reaches(deniedPercent)
+	}
+	for _, percent := range w.Percents {
+		reached := sh.reaches(int64(percent)) || percent == 100 && isExhausted
+		if !reached || !bk.Keeper().ClaimWarning(b, w, percent, key, sh.total) {
 			continue
 		}
 		bk.emit(s, api.Event{
 			Type: api.EventWarning, Policy: s.Policy, Key: strings.Clone(shown), LimitName: s.Names[i],
-			Threshold: strconv.Itoa(int(percent)) + "%", Used: used, Limit: total, Unit: w.Unit,
+			Threshold: strconv.Itoa(int(percent)) + "%", Used: sh.used, Limit: sh.total, Unit: w.Unit,
 		})
 	}
 }
@@ -68,30 +110,33 @@ func warningID(s *bucket.Set, w *bucket.Warning, percent uint8) ledger.Warning {
 	return ledger.Warning{Limit: s.Names[w.Limit], Percent: int64(percent), Per: int64(s.Limits[w.Limit].Per)}
 }
 
-func (lk ledgerKeeper) ClaimWarning(s *bucket.Set, w *bucket.Warning, percent uint8, key string, total int64) bool {
-	k, now := KeyOf(s, key), lk.store.Now()
-	if lk.ledger.HasWarned(k, warningID(s, w, percent), total, now) {
-		return false
+func (lk ledgerKeeper) ClaimWarning(b *bucket.Bucket, w *bucket.Warning, percent uint8, key string, total int64) bool {
+	s, k, now := b.Set, KeyOf(b.Set, key), lk.store.Now()
+	hasWarned := func(percent uint8) bool {
+		if formats.TrueWarnings.In(lk.store.Format) {
+			return lk.ledger.IsQuiet(k, warningID(s, w, percent), now)
+		}
+		return lk.ledger.HasWarned(k, warningID(s, w, percent), total, now)
 	}
 	// A warning from before the ledger has no percentage, and stands for the first one.
-	if percent == w.Percents[0] && lk.ledger.HasWarned(k, warningID(s, w, 0), total, now) {
+	if hasWarned(percent) || percent == w.Percents[0] && hasWarned(0) {
 		return false
 	}
-	l := &s.Limits[w.Limit]
-	lk.ledger.SetWarned(k, warningID(s, w, percent), total, now.Stamp, ledger.QuietAfter(l, now, l.Per))
+	lk.ledger.SetWarned(k, warningID(s, w, percent), total, now.Stamp, quietAfter(b, w.Limit, percent, now))
 	return true
 }
 
-// lowerWarnedTotals tells the ledger of credits that have expired or were voided, so that a smaller top-up still counts
-// as growth.
-func (bk *Books) lowerWarnedTotals(b *bucket.Bucket) {
-	for n := range b.Set.Warnings {
-		w := &b.Set.Warnings[n]
-		if !b.DrawsOnCredits(w.Limit) || b.Set.Acts {
-			continue
-		}
-		for _, percent := range w.Percents {
-			bk.ledger.HasWarned(keyOfBucket(b), warningID(b.Set, w, percent), b.Total(w.Limit), b.At)
-		}
+// quietAfter returns for how long a warning isn't repeated. If the billing day has moved, a level has the tokens of several
+// windows. The warning then lasts until enough of them have ended to take the level below it.
+func quietAfter(b *bucket.Bucket, i int, percent uint8, now algorithm.Moment) ledger.Quiet {
+	l, level := &b.Set.Limits[i], &b.Levels[i]
+	quiet := ledger.QuietAfter(l, now, l.Per)
+	if !level.HasMoves() {
+		return quiet
 	}
+	room := l.Burst - tokensOf(int64(percent), l.Burst) + 1
+	if wait := l.Wait(level, now, room, 0); wait != 0 && wait != algorithm.Never {
+		quiet.End = now.Wall + int64(wait)
+	}
+	return quiet
 }

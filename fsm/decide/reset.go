@@ -9,7 +9,7 @@ import (
 )
 
 // reset fills a key's limits, including the parked ones, ends its block, and removes its holds. It also sets its
-// current rows to 0. The credits of its reservations return. Spent credits and debts stay.
+// current rows to 0. The credits of its reservations return. Spent credits and debts stay. Its warnings can come again.
 //
 // With KeepUsage, it only fills the limits. The block and the rows stay, and so do reservations, because their commits
 // are still usage. They no longer count against any limit. In both cases, a lease may lapse; see [store.Store.EndLease].
@@ -21,6 +21,7 @@ func (d *Decider) reset(op *bucket.Op) {
 
 	st.Delete(b)
 	st.ForgetParked(b, func(*bucket.Set) bool { return true })
+	d.Books.ResetWarnings(b)
 	if !op.KeepUsage {
 		d.Books.Keeper().Unblock(op.Set, op.Key)
 		d.Books.Keeper().ResetUsage(op, b, all)

@@ -31,13 +31,54 @@ func QuietAfter(l *algorithm.Limit, at algorithm.Moment, nanos uint64) Quiet {
 }
 
 func (l *Ledger) findWarning(k *Key, w Warning) record {
-	return l.find(&l.latest, k, kindWarning, func(lab *label, _ table.Record) bool {
-		return Warning{lab.name, lab.percent, lab.per} == w
-	})
+	return l.find(&l.latest, k, kindWarning, func(lab *label, _ table.Record) bool { return lab.warning() == w })
 }
 
-// HasWarned reports whether a key's warning must not be repeated yet. It may be, once the total that the key can use
-// has grown. So HasWarned remembers a total that has shrunk.
+func (lab *label) warning() Warning { return Warning{lab.name, lab.percent, lab.per} }
+
+// IsQuiet reports whether a key's warning must not be repeated yet.
+func (l *Ledger) IsQuiet(k Key, w Warning, now algorithm.Moment) bool {
+	r := l.findWarning(&k, w)
+	return r.label != nil && r.isQuiet(now)
+}
+
+func (r *record) isQuiet(now algorithm.Moment) bool {
+	clockWasSetBack := !r.usesClusterTime() && now.Wall < r.Start-(r.End-r.Start)
+	return !r.isOver(r.shelf.Get(r.place), now) && !clockWasSetBack
+}
+
+// NoteTotal gives a key's warnings for the limit of w another total, whatever their percentages. It forgets those whose total
+// has grown, if isBelow says that the key is below their percentage now.
+func (l *Ledger) NoteTotal(k Key, w Warning, total int64, isBelow func(percent int64) bool) {
+	for {
+		r := l.find(&l.latest, &k, kindWarning, func(lab *label, stored table.Record) bool {
+			return lab.name == w.Limit && lab.per == w.Per && valuesOf(stored)[warnedTotal] != total
+		})
+		switch {
+		case r.label == nil:
+			return
+		case total > r.values[warnedTotal] && isBelow(r.percent):
+			l.remove(r)
+		default:
+			r.values[warnedTotal] = total
+			r.save()
+		}
+	}
+}
+
+// ForgetWarnings lets those warnings of a key come again that match.
+func (l *Ledger) ForgetWarnings(k Key, matches func(Warning) bool) {
+	for {
+		r := l.find(&l.latest, &k, kindWarning, func(lab *label, _ table.Record) bool { return matches(lab.warning()) })
+		if r.label == nil {
+			return
+		}
+		l.remove(r)
+	}
+}
+
+// HasWarned is [Ledger.IsQuiet] for format 4, where a warning may be repeated once the total has grown. So HasWarned
+// remembers a total that has shrunk.
 func (l *Ledger) HasWarned(k Key, w Warning, total int64, now algorithm.Moment) bool {
 	r := l.findWarning(&k, w)
 	if r.label == nil || total > r.values[warnedTotal] {
@@ -47,8 +88,7 @@ func (l *Ledger) HasWarned(k Key, w Warning, total int64, now algorithm.Moment) 
 		r.values[warnedTotal] = total
 		r.save()
 	}
-	clockWasSetBack := !r.usesClusterTime() && now.Wall < r.Start-(r.End-r.Start)
-	return !r.isOver(r.shelf.Get(r.place), now) && !clockWasSetBack
+	return r.isQuiet(now)
 }
 
 // WarnedTotal returns the total of a key's last warning, or 0.

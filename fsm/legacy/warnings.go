@@ -38,8 +38,8 @@ func encodeWarningSet(set *wire.LimitSet, l *wire.Limit) string {
 }
 
 // ClaimWarning implements books.Keeper.
-func (k *Keeper) ClaimWarning(s *bucket.Set, w *bucket.Warning, _ uint8, key string, _ int64) bool {
-	e := k.store.Sets.MustIntern(infoOf(s).warningSets[w.Limit], k.store.Format)
+func (k *Keeper) ClaimWarning(b *bucket.Bucket, w *bucket.Warning, _ uint8, key string, _ int64) bool {
+	e := k.store.Sets.MustIntern(infoOf(b.Set).warningSets[w.Limit], k.store.Format)
 	var once bucket.Bucket
 	k.store.Load(&once, e, key, e.Set.BucketHashOf(key))
 	if hasWarned(&once) || k.store.NeedsOverflowBucket(&once) {

@@ -113,6 +113,8 @@ const (
 	BillingDays Rule = 5
 	// ClosedLimits: a plan can give a limit the rate 0, which denies the takes that cost something of it.
 	ClosedLimits Rule = 5
+	// TrueWarnings: a denial counts as 100% only near the limit, and a threshold warns again only if the key has been below it.
+	TrueWarnings Rule = 5
 )
 
 // In reports whether a format has the rule.
