@@ -1744,7 +1744,7 @@ components:
       properties:
         name: {type: string, description: "if missing: default for a single limit, otherwise limit-1, limit-2, …"}
         algorithm: {enum: [token_bucket, fixed_window, sliding_window, concurrency]}
-        rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits or overage; without overage, responses then omit it"}
+        rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits or overage, or in a plan, where it otherwise denies the takes that cost something of this limit. Responses may omit a 0"}
         per: {$ref: "#/components/schemas/Duration"}
         burst: {type: integer, minimum: 1, maximum: 9007199254740991, description: only for token_bucket; same as rate by default}
         max: {type: integer, minimum: 1, maximum: 9007199254740991, description: "only for concurrency: permits held at the same time"}

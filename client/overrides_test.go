@@ -137,3 +137,25 @@ func TestARetriedRemovalSparesWhatWasBeneath(t *testing.T) {
 		testutil.Must(t, err) // nothing was beneath
 	})
 }
+
+func TestAPlanWithRate0DeniesOnlyItsOwnKeysAndLimit(t *testing.T) {
+	for _, mode := range []string{"strict", "leased", "soft"} {
+		c := rltest.New(t, `
+name: api
+mode: `+mode+`
+limits: [{name: text, rate: 10000, per: 1h}, {name: images, rate: 10000, per: 1h}]
+plans: {text: [{name: images, rate: 0}]}
+overrides: [{key: acme, plan: text}]
+`).Client()
+		allowed := func(key string, opts ...client.TakeOption) bool {
+			d, err := c.Take(t.Context(), "api", key, 1, opts...)
+			testutil.Must(t, err)
+			return d.Allowed
+		}
+		for range 50 { // enough to get a lease
+			testutil.Equal(t, mode+": another key", allowed("other"), true)
+			testutil.Equal(t, mode+": an image", allowed("acme"), false)
+			testutil.Equal(t, mode+": a text", allowed("acme", client.Costs(map[string]int64{"images": 0})), true)
+		}
+	}
+}
