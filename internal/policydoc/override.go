@@ -62,6 +62,9 @@ func (of OverridesOf) ParseFile(file []byte) ([]api.Override, []api.FieldError) 
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)
 		list = append(list, o)
+		if o.Action == api.ActionBan { // it may stand beside an override of the same key
+			return o.ID().String() + " (ban)"
+		}
 		return o.ID().String()
 	})
 	if len(c.errs) > 0 {
