@@ -1994,6 +1994,7 @@ components:
       properties:
         name: {$ref: "#/components/schemas/PolicyName"}
         buckets: {type: integer, minimum: 0}
+        bans: {type: integer, minimum: 1}
     RevisionList:
       description: "Recent changes, newest first"
       type: object

@@ -42,4 +42,5 @@ const (
 type SnapshotPolicy struct {
 	Name    string `json:"name"`
 	Buckets int    `json:"buckets"`
+	Bans    int    `json:"bans,omitempty"`
 }

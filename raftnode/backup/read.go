@@ -74,7 +74,8 @@ func (c *contents) describe() api.Snapshot {
 		Shards: c.shards, Policies: []api.SnapshotPolicy{}, UnconfirmedLeases: c.leases,
 	}
 	for _, p := range view.Documents() {
-		s.Policies = append(s.Policies, api.SnapshotPolicy{Name: p.Name, Buckets: c.keys[p.Name]})
+		bans := view.Policy(p.Name).OverrideList("", 1, 0).TotalBans
+		s.Policies = append(s.Policies, api.SnapshotPolicy{Name: p.Name, Buckets: c.keys[p.Name], Bans: bans})
 	}
 	for _, t := range view.Tokens(0) {
 		s.Tokens = append(s.Tokens, t.Name)
