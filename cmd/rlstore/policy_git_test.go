@@ -85,14 +85,22 @@ func (r *policyRepo) state() map[string]string {
 	return state
 }
 
+const coveredMark = " beneath "
+
+// addToState keeps a temporary override that has the same override beneath it.
 func addToState(state map[string]string, p api.Policy, overrides []api.Override) {
 	state[p.Name] = fmt.Sprint(p.Limits, p.Enforcement, p.BlockFor, p.TimeZone)
 	for _, o := range overrides {
 		text := fmt.Sprint(o.Limits, o.Action, o.Reason)
+		if o.Then != nil {
+			text = fmt.Sprint(o.Then.Limits, o.Then.Action, o.Then.Reason) + coveredMark + text
+		}
 		if o.ExpiresInMS > 0 {
 			text += " temporary"
 		}
-		state[p.Name+" "+o.ID().String()] = text
+		if key := p.Name + " " + o.ID().String(); !strings.HasPrefix(state[key], text+coveredMark) {
+			state[key] = text
+		}
 	}
 }
 

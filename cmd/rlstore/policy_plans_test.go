@@ -57,7 +57,7 @@ func TestApplyLeavesAPlanThatReplacesWhatItWouldRemove(t *testing.T) {
 	r.wantPlan("a", "pro")
 }
 
-func TestALostReplyDoesNotRemoveThePlanBeneathABan(t *testing.T) {
+func TestALostReplyDoesNotRemoveThePlanBeneathADeny(t *testing.T) {
 	t.Parallel()
 	r := newPolicyRepo(t, apiWithPlans+"plans: {pro: []}\noverrides: [{key: a, plan: pro}]", nil)
 	r.mustDeny("api", api.OverrideID{Key: "a"}, time.Hour)

@@ -1,7 +1,6 @@
 package describe
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
@@ -43,18 +42,6 @@ func Limits(limits []api.Limit) string {
 		list = append(list, text)
 	}
 	return strings.Join(list, "; ")
-}
-
-// Override describes what an override does in one line.
-func Override(o *api.Override) string {
-	text := cmp.Or(o.Action, Limits(o.Limits), "plan "+o.Plan)
-	if o.StartsOn != 0 {
-		text += fmt.Sprintf(", starts on day %d", o.StartsOn)
-	}
-	if o.Then != nil {
-		text += "; then " + Override(o.Then)
-	}
-	return text
 }
 
 // Blocks describes the durations of block_for, such as "1m, then 15m".

@@ -36,7 +36,7 @@ func newSave(a *cli.App) *cobra.Command {
 		Use:        "save FILE",
 		Short:      "Save all policies and buckets to a file",
 		SuggestFor: []string{"backup", "create", "rlstore backup"},
-		Long: `Save all policies, overrides and buckets to a file while the cluster keeps serving. The file also
+		Long: `Save all policies, overrides, bans and buckets to a file while the cluster keeps serving. The file also
 contains open reservations and permits. With --tokens, it has the hashes of the access tokens too, so that
 they keep working after a restore into a new cluster.
 
@@ -110,12 +110,15 @@ func saveSnapshot(ctx context.Context, download func(context.Context, io.Writer)
 
 // snapshotSummary summarizes a snapshot, such as "3 policies and 12 buckets".
 func snapshotSummary(s *api.Snapshot) string {
-	buckets := s.OtherBuckets
+	buckets, bans := s.OtherBuckets, 0
 	for _, p := range s.Policies {
-		buckets += p.Buckets
+		buckets, bans = buckets+p.Buckets, bans+p.Bans
 	}
 	parts := []string{
 		describe.Count(len(s.Policies), "policy", "policies"), describe.Count(buckets, "bucket", "buckets"),
+	}
+	if bans > 0 {
+		parts = append(parts, describe.Count(bans, "ban", "bans"))
 	}
 	if len(s.Tokens) > 0 {
 		parts = append(parts, describe.Count(len(s.Tokens)-len(s.SkippedTokens), "access token", "access tokens"))
@@ -173,6 +176,11 @@ func runInspect(a *cli.App, file string) error {
 			s.SavedAt.UTC().Format(time.RFC3339), s.ClusterID, describe.Count(s.Shards, "shard", "shards"))
 		if len(s.Tokens) > 0 {
 			fmt.Fprintln(w, "access tokens:", strings.Join(s.Tokens, ", "))
+		}
+		for _, p := range s.Policies {
+			if p.Bans > 0 {
+				fmt.Fprintf(w, "policy %s has %s\n", p.Name, describe.Count(p.Bans, "ban", "bans"))
+			}
 		}
 		cli.WriteRow(w, "POLICY", "BUCKETS")
 		for _, p := range s.Policies {

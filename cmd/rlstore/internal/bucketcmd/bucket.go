@@ -37,6 +37,7 @@ func NewPeek(a *cli.App) *cobra.Command {
 			return a.Print(answer, func(w io.Writer) {
 				writeState(w, o.key, answer.State, o.verbose)
 				writeDebts(ctx, w, c, answer.State)
+				writeBans(ctx, w, c, answer.State)
 			})
 		}),
 	}
@@ -129,7 +130,7 @@ which only fills the limits. To only end a block, use 'rlstore unblock'.`,
 			switch x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...); {
 			case err != nil: // the reset is done all the same
 			case x.Source == api.SourceOverride && !x.Passes:
-				result = "but " + reasonText(&x) + ". To change that, use 'rlstore policy override rm'"
+				result = "but " + overrideAdvice(&x)
 			case x.Debt > 0:
 				result = fmt.Sprintf("but its new allowance has gone to its debt, and it still owes %d", x.Debt)
 			case x.BlockedForMS > 0:
@@ -171,7 +172,7 @@ The key's tokens, usage and reservations stay as they are.`,
 			switch x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...); {
 			case err != nil || x.Passes: // the block has ended all the same
 			case x.Source == api.SourceOverride:
-				warning = ", but " + reasonText(&x) + ". To change that, use 'rlstore policy override rm'"
+				warning = ", but " + overrideAdvice(&x)
 			default:
 				warning = ", but it has no tokens for " + describe.DurationMS(x.RetryAfterMS) +
 					", and a denial can block it again. To fill its limits, use 'rlstore reset --keep-usage'"

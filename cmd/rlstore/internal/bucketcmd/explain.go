@@ -51,6 +51,12 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		fmt.Fprintf(w, "allowed: %s\n", why)
 	case x.Enforcement == api.EnforcementShadow:
 		fmt.Fprintf(w, "allowed: enforcement is shadow; otherwise it would be denied, because %s\n", why)
+	case x.Ban != nil: // a wider ban, a deny or the limits may deny it for longer
+		fmt.Fprintf(w, "denied: %s\n", why)
+		next = "not before the ban is lifted"
+		if x.Ban.ExpiresInMS > 0 {
+			next += ", or expires in " + describe.DurationMS(x.Ban.ExpiresInMS)
+		}
 	case block.Name == api.DenyLimit:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = "when the override is deleted"
@@ -79,11 +85,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		cli.WriteRow(w, "overflow", sourceNotes[x.Source])
 	}
 	cli.WriteRow(w, "policy", fmt.Sprintf("%s, revision %d", x.Policy, x.PolicyRevision))
-	if o := x.Override; o != nil {
-		cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+describe.Override(o))
-	} else {
-		cli.WriteRow(w, "override", "none")
-	}
+	writeOverrideRows(w, x)
 	enforcement := x.Enforcement
 	switch x.Enforcement {
 	case x.PolicyEnforcement:
@@ -118,6 +120,38 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	cli.WriteRow(w, "as of", fmt.Sprintf("log entry %d", x.Commit.Index))
 }
 
+// writeOverrideRows shows a key's ban, and what lies beneath it.
+func writeOverrideRows(w io.Writer, x *api.Explanation) {
+	if ban := x.Ban; ban != nil {
+		text := cmp.Or(ban.Network, ban.Key)
+		if ban.Author != "" {
+			text += ", by " + ban.Author
+		}
+		if ban.Reason != "" {
+			text += ": " + ban.Reason
+		}
+		cli.WriteRow(w, "ban", text)
+		cli.WriteRow(w, "", "to lift it, run: "+describe.LiftCommand(x.Policy, ban))
+	}
+	o := x.Override
+	if o == nil {
+		cli.WriteRow(w, "override", "none")
+		return
+	}
+	cli.WriteRow(w, "override", cmp.Or(o.Network, o.Key)+": "+describe.Override(o))
+	if wider := x.LimitsFrom; wider != nil && wider.ID() != o.ID() {
+		cli.WriteRow(w, "limits from", cmp.Or(wider.Network, wider.Key)+": "+describe.Override(wider))
+	}
+}
+
+// overrideAdvice says why an override or a ban denies a key, and how to end that.
+func overrideAdvice(x *api.Explanation) string {
+	if x.Ban != nil {
+		return reasonText(x) + ". To lift the ban, run: " + safetext.Line(describe.LiftCommand(x.Policy, x.Ban))
+	}
+	return reasonText(x) + ". To change that, use 'rlstore policy override rm'"
+}
+
 // reasonText says what decides a take, if the policy is enforced.
 func reasonText(x *api.Explanation) string {
 	override := "an override"
@@ -125,6 +159,8 @@ func reasonText(x *api.Explanation) string {
 		override = "the override for " + safetext.Line(cmp.Or(o.Network, o.Key))
 	}
 	switch {
+	case x.Ban != nil && !x.Passes:
+		return "the key is banned"
 	case x.Source == api.SourceOverride && x.Passes:
 		return override + " exempts this key, so nothing is charged"
 	case x.Source == api.SourceOverride:

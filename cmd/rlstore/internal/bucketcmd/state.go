@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -131,11 +132,7 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 
 // writeDebts adds a line for each budget that has a debt. A peek doesn't say that, so it asks for the key's credits.
 func writeDebts(ctx context.Context, w io.Writer, c *client.Client, s api.State) {
-	budgets := s.Budgets
-	if budgets == nil {
-		budgets = []api.State{s}
-	}
-	for _, b := range budgets {
+	for _, b := range budgetsOf(s) {
 		if b.Credits == nil {
 			continue
 		}
@@ -143,6 +140,28 @@ func writeDebts(ctx context.Context, w io.Writer, c *client.Client, s api.State)
 			fmt.Fprintf(w, "The debt of %q is %d. Its next credits or allowance pay that first.\n", b.Key, list.Debt)
 		}
 	}
+}
+
+// writeBans adds a line for each budget that is banned. In a state, a ban looks like a deny.
+func writeBans(ctx context.Context, w io.Writer, c *client.Client, s api.State) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a node also denies such keys during an outage
+	defer cancel()
+	for _, b := range budgetsOf(s) {
+		if _, block := cutBlock(b.Limits); block.Name != api.DenyLimit {
+			continue
+		}
+		if x, err := c.Explain(ctx, b.Policy, b.Key, 1); err == nil && x.Ban != nil {
+			fmt.Fprintf(w, "The key %q is banned. To lift the ban, run: %s\n",
+				b.Key, safetext.Line(describe.LiftCommand(b.Policy, x.Ban)))
+		}
+	}
+}
+
+func budgetsOf(s api.State) []api.State {
+	if s.Budgets == nil {
+		return []api.State{s}
+	}
+	return s.Budgets
 }
 
 // writeBudgets describes the tightest budget, and then each one.

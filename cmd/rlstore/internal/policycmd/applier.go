@@ -105,7 +105,7 @@ func withVacatedPlans(p api.Policy, old *api.Policy, changes []overrideChange) a
 	dropped := missingLimits(old.Limits, p.Limits)
 	isDropped := func(l api.Limit) bool { return slices.Contains(dropped, l.Name) }
 	for _, c := range changes {
-		for o := c.old; o != nil; o = o.Then {
+		for _, o := range layers(c.old) {
 			if limits, ok := old.Plans[o.Plan]; ok {
 				plans[o.Plan] = slices.DeleteFunc(slices.Clone(limits), isDropped)
 			}
@@ -161,8 +161,10 @@ func (a *applier) editOverrides(ctx context.Context, t *target, edit api.Overrid
 	a.result.Policies[len(a.result.Policies)-1].Revision = r.Revision
 	if earlier := a.result.Overrides[t.name]; earlier != nil {
 		r.Created, r.Updated, r.Deleted = r.Created+earlier.Created, r.Updated+earlier.Updated, r.Deleted+earlier.Deleted
+		r.Replaced = joinReplaced(earlier.Replaced, r.Replaced)
 	}
 	a.result.Overrides[t.name] = &r
+	a.result.countBans(t.name, edit)
 	return nil
 }
 

@@ -32,7 +32,7 @@ If any of them has errors, nothing changes. Otherwise, they are applied in order
 If someone changes a policy while this command runs, it stops and leaves their change alone.
 
 If a policy has the field overrides, this command also sets the overrides that it lists, and removes
-all others that have no ttl. Plans that were assigned in another way stay. With --prune, it deletes
+all others that have no ttl. Plans and bans that were set in another way stay. With --prune, it deletes
 the policies that the files don't have, after asking for confirmation.
 
 For a dry run, use 'rlstore policy diff'. Both commands warn you if:
@@ -78,7 +78,8 @@ func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
 	}
 
 	run := applier{client: c, edit: &o.edit, result: applyResult{
-		Policies: []api.Policy{}, Overrides: map[string]*api.OverrideEditResult{}, Skipped: o.files.Skipped,
+		Policies: []api.Policy{}, Overrides: map[string]*api.OverrideEditResult{}, Bans: map[string]banCounts{},
+		Skipped: o.files.Skipped,
 	}}
 	applyErr := run.apply(ctx, p) // what was applied before it is still printed
 	if len(run.result.Policies) > 0 {
@@ -105,6 +106,7 @@ func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan) error {
 type applyResult struct {
 	Policies  []api.Policy                       `json:"policies"`
 	Overrides map[string]*api.OverrideEditResult `json:"overrides,omitempty"` // by policy, if any were changed
+	Bans      map[string]banCounts               `json:"bans,omitempty"`      // the part of Overrides that is bans
 	Deleted   []string                           `json:"deleted,omitempty"`
 	Skipped   []policyfiles.Skip                 `json:"skipped,omitempty"`
 
@@ -115,6 +117,26 @@ type applyResult struct {
 	verbs []string // for each of Policies: created, changed or unchanged
 }
 
+type banCounts struct {
+	Set    int `json:"set"`
+	Lifted int `json:"lifted"`
+}
+
+// countBans adds the bans of an edit that has been applied.
+func (r *applyResult) countBans(policy string, edit api.OverrideEdit) {
+	_, set := splitBans(edit.Put)
+	n := r.Bans[policy]
+	n.Set += len(set)
+	for _, id := range edit.Delete {
+		if id.Action == api.ActionBan {
+			n.Lifted++
+		}
+	}
+	if n != (banCounts{}) {
+		r.Bans[policy] = n
+	}
+}
+
 func (r *applyResult) write(w io.Writer) {
 	for i, p := range r.Policies {
 		verb, summary := r.verbs[i], policySummary(&p)
@@ -123,6 +145,9 @@ func (r *applyResult) write(w io.Writer) {
 			if verb == "unchanged" {
 				verb = "changed"
 			}
+		}
+		if n, ok := r.Bans[p.Name]; ok {
+			summary += fmt.Sprintf(" (including bans: %d set, %d lifted)", n.Set, n.Lifted)
 		}
 		cli.WriteRow(w, p.Name, verb, summary)
 	}

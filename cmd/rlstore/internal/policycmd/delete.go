@@ -41,7 +41,7 @@ func runDelete(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirm
 		if _, err := c.Policy(ctx, name); err != nil {
 			return err
 		}
-		what := fmt.Sprintf("This deletes policy %s. %s Later takes that use it will fail.",
+		what := fmt.Sprintf("This deletes policy %s with its overrides and bans. %s Later takes that use it will fail.",
 			name, recentUseText(ctx, c, name))
 		if err := a.Confirm(o, what); err != nil {
 			return err
@@ -67,7 +67,7 @@ func runPurge(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirma
 	case err != nil:
 		return err
 	default:
-		what = fmt.Sprintf("This deletes policy %s with all its buckets, usage and credits. %s "+
+		what = fmt.Sprintf("This deletes policy %s with all its overrides, bans, buckets, usage and credits. %s "+
 			"Later takes that use it will fail.", name, recentUseText(ctx, c, name))
 		done = "deleted policy " + name + " with its buckets, usage and credits; later takes that use it will fail"
 	}

@@ -53,6 +53,7 @@ type diffResult struct {
 	// What the files don't have and apply leaves alone.
 	StrayPolicies  []string            `json:"stray_policies,omitempty"`
 	StrayOverrides map[string][]string `json:"stray_overrides,omitempty"` // by policy; only permanent ones
+	StrayBans      map[string][]string `json:"stray_bans,omitempty"`      // by policy; only those that a file has set
 }
 
 // policyDiff is what would change in one policy.
@@ -147,28 +148,36 @@ func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, 
 			r.StrayPolicies = append(r.StrayPolicies, stray.Name)
 		}
 	}
-	r.StrayOverrides = map[string][]string{}
+	r.StrayOverrides, r.StrayBans = map[string][]string{}, map[string][]string{}
 	for i, d := range p.docs {
 		if d.HasOverrides || p.before[i].Revision == 0 {
 			continue
 		}
-		stored, err := c.Overrides(ctx, d.Policy.Name)
+		stored, err := overridesAndBans(ctx, c, d.Policy.Name)
 		if err != nil {
 			return cli.WithSubject("policy "+d.Policy.Name, err)
 		}
 		for _, stray := range compareOverrides(stored, nil) {
-			r.StrayOverrides[d.Policy.Name] = append(r.StrayOverrides[d.Policy.Name], stray.id.String())
+			strays := r.StrayOverrides
+			if isBan(stray.old) {
+				strays = r.StrayBans
+			}
+			strays[d.Policy.Name] = append(strays[d.Policy.Name], stray.id.String())
 		}
 	}
 	return nil
 }
 
 func (r *diffResult) writeStrays(w io.Writer) {
-	for _, d := range r.Policies {
-		if keys := r.StrayOverrides[d.Policy]; len(keys) > 0 {
+	note := func(policy string, keys []string, one, several string) {
+		if len(keys) > 0 {
 			fmt.Fprintf(w, "note: policy %s has %s that apply leaves alone, because the file has no list of "+
-				"overrides: %s\n", d.Policy, describe.Count(len(keys), "override", "overrides"), someNames(keys))
+				"overrides: %s\n", policy, describe.Count(len(keys), one, several), someNames(keys))
 		}
+	}
+	for _, d := range r.Policies {
+		note(d.Policy, r.StrayOverrides[d.Policy], "override", "overrides")
+		note(d.Policy, r.StrayBans[d.Policy], "ban", "bans")
 	}
 	if n := len(r.StrayPolicies); n > 0 {
 		fmt.Fprintf(w, "note: the files lack %s that apply leaves alone without --prune: %s\n",

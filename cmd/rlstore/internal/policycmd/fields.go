@@ -28,6 +28,9 @@ func changedFields(old, new api.Policy) []fieldChange {
 // changedOverrideFields has one entry for an override that is created or removed, or else one for each changed field.
 func changedOverrideFields(c overrideChange) []fieldChange {
 	path := fmt.Sprintf("overrides[%s]", c.id)
+	if c.id.Action == api.ActionBan {
+		path = fmt.Sprintf("bans[%s]", c.id)
+	}
 	switch {
 	case c.old == nil:
 		return []fieldChange{{Path: path, New: describe.Override(c.new)}}
@@ -39,6 +42,9 @@ func changedOverrideFields(c overrideChange) []fieldChange {
 		flatten(fields, path+".", toMap(asInFile(o)))
 		if isTemporary(o) {
 			fields[path+".ttl"] = describe.DurationMS(o.ExpiresInMS)
+		}
+		if o.Then != nil {
+			fields[path+".then"] = strings.TrimPrefix(describe.Override(o), describe.Effect(o)+"; then ")
 		}
 		return fields
 	}
@@ -84,19 +90,16 @@ func flattenPolicy(p api.Policy) map[string]any {
 	delete(doc, "name")
 	delete(doc, "time_zone_rules") // the server adds them
 	flatten(flat, "", doc)
-	for _, l := range p.Limits {
-		if !l.Credits {
-			continue
-		}
-		showRate := func(path string, limits []api.Limit) { // JSON omits a rate of 0
-			if i := slices.IndexFunc(limits, func(m api.Limit) bool { return m.Name == l.Name }); i >= 0 {
-				flat[fmt.Sprintf("%s[%s].rate", path, l.Name)] = json.Number(fmt.Sprint(limits[i].Rate))
+	showZeroRates := func(path string, limits []api.Limit) { // JSON omits them
+		for _, l := range limits {
+			if l.Rate == 0 && l.Burst == 0 && l.Max == 0 {
+				flat[fmt.Sprintf("%s[%s].rate", path, l.Name)] = json.Number("0")
 			}
 		}
-		showRate("limits", p.Limits)
-		for name, limits := range p.Plans {
-			showRate("plans."+name, limits)
-		}
+	}
+	showZeroRates("limits", p.Limits)
+	for name, limits := range p.Plans {
+		showZeroRates("plans."+name, limits)
 	}
 	return flat
 }

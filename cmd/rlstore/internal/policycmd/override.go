@@ -1,9 +1,7 @@
 package policycmd
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"slices"
 
@@ -13,93 +11,61 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/policy"
 )
 
 func newOverrideList(a *cli.App) *cobra.Command {
 	var plan string
 	cmd := &cobra.Command{
 		Use:         "list POLICY",
-		Short:       "List a policy's overrides",
+		Short:       "List a policy's overrides and bans",
 		Aliases:     []string{"ls"},
 		Example:     `  rlstore policy override list api`,
 		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			name := args[0]
-			list, err := c.Overrides(ctx, name)
+			all, err := overridesAndBans(ctx, c, name)
 			if err != nil {
 				return err
 			}
-			list = slices.DeleteFunc(list, func(o api.Override) bool {
-				return plan != "" && o.Plan != plan && (o.Then == nil || o.Then.Plan != plan)
-			})
-			answer := map[string]any{"policy": name, "overrides": list}
-			return a.Print(answer, func(w io.Writer) { writeOverrides(w, list) })
+			if plan != "" {
+				all = withPlan(all, plan)
+			}
+			overrides, bans := splitBans(all)
+			answer := map[string]any{"policy": name, "overrides": overrides, "bans": bans}
+			return a.Print(answer, func(w io.Writer) { writeOverrides(w, all) })
 		}),
 	}
 	cmd.Flags().StringVar(&plan, "plan", "", "list only the keys of this `plan`")
 	return cmd
 }
 
+// withPlan returns the overrides that have a plan in any layer, and the bans that cover them.
+func withPlan(all []api.Override, plan string) (list []api.Override) {
+	bans, isNeeded := newCoverIndex(all, api.ActionBan), map[*api.Override]bool{}
+	hasPlan := func(layer *api.Override) bool { return layer.Plan == plan }
+	for i := range all { // bans come last
+		if o := &all[i]; isNeeded[o] || slices.ContainsFunc(layers(o), hasPlan) {
+			list = append(list, *o)
+			isNeeded[bans.covering(o)] = true
+		}
+	}
+	return list
+}
+
+// writeOverrides writes a table of overrides and bans.
 func writeOverrides(w io.Writer, list []api.Override) {
+	bans := newCoverIndex(list, api.ActionBan)
 	cli.WriteRow(w, "KEY", "LIMITS", "EXPIRES IN", "AUTHOR", "REASON")
 	for _, o := range list {
 		expires := "never"
 		if o.ExpiresInMS > 0 {
 			expires = describe.DurationMS(o.ExpiresInMS)
 		}
-		cli.WriteRow(w, o.ID(), describe.Override(&o), expires, o.Author, o.Reason)
+		text := describe.Override(&o)
+		if !isBan(&o) && bans.covering(&o) != nil {
+			text = "(banned) " + text
+		}
+		cli.WriteRow(w, o.ID(), text, expires, o.Author, o.Reason)
 	}
-}
-
-func newOverrideRemove(a *cli.App) *cobra.Command {
-	var o cli.EditOptions
-	var network string
-	cmd := &cobra.Command{
-		Use:         "rm POLICY [KEY]",
-		Short:       "Remove an override",
-		Aliases:     []string{"delete", "remove"},
-		SuggestFor:  []string{"unset"},
-		Example:     `  rlstore policy override rm api 'vip:*'`,
-		Annotations: cli.NeedsRole(api.RoleWrite),
-		Args:        cli.ArgsBetween(1, 2),
-		PreRunE: func(_ *cobra.Command, args []string) error {
-			if network != "" {
-				_, err := policy.ParseNetwork(network)
-				return cmp.Or(checkKeyOrNetwork(args, network), cli.InvalidUsage(err))
-			}
-			return checkKeyOrNetwork(args, network)
-		},
-		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
-			name, id, remove := args[0], api.OverrideID{Network: network}, c.DeleteNetworkOverride
-			if network == "" {
-				id.Key, remove = args[1], c.DeleteOverride
-			}
-			target := cmp.Or(id.Network, id.Key)
-			if err := remove(ctx, name, target, o.Options()...); err != nil {
-				return err
-			}
-			return a.Print(map[string]any{"policy": name, "removed": target}, func(w io.Writer) {
-				fmt.Fprintf(w, "removed the override for %s in policy %s\n", id, name)
-				if x, err := c.Explain(ctx, name, target, 1); err == nil && x.Plan != "" && x.Override.ID() == id {
-					fmt.Fprintf(w, "It is back on plan %s. To remove that too, run this command again.\n", x.Plan)
-				}
-			})
-		}),
-	}
-	o.Register(cmd)
-	cmd.Flags().StringVar(&network, "network", "", "the override's `network`, instead of KEY")
-	return cmd
-}
-
-// checkKeyOrNetwork checks that a command has either KEY after POLICY, or --network.
-func checkKeyOrNetwork(args []string, network string) error {
-	switch {
-	case len(args) < 2 && network == "":
-		return cli.Usagef("missing KEY or --network")
-	case len(args) > 1 && network != "":
-		return cli.Usagef("an override has a KEY or a --network, not both; remove one")
-	}
-	return nil
 }

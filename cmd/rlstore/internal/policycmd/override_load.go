@@ -46,8 +46,8 @@ func (l *overrideLoad) run(ctx context.Context) error {
 	}
 	for _, o := range l.list { // don't store half of a file that can't work
 		if policy.CheckOverrideFormat(&o, formats.OverrideEdits.Since()-1) != nil {
-			return fmt.Errorf("nothing was changed, because the cluster is too old for the override for %s; "+
-				"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", o.ID())
+			return fmt.Errorf("nothing was changed, because the cluster is too old for the %s; "+
+				"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", subjectOf(o.ID()))
 		}
 	}
 	fmt.Fprintln(l.app.Stderr, "the cluster is too old to take overrides in bulk, so they are sent one by one")
@@ -58,7 +58,7 @@ func (l *overrideLoad) putEach(ctx context.Context) error {
 	for _, o := range l.list {
 		stored, err := l.client.PutOverride(ctx, l.policy, o, l.options.Options()...)
 		if err != nil {
-			return cli.StoppedAfter(l.done, len(l.list), cli.WithSubject("override "+o.ID().String(), err))
+			return cli.StoppedAfter(l.done, len(l.list), cli.WithSubject(subjectOf(o.ID()), err))
 		}
 		l.stored = append(l.stored, stored)
 		l.advance(1)
@@ -81,9 +81,19 @@ func (l *overrideLoad) putBatches(ctx context.Context) error {
 		l.counts.Created += res.Created
 		l.counts.Updated += res.Updated
 		l.counts.Unchanged += res.Unchanged
+		l.counts.Replaced = joinReplaced(l.counts.Replaced, res.Replaced)
 		l.advance(len(batch))
 	}
 	return nil
+}
+
+// joinReplaced returns what two edits have replaced. Either may be nil.
+func joinReplaced(a, b *api.ReplacedOverrides) *api.ReplacedOverrides {
+	if a == nil || b == nil {
+		return cmp.Or(a, b)
+	}
+	all := slices.Concat(a.Overrides, b.Overrides)
+	return &api.ReplacedOverrides{Overrides: all[:min(len(all), api.MaxReplaced)], Total: a.Total + b.Total}
 }
 
 // advance counts stored overrides, and shows the progress once a second.
@@ -95,9 +105,37 @@ func (l *overrideLoad) advance(n int) {
 	}
 }
 
+// subjectOf names an override or a ban in a message.
+func subjectOf(id api.OverrideID) string {
+	if id.Action == api.ActionBan {
+		return "ban of " + id.String()
+	}
+	return "override " + id.String()
+}
+
+// warnAboutBatches says what the batches have ended.
+func (l *overrideLoad) warnAboutBatches() {
+	replaced := cmp.Or(l.counts.Replaced, new(api.ReplacedOverrides))
+	shown := replaced.Overrides[:min(len(replaced.Overrides), maxOverrideWarnings)]
+	for i := range shown {
+		warnAboutReplaced(l.app.Stderr, &shown[i])
+	}
+	if more := replaced.Total - len(shown); more > 0 {
+		fmt.Fprintf(l.app.Stderr, "warning: this replaces %d more\n", more)
+	}
+}
+
 // print shows what was stored. For batches, the table has only counts.
 func (l *overrideLoad) print(ctx context.Context) error {
-	answer := map[string]any{"overrides": append([]api.Override{}, l.stored...)}
+	stored := l.stored
+	if l.counts.Revision != 0 && l.app.WantsJSON() {
+		stored = l.readBack(ctx)
+	}
+	overrides, bans := splitBans(stored)
+	answer := map[string]any{"overrides": overrides}
+	if len(bans) > 0 {
+		answer["bans"] = bans
+	}
 	if l.counts.Revision == 0 {
 		return l.app.Print(answer, func(w io.Writer) {
 			if len(l.stored) > 0 {
@@ -108,8 +146,8 @@ func (l *overrideLoad) print(ctx context.Context) error {
 	n := l.counts
 	answer["revision"], answer["created"], answer["updated"], answer["unchanged"] =
 		n.Revision, n.Created, n.Updated, n.Unchanged
-	if l.app.WantsJSON() {
-		answer["overrides"] = l.readBack(ctx)
+	if n.Replaced != nil {
+		answer["replaced"] = n.Replaced
 	}
 	return l.app.Print(answer, func(w io.Writer) {
 		fmt.Fprintf(w, "stored %d overrides in policy %s: %d created, %d updated, %d unchanged\n",
@@ -121,7 +159,7 @@ func (l *overrideLoad) print(ctx context.Context) error {
 // it returns them as they were sent.
 func (l *overrideLoad) readBack(ctx context.Context) []api.Override {
 	list := slices.Clone(l.list[:l.done])
-	all, _ := l.client.Overrides(ctx, l.policy)
+	all, _ := overridesAndBans(ctx, l.client, l.policy)
 	byID := make(map[api.OverrideID]int, len(all))
 	for i, o := range all {
 		byID[o.ID()] = i

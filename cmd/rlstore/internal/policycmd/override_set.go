@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -31,31 +32,36 @@ type overrideSetOptions struct {
 	action  string
 	ttl     string
 
-	plan, startsOn string
+	plan, startsOn, then string
 }
 
 func newOverrideSet(a *cli.App) *cobra.Command {
 	var o overrideSetOptions
 	cmd := &cobra.Command{
 		Use:   "set POLICY [KEY]",
-		Short: "Give keys or a network a plan or their own limits, or allow or deny them",
+		Short: "Give keys or a network a plan or their own limits, or allow, deny or ban them",
 		Long: `Give a key its own limits, which replace all of the policy's limits. A limit looks like this:
 --limit name=burst,rate=100,per=1s,burst=200
 
---plan gives it one of the policy's plans instead. After an override with --ttl, a key returns
-to its plan.
+--plan gives it one of the policy's plans instead. Without --starts-on, the key keeps its
+billing day. After an override with --ttl, a key returns to its plan, or moves to that of --then.
 
 --action allow lets every take pass without a charge. --action deny and --limit rate=0 deny
 every take. On a limit with credits, rate=0 only means that there is no allowance.
 
+--action ban denies every take too, but no other override replaces or undercuts it. It lasts until
+its --ttl ends, or until 'rlstore policy override rm --action ban'. The key keeps its plan.
+
 KEY can be a pattern such as 'vip:*', with one '*' at the end. --network matches the keys that
 are addresses or networks inside it. An exact key wins, then the smallest network, then the
-longest pattern.
+longest pattern. A ban wins over all of them.
 
 With -f, the overrides come from a YAML file with the fields key or network, limits or action
-or plan, starts_on, reason and ttl. Separate several overrides with "---".`,
+or plan, starts_on, reason, ttl and then. Separate several overrides with "---".`,
 		Example: `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
+  rlstore policy override set api acme --plan pro --ttl 12d --then free
+  rlstore policy override set api acme --action ban --ttl 30d
   rlstore policy override set api --network 10.0.0.0/8 --action allow`,
 		SuggestFor:  []string{"add", "apply", "create", "put"},
 		Annotations: cli.NeedsRole(api.RoleWrite),
@@ -64,9 +70,10 @@ or plan, starts_on, reason and ttl. Separate several overrides with "---".`,
 	}
 	o.Register(cmd)
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
-	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow or deny")
+	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow, deny or ban")
 	cmd.Flags().StringVar(&o.plan, "plan", "", "a `plan` of the policy, instead of --limit")
 	cmd.Flags().StringVar(&o.startsOn, "starts-on", "", "with --plan: the `day` on which the key's months start, 1 to 31")
+	cmd.Flags().StringVar(&o.then, "then", "", "with --plan and --ttl: the `plan` that follows")
 	cmd.Flags().StringVar(&o.network, "network", "", "a `network` such as 10.0.0.0/8, instead of KEY")
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
 	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides; - is standard input")
@@ -78,8 +85,8 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 	if o.file == "" {
 		return o.fromFlags(args, parser)
 	}
-	if o.plan != "" || o.startsOn != "" {
-		return nil, cli.Usagef("-f can't be combined with --plan or --starts-on; put them in the file")
+	if o.plan != "" || o.startsOn != "" || o.then != "" {
+		return nil, cli.Usagef("-f can't be combined with --plan, --starts-on or --then; put them in the file")
 	}
 	if len(args) > 1 || len(o.limits) > 0 || o.ttl != "" || o.network != "" || o.action != "" {
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --action or --ttl; " +
@@ -107,6 +114,8 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 		return nil, cli.Usagef("KEY is not valid UTF-8")
 	case o.startsOn != "" && o.plan == "":
 		return nil, cli.Usagef("--starts-on needs --plan; with --limit, use the field starts_on")
+	case o.then != "" && (o.plan == "" || o.ttl == ""):
+		return nil, cli.Usagef("--then needs --plan and --ttl, as in --plan pro --ttl 12d --then free")
 	case len(o.limits) == 0 && o.action == "" && o.plan == "":
 		return nil, cli.Usagef("missing --limit, such as --limit rate=100,per=1s, or --action or --plan")
 	}
@@ -125,6 +134,9 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 	}
 	if len(limits) > 0 {
 		doc["limits"] = limits
+	}
+	if o.then != "" {
+		doc["then"] = map[string]string{"plan": o.then}
 	}
 	for field, value := range map[string]string{
 		"network": o.network, "action": o.action, "ttl": o.ttl, "plan": o.plan, "starts_on": o.startsOn,
@@ -200,29 +212,46 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	}
 	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: list}
 	changes := lookUpChanges(cmd.Context(), c, args[0], list)
-	loadErr := load.run(cmd.Context()) // the overrides stored before it are still printed
-	var current *api.Policy
-	if p, err := c.Policy(cmd.Context(), args[0]); err == nil {
-		current = &p
+	loadErr := load.run(cmd.Context())             // the overrides stored before it are still printed
+	current, _ := c.Policy(cmd.Context(), args[0]) // the warnings that need its limits can be left out
+	current.Name = args[0]
+	changes = changes[:load.done]
+	for i := range load.stored {
+		changes[i].stored = &load.stored[i]
 	}
-	warnAboutOverrides(a.Stderr, current, changes[:load.done])
+	lookUpNeighbors(cmd.Context(), c, args[0], changes)
+	warnAboutOverrides(a.Stderr, &current, changes)
+	load.warnAboutBatches()
 	return errors.Join(loadErr, load.print(cmd.Context()))
 }
 
-// lookUpChanges pairs overrides with those that they replace. That is only for warnings, so it ignores errors, and
-// doesn't look up a long list.
+// lookUpChanges pairs overrides with those that they replace, and with the bans above them. That is only for warnings,
+// so it ignores errors, and doesn't look up a long list.
 func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []api.Override) []overrideChange {
 	changes := make([]overrideChange, len(list))
 	lookUp := len(list) <= maxSinglePuts
 	for i := range list {
 		o := &list[i]
 		changes[i] = overrideChange{id: o.ID(), new: o}
-		if lookUp {
-			x, err := c.Explain(ctx, policy, cmp.Or(o.Key, o.Network), 1)
-			if lookUp = err == nil; lookUp && x.Override != nil && x.Override.ID() == o.ID() {
-				changes[i].old = x.Override
-			}
+		if !lookUp || isBan(o) {
+			continue
+		}
+		x, err := c.Explain(ctx, policy, cmp.Or(o.Key, o.Network), 1)
+		lookUp, changes[i].ban, changes[i].day = err == nil, x.Ban, billingDay(cmp.Or(x.LimitsFrom, x.Override))
+		if x.Override != nil && x.Override.ID() == o.ID() {
+			changes[i].old = x.Override
 		}
 	}
 	return changes
+}
+
+// lookUpNeighbors calls [noteNeighbors]. A policy may have millions of overrides, so it reads them only if lookUpChanges
+// can't tell enough.
+func lookUpNeighbors(ctx context.Context, c *client.Client, policy string, changes []overrideChange) {
+	if len(changes) <= maxSinglePuts && !slices.ContainsFunc(changes, overrideChange.deniesMany) {
+		return
+	}
+	if stored, err := overridesAndBans(ctx, c, policy); err == nil {
+		noteNeighbors(changes, stored)
+	}
 }

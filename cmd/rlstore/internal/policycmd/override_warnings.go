@@ -12,12 +12,14 @@ import (
 	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // maxOverrideWarnings keeps a large file from flooding the terminal.
 const maxOverrideWarnings = 20
 
-// warnAboutOverrides warns about overrides that may not do what their author expects. p is nil if it is unknown.
+// warnAboutOverrides warns about overrides that may not do what their author expects. If the policy is
+// unknown, p has only its name.
 func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 	var all strings.Builder
 	for _, c := range changes {
@@ -28,8 +30,10 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 		if human.IsRounded(c.new.Key) {
 			fmt.Fprintf(&all, "warning: the key %s looks like a number that a spreadsheet has rounded\n", c.new.Key)
 		}
-		warnAboutLostPlan(&all, c)
-		if p != nil && len(c.new.Limits) > 0 {
+		warnAboutLostLayers(&all, c)
+		warnAboutBillingDay(&all, c)
+		warnAboutNeighbors(&all, p.Name, c)
+		if len(p.Limits) > 0 && len(c.new.Limits) > 0 {
 			warnAboutMissingLimits(&all, p, c)
 			warnAboutStartDay(&all, p, c)
 			if policy.HasCredits(p) && policy.CreditHeir(p, c.new.Limits) < 0 {
@@ -52,7 +56,7 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 // asUnchanged returns overrides as changes that keep every count.
 func asUnchanged(list []api.Override) (changes []overrideChange) {
 	for i := range list {
-		changes = append(changes, overrideChange{list[i].ID(), &list[i], &list[i]})
+		changes = append(changes, overrideChange{id: list[i].ID(), old: &list[i], new: &list[i]})
 	}
 	return changes
 }
@@ -65,33 +69,118 @@ func warnAboutMissingLimits(w io.Writer, p *api.Policy, c overrideChange) {
 		fmt.Fprintf(w, "warning: an override replaces all limits, so %s is no longer subject to the %s %s\n",
 			c.id, describe.And(missing), describe.Plural(len(missing), "limit", "limits"))
 	}
-	switch subject := "override " + c.id.String(); {
-	case c.old != nil && len(c.old.Limits) > 0: // the counts are under the names of the old override
-		warnAboutRenamedLimits(w, subject, c.old.Limits, c.new.Limits)
+	old := c.old
+	for old != nil && old.Action != "" {
+		old = old.Then
+	}
+	switch subject := subjectOf(c.id); {
+	case old != nil && len(old.Limits) > 0: // the counts are under the names of the old override
+		warnAboutRenamedLimits(w, subject, old.Limits, c.new.Limits)
 	case !drops:
 		warnAboutRenamedLimits(w, subject, p.Limits, c.new.Limits)
 	}
 }
 
-// warnAboutLostPlan warns if a permanent override takes away a key's plan or its billing day.
-func warnAboutLostPlan(w io.Writer, c overrideChange) {
-	if c.old == nil || c.new.TTL != 0 {
+// warnAboutLostLayers warns about what a write ends for good. For a file, the diff shows that, and [plan.warn] names the
+// temporary overrides. So only plans are left, which a billing service may have assigned.
+func warnAboutLostLayers(w io.Writer, c overrideChange) {
+	for _, lost := range c.lostLayers() {
+		switch {
+		case isPermanentPlan(lost):
+			fmt.Fprintf(w, "warning: %s loses its %s; only a ban or an override with a ttl keeps it\n", c.id, describe.Effect(lost))
+		case isBan(lost) && c.new.TTL == 0: // the key is banned for at least as long
+		case c.stored != nil:
+			warnAboutReplaced(w, lost)
+		}
+	}
+	if old := permanentLayer(c.old); old != nil && old.Plan != "" && c.new.FromFile && !old.FromFile {
+		fmt.Fprintf(w, "warning: the file replaces the plan %s that someone else gave %s\n", old.Plan, c.id)
+	}
+}
+
+func warnAboutReplaced(w io.Writer, lost *api.Override) {
+	fmt.Fprintf(w, "warning: this replaces what %s had: %s\n", safetext.Line(lost.ID().String()), describe.Layer(lost))
+}
+
+// lostLayers returns the layers that a change ends. From format 5 on, the response to a write lists them.
+func (c overrideChange) lostLayers() (lost []*api.Override) {
+	if c.stored != nil && c.stored.Replaced != nil {
+		for i := range c.stored.Replaced {
+			lost = append(lost, &c.stored.Replaced[i])
+		}
+		return lost
+	}
+	after := layers(cmp.Or(c.stored, c.new))
+	return slices.DeleteFunc(layers(c.old), func(old *api.Override) bool {
+		return slices.ContainsFunc(after, func(next *api.Override) bool {
+			return hasSameEffect(old, next) || isPermanentPlan(old) && isPermanentPlan(next)
+		})
+	})
+}
+
+// warnAboutBillingDay warns if a plan takes away a key's billing day. That happens in a file, and below format 5.
+func warnAboutBillingDay(w io.Writer, c overrideChange) {
+	if after := cmp.Or(c.stored, c.new); c.day == 0 || !isPermanentPlan(after) || after.StartsOn != 0 || c.old == nil {
 		return
 	}
-	switch old := cmp.Or(c.old.Then, c.old); {
-	case old.Plan == "":
-	case c.new.Plan == "":
-		fmt.Fprintf(w, "warning: %s loses its %s; only an override with a ttl keeps it\n", c.id, describe.Override(old))
-	case old.StartsOn != 0 && c.new.StartsOn == 0:
-		fmt.Fprintf(w, "warning: the months of %s no longer start on day %d; to keep that day, "+
-			"add --starts-on %[2]d, or the field starts_on\n", c.id, old.StartsOn)
-	case c.new.FromFile && !old.FromFile:
-		fmt.Fprintf(w, "warning: the file replaces the plan %s that someone else gave %s\n", old.Plan, c.id)
+	remedy := "--starts-on %d, or the field starts_on"
+	if c.new.FromFile {
+		remedy = "starts_on: %d to the file"
+	}
+	fmt.Fprintf(w, "warning: the months of %s no longer start on day %d; to keep that day, add "+remedy+"\n", c.id, c.day, c.day)
+}
+
+// deniesMany reports whether a change denies a pattern or a network.
+func (c overrideChange) deniesMany() bool {
+	_, isPattern := api.CutPattern(c.id.Key)
+	return c.new != nil && c.new.Action == api.ActionDeny && (isPattern || c.id.Network != "")
+}
+
+// noteNeighbors sets the fields ban and served of changes. stored has the overrides and bans that stay.
+func noteNeighbors(changes []overrideChange, stored []api.Override) {
+	bans, changeOf := newCoverIndex(stored, api.ActionBan), map[api.OverrideID]*overrideChange{}
+	var denials []api.Override
+	for i := range changes {
+		c := &changes[i]
+		changeOf[c.id] = c
+		if c.new != nil && !isBan(c.new) {
+			c.ban = bans.covering(c.new)
+		}
+		if c.deniesMany() {
+			denials = append(denials, *c.new)
+		}
+	}
+	denied := newCoverIndex(denials, api.ActionDeny)
+	for i := range stored {
+		o := &stored[i]
+		isMeant := changeOf[o.ID()] != nil // the same command sets it
+		if isMeant || o.Action == api.ActionDeny || bans.covering(o) != nil {
+			continue
+		}
+		if deny := denied.covering(o); deny != nil {
+			changeOf[deny.ID()].served = append(changeOf[deny.ID()].served, o.ID().String())
+		}
+	}
+}
+
+// warnAboutNeighbors warns if a ban or other overrides keep a change from having its effect.
+func warnAboutNeighbors(w io.Writer, policy string, c overrideChange) {
+	if c.ban != nil {
+		fmt.Fprintf(w, "warning: %s stays banned; to lift the ban, run: %s\n",
+			safetext.Line(c.id.String()), safetext.Line(describe.LiftCommand(policy, c.ban)))
+	}
+	if len(c.served) > 0 {
+		fmt.Fprintf(w, "warning: deny doesn't cover the keys in %s that have overrides of their own: %s; "+
+			"to cover them, use the action ban, which needs format 5\n",
+			safetext.Line(c.id.String()), safetext.Line(someNames(c.served)))
 	}
 }
 
 // warnAboutStartDay warns if a month of an override starts on the 1st, but the policy's month doesn't.
 func warnAboutStartDay(w io.Writer, p *api.Policy, c overrideChange) {
+	if c.new.TTL != 0 && c.day != 0 { // temporary limits keep the key's day
+		return
+	}
 	for _, l := range c.new.Limits {
 		if l.Per != api.Month || l.StartsOn != 0 {
 			continue

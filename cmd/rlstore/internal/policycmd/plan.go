@@ -21,14 +21,21 @@ type plan struct {
 	docs      []policydoc.Doc
 	before    []api.Policy // at revision 0 if the policy is new
 	overrides [][]overrideChange
+	stored    [][]api.Override // with the bans; nil if the file has no list of overrides
 
 	doomed []api.Policy // --prune deletes them
 }
 
-// overrideChange is an override that is created (old is nil), removed (new is nil) or replaced.
+// overrideChange is an override or a ban that is created (old is nil), removed (new is nil) or replaced.
 type overrideChange struct {
 	id       api.OverrideID
 	old, new *api.Override
+
+	// These are only for warnings, and may be unknown.
+	stored *api.Override // the response to a single write
+	day    int64         // on which the key's months have started so far; 0 for the policy's day
+	ban    *api.Override // that covers new
+	served []string      // the overrides that undercut new, if it is a deny
 }
 
 // newPlan compares docs with the cluster. It reads a policy before its overrides, so if they change in between, the
@@ -39,13 +46,14 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 		var stored []api.Override
 		old, err := c.Policy(ctx, d.Policy.Name)
 		if err == nil && d.HasOverrides {
-			stored, err = c.Overrides(ctx, d.Policy.Name)
+			stored, err = overridesAndBans(ctx, c, d.Policy.Name)
 		}
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
 		}
-		p.before = append(p.before, old)
-		p.overrides = append(p.overrides, compareOverrides(stored, d.Overrides))
+		changes := compareOverrides(stored, d.Overrides)
+		noteNeighbors(changes, leftAlone(stored, d.Overrides))
+		p.before, p.overrides, p.stored = append(p.before, old), append(p.overrides, changes), append(p.stored, stored)
 	}
 	if prune.enabled {
 		list, err := c.Policies(ctx)
@@ -61,36 +69,58 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 	return p, nil
 }
 
-// compareOverrides returns the changes that make wanted the only permanent overrides.
+// compareOverrides returns the changes that make wanted the only permanent overrides. Plans and bans that no file has set
+// stay, too.
 //
-// A temporary override stays, unless wanted has its key. A key has only one override, so if that one stayed, the key
-// would have none after it expired, although diff had found no changes. So does a plan that no file has assigned.
+// A temporary override stays, unless wanted has its key and something else lies beneath it. No write goes beneath a temporary
+// override, so if that one stayed, the key would lack the file's after it expired, although diff had found no changes.
 func compareOverrides(stored, wanted []api.Override) (changes []overrideChange) {
-	unlisted := make(map[api.OverrideID]*api.Override, len(stored))
-	for i := range stored {
-		unlisted[stored[i].ID()] = &stored[i]
-	}
+	unlisted := byID(stored)
 	for i := range wanted {
 		o, id := &wanted[i], wanted[i].ID()
 		old := unlisted[id]
 		delete(unlisted, id)
-		if old == nil || isTemporary(old) || old.Plan != o.Plan || old.StartsOn != o.StartsOn ||
-			old.Action != o.Action || old.Reason != o.Reason || !slices.Equal(old.Limits, o.Limits) {
-			changes = append(changes, overrideChange{id, old, o})
+		if base := permanentLayer(old); base == nil || !fulfills(base, o) {
+			changes = append(changes, overrideChange{id: id, old: old, new: o, day: billingDay(old)})
 		}
 	}
 	for i := range stored {
 		if old := unlisted[stored[i].ID()]; old != nil && belongsInFile(old) {
-			changes = append(changes, overrideChange{old.ID(), old, nil})
+			changes = append(changes, overrideChange{id: old.ID(), old: old})
 		}
 	}
 	return changes
 }
 
-func isTemporary(o *api.Override) bool { return o.ExpiresInMS > 0 }
+func byID(list []api.Override) map[api.OverrideID]*api.Override {
+	index := make(map[api.OverrideID]*api.Override, len(list))
+	for i := range list {
+		index[list[i].ID()] = &list[i]
+	}
+	return index
+}
+
+// fulfills reports whether a permanent layer needs no change to match a file's override.
+func fulfills(base, wanted *api.Override) bool {
+	if isBan(base) && !base.FromFile { // a write would make it the file's, and a later apply could then lift it
+		return true
+	}
+	return hasSameEffect(base, wanted) && base.StartsOn == wanted.StartsOn && base.Reason == wanted.Reason
+}
 
 // belongsInFile reports whether apply removes an override that the file's list lacks.
-func belongsInFile(o *api.Override) bool { return !isTemporary(o) && (o.Plan == "" || o.FromFile) }
+func belongsInFile(o *api.Override) bool {
+	mayBeAnothers := o.Plan != "" || isBan(o)
+	return !isTemporary(o) && (o.FromFile || !mayBeAnothers)
+}
+
+// leftAlone returns the overrides and bans that stay, although the file doesn't list them.
+func leftAlone(stored, wanted []api.Override) []api.Override {
+	listed := byID(wanted)
+	return slices.DeleteFunc(slices.Clone(stored), func(o api.Override) bool {
+		return listed[o.ID()] != nil || belongsInFile(&o)
+	})
+}
 
 // warn prints warnings about the plan. It returns the text that the user must confirm, or "", and reports whether the
 // plan may undo somebody's edit.
@@ -98,24 +128,64 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 	mustConfirm = warnAboutEdits(w, p.before, p.docs)
 	for i, d := range p.docs {
 		mayUndo = mayUndo || mayUndoEdits(&p.before[i], &d)
-		var temporary []string
-		for _, change := range p.overrides[i] {
-			if change.old != nil && isTemporary(change.old) {
-				temporary = append(temporary, change.id.String())
-			}
-		}
 		if isStale(&p.before[i], &d) && len(p.overrides[i]) > 0 {
 			mayUndo = true
 			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
 		}
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
-		if len(temporary) > 0 {
-			mayUndo = true
-			fmt.Fprintf(w, "warning: policy %s: the file replaces the temporary %s for %s\n",
-				d.Policy.Name, describe.Plural(len(temporary), "override", "overrides"), someNames(temporary))
-		}
+		mayUndo = warnAboutTemporary(w, d.Policy.Name, p.overrides[i]) || mayUndo
+		noteWhatStays(w, &d, p.stored[i])
 	}
 	return mustConfirm, mayUndo
+}
+
+// warnAboutTemporary warns if changes replace temporary overrides or bans, and reports whether they do.
+func warnAboutTemporary(w io.Writer, policy string, changes []overrideChange) bool {
+	var overrides, bans []string
+	for _, c := range changes {
+		switch {
+		case c.old == nil || !isTemporary(c.old):
+		case isBan(c.old):
+			bans = append(bans, c.id.String())
+		default:
+			overrides = append(overrides, c.id.String())
+		}
+	}
+	if len(overrides) > 0 {
+		fmt.Fprintf(w, "warning: policy %s: the file replaces the temporary %s for %s\n",
+			policy, describe.Plural(len(overrides), "override", "overrides"), someNames(overrides))
+	}
+	if len(bans) > 0 {
+		fmt.Fprintf(w, "warning: policy %s: the file takes over the temporary %s of %s; a ban in a file is permanent, "+
+			"and apply lifts it once the file lacks it\n", policy, describe.Plural(len(bans), "ban", "bans"), someNames(bans))
+	}
+	return len(overrides)+len(bans) > 0
+}
+
+// noteWhatStays names the keys for which the cluster will differ from the file, although the plan doesn't change them.
+func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
+	listed := byID(d.Overrides)
+	var covered, unlisted, bans []string
+	for i := range stored {
+		o := &stored[i]
+		switch base, wanted := permanentLayer(o), listed[o.ID()]; {
+		case base == nil:
+		case wanted == nil && isTemporary(o) && belongsInFile(base):
+			unlisted = append(unlisted, o.ID().String())
+		case wanted != nil && isTemporary(o) && fulfills(base, wanted):
+			covered = append(covered, o.ID().String())
+		case wanted != nil && isBan(o) && !o.FromFile:
+			bans = append(bans, o.ID().String())
+		}
+	}
+	note := func(text string, names []string) {
+		if len(names) > 0 {
+			fmt.Fprintf(w, "note: policy %s: %s: %s\n", d.Policy.Name, text, someNames(names))
+		}
+	}
+	note("a temporary override stays above the file's", covered)
+	note("an override that the file lacks lies beneath a temporary one, and apply removes it only after that has ended", unlisted)
+	note("someone else has already set a ban that the file lists, so apply won't lift it once the file lacks it", bans)
 }
 
 // affectedOverrides returns the overrides of docs[i] that change. If the policy's limits change, it adds the others,

@@ -75,7 +75,7 @@ func notInFiles(policies []api.Policy, docs []policydoc.Doc) []api.Policy {
 
 // pruneWarning says what deleting these policies means. It lists all of them, because the user has to confirm it.
 func pruneWarning(doomed []api.Policy) string {
-	text := "This deletes the policies that the files don't have, with their overrides and history. " +
+	text := "This deletes the policies that the files don't have, with their overrides, bans and history. " +
 		"Later takes that use them will fail."
 	for _, p := range doomed {
 		text += fmt.Sprintf("\n  %s (%s)", p.Name, policySummary(&p))

@@ -91,7 +91,7 @@ func newGet(a *cli.App) *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&withOverrides, "overrides", false,
-		"also list the overrides that have no ttl, except plans that no file has assigned")
+		"also list the overrides that have no ttl, except plans and bans that no file has set")
 	return cmd
 }
 
@@ -103,7 +103,8 @@ type policyFile struct {
 
 // fileOverride is an override without the fields that the server sets.
 type fileOverride struct {
-	api.OverrideID
+	Key      string      `json:"key,omitempty"`
+	Network  string      `json:"network,omitempty"`
 	Limits   []api.Limit `json:"limits,omitempty"`
 	Plan     string      `json:"plan,omitempty"`
 	StartsOn int64       `json:"starts_on,omitempty"`
@@ -112,15 +113,15 @@ type fileOverride struct {
 }
 
 func asInFile(o *api.Override) fileOverride {
-	return fileOverride{o.ID(), o.Limits, o.Plan, o.StartsOn, o.Action, o.Reason}
+	return fileOverride{o.Key, o.Network, o.Limits, o.Plan, o.StartsOn, o.Action, o.Reason}
 }
 
 func permanentOverrides(ctx context.Context, c *client.Client, policy string) ([]fileOverride, error) {
-	stored, err := c.Overrides(ctx, policy)
+	stored, err := overridesAndBans(ctx, c, policy)
 	list := []fileOverride{}
 	for _, o := range stored {
-		if belongsInFile(&o) {
-			list = append(list, asInFile(&o))
+		if base := permanentLayer(&o); base != nil && belongsInFile(base) {
+			list = append(list, asInFile(base))
 		}
 	}
 	return list, err
@@ -200,6 +201,8 @@ func changeText(r *api.PolicyRevision) string {
 		return fmt.Sprintf("%s: %s", r.Change, policySummary(r.Document))
 	case r.Plan != "":
 		return fmt.Sprintf("%s: %s, plan %s", r.Change, api.OverrideID{Key: r.Override, Network: r.Network}, r.Plan)
+	case r.Action != "":
+		return fmt.Sprintf("%s: %s, %s", r.Change, api.OverrideID{Key: r.Override, Network: r.Network}, r.Action)
 	case r.Expired > 0:
 		return fmt.Sprintf("%s: %d", r.Change, r.Expired)
 	case r.Change == api.OverridesEdited:

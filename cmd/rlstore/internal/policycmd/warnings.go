@@ -45,7 +45,7 @@ func warnAboutUndoneOverrides(w io.Writer, current *api.Policy, d *policydoc.Doc
 		current.Name, d.Revision, current.Revision)
 	var lost []byte
 	for _, c := range changes {
-		if o := c.old; o != nil && !isTemporary(o) {
+		if o := permanentLayer(c.old); o != nil {
 			line, _ := json.Marshal(asInFile(o)) // only strings and numbers
 			lost = fmt.Appendf(lost, "  %s\n", line)
 		}

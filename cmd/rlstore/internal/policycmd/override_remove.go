@@ -1,0 +1,123 @@
+package policycmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+type overrideRemoveOptions struct {
+	cli.EditOptions
+	network, action string
+
+	// From the arguments.
+	policy string
+	id     api.OverrideID // with the network in its canonical form
+}
+
+func newOverrideRemove(a *cli.App) *cobra.Command {
+	var o overrideRemoveOptions
+	cmd := &cobra.Command{
+		Use:   "rm POLICY [KEY]",
+		Short: "Remove an override, or lift a ban",
+		Long: `Remove the override for exactly this key, pattern or network. After a temporary one, the key returns
+to what lies beneath it. A ban stays.
+
+--action ban lifts the ban instead, and changes nothing else. It also succeeds if there is none.`,
+		Aliases:    []string{"delete", "remove"},
+		SuggestFor: []string{"unset", "unban", "lift"},
+		Example: `  rlstore policy override rm api 'vip:*'
+  rlstore policy override rm api acme --action ban`,
+		Annotations: cli.NeedsRole(api.RoleWrite),
+		Args:        cli.ArgsBetween(1, 2),
+		PreRunE:     o.parseArgs,
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			if o.action == api.ActionBan {
+				return o.liftBan(ctx, a, c)
+			}
+			return o.remove(ctx, a, c)
+		}),
+	}
+	o.Register(cmd)
+	cmd.Flags().StringVar(&o.network, "network", "", "the override's `network`, instead of KEY")
+	cmd.Flags().StringVar(&o.action, "action", "", "with the `action` ban, lift the ban and keep the override")
+	return cmd
+}
+
+func (o *overrideRemoveOptions) parseArgs(cmd *cobra.Command, args []string) error {
+	o.policy, o.id.Action = args[0], o.action
+	switch {
+	case cmd.Flags().Changed("action") && o.action != api.ActionBan: // also a variable that isn't set
+		return cli.Usagef("invalid --action %q; use ban to lift a ban, or leave it out to remove any other override", o.action)
+	case len(args) < 2 && o.network == "":
+		return cli.Usagef("missing KEY or --network")
+	case len(args) > 1 && o.network != "":
+		return cli.Usagef("an override has a KEY or a --network, not both; remove one")
+	case len(args) > 1:
+		o.id.Key = args[1]
+		return nil
+	}
+	network, err := policy.ParseNetwork(o.network)
+	o.id.Network = network.String()
+	return cli.InvalidUsage(err)
+}
+
+// target returns the key or the network as the user wrote it.
+func (o *overrideRemoveOptions) target() string { return cmp.Or(o.network, o.id.Key) }
+
+func (o *overrideRemoveOptions) remove(ctx context.Context, a *cli.App, c *client.Client) error {
+	remove := c.DeleteOverride
+	if o.network != "" {
+		remove = c.DeleteNetworkOverride
+	}
+	if err := remove(ctx, o.policy, o.target(), o.Options()...); err != nil {
+		return err
+	}
+	return a.Print(map[string]any{"policy": o.policy, "removed": o.target()}, func(w io.Writer) {
+		fmt.Fprintf(w, "removed the override for %s in policy %s\n", o.id, o.policy)
+		x, _ := c.Explain(ctx, o.policy, o.target(), 1) // the override is gone all the same
+		if left := x.Override; left != nil && left.ID() == o.id {
+			fmt.Fprintf(w, "It is back on %s. To remove that too, run this command again.\n", describe.Layer(left))
+		}
+		o.writeRemainingBan(w, x.Ban)
+	})
+}
+
+func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *client.Client) error {
+	lift := c.LiftBan
+	if o.network != "" {
+		lift = c.LiftNetworkBan
+	}
+	before, explainErr := c.Explain(ctx, o.policy, o.target(), 1)
+	hadNone := explainErr == nil && (before.Ban == nil || before.Ban.ID() != o.id)
+	if err := lift(ctx, o.policy, o.target(), o.Options()...); err != nil {
+		return err
+	}
+	return a.Print(map[string]any{"policy": o.policy, "lifted": o.target()}, func(w io.Writer) {
+		if hadNone {
+			fmt.Fprintf(w, "there is no ban of %s in policy %s\n", o.id, o.policy)
+		} else {
+			fmt.Fprintf(w, "lifted the ban of %s in policy %s\n", o.id, o.policy)
+		}
+		x, _ := c.Explain(ctx, o.policy, o.target(), 1) // the ban is gone all the same
+		if x.Ban == nil && x.Override != nil {
+			fmt.Fprintf(w, "The override for %s applies: %s\n", x.Override.ID(), describe.Override(x.Override))
+		}
+		o.writeRemainingBan(w, x.Ban)
+	})
+}
+
+func (o *overrideRemoveOptions) writeRemainingBan(w io.Writer, ban *api.Override) {
+	if ban != nil {
+		fmt.Fprintf(w, "It stays banned. To lift the ban of %s, run: %s\n", ban.ID(), describe.LiftCommand(o.policy, ban))
+	}
+}
