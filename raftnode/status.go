@@ -64,6 +64,9 @@ func (n *Node) ownWarnings() (list []string) {
 	if warning := n.ignoredShards(); warning != "" {
 		list = append(list, warning)
 	}
+	if warning := n.cfg.WebhookSecrets.Warning(); warning != "" {
+		list = append(list, warning)
+	}
 	if n.space.Load().hasDamagedFiles {
 		list = append(list, "some of its files were damaged; check its disk, "+
 			"and delete damaged/ in its data directory once the cluster is healthy")

@@ -108,6 +108,9 @@ func (b *builder) openFiles() (err error) {
 	if b.secrets, err = webhook.ReadSecrets(cfg.WebhookSecretFile); err != nil {
 		return err
 	}
+	if warning := b.secrets.Warning(); warning != "" {
+		b.log.Warn(warning)
+	}
 	auditFile, err := audit.OpenFile(cfg.AuditLog)
 	if err != nil {
 		return err

@@ -16,7 +16,12 @@ import (
 // Secrets are the keys that sign requests. There are several while one replaces another.
 type Secrets [][]byte
 
-const maxSecretFile = 1024 // bytes
+const (
+	maxSecretFile = 1024 // bytes
+	minSecret     = 24   // bytes that the standard asks for
+
+	howToCreate = `create a secret with: echo "whsec_$(openssl rand -base64 32)"`
+)
 
 // ReadSecrets reads the file of --webhook-secret-file. It returns nil if path is empty. No error quotes a secret.
 func ReadSecrets(path string) (Secrets, error) {
@@ -32,8 +37,7 @@ func ReadSecrets(path string) (Secrets, error) {
 	}
 	secrets, err := ParseSecrets(string(text))
 	if err != nil {
-		return nil, fmt.Errorf("cannot use --webhook-secret-file %s: %w; "+
-			`create a secret with: echo "whsec_$(openssl rand -base64 32)"`, path, err)
+		return nil, fmt.Errorf("cannot use --webhook-secret-file %s: %w; %s", path, err, howToCreate)
 	}
 	return secrets, nil
 }
@@ -64,6 +68,15 @@ func ParseSecrets(text string) (secrets Secrets, _ error) {
 		return nil, errors.New("it is empty")
 	}
 	return secrets, nil
+}
+
+// Warning says what to do if a secret is too short. Otherwise, it is empty.
+func (s Secrets) Warning() string {
+	if !slices.ContainsFunc(s, func(key []byte) bool { return len(key) < minSecret }) {
+		return ""
+	}
+	return fmt.Sprintf("--webhook-secret-file has a secret of fewer than %d bytes, so others may guess it and forge webhooks; %s",
+		minSecret, howToCreate)
 }
 
 // Sign returns the value of the webhook-signature header.
