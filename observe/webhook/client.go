@@ -1,5 +1,5 @@
 // Package webhook delivers warnings as Standard Webhooks requests. A node has one [Client], which makes the requests, and
-// runs a [Sender] for each shard that it leads, which decides when.
+// runs a [Sender] for each shard that it leads, which decides when. throttle.go decides how many of them may be open.
 package webhook
 
 import (
@@ -13,12 +13,11 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/outbox"
@@ -27,7 +26,6 @@ import (
 const (
 	requestTimeout = 15 * time.Second // the least that the standard recommends
 	dialTimeout    = 5 * time.Second
-	maxInFlight    = 256      // first attempts of a node, and as many retries
 	maxResponse    = 64 << 10 // bytes of headers, and of the body
 
 	// redialAfter is how long a failed connection stands for all attempts. So a backlog costs little while the receiver
@@ -43,9 +41,7 @@ type Client struct {
 	http *http.Client
 	sign Signer
 
-	// Separate limits, so that warnings on which the receiver hangs leave room for new ones.
-	firstAttempts, retries *semaphore.Weighted
-
+	throttle throttle
 	lastDial atomic.Pointer[dialFailure]
 }
 
@@ -60,15 +56,12 @@ func NewClient(transport http.RoundTripper, sign Signer) *Client {
 	if transport == nil {
 		transport = &http.Transport{
 			Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext,
-			TLSHandshakeTimeout: requestTimeout, MaxIdleConnsPerHost: 2 * maxInFlight, IdleConnTimeout: time.Minute,
+			TLSHandshakeTimeout: requestTimeout, MaxIdleConnsPerHost: 2 * maxOpen, IdleConnTimeout: time.Minute,
 			MaxResponseHeaderBytes: maxResponse, DisableCompression: true,
 		}
 	}
 	noRedirects := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &Client{
-		http: &http.Client{Transport: transport, CheckRedirect: noRedirects}, sign: sign,
-		firstAttempts: semaphore.NewWeighted(maxInFlight), retries: semaphore.NewWeighted(maxInFlight),
-	}
+	return &Client{http: &http.Client{Transport: transport, CheckRedirect: noRedirects}, sign: sign}
 }
 
 // Close closes the connections, once all senders have stopped.
@@ -111,7 +104,9 @@ func (c *Client) post(ctx context.Context, to string, m outbox.Message, now time
 	resp, err := c.http.Do(req)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("the receiver did not respond within %v", requestTimeout)
+		return timeout(fmt.Errorf("the receiver did not respond within %v", requestTimeout))
+	case os.IsTimeout(err): // a busy server may not even accept the connection
+		return timeout(withoutURL(err))
 	case isDialError(err):
 		c.lastDial.Store(&dialFailure{to, time.Now(), withoutURL(err)})
 		return withoutURL(err)
@@ -120,13 +115,10 @@ func (c *Client) post(ctx context.Context, to string, m outbox.Message, now time
 	}
 	defer resp.Body.Close()
 	_, _ = io.CopyN(io.Discard, resp.Body, maxResponse) // so that the connection can be reused
-	switch resp.StatusCode / 100 {
-	case 2:
+	if resp.StatusCode/100 == 2 {
 		return nil
-	case 3:
-		return fmt.Errorf("the receiver responded with status %d, and redirects aren't followed", resp.StatusCode)
 	}
-	return fmt.Errorf("the receiver responded with status %d", resp.StatusCode)
+	return refusalOf(resp, now)
 }
 
 func isDialError(err error) bool {

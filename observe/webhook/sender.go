@@ -1,6 +1,7 @@
 package webhook
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"slices"
@@ -8,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"github.com/rlstore/rlstore/api"
@@ -45,8 +45,9 @@ type Sender struct {
 	Stats  *Stats
 	Logger *slog.Logger
 
-	pace  *rate.Limiter
-	tasks sync.WaitGroup
+	pace     *rate.Limiter
+	tasks    sync.WaitGroup
+	retryURL string // as retry has last seen it
 
 	mu       sync.Mutex
 	failed   []attempt // in the order of their failures
@@ -68,8 +69,9 @@ func (s *Stats) LastError() string {
 
 type attempt struct {
 	outbox.Item
-	delay time.Duration // since the previous one
-	due   time.Time
+	wasRefused bool          // see [throttle.leave]
+	delay      time.Duration // since the previous one
+	due        time.Time
 }
 
 // Run delivers until ctx ends. Call it once.
@@ -85,7 +87,7 @@ func (s *Sender) Run(ctx context.Context) {
 	}
 	s.failed = unseen() // earlier leaders may have tried these, so they must not hold up new ones
 	s.tasks.Go(func() {
-		poll.Every(ctx, pollEvery, func(ctx context.Context) { s.start(ctx, unseen(), s.Client.firstAttempts) })
+		poll.Every(ctx, pollEvery, func(ctx context.Context) { s.start(ctx, unseen(), firstAttempts) })
 	})
 	s.tasks.Go(func() { poll.Every(ctx, minDelay, s.retry) })
 	poll.Every(ctx, pollEvery, s.acknowledge)
@@ -96,9 +98,12 @@ func (s *Sender) Run(ctx context.Context) {
 func (s *Sender) retry(ctx context.Context) {
 	var due []attempt
 	now := time.Now()
+	url, _ := s.URL()
+	isNewURL := url != s.retryURL // the former receiver may have asked for an hour
+	s.retryURL = url
 	s.mu.Lock()
 	s.failed = slices.DeleteFunc(s.failed, func(a attempt) bool {
-		if a.due.After(now) {
+		if a.due.After(now) && !isNewURL {
 			return false
 		}
 		due = append(due, a)
@@ -108,25 +113,36 @@ func (s *Sender) retry(ctx context.Context) {
 		s.failed = nil // frees the memory of a backlog
 	}
 	s.mu.Unlock()
-	s.start(ctx, due, s.Client.retries)
+	s.start(ctx, due, retries)
 }
 
-// start starts attempts at the sender's pace. It doesn't wait for their results.
-func (s *Sender) start(ctx context.Context, list []attempt, inFlight *semaphore.Weighted) {
-	for some := range slices.Chunk(list, burst) {
-		some = slices.DeleteFunc(some, func(a attempt) bool { return !s.Queue.Has(a.Item) }) // after a split, or "off"
-		s.adjustPace()
-		if s.pace.WaitN(ctx, len(some)) != nil {
-			return
+// start starts attempts at the sender's pace, as far as the receiver can handle them. It doesn't wait for their results.
+func (s *Sender) start(ctx context.Context, list []attempt, l lane) {
+	throttle := &s.Client.throttle
+	refused := throttle.refusedFirst.Load()
+	for unpaced := 0; len(list) > 0 && ctx.Err() == nil; {
+		a := list[0]
+		if !s.Queue.Has(a.Item) { // after a split, or "off"
+			list = list[1:]
+			continue
 		}
-		for _, a := range some {
-			if inFlight.Acquire(ctx, 1) != nil {
+		if unpaced == 0 {
+			s.adjustPace()
+			if unpaced = min(burst, len(list)); s.pace.WaitN(ctx, unpaced) != nil {
 				return
 			}
-			s.tasks.Go(func() {
-				defer inFlight.Release(1)
-				s.try(ctx, a)
-			})
+		}
+		isBacklog := l == firstAttempts && len(list) > startOpen && throttle.refusedFirst.Load() != refused
+		if isBacklog { // it must not hold up newer warnings
+			s.mu.Lock()
+			s.failed = append(s.failed, list...)
+			s.mu.Unlock()
+			return
+		}
+		url, urlErr := s.URL()
+		if tk, ok := throttle.enter(ctx, url, l); ok {
+			s.tasks.Go(func() { s.try(ctx, a, tk, urlErr) })
+			list, unpaced = list[1:], unpaced-1
 		}
 	}
 }
@@ -139,12 +155,13 @@ func (s *Sender) adjustPace() {
 	}
 }
 
-func (s *Sender) try(ctx context.Context, a attempt) {
-	now := s.Now()
-	url, err := s.URL()
+// try makes an attempt, unless err says why there is no URL.
+func (s *Sender) try(ctx context.Context, a attempt, tk ticket, err error) {
+	now, url := s.Now(), tk.url
 	if err == nil {
 		err = s.Client.post(ctx, url, a.Message, now)
 	}
+	s.Client.throttle.leave(tk, cmp.Or(ctx.Err(), err), &a.wasRefused) // the end of a term says nothing about the receiver
 	if ctx.Err() != nil {
 		return
 	}
@@ -160,7 +177,7 @@ func (s *Sender) try(ctx context.Context, a attempt) {
 		return
 	}
 	a.delay = min(max(2*a.delay, minDelay), maxDelay)
-	a.due = time.Now().Add(a.delay)
+	a.due = time.Now().Add(refusalIn(err).retryAfter + a.delay) // so that others go first after a rest
 	s.failed = append(s.failed, a)
 }
 

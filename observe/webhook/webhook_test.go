@@ -69,6 +69,15 @@ func TestErrorsAboutTheSecretDoNotShowIt(t *testing.T) {
 	}
 }
 
+func TestAShortSecretGetsAWarning(t *testing.T) {
+	enough, short := "whsec_"+strings.Repeat("A", 32), "whsec_"+strings.Repeat("A", 31) // 24 and 23 bytes
+	for text, want := range map[string]bool{enough: false, short: true, enough + "\n" + short: true} {
+		secrets, err := ParseSecrets(text)
+		testutil.Must(t, err)
+		testutil.Equal(t, "a warning about "+text, secrets.Warning() != "", want)
+	}
+}
+
 func TestCredentialsReachOnlyTheReceiver(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch _, password, _ := r.BasicAuth(); {
@@ -169,11 +178,11 @@ func (s *shard) wantPendingAfter(t *testing.T, wait time.Duration, want int) {
 func TestFailingWarningsAreRetriedEachMinuteAndHoldUpNoOthers(t *testing.T) {
 	withShard(t, func(t *testing.T, s *shard) {
 		s.add(300, "reject", 0)
-		s.add(300, "hang", 0) // more than maxInFlight
-		time.Sleep(requestTimeout + time.Second)
+		s.add(2, "hang", 0)
+		time.Sleep(time.Second)
 		for i := range 300 {
 			s.add(1, fmt.Sprint("accept ", i), 0)
-			s.wantPendingAfter(t, time.Second, 600)
+			s.wantPendingAfter(t, time.Second, 302)
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -183,6 +192,17 @@ func TestFailingWarningsAreRetriedEachMinuteAndHoldUpNoOthers(t *testing.T) {
 			for i := range times[1:] {
 				testutil.Between(t, "the time between attempts", times[i+1].Sub(times[i]), 0, time.Minute)
 			}
+		}
+	})
+}
+
+func TestABacklogOnWhichTheReceiverHangsHoldsUpNoNewWarnings(t *testing.T) {
+	withShard(t, func(t *testing.T, s *shard) {
+		s.add(300, "hang", 0) // more than maxOpen
+		time.Sleep(requestTimeout + time.Second)
+		for i := range 300 {
+			s.add(1, fmt.Sprint("accept ", i), 0)
+			s.wantPendingAfter(t, time.Second, 300)
 		}
 	})
 }
