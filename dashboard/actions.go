@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
-	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -16,6 +14,7 @@ func changeKey(req *pageRequest) (any, error) {
 	anonymous := req.FormValue("anonymous") == "true"
 	target := api.KeyRequest{Policy: name, Key: key, Anonymous: anonymous}
 	var err error
+	var replaced []api.Override
 	action := req.FormValue("action")
 	switch action {
 	case "reset":
@@ -36,7 +35,11 @@ func changeKey(req *pageRequest) (any, error) {
 	case "credit":
 		action, err = addCredits(req, name, key)
 	case "override", "plan":
-		err = saveOverride(req, name, key)
+		replaced, err = saveOverride(req, name, key)
+	case "ban":
+		replaced, err = banKey(req, name, key)
+	case "lift":
+		err = liftBan(req, name, key)
 	default:
 		err = api.NewProblem(api.InvalidRequest, "the form has no action; reload the page")
 	}
@@ -44,7 +47,23 @@ func changeKey(req *pageRequest) (any, error) {
 		req.Problem = api.AsProblem(err)
 		return keyPage(req)
 	}
-	return redirect("/ui/key?" + url.Values{"key": {key}, "policy": {name}, "done": {action}}.Encode()), nil
+	query := url.Values{"key": {key}, "policy": {name}, "done": {action}}
+	for _, o := range replaced { // without the notes, because URLs end up in logs
+		text, _ := json.Marshal(api.Override{Plan: o.Plan, Action: o.Action, Limits: o.Limits, ExpiresInMS: o.ExpiresInMS})
+		query.Add("replaced", string(text))
+	}
+	return redirect("/ui/key?" + query.Encode()), nil
+}
+
+// Replaced returns what the form that has led to this page has replaced.
+func (req *pageRequest) Replaced() (list []api.Override) {
+	for _, text := range req.URL.Query()["replaced"] {
+		var o api.Override
+		if json.Unmarshal([]byte(text), &o) == nil {
+			list = append(list, o)
+		}
+	}
+	return list
 }
 
 // confirmReset shows what a reset would do, and changes nothing.
@@ -63,48 +82,4 @@ func confirmReset(req *pageRequest, target api.KeyRequest) (any, error) {
 	b.loadHistory(req, target.Key)
 	req.Page = "reset"
 	return b, nil
-}
-
-// saveOverride gives a key the plan, the action or the limits in its form.
-func saveOverride(req *pageRequest, policy, key string) error {
-	if strings.Contains(policy, "?") { // send would treat the rest as a query
-		return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
-	}
-	if _, pattern := api.CutPattern(key); pattern {
-		return api.NewProblem(api.InvalidRequest,
-			"an override for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
-	}
-	o := api.Override{Key: key, Action: req.FormValue("override_action"), Reason: req.FormValue("reason")}
-	if expires := req.FormValue("expires"); expires != "" {
-		day, err := time.Parse(time.DateOnly, expires)
-		o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second))
-		if err != nil || o.TTL <= 0 {
-			return api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
-		}
-	}
-	var err error
-	if req.FormValue("action") == "plan" {
-		o.Plan, o.StartsOn = req.FormValue("plan"), req.formInt("starts_on")
-	} else if o.Action == "" {
-		o.Limits, err = formLimits(req)
-	}
-	if err == nil {
-		_, err = req.send(http.MethodPut, "/v1/policies/"+policy+"/overrides", o)
-	}
-	return err
-}
-
-// formLimits returns the limits shown in the override form, with the numbers the visitor entered.
-func formLimits(req *pageRequest) (limits []api.Limit, err error) {
-	if err := json.Unmarshal([]byte(req.FormValue("limits")), &limits); err != nil {
-		return nil, api.NewProblem(api.InvalidRequest, "the form has no limits; reload the page")
-	}
-	for i := range limits {
-		l := &limits[i]
-		l.Rate = req.formInt("rate." + l.Name)
-		l.Burst = req.formInt("burst." + l.Name)
-		l.StartsOn = req.formInt("starts_on." + l.Name)
-		l.Max = req.formInt("max." + l.Name)
-	}
-	return limits, nil
 }

@@ -52,21 +52,6 @@ func (b *bucket) Plans() []string {
 	return policy.PlanNames(b.policy)
 }
 
-// Subscription returns the override that gives the key its lasting plan and billing day. It is empty if there is none.
-func (b *bucket) Subscription() (o api.Override) {
-	switch {
-	case b.Override == nil:
-	case b.Override.Then != nil:
-		o = *b.Override.Then
-	default:
-		o = *b.Override
-		for _, l := range o.Limits {
-			o.StartsOn = max(o.StartsOn, l.StartsOn)
-		}
-	}
-	return o
-}
-
 // IsMonthly reports whether a plan can have a billing day.
 func (b *bucket) IsMonthly() bool {
 	return slices.ContainsFunc(b.policyLimits, func(l api.Limit) bool { return l.Per == api.Month })

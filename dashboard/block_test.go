@@ -40,7 +40,7 @@ limits: [{name: real, rate: 1, per: 24h}, {name: new, rate: 9, per: 24h, enforce
 
 	_, err = f.PutOverride(ctx, "login", api.Override{Network: "10.0.0.0/8", Action: api.ActionDeny})
 	testutil.Must(t, err)
-	want(keyPage, "Its override denies every take", `for network <bdi class="key">10.0.0.0/8`,
+	want(keyPage, "Its override denies every take", `in the network <bdi class="key">10.0.0.0/8`,
 		`value="deny" selected`, "for this key alone", `name="rate.real" value="1"`)
 	submit("action=override&override_action=allow&rate.real=1")
 	want(keyPage, "The key is exempt", `value="allow" selected`)

@@ -1,7 +1,7 @@
 package dashboard
 
 import (
-	"cmp"
+	"maps"
 	"net/url"
 	"slices"
 	"time"
@@ -15,16 +15,27 @@ const (
 	// glanceTime bounds the search for a tag on a key's page, because most keys aren't tags.
 	glanceTime = 2 * time.Second
 
-	keysPerPage = 100 // of a customer; each costs a peek
+	keysPerPage = 100 // of a customer; each costs a peek in each of its policies
 )
 
 // customer is one page of the keys that have a tag.
 type customer struct {
 	Tag      string
-	Buckets  []*bucket
+	Keys     []member
 	Total    int
 	NextPage int // 0 on the last one
 	*search
+}
+
+// member is a key of a customer.
+type member struct {
+	Key     string
+	Buckets []*bucket // in the policies that know it
+}
+
+// lists reports whether the page has the key of m. c may be nil.
+func (c *customer) lists(m match) bool {
+	return c != nil && slices.ContainsFunc(c.Keys, func(k member) bool { return k.Key == m.Key })
 }
 
 func customerPage(req *pageRequest) (any, error) {
@@ -46,27 +57,34 @@ func findCustomer(req *pageRequest, tag string, list api.PolicyList, timeout tim
 	if err != nil {
 		return nil, err
 	}
-	var all []*bucket
+	policies := map[string]*api.Policy{}
+	for i, p := range list.Policies {
+		policies[p.Name] = &list.Policies[i]
+	}
+	buckets := map[string][]*bucket{} // by key
 	for _, id := range ids {
-		if i := slices.IndexFunc(list.Policies, func(p api.Policy) bool { return p.Name == id[1] }); i >= 0 {
-			b := newBucket(&list.Policies[i], false)
-			b.Key, b.Policy, all = id[0], id[1], append(all, b)
+		if p := policies[id[1]]; p != nil {
+			buckets[id[0]] = append(buckets[id[0]], newBucket(p, false))
 		}
 	}
 
-	slices.SortFunc(all, func(a, b *bucket) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Key, b.Key)) })
-	page := int(min(max(0, req.formInt("page")), int64(len(all)/keysPerPage)))
-	if c.Total, c.Buckets = len(all), all[page*keysPerPage:]; len(c.Buckets) > keysPerPage {
-		c.Buckets, c.NextPage = c.Buckets[:keysPerPage], page+1
+	keys := slices.Sorted(maps.Keys(buckets))
+	page := int(min(max(0, req.formInt("page")), int64(len(keys)/keysPerPage)))
+	c.Total, keys = len(keys), keys[page*keysPerPage:]
+	if len(keys) > keysPerPage {
+		keys, c.NextPage = keys[:keysPerPage], page+1
 	}
 	var calls errgroup.Group
 	calls.SetLimit(16)
-	for _, b := range c.Buckets {
-		calls.Go(func() error {
-			b.explain(req, b.Key)
-			b.loadCredits(req, b.Key)
-			return nil
-		})
+	for _, key := range keys {
+		c.Keys = append(c.Keys, member{key, buckets[key]})
+		for _, b := range buckets[key] {
+			calls.Go(func() error {
+				b.explain(req, key)
+				b.loadCredits(req, key)
+				return nil
+			})
+		}
 	}
 	return c, calls.Wait()
 }

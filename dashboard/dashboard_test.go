@@ -54,12 +54,12 @@ func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
 	b.tabTo(".override summary")
 	b.press(enter + tab + "10" + enter)
 	b.awaitText("The next take would be allowed")
-	b.awaitText("An override applies for another")
+	b.awaitText("The override with 10 per day, for another")
 	if d, err := f.Take(t.Context(), "shop/api", "user:42", 7); err != nil || !d.Allowed {
 		t.Errorf("a take under the override returned %+v, %v; want it allowed", d, err)
 	}
 	for _, step := range []struct{ action, want string }{{"refund", "1 of 10 left"}, {"reset", "You can't undo this"}} {
-		b.tabTo("details:last-child summary")
+		b.tabTo(".refund summary")
 		b.press(enter)
 		b.tabTo("[value=" + step.action + "]")
 		b.press(enter)
@@ -80,11 +80,20 @@ func TestEveryPageFitsAPhone(t *testing.T) {
 	f := newFixture(t, 3, config.Config{})
 	_, err := f.PutOverride(t.Context(), "shop/api", someOverride)
 	testutil.Must(t, err)
+	long := "{acme}" + strings.Repeat("w", 120)
+	f.put("sale", forSale)
+	f.override("sale", api.Override{Key: long, Plan: "pro"}, api.Override{Key: long[:90] + "*", Action: api.ActionBan, Reason: long})
+	f.follow("/ui/key?policy=sale&key="+long, "action=credit&amount=1000000&id="+long)
 	b := f.browseAsWriter()
 	b.resize(360, 700)
 	for _, page := range pages {
 		b.open(f.nodes[1].HTTPURL() + page)
 		b.await("document.querySelector('section') && document.documentElement.scrollWidth <= 360")
+	}
+	for _, page := range []string{"/ui/key?key=" + long, "/ui/customer?tag=acme"} { // not even their cards scroll sideways
+		b.open(f.nodes[1].HTTPURL() + page)
+		b.awaitText("banned")
+		b.await("[...document.querySelectorAll('html, section')].every(e => e.scrollWidth <= e.clientWidth)")
 	}
 	wantEmptyConsole(t, b)
 }
@@ -179,6 +188,7 @@ func TestShortenedKeysAppearNowhere(t *testing.T) {
 	testutil.Must(t, err)
 	_, err = f.Take(t.Context(), "shop/api", "user:7", 1) // user:42 has used nothing of its new limit
 	testutil.Must(t, err)
+	f.override("shop/api", api.Override{Key: "user:9", Action: api.ActionBan})
 	testutil.Must(t, f.DeletePolicy(t.Context(), "bank/api")) // returns after the override's event
 	for _, page := range slices.Concat(pagesWithKeys, []string{"/ui/search?contains=:"}) {
 		_, body := f.send("GET "+page, "", "Cookie", f.login(rootToken))

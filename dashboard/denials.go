@@ -46,5 +46,17 @@ func (t *denialTable) loadUnits(req *pageRequest) {
 	}
 }
 
-// Unit returns the unit of the limit that has denied, or "".
-func (t denialTable) Unit(d api.Denial) string { return unitOf(t.limits[d.Policy], d.LimitName) }
+// denial is an [api.Denial] with what a page needs to show it.
+type denial struct {
+	api.Denial
+	Unit     string // of the limit that has denied, or ""
+	IsBanned bool   // the key is known to have been banned then; the record doesn't tell a ban from a deny
+}
+
+// Rows returns the denials with their units.
+func (t denialTable) Rows() (rows []denial) {
+	for _, d := range t.Denials {
+		rows = append(rows, denial{Denial: d, Unit: unitOf(t.limits[d.Policy], d.LimitName)})
+	}
+	return rows
+}

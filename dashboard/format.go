@@ -36,6 +36,9 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"amounts": formatAmounts, "millis": describe.DurationMS, "list": describe.And[string],
 		"blocks": describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
+		"isShared": isShared, "changeTarget": changeTarget, "parseTime": parseTime,
+		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },
+
 		"planLimits": func(p api.Policy, plan string) []api.Limit { return policy.PlanLimits(&p, plan) },
 		"spaced":     strings.NewReplacer(",", ", ").Replace,
 		"gib":        func(bytes uint64) string { return groupDigits(fmt.Sprintf("%.1f GiB", float64(bytes)/(1<<30))) },

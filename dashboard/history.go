@@ -3,7 +3,6 @@ package dashboard
 import (
 	"fmt"
 	"maps"
-	"math"
 	"net/url"
 	"slices"
 	"time"
@@ -27,17 +26,6 @@ func (h history) current() (_ bar, ok bool) {
 	}
 	return bar{}, false
 }
-
-// bar is a window in a chart. Positions and sizes are percentages of the chart.
-type bar struct {
-	usageRow
-	X, Width          float64
-	UsedTop, LimitTop float64 // from the top
-	Label             string  // "" if there is no room for it
-}
-
-// Center returns the middle of the bar.
-func (b bar) Center() float64 { return b.X + b.Width/2 }
 
 // loadHistory reads the key's past windows, if any of its limits keeps them.
 func (b *bucket) loadHistory(req *pageRequest, key string) {
@@ -71,42 +59,4 @@ func (b *bucket) loadHistory(req *pageRequest, key string) {
 	for _, name := range slices.Sorted(maps.Keys(byLimit)) {
 		b.Histories = append(b.Histories, history{LimitName: name, Bars: layOut(byLimit[name], time.Now())})
 	}
-}
-
-// layOut places windows on a time axis that reaches now, so that those without usage show as gaps.
-func layOut(rows []usageRow, now time.Time) (bars []bar) {
-	const minWindows, labelWidth = 6, 14 // a few windows don't get huge bars; a label's share of the width
-	slices.SortFunc(rows, func(a, b usageRow) int { return b.WindowStart.Compare(*a.WindowStart) })
-	newest, start := rows[0], *rows[len(rows)-1].WindowStart
-	length := newest.WindowEnd.Sub(*newest.WindowStart).Seconds()
-	span := max(newest.WindowEnd.Sub(start).Seconds(), now.Sub(start).Seconds(), minWindows*length)
-	highest := int64(1)
-	for _, u := range rows {
-		highest = max(highest, u.Used, u.Limit)
-	}
-	top := func(n int64) float64 { return min(99, 100-100*float64(n)/float64(highest)) } // even 1 token is visible
-	labeled := math.Inf(1)
-	for _, u := range rows {
-		slot := 100 * u.WindowEnd.Sub(*u.WindowStart).Seconds() / span
-		b := bar{
-			usageRow: u, X: 100*u.WindowStart.Sub(start).Seconds()/span + slot*.15, Width: slot * .7,
-			UsedTop: top(u.Used), LimitTop: top(u.Limit),
-		}
-		if labeled-b.Center() >= labelWidth {
-			labeled, b.Label = b.Center(), u.WindowStart.In(u.zone).Format(labelLayout(u))
-		}
-		bars = append(bars, b)
-	}
-	return bars
-}
-
-// labelLayout returns the shortest time layout that tells a window from its neighbors.
-func labelLayout(u usageRow) string {
-	switch length := u.WindowEnd.Sub(*u.WindowStart); {
-	case length < time.Minute:
-		return time.TimeOnly
-	case length < 23*time.Hour: // the length of a day on which clocks go forward
-		return "15:04"
-	}
-	return "Jan 2"
 }

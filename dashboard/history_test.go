@@ -44,3 +44,19 @@ func TestWindowsWithoutUsageAreGapsInTheChart(t *testing.T) {
 	}
 	testutil.Equal(t, "the bars", got, "Nov 5 at 45, used 25, limit 50; Nov 1 at 5, used 100, limit 50; ")
 }
+
+func TestTheAxisHasRoundNumbers(t *testing.T) {
+	for _, tt := range []struct {
+		unit        string
+		used, limit int64
+		want        string
+	}{
+		{"", 1, 0, "[{100 0} {0 1}]"},
+		{"calls", 8000, 5000, "[{100 0} {75 2k} {50 4k} {25 6k} {0 8k}]"},
+		{"", 7, 2_000_000, "[{100 0} {75 500k} {50 1M} {25 1.5M} {0 2M}]"},
+		{"microdollars", 7, 400_000, "[{100 0} {75 0.1} {50 0.2} {25 0.3} {0 0.4}]"},
+	} {
+		h := history{Bars: []bar{{usageRow: usageRow{Usage: api.Usage{Used: tt.used, Limit: tt.limit}, Unit: tt.unit}}}}
+		testutil.Equal(t, "the ticks", fmt.Sprint(h.Ticks()), tt.want)
+	}
+}

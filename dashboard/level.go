@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -25,6 +26,9 @@ type level struct {
 
 // Levels returns the key's limits, followed by those of the pool.
 func (b *bucket) Levels() (levels []level) {
+	if b.HasOtherLevels() {
+		return nil
+	}
 	for i, state := range b.Limits {
 		l := level{LimitState: state, Used: state.Limit - state.Remaining, Headroom: b.Headroom[state.Name]}
 		l.leased = b.policy.Mode == api.ModeLeased || b.policy.Mode == api.ModeAuto
@@ -33,7 +37,13 @@ func (b *bucket) Levels() (levels []level) {
 			l.Used = *state.Used
 		}
 		if i < len(b.OwnLimits) {
-			l.Own = &b.OwnLimits[i]
+			l.Own = new(b.OwnLimits[i])
+			if b.Source == api.SourceOverride { // then the explanation lacks it
+				l.Headroom = new(wire.Limit{Burst: state.Limit}).Share(policy.ParsePercent(l.Own.Headroom))
+			}
+			if l.Own.Per == api.Month && b.mayHideBillingDay() && state.ResetAfterMS > 0 {
+				l.Own.StartsOn = b.dayAfter(state.ResetAfterMS)
+			}
 			if l.Own.Credits {
 				l.Credits = cmp.Or(b.Credits, new(int64))
 			}
@@ -56,7 +66,32 @@ func (b *bucket) Levels() (levels []level) {
 
 // hasOwnKeep reports whether limit i has keep without inheriting it.
 func (b *bucket) hasOwnKeep(i int) bool {
-	return b.Override != nil && i < len(b.Override.Limits) && b.Override.Limits[i].Keep > 0
+	base := b.Base()
+	return base != nil && i < len(base.Limits) && base.Limits[i].Keep > 0
+}
+
+// mayHideBillingDay reports whether the key's override may have kept a billing day. Responses show that only for a plan.
+func (b *bucket) mayHideBillingDay() bool {
+	base := cmp.Or(b.Base(), b.Override)
+	return base != nil && base.Plan == "" && b.BillingDay() == 0
+}
+
+// dayAfter returns the day of the month that begins in about ms milliseconds, in the policy's time zone.
+func (b *bucket) dayAfter(ms int64) int64 {
+	const margin = time.Hour // for the difference between the clocks
+	return int64(time.Now().Add(wire.SpanOfMillis(ms).Duration() + margin).In(zoneOf(b.policy)).Day())
+}
+
+// HasOtherLevels reports whether the store's numbers belong to other limits than the key's. Before format 5, those under a
+// temporary action are the policy's.
+func (b *bucket) HasOtherLevels() bool {
+	if b.LimitsFrom == nil {
+		return false
+	}
+	own := b.Limits[:min(len(b.Limits), len(b.OwnLimits))]
+	return !slices.EqualFunc(own, b.OwnLimits, func(state api.LimitState, l api.Limit) bool {
+		return state.Name == l.Name && state.Limit == cmp.Or(l.Burst, l.Max, l.Rate)
+	})
 }
 
 // Bar returns l with all that the key can use as its Limit.

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/observe/health"
 )
@@ -41,20 +42,28 @@ func overviewPage(req *pageRequest) (any, error) {
 	return data, nil
 }
 
+// beforeBans is the cursor that skips all overrides of a policy, and starts with its bans.
+var beforeBans = catalogfsm.OverrideCursor(api.OverrideID{Action: api.ActionBan})
+
 func policyPage(req *pageRequest) (any, error) {
 	var data struct {
 		api.Policy
 		Traffic   api.Traffic
 		Overrides api.OverrideList
+		Bans      api.OverrideList
+		History   api.RevisionList
 		Top       api.Top
 	}
 	name := req.PathValue("name")
 	err := cmp.Or(
 		req.get("/v1/policies/"+name, &data.Policy),
 		req.get("/v1/policies/"+name+"/overrides?limit=20", &data.Overrides),
+		req.get("/v1/policies/"+name+"/overrides?limit=20&after="+url.QueryEscape(beforeBans), &data.Bans),
+		req.get("/v1/policies/"+name+"/revisions", &data.History),
 		req.get("/v1/traffic?policy="+url.QueryEscape(name), &data.Traffic),
 		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", maxRows, url.QueryEscape(name)), &data.Top),
 	)
+	data.History.Revisions = data.History.Revisions[:min(maxRows, len(data.History.Revisions))]
 	return data, err
 }
 

@@ -8,9 +8,11 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/config"
@@ -61,6 +63,7 @@ func TestScreenshots(t *testing.T) {
 	testutil.Must(t, err)
 	_, err = c.Take(t.Context(), "search", "{hooli}gavin", 1)
 	testutil.Must(t, err)
+	addBannedCustomer(t, c)
 	for _, s := range []struct {
 		name, page, scheme string
 		width              int
@@ -73,13 +76,19 @@ func TestScreenshots(t *testing.T) {
 		{"policy-shadow", "policies/search", "dark", 1200}, {"policy-keep", "policies/plan/pro", "light", 1200},
 		{"search", "key?key=hooli", "light", 1200}, {"debt", "key?key={hooli}", "light", 1200},
 		{"reset", "key?key={hooli}", "light", 1200}, {"blocked", "key?key=203.0.113.42", "dark", 390},
+		{"ban", "key?key={acme}&policy=api", "light", 1200}, {"ban-phone", "key?key={acme}ci:7&policy=api", "dark", 390},
+		{"customer", "customer?tag=acme", "light", 1200}, {"customer-phone", "customer?tag=acme", "dark", 390},
 		{"unseen", "key?key=nobody&policy=plan/pro", "light", 1200},
 	} {
 		b.resize(s.width, 860)
 		b.devTools("Emulation.setEmulatedMedia",
 			object{"features": []object{{"name": "prefers-color-scheme", "value": s.scheme}}})
 		b.open(node.HTTPURL() + "/ui/" + s.page)
-		b.eval("document.querySelector('summary')?.click()")
+		if strings.HasPrefix(s.name, "ban") { // its timeline is at the end
+			b.resize(s.width, int(b.eval("document.documentElement.scrollHeight").(float64)))
+		} else {
+			b.eval("document.querySelector('summary')?.click()")
+		}
 		if s.name == "reset" {
 			b.eval("document.querySelector('[value=reset]').click()")
 			b.awaitText("Cancel")
@@ -89,5 +98,21 @@ func TestScreenshots(t *testing.T) {
 		png, err := base64.StdEncoding.DecodeString(screenshot["data"].(string))
 		testutil.Must(t, err)
 		testutil.Must(t, os.WriteFile(filepath.Join(*screenshots, s.name+".png"), png, 0o644))
+	}
+}
+
+// addBannedCustomer adds keys with the tag acme, which have plans, trials and bans.
+func addBannedCustomer(t *testing.T, c *client.Client) {
+	f := &fixture{t: t, Client: c}
+	f.put("api", `{limits: [{name: month, algorithm: fixed_window, rate: 10000, per: month, keep: 12, unit: calls}],
+  plans: {pro: [{name: month, rate: 250000}], scale: [{name: month, rate: 2000000}]}}`)
+	for key, banned := range map[string]string{"{acme}": "{acme}", "{acme}ci:7": "{acme}ci:*"} {
+		f.override("api", api.Override{Key: key, Plan: "pro", StartsOn: 17, Reason: "subscription created"},
+			api.Override{Key: key, Plan: "scale", TTL: 14 * day, Reason: "trial for their launch"})
+		f.take("api", key, 846_200)
+		f.override("api", api.Override{Key: banned, Action: api.ActionBan, TTL: 30 * day, Reason: "chargeback, ticket 4711"})
+		for range 4 {
+			f.take("api", key, 1)
+		}
 	}
 }

@@ -149,10 +149,11 @@ func (s *search) readOverrides(req *pageRequest, policy string) error {
 		if err := req.get("/v1/policies/"+policy+"/overrides?after="+url.QueryEscape(after), &list); err != nil {
 			return err
 		}
-		for _, o := range list.Overrides {
-			if _, pattern := api.CutPattern(o.Key); !pattern {
-				s.add(o.Key, policy, "overrides")
-			}
+		for _, o := range slices.DeleteFunc(list.Overrides, isShared) {
+			s.add(o.Key, policy, "overrides")
+		}
+		for _, o := range slices.DeleteFunc(list.Bans, isShared) {
+			s.add(o.Key, policy, "bans")
 		}
 		if after = list.After; after == "" {
 			return nil

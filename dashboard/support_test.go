@@ -127,7 +127,8 @@ func checkKeysAreFoundByAPartOfTheirName(t *testing.T, f *fixture) {
 	const kept = "{Hooli} in search/kept (usage); "
 	const all = kept + "new-hooli in search/quick (overrides); {hooli}gavin in search/quick (recent takes); "
 	testutil.Eventually(t, "the bucket refills", func() bool { return found("/ui/search?contains=HOOLI") == all })
-	testutil.Equal(t, "the matches of a look-up", found("/ui/key?key=hooli", "No record of this exact key"), all)
+	others := found("/ui/key?key=hooli", "No record of this exact key", "{hooli}gavin") // that is among the keys with the tag
+	testutil.Equal(t, "the other matches of a look-up", others, kept+"new-hooli in search/quick (overrides); ")
 	testutil.Equal(t, "the matches in one policy", found("/ui/search?contains=hooli&policy=search/kept"), kept)
 	testutil.Contains(t, "the matches", found("/ui/search?contains=secret"), "secret:7 in bank/api", "denials")
 	f.page("/ui/search?contains=k&policy=search/quick", "More keys may match")

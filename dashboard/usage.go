@@ -39,14 +39,19 @@ type usageRow struct {
 
 // newUsageRows takes each row's unit from the first of limits with its name.
 func newUsageRows(usage []api.Usage, p *api.Policy, limits []api.Limit) (rows []usageRow) {
-	zone, err := time.LoadLocation(p.TimeZone)
-	if err != nil { // a node with newer time zones has accepted it; pages name the zone that they use
-		zone = time.UTC
-	}
+	zone := zoneOf(p)
 	for _, u := range usage {
 		rows = append(rows, usageRow{Usage: u, Policy: p.Name, Unit: unitOf(limits, u.LimitName), zone: zone})
 	}
 	return rows
+}
+
+func zoneOf(p *api.Policy) *time.Location {
+	zone, err := time.LoadLocation(p.TimeZone)
+	if err != nil { // a node with newer time zones has accepted it; pages name the zone that they use
+		return time.UTC
+	}
+	return zone
 }
 
 // unitOf returns the unit of the first limit with a name, or "".

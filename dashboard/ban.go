@@ -1,0 +1,43 @@
+package dashboard
+
+import (
+	"net/http"
+	"net/url"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/human"
+)
+
+// banKey bans a key. It returns the earlier ban, if this one ends sooner.
+func banKey(req *pageRequest, policy, key string) (replaced []api.Override, err error) {
+	ban := api.Override{Key: key, Action: api.ActionBan, Reason: req.FormValue("reason")}
+	if text := strings.TrimSpace(req.FormValue("duration")); text != "" {
+		d, err := human.Duration(text)
+		if err != nil || d <= 0 { // a ttl of 0 would never end
+			return nil, api.NewProblem(api.InvalidRequest,
+				"%.40q is not a duration; use one such as 12h or 30d, or leave it empty to ban the key until you lift the ban", text)
+		}
+		ban.TTL = api.Duration(d)
+	}
+	return putOverride(req, policy, ban)
+}
+
+// liftBan lifts the ban that the form names, so that a page that is out of date can't lift a wider one than it shows. Without a
+// name, that is the key's own.
+func liftBan(req *pageRequest, policy, key string) error {
+	query := url.Values{"action": {api.ActionBan}, "reason": {req.FormValue("reason")}}
+	switch network, pattern := req.FormValue("network"), req.FormValue("pattern"); {
+	case network != "":
+		query.Set("network", network)
+	case pattern != "":
+		query.Set("key", pattern)
+	default:
+		query.Set("key", key)
+	}
+	path, err := overridesPath(policy)
+	if err == nil {
+		_, err = req.send(http.MethodDelete, path+"?"+query.Encode(), nil)
+	}
+	return err
+}

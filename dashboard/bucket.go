@@ -1,0 +1,93 @@
+package dashboard
+
+import (
+	"crypto/rand"
+	"net/http"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// bucket is the state of a key in one policy.
+type bucket struct {
+	api.Explanation
+	Name      string // of the policy
+	Anonymous bool
+	OwnLimits []api.Limit // the key's limits, without a pool's
+	Seen      bool        // something shows that the key was used
+	Problem   *api.Problem
+	RequestID string // so that submitting a form twice refunds only once
+
+	Wallet        api.CreditList
+	CreditProblem *api.Problem
+	GrantID       string // so that submitting a form twice adds only once
+
+	Histories      []history
+	HistoryProblem *api.Problem
+	HistoryGaps    []string // see [api.UsageList.Incomplete]
+	HasOverflow    bool     // the histories may lack tokens that were charged to overflow buckets
+
+	changes        []api.PolicyRevision // of the policy, newest first
+	ChangesProblem *api.Problem
+
+	wider      api.Explanation // only Ban and Override; see [bucket.loadWider]
+	knowsWider bool            // if wider has no override, there is none
+
+	policy       *api.Policy
+	policyLimits []api.Limit // OwnLimits, before any override
+}
+
+func newBucket(p *api.Policy, anonymous bool) *bucket {
+	limits := p.Limits
+	if anonymous {
+		limits = p.Anonymous.Limits
+	}
+	return &bucket{Name: p.Name, Anonymous: anonymous, OwnLimits: limits, policy: p, policyLimits: limits}
+}
+
+// fullName returns the name of the policy, or of its anonymous part.
+func (b *bucket) fullName() string {
+	if b.Anonymous {
+		return api.Anonymous(b.Name)
+	}
+	return b.Name
+}
+
+// explain asks the API for the key's state. An error goes into b.Problem, so the other buckets are still
+// shown.
+func (b *bucket) explain(req *pageRequest, key string) {
+	body := api.ExplainRequest{Policy: b.Name, Key: key, Anonymous: b.Anonymous}
+	if err := req.sendJSON(http.MethodPost, "/v1/explain", body, &b.Explanation); err != nil {
+		b.Problem = api.AsProblem(err)
+	}
+	b.OwnLimits = b.baseLimits()
+	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { // the page says it in words
+		return l.Name == api.BlockLimit || l.Name == api.DenyLimit
+	})
+	b.RequestID = rand.Text()
+	if id := req.PostFormValue("request_id"); id != "" && b.Name == req.FormValue("policy") {
+		b.RequestID = id // the refund that has just failed may have been applied
+	}
+}
+
+// LacksBindingLimit reports whether the key's plan has none of the binding limit. That denies only the takes that cost some.
+func (b *bucket) LacksBindingLimit() bool {
+	return slices.ContainsFunc(b.OwnLimits, func(l api.Limit) bool {
+		return l.Name == b.Binding && l.Rate == 0 && l.Max == 0 && !l.Credits
+	})
+}
+
+// IsDenied reports whether the key's next take would be denied.
+func (b *bucket) IsDenied() bool {
+	return !b.Passes && b.Enforcement == api.EnforcementEnforce && !b.LacksBindingLimit()
+}
+
+// HasShadowLimit reports whether one of the key's limits is on trial.
+func (b *bucket) HasShadowLimit() bool {
+	return slices.ContainsFunc(b.Limits, func(l api.LimitState) bool { return l.Shadow })
+}
+
+// KeepsUsage reports whether one of the key's limits has keep. An override inherits it.
+func (b *bucket) KeepsUsage() bool {
+	return slices.ContainsFunc(slices.Concat(b.OwnLimits, b.policyLimits), func(l api.Limit) bool { return l.Keep > 0 })
+}

@@ -1,0 +1,121 @@
+package dashboard
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// OverrideLimits returns the limits that the override form starts from. They leave out what they can inherit, so that they
+// follow the policy.
+func (b *bucket) OverrideLimits() []api.Limit {
+	if base := b.Base(); base != nil && base.Limits != nil {
+		return base.Limits
+	}
+	limits := slices.Clone(b.OwnLimits)
+	for i := range limits {
+		limits[i].Keep, limits[i].Headroom = 0, ""
+	}
+	return limits
+}
+
+// OverrideAction returns the action of the key's override, or "".
+func (b *bucket) OverrideAction() string {
+	if b.Override == nil {
+		return ""
+	}
+	return b.Override.Action
+}
+
+// LastDay returns the date to prefill in the override form: the current override's last day, "" if it never
+// expires, or a week from today if there is no override.
+func (b *bucket) LastDay() string {
+	left := 7 * 24 * time.Hour
+	if o := b.Override; o != nil && (o.Plan == "" || o.ExpiresInMS > 0) { // a permanent override would replace the plan
+		left = wire.SpanOfMillis(b.Override.ExpiresInMS).Duration()
+	}
+	if left == 0 {
+		return ""
+	}
+	// An override that ends at midnight belongs to the day before.
+	return time.Now().UTC().Add(max(0, left-time.Minute)).Format(time.DateOnly)
+}
+
+// saveOverride gives a key the plan, the action or the limits in its form. It returns what that has replaced.
+func saveOverride(req *pageRequest, policy, key string) (replaced []api.Override, err error) {
+	o := api.Override{Key: key, Action: req.FormValue("override_action"), Reason: req.FormValue("reason")}
+	if expires := req.FormValue("expires"); expires != "" {
+		day, err := time.Parse(time.DateOnly, expires)
+		o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second))
+		if err != nil || o.TTL <= 0 {
+			return nil, api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
+		}
+	}
+	if req.FormValue("action") == "plan" {
+		o.Plan = req.FormValue("plan")
+		o.StartsOn, err = formBillingDay(req)
+	} else if o.Action == "" {
+		o.Limits, err = formLimits(req)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return putOverride(req, policy, o)
+}
+
+// formBillingDay returns the day that the plan form asks for. 0 keeps the key's day, but only from format 5 on. Before that,
+// the day that the page showed is repeated.
+func formBillingDay(req *pageRequest) (int64, error) {
+	chosen, shown := req.formInt("starts_on"), req.formInt("billing_day")
+	if chosen != 0 || shown == 0 {
+		return chosen, nil
+	}
+	var c api.Cluster
+	if err := req.get("/v1/cluster", &c); err != nil || formats.BillingDays.In(c.Format.Active) {
+		return 0, err
+	}
+	return shown, nil
+}
+
+// formLimits returns the limits shown in the override form, with the numbers the visitor entered.
+func formLimits(req *pageRequest) (limits []api.Limit, err error) {
+	if err := json.Unmarshal([]byte(req.FormValue("limits")), &limits); err != nil {
+		return nil, api.NewProblem(api.InvalidRequest, "the form has no limits; reload the page")
+	}
+	for i := range limits {
+		l := &limits[i]
+		l.Rate = req.formInt("rate." + l.Name)
+		l.Burst = req.formInt("burst." + l.Name)
+		l.StartsOn = req.formInt("starts_on." + l.Name)
+		l.Max = req.formInt("max." + l.Name)
+	}
+	return limits, nil
+}
+
+// putOverride sets an override or a ban of one key. It returns what that has replaced.
+func putOverride(req *pageRequest, policy string, o api.Override) (replaced []api.Override, err error) {
+	if isShared(o) {
+		return nil, api.NewProblem(api.InvalidRequest,
+			"an override or a ban for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
+	}
+	path, err := overridesPath(policy)
+	if err != nil {
+		return nil, err
+	}
+	var stored api.Override
+	err = req.sendJSON(http.MethodPut, path, o, &stored)
+	return stored.Replaced, err
+}
+
+func overridesPath(policy string) (string, error) {
+	if strings.Contains(policy, "?") { // send would treat the rest as a query
+		return "", api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", policy)
+	}
+	return "/v1/policies/" + policy + "/overrides", nil
+}
