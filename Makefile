@@ -193,7 +193,7 @@ fuzz: ## run each fuzz test for 10s; FUZZTIME=1m or 1000000x changes that
 screenshots: ## take pictures of the dashboard in bin/screenshots, and update those of the docs
 	mkdir -p bin/screenshots
 	$(GO) test ./dashboard -count 1 -run Screenshots -screenshots "$$PWD/bin/screenshots"
-	cp bin/screenshots/{dashboard-light,dashboard-dark,key,reset,usage}.png docs/images
+	cp bin/screenshots/{dashboard-light,dashboard-dark,key,ban,reset,usage}.png docs/images
 
 .PHONY: fmt
 fmt: ## format the Go files
