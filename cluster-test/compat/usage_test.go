@@ -148,11 +148,12 @@ func checkBillsGoOn(t *testing.T, n *process.Node, reservation any) {
 	testutil.Equal(t, "the block after an unblock", explain(t, n, "blocked").BlockedForMS, 0)
 }
 
-// checkSupportWaitsForFinalizing presses the dashboard's buttons that need format 4, and asks for a purge.
+// checkSupportWaitsForFinalizing presses the dashboard's buttons that need format 4 or 5, and asks for a purge.
 func checkSupportWaitsForFinalizing(t *testing.T, n *process.Node) {
 	for _, route := range []string{
 		"POST /ui/key?policy=plan&key=ann&action=reset&confirmed=true",
 		"POST /ui/key?policy=login&key=blocked&action=unblock",
+		"POST /ui/key?policy=plan&key=ann&action=ban",
 		"DELETE /v1/policies/plan?purge=true",
 	} {
 		method, path, _ := strings.Cut(route, " ")
