@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
@@ -209,7 +210,7 @@ func recordLog(t *testing.T, path string, format uint8, fill func(*recorder)) {
 
 func recordRandomEntries(r *recorder) {
 	l := newLogMaker(1, 8)
-	l.format3 = r.m.store.Format >= 3
+	l.format3, l.format5 = r.m.store.Format >= 3, r.m.store.Format >= 5
 	for range 10 { // only edited policies have warnings
 		l.editPolicy()
 	}
@@ -224,6 +225,9 @@ func recordRandomEntries(r *recorder) {
 	for _, set := range []*policy.Set{both, one, both} {
 		r.add(entryOf(l.now, batchOf(take("k", 2)), set))
 		r.addSnapshot()
+	}
+	if r.m.store.Format >= 5 {
+		recordMovedDays(r, l.now)
 	}
 }
 
@@ -355,5 +359,21 @@ func recordUpgradeOfCredits(r *recorder) {
 		if i == 149 || i == 152 || i%100 == 99 {
 			r.addSnapshot()
 		}
+	}
+}
+
+// recordMovedDays moves a billing day until two earlier windows count, and lets them end. A plan then begins a new period.
+func recordMovedDays(r *recorder, now uint64) {
+	r.add(EncodeClock(now, time.Date(2027, time.March, 10, 12, 0, 0, 0, time.UTC).UnixNano()))
+	for i, step := range []struct {
+		days     uint64 // that pass before it
+		startsOn uint8
+		isOfPlan bool
+	}{{0, 1, false}, {0, 17, true}, {0, 5, false}, {0, 12, false}, {8, 12, false}, {15, 12, false}, {0, 2, true}} {
+		now += step.days*day + second
+		month := wire.Limit{Name: "m", Algorithm: wire.FixedWindow, Rate: 99, Burst: 99, Keep: 2, StartsOn: step.startsOn}
+		set := wire.LimitSet{Policy: "moves", Revision: uint64(1 + i), Limits: []wire.Limit{month}, HasPlansDay: step.isOfPlan}
+		r.add(entryOf(now, batchOf(take("k", int64(1+i))), policy.NewSet(set)))
+		r.addSnapshot()
 	}
 }

@@ -257,7 +257,7 @@ func (l *logMaker) withCallerRules(s *policy.Set) *policy.Set {
 	case 0:
 		info.Action, info.Enforcement = wire.Allow, wire.EnforceOff
 	case 1, 2:
-		info.Action = wire.Deny
+		info.Action, info.KeepsLimits = wire.Deny, l.format5 && l.IntN(2) == 0
 	}
 	enforced := l.IntN(len(info.Limits))
 	for i := range info.Limits {

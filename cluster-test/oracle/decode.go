@@ -209,6 +209,7 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 		Policy: info.Policy, Revision: info.Revision, Pool: info.PoolLimits, maxKeys: info.MaxKeys,
 		shadow: info.Enforcement == wire.EnforceShadow, Off: info.Enforcement == wire.EnforceOff,
 		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS, Action: info.Action, blockForMS: info.BlockForMS,
+		keepsLimits: info.KeepsLimits,
 	}
 	for i, in := range info.Limits {
 		l := Limit{

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file models what a policy says about particular keys. The rules are in docs/overrides.md. It has no networks.
@@ -154,7 +155,14 @@ func (o Overrides) Action(key string) string {
 
 // Set returns the limits of a key of a policy, in a cluster with this format.
 func (o Overrides) Set(doc *api.Policy, key string, format int) *LimitSet {
-	action, layers := o.Action(key), o.layersOf(key)
+	layers := o.layersOf(key)
+	s := resolveLayers(layers, doc, o.Action(key), format)
+	s.keepsLimits = format >= 5 && s.Action != wire.NoAction && (layers == nil || layers[0].Action == "")
+	return s
+}
+
+// resolveLayers returns the limits that some layers give a key, under an action that may be "".
+func resolveLayers(layers stack, doc *api.Policy, action string, format int) *LimitSet {
 	if layers == nil || layers[0].Action != "" || action != "" && format < 5 {
 		return resolve(startingOn(doc, layers.keptDay()), action)
 	}

@@ -17,23 +17,24 @@ import (
 
 // LimitSet holds the limits of a policy at a revision.
 type LimitSet struct {
-	Policy     string
-	Revision   uint64
-	Limits     []Limit
-	Meters     []Meter     // from format 4 on
-	minBurst   int64       // the smallest burst, which is the largest cost that can pass
-	refusal    api.Code    // the error for every operation if the limits are invalid
-	shadow     bool        // denied takes are allowed anyway
-	Off        bool        // a take passes, and is not charged
-	permits    bool        // there is a concurrency limit, so takes are rejected
-	warns      bool        // a limit has warn_at
-	Pool       int         // how many of the last limits belong to the pool
-	maxKeys    int64       // how many keys may have their own buckets; 0 means no limit
-	LeaseTTL   int64       // maximum lifetime of a lease in milliseconds, or 0
-	Mode       wire.Mode   // auto is leased here
-	Action     wire.Action // of the key's override
-	blockForMS []int64
-	later      map[byte]*LimitSet // the same limits with the rules of later formats
+	Policy      string
+	Revision    uint64
+	Limits      []Limit
+	Meters      []Meter     // from format 4 on
+	minBurst    int64       // the smallest burst, which is the largest cost that can pass
+	refusal     api.Code    // the error for every operation if the limits are invalid
+	shadow      bool        // denied takes are allowed anyway
+	Off         bool        // a take passes, and is not charged
+	permits     bool        // there is a concurrency limit, so takes are rejected
+	warns       bool        // a limit has warn_at
+	Pool        int         // how many of the last limits belong to the pool
+	maxKeys     int64       // how many keys may have their own buckets; 0 means no limit
+	LeaseTTL    int64       // maximum lifetime of a lease in milliseconds, or 0
+	Mode        wire.Mode   // auto is leased here
+	Action      wire.Action // of the key's override
+	keepsLimits bool        // that is a ban or has a ttl, and covers no permanent action
+	blockForMS  []int64
+	later       map[byte]*LimitSet // the same limits with the rules of later formats
 }
 
 // keyLimits returns how many limits are for single keys.
@@ -137,7 +138,7 @@ func (s *LimitSet) SameLimits(o *LimitSet) bool {
 		return a.same(&b) && a.Shadow == b.Shadow && a.Credits == b.Credits && a.headroom == b.headroom &&
 			a.Overage == b.Overage && a.ofPlan == b.ofPlan
 	}
-	return s.Pool == o.Pool && s.Action == o.Action && slices.EqualFunc(s.Limits, o.Limits, same)
+	return s.Pool == o.Pool && s.Action == o.Action && s.keepsLimits == o.keepsLimits && slices.EqualFunc(s.Limits, o.Limits, same)
 }
 
 func (l *Limit) same(o *Limit) bool {

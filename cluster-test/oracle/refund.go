@@ -30,8 +30,8 @@ func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 		if (!m.isFromGap(op) || mayBeSalvaged(op)) && !m.isErased(op) {
 			b.undoTake(op, given, rest)
 		}
-	case b.set.Action == wire.NoAction && (!b.set.Off || m.format < 4):
-		for i, v := range b.levels {
+	case !b.set.Off || m.format < 4:
+		for i, v := range b.levels[:b.set.refundable()] {
 			l := &b.set.Limits[i]
 			tokens := op.Price().Of(l)
 			if l.Credits {
@@ -46,6 +46,17 @@ func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 	a := b.describe(binding, 1)
 	a.Refunded = given[binding]
 	return outcome{verdict: Refunded, answer: a}, slices.Max(given) > 0 || hasWallet
+}
+
+// refundable returns how many limits get tokens from a refund without a receipt. A ban leaves a key its own.
+func (s *LimitSet) refundable() int {
+	switch {
+	case s.Action == wire.NoAction:
+		return len(s.Limits)
+	case s.keepsLimits:
+		return s.keyLimits()
+	}
+	return 0
 }
 
 // drawnFor returns the tokens beyond the allowance that paid for the take of a refund.

@@ -13,8 +13,9 @@ import (
 // A refund takes tokens off one window of each meter; see [ledger.Ledger.Return]. A billed limit gets only what that leaves for
 // its allowance.
 //
-// Without a receipt, that is the current window, and the other limits get tokens until they are full. Under an override
-// that denies, they get nothing, because its takes charge nothing. While the policy is off or the key exempt, nothing happens.
+// Without a receipt, that is the current window, and the other limits get tokens until they are full. A deny without
+// a ttl has replaced them, so they get nothing. Nor does a pool under any deny or ban, because it would get the tokens of others.
+// While the policy is off or the key exempt, nothing happens.
 //
 // With a receipt, it is the window of the take, whatever the limits say by now. receipts.go says how much that may return.
 // The other limits get tokens back as from a cancelled reservation, less what an overdraw or a shadow limit hasn't paid. No
@@ -62,7 +63,8 @@ func (p poster) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.Per
 		}
 	}
 	for i := range s.Limits {
-		if !s.Acts && !s.IsBilled(i) {
+		isKept := !s.Acts || !s.HidesPlan && i < s.KeyLimits
+		if isKept && !s.IsBilled(i) {
 			given[i] = b.Refund(i, price.ForLimit(s, i))
 		}
 	}

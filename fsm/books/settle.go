@@ -206,12 +206,13 @@ func (bk *Books) borrow(b *bucket.Bucket, i int, p *ledger.Posting) {
 
 // loadBucketOf loads the bucket that settles a hold. It is valid until the next call.
 //
-// The set of an action may lack the key's plan, and its smaller allowance would waste credits. So then other limits stand in
-// for it, until the key's next operation.
+// If an action has replaced the key's plan, the policy's smaller allowance would waste credits. So then other limits stand in
+// for it, until the key's next operation. But they must not move a billing day back.
 func (bk *Books) loadBucketOf(h *bucket.Hold) *bucket.Bucket {
 	b := &bk.bucket
 	bk.Load(b, h.Edition, h.Key, h.BucketHash())
-	if b.Set.Acts && (h.Set.CreditLimit >= 0 || h.Set.Current().Billed != 0) {
+	isBilled := h.Set.CreditLimit >= 0 || h.Set.Current().Billed != 0
+	if b.Set.HidesPlan && isBilled && !b.HasMovedDay() {
 		bk.View(b, bucket.Edition{Set: bk.standIn(b.Set, h), Revision: b.Revision}, h.Key, h.BucketHash())
 	}
 	return b

@@ -64,6 +64,16 @@ func (b *Bucket) IsOfCurrentWindow(i int, wall int64) bool {
 	return !l.Algorithm.Traits().Calendar || wall >= l.Calendar().Start(b.At.Wall) && !b.Levels[i].IsBeforeMove(wall)
 }
 
+// HasMovedDay reports whether an edit has cut short the window of one of b's levels.
+func (b *Bucket) HasMovedDay() bool {
+	for i := range b.Set.Limits {
+		if b.Levels[i].HasMoves() {
+			return true
+		}
+	}
+	return false
+}
+
 // HasMovedOn reports whether a take that waits has taken the level of limit i on to a later window. What the current one had
 // left is then no longer in the level.
 func (b *Bucket) HasMovedOn(i int) bool {

@@ -80,7 +80,7 @@ func (b *Bucket) Upgrade(now algorithm.Moment) {
 // ChangesNumbersOf reports whether a limit of s has the same name as one of old, but other numbers, or whether s records
 // usage differently. Only then does it matter when a bucket switches to s.
 func (s *Set) ChangesNumbersOf(old *Set) bool {
-	if old.Acts && !s.Acts && s.Billed != 0 { // under an action, a commit uses the limits of its reservation
+	if old.HidesPlan && !s.HidesPlan && s.Billed != 0 { // under such an action, a commit uses the limits of its reservation
 		return true
 	}
 	for i, name := range s.Names {

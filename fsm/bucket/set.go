@@ -57,7 +57,8 @@ type Set struct {
 	Shadow     bool  // a take passes even if it would be denied
 	Off        bool  // a take passes, and nothing is charged
 	Acts       bool  // its override has an action
-	Denies     bool  // that action is deny
+	HidesPlan  bool  // that action has replaced the key's limits by the policy's
+	Denies     bool  // it is deny
 	MaxKeys    int64 // across all shards; 0 means no limit
 	LeaseTTLMS int64 // maximum lifetime of a lease; 0 means no limit
 

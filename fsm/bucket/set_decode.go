@@ -44,6 +44,7 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 		Shadow:      source.Enforcement == wire.EnforceShadow,
 		Off:         source.Enforcement == wire.EnforceOff,
 		Acts:        source.Action != wire.NoAction,
+		HidesPlan:   source.Action != wire.NoAction && !source.KeepsLimits,
 		Denies:      source.Action == wire.Deny,
 		MaxKeys:     source.MaxKeys,
 		LeaseTTLMS:  source.LeaseTTLMS,

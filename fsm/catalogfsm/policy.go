@@ -71,7 +71,7 @@ func (p *Policy) resolveOverride(action string, base *override) *policy.Set {
 	doc.Enforcement = p.enforcement
 	o := p.documentOf(base)
 	if action != "" {
-		o = &api.Override{Action: action, Then: o}
+		o = &api.Override{Action: action, Then: o, TTL: 1} // any ttl says that it has replaced nothing
 	}
 	return policy.ResolveOverride(doc, o, p.format)
 }

@@ -142,6 +142,8 @@ func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 	}
 	p.Mode, p.OnUnavailable = api.ModeStrict, api.FailClosed // memory knows nothing of actions
 	set := resolve(&p, inherited).LimitSet
+	coversPolicy := base.Action != "" && base.TTL != 0
+	set.KeepsLimits = (hasLimits || coversPolicy) && formats.Layers.In(format)
 	if o.Action == api.ActionAllow {
 		set.Action, set.Enforcement = wire.Allow, wire.EnforceOff
 		return NewSet(set)

@@ -158,6 +158,9 @@ type LimitSet struct {
 	// begins with its whole allowance. It needs format 5, and is not in replies.
 	HasPlansDay bool `json:",omitempty"`
 
+	// KeepsLimits says that the action is a ban or has a ttl, so the limits are still the key's. It needs format 5, and is not in replies.
+	KeepsLimits bool `json:",omitempty"`
+
 	Source Source // what made the decision; only in replies
 }
 
@@ -179,6 +182,7 @@ func (s *LimitSet) Format() (format uint8) {
 	needs(formats.Overage, s.hasOverage())
 	needs(formats.ClosedLimits, slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.IsClosed() }))
 	needs(formats.BillingDays, s.HasPlansDay)
+	needs(formats.Layers, s.KeepsLimits)
 	return format
 }
 
@@ -212,7 +216,8 @@ func (s *LimitSet) hasBlocks() bool { return len(s.BlockForMS) > 0 || s.Action !
 // ForReply returns s without the fields that only shards need. Clients of any version can decode the rest.
 func (s *LimitSet) ForReply() *LimitSet {
 	c := *s
-	c.Zone, c.MaxKeys, c.BlockForMS, c.Action, c.Meters, c.HasPlansDay = nil, 0, nil, NoAction, nil, false
+	c.Zone, c.MaxKeys, c.BlockForMS, c.Action, c.Meters = nil, 0, nil, NoAction, nil
+	c.HasPlansDay, c.KeepsLimits = false, false
 	if s.Action == Allow {
 		c.Source = fromAllow
 	}

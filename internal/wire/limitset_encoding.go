@@ -58,6 +58,7 @@ const (
 	setHasShares
 	setHasOverage
 	setHasPlansDay // it has no section
+	setKeepsLimits // nor has this
 )
 
 // These share a byte with warn_at, which clients ignore. So older ones can decode them.
@@ -75,7 +76,7 @@ const (
 	maxSetMillis   = 1 << 40
 
 	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling |
-		setHasBlocks | setHasMeters | setHasShares | setHasOverage | setHasPlansDay
+		setHasBlocks | setHasMeters | setHasShares | setHasOverage | setHasPlansDay | setKeepsLimits
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -106,6 +107,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if s.HasPlansDay {
 		flags |= setHasPlansDay
+	}
+	if s.KeepsLimits {
+		flags |= setKeepsLimits
 	}
 	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
@@ -216,6 +220,7 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 		return s
 	}
 	s.Limits, s.HasPlansDay = make([]Limit, n), flags&setHasPlansDay != 0
+	s.KeepsLimits = flags&setKeepsLimits != 0
 	for i := range s.Limits {
 		s.Limits[i] = Limit{
 			Name: r.Text(), Algorithm: Algorithm(r.Byte()),

@@ -72,7 +72,7 @@ func TestMalformedSetsAreRejected(t *testing.T) {
 	for _, bad := range [][]byte{
 		{1, 'p', 0, 0x80, 3},                       // shadow and off
 		{1, 'p', 0, 0x80, 64},                      // a pool without its size
-		{1, 'p', 0, 0x80, 0x80, 0x80, 1},           // an unknown flag
+		{1, 'p', 0, 0x80, 0x80, 0x80, 2},           // an unknown flag
 		{1, 'p', 0, 0x80, 8, 0},                    // strict and closed, which are not encoded
 		{1, 'p', 0, 0x80, 8, 3, 1},                 // an unknown mode
 		{1, 'p', 0, 0x80, 8, 0x30, 1},              // an unknown on_unavailable

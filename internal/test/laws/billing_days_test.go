@@ -124,6 +124,18 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.override("plan", "free", "starts_on", 10)
 			a.wantLeft(700)
 		},
+		"is not repeated by a commit under a deny": func(a account) {
+			a.withPlans()
+			a.goTo(time.January, 10)
+			a.override("plan", "pro", "starts_on", 10)
+			id := a.reserve(4000)
+			a.advance(time.Second)
+			a.override("plan", "pro", "starts_on", 17)
+			a.override("action", "deny")
+			a.commit(id, 3000)
+			a.override("plan", "pro")
+			a.wantLeft(2000)
+		},
 		"charges a higher commit to its reservation's window": func(a account) {
 			a.withPlans()
 			a.override("plan", "pro")

@@ -106,6 +106,24 @@ func TestABanStays(t *testing.T) {
 				a.wantRows(row{included: 1000, owed: 1000})
 			}
 		},
+		"a commit uses the plan beneath it": func(a account) {
+			a.withPlans("credits", true)
+			a.override("plan", "free")
+			a.grant(5000)
+			id := a.reserve(10)
+			a.override("action", "ban")
+			a.override("plan", "pro")
+			a.commit(id, 4000)
+			a.wantRows(row{included: 4000})
+		},
+		"a refund reaches a limit without keep beneath it": func(a account) {
+			a.withPlans("keep", 0)
+			a.take(80)
+			a.override("action", "ban")
+			a.refund("cost", 50)
+			a.liftBan()
+			a.wantLeft(70)
+		},
 		"a list has it after the overrides, in a field of its own": func(a account) {
 			a.withPlans()
 			for _, key := range []string{"a", "b", "c*"} {
