@@ -44,9 +44,9 @@ func newBooks() *books {
 }
 
 func (b *books) check() error {
-	set := oracle.SetOf(&api.Policy{Limits: []api.Limit{
+	set := oracle.Overrides{}.Set(&api.Policy{Limits: []api.Limit{
 		{Algorithm: "fixed_window", Rate: 10, Per: api.Month, Keep: 1, Credits: true, Headroom: "20%"},
-	}}, nil)
+	}}, "", 5)
 	var till check.Till
 	ops := []*check.Op{b.grant, b.first, b.ordinary, b.urgent, b.tooMuch}
 	for _, op := range ops {

@@ -74,16 +74,6 @@ func (s *LimitSet) inherit(policy []Meter) {
 // records reports whether takes with these limits count as usage.
 func (s *LimitSet) records() bool { return len(s.Meters) > 0 && !s.Off && s.Action == wire.NoAction }
 
-// SetOf returns the limits of a key from format 4 on. o is its override, or nil.
-func SetOf(doc *api.Policy, o *api.Override) *LimitSet {
-	if o == nil {
-		return resolve(doc, "")
-	}
-	var all Overrides
-	all.Put(*o, 0, 4)
-	return all.Set(doc, o.Key, 4)
-}
-
 // Window returns the bounds of the window that contains a time of day.
 func (m *Meter) Window(wall int64) (start, end int64) {
 	end, _ = m.windows.windowAfter(wall, 1)

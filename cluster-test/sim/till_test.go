@@ -124,7 +124,9 @@ type shop struct {
 
 type shopPolicy struct {
 	api.Policy
-	overrides  []api.Override
+	overrides  oracle.Overrides // as they were written, so a restore must keep them
+	known      oracle.Overrides // at the last call of readPolicy
+	editedAt   int64            // on the journal's clock
 	till       check.Till
 	hadMaxKeys bool
 	movedAt    int64 // when an edit last changed the windows of a key, on the journal's clock
@@ -142,7 +144,7 @@ func runShop(t *testing.T, seed uint64, clusters int, expected rules) check.Viol
 		s.t, s.start = t, time.Now()
 		s.load = &workload.Workload{
 			Policies: workload.NewPolicies(s.rng), Journal: workload.NewJournal(), Errorf: t.Errorf, Patient: true,
-			Nodes: func() []string { return s.w.known() }, OldBooks: expected != postings,
+			Nodes: func() []string { return s.w.known() }, OldBooks: expected != postings, OnOverrideEdit: s.noteOverride,
 		}
 		s.caller = s.load.NewCaller(1, s.rng, &s.client, &s.http)
 		if header.Newest >= 4 {
@@ -315,39 +317,56 @@ func (p *shopPolicy) spendsFromMemory() bool {
 	return p.Mode == api.ModeLeased || p.Mode == api.ModeSoft
 }
 
-// override returns the override of a key, or nil.
-func (p *shopPolicy) override(key string) *api.Override {
-	for _, pattern := range []string{key, "{" + api.Tag(key) + "}*", "*"} {
-		if i := slices.IndexFunc(p.overrides, func(o api.Override) bool { return o.Key == pattern }); i >= 0 {
-			return &p.overrides[i]
-		}
+func (s *shop) noteOverride(e workload.OverrideEdit) {
+	switch p := s.policies[e.Policy]; {
+	case e.Put != nil:
+		p.overrides.Put(*e.Put, 0, s.format())
+	case e.Removed != nil:
+		p.overrides.Remove(*e.Removed, 0)
+	default:
+		p.overrides = oracle.Overrides{}
 	}
-	return nil
 }
 
-func (p *shopPolicy) limits(key string) *oracle.LimitSet {
-	return oracle.SetOf(&p.Policy, p.override(key))
+// format returns the format whose limits the till expects. It knows none before 4.
+func (s *shop) format() int {
+	if s.upgrades || header.Newest < 5 {
+		return 4
+	}
+	return 5
+}
+
+func (s *shop) limits(p *shopPolicy, key string) *oracle.LimitSet {
+	return p.overrides.Set(&p.Policy, key, s.format())
 }
 
 func (p *shopPolicy) isOff(op *check.Op) bool {
-	o := p.override(op.Key)
-	return p.Enforcement == api.EnforcementOff ||
-		o != nil && (o.Action == api.ActionAllow || o.Action == api.ActionDeny && op.Kind != wire.Refund)
+	action := p.overrides.Action(op.Key)
+	return p.Enforcement == api.EnforcementOff || action == api.ActionAllow || action == api.ActionDeny && op.Kind != wire.Refund
+}
+
+// checkBan reports a sale that a ban or a deny should have stopped. A process may learn of those late.
+func (s *shop) checkBan(sale *check.Sale) {
+	p, a := s.policies[sale.Policy], sale.Answer
+	isLate := (a.Source == api.SourceLease || a.Source == api.SourceSoft) && sale.Call-p.editedAt < int64(memoryTime)
+	buys := sale.Kind == wire.Take || sale.Kind.MakesHold()
+	if sale.Banned && buys && a.Allowed && p.Enforcement == api.EnforcementEnforce && !isLate {
+		s.t.Errorf("a banned key was served: %s", sale.Op)
+	}
 }
 
 // readPolicy tells the till about an edit.
 func (s *shop) readPolicy(name string) {
 	p, edited := s.policies[name], s.load.Journal.Now()
 	time.Sleep(200 * time.Millisecond) // until all nodes and shards know it
-	before := *p
+	before := shopPolicy{Policy: p.Policy, overrides: p.known}
+	p.known, p.editedAt = p.overrides, edited
 	var err error
 	p.Policy, err = s.client.Policy(context.Background(), name)
 	testutil.Must(s.t, err)
-	p.overrides, err = s.client.Overrides(context.Background(), name)
-	testutil.Must(s.t, err)
 	p.hadMaxKeys = p.hadMaxKeys || p.MaxKeys > 0
 	for _, key := range p.till.Keys() {
-		if now := p.limits(key).Meters; now != nil && !now[0].SameWindows(&before.limits(key).Meters[0]) {
+		if now := s.limits(p, key).Meters; now != nil && !now[0].SameWindows(&s.limits(&before, key).Meters[0]) {
 			p.movedAt = edited
 			p.till.Add(s.newSale(&check.Op{
 				Kind: wire.Peek, Policy: name, Key: key, Call: edited + 50e6, Return: edited + 50e6, Answer: &oracle.Answer{},
@@ -357,7 +376,7 @@ func (s *shop) readPolicy(name string) {
 }
 
 func (s *shop) newSale(op *check.Op) *check.Sale {
-	start, set := s.start.UnixNano(), s.policies[op.Policy].limits(op.Key)
+	start, set := s.start.UnixNano(), s.limits(s.policies[op.Policy], op.Key)
 	return &check.Sale{
 		Op: op, Meters: set.Meters, Limits: set.Limits, Early: op.Call, Late: op.Return,
 		Off: s.policies[op.Policy].isOff(op), Shadow: set.IsShadow(), Postings: !s.load.OldBooks,
@@ -384,6 +403,7 @@ func (s *shop) addSale(op *check.Op) {
 	op.Answer.Revision = 0 // a restore changes the revisions, and no operation is behind an edit here
 	p, sale := s.policies[op.Policy], s.newSale(op)
 	sale.MayOverflow = op.Answer.Overflowed()
+	s.checkBan(sale)
 	switch source := op.Answer.Source; {
 	case source == api.SourceLease || source == api.SourceSoft:
 		sale.Late, sale.MayOverflow = check.Forever, s.full || p.hadMaxKeys
@@ -506,7 +526,7 @@ func (s *shop) fillMemory() {
 	time.Sleep(2 * time.Second) // until the shards know it
 	s.full = true
 	for _, p := range s.load.Policies.Billed() {
-		_ = s.client.DeleteOverride(ctx, p.Name, "*") // it may not exist
+		s.caller.ClearPattern(p.Name)
 		p.Limits, p.Pool = p.Limits[:1], slices.Clone(p.Pool)
 		if p.Pool != nil {
 			p.Pool[0].Burst = 10_000

@@ -1,7 +1,6 @@
 package workload
 
 import (
-	"context"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -49,11 +48,11 @@ var billingChanges = []change{
 // the report of a soft bucket for a deleted policy only if the key still has a bucket.
 func mayDelete(policy string) bool { return policy == billed }
 
-// EditBilled makes one change to a policy that keeps its usage. Its overrides don't expire.
+// EditBilled makes one change to a policy that keeps its usage.
 func (c *Caller) EditBilled(p api.Policy) {
 	p.Revision, p.ZoneRules = 0, nil
 	if n := c.rng.IntN(12); n < 6 {
-		c.overrideBilled(&p, false)
+		c.overrideBilled(&p)
 	} else {
 		if n == 6 && mayDelete(p.Name) {
 			c.delete(p.Name)
@@ -62,12 +61,13 @@ func (c *Caller) EditBilled(p api.Policy) {
 	}
 }
 
-// overrideBilled adds or deletes an override of such a policy. None of them may take tokens off the bill.
-func (c *Caller) overrideBilled(p *api.Policy, mayExpire bool) {
-	o := api.Override{Key: pick(c.rng, append(slices.Clip(billedKeys), "*"))}
+// overrideBilled adds or deletes an override or a ban of such a policy. None of them may take tokens off the bill.
+func (c *Caller) overrideBilled(p *api.Policy) {
+	keys := append(slices.Clip(billedKeys), "*")
+	o := api.Override{Key: pick(c.rng, keys)}
 	own := keptLimit(5+c.rng.Int64N(100), p.Limits[0].Per)
 	own.Keep = 0
-	switch c.rng.IntN(12) {
+	switch c.rng.IntN(16) {
 	case 0: // only another rate
 	case 1:
 		own.Name = renamed
@@ -77,17 +77,20 @@ func (c *Caller) overrideBilled(p *api.Policy, mayExpire bool) {
 		own.Per, own.StartsOn = api.Month, 1+c.rng.Int64N(31)
 	case 4:
 		own = bucket(pick(c.rng, []string{"burst", keptName}), 20, time.Second, 20)
-	case 5:
+	case 5, 6:
 		o.Action = pick(c.rng, []string{api.ActionAllow, api.ActionDeny})
+	case 7, 8, 9, 10:
+		c.banOrLift(p.Name, keys...)
+		return
 	default:
-		_ = c.cl.DeleteOverride(context.Background(), p.Name, o.Key)
+		c.removeOverride(p.Name, o.Key)
 		return
 	}
 	if o.Action == "" {
 		o.Limits = []api.Limit{own}
 	}
-	if mayExpire && c.rng.IntN(2) == 0 {
-		o.TTL = millis(c.rng, 1000, 4000)
+	if !c.w.OldBooks {
+		o.TTL = c.drawTTL()
 	}
-	_, _ = c.cl.PutOverride(context.Background(), p.Name, o)
+	c.putOverride(p.Name, o)
 }

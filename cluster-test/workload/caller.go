@@ -37,6 +37,8 @@ type Caller struct {
 	// Of customers.
 	purchases []*check.Op // takes, reservations and permits
 	grants    []check.Op  // as they were before they were sent
+
+	banned map[string][]api.OverrideID // by policy
 }
 
 // Run sends requests until ctx ends, and waits for the last answer.

@@ -82,34 +82,48 @@ var postingChanges = []change{
 	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Overage = rng.IntN(2) == 0 },
 }
 
-// EditCustomers changes one of these policies or the plan of a user, and returns the policy's name.
+// EditCustomers changes one of these policies or an override or a ban of a customer, and returns the policy's name.
 func (c *Caller) EditCustomers() string {
 	key := c.anyTag() + pick(c.rng, append(slices.Clip(userNames), "*"))
-	changes, choices := slices.Concat(customerChanges, postingChanges), 11
+	changes, choices := slices.Concat(customerChanges, postingChanges), 14
 	if c.w.OldBooks {
 		changes, choices = customerChanges, 8
 	}
 	switch k := c.rng.IntN(choices); {
+	case k > 10: // users are left out, because a banned one's overdraw counts only for its organization
+		name := pick(c.rng, []string{team, team, prepaid, worker})
+		c.banOrLift(name, c.anyTag(), "*")
+		return name
 	case k == 10:
-		return c.banOrPardonTeam()
+		return c.denyOrPardonTeam()
 	case k < 3, k >= 8:
 		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[unedited:]), changes)
 		_ = c.put(p)
 		return p.Name
 	case k < 4:
-		_ = c.cl.DeleteOverride(context.Background(), user, key)
+		c.removeOverride(user, key)
 	default:
-		_, _ = c.cl.PutOverride(context.Background(), user, api.Override{Key: key, Plan: pick(c.rng, []string{"free", "pro"})})
+		c.putOverride(user, c.drawPlan(key))
 	}
 	return user
 }
 
-// banOrPardonTeam changes the override of a team. The other budgets of a banned team's overdraw must still pay.
-func (c *Caller) banOrPardonTeam() string {
+// drawPlan returns a plan or a trial for a key. A trial may name the plan that follows it.
+func (c *Caller) drawPlan(key string) api.Override {
+	plans := []string{"free", "pro"}
+	o := api.Override{Key: key, Plan: pick(c.rng, plans), TTL: c.drawTTL()}
+	if o.TTL != 0 && !c.w.OldBooks && c.rng.IntN(2) == 0 {
+		o.Then = &api.Override{Plan: pick(c.rng, plans)}
+	}
+	return o
+}
+
+// denyOrPardonTeam changes the override of a team. The other budgets of a denied team's overdraw must still pay.
+func (c *Caller) denyOrPardonTeam() string {
 	if c.rng.IntN(3) == 0 {
-		_, _ = c.cl.PutOverride(context.Background(), team, api.Override{Key: c.anyTag(), Action: api.ActionDeny})
+		c.putOverride(team, api.Override{Key: c.anyTag(), Action: api.ActionDeny, TTL: c.drawTTL()})
 	} else {
-		_ = c.cl.DeleteOverride(context.Background(), team, c.anyTag())
+		c.removeOverride(team, c.anyTag())
 	}
 	return team
 }

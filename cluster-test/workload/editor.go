@@ -46,8 +46,8 @@ func (c *Caller) edit(e *editedPolicy) {
 	case n == 0 && e.deletable:
 		c.delete(e.Name)
 	case n < 8 && isBilled(e.Name):
-		c.overrideBilled(&e.Policy, true)
-	case n < 4:
+		c.overrideBilled(&e.Policy)
+	case n < 6:
 		c.override(e.Name)
 	default:
 		if p := changed(c.rng, e.Policy, e.changes); c.put(p) == nil {
@@ -56,12 +56,16 @@ func (c *Caller) edit(e *editedPolicy) {
 	}
 }
 
-// override adds or deletes an override. The checker reads it from the catalog's log, not from the
-// history.
+// override adds or deletes an override or a ban.
 func (c *Caller) override(name string) {
-	key := []string{"*", "{t*", "{t1}*", "{t2}-0", "{t3}-1"}[c.rng.IntN(5)]
-	if c.rng.IntN(3) == 0 {
-		_ = c.cl.DeleteOverride(context.Background(), name, key)
+	keys := []string{"*", "{t*", "{t1}*", "{t2}-0", "{t3}-1"}
+	key := pick(c.rng, keys)
+	switch c.rng.IntN(4) {
+	case 0:
+		c.banOrLift(name, keys...)
+		return
+	case 1:
+		c.removeOverride(name, key)
 		return
 	}
 	o := api.Override{Key: key, Limits: []api.Limit{drawLimit(c.rng, "only")}}
@@ -75,10 +79,8 @@ func (c *Caller) override(name string) {
 	if c.rng.IntN(4) == 0 {
 		o.Limits, o.Action = nil, pick(c.rng, []string{api.ActionAllow, api.ActionDeny})
 	}
-	if c.rng.IntN(2) == 0 {
-		o.TTL = api.Duration(time.Second + upTo(c.rng, 8*time.Second))
-	}
-	_, _ = c.cl.PutOverride(context.Background(), name, o)
+	o.TTL = c.drawTTL()
+	c.putOverride(name, o)
 }
 
 // put writes a policy with the Go client or through a random node.
@@ -96,7 +98,10 @@ func (c *Caller) put(p api.Policy) error {
 }
 
 func (c *Caller) delete(name string) {
-	_ = c.w.Journal.edit(check.Edit{Name: name, Deletion: true}, func() (*api.Policy, error) {
+	err := c.w.Journal.edit(check.Edit{Name: name, Deletion: true}, func() (*api.Policy, error) {
 		return nil, c.cl.DeletePolicy(context.Background(), name)
 	})
+	if err == nil {
+		c.w.noteEdit(OverrideEdit{Policy: name})
+	}
 }

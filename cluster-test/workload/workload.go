@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/send"
 )
@@ -23,6 +24,9 @@ type Workload struct {
 	OldBooks bool
 	upgraded int64                            // when OldBooks has ended, on the journal's clock; or 0
 	Errorf   func(format string, args ...any) // reports a violation that package check can't see
+
+	// OnOverrideEdit is for a test that has no logs, and can be nil. If it is set, no override expires during a run.
+	OnOverrideEdit func(OverrideEdit)
 }
 
 // Upgraded notes that the cluster has switched from format 4 to 5. No caller may be running.
@@ -38,7 +42,7 @@ func (w *Workload) parts() check.Parts {
 
 // NewCaller returns a caller. id must be unique in the run. Callers can share both clients.
 func (w *Workload) NewCaller(id int, rng *rand.Rand, cl *send.Client, hc *http.Client) *Caller {
-	return &Caller{w: w, id: id, rng: rng, cl: cl, http: hc}
+	return &Caller{w: w, id: id, rng: rng, cl: cl, http: hc, banned: map[string][]api.OverrideID{}}
 }
 
 // pause waits for d. It returns false if ctx ends first.
