@@ -166,6 +166,13 @@ func (a account) removeOverride() {
 	call[any](a.store, "DELETE /v1/policies/"+a.Policy+"/overrides?key="+url.QueryEscape(a.Key), nil)
 }
 
+// removeAllOverrides removes the key's override, and all that lies beneath it.
+func (a account) removeAllOverrides() {
+	for problem := (*api.Problem)(nil); problem == nil; {
+		_, problem = try[any](a.store, "DELETE "+a.overrides()+"?key="+url.QueryEscape(a.Key), nil)
+	}
+}
+
 // grant adds credits, and returns the id of the grant.
 func (a account) grant(amount int64, fields ...any) string {
 	a.t.Helper()
@@ -303,8 +310,12 @@ func (a account) wantRemaining(want ...int64) {
 // wantLeft compares the remaining of the first limit, which includes credits.
 func (a account) wantLeft(want int64, fields ...any) {
 	a.t.Helper()
-	state := call[api.PeekResponse](a.store, "POST /v1/peek", a.request(fields...))
-	testutil.Equal(a.t, "the tokens left", state.Limits[0].Remaining, want)
+	testutil.Equal(a.t, "the tokens left", a.left(fields...), want)
+}
+
+func (a account) left(fields ...any) int64 {
+	a.t.Helper()
+	return call[api.PeekResponse](a.store, "POST /v1/peek", a.request(fields...)).Limits[0].Remaining
 }
 
 // madeUpReceipts returns what somebody who knows the layout of receipts, but not the secret, can make for a take at a time.

@@ -28,6 +28,8 @@ const (
 	repeatLaw law = "repeating a refund changes nothing"
 	budgetLaw law = "one more budget with room changes nothing"
 	actionLaw law = "an action that comes and goes changes nothing"
+	banLaw    law = "everything but a sale works under a ban as without one"
+	servedLaw law = "a banned key is never served"
 )
 
 // twins are the laws that compare two runs with the same seed.
@@ -36,6 +38,7 @@ var twins = map[law]variant{
 	repeatLaw: {refundsTwice: true},
 	budgetLaw: {addsBudget: true},
 	actionLaw: {addsActions: true},
+	banLaw:    {worksUnderBans: true},
 }
 
 func TestTheLawsHold(t *testing.T) {
@@ -78,6 +81,9 @@ func violations(t *testing.T, format uint8, seed uint64, twins map[law]variant) 
 				found[law] = fmt.Sprintf("%s\nbut the last step should be:\n%s", strings.Join(twin.log, "\n"), plain.log[i])
 				break
 			}
+		}
+		if violation := twin.violations[servedLaw]; violation != "" {
+			found[servedLaw] = violation
 		}
 	}
 	return found

@@ -33,6 +33,7 @@ type variant struct {
 	refundsTwice   bool
 	addsBudget     bool
 	addsActions    bool
+	worksUnderBans bool
 }
 
 // product is a policy, as it is now.
@@ -41,6 +42,7 @@ type product struct {
 	allowance, burst                   int64
 	credits, headroom, overage, blocks bool
 	enforcement                        string
+	prefixHasPlan                      bool // for the keys without an override of their own
 	hadOverage                         bool // it or one of its keys has ever been able to make overage
 }
 
@@ -103,33 +105,37 @@ func (s *seller) oneIn(n int) bool { return s.IntN(n) == 0 }
 
 func (s *seller) note(format string, args ...any) { s.line += fmt.Sprintf(format, args...) + "; " }
 
-var steps = []struct {
+type step struct {
 	weight int
 	do     func(*seller)
-}{
-	{12, (*seller).take}, {2, (*seller).takeAtomically}, {6, (*seller).reserve}, {5, (*seller).settle},
-	{7, (*seller).refund}, {1, (*seller).refundWithoutReceipt}, {1, (*seller).refundMadeUp}, {2, (*seller).peek},
-	{4, (*seller).addCredits}, {1, (*seller).voidCredits}, {3, (*seller).changeOverride}, {1, (*seller).reset},
-	{2, func(s *seller) { s.edit(pick(s, s.customers...).product) }}, {5, (*seller).passTime},
+	isSale bool // it asks for tokens, or how many are left, so a ban changes its answer
+}
+
+var steps = []step{
+	{12, (*seller).take, true}, {2, (*seller).takeAtomically, true}, {6, (*seller).reserve, true}, {2, (*seller).peek, true},
+	{5, (*seller).settle, false}, {7, (*seller).refund, false},
+	{1, (*seller).refundWithoutReceipt, false}, {1, (*seller).refundMadeUp, false},
+	{4, (*seller).addCredits, false}, {1, (*seller).voidCredits, false}, {1, (*seller).reset, false},
+	{3, (*seller).changeOverride, false}, {1, (*seller).changePlanOfPrefix, false},
+	{2, func(s *seller) { s.edit(pick(s, s.customers...).product) }, false}, {5, (*seller).passTime, false},
 }
 
 func (s *seller) step() {
-	var all []func(*seller)
-	for _, step := range steps {
-		all = append(all, slices.Repeat([]func(*seller){step.do}, step.weight)...)
+	var all []step
+	for _, one := range steps {
+		all = append(all, slices.Repeat([]step{one}, one.weight)...)
 	}
-	pick(s, all...)(s)
-	if c, action := pick(s, s.customers...), pick(s, "allow", "deny"); s.oneIn(4) && s.variant.addsActions {
-		c.passThrough(action)
+	next, ban := pick(s, all...), s.drawBan()
+	if s.variant.worksUnderBans && !next.isSale {
+		s.underBan(ban, next.do)
+	} else {
+		next.do(s)
 	}
-}
-
-// passThrough puts the key under a temporary action for one take. Only a plan can lie beneath an action.
-func (c *customer) passThrough(action string) {
-	if slices.Contains([]string{"", "plan", "metered"}, c.kind) {
-		c.override("action", action, "ttl", "1h")
-		c.decide(5)
-		c.removeOverride()
+	if c, action := pick(s, s.customers...), pick(s, "allow", "deny", "ban"); s.oneIn(4) {
+		if s.variant.addsActions {
+			s.passThrough(c, action, ban)
+		}
+		s.noteLeft(c, false)
 	}
 }
 
@@ -172,11 +178,16 @@ func (s *seller) changeOverride() {
 		return
 	}
 	s.note("override %s %q", c, next)
+	isTrial := s.oneIn(3)
 	switch c.kind = next; next {
 	case "":
-		c.removeOverride()
+		c.removeAllOverrides()
 	case "plan", "metered":
-		c.override("plan", next)
+		if c.override("plan", "plan"); isTrial {
+			c.override("plan", next, "ttl", "300d")
+		} else {
+			c.override("plan", next)
+		}
 	case "renamed":
 		c.override("limits", []object{renamed(120)})
 	case "removed":
@@ -187,13 +198,24 @@ func (s *seller) changeOverride() {
 	c.product.hadOverage = c.product.hadOverage || next == "metered"
 }
 
+func (s *seller) changePlanOfPrefix() {
+	p := pick(s, s.customers...).product
+	p.prefixHasPlan = !p.prefixHasPlan
+	s.note("the prefix of %s has a plan: %t", p.name, p.prefixHasPlan)
+	if prefix := s.account(p.name, "{t}*"); p.prefixHasPlan {
+		prefix.override("plan", "plan")
+	} else {
+		prefix.removeOverride()
+	}
+}
+
 func (c *customer) isCounted() bool {
 	return c.kind != "allow" && c.kind != "deny" && c.product.enforcement != "off"
 }
 
 // waitsForWindows reports whether a take that waits uses the allowance of the window in which its wait ends.
 func (c *customer) waitsForWindows() bool {
-	hasOverage := c.kind == "metered" || c.product.overage && c.kind == ""
+	hasOverage := c.kind == "metered" || c.product.overage && c.kind == "" && !c.product.prefixHasPlan
 	return !c.product.credits && !hasOverage
 }
 
@@ -351,6 +373,11 @@ func (s *seller) settle() {
 	cost := pick(s, 0, s.Int64N(sale.tokens), sale.tokens, sale.tokens+s.Int64N(40), sale.tokens+s.Int64N(300))
 	s.note("commit %s %d of %d", sale.customers, cost, sale.tokens)
 	sale.receipt = s.commit(sale.id, cost)
+	for _, c := range sale.customers {
+		if c.kind == "allow" || c.kind == "deny" { // it has the limits of the reservation until the next edit, such as a ban
+			c.override("action", c.kind, "reason", fmt.Sprint("step ", len(s.log)))
+		}
+	}
 	for i, t := range sale.tallies {
 		switch {
 		case t == nil:
@@ -384,7 +411,10 @@ func (s *seller) refund() {
 	i := len(s.sales) - 1 - s.IntN(min(len(s.sales), pick(s, 3, 30)))
 	sale := s.sales[i]
 	send := func(fields ...any) {
-		call[any](s.store, "POST /v1/refund", s.request(sale, append(fields, "receipt", sale.receipt)...))
+		_, problem := try[any](s.store, "POST /v1/refund", s.request(sale, append(fields, "receipt", sale.receipt)...))
+		if problem != nil {
+			s.violate(toldLaw, "the refund has failed: %v", problem)
+		}
 	}
 	tokens := pick(s, sale.tokens, 1+s.Int64N(sale.tokens))
 	if sale.hasCosts {
@@ -447,8 +477,11 @@ func (s *seller) refundMadeUp() {
 }
 
 func (s *seller) peek() {
-	c := pick(s, s.customers...)
-	state := call[api.PeekResponse](s.store, "POST /v1/peek", c.request("priority", s.oneIn(2)))
+	s.noteLeft(pick(s, s.customers...), s.oneIn(2))
+}
+
+func (s *seller) noteLeft(c *customer, priority bool) {
+	state := call[api.PeekResponse](s.store, "POST /v1/peek", c.request("priority", priority))
 	s.note("peek %s %s", c, asJSON(state.Limits))
 }
 
