@@ -173,6 +173,8 @@ The key's tokens, usage and reservations stay as they are.`,
 			case err != nil || x.Passes: // the block has ended all the same
 			case x.Source == api.SourceOverride:
 				warning = ", but " + overrideAdvice(&x)
+			case closedLimit(&x) != "":
+				warning = ", but its plan gives limit " + closedLimit(&x) + " the rate 0"
 			default:
 				warning = ", but it has no tokens for " + describe.DurationMS(x.RetryAfterMS) +
 					", and a denial can block it again. To fill its limits, use 'rlstore reset --keep-usage'"

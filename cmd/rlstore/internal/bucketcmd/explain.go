@@ -73,6 +73,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 			remedy = "reset --keep-usage' and 'rlstore unblock"
 		}
 		next = fmt.Sprintf("in %s, or after 'rlstore %s'", describe.DurationMS(x.RetryAfterMS), remedy)
+	case closedLimit(x) != "":
+		fmt.Fprintf(w, "denied: the key's plan gives limit %s the rate 0\n", closedLimit(x))
+		next = "with another plan, or for a take that costs nothing of that limit"
 	default:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = fmt.Sprintf("in %s, unless others take tokens first", describe.DurationMS(x.RetryAfterMS))
@@ -118,6 +121,21 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	cli.WriteRow(w, "shard", fmt.Sprintf("%d, %s, slot %d", x.Shard, leader, x.Slot))
 	cli.WriteRow(w, "as of", fmt.Sprintf("log entry %d", x.Commit.Index))
+}
+
+// closedLimit returns the name of a limit that the key's plan leaves no tokens, however long it waits, or "".
+func closedLimit(x *api.Explanation) string {
+	if x.Credits != nil && *x.Credits == 0 { // a limit without an allowance may just need credits
+		return ""
+	}
+	limits, _ := cutBlock(x.Limits)
+	for _, l := range limits {
+		denies := !l.Shadow && !slices.Contains(x.Overage, l.Name)
+		if denies && l.Limit == 0 && l.Remaining == 0 {
+			return l.Name
+		}
+	}
+	return ""
 }
 
 // writeOverrideRows shows a key's ban, and what lies beneath it.

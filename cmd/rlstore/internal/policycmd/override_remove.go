@@ -34,7 +34,7 @@ to what lies beneath it. A ban stays.
 
 --action ban lifts the ban instead, and changes nothing else. It also succeeds if there is none.`,
 		Aliases:    []string{"delete", "remove"},
-		SuggestFor: []string{"unset", "unban", "lift"},
+		SuggestFor: []string{"lift", "unban", "unset", "rlstore unban"},
 		Example: `  rlstore policy override rm api 'vip:*'
   rlstore policy override rm api acme --action ban`,
 		Annotations: cli.NeedsRole(api.RoleWrite),

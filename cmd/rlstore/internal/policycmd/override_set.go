@@ -63,7 +63,7 @@ or plan, starts_on, reason, ttl and then. Separate several overrides with "---".
   rlstore policy override set api acme --plan pro --ttl 12d --then free
   rlstore policy override set api acme --action ban --ttl 30d
   rlstore policy override set api --network 10.0.0.0/8 --action allow`,
-		SuggestFor:  []string{"add", "apply", "create", "put"},
+		SuggestFor:  []string{"add", "apply", "ban", "create", "put", "rlstore ban"},
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(1, 2),
 		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
