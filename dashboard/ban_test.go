@@ -31,6 +31,7 @@ func TestPagesWithBansAndLayers(t *testing.T) {
 		"numbers":   checkNumbersBelongToTheRealPlan,
 		"anonymous": checkAnAnonymousKeyHasItsPlansLimits,
 		"plan":      checkThePlanFormKeepsTheDayAndSaysWhatItReplaced,
+		"lacking":   checkALimitThatAPlanLacksIsNotUsedUp,
 		"timeline":  checkTheTimelineHasPlansBansGrantsAndDenials,
 		"policy":    checkAPolicyListsBansApart,
 	} {
@@ -164,6 +165,18 @@ func checkAnAnonymousKeyHasItsPlansLimits(t *testing.T, f *fixture) {
 	f.override("guests", api.Override{Key: "guest", Plan: "pro"})
 	f.take(api.Anonymous("guests"), "guest", 5)
 	wantInOrder(t, textOf(f.page("/ui/key?key=guest")), "guests, anonymous", "70 per day 5 used, 65 of 70 left")
+}
+
+func checkALimitThatAPlanLacksIsNotUsedUp(t *testing.T, f *fixture) {
+	const page = "/ui/key?policy=lacking&key=writer"
+	f.put("lacking", `{limits: [{name: text, rate: 1, burst: 1000, per: 50s}, {name: images, rate: 10, per: 24h}],
+  plans: {free: [{name: images, rate: 0}]}}`)
+	wantWithout(t, f.follow(page, "action=plan&plan=free"), "used up")
+	f.page(page, "Its plan doesn't include <b>images</b>", `name="rate.images" value="0" min="1"`) // 0 would deny all takes
+
+	_, err := f.ImportUsage(t.Context(), api.UsageImport{Policy: "lacking", Usage: []api.UsageRow{{Key: "writer", LimitName: "text", Used: 1000}}})
+	testutil.Must(t, err)
+	f.page(page, ">denied<", "the limit <b>text</b> is used up")
 }
 
 func checkThePlanFormKeepsTheDayAndSaysWhatItReplaced(t *testing.T, f *fixture) {

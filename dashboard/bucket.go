@@ -64,6 +64,11 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { // the page says it in words
 		return l.Name == api.BlockLimit || l.Name == api.DenyLimit
 	})
+	for _, l := range b.Limits { // a limit that is used up says more than one that the plan lacks
+		if b.LacksBindingLimit() && l.RetryAfterMS > 0 && !l.Shadow {
+			b.Binding, b.RetryAfterMS = l.Name, l.RetryAfterMS
+		}
+	}
 	b.RequestID = rand.Text()
 	if id := req.PostFormValue("request_id"); id != "" && b.Name == req.FormValue("policy") {
 		b.RequestID = id // the refund that has just failed may have been applied
@@ -73,7 +78,7 @@ func (b *bucket) explain(req *pageRequest, key string) {
 // LacksBindingLimit reports whether the key's plan has none of the binding limit. That denies only the takes that cost some.
 func (b *bucket) LacksBindingLimit() bool {
 	return slices.ContainsFunc(b.OwnLimits, func(l api.Limit) bool {
-		return l.Name == b.Binding && l.Rate == 0 && l.Max == 0 && !l.Credits
+		return l.Name == b.Binding && l.Rate == 0 && l.Max == 0 && !l.Credits && !l.Overage
 	})
 }
 
