@@ -206,32 +206,16 @@ func (bk *Books) borrow(b *bucket.Bucket, i int, p *ledger.Posting) {
 
 // loadBucketOf loads the bucket that settles a hold. It is valid until the next call.
 //
-// If an action has replaced the key's plan, the policy's smaller allowance would waste credits. So then other limits stand in
-// for it, until the key's next operation. But they must not move a billing day back.
+// If an action has replaced the key's plan, the policy's smaller allowance would waste credits. So then the hold's own limits
+// stand in for it, until the key's next operation. But they must not move a billing day back.
 func (bk *Books) loadBucketOf(h *bucket.Hold) *bucket.Bucket {
 	b := &bk.bucket
 	bk.Load(b, h.Edition, h.Key, h.BucketHash())
 	isBilled := h.Set.CreditLimit >= 0 || h.Set.Current().Billed != 0
 	if b.Set.HidesPlan && isBilled && !b.HasMovedDay() {
-		bk.View(b, bucket.Edition{Set: bk.standIn(b.Set, h), Revision: b.Revision}, h.Key, h.BucketHash())
+		bk.View(b, bucket.Edition{Set: h.Set, Revision: b.Revision}, h.Key, h.BucketHash())
 	}
 	return b
-}
-
-// standIn returns the limits that settle a hold under an action. They are the hold's own, unless the key has got a larger
-// allowance since.
-func (bk *Books) standIn(action *bucket.Set, h *bucket.Hold) *bucket.Set {
-	for i, name := range action.Names {
-		if j := h.Set.IndexOf(name); j >= 0 && action.IsBilled(i) && action.Limits[i].Burst > h.Set.Limits[j].Burst {
-			set := action.Source()
-			set.Action, set.Enforcement = wire.NoAction, h.Set.Source().Enforcement
-			e, err := bk.store.Sets.Intern(string(wire.AppendLimitSet(nil, &set)), bk.store.Format)
-			if err == nil && e.Set.Problem == nil { // some limits are valid only with an action
-				return e.Set
-			}
-		}
-	}
-	return h.Set
 }
 
 // PrepareReset leaves the rows of earlier windows alone, unless credits have paid for them.

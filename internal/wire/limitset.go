@@ -180,7 +180,6 @@ func (s *LimitSet) Format() (format uint8) {
 	needs(formats.ShadowLimits, slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Shadow }))
 	needs(formats.ExtendedSets, s.Meters != nil || s.hasShares() || s.CreditLimit() >= 0)
 	needs(formats.Overage, s.hasOverage())
-	needs(formats.ClosedLimits, slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.IsClosed() }))
 	needs(formats.BillingDays, s.HasPlansDay)
 	needs(formats.Layers, s.KeepsLimits)
 	return format
