@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -18,9 +18,7 @@ import (
 func TestAKeyGetsItsAllowanceThroughMovesOfItsBillingDay(t *testing.T) {
 	first := testutil.Seed(t)
 	for seed := first; seed < first+3**seeds; seed++ {
-		if story := subscribe(t, formats.BillingDays.Since(), seed); story != "" {
-			t.Errorf("with TEST_SEED=%d:\n%s", seed, story)
-		}
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { subscribe(t, seed) })
 	}
 }
 
@@ -33,7 +31,7 @@ type subscription struct {
 	ends time.Time // only for a trial
 }
 
-// month is a window, or the part of it that the key had between two moves.
+// month is a window. A key may leave it by one move, and come back by another.
 type month struct {
 	end               time.Time // when its tokens stop counting
 	included, credits int64
@@ -54,18 +52,24 @@ type subscriber struct {
 
 	permanent, trial subscription
 	isBanned         bool
-	months           []*month // whose tokens still count; the last is the current one
+	months           []*month    // whose tokens still count; the last is the current one
+	cuts             []time.Time // for each move that has left tokens behind, when those stop counting
 	purchases        []*purchase
 	balance, served  int64
 	story            []string
 }
 
-// subscribe makes random steps. If the store and the model differ, it returns them.
-func subscribe(t *testing.T, format uint8, seed uint64) (story string) {
+// subscribe makes random steps, and compares the store with the model.
+func subscribe(t *testing.T, seed uint64) {
 	s := &subscriber{
-		account: newStore(t, format).account("p", "{acme}ann"), Rand: rand.New(rand.NewPCG(seed, 1)),
+		account: newStore(t, header.Newest).account("p", "{acme}ann"), Rand: rand.New(rand.NewPCG(seed, 1)),
 		hasRows: seed%3 != 0, hasCredits: seed%3 == 2, permanent: subscription{plan: "free", day: 1},
 	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the steps with TEST_SEED=%d:\n%s", seed, strings.Join(s.story, "\n"))
+		}
+	})
 	s.withPlans("keep", map[bool]int{true: 100}[s.hasRows], "credits", s.hasCredits)
 	s.override("plan", "free", "starts_on", 1)
 	if s.hasCredits {
@@ -77,13 +81,9 @@ func subscribe(t *testing.T, format uint8, seed uint64) (story string) {
 		s.pass(time.Second)
 		steps[s.IntN(len(steps))]()
 		if s.IntN(2) == 0 { // an idle key must get the same
-			continue
-		}
-		if wrong := s.check(); wrong != "" {
-			return strings.Join(append(s.story, wrong), "\n")
+			s.check()
 		}
 	}
-	return ""
 }
 
 func (s *subscriber) note(format string, args ...any) {
@@ -101,18 +101,17 @@ func (s *subscriber) room() int64 {
 	return max(0, left)
 }
 
-func (s *subscriber) check() (wrong string) {
+func (s *subscriber) check() {
 	if got, want := s.left(), s.room()+s.balance; !s.isBanned && got != want {
-		return fmt.Sprintf("%d tokens are left, want %d, of which %d are credits", got, want, s.balance)
+		s.t.Fatalf("%d tokens are left, want %d, of which %d are credits", got, want, s.balance)
 	}
 	var used, covered int64
 	for _, r := range s.rows() {
 		used, covered = used+r.used, covered+r.included+r.credits
 	}
 	if s.hasRows && (used != s.served || covered != used) {
-		return fmt.Sprintf("the rows are %+v, but %d tokens were served, and all were covered", s.rows(), s.served)
+		s.t.Fatalf("the rows are %+v, but %d tokens were served, and all were covered", s.rows(), s.served)
 	}
-	return ""
 }
 
 // beginMonth adds a month that ends on the next billing day. Those are at most 28, so that each month has them.
@@ -121,7 +120,12 @@ func (s *subscriber) beginMonth() {
 	if !end.After(s.now) {
 		end = end.AddDate(0, 1, 0)
 	}
-	s.months = append(s.months, &month{end: end})
+	m := &month{end: end}
+	if i := slices.IndexFunc(s.months, func(m *month) bool { return m.end.Equal(end) }); i >= 0 {
+		m = s.months[i]
+		s.months = slices.Delete(s.months, i, i+1)
+	}
+	s.months = append(s.months, m)
 }
 
 // follow notes that the key's subscription may have changed from another.
@@ -130,8 +134,11 @@ func (s *subscriber) follow(old subscription) {
 	if now.day == old.day {
 		return
 	}
+	if left := s.months[len(s.months)-1]; left.included > 0 {
+		s.cuts = append(s.cuts, left.end)
+	}
 	if now.ends.IsZero() && now.day == s.now.Day() {
-		s.months = nil
+		s.months, s.cuts = nil, nil
 	}
 	s.beginMonth()
 }
@@ -147,6 +154,7 @@ func (s *subscriber) pass(d time.Duration) {
 		s.beginMonth()
 	}
 	s.months = slices.DeleteFunc(s.months, hasEnded)
+	s.cuts = slices.DeleteFunc(s.cuts, func(end time.Time) bool { return !end.After(s.now) })
 	if old := s.trial; old.ends.Equal(s.now) {
 		s.note("the trial ends")
 		s.trial = subscription{}
@@ -161,18 +169,18 @@ func (s *subscriber) passDays() {
 	s.pass(time.Duration(1+s.IntN(12*24)) * time.Hour)
 }
 
-// mayMove reports whether the store can tell the months apart after one more move. It has room for two earlier ones.
-func (s *subscriber) mayMove() bool {
-	used := slices.DeleteFunc(slices.Clone(s.months[:len(s.months)-1]), func(m *month) bool { return m.included == 0 })
-	return len(used) < 2
-}
+// maxCuts is how many of those the store can tell apart.
+const maxCuts = 2
 
 func (s *subscriber) changePlan() {
 	old, next := s.current(), subscription{plan: []string{"free", "pro", "max"}[s.IntN(3)]}
 	write := object{"key": s.Key, "plan": next.plan}
 	day, isTrial := []int{0, min(28, s.now.Day()), 1 + s.IntN(28)}[s.IntN(3)], s.IntN(3) == 0
-	isOnlyMonth := !slices.ContainsFunc(s.months[:len(s.months)-1], func(m *month) bool { return m.included > 0 })
-	if next.day = old.day; day != 0 && s.mayMove() && (!isTrial || isOnlyMonth) { // a trial moves it back, too
+	moves := 1
+	if isTrial { // its end moves the day back
+		moves++
+	}
+	if next.day = old.day; day != 0 && len(s.cuts)+moves <= maxCuts {
 		next.day, write["starts_on"] = day, day
 	}
 	if isTrial {
@@ -207,11 +215,6 @@ func (s *subscriber) buy() {
 	p := &purchase{month: s.months[len(s.months)-1], tokens: 1 + s.Int64N(1000)}
 	reserves, fits := s.IntN(2) == 0, !s.isBanned && p.tokens <= s.room()+s.balance
 	s.note("buy %d, reserve: %t, fits: %t", p.tokens, reserves, fits)
-	defer func() {
-		if s.t.Failed() {
-			s.t.Log(strings.Join(s.story, "\n"))
-		}
-	}()
 	switch {
 	case !fits:
 		s.deny(p.tokens)
