@@ -59,6 +59,9 @@ func joined(first, second cutWindow) cutWindow {
 	if first.tokens == 0 {
 		return second
 	}
+	if second.tokens == 0 {
+		return first
+	}
 	both := cutWindow{first.begun, second.cut, second.end, min(first.tokens+second.tokens, maxNumber)}
 	if first.tokens > second.tokens {
 		both.end = first.end

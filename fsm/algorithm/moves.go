@@ -98,6 +98,9 @@ func (l *Limit) convertMoved(v Level, at Moment, to *Limit) Level {
 // with returns ms with a later move. To make room, the two older ones become one, which ends with the larger.
 func (ms moves) with(latest move) moves {
 	kept, oldest := ms[0], ms[1]
+	if oldest.tokens > 0 && kept.tokens == 0 { // so that no refund for its time reaches the tokens of the other
+		return moves{latest, oldest}
+	}
 	if oldest.tokens > kept.tokens {
 		kept.until = oldest.until
 	}

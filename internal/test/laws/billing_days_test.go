@@ -115,6 +115,35 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.goTo(time.February, 5)
 			a.wantLeft(4970)
 		},
+		"and two more let no refund of a later window reach them": func(a account) {
+			move(a, "plan", "pro", "starts_on", 17)
+			receipt := a.take(700)
+			a.goTo(time.January, 18)
+			a.override("plan", "pro", "starts_on", 20)
+			a.advance(time.Second)
+			a.override("plan", "pro", "starts_on", 21)
+			a.refund("receipt", receipt)
+			a.wantLeft(1000)
+		},
+		"to today keeps earlier refunds away even if the key is idle for hours": func(a account) {
+			receipt := move(a, "plan", "free", "starts_on", 10)
+			for range 5 {
+				a.advance(time.Hour)
+			}
+			a.take(600)
+			a.refund("receipt", receipt)
+			a.wantLeft(400)
+		},
+		"to today begins a new period for the idle keys of a prefix": func(a account) {
+			a.withPlans()
+			prefix := a.account("p", "{acme}*")
+			prefix.override("plan", "pro")
+			a.goTo(time.January, 10)
+			a.take(4000)
+			prefix.override("plan", "free", "starts_on", 10)
+			a.advance(2 * day)
+			a.wantLeft(1000)
+		},
 		"keeps a debt": func(a account) {
 			a.withPlans()
 			a.override("plan", "free")
