@@ -86,7 +86,7 @@ func (l *Limit) convertMoved(v Level, at Moment, to *Limit) Level {
 
 	moved := to.Fresh(at)
 	if to.BeginsPeriodAfter(l, at) {
-		moved.moves[0] = move{from: cut.from, at: cut.at, until: cut.at}
+		moved.moves[0] = move{at: cut.at} // nothing before it counts, even if the clock is set back
 	} else {
 		moved.moves = v.moves.with(cut)
 	}
