@@ -76,7 +76,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 	compared := 0
 	for round := uint64(0); round < 15 || compared < 1000 && round < 200; round++ { // some seeds leave few buckets
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
-		log.large = round%5 == 4
+		log.large, log.format5 = round%5 == 4, true
 		r := newRig(t)
 		for r.index < 2000 {
 			r.apply(log.entry())

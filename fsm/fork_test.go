@@ -83,6 +83,7 @@ func TestReplicasAndTheOracleAgreeAcrossForks(t *testing.T) {
 		if log.noBooks = round >= 6; round < 3 { // the last format in which the oracle knows the books
 			format = 4
 		}
+		log.format5 = format >= 5
 		models := []*oracle.Shard{oracle.NewShard(testShard)}
 		steady := family{newRigInFormat(t, format, Options{Observer: models[0]})}
 		restarting := family{newRigInFormat(t, format, Options{})}
@@ -142,7 +143,7 @@ func TestForkedShardsAnswerAndBillLikeOneShard(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range uint64(3) {
 		log, whole, forked := newLogMaker(seed+round, 6), newRig(t), family{newRig(t)}
-		log.uniqueRevisions = true
+		log.uniqueRevisions, log.format5 = true, true
 		for n := 1; n <= 400; n++ {
 			if n >= 200 && n%70 == 0 {
 				from, to := log.slotsToFork()

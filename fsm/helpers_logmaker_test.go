@@ -204,6 +204,9 @@ func (l *logMaker) moveBillingDay() {
 	i := l.IntN(2)
 	info := l.sets[i].Clone()
 	info.Revision, info.HasPlansDay, info.Meters = l.revision, l.IntN(2) == 0, nil
+	if l.uniqueRevisions {
+		info.Revision *= 3
+	}
 	n := &info.Limits[0]
 	n.Algorithm, n.PerNS, n.Burst = wire.FixedWindow, 0, n.Rate
 	n.StartsOn = uint8([]int{time.Unix(0, l.wall()).UTC().Day(), 1 + l.IntN(31)}[l.IntN(2)])

@@ -57,6 +57,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 	denials := 0
 	for round := range uint64(20) {
 		log := newLogMaker(seed+round, 3)
+		log.format5 = true
 		log.uniqueRevisions = true // otherwise, an expiring reservation could bring back other limits
 		r := newRig(t)
 		for range 400 {
