@@ -42,13 +42,15 @@ func (n *node) runRecover(t *testing.T) (report recoveryReport) {
 }
 
 // Two of three nodes are permanently lost, and the third has lost the files of one shard. The new
-// cluster has all policies and the exact buckets of the other shards. Other nodes can join it, but
+// cluster has all policies and bans, and the exact buckets of the other shards. Other nodes can join it, but
 // not with old data.
 func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	p := c.putTokens(t, 100)
 	survivor, lost := c.nodes[0], uint32(shards)
+	ban := api.Override{Key: "banned:*", Action: api.ActionBan}
+	testutil.Must(t, survivor.callWithRetry("PUT", "/v1/policies/"+p.Name+"/overrides", ban, nil))
 	left := map[string]int64{}
 	for shard := uint32(1); shard <= shards; shard++ {
 		key := keyIn(shard, "recovered")
@@ -93,6 +95,9 @@ func TestAClusterIsRecoveredFromOneNode(t *testing.T) {
 	survivor.kill() // the others are a majority
 	for key, want := range left {
 		c.nodes[2].wantLeft(t, p.Name, key, want)
+	}
+	if d := c.nodes[1].mustTake(t, api.TakeRequest{Policy: p.Name, Key: "banned:1"}); d.Allowed {
+		t.Errorf("a banned key was served: %+v", d)
 	}
 	if d := c.nodes[1].mustTake(t, once); !d.Duplicate {
 		t.Errorf("a take that was sent again was charged again: %+v", d)

@@ -63,7 +63,7 @@ func (o *Overrides) Put(doc api.Override, now uint64, format int) bool {
 	switch {
 	case doc.Then != nil:
 		beneath = stack{{Override: *doc.Then}}
-		beneath[0].StartsOn = cmp.Or(doc.Then.StartsOn, top.StartsOn)
+		beneath[0].Key, beneath[0].StartsOn = doc.Key, cmp.Or(doc.Then.StartsOn, top.StartsOn)
 	case format >= 5 && top.isTemporaryAction():
 		beneath = had.without(func(l layer) bool { return l.Action == doc.Action })
 	case doc.TTL != 0:

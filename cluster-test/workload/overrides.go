@@ -2,8 +2,6 @@ package workload
 
 import (
 	"context"
-	"net/url"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -24,13 +22,7 @@ func (w *Workload) noteEdit(e OverrideEdit) {
 }
 
 func (c *Caller) putOverride(policy string, o api.Override) {
-	var stored api.Override
-	var err error
-	if o.Then == nil {
-		stored, err = c.cl.PutOverride(context.Background(), policy, o)
-	} else {
-		err = c.anyNode(6*time.Second).Call(context.Background(), "PUT", overridesPath(policy), o, &stored)
-	}
+	stored, err := c.cl.PutOverride(context.Background(), policy, o)
 	if o.Limits = stored.Limits; err == nil { // with their defaults
 		c.w.noteEdit(OverrideEdit{Policy: policy, Put: &o})
 	}
@@ -46,8 +38,7 @@ func (c *Caller) removeOverride(policy, key string) bool {
 }
 
 func (c *Caller) lift(policy string, ban api.OverrideID) {
-	path := overridesPath(policy) + "?action=ban&key=" + url.QueryEscape(ban.Key)
-	if c.anyNode(6*time.Second).Call(context.Background(), "DELETE", path, nil, nil) == nil {
+	if c.cl.LiftBan(context.Background(), policy, ban.Key) == nil {
 		c.w.noteEdit(OverrideEdit{Policy: policy, Removed: &ban})
 	}
 }
@@ -78,10 +69,6 @@ func (c *Caller) drawTTL() api.Duration {
 		return api.Duration(year)
 	}
 	return millis(c.rng, 1000, 6000)
-}
-
-func overridesPath(policy string) string {
-	return "/v1/policies/" + url.PathEscape(policy) + "/overrides"
 }
 
 // ClearPattern removes all overrides of the pattern "*" from a policy, and its ban.

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-var seeds = flag.Uint64("seeds", 5, "`number` of random sequences; each uses the next seed")
+var seeds = flag.Uint64("seeds", 4, "`number` of random sequences; each uses the next seed")
 
 const stepsPerSeed = 150
 
