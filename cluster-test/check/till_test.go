@@ -139,7 +139,7 @@ func TestTheTillFindsWrongSpendingWithoutKeep(t *testing.T) {
 
 // admit returns what the till finds if all these requests were allowed.
 func admit(p api.Policy, ops ...check.Op) error {
-	set := oracle.SetOf(&p, nil)
+	set := oracle.Overrides{}.Set(&p, "", 5)
 	var till check.Till
 	for _, op := range ops {
 		op.Answer.Allowed = true
