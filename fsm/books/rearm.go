@@ -26,7 +26,7 @@ func (bk *Books) rearm(b *bucket.Bucket) {
 		if b.Edit != bucket.Unedited && bk.beginsPeriod(b, w.Limit) {
 			bk.ledger.ForgetWarnings(keyOfBucket(b), func(id ledger.Warning) bool { return id.Limit == b.Set.Names[w.Limit] })
 		}
-		if !b.Set.Acts { // its limits may be the policy's, and the return of the key's plan must not look like growth
+		if !b.Set.HidesPlan { // its limits are the policy's, and the return of the key's plan must not look like growth
 			bk.rearmIfGrown(b, w)
 		}
 	}
@@ -56,7 +56,7 @@ func (bk *Books) rearmIfGrown(b *bucket.Bucket, w *bucket.Warning) {
 func (bk *Books) noteRefundedCredits(b *bucket.Bucket) {
 	for n := range b.Set.Warnings {
 		w := &b.Set.Warnings[n]
-		if b.DrawsOnCredits(w.Limit) && !b.Set.Acts && formats.TrueWarnings.In(bk.store.Format) {
+		if b.DrawsOnCredits(w.Limit) && !b.Set.HidesPlan && formats.TrueWarnings.In(bk.store.Format) {
 			bk.ledger.NoteTotal(keyOfBucket(b), warningID(b.Set, w, 0), b.Total(w.Limit), func(int64) bool { return false })
 		}
 	}

@@ -59,7 +59,6 @@ func (p poster) Settle(h *bucket.Hold, final bucket.Price) (wire.HoldResult, wir
 		b.SettleReservation(h, final, bucket.Returned{}, settlement)
 		if settlement.Changed || rows != nil || h.Set.Warnings != nil && !h.Uncharged {
 			p.Save(b)
-			p.warnUnderAction(b, h)
 		}
 	}
 	if rows != nil || IsBilled(h) {

@@ -53,14 +53,14 @@ func warnedKey(b *bucket.Bucket, i int) (key, shown string) {
 
 // WarnOfDenial emits the warnings for a denial by the exhausted limits of b.
 func (bk *Books) WarnOfDenial(b *bucket.Bucket, exhausted bucket.LimitMask) {
-	if formats.DenialWarnings.In(bk.store.Format) {
+	if formats.DenialWarnings.In(bk.store.Format) && !b.Set.Acts {
 		bk.warnIfReached(b, exhausted)
 	}
 }
 
 // warnIfReached emits the warnings that are due for b.
 func (bk *Books) warnIfReached(b *bucket.Bucket, exhausted bucket.LimitMask) {
-	if b.Set.Acts && formats.DenialWarnings.In(bk.store.Format) { // its limits may be the policy's, whatever plan the key had
+	if b.Set.HidesPlan && formats.DenialWarnings.In(bk.store.Format) { // its limits are the policy's, whatever plan the key had
 		return
 	}
 	for n := range b.Set.Warnings {
@@ -69,26 +69,11 @@ func (bk *Books) warnIfReached(b *bucket.Bucket, exhausted bucket.LimitMask) {
 	}
 }
 
-// warnUnderAction emits the warnings for a hold that has ended while its key has an action, which may outlast the window.
-// b was saved. A limit that is smaller than the hold's may be the policy's, so its warnings wait for the end of the action.
-func (bk *Books) warnUnderAction(b *bucket.Bucket, h *bucket.Hold) {
-	if !b.Set.Acts || !formats.TrueWarnings.In(bk.store.Format) {
-		return
-	}
-	for n := range b.Set.Warnings {
-		w := &b.Set.Warnings[n]
-		if j := h.Set.IndexOf(b.Set.Names[w.Limit]); j >= 0 && b.Set.Limits[w.Limit].Burst >= h.Set.Limits[j].Burst {
-			bk.rearmIfGrown(b, w)
-			bk.warnOfLimit(b, w, false)
-		}
-	}
-}
-
 func (bk *Books) warnOfLimit(b *bucket.Bucket, w *bucket.Warning, isExhausted bool) {
 	s, i := b.Set, w.Limit
 	key, shown := warnedKey(b, i)
 	sh := bk.shareOf(b, i)
-	if sh.used <= 0 || store.IsOverflowKey(key) {
+	if sh.used <= 0 || store.IsOverflowKey(key) || s.Closed.Has(i) {
 		return
 	}
 	if formats.TrueWarnings.In(bk.store.Format) {

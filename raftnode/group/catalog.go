@@ -29,8 +29,12 @@ const peerApplyTimeout = 2 * time.Second
 // maxChanges is how many catalog changes may be in progress at once.
 const maxChanges = 1 << 16
 
-// expireEvery is how often the leader looks for expired overrides and tokens.
-const expireEvery = time.Second
+// The leader removes overrides and tokens when they expire, because a plan that ends with a period must not reach into the next.
+// It looks for new ones every expireEvery, which is the shortest ttl. Removals are expireGap apart, so that many share a revision.
+const (
+	expireEvery = time.Second
+	expireGap   = 50 * time.Millisecond
+)
 
 // Catalog is group 0, which replicates the catalog.
 type Catalog struct {
@@ -72,7 +76,19 @@ func (c *Catalog) Serve(ctx context.Context) {
 	tasks.Go(func() { c.peers.AnnounceLeadership(ctx, c.ID, term) })
 	tasks.Go(func() { c.planPlacement(ctx) })
 	tasks.Go(func() { c.followPlacement(ctx) })
-	poll.Every(ctx, expireEvery, c.expire)
+	for ctx.Err() == nil {
+		c.expire(ctx)
+		select {
+		case <-ctx.Done():
+		case <-time.After(c.untilNextExpiry()):
+		}
+	}
+}
+
+// untilNextExpiry returns how long the leader can wait before it calls expire again.
+func (c *Catalog) untilNextExpiry() time.Duration {
+	next, now := c.catalogView().NextExpiry(), c.clusterTime.Now()
+	return max(expireGap, time.Duration(min(max(next, now)-now, uint64(expireEvery))))
 }
 
 // Pause waits for the changes in progress, and holds back new ones.

@@ -43,6 +43,8 @@ func TestAPlanWithRate0DeniesOnlyWhatCostsOfThatLimit(t *testing.T) {
 				testutil.Equal(a.t, "what a text leaves", a.decide(95, "costs", text).Remaining, 900)
 				a.reserve(10, "costs", text)
 
+				testutil.Equal(a.t, "the warnings", len(a.warnings), 0)
+
 				a.removeOverride()
 				state := call[api.PeekResponse](a.store, "POST /v1/peek", a.request())
 				testutil.Equal(a.t, "the images used before", state.Limits[0].Limit-state.Limits[0].Remaining >= 4, true)
