@@ -1690,6 +1690,8 @@ components:
         check: {$ref: "#/components/schemas/Check"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
         ban: {$ref: "#/components/schemas/Override", description: "the ban that covers the key, whatever override says"}
+        bans: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "all bans that cover the key, with the narrowest first"}
+        credit_limit: {type: string, description: "the limit whose remaining includes the credits"}
         limits_from: {$ref: "#/components/schemas/Override", description: "the override whose limits the key keeps beneath a temporary allow or deny"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         policy_enforcement: {$ref: "#/components/schemas/Enforcements"}

@@ -22,6 +22,9 @@ type Explanation struct {
 
 	Ban *Override `json:"ban,omitempty"` // that covers the key, whatever Override says
 
+	// Bans has all bans that cover the key, with the narrowest first. That one is Ban.
+	Bans []Override `json:"bans,omitempty"`
+
 	// LimitsFrom is the override whose limits the key keeps beneath a temporary allow or deny, if there is one.
 	LimitsFrom *Override `json:"limits_from,omitempty"`
 
@@ -32,6 +35,8 @@ type Explanation struct {
 
 	// Overage names the limits that deny nothing, because they have [Limit.Overage].
 	Overage []string `json:"overage,omitempty"`
+	// CreditLimit names the limit whose Remaining includes the credits, if there is one.
+	CreditLimit string `json:"credit_limit,omitempty"`
 	// Debt is what the key owes, if a limit has credits; see [CreditList.Debt].
 	Debt int64 `json:"debt,omitempty"`
 

@@ -118,7 +118,7 @@ func (s *State) fillLimits(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 		for i := range s.Limits {
 			s.Limits[i].Used = r.Used(set, i)
 		}
-		s.Used = s.Limits[r.BindingIndex].Used
+		s.Used = r.BindingUsed(set)
 	}
 }
 

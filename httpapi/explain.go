@@ -71,6 +71,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		out.Headroom, out.Overage = headroomOf(own), overage
 	}
 	if out.Credits != nil {
+		out.CreditLimit = res.set.Limits[res.set.CreditLimit()].Name
 		query := fsm.CreditQuery{Policy: name, Key: *req.Key}
 		sums, err := h.Usage.EachGrant(r.Context(), query, func(*api.Grant) error { return nil })
 		if err != nil {

@@ -143,7 +143,7 @@ func (res budgetResult) stateWithUsed() api.State {
 	for i := range s.Limits {
 		s.Limits[i].Used = new(res.Used(res.set, i))
 	}
-	s.Used = s.Limits[res.BindingIndex].Used
+	s.Used = new(res.BindingUsed(res.set))
 	return s
 }
 

@@ -99,8 +99,11 @@ func (p *Policy) OverrideFor(key string, now uint64) (api.Override, bool) {
 
 // Explain fills in what the catalog says about a key. now is its cluster time.
 func (p *Policy) Explain(key string, now uint64, out *api.Explanation) {
-	if ban := p.bans.match(key); ban != nil {
-		out.Ban = new(ban.toAPI(now))
+	listed := map[*override]bool{}
+	isNew := func(ban *override) bool { return !listed[ban] }
+	for ban := p.bans.match(key); ban != nil; ban = p.bans.matchIf(key, isNew) {
+		out.Bans, listed[ban] = append(out.Bans, ban.toAPI(now)), true
+		out.Ban = &out.Bans[0]
 	}
 	o := p.overrides.match(key)
 	if o == nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/tokenmath"
 )
 
 // The binary reply, version 1, answers a binary batch. The state machine writes it, and usually
@@ -171,6 +172,25 @@ func (r *Result) Used(set *LimitSet, i int) int64 {
 		return r.Limits[i].Used
 	}
 	return max(0, set.Limits[i].Burst-r.Limits[i].Remaining)
+}
+
+// BindingUsed is Used for the binding limit. A block or a ban counts nothing, so the tightest of the key's limits stands in for it.
+func (r *Result) BindingUsed(set *LimitSet) int64 {
+	last := len(set.Limits) - 1
+	if !set.HasBlockLimit() || r.BindingIndex != last {
+		return r.Used(set, r.BindingIndex)
+	}
+	size := func(i int) int64 { return max(1, set.Limits[i].Burst) }
+	tightest := last
+	for i, l := range set.Limits[:last] {
+		if isClosed := l.Burst == 0 && !l.Credits; isClosed || l.Shadow {
+			continue
+		}
+		if tightest == last || tokenmath.Tighter(r.Limits[i].Remaining, size(i), r.Limits[tightest].Remaining, size(tightest)) {
+			tightest = i
+		}
+	}
+	return r.Used(set, tightest)
 }
 
 // HasCredits reports whether r.Credits is a balance. Only a shard knows that, and no failure rule.
