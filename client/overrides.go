@@ -68,7 +68,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 // With [ExpiresIn], it starts a trial, after which the key returns to its plan. With [Then] as well, it moves to another one.
 // For a pattern, or to learn what the plan has replaced, use [Client.PutOverride].
 func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn int, opts ...PolicyOption) error {
-	if err := checkNoPattern(key); err != nil {
+	if err := checkNoPattern(key, "PutOverride"); err != nil {
 		return err
 	}
 	if plan == "" {
@@ -82,16 +82,16 @@ func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn
 // beneath the ban, and can still be changed. A second ban replaces the first. For a pattern or a network, use
 // [Client.PutOverride] with [api.ActionBan]. It needs format 5.
 func (c *Client) Ban(ctx context.Context, policy, key string, opts ...PolicyOption) (api.Override, error) {
-	if err := checkNoPattern(key); err != nil {
+	if err := checkNoPattern(key, "PutOverride"); err != nil {
 		return api.Override{}, err
 	}
 	return c.PutOverride(ctx, policy, api.Override{Key: key, Action: api.ActionBan}, opts...)
 }
 
-// checkNoPattern keeps a customer who chooses a name such as "a*" from getting others a plan or a ban.
-func checkNoPattern(key string) error {
+// checkNoPattern keeps a customer who chooses a name such as "a*" from changing the plans or bans of others.
+func checkNoPattern(key, instead string) error {
 	if _, pattern := api.CutPattern(key); pattern {
-		return newError(ErrInvalidRequest, fmt.Errorf("%.140q would match other keys, too; use PutOverride", key), nil)
+		return newError(ErrInvalidRequest, fmt.Errorf("%.140q would match other keys, too; use %s", key, instead), nil)
 	}
 	return nil
 }
@@ -154,9 +154,17 @@ func (c *Client) DeleteNetworkOverride(ctx context.Context, policy, network stri
 	return c.deleteOverride(ctx, policy, api.OverrideID{Network: network}, opts)
 }
 
-// LiftBan ends the ban of exactly this key or pattern, and changes nothing else. It also succeeds if there is none.
+// LiftBan ends the ban of exactly this key, and changes nothing else. It also succeeds if there is none.
 func (c *Client) LiftBan(ctx context.Context, policy, key string, opts ...PolicyOption) error {
-	return c.deleteOverride(ctx, policy, api.OverrideID{Key: key, Action: api.ActionBan}, opts)
+	if err := checkNoPattern(key, "LiftPatternBan"); err != nil {
+		return err
+	}
+	return c.LiftPatternBan(ctx, policy, key, opts...)
+}
+
+// LiftPatternBan is like [Client.LiftBan], but also accepts a pattern such as "evil:*". It ends the ban of exactly that pattern.
+func (c *Client) LiftPatternBan(ctx context.Context, policy, pattern string, opts ...PolicyOption) error {
+	return c.deleteOverride(ctx, policy, api.OverrideID{Key: pattern, Action: api.ActionBan}, opts)
 }
 
 // LiftNetworkBan is like [Client.LiftBan], for the ban of exactly this network.

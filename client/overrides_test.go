@@ -79,6 +79,7 @@ func TestMistakesWithBansAndTrialsChangeNothing(t *testing.T) {
 	c, ctx := rltest.New(t, plansPolicy).Client(), t.Context()
 	_, err := c.Ban(ctx, "api", "*")
 	wantError(t, "a pattern", err, client.ErrInvalidRequest)
+	wantError(t, "lifting a pattern's ban", c.LiftBan(ctx, "api", "*"), client.ErrInvalidRequest)
 	wantError(t, "no time", c.SetPlan(ctx, "api", "k", "pro", 0, client.ExpiresIn(0)), client.ErrInvalidRequest)
 	wantError(t, "no end", c.SetPlan(ctx, "api", "k", "pro", 0, client.Then("free")), client.ErrInvalidPolicy)
 	_, err = c.EditOverrides(ctx, "api", api.OverrideEdit{Put: []api.Override{{Key: "k", Plan: "pro"}}}, client.ExpiresIn(time.Hour))

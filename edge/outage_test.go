@@ -153,7 +153,7 @@ func TestABanReachesAnEdgeThatDecidesFromMemoryAndOutlastsHome(t *testing.T) {
 			e.want(t, take(source), http.StatusOK, `"allowed":false`, `"source":"override"`)
 
 			l.down.Store(false)
-			testutil.Must(t, h.admin.LiftBan(t.Context(), source, "k*"))
+			testutil.Must(t, h.admin.LiftPatternBan(t.Context(), source, "k*"))
 			e.await(t, take(source), fromMemory)
 			e.want(t, take(source), http.StatusOK, `"allowed":true`, `"limit":1000000,`)
 		})

@@ -38,7 +38,7 @@ func (c *Caller) removeOverride(policy, key string) bool {
 }
 
 func (c *Caller) lift(policy string, ban api.OverrideID) {
-	if c.cl.LiftBan(context.Background(), policy, ban.Key) == nil {
+	if c.cl.LiftPatternBan(context.Background(), policy, ban.Key) == nil {
 		c.w.noteEdit(OverrideEdit{Policy: policy, Removed: &ban})
 	}
 }

@@ -83,10 +83,10 @@ export function overridesPath(policy: string, { key, network }: OverrideId): str
   return `/v1/policies/${encodeURIComponent(policy)}/overrides`;
 }
 
-/** Keeps a customer who chooses a name such as `a*` from getting others a plan or a ban. */
-export function checkOneKey(key: string): void {
+/** Keeps a customer who chooses a name such as `a*` from changing the plans or bans of others. */
+export function checkOneKey(key: string, instead = "setOverride"): void {
   checkKey(key);
-  check(!key.endsWith("*"), "a key that ends with * would match other keys, too; use setOverride");
+  check(!key.endsWith("*"), `a key that ends with * would match other keys, too; use ${instead}`);
 }
 
 export interface WireCluster {

@@ -52,6 +52,16 @@ def test_overdraw(connect, endpoints, policy):
     assert [row.used for row in client.usage(p).usage] == [30]
 
 
+def test_a_peek_at_a_banned_key_says_what_it_has_used(connect, endpoints, policy):
+    client, p = connect(endpoints), policy({"algorithm": "fixed_window", "rate": 10, "per": "month", "keep": 1})
+    client.take(p, "k", cost=7)
+    client.ban(p, "k")
+    state = client.peek(p, "k")
+    assert (state.remaining, state.used) == (0, 7)
+    with pytest.raises(rlstore.NotAppliedError, match="use remove_override"):
+        client.lift_ban(p, "k*")
+
+
 def test_parts_of_a_row_and_the_receipt_of_a_commit(connect, endpoints, policy):
     month = {"algorithm": "fixed_window", "rate": 10, "per": "month", "keep": 1, "credits": True, "overage": True}
     client, p = connect(endpoints, timeout=30), policy(month)
@@ -85,7 +95,9 @@ def test_grants_and_billing_days(connect, endpoints, policy):
     client.set_plan(p, "new", "pro", starts_on=17)
     client.set_override(p, "new", action="deny", ttl=3600)
     assert client.get_plan(p, "new").starts_on == 17
-    trial = client.set_plan(p, "new", "pro", ttl=3600)
+    with pytest.raises(rlstore.NotAppliedError, match="a number of seconds from 1 to 31622400, not '14d'"):
+        client.set_plan(p, "new", "pro", ttl="14d")
+    trial = client.set_plan(p, "new", "pro", ttl=timedelta(hours=1))
     assert (trial.starts_on, trial.then.plan, trial.then.expires_in) == (17, "pro", None)
 
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -88,7 +89,7 @@ func (o *overrideRemoveOptions) remove(ctx context.Context, a *cli.App, c *clien
 		if left := x.Override; left != nil && left.ID() == o.id {
 			fmt.Fprintf(w, "It is back on %s. To remove that too, run this command again.\n", describe.Layer(left))
 		}
-		o.writeRemainingBan(w, x.Ban)
+		o.writeRemainingBans(w, x.Bans)
 	})
 }
 
@@ -96,11 +97,17 @@ func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *clie
 	lift := c.LiftBan
 	if o.network != "" {
 		lift = c.LiftNetworkBan
+	} else if _, isPattern := api.CutPattern(o.id.Key); isPattern {
+		lift = c.LiftPatternBan
 	}
 	before, explainErr := c.Explain(ctx, o.policy, o.target(), 1)
-	hadNone := explainErr == nil && (before.Ban == nil || before.Ban.ID() != o.id)
+	i := slices.IndexFunc(before.Bans, func(ban api.Override) bool { return ban.ID() == o.id })
+	hadNone := explainErr == nil && i < 0
 	if err := lift(ctx, o.policy, o.target(), o.Options()...); err != nil {
 		return err
+	}
+	if i >= 0 && before.Bans[i].FromFile {
+		fmt.Fprintln(a.Stderr, "warning: this ban came from a policy file; remove it there, or the next 'rlstore policy apply' sets it again")
 	}
 	return a.Print(map[string]any{"policy": o.policy, "lifted": o.target()}, func(w io.Writer) {
 		if hadNone {
@@ -112,12 +119,12 @@ func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *clie
 		if x.Ban == nil && x.Override != nil {
 			fmt.Fprintf(w, "The override for %s applies: %s\n", x.Override.ID(), describe.Override(x.Override))
 		}
-		o.writeRemainingBan(w, x.Ban)
+		o.writeRemainingBans(w, x.Bans)
 	})
 }
 
-func (o *overrideRemoveOptions) writeRemainingBan(w io.Writer, ban *api.Override) {
-	if ban != nil {
-		fmt.Fprintf(w, "It stays banned. To lift the ban of %s, run: %s\n", ban.ID(), describe.LiftCommand(o.policy, ban))
+func (o *overrideRemoveOptions) writeRemainingBans(w io.Writer, bans []api.Override) {
+	for _, ban := range bans {
+		fmt.Fprintf(w, "It stays banned. To lift the ban of %s, run: %s\n", ban.ID(), describe.LiftCommand(o.policy, &ban))
 	}
 }

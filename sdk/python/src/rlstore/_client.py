@@ -192,7 +192,7 @@ class Client(BaseClient[BlockingTransport]):
         plan: str | None = None,
         starts_on: int | None = None,
         action: Literal["allow", "deny", "ban"] | None = None,
-        ttl: float | None = None,
+        ttl: _wire.Lifetime = None,
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
@@ -202,7 +202,7 @@ class Client(BaseClient[BlockingTransport]):
             limits: As in a policy, such as `[{"rate": 100, "per": "1m"}]`.
             plan: One of the policy's plans.
             starts_on: With a plan, the day on which the key's month starts. By default, the key keeps its day.
-            ttl: The seconds after which the override ends. By default, it stays.
+            ttl: The seconds, or the timedelta, after which the override ends. By default, it stays.
             then: With a plan and a ttl, the plan that follows. By default, the key returns to the plan that it has now.
         """
         terms = _wire.override_terms(limits, ttl, then, plan=plan, starts_on=starts_on, action=action, reason=reason)
@@ -224,7 +224,7 @@ class Client(BaseClient[BlockingTransport]):
         plan: str,
         *,
         starts_on: int | None = None,
-        ttl: float | None = None,
+        ttl: _wire.Lifetime = None,
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
@@ -236,13 +236,14 @@ class Client(BaseClient[BlockingTransport]):
         _wire.string("plan", plan)
         return self.set_override(policy, key, plan=plan, starts_on=starts_on, ttl=ttl, then=then, reason=reason)
 
-    def ban(self, policy: str, key: str, *, ttl: float | None = None, reason: str | None = None) -> Override:
+    def ban(self, policy: str, key: str, *, ttl: _wire.Lifetime = None, reason: str | None = None) -> Override:
         """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
         _wire.check_one_key(key)
         return self.set_override(policy, key, action="ban", ttl=ttl, reason=reason)
 
     def lift_ban(self, policy: str, key: str) -> None:
-        """End the ban of exactly this key or pattern, if there is one. It needs the role write."""
+        """End the ban of one key, if there is one. For a pattern, use `remove_override`. It needs the role write."""
+        _wire.check_one_key(key, 'remove_override with action="ban"')
         self.remove_override(policy, key, action="ban")
 
     def get_plan(self, policy: str, key: str) -> Override | None:
@@ -474,7 +475,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         plan: str | None = None,
         starts_on: int | None = None,
         action: Literal["allow", "deny", "ban"] | None = None,
-        ttl: float | None = None,
+        ttl: _wire.Lifetime = None,
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
@@ -498,7 +499,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         plan: str,
         *,
         starts_on: int | None = None,
-        ttl: float | None = None,
+        ttl: _wire.Lifetime = None,
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
@@ -507,13 +508,14 @@ class AsyncClient(BaseClient[AsyncTransport]):
         _wire.string("plan", plan)
         return await self.set_override(policy, key, plan=plan, starts_on=starts_on, ttl=ttl, then=then, reason=reason)
 
-    async def ban(self, policy: str, key: str, *, ttl: float | None = None, reason: str | None = None) -> Override:
+    async def ban(self, policy: str, key: str, *, ttl: _wire.Lifetime = None, reason: str | None = None) -> Override:
         """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
         _wire.check_one_key(key)
         return await self.set_override(policy, key, action="ban", ttl=ttl, reason=reason)
 
     async def lift_ban(self, policy: str, key: str) -> None:
-        """End the ban of exactly this key or pattern, if there is one. It needs the role write."""
+        """End the ban of one key, if there is one. For a pattern, use `remove_override`. It needs the role write."""
+        _wire.check_one_key(key, 'remove_override with action="ban"')
         await self.remove_override(policy, key, action="ban")
 
     async def get_plan(self, policy: str, key: str) -> Override | None:

@@ -7,7 +7,7 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any, TypeVar
 from urllib.parse import quote
 
@@ -17,11 +17,12 @@ from ._types import Also, Decision, Override, Refund, Settlement, State, Take, U
 S = TypeVar("S", bound=State)
 Json = dict[str, Any]
 Limits = Sequence[Mapping[str, Any]] | None
+Lifetime = float | timedelta | None  # of an override; a number is seconds
 
 MAX_KEY = 512  # bytes
 MAX_COST = 2**53 - 1
 MAX_TTL = 24 * 60 * 60  # seconds
-MAX_OVERRIDE_TTL = 2**63 // 10**9  # seconds; the longest duration that a node can read
+MAX_OVERRIDE_TTL = 366 * 24 * 60 * 60  # seconds
 MAX_ALSO = 7
 MAX_RECEIPT = (1 + MAX_ALSO) * 10_000  # bytes
 OPEN_RECEIPT = "rct_Aw"  # what nodes, too, give a take that has passed uncounted in an outage
@@ -104,9 +105,9 @@ def settlement(cost: int | None, costs: Mapping[str, int] | None) -> Json:
     return {"cost": tokens(cost, 0)} if costs is None else {"costs": _costs(costs)}
 
 
-def ttl(seconds: object, most: int = MAX_TTL) -> Json:
-    if not isinstance(seconds, int | float) or not 0.001 <= seconds <= most:
-        raise invalid(f"ttl must be from 0.001 to {most} seconds")
+def ttl(seconds: object, least: float = 0.001, most: int = MAX_TTL) -> Json:
+    if not isinstance(seconds, int | float) or not least <= seconds <= most:
+        raise invalid(f"ttl must be a number of seconds from {least} to {most}, not {seconds!r:.40}")
     return {"ttl": f"{round(seconds * 1000)}ms"}
 
 
@@ -126,10 +127,10 @@ def override_id(key: str | None, network: str | None) -> Json:
     return {"key": string("key", key)} if network is None else {"network": string("network", network)}
 
 
-def check_one_key(key: str) -> None:
-    """Keep a customer who chooses a name such as "a*" from getting others a plan or a ban."""
+def check_one_key(key: str, instead: str = "set_override") -> None:
+    """Keep a customer who chooses a name such as "a*" from changing the plans or bans of others."""
     if string("key", key).endswith("*"):
-        raise invalid("a key that ends with * would match other keys, too; use set_override")
+        raise invalid(f"a key that ends with * would match other keys, too; use {instead}")
 
 
 def check_then_works(cluster: Json) -> None:
@@ -140,14 +141,15 @@ def check_then_works(cluster: Json) -> None:
         raise NotAppliedError("invalid-policy", f"then needs format 5, but the cluster uses format {active}; {advice}")
 
 
-def override_terms(limits: Limits, seconds: float | None, then: str | None, **others: str | int | None) -> Json:
+def override_terms(limits: Limits, lifetime: Lifetime, then: str | None, **others: str | int | None) -> Json:
     """The node checks the values. Here they only have to be JSON."""
     try:
         terms = {"limits": limits and [dict(limit) for limit in limits], **others}
         json.dumps(terms, allow_nan=False, ensure_ascii=False).encode()
     except (TypeError, ValueError) as error:
         raise invalid(f'limits must be a list like [{{"rate": 100, "per": "1m"}}], and reason text: {error}') from None
-    expiry = {} if seconds is None else ttl(seconds, MAX_OVERRIDE_TTL)
+    seconds = lifetime.total_seconds() if isinstance(lifetime, timedelta) else lifetime
+    expiry = {} if seconds is None else ttl(seconds, 1, MAX_OVERRIDE_TTL)
     successor = {} if then is None else {"then": {"plan": string("then", then)}}
     return {name: value for name, value in terms.items() if value is not None} | expiry | successor
 
