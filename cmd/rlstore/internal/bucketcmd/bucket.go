@@ -37,7 +37,7 @@ func NewPeek(a *cli.App) *cobra.Command {
 			return a.Print(answer, func(w io.Writer) {
 				writeState(w, o.key, answer.State, o.verbose)
 				writeDebts(ctx, w, c, answer.State)
-				writeBans(ctx, w, c, answer.State)
+				writeReasons(ctx, w, c, answer.State)
 			})
 		}),
 	}
@@ -174,7 +174,7 @@ The key's tokens, usage and reservations stay as they are.`,
 			case x.Source == api.SourceOverride:
 				warning = ", but " + overrideAdvice(&x)
 			case closedLimit(&x) != "":
-				warning = ", but its plan gives limit " + closedLimit(&x) + " the rate 0"
+				warning = ", but " + closedText(&x)
 			default:
 				warning = ", but it has no tokens for " + describe.DurationMS(x.RetryAfterMS) +
 					", and a denial can block it again. To fill its limits, use 'rlstore reset --keep-usage'"

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -51,12 +52,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		fmt.Fprintf(w, "allowed: %s\n", why)
 	case x.Enforcement == api.EnforcementShadow:
 		fmt.Fprintf(w, "allowed: enforcement is shadow; otherwise it would be denied, because %s\n", why)
-	case x.Ban != nil: // a wider ban, a deny or the limits may deny it for longer
+	case x.Ban != nil: // a deny or the limits may deny it for longer
 		fmt.Fprintf(w, "denied: %s\n", why)
-		next = "not before the ban is lifted"
-		if x.Ban.ExpiresInMS > 0 {
-			next += ", or expires in " + describe.DurationMS(x.Ban.ExpiresInMS)
-		}
+		next = endOfBans(x.Bans)
 	case block.Name == api.DenyLimit:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = "when the override is deleted"
@@ -74,8 +72,8 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		}
 		next = fmt.Sprintf("in %s, or after 'rlstore %s'", describe.DurationMS(x.RetryAfterMS), remedy)
 	case closedLimit(x) != "":
-		fmt.Fprintf(w, "denied: the key's plan gives limit %s the rate 0\n", closedLimit(x))
-		next = "with another plan, or for a take that costs nothing of that limit"
+		fmt.Fprintf(w, "denied: %s\n", closedText(x))
+		next = "with another plan; that limit doesn't deny takes that cost nothing of it"
 	default:
 		fmt.Fprintf(w, "denied: %s\n", why)
 		next = fmt.Sprintf("in %s, unless others take tokens first", describe.DurationMS(x.RetryAfterMS))
@@ -104,9 +102,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 			cli.WriteRow(w, "", "overage: this limit denies nothing, and lists what it doesn't cover in 'rlstore usage list --wide'")
 		} else if tokens := x.Headroom[l.Name]; tokens > 0 {
 			cli.WriteRow(w, "", "headroom: only requests with priority get the last "+describe.Amounts(l.Unit, tokens))
-		} else if l.Used != nil && *l.Used < l.Limit-l.Remaining { // only with keep, where Used is the record of usage
-			cli.WriteRow(w, "", fmt.Sprintf("the limit also counts %s: used before the key's billing window began, or leased",
-				describe.Amounts(l.Unit, l.Limit-l.Remaining-*l.Used)))
+		}
+		if text := earlierUseText(x, l); text != "" {
+			cli.WriteRow(w, "", "the limit "+text)
 		}
 	}
 	if x.Credits != nil {
@@ -125,23 +123,67 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 
 // closedLimit returns the name of a limit that the key's plan leaves no tokens, however long it waits, or "".
 func closedLimit(x *api.Explanation) string {
-	if x.Credits != nil && *x.Credits == 0 { // a limit without an allowance may just need credits
-		return ""
-	}
 	limits, _ := cutBlock(x.Limits)
 	for _, l := range limits {
 		denies := !l.Shadow && !slices.Contains(x.Overage, l.Name)
-		if denies && l.Limit == 0 && l.Remaining == 0 {
+		if denies && l.Limit == 0 && l.Remaining == 0 && !mayHaveCredits(x, l) {
 			return l.Name
 		}
 	}
 	return ""
 }
 
-// writeOverrideRows shows a key's ban, and what lies beneath it.
+func closedText(x *api.Explanation) string {
+	return "the key's plan gives limit " + closedLimit(x) + " the rate 0"
+}
+
+// mayHaveCredits reports whether l is the limit with credits. An older node doesn't say which one that is.
+func mayHaveCredits(x *api.Explanation, l api.LimitState) bool {
+	return x.Credits != nil && cmp.Or(x.CreditLimit, l.Name) == l.Name
+}
+
+// earlierUseText says why a limit lacks more than the key has used, or returns "". That happens only with keep, where Used
+// is the record of usage.
+func earlierUseText(x *api.Explanation, l api.LimitState) string {
+	if l.Used == nil || x.Source == api.SourceOverride { // under an action, x lacks the headroom
+		return ""
+	}
+	left := l.Remaining + x.Headroom[l.Name]
+	if l.Name == x.CreditLimit {
+		left = max(0, left-*x.Credits)
+	}
+	earlier := l.Limit - left - *l.Used
+	if earlier <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("also counts %s: used before the key's billing window began, or leased", describe.Amounts(l.Unit, earlier))
+}
+
+// endOfBans says when the last of a key's bans ends.
+func endOfBans(bans []api.Override) string {
+	var last int64
+	for _, ban := range bans {
+		if ban.ExpiresInMS == 0 && len(bans) > 1 {
+			return fmt.Sprintf("not before all %d bans have ended; that of %s lasts until it is lifted", len(bans), ban.ID())
+		}
+		last = max(last, ban.ExpiresInMS)
+	}
+	switch {
+	case last == 0:
+		return "not before the ban is lifted"
+	case len(bans) == 1:
+		return "not before the ban is lifted, or expires in " + describe.DurationMS(last)
+	}
+	return fmt.Sprintf("not before all %d bans are lifted, or the last one expires in %s", len(bans), describe.DurationMS(last))
+}
+
+// writeOverrideRows shows a key's bans, and what lies beneath them.
 func writeOverrideRows(w io.Writer, x *api.Explanation) {
-	if ban := x.Ban; ban != nil {
+	for _, ban := range x.Bans {
 		text := cmp.Or(ban.Network, ban.Key)
+		if ban.FromFile {
+			text += ", from a policy file"
+		}
 		if ban.Author != "" {
 			text += ", by " + ban.Author
 		}
@@ -149,7 +191,7 @@ func writeOverrideRows(w io.Writer, x *api.Explanation) {
 			text += ": " + ban.Reason
 		}
 		cli.WriteRow(w, "ban", text)
-		cli.WriteRow(w, "", "to lift it, run: "+describe.LiftCommand(x.Policy, ban))
+		cli.WriteRow(w, "", "to lift it, run: "+describe.LiftCommand(x.Policy, &ban))
 	}
 	o := x.Override
 	if o == nil {
@@ -165,9 +207,18 @@ func writeOverrideRows(w io.Writer, x *api.Explanation) {
 // overrideAdvice says why an override or a ban denies a key, and how to end that.
 func overrideAdvice(x *api.Explanation) string {
 	if x.Ban != nil {
-		return reasonText(x) + ". To lift the ban, run: " + safetext.Line(describe.LiftCommand(x.Policy, x.Ban))
+		return reasonText(x) + ". " + liftAdvice(x)
 	}
 	return reasonText(x) + ". To change that, use 'rlstore policy override rm'"
+}
+
+// liftAdvice says how to lift all bans of a key.
+func liftAdvice(x *api.Explanation) string {
+	var commands []string
+	for _, ban := range x.Bans {
+		commands = append(commands, safetext.Line(describe.LiftCommand(x.Policy, &ban)))
+	}
+	return "To lift the " + describe.Plural(len(commands), "ban", "bans") + ", run: " + strings.Join(commands, "; ")
 }
 
 // reasonText says what decides a take, if the policy is enforced.

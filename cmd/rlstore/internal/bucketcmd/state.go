@@ -106,6 +106,9 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 			fmt.Fprintf(w, ", retry in %s", describe.DurationMS(s.RetryAfterMS))
 		}
 	default:
+		if waitsInVain(s) {
+			s.RetryAfterMS = 0
+		}
 		fmt.Fprintf(w, "  %s", levelText(api.LimitState{
 			Unit: s.Unit, Limit: s.Limit, Remaining: s.Remaining, Used: s.Used,
 			RetryAfterMS: s.RetryAfterMS, ResetAfterMS: s.ResetAfterMS,
@@ -142,19 +145,45 @@ func writeDebts(ctx context.Context, w io.Writer, c *client.Client, s api.State)
 	}
 }
 
-// writeBans adds a line for each budget that is banned. In a state, a ban looks like a deny.
-func writeBans(ctx context.Context, w io.Writer, c *client.Client, s api.State) {
+// writeReasons adds lines for what a state can't tell: a ban looks like a deny, a closed limit like one that needs credits, and
+// tokens from before a move of the billing day are neither used nor left.
+func writeReasons(ctx context.Context, w io.Writer, c *client.Client, s api.State) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a node also denies such keys during an outage
 	defer cancel()
 	for _, b := range budgetsOf(s) {
-		if _, block := cutBlock(b.Limits); block.Name != api.DenyLimit {
+		if !mayNeedReason(b) {
 			continue
 		}
-		if x, err := c.Explain(ctx, b.Policy, b.Key, 1); err == nil && x.Ban != nil {
-			fmt.Fprintf(w, "The key %q is banned. To lift the ban, run: %s\n",
-				b.Key, safetext.Line(describe.LiftCommand(b.Policy, x.Ban)))
+		x, err := c.Explain(ctx, b.Policy, b.Key, 1)
+		if err != nil {
+			continue
+		}
+		if x.Ban != nil {
+			fmt.Fprintf(w, "The key %q is banned. %s\n", b.Key, liftAdvice(&x))
+		} else if name := closedLimit(&x); name != "" && x.Source != api.SourceOverride {
+			fmt.Fprintf(w, "The plan of %q gives limit %s the rate 0, so waiting doesn't help. "+
+				"That limit doesn't deny takes that cost nothing of it.\n", b.Key, name)
+		}
+		for _, l := range x.Limits {
+			if text := earlierUseText(&x, l); text != "" && b.Used != nil {
+				fmt.Fprintf(w, "Limit %s of %q %s.\n", l.Name, b.Key, text)
+			}
 		}
 	}
+}
+
+// mayNeedReason reports whether [writeReasons] may have something to say. It saves most takes a request.
+func mayNeedReason(s api.State) bool {
+	_, block := cutBlock(s.Limits)
+	isPeek := s.Used != nil
+	return isPeek || waitsInVain(s) || block.Name == api.DenyLimit
+}
+
+// waitsInVain reports whether a limit without an allowance denies the take. No wait brings that limit tokens.
+func waitsInVain(s api.State) bool {
+	limits, _ := cutBlock(s.Limits)
+	denies := func(l api.LimitState) bool { return l.Limit == 0 && l.RetryAfterMS > 0 && !l.Shadow }
+	return slices.ContainsFunc(limits, denies) || s.Limits == nil && s.Limit == 0 && s.RetryAfterMS > 0
 }
 
 func budgetsOf(s api.State) []api.State {
@@ -196,7 +225,7 @@ func levelText(l api.LimitState) string {
 	if hasCredits {
 		text = describe.Amounts(l.Unit, l.Remaining) + " left"
 	}
-	if l.RetryAfterMS > 0 && !l.Shadow {
+	if l.RetryAfterMS > 0 && !l.Shadow && l.Limit > 0 { // see waitsInVain
 		text += ", retry in " + describe.DurationMS(l.RetryAfterMS)
 	}
 	if !hasCredits {

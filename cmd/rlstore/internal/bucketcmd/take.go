@@ -78,7 +78,7 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 	}
 	err = a.Print(d, func(w io.Writer) {
 		writeState(w, verdictText(&d), d.State, o.verbose)
-		writeBans(ctx, w, c, d.State)
+		writeReasons(ctx, w, c, d.State)
 		if d.Allowed && d.Receipt != "" { // a denied take has nothing to refund
 			fmt.Fprintln(w, "receipt", d.Receipt)
 		}

@@ -48,6 +48,7 @@ billing day. After an override with --ttl, a key returns to its plan, or moves t
 
 --action allow lets every take pass without a charge. --action deny and --limit rate=0 deny
 every take. On a limit with credits, rate=0 only means that there is no allowance.
+Only a plan can close one limit and leave the others open.
 
 --action ban denies every take too, but no other override replaces or undercuts it. It lasts until
 its --ttl ends, or until 'rlstore policy override rm --action ban'. The key keeps its plan.
@@ -220,6 +221,10 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		changes[i].stored = &load.stored[i]
 	}
 	lookUpNeighbors(cmd.Context(), c, args[0], changes)
+	if len(o.limits) > 1 && list[0].Action == api.ActionDeny && loadErr == nil {
+		fmt.Fprintln(a.Stderr, "warning: rate=0 in an override denies every take, whatever the other limits say; "+
+			"to close only one limit, give it the rate 0 in one of the policy's plans, and use --plan")
+	}
 	warnAboutOverrides(a.Stderr, &current, changes)
 	load.warnAboutBatches()
 	return errors.Join(loadErr, load.print(cmd.Context()))

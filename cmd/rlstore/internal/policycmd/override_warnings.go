@@ -88,7 +88,7 @@ func warnAboutLostLayers(w io.Writer, c overrideChange) {
 		switch {
 		case isPermanentPlan(lost):
 			fmt.Fprintf(w, "warning: %s loses its %s; only a ban or an override with a ttl keeps it\n", c.id, describe.Effect(lost))
-		case isBan(lost) && c.new.TTL == 0: // the key is banned for at least as long
+		case isBan(lost) && c.new.TTL == 0 && !lost.FromFile: // the key is banned for at least as long
 		case c.stored != nil:
 			warnAboutReplaced(w, lost)
 		}
@@ -99,6 +99,11 @@ func warnAboutLostLayers(w io.Writer, c overrideChange) {
 }
 
 func warnAboutReplaced(w io.Writer, lost *api.Override) {
+	if isBan(lost) && lost.FromFile {
+		fmt.Fprintf(w, "warning: this replaces a policy file's ban of %s, so removing it from the file now lifts nothing; "+
+			"to give it back to the file, lift it and run 'rlstore policy apply'\n", safetext.Line(lost.ID().String()))
+		return
+	}
 	fmt.Fprintf(w, "warning: this replaces what %s had: %s\n", safetext.Line(lost.ID().String()), describe.Layer(lost))
 }
 
