@@ -32,6 +32,8 @@ func TestPagesWithBansAndLayers(t *testing.T) {
 		"anonymous": checkAnAnonymousKeyHasItsPlansLimits,
 		"plan":      checkThePlanFormKeepsTheDayAndSaysWhatItReplaced,
 		"lacking":   checkALimitThatAPlanLacksIsNotUsedUp,
+		"moved":     checkTokensFromBeforeAMoveOfTheDayAreExplained,
+		"file":      checkAFilesBanIsMarked,
 		"timeline":  checkTheTimelineHasPlansBansGrantsAndDenials,
 		"policy":    checkAPolicyListsBansApart,
 	} {
@@ -172,11 +174,32 @@ func checkALimitThatAPlanLacksIsNotUsedUp(t *testing.T, f *fixture) {
 	f.put("lacking", `{limits: [{name: text, rate: 1, burst: 1000, per: 50s}, {name: images, rate: 10, per: 24h}],
   plans: {free: [{name: images, rate: 0}]}}`)
 	wantWithout(t, f.follow(page, "action=plan&plan=free"), "used up")
-	f.page(page, "Its plan doesn't include <b>images</b>", `name="rate.images" value="0" min="1"`) // 0 would deny all takes
+	f.page(page, "Its plan doesn't include <b>images</b>", `name="rate.images" placeholder="at least 1"`, "Only a plan can close one limit")
+	form := `action=override&rate.text=5&rate.images=0&limits=[{"name":"text","per":"50s"},{"name":"images","per":"24h"}]`
+	testutil.Contains(t, "the error", f.submit(page, form, http.StatusUnprocessableEntity), "because only a plan can close one limit")
 
 	_, err := f.ImportUsage(t.Context(), api.UsageImport{Policy: "lacking", Usage: []api.UsageRow{{Key: "writer", LimitName: "text", Used: 1000}}})
 	testutil.Must(t, err)
 	f.page(page, ">denied<", "the limit <b>text</b> is used up")
+}
+
+func checkTokensFromBeforeAMoveOfTheDayAreExplained(t *testing.T, f *fixture) {
+	const page = "/ui/key?policy=moved&key=hooli"
+	f.put("moved", `{limits: [{name: month, algorithm: fixed_window, rate: 300, per: month, keep: 3, credits: true}], plans: {pro: []}}`)
+	dayIn := func(days int) int64 { return int64(time.Now().UTC().AddDate(0, 0, days).Day()) }
+	f.override("moved", api.Override{Key: "hooli", Plan: "pro", StartsOn: dayIn(10)})
+	f.take("moved", "hooli", 290)
+	f.override("moved", api.Override{Key: "hooli", Plan: "pro", StartsOn: dayIn(20)})
+	f.page(page, "0 used, 10 left", `value="290" max="300"`, "the limit lacks 290", "billing day")
+	f.follow(page, "action=credit&id=pay&amount=1000")
+	f.page(page, `value="290" max="1300"`, "the limit lacks 290")
+}
+
+func checkAFilesBanIsMarked(t *testing.T, f *fixture) {
+	f.put("file", withPlans)
+	f.override("file", api.Override{Key: "vandelay", Action: api.ActionBan, FromFile: true})
+	wantInOrder(t, textOf(f.page("/ui/key?policy=file&key=vandelay")), "Now the ban from a policy file", "policy apply sets it again",
+		"removing it from the policy file lifts nothing")
 }
 
 func checkThePlanFormKeepsTheDayAndSaysWhatItReplaced(t *testing.T, f *fixture) {

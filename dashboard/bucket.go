@@ -30,8 +30,8 @@ type bucket struct {
 	changes        []api.PolicyRevision // of the policy, newest first
 	ChangesProblem *api.Problem
 
-	wider      api.Explanation // only Ban and Override; see [bucket.loadWider]
-	knowsWider bool            // if wider has no override, there is none
+	wider      *api.Override // see [bucket.loadWider]
+	knowsWider bool          // if wider is nil, there is none
 
 	policy       *api.Policy
 	policyLimits []api.Limit // OwnLimits, before any override
@@ -76,10 +76,14 @@ func (b *bucket) explain(req *pageRequest, key string) {
 }
 
 // LacksBindingLimit reports whether the key's plan has none of the binding limit. That denies only the takes that cost some.
-func (b *bucket) LacksBindingLimit() bool {
-	return slices.ContainsFunc(b.OwnLimits, func(l api.Limit) bool {
-		return l.Name == b.Binding && l.Rate == 0 && l.Max == 0 && !l.Credits && !l.Overage
-	})
+func (b *bucket) LacksBindingLimit() bool { return b.IsClosed(b.Binding) }
+
+// isClosed reports whether l never has tokens.
+func isClosed(l api.Limit) bool { return l.Rate == 0 && l.Max == 0 && !l.Credits && !l.Overage }
+
+// IsClosed reports whether the key's limit with this name never has tokens.
+func (b *bucket) IsClosed(name string) bool {
+	return slices.ContainsFunc(b.OwnLimits, func(l api.Limit) bool { return l.Name == name && isClosed(l) })
 }
 
 // IsDenied reports whether the key's next take would be denied.

@@ -37,13 +37,11 @@ func stack(o *api.Override) (layers []api.Override) {
 }
 
 // Layers returns the key's bans and overrides. The first one applies, and each uncovers the next when it ends.
-func (b *bucket) Layers() []api.Override {
-	return slices.Concat(stack(b.Ban), stack(b.wider.Ban), b.Overrides())
-}
+func (b *bucket) Layers() []api.Override { return slices.Concat(b.Bans, b.Overrides()) }
 
 // Overrides returns the layers that are no bans.
 func (b *bucket) Overrides() (layers []api.Override) {
-	for _, o := range []*api.Override{b.Override, b.wider.Override, b.LimitsFrom} {
+	for _, o := range []*api.Override{b.Override, b.wider, b.LimitsFrom} {
 		isListed := o == nil || slices.ContainsFunc(layers, func(l api.Override) bool { return l.ID() == o.ID() })
 		if !isListed {
 			layers = append(layers, stack(o)...)
@@ -73,17 +71,17 @@ func (b *bucket) Bottom() string {
 	switch {
 	case b.lastsForGood():
 		return ""
-	case b.Override == nil, b.knowsWider && b.wider.Override == nil:
+	case b.Override == nil, b.knowsWider && b.wider == nil:
 		return "The policy's limits"
 	}
 	return "The policy's limits, unless a wider override covers the key"
 }
 
-// loadWider finds the ban and the override of a prefix or a network that the key's own ones hide. An explanation leaves those
+// loadWider finds the override of a prefix or a network that the key's own one hides. An explanation leaves that
 // out, so this asks about a neighbor that has none of its own. If that fails, the page only shows less.
 func (b *bucket) loadWider(req *pageRequest) {
 	hidesOverride := b.Override != nil && !isShared(*b.Override) && !b.lastsForGood()
-	if !hidesOverride && !b.HasOwnBan() {
+	if !hidesOverride {
 		return
 	}
 	neighbor := b.Key + "*" // it has the same prefixes, and no override can name it
@@ -95,14 +93,10 @@ func (b *bucket) loadWider(req *pageRequest) {
 	if neighbor == b.Key || req.sendJSON(http.MethodPost, "/v1/explain", body, &e) != nil {
 		return
 	}
-	coversKey := func(o *api.Override) bool { return o != nil && covers(o.ID(), b.Key) }
-	if b.HasOwnBan() && coversKey(e.Ban) {
-		b.wider.Ban = e.Ban
+	if e.Override != nil && covers(e.Override.ID(), b.Key) {
+		b.wider = e.Override
 	}
-	if hidesOverride && coversKey(e.Override) {
-		b.wider.Override = e.Override
-	}
-	b.knowsWider = e.Override == nil || coversKey(e.Override)
+	b.knowsWider = b.wider == e.Override
 }
 
 // Base returns the override whose limits the key has, even under a ban or a temporary action. It is nil for the policy's.

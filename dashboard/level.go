@@ -94,12 +94,25 @@ func (b *bucket) HasOtherLevels() bool {
 	})
 }
 
-// Bar returns l with all that the key can use as its Limit.
+// Bar returns l with all that is gone as its Used, and all that the key can use as its Limit.
 func (l level) Bar() level {
+	l.Used += l.lacking()
 	if l.Credits != nil {
 		l.Limit = l.Used + l.Remaining + l.Headroom
 	}
 	return l
+}
+
+// lacking returns how many tokens of the allowance are gone, although the record of usage doesn't have them.
+func (l level) lacking() int64 {
+	if !l.kept {
+		return 0
+	}
+	left := l.Remaining + l.Headroom
+	if l.Credits != nil {
+		left = max(0, left-*l.Credits)
+	}
+	return max(0, l.Limit-left-l.Used-l.Unconfirmed)
 }
 
 // UsedUpLimit returns the name of an enforced limit that has nothing left, or "".
@@ -123,25 +136,24 @@ func (b *bucket) Unit() string {
 
 // Remark explains why what is used and what is left don't add up to the limit. It returns "" if they do.
 func (l level) Remark() string {
-	if l.Headroom > 0 {
-		return fmt.Sprintf("The last %s are kept for requests with priority, and don't count as left.", formatAmounts(l.Unit, l.Headroom))
-	}
-	if l.Own == nil || l.Credits != nil {
+	amount := func(n int64) string { return formatAmounts(l.Unit, n) }
+	switch lacking := l.lacking(); {
+	case lacking > 0 && l.leased: // reading the history has ended the nodes' leases
+		return fmt.Sprintf("Besides this usage, the limit lacks %s. Leases hold those, they pay a debt from an earlier window, "+
+			"or the key used them before its billing day was moved.", amount(lacking))
+	case lacking > 0:
+		return fmt.Sprintf("Besides this usage, the limit lacks %s. Either the key used them before its billing day or its windows "+
+			"were changed, or that is a debt from an earlier window, in which it used more than its limit.", amount(lacking))
+	case l.Headroom > 0:
+		return fmt.Sprintf("The last %s are kept for requests with priority, and don't count as left.", amount(l.Headroom))
+	case l.Own == nil || l.Credits != nil:
 		return ""
 	}
-	amount := func(n int64) string { return formatAmounts(l.Unit, n) }
 	missing, traits := l.Limit-l.Remaining, wire.TraitsOf(*l.Own)
 	switch over := l.Used - l.Limit; {
 	case l.kept && l.Remaining > 0 && l.Used > missing:
 		return fmt.Sprintf("Of this usage, %s no longer count against the limit, for example because of a reset.",
 			amount(l.Used-missing))
-	case l.kept && l.leased && missing > l.Used+l.Unconfirmed: // reading the history has ended the nodes' leases
-		return fmt.Sprintf("Besides this usage, the limit lacks %s. Leases hold those, "+
-			"or they pay a debt from an earlier window.", amount(missing-l.Used-l.Unconfirmed))
-	case l.kept && missing > l.Used+l.Unconfirmed:
-		return fmt.Sprintf("Besides this usage, the limit lacks %s. Either that is a debt from an earlier window, "+
-			"in which the key used more than its limit, or the key used them before its windows were changed.",
-			amount(missing-l.Used-l.Unconfirmed))
 	case over <= 0:
 		return ""
 	case l.Own.Overage:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -61,7 +62,7 @@ func saveOverride(req *pageRequest, policy, key string) (replaced []api.Override
 		o.Plan = req.FormValue("plan")
 		o.StartsOn, err = formBillingDay(req)
 	} else if o.Action == "" {
-		o.Limits, err = formLimits(req)
+		o.Limits, err = formLimits(req, policy)
 	}
 	if err != nil {
 		return nil, err
@@ -84,7 +85,7 @@ func formBillingDay(req *pageRequest) (int64, error) {
 }
 
 // formLimits returns the limits shown in the override form, with the numbers the visitor entered.
-func formLimits(req *pageRequest) (limits []api.Limit, err error) {
+func formLimits(req *pageRequest, policyName string) (limits []api.Limit, err error) {
 	if err := json.Unmarshal([]byte(req.FormValue("limits")), &limits); err != nil {
 		return nil, api.NewProblem(api.InvalidRequest, "the form has no limits; reload the page")
 	}
@@ -95,7 +96,25 @@ func formLimits(req *pageRequest) (limits []api.Limit, err error) {
 		l.StartsOn = req.formInt("starts_on." + l.Name)
 		l.Max = req.formInt("max." + l.Name)
 	}
-	return limits, nil
+	return limits, checkNoneClosed(req, policyName, limits)
+}
+
+// checkNoneClosed refuses limits with the rate 0, because an override with one would deny all takes.
+func checkNoneClosed(req *pageRequest, policyName string, limits []api.Limit) error {
+	if !slices.ContainsFunc(limits, isClosed) {
+		return nil
+	}
+	p, err := req.policy(policyName)
+	if err != nil {
+		return err
+	}
+	for i, l := range limits {
+		if isClosed(l) && i != policy.CreditHeir(&p, limits) {
+			return api.NewProblem(api.InvalidPolicy, "limit %.40q needs a rate of at least 1, because only a plan can close one limit; "+
+				"enter a rate, or give the key a plan in which that limit has the rate 0", l.Name)
+		}
+	}
+	return nil
 }
 
 // putOverride sets an override or a ban of one key. It returns what that has replaced.
