@@ -262,7 +262,7 @@ export class Client {
     return this.setOverride(policy, { key, action: "ban", ttlMs: options.ttlMs, reason: options.reason });
   }
 
-  /** Ends the ban of one key, if there is one. For a pattern, use `removeOverride`. The token needs the role `write`. */
+  /** Ends the ban of one key, if there is one. For a prefix, use `removeOverride`. The token needs the role `write`. */
   async liftBan(policy: string, key: string): Promise<void> {
     checkOneKey(key, 'removeOverride with the action "ban"');
     return this.removeOverride(policy, { key, action: "ban" });
