@@ -103,7 +103,8 @@ const (
 	ActionDeny  = "deny"  // all takes are denied
 
 	// ActionBan denies like ActionDeny, but lies above the key's override and those of wider patterns and networks. Other writes
-	// and removals go on beneath it. Only its TTL ends it, or a removal that names this action.
+	// and removals go on beneath it. Only its TTL ends it, or a removal that names this action. So another ban replaces it only if
+	// that lasts at least as long.
 	ActionBan = "ban"
 )
 

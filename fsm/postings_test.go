@@ -415,3 +415,21 @@ func TestARowWithOnlyIncludedTokensNeedsNoMoreMemoryThanInFormat4(t *testing.T) 
 		testutil.Between(t, "the memory in format 5", memory(5), 1, memory(4))
 	}
 }
+
+func TestALeaseFromBeforeANewPeriodTakesNothingFromIt(t *testing.T) {
+	for name, end := range map[string]func(s *shop, report func(int64) wire.Result){
+		"reported": func(_ *shop, report func(int64) wire.Result) { report(350) },
+		"expired":  func(s *shop, _ func(int64) wire.Result) { s.now += 25 * 3600 * second; s.take("other", 1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newShop(t, header.Newest, monthly("month", 1000, 12))
+			s.doc.Plans = map[string][]api.Limit{"free": {}}
+			report := s.hold(wire.Lease, 400)
+			s.now += second
+			s.override("k", &api.Override{Plan: "free", StartsOn: 10})
+			s.wantLeft(600)
+			end(s, report)
+			s.wantLeft(1000)
+		})
+	}
+}

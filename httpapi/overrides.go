@@ -80,6 +80,9 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 }
 
 func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {
+	if r.query.Has("action") && r.query.Get("action") == "" { // such as an unset variable; it must not remove the key's plan
+		return api.NewProblem(api.InvalidRequest, "action is empty; use ban to lift a ban, or leave it out to remove any other override")
+	}
 	id, err := canonicalID(api.OverrideID{Key: r.query.Get("key"), Network: r.query.Get("network"), Action: r.query.Get("action")})
 	if err != nil {
 		return err

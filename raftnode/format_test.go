@@ -30,7 +30,7 @@ func TestARecordedBackupCanBeRestored(t *testing.T) {
 	testutil.Must(t, err)
 	testutil.Equal(t, "the time of the backup", saved.SavedAt, savedAt)
 	testutil.Equal(t, "the buckets by policy", fmt.Sprint(saved.Policies),
-		"[{api 5} {exports 1} {shop/pooled 2} {windows 1}]")
+		"[{api 5 0} {exports 1 0} {shop/pooled 2 0} {windows 1 0}]")
 
 	for _, tt := range []struct{ policy, key, want string }{
 		{"api", "alice", "7/10"},

@@ -22,9 +22,35 @@ type cutWindow struct {
 // keptCuts is how many such windows a level can tell apart.
 const keptCuts = 2
 
-// movesTo reports whether an edit moves the billing day, and so the current window.
-func (l *Limit) movesTo(to *Limit, at instant) bool {
-	return l.movable && to.movable && max(1, l.startsOn) != max(1, to.startsOn) && !l.sameWindow(to, at)
+// movesTo reports whether an edit moves the current window: by another billing day, or by any means while v has such windows.
+func (l *Limit) movesTo(to *Limit, v *level, at instant) bool {
+	if !l.movable || !to.movable || l.hasDayOf(to) && v.cuts == nil {
+		return false
+	}
+	end, _ := l.windowAfter(at.wall, 1)
+	newEnd, _ := to.windowAfter(at.wall, 1)
+	return !l.sameWindow(to, at) || end != newEnd
+}
+
+func (l *Limit) hasDayOf(other *Limit) bool { return max(1, l.startsOn) == max(1, other.startsOn) }
+
+// beginsPeriod reports whether such an edit forgets all earlier tokens.
+func (l *Limit) beginsPeriod(to *Limit, v *level, at instant) bool {
+	end, _ := to.windowAfter(at.wall, 1)
+	returns := !l.ofPlan && slices.ContainsFunc(v.cuts, func(w cutWindow) bool { return w.end == end && w.tokens > 0 })
+	return to.ofPlan && to.beganToday(at) && !l.hasDayOf(to) && !l.sameWindow(to, at) && !returns
+}
+
+// endLease takes a lease's unspent tokens off the window that it was made in. A new period also gets back the spent ones.
+func (b *bucket) endLease(h *hold, spent int64) {
+	made := b.at.to(h.made).wall
+	for i, v := range b.levels {
+		if w := v.cutWindowOf(made, b.at); w != nil {
+			w.tokens -= min(w.tokens, h.cost-spent)
+		} else if made < v.movedAt() && v.cuts[len(v.cuts)-1].end == 0 {
+			b.set.Limits[i].unuse(v, min(spent, v.spent[0]+v.excess))
+		}
+	}
 }
 
 func (l *Limit) beganToday(at instant) bool {
@@ -35,15 +61,12 @@ func (l *Limit) beganToday(at instant) bool {
 // move is [Limit.carry] for such an edit.
 func (l *Limit) move(v *level, at instant, to *Limit) *level {
 	debt := max(0, -l.whole(v))
-	if v.waits { // takes that wait are no debt
-		debt = 0
-	}
 	w := cutWindow{begun: max(l.windowOf(at.wall), v.movedAt()), cut: max(1, at.wall)}
 	w.end, _ = l.windowAfter(at.wall, 1)
 	w.tokens = max(0, min(v.spent[0]+v.excess, maxNumber)-debt-v.earlierTokens())
 
 	moved := to.fresh(at)
-	if moved.cuts = append(slices.Clone(v.cuts), w); to.ofPlan && to.beganToday(at) {
+	if moved.cuts = append(slices.Clone(v.cuts), w); l.beginsPeriod(to, v, at) {
 		moved.cuts = []cutWindow{{cut: w.cut}}
 	}
 	if len(moved.cuts) > keptCuts {

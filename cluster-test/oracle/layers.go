@@ -53,6 +53,9 @@ func (o *Overrides) Put(doc api.Override, now uint64, format int) bool {
 	if top.Then = nil; doc.TTL != 0 {
 		top.expires = now + uint64(doc.TTL)
 	}
+	if doc.Action == api.ActionBan && had != nil && doc.TTL != 0 && (had[0].expires == 0 || had[0].expires > top.expires) {
+		return false
+	}
 	// Files and contracts say all that they mean. A ban and a temporary action have no months of their own.
 	isDeclarative := doc.FromFile || doc.Limits != nil && doc.TTL == 0
 	if format >= 5 && !isDeclarative && doc.Action != api.ActionBan && !top.isTemporaryAction() {
@@ -81,11 +84,7 @@ func (o *Overrides) Put(doc api.Override, now uint64, format int) bool {
 
 // billingDay returns the day on which the months of a key or a pattern have started so far, or 0 for the policy's.
 func (o Overrides) billingDay(key string) (day int64) {
-	layers := o.stacks[api.OverrideID{Key: key}]
-	if !strings.HasSuffix(key, "*") {
-		layers = o.layersOf(key)
-	}
-	for _, l := range layers {
+	for _, l := range o.layersOf(key) {
 		day = cmp.Or(day, l.billingDay())
 	}
 	return day
@@ -124,7 +123,7 @@ func (o Overrides) matching(key, action string) (stacks []stack) {
 	if s := o.stacks[api.OverrideID{Key: key, Action: action}]; s != nil && !strings.HasSuffix(key, "*") {
 		stacks = append(stacks, s)
 	}
-	for n := len(key); n >= 0 && len(o.stacks) > 0; n-- {
+	for n := len(strings.TrimSuffix(key, "*")); n >= 0 && len(o.stacks) > 0; n-- {
 		if s := o.stacks[api.OverrideID{Key: key[:n] + "*", Action: action}]; s != nil {
 			stacks = append(stacks, s)
 		}

@@ -252,7 +252,9 @@ func (b *bucket) fairShare() int64 {
 // expireLease removes an expired lease. Nothing comes back, but the lease has held back the refill until it expired.
 func (m *model) expireLease(h *hold) {
 	if !h.uncharged {
-		m.store(m.current(h.bucket, h.set))
+		b := m.current(h.bucket, h.set)
+		b.endLease(h, h.cost)
+		m.store(b)
 	}
 	m.endLease(h)
 }
@@ -284,6 +286,7 @@ func (m *model) settleLease(h *hold, spent int64) outcome {
 	if h.uncharged {
 		return outcome{verdict: Settled, answer: &Answer{Committed: m.committed(h, flat(spent), 0)}, lease: h.op.Set}
 	}
+	b.endLease(h, min(spent, h.cost))
 	back, more := max(0, h.cost-spent), min(max(0, spent-h.cost), b.credit())
 	if more > 0 {
 		b.chargeSpent(more, 0)

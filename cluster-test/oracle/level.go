@@ -202,7 +202,7 @@ func (l *Limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 func (l *Limit) carry(v *level, at instant, left int64, to *Limit) *level {
 	same := l.Algorithm == to.Algorithm
 	switch {
-	case l.movesTo(to, at):
+	case l.movesTo(to, v, at):
 		return l.move(v, at, to)
 	case same && l.remembers():
 		return &level{takes: to.counting(v.takes, int64(at.now))}

@@ -34,7 +34,7 @@ func (l *Limit) continues(old *Limit, at Moment) bool {
 // ends. v must already be advanced to the given moment.
 func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	switch {
-	case to.movesDayOf(l) && !to.continues(l, at):
+	case to.cutsShort(l, &v, at):
 		return l.convertMoved(v, at, to)
 	case !to.continues(l, at) || l.CountsPermits():
 		return to.WithUsed(min(max(l.Used(&v, at.Stamp), 0), MaxBurst), at)

@@ -2,6 +2,7 @@ package algorithm
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/rlstore/rlstore/fsm/calendar"
 )
@@ -63,29 +64,38 @@ func (ms *moves) check() error {
 
 func (ms *moves) tokens() int64 { return ms[0].tokens + ms[1].tokens }
 
-// movesDayOf reports whether l differs from old in the day on which its months start.
-func (l *Limit) movesDayOf(old *Limit) bool {
-	return l.isMovable && old.isMovable && l.LateDays != old.LateDays
+// cutsShort reports whether an edit from old to l cuts the current window short. Another time zone only does if v has moves, which
+// would be lost otherwise.
+func (l *Limit) cutsShort(old *Limit, v *Level, at Moment) bool {
+	isMove := l.isMovable && old.isMovable && (l.LateDays != old.LateDays || v.HasMoves())
+	return isMove && l.Calendar().WindowAt(at.Wall) != old.Calendar().WindowAt(at.Wall)
 }
 
-// BeginsPeriodAfter reports whether a level of old gets a whole allowance if it becomes one of l.
-func (l *Limit) BeginsPeriodAfter(old *Limit, at Moment) bool {
+// StartsToday reports whether l is a plan's, and an edit from old moves its billing day to today.
+func (l *Limit) StartsToday(old *Limit, at Moment) bool {
 	today := calendar.Calendar{Length: calendar.Day, Zone: l.Zone}.Start(at.Wall)
-	return l.IsOfPlan && l.movesDayOf(old) && !l.continues(old, at) && l.Calendar().Start(at.Wall) >= today
+	isMove := l.isMovable && old.isMovable && l.LateDays != old.LateDays && !l.continues(old, at)
+	return l.IsOfPlan && isMove && l.Calendar().Start(at.Wall) >= today
 }
 
-// convertMoved is [Limit.Convert] for a limit whose current window starts on another day. A debt stays one.
+// BeganPeriod reports whether the latest move of v has begun a new period.
+func (v *Level) BeganPeriod() bool { return v.HasMoves() && v.moves[0].until == 0 }
+
+// have reports whether tokens of a window still count.
+func (ms *moves) have(w calendar.Window) bool {
+	return slices.ContainsFunc(ms[:], func(m move) bool { return m.tokens > 0 && m.until == w.End })
+}
+
+// convertMoved is [Limit.Convert] for a limit whose current window is another one. A debt stays one, also that of takes that wait.
 func (l *Limit) convertMoved(v Level, at Moment, to *Limit) Level {
-	var debt int64
-	if !v.Waiting {
-		debt = max(0, -v.Tokens)
-	}
+	debt := max(0, -v.Tokens)
 	cut := move{from: l.Calendar().Start(at.Wall), at: max(1, at.Wall), until: l.Calendar().WindowAt(at.Wall).End}
 	cut.from = max(cut.from, v.moves[0].at)
 	cut.tokens = max(0, min(l.Used(&v, at.Stamp), MaxBurst)-debt-v.moves.tokens())
 
 	moved := to.Fresh(at)
-	if to.BeginsPeriodAfter(l, at) {
+	returns := !l.IsOfPlan && v.moves.have(to.Calendar().WindowAt(at.Wall)) // as after a trial, to a period that has begun already
+	if to.StartsToday(l, at) && !returns {
 		moved.moves[0] = move{at: cut.at} // nothing before it counts, even if the clock is set back
 	} else {
 		moved.moves = v.moves.with(cut)
@@ -193,6 +203,16 @@ func (l *Limit) undoBeforeMove(v *Level, at Moment, tokens, chargedAt int64) int
 	tokens = l.refundTokens(v, min(tokens, m.tokens))
 	m.tokens -= tokens
 	return tokens
+}
+
+// EndLease follows the end of a lease that was made at a time of day. [Limit.ReturnLeased] gets its unspent tokens. If it is from
+// before a new period, which has only had to hold its tokens back, the others return too.
+func (l *Limit) EndLease(v *Level, at Moment, leasedAt, spent, unspent int64) {
+	if m := v.moveOf(leasedAt, at.Wall); m != nil {
+		m.tokens -= min(unspent, m.tokens)
+	} else if v.BeganPeriod() && v.IsBeforeMove(leasedAt) {
+		l.refundTokens(v, spent)
+	}
 }
 
 // trimMoves makes the moves follow a refund that has reached beyond the tokens of the current window.

@@ -40,7 +40,7 @@ func (bk *Books) beginsPeriod(b *bucket.Bucket, i int) bool {
 	}
 	old := bk.store.SetAt(b.Place).Current()
 	j := old.IndexOf(b.Set.Names[i])
-	return j >= 0 && l.BeginsPeriodAfter(&old.Limits[j], b.At)
+	return j >= 0 && l.StartsToday(&old.Limits[j], b.At) && b.Levels[i].BeganPeriod()
 }
 
 func (bk *Books) rearmIfGrown(b *bucket.Bucket, w *bucket.Warning) {

@@ -128,12 +128,16 @@ func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undon
 	undoRow := func(mt *meter.Meter, f ledger.Refund) {
 		f.Tokens, f.FromMemory, f.Priority = u.ofMeter(mt), u.IsFromMemory(), u.seal.Priority
 		f.Unsealed, f.Draws = !u.isSealed, u.Draws
-		f.SharesAllowance = isKeysOwn(b) && u.Source != wire.FromOverflow && isOfCurrentAllowance(b, mt.LimitIndex, f.At)
+		isLevelNewer := isKeysOwn(b) && p.ledger.WasSetAfterRow(keyOfBucket(b), mt, f.At, now)
+		f.SharesAllowance = isKeysOwn(b) && u.Source != wire.FromOverflow && isOfCurrentAllowance(b, mt.LimitIndex, f.At) && !isLevelNewer
 		if isElsewhere {
 			p.ledger.ReturnElsewhere(k, mt, f.At, f.Tokens)
 		} else {
 			back := p.ledger.Return(k, mt, now, &f)
 			p.freeRoom(k, mt, f.At, back.ToOwnAllowance)
+			if isLevelNewer {
+				back.ToOwnAllowance = 0
+			}
 			rows = append(rows, undoneRow{mt, f.At, back})
 		}
 	}

@@ -81,14 +81,25 @@ func (bk *Books) warnOfLimit(b *bucket.Bucket, w *bucket.Warning, isExhausted bo
 	}
 	for _, percent := range w.Percents {
 		reached := sh.reaches(int64(percent)) || percent == 100 && isExhausted
-		if !reached || !bk.Keeper().ClaimWarning(b, w, percent, key, sh.total) {
+		if !reached || percent == 100 && bk.hasOnlyWaited(b, w, sh) || !bk.Keeper().ClaimWarning(b, w, percent, key, sh.total) {
 			continue
+		}
+		if percent == 100 && formats.TrueWarnings.In(bk.store.Format) {
+			now := bk.store.Now()
+			bk.ledger.SetWarned(ledgerKeyOf(b, w), warningID(s, w, ledger.UsedAtFull), sh.used, now.Stamp, quietAfter(b, i, percent, now))
 		}
 		bk.emit(s, api.Event{
 			Type: api.EventWarning, Policy: s.Policy, Key: strings.Clone(shown), LimitName: s.Names[i],
 			Threshold: strconv.Itoa(int(percent)) + "%", Used: sh.used, Limit: sh.total, Unit: w.Unit,
 		})
 	}
+}
+
+// hasOnlyWaited reports whether a key has used no more since its last warning of 100%. A top-up that is too small for its take
+// must not cause another.
+func (bk *Books) hasOnlyWaited(b *bucket.Bucket, w *bucket.Warning, sh share) bool {
+	id := warningID(b.Set, w, ledger.UsedAtFull)
+	return formats.TrueWarnings.In(bk.store.Format) && bk.ledger.HasWarned(ledgerKeyOf(b, w), id, sh.used, bk.store.Now())
 }
 
 func warningID(s *bucket.Set, w *bucket.Warning, percent uint8) ledger.Warning {

@@ -114,6 +114,7 @@ func (b *Bucket) SettleReservation(h *Hold, final Price, credits Returned, into 
 // the lease.
 func (b *Bucket) SettleLease(h *Hold, spent int64, into *Settlement) {
 	into.Begin(h)
+	b.EndLease(h, min(spent, h.Cost))
 	if spent < h.Cost {
 		into.Refunded = h.Cost - spent
 		for i := range b.Set.Limits {
@@ -127,6 +128,15 @@ func (b *Bucket) SettleLease(h *Hold, spent int64, into *Settlement) {
 	into.Committed = h.Cost + into.Charged - into.Refunded
 	for i := range b.Set.Limits {
 		into.levels[i], into.unused[i] = into.Charged-into.Refunded, into.Refunded
+	}
+}
+
+// EndLease calls [algorithm.Limit.EndLease] for each level with moves.
+func (b *Bucket) EndLease(h *Hold, spent int64) {
+	for i := range b.Set.Limits {
+		if level := &b.Levels[i]; level.HasMoves() {
+			b.Set.Limits[i].EndLease(level, b.At, b.At.ShiftTo(h.CreatedAt).Wall, spent, h.Cost-spent)
+		}
 	}
 }
 

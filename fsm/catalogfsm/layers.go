@@ -31,6 +31,11 @@ func (o *override) isPermanentPlan() bool { return o.expires == 0 && o.assignmen
 
 func (o *override) isTemporaryAction() bool { return o.expires != 0 && o.action() != "" }
 
+// outlasts reports whether o ends later than another override.
+func (o *override) outlasts(other *override) bool {
+	return other.expires != 0 && (o.expires == 0 || o.expires > other.expires)
+}
+
 // covers reports whether an older layer stays beneath o, in a cluster that uses a format.
 func (o *override) covers(older *override, format uint8) bool {
 	if o.isTemporaryAction() && formats.Layers.In(format) {
@@ -85,11 +90,14 @@ func (t *overrideTable) shortened(revision uint64, list []*override, rest func(*
 	return t.without(list...).with(uncovered...)
 }
 
-// write returns the stack that a put of doc leaves. doc has its author and its revision.
-func (t *overrideTable) write(doc api.Override, now uint64, format uint8) *override {
+// write returns the stack that a put of doc leaves in the table of p. doc has its author and its revision.
+func (t *overrideTable) write(p *api.Policy, doc api.Override, now uint64, format uint8) *override {
 	existing := t.get(doc.ID())
 	if formats.BillingDays.In(format) {
 		keepBillingDay(&doc, t.billingDay(doc.ID()))
+	}
+	if doc.Then != nil && doc.Then.StartsOn != 0 && doc.StartsOn == 0 { // otherwise, it would get the day of the plan beneath
+		doc.StartsOn = max(1, policy.BillingDay(&api.Override{Limits: p.Limits}))
 	}
 	o := newOverride(doc, expiresAt(now, doc.TTL))
 	if doc.Then == nil {
@@ -116,8 +124,11 @@ func keepBillingDay(doc *api.Override, day int64) {
 // billingDay returns the day on which the months of an override's keys start, or 0 for the policy's.
 func (t *overrideTable) billingDay(id api.OverrideID) int64 {
 	o := t.get(id).base()
-	if _, isPattern := api.CutPattern(id.Key); o == nil && id.Key != "" && !isPattern {
-		o = t.baseOf(id.Key)
+	if o == nil {
+		own := override{sortKey: sortKeyOf(id)}
+		o = t.matchIf(cmp.Or(id.Network, own.prefix()), func(wider *override) bool {
+			return wider.base() != nil && (own.kind() == exactKey || wider.kind() == own.kind())
+		}).base()
 	}
 	for layer := range o.layers() {
 		if day := policy.BillingDay(new(layer.terms.document())); day != 0 {
@@ -136,9 +147,8 @@ func (t *overrideTable) baseOf(key string) *override {
 func (o *override) replacedBy(next *override, now uint64) (lost []api.Override) {
 	for old := range o.layers() {
 		continues := func(layer *override) bool {
-			lastsAsLong := layer.expires == 0 || old.expires != 0 && layer.expires >= old.expires
 			isChangeOfPlan := old.isPermanentPlan() && layer.isPermanentPlan()
-			return lastsAsLong && layer.terms == old.terms || isChangeOfPlan
+			return !old.outlasts(layer) && layer.terms == old.terms || isChangeOfPlan
 		}
 		if !slices.ContainsFunc(slices.Collect(next.layers()), continues) {
 			doc := old.toAPI(now)

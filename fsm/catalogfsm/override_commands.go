@@ -122,11 +122,11 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 			return &Result{Err: problem}
 		}
 		doc.Author, doc.At, doc.Revision = cmd.Author, cmd.At, v.Revision
-		existing, o := old.get(doc.ID()), old.tableOf(doc.ID()).write(doc, now, v.Format)
+		existing, o := old.get(doc.ID()), old.tableOf(doc.ID()).write(&old.Doc, doc, now, v.Format)
 		switch {
 		case existing == nil:
 			counts.Created++
-		case existing.isUnchangedBy(o):
+		case existing.isUnchangedBy(o), o.isBan() && existing.outlasts(o): // no write shortens a ban
 			continue
 		default:
 			counts.Updated++

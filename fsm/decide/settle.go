@@ -73,6 +73,7 @@ func (d *Decider) expireLease(h *bucket.Hold) {
 		b := &bucket.Bucket{Key: h.Key, Place: st.Find(h.Set, h.Key, h.BucketHash())}
 		if b.Place.Found && st.Unpack(b, st.Record(b.Place)) == store.Intact {
 			st.Advance(b, st.Now())
+			b.EndLease(h, h.Cost)
 			d.Books.Save(b)
 		}
 	}

@@ -41,6 +41,13 @@ func (l *Ledger) rowFor(k *Key, m *meter.Meter, now int64, f *Refund) (record, f
 	return record{}, wasPurged
 }
 
+// WasSetAfterRow reports whether a reset or an import has set a key's current row, and a time of day belongs to an earlier one. The
+// level then lacks its tokens, even if its window has that time.
+func (l *Ledger) WasSetAfterRow(k Key, m *meter.Meter, at, now int64) bool {
+	r := l.findRow(&k, m.Name, now, 0)
+	return r.label != nil && r.origin().WasSet() && at < r.Start
+}
+
 func (f *Refund) isProven() bool { return !f.Unsealed && f.Row != 0 }
 
 // fateOf says whether a row still has the tokens of a refund, given that their number fits.

@@ -47,12 +47,16 @@ func (r *record) isQuiet(now algorithm.Moment) bool {
 	return !r.isOver(r.shelf.Get(r.place), now) && !clockWasSetBack
 }
 
+// UsedAtFull takes the place of the percentage in a record that has, instead of a total, what the key had used at its last warning
+// of 100%.
+const UsedAtFull = 101
+
 // NoteTotal gives a key's warnings for the limit of w another total, whatever their percentages. It forgets those whose total
 // has grown, if isBelow says that the key is below their percentage now.
 func (l *Ledger) NoteTotal(k Key, w Warning, total int64, isBelow func(percent int64) bool) {
 	for {
 		r := l.find(&l.latest, &k, kindWarning, func(lab *label, stored table.Record) bool {
-			return lab.name == w.Limit && lab.per == w.Per && valuesOf(stored)[warnedTotal] != total
+			return lab.name == w.Limit && lab.per == w.Per && lab.percent != UsedAtFull && valuesOf(stored)[warnedTotal] != total
 		})
 		switch {
 		case r.label == nil:
@@ -77,7 +81,7 @@ func (l *Ledger) ForgetWarnings(k Key, matches func(Warning) bool) {
 	}
 }
 
-// HasWarned is [Ledger.IsQuiet] for format 4, where a warning may be repeated once the total has grown. So HasWarned
+// HasWarned is like [Ledger.IsQuiet], but a warning may be repeated once the total has grown, as in format 4. So HasWarned
 // remembers a total that has shrunk.
 func (l *Ledger) HasWarned(k Key, w Warning, total int64, now algorithm.Moment) bool {
 	r := l.findWarning(&k, w)

@@ -28,6 +28,11 @@ func TestAKeyKeepsItsBillingDay(t *testing.T) {
 			a.override("limits", []object{bill(5000, "per", "month", "starts_on", 17)})
 			a.override("plan", "free")
 		},
+		"a narrower prefix": func(a account) {
+			a.account("p", "{acme}*").override("plan", "pro", "starts_on", 17)
+			a.removeOverride()
+			a.account("p", "{acme}a*").override("plan", "free")
+		},
 		"the plan of a prefix": func(a account) {
 			a.account("p", "{acme}*").override("plan", "pro", "starts_on", 17)
 			a.removeOverride()
@@ -143,6 +148,58 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			prefix.override("plan", "free", "starts_on", 10)
 			a.advance(2 * day)
 			a.wantLeft(1000)
+		},
+		"to today begins no period twice": func(a account) {
+			move(a, "plan", "free", "starts_on", 10)
+			a.take(1000)
+			a.override("plan", "free", "starts_on", 5, "ttl", "1s")
+			a.deny(1)
+			a.advance(2 * time.Second)
+			a.wantWaitUntil(1, time.February, 10)
+		},
+		"with the plan that follows waits for that plan": func(a account) {
+			move(a, "plan", "pro", "ttl", "7d", "then", object{"plan": "free", "starts_on": 17})
+			a.wantWaitUntil(1001, time.February, 1)
+			a.advance(7*day + time.Second)
+			a.wantLeft(1000)
+		},
+		"and an import leave nothing for an earlier receipt": func(a account) {
+			receipt := move(a, "plan", "free", "starts_on", 10)
+			a.importUsage(600)
+			a.refund("receipt", receipt)
+			a.wantLeft(400)
+		},
+		"and a reset leave nothing for an earlier receipt": func(a account) {
+			receipt := move(a, "plan", "free", "starts_on", 5)
+			call[any](a.store, "POST /v1/reset", a.request())
+			a.take(600)
+			a.refund("receipt", receipt)
+			a.wantLeft(400)
+		},
+		"counts if only the window's end moves": func(a account) {
+			a.withPlans()
+			a.override("plan", "free", "starts_on", 28)
+			a.goTo(time.March, 10)
+			a.take(1000)
+			a.override("plan", "free", "starts_on", 31)
+			a.wantWaitUntil(1, time.March, 28)
+		},
+		"outlasts another time zone": func(a account) {
+			move(a, "plan", "pro", "starts_on", 9)
+			a.take(1)
+			a.putPolicy(call[object](a.store, "GET /v1/policies/p", nil), "time_zone", "Europe/Berlin")
+			a.wantWaitUntil(1000, time.February, 1)
+		},
+		"keeps the tokens of a take that waits": func(a account) {
+			a.withPlans()
+			a.override("plan", "free")
+			a.advance(31*day - time.Minute)
+			a.take(1000)
+			a.take(500, "max_wait_ms", 120_000)
+			a.override("plan", "free", "starts_on", 15)
+			a.deny(1)
+			a.advance(2 * time.Minute)
+			a.wantLeft(500)
 		},
 		"keeps a debt": func(a account) {
 			a.withPlans()

@@ -66,6 +66,20 @@ func TestABanStays(t *testing.T) {
 			a.advance(2 * time.Second)
 			a.wantLeft(9000)
 		},
+		"a shorter ban doesn't end it, nor does an empty action remove the plan": func(a account) {
+			a.withPlans()
+			a.override("plan", "pro")
+			for _, ttl := range []string{"1s", "1h", "1s"} {
+				a.override("action", "ban", "ttl", ttl)
+			}
+			a.advance(time.Minute)
+			a.deny(1)
+			if _, problem := try[any](a.store, "DELETE "+a.overrides()+"?action=&key="+url.QueryEscape(a.Key), nil); problem == nil {
+				a.t.Error("an empty action was accepted")
+			}
+			a.advance(time.Hour)
+			a.wantLeft(5000)
+		},
 		"lifting it touches nothing else, and is safe to repeat": func(a account) {
 			a.withPlans()
 			a.override("plan", "pro")
@@ -204,7 +218,7 @@ func TestAWriteSaysWhatItHasReplaced(t *testing.T) {
 		{[]any{"plan", "max", "ttl", "2d"}, ""},
 		{[]any{"action", "deny", "ttl", "1h"}, ""},
 		{[]any{"action", "ban"}, ""},
-		{[]any{"action", "ban", "ttl", "1h"}, "ban"},
+		{[]any{"action", "ban", "ttl", "1h"}, ""},
 		{[]any{"plan", "free"}, "deny max"},
 	} {
 		testutil.Equal(t, "what "+asJSON(step.write)+" replaces", a.replaces(step.write...), step.want)

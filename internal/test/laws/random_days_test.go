@@ -137,7 +137,9 @@ func (s *subscriber) follow(old subscription) {
 	if left := s.months[len(s.months)-1]; left.included > 0 {
 		s.cuts = append(s.cuts, left.end)
 	}
-	if now.ends.IsZero() && now.day == s.now.Day() {
+	beganToday := func(m *month) bool { return m.included > 0 && m.end.Day() == now.day }
+	returns := !old.ends.IsZero() && slices.ContainsFunc(s.months, beganToday)
+	if now.ends.IsZero() && now.day == s.now.Day() && !returns {
 		s.months, s.cuts = nil, nil
 	}
 	s.beginMonth()

@@ -84,6 +84,17 @@ func TestAThresholdWarnsAgainOnceTheTotalHasOutgrownIt(t *testing.T) {
 			}
 			a.wantWarnings("80%: 900/1000")
 		},
+		"not after top-ups that are too small for the take that is denied": func(a account) {
+			a.putPolicy(limits(prepaid(1000, "warn_at", thresholds)))
+			a.take(900)
+			for range 5 {
+				a.deny(200)
+				a.grant(10)
+			}
+			a.wantWarnings("80%: 900/1000", "100%: 900/1000")
+			a.take(150)
+			a.wantWarnings("100%: 1050/1050")
+		},
 		"after small top-ups that add up, even if the next take is above it": func(a account) {
 			a.putPolicy(limits(prepaid(1000, "warn_at", thresholds)))
 			a.take(1000)
