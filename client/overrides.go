@@ -79,8 +79,8 @@ func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn
 }
 
 // Ban denies all takes of a key until [Client.LiftBan], or for the time of [ExpiresIn]. The key's plan or override stays
-// beneath the ban, and can still be changed. A second ban replaces the first. For a pattern or a network, use
-// [Client.PutOverride] with [api.ActionBan]. It needs format 5.
+// beneath the ban, and can still be changed. A second ban replaces the first, unless that ends later; the result is
+// the one that applies. For a pattern or a network, use [Client.PutOverride] with [api.ActionBan]. It needs format 5.
 func (c *Client) Ban(ctx context.Context, policy, key string, opts ...PolicyOption) (api.Override, error) {
 	if err := checkNoPattern(key, "PutOverride"); err != nil {
 		return api.Override{}, err

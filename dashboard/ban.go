@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/human"
 )
 
-// banKey bans a key. It returns the earlier ban, if this one ends sooner.
+// banKey bans a key. It returns the earlier ban, if that was a policy file's.
 func banKey(req *pageRequest, policy, key string) (replaced []api.Override, err error) {
 	ban := api.Override{Key: key, Action: api.ActionBan, Reason: req.FormValue("reason")}
 	if text := strings.TrimSpace(req.FormValue("duration")); text != "" {

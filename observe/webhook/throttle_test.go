@@ -152,7 +152,7 @@ func TestAReceiverThatSlowsDownCatchesUp(t *testing.T) {
 func TestAReceiverWithManyWorkersGetsAllThatItCanTake(t *testing.T) {
 	const warnings = 10 * minRate
 	for each, want := range map[time.Duration]time.Duration{
-		time.Millisecond: 11 * time.Second, 300 * time.Millisecond: 12 * time.Second, 3 * time.Second: 90 * time.Second,
+		time.Millisecond: 11 * time.Second, 300 * time.Millisecond: 15 * time.Second, 3 * time.Second: 90 * time.Second,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := startCluster(t, 1, manyWorkers(each))

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
@@ -29,6 +30,11 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 		warnAboutAddresses(&all, *c.new)
 		if human.IsRounded(c.new.Key) {
 			fmt.Fprintf(&all, "warning: the key %s looks like a number that a spreadsheet has rounded\n", c.new.Key)
+		}
+		if c.keepsLongerBan() {
+			fmt.Fprintf(&all, "warning: %s keeps its longer %s; to shorten that, lift it first\n",
+				safetext.Line(c.id.String()), describe.Layer(c.old))
+			continue
 		}
 		warnAboutLostLayers(&all, c)
 		warnAboutBillingDay(&all, c)
@@ -88,7 +94,7 @@ func warnAboutLostLayers(w io.Writer, c overrideChange) {
 		switch {
 		case isPermanentPlan(lost):
 			fmt.Fprintf(w, "warning: %s loses its %s; only a ban or an override with a ttl keeps it\n", c.id, describe.Effect(lost))
-		case isBan(lost) && c.new.TTL == 0 && !lost.FromFile: // the key is banned for at least as long
+		case isBan(lost) && !lost.FromFile: // the key is banned for at least as long
 		case c.stored != nil:
 			warnAboutReplaced(w, lost)
 		}
@@ -133,6 +139,14 @@ func warnAboutBillingDay(w io.Writer, c overrideChange) {
 		remedy = "starts_on: %d to the file"
 	}
 	fmt.Fprintf(w, "warning: the months of %s no longer start on day %d; to keep that day, add "+remedy+"\n", c.id, c.day, c.day)
+}
+
+// keepsLongerBan reports whether a change is a ban that does nothing, because the one that it would replace ends later.
+func (c overrideChange) keepsLongerBan() bool {
+	if c.old == nil || !isBan(c.new) || c.new.TTL == 0 {
+		return false
+	}
+	return c.old.ExpiresInMS == 0 || c.old.ExpiresInMS > time.Duration(c.new.TTL).Milliseconds()
 }
 
 // deniesMany reports whether a change denies a pattern or a network.
