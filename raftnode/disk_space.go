@@ -13,22 +13,40 @@ import (
 // A node whose disk fills up stops writing before a write fails, because a failed write is fatal:
 //
 //  1. If less than a reserve is free, it hands over the groups it leads. It rejects takes for shards that
-//     no other node can lead.
+//     no other node can lead. With a replication factor, its replicas move to nodes with room.
 //  2. If less than half of that is free, it also accepts no entries from other leaders. It still
 //     votes, which needs little space. A leader that needs it for a majority rejects takes.
 //
-// It checks the disk every second, and goes back to normal as soon as there is space.
+// It checks the disk every second, and goes back to normal as soon as there is space. Only its replicas come back
+// later: moving them has freed space, so they would go back and forth.
 
 // diskSpace is the state of this node's disk. It is checked in the background, so that a stuck disk can't block a
 // status request.
 type diskSpace struct {
 	free, size      uint64 // in bytes
 	hasDamagedFiles bool
+	// wanted is how much must be free before replicas come back: twice the reserve, and what has been freed by dropping
+	// them. It is 0 if the disk has had that much since it was last low.
+	wanted uint64
+	freed  uint64 // by dropping replicas, since wanted was last 0
 }
+
+// next returns the state after a check. freed is what dropping replicas has freed since the last one.
+func (s *diskSpace) next(free, size, freed uint64) *diskSpace {
+	next := &diskSpace{free: free, size: size}
+	wanted := 2*next.minFree() + s.freed + freed
+	if next.isLow() || s.isCramped() && free < wanted {
+		next.wanted, next.freed = wanted, s.freed+freed
+	}
+	return next
+}
+
+func (s *diskSpace) host() api.Host  { return api.Host{DiskFree: s.free, DiskSize: s.size} }
+func (s *diskSpace) isCramped() bool { return s.wanted > 0 }
 
 // minFree returns how much space must stay free.
 func (s *diskSpace) minFree() uint64 { return diskspace.Reserve(s.size) }
-func (s *diskSpace) isLow() bool     { return diskspace.Low(s.free, s.size) }
+func (s *diskSpace) isLow() bool     { return !diskspace.CanStore(s.host()) }
 func (s *diskSpace) isFull() bool    { return diskspace.Full(s.free, s.size) }
 
 // warning returns "" unless space is low.
@@ -46,7 +64,8 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.logger.Warn("can't determine how full the disk is", "error", err)
 		return
 	}
-	space := &diskSpace{free, size, n.disk.HasDamagedFiles()}
+	space := n.space.Load().next(free, size, n.groups.TakeFreedBytes())
+	space.hasDamagedFiles = n.disk.HasDamagedFiles()
 	switch wasLow := n.space.Swap(space).isLow(); {
 	case wasLow && !space.isLow():
 		n.logger.Info("the disk has enough space again")
@@ -87,6 +106,9 @@ func (n *Node) startHandOver(ctx context.Context) {
 
 // DiskLow reports whether the disk is almost full.
 func (n *Node) DiskLow() bool { return n.space.Load().isLow() }
+
+// diskCramped reports whether replicas should stay away from this node.
+func (n *Node) diskCramped() bool { return n.space.Load().isCramped() }
 
 // diskFull reports whether the node must not accept any more entries.
 func (n *Node) diskFull() bool { return n.space.Load().isFull() }

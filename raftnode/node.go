@@ -127,7 +127,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		CatalogMachine: n.catalogMachine, RemovalBegun: n.removalBegun,
 		SteadyClock: n.clock, WallClock: cfg.WallClock, Logger: n.logger,
 		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout, SyncEvery: cfg.FsyncInterval,
-		DiskLow: n.DiskLow, DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
+		DiskLow: n.DiskLow, DiskCramped: n.diskCramped, DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
 		Webhooks: n.webhooks,
 	})
 	n.Reads = reads.New(reads.Config{

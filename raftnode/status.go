@@ -30,6 +30,7 @@ func (n *Node) ownStatus() peers.Status {
 		Zone:                 n.cfg.Zone,
 		WallClock:            n.cfg.WallClock(),
 		MustNotLead:          n.mustNotLead(),
+		Cramped:              space.isCramped(),
 		BootstrapExpect:      n.cfg.BootstrapExpect,
 		Shards:               n.cfg.Shards,
 		Memory:               n.cfg.Memory,
@@ -67,7 +68,12 @@ func (n *Node) ownWarnings() (list []string) {
 	if warning := n.cfg.WebhookSecrets.Warning(); warning != "" {
 		list = append(list, warning)
 	}
-	if n.space.Load().hasDamagedFiles {
+	space := n.space.Load()
+	if space.isCramped() && !space.isLow() && n.CatalogView().IsPlaced() {
+		list = append(list, fmt.Sprintf("its disk was almost full, so shards move back only when it has %d MiB free",
+			space.wanted>>20+1))
+	}
+	if space.hasDamagedFiles {
 		list = append(list, "some of its files were damaged; check its disk, "+
 			"and delete damaged/ in its data directory once the cluster is healthy")
 	}
@@ -111,7 +117,7 @@ func (n *Node) Cluster() api.Cluster {
 	case n.awaitsApproval():
 		members, cluster.Waiting = n.peers.Others(), []api.MemberRequest{n.self.ToAPI()}
 	default:
-		members, cluster.Moving = catalog.Members(), catalog.IsMoving()
+		members = catalog.Members()
 		if n.Removed() { // the entry that removes it from the catalog's group may never reach it
 			members = slices.DeleteFunc(members, func(m member.Member) bool { return m.ID == n.self.ID })
 		}
@@ -129,8 +135,9 @@ func (n *Node) Cluster() api.Cluster {
 			cluster.Format.Active = max(cluster.Format.Active, s.Format)
 		}
 	}
-	for id := range n.groups.Count() {
-		cluster.Shards = append(cluster.Shards, n.groups.ShardStatus(id))
+	if catalog, err := n.groups.Catalog(); err == nil {
+		cluster.Shards, cluster.Moving = catalog.ShardStatuses(view)
+		cluster.Moving = cluster.Moving && !n.awaitsApproval()
 	}
 	return cluster
 }
@@ -157,7 +164,7 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 		list = append(list, fmt.Sprintf("its root token differs from the one on %s; "+
 			"use the same --root-token-file on all nodes", n.self.ID.Name()))
 	}
-	if s.MustNotLead && !diskspace.Low(s.DiskFree, s.DiskSize) { // a full disk also sets MustNotLead
+	if s.MustNotLead && diskspace.CanStore(s.Host) { // a full disk also sets MustNotLead
 		list = append(list, "drained, so /readyz fails until a restart")
 	}
 	limit := n.CatalogView().Settings.BucketMemory

@@ -33,6 +33,7 @@ type drive struct {
 	boots    int                        // how often the machine has lost power
 	slowest  time.Duration              // of the writes since the machine started
 	snaps    map[uint32][]*snapshotFile // oldest first
+	used     uint64                     // of diskSize, by other programs; writes succeed anyway
 	full     bool                       // all writes fail
 	failing  int                        // how many of the next writes fail; they can still be on disk
 	slow     time.Duration              // additional time per write
@@ -46,6 +47,12 @@ type snapshotFile struct {
 	meta raft.SnapshotMeta
 	data []byte
 }
+
+// The size of a disk, and of each group's files. A few groups need more than a node's reserve.
+const (
+	diskSize  = 1 << 40
+	groupSize = 400 << 20
+)
 
 // How long an fsync takes. Most are close to the minimum.
 const (
@@ -202,8 +209,17 @@ func (m *mount) WriteNodeFile(b []byte) error {
 	return err
 }
 
-// Space implements disk.Disk. A disk is either full or has plenty of space.
-func (m *mount) Space() (free, total uint64, err error) { return 1 << 40, 1 << 40, nil }
+// Space implements disk.Disk.
+func (m *mount) Space() (free, total uint64, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return diskSize - min(diskSize, m.used+uint64(len(m.logs))*groupSize), diskSize, nil
+}
+
+// leaveFree fills or clears the disk, until this many bytes are free.
+func (d *drive) leaveFree(bytes uint64) {
+	d.change(func(d *drive) { d.used = diskSize - bytes - uint64(len(d.logs))*groupSize })
+}
 
 // groups returns the groups that have files, in order.
 func (d *drive) groups() []uint32 {

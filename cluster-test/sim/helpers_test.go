@@ -20,6 +20,8 @@ import (
 type setup struct {
 	nodes         int
 	factor        string // "" leaves the default
+	zones         int    // 0 if nodes have none
+	seed          uint64 // is added to TEST_SEED
 	fsyncInterval time.Duration
 	configure     func(*raftnode.Config)
 }
@@ -30,7 +32,7 @@ func (s setup) start(t *testing.T, seed uint64) *world {
 		t: t, seed: seed, rng: rng, log: &logBuffer{},
 		load:   &workload.Workload{Policies: workload.NewPolicies(rng), Journal: workload.NewJournal(), Errorf: t.Errorf},
 		shards: 1, snapshotBytes: 8 << 10, intervals: []time.Duration{s.fsyncInterval}, power: newPowerRecord(2),
-		configure: s.configure,
+		configure: s.configure, zones: s.zones,
 	}
 	w.net, w.load.Nodes = newNetwork(w.source(ofNetwork)), w.known
 	var join []string
@@ -59,7 +61,7 @@ const quota = 1_000_000
 // run calls test in virtual time, when the cluster is at rest and has the policy "api". After a failure, it prints
 // the logs of all nodes.
 func (s setup) run(t *testing.T, test func(*testing.T, scene)) {
-	seed := testutil.Seed(t)
+	seed := testutil.Seed(t) + s.seed
 	defer ignoreRaftLeaks()
 	synctest.Test(t, func(t *testing.T) {
 		w := s.start(t, seed)

@@ -10,6 +10,10 @@ func Reserve(size uint64) uint64 { return min(size/10, 512<<20) }
 // Low reports whether a node has so little space that it hands over its shards, and rejects takes until it has done so.
 func Low(free, size uint64) bool { return free < Reserve(size) }
 
+// CanStore reports whether the cluster can count on a node to store entries. If not, its replicas add no safety, get no
+// vote and no leadership, and move to other nodes. They accept entries until the disk is [Full], which leaves time for that.
+func CanStore(h api.Host) bool { return !Low(h.DiskFree, h.DiskSize) }
+
 // Full reports whether a node has so little space that it accepts no log entries.
 func Full(free, size uint64) bool { return free < Reserve(size)/2 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/diskspace"
 )
 
 // Report is a cluster as one of its nodes sees it, and its health.
@@ -29,7 +30,7 @@ type Report struct {
 func Assess(c *api.Cluster) *Report {
 	r := &Report{Cluster: *c, Status: "healthy", Problems: Problems(c), Advice: adviseOnOverloads(c)}
 	if len(c.Shards) > 0 {
-		r.SpareNodes, r.SpareZones = max(0, spareNodes(c, "")), spareZones(c)
+		r.SpareNodes, r.SpareZones = leastSpare(c, spareVoters), spareZones(c)
 	}
 	r.Healthy = len(r.Problems) == 0
 	switch {
@@ -70,7 +71,7 @@ func Problems(c *api.Cluster) []string {
 				"or its volume was detached. It can't vote until it has caught up.")
 		}
 	}
-	switch stopped := shardsWithSpare(c, -1); {
+	switch stopped := shardsWithoutMajority(c); {
 	case c.ReplicationFactor != "" && len(stopped) > 0 && stopped[0] != describe.ShardName(0):
 		list = append(list, fmt.Sprintf("Takes in %s will fail, unless their policy's on_unavailable allows them.",
 			describe.And(stopped)))
@@ -79,7 +80,9 @@ func Problems(c *api.Cluster) []string {
 	case len(list) == 0 || !servesTakes(c) || HasSpareNode(c):
 	case c.ReplicationFactor != "":
 		list = append(list, fmt.Sprintf("The cluster still works, but %s can't lose another node.",
-			describe.And(shardsWithSpare(c, 0))))
+			describe.And(shardsWithoutSpare(c))))
+	case slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return !diskspace.CanStore(n.Host) }):
+		list = append(list, "The cluster still works, but can't lose another node.")
 	default:
 		list = append(list, "The cluster still works, but will stop if it loses another node.")
 	}
@@ -189,7 +192,7 @@ func (r *Report) Warnings() (list []string) {
 // Summary describes a healthy cluster.
 func (r *Report) Summary() string {
 	loss := "with no redundancy"
-	if spare := spareNodes(&r.Cluster, ""); spare > 0 {
+	if spare := r.SpareNodes; spare > 0 {
 		loss = "and the cluster can lose any " + describe.Plural(spare, "one", fmt.Sprint(spare)) + " of them"
 	}
 	if zones := r.zoneTolerance(); zones != "" && r.SpareNodes > 0 {

@@ -2,12 +2,10 @@ package health
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/diskspace"
 )
 
 // HasZones reports whether any node has a zone.
@@ -91,48 +89,12 @@ func (r *Report) zoneTolerance() string {
 		return ""
 	case r.SpareZones == 0 && slices.ContainsFunc(r.Nodes, func(n api.ClusterNode) bool { return n.Zone == "" }):
 		return "but losing a zone can stop it; restart the nodes that lack a zone with --zone"
+	case r.SpareZones == 0 && slices.ContainsFunc(r.Shards, func(s api.ShardStatus) bool { return s.MovingTo != nil }):
+		return "but losing a zone can stop it while replicas are moving"
 	case r.SpareZones == 0:
 		return "but losing a zone can stop it"
 	}
 	return "or any " + describe.Plural(r.SpareZones, "one zone", fmt.Sprint(r.SpareZones, " zones"))
-}
-
-// spareZones returns how many zones can fail before a shard loses its majority. A node without a zone may be in any.
-func spareZones(c *api.Cluster) int {
-	zoneOf := map[string]string{}
-	for _, n := range c.Nodes {
-		zoneOf[n.ID] = n.Zone
-	}
-	spare := len(c.Nodes)
-	for _, s := range c.Shards {
-		votes := map[string]int{}
-		for _, m := range s.Members {
-			if m.Voter && Reachable(c, m.ID) && !m.MayHaveLostEntries {
-				votes[zoneOf[m.ID]]++
-			}
-		}
-		voters, up := countVoters(c, &s, "")
-		up -= votes[""]
-		delete(votes, "")
-		survived := 0
-		for _, lost := range slices.Backward(slices.Sorted(maps.Values(votes))) {
-			if up -= lost; up > voters/2 {
-				survived++
-			}
-		}
-		spare = min(spare, survived)
-	}
-	return spare
-}
-
-// shardsWithSpare names the shards that can lose at most this many nodes. With -1, they have no majority.
-func shardsWithSpare(c *api.Cluster, most int) (names []string) {
-	for _, s := range c.Shards {
-		if voters, up := countVoters(c, &s, ""); up-(voters/2+1) <= most {
-			names = append(names, describe.ShardName(s.ID))
-		}
-	}
-	return names
 }
 
 // afterVacating returns the cluster once this node and those that are leaving have passed their votes on, as far as
@@ -141,10 +103,10 @@ func afterVacating(c *api.Cluster, id string) *api.Cluster {
 	goes := func(node string) bool { return node == id || Leaving(c, node) }
 	after := api.Cluster{Nodes: c.Nodes}
 	for _, s := range c.Shards {
-		voters, _ := countVoters(c, &s, "")
+		voters, _ := countVoters(c, &s)
 		s.Members = slices.DeleteFunc(slices.Clone(s.Members), func(m api.MemberStatus) bool { return !m.Voter || goes(m.ID) })
 		for _, n := range c.Nodes {
-			if len(s.Members) < voters && n.Reachable && !diskspace.Low(n.DiskFree, n.DiskSize) && !goes(n.ID) && !isVoter(&s, n.ID) {
+			if len(s.Members) < voters && canStore(c, api.MemberStatus{ID: n.ID}) && !goes(n.ID) && !isVoter(&s, n.ID) {
 				s.Members = append(s.Members, api.MemberStatus{ID: n.ID, Voter: true})
 			}
 		}

@@ -49,6 +49,27 @@ func TestMovesAreNoProblemButLostHoldersAre(t *testing.T) {
 	testutil.Equal(t, "zones", fmt.Sprint(zoneProblems(c)), "[No node in zone c is responding.]")
 }
 
+func TestOnlyReplicasThatCanStoreEntriesAreSpare(t *testing.T) {
+	for name, impair := range map[string]func(*api.Cluster){
+		"a full disk":   func(c *api.Cluster) { c.Nodes[1].DiskSize, c.Nodes[1].Problem = 10<<30, "its disk is full" },
+		"damaged files": func(c *api.Cluster) { c.Shards[1].Members[1].Repairing = true },
+	} {
+		c := placedCluster("abcabc")
+		impair(c)
+		r := Assess(c)
+		testutil.Equal(t, name, fmt.Sprintln(r.Status, r.SpareNodes, r.SpareZones, CanStop(c, "n3")), "degraded 0 0 false\n")
+		testutil.Contains(t, name, fmt.Sprint(r.Problems), "but shard 1 can't lose another node")
+	}
+}
+
+func TestAPromiseHoldsAtEveryStageOfAMove(t *testing.T) {
+	c := placedCluster("abcabc")
+	c.Shards[1].MovingFrom, c.Shards[1].MovingTo = []string{"n3"}, []string{"n6"}
+	testutil.Contains(t, "the summary", Assess(c).Summary(), "any one of them, but losing a zone can stop it while")
+	c.Shards[1].MovingTo = nil
+	testutil.Contains(t, "the summary", Assess(c).Summary(), "no redundancy")
+}
+
 func TestARemovalIsSafeIfAnotherNodeTakesTheShards(t *testing.T) {
 	c := placedCluster("abcabc")
 	c.Nodes[4].Leaving, c.Nodes[5].Leaving = true, true

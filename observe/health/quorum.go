@@ -87,7 +87,7 @@ func MayHaveLostEntries(c *api.Cluster, id string) bool {
 // lost entries.
 func awaitedNodes(c *api.Cluster) (ids []string) {
 	for _, s := range c.Shards {
-		voters, sure := countVoters(c, &s, "")
+		voters, sure := countVoters(c, &s)
 		unsure := func(m api.MemberStatus) bool { return m.Voter && m.MayHaveLostEntries }
 		if Leader(c, &s) != "" || sure > voters/2 || !slices.ContainsFunc(s.Members, unsure) {
 			continue
@@ -118,7 +118,7 @@ func followerDisksFull(c *api.Cluster) bool {
 				up = append(up, n.Host)
 			}
 		}
-		voters, _ := countVoters(c, &s, "")
+		voters, _ := countVoters(c, &s)
 		return diskspace.TooManyFull(voters, up)
 	})
 }
@@ -127,28 +127,36 @@ func followerDisksFull(c *api.Cluster) bool {
 func leaderDiskFull(c *api.Cluster) bool {
 	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool {
 		leads := func(s api.ShardStatus) bool { return s.ID != 0 && Leader(c, &s) == n.ID }
-		return diskspace.Low(n.DiskFree, n.DiskSize) && slices.ContainsFunc(c.Shards, leads)
+		return !diskspace.CanStore(n.Host) && slices.ContainsFunc(c.Shards, leads)
 	})
 }
 
 // LostMajority reports whether some shard can't elect a leader.
-func LostMajority(c *api.Cluster) bool { return spareNodes(c, "") < 0 }
+func LostMajority(c *api.Cluster) bool { return len(shardsWithoutMajority(c)) > 0 }
+
+func shardsWithoutMajority(c *api.Cluster) (names []string) {
+	for _, s := range c.Shards {
+		if voters, up := countVoters(c, &s); up <= voters/2 {
+			names = append(names, describe.ShardName(s.ID))
+		}
+	}
+	return names
+}
 
 // LeaderlessShards lists the shards that have no leader, though they have a majority.
 func LeaderlessShards(c *api.Cluster) (shards []string) {
 	for _, s := range c.Shards {
-		if voters, up := countVoters(c, &s, ""); Leader(c, &s) == "" && up > voters/2 {
+		if voters, up := countVoters(c, &s); Leader(c, &s) == "" && up > voters/2 {
 			shards = append(shards, describe.ShardName(s.ID))
 		}
 	}
 	return shards
 }
 
-// countVoters counts a shard's voters, and how many of them respond and can vote. It ignores the node named by
-// without.
-func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up int) {
+// countVoters counts a shard's voters, and how many of them respond and can vote.
+func countVoters(c *api.Cluster, s *api.ShardStatus) (voters, up int) {
 	for _, m := range s.Members {
-		if !m.Voter || m.ID == without {
+		if !m.Voter {
 			continue
 		}
 		voters++
@@ -157,36 +165,4 @@ func countVoters(c *api.Cluster, s *api.ShardStatus, without string) (voters, up
 		}
 	}
 	return voters, up
-}
-
-// HasSpareNode reports whether every shard keeps a majority if any one node fails.
-func HasSpareNode(c *api.Cluster) bool { return spareNodes(c, "") > 0 }
-
-// HasSpareNodeWithout reports whether [HasSpareNode] would be true after removing a node.
-func HasSpareNodeWithout(c *api.Cluster, id string) bool {
-	if c.ReplicationFactor != "" {
-		return HasSpareNode(afterVacating(c, id))
-	}
-	return spareNodes(c, id) > 0
-}
-
-// CanStop reports whether every shard keeps its majority while this node is stopped.
-func CanStop(c *api.Cluster, id string) bool {
-	for _, s := range c.Shards {
-		voters, _ := countVoters(c, &s, "")
-		if _, up := countVoters(c, &s, id); up <= voters/2 {
-			return false
-		}
-	}
-	return true
-}
-
-// spareNodes returns how many nodes can fail before a shard loses its majority.
-func spareNodes(c *api.Cluster, without string) int {
-	spare := len(c.Nodes)
-	for _, s := range c.Shards {
-		voters, up := countVoters(c, &s, without)
-		spare = min(spare, up-(voters/2+1))
-	}
-	return spare
 }

@@ -47,6 +47,8 @@ type Config struct {
 	RemovalBegun func(id member.ID) bool
 	// DiskLow reports whether this node has too little space for more shards.
 	DiskLow func() bool
+	// DiskCramped returns this node's [peers.Status.Cramped].
+	DiskCramped func() bool
 
 	// See [replica.Config] for the rest.
 	ElectionTimeout time.Duration
@@ -71,6 +73,7 @@ type Groups struct {
 	released chan *Shard
 	wake     chan struct{} // capacity 1
 	tasks    sync.WaitGroup
+	freed    atomic.Uint64 // see TakeFreedBytes
 }
 
 // openGroups never changes.

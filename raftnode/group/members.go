@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/diskspace"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
@@ -126,6 +127,7 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 		return id, nil
 	}
 	remaining := slices.DeleteFunc(voters, func(v member.ID) bool { return v == id })
+	var full []member.ID // a disk that is only low still accepts the removal, which may be part of a repair
 	responds := func(voter member.ID) bool {
 		if voter == g.self {
 			return true
@@ -136,7 +138,13 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 		}
 		s, err := g.peers.Ask(ctx, m) // its last status may be 3 s old
 		r, ok := s.Replica(g.ID)
-		return err == nil && ok && r.CanVote()
+		if err != nil || !ok || !r.CanVote() {
+			return false
+		}
+		if diskspace.Full(s.DiskFree, s.DiskSize) {
+			full = append(full, voter)
+		}
+		return true
 	}
 	down := slices.DeleteFunc(slices.Clone(remaining), responds)
 	switch {
@@ -146,6 +154,9 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: "+
 			"of the other %d voters, these are not responding: %s; start or remove them first",
 			id.Name(), g, len(remaining), member.Names(down))
+	case len(remaining)-len(down)-len(full) <= len(remaining)/2:
+		return id, api.NewProblem(api.Conflict, "without node %s, too few nodes could store the entries of %s; "+
+			"first free some disk space on %s", id.Name(), g, member.Names(full))
 	}
 	return id, nil
 }

@@ -39,16 +39,24 @@ func holders(view *catalogfsm.View, group uint32) (ids []member.ID) {
 // move takes the steps that are possible now. A voter goes only if there are more than the placement has.
 func (g *Group) move(ctx context.Context) error {
 	goal := holders(g.catalogView(), g.ID)
-	if goal == nil {
+	if goal == nil || g.makeWay(ctx, goal) {
 		return nil
 	}
-	for _, id := range goal {
-		if !slices.Contains(goal, g.self) && g.Replica.IsVoter(id) && g.checkSuccessor(ctx, id) == nil &&
-			g.Replica.TransferTo(ctx, id) == nil {
-			return nil
-		}
+	err := g.changeMembers(ctx, goal)
+	if len(g.Replica.Voters()) > len(goal) { // it may be this node's turn to go
+		g.makeWay(ctx, goal)
 	}
+	return err
+}
 
+// makeWay hands the group to one of its holders, if this node is none. It reports whether it has.
+func (g *Group) makeWay(ctx context.Context, goal []member.ID) bool {
+	return !slices.Contains(goal, g.self) && slices.ContainsFunc(goal, func(id member.ID) bool {
+		return g.Replica.IsVoter(id) && g.checkSuccessor(ctx, id) == nil && g.Replica.TransferTo(ctx, id) == nil
+	})
+}
+
+func (g *Group) changeMembers(ctx context.Context, goal []member.ID) error {
 	unlock, err := g.lockMembers(ctx)
 	if err != nil {
 		return err
@@ -57,11 +65,13 @@ func (g *Group) move(ctx context.Context) error {
 	if g.isForking() { // the child's founders need their replicas of this shard
 		return nil
 	}
-	errs := []error{g.shed(ctx, goal)}
+	errs := []error{g.shed(ctx, goal, false)}
 	for _, id := range goal {
-		if !g.Replica.IsVoter(id) && !g.cfg.RemovalBegun(id) {
-			errs = append(errs, g.bringIn(ctx, id), g.shed(ctx, goal))
+		if g.Replica.IsVoter(id) || g.cfg.RemovalBegun(id) {
+			continue
 		}
+		errs = append(errs, g.bringIn(ctx, id))
+		errs = append(errs, g.shed(ctx, goal, g.Replica.IsVoter(id)))
 	}
 	return errors.Join(errs...)
 }
@@ -97,27 +107,57 @@ func (g *Group) bringIn(ctx context.Context, id member.ID) (err error) {
 	return g.Replica.Promote(ctx, status.Member)
 }
 
-// shed removes the other members that the group can do without. In the catalog, they only lose their votes.
-func (g *Group) shed(ctx context.Context, goal []member.ID) error {
-	for {
-		voters, zones := g.Replica.Voters(), g.catalogView().Placement.Zones
-		surplus := slices.DeleteFunc(g.Replica.Servers(), func(s replica.Server) bool {
-			needed := s.Voter && len(voters) <= len(goal) || !s.Voter && g.ID == CatalogID
-			return needed || s.ID == g.self || slices.Contains(goal, s.ID)
-		})
-		if len(surplus) == 0 {
+// canStore reports whether g can count on a node's replica. The node may be this one.
+func (g *Group) canStore(id member.ID) bool {
+	if id == g.self {
+		return !g.cfg.DiskLow()
+	}
+	status, _ := g.peers.Status(id)
+	return status.CanStore(g.ID)
+}
+
+// leastNeeded returns the member outside of goal that adds the least safety, or "" if the group needs them all.
+func (g *Group) leastNeeded(goal []member.ID) member.ID {
+	voters, zones := g.Replica.Voters(), g.catalogView().Placement.Zones
+	surplus := slices.DeleteFunc(g.Replica.Servers(), func(s replica.Server) bool {
+		needed := s.Voter && len(voters) <= len(goal) || !s.Voter && g.ID == CatalogID
+		return needed || slices.Contains(goal, s.ID)
+	})
+	if len(surplus) == 0 {
+		return ""
+	}
+	redundancy := func(s replica.Server) (n int) {
+		useless := !s.Voter || !g.canStore(s.ID)
+		for _, id := range voters {
+			if useless || id != s.ID && zones[string(id)] == zones[string(s.ID)] {
+				n += 2
+			}
+		}
+		if s.ID == g.self { // it would have to hand over first, so it loses a tie
+			n--
+		}
+		return n
+	}
+	return slices.MaxFunc(surplus, func(a, b replica.Server) int { return redundancy(a) - redundancy(b) }).ID
+}
+
+// wouldWeaken reports whether a voter that can store entries would make way for one in goal that can't. The catalog's
+// leader then changes the goal, unless the operator is removing that voter.
+func (g *Group) wouldWeaken(goal []member.ID, id member.ID) bool {
+	if !g.Replica.IsVoter(id) || !g.canStore(id) || slices.Contains(g.catalogView().Placement.Leaving, string(id)) {
+		return false
+	}
+	return slices.ContainsFunc(goal, func(id member.ID) bool { return g.Replica.IsVoter(id) && !g.canStore(id) })
+}
+
+// shed removes the other members that the group can do without. In the catalog, they only lose their votes. promoted
+// says that the group has just got a healthy voter, so another can go in exchange.
+func (g *Group) shed(ctx context.Context, goal []member.ID, promoted bool) error {
+	for ; ; promoted = false {
+		id := g.leastNeeded(goal)
+		if id == "" || id == g.self || !promoted && g.wouldWeaken(goal, id) {
 			return nil
 		}
-		// The voter that adds the least safety goes first.
-		redundancy := func(s replica.Server) (n int) {
-			for _, id := range voters {
-				if !s.Voter || g.peers.IsSilent(s.ID) || id != s.ID && zones[string(id)] == zones[string(s.ID)] {
-					n++
-				}
-			}
-			return n
-		}
-		id := slices.MaxFunc(surplus, func(a, b replica.Server) int { return redundancy(a) - redundancy(b) }).ID
 		if _, err := g.checkRemovalAsLeader(ctx, id.Name()); err != nil {
 			return err
 		}

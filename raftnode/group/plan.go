@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/diskspace"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/placement"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
@@ -78,9 +79,11 @@ func (c *Catalog) placementNodes(p *catalogfsm.Placement) (nodes []placement.Nod
 		id := string(m.ID)
 		n := placement.Node{ID: id, Zone: p.Zones[id], Leaving: slices.Contains(p.Leaving, id)}
 		if m.ID == c.self {
-			n.Zone, n.Up = c.cfg.Zone, !c.cfg.DiskLow()
+			n.Zone, n.Up, n.Cramped = c.cfg.Zone, !c.cfg.DiskLow(), c.cfg.DiskCramped()
+			n.Full = !n.Up
 		} else if s, ok := c.peers.Status(m.ID); ok {
-			n.Zone, n.Up = s.Zone, !diskspace.Low(s.DiskFree, s.DiskSize)
+			n.Zone, n.Up, n.Cramped = s.Zone, diskspace.CanStore(s.Host), s.Cramped
+			n.Full = !n.Up
 		}
 		if !c.cfg.RemovalBegun(m.ID) {
 			nodes = append(nodes, n)
@@ -114,29 +117,38 @@ func (c *Catalog) actualHolders(view *catalogfsm.View, nodes []placement.Node) (
 	return actual, stuck
 }
 
-// IsMoving reports whether any replica has yet to get where it belongs, as far as this node knows.
-func (c *Catalog) IsMoving() bool {
-	view := c.catalogView()
+// isInPlace reports whether a group has the members that view wants. now is its [Groups.membership].
+func (c *Catalog) isInPlace(view *catalogfsm.View, group uint32, now peers.ReplicaStatus) bool {
+	if now.Voters == nil { // the status then lists the holders, if there are any
+		return view.IsPlaced()
+	}
+	goal := holders(view, group)
+	if !view.IsPlaced() {
+		for _, s := range c.Replica.Servers() {
+			goal = append(goal, s.ID)
+		}
+	}
+	slices.Sort(goal)
+	return slices.Equal(goal, now.Voters) && (group == CatalogID || now.Nonvoters == nil)
+}
+
+// isPlanFinal reports whether the placement and the shards in view will stay, unless a node comes, goes or fails.
+func (c *Catalog) isPlanFinal(view *catalogfsm.View) bool {
 	if len(view.Splits) > 0 || len(view.Placement.Leaving) > 0 {
-		return true
+		return false
 	}
-	for group := range uint32(view.Shards() + 1) {
-		goal, now := holders(view, group), c.groups.membership(group)
-		if !view.IsPlaced() {
-			for _, s := range c.Replica.Servers() {
-				goal = append(goal, s.ID)
-			}
+	if !c.Current() && c.lacksCommands() && !c.cfg.RemovalBegun(c.self) { // view is outdated
+		return false
+	}
+	for _, m := range c.Members() {
+		_, responds := c.peers.Status(m.ID)
+		justJoined := view.IsPlaced() && !responds && !c.peers.IsSilent(m.ID) // its status has yet to arrive
+		if m.ID != c.self && (justJoined || c.cfg.RemovalBegun(m.ID)) {
+			return false
 		}
-		if slices.Sort(goal); now.Voters != nil && !slices.Equal(goal, now.Voters) || group != CatalogID && now.Nonvoters != nil {
-			return true
-		}
 	}
-	justJoined := func(m member.Member) bool { // its status has yet to arrive
-		_, ok := c.peers.Status(m.ID)
-		return !ok && m.ID != c.self && !c.peers.IsSilent(m.ID)
-	}
-	return view.IsPlaced() && slices.ContainsFunc(c.Members(), justJoined) ||
-		!reflect.DeepEqual(c.nextPlacement(view).Holders, view.Placement.Holders)
+	hasFactor := view.Settings.ReplicationFactor != ""
+	return hasFactor == view.IsPlaced() && reflect.DeepEqual(c.nextPlacement(view).Holders, view.Placement.Holders)
 }
 
 // HeldBy returns how many groups need a node as a voter, now or according to the placement.

@@ -193,9 +193,21 @@ func (gs *Groups) drop(s *Shard) {
 	s.stopTasks()
 	_ = s.Replica.Close() // its files no longer matter
 	s.coalescer.Close()
-	gs.deleteFiles(s.ID)
+	gs.freeSpace(s.ID)
 	s.logger.Info("the shard has moved to other nodes, so this node has deleted its replica")
 }
+
+// freeSpace deletes a shard's files, and notes how much space that has freed.
+func (gs *Groups) freeSpace(id uint32) {
+	before, _, err := gs.cfg.Disk.Space()
+	gs.deleteFiles(id)
+	if after, _, errAfter := gs.cfg.Disk.Space(); err == nil && errAfter == nil && after > before {
+		gs.freed.Add(after - before)
+	}
+}
+
+// TakeFreedBytes returns how much disk space dropped replicas have freed since the last call.
+func (gs *Groups) TakeFreedBytes() uint64 { return gs.freed.Swap(0) }
 
 func (gs *Groups) deleteFiles(id uint32) {
 	if err := errors.Join(gs.cfg.Disk.Delete(id), gs.cfg.NodeFile.SetRepairState(id, nil)); err != nil {

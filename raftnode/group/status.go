@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -23,8 +24,8 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 		Unsure: g.Replica.Unsure(), Incomplete: g.repairState() != nil, SlowDisk: g.Replica.HasSlowDisk(),
 	}
-	if g.ID != CatalogID && g.catalogView().HasGrown() {
-		r.Voters, r.Nonvoters = g.Replica.Voters(), g.Replica.Nonvoters()
+	if g.catalogView().HasGrown() {
+		r.Voters, r.Nonvoters = g.Replica.Membership()
 	}
 	if g.ID == CatalogID { // a shard gets a new stamp every few seconds
 		now := g.clusterTime.Estimate(stamp)
@@ -43,8 +44,8 @@ func (gs *Groups) membership(id uint32) peers.ReplicaStatus {
 	var own peers.ReplicaStatus
 	if g, err := gs.Group(id); err == nil {
 		own.Term, own.Commit = g.Replica.Term(), g.Replica.Committed()
-		own.Voters, own.Nonvoters = g.Replica.Voters(), g.Replica.Nonvoters()
-		if id == CatalogID || g.Serving() {
+		own.Voters, own.Nonvoters = g.Replica.Membership()
+		if g.Serving() || id == CatalogID && !gs.cfg.DiskFull() { // a full disk takes no changes of members
 			return own
 		}
 	}
@@ -54,9 +55,17 @@ func (gs *Groups) membership(id uint32) peers.ReplicaStatus {
 	return own
 }
 
-// ShardStatus returns the last known state of a group and of all its replicas.
-func (gs *Groups) ShardStatus(id uint32) api.ShardStatus {
-	known, goal := gs.membership(id), holders(gs.cfg.CatalogMachine.View(), id)
+// ShardStatuses returns the last known state of all groups. Unless moving is true, the members in it are final.
+func (c *Catalog) ShardStatuses(view *catalogfsm.View) (shards []api.ShardStatus, moving bool) {
+	for id := range c.groups.Count() {
+		known := c.groups.membership(id) // only once, as it can change at any time
+		shards = append(shards, c.groups.shardStatus(id, known, holders(view, id)))
+		moving = moving || !c.isInPlace(view, id, known)
+	}
+	return shards, moving || !c.isPlanFinal(view)
+}
+
+func (gs *Groups) shardStatus(id uint32, known peers.ReplicaStatus, goal []member.ID) api.ShardStatus {
 	if known.Voters == nil {
 		known.Voters = slices.Sorted(slices.Values(goal))
 	}

@@ -66,7 +66,7 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	s.AskedAt, s.HeardAt = asked, t.cfg.SteadyClock.Now()
 	s.WallOffset = s.WallClock - (before+s.HeardAt)/2
 	for _, r := range own.Replicas {
-		if theirs, ok := s.Replica(r.Group); ok && theirs.CanVote() && theirs.Dispatched+MaxLag >= r.Commit {
+		if theirs, _ := s.Replica(r.Group); s.CanStore(r.Group) && theirs.Dispatched+MaxLag >= r.Commit {
 			s.caughtUp = append(s.caughtUp, r.Group)
 		}
 	}

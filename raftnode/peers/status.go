@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/diskspace"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
@@ -24,6 +25,8 @@ type Status struct {
 	Shards          int             `json:"shards,omitempty"`   // --shards
 	Memory          int64           `json:"memory,omitempty"`   // bytes that it may use; 0 if unknown
 	Replicas        []ReplicaStatus `json:"groups,omitempty"`
+	// Cramped says that the disk has been low, and would soon be again if replicas moved back.
+	Cramped bool `json:"cramped,omitempty"`
 	// RootTokenFingerprint is empty if the node has no root token.
 	RootTokenFingerprint string `json:"root_token,omitempty"`
 	// WebhookFingerprint is empty if the node has no webhook secret.
@@ -65,7 +68,7 @@ type Observation struct {
 	// WallOffset is the peer's wall clock minus this node's steady clock, at the same moment.
 	WallOffset int64
 	HeardAt    int64    // this node's steady clock when the answer arrived
-	caughtUp   []uint32 // the groups in which the peer was at most MaxLag entries behind this node
+	caughtUp   []uint32 // the groups that the peer could store, and in which it was at most MaxLag entries behind this node
 }
 
 // isAnswer reports whether this node asked for the status. If not, the status came with the peer's own request.
@@ -103,6 +106,12 @@ type ReplicaStatus struct {
 
 // CanVote reports whether the replica's vote would count, if it is a voter.
 func (r ReplicaStatus) CanVote() bool { return !r.AwaitsDemotion && !r.Unsure }
+
+// CanStore reports whether a group can count on the node's replica: it is open and intact, and has disk space.
+func (s *Status) CanStore(group uint32) bool {
+	r, ok := s.Replica(group)
+	return ok && r.CanVote() && diskspace.CanStore(s.Host)
+}
 
 // Replica returns the state of the node's replica of a group.
 func (s *Status) Replica(group uint32) (r ReplicaStatus, ok bool) {

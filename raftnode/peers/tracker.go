@@ -217,7 +217,8 @@ func (t *Tracker) CanLead(id member.ID) bool {
 	return ok && !s.MustNotLead && !t.cfg.RemovalBegun(id)
 }
 
-// IsCaughtUp reports whether another member was recently close behind this node in a group.
+// IsCaughtUp reports whether another member was recently close behind this node in a group, and [Status.CanStore] it.
+// Promotions and handovers need that.
 func (t *Tracker) IsCaughtUp(id member.ID, group uint32) bool {
 	s, _ := t.Status(id)
 	return slices.Contains(s.caughtUp, group)

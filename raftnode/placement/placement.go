@@ -13,9 +13,13 @@ import (
 type Node struct {
 	ID      string
 	Zone    string // if it is "", the node shares its zone with no other
-	Up      bool   // it can get more replicas
+	Up      bool   // it responds, and can store entries
+	Full    bool   // it responds, but can't store entries
+	Cramped bool   // it gets a replica only if the group would otherwise have too few
 	Leaving bool   // it should hold nothing
 }
+
+func (n Node) hasRoom() bool { return n.Up && !n.Leaving && !n.Cramped }
 
 // Cluster is what a placement depends on.
 type Cluster struct {
@@ -29,9 +33,10 @@ type Cluster struct {
 //
 //  1. Each shard has Factor holders, or all nodes that stay if there are fewer. A leaving node keeps a shard only if
 //     no other can take it.
-//  2. As few holders of a group as possible share a zone.
-//  3. The nodes hold and lead about the same number of slots.
-//  4. As little as possible differs from current.
+//  2. A full node keeps a group only if no other has room for it.
+//  3. As few holders of a group as possible share a zone.
+//  4. The nodes hold and lead about the same number of slots.
+//  5. As little as possible differs from current.
 //
 // Balance doesn't change its own result, so a cluster comes to rest.
 func (c Cluster) Balance(current [][]string) [][]string {
@@ -43,7 +48,7 @@ func (c Cluster) Balance(current [][]string) [][]string {
 			}
 		}
 	}
-	s := newSearch(c.zones(), c.weights(), holders, func(_, n int) bool { return c.Nodes[n].Up && !c.Nodes[n].Leaving })
+	s := newSearch(c.zones(), c.weights(), holders, func(_, n int) bool { return c.Nodes[n].hasRoom() })
 	for group := range holders {
 		c.resize(s, group)
 	}
@@ -103,13 +108,21 @@ func (c Cluster) size(group int, zones []int) int {
 	return max(1, min(c.Factor, staying))
 }
 
-// resize gives a group its number of holders.
+// resize gives a group its number of holders, and replaces those that are leaving or full.
 func (c Cluster) resize(s *search, group int) {
 	size := c.size(group, s.zones)
 	fitsWorse := func(a, b int) int {
 		x, y := c.Nodes[a], c.Nodes[b]
-		return cmp.Or(count(x.Leaving)-count(y.Leaving), s.neighbors(group, a, a)-s.neighbors(group, b, b),
-			count(y.Up)-count(x.Up), s.load[a]-s.load[b], a-b)
+		return cmp.Or(count(x.Leaving)-count(y.Leaving), count(y.Up)-count(x.Up),
+			s.neighbors(group, a, a)-s.neighbors(group, b, b), count(x.Cramped)-count(y.Cramped), s.load[a]-s.load[b], a-b)
+	}
+	outsiders := func(qualifies func(n int) bool) (list []int) {
+		for n := range c.Nodes {
+			if !slices.Contains(s.holders[group], n) && qualifies(n) {
+				list = append(list, n)
+			}
+		}
+		return list
 	}
 	for _, n := range s.before[group] {
 		if c.Nodes[n].Leaving {
@@ -120,16 +133,22 @@ func (c Cluster) resize(s *search, group int) {
 		s.remove(group, slices.MaxFunc(s.holders[group], fitsWorse))
 	}
 	for len(s.holders[group]) < size {
-		var candidates []int
-		for n := range c.Nodes {
-			if !slices.Contains(s.holders[group], n) && (s.allowed(group, n) || slices.Contains(s.before[group], n)) {
-				candidates = append(candidates, n)
-			}
-		}
+		candidates := outsiders(func(n int) bool {
+			return c.Nodes[n].Up && !c.Nodes[n].Leaving || slices.Contains(s.before[group], n)
+		})
 		if candidates == nil {
 			return
 		}
 		s.add(group, slices.MinFunc(candidates, fitsWorse))
+	}
+	for _, full := range slices.Clone(s.holders[group]) {
+		if !c.Nodes[full].Full {
+			continue
+		}
+		if candidates := outsiders(func(n int) bool { return c.Nodes[n].hasRoom() }); candidates != nil {
+			s.remove(group, full)
+			s.add(group, slices.MinFunc(candidates, fitsWorse))
+		}
 	}
 }
 

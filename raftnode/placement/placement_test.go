@@ -129,6 +129,56 @@ func TestALeavingNodeKeepsWhatNoOtherCanTake(t *testing.T) {
 	}
 }
 
+func TestAFullNodeKeepsOnlyWhatNoOtherHasRoomFor(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		fourth Node
+		want   string
+	}{
+		{"it has room", Node{Up: true}, "[n0 n2 n3]"},
+		{"it shares a zone", Node{Up: true, Zone: "z0"}, "[n0 n2 n3]"},
+		{"it is down", Node{}, "[n0 n1 n2]"},
+		{"it is full", Node{Full: true}, "[n0 n1 n2]"},
+		{"it is cramped", Node{Up: true, Cramped: true}, "[n0 n1 n2]"},
+	} {
+		c := cluster(4, 4, 4096)
+		c.Nodes[1].Up, c.Nodes[1].Full = false, true
+		c.Nodes[3], c.Nodes[3].ID = tt.fourth, "n3"
+		for _, holders := range c.Balance(c.onFirst(3)) {
+			testutil.Equal(t, tt.name, fmt.Sprint(slices.Sorted(slices.Values(holders))), tt.want)
+		}
+	}
+}
+
+func TestNoPlacementHasFewerHealthyHoldersThanItCouldKeep(t *testing.T) {
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
+	for range 1000 {
+		c := cluster(3+rng.IntN(5), rng.IntN(4), slices.Repeat([]int{256}, 1+rng.IntN(6))...)
+		isUp := map[string]bool{}
+		for i := range c.Nodes {
+			n := &c.Nodes[i]
+			n.Up, n.Cramped = rng.IntN(3) > 0, rng.IntN(4) == 0
+			n.Full, isUp[n.ID] = !n.Up && rng.IntN(2) == 0, n.Up
+		}
+		healthy := func(holders []string) (n int) {
+			for _, id := range holders {
+				n += count(isUp[id])
+			}
+			return n
+		}
+		before := c.onFirst(1 + rng.IntN(len(c.Nodes)))
+		after := c.Balance(before)
+		for group := range after {
+			if healthy(after[group]) < min(len(after[group]), healthy(before[group])) {
+				t.Fatalf("%+v: %v became %v", c, before[group], after[group])
+			}
+		}
+		if again := c.Balance(after); !reflect.DeepEqual(again, after) {
+			t.Fatalf("%+v: %v became %v", c, after, again)
+		}
+	}
+}
+
 func BenchmarkFromThreeToAHundredNodes(b *testing.B) {
 	c := cluster(100, 3, slices.Repeat([]int{64}, 64)...)
 	for b.Loop() {

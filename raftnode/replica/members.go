@@ -38,19 +38,23 @@ func (r *Replica) raftServers() []raft.Server {
 }
 
 // Voters lists the group's voters, sorted.
-func (r *Replica) Voters() []member.ID { return r.sortedMembers(true) }
+func (r *Replica) Voters() []member.ID {
+	voters, _ := r.Membership()
+	return voters
+}
 
-// Nonvoters lists the group's other members, sorted.
-func (r *Replica) Nonvoters() []member.ID { return r.sortedMembers(false) }
-
-func (r *Replica) sortedMembers(voters bool) (ids []member.ID) {
+// Membership lists the group's voters and its other members at one moment, sorted.
+func (r *Replica) Membership() (voters, nonvoters []member.ID) {
 	for _, s := range r.Servers() {
-		if s.Voter == voters {
-			ids = append(ids, s.ID)
+		if s.Voter {
+			voters = append(voters, s.ID)
+		} else {
+			nonvoters = append(nonvoters, s.ID)
 		}
 	}
-	slices.Sort(ids)
-	return ids
+	slices.Sort(voters)
+	slices.Sort(nonvoters)
+	return voters, nonvoters
 }
 
 // IsMember reports whether a node is a member of the group.

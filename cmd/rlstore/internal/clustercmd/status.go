@@ -132,7 +132,7 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 	if n.Reachable {
 		state = "reachable"
 	}
-	if n.Draining && diskspace.Low(n.DiskFree, n.DiskSize) { // a node with a full disk needs no restart
+	if n.Draining && !diskspace.CanStore(n.Host) { // a node with a full disk needs no restart
 		state += ", draining"
 	} else if n.Draining {
 		state += ", draining until restarted"
