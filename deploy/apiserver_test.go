@@ -89,8 +89,21 @@ users: [{name: u, user: {token: %q}}], contexts: [{name: c, context: {cluster: c
 	}
 }
 
-func TestAnUpgradeThatCouldStopTheClusterIsRefused(t *testing.T) {
+// setReady does what a kubelet does after a readiness probe. status is True or False.
+func setReady(t *testing.T, pod, status string) {
+	run(t, "kubectl", "patch", "pod", pod, "--subresource=status",
+		"-p", fmt.Sprintf(`{"status": {"conditions": [{"type": "Ready", "status": %q}]}}`, status))
+}
+
+// The cases share an API server, because it is slow to start. Each has its own release.
+func TestChangesThatCouldStopTheClusterAreRefused(t *testing.T) {
 	startKubernetes(t)
+	t.Run("upgrade", testUpgrade)
+	t.Run("shrink from six", testShrinkFromSix)
+	t.Run("shrink to one", testShrinkToOne)
+}
+
+func testUpgrade(t *testing.T) {
 	run(t, "helm", "install", "rlstore", "helm/rlstore", "--set=tls.secret=ours,redis=true,edge.enabled=true")
 	out, err := exec.Command("helm", "upgrade", "rlstore", "helm/rlstore", "--reuse-values",
 		"--set=edge.endpoints={https://home.example}").CombinedOutput()
@@ -108,11 +121,10 @@ func TestAnUpgradeThatCouldStopTheClusterIsRefused(t *testing.T) {
 		{ready: "True False True", refusal: "not ready: rlstore-1. "}, // --reuse-values doesn't force it again
 		{ready: "True True False"},                                    // as after an upgrade to a wrong image
 		{ready: "False False False"},
-		{ready: "True True True", set: "replicas=1,replicationFactor=3", refusal: "cluster remove rlstore-1"},
+		{ready: "True True True", set: "replicas=1,replicationFactor=3", refusal: "cluster remove rlstore-2"},
 	} {
 		for pod, ready := range strings.Fields(c.ready) {
-			run(t, "kubectl", "patch", "pod", fmt.Sprint("rlstore-", pod), "--subresource=status",
-				"-p", fmt.Sprintf(`{"status": {"conditions": [{"type": "Ready", "status": %q}]}}`, ready))
+			setReady(t, fmt.Sprint("rlstore-", pod), ready)
 		}
 		out, err := exec.Command("helm", "upgrade", "rlstore", "helm/rlstore", "--reuse-values",
 			fmt.Sprintf("--set=image.tag=v%d,%s", i, c.set)).CombinedOutput()

@@ -11,6 +11,7 @@ import (
 
 	certmanager "github.com/cert-manager/cert-manager/pkg/apis/certmanager/v1"
 	monitoring "github.com/prometheus-operator/prometheus-operator/pkg/apis/monitoring/v1"
+	admission "k8s.io/api/admissionregistration/v1"
 	apps "k8s.io/api/apps/v1"
 	batch "k8s.io/api/batch/v1"
 	core "k8s.io/api/core/v1"
@@ -26,7 +27,7 @@ func render(t *testing.T, values string) map[string][]runtime.Object {
 	need(t, "helm")
 	scheme := runtime.NewScheme()
 	types := runtime.NewSchemeBuilder(apps.AddToScheme, core.AddToScheme, networking.AddToScheme, policy.AddToScheme,
-		batch.AddToScheme, certmanager.AddToScheme, monitoring.AddToScheme)
+		admission.AddToScheme, batch.AddToScheme, certmanager.AddToScheme, monitoring.AddToScheme)
 	if err := types.AddToScheme(scheme); err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +53,8 @@ func flags(objects map[string][]runtime.Object) []string {
 func TestKubernetesAndRlstoreAcceptTheChart(t *testing.T) {
 	for values, kinds := range map[string]int{
 		"tls.certManager=true,serviceMonitor.enabled=true,redis=true,fsyncInterval=1s":  7,
-		"tls.certManager=true,tls.issuerRef.name=ours,replicas=5,storage.className=ssd": 5,
+		"tls.certManager=true,tls.issuerRef.name=ours,replicas=5,storage.className=ssd": 7,
+		"tls.secret=ours,replicas=5,shrinkPolicy=false":                                 4,
 		"tls.secret=ours,env[0].name=A,env[0].value=b,networkPolicy.enabled=false":      3,
 		"insecure=true,serviceMonitor.enabled=true,antiAffinity=false,replicas=1":       5,
 	} {

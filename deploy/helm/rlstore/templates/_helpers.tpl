@@ -41,3 +41,17 @@ name: {{ include "rlstore.name" . }}-edge
 {{- define "rlstore.settingsLabels" -}}
 {app.kubernetes.io/name: rlstore-settings, app.kubernetes.io/instance: {{ quote .Release.Name }}}
 {{- end }}
+
+{{/* What shrink-policy.yaml must know about the StatefulSet's past, as JSON. A generation forces only one change. */}}
+{{- define "rlstore.shrinkAnnotations" }}
+{{- $annotations := dict }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "rlstore.name" .) }}
+  {{- if or (eq (int .spec.replicas) 1) (dig "annotations" "rlstore/had-one-replica" "" .metadata) }}
+    {{- $_ := set $annotations "rlstore/had-one-replica" "true" }}
+  {{- end }}
+  {{- if eq (int $.Values.forceRevision) $.Release.Revision }}
+    {{- $_ := set $annotations "rlstore/forced-generation" (toString (int .metadata.generation)) }}
+  {{- end }}
+{{- end }}
+{{- toJson $annotations }}
+{{- end }}

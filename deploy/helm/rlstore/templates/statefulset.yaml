@@ -8,6 +8,7 @@ kind: StatefulSet
 metadata:
   name: {{ include "rlstore.name" . }}
   {{ include "rlstore.metadata" . }}
+  annotations: {{ include "rlstore.shrinkAnnotations" . }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ .Values.replicas }}

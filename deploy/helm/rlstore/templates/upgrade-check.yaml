@@ -12,16 +12,16 @@ The last pod may be down, because it is replaced first. And if no pod is ready, 
 {{- end }}
 {{- if and $current (ne (int .Values.forceRevision) .Release.Revision) }}
   {{- $kept := int (min $current.spec.replicas .Values.replicas) }}
-  {{- /* A removed node is never ready. Any other may hold the only copies of a shard. */}}
-  {{- if has (toString .Values.replicationFactor) (list "3" "5") }}
-    {{- range $i := untilStep $kept (int $current.spec.replicas) 1 }}
-      {{- $podName := printf "%s-%d" $name $i }}
-      {{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $podName) }}
-        {{- if and (eq .type "Ready") (eq .status "True") }}
-          {{- fail (printf "nothing was changed, because %s may still hold shards. Run 'rlstore cluster remove %[1]s' and wait until the pod is no longer ready, or accept that with --set forceRevision=%[2]d" $podName $.Release.Revision) }}
-        {{- end }}
-      {{- end }}
+  {{- /* Whatever the values say about the factor, because 'rlstore cluster set' changes it, too. See shrink-policy.yaml. */}}
+  {{- $members := list }}
+  {{- range $i := untilStep $kept (int $current.spec.replicas) 1 }}
+    {{- $podName := printf "%s-%d" $name $i }}
+    {{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $podName) }}
+      {{- if and (eq .type "Ready") (eq .status "True") }}{{ $members = prepend $members $podName }}{{ end }}
     {{- end }}
+  {{- end }}
+  {{- if and $members $kept }}
+    {{- fail (printf "nothing was changed, because replicas would go from %d to %d, and these pods are still in the cluster: %s. To keep them, add --reuse-values --set replicas=%[1]d. To shrink, run 'rlstore cluster remove %[4]s', do the same for any others, wait until they are no longer ready, and try again. To delete them anyway, which can make takes fail, add --set forceRevision=%[5]d" (int $current.spec.replicas) $kept (join ", " $members) (first $members) .Release.Revision) }}
   {{- end }}
   {{- $down := list }}
   {{- $anyReady := false }}
