@@ -951,6 +951,24 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/SplitResponse"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/cluster/cancel:
+    post:
+      operationId: cluster-cancel
+      tags: [cluster]
+      summary: "Cancel the splits that have not begun, or an unfinished restore"
+      parameters:
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/CancelRequest"}}
+      responses:
+        "200":
+          description: "What has changed"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/CancelResponse"}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/cluster/members:
     post:
       operationId: member-add
@@ -2129,6 +2147,9 @@ components:
         moving: {type: boolean, description: "true until all replicas are where they belong, and all splits are done"}
         replication_factor: {type: string, description: "absent if every node holds every shard"}
         pending_splits: {type: integer, description: "how many more shards the cluster is about to get"}
+        cancelable_splits: {type: integer, description: "how many of those have not begun, and can be canceled"}
+        split_waits_for: {type: string, description: "what holds up the next split"}
+        pending_restore: {type: boolean, description: "a restore is loading its data, or was interrupted; it has changed nothing yet"}
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
@@ -2352,6 +2373,21 @@ components:
       properties:
         active: {type: integer, minimum: 1, description: "the one that nodes write"}
         newest: {type: integer, minimum: 1, description: "the newest that all nodes support; the active one while a node is unreachable"}
+    CancelRequest:
+      description: "The work to cancel"
+      type: object
+      additionalProperties: false
+      required: [work]
+      properties:
+        work: {type: string, enum: [split, restore]}
+    CancelResponse:
+      description: "The result of a cancel"
+      type: object
+      additionalProperties: false
+      required: [canceled, pending_splits]
+      properties:
+        canceled: {type: boolean, description: "false if there was nothing to cancel"}
+        pending_splits: {type: integer, description: "how many more shards the cluster is still about to get"}
     SplitRequest:
       description: "A split. It has either to or key"
       type: object
@@ -2379,6 +2415,9 @@ components:
         moving: {type: boolean}
         replication_factor: {type: string}
         pending_splits: {type: integer}
+        cancelable_splits: {type: integer}
+        split_waits_for: {type: string}
+        pending_restore: {type: boolean}
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         no_cluster: {type: string}
         removed: {type: boolean}

@@ -25,6 +25,12 @@ type Cluster struct {
 	ReplicationFactor string `json:"replication_factor,omitempty"`
 	// PendingSplits is how many more shards the cluster is about to get.
 	PendingSplits int `json:"pending_splits,omitempty"`
+	// CancelableSplits is how many of those have not begun, and can be canceled.
+	CancelableSplits int `json:"cancelable_splits,omitempty"`
+	// SplitWaitsFor says what holds up the next split, if anything does.
+	SplitWaitsFor string `json:"split_waits_for,omitempty"`
+	// PendingRestore is true while a restore is loading its data, or was interrupted. It has changed nothing yet.
+	PendingRestore bool `json:"pending_restore,omitempty"`
 
 	Format Format `json:"format,omitzero"`
 

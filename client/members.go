@@ -79,6 +79,14 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
 	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
+// CancelWork drops the splits that have not begun, or the restore that has not replaced anything yet. It is safe to
+// repeat.
+func (c *Client) CancelWork(ctx context.Context, r api.CancelRequest) (api.CancelResponse, error) {
+	req := newJSONRequest(http.MethodPost, "/v1/cluster/cancel")
+	req.JSON, req.err = r, toClientError(r.Check())
+	return sendAndDecode[api.CancelResponse](ctx, c, req)
+}
+
 // Split adds shards to the cluster while it serves. It is safe to repeat. It waits for the new shards for a few seconds.
 // If the response still has PendingSplits, the cluster carries on, and [Client.Cluster] shows its progress.
 func (c *Client) Split(ctx context.Context, r api.SplitRequest) (api.SplitResponse, error) {

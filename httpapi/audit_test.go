@@ -74,6 +74,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"PUT", "/v1/cluster/settings", `{"replication_factor":3}`,
 			`"action":"settings-put","replication_factor":"3","result":"done"`},
 		{"POST", "/v1/cluster/split", `{"to":8}`, `"action":"split","shards":8,"result":"not_applied"`},
+		{"POST", "/v1/cluster/cancel", `{"work":"split"}`, `"action":"cluster-cancel","work":"split","result":"done"`},
 		{"POST", "/v1/node/drain", "", `"action":"node-drain","member":"n1","result":"done"`},
 	} {
 		start := log.Len()

@@ -84,6 +84,7 @@ var boundedRoutes = []Route{
 	route("settings-get", "GET /v1/cluster/settings", read, clusterWide, (*Handler).getSettings),
 	route("settings-put", "PUT /v1/cluster/settings", admin, clusterWide, (*Handler).putSettings),
 	route("split", "POST /v1/cluster/split", admin, clusterWide, (*Handler).split),
+	route("cluster-cancel", "POST /v1/cluster/cancel", admin, clusterWide, (*Handler).cancelWork),
 	route("member-add", "POST /v1/cluster/members", admin, clusterWide, (*Handler).addMember),
 	route("member-remove", "DELETE /v1/cluster/members/{id}", admin, clusterWide, (*Handler).removeMember),
 	route("member-replace", "POST /v1/cluster/members/{id}/replace", admin, clusterWide, (*Handler).replaceMember),

@@ -11,6 +11,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/observe/audit"
 )
@@ -36,12 +38,18 @@ func (h *Handler) split(w http.ResponseWriter, r *request) error {
 	if req.DryRun {
 		return respondOK(w, res)
 	}
-	if _, err := h.changeCatalog(r, audit.Change{Shards: req.To, Key: req.Key, Policy: req.Policy}, cmd); err != nil {
+	begun, err := h.changeCatalog(r, audit.Change{Shards: req.To, Key: req.Key, Policy: req.Policy}, cmd)
+	if err != nil {
 		return err
 	}
 	_ = poll.Until(wait, 20*time.Millisecond, func() bool { return len(h.Catalog.CatalogView().Splits) == 0 })
+	view = h.Catalog.CatalogView()
+	if missing, _ := cmd.BeginSplit.Plan(view); missing != nil && view.Revision >= begun.Revision {
+		return api.NewProblem(api.Conflict, "the split was canceled; the cluster has %s",
+			describe.Count(view.Shards(), "shard", "shards"))
+	}
 	if slot := cmd.BeginSplit.Slot; slot != nil { // another split may have come first
-		res.KeyShard = h.Catalog.CatalogView().AfterSplits(nil).Route(*slot)
+		res.KeyShard = view.AfterSplits(nil).Route(*slot)
 	}
 	res.Cluster = h.Cluster()
 	return respondOK(w, res)
@@ -74,9 +82,16 @@ func planSplit(view *catalogfsm.View, c api.Cluster, req *api.SplitRequest) (cat
 	}
 	if len(view.Splits)+len(planned) > 0 {
 		res.Warnings = slices.Concat(batchWarnings(&c), poolWarnings(view, after), maxKeysWarnings(view, req),
-			secretWarnings(view, req))
+			secretWarnings(view, req), restoreWarnings(view))
 	}
 	return cmd, res, nil
+}
+
+func restoreWarnings(view *catalogfsm.View) []string {
+	if view.PendingRestoreID() == 0 || !formats.Cancels.In(view.Format) {
+		return nil
+	}
+	return []string{"a restore has not finished, and the split cancels it; the cluster keeps its present data"}
 }
 
 func batchWarnings(c *api.Cluster) []string {

@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
 // How a node is removed permanently. The node that gets the request coordinates:
@@ -23,6 +24,9 @@ import (
 //     node itself is the leader, it hands over first.
 //
 // Each step can be repeated, so a new request completes an interrupted removal. The shards don't wait for one.
+//
+// A removal comes before splits. It only waits for a shard that has forked, and from step 2 on, no shard forks while it
+// has the node.
 //
 // [Node.removalBegun] is true from step 2 on. Within a second, the removed node notes that in node.json and stops
 // working for the cluster ([Node.Removed]). Until then it still decides takes, so that few fail while it hands over.
@@ -37,12 +41,17 @@ func (n *Node) RemoveMember(ctx context.Context, name string) error {
 
 // checkRemoval fails unless every group can do without the named node. It returns its member id, or "".
 func (n *Node) checkRemoval(ctx context.Context, name string) (id member.ID, err error) {
-	if len(n.CatalogView().Splits) > 0 && !n.removalBegun(n.self.ID) { // nobody can speak for a new shard yet
-		if _, err := n.groups.AwaitSplits(ctx); err != nil {
-			return "", err
-		}
-	}
-	for group := range n.groups.Count() {
+	poll.Within(ctx, rpc.TimeWithin(ctx, time.Minute), 100*time.Millisecond, func() bool {
+		splitting := n.CatalogView().SplitCommitted()
+		id, err = n.askGroupsAboutRemoval(ctx, name)
+		mayBeForking := err != nil && api.AsProblem(err).Retryable && (splitting || n.CatalogView().SplitCommitted())
+		return !mayBeForking
+	})
+	return id, err
+}
+
+func (n *Node) askGroupsAboutRemoval(ctx context.Context, name string) (id member.ID, _ error) {
+	for group := uint32(0); group < n.groups.Count(); group++ { // a split may add one
 		found, err := n.groups.CheckRemoval(ctx, group, name)
 		if err != nil {
 			return "", err
@@ -78,10 +87,13 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 			return err
 		}
 	}
-	for group, count := uint32(1), n.groups.Count(); group <= count; group++ {
-		if err := n.groups.RemoveMember(ctx, group%count, id); err != nil {
+	for shard := uint32(1); shard < n.groups.Count(); shard++ { // a split may add one
+		if err := n.groups.RemoveMember(ctx, shard, id); err != nil {
 			return unfinishedProblem(id, "removed", err)
 		}
+	}
+	if err := n.groups.RemoveMember(ctx, catalog.ID, id); err != nil {
+		return unfinishedProblem(id, "removed", err)
 	}
 	n.logger.Info("the cluster has removed a node", "removed", id)
 	// Give this node time to apply what the leader has confirmed.

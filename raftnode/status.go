@@ -100,6 +100,8 @@ func (n *Node) Cluster() api.Cluster {
 		ClusterID: n.nodeFile.Get().ClusterID, NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
 		Removed: n.removalBegun(n.self.ID), ReplicationFactor: view.Settings.ReplicationFactor, PendingSplits: len(view.Splits),
+		CancelableSplits: view.CancelableSplits(), SplitWaitsFor: n.groups.SplitWaitsFor(view),
+		PendingRestore: view.PendingRestoreID() != 0,
 	}
 	if usable {
 		cluster.Enforcement = view.Enforcement.Enforcement

@@ -50,7 +50,7 @@ func (n *Node) isVacant(ctx context.Context, id member.ID) bool {
 	if !view.IsPlaced() && view.Settings.ReplicationFactor == "" || n.removalBegun(id) {
 		return true
 	}
-	if !slices.Contains(view.Placement.Leaving, string(id)) || len(view.Splits) > 0 || n.groups.HeldBy(id) > 0 {
+	if !slices.Contains(view.Placement.Leaving, string(id)) || n.groups.HeldBy(id) > 0 {
 		return false
 	}
 	// What this node knows of other nodes' shards may be 3 s old, and a shard can move to the node in less time.
@@ -61,7 +61,13 @@ func (n *Node) isVacant(ctx context.Context, id member.ID) bool {
 			return false
 		}
 	}
-	return true
+	return len(view.Splits) == 0 || n.stillHasShardsOf(ctx, view)
+}
+
+// stillHasShardsOf reports whether the catalog has published no new shard since view.
+func (n *Node) stillHasShardsOf(ctx context.Context, view *catalogfsm.View) bool {
+	catalog, err := n.groups.Catalog()
+	return err == nil && catalog.CatchUp(ctx) == nil && n.CatalogView().Shards() == view.Shards()
 }
 
 // removeVacant removes the leaving nodes that hold nothing, if this node leads the catalog.

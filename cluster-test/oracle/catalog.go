@@ -184,7 +184,7 @@ func (c *Catalog) Apply(entry []byte) error {
 		if policy != nil {
 			c.editOverrides(policy, &body)
 		}
-	case "set_settings", "set_placement", "vacate", "begin_split", "finish_split":
+	case "set_settings", "set_placement", "vacate", "begin_split", "commit_split", "finish_split":
 		if c.layout.apply(command, &body) {
 			c.revision++
 		}

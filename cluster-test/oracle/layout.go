@@ -16,6 +16,7 @@ type layout struct {
 	leaving []string
 
 	shards, planned int      // without and with the splits that are not done
+	committed       int      // the child of the last split that was allowed to fork
 	setApart        []uint16 // slots
 }
 
@@ -32,6 +33,8 @@ type layoutBody struct {
 	To      int               `json:"to"`
 	Slot    *uint16           `json:"slot"`
 	Child   int               `json:"child"`
+	Parent  int               `json:"parent"`
+	From    int               `json:"from"`
 }
 
 func newLayout(b *catalogBody) layout {
@@ -57,6 +60,8 @@ func (l *layout) apply(command string, b *catalogBody) bool {
 		l.planned = b.To
 	case command == "begin_split" && b.Slot != nil && !slices.Contains(l.setApart, *b.Slot) && l.planned < api.MaxShards:
 		l.planned, l.setApart = l.planned+1, append(l.setApart, *b.Slot)
+	case command == "commit_split" && b.Child == l.shards+1 && b.Child > l.committed:
+		l.committed = b.Child
 	case command == "finish_split" && b.Child == l.shards+1 && b.Child <= l.planned:
 		if l.shards++; l.placed {
 			l.version++

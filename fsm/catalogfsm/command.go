@@ -45,6 +45,8 @@ type Command struct {
 	Vacate          *Vacate          `json:"vacate,omitempty"`
 	BeginSplit      *BeginSplit      `json:"begin_split,omitempty"`
 	FinishSplit     *FinishSplit     `json:"finish_split,omitempty"`
+	CommitSplit     *CommitSplit     `json:"commit_split,omitempty"`
+	Cancel          *Cancel          `json:"cancel,omitempty"`
 }
 
 // entryKind is the kind in the header of every catalog entry.
@@ -91,6 +93,8 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 		return CheckTokenBackups(active)
 	case c.SetSettings != nil && c.SetSettings.WebhookURL != "":
 		return require("a webhook URL", formats.Webhooks, active)
+	case c.Cancel != nil, c.CommitSplit != nil:
+		return require("canceling a split or a restore", formats.Cancels, active)
 	case c.BeginSplit != nil:
 		return require("a split", formats.Splits, active)
 	case c.SetPlacement != nil, c.Vacate != nil, c.SetSettings != nil && c.SetSettings.ReplicationFactor != "":

@@ -22,7 +22,7 @@ type pendingRestore struct {
 
 // ErrRestoreAbandoned is the error for a restore that is no longer in progress.
 var ErrRestoreAbandoned = api.NewProblem(api.Conflict,
-	"this restore was stopped, because another one began or it took more than an hour; nothing was changed")
+	"this restore was canceled, gave way to a split or another restore, or took more than an hour; nothing was changed")
 
 // ErrNotEmpty is the error for a restore that would replace something without [FinishRestore.Replace].
 var ErrNotEmpty = api.NewProblem(api.Conflict,
@@ -33,10 +33,12 @@ var ErrNotEmpty = api.NewProblem(api.Conflict,
 // A restore replaces the policies and all buckets. The catalog and the shards first stage the backup's data
 // alongside their live state; see package fsm. Then [FinishRestore] switches the cluster to it: each shard
 // replaces its buckets when its leader sees the new [View.LastRestoreID]. A restore that doesn't finish has no effect.
+//
+// Splits that are not committed wait for the restore's end.
 type BeginRestore struct{}
 
 func (*BeginRestore) apply(v *View, now uint64) *Result {
-	if len(v.Splits) > 0 {
+	if v.SplitCommitted() {
 		return rejected(api.Conflict, "shards are being split, so nothing was restored; try again when that is done")
 	}
 	v.pendingRestore = pendingRestore{id: v.Revision, expires: now + restoreTimeout}

@@ -27,8 +27,10 @@ func (v *View) Secret() (_ wire.Secret, found bool) {
 	return wire.Secret(v.secret), true
 }
 
-// setFormat raises the format. The cluster keeps its first secret for good.
+// setFormat raises the format. The cluster keeps its first secret for good, and a split that may have forked stays
+// committed.
 func (v *View) setFormat(format uint8, secret []byte) {
+	v.splitCommitted = v.SplitCommitted() && formats.Cancels.In(max(v.Format, format))
 	v.Format = max(v.Format, format)
 	if v.secret == nil {
 		v.secret = secret

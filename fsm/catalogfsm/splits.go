@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // Split gives a shard's slots between From and To, inclusive, to a new shard; see docs/decisions/0034.
@@ -40,7 +41,7 @@ func (v *View) SlotCounts() []int {
 }
 
 // BeginSplit adds to [View.Splits] what it takes to have To shards, or to give Slot a shard of its own. It needs
-// format 4.
+// format 4. From format 5 on, it abandons an unfinished restore, as [BeginRestore] does.
 type BeginSplit struct {
 	To   int     `json:"to,omitempty"`
 	Slot *uint16 `json:"slot,omitempty"`
@@ -58,16 +59,17 @@ func (cmd *BeginSplit) check() error {
 
 func (cmd *BeginSplit) apply(v *View, _ uint64) *Result {
 	planned, problem := cmd.Plan(v)
+	restoring := v.pendingRestore.id != 0
 	switch {
 	case problem != nil:
 		return &Result{Err: problem}
-	case len(planned) == 0:
+	case len(planned) == 0 && !(restoring && len(v.Splits) > 0):
 		return &Result{Unchanged: true}
-	case v.pendingRestore.id != 0:
-		return rejected(api.Conflict, "a restore is in progress, so nothing was split; "+
-			"try again when it is done. If it was interrupted, repeat it, or wait an hour until it expires")
+	case restoring && !formats.Cancels.In(v.Format):
+		return rejected(api.Conflict, "a restore has not finished, so nothing was split; try again when it is done. "+
+			"If it was interrupted, it expires within an hour; to split sooner, run 'rlstore cluster finalize-upgrade'")
 	}
-	v.Splits = slices.Concat(v.Splits, planned)
+	v.Splits, v.pendingRestore = slices.Concat(v.Splits, planned), pendingRestore{}
 	return &Result{}
 }
 
@@ -109,6 +111,27 @@ func slotsByShard(routes *[api.Slots]uint32) [][]uint16 {
 	return slots
 }
 
+// CommitSplit is the point of no return of the first of [View.Splits]: only afterwards may its parent fork. It needs
+// format 5.
+type CommitSplit struct{ Split }
+
+func (cmd *CommitSplit) apply(v *View, _ uint64) *Result {
+	switch {
+	case len(v.Splits) == 0 || v.Splits[0] != cmd.Split:
+		return rejected(api.Conflict, "the split has ended, or was canceled")
+	case v.splitCommitted:
+		return &Result{Unchanged: true}
+	case v.pendingRestore.id != 0:
+		return rejected(api.Conflict, "a restore has not finished")
+	}
+	v.splitCommitted = true
+	return &Result{}
+}
+
+// SplitCommitted reports whether the parent of the first of [View.Splits] may fork, or may have done so already. In
+// format 4, it may at once.
+func (v *View) SplitCommitted() bool { return len(v.Splits) > v.CancelableSplits() }
+
 // FinishSplit publishes the first of [View.Splits], if it has this child. The child must have had a leader.
 type FinishSplit struct {
 	Child uint32 `json:"child"`
@@ -126,6 +149,7 @@ func (v *View) finishSplit() {
 	s, routes := v.Splits[0], *v.routes
 	s.applyTo(&routes)
 	v.SlotMap, v.routes, v.Splits = SlotMapOf(&routes, v.SlotMap.Version+1), &routes, v.Splits[1:]
+	v.splitCommitted = false
 	if p := &v.Placement; v.IsPlaced() {
 		p.Holders = append(slices.Clip(p.Holders), p.Holders[s.Parent])
 		p.Version++

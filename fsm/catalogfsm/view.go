@@ -35,6 +35,7 @@ type View struct {
 	expiring       sortedMap[Policy] // those with overrides that expire, by expiryKey
 	log            editLog
 	pendingRestore pendingRestore
+	splitCommitted bool                // see [View.SplitCommitted]; from format 5 on, and only if there are Splits
 	tokens         map[[32]byte]*Token // by SHA-256 of the secret; a command must clone it before a change
 	revoked        [][32]byte          // the same for revoked tokens, oldest first; from format 4 on
 	routes         *[api.Slots]uint32  // table of SlotMap; nil if there is none yet

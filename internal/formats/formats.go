@@ -102,6 +102,9 @@ const (
 	SealedReceipts Rule = 5
 	// PlansBeneathActions: under a temporary action, a key keeps the limits of its plan.
 	PlansBeneathActions Rule = 5
+	// Cancels: the catalog commits to a split before its fork. Until then, the split can be canceled, and so can a restore.
+	// Neither keeps the other out.
+	Cancels Rule = 5
 	// Overage: a limit can serve beyond its allowance and its credits.
 	Overage Rule = 5
 	// Bans: an override with the action ban lies above all others, and no other write touches it.

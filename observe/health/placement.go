@@ -55,11 +55,9 @@ func Move(s *api.ShardStatus) string {
 	return ""
 }
 
-// Moves describes the splits and moves in progress.
+// Moves describes the restores, splits and moves in progress.
 func (r *Report) Moves() (list []string) {
-	if r.PendingSplits > 0 {
-		list = append(list, describe.Count(r.PendingSplits, "split is", "splits are")+" not done yet")
-	}
+	list = pendingWork(&r.Cluster)
 	for _, s := range r.Shards {
 		if move := Move(&s); move != "" {
 			list = append(list, describe.ShardName(s.ID)+" is "+move)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/reads"
@@ -29,7 +30,8 @@ import (
 //  6. All nodes give up their leases and soft buckets. They also do that before step 4, so that the restore erases
 //     their earlier takes like any others.
 //
-// If the coordinator dies before step 4, the chunks stay until the next restore, or for an hour.
+// If the restore fails before step 4, or its caller leaves, the coordinator cancels it. If the coordinator dies, the chunks
+// stay until the next restore, split or cancel, or for an hour.
 
 // stepTimeout is how long a restore retries one step, and how long it waits for the shards at the end.
 const stepTimeout = time.Minute
@@ -73,6 +75,11 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		return none, notRestored(err)
 	}
 	id := begun.Revision
+	defer func() {
+		if err != nil {
+			s.cancel(ctx, id)
+		}
+	}()
 	now := func() int64 { return catalog.TimeOfDay(s.WallClock()) }
 	if err := s.sendChunks(ctx, id, wholeFile(file), &saved, now, by); err != nil {
 		return none, notRestored(err)
@@ -92,6 +99,18 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	restored.SkippedTokens, restored.SkipReasons = s.CatalogMachine.View().SkippedTokens(asSaved, saved.catalog.View())
 	return restored, nil
+}
+
+// cancel frees what a restore has staged, even if ctx has ended. It has no effect on a restore that has finished.
+func (s *Service) cancel(ctx context.Context, id uint64) {
+	if !formats.Cancels.In(s.Groups.ActiveFormat()) {
+		return
+	}
+	ctx, stop := context.WithTimeout(context.WithoutCancel(ctx), group.FindLeaderTimeout)
+	defer stop()
+	if _, err := s.ChangeCatalog(ctx, catalogfsm.Command{Cancel: &catalogfsm.Cancel{Restore: id}}); err != nil {
+		s.Logger.Warn("could not cancel a restore that has failed; run 'rlstore cluster cancel restore'", "error", err)
+	}
 }
 
 // isRestored reports whether all shards have switched to a restore, and so have this node's replicas.

@@ -126,6 +126,9 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 	if !slices.Contains(voters, id) {
 		return id, nil
 	}
+	if g.isForking() { // the child has the same voters, and nobody can speak for it yet
+		return id, ErrSplitting
+	}
 	remaining := slices.DeleteFunc(voters, func(v member.ID) bool { return v == id })
 	var full []member.ID // a disk that is only low still accepts the removal, which may be part of a repair
 	responds := func(voter member.ID) bool {

@@ -28,7 +28,7 @@ func (c *Catalog) planPlacement(ctx context.Context) {
 			members, changedAt = now, time.Now()
 		}
 		view := c.catalogView()
-		if time.Since(changedAt) < settleTime || len(view.Splits) > 0 {
+		if time.Since(changedAt) < settleTime || c.groups.isSplitting(view) {
 			return
 		}
 		next := c.nextPlacement(view)

@@ -3,17 +3,19 @@ package group
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/diskspace"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/coalescer"
-	"github.com/rlstore/rlstore/raftnode/replica"
+	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
@@ -32,10 +34,14 @@ func (s *Shard) followSplits(ctx context.Context) {
 	for ctx.Err() == nil {
 		var err error
 		switch view := s.catalogView(); {
-		case len(view.Splits) > 0 && view.Splits[0].Child == s.ID:
-			err = s.publish(ctx)
-		case len(view.Splits) > 0 && view.Splits[0].Parent == s.ID && !s.isForking():
+		case len(view.Splits) == 0:
+		case view.Splits[0].Child == s.ID: // the catalog adds it to the slot map
+			err = s.changeCatalog(ctx, catalogfsm.Command{FinishSplit: &catalogfsm.FinishSplit{Child: s.ID}})
+		case view.Splits[0].Parent != s.ID || s.isForking():
+		case view.SplitCommitted():
 			err = s.fork(ctx, view)
+		default:
+			err = s.commitSplit(ctx, view)
 		}
 		wait := settingsEvery // also notices a catalog that came in a snapshot
 		if err != nil {
@@ -50,7 +56,70 @@ func (s *Shard) followSplits(ctx context.Context) {
 	}
 }
 
-// fork commits the entry that creates the child.
+// SplitWaitsFor says what the catalog's first split lacks, as far as this node knows. It is "" if the split can go on, or
+// if there is none.
+func (gs *Groups) SplitWaitsFor(view *catalogfsm.View) string {
+	if len(view.Splits) == 0 {
+		return ""
+	}
+	if view.PendingRestoreID() != 0 {
+		return "the end of a restore"
+	}
+	parent := view.Splits[0].Parent
+	voters := gs.membership(parent).Voters
+	if i := slices.IndexFunc(voters, gs.cfg.RemovalBegun); i >= 0 {
+		return "the removal of " + voters[i].Name()
+	}
+	// The keys that leave are out of reach until a majority has the child and the catalog publishes it.
+	unfit := slices.DeleteFunc(slices.Clone(voters), gs.canFound)
+	switch {
+	case len(voters)-len(unfit) > len(voters)/2:
+		return ""
+	case len(voters) == 0:
+		return "the nodes of " + describe.ShardName(parent)
+	}
+	return fmt.Sprintf("a majority of %s to be up and have disk space (now lacking: %s)",
+		describe.ShardName(parent), member.Names(unfit))
+}
+
+// canFound reports whether a node could open a new shard.
+func (gs *Groups) canFound(id member.ID) bool {
+	if id == gs.cfg.Self.ID {
+		return !gs.cfg.DiskLow()
+	}
+	status, ok := gs.cfg.Peers.Status(id)
+	return ok && !diskspace.Low(status.DiskFree, status.DiskSize)
+}
+
+// isSplitting reports whether there are splits, and nothing holds them up.
+func (gs *Groups) isSplitting(view *catalogfsm.View) bool {
+	return len(view.Splits) > 0 && gs.SplitWaitsFor(view) == ""
+}
+
+// checkFork returns an error unless this leader could fork now.
+func (s *Shard) checkFork(view *catalogfsm.View) error {
+	switch lack := s.groups.SplitWaitsFor(view); {
+	case lack != "":
+		return errors.New("the split waits for " + lack)
+	case s.Machine.Stats().PendingRestoreID != 0:
+		return errors.New("a restore has yet to end")
+	case len(s.cfg.NodeFile.Get().Forks) > 0:
+		return errors.New("the last new shard has no snapshot yet")
+	case !s.catalogCurrent():
+		return errors.New("this node's catalog may be out of date")
+	}
+	return nil
+}
+
+// commitSplit takes the split past its point of no return. The catalog's log decides between that and a cancel.
+func (s *Shard) commitSplit(ctx context.Context, view *catalogfsm.View) error {
+	if err := s.checkFork(view); err != nil {
+		return err
+	}
+	return s.changeCatalog(ctx, catalogfsm.Command{CommitSplit: &catalogfsm.CommitSplit{Split: view.Splits[0]}})
+}
+
+// fork writes the entry that creates the child. The split must be committed.
 func (s *Shard) fork(ctx context.Context, view *catalogfsm.View) error {
 	if err := backoff.Sleep(ctx, splitPause); err != nil {
 		return err
@@ -60,31 +129,18 @@ func (s *Shard) fork(ctx context.Context, view *catalogfsm.View) error {
 		return err
 	}
 	defer unlock()
-	if s.Machine.Stats().PendingRestoreID != 0 {
-		return errors.New("a restore has yet to end")
+	if err := s.checkFork(view); err != nil {
+		return err
 	}
-	if len(s.cfg.NodeFile.Get().Forks) > 0 {
-		return errors.New("the last new shard has no snapshot yet")
-	}
-	split, ready := view.Splits[0], 0
-	voters := slices.DeleteFunc(s.Replica.Servers(), func(v replica.Server) bool { return !v.Voter })
+	split := view.Splits[0]
 	f := fsm.Fork{
 		Version: view.SlotMapVersion() + 1, Child: split.Child, From: split.From, To: split.To,
 		MemoryLimit: view.MemoryLimit(split.Child),
 	}
-	for _, v := range voters {
-		if s.cfg.RemovalBegun(v.ID) {
-			return errors.New("a removed node is still a voter")
+	for _, v := range s.Replica.Servers() {
+		if v.Voter {
+			f.Founders = append(f.Founders, string(v.ID)+" "+v.Raft)
 		}
-		f.Founders = append(f.Founders, string(v.ID)+" "+v.Raft)
-		status, ok := s.peers.Status(v.ID)
-		if v.ID == s.self && !s.cfg.DiskLow() || ok && !diskspace.Low(status.DiskFree, status.DiskSize) {
-			ready++
-		}
-	}
-	// The keys that leave are out of reach until a majority has the child and the catalog publishes it.
-	if ready <= len(voters)/2 || !s.catalogCurrent() {
-		return errors.New("too few nodes are up and have disk space")
 	}
 	start := time.Now()
 	if err = s.Replica.ApplyAlone(ctx, func() []byte { return fsm.EncodeFork(s.clusterTime.Now(), f) }); err == nil {
@@ -113,13 +169,12 @@ func (s *Shard) admit(p coalescer.Proposal) error {
 	return nil
 }
 
-// publish adds this shard to the catalog's slot map.
-func (s *Shard) publish(ctx context.Context) error {
+func (s *Shard) changeCatalog(ctx context.Context, cmd catalogfsm.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	catalog, err := s.groups.Catalog()
 	if err == nil {
-		_, err = catalog.Change(ctx, catalogfsm.Command{FinishSplit: &catalogfsm.FinishSplit{Child: s.ID}})
+		_, err = catalog.Change(ctx, cmd)
 	}
 	return err
 }
@@ -127,7 +182,8 @@ func (s *Shard) publish(ctx context.Context) error {
 // ErrSplitting is the error of work on all shards that a split has got in the way of.
 var ErrSplitting = api.NewProblem(api.NoLeader, "shards are being split; try again when that is done")
 
-// AwaitSplits returns a catalog without splits in progress, which has every change that was confirmed before the call.
+// AwaitSplits returns a catalog that has every change that was confirmed before the call. Any splits in it are held up
+// before their point of no return.
 func (gs *Groups) AwaitSplits(ctx context.Context) (view *catalogfsm.View, err error) {
 	catalog, err := gs.Catalog()
 	if err != nil {
@@ -138,7 +194,7 @@ func (gs *Groups) AwaitSplits(ctx context.Context) (view *catalogfsm.View, err e
 	}
 	if !poll.Within(ctx, rpc.TimeWithin(ctx, time.Minute), 20*time.Millisecond, func() bool {
 		view = gs.cfg.CatalogMachine.View()
-		return len(view.Splits) == 0
+		return !view.SplitCommitted() && !gs.isSplitting(view)
 	}) {
 		return nil, ErrSplitting
 	}
@@ -151,7 +207,7 @@ func (gs *Groups) CheckNoSplitSince(ctx context.Context, view *catalogfsm.View) 
 	if err == nil {
 		err = catalog.CatchUp(ctx)
 	}
-	if now := gs.cfg.CatalogMachine.View(); len(now.Splits) > 0 || now.SlotMapVersion() != view.SlotMapVersion() {
+	if now := gs.cfg.CatalogMachine.View(); now.SplitCommitted() || now.SlotMapVersion() != view.SlotMapVersion() {
 		return ErrSplitting
 	}
 	return err

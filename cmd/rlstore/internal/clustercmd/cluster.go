@@ -11,7 +11,7 @@ import (
 func NewCluster(a *cli.App) *cobra.Command {
 	return cli.NewGroup("cluster", "Show and change nodes and leaders",
 		NewStatus(a), newApprove(a), newJoin(a), newRemove(a), newReplace(a),
-		newTransfer(a), newEnforcement(a), newSet(a), newSplit(a), newFinalize(a))
+		newTransfer(a), newEnforcement(a), newSet(a), newSplit(a), newCancel(a), newFinalize(a))
 }
 
 // NewNode returns the node commands.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +35,7 @@ Shards don't merge again. After a split, an atomic batch can fail unless its key
 {tag}. The command warns if the cluster has recently seen such batches.
 
 It returns when the new shards serve, and is safe to repeat. If you interrupt it, the cluster
-carries on.`,
+carries on; 'rlstore cluster cancel split' drops the splits that have not begun.`,
 		Example: `  rlstore cluster split --to 6
   rlstore cluster split --key tenant:42`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
@@ -105,10 +106,16 @@ func runSplit(ctx context.Context, a *cli.App, c *client.Client, o *splitOptions
 	})
 }
 
+// maxCatalogLag is how long a node may know nothing of a split before the command concludes that it was canceled.
+const maxCatalogLag = 5 * time.Second
+
 func splitAndWait(ctx context.Context, a *cli.App, c *client.Client, req api.SplitRequest) (api.SplitResponse, error) {
 	defer showProgress(ctx, a, c, func(now *api.Cluster) string {
 		if now.PendingSplits == 0 {
 			return ""
+		}
+		if now.SplitWaitsFor != "" {
+			return health.DescribeSplits(now)
 		}
 		return "splitting: " + describe.Count(now.PendingSplits, "shard", "shards") + " to go"
 	})()
@@ -116,10 +123,18 @@ func splitAndWait(ctx context.Context, a *cli.App, c *client.Client, req api.Spl
 	if err != nil {
 		return res, err
 	}
+	hasShards := func(now *api.Cluster) bool { return len(now.Shards) > max(req.To, int(res.KeyShard)) }
+	lastSeen := time.Now()
 	res.Cluster, err = awaitCluster(ctx, c, "the split", func(now *api.Cluster) bool {
+		if now.PendingSplits == 0 && !hasShards(now) && !health.LostMajority(now) {
+			return time.Since(lastSeen) > maxCatalogLag
+		}
+		lastSeen = time.Now()
 		isLeaderless := func(s api.ShardStatus) bool { return health.Leader(now, &s) == "" }
-		return now.PendingSplits == 0 && len(now.Shards) > max(req.To, int(res.KeyShard)) &&
-			!slices.ContainsFunc(now.Shards, isLeaderless)
+		return now.PendingSplits == 0 && hasShards(now) && !slices.ContainsFunc(now.Shards, isLeaderless)
 	})
+	if err == nil && !hasShards(&res.Cluster) {
+		err = fmt.Errorf("the split was canceled; the cluster has %s", describe.Count(len(res.Shards)-1, "shard", "shards"))
+	}
 	return res, err
 }

@@ -1,0 +1,62 @@
+package clustercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+func newCancel(a *cli.App) *cobra.Command {
+	var req api.CancelRequest
+	return &cobra.Command{
+		Use:        "cancel WORK",
+		Short:      "Cancel waiting splits or an unfinished restore",
+		SuggestFor: []string{"abort", "drop", "stop"},
+		Long: `Cancel work that has changed nothing yet; 'rlstore status' lists it. WORK is one of:
+
+  split    all splits that have not begun. One that has begun always finishes
+  restore  a restore that is still loading its data, or was interrupted
+
+The cluster keeps all its policies and buckets.`,
+		Example: `  rlstore cluster cancel split
+  rlstore cluster cancel restore`,
+		Annotations: cli.NeedsRole(api.RoleAdmin),
+		ValidArgs:   []string{api.WorkSplit, api.WorkRestore},
+		Args:        cli.ArgsBetween(1, 1),
+		PreRunE: func(_ *cobra.Command, args []string) error {
+			req.Work = args[0]
+			return cli.InvalidUsage(req.Check())
+		},
+		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			return runCancel(ctx, a, c, req)
+		}),
+	}
+}
+
+func runCancel(ctx context.Context, a *cli.App, c *client.Client, req api.CancelRequest) error {
+	res, err := c.CancelWork(ctx, req)
+	if errors.Is(err, &api.Problem{Code: api.NotFound}) {
+		return errors.New("nothing was changed: a node is too old to cancel; " +
+			"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'")
+	}
+	if err != nil {
+		return err
+	}
+	return a.Print(res, func(w io.Writer) {
+		if res.Canceled {
+			fmt.Fprintf(w, "canceled the %s\n", req.Work)
+		} else {
+			fmt.Fprintf(w, "nothing changed: there is no %s to cancel\n", req.Work)
+		}
+		if req.Work == api.WorkSplit && res.PendingSplits > 0 {
+			fmt.Fprintln(w, "One shard has already begun to split, and will finish.")
+		}
+	})
+}
