@@ -2006,6 +2006,16 @@ components:
           type: object
           additionalProperties: {type: string, enum: [revoked, expired, name_in_use]}
         revoked_tokens: {type: array, items: {type: string}, description: "access tokens that the restore has removed: an earlier restore had added them, and the snapshot lists them as revoked"}
+        skipped_settings: {type: array, items: {$ref: "#/components/schemas/SkippedSetting"}, description: "settings that differ after a restore from those of the cluster that saved the snapshot"}
+    SkippedSetting:
+      description: "A setting that a restore has left as it was. For webhook-url, the values are only set or off"
+      type: object
+      additionalProperties: false
+      required: [name, saved, current]
+      properties:
+        name: {type: string, description: "bucket-memory, replication-factor, webhook-url, enforcement or auth"}
+        saved: {type: string, description: "its value in the snapshot"}
+        current: {type: string, description: "its value in the cluster"}
     SnapshotPolicy:
       description: "A policy in a snapshot"
       type: object

@@ -26,6 +26,17 @@ type Snapshot struct {
 	// RevokedTokens has the sorted names of the access tokens that a restore has removed from the cluster. An earlier
 	// restore had added them, and the snapshot lists them as revoked.
 	RevokedTokens []string `json:"revoked_tokens,omitempty"`
+	// SkippedSettings lists the settings that differ after a restore from those of the cluster that saved the snapshot.
+	SkippedSettings []SkippedSetting `json:"skipped_settings,omitempty"`
+}
+
+// SkippedSetting is a setting that a restore has left as it was.
+type SkippedSetting struct {
+	Name string `json:"name"` // bucket-memory, replication-factor, webhook-url, enforcement or auth
+	// Saved and Current are its values in the snapshot and in the cluster. For webhook-url, they are only "set" or "off",
+	// because a URL may be a secret.
+	Saved   string `json:"saved"`
+	Current string `json:"current"`
 }
 
 // SkipReason says why a restore didn't add an access token.

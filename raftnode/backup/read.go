@@ -15,12 +15,13 @@ import (
 
 // contents summarizes a backup.
 type contents struct {
-	savedAt int64 // time of day in nanoseconds since 1970
-	catalog *catalogfsm.Machine
-	keys    map[string]int // number of buckets by policy
-	shards  int
-	leases  int   // see [api.Snapshot.UnconfirmedLeases]
-	format  uint8 // the newest of any group; they differ if an upgrade was finalized during the backup
+	savedAt    int64 // time of day in nanoseconds since 1970
+	catalog    *catalogfsm.Machine
+	keys       map[string]int // number of buckets by policy
+	shards     int
+	leases     int   // see [api.Snapshot.UnconfirmedLeases]
+	format     uint8 // the newest of any group; they differ if an upgrade was finalized during the backup
+	hadWebhook bool  // the shards know that much; a backup never has the URL
 }
 
 // read checks a whole backup, and passes every shard's state to the callback.
@@ -41,6 +42,7 @@ func read(r io.Reader, each func(*fsm.Machine) error) (saved contents, err error
 			return err
 		}
 		saved.format = max(saved.format, shard.Stats().Format)
+		saved.hadWebhook = saved.hadWebhook || shard.Stats().Webhook.Seed != 0
 		saved.leases += shard.UnconfirmedLeases()
 		for policy, n := range shard.CountKeys() {
 			saved.keys[policy] += n

@@ -209,7 +209,8 @@ If another cluster saved the snapshot with --tokens, its access tokens are added
 cluster has revoked them, or their names are in use. A token that an earlier restore added is revoked if the snapshot
 lists it as revoked. Tokens that were created in this cluster always stay.
 
-With --force, this replaces all policies and buckets in a cluster already in use. It keeps its nodes and settings.
+With --force, this replaces all policies and buckets in a cluster already in use. It keeps its nodes.
+A restore never changes the cluster's settings; the command names those that differ from the snapshot's.
 If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
@@ -250,12 +251,32 @@ func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) 
 	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
 		return err
 	}
+	reportSettings(a.Stderr, s.SkippedSettings)
 	reportTokens(a.Stderr, &s)
 	if len(s.Tokens) == 0 && a.HasToken() && !o.force {
 		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
 			"and save future snapshots with --tokens.")
 	}
 	return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
+}
+
+// reportSettings names the settings that a restore has not brought along, and the commands that set them.
+func reportSettings(w io.Writer, skipped []api.SkippedSetting) {
+	if len(skipped) > 0 {
+		fmt.Fprintln(w, "A restore doesn't change settings. These were different when the snapshot was saved:")
+	}
+	for _, s := range skipped {
+		command := "cluster set " + s.Name + " " + s.Saved
+		switch {
+		case s.Name == "webhook-url" && s.Saved != api.WebhookOff:
+			command = "cluster set webhook-url URL"
+		case s.Name == "enforcement":
+			command = "cluster enforcement " + s.Saved
+		case s.Name == "auth":
+			command = "auth " + strings.TrimSuffix(s.Saved, "d")
+		}
+		fmt.Fprintf(w, "  %s was %s, and is %s here; to change it, run 'rlstore %s'\n", s.Name, s.Saved, s.Current, command)
+	}
 }
 
 var skipReasonTexts = map[api.SkipReason]string{
