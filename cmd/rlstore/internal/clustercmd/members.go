@@ -95,8 +95,8 @@ command returns, which can take minutes. If you interrupt the command, the clust
 A removed node can't come back with its data. To use the machine again, start a node with an
 empty data directory.
 
-To replace a node, add the new one first. If the remaining cluster can't survive another
-failure, this command needs --force.`,
+To replace a node, add the new one first. The command warns if the remaining cluster can lose fewer
+nodes or zones. If it can't survive another failure, the command needs --force.`,
 		Example:     `  rlstore cluster remove n3`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
@@ -133,6 +133,9 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 			if !o.force {
 				return unsafeRemovalError(&before, id)
 			}
+		}
+		for _, warning := range health.RemovalWarnings(&before, id) {
+			fmt.Fprintln(a.Stderr, "warning:", warning)
 		}
 		if err := a.Confirm(&o.Confirmation, what); err != nil {
 			return err
