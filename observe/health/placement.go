@@ -95,24 +95,6 @@ func (r *Report) zoneTolerance() string {
 	return "or any " + describe.Plural(r.SpareZones, "one zone", fmt.Sprint(r.SpareZones, " zones"))
 }
 
-// afterVacating returns the cluster once this node and those that are leaving have passed their votes on, as far as
-// other nodes are up to take them.
-func afterVacating(c *api.Cluster, id string) *api.Cluster {
-	goes := func(node string) bool { return node == id || Leaving(c, node) }
-	after := api.Cluster{Nodes: c.Nodes}
-	for _, s := range c.Shards {
-		voters, _ := countVoters(c, &s)
-		s.Members = slices.DeleteFunc(slices.Clone(s.Members), func(m api.MemberStatus) bool { return !m.Voter || goes(m.ID) })
-		for _, n := range c.Nodes {
-			if len(s.Members) < voters && canStore(c, api.MemberStatus{ID: n.ID}) && !goes(n.ID) && !isVoter(&s, n.ID) {
-				s.Members = append(s.Members, api.MemberStatus{ID: n.ID, Voter: true})
-			}
-		}
-		after.Shards = append(after.Shards, s)
-	}
-	return &after
-}
-
 // zoneProblems names the zones with several nodes of which none responds.
 func zoneProblems(c *api.Cluster) (list []string) {
 	down := map[string]int{}

@@ -45,8 +45,8 @@ func afterMoves(c *api.Cluster, removed string) *api.Cluster {
 	var everyone []string
 	for _, n := range c.Nodes {
 		if n.ID != removed && !n.Leaving {
-			up := n.Reachable && !diskspace.Low(n.DiskFree, n.DiskSize)
-			plan.Nodes = append(plan.Nodes, placement.Node{ID: n.ID, Zone: n.Zone, Up: up})
+			up := n.Reachable && diskspace.CanStore(n.Host)
+			plan.Nodes = append(plan.Nodes, placement.Node{ID: n.ID, Zone: n.Zone, Up: up, Full: n.Reachable && !up})
 			after.Nodes, everyone = append(after.Nodes, n), append(everyone, n.ID)
 		}
 	}
@@ -62,7 +62,12 @@ func afterMoves(c *api.Cluster, removed string) *api.Cluster {
 	for i, s := range c.Shards {
 		shard := api.ShardStatus{ID: s.ID}
 		for _, id := range holders[i] {
-			shard.Members = append(shard.Members, api.MemberStatus{ID: id, Voter: true})
+			m := api.MemberStatus{ID: id}
+			if j := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id }); j >= 0 {
+				m = s.Members[j] // it may be repairing or catching up
+			}
+			m.Voter = true
+			shard.Members = append(shard.Members, m)
 		}
 		after.Shards = append(after.Shards, shard)
 	}

@@ -98,7 +98,7 @@ func HasSpareNode(c *api.Cluster) bool { return shardsWithoutSpare(c) == nil }
 // HasSpareNodeWithout reports whether [HasSpareNode] would be true after removing a node.
 func HasSpareNodeWithout(c *api.Cluster, id string) bool {
 	if c.ReplicationFactor != "" {
-		return HasSpareNode(afterVacating(c, id))
+		return HasSpareNode(afterMoves(c, id))
 	}
 	return shardsWithoutSpare(c, id) == nil
 }

@@ -88,7 +88,7 @@ func (gs *Groups) canFound(id member.ID) bool {
 		return !gs.cfg.DiskLow()
 	}
 	status, ok := gs.cfg.Peers.Status(id)
-	return ok && !diskspace.Low(status.DiskFree, status.DiskSize)
+	return ok && diskspace.CanStore(status.Host)
 }
 
 // isSplitting reports whether there are splits, and nothing holds them up.
