@@ -43,7 +43,7 @@ func makeBackup(t *testing.T, keys int) []byte {
 		takes = append(takes, takeFrom(k, 3))
 	}
 	for batch := range slices.Chunk(takes, api.MaxBatch) {
-		testutil.Must(t, <-submit(c.nodes[0], batch...))
+		mustSucceed(t, func() error { return <-submit(c.nodes[0], batch...) })
 	}
 	return c.save(0)
 }
