@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -152,6 +153,27 @@ func TestNodesThatEachExpectOneNodeStartOnlyOneCluster(t *testing.T) {
 		id := first.Cluster().ClusterID
 		return id != "" && id == second.Cluster().ClusterID
 	})
+}
+
+// The last node has a copy of the first one's --bootstrap-expect 1, and lists only the second, which is still joining.
+func TestANodeThatExpectsOneNodeWaitsForTheClusterThatItsPeerIsJoining(t *testing.T) {
+	t.Parallel()
+	for _, expect := range []int{0, 1} {
+		t.Run(fmt.Sprint("the peer expects ", expect), func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, 1)
+			id := c.nodes[0].Cluster().ClusterID
+			c.close(0)
+			c.open(1, founding(expect), joining(c.addrs[0]))
+			last := c.open(2, founding(1), joining(c.addrs[1]), func(cfg *Config) { cfg.Name = "a" }) // it would coordinate
+			testutil.Eventually(t, "it waits for the first node", func() bool {
+				testutil.Equal(t, "its cluster", last.Cluster().ClusterID, "")
+				return strings.Contains(last.Cluster().NoCluster, "can't reach "+c.addrs[0])
+			})
+			c.open(0)
+			testutil.Eventually(t, "it joins", func() bool { return last.Cluster().ClusterID == id })
+		})
+	}
 }
 
 func TestANodeWhoseIDIsInUseInAClusterSaysWhatToDo(t *testing.T) {

@@ -63,7 +63,7 @@ func TestOnlyAnAddressWithoutANodeHoldsUpNobody(t *testing.T) {
 		&tls.CertificateVerificationError{Err: errors.New("has expired")}: true,
 		&mesh.RefusedError{Reason: "has a newer format"}:                  true,
 	} {
-		b := &Bootstrap{cfg: Config{Join: []string{"old:9101"}}}
+		b := &Bootstrap{cfg: Config{Expect: 3, Join: []string{"old:9101"}}}
 		failures := map[string]error{"old:9101": &net.OpError{Op: "dial", Err: cause}, "unlisted:9101": cause}
 		doubt := b.doubtAfter(nil, failures)
 		if strings.Contains(doubt, "old:9101") != holdsUp || strings.Contains(doubt, "unlisted") {

@@ -30,9 +30,11 @@ func (b *Bootstrap) doubtAfter(answers []peers.Status, failures map[string]error
 	if i := slices.IndexFunc(answers, func(s peers.Status) bool { return s.ClusterID != "" }); i >= 0 {
 		return fmt.Sprintf("it has found a cluster at %s; add that address to --join", answers[i].Raft)
 	}
+	// A node that waits for no other founder lists an address only to join it, even if its node is stopped.
+	needsAll := b.cfg.Expect <= 1
 	var list []string
 	for _, addr := range slices.Sorted(maps.Keys(failures)) {
-		if slices.Contains(b.cfg.Join, addr) && !provesNoNode(failures[addr]) {
+		if slices.Contains(b.cfg.Join, addr) && (needsAll || !provesNoNode(failures[addr])) {
 			list = append(list, fmt.Sprintf("%s (%v)", addr, mesh.Cause(failures[addr])))
 		}
 	}

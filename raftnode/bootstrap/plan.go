@@ -22,6 +22,10 @@ func (b *Bootstrap) startIfCoordinator(ctx context.Context, nodes map[string]pee
 		names = founders // otherwise a node may have forgotten the flag, and the error below says so
 	}
 	names = names[:b.cfg.Expect]
+	mustAgree := names
+	if b.cfg.Expect == 1 && b.listsOthers() { // it should end up in their cluster, which they may still be looking for
+		mustAgree = slices.Sorted(maps.Keys(nodes))
+	}
 	for _, name := range names {
 		if s := nodes[name]; s.BootstrapExpect != b.cfg.Expect || s.Shards != b.cfg.Shards {
 			return fmt.Errorf("node %s has --bootstrap-expect %d and --shards %d, but this node has %d and %d; "+
@@ -29,7 +33,7 @@ func (b *Bootstrap) startIfCoordinator(ctx context.Context, nodes map[string]pee
 		}
 	}
 	// Check this before there is a plan, because a node that has accepted one can't join another cluster.
-	for _, name := range names {
+	for _, name := range mustAgree {
 		if doubt := nodes[name].Doubt; doubt != "" {
 			return doubtError(name, doubt)
 		}
@@ -53,6 +57,11 @@ func (b *Bootstrap) startIfCoordinator(ctx context.Context, nodes map[string]pee
 		plan.BucketMemory = defaultBucketMemory(memory)
 	}
 	return b.coordinate(ctx, plan)
+}
+
+// listsOthers reports whether --join has an address besides this node's own.
+func (b *Bootstrap) listsOthers() bool {
+	return slices.ContainsFunc(b.cfg.Join, func(addr string) bool { return addr != b.cfg.Self.Raft })
 }
 
 // coordinate gets all members to accept a plan, and then starts the cluster. It is safe to retry.

@@ -84,6 +84,10 @@ To see the result, run 'rlstore config print' with the same flags.`,
 		Example: `  # A single-node cluster
   rlstore serve --data-dir data --bootstrap-expect 1
 
+  # Another node for that cluster. It has --join instead of --bootstrap-expect.
+  rlstore serve --node-id n2 --data-dir data2 --join 127.0.0.1:9101 \
+    --http-addr 127.0.0.1:8102 --raft-addr 127.0.0.1:9102
+
   # The first of three nodes. Start the others the same way, with their own ids, certificates and addresses.
   rlstore serve --node-id n1 --data-dir /var/lib/rlstore --bootstrap-expect 3 \
     --certs-dir certs/n1 --root-token-file root.token \
