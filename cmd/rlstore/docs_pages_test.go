@@ -37,7 +37,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
 		"docs/budgets.md",
 		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md", "docs/upgrade.md",
-		"docs/usage.md", "docs/git.md", "docs/regions.md",
+		"docs/usage.md", "docs/git.md", "docs/regions.md", "docs/grow.md",
 	} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
