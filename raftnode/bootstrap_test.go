@@ -167,7 +167,9 @@ func TestANodeThatExpectsOneNodeWaitsForTheClusterThatItsPeerIsJoining(t *testin
 			c.open(1, founding(expect), joining(c.addrs[0]))
 			last := c.open(2, founding(1), joining(c.addrs[1]), func(cfg *Config) { cfg.Name = "a" }) // it would coordinate
 			testutil.Eventually(t, "it waits for the first node", func() bool {
-				testutil.Equal(t, "its cluster", last.Cluster().ClusterID, "")
+				if last.Cluster().ClusterID != "" {
+					t.Fatal("it has started a second cluster")
+				}
 				return strings.Contains(last.Cluster().NoCluster, "can't reach "+c.addrs[0])
 			})
 			c.open(0)
