@@ -183,7 +183,7 @@ func ageInBackup(h *bucket.Hold, now uint64) uint64 {
 func (to *backupHeirs) takeSettled(shard uint32, h *holds.Settled) error {
 	owned := &to.from.store.Owned
 	if hasForked := owned.Version > 1; hasForked && !owned.Has(slotOfSettled(h)) {
-		return nil // the fork has given it to both sides
+		return nil // a fork in format 4 has given it to both sides
 	}
 	to.chunks[shard].decider.Settled.Add(*h)
 	return to.flushIfFull(shard)

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/outbox"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/formats"
@@ -19,7 +20,7 @@ import (
 
 // Fork divides a shard's state between it and a new shard, its child; see docs/decisions/0034.
 //
-// divide.go says what goes where. Both sides keep the time, the log's index, the saved answers and the settled holds.
+// divide.go says what goes where, and package retries does for the saved answers. Both sides keep the time and the log's index.
 //
 // A fork has no effect if the shard has that version of the slot map already.
 type Fork struct {
@@ -97,7 +98,7 @@ func (m *Machine) fork(f *Fork) *Machine {
 	}
 	to := forkHeirs{parent: &m.state, child: &child.state}
 	_ = m.divide(&sides, to) // moving can't fail
-	to.copyAnswers()
+	to.divideAnswers()
 	child.store.Sets.Upgrade(child.store.Format)
 	child.store.Sets.RemoveUnused()
 	child.publishStats()
@@ -168,21 +169,31 @@ func (f forkHeirs) takeHold(side uint32, h *bucket.Hold) error {
 	return nil
 }
 
-func (f forkHeirs) takeSettled(_ uint32, h *holds.Settled) error {
-	f.child.decider.Settled.Add(*h)
+func (f forkHeirs) takeSettled(side uint32, h *holds.Settled) error {
+	if side == childSide || !formats.DividedAnswers.In(f.parent.store.Format) {
+		f.child.decider.Settled.Add(*h)
+	}
 	return nil
 }
 
-// copyAnswers gives the child all sessions and request ids, because they don't say which keys they concern.
-func (f forkHeirs) copyAnswers() {
-	from, to := &f.parent.store.Sets, &f.child.store.Sets
-	adopted := make([]*bucket.Set, len(from.ByID())) // by the parent's ids
-	f.parent.decider.Sessions.CopyTo(f.child.decider.Sessions)
-	f.parent.decider.RequestIDs.CopyTo(f.child.decider.RequestIDs, func(setID uint32) uint32 {
+// divideAnswers gives the child its sessions and request ids, and frees the answers that the parent no longer needs.
+func (f forkHeirs) divideAnswers() {
+	from, to := f.parent.store, f.child.store
+	if formats.DividedAnswers.In(from.Format) {
+		f.parent.decider.Settled.DeleteAll(func(h *holds.Settled) bool { return !from.Owned.Has(slotOfSettled(h)) })
+	}
+
+	parent, child := retries.NewSide(from.Owned.Has), retries.NewSide(to.Owned.Has)
+	f.parent.decider.Sessions.Divide(f.child.decider.Sessions, parent, child, from.Format)
+
+	adopted := make([]*bucket.Set, len(from.Sets.ByID())) // by the parent's ids
+	adopt := func(setID uint32) uint32 {
 		if adopted[setID] == nil {
-			adopted[setID], _ = to.Adopt(from.Get(setID))
+			adopted[setID], _ = to.Sets.Adopt(from.Sets.Get(setID))
 		}
-		to.Ref(adopted[setID])
+		to.Sets.Ref(adopted[setID])
 		return adopted[setID].ID
-	})
+	}
+	release := func(l retries.Limits) { from.Sets.Unref(from.Sets.Get(l.SetID)) }
+	f.parent.decider.RequestIDs.Divide(f.child.decider.RequestIDs, parent, child, adopt, release)
 }

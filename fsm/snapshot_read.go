@@ -76,10 +76,10 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recParkedCursor:
 		st.store.Cursors[store.Parked] = uint64(r.Number(0, 1<<table.HashBits-1))
 	case recSession:
-		sr.session = st.decider.Sessions.Load(r)
+		sr.session = st.decider.Sessions.Load(r, sr.format)
 	case recReply:
-		if seq := r.Uvarint(); sr.session != nil {
-			st.decider.Sessions.SaveReply(sr.session, seq, r.Rest())
+		if sr.session != nil {
+			st.decider.Sessions.LoadReply(sr.session, r, sr.format)
 		}
 		return nil
 	case recRestore:

@@ -34,7 +34,7 @@ import (
 //	    u32 number of the set; if it has type 12, uvarint revision; the bytes of [retries.IDs]
 //	5 sessions, one per record, least recently used first: see [retries.Session.Append]
 //	6 replies, one per record, after their session, sorted by sequence number:
-//	    uvarint sequence number; the reply, which continues in the next record if it doesn't fit
+//	    the head from [retries.Session.Replies]; the reply, which continues in the next record if it doesn't fit
 //	7 holds, many per record, sorted by id: see hold_snapshot.go in package store
 //	8 settled holds, many per record, oldest first: see [holds.Settled.Append]
 //	9 restores, at most once: uvarint id of the last one that replaced the buckets;
@@ -272,13 +272,11 @@ func (c *Capture) writeHolds(w *snapshot.Writer) {
 func (c *Capture) writeSessions(w *snapshot.Writer) {
 	var buf []byte
 	for _, s := range c.sessions {
-		buf = s.Append(buf[:0])
+		buf = s.Append(buf[:0], c.store.Format)
 		w.Record(recSession, buf)
-		for seq, reply := range s.Replies() {
-			buf = binary.AppendUvarint(buf[:0], seq)
-			seqLen := len(buf)
-			for piece := range slices.Chunk(reply, snapshot.MaxRecord-seqLen) {
-				buf = append(buf[:seqLen], piece...)
+		for head, reply := range s.Replies(c.store.Format) {
+			for piece := range slices.Chunk(reply, snapshot.MaxRecord-len(head)) {
+				buf = append(append(buf[:0], head...), piece...)
 				w.Record(recReply, buf)
 			}
 		}

@@ -32,6 +32,10 @@ func (s *Shard) fork(e *logEntry) *Shard {
 	s.m.version, child.m.version, child.m.memory = e.version, e.version, e.memory
 	s.m.forget(func(slot int) bool { return child.m.owned[slot] })
 	child.m.forget(func(slot int) bool { return !child.m.owned[slot] })
+	if s.m.format >= 5 {
+		s.m.keepAnswers(func(slot int) bool { return !child.m.owned[slot] }, true)
+		child.m.keepAnswers(func(slot int) bool { return child.m.owned[slot] }, false)
+	}
 	for name := range s.m.buckets {
 		var number int
 		_, err := fmt.Sscanf(name.Key, overflowPrefix+"%d", &number)
@@ -44,6 +48,36 @@ func (s *Shard) fork(e *logEntry) *Shard {
 		}
 	}
 	return child
+}
+
+// keepAnswers deletes the request ids and the parts of sessions that only the other side of a fork needs. getsReply says
+// whether this side answers the batches that begin with a slot.
+func (m *model) keepAnswers(getsReply func(slot int) bool, isParent bool) {
+	maps.DeleteFunc(m.ids, func(_ callerID, p *Place) bool {
+		beginsHere := p.Batch != nil && m.owned[p.Batch[0].Op.slot()]
+		return p.Format >= 5 && !m.owned[p.Op.slot()] && !beginsHere
+	})
+	for id, s := range m.sessions {
+		if string(id[:4]) == "node" {
+			if !isParent {
+				delete(m.sessions, id)
+			}
+			continue
+		}
+		for seq, p := range s.first {
+			if p.Format >= 5 && !getsReply(p.Op.slot()) {
+				delete(s.first, seq)
+				s.elsewhere[seq] = true
+			}
+		}
+		isNeeded := len(s.first) > 0 || !slices.Contains(s.regions[:], false)
+		for slot, owned := range m.owned {
+			isNeeded = isNeeded || owned && s.regions[slot/64]
+		}
+		if !isNeeded {
+			delete(m.sessions, id)
+		}
+	}
 }
 
 // noteTag records if an overflow bucket serves a key outside its own four slots. Both sides of a fork then keep them all.
@@ -74,7 +108,7 @@ func (m *model) clone(shard uint32) *model {
 		c.holds.add(h)
 	}
 	for id, s := range m.sessions {
-		c.sessions[id] = &sessionState{s.last, s.acked, maps.Clone(s.first)}
+		c.sessions[id] = &sessionState{s.last, s.acked, maps.Clone(s.first), s.regions, maps.Clone(s.elsewhere)}
 	}
 	return c
 }

@@ -73,14 +73,37 @@ type sessionState struct {
 	last  uint64 // cluster time of the last use
 	acked uint64
 	first map[uint64]*Place // by number: the first operation of the answered batch
+
+	// From format 5 on, a fork divides a session.
+	regions   [64]bool        // for each 64 slots, whether it has used one. All are true if it began in an older format
+	elsewhere map[uint64]bool // the numbers whose answers another shard has
+}
+
+// remember notes the answer to a batch.
+func (s *sessionState) remember(seq uint64, places []*Place) {
+	s.first[seq] = places[0]
+	for _, p := range places {
+		s.regions[p.Op.slot()/64] = true
+	}
+}
+
+// slot returns the slot that decides where the operation goes.
+func (op *Op) slot() int {
+	if op.Kind.ActsOnHold() {
+		return slotInID(op.Hold) % slotCount
+	}
+	return op.Set.slot(op.Key)
 }
 
 // begin returns the place of the first answer, or an error code. If it returns neither, the batch is new, and must
 // be remembered in s.
-func (m sessionMemory) begin(in *logBatch, now uint64) (s *sessionState, first *Place, code api.Code) {
+func (m sessionMemory) begin(in *logBatch, now uint64, format uint8) (s *sessionState, first *Place, code api.Code) {
 	s = m[in.session]
 	if s == nil || now-s.last >= sessionWindow {
-		s = &sessionState{first: map[uint64]*Place{}}
+		s = &sessionState{first: map[uint64]*Place{}, elsewhere: map[uint64]bool{}}
+		for i := range s.regions {
+			s.regions[i] = format < 5
+		}
 		m[in.session] = s
 	}
 	s.last = now
@@ -88,7 +111,7 @@ func (m sessionMemory) begin(in *logBatch, now uint64) (s *sessionState, first *
 	s.acked = max(s.acked, in.acked)
 	maps.DeleteFunc(s.first, func(seq uint64, _ *Place) bool { return seq <= s.acked })
 	switch first, known := s.first[in.seq]; {
-	case in.seq <= s.acked:
+	case in.seq <= s.acked, s.elsewhere[in.seq]:
 		return nil, nil, api.SessionStale
 	case known:
 		return nil, first, ""

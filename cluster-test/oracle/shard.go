@@ -196,12 +196,13 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 	inQuota := func(r result) bool { return !s.TrustQuota || r.code != api.TooManyRequests }
 	var refused api.Code // by the session
 	if in.seq != 0 {
-		session, first, code := s.m.sessions.begin(in, s.m.now)
+		session, first, code := s.m.sessions.begin(in, s.m.now, s.m.format)
 		if first != nil {
 			return s.replay(places, first, reply)
 		}
 		if refused = code; code == "" && slices.ContainsFunc(results, inQuota) {
-			session.first[in.seq], s.replies[places[0]] = places[0], bytes.Clone(reply)
+			session.remember(in.seq, places)
+			s.replies[places[0]] = bytes.Clone(reply)
 		}
 	}
 	if len(results) != len(places) {

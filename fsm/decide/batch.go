@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -19,7 +20,8 @@ type Batch struct {
 	Sets       []bucket.Edition // the interned limits of its policies
 	Offset     uint32           // number of its first operation in the entry
 
-	decoded int // how many operations have been cut from Ops
+	decoded int          // how many operations have been cut from Ops
+	keys    retries.Keys // of those
 }
 
 // decodeNext decodes the batch's next operation into op.
@@ -30,11 +32,14 @@ func (in *Batch) decodeNext(op *bucket.Op) (err error) {
 	}
 	op.Caller = in.CallerID
 	op.Offset = in.Offset + uint32(in.decoded)
-	if !op.Kind.ActsOnHold() {
+	if op.Kind.ActsOnHold() {
+		in.keys.Add(op.Hold.ID.Slot() % api.Slots) // the id is checked later
+	} else {
 		if op.PolicyIndex >= len(in.Sets) {
 			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.PolicyIndex, len(in.Sets))
 		}
 		op.Locate(in.Sets[op.PolicyIndex])
+		in.keys.Add(op.Slot)
 	}
 	in.decoded++
 	if in.decoded == in.N && len(in.Ops) != 0 {

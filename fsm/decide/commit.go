@@ -20,7 +20,7 @@ func (r *request) commitAll() {
 		s := &r.steps[i]
 		s.res.FitTo(s.op)
 		if s.op.RequestID != "" && s.draft != nil {
-			r.saveResult(s.op, &s.res)
+			r.saveResult(s.op, r.steps[0].op, &s.res)
 		}
 	}
 }

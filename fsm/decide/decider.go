@@ -77,7 +77,7 @@ func New(c Config) *Decider {
 // is malformed.
 func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 	start := len(dst)
-	session, stored, refusal := d.Sessions.Begin(&in.Session, in.CallerID, d.Store.Stamp)
+	session, stored, refusal := d.Sessions.Begin(&in.Session, in.CallerID, d.Store.Stamp, d.Store.Format)
 	if stored != nil {
 		dst = append(dst, stored...)
 		wire.MarkReplayed(dst[start:])
@@ -94,7 +94,7 @@ func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 	}
 	dst = d.reply.finish()
 	if session != nil && err == nil {
-		d.Sessions.SaveReply(session, in.Session.Seq, dst[start:])
+		d.Sessions.SaveReply(session, in.Session.Seq, in.keys, dst[start:], d.Store.Format)
 	}
 	return dst, err
 }

@@ -43,11 +43,13 @@ func (d *Decider) replay(op *bucket.Op, res *bucket.Result) (found bool, _ *api.
 	return true, nil
 }
 
-// saveResult remembers the result of an operation with a new request id.
-func (d *Decider) saveResult(op *bucket.Op, res *bucket.Result) {
+// saveResult remembers the result of an operation with a new request id. first is the first operation of its request.
+func (d *Decider) saveResult(op, first *bucket.Op, res *bucket.Result) {
 	d.Store.Sets.Ref(res.Set)
 	res.Commit, res.Hold = d.position(op.Offset), &res.HoldResult
-	req := retries.Request{Caller: op.Caller, ID: savedID(op), Fingerprint: fingerprintOf(op)}
+	req := retries.Request{
+		Caller: op.Caller, ID: savedID(op), Fingerprint: fingerprintOf(op), Slot: op.Slot, FirstSlot: first.Slot,
+	}
 	limits := retries.Limits{SetID: res.Set.ID, Revision: res.Revision}
 	d.RequestIDs.Add(req, limits, &res.Result, res.Overflow, d.Store.Format)
 }

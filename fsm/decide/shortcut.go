@@ -43,6 +43,7 @@ func (in *Batch) cutPlainTake(t *plainTake) (hash uint64, ok bool) {
 	}
 	t.Edition = &in.Sets[t.PolicyIndex]
 	t.keyHash, t.slot = t.Set.KeyHashAndSlot(t.Key)
+	in.keys.Add(t.slot)
 	in.Ops = in.Ops[size:]
 	in.decoded++
 	return t.Set.BucketHash(t.keyHash), true

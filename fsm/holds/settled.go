@@ -74,6 +74,18 @@ func (l *SettledLog) Add(h Settled) *Settled {
 	return l.queue.Get(n)
 }
 
+// DeleteAll forgets the holds for which drop returns true.
+func (l *SettledLog) DeleteAll(drop func(*Settled) bool) {
+	all := l.queue
+	*l = *NewSettledLog(l.memory) // a queue can't have gaps
+	for h := range all.All {
+		l.memory.Add(h.Caller, -h.bytes())
+		if !drop(h) {
+			l.Add(*h)
+		}
+	}
+}
+
 // Expire forgets at most budget holds that are older than [settledWindow].
 func (l *SettledLog) Expire(now uint64, budget int) {
 	for q := &l.queue; budget > 0 && q.Len() > 0 && q.Oldest().isForgotten(now); budget-- {

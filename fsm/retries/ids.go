@@ -30,8 +30,10 @@ const (
 //	u64      fingerprint
 //	u8       length of the request id, and its bytes
 //	u8       status; bit 4: it is disposable; bit 5: of an overflow bucket; bit 6: it has a wait; bit 7: shadowed
-//	u8       binding limit; bit 7: there are credits
+//	u8       binding limit; bit 5: there is a second slot; bit 6: there is a slot; bit 7: there are credits
 //	u8       number of limits; bit 6: there is a receipt; bit 7: there is a caller
+//	u16      from format 5 on, the slot of the key
+//	u16      the slot of the first key of its atomic batch, if that is another one
 //	u64      caller, if there is one
 //	u32 shard, u64 index, u32 offset, u64 time_ns    of the commit
 //	uvarint  tokens refunded
@@ -73,6 +75,8 @@ type Request struct {
 	Caller      uint64
 	ID          string
 	Fingerprint uint64 // the same for a retry, and different for another operation
+	Slot        uint16 // of its key
+	FirstSlot   uint16 // of the first key of its atomic batch; otherwise, the same as Slot
 }
 
 const savedIDOffset = 8 // position of the id's length byte
@@ -83,6 +87,23 @@ func (saved *Saved) requestID() string {
 
 func (saved *Saved) isDisposable() bool {
 	return saved.Encoded[savedIDOffset+1+len(saved.requestID())]&savedDisposable != 0
+}
+
+// slots returns [Request.Slot] and [Request.FirstSlot], or anySlot twice.
+func (saved *Saved) slots() (own, first uint16) {
+	flags := saved.Encoded[savedIDOffset+1+len(saved.requestID()):]
+	return readSlots(codec.NewReader(codec.Bytes(flags[3:])), flags[1])
+}
+
+func readSlots(r *codec.Reader, binding byte) (own, first uint16) {
+	if binding&savedHasSlot == 0 {
+		return anySlot, anySlot
+	}
+	own = uint16(r.Fixed(2)) % api.Slots // a backup can be forged
+	if binding&savedHasFirstSlot == 0 {
+		return own, own
+	}
+	return own, uint16(r.Fixed(2)) % api.Slots
 }
 
 // IDBytes returns how much of its caller's quota a result without a receipt uses.
@@ -109,8 +130,12 @@ const (
 	savedShadowed   = 1 << 7
 )
 
-// savedHasCredits is a flag in the byte that holds the binding limit.
-const savedHasCredits = 1 << 7
+// Flags in the byte that holds the binding limit.
+const (
+	savedHasFirstSlot = 1 << 5
+	savedHasSlot      = 1 << 6
+	savedHasCredits   = 1 << 7
+)
 
 // Flags in the byte that holds the number of limits.
 const (
@@ -149,9 +174,18 @@ func (ids *IDs) Add(req Request, limits Limits, res *wire.Result, overflow bool,
 	flags := codec.FlagIf(overflow, savedOverflow) | codec.FlagIf(res.WaitUS != 0, savedHasWait) |
 		codec.FlagIf(res.Shadowed, savedShadowed) |
 		codec.FlagIf(formats.DisposableIDs.In(format) && strings.HasPrefix(req.ID, api.DisposableID), savedDisposable)
-	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex)|codec.FlagIf(res.Credits != 0, savedHasCredits))
+	hasSlot := formats.DividedAnswers.In(format)
+	hasFirstSlot := hasSlot && req.FirstSlot != req.Slot
+	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex)|codec.FlagIf(res.Credits != 0, savedHasCredits)|
+		codec.FlagIf(hasSlot, savedHasSlot)|codec.FlagIf(hasFirstSlot, savedHasFirstSlot))
 	rec = append(rec, byte(len(res.Limits))|codec.FlagIf(req.Caller != 0, savedHasCaller)|
 		codec.FlagIf(res.Receipt != "", savedHasReceipt))
+	if hasSlot {
+		rec = binary.LittleEndian.AppendUint16(rec, req.Slot)
+	}
+	if hasFirstSlot {
+		rec = binary.LittleEndian.AppendUint16(rec, req.FirstSlot)
+	}
 	rec = codec.AppendUnlessZero(rec, req.Caller)
 	rec = binary.LittleEndian.AppendUint32(rec, res.Commit.Shard)
 	rec = binary.LittleEndian.AppendUint64(rec, res.Commit.Index)
@@ -193,19 +227,6 @@ func (ids *IDs) insert(saved Saved) {
 		q = &ids.disposable
 	}
 	q.index.Add(indexTag(saved.caller, saved.requestID()), low31(q.Push(saved)))
-}
-
-// CopyTo adds all results to an empty store. It calls setID for each, to get the id that its set has there.
-func (ids *IDs) CopyTo(to *IDs, setID func(uint32) uint32) {
-	to.lasting.index.Reserve(ids.lasting.Len())
-	to.disposable.index.Reserve(ids.disposable.Len())
-	for _, q := range ids.Capture() {
-		for saved := range q.All {
-			clone := *saved
-			clone.SetID = setID(saved.SetID)
-			to.insert(clone)
-		}
-	}
 }
 
 // Len returns the number of results.
@@ -257,11 +278,12 @@ func decode(r *codec.Reader, res *wire.Result) (fingerprint, caller uint64, over
 	fingerprint = r.Fixed(8)
 	r.Bytes(r.Fixed(1)) // the id
 	status, binding, limits := r.Byte(), r.Byte(), r.Byte()
+	readSlots(r, binding)
 	if limits&savedHasCaller != 0 {
 		caller = r.Fixed(8)
 	}
 	res.Status = wire.Status(status &^ (savedDisposable | savedOverflow | savedHasWait | savedShadowed))
-	res.BindingIndex = int(binding &^ savedHasCredits)
+	res.BindingIndex = int(binding &^ (savedHasFirstSlot | savedHasSlot | savedHasCredits))
 	res.Shadowed = status&savedShadowed != 0
 	res.Duplicate, res.OwnCommit = true, true
 	res.Commit = api.Commit{

@@ -2,6 +2,7 @@
 //
 //   - [IDs] stores the result of one operation, by its request id.
 //   - [Sessions] stores the reply to a numbered batch, until the client acknowledges it.
+//   - divide.go says which of them each side of a fork keeps.
 //
 // Without its saved answer, a retry could be charged twice, so no answer is removed before it expires. Instead, a
 // caller's new answers are refused once that caller uses as much memory as is still free. Holds count against the same
@@ -17,6 +18,7 @@ import "github.com/rlstore/rlstore/api"
 const (
 	sessionBytes = 256 // without its answers
 	replyBytes   = 48  // without the reply
+	spanBytes    = 16
 	idBytes      = 128 // without the id
 )
 

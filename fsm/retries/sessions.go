@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -34,11 +35,23 @@ type Session struct {
 	lastUsed uint64 // stamp of the last use
 	acked    uint64 // the client has all answers up to this number
 	replies  []storedReply
+	regions  regions // has the keys of all its batches
+	answered []span  // sorted, and never changed in place. A fork may have given these batches' replies to another shard
+}
+
+// bytes returns how much of its caller's quota the session uses.
+func (s *Session) bytes() int {
+	n := sessionBytes + len(s.answered)*spanBytes
+	for _, r := range s.replies {
+		n += replyBytes + len(r.reply)
+	}
+	return n
 }
 
 // storedReply is the answer to one batch. Its bytes never change.
 type storedReply struct {
 	seq   uint64
+	slot  uint16 // of the batch's first key, or anySlot
 	reply []byte
 }
 
@@ -51,15 +64,17 @@ type Sessions struct {
 
 // NewSessions returns an empty store that counts against the given memory.
 func NewSessions(memory *fair.Share) *Sessions {
-	return &Sessions{map[[16]byte]*list.Element{}, list.New(), memory}
+	return &Sessions{newSessionIndex(), list.New(), memory}
 }
+
+func newSessionIndex() map[[16]byte]*list.Element { return map[[16]byte]*list.Element{} }
 
 // Len returns the number of sessions.
 func (ss *Sessions) Len() int { return len(ss.byID) }
 
 // Begin finds or creates a batch's session. It returns one of three things: the stored answer to a retried
 // batch, an error, or the session in which to store the answer. A batch without a session gets none of them.
-func (ss *Sessions) Begin(req *wire.Session, caller, now uint64) (*Session, []byte, Refusal) {
+func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (*Session, []byte, Refusal) {
 	if req.Seq == 0 {
 		return nil, nil, Refusal{}
 	}
@@ -68,7 +83,7 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64) (*Session, []by
 		if !ss.memory.Fits(caller, sessionBytes) {
 			return nil, nil, OverQuota
 		}
-		elem = ss.add(&Session{id: req.ID, caller: caller})
+		elem = ss.add(newSession(req.ID, caller, format))
 	}
 	ss.byUse.MoveToBack(elem)
 	s := ss.makeWritable(elem)
@@ -81,6 +96,9 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64) (*Session, []by
 	if found {
 		return nil, s.replies[i].reply, Refusal{}
 	}
+	if s.wasAnswered(req.Seq) { // a pool has changed the slot of its first key
+		return nil, nil, Refusal{api.SessionStale, "a split has moved the answer to this sequence number to another shard"}
+	}
 	if len(s.replies) >= maxSessionReplies {
 		return nil, nil, Refusal{api.TooManyRequests,
 			"the client has not acknowledged the results of too many earlier batches"}
@@ -91,19 +109,36 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64) (*Session, []by
 	return s, nil, Refusal{}
 }
 
+func newSession(id [16]byte, caller uint64, format uint8) *Session {
+	s := &Session{id: id, caller: caller}
+	if !formats.DividedAnswers.In(format) {
+		s.regions = allRegions
+	}
+	return s
+}
+
 // add adds a session as the most recently used.
 func (ss *Sessions) add(s *Session) *list.Element {
 	elem := ss.byUse.PushBack(s)
 	ss.byID[s.id] = elem
-	ss.memory.Add(s.caller, sessionBytes)
+	ss.memory.Add(s.caller, s.bytes())
 	return elem
 }
 
-// SaveReply keeps a copy of the answer to seq. When a snapshot is loaded, a long answer may arrive in several pieces.
-func (ss *Sessions) SaveReply(s *Session, seq uint64, reply []byte) {
+// SaveReply keeps a copy of the answer to seq.
+func (ss *Sessions) SaveReply(s *Session, seq uint64, keys Keys, reply []byte, format uint8) {
+	if !formats.DividedAnswers.In(format) {
+		keys.first = anySlot
+	}
+	s.regions |= keys.regions
+	ss.addToReply(s, seq, keys.first, reply)
+}
+
+// addToReply adds a reply, or its next piece.
+func (ss *Sessions) addToReply(s *Session, seq uint64, slot uint16, reply []byte) {
 	i, found := s.search(seq)
 	if !found {
-		s.replies = slices.Insert(s.replies, i, storedReply{seq: seq})
+		s.replies = slices.Insert(s.replies, i, storedReply{seq: seq, slot: slot})
 		ss.memory.Add(s.caller, replyBytes)
 	}
 	s.replies[i].reply = append(s.replies[i].reply, reply...)
@@ -125,6 +160,10 @@ func (ss *Sessions) ack(s *Session, acked uint64) {
 		n++
 	}
 	s.replies = slices.Delete(s.replies, 0, n)
+	for len(s.answered) > 0 && s.answered[0].last <= s.acked {
+		ss.memory.Add(s.caller, -spanBytes)
+		s.answered = s.answered[1:]
+	}
 }
 
 // Expire removes at most budget sessions that have expired.
@@ -135,17 +174,17 @@ func (ss *Sessions) Expire(now uint64, budget int) {
 }
 
 func (ss *Sessions) dropIfExpired(elem *list.Element, now uint64) (dropped bool) {
-	s := elem.Value.(*Session)
-	if !expired(s.lastUsed, now, SessionWindow) {
+	if !expired(elem.Value.(*Session).lastUsed, now, SessionWindow) {
 		return false
 	}
-	ss.byUse.Remove(elem)
-	delete(ss.byID, s.id)
-	ss.memory.Add(s.caller, -sessionBytes)
-	for _, r := range s.replies {
-		ss.memory.Add(s.caller, -replyBytes-len(r.reply))
-	}
+	ss.remove(elem)
 	return true
+}
+
+func (ss *Sessions) remove(elem *list.Element) {
+	s := ss.byUse.Remove(elem).(*Session)
+	delete(ss.byID, s.id)
+	ss.memory.Add(s.caller, -s.bytes())
 }
 
 // makeWritable returns elem's session, after replacing it with a copy if a capture may share it.
@@ -169,44 +208,65 @@ func (ss *Sessions) Capture() []*Session {
 	return all
 }
 
-// CopyTo adds all sessions to an empty store.
-func (ss *Sessions) CopyTo(to *Sessions) {
-	for _, s := range ss.Capture() {
-		clone := &Session{id: s.id, caller: s.caller, lastUsed: s.lastUsed, acked: s.acked}
-		to.add(clone)
-		for seq, reply := range s.Replies() {
-			to.SaveReply(clone, seq, reply)
-		}
-	}
-}
-
 // Append appends a captured session without its replies, as a snapshot has it:
 //
-//	16 bytes id; uvarint stamp of the last use; uvarint acked; u64 caller, unless that is 0
-func (s *Session) Append(dst []byte) []byte {
+//	16 bytes id; uvarint stamp of the last use; uvarint acked
+//	from format 5 on: u64 regions; uvarint number of answered spans, each uvarint first, last
+//	u64 caller, unless that is 0
+func (s *Session) Append(dst []byte, format uint8) []byte {
 	dst = binary.AppendUvarint(binary.AppendUvarint(append(dst, s.id[:]...), s.lastUsed), s.acked)
+	if formats.DividedAnswers.In(format) {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(s.regions))
+		dst = binary.AppendUvarint(dst, uint64(len(s.answered)))
+		for _, sp := range s.answered {
+			dst = binary.AppendUvarint(binary.AppendUvarint(dst, sp.first), sp.last)
+		}
+	}
 	return codec.AppendUnlessZero(dst, s.caller)
 }
 
-// Replies iterates over the replies of a captured session, by sequence number.
-func (s *Session) Replies() iter.Seq2[uint64, []byte] {
-	return func(yield func(uint64, []byte) bool) {
+// Replies iterates over the replies of a captured session, by sequence number. Each comes with the head that its pieces
+// have in a snapshot, which is valid until the next one:
+//
+//	uvarint sequence number; from format 5 on, uvarint slot of its first key, or 4096 if that is unknown
+func (s *Session) Replies(format uint8) iter.Seq2[[]byte, []byte] {
+	return func(yield func(head, reply []byte) bool) {
+		var head []byte
 		for _, r := range s.replies {
-			if !yield(r.seq, r.reply) {
+			head = binary.AppendUvarint(head[:0], r.seq)
+			if formats.DividedAnswers.In(format) {
+				head = binary.AppendUvarint(head, uint64(r.slot))
+			}
+			if !yield(head, r.reply) {
 				return
 			}
 		}
 	}
 }
 
-// Load adds a session that [Session.Append] has written. It must be the rest of r. Add its replies with SaveReply.
-func (ss *Sessions) Load(r *codec.Reader) *Session {
-	s := &Session{}
+// Load adds a session that [Session.Append] has written. It must be the rest of r. Add its replies with LoadReply.
+func (ss *Sessions) Load(r *codec.Reader, format uint8) *Session {
+	s := newSession([16]byte{}, 0, format)
 	copy(s.id[:], r.Bytes(16))
 	s.lastUsed, s.acked = r.Uvarint(), r.Uvarint()
+	if formats.DividedAnswers.In(format) {
+		s.regions = regions(r.Fixed(8))
+		for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
+			s.answered = append(s.answered, span{r.Uvarint(), r.Uvarint()})
+		}
+	}
 	if r.Len() > 0 {
 		s.caller = r.Fixed(8)
 	}
 	ss.add(s)
 	return s
+}
+
+// LoadReply adds a piece of a reply, with the head from [Session.Replies]. It must be the rest of r.
+func (ss *Sessions) LoadReply(s *Session, r *codec.Reader, format uint8) {
+	seq, slot := r.Uvarint(), uint16(anySlot)
+	if formats.DividedAnswers.In(format) {
+		slot = uint16(r.Number(0, anySlot))
+	}
+	ss.addToReply(s, seq, slot, r.Rest())
 }

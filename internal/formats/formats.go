@@ -118,6 +118,8 @@ const (
 	ClosedLimits Rule = 5
 	// TrueWarnings: a denial counts as 100% only near the limit, and a threshold warns again only if the key has been below it.
 	TrueWarnings Rule = 5
+	// DividedAnswers: request ids and sessions know their slots. A fork divides them and the settled holds, and doesn't copy them.
+	DividedAnswers Rule = 5
 )
 
 // In reports whether a format has the rule.

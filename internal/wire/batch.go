@@ -47,9 +47,12 @@ type Session struct {
 // NodeSession begins the id of a session in which a node numbers the batches of its callers.
 const NodeSession = "node"
 
+// IsNodeSession reports whether an id begins with [NodeSession].
+func IsNodeSession(id [16]byte) bool { return string(id[:len(NodeSession)]) == NodeSession }
+
 // MayRepeat reports whether the batch may have gone to another shard before. A node numbers it again for each shard.
 func (s *Session) MayRepeat() bool {
-	return s.Seq != 0 && string(s.ID[:len(NodeSession)]) != NodeSession
+	return s.Seq != 0 && !IsNodeSession(s.ID)
 }
 
 // PolicyRef names a policy or contains the limits themselves.

@@ -1,0 +1,148 @@
+package retries
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A fork gives each answer to the side that a retry will reach; see docs/decisions/0034.
+//
+//	a request id              the side of its key. In an atomic batch, also that of the batch's first key
+//	a reply                   the side of its batch's first key
+//	the rest of a session     each side whose keys it may have used, so that none applies one of its batches again
+//	a node's session          the parent, because a node repeats nothing in another shard
+//
+// Answers from before format 5 don't know their slots, so both sides keep them until they expire.
+
+// Side is the parent or the child of a fork.
+type Side struct {
+	owns    func(slot uint16) bool
+	regions regions
+}
+
+// NewSide returns the side that owns some slots after the fork.
+func NewSide(owns func(slot uint16) bool) Side {
+	side := Side{owns: owns}
+	for slot := range uint16(api.Slots) {
+		if owns(slot) {
+			side.regions |= regionOf(slot)
+		}
+	}
+	return side
+}
+
+// anySlot replaces the slot of an answer from before format 5.
+const anySlot = api.Slots
+
+// regions is a set of slots, rounded up to 64 ranges of equal size. It has a bit for each.
+type regions uint64
+
+const allRegions = ^regions(0)
+
+func regionOf(slot uint16) regions { return 1 << (slot / (api.Slots / 64)) }
+
+// Keys says where the keys of a batch are. The zero value has none.
+type Keys struct {
+	first   uint16 // the slot of the first key
+	regions regions
+}
+
+// Add adds the slot of the next operation.
+func (k *Keys) Add(slot uint16) {
+	if k.regions == 0 {
+		k.first = slot
+	}
+	k.regions |= regionOf(slot)
+}
+
+// Divide moves or copies results to the empty store of a child. It calls adopt for each result that the child gets, to
+// learn the id of its set there, and release for each that leaves ids.
+func (ids *IDs) Divide(to *IDs, parent, child Side, adopt func(setID uint32) uint32, release func(Limits)) {
+	all := ids.Capture()
+	ids.lasting, ids.disposable = savedResults{}, savedResults{} // a queue can't have gaps
+	for _, q := range all {
+		for saved := range q.All {
+			if saved.belongsTo(child) {
+				clone := *saved
+				clone.SetID = adopt(saved.SetID)
+				to.insert(clone)
+			}
+			ids.memory.Add(saved.caller, -saved.bytes())
+			if saved.belongsTo(parent) {
+				ids.insert(*saved)
+			} else {
+				release(saved.Limits)
+			}
+		}
+	}
+}
+
+func (saved *Saved) belongsTo(side Side) bool {
+	own, first := saved.slots()
+	return own == anySlot || side.owns(own) || side.owns(first)
+}
+
+// Divide moves or copies sessions and their replies to the empty store of a child.
+func (ss *Sessions) Divide(to *Sessions, parent, child Side, format uint8) {
+	all := ss.Capture()
+	for ss.byUse.Len() > 0 {
+		ss.remove(ss.byUse.Front())
+	}
+	ss.byID = newSessionIndex() // a map doesn't shrink
+	for _, s := range all {
+		if formats.DividedAnswers.In(format) && wire.IsNodeSession(s.id) {
+			ss.add(s)
+			continue
+		}
+		ss.addPart(s, parent, func(slot uint16) bool { return !child.owns(slot) })
+		to.addPart(s, child, child.owns)
+	}
+}
+
+// addPart adds what one side needs of a session, if anything. gets chooses the replies by their slots.
+func (ss *Sessions) addPart(whole *Session, side Side, gets func(slot uint16) bool) {
+	part := *whole
+	part.captured, part.replies = false, nil
+	for _, r := range whole.replies {
+		if r.slot == anySlot || gets(r.slot) {
+			part.replies = append(part.replies, r)
+		}
+	}
+	mayHaveKeys := whole.regions == allRegions || whole.regions&side.regions != 0
+	if !mayHaveKeys && len(part.replies) == 0 {
+		return
+	}
+	if len(part.replies) < len(whole.replies) {
+		part.answered = whole.allAnswered()
+	}
+	ss.add(&part)
+}
+
+// span is the numbers from first to last, inclusive.
+type span struct{ first, last uint64 }
+
+// allAnswered returns s.answered with the numbers of its replies, as the fewest spans.
+func (s *Session) allAnswered() (merged []span) {
+	all := slices.Clone(s.answered)
+	for _, r := range s.replies {
+		all = append(all, span{r.seq, r.seq})
+	}
+	slices.SortFunc(all, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+	for _, next := range all {
+		if n := len(merged); n > 0 && next.first-1 <= merged[n-1].last {
+			merged[n-1].last = max(merged[n-1].last, next.last)
+		} else {
+			merged = append(merged, next)
+		}
+	}
+	return merged
+}
+
+// wasAnswered reports whether a batch was answered before a fork.
+func (s *Session) wasAnswered(seq uint64) bool {
+	return slices.ContainsFunc(s.answered, func(sp span) bool { return sp.first <= seq && seq <= sp.last })
+}
