@@ -16,7 +16,8 @@ import (
 // A fork and a restore both divide a shard by its slots. This file says which part goes where. They differ only in how they
 // hand the parts over: a fork moves them into its child while takes wait, and a restore copies them into chunks.
 //
-//   - Buckets, parked levels, holds, warnings and the ledger's records follow their slots. A pool has a single slot.
+//   - Buckets, parked levels, live and settled holds, warnings and the ledger's records follow their slots. A pool has
+//     a single slot.
 //   - An overflow bucket goes to every shard whose keys may have used it; see [store.BaselineOf].
 
 // heirs takes the parts of a shard that is being divided.
@@ -97,8 +98,8 @@ func (r *recordRouter) shardsOf(s *bucket.Set, key string) []uint32 {
 		return r.shardsOfOverflow(key)
 	}
 	_, slot := s.KeyHashAndSlot(key)
-	if account := r.hidden[s.ID]; account != nil {
-		slot = books.SlotOf(*account, key)
+	if int(s.ID) < len(r.hidden) && r.hidden[s.ID] != nil { // see [Machine.Footprints] for newer sets
+		slot = books.SlotOf(*r.hidden[s.ID], key)
 	}
 	return r.routes[slot : slot+1]
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/observe/audit"
@@ -20,6 +22,8 @@ type Catalog interface {
 	PurgePolicy(ctx context.Context, name string, revision uint64) error
 	// PolicyMemory returns how many bytes of bucket-memory each policy uses, including deleted ones.
 	PolicyMemory() map[string]int
+	// Footprints returns what each policy would have in each shard of a future slot map. After an error, some are missing.
+	Footprints(ctx context.Context, future api.SlotMap) ([]fsm.Footprint, error)
 	// CheckLeader returns [api.NotLeader] unless this node leads the shard. Shard 0 is the catalog.
 	CheckLeader(shard uint32) error
 }

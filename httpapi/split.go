@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"fmt"
 	"net/http"
@@ -31,7 +32,7 @@ func (h *Handler) split(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	cmd, res, err := planSplit(view, h.Cluster(), &req)
+	cmd, res, err := h.planSplit(wait, view, &req)
 	if err != nil {
 		return err
 	}
@@ -56,8 +57,10 @@ func (h *Handler) split(w http.ResponseWriter, r *request) error {
 }
 
 // planSplit returns the command for a valid request, and what it will do.
-func planSplit(view *catalogfsm.View, c api.Cluster, req *api.SplitRequest) (catalogfsm.Command, *api.SplitResponse, error) {
-	begin := &catalogfsm.BeginSplit{To: req.To}
+func (h *Handler) planSplit(
+	ctx context.Context, view *catalogfsm.View, req *api.SplitRequest,
+) (catalogfsm.Command, *api.SplitResponse, error) {
+	c, begin := h.Cluster(), &catalogfsm.BeginSplit{To: req.To}
 	cmd := catalogfsm.Command{BeginSplit: begin}
 	if req.Policy != "" {
 		set, ok := view.LimitSet(req.Policy)
@@ -81,7 +84,7 @@ func planSplit(view *catalogfsm.View, c api.Cluster, req *api.SplitRequest) (cat
 		res.KeyShard = after.Route(*begin.Slot)
 	}
 	if len(view.Splits)+len(planned) > 0 {
-		res.Warnings = slices.Concat(batchWarnings(&c), poolWarnings(view, after), maxKeysWarnings(view, req),
+		res.Warnings = slices.Concat(batchWarnings(&c), h.memoryWarnings(ctx, view, after, req),
 			secretWarnings(view, req), restoreWarnings(view))
 	}
 	return cmd, res, nil
@@ -102,43 +105,6 @@ func batchWarnings(c *api.Cluster) []string {
 		"After a split, they can fail with cross-shard; to keep keys together, give them the same {tag}"}
 }
 
-// maxPoolWarnings is how many policies the warnings of a split name.
-const maxPoolWarnings = 10
-
-// poolWarnings names the pools that lose memory. Their keys stay together, while their shard's share shrinks.
-func poolWarnings(before, after *catalogfsm.View) (warnings []string) {
-	had, gets, pools := shardMemory(before), shardMemory(after), 0
-	for name, p := range before.Policies() {
-		if p.Set.PoolLimits == 0 {
-			continue
-		}
-		slot := p.Set.Slot("")
-		if from, to := had[before.Route(slot)], gets[after.Route(slot)]; to < from {
-			if pools++; pools <= maxPoolWarnings {
-				warnings = append(warnings, fmt.Sprintf("policy %s has a pool, so its keys stay in one shard, "+
-					"whose share of bucket-memory falls from %.1f MiB to %.1f MiB; if they need more, raise bucket-memory",
-					name, from, to))
-			}
-		}
-	}
-	if pools > maxPoolWarnings {
-		warnings = append(warnings, fmt.Sprintf("in all, %d policies with a pool get less memory", pools))
-	}
-	return warnings
-}
-
-// maxKeysWarnings says if a tag gets room for fewer keys. A slot that is set apart gets all of max_keys.
-func maxKeysWarnings(view *catalogfsm.View, req *api.SplitRequest) []string {
-	for name, p := range view.Policies() {
-		if req.To != 0 && p.Set.MaxKeys != 0 && p.Set.PoolLimits == 0 {
-			return []string{fmt.Sprintf("each shard gets its share of a policy's max_keys, such as about %d of %d for %s, "+
-				"and all keys with the same {tag} must fit into one share; if they need more, raise max_keys first",
-				max(1, p.Set.MaxKeys/int64(req.To)), p.Set.MaxKeys, name)}
-		}
-	}
-	return nil
-}
-
 // secretWarnings says if the key to set apart may be the value of a header, of which the store only sees the hash.
 func secretWarnings(view *catalogfsm.View, req *api.SplitRequest) []string {
 	if hash, err := hex.DecodeString(req.Key); req.Key == "" || err == nil && len(hash) == 16 {
@@ -153,14 +119,4 @@ func secretWarnings(view *catalogfsm.View, req *api.SplitRequest) []string {
 		}
 	}
 	return nil
-}
-
-// shardMemory returns each shard's share of bucket-memory in MiB, by id.
-func shardMemory(v *catalogfsm.View) []float64 {
-	slots := v.SlotCounts()
-	shares := make([]float64, len(slots))
-	for id := 1; id < len(slots); id++ {
-		shares[id] = float64(v.MemoryLimit(uint32(id))/api.Slots*int64(slots[id])) / (1 << 20)
-	}
-	return shares
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
@@ -85,3 +86,8 @@ func (n *Node) PurgePolicy(ctx context.Context, name string, revision uint64) er
 
 // PolicyMemory returns how many bytes of bucket-memory each policy uses, counting each shard once.
 func (n *Node) PolicyMemory() map[string]int { return n.Reads.PolicyMemory(n.ctx) }
+
+// Footprints says how a future slot map would divide that memory; see [reads.Reader.Footprints].
+func (n *Node) Footprints(ctx context.Context, future api.SlotMap) ([]fsm.Footprint, error) {
+	return n.Reads.Footprints(ctx, future)
+}

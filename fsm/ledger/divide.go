@@ -59,3 +59,20 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 		}
 	}
 }
+
+// Sizes passes the memory of each record in one of the [table.Stripes] to visit. The key of shared rows is "".
+func (l *Ledger) Sizes(stripe int, visit func(a Account, key string, bytes int)) {
+	for _, s := range [...]*shelf{&l.latest, &l.archive} {
+		for r := range s.Stripe(stripe).Records {
+			if lab := l.labels.get(r.SetID()); lab != nil {
+				visit(lab.Account, keyOf(r.Key()), bytesOf(r))
+			}
+		}
+	}
+	for _, w := range l.wallets.stripes[stripe] {
+		visit(w.key.Account, w.key.Name, w.bytes)
+	}
+	for _, log := range l.refunds.stripes[stripe] {
+		visit(log.key.Account, log.key.Name, log.bytes)
+	}
+}

@@ -14,9 +14,9 @@ import (
 // snapshots omit it.
 type policyMemory struct {
 	sets     int // interned sets
-	setBytes int // see setBytes
+	setBytes int // see SetBytes
 	keys     int // buckets, excluding parked levels, overflow and pool buckets
-	bytes    int // of all buckets and parked levels, see bucketBytes
+	bytes    int // of all buckets and parked levels, see BucketBytes
 }
 
 // memoryKey returns the name under which a set's memory is counted.
@@ -41,17 +41,17 @@ func (ss *Sets) memoryOf(s *bucket.Set) policyMemory {
 	return policyMemory{}
 }
 
-// bucketBytes returns the memory accounted to a key's bucket. Unlike actual memory use, it is the same on
+// BucketBytes returns the memory accounted to a key's bucket. Unlike actual memory use, it is the same on
 // all replicas.
-func bucketBytes(s *bucket.Set, key string) int {
+func BucketBytes(s *bucket.Set, key string) int {
 	return table.RecordSize(len(key), recordWords(s)) + table.IndexBytes
 }
 
 // bytesPerSet is roughly how much memory a set uses.
 const bytesPerSet = 1 << 10
 
-// setBytes returns the memory accounted to a set. Ad hoc limits have a rule of their own; see [Store.AdHocIsFull].
-func setBytes(s *bucket.Set) int {
+// SetBytes returns the memory accounted to a set. Ad hoc limits have a rule of their own; see [Store.AdHocIsFull].
+func SetBytes(s *bucket.Set) int {
 	if !s.IsShared() || strings.HasPrefix(s.Policy, wire.AdHocPrefix) {
 		return 0
 	}
@@ -61,16 +61,21 @@ func setBytes(s *bucket.Set) int {
 
 // count updates the counters when a record is added (delta 1) or removed (delta -1).
 func (st *Store) count(shelf Shelf, s *bucket.Set, key string, delta int) {
-	memory, size := st.Sets.uses[s.ID].memory, bucketBytes(s, key)
+	memory, size := st.Sets.uses[s.ID].memory, BucketBytes(s, key)
 	memory.bytes += delta * size
 	st.bucketMemory += delta * size
 	switch {
-	case s.Owner != "", shelf == Parked:
-	case IsOverflowKey(key):
-		st.overflowBuckets += delta
-	case !strings.HasPrefix(key, bucket.PoolKey):
+	case CountsAsKey(shelf, s, key):
 		memory.keys += delta
+	case s.Owner == "" && shelf == Buckets && IsOverflowKey(key):
+		st.overflowBuckets += delta
 	}
+}
+
+// CountsAsKey reports whether a record counts against its policy's MaxKeys.
+func CountsAsKey(shelf Shelf, s *bucket.Set, key string) bool {
+	isShared := IsOverflowKey(key) || strings.HasPrefix(key, bucket.PoolKey)
+	return s.Owner == "" && shelf == Buckets && !isShared
 }
 
 // Reserve counts a bucket that may be stored soon, until [Store.Unreserve]. s must be interned.
@@ -87,16 +92,26 @@ func (st *Store) HasRoom(s *bucket.Set, key string) bool {
 	if s.MaxKeys != 0 && st.Sets.memoryOf(s).keys >= st.maxKeys(s) {
 		return false
 	}
-	return st.MemoryLimit == 0 || st.HasMemory(s, bucketBytes(s, key))
+	return st.MemoryLimit == 0 || st.HasMemory(s, BucketBytes(s, key))
 }
 
 // maxKeys returns the shard's share of a policy's MaxKeys; see overflow.go.
 func (st *Store) maxKeys(s *bucket.Set) int {
-	isSetApart := st.Owned.Len() == 1 && formats.Splits.In(st.Format)
-	if s.Pooled || isSetApart {
+	switch {
+	case s.Pooled:
 		return int(s.MaxKeys)
+	case formats.Splits.In(st.Format):
+		return ShareOfMaxKeys(s.MaxKeys, st.Owned.Len())
 	}
 	return st.Owned.Share(s.MaxKeys)
+}
+
+// ShareOfMaxKeys returns how many keys of a policy without a pool fit into a shard with that many slots.
+func ShareOfMaxKeys(maxKeys int64, slots int) int {
+	if isSetApart := slots == 1; isSetApart {
+		return int(maxKeys)
+	}
+	return ShareOf(maxKeys, slots)
 }
 
 // HasMemory reports whether the policy of s may grow by size bytes.

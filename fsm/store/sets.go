@@ -130,7 +130,7 @@ func (ss *Sets) add(s *bucket.Set) {
 		ss.memory[strings.Clone(memoryKey(s))] = memory
 	}
 	ss.byID[s.ID], ss.byBytes[keyOf(s)] = s, s
-	ss.uses[s.ID] = setUse{bytes: setBytes(s), memory: memory}
+	ss.uses[s.ID] = setUse{bytes: SetBytes(s), memory: memory}
 	ss.count(s, 1)
 	ss.maybeUnused = append(ss.maybeUnused, s)
 }

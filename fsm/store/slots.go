@@ -54,6 +54,9 @@ func (o *Slots) Ranges(shard uint32) (r []api.SlotRange) {
 }
 
 // Share returns the shard's share of a cluster-wide limit, rounded up.
-func (o *Slots) Share(limit int64) int {
-	return int((uint64(limit)*uint64(o.count) + api.Slots - 1) / api.Slots)
+func (o *Slots) Share(limit int64) int { return ShareOf(limit, o.count) }
+
+// ShareOf is [Slots.Share] for any number of slots.
+func ShareOf(limit int64, slots int) int {
+	return int((uint64(limit)*uint64(slots) + api.Slots - 1) / api.Slots)
 }

@@ -252,6 +252,9 @@ func (n *Node) PolicyMemory() map[string]int {
 	return total
 }
 
+// Footprints returns nothing, because the node can't split its shards.
+func (n *Node) Footprints(context.Context, api.SlotMap) ([]fsm.Footprint, error) { return nil, nil }
+
 // CatalogTime returns the cluster time of all groups. It starts at one hour, because 0 means "never".
 func (n *Node) CatalogTime() uint64 { return uint64(time.Hour + n.now().Sub(n.start)) }
 

@@ -2,7 +2,7 @@
 //
 //   - A [Scan] reads whole shards, for a backup (save.go) or for a listing of usage or credits (usage.go, credits.go).
 //   - [Reader.StalePeek] reads one bucket.
-//   - [Reader.PolicyMemory] adds up the memory of each policy.
+//   - [Reader.PolicyMemory] adds up the memory of each policy, and [Reader.Footprints] says how a split would divide it.
 //
 // A node creates one [Reader], passes [Reader.Handlers] to its port, and calls [Reader.Close] when it stops. [Groups] is
 // all that the reader needs from the node's Raft groups.

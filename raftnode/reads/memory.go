@@ -1,10 +1,14 @@
 package reads
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
@@ -47,4 +51,39 @@ func (r *Reader) policyMemoryOf(ctx context.Context, id uint32) (memory map[stri
 
 func policyMemoryAsHolder(s Shard, _ struct{}) (map[string]int, error) {
 	return s.Machine.PolicyMemory(), nil
+}
+
+// Footprints returns what each policy would have in each shard of a future slot map. It leaves out the shards that it can't
+// read in time, and returns the error of the first.
+func (r *Reader) Footprints(ctx context.Context, future api.SlotMap) ([]fsm.Footprint, error) {
+	ctx, cancel := context.WithTimeout(ctx, rpc.TimeWithin(ctx, rpc.Timeout))
+	defer cancel()
+	shards := r.CatalogView().Shards()
+	byShard, errs := make([][]fsm.Footprint, shards), make([]error, shards)
+	var asking sync.WaitGroup
+	for i := range byShard {
+		asking.Go(func() { byShard[i], errs[i] = r.footprintsOf(ctx, uint32(i+1), future) })
+	}
+	asking.Wait()
+	return slices.Concat(byShard...), cmp.Or(errs...)
+}
+
+func (r *Reader) footprintsOf(ctx context.Context, id uint32, future api.SlotMap) (footprints []fsm.Footprint, err error) {
+	local := func(s Shard) (err error) {
+		footprints, err = footprintsAsHolder(s, future)
+		return err
+	}
+	remote := func(m member.Member) error {
+		return rpc.Call(ctx, r.cfg.Port, m, rpc.MethodFootprints, rpc.GroupCall[api.SlotMap]{Group: id, Request: future}, &footprints)
+	}
+	err = r.tryHolders(id, leaderLast, local, remote)
+	return footprints, err
+}
+
+func footprintsAsHolder(s Shard, future api.SlotMap) ([]fsm.Footprint, error) {
+	routes, err := future.Table()
+	if err != nil {
+		return nil, err
+	}
+	return s.Machine.Footprints(routes), nil
 }

@@ -52,6 +52,7 @@ func (r *Reader) Handlers() mesh.Handlers {
 		}),
 		rpc.MethodStalePeek:    holderHandler(r, r.stalePeekAsHolder),
 		rpc.MethodPolicyMemory: holderHandler(r, policyMemoryAsHolder),
+		rpc.MethodFootprints:   holderHandler(r, footprintsAsHolder),
 		rpc.MethodReadUsage:    downloadHandler(r, r.readUsageAsHolder),
 		rpc.MethodReadCredits:  downloadHandler(r, r.readCreditsAsHolder),
 		rpc.MethodSaveShard:    downloadHandler(r, r.save),

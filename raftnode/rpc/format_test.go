@@ -16,7 +16,8 @@ func TestTheNumbersOfTheMethodsNeverChange(t *testing.T) {
 	}), "[1 2 3 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 22]")
 	testutil.Equal(t, "the numbers of the reads", fmt.Sprint([]uint8{
 		MethodSummarize, MethodStalePeek, MethodPolicyMemory, MethodReadUsage, MethodSaveShard, MethodPage, MethodEvents,
-	}), "[30 31 32 33 34 35 36]")
+		MethodReadCredits, MethodFootprints,
+	}), "[30 31 32 33 34 35 36 37 38]")
 }
 
 func TestTheEncodingOfAGroupCallNeverChanges(t *testing.T) {

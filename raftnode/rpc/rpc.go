@@ -49,6 +49,7 @@ const (
 	MethodPage         uint8 = 35 // the id on a page -> the next page
 	MethodEvents       uint8 = 36 // the number of entries to skip -> relay.Page
 	MethodReadCredits  uint8 = 37 // a query and a stripe -> the first page of some grants
+	MethodFootprints   uint8 = 38 // a future slot map -> []fsm.Footprint; unknown up to 0.4.0
 
 	// Webhooks need format 4.
 	MethodConfirmWebhook uint8 = 50 // a revision of the catalog -> the version of its slots; to the leader of a shard

@@ -1,0 +1,257 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/retries"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A split shares out bucket-memory and max_keys by slots, but the keys of a tag or a pool stay together. This file warns
+// about what would no longer fit. fsm/store/overflow.go has the rules that it applies.
+
+const (
+	// maxNamedPolicies is how many policies each kind of warning names.
+	maxNamedPolicies = 10
+	// manyShards is how many shards a node can hold before a split mentions their memory for retries.
+	manyShards = 16
+
+	mebibyte = 1 << 20
+)
+
+// memoryWarnings says who has less room in after. Only a dry run reads the shards, because that can take seconds.
+func (h *Handler) memoryWarnings(ctx context.Context, before, after *catalogfsm.View, req *api.SplitRequest) (warnings []string) {
+	if req.DryRun {
+		footprints, err := h.Catalog.Footprints(ctx, after.SlotMap)
+		warnings = crowdingWarnings(before, after, footprints)
+		if err != nil {
+			warnings = append(warnings, "could not check that all keys will still fit into bucket-memory and max_keys: "+
+				api.AsProblem(err).Detail)
+		}
+	}
+	return slices.Concat(warnings, poolWarnings(before, after), tagWarnings(before, after, req),
+		maxKeysWarnings(after, req), retryMemoryWarnings(after))
+}
+
+// crowdingWarnings names the policies whose present keys would fill a shard's share of a bound, or come close.
+func crowdingWarnings(before, after *catalogfsm.View, footprints []fsm.Footprint) (warnings []string) {
+	had := roomsIn(before, footprints, func(f *fsm.Footprint) uint32 { return f.Parent })
+	gets := roomsIn(after, footprints, func(f *fsm.Footprint) uint32 { return f.Shard })
+	type crowding struct {
+		fill    float64
+		warning string
+	}
+	worst := map[[2]string]crowding{} // by policy and bound
+	for i := range footprints {
+		f := &footprints[i]
+		was, will := had[policyInShard{f.Policy, f.Parent}], gets[policyInShard{f.Policy, f.Shard}]
+		if id := [2]string{f.Policy, "bucket-memory"}; isCrowding(was.memoryFill(), will.memoryFill(), worst[id].fill) {
+			worst[id] = crowding{will.memoryFill(), will.describeMemory(f, after.Settings.BucketMemory)}
+		}
+		if id := [2]string{f.Policy, "max_keys"}; isCrowding(was.keyFill(), will.keyFill(), worst[id].fill) {
+			worst[id] = crowding{will.keyFill(), will.describeKeys(f)}
+		}
+	}
+	fullestFirst := func(a, b crowding) int { return cmp.Or(cmp.Compare(b.fill, a.fill), cmp.Compare(a.warning, b.warning)) }
+	for _, c := range slices.SortedFunc(maps.Values(worst), fullestFirst) {
+		warnings = append(warnings, c.warning)
+	}
+	return shorten(warnings, "in all, there are %d such warnings")
+}
+
+// isCrowding reports whether a split is to blame for a shortage that is worse than the worst so far. A fill of 1 means that
+// no new key has room. Keys without tags spread a little unevenly, which only matters at the very end.
+func isCrowding(was, will, worst float64) bool {
+	becomesFull := was < 1 && will >= 1
+	comesClose := will >= 0.5 && will >= 1.5*was
+	return will > worst && (becomesFull || comesClose)
+}
+
+type policyInShard struct {
+	policy string
+	shard  uint32
+}
+
+// room is what a policy has in a shard, and what bounds it there.
+type room struct {
+	bytes, shardBytes, memory int // of the policy, of all policies, and the shard's share of bucket-memory
+	keys, maxKeys, slots      int // maxKeys is the shard's share, or 0
+}
+
+// roomsIn adds up the footprints of each shard of a view.
+func roomsIn(v *catalogfsm.View, footprints []fsm.Footprint, shardOf func(*fsm.Footprint) uint32) map[policyInShard]room {
+	memory, slots := shardMemory(v), v.SlotCounts()
+	rooms, shardBytes := map[policyInShard]room{}, make([]int, len(slots))
+	for i := range footprints {
+		f := &footprints[i]
+		if shard := shardOf(f); int(shard) < len(slots) { // otherwise, a split has ended meanwhile
+			r := rooms[policyInShard{f.Policy, shard}]
+			rooms[policyInShard{f.Policy, shard}] = room{bytes: r.bytes + f.Bytes, keys: r.keys + f.Keys}
+			shardBytes[shard] += f.Bytes
+		}
+	}
+	for in, r := range rooms {
+		r.shardBytes, r.memory, r.slots = shardBytes[in.shard], memory[in.shard], slots[in.shard]
+		if set, ok := v.LimitSet(in.policy); ok {
+			r.maxKeys = store.ShareOfMaxKeys(set.MaxKeys, r.slots)
+		}
+		rooms[in] = r
+	}
+	return rooms
+}
+
+// maxBytes is half of what the other policies leave.
+func (r room) maxBytes() int { return max(1, (r.memory-r.shardBytes+r.bytes)/2) }
+
+func (r room) memoryFill() float64 {
+	if r.memory == 0 {
+		return 0
+	}
+	return float64(r.bytes) / float64(r.maxBytes())
+}
+
+func (r room) keyFill() float64 {
+	if r.maxKeys == 0 {
+		return 0
+	}
+	return float64(r.keys) / float64(r.maxKeys)
+}
+
+// The advice leaves room for 2.5 times as many keys, so that the warning goes away.
+const spareRoom = 2.5
+
+func (r room) describeMemory(f *fsm.Footprint, setting api.Bytes) string {
+	needed := 2*spareRoom*float64(r.bytes) + float64(r.shardBytes-r.bytes)
+	advice := api.Bytes(float64(setting)*needed/float64(r.memory)/mebibyte+1) * mebibyte
+	return describeShortage(f, formatSize(r.maxBytes()), formatSize(r.bytes), r.memoryFill()) +
+		fmt.Sprintf("; first raise bucket-memory, such as to %s", advice)
+}
+
+func (r room) describeKeys(f *fsm.Footprint) string {
+	return describeShortage(f, describe.Count(r.maxKeys, "key", "keys"), fmt.Sprint(r.keys), r.keyFill()) +
+		fmt.Sprintf("; first raise its max_keys, such as to %d", int(spareRoom*float64(r.keys)+1)*api.Slots/r.slots)
+}
+
+func describeShortage(f *fsm.Footprint, allowed, used string, fill float64) string {
+	who := "policy " + f.Policy
+	if f.Policy == wire.AdHocPrefix {
+		who = "the policy for inline limits"
+	}
+	if f.Tag != "" {
+		used += fmt.Sprintf(" because of the tag %+q", "{"+f.Tag+"}")
+	}
+	when := "Beyond that, new keys"
+	if fill >= 1 {
+		when = "New keys"
+	}
+	return fmt.Sprintf("%s will have room for only %s in shard %d, where it already has %s. "+
+		"%s there will share overflow buckets, and be billed to (overflow)", who, allowed, f.Shard, used, when)
+}
+
+// poolWarnings names the pools that lose memory, whatever they use now.
+func poolWarnings(before, after *catalogfsm.View) (warnings []string) {
+	had, gets := shardMemory(before), shardMemory(after)
+	for name, p := range before.Policies() {
+		if p.Set.PoolLimits == 0 {
+			continue
+		}
+		slot := p.Set.Slot("")
+		if from, to := had[before.Route(slot)], gets[after.Route(slot)]; to < from {
+			warnings = append(warnings, describeLoss(fmt.Sprintf("policy %s has a pool, so its keys", name), from, to))
+		}
+	}
+	return shorten(warnings, "in all, %d policies with a pool get less memory")
+}
+
+// tagWarnings does the same for a tag that is set apart.
+func tagWarnings(before, after *catalogfsm.View, req *api.SplitRequest) []string {
+	set, hasPolicy := before.LimitSet(req.Policy)
+	if api.Tag(req.Key) == req.Key || hasPolicy && set.PoolLimits > 0 {
+		return nil
+	}
+	slot := api.Slot(req.Key)
+	from, to := shardMemory(before)[before.Route(slot)], shardMemory(after)[after.Route(slot)]
+	if to >= from {
+		return nil
+	}
+	return []string{describeLoss(fmt.Sprintf("all keys with the tag %+q", "{"+api.Tag(req.Key)+"}"), from, to)}
+}
+
+func describeLoss(keys string, from, to int) string {
+	return fmt.Sprintf("%s stay in one shard, whose share of bucket-memory falls from %s to %s; if they need more, raise bucket-memory",
+		keys, formatSize(from), formatSize(to))
+}
+
+// maxKeysWarnings says if a tag gets room for fewer keys, whatever it has now. A slot that is set apart gets all of max_keys.
+func maxKeysWarnings(after *catalogfsm.View, req *api.SplitRequest) []string {
+	if req.To == 0 {
+		return nil
+	}
+	fewest := api.Slots
+	for _, slots := range after.SlotCounts() {
+		if slots > 1 {
+			fewest = min(fewest, slots)
+		}
+	}
+	for policy := range after.Policies() {
+		for _, name := range []string{policy, api.Anonymous(policy)} {
+			if set, ok := after.LimitSet(name); ok && set.MaxKeys != 0 && set.PoolLimits == 0 {
+				return []string{fmt.Sprintf("each shard gets its share of a policy's max_keys, such as about %d of %d for %s, "+
+					"and all keys with the same {tag} must fit into one share; if they need more, raise max_keys first",
+					store.ShareOfMaxKeys(set.MaxKeys, fewest), set.MaxKeys, name)}
+			}
+		}
+	}
+	return nil
+}
+
+// retryMemoryWarnings mentions the one bound that a split doesn't share out, because a single tag may need all of it.
+func retryMemoryWarnings(after *catalogfsm.View) []string {
+	most := after.Shards()
+	if after.IsPlaced() {
+		held := map[string]int{}
+		for _, node := range slices.Concat(after.Placement.Holders[1:]...) {
+			held[node]++
+		}
+		most = slices.Max(slices.AppendSeq([]int{0}, maps.Values(held)))
+	}
+	if most <= manyShards {
+		return nil
+	}
+	return []string{fmt.Sprintf("a node will hold %d shards, and each accepts up to %s of request ids, sessions and reservations. "+
+		"The split divides the present ones, but callers can then fill up to %s; watch rlstore_shard_record_bytes",
+		most, formatSize(retries.MaxMemory), api.Bytes(most)*retries.MaxMemory)}
+}
+
+// shorten replaces the warnings beyond maxNamedPolicies by a summary, which has a verb for their total number.
+func shorten(warnings []string, summary string) []string {
+	if len(warnings) <= maxNamedPolicies {
+		return warnings
+	}
+	return append(warnings[:maxNamedPolicies], fmt.Sprintf(summary, len(warnings)))
+}
+
+// shardMemory returns each shard's share of bucket-memory in bytes, by id.
+func shardMemory(v *catalogfsm.View) []int {
+	shares := v.SlotCounts()
+	for id := 1; id < len(shares); id++ {
+		shares[id] = store.ShareOf(v.MemoryLimit(uint32(id)), shares[id])
+	}
+	return shares
+}
+
+func formatSize(bytes int) string {
+	if bytes < mebibyte {
+		return fmt.Sprintf("%d KiB", bytes>>10)
+	}
+	return fmt.Sprintf("%.1f MiB", float64(bytes)/mebibyte)
+}
