@@ -71,7 +71,7 @@ func (bk *Books) number(seal *wire.Seal, s *bucket.Set, c *wire.Charge) {
 	if bk.sealedIn != bk.store.Index {
 		bk.sealedIn, bk.seals = bk.store.Index, 0
 	}
-	const indexBits = 7 // entries rarely have the same time of day
+	const indexBits = 28 // many entries have the same time of day if the clock stands still, as in package rltest
 	seal.Serial = bk.seals<<indexBits | int64(bk.store.Index%(1<<indexBits))
 	bk.seals++
 

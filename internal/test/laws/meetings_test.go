@@ -152,6 +152,13 @@ func TestADebtWithoutCreditsFollowsItsLevel(t *testing.T) {
 
 func TestTheBooksAreRightWhereTheyMeetOtherFeatures(t *testing.T) {
 	cases{
+		"each take has a receipt of its own, even if the clock stands still": func(a account) {
+			a.putPolicy(limits(bill(1000)))
+			for range 300 {
+				a.refund("receipt", a.take(1))
+			}
+			a.wantLeft(1000)
+		},
 		"the receipt of a commit doesn't lower an import": func(a account) {
 			a.putPolicy(limits(bill(1000)))
 			id := a.reserve(100)
