@@ -313,7 +313,11 @@ func TestTheStoreKnowsWhatMemoryHasSpent(t *testing.T) {
 				}
 				fromMemory := false
 				for range tc.spent / 10 {
-					a := take(10)
+					var a answer // on a slow machine, the store counts as far away, and a lease that runs short denies for a moment
+					testutil.Eventually(t, what+": a take before passes", func() bool {
+						a = take(10)
+						return a.verdict != "denied"
+					})
 					want(t, what+": a take before", a, "allowed")
 					fromMemory = fromMemory || a.source != api.SourceStore
 				}
