@@ -33,7 +33,7 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 		}
 		if c.keepsLongerBan() {
 			fmt.Fprintf(&all, "warning: %s keeps its longer %s; to shorten that, lift it first\n",
-				safetext.Line(c.id.String()), describe.Layer(c.old))
+				safetext.Line(c.id.String()), describe.Layer(c.stored))
 			continue
 		}
 		warnAboutLostLayers(&all, c)
@@ -143,10 +143,10 @@ func warnAboutBillingDay(w io.Writer, c overrideChange) {
 
 // keepsLongerBan reports whether a change is a ban that does nothing, because the one that it would replace ends later.
 func (c overrideChange) keepsLongerBan() bool {
-	if c.old == nil || !isBan(c.new) || c.new.TTL == 0 {
+	if c.stored == nil || !isBan(c.new) || c.new.TTL == 0 {
 		return false
 	}
-	return c.old.ExpiresInMS == 0 || c.old.ExpiresInMS > time.Duration(c.new.TTL).Milliseconds()
+	return c.stored.ExpiresInMS == 0 || c.stored.ExpiresInMS > time.Duration(c.new.TTL).Milliseconds()+1 // it is rounded up
 }
 
 // deniesMany reports whether a change denies a pattern or a network.
