@@ -33,7 +33,7 @@ func TestShardsLeaveAFullDiskAndReturnWhenThereIsRoom(t *testing.T) {
 		n2.disk.leaveFree(full)
 		c.await("n2 has deleted its shards", func() bool { return holds() == 0 && len(n2.disk.groups()) == 1 })
 		// That has freed more than twice the reserve, but the shards would fill the disk again.
-		if poll.Within(t.Context(), 6*time.Second, 100*time.Millisecond, func() bool { return holds() > 0 }) {
+		if poll.Within(t.Context(), 6*time.Second, 100*time.Millisecond, func() bool { return len(n2.disk.groups()) > 1 }) {
 			t.Fatal("the shards have come back")
 		}
 		testutil.Contains(t, "the warnings", fmt.Sprint(n1.status().Warnings()), "n2: its disk was almost full")
@@ -45,9 +45,23 @@ func TestShardsLeaveAFullDiskAndReturnWhenThereIsRoom(t *testing.T) {
 	})
 }
 
+func TestANodeWithoutDiskSpaceGetsNoVote(t *testing.T) {
+	setup{nodes: 3}.run(t, func(t *testing.T, c scene) {
+		n4 := c.addNode(0, []string{c.nodes[0].raft()})
+		n4.disk.leaveFree(low + 2*groupSize)
+		c.begin(n4)
+		votes := func() bool { return health.ShardsHeldBy(&c.nodes[0].status().Cluster, n4.id) != nil }
+		if poll.Within(t.Context(), 8*time.Second, 100*time.Millisecond, votes) {
+			t.Fatal("n4 has got a vote")
+		}
+		n4.disk.leaveFree(justEnough)
+		c.await("n4 votes", votes)
+	})
+}
+
 // RLSTORE_SIM_CLUSTERS is the number of random clusters.
 func TestWhatStatusPromisesIsTrue(t *testing.T) {
-	clusters, err := strconv.ParseUint(cmp.Or(os.Getenv("RLSTORE_SIM_CLUSTERS"), "2"), 10, 64)
+	clusters, err := strconv.ParseUint(cmp.Or(os.Getenv("RLSTORE_SIM_CLUSTERS"), "3"), 10, 64)
 	testutil.Must(t, err)
 	for i := range clusters {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
@@ -72,6 +86,8 @@ func TestWhatStatusPromisesIsTrue(t *testing.T) {
 
 func (n *node) status() *health.Report { return health.Assess(new(n.proc.srv.Cluster())) }
 
+func (c scene) named(id string) *node { return c.nodes[slices.Index(ids(c.nodes), id)] }
+
 // running returns the running nodes that stay.
 func (c scene) running() []*node {
 	return slices.DeleteFunc(c.members(), func(n *node) bool { return !n.running() })
@@ -95,7 +111,7 @@ func (c scene) harm() {
 	time.Sleep(peers.ReachableFor)
 }
 
-// grow may begin a split or moves, and doesn't wait for them.
+// grow may begin a split, moves or a removal, and doesn't wait for them.
 func (c scene) grow() {
 	switch c.world.rng.IntN(4) {
 	case 0:
@@ -104,6 +120,10 @@ func (c scene) grow() {
 		c.newNode()
 	case 2:
 		c.changeFactor()
+	case 3:
+		if c.hasFactor && c.leaving() == nil {
+			c.removeNode()
+		}
 	}
 }
 
@@ -141,9 +161,15 @@ func (c scene) testPromise() {
 		}
 		victims = slices.DeleteFunc(victims, func(n *node) bool { return !slices.Contains(zones, n.zone) })
 	}
-	if len(victims) > 0 {
-		c.survive(victims...)
+	if len(victims) == 0 {
+		return
 	}
+	for _, n := range r.Nodes { // a disk that fills up only now would be one more failure
+		if n.Reachable && n.Problem == "" {
+			c.named(n.ID).disk.leaveFree(plenty)
+		}
+	}
+	c.survive(victims...)
 }
 
 // survive fails unless all keys get answers while these nodes are down, and the catalog takes a change.
@@ -153,7 +179,8 @@ func (c scene) survive(victims ...*node) {
 	}
 	var err error
 	serves := func() bool {
-		through := c.op.node(pick(c.world.rng, c.running()).http(), time.Second)
+		// A change can wait 2 s for a node with a full disk.
+		through := c.op.node(pick(c.world.rng, c.running()).http(), 5*time.Second)
 		err = through.Call(c.t.Context(), "PUT", "/v1/cluster/settings", map[string]string{"bucket_memory": "1GiB"}, nil)
 		for i := 0; err == nil && i < 20; i++ {
 			err = through.Call(c.t.Context(), "POST", "/v1/take", api.TakeRequest{Policy: "api", Key: fmt.Sprint(i)}, nil)
@@ -204,7 +231,7 @@ func (c scene) followAdvice() {
 		for _, problem := range problems {
 			for _, remedy := range remedies {
 				if match := remedy.advice.FindStringSubmatch(problem); match != nil {
-					remedy.follow(c, c.nodes[slices.Index(ids(c.nodes), match[1])], match)
+					remedy.follow(c, c.named(match[1]), match)
 				}
 			}
 		}
