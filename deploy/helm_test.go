@@ -53,8 +53,8 @@ func flags(objects map[string][]runtime.Object) []string {
 func TestKubernetesAndRlstoreAcceptTheChart(t *testing.T) {
 	for values, kinds := range map[string]int{
 		"tls.certManager=true,serviceMonitor.enabled=true,redis=true,fsyncInterval=1s":  7,
-		"tls.certManager=true,tls.issuerRef.name=ours,replicas=5,storage.className=ssd": 7,
-		"tls.secret=ours,replicas=5,shrinkPolicy=false":                                 4,
+		"tls.certManager=true,tls.issuerRef.name=ours,replicas=5,storage.className=ssd": 5,
+		"tls.secret=ours,replicas=5,shrinkPolicy=true":                                  6,
 		"tls.secret=ours,env[0].name=A,env[0].value=b,networkPolicy.enabled=false":      3,
 		"insecure=true,serviceMonitor.enabled=true,antiAffinity=false,replicas=1":       5,
 	} {

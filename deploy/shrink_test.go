@@ -66,7 +66,7 @@ func testShrinkFromSix(t *testing.T) {
 	const r, upgrade = release("rlstore-six"), "helm upgrade NAME CHART --reuse-values "
 	const steps = "run 'rlstore cluster remove rlstore-six-5'"
 	r.want(t, 3, "helm install NAME CHART --set=tls.secret=ours")
-	r.want(t, 6, upgrade+"--set=replicas=6")
+	r.want(t, 6, upgrade+"--set=replicas=6,shrinkPolicy=true")
 	r.startPods(t, 6)
 	r.awaitPolicy(t, 5, false)
 
@@ -93,7 +93,7 @@ func testShrinkFromSix(t *testing.T) {
 func testShrinkToOne(t *testing.T) {
 	const r, upgrade = release("rlstore-one"), "helm upgrade NAME CHART --reuse-values "
 	r.want(t, 1, "helm install NAME CHART --set=tls.secret=ours,replicas=1")
-	r.want(t, 3, upgrade+"--set=replicas=3")
+	r.want(t, 3, upgrade+"--set=replicas=3,shrinkPolicy=true")
 	r.startPods(t, 3)
 	r.want(t, 3, upgrade+"--set=image.tag=next") // it keeps the policy
 	r.awaitPolicy(t, 1, false)

@@ -22,9 +22,9 @@ fsyncInterval: 0
 # An upgrade is refused while it could stop the cluster. Its error says what to set here to upgrade anyway, once.
 forceRevision: 0
 
-# With more than three replicas, or after growing from one, an admission policy keeps helm rollback and kubectl scale
-# from deleting pods that are still in the cluster. Turn it off if you have rights only in your namespace.
-shrinkPolicy: true
+# An admission policy that keeps helm rollback and kubectl scale from deleting pods that are still in the cluster. Turn it on
+# before you add pods. It needs Kubernetes 1.30, and the right to create ValidatingAdmissionPolicies.
+shrinkPolicy: false
 
 # A secret with the key "token": a random admin token of at least 32 characters.
 rootTokenSecret: rlstore-root

@@ -46,9 +46,6 @@ name: {{ include "rlstore.name" . }}-edge
 {{- define "rlstore.shrinkAnnotations" }}
 {{- $annotations := dict }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "rlstore.name" .) }}
-  {{- if or (eq (int .spec.replicas) 1) (dig "annotations" "rlstore/had-one-replica" "" .metadata) }}
-    {{- $_ := set $annotations "rlstore/had-one-replica" "true" }}
-  {{- end }}
   {{- if eq (int $.Values.forceRevision) $.Release.Revision }}
     {{- $_ := set $annotations "rlstore/forced-generation" (toString (int .metadata.generation)) }}
   {{- end }}

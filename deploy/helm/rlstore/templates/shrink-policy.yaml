@@ -5,14 +5,13 @@ replicas must not delete such a pod. Zero are allowed, because that is how to st
 upgrade-check.yaml refuses that before an upgrade changes anything. But helm rollback renders no template, and runs
 only the hooks of the old revision. So this policy makes the API server refuse it, also for kubectl scale and Argo CD.
 
-Creating a policy takes rights for the whole Kubernetes cluster, so a release gets one only if it may have grown.
+Creating a policy takes rights for the whole Kubernetes cluster, so a release gets one only if it asks for it.
 */ -}}
 {{- $name := include "rlstore.name" . }}
-{{- $hadOne := hasKey (include "rlstore.shrinkAnnotations" . | fromJson) "rlstore/had-one-replica" }}
-{{- $mayHaveGrown := gt (int .Values.replicas) (ternary 1 3 $hadOne) }}
-{{- $wanted := ne (toString .Values.shrinkPolicy) "false" }}{{/* --reuse-values may leave it unset */}}
-{{- $supported := semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version }}
-{{- if and (include "rlstore.hasNodes" .) $mayHaveGrown $wanted $supported }}
+{{- if and (include "rlstore.hasNodes" .) .Values.shrinkPolicy }}
+{{- if semverCompare "<1.30-0" .Capabilities.KubeVersion.Version }}
+  {{- fail "shrinkPolicy needs Kubernetes 1.30 or later; turn it off" }}
+{{- end }}
 {{- $policy := printf "%s.%s.shrink" $name .Release.Namespace }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
