@@ -276,7 +276,7 @@ func TestAnOverrideThatHasExpiredSinceTheBackupStaysExpired(t *testing.T) {
 	later := func() int64 { return time.Now().Add(2 * time.Hour).UnixNano() }
 	c := startCluster(t, 1, func(cfg *Config) { cfg.Shards, cfg.WallClock = 1, later })
 	testutil.Must(t, c.restore(t.Context(), file, false))
-	left, _ := c.nodes[0].CatalogView().Policy("p").OverridePage("", 10, c.nodes[0].CatalogTime())
+	left := c.nodes[0].CatalogView().Policy("p").OverrideList("", 10, c.nodes[0].CatalogTime()).Overrides
 	if len(left) != 1 || left[0].Key != "lasts" || left[0].ExpiresInMS > (time.Hour+time.Second).Milliseconds() {
 		t.Errorf("got the overrides %+v, want only the one that has an hour left", left)
 	}

@@ -132,7 +132,7 @@ func TestAnOverrideExpiresOnEveryNodeAfterAChangeOfLeader(t *testing.T) {
 			t.Fatalf("node %d expects it to expire at %d, want at most %d", i+1, next, put+2e9)
 		}
 		testutil.Eventually(t, "it expires", func() bool { return n.CatalogView().NextExpiry() == math.MaxUint64 })
-		if list, _ := n.CatalogView().Policy("p").OverridePage("", 10, 0); len(list) != 1 || list[0].Key != "k" {
+		if list := n.CatalogView().Policy("p").OverrideList("", 10, 0).Overrides; len(list) != 1 || list[0].Key != "k" {
 			t.Errorf("node %d has the overrides %+v, want only k", i+1, list)
 		}
 	}

@@ -55,7 +55,8 @@ func (l *Limit) UnpackMoves(v *Level, src []byte) {
 
 func (ms *moves) check() error {
 	for _, m := range ms {
-		if m.tokens < 0 || m.tokens > MaxBurst || m.at < 0 || m.until < 0 || max(m.at, m.until) > calendar.MaxTime+1 {
+		hasTimes := min(m.at, m.until) >= 0 && max(m.at, m.until) <= calendar.MaxTime+1
+		if m.tokens < 0 || m.tokens > MaxBurst || !hasTimes {
 			return ErrFieldOutOfRange
 		}
 	}

@@ -94,7 +94,7 @@ func editCosts(t testing.TB, m *Machine, n int) (took map[string]time.Duration, 
 			old := m.View()
 			res := applyNext(t, m, 0, command(i))
 			v := m.View()
-			page, _ := v.Policy("p").OverridePage("customer:5", 1, v.NextExpiry())
+			page := v.Policy("p").OverrideList("customer:5", 1, v.NextExpiry()).Overrides
 			if res.Err != nil || len(v.EditsSince(old)) != 1 || v.Policy("p").LimitsFor(page[0].Key) == nil {
 				t.Fatalf("%s %d: %+v", kind, i, res)
 			}

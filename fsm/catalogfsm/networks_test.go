@@ -38,8 +38,9 @@ func catalogWith(t testing.TB, list []api.Override) *Machine {
 }
 
 func matchOf(v *View, key string) string {
-	o, _ := v.Policy("p").OverrideFor(key, 0)
-	return o.ID().String()
+	out := api.Explanation{Override: new(api.Override)}
+	v.Policy("p").Explain(key, 0, &out)
+	return out.Override.ID().String()
 }
 
 func TestAKeyWinsThenTheSmallestNetworkThenAPattern(t *testing.T) {
@@ -71,9 +72,9 @@ func TestPagesListKeysAndThenNetworks(t *testing.T) {
 		"network ::/0"}
 	p := catalogWith(t, denials(want...)).View().Policy("p")
 	var got []string
-	for page, _ := p.OverridePage("", 1, 0); len(page) > 0 && len(got) <= len(want); {
+	for page := p.OverrideList("", 1, 0).Overrides; len(page) > 0 && len(got) <= len(want); {
 		got = append(got, page[0].ID().String())
-		page, _ = p.OverridePage(OverrideCursor(page[0].ID()), 1, 0)
+		page = p.OverrideList(OverrideCursor(page[0].ID()), 1, 0).Overrides
 	}
 	testutil.Equal(t, "the list", strings.Join(got, ", "), strings.Join(want, ", "))
 }

@@ -179,9 +179,9 @@ func TestPackedOverridesKeepAllTheirFields(t *testing.T) {
 		api.Override{Key: "ü", Limits: limits, Reason: "pays", TTL: 5e9})
 	m := catalogWith(t, nil)
 	applyNext(t, m, 1, Command{EditOverrides: &EditOverrides{Policy: "p", Put: list, Note: Note{Author: "ann", At: "now"}}})
-	want, _ := m.View().Policy("p").OverridePage("", 10, 0)
+	want := m.View().Policy("p").OverrideList("", 10, 0).Overrides
 	applyNext(t, m, 1, Command{SetFormat: &SetFormat{Format: 4}})
-	got, _ := restart(t, m).View().Policy("p").OverridePage("", 10, 0)
+	got := restart(t, m).View().Policy("p").OverrideList("", 10, 0).Overrides
 	if len(got) != len(list) || !reflect.DeepEqual(got, want) || !slices.Equal(got[1].Limits, limits) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}

@@ -50,11 +50,6 @@ func (p *Policy) OverrideList(after string, limit int, now uint64) api.OverrideL
 	return list
 }
 
-// OverridePage returns up to limit overrides without the bans, and their total count. after is as for [Policy.OverrideList].
-func (p *Policy) OverridePage(after string, limit int, now uint64) (page []api.Override, total int) {
-	return p.overrides.page(after, limit, now), p.overrides.count()
-}
-
 // page returns up to limit overrides after a cursor. Keys and patterns come first, then networks.
 func (t *overrideTable) page(after string, limit int, now uint64) []api.Override {
 	if network, ok := strings.CutPrefix(after, networkCursor); ok {

@@ -88,15 +88,6 @@ func (p *Policy) documentOf(o *override) *api.Override {
 	return &doc
 }
 
-// OverrideFor returns the override that applies to key, apart from bans. now is the catalog's cluster time.
-func (p *Policy) OverrideFor(key string, now uint64) (api.Override, bool) {
-	o := p.overrides.match(key)
-	if o == nil {
-		return api.Override{}, false
-	}
-	return o.toAPI(now), true
-}
-
 // Explain fills in what the catalog says about a key. now is its cluster time.
 func (p *Policy) Explain(key string, now uint64, out *api.Explanation) {
 	listed := map[*override]bool{}

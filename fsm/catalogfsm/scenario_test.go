@@ -210,9 +210,10 @@ func (s *scenario) listOverrides(name string) string {
 	var b strings.Builder
 	v := s.m.View()
 	now, _ := s.m.Last()
-	page, total := v.Policy(name).OverridePage("", 3, now)
+	first := v.Policy(name).OverrideList("", 3, now)
+	page, total := first.Overrides, first.Total
 	if len(page) == 3 {
-		more, _ := v.Policy(name).OverridePage(page[2].Key, 1000, now)
+		more := v.Policy(name).OverrideList(page[2].Key, 1000, now).Overrides
 		page = append(page, more...)
 	}
 	for _, o := range page {
