@@ -259,6 +259,16 @@ func TestRefundsOfTakesFromMemory(t *testing.T) {
 			s.wantPaid("k", byMonth{"Jan": {included: 300}})
 			s.wantLeft(700)
 		},
+		"the refund of a soft take whose process is already in the next window": func(s *shop) {
+			s.now = untilFebruary - second/4
+			s.apply(EncodeTick(s.now))
+			c := wire.Charge{Source: wire.FromSoft, Charged: true, Recorded: true, At: s.m.store.Now().Wall + second/2, Cost: 5}
+			s.refund(5, wire.Result{Receipt: c.Receipt("p", "k")})
+			s.now += second
+			s.do(wire.Op{Kind: wire.Sync, Key: "k", Cost: 30, SpentAt: c.At})
+			s.wantPaid("k", byMonth{"Feb": {included: 25}})
+			s.wantLeft(975)
+		},
 	} {
 		t.Run(name, func(t *testing.T) { run(newShop(t, header.Newest, monthly("bill", 1000, 12))) })
 	}
@@ -320,6 +330,17 @@ var upgradesToFormat5 = map[string]func(s *shop){
 		s.now += 28 * day
 		s.wantLeft(50)
 		s.wantWallet(0, 0)
+	},
+	"a debtor whose bucket was swept gets a larger plan": func(s *shop) {
+		s.overdraw(2100)
+		s.now = untilFebruary + 60*day
+		s.apply(EncodeTick(s.now))
+		testutil.Equal(s.t, "the buckets in April", s.m.store.Len(), 0)
+		s.edit(func() { s.upgrade(5) })
+		s.edit(func() { s.doc.Limits[0].Rate = 300 })
+		s.now += 62 * day
+		s.apply(EncodeTick(s.now))
+		s.wantWallet(0, 2000-2*100-3*300)
 	},
 	"a debt that is refunded": func(s *shop) {
 		old := s.overdraw(350)

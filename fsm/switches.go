@@ -104,7 +104,7 @@ func (f *switchFinder) all(edits []Edit) iter.Seq[keySwitch] {
 			if len(suspects) > 0 && !yieldAll(f.inStripe(stripe, suspects)) {
 				return
 			}
-			if !yieldAll(f.parkedInStripe(stripe, edited)) {
+			if !yieldAll(f.parkedInStripe(stripe, edited)) || !yieldAll(f.debtorsInStripe(stripe, edited)) {
 				return
 			}
 		}
@@ -166,6 +166,27 @@ func (f *switchFinder) parkedInStripe(stripe int, edited func(*bucket.Set) bool)
 		}
 		if to := f.reviving(s, rec.Key()); to != nil {
 			found = append(found, keySwitch{rec.Key(), to})
+		}
+	}
+	return found
+}
+
+// debtorsInStripe returns the switches that give debtors the buckets back that format 4 has swept. Without one, an edit can't
+// change what their idle windows pay.
+func (f *switchFinder) debtorsInStripe(stripe int, edited func(*bucket.Set) bool) (found []keySwitch) {
+	f.m.mu.RLock()
+	defer f.m.mu.RUnlock()
+	if !formats.Postings.In(f.m.store.Format) {
+		return nil
+	}
+	for _, k := range f.m.ledger.Debtors(stripe) {
+		s := bucket.Probe(k.Policy, k.Pooled)
+		s.Policy, s.Pooled = k.Policy, k.Pooled
+		if !edited(s) || f.m.store.Find(s, k.Name, k.Hash).Found {
+			continue
+		}
+		if p := f.newest(s); p != nil {
+			found = append(found, keySwitch{k.Name, p.ForKey(k.Name)})
 		}
 	}
 	return found

@@ -11,14 +11,26 @@ import (
 //     edit reaches it even if it is idle.
 //   - What the edit takes off a level's debt is overage, unless the new allowance has room for it.
 //   - If the limit gets credits, the debt of its level moves to the wallet. Takes that wait keep their place in the level.
+//     If they skip the next window, that pays the debt at once, because no take can use its allowance.
 
 // attachToLoaded is [Books.AttachCredits] for a bucket that has just come from the store.
 func (bk *Books) attachToLoaded(b *bucket.Bucket) {
+	if !b.Place.Found && bk.hasPostings() && bk.isDebtor(b) { // format 4 has swept its bucket
+		b.Revived, b.Edit, b.MetersEdited = true, bucket.Renumbered, true
+	}
 	if b.MetersEdited && bk.hasPostings() {
 		bk.attachAcrossEdit(b)
 	} else {
 		bk.AttachCredits(b)
 	}
+}
+
+func (bk *Books) isDebtor(b *bucket.Bucket) bool {
+	if !bk.ledger.HasWallets() {
+		return false
+	}
+	w := bk.ledger.Wallet(keyOfBucket(b))
+	return w != nil && w.Debt() > 0
 }
 
 func (bk *Books) attachAcrossEdit(b *bucket.Bucket) {
@@ -35,18 +47,34 @@ func (bk *Books) attachAcrossEdit(b *bucket.Bucket) {
 		return
 	}
 	bk.attachWallet(b, paid)
-	level := &b.Levels[i]
-	hasOwnDebt := level.Tokens < 0 && !level.Waiting
-	if hasOwnDebt && b.Credits.Open && b.Set.IsBilled(i) {
-		b.Credits.FromLevel, level.Tokens = -level.Tokens, 0
+	if b.Credits.Open && b.Set.IsBilled(i) {
+		b.Credits.FromLevel = bk.ownDebt(b, i)
+		b.Levels[i].Tokens += b.Credits.FromLevel
 		b.Spend(b.Credits.FromLevel)
 	}
+}
+
+// ownDebt returns the part of a level's debt that is neither for takes that wait, nor in a window that they skip.
+func (bk *Books) ownDebt(b *bucket.Bucket, i int) int64 {
+	debt := max(0, -b.Levels[i].Tokens)
+	switch {
+	case !b.HasMovedOn(i):
+		return debt
+	case skipsNextWindow(b, i):
+		return 0
+	}
+	return min(debt, bk.ledger.Owed(keyOfBucket(b), b.Set.MeterOf(i), b.At.Wall))
+}
+
+func skipsNextWindow(b *bucket.Bucket, i int) bool {
+	ahead, _ := b.LastWindow(i)
+	return b.HasMovedOn(i) && ahead > 1
 }
 
 // debtorBeforeEdit returns b under the limits of its record, if these have credits and the wallet has a debt. Otherwise it
 // returns nil. It changes nothing in the shard.
 func (bk *Books) debtorBeforeEdit(b *bucket.Bucket) *bucket.Bucket {
-	if w := bk.ledger.Wallet(keyOfBucket(b)); w == nil || w.Debt() == 0 {
+	if !bk.isDebtor(b) {
 		return nil
 	}
 	stored := bk.storedSet(b)
@@ -92,10 +120,11 @@ func (bk *Books) followDebts(b *bucket.Bucket, isEdit bool) {
 		level := &b.Levels[i]
 		debt := max(0, -b.Set.Limits[i].Left(level, b.At.Stamp))
 		if b.DrawsOnCredits(i) {
-			debt += b.Credits.FromLevel
+			debt = b.Credits.FromLevel // the rest is for takes that wait
 		}
 		var unpaid int64
 		switch {
+		case b.DrawsOnCredits(i) && skipsNextWindow(b, i):
 		case isEdit && level.Waiting: // it has left the current allowance behind
 			unpaid = api.MaxCost
 		case isEdit:

@@ -19,7 +19,7 @@ type Bucket struct {
 	// These say how it differs from its record.
 	Edit         EditKind // of its limits, or those of its pool
 	MetersEdited bool     // the edit may concern how usage is recorded
-	Revived      bool     // it has no record, but got a parked level back
+	Revived      bool     // it has no record, but a debt or a parked level that has come back
 	DebtFell     bool     // a billed limit has got tokens back while it was below 0
 
 	Credits Credits

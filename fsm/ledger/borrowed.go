@@ -60,6 +60,15 @@ func (v *values) uncarry(most, now int64, back *Returned) int64 {
 	return tokens
 }
 
+// Owed returns what a key's rows have borrowed from the next window. It doesn't accept the key "".
+func (l *Ledger) Owed(k Key, m *meter.Meter, now int64) (tokens int64) {
+	for _, id := range l.borrowers(&k, m, now) {
+		r := l.findRow(&k, m.Name, id.start, id.number)
+		tokens += r.values.owed(now)
+	}
+	return tokens
+}
+
 // LowerOwed tells a key's rows that their level has at most this debt now. Of the rest, up to unpaid tokens become overage, and
 // it returns how many. The current allowance has paid the others, the oldest debt first. It doesn't accept the key "".
 func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt, unpaid int64) (overage int64) {

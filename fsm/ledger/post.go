@@ -54,19 +54,32 @@ func (l *Ledger) Post(k Key, m *meter.Meter, now int64, p *Posting) (meter.Mark,
 	if p.Unsealed {
 		v.raise(rowUnsealed, p.Tokens)
 	}
-	var refunded int64
-	if p.FirstAt != 0 && p.FirstAt <= v[rowEarlyUntil] {
-		refunded = v.lower(rowEarlyRefunds, p.Tokens)
-	}
-	if v[rowEarlyRefunds] == 0 {
-		v[rowEarlyUntil] = 0
-	}
-	mark := r.mark()
+	refunded := v.claimEarlyRefunds(p, p.Tokens)
+	mark, start := r.mark(), r.Start
 	l.resave(&located, &r)
+	if p.FirstAt != 0 && p.FirstAt < start+maxAheadNS { // its refund may have come just before the window began
+		located = k
+		if before := l.findWithParts(&located, m, start-1, 0); before.label != nil {
+			refunded += before.values.claimEarlyRefunds(p, p.Tokens-refunded)
+			located.locate(&before.Window)
+			l.resave(&located, &before)
+		}
+	}
 	if refunded == 0 {
 		return mark, Returned{}
 	}
 	return mark, l.Return(k, m, now, &Refund{At: p.At, Row: mark.Number, Tokens: refunded, Unsealed: true})
+}
+
+// claimEarlyRefunds returns how many of some tokens of p were refunded before they were reported, and forgets those.
+func (v *values) claimEarlyRefunds(p *Posting, tokens int64) (refunded int64) {
+	if p.FirstAt != 0 && p.FirstAt <= v[rowEarlyUntil] {
+		refunded = v.lower(rowEarlyRefunds, tokens)
+	}
+	if v[rowEarlyRefunds] == 0 {
+		v[rowEarlyUntil] = 0
+	}
+	return refunded
 }
 
 // postInPlace is a faster [Ledger.Post] for a take that the allowance and the credits cover, if its key's latest row has

@@ -46,6 +46,16 @@ func (l *Ledger) WalletKeys(a Account, tag string, stripe int) (keys []string) {
 	return keys
 }
 
+// Debtors returns the keys with a debt in one of the stripes of package table.
+func (l *Ledger) Debtors(stripe int) (keys []Key) {
+	for _, w := range l.wallets.stripes[stripe] {
+		if len(w.debts) > 0 {
+			keys = append(keys, w.key)
+		}
+	}
+	return keys
+}
+
 // OpenWallet returns a key's wallet as of a time of day, for changes until [Ledger.CloseWallet]. If the caller has
 // looked it up since the last capture, found saves doing that again.
 func (l *Ledger) OpenWallet(k Key, found *Wallet, now int64) *Wallet {

@@ -153,6 +153,27 @@ func TestALimitThatGetsCreditsKeepsItsDebt(t *testing.T) {
 			a.idle(2)
 			a.wantCredits(0, 380)
 		},
+		"a take waits for the window that would have paid it": func(a account) {
+			a.putPolicy(limits(bill(100)))
+			a.commit(a.reserve(10), 130)
+			a.take(50, "max_wait_ms", 3*window.Milliseconds())
+			a.putPolicy(limits(prepaid(100)))
+			a.wantRows(row{included: 100, owed: 30}, row{window: 1, included: 50})
+			a.wantCredits(0, 30)
+			a.idle(1)
+			a.wantLeft(20)
+			a.wantRows(row{included: 130}, row{window: 1, included: 50})
+		},
+		"a take skips the window that would have paid it": func(a account) {
+			a.putPolicy(limits(bill(100)))
+			a.commit(a.reserve(10), 130)
+			a.take(90, "max_wait_ms", 3*window.Milliseconds())
+			a.putPolicy(limits(prepaid(100)))
+			a.wantRows(row{included: 130}, row{window: 2, included: 90})
+			a.wantCredits(0, 0)
+			a.idle(2)
+			a.wantLeft(10)
+		},
 		"it had no keep": func(a account) {
 			a.putPolicy(limits(bill(100, "keep", 0)))
 			a.commit(a.reserve(10), 180)
