@@ -131,24 +131,34 @@ func (bk *Books) IsReserved(a ledger.Account, key string, w *meter.Window) bool 
 // giveToMovedOn is [Books.giveBack] for a level that a take has moved on. It can only take back the tokens of its last window.
 // Any others would let that window serve more than its limit, so they stay with their rows.
 func (bk *Books) giveToMovedOn(b *bucket.Bucket, i int, back *ledger.Returned, at int64) (given int64) {
-	k, mt, windows := keyOfBucket(b), b.Set.MeterOf(i), b.Set.Limits[i].Calendar()
-	hasRows := mt != nil && hasAllowances(b, mt)
-	tokens := back.ToOwnAllowance
-	if back.ToNextAllowance > 0 {
-		tokens = back.ToNextAllowance
-		at, _ = windows.NthStart(b.At.Wall, 1)
+	tokens, at := forLaterWindow(b, i, back, at)
+	mt := b.Set.MeterOf(i)
+	if mt == nil || !hasAllowances(b, mt) {
+		return bk.giveToLastWindow(b, i, nil, at, tokens)
 	}
-	if hasRows {
-		bk.freeRoom(k, mt, b.At.Wall, back.ToCurrentAllowance)
-		bk.ledger.Unlend(k, mt.OfAllowances(), at, back.ToNextAllowance)
+	bk.freeRoom(keyOfBucket(b), mt, b.At.Wall, back.ToCurrentAllowance)
+	bk.ledger.Unlend(keyOfBucket(b), mt.OfAllowances(), at, back.ToNextAllowance)
+	return bk.giveToLastWindow(b, i, mt, at, tokens)
+}
+
+// forLaterWindow returns the tokens of a refund that a later window of limit i may have paid, and a time of day in that window.
+func forLaterWindow(b *bucket.Bucket, i int, back *ledger.Returned, postedAt int64) (tokens, at int64) {
+	if back.ToNextAllowance == 0 {
+		return back.ToOwnAllowance, postedAt
 	}
+	at, _ = b.Set.Limits[i].Calendar().NthStart(b.At.Wall, 1)
+	return back.ToNextAllowance, at
+}
+
+// giveToLastWindow gives tokens to limit i if a time of day is in the last window that it owes. mt is nil if it has no rows.
+func (bk *Books) giveToLastWindow(b *bucket.Bucket, i int, mt *meter.Meter, at, tokens int64) (given int64) {
 	last, used := b.LastWindow(i)
-	if windows.Count(b.At.Wall, max(at, b.At.Wall)) != last {
+	if b.Set.Limits[i].Calendar().Count(b.At.Wall, max(at, b.At.Wall)) != last {
 		return 0
 	}
 	before := b.Levels[i].Tokens
 	given = b.Refund(i, min(tokens, used))
-	if tokens >= used && hasRows {
+	if tokens >= used && mt != nil {
 		bk.moveBack(b, mt, at, before)
 	}
 	return given
@@ -164,36 +174,4 @@ func (bk *Books) moveBack(b *bucket.Bucket, mt *meter.Meter, from, least int64) 
 	} else {
 		*level = l.WithUsed(min(used, algorithm.MaxBurst), b.At)
 	}
-}
-
-// giveToParked is [Books.giveBack] for the levels that a meter followed until an edit or an override took them away. It leaves them
-// with at least what the current row has included, because they haven't paid for any tokens since.
-func (bk *Books) giveToParked(b *bucket.Bucket, mt *meter.Meter, back *ledger.Returned, at int64) {
-	borrowed := back.ToCurrentAllowance + back.ToNextAllowance
-	if borrowed+back.ToOwnAllowance == 0 {
-		return
-	}
-	bk.changeParked(b, mt, func(parked *bucket.Bucket) {
-		tokens := borrowed
-		if at <= b.At.Wall && parked.IsOfCurrentWindow(0, at) {
-			tokens += back.ToOwnAllowance
-		}
-		spare := parked.UsedOf(0) - bk.ledger.Covered(keyOfBucket(b), mt, b.At.Wall)
-		parked.Refund(0, max(0, min(tokens, spare)))
-	})
-}
-
-// changeParked calls change for those parked levels of a meter that stand for the current window.
-func (bk *Books) changeParked(b *bucket.Bucket, mt *meter.Meter, change func(parked *bucket.Bucket)) {
-	if !isKeysOwn(b) {
-		return
-	}
-	isOfMeter := func(s *bucket.Set) bool {
-		return s.Names[0] == mt.Name || s.Names[0] == mt.Follows || mt.HasCredits && s.CreditLimit == 0
-	}
-	bk.store.ChangeParked(b, isOfMeter, func(parked *bucket.Bucket) {
-		if parked.Set.Limits[0].Algorithm.Traits().Calendar && !parked.HasMovedOn(0) {
-			change(parked)
-		}
-	})
 }

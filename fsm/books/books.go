@@ -10,6 +10,7 @@
 //	post.go          what counts as usage, and how it is paid; settle.go corrects that at the end of a reservation
 //	refund.go        refunds; receipts.go says how much one may return
 //	allowance.go     the allowances of the windows that a level doesn't stand for
+//	parked.go        what refunds and commits do to the levels of limits that a key has lost
 //	usage_edit.go    what an edit, a reset and an import do to usage
 //	credits.go       a bucket's copy of its wallet; grants.go adds and voids credits
 //	debt_edit.go     what an edit does to debts

@@ -152,7 +152,7 @@ func hasLostLimit(s *bucket.Set, mt *meter.Meter) bool {
 func (p poster) useFormerAllowance(b *bucket.Bucket, row *holdRow, tokens int64) int64 {
 	tokens = p.useRoom(row.key, row.meter, row.at, tokens)
 	p.changeParked(b, row.meter, func(parked *bucket.Bucket) {
-		if parked.IsOfCurrentWindow(0, row.at) {
+		if parked.IsOfCurrentWindow(0, row.at) && !parked.HasMovedOn(0) {
 			parked.ChargeAllowance(0, tokens)
 		}
 	})

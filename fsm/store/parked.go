@@ -120,6 +120,9 @@ func encodeWithOnly(s *bucket.Set, i int) string {
 	limits[0].Shadow, limits[0].WarnAt, limits[0].Keep = false, 0, 0
 	clear(limits[0].MoreWarnAt[:])
 	only := wire.LimitSet{Policy: set.Policy, Limits: limits, Zone: set.Zone, PoolLimits: set.PoolLimits}
+	if mt := s.MeterOf(i); s.IsBilled(i) && !mt.IsBrief { // receipts name the meter, and an override may have renamed the limit
+		only.Meters = []wire.Meter{mt.Meter}
+	}
 	return string(wire.AppendLimitSet(nil, &only))
 }
 

@@ -47,6 +47,27 @@ func TestALimitThatIsGoneKeepsItsAllowance(t *testing.T) {
 			a.take(100)
 			a.wantCredits(1000, 0)
 		},
+		"also without credits, and after a later take": func(a account) {
+			a.putPolicy(limits(bill(100)))
+			a.override("limits", []object{renamed(100)})
+			receipt := a.take(100)
+			a.removeOverride()
+			a.take(1)
+			a.refund("receipt", receipt)
+			a.override("limits", []object{renamed(100)})
+			a.wantLeft(99)
+		},
+		"the refund of a take that waits reaches a limit that is gone": func(a account) {
+			a.putPolicy(limits(bill(100)))
+			a.take(70)
+			receipt := a.take(50, "max_wait_ms", 2*window.Milliseconds())
+			a.override("limits", []object{burst(100)})
+			a.refund("receipt", receipt)
+			a.removeOverride()
+			a.wantLeft(30)
+			a.idle(1)
+			a.wantLeft(100)
+		},
 		"a commit beyond a renamed limit is overage": func(a account) {
 			a.putPolicy(limits(bill(100)))
 			id := a.reserve(10)
