@@ -67,6 +67,9 @@ func (p poster) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.Per
 		if isKept && !s.IsBilled(i) {
 			given[i] = b.Refund(i, price.ForLimit(s, i))
 		}
+		if isKept && s.Closed.Has(i) {
+			p.refundClosed(b, i, price.ForLimit(s, i))
+		}
 	}
 }
 
@@ -108,6 +111,7 @@ func (p poster) undoTake(op *bucket.Op, b *bucket.Bucket, u *undo, given *bucket
 	if erased || isOtherBucket || !u.Charged {
 		return
 	}
+	p.undoParkedTake(b, u)
 	for i, name := range s.Names {
 		if tokens := u.ofLimit(name); tokens > 0 && !s.IsBilled(i) && !undone.Has(i) {
 			given[i] += b.UndoChargeAt(i, tokens, u.At+u.WaitNS-u.seal.AgoNS)

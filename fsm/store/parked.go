@@ -134,8 +134,8 @@ func (st *Store) FindParked(s *bucket.Set, key string, hash uint64, matches func
 	})
 }
 
-// ChangeParked calls change for each parked level of b's key whose set matches, in any order, and stores it. If b has lost limits
-// just now, it first stores b.
+// ChangeParked calls change for each parked level of b's key whose set matches, in any order, and stores it. The level is as of
+// the moment at which it was parked, or last advanced. If b has lost limits just now, it first stores b.
 func (st *Store) ChangeParked(b *bucket.Bucket, matches func(*bucket.Set) bool, change func(parked *bucket.Bucket)) {
 	if b.Edit != bucket.Unedited {
 		st.parkNow(b)
@@ -153,7 +153,7 @@ func (st *Store) ChangeParked(b *bucket.Bucket, matches func(*bucket.Set) bool, 
 		rec := st.tables[Parked].Get(parked.Place)
 		done = append(done, st.Sets.Get(rec.SetID()))
 		if st.Unpack(parked, rec) == Intact {
-			parked.Advance(b.At)
+			parked.At = b.At.ShiftTo(parked.At.Stamp)
 			change(parked)
 			st.PutRecord(Parked, parked)
 		}
