@@ -62,6 +62,17 @@ func TestTheBooksAreRightWhereTheyMeetOverrides(t *testing.T) {
 			a.commit(late, 210)
 			a.wantRows(row{included: 100, overage: 610})
 		},
+		"the last plan of a window may have come during a ban": func(a account) {
+			a.putWithPlans(prepaid(100))
+			id := a.reserve(10)
+			a.override("action", "ban")
+			a.override("plan", "small")
+			a.liftBan()
+			a.advance(window)
+			a.grant(1000)
+			a.commit(id, 50)
+			a.wantRows(row{included: 10, credits: 40})
+		},
 		"a smaller plan makes overage of what it no longer collects": func(a account) {
 			a.putPolicy(limits(bill(100)), "plans", object{"small": []object{{"name": "bill", "rate": 10}}})
 			a.commit(a.reserve(10), 200)
