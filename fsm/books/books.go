@@ -108,7 +108,8 @@ func (bk *Books) SaveWithoutPool(b *bucket.Bucket) {
 // SaveIfEdited stores a bucket that has switched to new limits but is otherwise unchanged. Without this, an empty
 // bucket would keep refilling at its old rate, while denials report a wait based on the new rate.
 func (bk *Books) SaveIfEdited(b *bucket.Bucket) {
-	if b.Edit == bucket.Unedited || b.Set.Off || !formats.EditsOnDenial.In(bk.store.Format) {
+	isOff := b.Set.Off && !(b.Set.Acts && b.Set.Billed != 0) // an exempt key may still have debts and reservations
+	if b.Edit == bucket.Unedited || isOff || !formats.EditsOnDenial.In(bk.store.Format) {
 		return
 	}
 	bk.store.Relocate(b) // the other buckets of its request may have moved it

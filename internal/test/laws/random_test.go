@@ -442,6 +442,9 @@ func (s *seller) refund() {
 func (s *seller) refundWithoutReceipt() {
 	c, tokens := pick(s, s.customers...), 1+s.Int64N(150)
 	s.note("refund %s %d without a receipt", c, tokens)
+	if c.kind == "allow" && s.variant.worksUnderBans { // it does nothing for an exempt key, but a banned one isn't exempt
+		return
+	}
 	c.refund("cost", tokens)
 	if t := c.tally(s.now); c.isCounted() {
 		t.add(-tokens)
