@@ -19,9 +19,6 @@ type cutWindow struct {
 	tokens     int64 // that still count; they are part of what the level has used
 }
 
-// keptCuts is how many such windows a level can tell apart.
-const keptCuts = 2
-
 // movesTo reports whether an edit moves the current window: by another billing day, or by any means while v has such windows.
 func (l *Limit) movesTo(to *Limit, v *level, at instant) bool {
 	if !l.movable || !to.movable || l.hasDayOf(to) && v.cuts == nil {
@@ -69,27 +66,9 @@ func (l *Limit) move(v *level, at instant, to *Limit) *level {
 	if moved.cuts = append(slices.Clone(v.cuts), w); l.beginsPeriod(to, v, at) {
 		moved.cuts = []cutWindow{{cut: w.cut}}
 	}
-	if len(moved.cuts) > keptCuts {
-		moved.cuts = slices.Replace(moved.cuts, 0, 2, joined(moved.cuts[0], moved.cuts[1]))
-	}
 	to.use(moved, moved.earlierTokens())
 	moved.spent[0] = min(moved.spent[0]+debt, 2*to.Rate, maxNumber)
 	return moved
-}
-
-// joined returns one window for two. It ends with the one that has more tokens.
-func joined(first, second cutWindow) cutWindow {
-	if first.tokens == 0 {
-		return second
-	}
-	if second.tokens == 0 {
-		return first
-	}
-	both := cutWindow{first.begun, second.cut, second.end, min(first.tokens+second.tokens, maxNumber)}
-	if first.tokens > second.tokens {
-		both.end = first.end
-	}
-	return both
 }
 
 // movedAt returns the time of day of the last move that matters, or 0.

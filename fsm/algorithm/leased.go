@@ -38,5 +38,6 @@ func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 		v.Current -= min(v.Current, uint64(tokens))
 	case wire.TokenBucket, wire.FixedWindow:
 		l.credit(v, tokens)
+		l.trimMoves(v)
 	}
 }

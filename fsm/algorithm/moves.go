@@ -1,7 +1,6 @@
 package algorithm
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/calendar"
@@ -19,51 +18,34 @@ type move struct {
 	until    int64 // when they stop counting
 }
 
-// moves has the latest move first. Two allow for a trial with a day of its own, or for correcting a wrong day.
-type moves [2]move
+// moves has the latest move first. Copies of a level share it, so it is replaced instead of changed.
+type moves []move
 
-const moveWords = 4
+// HasMoves reports whether v needs [Level.AppendMoves].
+func (v *Level) HasMoves() bool { return len(v.moves) > 0 }
 
-// HasMoves reports whether v needs [Limit.PackMoves].
-func (v *Level) HasMoves() bool { return v.moves[0].at != 0 }
+func (ms moves) tokens() (sum int64) {
+	for _, m := range ms {
+		sum += m.tokens
+	}
+	return min(sum, MaxBurst)
+}
 
-// MoveWords returns the size of a level's stored moves in words.
-func (l *Limit) MoveWords() int {
-	if !l.isMovable {
+// lastAt returns when the latest move was made, or 0.
+func (ms moves) lastAt() int64 {
+	if len(ms) == 0 {
 		return 0
 	}
-	return len(moves{}) * moveWords
+	return ms[0].at
 }
 
-// PackMoves stores the moves of a level in dst, which has at least their size.
-func (l *Limit) PackMoves(v *Level, dst []byte) {
-	for i := range l.MoveWords() / moveWords {
-		m := &v.moves[i]
-		for j, n := range [moveWords]int64{m.tokens, m.from, m.at, m.until} {
-			binary.LittleEndian.PutUint64(dst[(i*moveWords+j)*wordSize:], uint64(n))
-		}
+// addToMove changes the tokens of move i.
+func (v *Level) addToMove(i int, tokens int64) {
+	if tokens != 0 {
+		v.moves = slices.Clone(v.moves)
+		v.moves[i].tokens = min(v.moves[i].tokens+tokens, MaxBurst)
 	}
 }
-
-// UnpackMoves is the inverse of [Limit.PackMoves]. Call it after [Limit.Unpack].
-func (l *Limit) UnpackMoves(v *Level, src []byte) {
-	for i := range l.MoveWords() / moveWords {
-		value := func(j int) int64 { return int64(word(src, i*moveWords+j)) }
-		v.moves[i] = move{value(0), value(1), value(2), value(3)}
-	}
-}
-
-func (ms *moves) check() error {
-	for _, m := range ms {
-		hasTimes := min(m.at, m.until) >= 0 && max(m.at, m.until) <= calendar.MaxTime+1
-		if m.tokens < 0 || m.tokens > MaxBurst || !hasTimes {
-			return ErrFieldOutOfRange
-		}
-	}
-	return nil
-}
-
-func (ms *moves) tokens() int64 { return ms[0].tokens + ms[1].tokens }
 
 // cutsShort reports whether an edit from old to l cuts the current window short. Another time zone only does if v has moves, which
 // would be lost otherwise.
@@ -83,42 +65,27 @@ func (l *Limit) StartsToday(old *Limit, at Moment) bool {
 func (v *Level) BeganPeriod() bool { return v.HasMoves() && v.moves[0].until == 0 }
 
 // have reports whether tokens of a window still count.
-func (ms *moves) have(w calendar.Window) bool {
-	return slices.ContainsFunc(ms[:], func(m move) bool { return m.tokens > 0 && m.until == w.End })
+func (ms moves) have(w calendar.Window) bool {
+	return slices.ContainsFunc(ms, func(m move) bool { return m.tokens > 0 && m.until == w.End })
 }
 
 // convertMoved is [Limit.Convert] for a limit whose current window is another one. A debt stays one, also that of takes that wait.
 func (l *Limit) convertMoved(v Level, at Moment, to *Limit) Level {
 	debt := max(0, -v.Tokens)
 	cut := move{from: l.Calendar().Start(at.Wall), at: max(1, at.Wall), until: l.Calendar().WindowAt(at.Wall).End}
-	cut.from = max(cut.from, v.moves[0].at)
+	cut.from = max(cut.from, v.moves.lastAt())
 	cut.tokens = max(0, min(l.Used(&v, at.Stamp), MaxBurst)-debt-v.moves.tokens())
 
 	moved := to.Fresh(at)
 	returns := !l.IsOfPlan && v.moves.have(to.Calendar().WindowAt(at.Wall)) // as after a trial, to a period that has begun already
 	if to.StartsToday(l, at) && !returns {
-		moved.moves[0] = move{at: cut.at} // nothing before it counts, even if the clock is set back
+		moved.moves = moves{{at: cut.at}} // nothing before it counts, even if the clock is set back
 	} else {
-		moved.moves = v.moves.with(cut)
+		moved.moves = slices.DeleteFunc(append(moves{cut}, v.moves...), func(m move) bool { return m.until <= at.Wall })
 	}
 	to.debit(&moved, moved.moves.tokens())
 	moved.Tokens -= min(debt, to.MaxCharge(&moved, at.Stamp))
 	return moved
-}
-
-// with returns ms with a later move. To make room, the two older ones become one, which ends with the larger.
-func (ms moves) with(latest move) moves {
-	kept, oldest := ms[0], ms[1]
-	if oldest.tokens > 0 && kept.tokens == 0 { // so that no refund for its time reaches the tokens of the other
-		return moves{latest, oldest}
-	}
-	if oldest.tokens > kept.tokens {
-		kept.until = oldest.until
-	}
-	if oldest.tokens > 0 {
-		kept.tokens, kept.from = min(kept.tokens+oldest.tokens, MaxBurst), oldest.from
-	}
-	return moves{latest, kept}
 }
 
 // advanceMoved is advanceFixed for a level with moves.
@@ -130,17 +97,17 @@ func (l *Limit) advanceMoved(v *Level, from uint64, at Moment, leasedTokens int6
 		l.debit(v, v.moves.tokens())
 	}
 	l.release(v, at.Wall)
-	if v.moves.tokens() == 0 && v.moves[0].at <= start {
-		v.moves = moves{}
+	if v.moves.tokens() == 0 && v.moves.lastAt() <= start {
+		v.moves = nil
 	}
 }
 
 // release gives back the tokens that have stopped counting by a time of day.
 func (l *Limit) release(v *Level, wall int64) {
-	for i := range v.moves {
-		if m := &v.moves[i]; m.until <= wall {
+	for i, m := range v.moves {
+		if m.until <= wall {
 			l.refundTokens(v, m.tokens)
-			m.tokens = 0
+			v.addToMove(i, -m.tokens)
 		}
 	}
 }
@@ -171,46 +138,42 @@ func (l *Limit) waitMoved(v Level, at Moment, cost, leasedTokens int64) uint64 {
 }
 
 // IsBeforeMove reports whether a time of day belongs to a window that an edit has cut short, or to an earlier one.
-func (v *Level) IsBeforeMove(wall int64) bool { return wall < v.moves[0].at }
+func (v *Level) IsBeforeMove(wall int64) bool { return wall < v.moves.lastAt() }
 
-// moveOf returns the move whose window has a time of day, if its tokens still count. Otherwise it returns nil.
-func (v *Level) moveOf(wall, now int64) *move {
-	for i := range v.moves {
-		if m := &v.moves[i]; m.from <= wall && wall < m.at && now < m.until {
-			return m
-		}
-	}
-	return nil
+// moveOf returns the index of the move whose window has a time of day, if its tokens still count. Otherwise it returns -1.
+func (v *Level) moveOf(wall, now int64) int {
+	return slices.IndexFunc(v.moves, func(m move) bool { return m.from <= wall && wall < m.at && now < m.until })
 }
 
 // ChargeBeforeMove charges up to some tokens to a window that was cut short, as far as v has them. It returns how many, and whether
 // the tokens of that window still count.
 func (l *Limit) ChargeBeforeMove(v *Level, at Moment, tokens, chargedAt int64) (charged int64, counts bool) {
-	m := v.moveOf(chargedAt, at.Wall)
-	if m == nil {
+	i := v.moveOf(chargedAt, at.Wall)
+	if i < 0 {
 		return 0, false
 	}
 	charged = min(tokens, max(0, v.Tokens))
-	v.Tokens, m.tokens = v.Tokens-charged, m.tokens+charged
+	v.Tokens -= charged
+	v.addToMove(i, charged)
 	return charged, true
 }
 
 // undoBeforeMove is [Limit.UndoCharge] for a charge at a time of day before the latest move.
 func (l *Limit) undoBeforeMove(v *Level, at Moment, tokens, chargedAt int64) int64 {
-	m := v.moveOf(chargedAt, at.Wall)
-	if m == nil {
+	i := v.moveOf(chargedAt, at.Wall)
+	if i < 0 {
 		return 0
 	}
-	tokens = l.refundTokens(v, min(tokens, m.tokens))
-	m.tokens -= tokens
+	tokens = l.refundTokens(v, min(tokens, v.moves[i].tokens))
+	v.addToMove(i, -tokens)
 	return tokens
 }
 
 // EndLease follows the end of a lease that was made at a time of day. [Limit.ReturnLeased] gets its unspent tokens. If it is from
 // before a new period, which has only had to hold its tokens back, the others return too.
 func (l *Limit) EndLease(v *Level, at Moment, leasedAt, spent, unspent int64) {
-	if m := v.moveOf(leasedAt, at.Wall); m != nil {
-		m.tokens -= min(unspent, m.tokens)
+	if i := v.moveOf(leasedAt, at.Wall); i >= 0 {
+		v.addToMove(i, -min(unspent, v.moves[i].tokens))
 	} else if v.BeganPeriod() && v.IsBeforeMove(leasedAt) {
 		l.refundTokens(v, spent)
 	}
@@ -219,8 +182,9 @@ func (l *Limit) EndLease(v *Level, at Moment, leasedAt, spent, unspent int64) {
 // trimMoves makes the moves follow a refund that has reached beyond the tokens of the current window.
 func (l *Limit) trimMoves(v *Level) {
 	over := v.moves.tokens() - l.Used(v, 0)
-	for i := range v.moves {
-		n := min(max(0, over), v.moves[i].tokens)
-		v.moves[i].tokens, over = v.moves[i].tokens-n, over-n
+	for i, m := range v.moves {
+		n := min(max(0, over), m.tokens)
+		v.addToMove(i, -n)
+		over -= n
 	}
 }

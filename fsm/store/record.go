@@ -10,8 +10,8 @@ import (
 )
 
 // A [table.Record] has the words of each level; see [algorithm.Limit.Pack]. If its set is shared, the revision
-// comes next. If any level has an Excess or moves, one more word per limit follows, and then the moves of all levels if there are
-// any. That is rare and ends by itself, so those words don't count against the bucket memory.
+// comes next. If any level has an Excess or moves, one more word per limit follows, and then the moves of all movable levels if
+// any has some. That is rare and ends by itself, so those words don't count against the bucket memory.
 const wordSize = table.WordSize
 
 // The largest bucket must fit into a record. If it doesn't, this won't compile.
@@ -31,7 +31,7 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 	var excess, moves []byte
 	switch extra := len(words) - size; {
 	case extra == 0:
-	case extra == len(s.Limits)*wordSize, extra == (len(s.Limits)+moveWords(s))*wordSize:
+	case extra >= len(s.Limits)*wordSize:
 		excess, moves = words[size:], words[size+len(s.Limits)*wordSize:]
 	default:
 		return badSet
@@ -48,9 +48,11 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 		if len(excess) != 0 {
 			level.Excess = int64(binary.LittleEndian.Uint64(excess[i*wordSize:]))
 		}
-		if len(moves) != 0 {
-			l.UnpackMoves(level, moves)
-			moves = moves[l.MoveWords()*wordSize:]
+		if len(moves) != 0 && l.IsMovable() {
+			var ok bool
+			if moves, ok = level.CutMoves(moves); !ok {
+				return badField
+			}
 		}
 		switch l.Check(level, stamp) {
 		case nil:
@@ -59,6 +61,9 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 		default:
 			return badField
 		}
+	}
+	if len(moves) != 0 {
+		return badSet
 	}
 	return Intact
 }
@@ -85,16 +90,26 @@ func packExtras(b *bucket.Bucket, words []byte) {
 	moves := words[len(b.Set.Limits)*wordSize:]
 	for i := range b.Set.Limits {
 		binary.LittleEndian.PutUint64(words[i*wordSize:], uint64(b.Levels[i].Excess))
-		if l := &b.Set.Limits[i]; len(moves) != 0 {
-			l.PackMoves(&b.Levels[i], moves)
-			moves = moves[l.MoveWords()*wordSize:]
+		if len(moves) != 0 && b.Set.Limits[i].IsMovable() {
+			moves = moves[len(b.Levels[i].AppendMoves(moves[:0])):]
 		}
 	}
 }
 
-func moveWords(s *bucket.Set) (words int) {
+// fitMoves shares the rest of the largest record among b's movable levels, and returns how many words their moves need.
+func fitMoves(b *bucket.Bucket) (words int) {
+	s := b.Set
+	room, movable := (table.MaxPayload-api.MaxKey)/wordSize-recordWords(s)-len(s.Limits), 0
 	for i := range s.Limits {
-		words += s.Limits[i].MoveWords()
+		if s.Limits[i].IsMovable() {
+			movable++
+		}
+	}
+	for i := range s.Limits {
+		if s.Limits[i].IsMovable() {
+			b.Levels[i].FitMoves(room / movable)
+			words += b.Levels[i].MoveWords()
+		}
 	}
 	return words
 }
@@ -107,13 +122,13 @@ func recordWords(s *bucket.Set) int {
 	return s.LevelWords
 }
 
-// wordsOf returns how many words b's record needs.
+// wordsOf returns how many words b's record needs, once its moves fit.
 func wordsOf(b *bucket.Bucket) int {
 	extra := 0
 	for i := range b.Set.Limits {
 		switch level := &b.Levels[i]; {
 		case level.HasMoves():
-			return recordWords(b.Set) + len(b.Set.Limits) + moveWords(b.Set)
+			return recordWords(b.Set) + len(b.Set.Limits) + fitMoves(b)
 		case level.Excess != 0:
 			extra = len(b.Set.Limits)
 		}

@@ -22,7 +22,7 @@ import (
 //	for each limit:
 //	           the words of algorithm.Limit.Pack, the first as a varint and the others as uvarints
 //	  uvarint  excess, unless the set has the rules of formats 1 and 2
-//	  u8       for a month, from format 5 on: 1 if the words of algorithm.Limit.PackMoves follow, as they are
+//	  uvarint  for a month, from format 5 on: the length of algorithm.Level.AppendMoves, and its bytes; 0 without moves
 //	uvarint  revision, if the set is shared
 
 // Capture is a store as of one entry. It shares memory with the store. Until Release, the store copies what it changes.
@@ -141,20 +141,27 @@ func (c *Capture) appendRecord(dst []byte, b *bucket.Bucket, rec table.Record) [
 		if !l.Legacy {
 			dst = binary.AppendUvarint(dst, uint64(b.Levels[i].Excess))
 		}
-		if l.MoveWords() > 0 {
-			dst = appendMoves(dst, l, &b.Levels[i])
+		if l.IsMovable() {
+			dst = appendMoves(dst, &b.Levels[i])
 		}
 	}
 	return appendRevision(dst, b.Edition)
 }
 
-func appendMoves(dst []byte, l *algorithm.Limit, level *algorithm.Level) []byte {
-	if !level.HasMoves() {
-		return append(dst, 0)
+func appendMoves(dst []byte, level *algorithm.Level) []byte {
+	var words []byte
+	if level.HasMoves() {
+		words = level.AppendMoves(nil)
 	}
-	words := make([]byte, l.MoveWords()*wordSize)
-	l.PackMoves(level, words)
-	return append(append(dst, 1), words...)
+	return append(binary.AppendUvarint(dst, uint64(len(words))), words...)
+}
+
+func readMoves(r *codec.Reader, level *algorithm.Level) {
+	if words := r.Bytes(r.Uvarint()); len(words) > 0 {
+		if rest, ok := level.CutMoves(words); !ok || len(rest) > 0 {
+			r.Fail(codec.ErrMalformed)
+		}
+	}
 }
 
 // Reader fills a store from one snapshot. A backup can be forged, so it rejects what the tables can't store. Its methods
@@ -214,10 +221,8 @@ func (sr *Reader) ReadRecord(r *codec.Reader, shelf Shelf, b *bucket.Bucket) (ok
 		if !l.Legacy {
 			level.Excess = r.Number(0, algorithm.MaxBurst)
 		}
-		if size := l.MoveWords() * wordSize; size > 0 && r.Number(0, 1) == 1 {
-			if words := r.Bytes(uint64(size)); r.Err() == nil {
-				l.UnpackMoves(level, words)
-			}
+		if l.IsMovable() {
+			readMoves(r, level)
 		}
 	}
 	b.Begin(readRevision(r, s), stamp)

@@ -120,6 +120,18 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.goTo(time.February, 5)
 			a.wantLeft(4970)
 		},
+		"and a hundred more keep each window's tokens apart": func(a account) {
+			move(a, "plan", "pro", "starts_on", 5)
+			for i := range 100 {
+				a.take(10)
+				a.advance(time.Second)
+				a.override("plan", "pro", "starts_on", 2+i%8)
+			}
+			a.goTo(time.February, 1)
+			a.wantLeft(4000)
+			a.goTo(time.February, 4)
+			a.wantLeft(4000 + 3*130)
+		},
 		"and two more let no refund of a later window reach them": func(a account) {
 			move(a, "plan", "pro", "starts_on", 17)
 			receipt := a.take(700)

@@ -31,7 +31,7 @@ type subscription struct {
 	ends time.Time // only for a trial
 }
 
-// month is a window. A key may leave it by one move, and come back by another.
+// month is the part of a window between two moves. A key may come back to the window, and then gets another row.
 type month struct {
 	end               time.Time // when its tokens stop counting
 	included, credits int64
@@ -52,8 +52,7 @@ type subscriber struct {
 
 	permanent, trial subscription
 	isBanned         bool
-	months           []*month    // whose tokens still count; the last is the current one
-	cuts             []time.Time // for each move that has left tokens behind, when those stop counting
+	months           []*month // whose tokens still count; the last is the current one
 	purchases        []*purchase
 	balance, served  int64
 	story            []string
@@ -120,12 +119,7 @@ func (s *subscriber) beginMonth() {
 	if !end.After(s.now) {
 		end = end.AddDate(0, 1, 0)
 	}
-	m := &month{end: end}
-	if i := slices.IndexFunc(s.months, func(m *month) bool { return m.end.Equal(end) }); i >= 0 {
-		m = s.months[i]
-		s.months = slices.Delete(s.months, i, i+1)
-	}
-	s.months = append(s.months, m)
+	s.months = append(s.months, &month{end: end})
 }
 
 // follow notes that the key's subscription may have changed from another.
@@ -134,13 +128,10 @@ func (s *subscriber) follow(old subscription) {
 	if now.day == old.day {
 		return
 	}
-	if left := s.months[len(s.months)-1]; left.included > 0 {
-		s.cuts = append(s.cuts, left.end)
-	}
 	beganToday := func(m *month) bool { return m.included > 0 && m.end.Day() == now.day }
 	returns := !old.ends.IsZero() && slices.ContainsFunc(s.months, beganToday)
 	if now.ends.IsZero() && now.day == s.now.Day() && !returns {
-		s.months, s.cuts = nil, nil
+		s.months = nil
 	}
 	s.beginMonth()
 }
@@ -156,7 +147,6 @@ func (s *subscriber) pass(d time.Duration) {
 		s.beginMonth()
 	}
 	s.months = slices.DeleteFunc(s.months, hasEnded)
-	s.cuts = slices.DeleteFunc(s.cuts, func(end time.Time) bool { return !end.After(s.now) })
 	if old := s.trial; old.ends.Equal(s.now) {
 		s.note("the trial ends")
 		s.trial = subscription{}
@@ -171,18 +161,11 @@ func (s *subscriber) passDays() {
 	s.pass(time.Duration(1+s.IntN(12*24)) * time.Hour)
 }
 
-// maxCuts is how many of those the store can tell apart.
-const maxCuts = 2
-
 func (s *subscriber) changePlan() {
 	old, next := s.current(), subscription{plan: []string{"free", "pro", "max"}[s.IntN(3)]}
 	write := object{"key": s.Key, "plan": next.plan}
 	day, isTrial := []int{0, min(28, s.now.Day()), 1 + s.IntN(28)}[s.IntN(3)], s.IntN(3) == 0
-	moves := 1
-	if isTrial { // its end moves the day back
-		moves++
-	}
-	if next.day = old.day; day != 0 && len(s.cuts)+moves <= maxCuts {
+	if next.day = old.day; day != 0 {
 		next.day, write["starts_on"] = day, day
 	}
 	if isTrial {
