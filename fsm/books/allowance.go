@@ -64,7 +64,7 @@ func (bk *Books) noteWindow(b *bucket.Bucket, mt *meter.Meter, at, used int64, a
 }
 
 func (bk *Books) notePlan(b *bucket.Bucket, mt *meter.Meter) {
-	if (b.Set.Records() || b.Set.Acts && !b.Set.HidesPlan) && hasAllowances(b, mt) {
+	if b.Set.DescribesRows() && hasAllowances(b, mt) {
 		bk.ledger.NotePlan(keyOfBucket(b), mt.OfAllowances(), b.At.Wall, b.Set.Overage.Has(mt.LimitIndex))
 	}
 }

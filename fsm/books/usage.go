@@ -28,7 +28,7 @@ func (bk *Books) rowsOf(op *bucket.Op, overflow bool) ledger.Key {
 // cut. A key without a bucket hasn't heard of the edit, and a reset of the day would otherwise erase its month.
 func (bk *Books) currentRowsOf(op *bucket.Op, b *bucket.Bucket, overflow bool) ledger.Key {
 	k := bk.rowsOf(op, overflow)
-	if b.Set.Records() && k.Name != "" {
+	if b.Set.DescribesRows() && k.Name != "" {
 		for i := range b.Set.Meters {
 			bk.ledger.Follow(k, &b.Set.Meters[i], b.At.Wall)
 		}

@@ -27,7 +27,7 @@ func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
 		return
 	}
 	lk.followDebts(b, true)
-	if b.Set.Records() {
+	if b.Set.DescribesRows() {
 		lk.followRows(b)
 	}
 	if lk.hasPostings() {

@@ -90,7 +90,9 @@ func (s *Set) ChangesNumbersOf(old *Set) bool {
 		if j < 0 {
 			continue
 		}
-		if !s.Limits[i].Equal(&old.Limits[j]) || s.Keep(i) != old.Keep(j) || s.isBilledOtherwise(i, old, j) {
+		l, was := &s.Limits[i], &old.Limits[j]
+		movesOtherwise := l.IsMovable() && l.IsOfPlan != was.IsOfPlan
+		if !l.Equal(was) || movesOtherwise || s.Keep(i) != old.Keep(j) || s.isBilledOtherwise(i, old, j) {
 			return true
 		}
 	}

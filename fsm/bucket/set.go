@@ -134,6 +134,9 @@ func (s *Set) Enforced() bool { return !s.Off && !s.Shadow }
 // Records reports whether takes with these limits count as usage.
 func (s *Set) Records() bool { return s.Meters != nil && !s.Off && !s.Acts }
 
+// DescribesRows reports whether the key's rows follow the limits and windows of s. They also do under an action that leaves its plan.
+func (s *Set) DescribesRows() bool { return s.Records() || s.Meters != nil && s.Acts && !s.HidesPlan }
+
 // HasReceipts reports whether takes get receipts.
 func (s *Set) HasReceipts() bool { return s.Meters != nil || s.CreditLimit >= 0 }
 
