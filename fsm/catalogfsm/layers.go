@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
@@ -17,7 +18,8 @@ import (
 //	a permanent override
 //
 // A write puts a layer on top, and keeps those that [override.covers] names. A removal takes off the top. Each layer expires by
-// itself. Bans are not layers: they are in a table of their own, which no other write touches.
+// itself. Bans are not layers: they are in a table of their own, which no other write touches. There, a file's ban covers a
+// temporary one, because the file may drop its own before that has ended.
 
 // layers iterates over o and all that it covers. o may be nil.
 func (o *override) layers() iter.Seq[*override] {
@@ -38,6 +40,9 @@ func (o *override) outlasts(other *override) bool {
 
 // covers reports whether an older layer stays beneath o, in a cluster that uses a format.
 func (o *override) covers(older *override, format uint8) bool {
+	if o.isBan() {
+		return o.assignment().FromFile && o.expires == 0 && older.expires != 0
+	}
 	if o.isTemporaryAction() && formats.Layers.In(format) {
 		return older.action() != o.action()
 	}
@@ -109,6 +114,19 @@ func (t *overrideTable) write(p *api.Policy, doc api.Override, now uint64, forma
 	then.Author, then.At, then.Revision = doc.Author, doc.At, doc.Revision
 	o.then = newOverride(then, 0)
 	return o
+}
+
+// banOver returns what is left if a ban is written over existing ones, or nil if that changes nothing. No write shortens a ban.
+func (o *override) banOver(existing *override) *override {
+	switch {
+	case !existing.outlasts(o):
+		return o
+	case !existing.covers(o, header.Newest) || existing.then != nil && existing.then.outlasts(o):
+		return nil
+	}
+	top := *existing
+	top.then, top.revision = o, o.revision
+	return &top
 }
 
 // keepBillingDay gives doc the day on which its key's months have started so far, unless it has its own. Files are

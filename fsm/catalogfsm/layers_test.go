@@ -75,3 +75,23 @@ func TestASnapshotHasAllOfADeepStack(t *testing.T) {
 	}
 	testutil.Equal(t, "the layers", strings.Join(layers, ", "), "allow ann 1h0m0s, deny unpaid 2h0m0s, pro  336h0m0s, free  0s")
 }
+
+func TestATemporaryBanBeneathAFilesSurvivesARestore(t *testing.T) {
+	const later = uint64(1000 * time.Hour)
+	saved, r := &restartingCatalog{t: t, m: New()}, &restartingCatalog{t: t, m: New()}
+	for _, c := range []*restartingCatalog{saved, r} {
+		c.apply(1, Command{Init: &Init{ClusterID: "c", SlotMap: api.EvenSlotMap(2), Format: 5, Secret: make([]byte, 16)}})
+	}
+	saved.apply(1, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "p", 5)}})
+	for _, ban := range []api.Override{{TTL: api.Duration(time.Hour)}, {FromFile: true}} {
+		ban.Key, ban.Action = "k", api.ActionBan
+		saved.apply(1, Command{EditOverrides: &EditOverrides{Policy: "p", Put: []api.Override{ban}}})
+	}
+	id := r.apply(later, Command{BeginRestore: &BeginRestore{}}).Revision
+	r.apply(later, Command{AddRestoreChunk: &AddRestoreChunk{ID: id, Data: takeSnapshot(t, saved.m)}})
+	r.apply(later, Command{FinishRestore: &FinishRestore{ID: id}})
+
+	var e api.Explanation
+	r.m.View().Policy("p").Explain("k", later, &e)
+	testutil.Equal(t, "the rest of the temporary ban", e.Ban.Then.ExpiresInMS, time.Hour.Milliseconds())
+}

@@ -18,7 +18,7 @@ type override struct {
 	ttl      api.Duration // as written
 	expires  uint64       // cluster time, nanoseconds; 0 is never
 	revision uint64       // of the policy, after the last change of this override
-	then     *override    // what a temporary override covers, or nil; see layers.go
+	then     *override    // what it covers, or nil; see layers.go
 }
 
 // newOverride returns an override for a document that has passed [policy.CheckOverrideSupported].
@@ -119,7 +119,8 @@ func (o *override) toAPI(now uint64) api.Override {
 
 // isUnchangedBy reports whether o would stay as it is if a put replaced it with next.
 func (o *override) isUnchangedBy(next *override) bool {
-	return o.expires == 0 && next.expires == 0 && o.terms == next.terms && o.note.Value().Reason == next.note.Value().Reason
+	return o.expires == 0 && next.expires == 0 && o.terms == next.terms && o.note.Value().Reason == next.note.Value().Reason &&
+		o.then == next.then
 }
 
 // terms is an override's action, plan or limits. Equal terms are the same value, and share their memory.

@@ -53,6 +53,7 @@ func (cmd *DeleteOverride) id() api.OverrideID {
 func (cmd *DeleteOverride) apply(v *View, now uint64) *Result {
 	id := cmd.id()
 	edit := EditOverrides{Policy: cmd.Policy, Delete: []api.OverrideID{id}, Condition: cmd.Condition, Note: cmd.Note}
+	edit.liftsAllBans = id.Action == api.ActionBan
 	res := edit.apply(v, now)
 	switch {
 	case res.Err != nil:
@@ -78,6 +79,8 @@ type EditOverrides struct {
 	Delete []api.OverrideID `json:"delete,omitempty"` // those that don't exist are ignored
 	Condition
 	Note
+
+	liftsAllBans bool // a deletion also lifts the ban beneath a file's
 }
 
 func (cmd *EditOverrides) check() error {
@@ -123,10 +126,13 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 		}
 		doc.Author, doc.At, doc.Revision = cmd.Author, cmd.At, v.Revision
 		existing, o := old.get(doc.ID()), old.tableOf(doc.ID()).write(&old.Doc, doc, now, v.Format)
+		if existing != nil && o.isBan() {
+			o = o.banOver(existing)
+		}
 		switch {
 		case existing == nil:
 			counts.Created++
-		case existing.isUnchangedBy(o), o.isBan() && existing.outlasts(o): // no write shortens a ban
+		case o == nil, existing.isUnchangedBy(o):
 			continue
 		default:
 			counts.Updated++
@@ -140,7 +146,7 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 	if len(set)+len(removed) == 0 {
 		return &Result{Edit: counts, Unchanged: true}
 	}
-	beneath := func(o *override) *override { return o.then }
+	beneath := func(o *override) *override { return o.then.only(func(*override) bool { return !cmd.liftsAllBans }) }
 	next, limit := old.shortened(v.Revision, removed, beneath).with(set), maxOverrides(v.Format)
 	if added := next.count() - old.count(); added > 0 && v.overrideCount+added > limit {
 		return rejected(api.InvalidRequest, "the catalog would have more than the maximum of %d overrides; "+

@@ -101,10 +101,10 @@ func (t *overrideTable) with(list ...*override) *overrideTable {
 		old := t.all.get(o.sortKey)
 		next.countPlans(old, -1)
 		next.countPlans(o, 1)
-		if old != nil && old.expires != 0 {
+		if old.nextExpiry() != 0 {
 			next.expiring = next.expiring.without(old.expiryKey())
 		}
-		if o.expires != 0 {
+		if o.nextExpiry() != 0 {
 			expiring = append(expiring, o)
 		}
 		switch o.kind() {
@@ -137,7 +137,7 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 	for _, o := range list {
 		next.all = next.all.without(o.sortKey)
 		next.countPlans(o, -1)
-		if o.expires != 0 {
+		if o.nextExpiry() != 0 {
 			next.expiring = next.expiring.without(o.expiryKey())
 		}
 		switch o.kind() {

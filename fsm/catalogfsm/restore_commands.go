@@ -119,11 +119,13 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 func restoredOverrides(e exceptions, savedAt, now uint64) exceptions {
 	var restored func(*override) *override
 	restored = func(old *override) *override {
-		if old == nil || old.expires == 0 {
+		if old.nextExpiry() == 0 {
 			return old
 		}
 		o := *old
-		o.expires, o.then = now+max(old.expires, savedAt)-savedAt, restored(old.then)
+		if o.then = restored(old.then); old.expires != 0 {
+			o.expires = now + max(old.expires, savedAt) - savedAt
+		}
 		return &o
 	}
 	var list []*override

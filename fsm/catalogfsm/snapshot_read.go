@@ -170,14 +170,18 @@ func (p *loadedPolicy) addCovered(o *override, err error) error {
 		return err
 	}
 	var last *override
-	fits := len(p.overrides) > 0 && !o.isBan()
+	list := p.overrides
+	if o.isBan() {
+		list = p.bans
+	}
+	fits := len(list) > 0
 	if fits {
-		for last = range p.overrides[len(p.overrides)-1].layers() {
+		for last = range list[len(list)-1].layers() {
 			fits = fits && last.sortKey == o.sortKey && last.covers(o, header.Newest)
 		}
 	}
 	if !fits {
-		return errors.New("it doesn't follow a temporary override of its key that can cover it")
+		return errors.New("it doesn't follow an override of its key that can cover it")
 	}
 	last.then = o
 	return nil

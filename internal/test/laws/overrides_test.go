@@ -165,6 +165,38 @@ func TestABanStays(t *testing.T) {
 	}.run(t)
 }
 
+func TestAFileCannotEndATemporaryBan(t *testing.T) {
+	temporary, ofFile := []any{"action", "ban", "ttl", "2h"}, []any{"action", "ban", "from_file", true}
+	for name, order := range map[string][2][]any{"the file came later": {temporary, ofFile}, "it came first": {ofFile, temporary}} {
+		ban := func(a account) {
+			a.putPolicy(limits(bill(100)))
+			a.override(order[0]...)
+			a.override(order[1]...)
+			a.override("action", "ban", "ttl", "1s")
+		}
+		cases{
+			name: func(a account) {
+				ban(a)
+				call[any](a.store, "PATCH "+a.overrides(), object{"delete": []object{{"key": a.Key, "action": "ban"}}})
+				a.advance(window)
+				a.deny(1)
+				a.advance(window)
+				a.take(1)
+			},
+			name + ", and outlasts it": func(a account) {
+				ban(a)
+				a.advance(3 * window)
+				a.deny(1)
+			},
+			name + ", and support lifts both": func(a account) {
+				ban(a)
+				a.liftBan()
+				a.take(1)
+			},
+		}.run(t)
+	}
+}
+
 func TestATemporaryActionLeavesWhatLiesBeneath(t *testing.T) {
 	cases{
 		"a trial, which ends in its own time": func(a account) {

@@ -32,8 +32,10 @@ func changedOverrideFields(c overrideChange) []fieldChange {
 		path = fmt.Sprintf("bans[%s]", c.id)
 	}
 	switch {
-	case c.old == nil:
+	case c.old == nil, isBan(c.old) && isTemporary(c.old): // that ban stays beneath the file's
 		return []fieldChange{{Path: path, New: describe.Override(c.new)}}
+	case c.new == nil && isBan(c.old):
+		return []fieldChange{{Path: path, Old: describe.Effect(c.old)}}
 	case c.new == nil:
 		return []fieldChange{{Path: path, Old: describe.Override(c.old)}}
 	}
@@ -43,7 +45,7 @@ func changedOverrideFields(c overrideChange) []fieldChange {
 		if isTemporary(o) {
 			fields[path+".ttl"] = describe.DurationMS(o.ExpiresInMS)
 		}
-		if o.Then != nil {
+		if o.Then != nil && !isBan(o) {
 			fields[path+".then"] = strings.TrimPrefix(describe.Override(o), describe.Effect(o)+"; then ")
 		}
 		return fields

@@ -139,15 +139,12 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 	return mustConfirm, mayUndo
 }
 
-// warnAboutTemporary warns if changes replace temporary overrides or bans, and reports whether they do.
+// warnAboutTemporary warns if changes replace temporary overrides, and reports whether they do. A temporary ban stays beneath the
+// file's.
 func warnAboutTemporary(w io.Writer, policy string, changes []overrideChange) bool {
-	var overrides, bans []string
+	var overrides []string
 	for _, c := range changes {
-		switch {
-		case c.old == nil || !isTemporary(c.old):
-		case isBan(c.old):
-			bans = append(bans, c.id.String())
-		default:
+		if c.old != nil && isTemporary(c.old) && !isBan(c.old) {
 			overrides = append(overrides, c.id.String())
 		}
 	}
@@ -155,11 +152,7 @@ func warnAboutTemporary(w io.Writer, policy string, changes []overrideChange) bo
 		fmt.Fprintf(w, "warning: policy %s: the file replaces the temporary %s for %s\n",
 			policy, describe.Plural(len(overrides), "override", "overrides"), someNames(overrides))
 	}
-	if len(bans) > 0 {
-		fmt.Fprintf(w, "warning: policy %s: the file takes over the temporary %s of %s; a ban in a file is permanent, "+
-			"and apply lifts it once the file lacks it\n", policy, describe.Plural(len(bans), "ban", "bans"), someNames(bans))
-	}
-	return len(overrides)+len(bans) > 0
+	return len(overrides) > 0
 }
 
 // noteWhatStays names the keys for which the cluster will differ from the file, although the plan doesn't change them.
