@@ -86,11 +86,13 @@ func (s *Set) ChangesNumbersOf(old *Set) bool {
 		return true
 	}
 	for i, name := range s.Names {
-		j := old.IndexOf(name)
-		if j < 0 {
+		l, j := &s.Limits[i], old.IndexOf(name)
+		if j < 0 && l.IsMovable() && l.IsOfPlan { // a parked level may begin a new period, but only today
+			return true
+		} else if j < 0 {
 			continue
 		}
-		l, was := &s.Limits[i], &old.Limits[j]
+		was := &old.Limits[j]
 		movesOtherwise := l.IsMovable() && l.IsOfPlan != was.IsOfPlan
 		if !l.Equal(was) || movesOtherwise || s.Keep(i) != old.Keep(j) || s.isBilledOtherwise(i, old, j) {
 			return true

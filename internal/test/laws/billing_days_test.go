@@ -161,6 +161,17 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.advance(2 * day)
 			a.wantLeft(1000)
 		},
+		"to today begins a new period for an idle key that had lost the limit": func(a account) {
+			a.withPlans("keep", 0)
+			a.override("plan", "pro")
+			a.goTo(time.January, 10)
+			a.take(4000)
+			a.override("limits", []object{{"name": "other", "rate": 1, "per": "1000h"}})
+			a.take(1)
+			a.override("plan", "free", "starts_on", 10)
+			a.advance(2 * day)
+			a.wantLeft(1000)
+		},
 		"to today begins no period twice": func(a account) {
 			move(a, "plan", "free", "starts_on", 10)
 			a.take(1000)
