@@ -78,6 +78,11 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 			return err
 		}
 		out.Debt = sums.Debt
+		if out.Headroom[out.CreditLimit] > 0 {
+			if err := h.lowerHeadroom(r, key, &out); err != nil {
+				return err
+			}
+		}
 	}
 	for _, shard := range h.Cluster().Shards {
 		if shard.ID == out.Shard {
@@ -85,6 +90,25 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		}
 	}
 	return respondOK(w, out)
+}
+
+// lowerHeadroom corrects the headroom of the limit with credits, which shrinks as takes with priority use it. It is what a peek with
+// priority sees beyond one without. In this order, takes in between can't make it look smaller.
+func (h *Handler) lowerHeadroom(r *request, key *keyBody, out *api.Explanation) error {
+	var left [2]int64
+	for n, priority := range [...]bool{true, false} {
+		res, err := h.runOne(r, wire.Op{Kind: wire.Peek, Priority: priority}, key, false)
+		if err != nil {
+			return err
+		}
+		if i := res.set.CreditLimit(); i >= 0 {
+			left[n] = res.Limits[i].Remaining
+		}
+	}
+	if out.Headroom[out.CreditLimit] = min(out.Headroom[out.CreditLimit], left[0]-left[1]); out.Headroom[out.CreditLimit] <= 0 {
+		delete(out.Headroom, out.CreditLimit)
+	}
+	return nil
 }
 
 // markOverage marks the limits of a reply that have overage in own, and returns their names. own may be nil.

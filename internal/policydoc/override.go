@@ -55,22 +55,29 @@ func (of OverridesOf) Parse(doc []byte) (api.Override, []api.FieldError) {
 }
 
 // ParseFile reads a file of overrides of one policy, in a list or separated by "---". It returns all
-// overrides or all errors.
-func (of OverridesOf) ParseFile(file []byte) ([]api.Override, []api.FieldError) {
+// overrides or all errors. zeroed names those that have become deny because one of their several limits has rate 0.
+func (of OverridesOf) ParseFile(file []byte) (list []api.Override, zeroed []api.OverrideID, _ []api.FieldError) {
 	c := checker{acceptsLists: true, policy: of}
-	var list []api.Override
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)
 		list = append(list, o)
+		if o.Action == api.ActionDeny && hasSeveralLimits(n) {
+			zeroed = append(zeroed, o.ID())
+		}
 		if o.Action == api.ActionBan { // it may stand beside an override of the same key
 			return o.ID().String() + " (ban)"
 		}
 		return o.ID().String()
 	})
 	if len(c.errs) > 0 {
-		return nil, c.errors()
+		return nil, nil, c.errors()
 	}
-	return list, nil
+	return list, zeroed, nil
+}
+
+func hasSeveralLimits(override *yaml.Node) bool {
+	i := slices.Index(override.Content, findField(override, "limits"))
+	return i >= 0 && len(override.Content[i+1].Content) > 1
 }
 
 // ParseList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns

@@ -430,6 +430,13 @@ func TestResetsAndImportsLeaveGrantsAndDebts(t *testing.T) {
 
 func TestHeadroomHoldsBackTheLastTokens(t *testing.T) {
 	cases{
+		"explain shows what is left of it": func(a account) {
+			a.putPolicy(limits(prepaid(100, "headroom", "20%")))
+			for _, want := range []int64{20, 5, 0} {
+				testutil.Equal(a.t, "the headroom", call[api.Explanation](a.store, "POST /v1/explain", a.request()).Headroom["bill"], want)
+				a.take(15, "priority", true)
+			}
+		},
 		"credits arrive after the headroom is used": func(a account) {
 			a.putPolicy(limits(prepaid(1000, "headroom", "20%")))
 			a.take(800)

@@ -71,6 +71,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 			remedy = "reset --keep-usage' and 'rlstore unblock"
 		}
 		next = fmt.Sprintf("in %s, or after 'rlstore %s'", describe.DurationMS(x.RetryAfterMS), remedy)
+		if closedLimit(x) != "" {
+			next = "after the block, and only with another plan, because " + closedText(x)
+		}
 	case closedLimit(x) != "":
 		fmt.Fprintf(w, "denied: %s\n", closedText(x))
 		next = "with another plan; that limit doesn't deny takes that cost nothing of it"

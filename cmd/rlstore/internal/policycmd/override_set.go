@@ -33,6 +33,8 @@ type overrideSetOptions struct {
 	ttl     string
 
 	plan, startsOn, then string
+
+	zeroed []api.OverrideID // see [policydoc.OverridesOf.ParseFile]
 }
 
 func newOverrideSet(a *cli.App) *cobra.Command {
@@ -98,7 +100,8 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 		return nil, err
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing makes much garbage, and keeps little
-	list, errs := parser.ParseFile(text)
+	list, zeroed, errs := parser.ParseFile(text)
+	o.zeroed = zeroed
 	if len(errs) > 0 {
 		policyfiles.PrintErrors(a, o.file, errs)
 		return nil, errors.New("nothing was changed, because the file has errors")
@@ -154,6 +157,9 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 			text = append(text, e.Path+": "+e.Message)
 		}
 		return nil, cli.Usagef("%s", strings.Join(text, "\n"))
+	}
+	if len(limits) > 1 && override.Action == api.ActionDeny {
+		o.zeroed = []api.OverrideID{override.ID()}
 	}
 	return []api.Override{override}, nil
 }
@@ -221,10 +227,7 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 		changes[i].stored = &load.stored[i]
 	}
 	lookUpNeighbors(cmd.Context(), c, args[0], changes)
-	if len(o.limits) > 1 && list[0].Action == api.ActionDeny && loadErr == nil {
-		fmt.Fprintln(a.Stderr, "warning: rate=0 in an override denies every take, whatever the other limits say; "+
-			"to close only one limit, give it the rate 0 in one of the policy's plans, and use --plan")
-	}
+	warnAboutZeroRates(a.Stderr, o.zeroed)
 	warnAboutOverrides(a.Stderr, &current, changes)
 	load.warnAboutBatches()
 	return errors.Join(loadErr, load.print(cmd.Context()))

@@ -59,6 +59,18 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 	}
 }
 
+// warnAboutZeroRates warns about overrides that deny everything because one of their limits has rate 0.
+func warnAboutZeroRates(w io.Writer, ids []api.OverrideID) {
+	var names []string
+	for _, id := range ids {
+		names = append(names, id.String())
+	}
+	if names != nil {
+		fmt.Fprintf(w, "warning: rate=0 in an override denies every take of %s, whatever the other limits say; to close only one "+
+			"limit, give it the rate 0 in one of the policy's plans, and use --plan\n", safetext.Line(someNames(names)))
+	}
+}
+
 // asUnchanged returns overrides as changes that keep every count.
 func asUnchanged(list []api.Override) (changes []overrideChange) {
 	for i := range list {
@@ -146,7 +158,8 @@ func (c overrideChange) keepsLongerBan() bool {
 	if c.stored == nil || !isBan(c.new) || c.new.TTL == 0 {
 		return false
 	}
-	return c.stored.ExpiresInMS == 0 || c.stored.ExpiresInMS > time.Duration(c.new.TTL).Milliseconds()+1 // it is rounded up
+	kept := cmp.Or(c.stored.Then, c.stored) // beneath a file's ban
+	return kept.ExpiresInMS == 0 || kept.ExpiresInMS > time.Duration(c.new.TTL).Milliseconds()+1 // it is rounded up
 }
 
 // deniesMany reports whether a change denies a pattern or a network.
