@@ -190,7 +190,7 @@ func (r *Report) read(sources []*source, now time.Time, use func(*state) error) 
 		if err := slots.fit(s, found.LastRestoreID, copies); err != nil {
 			return err
 		}
-		s.Buckets, s.Holders = s.shard.Stats().Buckets, holdersOf(found, id)
+		s.Buckets, s.Holders = s.shard.Stats().Buckets, holdersOf(slots.plan, id)
 		s.Outdated = !s.Lost && found.IsPlaced() && int(id) <= found.Shards() && !slices.ContainsFunc(sources, func(src *source) bool {
 			return found.Holds(string(src.node.MemberID), id)
 		})

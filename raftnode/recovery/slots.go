@@ -14,6 +14,7 @@ type layout struct {
 	founded uint32 // the number of shards before any split
 	shards  uint32
 	routes  [api.Slots]uint32
+	plan    *catalogfsm.View // the catalog, without the splits that must have been canceled
 }
 
 // version is that of the slot map. Each split adds one to it, and one shard.
@@ -23,30 +24,61 @@ func (l *layout) hasSplit() bool { return l.shards > l.founded }
 
 // findLayout reads all shards to learn their slots. catalog is empty if it is lost.
 func findLayout(sources []*source, catalog *catalogfsm.View) (*layout, error) {
-	l := &layout{founded: uint32(sources[0].node.Shards)}
+	l := &layout{founded: uint32(sources[0].node.Shards), plan: catalog}
 	l.shards = l.founded + uint32(max(1, catalog.SlotMapVersion())) - 1
 	for _, src := range sources {
 		l.shards = max(l.shards, slices.Max(src.node.Groups()))
 	}
-	owned, copies := map[uint32][]api.SlotRange{}, newFinder(sources)
+	owned, knows, copies := map[uint32][]api.SlotRange{}, map[uint32]uint32{}, newFinder(sources)
 	for id := uint32(1); id <= l.shards; id++ {
 		s, err := copies.newest(id)
 		if err != nil {
 			return nil, err
 		}
 		owned[id] = s.shard.Slots()
-		l.shards = max(l.shards, l.founded+uint32(s.shard.Stats().SlotMapVersion)-1)
+		knows[id] = l.founded + uint32(s.shard.Stats().SlotMapVersion) - 1 // the shards as of its last fork
+		l.shards = max(l.shards, knows[id])
 	}
 	l.claim(api.EvenSlotMap(l.founded).Ranges)
 	if !l.hasSplit() {
 		return l, nil
 	}
-	l.claim(catalog.WithSplitsUpTo(l.shards).SlotMap.Ranges)
+	for id, ranges := range owned {
+		l.dropCanceledSplits(id, ranges, knows[id])
+	}
+	l.claim(l.plan.WithSplitsUpTo(l.shards).SlotMap.Ranges)
 	for _, ranges := range owned {
 		l.claim(ranges)
 	}
 	l.fillUnknownShards(owned)
 	return l, nil
+}
+
+// dropCanceledSplits shortens the plan until it agrees with a shard, which had some slots when there were that many shards.
+// The catalog may be from before a cancel, and later splits give the same ids to other slots.
+func (l *layout) dropCanceledSplits(id uint32, ranges []api.SlotRange, shards uint32) {
+	for len(ranges) > 0 && len(l.plan.Splits) > 0 && contradicts(l.plan.WithSplitsUpTo(shards), id, ranges, shards) {
+		shorter := *l.plan
+		shorter.Splits = shorter.Splits[:len(shorter.Splits)-1]
+		l.plan = &shorter
+	}
+}
+
+// contradicts reports whether the slot map of v can't have led to the slots that a shard had when there were that many shards.
+func contradicts(v *catalogfsm.View, id uint32, ranges []api.SlotRange, shards uint32) bool {
+	if v.Shards() < int(id) || v.Shards() > int(shards) { // v lacks the shard, or is newer
+		return false
+	}
+	slots := 0
+	for _, r := range ranges {
+		for slot := r.From; slot <= r.To; slot++ {
+			if v.Route(slot) != id {
+				return true
+			}
+			slots++
+		}
+	}
+	return v.Shards() == int(shards) && slots != v.SlotCounts()[id] // otherwise, it may have split again
 }
 
 func (l *layout) claim(ranges []api.SlotRange) {

@@ -13,18 +13,19 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
-// The history of a cluster that splits twice. Shard 1 gets its keys, and forks shard 2, which forks shard 3.
+// The history of a cluster that cancels two splits, and then makes two others. Shard 1 gets its keys, and forks shard 2, which forks shard 3.
 const (
 	splitKeys             = 40
 	beforeFork            = splitKeys + 2 // indexes of the shards
 	firstFork, secondFork = beforeFork + 1, beforeFork + 2
 
-	unaware, planned, published = 2, 4, 6 // indexes of the catalog
+	unaware, canceledPlan, planned, published = 2, 4, 7, 9 // indexes of the catalog
 )
 
 // files describes what a node has of a group: a snapshot, unless that is 0, and the log up to last.
@@ -33,12 +34,27 @@ type files struct {
 	snapshot, last uint64
 }
 
+func splitKey(i int) string { return fmt.Sprintf("key-%d.", i+3) }
+
+// keyOfShard1 returns a key that no fork moves.
+func keyOfShard1() string {
+	for i := 0; ; i++ {
+		if api.Slot(splitKey(i)) < api.Slots/2 {
+			return splitKey(i)
+		}
+	}
+}
+
 // splitLogs returns the entries of the catalog, and those of shard 1 followed by that of shard 2.
 func splitLogs(t *testing.T) (catalog, shards [][]byte) {
 	const slot = api.Slots - 9
 	for _, cmd := range []catalogfsm.Command{
-		{Init: &catalogfsm.Init{ClusterID: oldCluster, SlotMap: api.EvenSlotMap(1), Format: 4, BucketMemory: 1 << 30}},
+		{Init: &catalogfsm.Init{
+			ClusterID: oldCluster, SlotMap: api.EvenSlotMap(1), Format: 5, BucketMemory: 1 << 30, Secret: access.NewReceiptSecret(5),
+		}},
 		{SetPlacement: &catalogfsm.SetPlacement{Placement: catalogfsm.Placement{Holders: [][]string{{"a"}, {"c", "b"}}}}},
+		{BeginSplit: &catalogfsm.BeginSplit{Slot: new(api.Slot(keyOfShard1()))}}, {BeginSplit: &catalogfsm.BeginSplit{To: 3}},
+		{Cancel: &catalogfsm.Cancel{Splits: true}},
 		{BeginSplit: &catalogfsm.BeginSplit{To: 2}}, {BeginSplit: &catalogfsm.BeginSplit{Slot: new(uint16(slot))}},
 		{FinishSplit: &catalogfsm.FinishSplit{Child: 2}}, {FinishSplit: &catalogfsm.FinishSplit{Child: 3}},
 	} {
@@ -53,7 +69,7 @@ func splitLogs(t *testing.T) (catalog, shards [][]byte) {
 		fsm.EncodeFork(50, fsm.Fork{Version: 2, Child: 2, From: api.Slots / 2, To: api.Slots - 1, MemoryLimit: 2 << 30}),
 		fsm.EncodeFork(50, fsm.Fork{Version: 3, Child: 3, From: slot, To: slot, MemoryLimit: 1 << 42}))
 	for _, data := range slices.Concat(catalog, shards[beforeFork:]) {
-		header.SetFormat(data, 4)
+		header.SetFormat(data, 5)
 	}
 	return catalog, shards
 }
@@ -63,7 +79,7 @@ func writeSplitNode(t *testing.T, groups []files, unlisted uint32) string {
 	path := filepath.Join(t.TempDir(), "n")
 	d, err := disk.Open(path)
 	testutil.Must(t, err)
-	node := disk.NodeState{MemberID: "a", ClusterID: oldCluster, Shards: 1, ClusterFormat: 4, Held: []uint32{0}}
+	node := disk.NodeState{MemberID: "a", ClusterID: oldCluster, Shards: 1, ClusterFormat: 5, Held: []uint32{0}}
 	catalog, shards := splitLogs(t)
 	for _, f := range groups {
 		s, entries := newState(0), catalog
@@ -121,6 +137,9 @@ func TestEachSlotIsRecoveredOnceAtEveryStepOfASplit(t *testing.T) {
 		{"no catalog", [][]files{{parent}, {child}}, 0, "[own own]"},
 		{"no catalog and no parent", [][]files{{grandchild}}, 0, "[lost[] lost[] own]"},
 		{"an unknown child", [][]files{{catalog(unaware), parent}}, 0, "[own lost[]]"},
+		{"a canceled plan", [][]files{{catalog(canceledPlan), parent}, {forkedChild}, {grandchild}}, 0, "[own own own]"},
+		{"a canceled plan and no child", [][]files{{catalog(canceledPlan), parent}}, 0, "[own lost[]]"},
+		{"a canceled plan and an old parent", [][]files{{catalog(canceledPlan), oldParent}, {child}}, 0, "[own own]"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
@@ -163,7 +182,7 @@ func wantConsistent(t *testing.T, report *Report) {
 	testutil.Equal(t, "bucket-memory", v.Settings.BucketMemory, 1<<30)
 	buckets := map[uint32]int{}
 	for i := range splitKeys {
-		buckets[v.Route(api.Slot(fmt.Sprintf("key-%d.", i+3)))]++
+		buckets[v.Route(api.Slot(splitKey(i)))]++
 	}
 	for _, g := range report.Groups[1:] {
 		s, err := copies.newest(g.ID)
