@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"encoding/binary"
-	"flag"
 	"fmt"
 	"io"
 	"slices"
@@ -10,12 +9,11 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
-
-var answerMiB = flag.Int("answer-mib", 4, "memory for saved answers before a split; a real shard has 256")
 
 // halveTo64 forks a single shard as 'rlstore cluster split --to 64' does, and calls doubled at 2, 4, 8 … shards.
 func (f *family) halveTo64(doubled func()) {
@@ -54,41 +52,111 @@ func hundredTakes(first int) *wire.Batch {
 	return takesOf(100, 1, func(i int) string { return nthKey(first + i) })
 }
 
-// docs/grow.md has the figures for -answer-mib 256.
+// fillers are the ways to fill a shard before a split. Each function returns the ith batch.
+var fillers = []struct {
+	name    string
+	batch   func(i int) *wire.Batch
+	percent int // of the memory and the disk of one shard that 64 may need, besides their bare sessions
+	bare    int // sessions without a reply that a shard may have on top
+}{
+	{"request ids", func(i int) *wire.Batch { return batchOf(takeWithID(i)) }, 100, 0},
+	{"settled reservations", func(i int) *wire.Batch {
+		return batchOf(holdOp(wire.Reserve, nthKey(i), i, 1), holdOp(wire.CancelReservation, nthKey(i), i, 0))
+	}, 100, 0},
+	{"sessions of one take", func(i int) *wire.Batch { return numbered(batchOf(take(nthKey(i), 1)), "", i, 1) }, 100, 0},
+	{"sessions of nodes", func(i int) *wire.Batch { return numbered(hundredTakes(i), wire.NodeSession, i, 1) }, 100, 0},
+	{"sessions of 512 batches", func(i int) *wire.Batch { return numbered(hundredTakes(i), "", i/512, i%512+1) }, 103, 0},
+	{"sessions of 100 keys", func(i int) *wire.Batch { return numbered(hundredTakes(i), "", i, 1) }, 115, 512},
+	// The smallest sessions that every shard must know.
+	{"sessions of 100 keys and then one", func(i int) *wire.Batch {
+		if i%2 == 0 {
+			return numbered(hundredTakes(i), "", i/2, 1)
+		}
+		b := numbered(batchOf(take(nthKey(i), 1)), "", i/2, 2)
+		b.Session.Acked = 1
+		return b
+	}, 160, 512},
+	// Each reply needs a session in its shard.
+	{"sessions of 8 single takes", func(i int) *wire.Batch {
+		return numbered(batchOf(take(nthKey(i), 1)), "", i/8, i%8+1)
+	}, 240, 0},
+}
+
+// fullShard returns a shard that has some bytes for saved answers, and refuses further batches.
+func fullShard(t testing.TB, bytes int, batch func(i int) *wire.Batch) family {
+	set, r := testSet("p", 1, 1, day, maxBurst), newRigWithOptions(t, Options{CallerMemory: bytes})
+	for i := 0; ; i++ {
+		if res, _ := r.applyBatch(0, batch(i), set); res[0].Code == api.TooManyRequests {
+			return family{r}
+		}
+	}
+}
+
 func TestASplitDividesFullMemoryAndItsSnapshots(t *testing.T) {
-	set := testSet("p", 1, 1, day, maxBurst)
-	for name, tc := range map[string]struct {
-		batch   func(i int) *wire.Batch
-		percent int // of the memory and the disk of one shard
-	}{
-		"request ids": {func(i int) *wire.Batch { return batchOf(takeWithID(i)) }, 100},
-		"settled reservations": {func(i int) *wire.Batch {
-			return batchOf(holdOp(wire.Reserve, nthKey(i), i, 1), holdOp(wire.CancelReservation, nthKey(i), i, 0))
-		}, 100},
-		"sessions of one take": {func(i int) *wire.Batch { return numbered(batchOf(take(nthKey(i), 1)), "", i, 1) }, 100},
-		"sessions of nodes":    {func(i int) *wire.Batch { return numbered(hundredTakes(i), wire.NodeSession, i, 1) }, 100},
-		// Each shard remembers which numbers such a session has used.
-		"sessions of 512 batches": {func(i int) *wire.Batch { return numbered(hundredTakes(i), "", i/512, i%512+1) }, 103},
-		// The worst case: every shard needs every session, as it would have if it had existed from the start.
-		"sessions of 100 keys": {func(i int) *wire.Batch { return numbered(hundredTakes(i), "", i, 1) }, 750},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := family{newRigWithOptions(t, Options{CallerMemory: *answerMiB << 20})}
-			for i := 0; ; i++ {
-				if res, _ := f[0].applyBatch(0, tc.batch(i), set); res[0].Code == api.TooManyRequests {
-					break
-				}
-			}
-			const emptyShard = 256 // bytes of a snapshot that has only one set
+	for _, tc := range fillers {
+		t.Run(tc.name, func(t *testing.T) {
+			f := fullShard(t, 4<<20, tc.batch)
 			memory, disk := f.size()
-			t.Logf(" 1 shard:  %9d bytes of memory, %9d of snapshots", memory, disk)
+			const emptyShard = 256 // bytes of a snapshot that has only one set
 			f.halveTo64(func() {
 				m, d := f.size()
-				t.Logf("%2d shards: %9d bytes of memory, %9d of snapshots", len(f), m, d)
-				if m < memory || m > memory*tc.percent/100 || d > disk*tc.percent/100+len(f)*emptyShard {
-					t.Fatalf("the split has changed the total by more than %d%%", tc.percent-100)
+				bare := tc.bare * len(f)
+				if m < memory || m > memory*tc.percent/100+bare*272 || d > disk*tc.percent/100+bare*44+len(f)*emptyShard {
+					t.Fatalf("%d bytes of memory and %d of snapshots became %d and %d in %d shards", memory, disk, m, d, len(f))
 				}
 			})
+		})
+	}
+}
+
+// BenchmarkSplitOfFullMemory has the figures for docs/grow.md.
+func BenchmarkSplitOfFullMemory(b *testing.B) {
+	for _, tc := range fillers {
+		b.Run(tc.name, func(b *testing.B) {
+			for b.Loop() {
+				f := fullShard(b, retries.MaxMemory, tc.batch)
+				report := func() {
+					memory, disk := f.size()
+					b.ReportMetric(float64(memory)/(1<<20), fmt.Sprint("memory-MiB/", len(f)))
+					b.ReportMetric(float64(disk)/(1<<20), fmt.Sprint("snapshot-MiB/", len(f)))
+				}
+				report()
+				f.halveTo64(func() {})
+				report()
+			}
+		})
+	}
+}
+
+func TestShardsShareTheMemoryForAnswers(t *testing.T) {
+	const whole = 1365 << 6 // 64 bytes for each slot of three shards
+	for name, tc := range map[string]struct {
+		format       uint8
+		slots        uint16
+		bucketMemory int64
+		want         int
+	}{
+		"one of 3 shards":    {header.Newest, 1365, 1, whole},
+		"one of 2 shards":    {header.Newest, 2048, 1 << 30, whole},
+		"one of 16 shards":   {header.Newest, 256, 1, 256 << 6},
+		"more bucket-memory": {header.Newest, 256, 1 << 20, 48 << 10},
+		"a slot set apart":   {header.Newest, 1, 1, whole},
+		"format 4":           {releasedFormat, 256, 1, whole},
+	} {
+		t.Run(name, func(t *testing.T) {
+			set, f := testSet("p", 1, 1, day, maxBurst), family{newRigInFormat(t, tc.format, Options{CallerMemory: whole})}
+			slot := api.Slot("k")
+			from := min(slot, api.Slots-tc.slots)
+			f[0].apply(EncodeMemoryLimit(0, tc.bucketMemory))
+			f.fork(0, from, from+tc.slots-1)
+			r := f[1]
+			r.restart()
+			testutil.Equal(t, "the limit", r.m.Stats().MaxCallerMemory, tc.want)
+			ids := 0
+			for r.applyOp(0, set, wire.Op{Kind: wire.Take, Key: "k", Cost: 1, RequestID: fmt.Sprintf("%032d", ids)}).Code == "" {
+				ids++
+			}
+			testutil.Equal(t, "the ids of one caller", ids, tc.want/2/retries.IDBytes(takeWithID(0).RequestID))
 		})
 	}
 }
@@ -108,16 +176,16 @@ func TestARetryIsChargedOnceAfterASplit(t *testing.T) {
 	for _, format := range []uint8{releasedFormat, header.Newest} {
 		t.Run(fmt.Sprint("first attempt in format ", format), func(t *testing.T) {
 			f := family{newRigInFormat(t, format, Options{})}
-			var retries []*wire.Batch
+			var attempts []*wire.Batch
 			for i := 0; i < 300; i += 3 {
 				atomic := batchOf(takeWithID(i+1), takeWithID(i+2))
 				atomic.Atomic = true
 				f.send(batchOf(holdOp(wire.Reserve, nthKey(i), i, 1)), set)
-				retries = append(retries,
+				attempts = append(attempts,
 					batchOf(takeWithID(i)), atomic, batchOf(takeWithID(i+2)), batchOf(holdOp(wire.CommitHold, nthKey(i), i, 1)),
 					numbered(hundredTakes(i), "", 0, i+1), numbered(batchOf(take(nthKey(i), 1)), "", i+1, 1))
 			}
-			for _, b := range retries {
+			for _, b := range attempts {
 				f.send(b, set)
 			}
 			f.apply(ownAllSlots(header.Newest))
@@ -126,7 +194,7 @@ func TestARetryIsChargedOnceAfterASplit(t *testing.T) {
 					r.restart()
 				}
 			})
-			for i, b := range retries {
+			for i, b := range attempts {
 				results, reply := f.send(b, set)
 				if !reply.Replayed && slices.ContainsFunc(results, func(res wire.Result) bool { return !res.Duplicate }) {
 					t.Fatalf("retry %d was not recognized: %+v", i, results)
@@ -155,6 +223,56 @@ func TestNoShardAppliesABatchFromBeforeASplitAgain(t *testing.T) {
 	}
 	delayed, _ := f.send(numbered(hundredTakes(100), "", 1, 2), set)
 	testutil.Equal(t, "the first take of a batch that was overtaken", delayed[0].Status, wire.StatusAllowed)
+}
+
+func TestClosedSessionsAreNeverChargedAgain(t *testing.T) {
+	const sessions = 40_000 // so that a filter needs several records
+	set, f := testSet("p", 1, 1, day, maxBurst), family{newRig(t)}
+	var keys [4]string // one in each quarter of the slots
+	for i := 0; slices.Contains(keys[:], ""); i++ {
+		keys[api.Slot(nthKey(i))/1024] = nthKey(i)
+	}
+	batch := func(session, seq int) *wire.Batch {
+		return numbered(takesOf(4, 1, func(i int) string { return keys[(session+i)%4] }), "", session, seq)
+	}
+	for i := range sessions {
+		f.send(batch(i, 1), set)
+	}
+	f.fork(0, 2048, 4095)
+	f.fork(0, 1024, 2047)
+	f.fork(0, 3072, 4095)
+	for shard, r := range f {
+		r.restart()
+		for i := 0; i < sessions; i += 37 {
+			results, reply := r.applyBatch(retries.SessionWindow-1, batch(i, 1), set)
+			isHome := r.m.Owns(api.Slot(keys[i%4]))
+			if reply.Replayed != isHome || !isHome && results[0].Code != api.SessionStale {
+				t.Fatalf("shard %d has answered the retry of session %d with %+v", shard+1, i, results)
+			}
+		}
+	}
+
+	r := f[f.owner(0)]
+	isRefused := func(stamp uint64, session int) bool {
+		results, _ := r.applyBatch(stamp, numbered(batchOf(take(keys[0], 1)), "", session, 2), set)
+		return results[0].Code == api.SessionStale
+	}
+	testutil.Equal(t, "an old session is closed", isRefused(0, 2), true)
+	testutil.Equal(t, "a recent session is closed", isRefused(0, sessions-2), false)
+	mistaken := 0
+	for i := range 2000 {
+		if isRefused(0, sessions+i) {
+			mistaken++
+		}
+	}
+	if mistaken > 10 {
+		t.Errorf("%d of 2000 new sessions were refused", mistaken)
+	}
+	testutil.Equal(t, "an expired session is closed", isRefused(retries.SessionWindow, 2), false)
+	for range 10 {
+		r.apply(EncodeTick(3 * retries.SessionWindow))
+	}
+	testutil.Equal(t, "the memory after all has expired", r.m.Stats().CallerMemory, 0)
 }
 
 func TestFootprintsForetellWhatForksDo(t *testing.T) {

@@ -99,6 +99,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		facts.Format = format
 		m.upgrade()
 	}
+	m.callerMemory.Total = m.maxCallerMemory()
 	m.events = nil
 	applied := &Applied{}
 	switch kind {

@@ -82,6 +82,12 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 			st.decider.Sessions.LoadReply(sr.session, r, sr.format)
 		}
 		return nil
+	case recClosed:
+		if !formats.DividedAnswers.In(sr.format) {
+			return errUnknownType
+		}
+		st.decider.Sessions.LoadClosed(r)
+		return r.Err()
 	case recRestore:
 		st.store.LastRestore, st.restore.id = r.Uvarint(), r.Uvarint()
 	case recErased:

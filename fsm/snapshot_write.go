@@ -55,6 +55,7 @@ import (
 //
 //	20 sets, like type 12, with the rules of format 5
 //	21 the secrets, if there are any, of 16 bytes each: the shard's own, and then those of restored backups
+//	22 the sessions that forks have closed: one of [retries.Closed.Pieces] per record
 const (
 	recMeta           = 1
 	recLegacySet      = 2
@@ -77,6 +78,7 @@ const (
 	recOutbox         = 19
 	recFormat5Set     = 20
 	recSecrets        = 21
+	recClosed         = 22
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -96,6 +98,7 @@ type Capture struct {
 	restore    pendingRestore
 	requestIDs []queue.Queue[retries.Saved]
 	sessions   []*retries.Session
+	closed     []retries.Closed
 	settled    queue.Queue[holds.Settled]
 }
 
@@ -116,6 +119,7 @@ func (m *Machine) Capture() *Capture {
 		restore:    m.restore,
 		requestIDs: m.decider.RequestIDs.Capture(),
 		sessions:   m.decider.Sessions.Capture(),
+		closed:     m.decider.Sessions.CaptureClosed(),
 		settled:    m.decider.Settled.Capture(),
 	}
 }
@@ -189,6 +193,11 @@ func (c *Capture) writeFormat4(w *snapshot.Writer) error {
 	}
 	c.writeOutbox(w)
 	c.writeSecrets(w)
+	for _, filter := range c.closed {
+		for piece := range filter.Pieces(flushRecordAt) {
+			w.Record(recClosed, piece)
+		}
+	}
 	return nil
 }
 

@@ -33,7 +33,7 @@ type state struct {
 func (m *Machine) newState() state {
 	st := state{
 		ledger:       new(ledger.Ledger),
-		callerMemory: &fair.Share{Total: cmp.Or(m.options.CallerMemory, retries.MaxMemory)},
+		callerMemory: &fair.Share{Total: m.wholeCallerMemory()},
 		outbox:       new(outbox.Queue),
 	}
 	st.store = store.New(store.Config{
@@ -45,6 +45,17 @@ func (m *Machine) newState() state {
 		NoShortcut: m.options.noShortcut,
 	})
 	return st
+}
+
+func (m *Machine) wholeCallerMemory() int { return cmp.Or(m.options.CallerMemory, retries.MaxMemory) }
+
+// maxCallerMemory returns the limit for the next entry. It follows from the state, so snapshots omit it.
+func (m *Machine) maxCallerMemory() int {
+	st := m.store
+	if !formats.SharedRetryMemory.In(st.Format) {
+		return m.wholeCallerMemory()
+	}
+	return retries.ShareOfMemory(m.wholeCallerMemory(), st.Owned.Len(), st.Owned.Share(st.MemoryLimit))
 }
 
 // upgrade brings the state to the rules of its format. Buckets and holds follow when they are next used.

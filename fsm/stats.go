@@ -33,7 +33,7 @@ type Stats struct {
 	Sessions           int
 	Holds              int    // live reservations, permits and leases
 	SettledHolds       int    // remembered reservations and permits that have ended
-	CallerMemory       int    // for sessions, holds and request ids; may exceed MaxCallerMemory by one answer
+	CallerMemory       int    // for sessions, holds and request ids; may exceed MaxCallerMemory by one answer, or after a fork
 	MaxCallerMemory    int    // the limit for CallerMemory; see Options.CallerMemory
 	Leases             int    // how many of Holds are leases
 	LeasedTokens       uint64 // tokens of the live leases
@@ -79,7 +79,7 @@ func (m *Machine) publishStats() {
 		Holds:              st.Holds.Len(),
 		SettledHolds:       m.decider.Settled.Len(),
 		CallerMemory:       m.callerMemory.Used(),
-		MaxCallerMemory:    m.callerMemory.Total,
+		MaxCallerMemory:    m.maxCallerMemory(),
 		Leases:             leases,
 		LeasedTokens:       leasedTokens,
 		LastRestoreID:      st.LastRestore,

@@ -51,7 +51,8 @@ func (s *Shard) fork(e *logEntry) *Shard {
 }
 
 // keepAnswers deletes the request ids and the parts of sessions that only the other side of a fork needs. getsReply says
-// whether this side answers the batches that begin with a slot.
+// whether this side answers the batches that begin with a slot. The oracle has no limit for the memory, so it closes no session; a
+// history must have fewer than 512 of them at a fork.
 func (m *model) keepAnswers(getsReply func(slot int) bool, isParent bool) {
 	maps.DeleteFunc(m.ids, func(_ callerID, p *Place) bool {
 		beginsHere := p.Batch != nil && m.owned[p.Batch[0].Op.slot()]

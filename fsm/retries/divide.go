@@ -13,7 +13,8 @@ import (
 //
 //	a request id              the side of its key. In an atomic batch, also that of the batch's first key
 //	a reply                   the side of its batch's first key
-//	the rest of a session     each side whose keys it may have used, so that none applies one of its batches again
+//	the rest of a session     each side whose keys it may have used, so that none applies one of its batches again;
+//	                          see closed.go if there are many
 //	a node's session          the parent, because a node repeats nothing in another shard
 //
 // Answers from before format 5 don't know their slots, so both sides keep them until they expire.
@@ -92,7 +93,6 @@ func (ss *Sessions) Divide(to *Sessions, parent, child Side, format uint8) {
 	for ss.byUse.Len() > 0 {
 		ss.remove(ss.byUse.Front())
 	}
-	ss.byID = newSessionIndex() // a map doesn't shrink
 	for _, s := range all {
 		if formats.DividedAnswers.In(format) && wire.IsNodeSession(s.id) {
 			ss.add(s)
@@ -100,6 +100,38 @@ func (ss *Sessions) Divide(to *Sessions, parent, child Side, format uint8) {
 		}
 		ss.addPart(s, parent, func(slot uint16) bool { return !child.owns(slot) })
 		to.addPart(s, child, child.owns)
+	}
+	for _, c := range ss.closed {
+		to.addClosed(c)
+	}
+	if formats.DividedAnswers.In(format) {
+		ss.closeBare()
+		to.closeBare()
+	}
+	ss.shrinkIndex()
+	to.shrinkIndex()
+}
+
+// closeBare closes the clients' sessions that have no reply, except for the most recently used.
+func (ss *Sessions) closeBare() {
+	var bare []*Session
+	for elem := ss.byUse.Front(); elem != nil; elem = elem.Next() {
+		if s := elem.Value.(*Session); len(s.replies) == 0 && !wire.IsNodeSession(s.id) {
+			bare = append(bare, s)
+		}
+	}
+	oldest := bare[:max(0, len(bare)-maxBareSessions)]
+	for _, s := range oldest {
+		ss.remove(ss.byID[s.id])
+	}
+	ss.close(oldest)
+}
+
+// shrinkIndex frees the memory that a map keeps for its deleted entries.
+func (ss *Sessions) shrinkIndex() {
+	ss.byID = newSessionIndex()
+	for elem := ss.byUse.Front(); elem != nil; elem = elem.Next() {
+		ss.byID[elem.Value.(*Session).id] = elem
 	}
 }
 

@@ -2,7 +2,8 @@
 //
 //   - [IDs] stores the result of one operation, by its request id.
 //   - [Sessions] stores the reply to a numbered batch, until the client acknowledges it.
-//   - divide.go says which of them each side of a fork keeps.
+//   - divide.go says which of them each side of a fork keeps, and closed.go how it remembers many sessions without replies.
+//   - memory.go says how much memory a shard has for them.
 //
 // Without its saved answer, a retry could be charged twice, so no answer is removed before it expires. Instead, a
 // caller's new answers are refused once that caller uses as much memory as is still free. Holds count against the same
@@ -21,9 +22,6 @@ const (
 	spanBytes    = 16
 	idBytes      = 128 // without the id
 )
-
-// MaxMemory limits the memory for a shard's saved answers and holds.
-const MaxMemory = 256 << 20
 
 // Refusal says why an operation was not applied. The zero value means that it may be.
 type Refusal struct {

@@ -59,12 +59,13 @@ type storedReply struct {
 type Sessions struct {
 	byID   map[[16]byte]*list.Element
 	byUse  *list.List // of *Session, the least recently used first
+	closed []Closed
 	memory *fair.Share
 }
 
 // NewSessions returns an empty store that counts against the given memory.
 func NewSessions(memory *fair.Share) *Sessions {
-	return &Sessions{newSessionIndex(), list.New(), memory}
+	return &Sessions{byID: newSessionIndex(), byUse: list.New(), memory: memory}
 }
 
 func newSessionIndex() map[[16]byte]*list.Element { return map[[16]byte]*list.Element{} }
@@ -80,6 +81,9 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (
 	}
 	elem := ss.byID[req.ID]
 	if elem == nil || ss.dropIfExpired(elem, now) {
+		if req.MayRepeat() && ss.mayBeClosed(req.ID) {
+			return nil, nil, Refusal{api.SessionStale, "a split has closed the session; start a new one"}
+		}
 		if !ss.memory.Fits(caller, sessionBytes) {
 			return nil, nil, OverQuota
 		}
@@ -168,6 +172,7 @@ func (ss *Sessions) ack(s *Session, acked uint64) {
 
 // Expire removes at most budget sessions that have expired.
 func (ss *Sessions) Expire(now uint64, budget int) {
+	ss.expireClosed(now)
 	for budget > 0 && ss.byUse.Len() > 0 && ss.dropIfExpired(ss.byUse.Front(), now) {
 		budget--
 	}

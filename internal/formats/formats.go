@@ -120,6 +120,8 @@ const (
 	TrueWarnings Rule = 5
 	// DividedAnswers: request ids and sessions know their slots. A fork divides them and the settled holds, and doesn't copy them.
 	DividedAnswers Rule = 5
+	// SharedRetryMemory: more than three shards share the memory for request ids, sessions and holds.
+	SharedRetryMemory Rule = 5
 )
 
 // In reports whether a format has the rule.
