@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -22,8 +23,9 @@ import (
 const (
 	// maxNamedPolicies is how many policies each kind of warning names.
 	maxNamedPolicies = 10
-	// manyShards is how many shards a node can hold before a split mentions their memory for retries.
-	manyShards = 16
+	// A split mentions the memory for retries if a shard has less than the first, or a node more than the second.
+	littleRetryMemory = retries.MaxMemory / 8
+	muchRetryMemory   = retries.MaxMemory * 16
 
 	mebibyte = 1 << 20
 )
@@ -39,7 +41,7 @@ func (h *Handler) memoryWarnings(ctx context.Context, before, after *catalogfsm.
 		}
 	}
 	return slices.Concat(warnings, poolWarnings(before, after), tagWarnings(before, after, req),
-		maxKeysWarnings(after, req), retryMemoryWarnings(after))
+		maxKeysWarnings(after, req), retryMemoryWarnings(before, after))
 }
 
 // crowdingWarnings names the policies whose present keys would fill a shard's share of a bound, or come close.
@@ -214,22 +216,43 @@ func maxKeysWarnings(after *catalogfsm.View, req *api.SplitRequest) []string {
 	return nil
 }
 
-// retryMemoryWarnings mentions the one bound that a split doesn't share out, because a single tag may need all of it.
-func retryMemoryWarnings(after *catalogfsm.View) []string {
-	most := after.Shards()
-	if after.IsPlaced() {
-		held := map[string]int{}
-		for _, node := range slices.Concat(after.Placement.Holders[1:]...) {
-			held[node]++
+// retryMemoryWarnings says if shards get little room for request ids, sessions and holds, or if a node can need a lot.
+func retryMemoryWarnings(before, after *catalogfsm.View) (warnings []string) {
+	had, gets := retryMemory(before), retryMemory(after)
+	if from, to := slices.Min(had[1:]), slices.Min(gets[1:]); to < from && to < littleRetryMemory {
+		warnings = append(warnings, fmt.Sprintf("a shard's room for request ids, sessions and reservations falls from %s to %s, "+
+			"and those of one key, {tag} or pool stay in one shard; if they need more, raise bucket-memory, "+
+			"or set the key apart with --key", formatSize(from), formatSize(to)))
+	}
+	byNode := map[string]int{}
+	for id, bytes := range gets {
+		holders := []string{"every node"}
+		if after.IsPlaced() {
+			holders = after.Placement.Holders[id]
 		}
-		most = slices.Max(slices.AppendSeq([]int{0}, maps.Values(held)))
+		for _, node := range holders {
+			byNode[node] += bytes
+		}
 	}
-	if most <= manyShards {
-		return nil
+	most := slices.Max(slices.AppendSeq([]int{0}, maps.Values(byNode)))
+	if most <= muchRetryMemory {
+		return warnings
 	}
-	return []string{fmt.Sprintf("a node will hold %d shards, and each accepts up to %s of request ids, sessions and reservations. "+
-		"The split divides the present ones, but callers can then fill up to %s; watch rlstore_shard_record_bytes",
-		most, formatSize(retries.MaxMemory), api.Bytes(most)*retries.MaxMemory)}
+	return append(warnings, fmt.Sprintf("the shards of one node will together accept up to %s of request ids, sessions and "+
+		"reservations; allow for that in its memory, and watch rlstore_shard_record_bytes", api.Bytes(most/mebibyte*mebibyte)))
+}
+
+// retryMemory returns each shard's limit for request ids, sessions and holds in bytes, by id.
+func retryMemory(v *catalogfsm.View) []int {
+	limits, slots := shardMemory(v), v.SlotCounts()
+	for id := 1; id < len(limits); id++ {
+		if formats.SharedRetryMemory.In(v.Format) {
+			limits[id] = retries.ShareOfMemory(retries.MaxMemory, slots[id], limits[id])
+		} else {
+			limits[id] = retries.MaxMemory
+		}
+	}
+	return limits
 }
 
 // shorten replaces the warnings beyond maxNamedPolicies by a summary, which has a verb for their total number.
