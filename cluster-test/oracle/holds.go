@@ -290,7 +290,7 @@ func (m *model) settleBudget(h *hold, by wire.Kind, cost Price) *ending {
 	}
 	b, changed := m.load(h.bucket, h.set), false
 	b.wallet.changed = b.wallet.changed || h.drawn != nil
-	m.undoParked(b, h, cost)
+	m.settleParked(b, h, cost)
 	if h.op.costs != "" || cost.Costs != "" {
 		changed = b.settlePerLimit(e)
 	} else {

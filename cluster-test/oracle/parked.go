@@ -69,25 +69,19 @@ func (m *model) park(b *bucket) {
 	}
 }
 
-// undoParked gives what a reservation hasn't used to those of its limits that b has lost, as of the time when it lost them.
-func (m *model) undoParked(b *bucket, h *hold, final Price) {
+// settleParked settles a reservation with those of its limits that b has lost.
+func (m *model) settleParked(b *bucket, h *hold, final Price) {
 	for _, l := range h.set.Limits[:h.set.keyLimits()] {
 		estimate, _ := h.price().lookup(l.Name)
 		cost, named := final.lookup(l.Name)
 		parked := m.parked[b.name][l.id()]
-		if m.format >= 5 && parked != nil && !b.set.has(l.id()) && cost < estimate && (named || final.Costs == "") {
-			parked.at = b.at.to(parked.at.now)
-			parked.undoLimit(h, 0, estimate-cost)
+		if m.format < 5 || parked == nil || b.set.has(l.id()) || cost == estimate || !named && final.Costs != "" {
+			continue
 		}
-	}
-}
-
-// refundClosed gives a refund without a receipt to the levels that were parked when limit l was closed.
-func (m *model) refundClosed(b *bucket, l *Limit, tokens int64) {
-	m.storeEdit(b)
-	for _, parked := range m.parked[b.name] {
-		if had := &parked.set.Limits[0]; had.Name == l.Name {
-			had.giveBack(parked.levels[0], parked.at, tokens)
+		if parked.advance(b.at); cost < estimate {
+			parked.undoLimit(h, 0, estimate-cost)
+		} else {
+			parked.set.Limits[0].spend(parked.levels[0], parked.at, min(cost-estimate, parked.creditOf(0)), 0)
 		}
 	}
 }

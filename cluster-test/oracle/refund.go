@@ -38,9 +38,6 @@ func (m *model) refund(op *Op, b *bucket) (out outcome, changed bool) {
 				given[i], tokens = b.refundCredits(tokens)
 			}
 			given[i] += l.giveBack(v, b.at, tokens) - l.clamp(v, b.at, b.leased())
-			if l.Burst == 0 && !l.Credits {
-				m.refundClosed(b, l, tokens)
-			}
 		}
 	}
 	b.payDebts()

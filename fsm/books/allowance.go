@@ -15,7 +15,7 @@ import (
 // hasAllowances reports whether a meter of b follows a billed limit with windows, and its rows are the key's own.
 func hasAllowances(b *bucket.Bucket, mt *meter.Meter) bool {
 	s, i := b.Set, mt.LimitIndex
-	return s.IsBilled(i) && s.Limits[i].Algorithm.Traits().Calendar && isKeysOwn(b)
+	return s.IsBilled(i) && s.Limits[i].Algorithm.Traits().Calendar && !s.Closed.Has(i) && isKeysOwn(b)
 }
 
 // noteAllowances tells the rows of b's key what its levels have used, and on which plan.

@@ -114,7 +114,7 @@ func (bk *Books) followDebts(b *bucket.Bucket, isEdit bool) {
 	for j := range b.Set.Meters {
 		mt := &b.Set.Meters[j]
 		i := mt.LimitIndex
-		if !b.Set.IsBilled(i) || !isKeysOwn(b) {
+		if !b.Set.IsBilled(i) || b.Set.Closed.Has(i) || !isKeysOwn(b) { // a closed limit has parked its debt
 			continue
 		}
 		level := &b.Levels[i]

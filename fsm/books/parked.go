@@ -37,15 +37,11 @@ func (bk *Books) giveToParked(b *bucket.Bucket, mt *meter.Meter, back *ledger.Re
 	})
 }
 
-// changeParked calls change for the parked levels that a meter has followed, as of now.
+// changeParked calls change for the parked levels that a meter has followed.
 func (bk *Books) changeParked(b *bucket.Bucket, mt *meter.Meter, change func(parked *bucket.Bucket)) {
-	if !isKeysOwn(b) {
-		return
+	if isKeysOwn(b) {
+		bk.store.ChangeParked(b, func(s *bucket.Set) bool { return wasFollowedBy(s, mt) }, change)
 	}
-	bk.store.ChangeParked(b, func(s *bucket.Set) bool { return wasFollowedBy(s, mt) }, func(parked *bucket.Bucket) {
-		parked.Advance(b.At)
-		change(parked)
-	})
 }
 
 // wasFollowedBy reports whether the rows of a meter stand for the windows of a parked level.
@@ -54,8 +50,7 @@ func wasFollowedBy(parked *bucket.Set, mt *meter.Meter) bool {
 	return (isNamed || mt.HasCredits && parked.CreditLimit == 0) && parked.Limits[0].Algorithm.Traits().Calendar
 }
 
-// changeUnbilled calls change for the parked levels that match, unless a meter of b or of other has followed them. It doesn't
-// advance them, so their time tells which takes they have paid for.
+// changeUnbilled calls change for the parked levels that match, unless a meter of b or of other has followed them.
 func (bk *Books) changeUnbilled(b *bucket.Bucket, other *bucket.Set, matches func(*bucket.Set) bool, change func(*bucket.Bucket)) {
 	isUnbilled := func(s *bucket.Set) bool {
 		follows := func(mt meter.Meter) bool { return wasFollowedBy(s, &mt) }
@@ -76,26 +71,30 @@ func (bk *Books) refundClosed(b *bucket.Bucket, i int, tokens int64) {
 
 // undoParkedTake gives a refund with a receipt to the levels that were parked after its take.
 func (bk *Books) undoParkedTake(b *bucket.Bucket, u *undo) {
-	at := u.At - u.seal.AgoNS
+	if !u.isSealed || u.seal.Partial {
+		return
+	}
 	bk.changeUnbilled(b, b.Set, func(*bucket.Set) bool { return true }, func(parked *bucket.Bucket) {
-		name := parked.Set.Names[0]
-		i := b.Set.IndexOf(name)
-		if isClosed := i >= 0 && b.Set.Closed.Has(i); at < parked.At.Wall || isClosed {
-			parked.UndoChargeAt(0, u.ofLimit(name), at+u.WaitNS)
-		}
+		parked.UndoChargeAt(0, u.ofLimit(parked.Set.Names[0]), u.At+u.WaitNS-u.seal.AgoNS)
 	})
 }
 
-// undoParkedHold gives what a reservation hasn't used to those of its limits that were parked since.
-func (bk *Books) undoParkedHold(b *bucket.Bucket, h *bucket.Hold, final bucket.Price) {
+// settleParked settles a reservation with those of its limits that were parked since.
+func (bk *Books) settleParked(b *bucket.Bucket, h *bucket.Hold, final bucket.Price) {
 	s := h.Set.Current()
 	for i := 0; s != b.Set && !h.Uncharged && i < s.KeyLimits; i++ {
 		estimate := h.Price().ForLimit(s, i)
-		unused := estimate - final.Instead(s.Names[i], estimate)
-		if unused <= 0 || h.Unpaid.Has(i) || b.Set.HasLimitOf(s, i) {
+		extra := final.Instead(s.Names[i], estimate) - estimate
+		if isUnpaid := extra > 0 && b.Set.IsClosed(s.Names[i]); extra == 0 || isUnpaid || b.Set.HasLimitOf(s, i) {
 			continue
 		}
-		bk.changeUnbilled(b, s, func(parked *bucket.Set) bool { return parked.HasLimitOf(s, i) && parked.Names[0] == s.Names[i] },
-			func(parked *bucket.Bucket) { parked.UndoCharge(0, unused, &s.Limits[i], h.CreatedAt) })
+		bk.changeUnbilled(b, s, func(parked *bucket.Set) bool { return parked.HasLimitOf(s, i) }, func(parked *bucket.Bucket) {
+			if extra > 0 {
+				charged, _ := parked.Borrow(0, extra)
+				bk.settlement.SparedParked = bk.settlement.SparedParked || charged < extra
+			} else if !h.Unpaid.Has(i) {
+				parked.UndoCharge(0, -extra, &s.Limits[i], h.CreatedAt)
+			}
+		})
 	}
 }

@@ -40,7 +40,7 @@ func (p poster) RecordTake(op *bucket.Op, t *Take, res *bucket.Result) {
 		c.Source, c.AsOverflow = wire.FromOverflow, !c.Recorded || t.posted.asOverflow
 	}
 	c.Charged, c.Unpaid = t.charged(s)
-	seal := wire.Seal{Priority: op.Priority, Immediate: t.posted.immediate}
+	seal := wire.Seal{Priority: op.Priority, Partial: p.store.HasParked(s, op.Key, op.BucketHash), Immediate: t.posted.immediate}
 	p.number(&seal, s, &c)
 	res.SetSealedReceipt(&c, op.Key, &seal, (*signer)(&p.store.Secret))
 	if s.FromMemory && s.Meters != nil {
@@ -109,6 +109,7 @@ func (p poster) receiptOfCommit(h *bucket.Hold, final bucket.Price, rows []holdR
 		return wire.ReceiptForNothing
 	}
 	seal := wire.Seal{Priority: h.Usage != nil && h.Usage.Priority, AgoNS: max(0, c.At-p.madeAt(h))}
+	seal.Partial = p.settlement.SparedParked || p.store.HasParked(s, h.Key, h.BucketHash())
 	p.number(&seal, s, &c)
 	receipt, _ := c.Sealed(nil, s.Policy, key, &seal, (*signer)(&p.store.Secret))
 	return receipt

@@ -56,7 +56,7 @@ func (p poster) Settle(h *bucket.Hold, final bucket.Price) (wire.HoldResult, wir
 		p.followEdit(b)
 		rows = p.rowsOfHold(h, b.Set)
 		p.settleRows(b, h, final, rows)
-		p.undoParkedHold(b, h, final)
+		p.settleParked(b, h, final)
 		b.SettleReservation(h, final, bucket.Returned{}, settlement)
 		if settlement.Changed || rows != nil || h.Set.Warnings != nil && !h.Uncharged {
 			p.Save(b)

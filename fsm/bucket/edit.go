@@ -56,10 +56,11 @@ func (b *Bucket) Adopt(e Edition) {
 
 // ConvertedLevel returns the level that limit i of s would have if b adopted s.
 func (b *Bucket) ConvertedLevel(s *Set, i int) algorithm.Level {
-	if j := b.Set.IndexOf(s.Names[i]); j >= 0 {
-		return b.Set.Limits[j].Convert(b.Levels[j], b.At, &s.Limits[i])
+	j := b.Set.IndexOf(s.Names[i])
+	if j < 0 || b.Set.Closed.Has(j) && !isSameKind(&b.Set.Limits[j], &s.Limits[i]) { // only its parked level has refilled
+		return s.Limits[i].Fresh(b.At)
 	}
-	return s.Limits[i].Fresh(b.At)
+	return b.Set.Limits[j].Convert(b.Levels[j], b.At, &s.Limits[i])
 }
 
 // Upgrade gives a stored bucket the rules of the shard's format. now is any moment, for its time of day.
@@ -107,11 +108,14 @@ func (s *Set) isBilledOtherwise(i int, old *Set, j int) bool {
 	return hasCredits != hadCredits || s.Overage.Has(i) != old.Overage.Has(j)
 }
 
-// HasLimitOf reports whether s has limit i of other, maybe with another size. s may be nil.
+// HasLimitOf reports whether s has limit i of other, maybe with another size. A closed limit is another one, because its level
+// can't hold a debt. s may be nil.
 func (s *Set) HasLimitOf(other *Set, i int) bool {
 	if s == nil {
 		return false
 	}
 	j := s.IndexOf(other.Names[i])
-	return j >= 0 && s.Limits[j].Algorithm == other.Limits[i].Algorithm && s.Limits[j].Per == other.Limits[i].Per
+	return j >= 0 && isSameKind(&s.Limits[j], &other.Limits[i]) && s.Closed.Has(j) == other.Closed.Has(i)
 }
+
+func isSameKind(a, b *algorithm.Limit) bool { return a.Algorithm == b.Algorithm && a.Per == b.Per }

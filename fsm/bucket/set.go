@@ -143,6 +143,12 @@ func (s *Set) HasReceipts() bool { return s.Meters != nil || s.CreditLimit >= 0 
 // IndexOf returns the index of the limit with this name, or -1.
 func (s *Set) IndexOf(name string) int { return slices.Index(s.Names, name) }
 
+// IsClosed reports whether s has a closed limit with this name.
+func (s *Set) IsClosed(name string) bool {
+	i := s.IndexOf(name)
+	return i >= 0 && s.Closed.Has(i)
+}
+
 // MeterOf returns the meter that follows limit i, or nil.
 func (s *Set) MeterOf(i int) *meter.Meter {
 	for j := range s.Meters {

@@ -15,6 +15,8 @@ type Settlement struct {
 	// Package books settles the billed limits first, and says here what each has got back or was charged.
 	Refunds, Charges PerLimit
 
+	SparedParked bool // a parked level had no room for all of a higher cost
+
 	Change Change
 
 	unpaid map[string]int64 // what the other limits weren't charged

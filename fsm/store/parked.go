@@ -45,7 +45,8 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 		}
 		l := &b.Set.Limits[i]
 		level, found := st.parkedLevel(b, i)
-		if found && l.Used(&level, b.At.Stamp) > l.Used(&b.Levels[i], b.At.Stamp) {
+		more := l.Used(&level, b.At.Stamp) - l.Used(&b.Levels[i], b.At.Stamp)
+		if wasClosed := old != nil && old.IsClosed(b.Set.Names[i]); found && (more > 0 || more == 0 && wasClosed) {
 			b.Levels[i], changed = level, true
 		}
 	}
@@ -87,7 +88,7 @@ func (st *Store) park(b *bucket.Bucket) {
 // lostLimits returns the limits of a key that old has and s lacks, and whose levels are stored. old may be nil.
 func lostLimits(old, s *bucket.Set) (lost bucket.LimitMask) {
 	for i := 0; old != nil && i < old.KeyLimits; i++ {
-		if !s.HasLimitOf(old, i) && !old.Limits[i].CountsPermits() {
+		if !s.HasLimitOf(old, i) && !old.Limits[i].CountsPermits() && !old.Closed.Has(i) {
 			lost |= 1 << i
 		}
 	}
@@ -134,8 +135,14 @@ func (st *Store) FindParked(s *bucket.Set, key string, hash uint64, matches func
 	})
 }
 
-// ChangeParked calls change for each parked level of b's key whose set matches, in any order, and stores it. The level is as of
-// the moment at which it was parked, or last advanced. If b has lost limits just now, it first stores b.
+// HasParked reports whether a key has a parked level whose limit s lacks.
+func (st *Store) HasParked(s *bucket.Set, key string, hash uint64) bool {
+	isLost := func(parked *bucket.Set) bool { return !s.HasLimitOf(parked, 0) }
+	return st.tables[Parked].Len() > 0 && st.FindParked(s, key, hash, isLost).Found
+}
+
+// ChangeParked calls change for each parked level of b's key whose set matches, in any order, and stores it. If b has lost limits
+// just now, it first stores b.
 func (st *Store) ChangeParked(b *bucket.Bucket, matches func(*bucket.Set) bool, change func(parked *bucket.Bucket)) {
 	if b.Edit != bucket.Unedited {
 		st.parkNow(b)
@@ -153,7 +160,7 @@ func (st *Store) ChangeParked(b *bucket.Bucket, matches func(*bucket.Set) bool, 
 		rec := st.tables[Parked].Get(parked.Place)
 		done = append(done, st.Sets.Get(rec.SetID()))
 		if st.Unpack(parked, rec) == Intact {
-			parked.At = b.At.ShiftTo(parked.At.Stamp)
+			parked.Advance(b.At)
 			change(parked)
 			st.PutRecord(Parked, parked)
 		}

@@ -31,6 +31,7 @@ type Seal struct {
 	Minutes int64 // for how long after Charge.At it can be used
 
 	Priority  bool
+	Partial   bool   // the key has lost limits that haven't paid for the take
 	AgoNS     int64  // for a commit: how long before Charge.At its reservation was made
 	Immediate uint32 // for a take that waits: a bit for each mark whose window is that of Charge.At all the same
 }
@@ -43,7 +44,7 @@ func (c *Charge) Sealed(buf []byte, policy, key string, s *Seal, signer Signer) 
 	if !c.Charged && !c.Recorded {
 		return Receipt(codec.String(buf[start:])), buf
 	}
-	flags := uint64(s.Immediate)<<1 | uint64(codec.FlagIf(s.Priority, 1))
+	flags := uint64(s.Immediate)<<2 | uint64(codec.FlagIf(s.Partial, 2)|codec.FlagIf(s.Priority, 1))
 	buf = append(binary.AppendUvarint(buf, uint64(s.Serial)), sealDraws, 0)
 	buf = binary.AppendUvarint(buf, 1+flags)
 	buf = binary.AppendUvarint(buf, uint64(s.AgoNS))
@@ -62,7 +63,7 @@ func (c *Charge) CutSeal() (s Seal, found bool) {
 	flags := c.Draws[0].Tokens - 1
 	s = Seal{
 		Serial: c.Allowance, Minutes: c.Draws[1].Tokens - 1,
-		Priority: flags&1 != 0, AgoNS: c.Draws[1].Grant, Immediate: uint32(flags >> 1),
+		Priority: flags&1 != 0, Partial: flags&2 != 0, AgoNS: c.Draws[1].Grant, Immediate: uint32(flags >> 2),
 	}
 	c.Allowance, c.Draws = 0, nil
 	return s, true

@@ -91,29 +91,6 @@ func TestALimitThatIsGoneKeepsItsAllowance(t *testing.T) {
 	}.run(t)
 }
 
-func TestALimitWithoutKeepGetsItsRefundsWhileItIsGone(t *testing.T) {
-	images := object{"name": "images", "rate": 10, "per": "24h"}
-	leaves := map[string][]any{"closed": {"plan", "text"}, "removed": {"limits", []object{bill(1000)}}}
-	for _, algorithm := range []string{"token_bucket", "sliding_window", "fixed_window"} {
-		for how, override := range leaves {
-			cases{algorithm + ", " + how: func(a account) {
-				plans := object{"text": []object{{"name": "images", "rate": 0}}}
-				a.putPolicy(limits(with(images, "algorithm", algorithm), bill(1000)), "plans", plans)
-				receipt, id := a.take(4), a.reserve(5)
-				a.advance(time.Second)
-				a.override(override...)
-				later := a.take(3, "costs", object{"images": map[string]int{"closed": 0, "removed": 3}[how], "bill": 3})
-				a.commit(id, 3)
-				a.refund("receipt", receipt, "cost", 1)
-				a.refund("receipt", later)
-				a.refund("cost", 1) // it may be for the later take, unless that can't have had images
-				a.removeOverride()
-				a.wantLeft(map[string]int64{"closed": 5, "removed": 4}[how])
-			}}.run(t)
-		}
-	}
-}
-
 func TestALateCommitGetsWhatItsWindowHadLeft(t *testing.T) {
 	// lend returns a reservation of the second window, which has spent its last 30 tokens on a debt of the first.
 	lend := func(a account, limit object) (id string) {
