@@ -37,7 +37,12 @@ func stack(o *api.Override) (layers []api.Override) {
 }
 
 // Layers returns the key's bans and overrides. The first one applies, and each uncovers the next when it ends.
-func (b *bucket) Layers() []api.Override { return slices.Concat(b.Bans, b.Overrides()) }
+func (b *bucket) Layers() (layers []api.Override) {
+	for i := range b.Bans {
+		layers = append(layers, stack(&b.Bans[i])...)
+	}
+	return append(layers, b.Overrides()...)
+}
 
 // Overrides returns the layers that are no bans.
 func (b *bucket) Overrides() (layers []api.Override) {

@@ -182,7 +182,11 @@ func (cmd *EditOverrides) historyEntry(v *View, now uint64, set, removed []*over
 		r.Change, r.Set, r.Removed = api.OverridesEdited, len(set), len(removed)
 	case len(set) == 1:
 		r.Change, r.Override, r.Network = api.OverrideSet, set[0].id().Key, set[0].id().Network
-		r.Reason, r.Plan = cmp.Or(r.Reason, set[0].note.Value().Reason), set[0].assignment().Plan
+		written := set[0]
+		if written.isBan() && written.then != nil && written.then.revision == v.Revision { // beneath a file's
+			written = written.then
+		}
+		r.Reason, r.Plan = cmp.Or(r.Reason, written.note.Value().Reason), written.assignment().Plan
 		if set[0].isBan() {
 			r.Change = api.BanSet
 		} else if formats.Layers.In(v.Format) {

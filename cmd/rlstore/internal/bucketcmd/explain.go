@@ -194,6 +194,9 @@ func writeOverrideRows(w io.Writer, x *api.Explanation) {
 			text += ": " + ban.Reason
 		}
 		cli.WriteRow(w, "ban", text)
+		if ban.Then != nil {
+			cli.WriteRow(w, "", "beneath it is another "+describe.Layer(ban.Then))
+		}
 		cli.WriteRow(w, "", "to lift it, run: "+describe.LiftCommand(x.Policy, &ban))
 	}
 	o := x.Override
