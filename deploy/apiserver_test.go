@@ -74,7 +74,7 @@ func startKubernetes(t *testing.T) {
 		"--listen-peer-urls", "http://127.0.0.1:0")
 	startServer(t, "kube-apiserver", "--etcd-servers", etcd, "--cert-dir", t.TempDir(),
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", port),
-		"--endpoint-reconciler-type=none", "--disable-admission-plugins=ServiceAccount",
+		"--endpoint-reconciler-type=none", "--disable-admission-plugins=ServiceAccount", "--authorization-mode=RBAC",
 		"--token-auth-file", writeFile(t, token+",admin,1,system:masters\n"), "--service-account-issuer=test",
 		"--service-account-key-file", keyFile, "--service-account-signing-key-file", keyFile)
 	t.Setenv("KUBECACHEDIR", t.TempDir())
@@ -101,6 +101,7 @@ func TestChangesThatCouldStopTheClusterAreRefused(t *testing.T) {
 	t.Run("upgrade", testUpgrade)
 	t.Run("shrink from six", testShrinkFromSix)
 	t.Run("shrink to one", testShrinkToOne)
+	t.Run("roll back with the defaults", testRollbackWithDefaults)
 }
 
 func testUpgrade(t *testing.T) {

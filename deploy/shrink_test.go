@@ -104,3 +104,24 @@ func testShrinkToOne(t *testing.T) {
 	r.awaitPolicy(t, 1, false)
 	r.want(t, 3, "helm rollback NAME 4", "run 'rlstore cluster remove rlstore-one-2'") // it was forced only once
 }
+
+// Helm runs as a user who has rights only in the namespace.
+func testRollbackWithDefaults(t *testing.T) {
+	const r, helm = release("rlstore-back"), "helm --kube-as-user=tenant "
+	const upgrade = helm + "upgrade NAME CHART --reuse-values "
+	run(t, "kubectl", "create", "-f", writeFile(t, `---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: tenant},
+ rules: [{apiGroups: ["", apps, policy, networking.k8s.io], resources: ["*"], verbs: ["*"]}]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: tenant},
+ roleRef: {kind: Role, name: tenant}, subjects: [{kind: User, name: tenant}]}`))
+	r.want(t, 3, helm+"install NAME CHART --set=tls.secret=ours")
+	r.want(t, 6, upgrade+"--set=replicas=6 --wait --timeout=1ms", "UPGRADE FAILED") // no pod gets ready here
+
+	const undo = "kubectl delete secret -n default -l owner=helm,name=rlstore-back,status=pending-rollback"
+	r.want(t, 6, helm+"rollback NAME 1", undo, "'rlstore cluster remove' for each pod from the last down to rlstore-back-3",
+		"--reuse-values --set replicas=3")
+	r.want(t, 6, undo)
+	r.want(t, 3, upgrade+"--set=replicas=3")
+	r.want(t, 3, helm+"rollback NAME 1") // the failed upgrade has left no marker behind
+}

@@ -22,8 +22,9 @@ fsyncInterval: 0
 # An upgrade is refused while it could stop the cluster. Its error says what to set here to upgrade anyway, once.
 forceRevision: 0
 
-# An admission policy that keeps helm rollback and kubectl scale from deleting pods that are still in the cluster. Turn it on
-# before you add pods. It needs Kubernetes 1.30, and the right to create ValidatingAdmissionPolicies.
+# helm upgrade and helm rollback refuse to delete pods that are still in the cluster. This adds an admission policy that also
+# covers kubectl scale, Argo CD, and rollbacks to a chart up to 0.4.0. It needs Kubernetes 1.30, and the right to create
+# ValidatingAdmissionPolicies.
 shrinkPolicy: false
 
 # A secret with the key "token": a random admin token of at least 32 characters.

@@ -2,8 +2,8 @@
 A removed node is never ready. So a ready pod is still in the cluster, and may be part of a shard's majority. Fewer
 replicas must not delete such a pod. Zero are allowed, because that is how to stop the whole cluster.
 
-upgrade-check.yaml refuses that before an upgrade changes anything. But helm rollback renders no template, and runs
-only the hooks of the old revision. So this policy makes the API server refuse it, also for kubectl scale and Argo CD.
+upgrade-check.yaml and rollback-check.yaml cover Helm. This policy makes the API server refuse it, so it also covers
+kubectl scale, Argo CD, and a rollback to a revision that has no hook.
 
 Creating a policy takes rights for the whole Kubernetes cluster, so a release gets one only if it asks for it.
 */ -}}
