@@ -81,9 +81,14 @@ func startKubernetes(t *testing.T) {
 	t.Setenv("KUBECONFIG", writeFile(t, fmt.Sprintf(`{apiVersion: v1, kind: Config, current-context: c,
 clusters: [{name: c, cluster: {server: "https://127.0.0.1:%d", insecure-skip-tls-verify: true}}],
 users: [{name: u, user: {token: %q}}], contexts: [{name: c, context: {cluster: c, user: u}}]}`, port, token)))
-	for start := time.Now(); exec.Command("kubectl", "get", "namespace/default").Run() != nil; {
+	awaitKubectl(t, "get", "namespace/default")
+}
+
+// awaitKubectl repeats a command until it succeeds.
+func awaitKubectl(t *testing.T, args ...string) {
+	for start := time.Now(); exec.Command("kubectl", args...).Run() != nil; {
 		if time.Since(start) > 2*time.Minute {
-			t.Fatal("the API server did not start")
+			t.Fatalf("kubectl %s keeps failing", args)
 		}
 		time.Sleep(200 * time.Millisecond)
 	}

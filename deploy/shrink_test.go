@@ -115,6 +115,8 @@ func testRollbackWithDefaults(t *testing.T) {
 ---
 {apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: tenant},
  roleRef: {kind: Role, name: tenant}, subjects: [{kind: User, name: tenant}]}`))
+	awaitKubectl(t, "get", "--raw=/readyz") // the roles that all users have come last
+	awaitKubectl(t, "--as=tenant", "get", "secrets")
 	r.want(t, 3, helm+"install NAME CHART --set=tls.secret=ours")
 	r.want(t, 6, upgrade+"--set=replicas=6 --wait --timeout=1ms", "UPGRADE FAILED") // no pod gets ready here
 
