@@ -102,14 +102,13 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 			started := r.started.Load()
 			return started != nil && started.State() == raft.Leader && started.CurrentTerm() == term
 		},
-	}
-	if r.cfg.ID != 0 { // the catalog has no spare followers, because its changes wait for all nodes
-		cfg.committed = func() uint64 {
+		committed: func() uint64 {
 			if started := r.started.Load(); started != nil {
 				return started.CommitIndex()
 			}
 			return 0
-		}
+		},
+		hasSpares: r.cfg.ID != 0, // the catalog's changes wait for all nodes
 	}
 	return newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		ServerAddressProvider: r.cfg.Addresses,

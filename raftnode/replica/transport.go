@@ -38,8 +38,9 @@ type transportConfig struct {
 	snapshots raft.SnapshotStore
 	checkCall func(command any) error // returns why the replica must not answer a call, or nil
 	servers   func() []raft.Server    // the group's members
-	committed func() uint64           // the commit index, for [pauseIfSpare]; if nil, no follower pauses
+	committed func() uint64           // the library's commit index
 	leadsIn   func(term uint64) bool
+	hasSpares bool // followers may pause; see [pauseIfSpare]
 
 	onHeartbeat     func(term uint64)
 	onTimeout       func()                  // the library has started an election by itself
@@ -58,6 +59,8 @@ const (
 	pooledConns = 2
 	// silencePoll is how soon replication goes on after a follower has answered again.
 	silencePoll = 50 * time.Millisecond
+	// commitPoll is how soon an entry that was held back goes out after its commit.
+	commitPoll = 2 * time.Millisecond
 )
 
 // newTransport returns the transport of a group. Call serve to receive calls.
@@ -96,6 +99,9 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // So the follower only learns of commits up to the last entry of the call.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if err := t.holdBackLossOfVote(id, args); err != nil {
+		return err
+	}
 	// A nonvoter has no say in elections, so it must not get an entry that all voters could lose.
 	if len(args.Entries) > 0 && t.store.DefersSyncs() && t.isNonvoter(id) {
 		if err := t.store.Sync(); err != nil {
@@ -106,13 +112,37 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	err := t.followers.record(id, args, resp, func() error {
 		return t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
 	})
-	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.committed != nil {
+	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.hasSpares {
 		pauseIfSpare(args.Entries[n-1].Index, t.committed)
 	}
 	if err != nil && !isHeartbeat(args) {
 		t.awaitFollower(id, args.Term)
 	}
 	return err
+}
+
+// holdBackLossOfVote waits until the entries that leave a follower without a vote are committed. That doesn't need the
+// follower, because a change of members counts as soon as the leader has appended it.
+//
+// Workaround "dropped voters": a replica doesn't stand for election once its log says that it has no vote. If the leader
+// fails and no other voter has that entry, they still need the replica's vote, and it refuses their shorter logs.
+func (t *transport) holdBackLossOfVote(id raft.ServerID, args *raft.AppendEntriesRequest) error {
+	isFollower := func(s raft.Server) bool { return s.ID == id }
+	for _, e := range args.Entries {
+		if e.Type != raft.LogConfiguration || slices.ContainsFunc(votersAmong(raft.DecodeConfiguration(e.Data).Servers), isFollower) {
+			continue
+		}
+		// A later entry may have given it a vote. The library sends a new entry just before it updates its members.
+		if e.Term != args.Term && !t.isNonvoter(id) {
+			continue
+		}
+		isCommitted := func() bool { return t.store.CapAtDurable(t.committed()) >= e.Index }
+		_ = poll.Until(t.ctx, commitPoll, func() bool { return isCommitted() || !t.leadsIn(args.Term) })
+		if !isCommitted() {
+			return raft.ErrLeadershipLost
+		}
+	}
+	return nil
 }
 
 // awaitFollower waits until a follower answers a heartbeat, or the leader of a term has nothing more to send to it.
