@@ -18,8 +18,8 @@ import (
 //
 //  1. It asks the leader of every group whether the group would keep a majority without the node.
 //  2. It records in the catalog that the node is removed. From then on, the node can't join
-//     again, get a vote or become leader. The node itself learns it from the catalog, or from
-//     the next status of a peer.
+//     again or get a vote, and leads only if no other can. The node itself learns it from the
+//     catalog, or from the next status of a peer.
 //  3. It asks each group's leader to remove the node from the group, the catalog last. If the
 //     node itself is the leader, it hands over first.
 //
@@ -165,7 +165,7 @@ func (n *Node) leaveServiceIfRemoved(context.Context) {
 	}
 	if n.Removed() {
 		for _, g := range n.groups.All() {
-			g.Replica.StopElections()
+			g.StandOnlyIfNeeded()
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/observe/health"
@@ -41,6 +42,27 @@ func TestAGroupSurvivesLosingItsLeaderWhileItDropsAVoter(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A removal is interrupted after its first step, so the removed node still votes on the catalog. Then it alone gets an entry.
+func TestAGroupSurvivesLosingItsLeaderIfAHalfRemovedVoterHasTheBestLog(t *testing.T) {
+	setup{nodes: 4}.run(t, func(t *testing.T, c scene) {
+		leader := c.leaderOf(0)
+		removed := without(c.nodes, leader)[0]
+		change := func(cmd catalogfsm.Command) error {
+			_, err := leader.proc.srv.Node().ChangeCatalog(t.Context(), cmd)
+			return err
+		}
+		record := catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(removed.disk.state.MemberID)}}
+		testutil.Must(t, change(record))
+		c.await("the node knows that it was removed", removed.proc.srv.Node().Removed)
+		testutil.Equal(t, "spare nodes", leader.status().SpareNodes, 1)
+
+		c.cut(ids([]*node{leader}), ids(without(c.nodes, leader, removed)))
+		_ = change(record)
+		c.down(leader, true)
+		c.await("a node that stays leads the catalog", func() bool { return c.leaderOf(0) != removed })
+	})
 }
 
 func (n *node) isAmong(members []member.ID) bool {

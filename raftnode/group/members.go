@@ -192,6 +192,19 @@ func (g *Group) removeMemberAsLeader(ctx context.Context, id member.ID) (none st
 	return none, nil
 }
 
+// StandOnlyIfNeeded keeps a removed node out of elections, unless the others have no leader and may still count its
+// vote. If it has the best log, none of them can win. It hands over afterwards.
+func (g *Group) StandOnlyIfNeeded() {
+	voters := g.Replica.Voters()
+	responds := func(id member.ID) bool { _, ok := g.peers.Status(id); return ok }
+	mayStand := slices.Contains(voters, g.self) && g.repairState() == nil
+	if mayStand && slices.ContainsFunc(voters, responds) && !g.othersHaveLeader() {
+		g.Replica.AllowElections()
+	} else {
+		g.Replica.StopElections()
+	}
+}
+
 // RemovedProblem is the error for a change that would bring a removed node back.
 func RemovedProblem(id member.ID) error {
 	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id.Name(), member.ReuseHint)

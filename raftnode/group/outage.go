@@ -14,8 +14,10 @@ import (
 // This file lets a node go on while some groups have no leader; see docs/decisions/0040.
 
 // hasLeader reports whether this replica knows of a leader, or one on a node that responds.
-func (g *Group) hasLeader() bool {
-	return g.Replica.Leader() != "" || slices.ContainsFunc(g.peers.Others(), func(m member.Member) bool {
+func (g *Group) hasLeader() bool { return g.Replica.Leader() != "" || g.othersHaveLeader() }
+
+func (g *Group) othersHaveLeader() bool {
+	return slices.ContainsFunc(g.peers.Others(), func(m member.Member) bool {
 		status, _ := g.peers.Status(m.ID)
 		r, _ := status.Replica(g.ID)
 		return r.Leader != "" && !r.Incomplete // a replica under repair never gives up on its last leader

@@ -63,7 +63,7 @@ func (r *Replica) checkStanding() error {
 	return nil
 }
 
-// AllowElections lets a repaired replica stand for election.
+// AllowElections lets the replica stand for election again.
 func (r *Replica) AllowElections() { r.setTimeouts(r.cfg.ElectionTimeout) }
 
 // StopElections keeps the replica from asking for votes.
