@@ -29,12 +29,12 @@ type Report struct {
 // Assess returns a cluster's health.
 func Assess(c *api.Cluster) *Report {
 	r := &Report{Cluster: *c, Status: "healthy", Problems: Problems(c), Advice: adviseOnOverloads(c)}
-	if len(c.Shards) > 0 {
+	if len(c.Shards) > 0 && outsiderProblems(c) == nil {
 		r.SpareNodes, r.SpareZones = leastSpare(c, spareVoters), spareZones(c)
 	}
 	r.Healthy = len(r.Problems) == 0
 	switch {
-	case !servesTakes(c):
+	case !servesTakes(c) || outsiderProblems(c) != nil:
 		r.Status = "unhealthy"
 	case !r.Healthy:
 		r.Status = "degraded"
@@ -48,17 +48,12 @@ func Problems(c *api.Cluster) []string {
 		why := cmp.Or(c.NoCluster, "it has just started")
 		return []string{fmt.Sprintf("%s is not in a cluster yet: %s.", c.NodeID, why)}
 	}
+	if list := outsiderProblems(c); list != nil {
+		return append(list, reportedProblems(c)...)
+	}
 	list := append([]string{}, nodeProblems(c)...) // never null in JSON
 	list = append(list, zoneProblems(c)...)
-	for _, n := range c.Nodes {
-		switch {
-		case n.Problem == "":
-		case n.Reachable:
-			list = append(list, fmt.Sprintf("%s needs attention: %s.", n.ID, n.Problem))
-		default:
-			list = append(list, fmt.Sprintf("%s can't connect to %s: %s.", c.NodeID, n.ID, n.Problem))
-		}
-	}
+	list = append(list, reportedProblems(c)...)
 	if shards := LeaderlessShards(c); len(shards) > 0 {
 		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; "+
 			"if it takes longer, check the nodes' logs.", describe.And(shards)))
@@ -89,6 +84,20 @@ func Problems(c *api.Cluster) []string {
 	return list
 }
 
+// reportedProblems lists what nodes say about themselves, and why connections to them fail.
+func reportedProblems(c *api.Cluster) (list []string) {
+	for _, n := range c.Nodes {
+		switch {
+		case n.Problem == "":
+		case n.Reachable:
+			list = append(list, fmt.Sprintf("%s needs attention: %s.", n.ID, n.Problem))
+		default:
+			list = append(list, fmt.Sprintf("%s can't connect to %s: %s.", c.NodeID, n.ID, n.Problem))
+		}
+	}
+	return list
+}
+
 // nodeProblems describes the nodes that don't respond.
 func nodeProblems(c *api.Cluster) (list []string) {
 	var down, silent, joining []string // silent nodes are down for an unknown reason
@@ -107,11 +116,15 @@ func nodeProblems(c *api.Cluster) (list []string) {
 		}
 	}
 	switch awaited := awaitedNodes(c); {
+	case LostMajority(c) && mayBeOutdated(c) && len(down) > 0:
+		list = []string{"the cluster has lost its majority: " + askToRestart(down, silent)}
 	case len(awaited) > 0 && !slices.ContainsFunc(awaited, func(id string) bool { return AwaitsApproval(c, id) }):
 		list = []string{fmt.Sprintf("the cluster is waiting for %s, because the other nodes may lack the last takes. "+
 			"Start %s, and the cluster continues by itself. If you can't, stop all nodes and run 'rlstore recover'; "+
 			"see \"Lost majority\" in docs/production.md.",
 			describe.And(awaited), describe.Plural(len(awaited), "it", "them"))}
+	case LostMajority(c) && mayBeOutdated(c):
+		list = []string{"most nodes may have lost the end of their logs, and are catching up."}
 	case LostMajority(c) && len(down) == 0:
 		list = []string{"the nodes are looking for the best log, because most of them may have lost the end of " +
 			"theirs. If this takes more than a minute, see 'rlstore recover --help'."}
@@ -134,18 +147,22 @@ func adviseOnLostMajority(c *api.Cluster, down, silent []string) string {
 		return describe.And(silent) + " restarted without any data. " +
 			"Bring back the old data, or stop all nodes and run 'rlstore recover' with the others' data directories."
 	case allWiped:
-		survivor := c.NodeID
-		if i := slices.IndexFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Reachable }); i >= 0 &&
-			AwaitsApproval(c, survivor) {
-			survivor = c.Nodes[i].ID // this node is one of the empty ones
-		}
 		return describe.And(silent) + " restarted without any data. " +
-			"Bring back the old data, or stop all nodes and run 'rlstore recover' on " + survivor + "."
-	case len(silent) < len(down): // Problems gives the reason
+			"Bring back the old data, or stop all nodes and run 'rlstore recover' on " + c.NodeID + "."
+	case len(silent) < len(down):
+		return askToRestart(down, silent)
+	}
+	return askToRestart(down, silent) + " If the data is lost, see 'rlstore recover --help'."
+}
+
+// askToRestart is the advice that does no harm if the others serve, and only the responding node is cut off.
+func askToRestart(down, silent []string) string {
+	if len(silent) < len(down) { // Problems gives the reason
 		return notResponding(down) + "."
 	}
-	return notResponding(down) + describe.Plural(len(silent), ". Restart it.", ". Restart them.") +
-		" If you can't, see 'rlstore recover --help'."
+	return notResponding(down) + describe.Plural(len(silent),
+		". Restart it. If it is running, check the network, and ask it for the status.",
+		". Restart them. If they are running, check the network, and ask one of them for the status.")
 }
 
 // adviseOnSilentNodes says how to bring nodes back to a cluster that still has its majority.
@@ -156,8 +173,7 @@ func adviseOnSilentNodes(c *api.Cluster, silent []string) (list []string) {
 			stopped = append(stopped, id)
 			continue
 		}
-		list = append(list, fmt.Sprintf("%s restarted without any data. "+
-			"Check its --data-dir. If the data is lost, run 'rlstore cluster replace %[1]s'.", id))
+		list = append(list, askToReplace(id))
 	}
 	if len(stopped) == 0 {
 		return list
@@ -169,6 +185,11 @@ func adviseOnSilentNodes(c *api.Cluster, silent []string) (list []string) {
 	return append(list, fmt.Sprintf("%s. %s is lost, start a node with the same --node-id "+
 		"and an empty data directory, then run 'rlstore cluster replace %s'.",
 		notResponding(stopped), restart, id))
+}
+
+func askToReplace(id string) string {
+	return fmt.Sprintf("%s restarted without any data. "+
+		"Check its --data-dir. If the data is lost, run 'rlstore cluster replace %[1]s'.", id)
 }
 
 func notResponding(nodes []string) string {

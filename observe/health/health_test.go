@@ -59,8 +59,8 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		want string // prefix of the status and the problems; a blank line ends them
 	}{
 		{awaiting, "unhealthy: the cluster is waiting for n3, because the other nodes may lack the last takes."},
-		{awaitingEmpty, "unhealthy: the cluster has lost its majority: n3 restarted without any data. " +
-			"Bring back the old data, or stop all nodes and run 'rlstore recover' on n1.\n"},
+		{awaitingEmpty, "unhealthy: n3 restarted without any data. Check its --data-dir. If the data is lost, " +
+			"run 'rlstore cluster replace n3'.\nn3 can't tell whether the cluster works."},
 		{rejected, "degraded: n1 can't connect to n2: its certificate is wrong.\n"},
 		{expired, "degraded: n2 needs attention: tls.crt has expired.\n"},
 		{repairing, "degraded: n2 had damaged files and is copying them from the other nodes. Check its disk.\n" +
@@ -97,6 +97,24 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		if got := h.Status + ": " + strings.Join(lines, "\n") + "\n\n"; !strings.HasPrefix(got, tt.want) {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
+	}
+}
+
+func TestOnlyANodeThatKnowsTheVotersAdvisesRecovery(t *testing.T) {
+	advises := func(change func(*api.Cluster)) bool {
+		c := fakeCluster(5, leaderless, "n3", "n4", "n5")
+		change(c)
+		return strings.Contains(strings.Join(Problems(c), " "), "rlstore recover")
+	}
+	testutil.Equal(t, "a member advises it", advises(func(*api.Cluster) {}), true)
+	for name, change := range map[string]func(*api.Cluster){
+		"was removed":        func(c *api.Cluster) { c.Removed = true },
+		"waits for approval": func(c *api.Cluster) { c.NodeID, c.Waiting = "n6", []api.MemberRequest{{ID: "n6"}} },
+		"knows no members":   func(c *api.Cluster) { c.Shards[1].Members = nil },
+		"has a full disk":    func(c *api.Cluster) { c.Nodes[0].DiskSize = 10 << 30 },
+		"hears the leaders":  func(c *api.Cluster) { c.Shards[0].Leader, c.Shards[1].Leader = new("n2"), new("n2") },
+	} {
+		testutil.Equal(t, "a node advises it that "+name, advises(change), false)
 	}
 }
 
