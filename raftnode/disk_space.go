@@ -31,6 +31,9 @@ type diskSpace struct {
 	freed  uint64 // by dropping replicas, since wanted was last 0
 }
 
+// spaceAtStart returns the state before the first check. freed is that of the last process.
+func spaceAtStart(freed uint64) *diskSpace { return &diskSpace{wanted: freed, freed: freed} }
+
 // next returns the state after a check. freed is what dropping replicas has freed since the last one.
 func (s *diskSpace) next(free, size, freed uint64) *diskSpace {
 	next := &diskSpace{free: free, size: size}

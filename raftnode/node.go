@@ -111,7 +111,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.events = relay.New(cfg.OnEvents)
-	n.space.Store(&diskSpace{})
+	n.space.Store(spaceAtStart(nodeFile.Get().Freed))
 	n.port = mesh.New(mesh.Config{
 		Listener: cfg.Listener, Advertise: cfg.RaftAdvertise, Dial: cfg.Dial, Logger: n.logger,
 		Self: n.meshIdentity, OnDisconnect: n.onDisconnect,
@@ -243,12 +243,14 @@ func (n *Node) onApply(id uint32, l *raft.Log, result any) {
 //   - The members. A node that restarts at a new address can find its peers only through the saved addresses.
 //   - The cluster's format, so that an older version stops before it opens anything else.
 //   - Whether requests need a token. See [Node.AuthEnabled].
+//   - The space that its replicas took up on a full disk. Otherwise, each restart would bring them back and fill it again.
 //
 // It runs after each catalog command, and as [peers.Config.OnChange], so a failed write is soon tried again.
 func (n *Node) updateNodeFile() {
 	err := n.nodeFile.Update(func(state *disk.NodeState) error {
 		state.Members = n.peers.Members()
 		state.SetFormat(n.groups.ActiveFormat())
+		state.SetFreed(n.space.Load().freed)
 		if n.CatalogCurrent() {
 			state.AuthEnabled = n.CatalogView().AuthEnabled
 		}

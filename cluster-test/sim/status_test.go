@@ -36,6 +36,11 @@ func TestShardsLeaveAFullDiskAndReturnWhenThereIsRoom(t *testing.T) {
 		if poll.Within(t.Context(), 6*time.Second, 100*time.Millisecond, func() bool { return len(n2.disk.groups()) > 1 }) {
 			t.Fatal("the shards have come back")
 		}
+		testutil.Must(t, n2.terminate())
+		c.begin(n2)
+		if poll.Within(t.Context(), 6*time.Second, 100*time.Millisecond, func() bool { return len(n2.disk.groups()) > 1 }) {
+			t.Fatal("the shards have come back after a restart")
+		}
 		testutil.Contains(t, "the warnings", fmt.Sprint(n1.status().Warnings()), "n2: its disk was almost full")
 		testutil.Equal(t, "spare nodes", n1.status().SpareNodes, 1)
 		c.survive(c.nodes[2])
@@ -57,6 +62,44 @@ func TestANodeWithoutDiskSpaceGetsNoVote(t *testing.T) {
 		n4.disk.leaveFree(justEnough)
 		c.await("n4 votes", votes)
 	})
+}
+
+func TestANodeThatCantKnowNeverAdvisesRecovery(t *testing.T) {
+	for _, factor := range []string{"", "3"} {
+		t.Run("factor "+factor, func(t *testing.T) {
+			setup{nodes: 5, factor: factor}.run(t, func(t *testing.T, c scene) {
+				watch := func(n *node, want string) {
+					t.Helper()
+					var problems string
+					poll.Within(t.Context(), 2*peers.ReachableFor, 5*time.Millisecond, func() bool {
+						problems = strings.Join(n.status().Problems, "\n")
+						return strings.Contains(problems, "rlstore recover")
+					})
+					if !strings.Contains(problems, want) || strings.Contains(problems, "rlstore recover") {
+						t.Errorf("%s says %q, want %q and no recovery", n.id, problems, want)
+					}
+				}
+				wiped, removed := c.nodes[1], c.nodes[2]
+				c.down(wiped, false)
+				c.wipe(wiped)
+				c.begin(wiped)
+				watch(wiped, "run 'rlstore cluster replace n2'")
+
+				_, err := c.op.cl.ReplaceMember(t.Context(), wiped.id)
+				testutil.Must(t, err)
+				c.voters.excuse(removed)
+				c.await("n3 is removed", func() bool { c.remove(removed, 20*time.Second); return removed.removed })
+				watch(removed, "n3 was removed")
+			})
+		})
+	}
+}
+
+// wipe gives a stopped node an empty disk.
+func (c scene) wipe(n *node) {
+	c.logf("the machine of %s is lost", n.id)
+	n.disk, n.expect = newDisk(c.source(ofDisks)), 0
+	c.voters.excuse(n)
 }
 
 // RLSTORE_SIM_CLUSTERS is the number of random clusters.
@@ -207,9 +250,7 @@ var remedies = []struct {
 	}},
 	{regexp.MustCompile(`(n\d) (?:is|are) not responding.*[Rr]estart`), func(c scene, n *node, _ []string) {
 		if c.world.rng.IntN(2) == 0 && pick(c.world.rng, c.running()).status().Status == "degraded" && !n.running() {
-			c.logf("the machine of %s is lost", n.id)
-			n.disk, n.expect = newDisk(c.source(ofDisks)), 0
-			c.voters.excuse(n)
+			c.wipe(n)
 		}
 		c.begin(n)
 	}},

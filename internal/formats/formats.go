@@ -122,6 +122,8 @@ const (
 	DividedAnswers Rule = 5
 	// SharedRetryMemory: more than three shards share the memory for request ids, sessions and holds.
 	SharedRetryMemory Rule = 5
+	// FreedInNodeFile: node.json says how much disk space a node has freed by dropping replicas.
+	FreedInNodeFile Rule = 5
 )
 
 // In reports whether a format has the rule.

@@ -45,6 +45,8 @@ type NodeState struct {
 	Dropped []uint32 `json:"dropped,omitempty"`
 	// Forks lists the new shards that may have no snapshot yet, oldest first.
 	Forks []Fork `json:"forks,omitempty"`
+	// Freed is how many bytes this node has freed by dropping replicas from a full disk, until they would fit again.
+	Freed uint64 `json:"freed,omitempty"`
 
 	// Sum is the CRC-32C, in hex, of the same document without it.
 	Sum string `json:"crc32c,omitempty"`
@@ -72,6 +74,13 @@ func (state NodeState) Groups() (ids []uint32) {
 func (state *NodeState) SetFormat(format uint8) {
 	if formats.FormatInNodeFile.In(format) {
 		state.ClusterFormat = format
+	}
+}
+
+// SetFreed sets Freed, unless the node may go back to a version that would reject the file.
+func (state *NodeState) SetFreed(bytes uint64) {
+	if formats.FreedInNodeFile.In(state.ClusterFormat) {
+		state.Freed = bytes
 	}
 }
 
