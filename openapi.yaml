@@ -955,7 +955,7 @@ paths:
     post:
       operationId: cluster-cancel
       tags: [cluster]
-      summary: "Cancel the splits that have not begun, or an unfinished restore"
+      summary: "Cancel the splits that have not begun, or an unfinished restore or removal"
       parameters:
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -2389,7 +2389,7 @@ components:
       additionalProperties: false
       required: [work]
       properties:
-        work: {type: string, enum: [split, restore]}
+        work: {type: string, enum: [split, restore, removal]}
     CancelResponse:
       description: "The result of a cancel"
       type: object
@@ -2398,6 +2398,7 @@ components:
       properties:
         canceled: {type: boolean, description: "false if there was nothing to cancel"}
         pending_splits: {type: integer, description: "how many more shards the cluster is still about to get"}
+        staying: {type: array, items: {type: string}, description: "the nodes whose removal was canceled"}
     SplitRequest:
       description: "A split. It has either to or key"
       type: object
@@ -2458,7 +2459,7 @@ components:
         reachable: {type: boolean}
         draining: {type: boolean}
         zone: {type: string, description: "its --zone"}
-        leaving: {type: boolean, description: "its shards are moving away, and then the cluster removes it"}
+        leaving: {type: boolean, description: "the cluster is removing it, after its shards have moved away"}
         overloads: {type: array, items: {$ref: "#/components/schemas/Overload"}, description: "the shards that were overloaded in the last seconds while it led them"}
         cross_slot_batches: {type: boolean, description: "it has recently accepted an atomic batch that a split could break"}
         disk_free_bytes: {type: integer}

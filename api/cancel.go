@@ -4,17 +4,18 @@ package api
 const (
 	WorkSplit   = "split"   // all splits that have not begun
 	WorkRestore = "restore" // the restore that has not replaced anything yet
+	WorkRemoval = "removal" // the removals of all nodes whose shards are still moving away
 )
 
 // CancelRequest is the body of POST /v1/cluster/cancel.
 type CancelRequest struct {
-	Work string `json:"work"` // [WorkSplit] or [WorkRestore]
+	Work string `json:"work"` // [WorkSplit], [WorkRestore] or [WorkRemoval]
 }
 
 // Check returns an [InvalidRequest] problem if the work is unknown.
 func (r *CancelRequest) Check() error {
-	if r.Work != WorkSplit && r.Work != WorkRestore {
-		return NewProblem(InvalidRequest, "can't cancel %.40q; use split or restore", r.Work)
+	if r.Work != WorkSplit && r.Work != WorkRestore && r.Work != WorkRemoval {
+		return NewProblem(InvalidRequest, "can't cancel %.40q; use split, restore or removal", r.Work)
 	}
 	return nil
 }
@@ -23,4 +24,11 @@ func (r *CancelRequest) Check() error {
 type CancelResponse struct {
 	Canceled      bool `json:"canceled"`       // false if there was nothing to cancel
 	PendingSplits int  `json:"pending_splits"` // as in [Cluster], afterwards
+	// Staying lists the nodes whose removal was canceled.
+	Staying []string `json:"staying,omitempty"`
+}
+
+// RemovalCanceled returns the problem with which the removal of a node ends after [WorkRemoval].
+func RemovalCanceled(node string) *Problem {
+	return NewProblem(Conflict, "node %s stays in the cluster, because its removal was canceled", node)
 }

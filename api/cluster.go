@@ -77,7 +77,7 @@ type ClusterNode struct {
 	Draining  bool   `json:"draining"`
 	Version   string `json:"version"`
 	Zone      string `json:"zone,omitempty"`
-	// Leaving is true if the node's shards are moving away, so that it can be removed.
+	// Leaving is true if the node is being removed. With a replication factor, its shards move away first.
 	Leaving bool `json:"leaving,omitempty"`
 	// Warnings say what an operator must do soon, for example renew a certificate.
 	Warnings []string `json:"warnings,omitempty"`

@@ -79,8 +79,8 @@ func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
 	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
-// CancelWork drops the splits that have not begun, or the restore that has not replaced anything yet. It is safe to
-// repeat.
+// CancelWork drops the splits that have not begun, the restore that has not replaced anything yet, or the removals of
+// nodes whose shards are still moving away. It is safe to repeat.
 func (c *Client) CancelWork(ctx context.Context, r api.CancelRequest) (api.CancelResponse, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/cancel")
 	req.JSON, req.err = r, toClientError(r.Check())

@@ -87,12 +87,17 @@ func (h *Handler) removeMember(w http.ResponseWriter, r *request) error {
 			return err
 		}
 		// From here on, the cluster removes the node by itself.
-		isGone := func() bool {
-			return !slices.ContainsFunc(h.Cluster().Nodes, func(n api.ClusterNode) bool { return n.ID == id })
+		var nodes []api.ClusterNode
+		hasEnded := func() bool {
+			nodes = h.Cluster().Nodes
+			return !slices.ContainsFunc(nodes, isLeaving)
 		}
-		if poll.Until(wait, 100*time.Millisecond, isGone) != nil {
+		if poll.Until(wait, 100*time.Millisecond, hasEnded) != nil {
 			return api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
 				"the cluster removes it when they have. Repeat the request to wait for that", id)
+		}
+		if slices.ContainsFunc(nodes, func(n api.ClusterNode) bool { return n.ID == id }) {
+			return api.RemovalCanceled(id)
 		}
 		return nil
 	})

@@ -23,7 +23,7 @@ import (
 //  3. It asks each group's leader to remove the node from the group, the catalog last. If the
 //     node itself is the leader, it hands over first.
 //
-// Each step can be repeated, so a new request completes an interrupted removal. The shards don't wait for one.
+// Each step can be repeated, so a new request completes an interrupted removal. So do the leaders, by themselves.
 //
 // A removal comes before splits. It only waits for a shard that has forked, and from step 2 on, no shard forks while it
 // has the node.

@@ -156,7 +156,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host, Load: s.Load,
-		Zone: s.Zone, Leaving: slices.Contains(placement.Leaving, string(m.ID)),
+		Zone: s.Zone, Leaving: n.isLeaving(m.ID),
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 )
 
 // With a replication factor, a node's shards move away before it is removed. The catalog records that it is leaving, and
-// the catalog's leader removes it once it holds nothing, even if the operator's request has ended by then.
+// the catalog's leader removes it once it holds nothing, even if the operator's request has ended by then. Until
+// then, the operator can cancel the removal.
 
 // vacate returns when the named node holds no shard. The error is an *api.Problem.
 func (n *Node) vacate(ctx context.Context, name string) error {
@@ -25,7 +26,7 @@ func (n *Node) vacate(ctx context.Context, name string) error {
 	if !isMember || n.isVacant(ctx, m.ID) {
 		return nil
 	}
-	if !slices.Contains(n.CatalogView().Placement.Leaving, string(m.ID)) {
+	if !n.isLeaving(m.ID) {
 		if _, err := n.checkRemoval(ctx, name); err != nil {
 			return err
 		}
@@ -37,11 +38,26 @@ func (n *Node) vacate(ctx context.Context, name string) error {
 	if deadline, ok := ctx.Deadline(); ok { // leave time for the removal
 		wait = time.Until(deadline) * 4 / 5
 	}
-	if !poll.Within(ctx, wait, 100*time.Millisecond, func() bool { return n.isVacant(ctx, m.ID) }) {
+	var wasLeaving, canceled bool // this node's catalog may be behind at first
+	hasEnded := func() bool {
+		leaving := n.isLeaving(m.ID)
+		canceled, wasLeaving = wasLeaving && !leaving && !n.removalBegun(m.ID), leaving
+		return canceled || n.isVacant(ctx, m.ID)
+	}
+	if !poll.Within(ctx, wait, 100*time.Millisecond, hasEnded) {
 		return api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
 			"the cluster removes it when they have. Repeat the request to wait for that", name)
 	}
+	if canceled {
+		return api.RemovalCanceled(name)
+	}
 	return nil
+}
+
+// isLeaving reports whether the cluster removes a node without another request.
+func (n *Node) isLeaving(id member.ID) bool {
+	view := n.CatalogView()
+	return slices.Contains(view.Placement.Leaving, string(id)) || view.IsRemoved(string(id))
 }
 
 // isVacant reports whether nothing has to move before a node is removed.
@@ -70,11 +86,11 @@ func (n *Node) stillHasShardsOf(ctx context.Context, view *catalogfsm.View) bool
 	return err == nil && catalog.CatchUp(ctx) == nil && n.CatalogView().Shards() == view.Shards()
 }
 
-// removeVacant removes the leaving nodes that hold nothing, if this node leads the catalog.
+// removeVacant removes the leaving nodes that hold nothing, and finishes interrupted removals, if this node leads the catalog.
 func (n *Node) removeVacant(ctx context.Context) {
 	catalog, _ := n.groups.Catalog()
-	for _, leaving := range n.CatalogView().Placement.Leaving {
-		if id := member.ID(leaving); catalog.Serving() && catalog.Replica.IsMember(id) && n.isVacant(ctx, id) {
+	for _, s := range catalog.Replica.Servers() {
+		if id := s.ID; catalog.Serving() && n.isLeaving(id) && n.isVacant(ctx, id) {
 			ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 			if err := n.remove(ctx, id.Name(), id); err != nil {
 				n.logger.Debug("could not remove a node whose shards have moved; trying again", "error", err)

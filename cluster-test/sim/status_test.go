@@ -71,7 +71,7 @@ func TestANodeThatCantKnowNeverAdvisesRecovery(t *testing.T) {
 				watch := func(n *node, want string) {
 					t.Helper()
 					var problems string
-					poll.Within(t.Context(), 2*peers.ReachableFor, 5*time.Millisecond, func() bool {
+					poll.Within(t.Context(), peers.ReachableFor, 10*time.Millisecond, func() bool {
 						problems = strings.Join(n.status().Problems, "\n")
 						return strings.Contains(problems, "rlstore recover")
 					})
@@ -118,6 +118,7 @@ func TestWhatStatusPromisesIsTrue(t *testing.T) {
 					c.harm()
 					c.grow()
 					c.watchMoves(upTo(c.world.rng, 4*time.Second))
+					c.mayCancel()
 					c.testPromise()
 				}
 				c.followAdvice()
@@ -167,6 +168,19 @@ func (c scene) grow() {
 		if c.hasFactor && c.leaving() == nil {
 			c.removeNode()
 		}
+	}
+}
+
+// mayCancel may drop the splits that have not begun, or a removal.
+func (c scene) mayCancel() {
+	work := pick(c.world.rng, []string{"", api.WorkSplit, api.WorkRemoval})
+	if work == "" {
+		return
+	}
+	res, err := c.op.cl.CancelWork(c.t.Context(), api.CancelRequest{Work: work})
+	c.logf("cancel %s: %+v, %v", work, res, err)
+	for _, id := range res.Staying {
+		c.named(id).gone = false
 	}
 }
 

@@ -49,7 +49,7 @@ type Change struct {
 
 	ReplicationFactor string `json:"replication_factor,omitempty"`
 	Shards            int    `json:"shards,omitempty"`      // the goal of a split
-	Work              string `json:"work,omitempty"`        // that is canceled: split or restore
+	Work              string `json:"work,omitempty"`        // that is canceled: split, restore or removal
 	WebhookURL        string `json:"webhook_url,omitempty"` // without credentials
 
 	Grant     string     `json:"grant,omitempty"`  // its id

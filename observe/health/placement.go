@@ -13,7 +13,7 @@ func HasZones(c *api.Cluster) bool {
 	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Zone != "" })
 }
 
-// Leaving reports whether the cluster is moving a node's shards away in order to remove it.
+// Leaving reports whether the cluster is removing a node, or is moving its shards away for that.
 func Leaving(c *api.Cluster, id string) bool {
 	return slices.ContainsFunc(c.Nodes, func(n api.ClusterNode) bool { return n.ID == id && n.Leaving })
 }
@@ -55,7 +55,7 @@ func Move(s *api.ShardStatus) string {
 	return ""
 }
 
-// Moves describes the restores, splits and moves in progress.
+// Moves describes the restores, splits, removals and moves in progress.
 func (r *Report) Moves() (list []string) {
 	list = pendingWork(&r.Cluster)
 	for _, s := range r.Shards {

@@ -172,13 +172,20 @@ type changeReply struct {
 
 // changeAsLeader is Change on the leader. It does not wait for other nodes.
 func (c *Catalog) changeAsLeader(ctx context.Context, cmd catalogfsm.Command) (changeReply, error) {
-	if err := c.changes.Acquire(ctx, 1); err != nil {
+	units := int64(1)
+	if cmd.RemoveMember != nil { // no cancel may come between its check and its entry
+		units = maxChanges
+	}
+	if err := c.changes.Acquire(ctx, units); err != nil {
 		return changeReply{}, api.NewProblem(api.NoLeader,
 			"leadership of the catalog is being handed over; try again")
 	}
-	defer c.changes.Release(1)
+	defer c.changes.Release(units)
 	if !c.Serving() {
 		return changeReply{}, replica.NotLeader(CatalogID)
+	}
+	if cmd.RemoveMember != nil && c.mustStay(ctx, member.ID(cmd.RemoveMember.ID)) {
+		return changeReply{}, api.RemovalCanceled(member.ID(cmd.RemoveMember.ID).Name())
 	}
 	entry, err := catalogfsm.Encode(c.clusterTime.Now(), cmd)
 	if err != nil {

@@ -192,6 +192,21 @@ func (g *Group) removeMemberAsLeader(ctx context.Context, id member.ID) (none st
 	return none, nil
 }
 
+// mustStay reports whether a request to remove a node has been overtaken by a cancel. With a placement, a running node
+// only goes while it is leaving. One that is down may be replaced at any time.
+func (c *Catalog) mustStay(ctx context.Context, id member.ID) bool {
+	view := c.catalogView()
+	if !view.IsPlaced() || view.IsRemoved(string(id)) || slices.Contains(view.Placement.Leaving, string(id)) {
+		return false
+	}
+	status, responded := c.peers.Status(id)
+	if !responded {
+		return id == c.self
+	}
+	_, err := c.peers.Ask(ctx, status.Member) // its last status may be 3 s old
+	return err == nil
+}
+
 // StandOnlyIfNeeded keeps a removed node out of elections, unless the others have no leader and may still count its
 // vote. If it has the best log, none of them can win. It hands over afterwards.
 func (g *Group) StandOnlyIfNeeded() {

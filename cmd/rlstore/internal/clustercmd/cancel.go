@@ -11,24 +11,26 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 func newCancel(a *cli.App) *cobra.Command {
 	var req api.CancelRequest
 	return &cobra.Command{
 		Use:        "cancel WORK",
-		Short:      "Cancel waiting splits or an unfinished restore",
+		Short:      "Cancel waiting splits, or an unfinished restore or removal",
 		SuggestFor: []string{"abort", "drop", "stop"},
-		Long: `Cancel work that has changed nothing yet; 'rlstore status' lists it. WORK is one of:
+		Long: `Cancel work that can still be undone; 'rlstore status' lists it. WORK is one of:
 
   split    all splits that have not begun. One that has begun always finishes
   restore  a restore that is still loading its data, or was interrupted
+  removal  the removal of all nodes whose shards are still moving away. They get their share back
 
 The cluster keeps all its policies and buckets.`,
 		Example: `  rlstore cluster cancel split
   rlstore cluster cancel restore`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
-		ValidArgs:   []string{api.WorkSplit, api.WorkRestore},
+		ValidArgs:   []string{api.WorkSplit, api.WorkRestore, api.WorkRemoval},
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			req.Work = args[0]
@@ -50,9 +52,12 @@ func runCancel(ctx context.Context, a *cli.App, c *client.Client, req api.Cancel
 		return err
 	}
 	return a.Print(res, func(w io.Writer) {
-		if res.Canceled {
+		switch {
+		case res.Staying != nil:
+			fmt.Fprintf(w, "canceled the removal of %s\n", describe.And(res.Staying))
+		case res.Canceled:
 			fmt.Fprintf(w, "canceled the %s\n", req.Work)
-		} else {
+		default:
 			fmt.Fprintf(w, "nothing changed: there is no %s to cancel\n", req.Work)
 		}
 		if req.Work == api.WorkSplit && res.PendingSplits > 0 {

@@ -90,7 +90,8 @@ hands over the shards that it leads; stop it afterwards. If the command is inter
 it again.
 
 With a replication factor, the node's shards first move to other nodes. Keep it running until the
-command returns, which can take minutes. If you interrupt the command, the cluster carries on.
+command returns, which can take minutes. If you interrupt the command, the cluster carries on;
+'rlstore cluster cancel removal' keeps the node.
 
 A removed node can't come back with its data. To use the machine again, start a node with an
 empty data directory.
@@ -173,7 +174,11 @@ func removeAndWait(ctx context.Context, a *cli.App, c *client.Client, before *ap
 		errors.Is(err, &api.Problem{Code: api.Forbidden}) {
 		return after, err
 	}
-	return awaitCluster(ctx, c, "the removal of "+id, isGone)
+	after, err = awaitCluster(ctx, c, "the removal of "+id, func(now *api.Cluster) bool { return !health.Leaving(now, id) })
+	if err == nil && !isGone(&after) {
+		err = api.RemovalCanceled(id)
+	}
+	return after, err
 }
 
 // unsafeRemovalError explains why the cluster could not survive a failure without this node.
