@@ -8,7 +8,6 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
@@ -116,46 +115,12 @@ func (g *Group) canStore(id member.ID) bool {
 	return status.CanStore(g.ID)
 }
 
-// leastNeeded returns the member outside of goal that adds the least safety, or "" if the group needs them all.
-func (g *Group) leastNeeded(goal []member.ID) member.ID {
-	voters, zones := g.Replica.Voters(), g.catalogView().Placement.Zones
-	surplus := slices.DeleteFunc(g.Replica.Servers(), func(s replica.Server) bool {
-		needed := s.Voter && len(voters) <= len(goal) || !s.Voter && g.ID == CatalogID
-		return needed || slices.Contains(goal, s.ID)
-	})
-	if len(surplus) == 0 {
-		return ""
-	}
-	redundancy := func(s replica.Server) (n int) {
-		useless := !s.Voter || !g.canStore(s.ID)
-		for _, id := range voters {
-			if useless || id != s.ID && zones[string(id)] == zones[string(s.ID)] {
-				n += 2
-			}
-		}
-		if s.ID == g.self { // it would have to hand over first, so it loses a tie
-			n--
-		}
-		return n
-	}
-	return slices.MaxFunc(surplus, func(a, b replica.Server) int { return redundancy(a) - redundancy(b) }).ID
-}
-
-// wouldWeaken reports whether a voter that can store entries would make way for one in goal that can't. The catalog's
-// leader then changes the goal, unless the operator is removing that voter.
-func (g *Group) wouldWeaken(goal []member.ID, id member.ID) bool {
-	if !g.Replica.IsVoter(id) || !g.canStore(id) || slices.Contains(g.catalogView().Placement.Leaving, string(id)) {
-		return false
-	}
-	return slices.ContainsFunc(goal, func(id member.ID) bool { return g.Replica.IsVoter(id) && !g.canStore(id) })
-}
-
 // shed removes the other members that the group can do without. In the catalog, they only lose their votes. promoted
 // says that the group has just got a healthy voter, so another can go in exchange.
 func (g *Group) shed(ctx context.Context, goal []member.ID, promoted bool) error {
 	for ; ; promoted = false {
-		id := g.leastNeeded(goal)
-		if id == "" || id == g.self || !promoted && g.wouldWeaken(goal, id) {
+		id := g.roster(goal).nextToGo(promoted)
+		if id == "" {
 			return nil
 		}
 		if _, err := g.checkRemovalAsLeader(ctx, id.Name()); err != nil {
