@@ -54,6 +54,14 @@ func compileSearches(ctx context.Context) ([]*search, error) {
 				program: sim, args: []string{"-test.run=^TestSeeds$"}, env: []string{"RLSTORE_" + seeds},
 			}
 		}},
+		{name: "status", share: 1, usual: 5 * time.Second, run: func(seed uint64, _ int) run {
+			const tests = "WhatStatusPromises|MembersAreFinal"
+			env := fmt.Sprint("TEST_SEED=", 3*seed) // each run uses three seeds
+			return run{
+				name: fmt.Sprint("seed ", 3*seed), repeat: fmt.Sprintf("%s go test ./%s -run '%s'", env, sim.pkg, tests),
+				program: sim, args: []string{"-test.run=" + tests}, env: []string{env},
+			}
+		}},
 		{name: "faults", share: 3, usual: time.Minute, run: func(seed uint64, _ int) run {
 			return run{
 				name: fmt.Sprint("seed ", seed), repeat: fmt.Sprintf("make faults FAULTS_LENGTH=1m FAULTS_SEED=%d", seed),
