@@ -24,11 +24,18 @@ func encode(t testing.TB, v NodeState) []byte {
 // because of the checksum.
 func TestNodeJSONNeverChanges(t *testing.T) {
 	testutil.KeepsJSON[*NodeState](t, testutil.ReadFile(t, "testdata/node.json")) // it lacks the fields of format 4
-	testutil.KeepsJSON[NodeState](t, testutil.ReadFile(t, "testdata/format4/node.json"))
-	for _, dir := range []string{"testdata", "testdata/format4"} {
+	testutil.KeepsJSON[*NodeState](t, testutil.ReadFile(t, "testdata/format4/node.json"))
+	testutil.KeepsJSON[NodeState](t, testutil.ReadFile(t, "testdata/format5/node.json"))
+	for _, dir := range []string{"testdata", "testdata/format4", "testdata/format5"} {
 		_, err := OpenNodeFile(&Dir{path: dir}, dir)
 		testutil.Must(t, err)
 	}
+}
+
+func TestNodeJSONHasNoNewFieldUntilTheUpgradeIsFinal(t *testing.T) {
+	state := NodeState{ClusterFormat: 4}
+	state.SetFreed(1)
+	testutil.Equal(t, "freed bytes in format 4", state.Freed, 0)
 }
 
 func TestAFlippedBitInNodeJSONIsFoundAtTheStart(t *testing.T) {
