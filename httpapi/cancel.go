@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 
@@ -8,7 +9,6 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/observe/audit"
-	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 func (h *Handler) cancelWork(w http.ResponseWriter, r *request) error {
@@ -42,26 +42,25 @@ func (h *Handler) cancelRemovals(w http.ResponseWriter, r *request, view *catalo
 	if !formats.Cancels.In(view.Format) { // an older leader might remove a node all the same
 		return api.NewProblem(api.Conflict, "canceling a removal needs %s", formats.TooOld(formats.Cancels.Since(), view.Format))
 	}
-	var res api.CancelResponse
-	for slices.ContainsFunc(view.Placement.Leaving, func(id string) bool { return !view.IsRemoved(id) }) {
-		before, next := view.Placement, view.Placement
-		next.Leaving = slices.DeleteFunc(slices.Clone(next.Leaving), func(id string) bool { return !view.IsRemoved(id) })
+	before := h.Cluster().Nodes
+	mayStay := func(id string) bool { return !view.IsRemoved(id) }
+	for slices.ContainsFunc(view.Placement.Leaving, mayStay) {
+		next := view.Placement
+		next.Leaving = slices.DeleteFunc(slices.Clone(next.Leaving), mayStay)
 		cmd := catalogfsm.Command{SetPlacement: &catalogfsm.SetPlacement{Placement: next}}
 		_, err := h.changeCatalog(r, audit.Change{Work: api.WorkRemoval}, cmd)
 		view = h.Catalog.CatalogView()
-		if err != nil && api.AsProblem(err).Code == api.Conflict && view.Placement.Version != before.Version {
-			continue // the cluster has just planned other moves
+		if view.Placement.Version == next.Version { // or else try again, if the cluster has just planned other moves
+			return cmp.Or[error](err, api.NewProblem(api.OutcomeUnknown,
+				"this node is behind, and can't tell whether the cancel came in time; see 'rlstore status' on another node"))
 		}
-		if err != nil {
-			return err
-		}
-		for _, id := range before.Leaving {
-			if !view.IsRemoved(id) {
-				res.Staying = append(res.Staying, member.ID(id).Name())
-			}
-		}
-		break
 	}
-	res.Canceled, res.PendingSplits = res.Staying != nil, len(view.Splits)
+	res := api.CancelResponse{PendingSplits: len(view.Splits)}
+	for _, now := range h.Cluster().Nodes {
+		wasLeaving := func(n api.ClusterNode) bool { return n.ID == now.ID && n.Leaving }
+		if !now.Leaving && slices.ContainsFunc(before, wasLeaving) {
+			res.Canceled, res.Staying = true, append(res.Staying, now.ID)
+		}
+	}
 	return respondOK(w, res)
 }
