@@ -85,13 +85,13 @@ func (h *Handler) planSplit(
 	}
 	if len(view.Splits)+len(planned) > 0 {
 		res.Warnings = slices.Concat(batchWarnings(&c), h.memoryWarnings(ctx, view, after, req),
-			secretWarnings(view, req), restoreWarnings(view))
+			secretWarnings(view, req), restoreWarnings(view, planned))
 	}
 	return cmd, res, nil
 }
 
-func restoreWarnings(view *catalogfsm.View) []string {
-	if view.PendingRestoreID() == 0 || !formats.Cancels.In(view.Format) {
+func restoreWarnings(view *catalogfsm.View, planned []catalogfsm.Split) []string {
+	if len(planned) == 0 || view.PendingRestoreID() == 0 || !formats.Cancels.In(view.Format) {
 		return nil
 	}
 	return []string{"a restore has not finished, and the split cancels it; the cluster keeps its present data"}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/diskspace"
@@ -149,7 +150,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	placement := n.CatalogView().Placement
 	s, ok := n.statusOf(m.ID)
 	if ok {
-		s.Warnings = slices.Concat(s.Warnings, n.warningsAbout(&s), n.webhookWarnings(&s))
+		s.Warnings = slices.Concat(s.Warnings, n.warningsAbout(&s), memoryWarnings(n.CatalogView(), m.ID, &s), n.webhookWarnings(&s))
 	} else {
 		s.Zone = placement.Zones[string(m.ID)]
 	}
@@ -169,8 +170,18 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 	if s.MustNotLead && diskspace.CanStore(s.Host) { // a full disk also sets MustNotLead
 		list = append(list, "drained, so /readyz fails until a restart")
 	}
-	limit := n.CatalogView().Settings.BucketMemory
+	return list
+}
+
+// memoryWarnings says if a node has too little memory for the buckets that it may get.
+func memoryWarnings(view *catalogfsm.View, id member.ID, s *peers.Status) (list []string) {
+	limit := view.Settings.BucketMemory
 	memory := api.Bytes(s.Memory >> 20 << 20) // in whole MiB
+	if held := view.BucketMemoryOf(string(id)); held > limit && held > memory/4 {
+		held = (held + 1<<20 - 1) >> 20 << 20
+		list = append(list, fmt.Sprintf("it has taken over shards, so its buckets may use %s, although bucket-memory is %s; "+
+			"give it %s of memory, or repair or add a node so that shards move away", held, limit, 4*held))
+	}
 	if memory > 0 && limit > memory/2 {
 		list = append(list, fmt.Sprintf("bucket-memory is %s, but the node has only %s of memory; "+
 			"lower the setting to a quarter of that with 'rlstore cluster set'", limit, memory))

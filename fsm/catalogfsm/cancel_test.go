@@ -26,8 +26,8 @@ func TestOnlyACommittedSplitIsFinal(t *testing.T) {
 		"each split needs its own commit":     {[]command{upgrade, split, commit, &FinishSplit{Child: 2}, cancel}, state{}},
 		"a split of format 4 may have forked": {[]command{split, upgrade, cancel}, state{splits: 1, committed: true}},
 		"a split ends a restore":              {[]command{upgrade, restore, split}, state{splits: 3}},
-		"so does a repeated one":              {[]command{upgrade, split, restore, split}, state{splits: 3}},
-		"but not one that is done":            {[]command{upgrade, restore, &BeginSplit{To: 1}}, state{restoring: true}},
+		"but not a repeated one":              {[]command{upgrade, split, restore, split}, state{splits: 3, restoring: true}},
+		"nor one that is done":                {[]command{upgrade, restore, &BeginSplit{To: 1}}, state{restoring: true}},
 		"a restore overtakes a split": {
 			[]command{upgrade, split, restore, commit}, state{splits: 3, restoring: true, refused: true}},
 		"but not a committed one": {

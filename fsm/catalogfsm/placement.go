@@ -30,58 +30,6 @@ func (v *View) HasGrown() bool {
 	return v.Placement.Version > 0 || v.SlotMap.Version > 1 || len(v.Splits) > 0
 }
 
-// isolatedSlots is how many slots' worth of memory a shard with a single slot gets. That slot may have all keys of a
-// tag. With a pool, it gets at least as much as the largest shard.
-const isolatedSlots = api.Slots / 8
-
-// MemoryLimit returns the limit of which a shard gets its slots' share, so that no node's shards together exceed
-// bucket-memory. It counts the split in progress as done.
-func (v *View) MemoryLimit(shard uint32) int64 {
-	if !v.HasGrown() {
-		return int64(v.Settings.BucketMemory)
-	}
-	after := *v
-	if len(v.Splits) > 0 {
-		after.finishSplit()
-	}
-	slots := after.SlotCounts()
-	if int(shard) >= len(slots) {
-		return int64(v.Settings.BucketMemory)
-	}
-	weights := after.memoryWeights(slots)
-	load, most := map[string]int64{}, int64(1)
-	for id := 1; id < len(slots); id++ {
-		holders := []string{"every node"}
-		if after.IsPlaced() {
-			holders = after.Placement.Holders[id]
-		}
-		for _, node := range holders {
-			load[node] += int64(weights[id])
-			most = max(most, load[node])
-		}
-	}
-	return int64(v.Settings.BucketMemory) * api.Slots / most * int64(weights[shard]/slots[shard])
-}
-
-// memoryWeights turns [View.SlotCounts] into shares of memory.
-func (v *View) memoryWeights(slots []int) []int {
-	if !slices.Contains(slots, 1) {
-		return slots
-	}
-	weights := slices.Clone(slots)
-	for id := range slots {
-		if slots[id] == 1 {
-			weights[id] = isolatedSlots
-		}
-	}
-	for _, p := range v.Policies() {
-		if id := v.Route(p.Set.Slot("")); p.Set.PoolLimits > 0 && slots[id] == 1 {
-			weights[id] = slices.Max(weights)
-		}
-	}
-	return weights
-}
-
 // SetPlacement replaces the placement, if that still has the same version.
 type SetPlacement struct{ Placement }
 
@@ -89,6 +37,7 @@ func (cmd *SetPlacement) apply(v *View, _ uint64) *Result {
 	if cmd.Version != v.Placement.Version || cmd.Holders != nil && len(cmd.Holders) != v.Shards()+1 {
 		return rejected(api.Conflict, "the placement of the shards has changed meanwhile")
 	}
+	v.sizedFor = v.sizingAfter(&cmd.Placement)
 	v.Placement = cmd.Placement
 	v.Placement.Version++
 	return &Result{}

@@ -82,7 +82,7 @@ func (m *Machine) Recover(c Recovery) (reverted []string, err error) {
 	if found.SlotMap.Version == 0 {
 		v.Settings.BucketMemory = c.bucketMemory(v.SlotCounts())
 	}
-	v.Splits, v.splitCommitted, v.Placement = nil, false, Placement{}
+	v.Splits, v.splitCommitted, v.Placement, v.sizedFor = nil, false, Placement{}, nil
 	v.ClusterID = c.ClusterID
 	v.Revision = max(v.Revision, c.Revision) + LostRevisions
 	v.AuthEnabled = v.AuthEnabled || c.AuthEnabled

@@ -124,7 +124,7 @@ func (sr *snapshotReader) readHead(payload []byte) (err error) {
 	v.SlotMap, v.AuthEnabled, v.Settings.BucketMemory = head.SlotMap, head.Auth, head.BucketMemory
 	v.Settings.ReplicationFactor, v.Placement, v.Splits = head.ReplicationFactor, head.Placement, head.Splits
 	v.Settings.WebhookURL, v.secret = head.WebhookURL, head.Secret
-	v.splitCommitted = head.SplitCommitted && len(v.Splits) > 0
+	v.splitCommitted, v.sizedFor = head.SplitCommitted && len(v.Splits) > 0, head.SizedFor
 	v.LastRestoreID, v.pendingRestore = head.Restored, pendingRestore{id: head.Restoring, expires: head.RestoreExpires}
 	if v.SlotMap.Version != 0 {
 		v.routes, err = v.SlotMap.Table()

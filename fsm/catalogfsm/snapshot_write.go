@@ -61,8 +61,9 @@ type storedHead struct {
 	WebhookURL        string    `json:"webhook_url,omitempty"`
 
 	// From format 5 on.
-	Secret         []byte `json:"secret,omitempty"`
-	SplitCommitted bool   `json:"split_committed,omitempty"`
+	Secret         []byte     `json:"secret,omitempty"`
+	SplitCommitted bool       `json:"split_committed,omitempty"`
+	SizedFor       [][]string `json:"sized_for,omitempty"`
 }
 
 // Capture is the catalog as of one entry. Apply may run at the same time.
@@ -108,7 +109,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		Auth: v.AuthEnabled, BucketMemory: v.Settings.BucketMemory,
 		Restored: v.LastRestoreID, Restoring: v.pendingRestore.id, RestoreExpires: v.pendingRestore.expires,
 		ReplicationFactor: v.Settings.ReplicationFactor, Placement: v.Placement, Splits: v.Splits,
-		WebhookURL: v.Settings.WebhookURL, Secret: v.secret, SplitCommitted: v.splitCommitted,
+		WebhookURL: v.Settings.WebhookURL, Secret: v.secret, SplitCommitted: v.splitCommitted, SizedFor: v.sizedFor,
 	}
 	if v.Enforcement.Revision != 0 {
 		head.Enforcement = &v.Enforcement

@@ -41,7 +41,7 @@ func (v *View) SlotCounts() []int {
 }
 
 // BeginSplit adds to [View.Splits] what it takes to have To shards, or to give Slot a shard of its own. It needs
-// format 4. From format 5 on, it abandons an unfinished restore, as [BeginRestore] does.
+// format 4. From format 5 on, a new split abandons an unfinished restore, as [BeginRestore] does.
 type BeginSplit struct {
 	To   int     `json:"to,omitempty"`
 	Slot *uint16 `json:"slot,omitempty"`
@@ -63,7 +63,7 @@ func (cmd *BeginSplit) apply(v *View, _ uint64) *Result {
 	switch {
 	case problem != nil:
 		return &Result{Err: problem}
-	case len(planned) == 0 && !(restoring && len(v.Splits) > 0):
+	case len(planned) == 0:
 		return &Result{Unchanged: true}
 	case restoring && !formats.Cancels.In(v.Format):
 		return rejected(api.Conflict, "a restore has not finished, so nothing was split; try again when it is done. "+
@@ -132,6 +132,9 @@ func (cmd *CommitSplit) apply(v *View, _ uint64) *Result {
 // format 4, it may at once.
 func (v *View) SplitCommitted() bool { return len(v.Splits) > v.CancelableSplits() }
 
+// SplitAdvice tells an operator how to get a committed split done.
+const SplitAdvice = "It finishes once a majority of its shard's nodes are up and have disk space; 'rlstore status' says which are lacking"
+
 // FinishSplit publishes the first of [View.Splits], if it has this child. The child must have had a leader.
 type FinishSplit struct {
 	Child uint32 `json:"child"`
@@ -153,6 +156,9 @@ func (v *View) finishSplit() {
 	if p := &v.Placement; v.IsPlaced() {
 		p.Holders = append(slices.Clip(p.Holders), p.Holders[s.Parent])
 		p.Version++
+	}
+	if v.sizedFor != nil {
+		v.sizedFor = append(slices.Clip(v.sizedFor), v.sizedFor[s.Parent])
 	}
 }
 

@@ -105,6 +105,8 @@ const (
 	// Cancels: the catalog commits to a split before its fork. Until then, the split can be canceled, and so can a restore.
 	// Neither keeps the other out.
 	Cancels Rule = 5
+	// KeptRoom: a move that nobody has asked for never lowers a shard's share of bucket-memory.
+	KeptRoom Rule = 5
 	// Overage: a limit can serve beyond its allowance and its credits.
 	Overage Rule = 5
 	// Bans: an override with the action ban lies above all others, and no other write touches it.
