@@ -2013,7 +2013,7 @@ components:
       additionalProperties: false
       required: [name, saved, current]
       properties:
-        name: {type: string, description: "bucket-memory, replication-factor, webhook-url, enforcement or auth"}
+        name: {type: string, description: "bucket-memory, shards, replication-factor, webhook-url, enforcement or auth"}
         saved: {type: string, description: "its value in the snapshot"}
         current: {type: string, description: "its value in the cluster"}
     SnapshotPolicy:

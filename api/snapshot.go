@@ -32,7 +32,7 @@ type Snapshot struct {
 
 // SkippedSetting is a setting that a restore has left as it was.
 type SkippedSetting struct {
-	Name string `json:"name"` // bucket-memory, replication-factor, webhook-url, enforcement or auth
+	Name string `json:"name"` // bucket-memory, shards, replication-factor, webhook-url, enforcement or auth
 	// Saved and Current are its values in the snapshot and in the cluster. For webhook-url, they are only "set" or "off",
 	// because a URL may be a secret.
 	Saved   string `json:"saved"`

@@ -98,7 +98,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 				"they will do so as soon as they have a leader")
 	}
 	restored.SkippedTokens, restored.SkipReasons = s.CatalogMachine.View().SkippedTokens(asSaved, saved.catalog.View())
-	restored.SkippedSettings = saved.skippedSettings(s.CatalogMachine.View())
+	restored.SkippedSettings = skippedSettings(saved.catalog.View(), s.CatalogMachine.View(), saved.hadWebhook)
 	return restored, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -266,17 +267,37 @@ func reportSettings(w io.Writer, skipped []api.SkippedSetting) {
 		fmt.Fprintln(w, "A restore doesn't change settings. These were different when the snapshot was saved:")
 	}
 	for _, s := range skipped {
-		command := "cluster set " + s.Name + " " + s.Saved
-		switch {
-		case s.Name == "webhook-url" && s.Saved != api.WebhookOff:
-			command = "cluster set webhook-url URL"
-		case s.Name == "enforcement":
-			command = "cluster enforcement " + s.Saved
-		case s.Name == "auth":
-			command = "auth " + strings.TrimSuffix(s.Saved, "d")
-		}
-		fmt.Fprintf(w, "  %s was %s, and is %s here; to change it, run 'rlstore %s'\n", s.Name, s.Saved, s.Current, command)
+		fmt.Fprintf(w, "  %s was %s, and is %s here; %s\n", s.Name, s.Saved, s.Current, settingAdvice(s))
 	}
+}
+
+func settingAdvice(s api.SkippedSetting) string {
+	command := "cluster set " + s.Name + " " + s.Saved
+	switch {
+	case s.Name == "shards":
+		return shardsAdvice(s)
+	case s.Name == "webhook-url" && s.Saved != api.WebhookOff:
+		command = "cluster set webhook-url URL"
+	case s.Name == "enforcement":
+		command = "cluster enforcement " + s.Saved
+	case s.Name == "auth":
+		command = "auth enable"
+	}
+	return fmt.Sprintf("to change it, run 'rlstore %s'", command)
+}
+
+// shardsAdvice says what follows from another number of shards. Fewer can also separate keys that were together.
+func shardsAdvice(s api.SkippedSetting) string {
+	const batches = "an atomic batch can now fail with cross-shard unless its keys have the same {tag}"
+	saved, _ := strconv.Atoi(s.Saved)
+	switch current, _ := strconv.Atoi(s.Current); {
+	case current > saved:
+		return batches + ".\n    A tag or a pool has a smaller share of bucket-memory and max_keys, and new keys beyond it are billed to (overflow)." +
+			"\n    Raise those limits, or restore into a new cluster that was started with --shards " + s.Saved
+	case current > 1:
+		return batches + ".\n    For more shards, run 'rlstore cluster split --to " + s.Saved + "'"
+	}
+	return "to change it, run 'rlstore cluster split --to " + s.Saved + "'"
 }
 
 var skipReasonTexts = map[api.SkipReason]string{
