@@ -31,6 +31,7 @@ type fakeCluster struct {
 	nodes      map[string]*fakeNode
 	sets       map[string]*policy.Set // the catalog
 	waiting    int                    // the length of every shard's queue
+	splits     uint64                 // only raises the version of the slot map
 
 	mu       sync.Mutex
 	leader   map[uint32]string
@@ -157,7 +158,7 @@ func (n *fakeNode) LimitSet(name string) (*policy.Set, bool) {
 
 func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
 func (n *fakeNode) ActiveFormat() uint8      { return header.Newest }
-func (n *fakeNode) SlotMapVersion() uint64   { return 1 }
+func (n *fakeNode) SlotMapVersion() uint64   { return 1 + n.splits }
 func (n *fakeNode) CatalogUsable() bool      { return !n.replaying.Load() }
 func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() && n.CatalogUsable() }
 
@@ -237,6 +238,7 @@ func (n *fakeNode) Submit(shard uint32, p *Proposal) {
 // machine is a shard's state machine. All its entries have the same time.
 type machine struct {
 	*fsm.Machine
+	format  uint8 // of its entries, unless it is 0
 	index   uint64
 	applied int // takes and refunds
 	largest int // bytes of an entry
@@ -251,6 +253,9 @@ func newMachine(shard uint32) *machine {
 }
 
 func (m *machine) entry(e []byte) [][]byte {
+	if m.format != 0 {
+		header.SetFormat(e, m.format)
+	}
 	m.index++
 	m.largest = max(m.largest, len(e))
 	a, err := m.Apply(m.index, e)

@@ -70,8 +70,12 @@ func (pl *plan) straddle() {
 	other := slices.IndexFunc(pl.requests, func(r plannedRequest) bool {
 		return r.needsShard() && r.shard != pl.requests[first].shard
 	})
-	// Only an error can tell a client that it routes by the pool of a deleted policy.
-	if other < 0 || slices.ContainsFunc(pl.sets, func(s *policy.Set) bool { return s != nil && len(s.Limits) == 0 }) {
+	if other < 0 {
+		return
+	}
+	// A client with a session picks the shard itself. Only an error can tell it that it routes by the pool of a deleted policy.
+	isDeleted := func(s *policy.Set) bool { return s != nil && len(s.Limits) == 0 }
+	if pl.batch.Session.Seq != 0 && slices.ContainsFunc(pl.sets, isDeleted) {
 		return
 	}
 	var a, b wire.Op
