@@ -24,6 +24,8 @@ type jsonRequest struct {
 	removes []api.OverrideID // the overrides that the request deletes
 	terms   terms            // from options; only [Client.PutOverride] uses them
 
+	onceMaybeApplied any // if set, the body of the attempts after one that may have been applied
+
 	maybeApplied bool // one of the attempts so far may have been applied
 }
 
@@ -111,6 +113,9 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 func (c *Client) sendOnce(ctx context.Context, node *transport.Node, req *jsonRequest) error {
 	attempt, cancel := context.WithTimeout(ctx, req.timeout)
 	defer cancel()
+	if req.maybeApplied && req.onceMaybeApplied != nil {
+		req.JSON = req.onceMaybeApplied
+	}
 	maybeApplied, err := node.Do(attempt, &req.Request)
 	req.maybeApplied = req.maybeApplied || maybeApplied
 	switch p, responded := errors.AsType[*api.Problem](err); {

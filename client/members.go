@@ -89,8 +89,20 @@ func (c *Client) CancelWork(ctx context.Context, r api.CancelRequest) (api.Cance
 
 // Split adds shards to the cluster while it serves. It is safe to repeat. It waits for the new shards for a few seconds.
 // If the response still has PendingSplits, the cluster carries on, and [Client.Cluster] shows its progress.
+//
+// If a response is lost, Split only checks whether the cluster has the split, because someone may have canceled it
+// meanwhile. If not, the error is [ErrOutcomeUnknown].
 func (c *Client) Split(ctx context.Context, r api.SplitRequest) (api.SplitResponse, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/split")
 	req.JSON, req.timeout, req.err = r, slowAttemptTimeout, toClientError(r.Check())
-	return sendAndDecode[api.SplitResponse](ctx, c, req)
+	dryRun := r
+	dryRun.DryRun = true
+	req.onceMaybeApplied = dryRun
+	res, err := sendAndDecode[api.SplitResponse](ctx, c, req)
+	if err == nil && !r.DryRun && req.maybeApplied && res.NewShards > 0 {
+		return api.SplitResponse{}, toClientError(api.NewProblem(api.OutcomeUnknown,
+			"the response to the split was lost, and the cluster has no such split: it never arrived, or was canceled; "+
+				"if you still want it, repeat it"))
+	}
+	return res, err
 }
