@@ -26,6 +26,9 @@ func (h *Handler) cancelWork(w http.ResponseWriter, r *request) error {
 	if req.Work == api.WorkRemoval {
 		return h.cancelRemovals(w, r, view)
 	}
+	if req.Work == api.WorkSplit && len(view.Splits) > 0 && !formats.Cancels.In(view.Format) {
+		return earlySplitProblem(view)
+	}
 	cancel := &catalogfsm.Cancel{Splits: req.Work == api.WorkSplit}
 	if req.Work == api.WorkRestore {
 		cancel.Restore = view.PendingRestoreID()
@@ -63,4 +66,14 @@ func (h *Handler) cancelRemovals(w http.ResponseWriter, r *request, view *catalo
 		}
 	}
 	return respondOK(w, res)
+}
+
+// earlySplitProblem refuses to cancel in format 4. Its first split may have forked, so it stays committed in any format.
+func earlySplitProblem(view *catalogfsm.View) *api.Problem {
+	others := ""
+	if len(view.Splits) > 1 {
+		others = ". To drop the splits after it, run 'rlstore cluster finalize-upgrade', and cancel again"
+	}
+	return api.NewProblem(api.Conflict, "the next split was requested in format %d, so it can't be canceled, even after the upgrade "+
+		"is finalized. %s%s", view.Format, catalogfsm.SplitAdvice, others)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
@@ -61,7 +62,7 @@ func runCancel(ctx context.Context, a *cli.App, c *client.Client, req api.Cancel
 			fmt.Fprintf(w, "nothing changed: there is no %s to cancel\n", req.Work)
 		}
 		if req.Work == api.WorkSplit && res.PendingSplits > 0 {
-			fmt.Fprintln(w, "One shard has already begun to split, and will finish.")
+			fmt.Fprintln(w, "One split can no longer be canceled. "+catalogfsm.SplitAdvice+".")
 		}
 	})
 }
