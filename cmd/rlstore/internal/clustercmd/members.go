@@ -135,7 +135,7 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 				return unsafeRemovalError(&before, id)
 			}
 		}
-		for _, warning := range health.RemovalWarnings(&before, id) {
+		for _, warning := range append(health.RemovalWarnings(&before, id), health.RemovalMemoryWarnings(&before, id)...) {
 			fmt.Fprintln(a.Stderr, "warning:", warning)
 		}
 		if err := a.Confirm(&o.Confirmation, what); err != nil {

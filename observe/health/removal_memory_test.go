@@ -1,0 +1,16 @@
+package health
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func TestARemovalWarnsIfKeysGetLessRoom(t *testing.T) {
+	c := placedCluster("abcabc")
+	testutil.Contains(t, "the warning", strings.Join(RemovalMemoryWarnings(c, "n6"), ""), "falls by about 50%", "bucket-memory by 100%")
+	testutil.Equal(t, "warnings if a node has all shards anyway", len(RemovalMemoryWarnings(placedCluster("abcab"), "n5")), 0)
+	c.ReplicationFactor = ""
+	testutil.Equal(t, "warnings without a factor", len(RemovalMemoryWarnings(c, "n6")), 0)
+}
