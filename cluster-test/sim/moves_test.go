@@ -97,8 +97,8 @@ func TestMembersAreFinalOnceNothingIsMoving(t *testing.T) {
 	setup{nodes: 3, factor: "3", zones: 3}.run(t, func(t *testing.T, c scene) {
 		c.splitInto(6)
 		for range 3 {
+			time.Sleep(upTo(c.world.rng, time.Second))
 			c.newNode()
-			time.Sleep(upTo(c.world.rng, 3*time.Second))
 		}
 		claims := map[string]string{} // the members of all shards, and a node that has called them final
 		restingSince := time.Now()
@@ -110,7 +110,7 @@ func TestMembersAreFinalOnceNothingIsMoving(t *testing.T) {
 					claims[describeMembers(now.Shards)] = n.id
 				}
 			}
-			return time.Since(restingSince) > peers.ReachableFor
+			return time.Since(restingSince) > 2*peers.ReachableFor // the first move can begin 3 s after a join
 		}), true)
 		if len(claims) != 1 {
 			t.Errorf("the nodes have called different members final: %v", claims)
