@@ -249,6 +249,8 @@ func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) 
 			return err
 		}
 	}
+	defer a.ExplainInterrupt("the cluster has either all of the snapshot, or its own data. " +
+		"'rlstore status' shows a restore that is unfinished; it is safe to restore again with --force")()
 	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
 		return err
 	}

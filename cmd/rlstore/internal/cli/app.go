@@ -9,6 +9,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/signal"
@@ -71,6 +72,23 @@ func (a *App) Run(root *cobra.Command, args []string) int {
 func (a *App) Getenv(name string) string {
 	value, _ := a.LookupEnv(name)
 	return value
+}
+
+// ExplainInterrupt makes Ctrl-C print what becomes of the work that is under way, until stop is called. The process then ends
+// with the exit code that a shell reports for that signal.
+func (a *App) ExplainInterrupt(outcome string) (stop func()) {
+	interrupts := make(chan os.Signal, 1)
+	signal.Notify(interrupts, syscall.SIGINT)
+	go func() {
+		if _, ok := <-interrupts; ok {
+			fmt.Fprintln(a.Stderr, "rlstore: interrupted; "+outcome)
+			os.Exit(128 + int(syscall.SIGINT))
+		}
+	}()
+	return func() {
+		signal.Stop(interrupts)
+		close(interrupts)
+	}
 }
 
 // UntilSignal returns a context that is canceled by SIGTERM, SIGINT or any of the other signals. A second

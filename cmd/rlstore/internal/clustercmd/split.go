@@ -119,6 +119,7 @@ func splitAndWait(ctx context.Context, a *cli.App, c *client.Client, req api.Spl
 		}
 		return "splitting: " + describe.Count(now.PendingSplits, "shard", "shards") + " to go"
 	})()
+	defer a.ExplainInterrupt("if the cluster has got the request, it carries on. See 'rlstore status', or 'rlstore cluster cancel split'")()
 	res, err := c.Split(ctx, req)
 	if err != nil {
 		return res, err
