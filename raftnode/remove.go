@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -33,10 +34,11 @@ import (
 
 // RemoveMember removes a node from every group permanently. Its errors are *api.Problem.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {
-	if err := n.vacate(ctx, name); err != nil {
+	hasVacated, err := n.vacate(ctx, name)
+	if err != nil {
 		return err
 	}
-	return n.remove(ctx, name, "")
+	return n.remove(ctx, name, "", hasVacated)
 }
 
 // checkRemoval fails unless every group can do without the named node. It returns its member id, or "".
@@ -61,8 +63,9 @@ func (n *Node) askGroupsAboutRemoval(ctx context.Context, name string) (id membe
 	return id, nil
 }
 
-// remove removes the named node. If expected is set and the name now belongs to another member, it does nothing.
-func (n *Node) remove(ctx context.Context, name string, expected member.ID) error {
+// remove removes the named node. If expected is set and the name now belongs to another member, it does nothing. If the
+// node has vacated its shards, it stays if that removal has been canceled.
+func (n *Node) remove(ctx context.Context, name string, expected member.ID, hasVacated bool) error {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
 		return err
@@ -82,7 +85,8 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID) erro
 		return nil
 	}
 	if !n.removalBegun(id) {
-		record := catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}}
+		ifLeaving := hasVacated && formats.Cancels.In(n.CatalogView().Format)
+		record := catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id), IfLeaving: ifLeaving}}
 		if _, err := n.ChangeCatalog(ctx, record); err != nil && !n.removalBegun(id) {
 			return err
 		}
@@ -119,7 +123,7 @@ func (n *Node) ReplaceMember(ctx context.Context, name string) error {
 		return err
 	}
 	if isMember {
-		if err := n.remove(ctx, name, old.ID); err != nil {
+		if err := n.remove(ctx, name, old.ID, false); err != nil {
 			return err
 		}
 	}

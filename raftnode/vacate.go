@@ -16,22 +16,22 @@ import (
 // the catalog's leader removes it once it holds nothing, even if the operator's request has ended by then. Until
 // then, the operator can cancel the removal.
 
-// vacate returns when the named node holds no shard. The error is an *api.Problem.
-func (n *Node) vacate(ctx context.Context, name string) error {
+// vacate returns when the named node holds no shard, and reports whether it was leaving for that. The error is an *api.Problem.
+func (n *Node) vacate(ctx context.Context, name string) (_ bool, err error) {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
-		return err
+		return false, err
 	}
 	m, isMember := catalog.MemberNamed(name)
 	if !isMember || n.isVacant(ctx, m.ID) {
-		return nil
+		return isMember && n.isLeaving(m.ID), nil
 	}
 	if !n.isLeaving(m.ID) {
 		if _, err := n.checkRemoval(ctx, name); err != nil {
-			return err
+			return false, err
 		}
 		if _, err := n.ChangeCatalog(ctx, catalogfsm.Command{Vacate: &catalogfsm.Vacate{ID: string(m.ID)}}); err != nil {
-			return err
+			return false, err
 		}
 	}
 	wait := time.Hour
@@ -45,13 +45,13 @@ func (n *Node) vacate(ctx context.Context, name string) error {
 		return canceled || n.isVacant(ctx, m.ID)
 	}
 	if !poll.Within(ctx, wait, 100*time.Millisecond, hasEnded) {
-		return api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
+		return false, api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
 			"the cluster removes it when they have. Repeat the request to wait for that", name)
 	}
 	if canceled {
-		return api.RemovalCanceled(name)
+		return false, api.RemovalCanceled(name)
 	}
-	return nil
+	return wasLeaving, nil
 }
 
 // isLeaving reports whether the cluster removes a node without another request.
@@ -92,7 +92,7 @@ func (n *Node) removeVacant(ctx context.Context) {
 	for _, s := range catalog.Replica.Servers() {
 		if id := s.ID; catalog.Serving() && n.isLeaving(id) && n.isVacant(ctx, id) {
 			ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
-			if err := n.remove(ctx, id.Name(), id); err != nil {
+			if err := n.remove(ctx, id.Name(), id, true); err != nil {
 				n.logger.Debug("could not remove a node whose shards have moved; trying again", "error", err)
 			}
 			cancel()

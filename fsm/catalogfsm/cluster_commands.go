@@ -65,6 +65,9 @@ func (cmd *SetFormat) apply(v *View, _ uint64) *Result {
 // a member again. The members of the Raft groups are changed afterwards.
 type RemoveMember struct {
 	ID string `json:"id"` // member id
+
+	// IfLeaving makes it fail unless the node is in [Placement.Leaving], so that it can't overtake a cancel. It needs format 5.
+	IfLeaving bool `json:"if_leaving,omitempty"`
 }
 
 func (cmd *RemoveMember) check() error {
@@ -77,6 +80,9 @@ func (cmd *RemoveMember) check() error {
 func (cmd *RemoveMember) apply(v *View, _ uint64) *Result {
 	if v.IsRemoved(cmd.ID) {
 		return &Result{Unchanged: true}
+	}
+	if cmd.IfLeaving && !slices.Contains(v.Placement.Leaving, cmd.ID) {
+		return rejected(api.Conflict, "the node stays in the cluster, because its removal was canceled")
 	}
 	v.RemovedMembers = append(slices.Clone(v.RemovedMembers), cmd.ID)
 	v.RemovedMembers = v.RemovedMembers[max(0, len(v.RemovedMembers)-maxRemoved):]

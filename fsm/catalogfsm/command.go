@@ -93,7 +93,7 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 		return CheckTokenBackups(active)
 	case c.SetSettings != nil && c.SetSettings.WebhookURL != "":
 		return require("a webhook URL", formats.Webhooks, active)
-	case c.Cancel != nil, c.CommitSplit != nil:
+	case c.Cancel != nil, c.CommitSplit != nil, c.RemoveMember != nil && c.RemoveMember.IfLeaving:
 		return require("canceling a split or a restore", formats.Cancels, active)
 	case c.BeginSplit != nil:
 		return require("a split", formats.Splits, active)

@@ -58,3 +58,13 @@ func TestOnlyAnOperatorLowersTheRoomForKeys(t *testing.T) {
 		testutil.Equal(t, name, [2]int64{share >> 20, int64(v.BucketMemoryOf("a")) >> 20}, tt.want)
 	}
 }
+
+func TestARemovalCannotOvertakeItsCancel(t *testing.T) {
+	m := New()
+	applyNext(t, m, 1, Command{Init: &Init{ClusterID: "c", SlotMap: api.EvenSlotMap(1), Format: 5, Secret: make([]byte, 16)}})
+	applyNext(t, m, 1, Command{Vacate: &Vacate{ID: "leaving"}})
+	for id, want := range map[string]bool{"leaving": true, "kept": false} {
+		applyNext(t, m, 1, Command{RemoveMember: &RemoveMember{ID: id, IfLeaving: true}})
+		testutil.Equal(t, "whether "+id+" is removed", m.View().IsRemoved(id), want)
+	}
+}
