@@ -50,16 +50,15 @@ func (l *Limiter) awaitPolicies(ctx context.Context, b *wire.Batch, opts Options
 }
 
 func (l *Limiter) awaitCopy(ctx context.Context, noForward bool, goodEnough func() bool) error {
-	if err := l.catalog.CheckMembership(); err != nil {
-		return err
-	}
-	for !goodEnough() {
+	for { // a node that was removed loses contact with the catalog before it learns why
+		if err := l.catalog.CheckMembership(); err != nil || goodEnough() {
+			return err
+		}
 		if noForward || !sleepBeforeRetry(ctx, minRetryWait, nil) {
 			return tryLater(api.NoLeader, "this node does not have all the policies, "+
 				"because it is starting or has lost contact with the catalog's leader")
 		}
 	}
-	return nil
 }
 
 // canResolve reports whether the catalog has a slot map, and all the policies that b needs.

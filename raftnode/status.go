@@ -80,7 +80,8 @@ func (n *Node) ownWarnings() (list []string) {
 	}
 	if host := n.port.RecentForeignNode(); host != "" {
 		list = append(list, fmt.Sprintf("a node of another cluster has tried to connect from %s; "+
-			"if that node is left over from before a recovery, stop it so that no client uses it", host))
+			"one of the two is left over from before a recovery, or has started a cluster by mistake. "+
+			"Compare 'rlstore status' on both, and stop the stray one so that no client uses it", host))
 	}
 	return list
 }

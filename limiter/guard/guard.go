@@ -119,7 +119,7 @@ var errCatchingUp = api.NewProblem(api.NoLeader,
 
 var errUnconfirmed = api.NewProblem(api.NoLeader,
 	"this node can't confirm that you may do this, because it is starting or has lost contact with the catalog's leader; "+
-		"try again, or use the root token")
+		"try again in a few seconds. While the catalog has no leader, only a root token can do this")
 
 var errInvalidToken = api.NewProblem(api.Unauthorized,
 	"the access token is not valid; it may have expired or been revoked, or belong to another cluster")

@@ -182,8 +182,8 @@ func adviseOnSilentNodes(c *api.Cluster, silent []string) (list []string) {
 	if len(stopped) > 1 {
 		restart, id = "Check their logs and restart them. If a machine", "NODE"
 	}
-	return append(list, fmt.Sprintf("%s. %s is lost, start a node with the same --node-id "+
-		"and an empty data directory, then run 'rlstore cluster replace %s'.",
+	return append(list, fmt.Sprintf("%s. %s is lost, start a node with the same --node-id, "+
+		"an empty data directory and --join, but no --bootstrap-expect. Then run 'rlstore cluster replace %s'.",
 		notResponding(stopped), restart, id))
 }
 

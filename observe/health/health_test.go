@@ -77,7 +77,7 @@ func TestAssessNamesWhatIsWrong(t *testing.T) {
 		{fakeCluster(3, withLeader), "healthy: 3 nodes are up"},
 		{fakeCluster(3, withLeader, "n2"),
 			"degraded: n2 is not responding. Check its log and restart it. If the machine is lost, start a node with " +
-				"the same --node-id and an empty data directory, then run 'rlstore cluster replace n2'.\n"},
+				"the same --node-id, an empty data directory and --join, but no --bootstrap-expect. Then run 'rlstore cluster replace n2'.\n"},
 		{fakeCluster(5, withLeader, "n2", "n3"),
 			"degraded: n2 and n3 are not responding. Check their logs and restart them. If a machine is lost, "},
 		{fakeCluster(5, withLeader), "healthy: 5 nodes are up, and the cluster can lose any 2 of them"},

@@ -74,7 +74,7 @@ func (r *Report) Tolerance() string {
 	if r.Status != "degraded" || r.SpareNodes == 0 || r.ReplicationFactor == "" && !HasZones(&r.Cluster) {
 		return ""
 	}
-	text := "The cluster can still lose any " + describe.Count(r.SpareNodes, "node", "nodes")
+	text := "The cluster can still lose any " + describe.Plural(r.SpareNodes, "one node", fmt.Sprint(r.SpareNodes, " nodes"))
 	if zones := r.zoneTolerance(); zones != "" {
 		text += ", " + zones
 	}

@@ -92,7 +92,7 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
 	report("settled_holds", float64(st.SettledHolds), "Finished reservations and permits that are still remembered.")
 	report("record_bytes", float64(st.CallerMemory),
-		"Estimated memory for sessions, holds and request ids. At 128 MiB or more, callers may be rejected.")
+		"Estimated memory for sessions, holds and request ids. At half of the shard's limit, callers may be rejected.")
 	report("leases", float64(st.Leases), "Open leases.")
 	report("leased_tokens", float64(st.LeasedTokens), "Tokens in open leases.")
 	report("leased_tokens_expired_total", float64(st.ExpiredLeaseTokens),
