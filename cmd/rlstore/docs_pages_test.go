@@ -25,6 +25,7 @@ import (
 //
 //   - A block of sh is run. "rlstore dev" runs in the background, until the page starts
 //     nodes of its own. If the page starts no nodes at all, or shows "make dev", it runs from the beginning.
+//   - A page that sends its reader to the README for three nodes gets those.
 //   - A block right after it, marked as json or not at all, is its output.
 //   - A block that begins with a comment like "# api.yaml" is saved as that file.
 //
@@ -143,6 +144,10 @@ const exitCodeMark = "\x01"
 
 // pageScript turns the code blocks of a page into a shell script.
 func pageScript(t *testing.T, page string) (script string, commands []pageCommand) {
+	if strings.Contains(page, "[start three nodes](../README.md#a-cluster)") {
+		_, section, _ := strings.Cut(testutil.ReadFile(t, "../../README.md"), "\n## A cluster\n")
+		script = "{\n" + fence.FindStringSubmatch(section)[2] + "} >/dev/null\n"
+	}
 	blocks := fence.FindAllStringSubmatchIndex(page, -1)
 	for i, b := range blocks {
 		lang, text := page[b[2]:b[3]], page[b[4]:b[5]]
