@@ -37,7 +37,7 @@ const warnUnknown = {
   addCredits: optionChecker("addCredits", ["id", "amount", "expiresAt", "reason"]),
   removeOverride: optionChecker("removeOverride", ["key", "network", "action"]),
   events: optionChecker("events", ["past", "signal"]),
-  withReservation: optionChecker("withReservation", [...HOLD, "onExpiry"]),
+  withReservation: optionChecker("withReservation", [...HOLD, "onExpiry", "onFailure"]),
   withPermit: optionChecker("withPermit", HOLD),
 };
 
@@ -85,6 +85,11 @@ export interface HoldOptions extends CostOptions {
 export interface ReservationOptions extends HoldOptions {
   /** What happens to the estimate if the reservation expires: `commit` (default) keeps it, `cancel` gives it back. */
   onExpiry?: "commit" | "cancel";
+  /**
+   * What happens to the estimate if the work throws before a commit: `cancel` (default) gives it back, `commit` keeps
+   * it. Use `commit` for a streamed answer, or a caller who hangs up pays nothing.
+   */
+  onFailure?: "commit" | "cancel";
 }
 
 /** A client of an rlstore cluster. Share one in your process, so that it can combine takes into batches. */
@@ -182,7 +187,8 @@ export class Client {
     const { withinMs, receipt } = options;
     type Answer = WireState & { refunded: number };
     return this.#track(async () => {
-      check(withinMs === undefined || withinMs >= 1, "withinMs must be a number, at least 1");
+      const inRange = typeof withinMs === "number" && withinMs >= 1;
+      check(withinMs === undefined || inRange, "withinMs must be a number, at least 1");
       check(receipt === undefined || (typeof receipt === "string" && receipt !== ""), "receipt must be that of a take");
       const json = withField(encode(policy, key, options), "receipt", receipt);
       if (receipt === OPEN_RECEIPT) return openRefund();
@@ -321,8 +327,8 @@ export class Client {
 
   /**
    * Charges an estimated cost, and runs `work`, which commits the real cost. If it returns without a commit, the
-   * estimate stays charged. If it throws before a commit, the estimate is given back. A commit or cancel that fails in
-   * an outage is retried in the background until the reservation expires.
+   * estimate stays charged. If it throws before a commit, `onFailure` decides. A commit or cancel that fails in an
+   * outage is retried in the background until the reservation expires.
    *
    * @throws {DeniedError} if the key has too few tokens.
    */
@@ -334,8 +340,9 @@ export class Client {
   ): Promise<T> {
     warnUnknown.withReservation(options);
     return this.#track(async () => {
-      const { onExpiry = "commit" } = options;
+      const { onExpiry = "commit", onFailure = "cancel" } = options;
       check(["commit", "cancel"].includes(onExpiry), 'onExpiry must be "commit" or "cancel"');
+      check(["commit", "cancel"].includes(onFailure), 'onFailure must be "commit" or "cancel"');
       const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options, onExpiry === "cancel");
       const commits: Promise<unknown>[] = [];
       const send: Reservation["commit"] = async (cost) => hold.commit(encodeCommit(cost));
@@ -344,17 +351,17 @@ export class Client {
         commits.push(call);
         return call;
       };
-      let threw = false;
+      let cancels = false;
       try {
         return await work({ decision, signal: hold.signal, commit });
       } catch (error) {
-        threw = true;
+        cancels = onFailure === "cancel";
         throw error;
       } finally {
         const committed = (await Promise.allSettled(commits)).some(hasRealCost);
         const report = (error: RlstoreError) => hold.retrying || this.onError(error);
         // If a commit has failed, the work was still done, so its tokens must not come back.
-        if (threw && commits.length === 0) await hold.cancel().catch(report);
+        if (cancels && commits.length === 0) await hold.cancel().catch(report);
         else if (!committed) await send(options.costs ?? options.cost ?? 1).catch(report);
         hold.stop();
       }

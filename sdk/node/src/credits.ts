@@ -1,11 +1,11 @@
-import { check, checkKey, checkPolicy, isCount, isText } from "./request.js";
+import { check, checkCount, checkKey, checkPolicy, encodeMoment, isText, type Moment } from "./request.js";
 
 export interface CreditOptions {
   /** Such as the id of the payment. A key gets each id only once, so the call is safe to repeat. */
   id: string;
   amount: number;
   /** Never by default. */
-  expiresAt?: Date | null;
+  expiresAt?: Moment | null;
   reason?: string;
 }
 
@@ -53,10 +53,8 @@ export function grantName(policy: string, key: string, id: string): object {
 }
 
 export function encodeCredit(policy: string, key: string, { id, amount, expiresAt, reason }: CreditOptions): string {
-  check(isCount(amount, 1), "amount must be a whole number from 1 to 2^53-1");
-  // JSON would turn an invalid date into null, and the grant would never expire.
-  const expiry = expiresAt ?? undefined;
-  check(expiry === undefined || Number.isFinite(expiry.getTime?.()), "expiresAt must be a valid Date");
+  checkCount("amount", amount, 1);
+  const expiry = expiresAt === undefined || expiresAt === null ? undefined : encodeMoment("expiresAt", expiresAt);
   check(reason === undefined || typeof reason === "string", "reason must be a string");
   return JSON.stringify({ ...grantName(policy, key, id), amount, expires_at: expiry, reason });
 }

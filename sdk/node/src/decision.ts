@@ -15,7 +15,7 @@ export interface LimitState {
 export interface State extends LimitState {
   /** What decided. With `open` and `off`, nothing was counted, and `limit` may be 0. */
   source: "store" | "overflow" | "lease" | "soft" | "local" | "open" | "off" | "override";
-  /** Each limit, if the policy has several. */
+  /** Each limit, if the policy has several. A peek also lists a single one. */
   limits: (LimitState & { name: string })[];
   /** The key's balance, if a limit has credits. That limit's `remaining` includes them. */
   credits?: number;

@@ -115,8 +115,11 @@ class PolicyStore implements Store {
 
   async #refundIfSkipped(take: Take, request: Request, response: Response): Promise<void> {
     const { requestWasSuccessful = () => response.statusCode < 400, ...skip } = this.#wanted;
-    const succeeded = response.writableEnded && (await requestWasSuccessful(request, response));
-    if (succeeded ? skip.skipSuccessfulRequests : skip.skipFailedRequests) await this.#refund(take);
+    // A caller who hangs up on a good answer has had some of it, so that request has neither failed nor succeeded.
+    const answered = response.writableEnded || response.headersSent;
+    const failed = !answered || !(await requestWasSuccessful(request, response));
+    const skipped = failed ? skip.skipFailedRequests : skip.skipSuccessfulRequests && response.writableEnded;
+    if (skipped) await this.#refund(take);
   }
 
   /** Refunds only the limits that still count the take. A later window would get a token that it never spent. */

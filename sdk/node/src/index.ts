@@ -9,6 +9,6 @@ export type { ClusterEvent, EventsOptions } from "./events.js";
 export type { Permit, Reservation, Settlement } from "./hold.js";
 export { addressKey, hashed } from "./keys.js";
 export type { BanOptions, Limit, Override, OverrideId, OverrideOptions, PlanOptions } from "./overrides.js";
-export type { Budget, BudgetOptions, ChargeOptions, Costs, KeyOptions } from "./request.js";
+export type { Budget, BudgetOptions, ChargeOptions, Costs, KeyOptions, Moment } from "./request.js";
 export type { Usage, UsageList, UsageOptions } from "./usage.js";
 export { type LimitWarning, verifyWebhook, type WebhookHeaders } from "./webhook.js";

@@ -1,5 +1,5 @@
 import { NotAppliedError } from "./errors.js";
-import { check, checkKey, checkPolicy, isCount, isText } from "./request.js";
+import { check, checkCount, checkKey, checkPolicy, isText } from "./request.js";
 
 /** A limit as a policy document has it, such as `{ rate: 100, per: "1m" }`. */
 export interface Limit {
@@ -35,7 +35,7 @@ export interface OverrideOptions extends OverrideId {
   /** Instead of `limits`: one of the policy's plans. */
   plan?: string;
   /** With `plan`: the day on which the key's month starts. By default, the key keeps its day. */
-  startsOn?: number;
+  startsOn?: number | string;
   /** Instead of `limits`: allow or deny all takes. A ban denies them too, and stays above all other overrides. */
   action?: "allow" | "deny" | "ban";
   /** Remove the override after this time; never by default. */
@@ -50,6 +50,7 @@ export type BanOptions = Pick<OverrideOptions, "ttlMs" | "reason">;
 
 /** An override as the cluster has stored it. */
 export interface Override extends Omit<OverrideOptions, "ttlMs" | "then"> {
+  startsOn?: number;
   /** Missing if it never expires. */
   expiresInMs?: number;
   author?: string;
@@ -101,12 +102,19 @@ export function checkThenWorks({ format }: WireCluster): void {
   throw new NotAppliedError("invalid-policy", `then needs format 5, but the cluster uses format ${active}; ${advice}`);
 }
 
+function billingDay(given?: number | string): number | undefined {
+  if (given === undefined) return undefined;
+  const day = /^\d{1,2}$/.test(String(given)) ? Number(given) : NaN;
+  check(day >= 1 && day <= 31, `startsOn must be a day of the month from 1 to 31, not ${String(given)}`);
+  return day;
+}
+
 export function encodeOverride(options: OverrideOptions): string {
   const { key, network, limits, plan, startsOn, action, ttlMs, reason } = options;
-  check(ttlMs === undefined || isCount(ttlMs, 1000), "ttlMs must be a whole number, at least 1000");
+  if (ttlMs !== undefined) checkCount("ttlMs", ttlMs, 1000);
   check(options.then === undefined || isText(options.then), "then must be the name of a plan");
   const [ttl, then] = [ttlMs && `${ttlMs}ms`, options.then && { plan: options.then }];
-  const body = { key, network, limits, plan, starts_on: startsOn, action, reason, ttl, then };
+  const body = { key, network, limits, plan, starts_on: billingDay(startsOn), action, reason, ttl, then };
   // JSON would turn NaN into null, and a limit would get its default instead.
   return JSON.stringify(body, (name, value) => {
     const valid = typeof value !== "bigint" && (typeof value !== "number" || Number.isSafeInteger(value));

@@ -1,8 +1,12 @@
 import { randomBytes } from "node:crypto";
+import { inspect } from "node:util";
 import { NotAppliedError } from "./errors.js";
 
 /** A cost for each limit of a policy, such as `{ tokens: 1200, requests: 1 }`. */
 export type Costs = Record<string, number>;
+
+/** A point in time. A number is a Unix time in seconds, and text is as in the HTTP API. */
+export type Moment = Date | number | string;
 
 export interface KeyOptions {
   /** The key has no identity, for example because it is an address. The policy may have separate limits for it. */
@@ -72,7 +76,7 @@ export function encode(policy: string, key: string, options: ChargeOptions, ttlM
   checkPolicy(policy);
   checkKey(key);
   check(requestId === false || isText(requestId), "requestId must be a string of 1 to 64 bytes, or false");
-  check(cost === undefined || isCount(cost, 1), "cost must be a whole number from 1 to 2^53-1");
+  if (cost !== undefined) checkCount("cost", cost, 1);
   check(costs === undefined || isCosts(costs), "costs must map the names of limits to whole numbers");
   check(anonymous === undefined || typeof anonymous === "boolean", "anonymous must be true or false");
   check(priority === undefined || typeof priority === "boolean", "priority must be true or false");
@@ -102,7 +106,8 @@ export function withField(json: string, name: string, value: string | boolean | 
 
 /** Returns the body that commits a reservation. */
 export function encodeCommit(cost: number | Costs): string {
-  check(isCount(cost, 0) || isCosts(cost), "the real cost must be a whole number from 0 to 2^53-1, or one per limit");
+  if (typeof cost !== "object") checkCount("the real cost", cost, 0);
+  else check(isCosts(cost), "the real cost must be a whole number from 0 to 2^53-1, or one per limit");
   return JSON.stringify(typeof cost === "number" ? { cost } : { costs: cost });
 }
 
@@ -111,12 +116,31 @@ export function check(ok: boolean, message: string): void {
   if (!ok) throw new NotAppliedError("invalid-request", message);
 }
 
+/** The error shows the type, because the text "5000" looks like a whole number. */
+export function checkCount(name: string, value: unknown, min: number): void {
+  if (isCount(value, min)) return;
+  check(false, `${name} must be a whole number from ${min} to 2^53-1, not ${inspect(value, { maxStringLength: 40 })}`);
+}
+
 export function checkPolicy(policy: string): void {
   check(isText(policy), "the policy's name must be a non-empty string of valid Unicode, up to 512 bytes");
 }
 
 export function checkKey(key: string): void {
   check(isText(key), "the key must be a non-empty string of valid Unicode, up to 512 bytes");
+}
+
+// In seconds. Less is probably a duration, and more is milliseconds.
+const [MIN_UNIX, MAX_UNIX] = [1e9, 1e11];
+
+/** Returns a point in time as text. The node checks what is text already. */
+export function encodeMoment(name: string, value: Moment): string {
+  if (typeof value === "string") return value;
+  const seconds = typeof value === "number" ? value : value?.getTime?.() / 1000;
+  const advice = "a valid Date, such as new Date(unixSeconds * 1000), or a Unix time in seconds";
+  const valid = seconds >= MIN_UNIX && (typeof value !== "number" || seconds < MAX_UNIX);
+  check(valid, `${name} must be ${advice}, not ${String(value)}`);
+  return new Date(Math.round(seconds * 1000)).toISOString();
 }
 
 export function isText(value: unknown): boolean {

@@ -1,3 +1,5 @@
+import { encodeMoment, type Moment } from "./request.js";
+
 /** Selects the rows of `Client.usage`. */
 export interface UsageOptions {
   limitName?: string;
@@ -10,7 +12,7 @@ export interface UsageOptions {
   /** Only rows that have used more than this share of their limit, such as `"80%"`. */
   above?: string;
   /** `"current"` (default), `"previous"`, `"all"`, or a date or time inside the window. */
-  window?: string;
+  window?: Moment;
   /** How many rows; 1000 by default. */
   limit?: number;
 }
@@ -25,7 +27,7 @@ export interface Usage {
   unconfirmed: number;
   /**
    * The part of `used` that the limit has covered. With `keep` or credits, it adds up to `used` with `fromCredits`,
-   * `owed` and `overage`, except in rows from before format 5. Each of the four is missing if it is 0.
+   * `owed` and `overage`. Each of the four is missing if it is 0.
    */
   included?: number;
   /** The part of `used` that credits have paid for. */
@@ -72,7 +74,8 @@ export interface WireUsageList {
 export const USAGE_ATTEMPT_MS = 60_000; // millions of keys take several seconds
 
 export function usagePath(policy: string, options: UsageOptions): string {
-  const { limitName, prefix, key, search, above, window, limit } = options;
+  const { limitName, prefix, key, search, above, limit } = options;
+  const window = options.window === undefined ? undefined : encodeMoment("window", options.window);
   const query = new URLSearchParams({ policy });
   for (const [name, value] of Object.entries({ limit_name: limitName, prefix, key, search, above, window, limit })) {
     if (value !== undefined) query.set(name, String(value));

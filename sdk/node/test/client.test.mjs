@@ -538,6 +538,43 @@ test("grants and plans keep their dates", async () => {
   assert.equal((await client.getPlan("paid", "new")).startsOn, 17);
 });
 
+test("numbers and times as other programs write them", async () => {
+  await node.send("PUT", "/v1/policies/shop", {
+    limits: [{ name: "month", algorithm: "fixed_window", rate: 0, per: "month", keep: 1, credits: true }],
+    plans: { pro: [{ name: "month", rate: 5 }] },
+  });
+  const seconds = Math.floor(Date.now() / 1000) + 86400;
+  const expiry = new Date(seconds * 1000);
+  const add = (expiresAt, amount = 5) => client.addCredits("shop", "k", { id: `at ${expiresAt}`, amount, expiresAt });
+  for (const given of [seconds, expiry.toISOString()]) assert.deepEqual((await add(given)).expiresAt, expiry);
+  for (const given of [seconds * 1000, new Date(seconds), 86400, 0, NaN, true, ""]) {
+    await assert.rejects(add(given), { code: "invalid-request", message: /expires_?at/i });
+  }
+  await assert.rejects(add(expiry, "5000"), /not '5000'/);
+  await assert.rejects(client.refund("shop", "k", { withinMs: "500" }), /withinMs must be a number/);
+  await client.take("shop", "k");
+  for (const window of [new Date(), Date.now() / 1000]) assert.equal((await client.usage("shop", { window })).total, 1);
+  assert.equal((await eventually(() => client.setPlan("shop", "k", "pro", { startsOn: "08" }))).startsOn, 8);
+  for (const startsOn of [0, "32", 8.5, true, expiry, seconds]) {
+    await assert.rejects(client.setPlan("shop", "k", "pro", { startsOn }), /startsOn must be a day of the month/);
+  }
+});
+
+test("a stream that is cut off stays charged with onFailure", async () => {
+  const hangUp = () => Promise.reject(new Error("hung up"));
+  await assert.rejects(client.withReservation("ten", "cut", { cost: 9, onFailure: "commit" }, hangUp), /hung up/);
+  assert.equal(await remaining("cut"), 1);
+  await assert.rejects(client.withReservation("ten", "cut", { onFailure: "keep" }, hangUp), /onFailure must be/);
+});
+
+test("results list every limit", async () => {
+  const states = [await client.take("two", "all"), await client.peek("two", "all"), await client.refund("two", "all")];
+  states.push(await client.withReservation("two", "all", {}, ({ decision }) => decision));
+  const left = states.map(({ limits }) => limits.map(({ name, remaining }) => `${name} ${remaining}`).join());
+  const charged = "tokens 99,requests 4";
+  assert.deepEqual(left, [charged, charged, "tokens 100,requests 5", charged]);
+});
+
 test("a downgrade is not sent to a cluster that may ignore it", async (t) => {
   const paths = [];
   const older = await relayed(t, (forward, response, { url }) => paths.push(url) && { format: { active: 4 } });

@@ -196,6 +196,23 @@ describe("middleware", { concurrency: true }, () => {
     assert.equal(refund.mock.callCount(), 1);
   });
 
+  test("express-rate-limit doesn't refund a good answer because its caller hangs up", async (t) => {
+    await node.send("PUT", "/v1/policies/stream", { limits: daily(1) });
+    const client = quiet([node.url]);
+    const refund = t.mock.method(client, "refund");
+    const options = { skipFailedRequests: true, skipSuccessfulRequests: true };
+    let closed;
+    const app = express().use(expressRateLimit(withPolicy(client, "stream", options))).use((request, response) => {
+      closed = once(response, "close");
+      response.write("all but the end");
+    });
+    const get = await serve(t, app);
+    await (await get()).body.cancel();
+    await closed;
+    assert.equal((await get()).status, 429);
+    assert.equal(refund.mock.callCount(), 0);
+  });
+
   test("express-rate-limit refunds a take that only a shadow limit would have denied", async (t) => {
     const limits = [{ name: "real", rate: 5, per: "24h" }, { name: "new", rate: 1, per: "24h", enforcement: "shadow" }];
     await node.send("PUT", "/v1/policies/trial", { limits });

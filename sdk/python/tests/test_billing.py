@@ -101,6 +101,32 @@ def test_grants_and_billing_days(connect, endpoints, policy):
     assert (trial.starts_on, trial.then.plan, trial.then.expires_in) == (17, "pro", None)
 
 
+def test_numbers_and_times_as_other_programs_write_them(connect, endpoints, policy):
+    month = {"name": "month", "algorithm": "fixed_window", "rate": 0, "per": "month", "keep": 1, "credits": True}
+    client, p = connect(endpoints), policy(month, plans={"pro": [{"name": "month", "rate": 5}]})
+    now = datetime.now(timezone(timedelta(hours=2))).replace(microsecond=0)
+    expiry = now + timedelta(days=9)
+    for n, given in enumerate([int(expiry.timestamp()), expiry.timestamp(), expiry.isoformat()]):
+        grant = client.add_credits(p, "k", 5000.0, id=str(n), expires_at=given)
+        assert (grant.amount, grant.expires_at) == (5000, expiry)
+    for given in [expiry.timestamp() * 1000, 86400, 0, True, expiry.date(), ""]:
+        with pytest.raises(rlstore.NotAppliedError, match="expires_at"):
+            client.add_credits(p, "k", 1, id="bad", expires_at=given)
+    with pytest.raises(rlstore.NotAppliedError, match="not '5000'"):
+        client.add_credits(p, "k", "5000", id="bad")
+    taken = client.take(p, "k", cost=7.0)
+    assert client.refund(p, "k", cost=2.0, receipt=taken.receipt).credits == 14995
+    now = datetime.now(now.tzinfo)
+    for given in [now, now.timestamp(), now.astimezone(timezone.utc).date()]:
+        assert client.usage(p, window=given).usage[0].used == 5
+    with pytest.raises(rlstore.NotAppliedError, match="time zone"):
+        client.usage(p, window=now.replace(tzinfo=None))
+    assert [client.set_plan(p, "k", "pro", starts_on=day).starts_on for day in ("08", "10", 9.0)] == [8, 10, 9]
+    for given in [0, "32", 8.5, True, now, int(now.timestamp())]:
+        with pytest.raises(rlstore.NotAppliedError, match="starts_on must be a day of the month"):
+            client.set_plan(p, "k", "pro", starts_on=given)
+
+
 def test_overrides(connect, endpoints, policy):
     client, p = connect(endpoints), policy(1)
     stored = client.set_override(p, "a&b", limits=[{"rate": 7, "per": "24h"}], ttl=90 * 86400, reason="pro")

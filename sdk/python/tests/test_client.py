@@ -28,6 +28,22 @@ def test_take_peek_refund(client, policy):
     assert client.peek(p, "k").remaining == 3
 
 
+def test_results_list_every_limit(client, policy):
+    month = {"name": "month", "algorithm": "fixed_window", "rate": 1000, "per": "month"}
+    p, org = policy({"name": "burst", "rate": 1, "per": "24h", "burst": 5}, month), policy(50)
+
+    def left(state):
+        return {limit.name: limit.remaining for limit in state.limits}
+
+    assert left(client.take(p, "{a}", cost=2)) == {"burst": 3, "month": 998}
+    assert left(client.refund(p, "{a}")) == {"burst": 4, "month": 999}
+    with client.reserve(p, "{a}") as reservation:
+        assert left(reservation.decision) == {"burst": 3, "month": 998}
+    assert [(limit.limit, limit.used) for limit in client.peek(p, "{a}").limits] == [(5, 2), (1000, 2)]
+    budgets = client.peek(org, "{a}", also=[(p, "{a}")]).budgets
+    assert [left(budget) for budget in budgets] == [{"default": 50}, {"burst": 3, "month": 998}]
+
+
 def test_usage(client, endpoints, policy):
     p = policy({"name": "month", "algorithm": "fixed_window", "rate": 10, "per": "month"})
     for key, cost in {"a+&1": 9, "a+&2": 8, "a+&3": 1, "b": 10}.items():

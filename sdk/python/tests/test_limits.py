@@ -138,3 +138,12 @@ def test_an_action_decides_hits_and_tests(endpoints, policy, action):
     httpx.put(f"{endpoints[0]}/v1/policies/{name}/overrides", json=override, trust_env=False).raise_for_status()
     eventually(lambda: limiter.test(item, "k", cost=2) == limiter.test(item, "k") == (action == "allow"))
     assert limiter.hit(item, "k", cost=2) == (action == "allow")
+
+
+@pytest.mark.parametrize(("others", "passes"), [([], 6), ([{"name": "burst", "rate": 4, "per": "24h"}], 4)])
+def test_a_limit_with_overage_denies_nothing(endpoints, policy, others, passes):
+    month = {"name": "month", "algorithm": "fixed_window", "rate": 2, "per": "month", "keep": 1, "overage": True}
+    storage = storage_from_string(uri(endpoints, policy(month, *others)))
+    limiter, item = limits.strategies.FixedWindowRateLimiter(storage), limits.parse("2/month")
+    with storage.client:  # with deduct_when, Flask-Limiter tests first and hits later
+        assert sum(limiter.test(item, "k") and limiter.hit(item, "k") for _ in range(6)) == passes

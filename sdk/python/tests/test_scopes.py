@@ -1,4 +1,5 @@
 import asyncio
+import contextlib
 import time
 
 import httpx
@@ -26,6 +27,40 @@ def test_how_a_reservation_ends(client, policy):
         raise KeyError
     keys = ["real", "estimate", "canceled", "raised", "raised later"]
     assert [client.peek(p, key).remaining for key in keys] == [97, 90, 100, 100, 96]
+
+
+def test_a_stream_that_is_cut_off_stays_charged(client, endpoints, policy):
+    p = policy(100)
+
+    def stream():
+        with client.reserve(p, "closed", cost=10):
+            yield
+
+    async def async_stream(async_client):
+        async with async_client.reserve(p, "async closed", cost=10):
+            yield
+
+    async def canceled(async_client, key, **options):
+        async with async_client.reserve(p, key, cost=10, **options):
+            asyncio.current_task().cancel()
+            await asyncio.sleep(0)
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints) as async_client:
+            async with contextlib.aclosing(async_stream(async_client)) as parts:
+                await anext(parts)
+            tasks = canceled(async_client, "canceled", on_failure="commit"), canceled(async_client, "default")
+            await asyncio.gather(*tasks, return_exceptions=True)
+
+    with contextlib.closing(stream()) as parts:
+        next(parts)
+    with pytest.raises(BrokenPipeError), client.reserve(p, "raised", cost=10, on_failure="commit"):
+        raise BrokenPipeError
+    asyncio.run(main())
+    keys = ["closed", "async closed", "raised", "canceled", "default"]
+    assert [client.peek(p, key).remaining for key in keys] == [90, 90, 90, 90, 100]
+    with pytest.raises(rlstore.NotAppliedError, match="on_failure"), client.reserve(p, "k", on_failure="keep"):
+        pass
 
 
 def test_costs_per_limit(client, policy, caplog):
@@ -129,7 +164,7 @@ def test_late_grant_is_renewed_before_the_block(client, policy, delay_answers):
         assert client.peek(p, "k").reset_after > 1
 
 
-@pytest.mark.parametrize("real", [{"cost": 3.0}, {"cost": None}, {"cost": -1}, {"costs": {"typo": 3}}], ids=str)
+@pytest.mark.parametrize("real", [{"cost": 3.5}, {"cost": None}, {"cost": -1}, {"costs": {"typo": 3}}], ids=str)
 def test_failed_commit_keeps_the_estimate_and_frees_the_permit(client, endpoints, policy, real):
     p = policy({"name": "tokens", "rate": 1, "per": "24h", "burst": 100}, {"name": "calls", **ONE_AT_A_TIME})
     with pytest.raises(rlstore.NotAppliedError), client.reserve(p, "sync", cost=10) as reservation:

@@ -5,7 +5,7 @@ from ._credits import CreditChange, CreditList, Grant
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError, RlstoreError
 from ._keys import address_key, hashed
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
-from ._types import Budget, Decision, Event, Override, Refund, Settlement, State, Take, Usage, UsageList
+from ._types import Budget, Decision, Event, LimitState, Override, Refund, Settlement, State, Take, Usage, UsageList
 from ._webhook import LimitWarning, WebhookError, verify_webhook
 
 __all__ = [
@@ -20,6 +20,7 @@ __all__ = [
     "DeniedError",
     "Event",
     "Grant",
+    "LimitState",
     "LimitWarning",
     "NotAppliedError",
     "OutcomeUnknownError",

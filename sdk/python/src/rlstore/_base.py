@@ -5,6 +5,7 @@ import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from datetime import date, datetime
 from typing import Any, Generic, Literal, TypeVar
 from urllib.parse import urlencode
 
@@ -48,8 +49,8 @@ class BaseClient(ABC, Generic[C]):
         nodes = [Node.parse(url) for url in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
         if not nodes:
             raise ValueError('endpoints is empty; pass the URLs of the nodes, such as ["http://127.0.0.1:8101"]')
-        if not 0 < timeout <= MAX_TIMEOUT:
-            raise ValueError(f"timeout is {timeout}; it must be above 0 and at most {MAX_TIMEOUT:g} seconds")
+        if not _wire.is_number(timeout) or not 0 < timeout <= MAX_TIMEOUT:
+            raise ValueError(f"timeout is {timeout!r}; it must be a number above 0 and at most {MAX_TIMEOUT:g} seconds")
         if on_unavailable not in ("closed", "open"):
             raise ValueError(f'on_unavailable is {on_unavailable!r}; it must be "closed" or "open"')
         headers = {"Content-Type": "application/json", "User-Agent": "rlstore-python"}
@@ -102,7 +103,10 @@ class BaseClient(ABC, Generic[C]):
         fail_open = self._if_open(lambda: [_wire.open_decision() for _ in requests], *requests)
         return Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, fail_open)
 
-    def _usage_call(self, **filters: str | int | None) -> Call[UsageList]:
+    def _usage_call(self, window: _wire.Moment | date | None, **filters: str | int | None) -> Call[UsageList]:
+        if isinstance(window, date) and not isinstance(window, datetime):
+            window = window.isoformat()
+        filters["window"] = None if window is None else _wire.moment("window", window)
         query = urlencode({name: value for name, value in filters.items() if value is not None})
         return Call(f"/v1/usage?{query}", {}, _wire.usage_list, method="GET", slow=True)
 

@@ -6,7 +6,7 @@ import os
 import threading
 import time
 from collections.abc import AsyncGenerator, Generator, Iterable, Mapping, Sequence
-from datetime import datetime
+from datetime import date
 from typing import Any, Literal, TypeVar
 
 from . import _credits, _wire
@@ -94,7 +94,7 @@ class Client(BaseClient[BlockingTransport]):
         key: str | None = None,
         search: str | None = None,
         above: str | None = None,
-        window: str | None = None,
+        window: _wire.Moment | date | None = None,
         limit: int | None = None,
     ) -> UsageList:
         """List how much each key has used, with the largest share of a limit first. It needs the role read.
@@ -155,14 +155,18 @@ class Client(BaseClient[BlockingTransport]):
         also: Also = None,
         priority: bool = False,
         on_expiry: Literal["commit", "cancel"] = "commit",
+        on_failure: Literal["commit", "cancel"] = "cancel",
     ) -> Reservation:
         """Charge an estimate for a `with` block. Entering the block raises `DeniedError` if the limit is reached.
 
         Args:
             on_expiry: If the reservation expires, "commit" keeps the estimate charged, and "cancel" gives it back.
+            on_failure: The same choice if the block raises an exception, or its task is canceled, before a commit.
+                Use "commit" for a streamed answer, or a caller who hangs up pays nothing. If the block is in a
+                generator that is closed, the estimate always stays charged.
         """
         take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority)
-        return Reservation(self, take, ttl, on_expiry)
+        return Reservation(self, take, ttl, on_expiry, on_failure)
 
     def acquire(
         self,
@@ -190,7 +194,7 @@ class Client(BaseClient[BlockingTransport]):
         network: str | None = None,
         limits: _wire.Limits = None,
         plan: str | None = None,
-        starts_on: int | None = None,
+        starts_on: int | str | None = None,
         action: Literal["allow", "deny", "ban"] | None = None,
         ttl: _wire.Lifetime = None,
         then: str | None = None,
@@ -223,7 +227,7 @@ class Client(BaseClient[BlockingTransport]):
         key: str,
         plan: str,
         *,
-        starts_on: int | None = None,
+        starts_on: int | str | None = None,
         ttl: _wire.Lifetime = None,
         then: str | None = None,
         reason: str | None = None,
@@ -257,7 +261,7 @@ class Client(BaseClient[BlockingTransport]):
         amount: int,
         *,
         id: str,
-        expires_at: datetime | None = None,
+        expires_at: _wire.Moment | None = None,
         reason: str | None = None,
     ) -> CreditChange:
         """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
@@ -396,7 +400,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         key: str | None = None,
         search: str | None = None,
         above: str | None = None,
-        window: str | None = None,
+        window: _wire.Moment | date | None = None,
         limit: int | None = None,
     ) -> UsageList:
         """List how much each key has used, like `Client.usage`."""
@@ -442,10 +446,11 @@ class AsyncClient(BaseClient[AsyncTransport]):
         also: Also = None,
         priority: bool = False,
         on_expiry: Literal["commit", "cancel"] = "commit",
+        on_failure: Literal["commit", "cancel"] = "cancel",
     ) -> AsyncReservation:
         """Charge an estimate for an `async with` block, like `Client.reserve`."""
         take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority)
-        return AsyncReservation(self, take, ttl, on_expiry)
+        return AsyncReservation(self, take, ttl, on_expiry, on_failure)
 
     def acquire(
         self,
@@ -473,7 +478,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         network: str | None = None,
         limits: _wire.Limits = None,
         plan: str | None = None,
-        starts_on: int | None = None,
+        starts_on: int | str | None = None,
         action: Literal["allow", "deny", "ban"] | None = None,
         ttl: _wire.Lifetime = None,
         then: str | None = None,
@@ -498,7 +503,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         key: str,
         plan: str,
         *,
-        starts_on: int | None = None,
+        starts_on: int | str | None = None,
         ttl: _wire.Lifetime = None,
         then: str | None = None,
         reason: str | None = None,
@@ -529,7 +534,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         amount: int,
         *,
         id: str,
-        expires_at: datetime | None = None,
+        expires_at: _wire.Moment | None = None,
         reason: str | None = None,
     ) -> CreditChange:
         """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""

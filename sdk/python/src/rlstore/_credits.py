@@ -1,7 +1,7 @@
 """Prepaid credits: their results, and the calls that both clients make."""
 
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import datetime
 from typing import Any
 from urllib.parse import urlencode
 
@@ -49,13 +49,11 @@ class CreditList:
 
 
 def add_call(
-    policy: str, key: str, amount: int, id: str, expires_at: datetime | None, reason: str | None
+    policy: str, key: str, amount: int, id: str, expires_at: _wire.Moment | None, reason: str | None
 ) -> Call[CreditChange]:
     body = _name(policy, key, id) | {"amount": _wire.tokens(amount, 1, "amount")}
     if expires_at is not None:
-        if not isinstance(expires_at, datetime) or expires_at.utcoffset() is None:
-            raise _wire.invalid("expires_at must be a datetime with a time zone, such as timezone.utc")
-        body["expires_at"] = expires_at.astimezone(timezone.utc).isoformat()
+        body["expires_at"] = _wire.moment("expires_at", expires_at)
     if reason:
         body["reason"] = _wire.string("reason", reason, MAX_REASON)
     return Call("/v1/credits", body, _change)

@@ -38,9 +38,11 @@ class _Scope(Generic[C]):
     decision: Decision
     """The decision that allowed the block."""
 
-    def __init__(self, client: C, take: Take, ttl: float, on_expiry: str = "commit") -> None:
+    def __init__(
+        self, client: C, take: Take, ttl: float, on_expiry: str = "commit", on_failure: str = "cancel"
+    ) -> None:
         self._client: C = client
-        self._take, self._ttl, self._on_expiry = take, ttl, on_expiry
+        self._take, self._ttl, self._on_expiry, self._on_failure = take, ttl, on_expiry, on_failure
         self._begun: Call[Grant] | None = None
         self._worked = False  # the block has called commit, so an exception must not give the estimate back
         self._end: Call[Any] | None = None  # the latest commit, cancel or release
@@ -73,6 +75,7 @@ class _Scope(Generic[C]):
     def _begin_call(self) -> Call[Grant]:
         if self._begun:
             raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
+        _wire.check_ending("on_failure", self._on_failure)
         body = self._client._charge(self._take) | _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
         self._expires = time.monotonic() + self._ttl
         fail_open = self._client._if_open(lambda: (_wire.open_decision(), None), body)
@@ -159,7 +162,13 @@ class _Scope(Generic[C]):
         self._in_background(self._retry)
         return True
 
-    def _leave(self, failed: bool) -> Flow:
+    def _cancels(self, raised: type[BaseException] | None) -> bool:
+        """Return whether a block that ends like this gets its estimate back."""
+        if raised is None or issubclass(raised, GeneratorExit):  # a closed generator has delivered some of its work
+            return False
+        return self._on_failure == "cancel"
+
+    def _leave(self, cancel: bool) -> Flow:
         """End the scope, unless the block has done so."""
         for interrupted in (self._begun, self._end):  # a grant may yet arrive, or a commit be refused
             if interrupted and not interrupted.finished:
@@ -169,7 +178,7 @@ class _Scope(Generic[C]):
             return
         if self._route == PERMITS:
             call = self._end_call("release", {})
-        elif failed and not self._worked:
+        elif cancel and not self._worked:
             call = self._end_call("cancel", {})
         else:
             call = self._commit_call(None if self._take.costs else self._take.cost, self._take.costs or None)
@@ -198,13 +207,13 @@ class _SyncScope(_Scope["Client"]):
         except BaseException:  # including KeyboardInterrupt and gevent.Timeout
             self._left.set()
             if self._may_hold:
-                self._spawn(self._leave(failed=True), daemon=False)
+                self._spawn(self._leave(cancel=True), daemon=False)
             raise
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._left.set()
-        self._run(self._leave(failed=kind is not None))
+        self._run(self._leave(self._cancels(kind)))
 
     def _run(self, flow: Flow) -> None:
         for step in flow:
@@ -247,7 +256,7 @@ class _AsyncScope(_Scope["AsyncClient"]):
             await self._run(self._begin(call))
         except BaseException:  # including CancelledError
             if self._may_hold:
-                self._client._transport().spawn(self._run(self._leave(failed=True)))
+                self._client._transport().spawn(self._run(self._leave(cancel=True)))
             raise
         if self._id is not None:
             self._renewer = asyncio.create_task(self._run(self._keep_renewing()))
@@ -256,7 +265,7 @@ class _AsyncScope(_Scope["AsyncClient"]):
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         if self._renewer is not None:
             self._renewer.cancel()
-        await asyncio.shield(self._client._transport().spawn(self._run(self._leave(failed=kind is not None))))
+        await asyncio.shield(self._client._transport().spawn(self._run(self._leave(self._cancels(kind)))))
 
     def _in_background(self, retry: Retry) -> None:
         task = self._client._transport().background(self._run(retry.flow()))
@@ -281,7 +290,7 @@ class AsyncPermit(_AsyncScope):
 
 
 class Reservation(_SyncScope):
-    """An estimated charge. Without a commit, the estimate stays charged, unless the block raises an exception."""
+    """An estimated charge. Without a commit, the estimate stays charged, unless `on_failure` gives it back."""
 
     _route = RESERVATIONS
 
@@ -302,7 +311,7 @@ class Reservation(_SyncScope):
 
 
 class AsyncReservation(_AsyncScope):
-    """An estimated charge. Without a commit, the estimate stays charged, unless the block raises an exception."""
+    """An estimated charge. Without a commit, the estimate stays charged, unless `on_failure` gives it back."""
 
     _route = RESERVATIONS
 

@@ -33,6 +33,18 @@ class Take:
 
 
 @dataclass(slots=True)
+class LimitState:
+    """The state of one limit of a key. The fields mean the same as in `State`."""
+
+    name: str
+    limit: int
+    remaining: int
+    retry_after: float
+    reset_after: float
+    used: int | None = None
+
+
+@dataclass(slots=True)
 class State:
     """The state of a bucket. If the policy has several limits, it describes the tightest one."""
 
@@ -48,6 +60,8 @@ class State:
     """Only in a peek: the tokens used, which may exceed the limit."""
     credits: int | None = field(default=None, kw_only=True)
     """The key's balance, if a limit has credits. That limit's `remaining` includes them."""
+    limits: Sequence[LimitState] = field(default=(), kw_only=True, compare=False)
+    """Each limit, if the policy has several. A peek also lists a single one."""
     budgets: Sequence["State"] = field(default=(), kw_only=True)
     """Only with `also`: each budget, with the request's own first.
 
@@ -164,7 +178,7 @@ class Usage:
     from_credits: int = 0
     """The part of `used` that credits have paid for."""
     included: int = 0
-    """The part that the limit has covered. With keep or credits, the four parts add up to `used` from format 5 on."""
+    """The part that the limit has covered. With keep or credits, the four parts add up to `used`."""
     owed: int = 0
     """The part that is a debt. Later credits or allowances will pay it."""
     overage: int = 0

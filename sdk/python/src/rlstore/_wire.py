@@ -7,22 +7,24 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime, timedelta
-from typing import Any, TypeVar
+from datetime import datetime, timedelta, timezone
+from typing import Any, TypeGuard, TypeVar
 from urllib.parse import quote
 
 from ._errors import NotAppliedError
-from ._types import Also, Decision, Override, Refund, Settlement, State, Take, Usage, UsageList
+from ._types import Also, Decision, LimitState, Override, Refund, Settlement, State, Take, Usage, UsageList
 
 S = TypeVar("S", bound=State)
 Json = dict[str, Any]
 Limits = Sequence[Mapping[str, Any]] | None
 Lifetime = float | timedelta | None  # of an override; a number is seconds
+Moment = datetime | float | str  # a number is a Unix time in seconds
 
 MAX_KEY = 512  # bytes
 MAX_COST = 2**53 - 1
 MAX_TTL = 24 * 60 * 60  # seconds
 MAX_OVERRIDE_TTL = 366 * 24 * 60 * 60  # seconds
+MIN_UNIX, MAX_UNIX = 10**9, 10**11  # seconds; less is probably a duration, and more is milliseconds
 MAX_ALSO = 7
 MAX_RECEIPT = (1 + MAX_ALSO) * 10_000  # bytes
 OPEN_RECEIPT = "rct_Aw"  # what nodes, too, give a take that has passed uncounted in an outage
@@ -41,10 +43,26 @@ def string(name: str, value: object, max_bytes: int = MAX_KEY) -> str:
     raise invalid(f"{name} must be a string with 1 to {max_bytes} bytes of UTF-8")
 
 
+def is_number(value: object) -> TypeGuard[float]:
+    return isinstance(value, int | float) and not isinstance(value, bool)
+
+
 def tokens(value: object, least: int, name: str = "a cost") -> int:
-    if isinstance(value, int) and not isinstance(value, bool) and least <= value <= MAX_COST:
+    if is_number(value) and least <= value <= MAX_COST and value == int(value):
+        return int(value)
+    raise invalid(f"{name} must be an integer from {least} to {MAX_COST}, not {value!r:.40}")
+
+
+def moment(name: str, value: Moment) -> str:
+    """Return a point in time as text. The node checks what is text already."""
+    if isinstance(value, str):
         return value
-    raise invalid(f"{name} must be an integer from {least} to {MAX_COST}")
+    if is_number(value) and MIN_UNIX <= value < MAX_UNIX:
+        value = datetime.fromtimestamp(value, timezone.utc)
+    if not isinstance(value, datetime) or value.utcoffset() is None:
+        wanted = "a datetime with a time zone, such as timezone.utc, or a Unix time in seconds"
+        raise invalid(f"{name} must be {wanted}, not {value!r:.60}")
+    return value.astimezone(timezone.utc).isoformat()
 
 
 def _costs(costs: object) -> dict[str, int]:
@@ -83,8 +101,8 @@ def charge(take: Take, default_id: str) -> Json:
     """Return the body of a take, refund, reservation or permit."""
     body = bucket(take.policy, take.key, take.anonymous, take.also, take.priority)
     body["request_id"] = default_id if take.request_id is None else string("request_id", take.request_id, 64)
-    if tokens(take.cost, 1) != 1:
-        body["cost"] = take.cost
+    if (cost := tokens(take.cost, 1)) != 1:
+        body["cost"] = cost
     if take.costs is not None:
         body["costs"] = _costs(take.costs)
     if take.overdraw:
@@ -96,7 +114,7 @@ def undo(receipt: str | None, cost: int | None) -> Json:
     """Return what a receipt adds to the body of a refund. Without a cost, the refund undoes the whole take."""
     if receipt is None:
         return {}
-    return {"receipt": string("receipt", receipt, MAX_RECEIPT)} | ({} if cost is None else {"cost": cost})
+    return {"receipt": string("receipt", receipt, MAX_RECEIPT)} | ({} if cost is None else {"cost": tokens(cost, 1)})
 
 
 def settlement(cost: int | None, costs: Mapping[str, int] | None) -> Json:
@@ -106,14 +124,18 @@ def settlement(cost: int | None, costs: Mapping[str, int] | None) -> Json:
 
 
 def ttl(seconds: object, least: float = 0.001, most: int = MAX_TTL) -> Json:
-    if not isinstance(seconds, int | float) or not least <= seconds <= most:
+    if not is_number(seconds) or not least <= seconds <= most:
         raise invalid(f"ttl must be a number of seconds from {least} to {most}, not {seconds!r:.40}")
     return {"ttl": f"{round(seconds * 1000)}ms"}
 
 
-def on_expiry(action: object) -> Json:
+def check_ending(name: str, action: object) -> None:
     if action not in ("commit", "cancel"):
-        raise invalid('on_expiry must be "commit" or "cancel"')
+        raise invalid(f'{name} must be "commit" or "cancel"')
+
+
+def on_expiry(action: object) -> Json:
+    check_ending("on_expiry", action)
     return {"on_expiry": action} if action == "cancel" else {}
 
 
@@ -141,10 +163,23 @@ def check_then_works(cluster: Json) -> None:
         raise NotAppliedError("invalid-policy", f"then needs format 5, but the cluster uses format {active}; {advice}")
 
 
-def override_terms(limits: Limits, lifetime: Lifetime, then: str | None, **others: str | int | None) -> Json:
-    """The node checks the values. Here they only have to be JSON."""
+def _billing_day(day: object) -> int | None:
+    if isinstance(day, str) and re.fullmatch("[0-9]{1,2}", day):
+        day = int(day)
+    if day is None:
+        return None
+    if is_number(day) and day in range(1, 32):
+        return int(day)
+    raise invalid(f"starts_on must be a day of the month from 1 to 31, not {day!r:.40}")
+
+
+def override_terms(
+    limits: Limits, lifetime: Lifetime, then: str | None, starts_on: int | str | None, **others: str | None
+) -> Json:
+    """The node checks the limits and the texts. Here they only have to be JSON."""
+    day = _billing_day(starts_on)
     try:
-        terms = {"limits": limits and [dict(limit) for limit in limits], **others}
+        terms = {"limits": limits and [dict(limit) for limit in limits], "starts_on": day, **others}
         json.dumps(terms, allow_nan=False, ensure_ascii=False).encode()
     except (TypeError, ValueError) as error:
         raise invalid(f'limits must be a list like [{{"rate": 100, "per": "1m"}}], and reason text: {error}') from None
@@ -158,9 +193,16 @@ def _state(r: Json) -> tuple[int, int, float, float, str]:
     return r["limit"], r["remaining"], r["retry_after_ms"] / 1000, r["reset_after_ms"] / 1000, r["source"]
 
 
+def _limit(r: Json) -> LimitState:
+    waits = r["retry_after_ms"] / 1000, r["reset_after_ms"] / 1000
+    return LimitState(r["name"], r["limit"], r["remaining"], *waits, r.get("used"))
+
+
 def _complete(result: S, r: Json) -> S:
     """Add the fields that most results lack."""
     result.credits = r.get("credits")
+    if "limits" in r:
+        result.limits = [_limit(each) for each in r["limits"]]
     if "budgets" in r:
         result.policy, result.key = r["policy"], r["key"]
         result.budgets = [replace(state(each), policy=each["policy"], key=each["key"]) for each in r["budgets"]]

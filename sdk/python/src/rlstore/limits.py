@@ -128,10 +128,21 @@ class RlstoreStorage(Storage):
         call: Call[tuple[State, bool]] = Call(
             "/v1/explain",
             _wire.bucket(*self._bucket(key), False) | {"cost": cost},
-            lambda r: (_wire.state(r), r["enforcement"] == "enforce" and not _is_exempt(r)),
+            _explained,
             self.client._if_open(lambda: (_wire.open_decision(), False)),
         )
         return self.client._call(call)
+
+
+def _explained(r: _wire.Json) -> tuple[State, bool]:
+    """A limit with overage denies nothing, so the state must describe another one, or none."""
+    overage = r.get("overage", ())
+    if r.get("binding") in overage:
+        others = [limit for limit in r["limits"] if limit["name"] not in overage and not limit.get("shadow")]
+        if not others:
+            return State(0, 0, 0.0, 0.0, r["source"]), False
+        r = r | min(others, key=lambda limit: limit["remaining"])
+    return _wire.state(r), r["enforcement"] == "enforce" and not _is_exempt(r)
 
 
 def _is_exempt(explanation: _wire.Json) -> bool:
