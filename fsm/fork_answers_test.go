@@ -109,7 +109,7 @@ func TestASplitDividesFullMemoryAndItsSnapshots(t *testing.T) {
 	}
 }
 
-// BenchmarkSplitOfFullMemory has the figures for docs/grow.md.
+// BenchmarkSplitOfFullMemory has the figures for docs/decisions/0034-splits.md.
 func BenchmarkSplitOfFullMemory(b *testing.B) {
 	for _, tc := range fillers {
 		b.Run(tc.name, func(b *testing.B) {

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// How a replica with damaged files is repaired. docs/repair.md explains why this is safe.
+// How a replica with damaged files is repaired. docs/decisions/0016-no-vote-after-data-loss.md explains why this is safe.
 //
 // The replica has lost votes that it cast or entries that it confirmed. The other replicas rely on both, so
 // it must not take part in elections or commits until it has the entries again:

@@ -202,20 +202,27 @@ func checkNewestSnapshot(snaps disk.Snapshots) (index uint64, err error) {
 	return list[0].Index, state.Close()
 }
 
-// raftConfig returns the library's settings. docs/raft.md explains them.
+// raftConfig returns the library's settings. Two defaults matter as well: pre-vote stays on, so that a node that comes back
+// doesn't replace a healthy leader, and BatchApplyCh stays off, because callers whose entries are in its buffer might never
+// get an answer.
 func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	timeout := r.cfg.ElectionTimeout
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(r.cfg.MemberID)
 	c.Logger = hlog
+	// A last resort: failover.go replaces a failed leader sooner. Heartbeats are a tenth to a fifth of this apart.
 	c.HeartbeatTimeout = timeout
 	c.ElectionTimeout = timeout
-	c.LeaderLeaseTimeout = timeout // a follower answers no heartbeat while it writes, so slow disks need time
+	// A leader that loses contact steps down, so that its callers look elsewhere. Nothing else relies on the lease. It isn't
+	// shorter because a follower answers no heartbeat while it writes, so slow disks need time.
+	c.LeaderLeaseTimeout = timeout
+	// If the leader has nothing else to send, followers learn of the last commit after this time.
 	c.CommitTimeout = 200 * time.Millisecond
+	// An entry is at most 256 KiB, so a message is at most about 4 MiB.
 	c.MaxAppendEntries = disk.MaxEntriesPerWrite
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
 	c.TrailingLogs = trailingMax
-	c.ShutdownOnRemove = false
+	c.ShutdownOnRemove = false // a removed node stays up to say that it was removed
 	c.NoLegacyTelemetry = true
 	if r.cfg.RepairState() != nil {
 		c.HeartbeatTimeout, c.ElectionTimeout = NoTimeout, NoTimeout // it must not stand for election
