@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -23,7 +24,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		res := result{budgetResult: budgetResult{set: &wire.LimitSet{}, Result: &wire.Result{Status: wire.StatusAllowed}}}
+		res := whole.Result{Set: &wire.LimitSet{}, Result: wire.Result{Status: wire.StatusAllowed}}
 		var policies, states httpsfv.List
 		for i := range 1 + rng.IntN(4) {
 			limit := wire.Limit{
@@ -33,8 +34,8 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			if limit.Algorithm == wire.Concurrency {
 				limit.Rate, limit.PerNS = 0, 0
 			}
-			v := wire.LimitValues{Remaining: rng.Int64N(api.MaxCost), ResetAfterUS: rng.Uint64()}
-			res.set.Limits, res.Limits = append(res.set.Limits, limit), append(res.Limits, v)
+			v := wire.LimitValues{Remaining: rng.Int64N(limit.Burst), ResetAfterUS: rng.Uint64()}
+			res.Set.Limits, res.Limits = append(res.Set.Limits, limit), append(res.Limits, v)
 
 			p := httpsfv.NewItem(limit.Name)
 			if limit.Algorithm == wire.Concurrency {
@@ -59,7 +60,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			policies, states = append(policies, p), append(states, s)
 		}
 		h := http.Header{}
-		res.setRateLimit(h)
+		whole.Response{res}.HeaderLimits(nil).AddTo(h)
 		for name, list := range map[string]httpsfv.List{"RateLimit-Policy": policies, "RateLimit": states} {
 			want, err := httpsfv.Marshal(list)
 			testutil.Must(t, err)

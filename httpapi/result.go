@@ -196,11 +196,5 @@ func (res *result) respondDenied(w http.ResponseWriter, r *request, status strin
 	}
 	p.Type = limitheader.QuotaExceeded
 	r.addIDs(p)
-	var violated []string
-	for i, limit := range res.Limits {
-		if limit.RetryAfterUS > 0 && !res.set.Limits[i].Shadow {
-			violated = append(violated, res.set.Limits[i].Name)
-		}
-	}
-	respond(w, p.Status, api.MediaProblem, denial{d, p, violated})
+	respond(w, p.Status, api.MediaProblem, denial{d, p, res.budgets.HeaderLimits(nil).Violated()})
 }

@@ -61,6 +61,8 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 		}
 	} else if !c.Allowed && !c.descriptor.refund {
 		c.ResetAfter = a.RetryAfter
+	} else if c.limit == nil && c.Unenforced { // like limitheader.Select
+		c.Remaining = max(c.Limit, c.Remaining)
 	}
 	if c.descriptor.refund { // never denied, even if the key is still over its limit
 		c.Allowed, c.Remaining = true, max(0, c.Remaining)
@@ -77,6 +79,8 @@ func (c *check) tighterThan(other *check) bool {
 	switch {
 	case c.Allowed != other.Allowed:
 		return other.Allowed
+	case c.Overage != other.Overage:
+		return other.Overage
 	case c.Allowed && c.Remaining != other.Remaining:
 		return c.Remaining < other.Remaining
 	}

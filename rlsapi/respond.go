@@ -19,12 +19,19 @@ func (s *service) respond(
 ) (*rls.RateLimitResponse, error) {
 	resp := &rls.RateLimitResponse{OverallCode: overall}
 	var shown *rls.RateLimitResponse_DescriptorStatus // the status that the headers describe
+	shownDenies := false
 	for _, d := range descriptors {
 		status := d.status()
 		resp.Statuses = append(resp.Statuses, status)
 		denies := d.isOver() && !d.quota
-		isKnown := d.binding != nil && (d.binding.limit != nil || d.binding.Limit > 0 || denies) // see client.WithUnavailable
-		if isKnown && (shown == nil || denies || status.LimitRemaining < shown.LimitRemaining) {
+		isKnown := status.CurrentLimit != nil && (d.binding.limit != nil || status.CurrentLimit.RequestsPerUnit > 0 || denies) // see client.WithUnavailable
+		switch {
+		case !isKnown:
+		case denies:
+			if !shownDenies || status.DurationUntilReset.Seconds >= shown.DurationUntilReset.Seconds {
+				shown, shownDenies = status, true
+			}
+		case shown == nil || status.LimitRemaining < shown.LimitRemaining:
 			shown = status
 		}
 	}
@@ -70,7 +77,7 @@ func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
 	status := &rls.RateLimitResponse_DescriptorStatus{Code: responseCode(d.isOver())}
 	c := d.binding
 	switch {
-	case c == nil && d.unlimited:
+	case c == nil && d.unlimited, c != nil && c.Allowed && c.Overage:
 		status.LimitRemaining = math.MaxUint32
 		return status
 	case c == nil:

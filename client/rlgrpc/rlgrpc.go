@@ -27,7 +27,6 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
-	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 // Taker is implemented by [client.Client].
@@ -150,17 +149,14 @@ func (i *Interceptor) take(ctx context.Context, method string, setHeader func(me
 // limitHeader returns metadata about the tightest limit. ratelimit-reset is the number of seconds until
 // the bucket is full, or after a denial until the same call passes.
 func limitHeader(d *client.Decision) metadata.MD {
-	if d.Limit == 0 && d.LimitName == "" { // a failure rule decided, without a bucket
+	l := middleware.HeaderLimits(d).Tightest()
+	if l == nil {
 		return nil
 	}
-	wait := d.ResetAfter
-	if !d.Allowed {
-		wait = d.RetryAfter
-	}
 	return metadata.Pairs(
-		"ratelimit-limit", strconv.FormatInt(limitheader.Quota(d.Limit, d.Remaining), 10),
-		"ratelimit-remaining", strconv.FormatInt(d.Remaining, 10),
-		"ratelimit-reset", middleware.Seconds(wait))
+		"ratelimit-limit", strconv.FormatInt(l.Burst, 10),
+		"ratelimit-remaining", strconv.FormatInt(l.Remaining, 10),
+		"ratelimit-reset", strconv.FormatInt(l.WaitSeconds(), 10))
 }
 
 // deniedError returns the error of a denied call.

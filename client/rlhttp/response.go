@@ -35,12 +35,7 @@ func respondProblem(w http.ResponseWriter, r *http.Request, status int, kind, ti
 }
 
 func respondDenied(w http.ResponseWriter, r *http.Request, d client.Decision) {
-	var violated []string
-	for _, l := range middleware.Limits(&d.State) {
-		if l.RetryAfter > 0 {
-			violated = append(violated, l.Name)
-		}
-	}
+	violated := middleware.HeaderLimits(&d).Violated()
 	respondProblem(w, r, http.StatusTooManyRequests, limitheader.QuotaExceeded, "Quota exceeded", violated)
 }
 
@@ -67,23 +62,9 @@ func respondUnavailable(w http.ResponseWriter, r *http.Request) {
 
 // setHeaders sets the same rate-limit headers as a node.
 func setHeaders(h http.Header, d *client.Decision, xRateLimit bool) {
-	if d.Limit == 0 && d.LimitName == "" { // a failure rule decided, without a bucket
-		return
+	limits := middleware.HeaderLimits(d)
+	limits.AddTo(h)
+	if xRateLimit {
+		limits.SetXRateLimit(h)
 	}
-	var fields limitheader.Fields
-	for _, l := range middleware.Limits(&d.State) {
-		wait := l.ResetAfter
-		if !d.Allowed && l.RetryAfter > 0 {
-			wait = l.RetryAfter
-		}
-		limit := limitheader.Limit{
-			Name: l.Name, Burst: limitheader.Quota(l.Limit, l.Remaining), Rate: l.Rate, Per: l.Per, Window: l.Window,
-			Remaining: l.Remaining, WaitSeconds: limitheader.Seconds(wait),
-		}
-		fields.Add(limit)
-		if xRateLimit && l.Name == d.LimitName {
-			limitheader.SetXRateLimit(h, limit)
-		}
-	}
-	fields.AddTo(h)
 }

@@ -180,13 +180,13 @@ func TestWaitLeavesTheHeadroom(t *testing.T) {
 	})
 }
 
-func TestMiddlewareDescribesTheTightestBudget(t *testing.T) {
+func TestMiddlewareDescribesEveryBudget(t *testing.T) {
 	handler := rlhttp.New(rltest.New(t, budgetPolicies).Client(), "team",
 		rlhttp.WithKey(func(r *http.Request) string { return "{acme}" + r.URL.Path }),
 		rlhttp.WithCost(func(*http.Request) int64 { return 60 }),
 		rlhttp.WithOptions(func(*http.Request) []client.TakeOption { return []client.TakeOption{acme} }),
 	)(http.NotFoundHandler())
-	for _, want := range []string{`/red 404 ["default";r=10;`, `/blue 429 ["default";r=40;`} {
+	for _, want := range []string{`/red 404 ["default";r=10;`, `/blue 429 ["default";r=70;t=0;a=70;w=0, "org/default";r=40;`} {
 		w, path := httptest.NewRecorder(), strings.Fields(want)[0]
 		handler.ServeHTTP(w, httptest.NewRequest("GET", path, nil))
 		testutil.Contains(t, "the response", fmt.Sprintln(path, w.Code, map[string][]string(w.Header())["RateLimit"]), want)

@@ -44,6 +44,8 @@ type Result struct {
 	Charged          bool // for a take without Overdraw: it has used up tokens
 	Limit, Remaining int64
 	Credits          bool // the key has credits and is not blocked, although Limit may be 0
+	Overage          bool // the limit has overage, so it denies nothing
+	Unenforced       bool // no limit denies anything: the policy is in shadow mode or off, or the key is exempt
 
 	RetryAfter, ResetAfter wire.Span
 	Window, Wait           time.Duration

@@ -65,5 +65,6 @@ func resultOf(res *wire.Result, set *wire.LimitSet) Result {
 		RetryAfter: wire.SpanOfMicros(v.RetryAfterUS), ResetAfter: wire.SpanOfMicros(v.ResetAfterUS),
 		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS), Receipt: res.Receipt,
 		Credits: res.HasCredits(set) && !set.HasBlockLimit(),
+		Overage: limit.ReportsOverage, Unenforced: set.Enforcement != wire.EnforceFully,
 	}
 }

@@ -100,6 +100,8 @@ type Limit struct {
 	MoreWarnAt [MaxWarnAt - 1]uint8 // the thresholds above WarnAt, in ascending order, and then zeros
 
 	Overage bool `json:",omitempty"` // it denies nothing; only for a fixed window whose usage is kept. It needs format 5, and is not in replies
+
+	ReportsOverage bool `json:",omitempty"` // how replies say that it has Overage; see [limitHasOverage]
 }
 
 // MaxWarnAt is how many thresholds a limit may have.
@@ -224,8 +226,9 @@ func (s *LimitSet) ForReply() *LimitSet {
 		c.Limits = slices.Clone(s.Limits)
 		for i := range c.Limits {
 			l := &c.Limits[i]
+			l.ReportsOverage = l.ReportsOverage || l.Overage
 			l.Keep, l.StartsOn, l.Headroom, l.Overage = 0, 0, 0, false
-			if clear(l.MoreWarnAt[:]); l.Credits {
+			if clear(l.MoreWarnAt[:]); l.Credits || l.ReportsOverage {
 				l.WarnAt = 0
 			}
 		}

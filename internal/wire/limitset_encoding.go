@@ -32,7 +32,7 @@ import (
 //	keys:   uvarint maximum number of live buckets, from 1
 //	pool:   u8 how many of the last limits belong to the pool, from 1, but not all
 //	units:  for each limit: uvarint length, unit; u8 warn_at in percent or 127 for a limit with
-//	        credits, plus 128 for a shadow limit
+//	        credits, plus 128 for a shadow limit. In replies, a limit with overage has 126, or with credits 255
 //	billing: for each limit: uvarint keep; u8 starts_on
 //	blocks: u8 action: 0 none, 1 allow, 2 deny; u8 number of durations, at most 16; each
 //	        uvarint milliseconds, 1 to 2^40
@@ -65,6 +65,7 @@ const (
 const (
 	limitIsShadow   = 128
 	limitHasCredits = 127
+	limitHasOverage = 126 // only in replies. A limit with credits, which can't be a shadow limit, has that mark instead
 )
 
 // MaxBlocks is how many durations block_for may have.
@@ -84,7 +85,7 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	dst = codec.AppendString(dst, s.Policy)
 	dst = binary.AppendUvarint(dst, s.Revision)
 	hasModes := s.Mode != ModeStrict || s.OnUnavailable != FailClosed
-	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.WarnAt != 0 || l.Shadow || l.Credits })
+	hasUnits := slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.Unit != "" || l.marks() != 0 })
 	flags := uint64(codec.FlagIf(s.Enforcement == EnforceShadow, setIsShadow) |
 		codec.FlagIf(s.Enforcement == EnforceOff, setIsOff) |
 		codec.FlagIf(len(s.Zone) > 0, setHasZone) | codec.FlagIf(hasModes, setHasModes) |
@@ -137,8 +138,7 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if flags&setHasUnits != 0 {
 		for _, l := range s.Limits {
-			marks := codec.FlagIf(l.Shadow, limitIsShadow) | codec.FlagIf(l.Credits, limitHasCredits)
-			dst = append(codec.AppendString(dst, l.Unit), l.WarnAt|marks)
+			dst = append(codec.AppendString(dst, l.Unit), l.marks())
 		}
 	}
 	if flags&setHasBilling != 0 {
@@ -166,6 +166,26 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 		}
 	}
 	return dst
+}
+
+// marks returns the byte that holds warn_at.
+func (l *Limit) marks() byte {
+	switch {
+	case l.ReportsOverage && l.Credits:
+		return limitHasCredits | limitIsShadow
+	case l.ReportsOverage:
+		return limitHasOverage
+	}
+	return l.WarnAt | codec.FlagIf(l.Shadow, limitIsShadow) | codec.FlagIf(l.Credits, limitHasCredits)
+}
+
+// readOverageMarks completes a set that was decoded from a reply.
+func (s *LimitSet) readOverageMarks() {
+	for i := range s.Limits {
+		if l := &s.Limits[i]; l.WarnAt == limitHasOverage || l.Credits && l.Shadow {
+			l.ReportsOverage, l.WarnAt, l.Shadow = true, 0, false
+		}
+	}
 }
 
 // AppendWithRevision appends an encoded set with another revision, and returns the one that it had. It appends a
@@ -314,6 +334,7 @@ func ProblemPolicies(p *api.Problem) (sets []LimitSet) {
 		if err != nil {
 			break
 		}
+		set.readOverageMarks()
 		sets = append(sets, set)
 		rest = after
 	}

@@ -399,7 +399,9 @@ func decodeReply(b []byte) (*Reply, error) {
 	}
 	rest := codec.NewReader(b[replyHeaderSize+size:])
 	for range rest.Number(0, api.MaxBatch) {
-		r.Sets = append(r.Sets, readLimitSet(rest))
+		set := readLimitSet(rest)
+		set.readOverageMarks()
+		r.Sets = append(r.Sets, set)
 		if rest.Err() != nil {
 			break
 		}

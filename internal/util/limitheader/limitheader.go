@@ -1,5 +1,5 @@
-// Package limitheader writes the headers of draft-ietf-httpapi-ratelimit-headers-11 and -12, for nodes and for the Go
-// client's middleware.
+// Package limitheader decides what the rate-limit headers say, for every way in, and writes those of
+// draft-ietf-httpapi-ratelimit-headers-11 and -12.
 package limitheader
 
 import (
@@ -16,48 +16,38 @@ const QuotaExceeded = "https://iana.org/assignments/http-problem-types#quota-exc
 // MaxInteger is the largest integer of a structured field (RFC 9651, 3.3.1).
 const MaxInteger = 999_999_999_999_999
 
-// Fields collects the limits of one response.
-type Fields struct{ policies, states string }
-
-// Limit is one limit and its state.
-type Limit struct {
-	Name      string
-	Burst     int64
-	Rate      int64         // tokens per Per
-	Per       time.Duration // 0 for a month and for a concurrency limit
-	Window    time.Duration // 0 for a concurrency limit
-	Remaining int64
-
-	// WaitSeconds is the time until the limit is full, or after a denial, until the same take would be allowed.
-	WaitSeconds int64
+// AddTo adds the headers RateLimit-Policy and RateLimit, unless there are no limits. Both are lists, so it keeps any
+// values that other middleware has set.
+func (ls Limits) AddTo(h http.Header) {
+	if len(ls) == 0 {
+		return
+	}
+	var onStack [2][256]byte
+	policies, states := onStack[0][:0], onStack[1][:0]
+	for i := range ls {
+		l := &ls[i]
+		policies = appendParameter(appendName(policies, l.Name), 'q', l.quota())
+		if l.Window > 0 {
+			policies = appendParameter(policies, 'w', l.windowSeconds())
+		} else {
+			policies = append(policies, `;qu="concurrent-requests"`...)
+		}
+		// Draft 12 renames r and t to a and w. Readers ignore parameters that they don't know, so both pairs can be sent.
+		states = appendName(states, l.Name)
+		states = appendParameter(appendParameter(states, 'r', l.Remaining), 't', l.WaitSeconds())
+		states = appendParameter(appendParameter(states, 'a', l.Remaining), 'w', l.WaitSeconds())
+	}
+	// Header.Add would canonicalize the name to "Ratelimit".
+	h["RateLimit-Policy"] = append(h["RateLimit-Policy"], string(policies))
+	h["RateLimit"] = append(h["RateLimit"], string(states))
 }
 
-// Add adds a limit.
-func (f *Fields) Add(l Limit) {
-	var onStack [2][128]byte
-	policies, states := appendName(onStack[0][:0], f.policies, l.Name), appendName(onStack[1][:0], f.states, l.Name)
-	policies = appendParameter(policies, 'q', l.quota())
-	if l.Window > 0 {
-		policies = appendParameter(policies, 'w', l.windowSeconds())
-	} else {
-		policies = append(policies, `;qu="concurrent-requests"`...)
+// appendName begins the next item of a list. Names need no escaping.
+func appendName(list []byte, name string) []byte {
+	if len(list) > 0 {
+		list = append(list, ", "...)
 	}
-	// Draft 12 renames r and t to a and w. Readers ignore parameters that they don't know, so both pairs can be sent.
-	states = appendParameter(appendParameter(states, 'r', l.Remaining), 't', l.WaitSeconds)
-	states = appendParameter(appendParameter(states, 'a', l.Remaining), 'w', l.WaitSeconds)
-	f.policies, f.states = string(policies), string(states)
-}
-
-// Quota returns the size of a limit for a header. With credits, more can remain than the limit has, but readers of
-// headers subtract one from the other, and take a quota of 0 for a ban.
-func Quota(limit, remaining int64) int64 { return max(limit, remaining) }
-
-// appendName appends a list, and begins its next item. Names need no escaping.
-func appendName(dst []byte, list, name string) []byte {
-	if list != "" {
-		dst = append(append(dst, list...), ", "...)
-	}
-	return append(append(append(dst, '"'), name...), '"')
+	return append(append(append(list, '"'), name...), '"')
 }
 
 func appendParameter(dst []byte, key byte, n int64) []byte {
@@ -87,19 +77,15 @@ func (l *Limit) quota() int64 {
 }
 
 // SetXRateLimit sets the older X-RateLimit headers, which describe only one limit.
-func SetXRateLimit(h http.Header, l Limit) {
+func (ls Limits) SetXRateLimit(h http.Header) {
+	l := ls.Tightest()
+	if l == nil {
+		return
+	}
 	// Header.Set would canonicalize the prefix to "X-Ratelimit".
 	h["X-RateLimit-Limit"] = []string{strconv.FormatInt(l.Burst, 10)}
 	h["X-RateLimit-Remaining"] = []string{strconv.FormatInt(l.Remaining, 10)}
-	h["X-RateLimit-Reset"] = []string{strconv.FormatInt(l.WaitSeconds, 10)}
-}
-
-// AddTo adds the headers RateLimit-Policy and RateLimit. Both are lists, so it keeps any values that other
-// middleware has set.
-func (f *Fields) AddTo(h http.Header) {
-	// Header.Add would canonicalize the name to "Ratelimit".
-	h["RateLimit-Policy"] = append(h["RateLimit-Policy"], f.policies)
-	h["RateLimit"] = append(h["RateLimit"], f.states)
+	h["X-RateLimit-Reset"] = []string{strconv.FormatInt(l.WaitSeconds(), 10)}
 }
 
 // Seconds returns d in whole seconds, rounded up.

@@ -10,9 +10,7 @@ import (
 )
 
 func TestAWindowOfCenturiesKeepsTheRate(t *testing.T) {
-	var f Fields
-	f.Add(Limit{Name: "slow", Burst: 300_000, Rate: 1, Per: 24 * time.Hour, Window: math.MaxInt64})
 	h := http.Header{}
-	f.AddTo(h)
+	Limits{{Name: "slow", Burst: 300_000, Rate: 1, Per: 24 * time.Hour, Window: math.MaxInt64}}.AddTo(h)
 	testutil.Equal(t, "the policy", map[string][]string(h)["RateLimit-Policy"][0], `"slow";q=300000;w=25920000000`)
 }

@@ -1,0 +1,40 @@
+package middleware
+
+import (
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
+)
+
+// HeaderLimits returns the limits that the headers of a decision describe.
+func HeaderLimits(d *client.Decision) limitheader.Limits {
+	budgets := d.Budgets
+	if len(budgets) == 0 {
+		budgets = []client.State{d.State}
+	}
+	var all []limitheader.Limit
+	for i := range budgets {
+		s := &budgets[i]
+		if s.Limit == 0 && s.LimitName == "" { // a failure rule decided, without a bucket
+			continue
+		}
+		for _, l := range Limits(s) {
+			if d.Allowed {
+				l.RetryAfter = 0
+			}
+			all = append(all, limitheader.Limit{
+				Budget: i, Policy: s.Policy, Name: l.Name, Unit: l.Unit,
+				Burst: l.Limit, Rate: l.Rate, Per: l.Per, Window: l.Window, Remaining: l.Remaining,
+				ResetSeconds: limitheader.Seconds(l.ResetAfter), RetrySeconds: limitheader.Seconds(l.RetryAfter),
+				Binding: l.Name == s.LimitName, Unenforced: isUnenforced(d, s),
+			})
+		}
+	}
+	return limitheader.Select(all)
+}
+
+// isUnenforced reports whether d shows that its budget s denies nothing.
+func isUnenforced(d *client.Decision, s *client.State) bool {
+	isExempt := s.Source == api.SourceOverride && s.LimitName != api.DenyLimit
+	return s.Source == api.SourceOff || isExempt || d.Allowed && s.RetryAfter > 0
+}
