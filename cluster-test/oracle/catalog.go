@@ -113,6 +113,7 @@ type catalogBody struct {
 	NoneMatch    bool    `json:"none_match"`
 	IgnoreOthers bool    `json:"ignore_others"`
 	OnlyTarget   bool    `json:"only_target"`
+	IfLeaving    bool    `json:"if_leaving"`
 
 	// The model ignores these.
 	ClusterID string `json:"cluster_id"`
@@ -191,7 +192,8 @@ func (c *Catalog) Apply(entry []byte) error {
 	case "expire":
 		c.expire()
 	case "remove_member":
-		if !c.removed[body.ID] {
+		isCanceled := body.IfLeaving && !slices.Contains(c.layout.leaving, body.ID)
+		if !c.removed[body.ID] && !isCanceled {
 			c.revision++
 			c.removed[body.ID] = true
 		}
