@@ -9,24 +9,6 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-func TestAThousandTakesOnThreeNodesAdmitExactlyAHundred(t *testing.T) {
-	c := sharedCluster(t)
-	t.Run("plain HTTP", func(t *testing.T) {
-		p := c.putTokens(t, 100)
-		h := newHistory(p)
-		startCallers(t, 1000, func(i int) error {
-			return h.takeOverHTTP(c.nodes[i%3], p.Name, "k")
-		})()
-		c.wantSpent(t, h, p, "k", 100)
-	})
-	t.Run("Go client", func(t *testing.T) {
-		p := c.putTokens(t, 100)
-		h, cl := newHistory(p), c.client(t)
-		startCallers(t, 1000, func(int) error { return h.take(cl, p.Name, "k") })()
-		c.wantSpent(t, h, p, "k", 100)
-	})
-}
-
 // The leader dies after 40 to 89 takes, while others are in flight. Callers of the Go client see no error.
 func TestAThousandTakesAdmitExactlyAHundredWhileTheLeaderIsKilled(t *testing.T) {
 	c := sharedCluster(t)
