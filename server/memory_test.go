@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,11 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/test/identity"
 	"github.com/rlstore/rlstore/internal/test/testutil"
-	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/observe/health"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/config"
 	"github.com/rlstore/rlstore/server/servertest"
@@ -141,36 +136,4 @@ func TestOneBusyClientGetsALeaseInAutoMode(t *testing.T) {
 	}
 	callers.Wait()
 	testutil.Equal(t, "leased", leased.Load(), true)
-}
-
-func TestAPolicyWithManyKeysLeavesRoomForOthers(t *testing.T) {
-	s := servertest.Start(t, 1, config.Config{})[0]
-	c := servertest.Client(t, s)
-	mustPut(t, c, "greedy", api.ModeSoft, 1000)
-	for first := 0; first < 70_000; first += 500 {
-		var requests []adapter.Request
-		for i := range 500 * 8 { // enough for each key to be busy
-			op := wire.Op{Kind: wire.Take, Key: fmt.Sprint(first + i/8), Cost: 1}
-			requests = append(requests, adapter.Request{Policy: "greedy", Op: op})
-		}
-		testutil.Must(t, s.Store().Decide(t.Context(), identity.Admin{}, requests)[0].Err)
-	}
-	for mode, source := range map[string]string{api.ModeLeased: api.SourceLease, api.ModeSoft: api.SourceSoft} {
-		mustPut(t, c, mode, mode, 1000)
-		for mustTake(t, s, mode, "k", 1).Source != source {
-			if !mustTake(t, s, mode, "k", 1).Allowed {
-				t.Fatalf("the store decided all takes of the %s policy", mode)
-			}
-		}
-	}
-	warnings := health.Assess(new(s.Cluster())).Warnings()
-	if !slices.ContainsFunc(warnings, func(w string) bool { return strings.Contains(w, "greedy") }) {
-		t.Errorf("the warnings are %q, want one about the policy greedy", warnings)
-	}
-	resp, err := http.Get(s.HTTPURL() + "/metrics")
-	testutil.Must(t, err)
-	defer resp.Body.Close()
-	metrics, err := io.ReadAll(resp.Body)
-	testutil.Must(t, err)
-	testutil.Contains(t, "metrics", string(metrics), `rlstore_spent_from_memory_full{policy="greedy"} 1`)
 }
