@@ -133,7 +133,7 @@ func TestRefundsGiveBackExactlyWhatWasTaken(t *testing.T) {
 	policies["strict"] = "limits: [{rate: 1000, per: 24h}]"
 	inEveryWay(t, policies, func(t *testing.T, _ *rltest.Store, w way) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		for range 20 { // in less time than it takes to refill a token
+		for range testutil.SoakRounds(5, 20) { // in less time than it takes to refill a token
 			var taken []client.Decision
 			for range 1 + rng.IntN(20) {
 				taken = append(taken, w.take(10, 0))
@@ -252,7 +252,7 @@ func TestNoEditLetsALeasedKeyExceedItsLimit(t *testing.T) {
 			}
 			return allowed
 		}
-		for range 60 {
+		for range testutil.SoakRounds(12, 60) {
 			for range rng.IntN(60) {
 				take()
 			}
@@ -327,7 +327,7 @@ func TestNoEditLosesOrForgetsTokens(t *testing.T) {
 		rng, admin := rand.New(rand.NewPCG(seed, 0)), store.Client()
 		durations := []time.Duration{100 * time.Millisecond, time.Second, time.Minute}
 		taken := int64(0)
-		for range 40 {
+		for range testutil.SoakRounds(10, 40) {
 			editPolicy(t, admin, func(p *api.Policy) {
 				d := api.Duration(durations[rng.IntN(len(durations))])
 				p.LeaseTTL, p.SyncInterval, p.HotKeys = 0, 0, nil

@@ -73,8 +73,8 @@ func keyIn(table *[api.Slots]uint32, shard int) string {
 // different numbers of shards. No time passes for the original.
 func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 	seed := testutil.Seed(t)
-	compared := 0
-	for round := uint64(0); round < 15 || compared < 1000 && round < 200; round++ { // some seeds leave few buckets
+	compared, rounds := 0, testutil.SoakRounds(5, 15)
+	for round := uint64(0); round < rounds || compared < 1000 && round < 200; round++ { // some seeds leave few buckets
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
 		log.large, log.format5 = round%5 == 4, true
 		r := newRig(t)

@@ -47,7 +47,7 @@ func sumByWindow(usage map[account]int64) map[account]int64 {
 // each window is known.
 func TestUsageIsWhatTheCallersStated(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(12) {
+	for round := range testutil.SoakRounds(6, 12) {
 		rng := rand.New(rand.NewPCG(seed, round))
 		b := &biller{Rand: rng, want: map[account]int64{}, maxKeys: []int64{0, 3, 0}[round%3]}
 		b.rig = newRigInFormat(t, []uint8{header.Newest, 4}[round%2], Options{})

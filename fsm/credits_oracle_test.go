@@ -17,7 +17,7 @@ import (
 // which the oracle knows credits.
 func TestTheOracleAgreesOnCreditsAcrossEdits(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
-	for range 1000 {
+	for range testutil.SoakRounds(250, 1000) {
 		commands := drawCreditCommands(rng)
 		transcript, err := runWithOracle(t, commands)
 		if err == nil {

@@ -117,7 +117,7 @@ func booksOf(set *policy.Set, machines ...*Machine) (b totals) {
 
 func TestEveryServedTokenIsPaidOrOwed(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(10) {
+	for round := range testutil.SoakRounds(3, 10) {
 		s, r, restarted := newCustomers(seed+round), newRig(t), newRig(t)
 		for range 20 {
 			before, capture := takeSnapshot(t, r.m), r.m.Capture()

@@ -78,9 +78,9 @@ func (l *logMaker) slotsToFork() (from, to uint16) {
 // One of the two replicas often restarts, so its tables have another layout, and its sets have other ids.
 func TestReplicasAndTheOracleAgreeAcrossForks(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(9) {
-		log, format := newLogMaker(seed+round, []int{4, 20, 300}[round%3]), header.Newest
-		if log.noBooks = round >= 6; round < 3 { // the last format in which the oracle knows the books
+	for round := range testutil.SoakRounds(3, 9) {
+		log, format := newLogMaker(seed+round, []int{4, 20, 300}[(round+round/3)%3]), header.Newest
+		if log.noBooks = round%3 == 2; round%3 == 0 { // the last format in which the oracle knows the books
 			format = 4
 		}
 		log.format5 = format >= 5
@@ -141,7 +141,7 @@ func wantSameStates(t *testing.T, a, b family) {
 // The logs have nothing that a shard decides by its other keys: limits on memory or keys, purges, and reused request ids.
 func TestForkedShardsAnswerAndBillLikeOneShard(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(3) {
+	for round := range testutil.SoakRounds(1, 3) {
 		log, whole, forked := newLogMaker(seed+round, 6), newRig(t), family{newRig(t)}
 		log.uniqueRevisions, log.format5 = true, true
 		for n := 1; n <= 400; n++ {

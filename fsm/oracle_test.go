@@ -15,7 +15,7 @@ import (
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(28) {
+	for round := range testutil.SoakRounds(14, 28) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
 		model := oracle.NewShard(testShard)
@@ -55,7 +55,7 @@ func newRigInFormat(t *testing.T, format uint8, o Options) *rig {
 func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 	seed := testutil.Seed(t)
 	denials := 0
-	for round := range uint64(20) {
+	for round := range testutil.SoakRounds(8, 20) {
 		log := newLogMaker(seed+round, 3)
 		log.format5 = true
 		log.uniqueRevisions = true // otherwise, an expiring reservation could bring back other limits

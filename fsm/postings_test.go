@@ -390,7 +390,7 @@ func TestTheBooksSurviveTheUpgradeToFormat5(t *testing.T) {
 // The upgrade comes in the middle of random requests, so that grants, debts, reservations and receipts are from both formats.
 func TestReplicasAgreeAndTheBooksAddUpAcrossTheUpgradeToFormat5(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(6) {
+	for round := range testutil.SoakRounds(2, 6) {
 		s, steady, restarting := newCustomers(seed+round), newShop(t, 4), newShop(t, 4)
 		for step := range 400 {
 			if step == 150 {

@@ -14,7 +14,7 @@ import (
 func TestAShadowLimitChangesNoDecisionAndNoOtherLimit(t *testing.T) {
 	seed := testutil.Seed(t)
 	shadowed := 0
-	for round := range uint64(36) {
+	for round := range testutil.SoakRounds(12, 36) {
 		log := newLogMaker(seed+round, 3)
 		log.large = round%4 == 3
 		numbers := log.limit()

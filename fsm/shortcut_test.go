@@ -14,7 +14,7 @@ import (
 // The random log has edits, leases, debts, overflow and other slots. Plain takes on its keys go in between.
 func TestTheShortcutChangesNothing(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(8) {
+	for round := range testutil.SoakRounds(4, 8) {
 		log := newLogMaker(seed+round, []int{3, 30}[round%2])
 		log.large = round%4 == 3
 		short, general := newRig(t), newRigWithOptions(t, Options{noShortcut: true})

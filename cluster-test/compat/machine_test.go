@@ -19,7 +19,7 @@ var (
 	transcript = flag.Bool("transcript", false, "if a random log shows a difference, print all steps that lead to it")
 )
 
-const defaultLogs = 50
+const defaultLogs = 20
 
 // A released format never changes. So on any log, this version's state machine must give the same replies and events as
 // a release's, store the same bytes, and show the same to its readers.

@@ -52,14 +52,17 @@ func TestCallersHardlyNoticeThatALeaderFails(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		setup
-		failures []failure
+		failures, inSoak []failure
 	}{
-		{"three voters", setup{nodes: 3}, []failure{killed, silent, hung}},
-		{"five voters", setup{nodes: 5}, []failure{killed, silent, hung}},
-		{"a node without a replica", setup{nodes: 4, factor: "3"}, []failure{killed, silent, hung}},
-		{"deferred syncs", setup{nodes: 3, fsyncInterval: 100 * time.Millisecond}, []failure{hung}},
+		{"three voters", setup{nodes: 3}, []failure{killed, silent, hung}, nil},
+		{"five voters", setup{nodes: 5}, []failure{silent}, []failure{killed, hung}},
+		{"a node without a replica", setup{nodes: 4, factor: "3"}, []failure{killed}, []failure{silent, hung}},
+		{"deferred syncs", setup{nodes: 3, fsyncInterval: 100 * time.Millisecond}, []failure{hung}, nil},
 	} {
 		tc.configure = withDefaultSnapshots
+		if testutil.Soaking() {
+			tc.failures = append(tc.failures, tc.inSoak...)
+		}
 		for _, f := range tc.failures {
 			t.Run(tc.name+"/the leader "+f.name, func(t *testing.T) {
 				tc.run(t, func(_ *testing.T, c scene) { c.failUnderLoad(c.leaderOf(1), f) })

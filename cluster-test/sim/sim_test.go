@@ -48,7 +48,7 @@ const advice = `A seed doesn't always give the same run. See "Reproduce a failur
 // TestSeeds simulates the seeds in RLSTORE_SIM_SEEDS, such as "1-1000", each in its own process.
 func TestSeeds(t *testing.T) {
 	var first, last uint64
-	seeds := cmp.Or(os.Getenv("RLSTORE_SIM_SEEDS"), "2-6") // TestSeed has seed 1
+	seeds := cmp.Or(os.Getenv("RLSTORE_SIM_SEEDS"), "2-4") // TestSeed has seed 1
 	if _, err := fmt.Sscanf(seeds, "%d-%d", &first, &last); err != nil || last < first {
 		t.Fatalf("RLSTORE_SIM_SEEDS is %q; use a range, such as 1-1000", seeds)
 	}
@@ -96,6 +96,7 @@ func TestSeeds(t *testing.T) {
 
 // The rule is in raftnode/replica/unsure.go.
 func TestTheSimulationFailsWithoutTheVotingRule(t *testing.T) {
+	testutil.SoakOnly(t)
 	t.Setenv(noVotingRuleEnv, "1")
 	t.Setenv("RLSTORE_SIM_LOG", os.DevNull)
 	runs, ctx := errgroup.WithContext(t.Context())

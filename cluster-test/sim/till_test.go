@@ -28,7 +28,7 @@ import (
 
 func TestBillsAreRightAcrossRestoresAndFullMemory(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(2) {
+	for round := range testutil.SoakRounds(1, 2) {
 		if err := runShop(t, seed+round, 4, postings).Err(); err != nil {
 			t.Fatalf("seed %d: %v", seed+round, err)
 		}
@@ -47,6 +47,7 @@ func TestBillsAreRightAcrossAnUpgrade(t *testing.T) {
 
 // It is not enough that the rows of format 4 have no parts. They must also differ from what callers were told.
 func TestTheTillFailsOnFormat4(t *testing.T) {
+	testutil.SoakOnly(t)
 	defer useFormat(4)()
 	seed := testutil.Seed(t)
 	for round := range uint64(12) { // a third of the runs happen to bill the right totals
@@ -81,6 +82,7 @@ const (
 )
 
 func TestTheTillFailsOnFormat3(t *testing.T) {
+	testutil.SoakOnly(t)
 	defer useFormat(3)()
 	found := runShop(t, testutil.Seed(t), 1, oldBooks)
 	if len(found) == 0 {

@@ -1,7 +1,8 @@
 // Command soak searches for faults with new seeds, and prints each result as it comes. make soak runs it.
 //
-// It gives simulations, real clusters with faults, random logs and the tests of properties their shares of the time. Each
-// run has a deadline, so one that hangs costs no other result. The output of a run that fails is kept in a file.
+// It gives simulations, bills, real clusters with faults, random logs and the tests of properties their shares of the
+// time. Each run has a deadline, so one that hangs costs no other result. The output of a run that fails is kept in
+// a file.
 package main
 
 import (

@@ -25,9 +25,12 @@ func (s *search) progress() float64 { return s.spent.Seconds() / s.share }
 
 // properties are the packages with the most tests that make random choices.
 var properties = []string{
-	"internal/test/promises", "fsm", "internal/membucket", "fsm/catalogfsm", "raftnode/backup", "client",
-	"fsm/algorithm", "raftnode/disk", "respapi", "cluster-test",
+	"internal/test/laws", "internal/test/promises", "fsm", "internal/membucket", "fsm/catalogfsm", "raftnode/backup",
+	"client", "fsm/algorithm", "raftnode/disk", "respapi", "cluster-test",
 }
+
+// fullLength makes the random searches of a package long; see testutil.SoakRounds.
+const fullLength = "TEST_SOAK=1"
 
 // compileSearches compiles the test programs once, because linking one takes longer than most runs.
 func compileSearches(ctx context.Context) ([]*search, error) {
@@ -62,6 +65,14 @@ func compileSearches(ctx context.Context) ([]*search, error) {
 				program: sim, args: []string{"-test.run=" + tests}, env: []string{env},
 			}
 		}},
+		{name: "bills", share: 1, usual: 15 * time.Second, run: func(seed uint64, _ int) run {
+			const tests = "BillsAreRight"
+			env := fmt.Sprint("TEST_SEED=", seed)
+			return run{
+				name: fmt.Sprint("seed ", seed), repeat: fmt.Sprintf("%s go test ./%s -run %s", env, sim.pkg, tests),
+				program: sim, args: []string{"-test.run=" + tests}, env: []string{env},
+			}
+		}},
 		{name: "faults", share: 3, usual: time.Minute, run: func(seed uint64, _ int) run {
 			return run{
 				name: fmt.Sprint("seed ", seed), repeat: fmt.Sprintf("make faults FAULTS_LENGTH=1m FAULTS_SEED=%d", seed),
@@ -79,8 +90,8 @@ func compileSearches(ctx context.Context) ([]*search, error) {
 		{name: "properties", share: 2, usual: 10 * time.Second, run: func(seed uint64, number int) run {
 			p, env := others[number%len(others)], fmt.Sprint("TEST_SEED=", seed)
 			return run{
-				name: fmt.Sprintf("%s, seed %d", p.pkg, seed), repeat: fmt.Sprintf("%s go test ./%s", env, p.pkg),
-				program: p, env: []string{env},
+				name: fmt.Sprintf("%s, seed %d", p.pkg, seed), repeat: fmt.Sprintf("%s %s go test ./%s", fullLength, env, p.pkg),
+				program: p, env: []string{fullLength, env},
 			}
 		}},
 	}, nil

@@ -34,7 +34,7 @@ import (
 // give the same answer to every request.
 func TestARestoreChangesOnlyWhatTheTimeSinceExplains(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range uint64(30) {
+	for round := range testutil.SoakRounds(10, 30) {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) { checkRestore(t, rand.New(rand.NewPCG(seed, round))) })
 	}
 }

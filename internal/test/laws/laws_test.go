@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-var seeds = flag.Uint64("seeds", 4, "`number` of random sequences; each uses the next seed")
+var seeds = flag.Uint64("seeds", testutil.SoakRounds(2, 20), "`number` of random sequences; each uses the next seed")
 
 const stepsPerSeed = 150
 
@@ -54,6 +54,7 @@ func TestTheLawsHold(t *testing.T) {
 
 // This shows that the laws can find something. Rows of format 4 have no parts, so it leaves out the laws about those.
 func TestFormat4BreaksTheLaws(t *testing.T) {
+	testutil.SoakOnly(t)
 	unbroken := map[law]bool{toldLaw: true, madeUpLaw: true, partsLaw: true, repeatLaw: true}
 	for seed := uint64(1); seed <= 20 && len(unbroken) > 0; seed++ {
 		needed := maps.Clone(twins)

@@ -38,7 +38,7 @@ func newWorld(t *testing.T, opts ...rltest.Option) *world {
 func forAll(t *testing.T, property func(*world)) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
-	for range 60 {
+	for range testutil.SoakRounds(20, 60) {
 		w := newWorld(t)
 		w.Rand = rng
 		w.Advance(w.upTo(day))

@@ -26,8 +26,32 @@ func Seed(t testing.TB) uint64 {
 			t.Fatalf("TEST_SEED: %v", err)
 		}
 	}
-	t.Logf("to repeat this test, set TEST_SEED=%d", seed)
+	if Soaking() {
+		t.Logf("to repeat this test, set TEST_SOAK=1 TEST_SEED=%d", seed)
+	} else {
+		t.Logf("to repeat this test, set TEST_SEED=%d", seed)
+	}
 	return seed
+}
+
+// Soaking reports whether TEST_SOAK is set. make soak sets it, and tests each package that calls Soaking, SoakOnly or
+// SoakRounds.
+func Soaking() bool { return os.Getenv("TEST_SOAK") != "" }
+
+// SoakOnly leaves a test to make soak. Use it for tests of a checker, and for more cases of a promise that make test covers.
+func SoakOnly(t testing.TB) {
+	t.Helper()
+	if !Soaking() {
+		t.Skip("make soak runs this test; to run it now, set TEST_SOAK=1")
+	}
+}
+
+// SoakRounds returns the length of a random search: short in make test, and long in make soak.
+func SoakRounds(short, long uint64) uint64 {
+	if Soaking() {
+		return long
+	}
+	return short
 }
 
 // Eventually polls until done returns true.
