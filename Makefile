@@ -13,40 +13,45 @@ PYTHON      ?= python3
 SDK_DIST    ?= dist
 VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.go)
 
-# Tests run with the race detector, except for CLUSTER, SDK and these packages. Their tests are slow, and most
-# have a single goroutine or spend their time in other processes.
-NO_RACE = ./api ./fsm/... ./internal/wire ./internal/test/doctest ./internal/test/lint \
-          ./internal/policydoc ./internal/tokenmath ./raftnode/recovery ./snapshot ./internal/membucket \
-          ./bench/fleet ./cmd/rlstore/internal/accesslog ./internal/human ./internal/usagecsv \
-          ./internal/test/promises ./internal/test/laws ./raftnode/backup ./raftnode/layout2 ./limiter/usage
-# These tests of other packages do so much work that the race detector would take most of their time.
-# make race BULK=^None includes them.
-BULK := ^Test(APolicyWithManyKeys|RefundsGiveBackExactly|NoEdit|HostileBodies|LargeBatchIsSplit|AFullBatchCanHave
-BULK := $(BULK)|TopKeepsItsBounds|NoPolicyOrTeamEmpties|ALargeBacklog|KeysFollowTheirDistribution|RltestMakesTheSame)
-BULK_PACKAGES = ./server ./client ./httpapi ./limiter ./observe/activity ./observe/webhook ./cmd/rlstore/loadgen \
-                ./cmd/rlstore/internal/simulate
+# make test tests each package once: those in RACE, CLUSTER and SDK with the targets of those names, and all others with
+# make unit. It leaves CHECKERS to make soak.
+#
+# In these packages, goroutines share memory. The tests of ./server also run the ports and the recorders of a whole node.
+# Those that mostly wait come first, so that the processors are busy until the end.
+RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./limiter ./rlsapi ./raftnode/reads \
+       ./raftnode/mesh ./raftnode/bootstrap ./raftnode/clustertime ./raftnode/coalescer ./raftnode/group \
+       ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \
+       ./client/rlhttp ./internal/batcher ./internal/certs
 # The packages that mostly wait come first, while make unit keeps the processors busy.
 CLUSTER = ./cluster-test ./cluster-test/proxies ./cluster-test/regions ./cluster-test/faults ./cmd/rlstore \
           ./cluster-test/...
 SDK     = ./sdk
+# Their tests show that the other tests can find faults.
+CHECKERS = ./cluster-test/check ./cluster-test/oracle ./cluster-test/workload
+# $(call except,A,B) lists the packages of A that are not in B, in their order.
+except = $$($(GO) list $(1) | grep -vxFf <($(GO) list $(2)))
+# The packages with tests that do more, or run only, in make soak.
+SOAK_PACKAGES = $$(grep -rlF --exclude-dir=node_modules --include='*_test.go' testutil.Soak . | xargs dirname | sort -u)
 # Some npm packages contain Go files.
 GO_FILES = $$(find . -name node_modules -prune -o -name '*.go' -print)
 
 # With the same settings everywhere, all targets share their compiled packages. Only the race detector needs cgo.
 export CGO_ENABLED = 0
-race: export CGO_ENABLED = 1
+race soakrace: export CGO_ENABLED = 1
 # The race detector would otherwise sleep for a second at the end of each test program.
-race: export GORACE = atexit_sleep_ms=0
+race soakrace: export GORACE = atexit_sleep_ms=0
 # Most heaps in tests are tiny, so by default the garbage collector would run all the time.
-unit race cluster: export GOGC = 300
-# make lint runs go vet, so the tests don't repeat it. The test programs are kept, or go would link them for every run.
-TEST = $(GO) test -vet=off -o $(CURDIR)/bin/_tests/$@/ $(TEST_FLAGS) $(TEST_OUTPUT)
+unit race cluster long soakrace: export GOGC = 300
+# make lint runs go vet, so the tests don't repeat it. With -o, go would spend longer on linking, to add data for debuggers.
+TEST = $(GO) test -vet=off $(TEST_FLAGS) $(TEST_OUTPUT)
+# bbolt is built without checkptr, which would end the process when a test damages its file.
+RACE_TEST = $(TEST) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0'
 # Debian installs nginx and HAProxy here.
 export PATH := $(PATH):/usr/sbin
 # No test depends on a real disk, and many wait for fsync. So they use memory, if there are 4 GiB that can hold programs.
 MEMORY = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
 	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4 * 2^20 {print $$6}')
-test soak: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
+test soak long: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
 # Work that never waits lets clusters go first, because they cost processor time for as long as they run. Any nicer,
 # and it would starve on a busy machine.
 NICE = nice -n 5
@@ -105,8 +110,19 @@ test: build ## run all checks and tests that a change must pass
 	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then "sdk cluster" unit
 
 .PHONY: soak
-soak: overlay ## search for faults with new seeds for an hour; SOAK_LENGTH=10m changes that
+soak: overlay long soakrace ## run the tests that make test leaves out, then try new seeds for an hour, or for SOAK_LENGTH
 	$(GO) run ./cluster-test/soak -length $(SOAK_LENGTH) $(SOAK)
+
+.PHONY: long
+long: ## test the checkers, and run the random searches at their full length with fixed seeds
+	TEST_SOAK=1 $(TEST) -timeout 30m $(CHECKERS) $(SOAK_PACKAGES)
+
+# These share too little memory to be in RACE. Of the state machine's tests, only two write snapshots or peek while entries
+# are applied.
+.PHONY: soakrace
+soakrace:
+	$(RACE_TEST) ./dashboard ./internal/steps ./respapi
+	$(RACE_TEST) -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
@@ -115,23 +131,19 @@ lint: ## check the formatting, and run go vet and staticcheck
 	$(STATICCHECK) ./...
 
 .PHONY: unit
-unit: ## test the packages that need no race detector
-	$(NICE) $(TEST) -timeout 20m ./internal/test/doctest $(NO_RACE)
-	$(NICE) $(TEST) -run '$(BULK)' $(BULK_PACKAGES)
+unit: ## test the packages that no other target tests
+	@# Those that start nodes come first, so that they are done before make cluster needs the processors.
+	$(NICE) $(TEST) -timeout 20m \
+		$(call except,./dashboard ./internal/test/doctest ./internal/steps ./respapi ./...,$(RACE) $(CLUSTER) $(SDK))
 
 .PHONY: race
-race: ## test the other packages with the race detector
-	@# bbolt is built without checkptr, which would end the process when a test damages its file.
-	@# The packages that mostly wait start first, so that the processors are busy until the end.
-	$(TEST) -p $(PACKAGES) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0' -skip '$(BULK)' \
-		$$($(GO) list ./raftnode ./server ./edge ./respapi ./dashboard ./... | grep -vxFf <($(GO) list $(NO_RACE) $(CLUSTER) $(SDK)))
-	@# Of the state machine's tests, only these write snapshots or peek while entries are applied.
-	$(TEST) -race -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
+race: ## test the concurrent packages with the race detector; RACE=./httpapi tests another one
+	$(RACE_TEST) -p $(PACKAGES) $(RACE)
 
 .PHONY: cluster
 cluster: ## test the commands, and real and simulated clusters with faults
 	@# One package per processor, as by default. Each runs several clusters, and more would starve each other.
-	$(TEST) -timeout 20m $(CLUSTER)
+	$(TEST) -timeout 20m $(call except,$(CLUSTER),$(CHECKERS))
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
