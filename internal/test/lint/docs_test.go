@@ -50,7 +50,7 @@ func TestTestsNamedInTheDocumentationExist(t *testing.T) {
 	}
 	checked := 0
 	for page, text := range readFiles(t, ".md") {
-		if name := path.Base(page); name == "CHANGELOG.md" || name == "RESULTS.md" { // they can name old tests
+		if path.Base(page) == "CHANGELOG.md" { // it can name old tests
 			continue
 		}
 		for _, name := range findAll("`(Test[A-Z]\\w*)`", text) {
