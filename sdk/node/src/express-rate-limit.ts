@@ -149,18 +149,35 @@ const waitMsOf = (decision: Decision) => (decision.allowed ? decision.resetAfter
 const wasCharged = ({ allowed, shadowed, shadowedBy, receipt, source }: Decision) =>
   allowed && (!shadowed || !!shadowedBy || !!receipt) && ["store", "overflow", "lease", "soft"].includes(source);
 
+/**
+ * Returns the limit for headers that can describe only one. It comes from the node's `RateLimit` header, because a
+ * decision doesn't say which limits deny nothing.
+ */
+function tightestOf(decision: Decision) {
+  const items = (decision.headers["RateLimit"] ?? "").matchAll(/"([^"]+)";r=(\d+);t=(\d+)/g);
+  const listed = Array.from(items, ([, name, left, wait]) => {
+    const state = decision.limits.find((each) => each.name === name) ?? decision;
+    const remaining = Number(left);
+    const limit = Math.max(state.limit, remaining); // with credits, more can remain than the limit has
+    const retryAfterMs = decision.allowed ? 0 : state.retryAfterMs;
+    return { limit, remaining, retryAfterMs, share: remaining / Math.max(limit, 1), waitSeconds: Number(wait) };
+  });
+  return listed.sort((a, b) => b.retryAfterMs - a.retryAfterMs || a.share - b.share).at(0);
+}
+
 function headersOf(decision: Decision, options: Partial<Options>): Record<string, string> {
   const { legacyHeaders = true, standardHeaders } = options;
   const headers: Record<string, string> = {};
   const copy = (name: string) => decision.headers[name] && (headers[name] = decision.headers[name]);
-  const describe = (prefix: string, resetMs: number) => {
-    if (decision.limit === 0) return;
-    headers[`${prefix}-Limit`] = String(decision.limit);
-    headers[`${prefix}-Remaining`] = String(decision.remaining);
-    headers[`${prefix}-Reset`] = String(Math.ceil(resetMs / 1000));
+  const tightest = tightestOf(decision);
+  const describe = (prefix: string, nowSeconds: number) => {
+    if (!tightest?.limit) return;
+    headers[`${prefix}-Limit`] = String(tightest.limit);
+    headers[`${prefix}-Remaining`] = String(tightest.remaining);
+    headers[`${prefix}-Reset`] = String(nowSeconds + tightest.waitSeconds);
   };
-  if (legacyHeaders) describe("X-RateLimit", Date.now() + waitMsOf(decision)); // express-rate-limit sends a Unix time
-  if (standardHeaders === true || standardHeaders === "draft-6") describe("RateLimit", waitMsOf(decision));
+  if (legacyHeaders) describe("X-RateLimit", Math.ceil(Date.now() / 1000)); // express-rate-limit sends a Unix time
+  if (standardHeaders === true || standardHeaders === "draft-6") describe("RateLimit", 0);
   if (standardHeaders) ["RateLimit", "RateLimit-Policy"].forEach(copy);
   if (legacyHeaders || standardHeaders) copy("Retry-After");
   return headers;

@@ -86,6 +86,8 @@ describe("middleware", { concurrency: true }, () => {
       });
       const all = await statuses(get, ...["ann", "bob", "boss", "boss"].map((user) => ({ user })));
       assert.deepEqual(all, [200, 429, 200, 429]);
+      const { headers } = await get({ user: "ann" });
+      for (const list of ["RateLimit", "RateLimit-Policy"]) assert.equal(headers.get(list).split(", ").length, 2);
     });
 
     test(`${policy} accepts whole numbers as keys`, async (t) => {
@@ -153,6 +155,24 @@ describe("middleware", { concurrency: true }, () => {
     assert.equal((await limiter.getKey("vip")).totalHits, 8);
     await limiter.resetKey("vip");
     assert.equal((await get({ user: "vip" })).status, 200);
+  });
+
+  test("express-rate-limit's headers are those of a node", async (t) => {
+    const month = { name: "month", algorithm: "fixed_window", rate: 1, per: "month", keep: 1 };
+    const cases = {
+      overage: [[{ ...month, overage: true }], [null, null]],
+      beside: [[{ ...month, overage: true }, { name: "day", rate: 9, per: "24h" }], ["9", "8"]],
+      prepaid: [[{ ...month, rate: 0, credits: true }], ["49", "49"]],
+    };
+    const numbers = ({ headers }) => ["Limit", "Remaining"].map((name) => headers.get(`X-RateLimit-${name}`));
+    for (const [policy, [limits, want]] of Object.entries(cases)) {
+      await node.send("PUT", `/v1/policies/${policy}`, { limits, headers: ["x-ratelimit"] });
+      const paying = limits[0].credits ? ["a", "b"] : [];
+      for (const key of paying) await client.addCredits(policy, key, { id: "x", amount: 50 });
+      const get = await serveExpress(t, expressRateLimit(withPolicy(client, policy, { keyGenerator: () => "a" })));
+      const direct = await client.take(policy, "b", { headers: true });
+      assert.deepEqual([numbers(await get()), numbers({ headers: new Headers(direct.headers) })], [want, want], policy);
+    }
   });
 
   test("express-rate-limit takes any key", async (t) => {

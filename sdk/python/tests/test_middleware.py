@@ -75,7 +75,10 @@ def test_further_budgets_and_priority(serve, endpoints, client, policy):
     p, org = policy(10), policy({"rate": 1, "per": "24h", "burst": 2, "headroom": "50%"})
     budget, urgent = rlstore.Budget(org, rlstore.hashed("ann")), iter([False, False, True, True])
     with serve(endpoints, p, also=lambda _: [budget], priority=lambda _: next(urgent)) as user:
-        assert [user.get("/1", headers={"X-Api-Key": "ann"}).status_code for _ in range(4)] == [200, 429, 200, 429]
+        responses = [user.get("/1", headers={"X-Api-Key": "ann"}) for _ in range(4)]
+    assert [response.status_code for response in responses] == [200, 429, 200, 429]
+    listed = [item.split(";t=")[0] for item in responses[2].headers["RateLimit"].split(", ")]
+    assert listed == ['"default";r=8', f'"{org}/default";r=0']
     with pytest.raises(rlstore.DeniedError) as denied, client.reserve(p, budget.key, also=[budget]):
         pass
     assert (denied.value.policy, denied.value.decision.budgets[0].remaining) == (org, 8)
