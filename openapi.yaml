@@ -9,6 +9,7 @@ info:
     Every response has an X-Request-Id: the one that you sent, or a new one. All GET
     routes also support HEAD. The Go client's binary form (application/vnd.rlstore.batch)
     is left out, so that generated clients only have to handle JSON; see docs/http-api.md.
+    So are the short forms that people write in policies, such as "10k" for a number.
 servers:
   - url: http://127.0.0.1:8101
 tags:
@@ -79,8 +80,8 @@ paths:
         Any method works, and the body is ignored. The policy's field check says which header has the key. All responses are one line of text that end users may see.
       security: [{proxyToken: []}, {}]
       parameters:
-        - {name: policy, in: path, required: true, description: "The policy's name. Don't escape the '/' after a namespace.", schema: {$ref: "#/components/schemas/PolicyName"}}
-        - {name: deny_status, in: query, description: Status for denied takes; 429 by default, schema: {enum: ["429", "403"]}}
+        - {name: policy, in: path, required: true, description: "The policy's name, with its namespace if it has one", schema: {$ref: "#/components/schemas/PolicyName"}}
+        - {name: deny_status, in: query, description: Status for denied takes; 429 by default, schema: {type: string, enum: ["429", "403"]}}
       responses:
         "200":
           description: "Allowed"
@@ -105,7 +106,7 @@ paths:
       description: |
         An atomic batch is charged as a whole or not at all. All its keys must be in the same shard, so give them the same {tag}.
       parameters:
-        - {name: X-Rlstore-Headers, in: header, description: "with true, each decision has the field headers", schema: {enum: ["true"]}}
+        - {name: X-Rlstore-Headers, in: header, description: "with true, each decision has the field headers", schema: {type: string, enum: ["true"]}}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
       requestBody:
@@ -380,8 +381,8 @@ paths:
       parameters:
         - {name: key, in: query, description: "only this key", schema: {type: string}}
         - {name: policy, in: query, description: "only this policy", schema: {type: string}}
-        - {name: since, in: query, description: "an RFC 3339 timestamp or a duration before now", schema: {type: string}}
-        - {name: until, in: query, description: "an RFC 3339 timestamp or a duration before now", schema: {type: string}}
+        - {name: since, in: query, description: "a time with an offset, Unix seconds, or a duration before now", schema: {type: string}}
+        - {name: until, in: query, description: "a time with an offset, Unix seconds, or a duration before now", schema: {type: string}}
         - {name: limit, in: query, description: "number of records", schema: {type: integer, minimum: 1, maximum: 1000, default: 100}}
       responses:
         "200":
@@ -408,10 +409,10 @@ paths:
       tags: [takes]
       summary: "List the busiest keys and callers"
       parameters:
-        - {name: by, in: query, description: "rank by what was denied or by what was taken", schema: {enum: [denied, taken], default: denied}}
+        - {name: by, in: query, description: "rank by what was denied or by what was taken", schema: {type: string, enum: [denied, taken], default: denied}}
         - {name: n, in: query, description: "number of keys and callers to list", schema: {type: integer, minimum: 1, maximum: 1000, default: 20}}
         - {name: policy, in: query, description: "only the keys of this policy, and no callers", schema: {type: string}}
-        - {name: node, in: query, description: "local includes only this node's counts", schema: {enum: [local]}}
+        - {name: node, in: query, description: "local includes only this node's counts", schema: {type: string, enum: [local]}}
       responses:
         "200":
           description: "The busiest keys and callers over the last few minutes"
@@ -614,7 +615,7 @@ paths:
         - {name: contains, in: query, description: "only policies whose name contains this text", schema: {type: string}}
         - {name: after, in: query, description: "start after this name", schema: {type: string}}
         - {name: limit, in: query, description: "size of a page; without it, all policies are listed", schema: {type: integer, minimum: 1, maximum: 1000}}
-        - {name: consistency, in: query, description: "with stale, the node also answers while the catalog has no leader, and the list may be out of date", schema: {enum: [linearizable, stale]}}
+        - {name: consistency, in: query, description: "with stale, the node also answers while the catalog has no leader, and the list may be out of date", schema: {type: string, enum: [linearizable, stale]}}
         - {$ref: "#/components/parameters/IfNoneMatch"}
       responses:
         "200":
@@ -1184,6 +1185,7 @@ webhooks:
           application/json: {schema: {$ref: "#/components/schemas/Webhook"}}
       responses:
         "2XX": {description: "Delivered. After any other status, rlstore tries again"}
+# oapi-codegen has one namespace for parameters, schemas, and its own types such as PeekResponse. x-go-name avoids clashes.
 components:
   securitySchemes:
     token: {type: http, scheme: bearer, description: "An access token. Without it, requests only work while auth is disabled."}
@@ -1193,23 +1195,23 @@ components:
       name: name
       in: path
       required: true
-      description: The policy's name. Don't escape the '/' after a namespace.
+      description: The policy's name, with its namespace if it has one
       schema: {$ref: "#/components/schemas/PolicyName"}
     NodeID: {name: id, in: path, required: true, description: The node's ID, schema: {$ref: "#/components/schemas/NodeID"}}
     ShardID: {name: id, in: path, required: true, description: The shard's number; 0 is the catalog, schema: {type: integer, minimum: 0, maximum: 4294967295}}
     ReservationID: {name: id, in: path, required: true, description: The reservation's ID, schema: {$ref: "#/components/schemas/ReservationID"}}
     PermitID: {name: id, in: path, required: true, description: The permit's ID, schema: {$ref: "#/components/schemas/PermitID"}}
-    DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {enum: ["429", "403"]}}
-    Consistency: {name: consistency, in: query, description: "with stale, the node may answer from any replica; age_ms says how long ago that last heard from the leader", schema: {enum: [linearizable, stale]}}
-    Limit: {name: limit, in: query, description: Maximum number of overrides and bans in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
+    DenyStatus: {name: deny_status, in: query, description: Status for denied takes; 200 by default, schema: {type: string, enum: ["429", "403"]}}
+    Consistency: {name: consistency, in: query, description: "with stale, the node may answer from any replica; age_ms says how long ago that last heard from the leader", schema: {type: string, enum: [linearizable, stale]}}
+    Limit: {x-go-name: LimitParameter, name: limit, in: query, description: Maximum number of overrides and bans in the response, schema: {type: integer, minimum: 1, maximum: 1000, default: 1000}}
     After: {name: after, in: query, description: The value of after in the previous page, schema: {type: string}}
     OverrideKey: {name: key, in: query, description: The override's key or pattern, schema: {type: string}}
     OverrideNetwork: {name: network, in: query, description: "The override's network, instead of key", schema: {type: string}}
-    OverrideAction: {name: action, in: query, description: "Lifts the ban, and changes nothing else. It also succeeds if there is no ban", schema: {enum: [ban]}}
+    OverrideAction: {x-go-name: ActionParameter, name: action, in: query, description: "Lifts the ban, and changes nothing else. It also succeeds if there is no ban", schema: {type: string, enum: [ban]}}
     Reason: {name: reason, in: query, description: "Why you are making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
     Verbose: {name: verbose, in: query, description: List all checks, schema: {type: string}}
     Author: {name: X-Rlstore-Author, in: header, description: "Who is making the change, for the history and the audit log", schema: {type: string, maxLength: 256}}
-    Forward: {name: X-Rlstore-Forward, in: header, description: "with never, the node responds with not-leader instead of forwarding the request", schema: {enum: [never]}}
+    Forward: {name: X-Rlstore-Forward, in: header, description: "with never, the node responds with not-leader instead of forwarding the request", schema: {type: string, enum: [never]}}
     Timeout: {name: X-Rlstore-Timeout, in: header, description: "How long the caller will wait, such as 1500ms. The node responds within this time.", schema: {type: string}}
     MatchScope: {name: X-Rlstore-Match-Scope, in: header, description: "Makes If-Match ignore changes to other overrides than those in the request. With target, only what the request replaces counts", schema: {type: string, enum: [overrides, target]}}
     IfMatch: {name: If-Match, in: header, description: "Only change the policy if it has this revision; * means any", schema: {type: string}}
@@ -1218,7 +1220,7 @@ components:
     ETag: {description: "The policy's or catalog's revision, in quotes", schema: {type: string}}
     Location: {description: Path of the new policy, schema: {type: string}}
     Retry-After: {description: "Seconds, rounded up", schema: {type: integer}}
-    RateLimit: {description: "State of each limit (draft-ietf-httpapi-ratelimit-headers-11 and -12)", schema: {type: string}}
+    RateLimit: {description: "State of each limit of every budget, except those that never deny (draft-ietf-httpapi-ratelimit-headers-11 and -12)", schema: {type: string}}
     RateLimit-Policy: {description: "Each limit (draft-ietf-httpapi-ratelimit-headers-11 and -12)", schema: {type: string}}
     X-RateLimit-Limit: {description: "Size of the limit that is closest to denying takes. Only if the policy has headers: [x-ratelimit]", schema: {type: integer}}
     X-RateLimit-Remaining: {description: "Its remaining tokens", schema: {type: integer}}
@@ -1237,6 +1239,7 @@ components:
     CreditBalance: {type: integer, minimum: 0, description: "the key's balance, if a limit has credits and the store has answered. That limit's remaining includes it"}
     Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_.-]+$", description: "what a take has charged and recorded, if a policy has keep or credits; a refund with it undoes only that take. Refunds with a receipt from the store add up to at most its cost"}
     PolicyName: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,63}(/[a-z0-9][a-z0-9._-]{0,63})?$"}
+    BucketPolicy: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,63}(/[a-z0-9][a-z0-9._-]{0,63})?(:anonymous)?$", description: "a policy's name. With :anonymous, as in responses, it means the policy's anonymous limits"}
     Key: {type: string, description: "who or what to charge: 1 to 512 bytes of UTF-8 without control characters", minLength: 1, maxLength: 512}
     IsAnonymous: {type: boolean, description: "the key has no identity, for example an address; use the policy's anonymous limits"}
     Cost: {type: integer, minimum: 1, maximum: 9007199254740991, description: "1 by default"}
@@ -1247,15 +1250,15 @@ components:
     TTL: {type: string, description: "1ms to 24h; 30s by default"}
     NodeID: {type: string, pattern: "^[A-Za-z0-9._-]{1,64}$"}
     Duration: {type: string, description: "a duration such as 500ms, 1s or 24h"}
-    Enforcements: {enum: [enforce, shadow, "off"]}
+    Enforcements: {type: string, enum: [enforce, shadow, "off"]}
     TakeRequest:
       description: "A take. Set either policy or limits. The server must allow limits in requests."
       type: object
       additionalProperties: false
       required: [key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
@@ -1279,8 +1282,8 @@ components:
       additionalProperties: false
       required: [key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
     PeekRequest:
@@ -1289,8 +1292,8 @@ components:
       additionalProperties: false
       required: [key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         also: {$ref: "#/components/schemas/Also"}
@@ -1301,7 +1304,7 @@ components:
       additionalProperties: false
       required: [policy, key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
         key: {$ref: "#/components/schemas/Key"}
     ResetRequest:
       description: "A bucket to reset"
@@ -1309,8 +1312,8 @@ components:
       additionalProperties: false
       required: [key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         keep_usage: {type: boolean, description: "only fill the limits, and leave the usage as it is"}
@@ -1320,8 +1323,8 @@ components:
       additionalProperties: false
       required: [key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
@@ -1345,8 +1348,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
-        mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        mode: {type: string, enum: [strict, leased, soft]}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1364,14 +1367,14 @@ components:
       additionalProperties: false
       required: [key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
         costs: {$ref: "#/components/schemas/Costs"}
         ttl: {$ref: "#/components/schemas/TTL"}
-        on_expiry: {enum: [commit, cancel], description: "what happens after the ttl: the tokens stay charged (commit, the default) or are refunded (cancel)"}
+        on_expiry: {type: string, enum: [commit, cancel], description: "what happens after the ttl: the tokens stay charged (commit, the default) or are refunded (cancel)"}
         request_id: {$ref: "#/components/schemas/RequestID"}
         also: {$ref: "#/components/schemas/Also"}
         priority: {$ref: "#/components/schemas/Priority"}
@@ -1381,8 +1384,8 @@ components:
       additionalProperties: false
       required: [key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
@@ -1406,8 +1409,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
-        mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        mode: {type: string, enum: [strict, leased, soft]}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1435,8 +1438,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
-        mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        mode: {type: string, enum: [strict, leased, soft]}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1507,7 +1510,7 @@ components:
         title: {type: string}
         detail: {type: string}
         retryable: {type: boolean}
-        outcome: {enum: [not_applied, unknown]}
+        outcome: {type: string, enum: [not_applied, unknown]}
     Denial:
       description: "A denied take, combined with a quota-exceeded problem"
       type: object
@@ -1523,8 +1526,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
-        mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        mode: {type: string, enum: [strict, leased, soft]}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1542,7 +1545,7 @@ components:
         instance: {type: string}
         code: {$ref: "#/components/schemas/Code"}
         retryable: {type: boolean, description: "the same request may succeed later"}
-        outcome: {enum: [not_applied, unknown]}
+        outcome: {type: string, enum: [not_applied, unknown]}
         request_id: {type: string}
         trace_id: {type: string, description: "if the request is part of a trace"}
         errors: {type: array, items: {$ref: "#/components/schemas/FieldError"}, description: "for invalid-policy: all errors"}
@@ -1589,6 +1592,7 @@ components:
         offset: {type: integer, minimum: 0, description: "position of the operation in the entry"}
         time_ns: {type: integer, minimum: 0, description: "the shard's cluster time in nanoseconds"}
     PeekResponse:
+      x-go-name: PeekResult
       description: "The state of a bucket"
       type: object
       additionalProperties: false
@@ -1602,8 +1606,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
-        mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        mode: {type: string, enum: [strict, leased, soft]}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1624,14 +1628,15 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
-        mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        mode: {type: string, enum: [strict, leased, soft]}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
     RefundResponse:
+      x-go-name: RefundResult
       description: "The state after a refund"
       type: object
       additionalProperties: false
@@ -1645,8 +1650,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
-        mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        mode: {type: string, enum: [strict, leased, soft]}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1655,6 +1660,7 @@ components:
         refunded: {type: integer, minimum: 0, description: "tokens that came off the overage or a debt, or returned to credits or to the limit"}
         duplicate: {type: boolean}
     ResetResponse:
+      x-go-name: ResetResult
       description: "The response to a reset"
       type: object
       additionalProperties: false
@@ -1662,6 +1668,7 @@ components:
       properties:
         reset: {type: boolean}
     UnblockResponse:
+      x-go-name: UnblockResult
       description: "The response to an unblock"
       type: object
       additionalProperties: false
@@ -1674,7 +1681,7 @@ components:
       additionalProperties: false
       required: [policy, key]
       properties:
-        policy: {$ref: "#/components/schemas/PolicyName"}
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
         cost: {$ref: "#/components/schemas/Cost"}
@@ -1695,8 +1702,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
-        mode: {enum: [strict, leased, soft]}
-        source: {enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        mode: {type: string, enum: [strict, leased, soft]}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1704,7 +1711,7 @@ components:
         commit: {$ref: "#/components/schemas/Commit"}
         blocked_for_ms: {type: integer, minimum: 1, description: "only for a blocked key: the time until the block ends"}
         binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}
-        headers: {type: array, items: {enum: [x-ratelimit]}, description: "the additional response headers that the policy asks for"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit]}, description: "the additional response headers that the policy asks for"}
         check: {$ref: "#/components/schemas/Check"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
         ban: {$ref: "#/components/schemas/Override", description: "the ban that covers the key, whatever override says"}
@@ -1727,7 +1734,7 @@ components:
       additionalProperties: false
       required: [by, window_ms, one_in, keys, callers, nodes, missing]
       properties:
-        by: {enum: [denied, taken]}
+        by: {type: string, enum: [denied, taken]}
         window_ms: {type: integer, minimum: 1, description: "the counts cover at most this period"}
         one_in: {type: integer, minimum: 1, description: "if above 1, key counts are estimates, because only one in this many batches was counted"}
         keys: {type: array, items: {$ref: "#/components/schemas/TopKey"}, description: busiest first}
@@ -1763,20 +1770,42 @@ components:
       additionalProperties: false
       properties:
         name: {type: string, description: "if missing: default for a single limit, otherwise limit-1, limit-2, …"}
-        algorithm: {enum: [token_bucket, fixed_window, sliding_window, concurrency]}
+        algorithm: {type: string, enum: [token_bucket, fixed_window, sliding_window, concurrency]}
         rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits or overage, or in a plan, where it otherwise denies the takes that cost something of this limit. Responses may omit a 0"}
         per: {$ref: "#/components/schemas/Duration"}
         burst: {type: integer, minimum: 1, maximum: 9007199254740991, description: only for token_bucket; same as rate by default}
         max: {type: integer, minimum: 1, maximum: 9007199254740991, description: "only for concurrency: permits held at the same time"}
         unit: {type: string, description: "what a token stands for"}
-        warn_at: {type: string, description: "up to five shares at which a key causes a warning, such as 80%,100%. Requests may also have a list"}
+        warn_at: {type: string, description: "up to five shares at which a key causes a warning, such as 80%,100%"}
         keep: {type: integer, minimum: 0, maximum: 1000, description: "only for fixed_window: for how many finished windows each key's usage is kept"}
         starts_on: {type: integer, minimum: 1, maximum: 31, description: "only with per: month: the day on which a window starts"}
-        enforcement: {enum: [enforce, shadow], description: "shadow tries the limit: it never denies, and the other limits are charged as usual"}
+        enforcement: {type: string, enum: [enforce, shadow], description: "shadow tries the limit: it never denies, and the other limits are charged as usual"}
+        credits: {type: boolean, description: "for one fixed_window limit: a key spends its credits once rate is used up"}
+        headroom: {type: string, description: "1% to 99%: the share that only requests with priority get"}
+        overage: {type: boolean, description: "for a fixed_window limit with keep: it denies nothing, and lists what it doesn't cover as overage. Plans and overrides don't inherit it"}
+    LimitDocument:
+      description: "A limit in a request. Unlike in responses, warn_at may be a list"
+      type: object
+      additionalProperties: false
+      properties:
+        name: {type: string, description: "if missing: default for a single limit, otherwise limit-1, limit-2, …"}
+        algorithm: {type: string, enum: [token_bucket, fixed_window, sliding_window, concurrency]}
+        rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits or overage, or in a plan, where it otherwise denies the takes that cost something of this limit. Responses may omit a 0"}
+        per: {$ref: "#/components/schemas/Duration"}
+        burst: {type: integer, minimum: 1, maximum: 9007199254740991, description: only for token_bucket; same as rate by default}
+        max: {type: integer, minimum: 1, maximum: 9007199254740991, description: "only for concurrency: permits held at the same time"}
+        unit: {type: string, description: "what a token stands for"}
+        warn_at:
+          description: "up to five shares at which a key causes a warning: 80%, or 80%,100%, or a list of them"
+          oneOf: [{type: string}, {type: array, items: {type: string}, minItems: 1, maxItems: 5}]
+        keep: {type: integer, minimum: 0, maximum: 1000, description: "only for fixed_window: for how many finished windows each key's usage is kept"}
+        starts_on: {type: integer, minimum: 1, maximum: 31, description: "only with per: month: the day on which a window starts"}
+        enforcement: {type: string, enum: [enforce, shadow], description: "shadow tries the limit: it never denies, and the other limits are charged as usual"}
         credits: {type: boolean, description: "for one fixed_window limit: a key spends its credits once rate is used up"}
         headroom: {type: string, description: "1% to 99%: the share that only requests with priority get"}
         overage: {type: boolean, description: "for a fixed_window limit with keep: it denies nothing, and lists what it doesn't cover as overage. Plans and overrides don't inherit it"}
     Pool: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 4, description: "limits for all keys together"}
+    PoolDocument: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 4, description: "limits for all keys together"}
     Blocks: {type: array, items: {$ref: "#/components/schemas/Duration"}, maxItems: 16, description: "the lengths of a key's first and further blocks"}
     MaxKeys: {type: integer, minimum: 1, maximum: 2147483647, description: "how many keys can have buckets of their own; others share overflow buckets. No limit by default"}
     Plans:
@@ -1792,6 +1821,15 @@ components:
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
         pool: {$ref: "#/components/schemas/Pool"}
         max_keys: {$ref: "#/components/schemas/MaxKeys"}
+    AnonymousDocument:
+      description: "Limits for anonymous takes, to store"
+      type: object
+      additionalProperties: false
+      required: [limits]
+      properties:
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
+        pool: {$ref: "#/components/schemas/PoolDocument"}
+        max_keys: {$ref: "#/components/schemas/MaxKeys"}
     PolicyDocument:
       description: "A policy to store"
       type: object
@@ -1799,23 +1837,23 @@ components:
       required: [limits]
       properties:
         name: {$ref: "#/components/schemas/PolicyName"}
-        limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
-        mode: {enum: [strict, leased, soft, auto]}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
+        mode: {type: string, enum: [strict, leased, soft, auto]}
         lease_ttl: {$ref: "#/components/schemas/Duration"}
         sync_interval: {$ref: "#/components/schemas/Duration"}
         hot_keys: {type: array, items: {$ref: "#/components/schemas/Key"}, maxItems: 64, description: "only in auto mode: keys that are always leased"}
-        on_unavailable: {enum: [open, closed, local]}
+        on_unavailable: {type: string, enum: [open, closed, local]}
         on_unavailable_for: {$ref: "#/components/schemas/Duration"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
-        headers: {type: array, items: {enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
         check: {$ref: "#/components/schemas/Check"}
         block_for:
           description: "how long a key is denied after a denial; a list escalates"
           oneOf: [{$ref: "#/components/schemas/Duration"}, {$ref: "#/components/schemas/Blocks"}]
-        pool: {$ref: "#/components/schemas/Pool"}
+        pool: {$ref: "#/components/schemas/PoolDocument"}
         max_keys: {$ref: "#/components/schemas/MaxKeys"}
-        anonymous: {$ref: "#/components/schemas/AnonymousPolicy"}
+        anonymous: {$ref: "#/components/schemas/AnonymousDocument"}
         revision: {type: integer, minimum: 0, description: "set by the server"}
         time_zone_rules: {type: array, items: {type: array, items: {type: integer}, minItems: 2, maxItems: 2}, description: "set by the server: clock changes as Unix time and new offset from UTC, in seconds"}
         plans: {$ref: "#/components/schemas/Plans"}
@@ -1834,15 +1872,15 @@ components:
       properties:
         name: {$ref: "#/components/schemas/PolicyName"}
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
-        mode: {enum: [strict, leased, soft, auto]}
+        mode: {type: string, enum: [strict, leased, soft, auto]}
         lease_ttl: {$ref: "#/components/schemas/Duration"}
         sync_interval: {$ref: "#/components/schemas/Duration"}
         hot_keys: {type: array, items: {$ref: "#/components/schemas/Key"}, maxItems: 64, description: "only in auto mode: keys that are always leased"}
-        on_unavailable: {enum: [open, closed, local]}
+        on_unavailable: {type: string, enum: [open, closed, local]}
         on_unavailable_for: {$ref: "#/components/schemas/Duration"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
-        headers: {type: array, items: {enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
         check: {$ref: "#/components/schemas/Check"}
         block_for: {$ref: "#/components/schemas/Blocks"}
         pool: {$ref: "#/components/schemas/Pool"}
@@ -1871,10 +1909,10 @@ components:
         limits:
           description: "a limit with rate 0 is the same as action deny, unless it inherits credits"
           type: array
-          items: {anyOf: [{$ref: "#/components/schemas/Limit"}, {type: object, required: [rate], properties: {rate: {const: 0}}}]}
+          items: {anyOf: [{$ref: "#/components/schemas/LimitDocument"}, {type: object, required: [rate], properties: {rate: {const: 0}}}]}
           minItems: 1
           maxItems: 16
-        action: {enum: [allow, deny, ban], description: "a ban denies like deny, but stays above all overrides until its ttl ends or it is lifted"}
+        action: {type: string, enum: [allow, deny, ban], description: "a ban denies like deny, but stays above all overrides until its ttl ends or it is lifted"}
         reason: {type: string, maxLength: 256}
         ttl: {$ref: "#/components/schemas/Duration"}
         author: {type: string, description: "ignored"}
@@ -1886,7 +1924,7 @@ components:
         then: {anyOf: [{$ref: "#/components/schemas/NextPlan"}, {$ref: "#/components/schemas/Override", description: "ignored, because it has a revision"}]}
         replaced: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "ignored"}
     NextPlan:
-      description: "With plan and ttl: the plan that the key gets afterwards. It needs format 5; a node of 0.4.0 ignores it"
+      description: "With plan and ttl: the plan that the key gets afterwards"
       type: object
       additionalProperties: false
       required: [plan]
@@ -1903,7 +1941,7 @@ components:
       properties:
         key: {type: string, description: "a key, or a pattern that ends with *; empty if network is set", maxLength: 512}
         network: {type: string, description: "matches the keys that are addresses or networks inside it"}
-        action: {enum: [allow, deny, ban], description: "instead of limits"}
+        action: {type: string, enum: [allow, deny, ban], description: "instead of limits"}
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
         reason: {type: string, maxLength: 256}
         expires_in_ms: {type: integer, minimum: 0, description: "omitted if the override never expires"}
@@ -1922,7 +1960,7 @@ components:
       properties:
         key: {type: string}
         network: {type: string}
-        action: {enum: [ban], description: "only for a ban"}
+        action: {type: string, enum: [ban], description: "only for a ban"}
     OverrideEdit:
       description: "Up to 10,000 changes, each to a different override or ban"
       type: object
@@ -1971,7 +2009,7 @@ components:
       required: [revision, change, time_ns]
       properties:
         revision: {type: integer, minimum: 0}
-        change: {enum: [created, edited, reverted, restored, override-set, override-removed, overrides-edited, overrides-expired, ban-set, ban-removed]}
+        change: {type: string, enum: [created, edited, reverted, restored, override-set, override-removed, overrides-edited, overrides-expired, ban-set, ban-removed]}
         time_ns: {type: integer, minimum: 0, description: "the catalog's cluster time in nanoseconds"}
         at: {type: string}
         author: {type: string}
@@ -1984,7 +2022,7 @@ components:
         removed: {type: integer, minimum: 0, description: "for overrides-edited"}
         expired: {type: integer, minimum: 0}
         plan: {type: string, description: "that the override assigns"}
-        action: {enum: [allow, deny], description: "that the override has"}
+        action: {type: string, enum: [allow, deny], description: "that the override has"}
     Snapshot:
       description: "A snapshot of a cluster"
       type: object
@@ -2042,7 +2080,7 @@ components:
       properties:
         revision: {type: integer, minimum: 1}
     TokenName: {type: string, pattern: "^[A-Za-z0-9._-]{1,64}$"}
-    Role: {enum: [take, metrics, read, write, admin]}
+    Role: {type: string, enum: [take, metrics, read, write, admin]}
     Namespaces: {type: array, items: {type: string}, description: "only these can be used; empty means all policies and the whole cluster"}
     NewToken:
       description: "An access token to create"
@@ -2137,7 +2175,7 @@ components:
       minProperties: 1
       properties:
         replication_factor: {type: string, enum: [all, "3", "5"], description: "how many nodes hold each shard"}
-        bucket_memory: {type: string, pattern: "^[0-9]+([KMGT]i)?B$", description: "limits bucket memory on each node, such as 1GiB; 0B means no limit and can't be set"}
+        bucket_memory: {type: string, description: "limits bucket memory on each node, such as 512MiB or 1.5GiB; 0B means no limit and can't be set"}
         webhook_url: {type: string, maxLength: 2048, description: "gets each warning; off removes it, and responses then lack it. Only an admin sees its user, password and query"}
     Cluster:
       description: "The cluster, as this node sees it. For an access token that is limited to namespaces or has the take role, everything is empty except the nodes' IDs and HTTP addresses, whether they are reachable, the leaders, the slot map and moving"
@@ -2225,7 +2263,7 @@ components:
         used: {type: integer, minimum: 0, description: "may exceed the limit"}
         limit: {type: integer, minimum: 0}
         unconfirmed: {type: integer, minimum: 0, description: "leased tokens that nobody has reported, such as those of a killed process; they are not in used"}
-        included: {type: integer, minimum: 0, description: "the part of used that the limit has covered. With keep or credits, it adds up to used with from_credits, owed and overage, except in rows from before format 5"}
+        included: {type: integer, minimum: 0, description: "the part of used that the limit has covered. With keep or credits, it adds up to used with from_credits, owed and overage, except in older rows that have only from_credits"}
         from_credits: {type: integer, minimum: 0, description: "the part of used that credits have paid for"}
         owed: {type: integer, minimum: 0, description: "the part of used that is a debt, which later credits or allowances will pay"}
         overage: {type: integer, minimum: 0, description: "the part of used that nothing has covered, and that rlstore won't collect"}
@@ -2242,7 +2280,9 @@ components:
         key: {type: string}
         id: {type: string, minLength: 1, maxLength: 255, description: "such as the id of a payment"}
         amount: {type: integer, minimum: 1, maximum: 9007199254740991}
-        expires_at: {type: string, format: date-time, description: "by default, never"}
+        expires_at:
+          description: "a time with an offset, or Unix seconds; by default, never"
+          oneOf: [{type: string, format: date-time}, {type: integer}]
         reason: {type: string, maxLength: 256}
     VoidRequest:
       description: "A grant to void"
@@ -2409,6 +2449,7 @@ components:
         policy: {type: string, description: "the key's policy; needed if that has a pool"}
         dry_run: {type: boolean, description: "only say what the split would do"}
     SplitResponse:
+      x-go-name: SplitResult
       description: "The fields of Cluster, and what the split does"
       type: object
       additionalProperties: false
@@ -2593,7 +2634,7 @@ components:
         instance: {type: string}
         code: {$ref: "#/components/schemas/Code"}
         retryable: {type: boolean, description: "the same request may succeed later"}
-        outcome: {enum: [not_applied, unknown]}
+        outcome: {type: string, enum: [not_applied, unknown]}
         request_id: {type: string}
         trace_id: {type: string, description: "if the request is part of a trace"}
         errors: {type: array, items: {$ref: "#/components/schemas/FieldError"}, description: "for invalid-policy: all errors"}
@@ -2603,6 +2644,7 @@ components:
         policies: {type: string, format: byte, description: "for binary batches: the policies, so that the client can follow on_unavailable; encoded as in internal/wire/limitset_encoding.go"}
     Code:
       description: The kind of problem; see docs/http-api.md
+      type: string
       enum:
         - invalid-request
         - unauthorized

@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore"
@@ -32,33 +33,68 @@ func TestOpenAPIHasNoUnquotedComma(t *testing.T) {
 	walk("openapi.yaml#", readOpenAPI(t).doc)
 }
 
-func TestOpenAPIIsValidAndAGeneratedClientCompiles(t *testing.T) {
+// generatedOutput is what the programs in testdata print: a warn_at, and then a take's allowed and remaining.
+const generatedOutput = "80%,100% true 4\n"
+
+// clientProject is a directory with openapi.yaml and a program that uses a generated client.
+type clientProject struct {
+	t   *testing.T
+	dir string
+}
+
+func newClientProject(t *testing.T, template string) clientProject {
+	dir := t.TempDir()
+	testutil.Must(t, os.CopyFS(dir, os.DirFS(template)))
+	testutil.Must(t, os.WriteFile(filepath.Join(dir, "openapi.yaml"), rlstore.OpenAPI, 0o600))
+	return clientProject{t, dir}
+}
+
+func (p clientProject) try(program string, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(p.t.Context(), program, args...)
+	cmd.Dir, cmd.Stderr = p.dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w\n%s%s", cmd, err, out, &stderr)
+	}
+	return string(out), nil
+}
+
+func (p clientProject) run(program string, args ...string) string {
+	p.t.Helper()
+	out, err := p.try(program, args...)
+	testutil.Must(p.t, err)
+	return out
+}
+
+func TestAGeneratedGoClientMakesACall(t *testing.T) {
+	t.Parallel()
+	p := newClientProject(t, "testdata/go")
+	if _, err := p.try("go", "mod", "download"); err != nil {
+		testutil.SkipOrFail(t, "this needs oapi-codegen from a Go module proxy: %v", err)
+	}
+	p.run("go", "tool", "oapi-codegen", "-package", "rlstore", "-o", "rlstore/client.go", "openapi.yaml")
+	testutil.Equal(t, "the output", p.run("go", "run", ".", startNode(t).HTTPURL()), generatedOutput)
+}
+
+func TestOpenAPIIsValidAndAGeneratedTypeScriptClientMakesACall(t *testing.T) {
 	testutil.NeedProgram(t, "npm")
 	t.Parallel()
-	dir := t.TempDir()
-	testutil.Must(t, os.CopyFS(dir, os.DirFS("testdata/typescript")))
-	testutil.Must(t, os.WriteFile(filepath.Join(dir, "openapi.yaml"), rlstore.OpenAPI, 0o600))
+	p := newClientProject(t, "testdata/typescript")
 	page := testutil.ReadFile(t, "../../../docs/http-api.md")
 	example := regexp.MustCompile("(?s)```ts\n(.*?)```").FindStringSubmatch(page)
 	if example == nil {
 		t.Fatal("docs/http-api.md has no example in TypeScript")
 	}
-	testutil.Must(t, os.WriteFile(filepath.Join(dir, "example.ts"), []byte(example[1]), 0o600))
+	testutil.Must(t, os.WriteFile(filepath.Join(p.dir, "example.ts"), []byte(example[1]), 0o600))
 
-	run := func(program string, args ...string) error {
-		cmd := exec.CommandContext(t.Context(), program, args...)
-		cmd.Dir = dir
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("%s: %w\n%s", cmd, err, out)
-		}
-		return nil
-	}
-	if err := run("npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund"); err != nil {
+	if _, err := p.try("npm", "ci", "--prefer-offline", "--ignore-scripts", "--no-audit", "--no-fund"); err != nil {
 		testutil.SkipOrFail(t, "this needs packages from npm: %v", err)
 	}
-	bin := filepath.Join(dir, "node_modules", ".bin")
-	testutil.Must(t, run(filepath.Join(bin, "validate-api"), "openapi.yaml"))
-	testutil.Must(t, run(filepath.Join(bin, "openapi-typescript"), "openapi.yaml", "-o", "rlstore.d.ts"))
-	testutil.Must(t, run(filepath.Join(bin, "tsc"), "--noEmit", "--strict", "--skipDefaultLibCheck",
-		"--module", "nodenext", "--target", "es2022", "client.ts", "example.ts"))
+	bin := filepath.Join(p.dir, "node_modules", ".bin")
+	p.run(filepath.Join(bin, "validate-api"), "openapi.yaml")
+	p.run(filepath.Join(bin, "openapi-typescript"), "openapi.yaml", "-o", "rlstore.d.ts")
+	p.run(filepath.Join(bin, "tsc"), "--strict", "--skipDefaultLibCheck", "--module", "nodenext", "--target", "es2022",
+		"client.ts", "example.ts", "call.ts")
+	testutil.Equal(t, "the output", p.run("node", "call.js", startNode(t).HTTPURL()), generatedOutput)
 }

@@ -87,7 +87,7 @@ func TestOpenAPIHasEveryProblemCode(t *testing.T) {
 func TestOpenAPIHasEveryField(t *testing.T) {
 	o := readOpenAPI(t)
 	types := map[string]any{
-		"PolicyDocument": api.Policy{}, "Node": api.ClusterNode{},
+		"PolicyDocument": api.Policy{}, "LimitDocument": api.Limit{}, "Node": api.ClusterNode{},
 		"Shard": api.ShardStatus{}, "Replica": api.MemberStatus{},
 	}
 	for _, v := range []any{ // these have the same name as their schema
