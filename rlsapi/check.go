@@ -61,8 +61,6 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 		}
 	} else if !c.Allowed && !c.descriptor.refund {
 		c.ResetAfter = a.RetryAfter
-	} else if c.limit == nil && c.Unenforced { // like limitheader.Select
-		c.Remaining = max(c.Limit, c.Remaining)
 	}
 	if c.descriptor.refund { // never denied, even if the key is still over its limit
 		c.Allowed, c.Remaining = true, max(0, c.Remaining)

@@ -93,6 +93,9 @@ func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
 	if c.Allowed {
 		status.LimitRemaining = uint32(min(c.Remaining, math.MaxUint32))
 	}
+	if c.Allowed && c.Unenforced && c.limit == nil { // as in limitheader.Select
+		status.LimitRemaining = status.CurrentLimit.RequestsPerUnit
+	}
 	status.DurationUntilReset = &durationpb.Duration{Seconds: max(1, int64(math.Ceil(c.ResetAfter.Seconds())))}
 	return status
 }
