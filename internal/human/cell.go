@@ -30,11 +30,11 @@ func Cell(text string, amongCommas bool) (int64, error) {
 	m := formatted.FindStringSubmatch(unsigned)
 	switch {
 	case m == nil:
-		return Int(text)
+		return PaddedInt(text)
 	case !oneGroup.MatchString(unsigned):
 		unsigned = m[1] + m[2] + m[3]
 	case !amongCommas || !strings.Contains(text, ","):
-		return Int(text) // it explains both meanings
+		return PaddedInt(text) // it explains both meanings
 	}
 	return PaddedInt(strings.Map(func(r rune) rune {
 		if r < '0' || r > '9' {

@@ -61,6 +61,9 @@ func Duration(text string) (time.Duration, error) {
 		return 0, unclear("years differ in length", strconv.Itoa(365*count)+"d")
 	}
 	if n, err := PaddedInt(rest); err == nil && n > 0 && !strings.ContainsAny(rest, "kK") {
+		if t, err := Time(rest, time.UTC); err == nil && t.Year() > 2020 {
+			return 0, unclear("this looks like a time since 1970; write a duration with a unit, such as 30d")
+		}
 		number := strconv.FormatInt(n, 10)
 		return 0, unclear("the unit is missing", number+"s", number+"ms")
 	}

@@ -55,34 +55,63 @@ func TestInt(t *testing.T) {
 		"write 1500":            "1.500|1,500|1,5k",
 		"write 1500000 or 1500": "1.500k",
 		"write 1000000":         "1M|1m|1 M",
-		"write 10":              "010",
+		"write 10":              "010|0_10|+010",
+		"7":                     "07|007",
+		"8":                     "08|008",
 		ErrFraction.Error():     "1.5|0.500|1e-3|1.0001k|1,5",
 		ErrRange.Error():        "9223372036854775808|1e999",
 		ErrSyntax.Error():       "|k|0x10|1__0|_1|1/2|1e1000|--1|1,00,0|1kk|NaN|.inf",
 
 		"it has a no-break space (U+00A0); replace it with a space": "1\u00a0000",
 	})
-	wantResults(t, PaddedInt, map[string]string{"10": "010|1e1"})
+	wantResults(t, PaddedInt, map[string]string{"10": "010|0_10|010\r|1e1"})
 }
 
 func TestDuration(t *testing.T) {
 	wantResults(t, Duration, map[string]string{
-		"500ms":                  "500ms|500MS|0.5 seconds|PT0.5S",
-		"1s":                     "second|s|1S|1 sec|1.000s",
-		"1m0s":                   "minute|Minute|1 min|1MIN|1 m|PT1M",
-		"1h30m0s":                "1H30M|1h 30m|1 hour, 30 minutes|1.5 hours",
-		"24h0m0s":                "day|daily|1d|1D|01d|P1D",
-		"36h0m0s":                "1d12h|1.5d|P1DT12H",
-		"168h0m0s":               "week|1w|7 days",
-		"write 60s or 60ms":      "60",
-		"write 1m or 30d":        "1M|1 M",
-		"write 30d":              "month|1mo|Monthly",
-		"write 730d":             "2 years",
+		"500ms":             "500ms|500MS|0.5 seconds|PT0.5S",
+		"1s":                "second|s|1S|1 sec|1.000s",
+		"1m0s":              "minute|Minute|1 min|1MIN|1 m|PT1M",
+		"1h30m0s":           "1H30M|1h 30m|1 hour, 30 minutes|1.5 hours",
+		"24h0m0s":           "day|daily|1d|1D|01d|P1D",
+		"36h0m0s":           "1d12h|1.5d|P1DT12H",
+		"168h0m0s":          "week|1w|7 days",
+		"write 60s or 60ms": "60",
+		"write 1m or 30d":   "1M|1 M",
+		"write 30d":         "month|1mo|Monthly",
+		"write 730d":        "2 years",
+		"this looks like a time since 1970; write a duration with a unit, such as 30d": "1767225600|1767225600000",
+
 		"write 1.5h":             "1,5h",
 		"write 1000ms or 1ms":    "1,000ms",
 		"write 1125d or 1.1250d": "1.125d",
 		ErrRange.Error():         "200000d|15250w 6d",
 		ErrSyntax.Error():        "|m|M|1m30|1d1d|1h 1d|-1d|1:30|P|P1M|1 fortnight",
+	})
+}
+
+func TestTime(t *testing.T) {
+	parse := func(text string) (string, error) {
+		at, err := Time(text, time.FixedZone("", 3600))
+		return at.UTC().Format(time.RFC3339Nano), err
+	}
+	wantResults(t, parse, map[string]string{
+		"2026-01-01T00:00:00Z": "1767225600|@1767225600|1767225600000|@1767225600000|1767225600000000|1767225600.0|" +
+			"2026-01-01T00:00:00+00:00|2026-01-01T00:00Z|2026-01-01T02:00:00+0200|2026-01-01 00:00:00+00|" +
+			"2026-01-01 00:00:00 UTC|2025-12-31 19:00:00 -0500|2026-01-01 01:00:00|2026-01-01T01:00\r|" +
+			"Thu, 01 Jan 2026 00:00:00 GMT|Thu, 01 Jan 2026 01:00:00 +0100",
+		"2026-01-01T00:00:00.25Z": "1767225600250|1767225600.25|1767225600250000000|2026-01-01T00:00:00,250000000+00:00",
+		"2025-12-31T23:00:00Z":    "2026-01-01",
+		"1970-01-01T00:00:00Z":    "@0",
+		"write 2026-01-31":        "20260131",
+
+		"write 2026-01-31T12:00:00":                "202601311200|20260131120000",
+		"write 2026-01-31T12:00:00 or @2026013112": "2026013112",
+
+		"the order of day and month differs by country; write the year first, as in 2026-01-31":   "01/02/2026|1.2.26 12:00",
+		"the name of a zone can have several meanings; write an offset, as 'date -Iseconds' does": "2026-01-01 00:00:00 CST",
+
+		ErrSyntax.Error(): "|@|30|2026|86400|17672256000|0000000001|-1767225600|2026-02-30|2026-01-01T00:00:00 01:00|1.76723E+09",
 	})
 }
 

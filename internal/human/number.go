@@ -15,14 +15,24 @@ var (
 	// These separators can't mark decimals, or do occur twice.
 	groups       = regexp.MustCompile(`^[1-9]\d{0,2}(( \d{3})+|('\d{3})+|(,\d{3}){2,}|(\.\d{3}){2,})$`)
 	decimalComma = regexp.MustCompile(`^\d+,\d+$`)
-	leadingZero  = regexp.MustCompile(`^0[0-9_]+$`)
+	octalForm    = regexp.MustCompile(`^\+?0[0-7_]+$`)
 
 	withoutGroups = strings.NewReplacer(" ", "", "'", "", ",", "", ".", "")
 )
 
-// Int reads a whole number: 100, 1_000, 10k, 1.5k, 1e+06 or 100.0. It never rounds.
+// Int is like [PaddedInt], for a number in YAML. It refuses 010, which other YAML tools read as eight. 07 and 08 have only
+// one meaning.
 func Int(text string) (int64, error) {
-	if n, err := strconv.ParseInt(text, 10, 64); err == nil && strconv.FormatInt(n, 10) == text {
+	n, err := PaddedInt(text)
+	if err == nil && n > 7 && octalForm.MatchString(trim(text)) {
+		return 0, unclear("a leading zero can mean an octal number", strconv.FormatInt(n, 10))
+	}
+	return n, err
+}
+
+// PaddedInt reads a whole number: 100, 0100, 1_000, 10k, 1.5k, 1e+06 or 100.0. It never rounds.
+func PaddedInt(text string) (int64, error) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return n, nil
 	}
 	unsigned, negative := strings.CutPrefix(trim(text), "-")
@@ -51,18 +61,8 @@ func Int(text string) (int64, error) {
 		return 0, err
 	case negative:
 		return -n, nil
-	case leadingZero.MatchString(number) && n != 0:
-		return 0, unclear("a leading zero can mean an octal number", strconv.FormatInt(n, 10))
 	}
 	return n, nil
-}
-
-// PaddedInt is like [Int], but reads 010 as ten. It is for the places where released versions do that.
-func PaddedInt(text string) (int64, error) {
-	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-		return n, nil
-	}
-	return Int(text)
 }
 
 // Size reads a number of bytes with a binary unit: 512MiB, 512 mib, 512Mi or 1.5GiB.

@@ -37,6 +37,9 @@ const quotedStyle = yaml.SingleQuotedStyle | yaml.DoubleQuotedStyle | yaml.Liter
 // readWholeNumber returns the whole number in n, which must be 1 to limit.
 func (c *checker) readWholeNumber(n *yaml.Node, path string, limit int64) (int64, bool) {
 	v, err := human.Int(n.Value)
+	if n.ShortTag() == "!!str" { // no tool reads quoted text as octal
+		v, err = human.PaddedInt(n.Value)
+	}
 	fits := func(text string) bool {
 		v, err := human.Int(text)
 		return err == nil && v >= 1 && v <= limit

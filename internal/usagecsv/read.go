@@ -147,15 +147,10 @@ func checkWindow(startCell, endCell string, now time.Time) error {
 	return nil
 }
 
-// parseCell returns the year 0 for an empty cell. A time without a zone is in UTC.
+// parseCell returns the zero time for an empty cell. A time without a zone is in UTC.
 func parseCell(column, cell string) (time.Time, error) {
-	for _, layout := range []string{
-		"", time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05",
-		time.DateTime + "Z07:00", time.DateTime, "2006-01-02 15:04", time.DateOnly,
-	} {
-		if t, err := time.Parse(layout, cell); err == nil {
-			return t, nil
-		}
+	if t, err := human.Time(cell, time.UTC); err == nil || cell == "" {
+		return t, nil
 	}
 	return time.Time{}, fmt.Errorf("%s is %.60q, which is not a time such as 2026-12-01T00:00:00Z; "+
 		"remove the column if all rows are for the current window", column, cell)

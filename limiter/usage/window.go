@@ -12,28 +12,19 @@ import (
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-var timeLayouts = []string{
-	time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04", time.DateOnly,
-}
-
 // parseTime returns a time of day. A date stands for its first moment in zone.
 func parseTime(text string, zone *time.Location) (int64, error) {
-	for _, layout := range timeLayouts {
-		t, err := time.ParseInLocation(layout, text, zone)
-		if err != nil || t.Year() < 1970 || t.Year() > 2100 {
-			continue
-		}
-		if layout == time.DateOnly && t.Hour() > 12 { // a clock change has skipped midnight
-			_, t = t.ZoneBounds()
-		}
-		return t.UnixNano(), nil
+	t, err := human.Time(text, zone)
+	if err != nil || t.Year() < 1970 || t.Year() > 2100 {
+		return 0, invalidf("window is %.40q; %s", text,
+			human.Advice(err, "use current, previous, a date such as 2026-11-05, or a time such as 2026-11-05T14:00:00Z"))
 	}
-	return 0, invalidf("window is %.40q; use current, previous, a date such as 2026-11-05, "+
-		"or a time such as 2026-11-05T14:00:00Z", text)
+	return t.UnixNano(), nil
 }
 
 // checkKept makes sure that a window which isn't kept gives an error, and never an empty or partial list.
