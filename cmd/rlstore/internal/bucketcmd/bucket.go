@@ -26,6 +26,7 @@ func NewPeek(a *cli.App) *cobra.Command {
 		Args:        cli.ArgsBetween(2, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			a.WarnIfSecret(ctx, c, o.policy, o.key)
 			s, err := c.Peek(ctx, o.policy, o.key, o.options()...)
 			if err != nil {
 				return err
@@ -45,7 +46,7 @@ func NewPeek(a *cli.App) *cobra.Command {
 	o.registerAnonymous(cmd)
 	o.registerAlso(cmd)
 	o.registerPriority(cmd)
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 // NewRefund returns the refund command.
@@ -74,6 +75,7 @@ that take, in the take's own window, and all of it unless you give a COST. Repea
 			return o.parseArgs(cmd, args)
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) (err error) {
+			a.WarnIfSecret(ctx, c, o.policy, o.key)
 			var r client.RefundResult
 			if receipt != "" && len(args) < 3 {
 				r, err = c.RefundReceipt(ctx, o.policy, o.key, receipt, o.options()...)
@@ -99,7 +101,7 @@ that take, in the take's own window, and all of it unless you give a COST. Repea
 	o.registerRequestID(cmd)
 	o.registerAlso(cmd)
 	cmd.Flags().StringVar(&receipt, "receipt", "", "undo only the take with this `receipt`")
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 // NewReset returns the reset command.
@@ -123,6 +125,7 @@ which only fills the limits. To only end a block, use 'rlstore unblock'.`,
 			if keepUsage {
 				opts, usage = append(opts, client.KeepUsage()), "Limits with keep still list what it has used."
 			}
+			a.WarnIfSecret(ctx, c, o.policy, o.key)
 			if err := c.Reset(ctx, o.policy, o.key, opts...); err != nil {
 				return err
 			}
@@ -148,45 +151,66 @@ which only fills the limits. To only end a block, use 'rlstore unblock'.`,
 	o.registerAnonymous(cmd)
 	cmd.Flags().BoolVar(&keepUsage, "keep-usage", false,
 		"only fill the limits, and leave the usage of limits with keep as it is")
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 // NewUnblock returns the unblock command.
 func NewUnblock(a *cli.App) *cobra.Command {
 	var o bucketOptions
+	var refill bool
 	cmd := &cobra.Command{
 		Use:   "unblock POLICY KEY",
 		Short: "End a key's block",
 		Long: `End the block that a policy's block_for has put on a key. Its next block is the shortest one again.
-The key's tokens, usage and reservations stay as they are.`,
-		Example:     `  rlstore unblock login user:42`,
+The key's tokens, usage and reservations stay as they are, so a key without tokens is blocked again
+by its next attempt.
+
+To let the user in, add --refill. Like 'rlstore reset --keep-usage', it fills all of the key's limits,
+including a monthly quota, and leaves the usage that you bill as it is.`,
+		Example: `  rlstore unblock login user:42 --refill
+  rlstore unblock api acme`,
 		SuggestFor:  []string{"unban", "unlock"},
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(2, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			a.WarnIfSecret(ctx, c, o.policy, o.key)
+			if refill { // first, because a denial between the two steps would start another block
+				if err := c.Reset(ctx, o.policy, o.key, append(o.options(), client.KeepUsage())...); err != nil {
+					return err
+				}
+			}
 			if err := c.Unblock(ctx, o.policy, o.key, o.options()...); err != nil {
+				if refill {
+					return cli.StoppedAfter(1, 2, err)
+				}
 				return err
 			}
-			var warning string
+			var remark string
+			if refill {
+				remark = ", and has all its tokens again"
+			}
 			switch x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...); {
 			case err != nil || x.Passes: // the block has ended all the same
 			case x.Source == api.SourceOverride:
-				warning = ", but " + overrideAdvice(&x)
+				remark = ", but " + overrideAdvice(&x)
 			case closedLimit(&x) != "":
-				warning = ", but " + closedText(&x)
+				remark = ", but " + closedText(&x)
+			case refill: // a pool, an overflow bucket or a lack of credits
+				remark = ", but " + reasonText(&x)
 			default:
-				warning = ", but it has no tokens for " + describe.DurationMS(x.RetryAfterMS) +
-					", and a denial can block it again. To fill its limits, use 'rlstore reset --keep-usage'"
+				remark = ", but it has no tokens for " + describe.DurationMS(x.RetryAfterMS) +
+					", and a denial can block it again. To let it in, use 'rlstore unblock --refill'"
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
 			return a.Print(api.UnblockResponse{Unblocked: true}, func(w io.Writer) {
-				fmt.Fprintf(w, "%s is not blocked in policy %s now%s\n", o.key, o.policy, warning)
+				fmt.Fprintf(w, "%s is not blocked in policy %s now%s\n", o.key, o.policy, remark)
 			})
 		}),
 	}
 	o.registerAnonymous(cmd)
-	return cmd
+	cmd.Flags().BoolVar(&refill, "refill", false, "also fill the key's limits, and keep its billed usage")
+	return a.AcceptSecret(cmd)
 }
 
 // mentionAnonymousBucket prints a note if the key's anonymous bucket is in use, or if the key is an address.

@@ -24,7 +24,8 @@ func NewExplain(a *cli.App) *cobra.Command {
 		Use:   "explain POLICY KEY [COST]",
 		Short: "Show why a take would be allowed or denied, without taking tokens",
 		Example: `  rlstore explain demo user:42
-  rlstore explain demo user:42 15`,
+  rlstore explain demo user:42 15
+  rlstore explain api - --secret   # asks for an API key, and looks up its hash`,
 		Annotations: cli.NeedsRole(api.RoleTakeOrRead),
 		Args:        cli.ArgsBetween(2, 3),
 		PreRunE:     o.parseArgs,
@@ -34,17 +35,26 @@ func NewExplain(a *cli.App) *cobra.Command {
 				return err
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
+			if hashed := a.WarnIfSecret(ctx, c, o.policy, o.key); hashed != nil {
+				fmt.Fprintf(a.Stderr, "note: for the hash, %s\n", reasonText(hashed))
+			} else if isNew(&x) && !o.anonymous {
+				defer a.MentionSecret()
+			}
 			return a.Print(x, func(w io.Writer) { writeExplanation(w, &x) })
 		}),
 	}
 	o.registerAnonymous(cmd)
 	o.registerPriority(cmd)
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 func writeExplanation(w io.Writer, x *api.Explanation) {
 	limits, block := cutBlock(x.Limits)
 	why, next := reasonText(x), "now"
+	const noRecord = "there is no record of this key; it was never used, or its limits have refilled since"
+	if isNew(x) && x.Passes {
+		why = noRecord
+	}
 	switch {
 	case x.Enforcement == api.EnforcementOff:
 		fmt.Fprintln(w, "allowed: enforcement is off")
@@ -68,7 +78,7 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 			return l.Remaining < x.Cost && !l.Shadow && !slices.Contains(x.Overage, l.Name)
 		}
 		if slices.ContainsFunc(limits, denies) {
-			remedy = "reset --keep-usage' and 'rlstore unblock"
+			remedy = "unblock --refill"
 		}
 		next = fmt.Sprintf("in %s, or after 'rlstore %s'", describe.DurationMS(x.RetryAfterMS), remedy)
 		if closedLimit(x) != "" {
@@ -85,6 +95,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		}
 	}
 	cli.WriteRow(w, "next success", next)
+	if isNew(x) && !x.Passes {
+		cli.WriteRow(w, "key", noRecord)
+	}
 	if x.Source == api.SourceOverflow {
 		cli.WriteRow(w, "overflow", sourceNotes[x.Source])
 	}
@@ -122,6 +135,13 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	}
 	cli.WriteRow(w, "shard", fmt.Sprintf("%d, %s, slot %d", x.Shard, leader, x.Slot))
 	cli.WriteRow(w, "as of", fmt.Sprintf("log entry %d", x.Commit.Index))
+}
+
+// isNew reports whether the store would have a record of the key if it were in use, and has none. An override for some
+// keys shows that this one has the form that the application uses.
+func isNew(x *api.Explanation) bool {
+	isCounted := x.Source == api.SourceStore && x.Enforcement != api.EnforcementOff
+	return isCounted && !cli.HasRecord(x) && (x.Override == nil || x.Override.Key == "*")
 }
 
 // closedLimit returns the name of a limit that the key's plan leaves no tokens, however long it waits, or "".

@@ -61,7 +61,7 @@ Exit code 11 means that nothing was taken, and 12 that tokens may have been take
 	cmd.Flags().Var((*cli.LongDuration)(&o.maxWait), "max-wait",
 		"like --wait, but return immediately and print how long to wait")
 	cmd.Flags().Var((*cli.LongDuration)(&o.maxWait), "wait", "wait up to this `duration` for tokens")
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions) error {

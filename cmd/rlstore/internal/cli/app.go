@@ -31,7 +31,8 @@ type App struct {
 	LookupEnv func(string) (string, bool)
 	CacheDir  string // if empty, addresses are not cached
 
-	client *client.Client // set by Connect
+	client      *client.Client // set by Connect
+	keyIsHashed bool           // see [App.AcceptSecret]
 }
 
 // Install adds the global flags, help, completion and usage errors to a complete tree of commands.

@@ -51,8 +51,8 @@ func acceptHumanValues(cmd *cobra.Command) {
 // plainForms has, by the type of a flag, a function that rewrites a value so that pflag can read it.
 var plainForms = map[string]func(string) (string, error){
 	"bool": plainForm(human.Bool), "duration": plainForm(human.Duration),
-	"int": plainForm(human.Int), "int64": plainForm(human.Int),
-	"uint": plainForm(human.Int), "uint64": plainForm(human.Int),
+	"int": plainForm(human.PaddedInt), "int64": plainForm(human.PaddedInt),
+	"uint": plainForm(human.PaddedInt), "uint64": plainForm(human.PaddedInt),
 }
 
 func plainForm[T any](parse func(string) (T, error)) func(string) (string, error) {
@@ -64,16 +64,31 @@ func plainForm[T any](parse func(string) (T, error)) func(string) (string, error
 
 type humanValue struct{ pflag.Value }
 
-// Set tries pflag's syntax first, so that a value such as 0x10 keeps its meaning.
+// Set tries pflag's syntax last, because it reads 010 as eight. It is still needed for values such as 0x10.
 func (v humanValue) Set(text string) error {
+	plain, err := plainForms[v.Type()](text)
+	if err == nil {
+		return v.Value.Set(plain)
+	}
 	if v.Value.Set(text) == nil {
 		return nil
 	}
-	plain, err := plainForms[v.Type()](text)
-	if err != nil {
-		return err
+	return err
+}
+
+// ParseWhen reads a flag that is a time, or a duration from now. direction is 1 if that duration leads into the future, and
+// -1 if into the past. A time without an offset is in zone.
+func ParseWhen(flag, text string, direction time.Duration, zone *time.Location) (time.Time, error) {
+	at, errTime := human.Time(text, zone)
+	if errTime == nil {
+		return at, nil
 	}
-	return v.Value.Set(plain)
+	d, errDuration := human.Duration(text)
+	if errDuration == nil && (d > 0 || d == 0 && direction < 0) {
+		return time.Now().Add(direction * d), nil
+	}
+	advice := human.Advice(errDuration, "use a duration such as 72h, or a time such as '2026-12-24 14:00' or @1798120800")
+	return time.Time{}, Usagef("invalid --%s %.40q; %s", flag, text, human.Advice(errTime, advice))
 }
 
 // EditOptions are the flags of every command whose change is recorded in a history.

@@ -19,7 +19,8 @@ import (
 
 // New returns the credit commands.
 func New(a *cli.App) *cobra.Command {
-	return cli.NewGroup("credit", "Add, void and list prepaid credits", newAdd(a), newVoid(a), newList(a))
+	return cli.NewGroup("credit", "Add, void and list prepaid credits",
+		a.AcceptSecret(newAdd(a)), a.AcceptSecret(newVoid(a)), a.AcceptSecret(newList(a)))
 }
 
 func newAdd(a *cli.App) *cobra.Command {
@@ -35,16 +36,18 @@ A key gets each id only once, so the command is safe to repeat.`,
 		Args:        cli.ArgsBetween(3, 3),
 		PreRunE: func(cmd *cobra.Command, args []string) (err error) {
 			grant.Policy, grant.Key = args[0], args[1]
-			if grant.Amount, err = human.Int(args[2]); err != nil || grant.Amount < 1 || grant.Amount > api.MaxCost {
+			if grant.Amount, err = human.PaddedInt(args[2]); err != nil || grant.Amount < 1 || grant.Amount > api.MaxCost {
 				return cli.Usagef("invalid amount %.40q; %s", args[2],
 					human.Advice(err, fmt.Sprintf("use a whole number from 1 to %d", api.MaxCost)))
 			}
 			if cmd.Flags().Changed("expires") {
-				grant.ExpiresAt, err = parseExpiry(expires)
+				grant.ExpiresAt = new(time.Time)
+				*grant.ExpiresAt, err = cli.ParseWhen("expires", expires, 1, time.UTC)
 			}
 			return cmp.Or(err, checkID(grant.ID))
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			a.WarnIfSecret(ctx, c, grant.Policy, grant.Key)
 			res, err := c.AddCredits(ctx, grant)
 			if err != nil {
 				return err
@@ -63,23 +66,10 @@ A key gets each id only once, so the command is safe to repeat.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&grant.ID, "id", "", "the `id` of the grant, such as that of the payment (required)")
-	flags.StringVar(&expires, "expires", "", "`when` the rest expires: a duration such as 365d, a date in UTC, or a time (default never)")
+	flags.StringVar(&expires, "expires", "",
+		"`when` the rest expires: a duration such as 365d, a date or time in UTC, or a Unix time (default never)")
 	flags.StringVar(&grant.Reason, "reason", "", "a `note` that is listed with the grant")
 	return cmd
-}
-
-func parseExpiry(text string) (*time.Time, error) {
-	for _, layout := range []string{time.RFC3339, time.DateOnly} {
-		if at, err := time.Parse(layout, text); err == nil {
-			return &at, nil
-		}
-	}
-	d, err := human.Duration(text)
-	if err != nil || d <= 0 {
-		return nil, cli.Usagef("invalid --expires %.40q; %s", text,
-			human.Advice(err, "use a duration such as 365d, or a time such as 2027-12-31T00:00:00Z"))
-	}
-	return new(time.Now().Add(d)), nil
 }
 
 func checkID(id string) error {
@@ -113,6 +103,7 @@ func newVoid(a *cli.App) *cobra.Command {
 		Args:        cli.ArgsBetween(2, 2),
 		PreRunE:     func(*cobra.Command, []string) error { return checkID(id) },
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
+			a.WarnIfSecret(ctx, c, args[0], args[1])
 			res, err := c.VoidCredits(ctx, args[0], args[1], id)
 			if err != nil {
 				return err
@@ -136,6 +127,7 @@ func newList(a *cli.App) *cobra.Command {
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) (err error) {
 			var list api.CreditList
 			if len(args) == 2 {
+				a.WarnIfSecret(ctx, c, args[0], args[1])
 				list, err = c.Credits(ctx, args[0], args[1])
 			} else {
 				list, err = c.AllCredits(ctx, args[0])

@@ -13,7 +13,6 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/human"
 )
 
 // NewDenials returns the denials command.
@@ -52,7 +51,7 @@ decision. Times are in this machine's time zone.`,
 	cmd.Flags().StringVar(&since, "since", "24h", "earliest `time`, or an age such as 7d")
 	cmd.Flags().StringVar(&until, "until", "", "latest `time`, or an age such as 7d (default: now)")
 	cmd.Flags().IntVarP(&q.Limit, "limit", "n", 100, "`number` of rows")
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 // parseTime parses the value of a flag into t. The value is a local time, or a duration before now. An empty
@@ -61,24 +60,17 @@ func parseTime(flag, text string, t *time.Time) (err error) {
 	if text == "" {
 		return nil
 	}
-	ago, errDuration := human.Duration(text)
-	if errDuration == nil && ago >= 0 {
-		*t = time.Now().Add(-ago)
-		return nil
-	}
-	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02 15:04", time.DateOnly} {
-		if *t, err = time.ParseInLocation(layout, text, time.Local); err == nil {
-			return nil
-		}
-	}
-	return cli.Usagef("invalid --%s %q; %s", flag, text,
-		human.Advice(errDuration, "use a duration such as 72h, or a time such as '2026-12-24 14:00'"))
+	*t, err = cli.ParseWhen(flag, text, -1, time.Local)
+	return err
 }
 
 func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQuery) error {
 	list, err := c.Denials(ctx, q)
 	if err != nil {
 		return err
+	}
+	if q.Key != "" && len(list.Denials) == 0 {
+		defer a.MentionSecret()
 	}
 	gaps := describe.DenialGaps(list)
 	return a.Print(list, func(w io.Writer) {

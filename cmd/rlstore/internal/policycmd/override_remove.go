@@ -42,6 +42,7 @@ to what lies beneath it. A ban stays.
 		Args:        cli.ArgsBetween(1, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			a.WarnIfSecret(ctx, c, o.policy, o.id.Key)
 			if o.action == api.ActionBan {
 				return o.liftBan(ctx, a, c)
 			}
@@ -51,7 +52,7 @@ to what lies beneath it. A ban stays.
 	o.Register(cmd)
 	cmd.Flags().StringVar(&o.network, "network", "", "the override's `network`, instead of KEY")
 	cmd.Flags().StringVar(&o.action, "action", "", "with the `action` ban, lift the ban and keep the override")
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 func (o *overrideRemoveOptions) parseArgs(cmd *cobra.Command, args []string) error {

@@ -80,7 +80,7 @@ or plan, starts_on, reason, ttl and then. Separate several overrides with "---".
 	cmd.Flags().StringVar(&o.network, "network", "", "a `network` such as 10.0.0.0/8, instead of KEY")
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
 	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides; - is standard input")
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 // overrides reads the overrides from the file or from the command line.
@@ -216,6 +216,9 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	c, err := connect()
 	if err != nil {
 		return err
+	}
+	if len(args) > 1 {
+		a.WarnIfSecret(cmd.Context(), c, args[0], args[1])
 	}
 	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: list}
 	changes := lookUpChanges(cmd.Context(), c, args[0], list)

@@ -158,7 +158,7 @@ func (c overrideChange) keepsLongerBan() bool {
 	if c.stored == nil || !isBan(c.new) || c.new.TTL == 0 {
 		return false
 	}
-	kept := cmp.Or(c.stored.Then, c.stored) // beneath a file's ban
+	kept := cmp.Or(c.stored.Then, c.stored)                                                      // beneath a file's ban
 	return kept.ExpiresInMS == 0 || kept.ExpiresInMS > time.Duration(c.new.TTL).Milliseconds()+1 // it is rounded up
 }
 
@@ -203,7 +203,7 @@ func warnAboutNeighbors(w io.Writer, policy string, c overrideChange) {
 	}
 	if len(c.served) > 0 {
 		fmt.Fprintf(w, "warning: deny doesn't cover the keys in %s that have overrides of their own: %s; "+
-			"to cover them, use the action ban, which needs format 5\n",
+			"to cover them, use the action ban\n",
 			safetext.Line(c.id.String()), safetext.Line(someNames(c.served)))
 	}
 }

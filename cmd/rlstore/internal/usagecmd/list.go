@@ -49,6 +49,7 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 			return nil
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			a.WarnIfSecret(ctx, c, q.Policy, q.Key)
 			if a.WantsCSV() {
 				return printCSV(ctx, c, q, a)
 			}
@@ -80,7 +81,7 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 	flags.IntVarP(&q.Limit, "limit", "n", 0,
 		fmt.Sprintf("largest `number` of rows (default %d, or all with -o csv)", api.DefaultUsageRows))
 	flags.BoolVar(&q.Wide, "wide", false, "add the columns included, from_credits, owed and overage")
-	return cmd
+	return a.AcceptSecret(cmd)
 }
 
 const wideHint = "Some of this usage was paid with credits, is owed, or is overage. To see how much, add --wide."

@@ -1,0 +1,139 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
+)
+
+// AcceptSecret adds the flag --secret to a complete command. With it, the command only ever sees the hash of its key,
+// which is the flag --key if there is one, and otherwise the second argument.
+func (a *App) AcceptSecret(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolVar(&a.keyIsHashed, "secret", false,
+		"the key is a secret that your application hashes, so use its hash; the key - reads it from standard input")
+	check := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if a.keyIsHashed {
+			if err := a.hashKey(cmd, args); err != nil {
+				return err
+			}
+		}
+		if check == nil {
+			return nil
+		}
+		return check(cmd, args)
+	}
+	return cmd
+}
+
+func (a *App) hashKey(cmd *cobra.Command, args []string) (err error) {
+	if flag := cmd.Flags().Lookup("key"); flag != nil {
+		hash, err := a.hashOf(flag.Value.String())
+		if err != nil {
+			return err
+		}
+		return flag.Value.Set(hash)
+	}
+	if len(args) < 2 {
+		return Usagef("--secret needs a KEY")
+	}
+	args[1], err = a.hashOf(args[1]) // cobra passes the same slice to RunE
+	return err
+}
+
+func (a *App) hashOf(secret string) (string, error) {
+	if secret == "-" {
+		line, err := a.readSecret()
+		if err != nil && err != io.EOF {
+			return "", fmt.Errorf("can't read the key from standard input: %w", err)
+		}
+		secret = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
+	}
+	if secret == "" {
+		return "", Usagef("--secret needs a key, and it is empty")
+	}
+	return keyhash.Of(secret), nil
+}
+
+func (a *App) readSecret() (string, error) {
+	if !IsTerminal(a.Stdin) {
+		return bufio.NewReader(a.Stdin).ReadString('\n')
+	}
+	fd := Descriptor(a.Stdin)
+	state, err := term.MakeRaw(fd) // so that Ctrl-C only ends the line, and the echo comes back
+	if err != nil {
+		return "", err
+	}
+	defer term.Restore(fd, state)
+	return term.NewTerminal(struct {
+		io.Reader
+		io.Writer
+	}{a.Stdin, os.Stderr}, "").ReadPassword("Key: ")
+}
+
+// hintTimeout bounds how long a warning can delay a command during an outage.
+const hintTimeout = 2 * time.Second
+
+var hashForm = regexp.MustCompile(`^[0-9a-f]{32}$`)
+
+// WarnIfSecret warns if the application seems to use the hash of key, so that a command on the key itself has no effect on
+// its requests. Call it before a change, which would leave a record of the key. It returns the hash's state, if that has a record.
+func (a *App) WarnIfSecret(ctx context.Context, c *client.Client, policy, key string) *api.Explanation {
+	if a.keyIsHashed || key == "" || strings.HasSuffix(key, "*") {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, hintTimeout)
+	defer cancel()
+	hash := keyhash.Of(key)
+	x, err := c.Explain(ctx, policy, hash, 1)
+	if err != nil { // the command itself will say what is wrong
+		return nil
+	}
+	if HasRecord(&x) {
+		fmt.Fprintf(a.Stderr, "warning: requests with this key seem to count under its hash, %s. "+
+			"This command uses the key itself; to use the hash, add --secret\n", hash)
+		return &x
+	}
+	isSecret := func(source string) bool { return strings.HasPrefix(source, api.KeySecret) }
+	hashesKeys := x.Check != nil && slices.ContainsFunc(x.Check.Key, isSecret)
+	if !hashesKeys || hashForm.MatchString(key) || clientip.Key(clientip.Parse(key)) != "" {
+		return nil
+	}
+	if own, err := c.Explain(ctx, policy, key, 1); err == nil && !HasRecord(&own) {
+		fmt.Fprintln(a.Stderr, "warning: this policy's check hashes secret keys; if this key is one, add --secret")
+	}
+	return nil
+}
+
+// MentionSecret adds advice to a result that has found nothing for a key.
+func (a *App) MentionSecret() {
+	if !a.keyIsHashed {
+		fmt.Fprintln(a.Stderr, "note: if your application hashes this key, add --secret")
+	}
+}
+
+// HasRecord reports whether the store holds anything for exactly this key. A pool or an overflow bucket only shows that
+// some key was used.
+func HasRecord(x *api.Explanation) bool {
+	isSpent := func(l api.LimitState) bool {
+		isShared := x.Source == api.SourceOverflow || strings.HasPrefix(l.Name, "pool") // only a pool has such names
+		return !isShared && (l.Used != nil && *l.Used > 0 || l.Remaining+x.Headroom[l.Name] < l.Limit)
+	}
+	isOwn := func(o *api.Override) bool { return o != nil && o.Key == x.Key }
+	hasBalance := x.Debt > 0 || x.Credits != nil && *x.Credits > 0
+	return slices.ContainsFunc(x.Limits, isSpent) || hasBalance || x.BlockedForMS > 0 || isOwn(x.Override) || isOwn(x.Ban)
+}
