@@ -17,11 +17,14 @@ func changeKey(req *pageRequest) (any, error) {
 	var replaced []api.Override
 	action := req.FormValue("action")
 	switch action {
-	case "reset":
+	case "reset", "refill":
 		if req.FormValue("confirmed") != "true" {
 			return confirmReset(req, target)
 		}
 		_, err = req.send(http.MethodPost, "/v1/reset", api.ResetRequest{KeyRequest: target, KeepUsage: true})
+		if err == nil && action == "refill" { // last, because a denial between the two steps would start another block
+			_, err = req.send(http.MethodPost, "/v1/unblock", target)
+		}
 	case "unblock":
 		_, err = req.send(http.MethodPost, "/v1/unblock", target)
 	case "refund":

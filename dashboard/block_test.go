@@ -37,6 +37,13 @@ limits: [{name: real, rate: 1, per: 24h}, {name: new, rate: 9, per: 24h, enforce
 	want(keyPage, "blocked for another")
 	submit("action=unblock")
 	want(keyPage, "The next take would be allowed")
+	for range 2 {
+		f.take("login", "10.1.2.3", 1)
+	}
+	want(keyPage, "blocked for another", ">Unblock and refill<")
+	testutil.Contains(t, "the question", f.submit(keyPage, "action=refill", http.StatusOK), "Its block ends", `value="refill"`)
+	submit("action=refill&confirmed=true")
+	want(keyPage, "The next take would be allowed")
 
 	_, err = f.PutOverride(ctx, "login", api.Override{Network: "10.0.0.0/8", Action: api.ActionDeny})
 	testutil.Must(t, err)

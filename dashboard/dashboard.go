@@ -43,6 +43,7 @@ func Wrap(next http.Handler, g *guard.Guard, keyLength int) http.Handler {
 	routes.Handle("GET /ui/usage.csv", d.page("usage", d.downloadUsage))
 	routes.Handle("GET /ui/key", d.page("key", keyPage))
 	routes.Handle("POST /ui/key", d.page("key", changeKey))
+	routes.Handle("/ui/find", d.page("search", findPage))
 	routes.Handle("GET /ui/customer", d.page("customer", customerPage))
 	routes.Handle("GET /ui/search", d.page("search", searchPage))
 	routes.Handle("GET /ui/denials", d.page("denials", denialsPage))

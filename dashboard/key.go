@@ -3,6 +3,7 @@ package dashboard
 import (
 	"cmp"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
@@ -114,7 +115,7 @@ func keyPage(req *pageRequest) (any, error) {
 
 	data.Denials.loadUnits(req)
 	active := activePolicies(data.Key, top, data.Denials.DenialList)
-	if done := req.FormValue("done"); done == "reset" || done == "refund" || done == "unblock" {
+	if done := req.FormValue("done"); slices.Contains([]string{"reset", "refund", "unblock", "refill"}, done) {
 		active[chosen] = true // that may have removed the last trace
 	}
 	known := len(active) > 0
@@ -127,6 +128,11 @@ func keyPage(req *pageRequest) (any, error) {
 			data.Buckets = append(data.Buckets, b)
 		case !b.Anonymous:
 			data.Unseen = append(data.Unseen, b.Name)
+		}
+	}
+	if !known && req.Method == http.MethodGet && chosen == "" {
+		if to := pageOfHash(req, data.Key, list); to != "" {
+			return to, nil
 		}
 	}
 	data.Timeline = newTimeline(data.Key, buckets, data.Denials, time.Now())

@@ -48,14 +48,25 @@ func searchPage(req *pageRequest) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		return findKeys(req, text, "", list)
+		return findKeysOrHash(req, text, "", list)
 	}
 	p, err := req.policy(chosen)
 	if err != nil {
 		req.Problem = api.AsProblem(err) // keep the form
 		return &search{}, nil
 	}
-	return findKeys(req, text, chosen, api.PolicyList{Policies: []api.Policy{p}, Total: 1})
+	return findKeysOrHash(req, text, chosen, api.PolicyList{Policies: []api.Policy{p}, Total: 1})
+}
+
+// findKeysOrHash leads to the page of text's hash if that is known, and no key contains text.
+func findKeysOrHash(req *pageRequest, text, only string, list api.PolicyList) (any, error) {
+	s, err := findKeys(req, text, only, list)
+	if err == nil && len(s.Matches) == 0 {
+		if to := pageOfHash(req, text, list); to != "" {
+			return to, nil
+		}
+	}
+	return s, err
 }
 
 // findKeys searches the policies in list. If only isn't "", it also ignores the takes and denials of other policies.

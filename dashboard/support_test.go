@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/keyhash"
 	"github.com/rlstore/rlstore/server/config"
 	"github.com/rlstore/rlstore/server/servertest"
 )
@@ -22,6 +23,7 @@ func TestSupportPages(t *testing.T) {
 	shared := newFixture(t, 1, config.Config{})
 	for name, check := range map[string]func(*testing.T, *fixture){
 		"reset":       checkAResetAsksFirstAndKeepsUsage,
+		"secret":      checkASecretLeadsToItsHash,
 		"unblock":     checkUnblockEndsOnlyTheBlock,
 		"search":      checkKeysAreFoundByAPartOfTheirName,
 		"unseen":      checkAnUnseenKeyHasNoTokensToShow,
@@ -98,6 +100,23 @@ func checkUnblockEndsOnlyTheBlock(t *testing.T, f *fixture) {
 	f.page(page, "blocked for another", button)
 	f.submit(page, "action=unblock", http.StatusSeeOther)
 	wantWithout(t, f.page(page, "The next take would be allowed", "1,500 used, 500 of"), button)
+}
+
+func checkASecretLeadsToItsHash(t *testing.T, f *fixture) {
+	f.put("hashed", yearly)
+	hash := keyhash.Of("sk_live_1")
+	f.take("hashed", hash, 7)
+	hashPage := "/ui/key?hashed=true&key=" + hash
+	for _, tt := range []struct{ request, form, want string }{
+		{"POST /ui/find", "key=sk_live_1", hashPage},
+		{"POST /ui/find", "key=sk_live_2", "/ui/key?key=sk_live_2"},
+		{"GET /ui/key?key=sk_live_1", "", hashPage},
+		{"GET /ui/search?contains=sk_live_1", "", hashPage},
+	} {
+		resp, _ := f.send(tt.request, tt.form, "Cookie", f.login(rootToken))
+		testutil.Equal(t, "the page after "+tt.request, resp.Header.Get("Location"), tt.want)
+	}
+	f.page(hashPage, "the hash of the key that you entered", "7 used")
 }
 
 func checkKeysAreFoundByAPartOfTheirName(t *testing.T, f *fixture) {
