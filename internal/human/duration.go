@@ -34,6 +34,7 @@ var (
 	durationPart = regexp.MustCompile(`^([0-9.][0-9_.,]*) *([A-Za-zµμ]+),? *`)
 	// ISO 8601, as Java and .NET write durations. After the T, M means minutes.
 	isoDuration = regexp.MustCompile(`^P(\d+W)?(\d+D)?(?:T(\d+H)?(\d+M)?([\d.]+S)?)?$`)
+	unixTime    = regexp.MustCompile(`^1[6-9]\d{8}(\d{3})?$`) // seconds or milliseconds, from 2020 to 2033
 	calendar    = regexp.MustCompile(`(?i)^(\d{0,3}) *(?:(mo|mos|months?|monthly)|y|yrs?|years?|yearly)$`)
 )
 
@@ -61,7 +62,7 @@ func Duration(text string) (time.Duration, error) {
 		return 0, unclear("years differ in length", strconv.Itoa(365*count)+"d")
 	}
 	if n, err := PaddedInt(rest); err == nil && n > 0 && !strings.ContainsAny(rest, "kK") {
-		if t, err := Time(rest, time.UTC); err == nil && t.Year() > 2020 {
+		if unixTime.MatchString(rest) {
 			return 0, unclear("this looks like a time since 1970; write a duration with a unit, such as 30d")
 		}
 		number := strconv.FormatInt(n, 10)

@@ -1,4 +1,4 @@
-// Package human reads numbers, durations, times, sizes and choices as people write them. Files, flags, settings and query
+// Package human reads numbers, durations, sizes and choices as people write them. Files, flags, settings and query
 // parameters all use it, so a value means the same everywhere. docs/policies.md lists the forms.
 //
 // It accepts a text with one obvious meaning, and never guesses: for a text with several, it returns an [*Unclear]

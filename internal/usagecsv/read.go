@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/human/humantime"
 )
 
 // File is the content of a file to import. Import it only if it has no Errors.
@@ -149,7 +150,7 @@ func checkWindow(startCell, endCell string, now time.Time) error {
 
 // parseCell returns the zero time for an empty cell. A time without a zone is in UTC.
 func parseCell(column, cell string) (time.Time, error) {
-	if t, err := human.Time(cell, time.UTC); err == nil || cell == "" {
+	if t, err := humantime.Parse(cell, time.UTC); err == nil || cell == "" {
 		return t, nil
 	}
 	return time.Time{}, fmt.Errorf("%s is %.60q, which is not a time such as 2026-12-01T00:00:00Z; "+

@@ -13,13 +13,14 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/human/humantime"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // parseTime returns a time of day. A date stands for its first moment in zone.
 func parseTime(text string, zone *time.Location) (int64, error) {
-	t, err := human.Time(text, zone)
+	t, err := humantime.Parse(text, zone)
 	if err != nil || t.Year() < 1970 || t.Year() > 2100 {
 		return 0, invalidf("window is %.40q; %s", text,
 			human.Advice(err, "use current, previous, a date such as 2026-11-05, or a time such as 2026-11-05T14:00:00Z"))

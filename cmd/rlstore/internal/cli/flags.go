@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/human/humantime"
 )
 
 // LongDuration is a [pflag.Value] for a duration that also accepts days.
@@ -79,7 +80,7 @@ func (v humanValue) Set(text string) error {
 // ParseWhen reads a flag that is a time, or a duration from now. direction is 1 if that duration leads into the future, and
 // -1 if into the past. A time without an offset is in zone.
 func ParseWhen(flag, text string, direction time.Duration, zone *time.Location) (time.Time, error) {
-	at, errTime := human.Time(text, zone)
+	at, errTime := humantime.Parse(text, zone)
 	if errTime == nil {
 		return at, nil
 	}

@@ -1,10 +1,14 @@
-package human
+// Package humantime reads times as people, scripts and payment providers write them. Like package human, it never guesses.
+// It is a package of its own because state machines import human, and must not depend on time zones.
+package humantime
 
 import (
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/human"
 )
 
 // timeLayouts have no names of zones but UTC and GMT, because Go reads a name that it doesn't know as UTC.
@@ -25,10 +29,10 @@ var (
 	unixForm  = regexp.MustCompile(`^(@?)(\d+)(?:\.(\d{1,9}))?$`)
 )
 
-// Time reads a date, a date with a time of day and perhaps an offset, or the time since 1970, with or without an @ before
+// Parse reads a date, a date with a time of day and perhaps an offset, or the time since 1970, with or without an @ before
 // it. A text without an offset is in zone, and a date stands for its first moment.
-func Time(text string, zone *time.Location) (time.Time, error) {
-	rest := trim(text)
+func Parse(text string, zone *time.Location) (time.Time, error) {
+	rest := strings.TrimSpace(text)
 	if m := unixForm.FindStringSubmatch(rest); m != nil {
 		return unixTime(m[2], m[3], m[1] != "")
 	}
@@ -49,7 +53,7 @@ func Time(text string, zone *time.Location) (time.Time, error) {
 	case zoneName.MatchString(rest):
 		return time.Time{}, unclear("the name of a zone can have several meanings; write an offset, as 'date -Iseconds' does")
 	}
-	return time.Time{}, syntaxError(text)
+	return time.Time{}, human.ErrSyntax
 }
 
 // unixTime reads seconds, milliseconds, microseconds or nanoseconds since 1970. From 2001 to 2286, they have 10, 13, 16
@@ -66,7 +70,7 @@ func unixTime(digits, fraction string, marked bool) (time.Time, error) {
 	}
 	finer := len(digits) - secondDigits
 	if finer < 0 || finer > 9 || finer%3 != 0 || digits[0] == '0' && !marked {
-		return time.Time{}, ErrSyntax
+		return time.Time{}, human.ErrSyntax
 	}
 	seconds, _ := strconv.ParseInt(digits[:secondDigits], 10, 64)
 	ns, _ := strconv.ParseInt((digits[secondDigits:] + fraction + "000000000")[:9], 10, 64)
@@ -88,4 +92,8 @@ func checkCompactDate(digits string) error {
 		options = append(options, "@"+digits)
 	}
 	return unclear("a date without hyphens looks like a time since 1970", options...)
+}
+
+func unclear(cause string, options ...string) error {
+	return &human.Unclear{Cause: cause, Options: options}
 }
