@@ -13,7 +13,7 @@ import (
 
 // timeLayouts have no names of zones but UTC and GMT, because Go reads a name that it doesn't know as UTC.
 var timeLayouts = func() []string {
-	layouts := []string{time.DateOnly, "Mon, 2 Jan 2006 15:04:05 -0700"}
+	layouts := []string{time.DateOnly, "Mon, 2 Jan 2006 15:04:05 -0700", "Mon Jan _2 15:04:05 -0700 2006"}
 	for _, clock := range []string{"T15:04:05", " 15:04:05", "T15:04", " 15:04"} {
 		for _, offset := range []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"} {
 			layouts = append(layouts, time.DateOnly+clock+offset)
@@ -23,7 +23,7 @@ var timeLayouts = func() []string {
 }()
 
 var (
-	utcName   = regexp.MustCompile(` (UTC|GMT)$`)
+	utcName   = regexp.MustCompile(` (?:UTC|GMT)( \d{4})?$`)
 	zoneName  = regexp.MustCompile(`:\d\d ?[A-Z]{3,5}\b`)
 	slashDate = regexp.MustCompile(`^\d\d?[/.-]\d\d?[/.-]\d{2,4}\b`)
 	unixForm  = regexp.MustCompile(`^(@?)(\d+)(?:\.(\d{1,9}))?$`)
@@ -36,7 +36,7 @@ func Parse(text string, zone *time.Location) (time.Time, error) {
 	if m := unixForm.FindStringSubmatch(rest); m != nil {
 		return unixTime(m[2], m[3], m[1] != "")
 	}
-	rest = utcName.ReplaceAllString(rest, " +0000")
+	rest = utcName.ReplaceAllString(rest, " +0000$1")
 	for _, layout := range timeLayouts {
 		t, err := time.ParseInLocation(layout, rest, zone)
 		if err != nil {
