@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/go-json-experiment/json/jsontext"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/whole"
@@ -28,9 +30,9 @@ func (b *voidBody) fill(op *whole.Request) error {
 
 type creditBody struct {
 	voidBody
-	Amount    int64   `json:"amount"`
-	ExpiresAt *string `json:"expires_at"`
-	Reason    string  `json:"reason"`
+	Amount    int64          `json:"amount"`
+	ExpiresAt jsontext.Value `json:"expires_at"` // a string or a number
+	Reason    string         `json:"reason"`
 }
 
 func (b *creditBody) fill(op *whole.Request) error {
@@ -40,9 +42,11 @@ func (b *creditBody) fill(op *whole.Request) error {
 	if op.Grant.Amount, op.Grant.Reason = b.Amount, b.Reason; b.ExpiresAt == nil {
 		return nil
 	}
-	at, err := time.Parse(time.RFC3339, *b.ExpiresAt)
-	if err != nil {
-		return api.NewProblem(api.InvalidRequest, `expires_at is %.60q; use a time such as "2027-12-31T00:00:00Z"`, *b.ExpiresAt)
+	text := string(b.ExpiresAt)
+	json.Unmarshal(b.ExpiresAt, &text) // removes the quotes, if there are any
+	at, advice := parseInstant(text, `use a time such as "2027-12-31T00:00:00Z" or Unix seconds, or leave it out for never`)
+	if advice != "" {
+		return api.NewProblem(api.InvalidRequest, "expires_at is %.60q; %s", text, advice)
 	}
 	// Rounded up, so that no credit expires early. 0 would mean never.
 	op.Grant.ExpiresAt = min(max(1, at.Add(time.Second-1).Unix()), wire.MaxExpiry)

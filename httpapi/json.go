@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math/big"
 	"reflect"
 	"regexp"
 	"strings"
@@ -23,10 +24,30 @@ func decodeJSON(body []byte, v any) error {
 	if err == nil {
 		err = json.Unmarshal(body, v, json.RejectUnknownMembers(true))
 	}
+	if e, ok := errors.AsType[*json.SemanticError](err); ok && e.JSONKind == '0' { // rare, and slower to decode
+		reflect.ValueOf(v).Elem().SetZero()
+		err = json.Unmarshal(body, v, json.RejectUnknownMembers(true), wholeFloats)
+	}
 	if err != nil {
-		return api.NewProblem(api.InvalidRequest, "%s", describeJSONError(err))
+		return api.NewProblem(api.InvalidRequest, "%s", describeJSONError(err, body))
 	}
 	return nil
+}
+
+// wholeFloats accepts 5000.0 and 5e3 for an integer, as JSON Schema does. Many languages write the result of a division so.
+var wholeFloats = json.WithUnmarshalers(json.JoinUnmarshalers(
+	json.UnmarshalFunc(unmarshalWhole[int]), json.UnmarshalFunc(unmarshalWhole[int64]), json.UnmarshalFunc(unmarshalWhole[uint64])))
+
+// shortNumber bounds the work for an exact conversion.
+var shortNumber = regexp.MustCompile(`^-?[\d.]{1,40}([eE][+-]?\d{1,2})?$`)
+
+func unmarshalWhole[T int | int64 | uint64](text []byte, n *T) error {
+	if shortNumber.Match(text) {
+		if r, ok := new(big.Rat).SetString(string(text)); ok && r.IsInt() {
+			text = r.Num().Append(nil, 10)
+		}
+	}
+	return json.Unmarshal(text, n)
 }
 
 // checkNullsAndLengths rejects empty bodies, null and very long lists. Once decoded, a list of tiny values can take a
@@ -58,10 +79,13 @@ func checkNullsAndLengths(body []byte) error {
 }
 
 // describeJSONError explains an error without mentioning Go types.
-func describeJSONError(err error) string {
+func describeJSONError(err error, body []byte) string {
 	if e, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
 		if e.Err == jsontext.ErrDuplicateName {
 			return "duplicate field " + fieldPath(e.JSONPointer)
+		}
+		if at := int(e.ByteOffset); at > 0 && at < len(body) && leadingZero.Match(body[max(0, at-2):at+1]) {
+			return fmt.Sprintf("invalid JSON at byte %d: a number can't begin with 0; write 8 instead of 08", at-1)
 		}
 		return fmt.Sprintf("invalid JSON at byte %d: %v", e.ByteOffset, e.Err)
 	}
@@ -75,6 +99,10 @@ func describeJSONError(err error) string {
 		return fmt.Sprintf("unknown field %s; this request has no fields", field)
 	case e.Err == json.ErrUnknownName:
 		return fmt.Sprintf("unknown field %s; use %s", field, describe.Or(fieldNames(e.GoType)))
+	case field == "ttl" && e.JSONKind == '0' && e.GoType.Kind() == reflect.String:
+		return `ttl must be a string with a unit, such as "30s"`
+	case e.GoType == reflect.TypeFor[api.Bytes]() && e.JSONKind != '"':
+		return field + ` must be a string with a unit, such as "512MiB"`
 	case e.Err != nil && e.GoType.PkgPath() != "": // a type that parses itself, such as a duration
 		return fmt.Sprintf("%s: %v", field, e.Err)
 	}
@@ -83,6 +111,8 @@ func describeJSONError(err error) string {
 	}
 	return fmt.Sprintf("%s must be %s", field, kindNames[e.GoType.Kind()])
 }
+
+var leadingZero = regexp.MustCompile(`^[^\d"]0\d$`)
 
 var kindNames = map[reflect.Kind]string{
 	reflect.Struct: "an object",

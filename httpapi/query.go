@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/human/humantime"
 )
 
 // query holds the query parameters of a request. Its methods keep the first error, so check err after reading all
@@ -83,17 +85,42 @@ func (q *query) policy(r *request) string {
 
 // time returns a parameter that is either a time or a duration before now. It is zero if not set.
 func (q *query) time(name string, now time.Time) time.Time {
-	text := q.Get(name)
+	text := q.timeText(name)
+	if text == "" {
+		return time.Time{}
+	}
 	ago, errDuration := human.Duration(text)
 	if errDuration == nil && ago >= 0 {
+		if name == "since" && text == "0" {
+			q.failf("since=0 can mean now or 1970; write 0s, or leave it out to get everything")
+		}
 		return now.Add(-ago)
 	}
-	t, err := time.Parse(time.RFC3339, text)
-	if err != nil && text != "" {
-		q.failf("invalid %s %.40q; %s", name, text,
-			human.Advice(errDuration, "use a duration such as 24h, or a time such as 2026-12-24T14:00:00Z"))
+	t, advice := parseInstant(text,
+		human.Advice(errDuration, "use a duration such as 24h, a time such as 2026-12-24T14:00:00Z, or Unix seconds"))
+	if advice != "" {
+		q.failf("invalid %s %.40q; %s", name, text, advice)
 	}
 	return t
+}
+
+// timeText returns a parameter that may be a time. It restores the + of an offset, which is a space unless the caller has
+// escaped it.
+func (q *query) timeText(name string) string { return lostPlus.ReplaceAllString(q.Get(name), "$1+$2") }
+
+var lostPlus = regexp.MustCompile(`(\d:\d\d(?:\.\d+)? ?) (\d\d(?::?\d\d)?)$`)
+
+// parseInstant reads a time that needs no time zone, because a node can't know its caller's. If that fails, it says how to
+// write the time. fallback is the advice for a text that is no time at all.
+func parseInstant(text, fallback string) (t time.Time, advice string) {
+	t, err := humantime.Parse(text, time.UTC)
+	if err != nil {
+		return t, human.Advice(err, fallback)
+	}
+	if elsewhere, _ := humantime.Parse(text, time.FixedZone("", 3600)); !elsewhere.Equal(t) {
+		return t, "it has no time zone; for UTC, write " + t.Format(time.RFC3339)
+	}
+	return t, ""
 }
 
 // choice returns a parameter that must be one of the given values, or "" if it is not set.

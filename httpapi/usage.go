@@ -23,7 +23,7 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	query := api.UsageQuery{
 		Policy: q.policy(r), LimitName: q.Get("limit_name"), Prefix: q.Get("prefix"), Key: q.Get("key"),
-		Tag: q.Get("tag"), Search: q.Get("search"), Above: q.Get("above"), Window: q.Get("window"),
+		Tag: q.Get("tag"), Search: q.Get("search"), Above: q.Get("above"), Window: q.timeText("window"),
 		Limit: q.count("limit", 0, api.MaxUsageRows), Wide: q.flag("wide", false),
 	}
 	if query.Policy == "" {
