@@ -134,6 +134,9 @@ func parseExample(t *testing.T, request, answer string) *exchange {
 		t.Fatalf("%q is not a request line: %v", lines[0], err)
 	}
 	x.body, x.header = body, parseHeaders(lines[1:])
+	if strings.HasPrefix(body, "{") { // the page says that once
+		x.header.Set("Content-Type", api.MediaJSON)
+	}
 	head, x.wantBody, _ = strings.Cut(answer, "\n\n")
 	lines = strings.Split(head, "\n")
 	fmt.Sscanf(lines[0], "HTTP/1.1 %d", &x.wantStatus)
