@@ -77,8 +77,6 @@ func (c *check) tighterThan(other *check) bool {
 	switch {
 	case c.Allowed != other.Allowed:
 		return other.Allowed
-	case c.Overage != other.Overage:
-		return other.Overage
 	case c.Allowed && c.Remaining != other.Remaining:
 		return c.Remaining < other.Remaining
 	}
