@@ -114,3 +114,21 @@ func TestTheCodeMapMatchesTheTree(t *testing.T) {
 		}
 	}
 }
+
+// The manual describes today's product. What a feature needs after an upgrade stands in upgrade.md and in its error.
+func TestOnlyTheUpgradeGuideNamesFormats(t *testing.T) {
+	pages := map[string]string{"openapi.yaml": testutil.ReadFile(t, path.Join(root, "openapi.yaml"))}
+	manual := regexp.MustCompile(`^(README|docs/[^/]+|sdk/[^/]+/README)\.md$`)
+	for page, text := range readFiles(t, ".md") {
+		if manual.MatchString(page) {
+			pages[page] = text
+		}
+	}
+	delete(pages, "docs/upgrade.md")
+	delete(pages, "docs/ARCHITECTURE.md")
+	for page, text := range pages {
+		for _, words := range findAll(`(?i)\b(formats?\s+\d+)`, text) {
+			t.Errorf("%s says %q; move that to docs/upgrade.md", page, words)
+		}
+	}
+}
