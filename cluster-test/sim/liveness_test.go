@@ -1,12 +1,15 @@
 package sim
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -38,36 +41,56 @@ func TestANodeThatMissedASplitAndAMoveHelpsToElectALeader(t *testing.T) {
 		}, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			setup{nodes: 3, factor: "3"}.run(t, func(t *testing.T, c scene) {
-				n3 := c.nodes[2]
-				tc.miss(c, n3)
-				c.newNode()
-				n4 := c.nodes[3]
-				third := c.awaitNewShardOn(n3, n4)
-				third.kill(false)
-				testutil.Must(t, n3.start())
-
-				start := time.Now()
-				for id := range uint32(5) {
-					c.leaderOf(id)
+			// In about one run of 100, n3 learns of shard 2 from the catalog before it gets the parent's log. That must work,
+			// too, but it isn't this case.
+			for range 3 {
+				if missSplitAndMove(t, tc.miss) == tc.hasFork {
+					return
 				}
-				testutil.Between(t, "the time until all groups have leaders", time.Since(start), 0, 10*time.Second)
-				var hasFork bool
-				n3.disk.change(func(d *drive) { hasFork = d.logs[2] != nil && d.logs[2].seedIndex > 0 })
-				testutil.Equal(t, "n3 has forked", hasFork, tc.hasFork)
-				c.takeFromAllShards()
-			})
+			}
+			t.Errorf("in three runs, whether n3 has forked was never %t", tc.hasFork)
 		})
 	}
 }
 
+// missSplitAndMove checks that all groups get leaders, and reports whether n3 has created shard 2 from its parent's log.
+func missSplitAndMove(t *testing.T, miss func(c scene, n3 *node)) (hasFork bool) {
+	setup{nodes: 3, factor: "3"}.run(t, func(t *testing.T, c scene) {
+		n3 := c.nodes[2]
+		miss(c, n3)
+		c.newNode()
+		n4 := c.nodes[3]
+		third := c.awaitNewShardOn(n3, n4)
+		third.kill(false)
+		testutil.Must(t, n3.start())
+
+		start := time.Now()
+		for id := range uint32(5) {
+			c.leaderOf(id)
+		}
+		testutil.Between(t, "the time until all groups have leaders", time.Since(start), 0, 10*time.Second)
+		n3.disk.change(func(d *drive) { hasFork = d.logs[2] != nil && d.logs[2].seedIndex > 0 })
+		c.takeFromAllShards()
+	})
+	return hasFork
+}
+
 func (c scene) splitInto(shards int) {
-	_, err := c.op.cl.Split(c.t.Context(), api.SplitRequest{To: shards})
-	testutil.Must(c.t, err)
+	testutil.Must(c.t, requestSplit(c.t.Context(), c.op.cl, shards))
 	c.await("the splits are done", func() bool {
 		status := c.nodes[0].proc.srv.Cluster()
 		return len(status.Shards) == 1+shards && status.PendingSplits == 0
 	})
+}
+
+// requestSplit repeats a split whose outcome is unknown. The client doesn't, even if it has sent it to a node that had just died.
+func requestSplit(ctx context.Context, cl *client.Client, shards int) (err error) {
+	for range 5 {
+		if _, err = cl.Split(ctx, api.SplitRequest{To: shards}); !errors.Is(err, client.ErrOutcomeUnknown) {
+			break
+		}
+	}
+	return err
 }
 
 func (c scene) takeFromAllShards() {

@@ -59,8 +59,7 @@ func TestAReceiverThatWasDownWhileLeadersChangedGetsEveryWarning(t *testing.T) {
 			testutil.Must(t, leader.start())
 			time.Sleep(*receiverDown / 6)
 			if round == 1 {
-				_, err = cl.Split(ctx, api.SplitRequest{To: 2})
-				testutil.Must(t, err)
+				testutil.Must(t, requestSplit(ctx, cl, 2))
 			}
 		}
 		s := status()
