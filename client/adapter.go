@@ -30,6 +30,7 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 			RetryAfter: wire.SpanOf(r.RetryAfter), ResetAfter: wire.SpanOf(r.ResetAfter),
 			Window: r.Window, Wait: r.Wait, Err: r.Err, Receipt: receipt,
 			Credits: r.HasCredits && r.LimitName != api.BlockLimit && r.LimitName != api.DenyLimit,
+			Overage: r.Overage, Unenforced: r.Unenforced,
 		}
 		if r.Source == api.SourceOpen {
 			s.describeAsFull(&answers[i], requests[i].Policy)

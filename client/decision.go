@@ -26,6 +26,9 @@ type State struct {
 	Rate       int64         // tokens per Per; 0 for a concurrency limit
 	Per        time.Duration // 0 for a calendar month and for a concurrency limit
 
+	Overage    bool // see [LimitState]
+	Unenforced bool // no limit denies anything: enforcement is shadow or off, or the key is exempt
+
 	// Mode is the policy's mode: "strict", "leased" or "soft".
 	Mode string
 	// Source says what made the decision: the store ("store", or "overflow" for a shared overflow bucket), this
@@ -65,6 +68,7 @@ type LimitState struct {
 	Rate       int64
 	Per        time.Duration
 	Shadow     bool // the limit's own enforcement is shadow, so it denies nothing
+	Overage    bool // it denies nothing, even if Remaining is 0; see [api.Limit.Overage]
 }
 
 // Decision is the result of a take.
@@ -110,6 +114,7 @@ func (s *State) fillLimits(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	s.Limit, s.Remaining = binding.Limit, binding.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = binding.RetryAfter, binding.ResetAfter, binding.Window
 	s.Rate, s.Per = binding.Rate, binding.Per
+	s.Overage, s.Unenforced = binding.Overage, set.Enforcement != wire.EnforceFully
 	s.Credits, s.HasCredits = r.Credits, r.HasCredits(set)
 	if len(r.Limits) > 1 || kind == wire.Peek {
 		s.Limits = limitStates(set, r.Limits)
@@ -134,7 +139,7 @@ func limitState(l *wire.Limit, v wire.LimitValues) LimitState {
 	return LimitState{
 		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining, Rate: l.Rate, Per: time.Duration(l.PerNS),
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS), Window: l.Window(),
-		Shadow: l.Shadow,
+		Shadow: l.Shadow, Overage: l.ReportsOverage,
 	}
 }
 

@@ -114,7 +114,7 @@ func (d *Decision) setFromBucket(item *batcher.Item, mem *membucket.Decision) {
 	d.Remaining = mem.Remaining
 	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter.Duration(), mem.ResetAfter.Duration(), mem.Wait
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
-	d.Source = mem.Source.String()
+	d.Source, d.Unenforced = mem.Source.String(), set.Enforcement != wire.EnforceFully
 	if mem.Source != wire.FromLocal {
 		d.Commit = mem.LastState.Commit
 	}

@@ -23,7 +23,6 @@ var headerCases = []struct {
 	costs     map[string]int64
 	takes     int
 	want      string // of the last take; see summarize
-	onlyNode  bool   // a client.Decision doesn't say enough
 }{
 	{
 		name: "the user runs out before the organization", own: `limits: [{name: day, rate: 5, per: 24h}]`,
@@ -47,7 +46,7 @@ var headerCases = []struct {
 	},
 	{
 		name: "shadow mode, at the last token", own: `enforcement: shadow, limits: [{name: day, rate: 1, per: 24h}]`, takes: 1,
-		want: `"day";r=1;t=0 | 1 1 0`, onlyNode: true,
+		want: `"day";r=1;t=0 | 1 1 0`,
 	},
 	{
 		name: "a shadow limit", takes: 2,
@@ -55,12 +54,12 @@ var headerCases = []struct {
 		want: `"day";r=3;t=34560 | 5 3 34560`,
 	},
 	{
-		name: "overage", takes: 2, onlyNode: true,
+		name: "overage", takes: 2,
 		own:  `limits: [{name: month, ` + monthly + `, rate: 1, keep: 1, overage: true}, {name: day, rate: 5, per: 24h}]`,
 		want: `"day";r=3;t=34560 | 5 3 34560`,
 	},
 	{
-		name: "only overage, after credits", takes: 1, onlyNode: true,
+		name: "only overage, after credits", takes: 1,
 		own:  `limits: [{name: month, ` + monthly + `, rate: 0, keep: 1, credits: true, overage: true}]`,
 		want: ``,
 	},
@@ -133,9 +132,6 @@ func TestHeadersSayWhatTheNextRequestWillMeet(t *testing.T) {
 			take.Header.Set("Content-Type", "application/json")
 			beforeLastTake().ServeHTTP(node, take)
 			testutil.Equal(t, "the node's headers", summarize(node), tc.want)
-			if tc.onlyNode {
-				return
-			}
 
 			middleware := httptest.NewRecorder()
 			rlhttp.New(beforeLastTake().Client(), "p", rlhttp.WithKey(func(*http.Request) string { return "{a}k" }),

@@ -1,7 +1,6 @@
 package middleware
 
 import (
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
@@ -26,15 +25,9 @@ func HeaderLimits(d *client.Decision) limitheader.Limits {
 				Budget: i, Policy: s.Policy, Name: l.Name, Unit: l.Unit,
 				Burst: l.Limit, Rate: l.Rate, Per: l.Per, Window: l.Window, Remaining: l.Remaining,
 				ResetSeconds: limitheader.Seconds(l.ResetAfter), RetrySeconds: limitheader.Seconds(l.RetryAfter),
-				Binding: l.Name == s.LimitName, Unenforced: isUnenforced(d, s),
+				Binding: l.Name == s.LimitName, DeniesNothing: l.Overage, Unenforced: s.Unenforced,
 			})
 		}
 	}
 	return limitheader.Select(all)
-}
-
-// isUnenforced reports whether d shows that its budget s denies nothing.
-func isUnenforced(d *client.Decision, s *client.State) bool {
-	isExempt := s.Source == api.SourceOverride && s.LimitName != api.DenyLimit
-	return s.Source == api.SourceOff || isExempt || d.Allowed && s.RetryAfter > 0
 }

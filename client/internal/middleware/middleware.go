@@ -83,7 +83,7 @@ func Limits(s *client.State) []client.LimitState {
 	limits := slices.DeleteFunc(slices.Clone(s.Limits), func(l client.LimitState) bool { return l.Shadow })
 	if len(limits) == 0 {
 		limits = []client.LimitState{
-			{Name: s.LimitName, Unit: s.Unit, Limit: s.Limit, Window: s.Window, Rate: s.Rate, Per: s.Per},
+			{Name: s.LimitName, Unit: s.Unit, Limit: s.Limit, Window: s.Window, Rate: s.Rate, Per: s.Per, Overage: s.Overage},
 		}
 	}
 	for i := range limits {
