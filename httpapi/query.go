@@ -91,9 +91,6 @@ func (q *query) time(name string, now time.Time) time.Time {
 	}
 	ago, errDuration := human.Duration(text)
 	if errDuration == nil && ago >= 0 {
-		if name == "since" && text == "0" {
-			q.failf("since=0 can mean now or 1970; write 0s, or leave it out to get everything")
-		}
 		return now.Add(-ago)
 	}
 	t, advice := parseInstant(text,
