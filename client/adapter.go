@@ -32,6 +32,11 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 			Credits: r.HasCredits && r.LimitName != api.BlockLimit && r.LimitName != api.DenyLimit,
 			Overage: r.Overage, Unenforced: r.Unenforced,
 		}
+		for _, l := range r.Limits {
+			if r.Allowed && r.Overage && !l.Overage && !l.Shadow {
+				answers[i].Consider(l.Limit, l.Remaining, wire.SpanOf(l.ResetAfter), l.Window)
+			}
+		}
 		if r.Source == api.SourceOpen {
 			s.describeAsFull(&answers[i], requests[i].Policy)
 		}

@@ -22,6 +22,21 @@ func TestALimitWithOverageAllowsAnyNumberOfHits(t *testing.T) {
 	}
 }
 
+func TestHeadersDescribeALimitThatCanDeny(t *testing.T) {
+	store := rltest.New(t, `{name: trial, enforcement: shadow, limits: [{rate: 2, per: 1h}]}
+---
+name: metered
+limits:
+  - {name: month, algorithm: fixed_window, rate: 0, per: month, keep: 1, overage: true}
+  - {name: burst, rate: 50, per: 1h}`)
+	f := startOn(t, store, "{key: a, policy: trial}, {key: b, policy: metered}", vars{"LIMIT_RESPONSE_HEADERS_ENABLED": "true"})
+	for request, want := range map[string]string{"a=k b=k": "49", "b=other,+3 a=other": "47"} {
+		resp, err := f.ask(request)
+		testutil.Must(t, err)
+		testutil.Equal(t, "what remains after "+request, resp.ResponseHeadersToAdd[1].Value, want)
+	}
+}
+
 func TestDeniedRequestsSpendNeitherCreditsNorHeadroom(t *testing.T) {
 	for _, setting := range []string{"false", "true"} {
 		store := rltest.New(t, `{name: prepaid, limits: [{algorithm: fixed_window, rate: 0, per: month, credits: true}]}

@@ -19,7 +19,7 @@ func (s *service) respond(
 ) (*rls.RateLimitResponse, error) {
 	resp := &rls.RateLimitResponse{OverallCode: overall}
 	var shown *rls.RateLimitResponse_DescriptorStatus // the status that the headers describe
-	shownDenies := false
+	var shownDenies, shownIsFull bool
 	for _, d := range descriptors {
 		status := d.status()
 		resp.Statuses = append(resp.Statuses, status)
@@ -31,8 +31,9 @@ func (s *service) respond(
 			if !shownDenies || status.DurationUntilReset.Seconds >= shown.DurationUntilReset.Seconds {
 				shown, shownDenies = status, true
 			}
-		case shown == nil || status.LimitRemaining < shown.LimitRemaining:
-			shown = status
+		case shown == nil, shownIsFull && !shownDenies && !d.isShownFull(),
+			shownIsFull == d.isShownFull() && status.LimitRemaining < shown.LimitRemaining:
+			shown, shownIsFull = status, d.isShownFull()
 		}
 	}
 	resp.ResponseHeadersToAdd = s.responseHeaders.describe(shown)
@@ -93,11 +94,17 @@ func (d *descriptor) status() *rls.RateLimitResponse_DescriptorStatus {
 	if c.Allowed {
 		status.LimitRemaining = uint32(min(c.Remaining, math.MaxUint32))
 	}
-	if c.Allowed && c.Unenforced && c.limit == nil { // as in limitheader.Select
-		status.LimitRemaining = status.CurrentLimit.RequestsPerUnit
-	}
 	status.DurationUntilReset = &durationpb.Duration{Seconds: max(1, int64(math.Ceil(c.ResetAfter.Seconds())))}
+	if d.isShownFull() {
+		status.LimitRemaining, status.DurationUntilReset.Seconds = status.CurrentLimit.RequestsPerUnit, 1
+	}
 	return status
+}
+
+// isShownFull reports whether d has a policy that denies nothing for now; see limitheader.Select.
+func (d *descriptor) isShownFull() bool {
+	c := d.binding
+	return c != nil && c.Allowed && c.Unenforced && c.limit == nil
 }
 
 // dynamicMetadata echoes the request for Envoy's later filters, and adds the metadata of the rules that

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -71,4 +72,11 @@ func FitKey(text string) string {
 		return text
 	}
 	return fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(text)))
+}
+
+// Consider is for a result whose tightest limit has overage. Call it with each limit that can deny, and r describes the tightest of those.
+func (r *Result) Consider(limit, remaining int64, resetAfter wire.Span, window time.Duration) {
+	if limit > 0 && (r.Overage || tokenmath.Tighter(remaining, limit, r.Remaining, r.Limit)) {
+		r.Limit, r.Remaining, r.ResetAfter, r.Window, r.Overage = limit, remaining, resetAfter, window, false
+	}
 }

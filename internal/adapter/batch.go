@@ -59,7 +59,7 @@ func (do DoFunc) Decide(ctx context.Context, who Identity, requests []Request) [
 func resultOf(res *wire.Result, set *wire.LimitSet) Result {
 	limit, v := &set.Limits[res.BindingIndex], res.Limits[res.BindingIndex]
 	counted := set.Enforcement != wire.EnforceOff && set.Source != wire.FromOpen
-	return Result{
+	r := Result{
 		Allowed: res.Allowed(set), Shadowed: res.Shadowed, Limit: limit.Burst, Remaining: v.Remaining,
 		Charged:    counted && res.Status == wire.StatusAllowed && (!res.Shadowed || res.ShadowedBy(set) >= 0),
 		RetryAfter: wire.SpanOfMicros(v.RetryAfterUS), ResetAfter: wire.SpanOfMicros(v.ResetAfterUS),
@@ -67,4 +67,10 @@ func resultOf(res *wire.Result, set *wire.LimitSet) Result {
 		Credits: res.HasCredits(set) && !set.HasBlockLimit(),
 		Overage: limit.ReportsOverage, Unenforced: set.Enforcement != wire.EnforceFully,
 	}
+	for i, v := range res.Limits {
+		if l := &set.Limits[i]; r.Allowed && limit.ReportsOverage && !l.ReportsOverage && !l.Shadow {
+			r.Consider(l.Burst, v.Remaining, wire.SpanOfMicros(v.ResetAfterUS), l.Window())
+		}
+	}
+	return r
 }

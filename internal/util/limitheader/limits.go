@@ -41,6 +41,7 @@ type Limits []Limit
 //	with more credits than its size      enlarged      see Quota
 func Select(all []Limit) Limits {
 	qualifyNames(all)
+	isAlone := len(all) == 1
 	listed := all[:0]
 	for _, l := range all {
 		l.Burst = Quota(l.Burst, l.Remaining)
@@ -51,7 +52,7 @@ func Select(all []Limit) Limits {
 		if l.DeniesNothing || isIdle && (l.Unenforced || !l.Binding) {
 			continue
 		}
-		if isIdle { // the take has spent the last credits, and 0 would promise more at once
+		if isIdle && isAlone { // the take has spent the last credits; beside other limits, it may have needed none
 			l.ResetSeconds = noRefillSeconds
 		}
 		listed = append(listed, l)
