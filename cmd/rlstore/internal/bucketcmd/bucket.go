@@ -166,7 +166,8 @@ The key's tokens, usage and reservations stay as they are, so a key without toke
 by its next attempt.
 
 To let the user in, add --refill. Like 'rlstore reset --keep-usage', it fills all of the key's limits,
-including a monthly quota, and leaves the usage that you bill as it is.`,
+including a monthly quota, and leaves the usage that you bill as it is. If the key is blocked as an
+anonymous caller, it ends that block, too.`,
 		Example: `  rlstore unblock login user:42 --refill
   rlstore unblock api acme`,
 		SuggestFor:  []string{"unban", "unlock"},
@@ -175,16 +176,15 @@ including a monthly quota, and leaves the usage that you bill as it is.`,
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			a.WarnIfSecret(ctx, c, o.policy, o.key)
-			if refill { // first, because a denial between the two steps would start another block
-				if err := c.Reset(ctx, o.policy, o.key, append(o.options(), client.KeepUsage())...); err != nil {
-					return err
-				}
-			}
-			if err := c.Unblock(ctx, o.policy, o.key, o.options()...); err != nil {
-				if refill {
-					return cli.StoppedAfter(1, 2, err)
-				}
+			if err := o.unblock(ctx, c, refill); err != nil {
 				return err
+			}
+			if x := o.anonymousBucket(ctx, c); refill && x != nil && x.BlockedForMS > 0 {
+				anonymous := o
+				anonymous.anonymous = true
+				if err := anonymous.unblock(ctx, c, refill); err != nil {
+					return cli.WithSubject("its anonymous bucket", err)
+				}
 			}
 			var remark string
 			if refill {
@@ -200,7 +200,7 @@ including a monthly quota, and leaves the usage that you bill as it is.`,
 				remark = ", but " + reasonText(&x)
 			default:
 				remark = ", but it has no tokens for " + describe.DurationMS(x.RetryAfterMS) +
-					", and a denial can block it again. To let it in, use 'rlstore unblock --refill'"
+					", and a denial can block it again. To let it in, use " + refillAdvice(&x)
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
 			return a.Print(api.UnblockResponse{Unblocked: true}, func(w io.Writer) {
@@ -213,17 +213,52 @@ including a monthly quota, and leaves the usage that you bill as it is.`,
 	return a.AcceptSecret(cmd)
 }
 
+func (o *bucketOptions) unblock(ctx context.Context, c *client.Client, refill bool) error {
+	if !refill {
+		return c.Unblock(ctx, o.policy, o.key, o.options()...)
+	}
+	// This comes first, because a denial between the two steps would start another block.
+	if err := c.Reset(ctx, o.policy, o.key, append(o.options(), client.KeepUsage())...); err != nil {
+		return err
+	}
+	if err := c.Unblock(ctx, o.policy, o.key, o.options()...); err != nil {
+		return cli.StoppedAfter(1, 2, err)
+	}
+	return nil
+}
+
+// refillAdvice names the command that lets a blocked key in, and says if that gives away a paid allowance.
+func refillAdvice(x *api.Explanation) string {
+	const command = "'rlstore unblock --refill'"
+	if x.Credits != nil || x.Plan != "" {
+		return command + ", which also gives it a whole new allowance"
+	}
+	return command
+}
+
+// anonymousBucket explains the key's bucket under the policy's anonymous limits. It returns nil if there is none, or if the command is about that one.
+func (o *bucketOptions) anonymousBucket(ctx context.Context, c *client.Client) *api.Explanation {
+	if o.anonymous {
+		return nil
+	}
+	x, err := c.Explain(ctx, o.policy, o.key, 1, client.Anonymous())
+	if err != nil || x.Policy != api.Anonymous(o.policy) {
+		return nil
+	}
+	return &x
+}
+
 // mentionAnonymousBucket prints a note if the key's anonymous bucket is in use, or if the key is an address.
 // That bucket may be the reason why requests are denied.
 func (o *bucketOptions) mentionAnonymousBucket(ctx context.Context, a *cli.App, c *client.Client) {
-	if o.anonymous {
-		return
-	}
-	s, err := c.Explain(ctx, o.policy, o.key, 1, client.Anonymous())
-	if err != nil || s.Policy != api.Anonymous(o.policy) {
+	s := o.anonymousBucket(ctx, c)
+	if s == nil {
 		return
 	}
 	switch address := clientip.Key(clientip.Parse(o.key)); {
+	case s.BlockedForMS > 0:
+		fmt.Fprintf(a.Stderr, "warning: as an anonymous caller, this key is blocked for another %s; add --anonymous to select that bucket\n",
+			describe.DurationMS(s.BlockedForMS))
 	case s.Remaining < s.Limit && s.Source != api.SourceOverride:
 		fmt.Fprintf(a.Stderr,
 			"note: this key also has an anonymous bucket, with %d of %d left; add --anonymous to select it\n",

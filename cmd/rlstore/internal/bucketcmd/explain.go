@@ -73,14 +73,14 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		}
 	case block.Name == api.BlockLimit:
 		fmt.Fprintf(w, "denied: %s\n", why)
-		remedy := "unblock"
+		remedy := "'rlstore unblock'"
 		denies := func(l api.LimitState) bool {
 			return l.Remaining < x.Cost && !l.Shadow && !slices.Contains(x.Overage, l.Name)
 		}
 		if slices.ContainsFunc(limits, denies) {
-			remedy = "unblock --refill"
+			remedy = refillAdvice(x)
 		}
-		next = fmt.Sprintf("in %s, or after 'rlstore %s'", describe.DurationMS(x.RetryAfterMS), remedy)
+		next = fmt.Sprintf("in %s, or after %s", describe.DurationMS(x.RetryAfterMS), remedy)
 		if closedLimit(x) != "" {
 			next = "after the block, and only with another plan, because " + closedText(x)
 		}

@@ -56,6 +56,10 @@ func (a *App) hashKey(cmd *cobra.Command, args []string) (err error) {
 }
 
 func (a *App) hashOf(secret string) (string, error) {
+	if strings.HasSuffix(secret, "*") {
+		return "", Usagef("--secret doesn't work with a pattern, because hashes have no common prefix; " +
+			"if the key itself ends in *, pass - and type it")
+	}
 	if secret == "-" {
 		line, err := a.readSecret()
 		if err != nil && err != io.EOF {

@@ -69,7 +69,11 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 	if err != nil {
 		return err
 	}
-	if q.Key != "" && len(list.Denials) == 0 {
+	switch tag := api.Tag(q.Key); {
+	case q.Key == "" || len(list.Denials) > 0:
+	case tag != q.Key:
+		defer fmt.Fprintln(a.Stderr, "note: if a further budget in 'also' has denied this key's requests, they are listed under that budget's key")
+	default:
 		defer a.MentionSecret()
 	}
 	gaps := describe.DenialGaps(list)
