@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -43,7 +44,12 @@ func (b *creditBody) fill(op *whole.Request) error {
 		return nil
 	}
 	text := string(b.ExpiresAt)
-	json.Unmarshal(b.ExpiresAt, &text) // removes the quotes, if there are any
+	var number float64
+	if json.Unmarshal(b.ExpiresAt, &number) == nil && number >= 1e9 { // a Unix time, even if it looks like a date
+		text = "@" + strconv.FormatFloat(number, 'f', -1, 64)
+	} else {
+		json.Unmarshal(b.ExpiresAt, &text) // removes the quotes, if there are any
+	}
 	at, advice := parseInstant(text, `use a time such as "2027-12-31T00:00:00Z" or Unix seconds, or leave it out for never`)
 	if advice != "" {
 		return api.NewProblem(api.InvalidRequest, "expires_at is %.60q; %s", text, advice)

@@ -39,6 +39,9 @@ func TestExpiriesAreReadAsPaymentProvidersWriteThem(t *testing.T) {
 	} {
 		wantFields(t, add(expiry), 200, `{"amount":5000,"expires_at":"2099-01-01T00:00:00Z"}`)
 	}
+	for _, expiry := range []string{`2001110400`, `2001110400000`, `2.0011104e9`} { // these look like 2001-11-04
+		wantFields(t, add(expiry), 200, `{"expires_at":"2033-05-31T00:00:00Z"}`)
+	}
 	for expiry, advice := range map[string]string{
 		`"2099-01-01"`:          "for UTC, write 2099-01-01T00:00:00Z",
 		`"2099-01-01T12:00:00"`: "no time zone",

@@ -104,7 +104,7 @@ export function checkThenWorks({ format }: WireCluster): void {
 
 function billingDay(given?: number | string): number | undefined {
   if (given === undefined) return undefined;
-  const day = /^\d{1,2}$/.test(String(given)) ? Number(given) : NaN;
+  const day = /^\d{1,2}$/.test(String(given).trim()) ? Number(given) : NaN;
   check(day >= 1 && day <= 31, `startsOn must be a day of the month from 1 to 31, not ${String(given)}`);
   return day;
 }

@@ -119,9 +119,8 @@ def test_numbers_and_times_as_other_programs_write_them(connect, endpoints, poli
     now = datetime.now(now.tzinfo)
     for given in [now, now.timestamp(), now.astimezone(timezone.utc).date()]:
         assert client.usage(p, window=given).usage[0].used == 5
-    with pytest.warns(UserWarning, match="read as UTC"):
-        assert client.usage(p, window=now.astimezone(timezone.utc).replace(tzinfo=None)).usage[0].used == 5
-    assert [client.set_plan(p, "k", "pro", starts_on=day).starts_on for day in ("08", "10", 9.0)] == [8, 10, 9]
+    assert client.usage(p, window=now.astimezone(timezone.utc).replace(tzinfo=None)).usage[0].used == 5
+    assert [client.set_plan(p, "k", "pro", starts_on=day).starts_on for day in ("08", "10\n", 9.0)] == [8, 10, 9]
     for given in [0, "32", 8.5, True, now, int(now.timestamp())]:
         with pytest.raises(rlstore.NotAppliedError, match="starts_on must be a day of the month"):
             client.set_plan(p, "k", "pro", starts_on=given)

@@ -2,11 +2,10 @@
 
 import os
 import ssl
-import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from datetime import date, datetime, timezone
+from datetime import date, datetime
 from typing import Any, Generic, Literal, TypeVar
 from urllib.parse import urlencode
 
@@ -105,10 +104,8 @@ class BaseClient(ABC, Generic[C]):
         return Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, fail_open)
 
     def _usage_call(self, window: _wire.Moment | date | None, **filters: str | int | None) -> Call[UsageList]:
-        if isinstance(window, datetime) and window.utcoffset() is None:
-            warnings.warn("window has no time zone, so it is read as UTC", stacklevel=3)
-            window = window.replace(tzinfo=timezone.utc)
-        elif isinstance(window, date) and not isinstance(window, datetime):
+        has_zone = isinstance(window, datetime) and window.utcoffset() is not None
+        if isinstance(window, date) and not has_zone:  # the node reads it in the policy's time zone
             window = window.isoformat()
         filters["window"] = None if window is None else _wire.moment("window", window)
         query = urlencode({name: value for name, value in filters.items() if value is not None})

@@ -164,7 +164,7 @@ def check_then_works(cluster: Json) -> None:
 
 
 def _billing_day(day: object) -> int | None:
-    if isinstance(day, str) and re.fullmatch("[0-9]{1,2}", day):
+    if isinstance(day, str) and re.fullmatch("[0-9]{1,2}", day.strip()):
         day = int(day)
     if day is None:
         return None
