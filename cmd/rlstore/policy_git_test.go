@@ -47,7 +47,7 @@ func newPolicyRepo(t *testing.T, stored string, files map[string]string) *policy
 		switch onChange := r.onChange.Load(); {
 		case req.URL.Path == "/v1/cluster": // the store has no address of its own
 			io.WriteString(w, `{"node_id":"n1"}`)
-		case onChange != nil && req.Method != http.MethodGet:
+		case onChange != nil && req.Method != http.MethodGet && req.URL.Path != "/v1/explain":
 			(*onChange)(w, req)
 		default:
 			r.store.ServeHTTP(w, req)
