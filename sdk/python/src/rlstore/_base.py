@@ -5,7 +5,7 @@ import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from datetime import date, datetime
+from datetime import date
 from typing import Any, Generic, Literal, TypeVar
 from urllib.parse import urlencode
 
@@ -104,8 +104,7 @@ class BaseClient(ABC, Generic[C]):
         return Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, fail_open)
 
     def _usage_call(self, window: _wire.Moment | date | None, **filters: str | int | None) -> Call[UsageList]:
-        has_zone = isinstance(window, datetime) and window.utcoffset() is not None
-        if isinstance(window, date) and not has_zone:  # the node reads it in the policy's time zone
+        if isinstance(window, date):  # without a time zone, the node reads it in the policy's
             window = window.isoformat()
         filters["window"] = None if window is None else _wire.moment("window", window)
         query = urlencode({name: value for name, value in filters.items() if value is not None})
