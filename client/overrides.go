@@ -63,7 +63,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 }
 
 // SetPlan gives a key one of the policy's plans, in place of any override that it has. A ban stays, and spent tokens stay
-// spent. startsOn is the day on which the key's months start. 0 keeps the key's day; below format 5, it means the policy's.
+// spent. startsOn is the day on which the key's months start. 0 keeps the key's day.
 //
 // With [ExpiresIn], it starts a trial, after which the key returns to its plan. With [Then] as well, it moves to another one.
 // For a pattern, or to learn what the plan has replaced, use [Client.PutOverride].
@@ -80,7 +80,7 @@ func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn
 
 // Ban denies all takes of a key until [Client.LiftBan], or for the time of [ExpiresIn]. The key's plan or override stays
 // beneath the ban, and can still be changed. A second ban replaces the first, unless that ends later; the result is
-// the one that applies. For a pattern or a network, use [Client.PutOverride] with [api.ActionBan]. It needs format 5.
+// the one that applies. For a pattern or a network, use [Client.PutOverride] with [api.ActionBan].
 func (c *Client) Ban(ctx context.Context, policy, key string, opts ...PolicyOption) (api.Override, error) {
 	if err := checkNoPattern(key, "PutOverride"); err != nil {
 		return api.Override{}, err
@@ -216,7 +216,7 @@ func ExpiresIn(d time.Duration) PolicyOption {
 }
 
 // Then names the plan that a key gets when the plan of [Client.SetPlan] ends; see [ExpiresIn]. Use it for a downgrade at the
-// end of a period. It needs format 5.
+// end of a period.
 func Then(plan string) PolicyOption {
 	return func(req *jsonRequest) { req.terms.then = &api.Override{Plan: plan} }
 }

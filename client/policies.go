@@ -153,7 +153,7 @@ func IfMatch(revision uint64) PolicyOption {
 }
 
 // IfUnchangedSince is like [IfMatch], but concerns only what the change replaces; see [api.ScopeTarget]. So it holds
-// while other keys get plans. Below format 4, it is the same as IfMatch.
+// while other keys get plans.
 func IfUnchangedSince(revision uint64) PolicyOption {
 	return func(req *jsonRequest) {
 		req.Header.Set("If-Match", etag(revision))

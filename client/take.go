@@ -138,8 +138,8 @@ func refundID(c api.Commit) string { return fmt.Sprintf("refund:%d/%d/%d", c.Sha
 // RefundReceipt undoes the take with this [Decision.Receipt], which may come from any process or way in, or the
 // commit with this [Settlement.Receipt]. To undo only a part, use [Client.RefundN] with [Receipt].
 //
-// Refunds with a receipt from the store add up to at most its take's cost. If the take was decided from memory, or before
-// format 5, two calls refund twice, unless they share a [RequestID].
+// Refunds with a receipt from the store add up to at most its take's cost. If the take was decided from memory, two calls
+// refund twice, unless they share a [RequestID].
 // Repeat the take's [Also] options, in the same order.
 func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 	opts ...TakeOption) (RefundResult, error) {
