@@ -1,2 +1,2 @@
-// Package sdk tests the packages for Node.js and Python against real nodes. See README.md.
+// Package sdk tests the packages for Node.js and Python against real nodes. See TESTING.md.
 package sdk

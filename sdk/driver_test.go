@@ -18,7 +18,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// A program is the command of a driver. README.md describes the protocol.
+// A program is the command of a driver. TESTING.md describes the protocol.
 type program struct {
 	name string
 	args []string

@@ -21,7 +21,7 @@ import (
 // buckets are in one shard, so that one fault hits all drivers.
 const key = "user:42"
 
-// A scenario is a row of scenarios.json. README.md describes the fields.
+// A scenario is a row of scenarios.json. TESTING.md describes the fields.
 type scenario struct {
 	Name          string
 	Limit         json.RawMessage

@@ -1,4 +1,4 @@
-// Runs the calls of the shared scenarios (see ../../README.md): one JSON object per line, in and out.
+// Runs the calls of the shared scenarios (see ../../TESTING.md): one JSON object per line, in and out.
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,4 +1,4 @@
-"""Runs the shared scenarios (see ../../README.md) with the client named by the argument: sync or async."""
+"""Runs the shared scenarios (see ../../TESTING.md) with the client named by the argument: sync or async."""
 
 import asyncio
 import contextlib
