@@ -1,6 +1,8 @@
 package client_test
 
 import (
+	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -63,4 +65,19 @@ func TestOnlyEndpointsFailOverAndRecover(t *testing.T) {
 			testutil.Equal(t, "charged", f.spent("k"), 3)
 		})
 	}
+}
+
+func TestAnAttemptThatIsCutOffHidesNoEarlierCause(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		var attempts atomic.Int32
+		c := f.client(client.WithTimeout(500*time.Millisecond), withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Path == "/v1/version" && attempts.Add(1) > 1 {
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			}
+			return nil, &net.DNSError{Name: "misspelled", Err: "no such host"}
+		})))
+		_, err := c.Version(t.Context())
+		testutil.Contains(t, "the error", fmt.Sprint(err), "no such host")
+	})
 }

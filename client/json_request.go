@@ -86,8 +86,9 @@ func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 			if err == nil || isProblem(err) && transport.IsPermanentAtNode(err) {
 				return toClientError(err)
 			}
-			// If time ran out during this attempt, an earlier explanation from a node is more useful than the timeout.
-			if ctx.Err() == nil || !isProblem(failures.Err()) {
+			// If time ran out during this attempt, an earlier explanation from a node is more useful than the timeout. So is any
+			// earlier cause, unless the request may have been applied.
+			if earlier := failures.Err(); ctx.Err() == nil || earlier == nil || req.maybeApplied && !isProblem(earlier) {
 				failures.Add(node, err)
 			}
 			if req.outOfTime(ctx) {
