@@ -119,8 +119,8 @@ func (o *override) toAPI(now uint64) api.Override {
 
 // isUnchangedBy reports whether o would stay as it is if a put replaced it with next.
 func (o *override) isUnchangedBy(next *override) bool {
-	return o.expires == 0 && next.expires == 0 && o.terms == next.terms && o.note.Value().Reason == next.note.Value().Reason &&
-		o.then == next.then
+	arePermanent := o.expires == 0 && next.expires == 0
+	return arePermanent && o.terms == next.terms && o.then == next.then && o.note.Value().Reason == next.note.Value().Reason
 }
 
 // terms is an override's action, plan or limits. Equal terms are the same value, and share their memory.

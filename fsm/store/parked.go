@@ -46,7 +46,8 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 		l := &b.Set.Limits[i]
 		level, found := st.parkedLevel(b, i)
 		more := l.Used(&level, b.At.Stamp) - l.Used(&b.Levels[i], b.At.Stamp)
-		if wasClosed := old != nil && old.IsClosed(b.Set.Names[i]); found && (more > 0 || more == 0 && wasClosed) {
+		winsTie := old != nil && old.IsClosed(b.Set.Names[i]) // a closed level has the same tokens, but not their debt
+		if found && (more > 0 || more == 0 && winsTie) {
 			b.Levels[i], changed = level, true
 		}
 	}
