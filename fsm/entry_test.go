@@ -46,7 +46,7 @@ func TestAnInvalidEntryStopsTheMachine(t *testing.T) {
 		{"no batches", bodyEntry(kindOps, []byte{0}), "no batches"},
 		{"more sets than bytes", bodyEntry(kindOps, []byte{200, 1}), "malformed"},
 		{"a set that is not canonical", bodyEntry(kindOps, notCanonical), "canonical"},
-		{"unknown flags", bodyEntry(kindOps, []byte{0, 8}), "flags"},
+		{"unknown flags", bodyEntry(kindOps, []byte{0, 16}), "flags"},
 		{"a set that is not in the table", bodyEntry(kindOps, []byte{0, 0, 1, 0, 1, 3, 0, 0, 0}), "set 0 of 0"},
 		{"a policy that is not in the batch", batch(func(b *wire.Batch) { b.Ops[1] = 1 }), "policy 1 of 1"},
 		{"no operations", batch(func(b *wire.Batch) { b.N = 0 }), "0 operations"},

@@ -326,6 +326,9 @@ func recordFork(r *recorder) {
 		for range 20 {
 			b, sets := l.batch()
 			r.add(entryOf(l.now, b, sets...))
+			if b.Recall = true; r.m.store.Format >= 5 {
+				r.add(entryOf(l.now, b, sets...))
+			}
 		}
 	}
 }

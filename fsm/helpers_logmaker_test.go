@@ -24,7 +24,7 @@ type logMaker struct {
 	format3  bool // billing, blocks, actions and shadow limits
 	format4  bool // with format3: meters, receipts, late reports, unblocks and purges
 	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies from format 5 on
-	format5  bool // with format4: a key's billing day often moves, also by a plan
+	format5  bool // with format4: recalls, and a key's billing day often moves, also by a plan
 	seqs     [4]uint64
 	w        EntryWriter
 
@@ -320,6 +320,7 @@ func withPool(s *policy.Set, numbers ...int64) *policy.Set {
 
 func (l *logMaker) batch() (*wire.Batch, []*policy.Set) {
 	b := &wire.Batch{Atomic: l.IntN(5) == 0, CallerID: l.Uint64N(4)}
+	b.Recall = l.format5 && l.IntN(10) == 0
 	if l.IntN(4) == 0 {
 		i := l.IntN(len(l.seqs))
 		if l.IntN(3) > 0 {

@@ -23,6 +23,9 @@ type Catalog interface {
 	CheckMembership() error
 	// LimitSet returns the limits of a policy.
 	LimitSet(name string) (*policy.Set, bool)
+	// HasMoved reports whether a policy has gained or lost a pool so lately that its former shards can have answers for
+	// retries. A deleted policy has no pool.
+	HasMoved(policy string) bool
 	// Route returns the shard that owns a slot.
 	Route(slot uint16) (shard uint32)
 	// SlotMapVersion returns the version of the map that Route reads.

@@ -8,6 +8,7 @@
 //	        resolveRequests      finds the limits and shard of each request       resolve.go
 //	        decideFromMemory     decides what needs no shard                      memory.go
 //	        markFailureRules     finds what may be decided in an outage           unavailable.go
+//	        recall               finds answers that a pool has left behind        recall.go
 //	        split                groups what needs a shard into parts             split.go
 //	    sendPlan                                                                  send.go
 //	        sendPart             for each part; shards work in parallel

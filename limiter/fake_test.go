@@ -30,6 +30,7 @@ type fakeCluster struct {
 	n1, n2, n3 *fakeNode // at first, each leads the shard with its number
 	nodes      map[string]*fakeNode
 	sets       map[string]*policy.Set // the catalog
+	moved      map[string]bool        // see Catalog.HasMoved
 	waiting    int                    // the length of every shard's queue
 	splits     uint64                 // only raises the version of the slot map
 
@@ -145,6 +146,9 @@ func (c *fakeCluster) putPolicy(name, doc string) {
 	if old := c.sets[name]; old != nil {
 		p.Revision = old.Revision + 1
 	}
+	if old := c.sets[name]; old != nil && old.PoolLimits != len(p.Pool) {
+		c.moved = with(c.moved, name, true)
+	}
 	c.sets[name] = policy.Resolve(&p)
 }
 
@@ -156,11 +160,12 @@ func (n *fakeNode) LimitSet(name string) (*policy.Set, bool) {
 	return s, ok
 }
 
-func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
-func (n *fakeNode) ActiveFormat() uint8      { return header.Newest }
-func (n *fakeNode) SlotMapVersion() uint64   { return 1 + n.splits }
-func (n *fakeNode) CatalogUsable() bool      { return !n.replaying.Load() }
-func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() && n.CatalogUsable() }
+func (n *fakeNode) HasMoved(name string) bool { return n.moved[name] }
+func (n *fakeNode) Route(slot uint16) uint32  { return shardOf[slot] }
+func (n *fakeNode) ActiveFormat() uint8       { return header.Newest }
+func (n *fakeNode) SlotMapVersion() uint64    { return 1 + n.splits }
+func (n *fakeNode) CatalogUsable() bool       { return !n.replaying.Load() }
+func (n *fakeNode) CatalogCurrent() bool      { return !n.outdated.Load() && n.CatalogUsable() }
 
 func (c *fakeCluster) setLeader(shard uint32, id string) {
 	c.mu.Lock()

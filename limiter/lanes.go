@@ -180,7 +180,7 @@ func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options,
 // have to wait for other nodes.
 func (part *batchPart) canCombine() bool {
 	b := part.batch
-	return !b.Atomic && b.Session.Seq == 0 && !b.Has(wire.Refund) && !b.Has(wire.Reset) &&
+	return !b.Atomic && b.Session.Seq == 0 && !b.Recall && !b.Has(wire.Refund) && !b.Has(wire.Reset) &&
 		!b.Has(wire.SetUsed) && entrySize(b, part.sets) < combinedBytes
 }
 

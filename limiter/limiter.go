@@ -118,7 +118,7 @@ func (o origin) isCaller() bool { return o == fromAPI || o == fromAdapter }
 // shard, or a key belongs to another shard, it returns [api.NotLeader]. The caller must not
 // reuse the memory of batch.
 func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
-	b, err := wire.DecodeBatch(batch)
+	b, err := wire.DecodeForwarded(batch)
 	if err != nil {
 		return nil, err
 	}
@@ -147,6 +147,9 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 		return nil, l.notLeader(expected)
 	}
 	reply, err := l.sendPlan(ctx, pl, opts)
+	if err == errPoolChanged { // nothing was applied
+		return l.planAndSend(ctx, b, opts)
+	}
 	if err != nil {
 		return nil, err
 	}

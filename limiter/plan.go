@@ -24,6 +24,10 @@ type plan struct {
 
 	overridden []*policy.Set // the sets that an override replaces for at least one budget
 
+	hasMoved   map[int]bool           // by index in sets; see [Catalog.HasMoved]. Usually nil, like recalled
+	recalled   map[int]whole.Response // for the requests that are isRecalled
+	isReplayed bool                   // those are the stored reply to the session's number
+
 	slotMapVersion uint64       // by which the requests were routed
 	straddles      *api.Problem // if set, a single part has keys of several shards; see [plan.straddle]
 
@@ -47,7 +51,7 @@ func newPlan(b *wire.Batch, opts Options) *plan {
 	return pl
 }
 
-// plannedRequest is one request of a plan. If none of problem, unenforced and fromMemory is set, a shard decides.
+// plannedRequest is one request of a plan. A shard decides it, unless it has a problem or an answer already.
 type plannedRequest struct {
 	problem *api.Problem // if it is invalid
 	destination
@@ -59,9 +63,12 @@ type plannedRequest struct {
 	wantsReceipt bool // and the cluster's format has receipts
 	unenforced   bool // see [steps.Unenforced]
 	fromMemory   bool // a lease, a soft bucket or a failure rule has decided it
+	isRecalled   bool // see recall.go
 }
 
-func (r *plannedRequest) needsShard() bool { return r.problem == nil && !r.unenforced && !r.fromMemory }
+func (r *plannedRequest) needsShard() bool {
+	return r.problem == nil && !r.unenforced && !r.fromMemory && !r.isRecalled
+}
 
 // plannedBudget has the limits for one operation. Both sets are nil if it acts on a hold.
 type plannedBudget struct {
@@ -120,6 +127,10 @@ func (pl *plan) known(r *plannedRequest, ops []wire.Op, buffer *budgetBuffer) []
 //	mixed, fromAdapter   reports  yes            Envoy peeks before it takes, and Redis pipelines mix both
 //	mixed, fromAPI       reports  no             a peek or a refund must see the takes before it
 func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*plan, error) {
+	if b.Recall {
+		pl := l.planRecall(b)
+		return pl, pl.split()
+	}
 	pl := newPlan(b, opts)
 	l.resolver.resolveRequests(pl)
 	if err := pl.checkAtomic(); err != nil {
@@ -137,6 +148,11 @@ func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*p
 	mayHaveRules := pl.usesMemory || opts.origin == fromAdapter && pl.anyIsOff() // Envoy peeks at those, too
 	if mayHaveRules && !b.Atomic && (onlyTakes || opts.origin == fromAdapter) {
 		pl.markFailureRules()
+	}
+	if isCaller && pl.hasMoved != nil {
+		if err := l.recall(ctx, pl, opts); err != nil {
+			return nil, err
+		}
 	}
 	pl.route(l.catalog)
 	return pl, pl.split()

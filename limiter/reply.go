@@ -13,7 +13,7 @@ func mergeReplies(pl *plan) []byte {
 	replies := make([]*wire.Reply, len(pl.parts))
 	renumbered := make([][]int, len(pl.parts)) // for each reply, the new indexes of its sets
 	var rb replyBuilder
-	size, replayed := 0, false
+	size, replayed := 0, pl.isReplayed
 	for n, part := range pl.parts {
 		if part.err != nil {
 			continue
@@ -40,6 +40,9 @@ func mergeReplies(pl *plan) []byte {
 				dst = wire.AppendError(dst, r.problem)
 			case r.unenforced:
 				steps.DescribeUnenforced(&rb.res, &b.set.LimitSet, r.wantsReceipt)
+				dst = rb.appendDescribed(dst)
+			case r.isRecalled:
+				rb.res = pl.recalled[i][j]
 				dst = rb.appendDescribed(dst)
 			case r.fromMemory:
 				pl.answers[int(r.firstAnswer)+j].Describe(&rb.res, r.kind)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -59,11 +58,11 @@ func (pl *plan) reroute(c Catalog) (parts []*batchPart, _ error) {
 	return pl.parts[done:], nil
 }
 
-// straddle sends a batch that must stay whole to the shard of its first key, if a split may have divided its keys since
-// an earlier attempt. That shard has the saved answer. If there is none, it refuses the keys of other shards.
+// straddle sends a batch that must stay whole to the shard of its first key, if a split or a pool may have divided its keys
+// since an earlier attempt. That shard has the saved answer. If there is none, it refuses the keys of other shards.
 func (pl *plan) straddle() {
 	pl.straddles = nil
-	if !pl.mustStayWhole() || pl.slotMapVersion <= 1 {
+	if !pl.mustStayWhole() || pl.slotMapVersion <= 1 && pl.hasMoved == nil {
 		return
 	}
 	first := slices.IndexFunc(pl.requests, func(r plannedRequest) bool { return r.needsShard() })
@@ -74,23 +73,44 @@ func (pl *plan) straddle() {
 		return
 	}
 	// A client with a session picks the shard itself. Only an error can tell it that it routes by the pool of a deleted policy.
-	isDeleted := func(s *policy.Set) bool { return s != nil && len(s.Limits) == 0 }
-	if pl.batch.Session.Seq != 0 && slices.ContainsFunc(pl.sets, isDeleted) {
+	if !pl.batch.Atomic && slices.ContainsFunc(pl.sets, isDeleted) {
 		return
 	}
 	var a, b wire.Op
+	mayBeRetry := pl.batch.Session.MayRepeat()
 	for i, ops := range whole.Split(pl.batch) {
-		switch {
-		case ops[0].RequestID == "" && !pl.batch.Session.MayRepeat(): // it is no retry
-			return
-		case i == first:
+		mayBeRetry = mayBeRetry || pl.batch.Atomic && ops[0].RequestID != ""
+		switch i {
+		case first:
 			a = ops[0]
-		case i == other:
+		case other:
 			b = ops[0]
 		}
+	}
+	if !mayBeRetry {
+		return
 	}
 	pl.straddles = pl.crossShard(&a, &b, pl.requests[first].shard, pl.requests[other].shard)
 	for i := range pl.requests {
 		pl.requests[i].shard = pl.requests[first].shard
 	}
+}
+
+// errPoolChanged is the error of a part that [Limiter.poolHasChanged]. Its requests need new limits, and so a new plan.
+var errPoolChanged = api.NewProblem(api.NoLeader, "a policy gained or lost its pool while the request was on its way; try again")
+
+// poolHasChanged reports whether an edit has moved a key of a part to another shard, so that the leader refuses it for good.
+func (l *Limiter) poolHasChanged(part *batchPart) bool {
+	for _, op := range part.batch.All() {
+		if op.Kind.ActsOnHold() {
+			continue
+		}
+		was := part.sets[op.PolicyIndex]
+		now, exists := l.catalog.LimitSet(was.Policy)
+		hasPool := exists && now.PoolLimits > 0
+		if hasPool != (was.PoolLimits > 0) && l.catalog.Route(was.OtherSlot(op.Key)) != part.shard {
+			return true
+		}
+	}
+	return false
 }

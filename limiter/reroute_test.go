@@ -28,6 +28,6 @@ func TestAnAtomicRetryGetsItsAnswerAfterASplitAndADeletion(t *testing.T) {
 		delete(c.sets, "api")
 
 		c.n1.ask(batch("r")).want("allowed 99 again, allowed 99 again")
-		c.n1.ask(batch("new")).want("failed: cross-shard")
+		c.n1.ask(batch("new")).want("failed: unknown-policy")
 	})
 }

@@ -48,6 +48,9 @@ func (r *resolver) resolveRequests(pl *plan) {
 		if problems[i] == nil {
 			pl.sets[i], problems[i] = r.resolve(&b.Policies[i])
 		}
+		if r.catalog.HasMoved(b.Policies[i].Name) {
+			pl.hasMoved = with(pl.hasMoved, i, true)
+		}
 	}
 	for _, ops := range whole.Split(b) {
 		own, from := &ops[0], len(pl.budgets)
@@ -117,12 +120,10 @@ func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
 		if s, ok := r.catalog.LimitSet(ref.Name); ok {
 			return s, nil
 		}
-		name, _ := api.CutAnonymous(ref.Name)
-		unknown := api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
-		if policy.CheckName(name) != nil {
-			return nil, unknown // no policy ever had this name
+		if name, _ := api.CutAnonymous(ref.Name); policy.CheckName(name) != nil {
+			return nil, errUnknownPolicy(name) // no policy ever had this name
 		}
-		return policy.Unknown(ref.Name), unknown
+		return policy.Unknown(ref.Name), errUnknownPolicy(ref.Name)
 	}
 	if !r.allowInline {
 		return nil, api.NewProblem(api.InvalidRequest, "this server does not allow limits in requests; "+
@@ -130,6 +131,14 @@ func (r *resolver) resolve(ref *wire.PolicyRef) (*policy.Set, *api.Problem) {
 	}
 	return r.ifFormatAllows(parseCached(r.inline, ref.Inline, policydoc.ParseInline))
 }
+
+func errUnknownPolicy(name string) *api.Problem {
+	name, _ = api.CutAnonymous(name)
+	return api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
+}
+
+// isDeleted reports whether s is [policy.Unknown].
+func isDeleted(s *policy.Set) bool { return s != nil && len(s.Limits) == 0 }
 
 // ifFormatAllows refuses ad hoc limits that need a newer format. The catalog does that for its own policies.
 func (r *resolver) ifFormatAllows(s *policy.Set, problem *api.Problem) (*policy.Set, *api.Problem) {

@@ -34,6 +34,9 @@ func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Opt
 			}
 			return nil, errRerouted
 		}
+		if tried.failed && l.poolHasChanged(part) {
+			return nil, cmp.Or(part.unknown, errPoolChanged)
+		}
 		reply, p := l.sendInLane(ctx, part, opts, &tried)
 		if p != nil && p.Code == api.OutcomeUnknown {
 			part.unknown = p
@@ -74,7 +77,7 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, opts Options) boo
 // Neither are leases: a shard recognizes a lease only until it ends, and then a retry would
 // create another one that nobody uses.
 func isRepeatable(b *wire.Batch) bool {
-	if b.Session.Seq != 0 {
+	if b.Session.Seq != 0 || b.Recall {
 		return true
 	}
 	for _, op := range b.All() {

@@ -37,7 +37,7 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte,
 	}
 	l.applyFailureRules(pl)
 	// A single part can answer for the batch, unless its error would hide takes that were charged from memory.
-	if len(pl.parts) == 1 && len(pl.answers) == 0 {
+	if len(pl.parts) == 1 && (len(pl.answers)+len(pl.recalled) == 0 || pl.mustStayWhole()) {
 		part := pl.parts[0]
 		if pl.straddles != nil && part.reply != nil && part.err != nil && part.err.Code == api.NotLeader {
 			return nil, pl.straddles // the shard has refused an atomic batch
@@ -159,6 +159,9 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (reply []by
 	if spans := tracing.From(ctx).Start("commit"); spans != nil {
 		defer func() { endCommitSpans(spans, part, p) }()
 	}
+	if part.batch.Recall { // it is no load of any key
+		return l.propose(ctx, part)
+	}
 	l.collectSpent(ctx, part)
 	if slices.ContainsFunc(part.sets, isAuto) && l.shards.QueueLength(part.shard)+part.batch.N >= busyQueueLength {
 		l.hot.countTakes(l.clock.Now(), part)
@@ -167,12 +170,16 @@ func (l *Limiter) sendToOwnLog(ctx context.Context, part *batchPart) (reply []by
 		start := l.clock.Now()
 		defer func() { l.load.sample(part, start, l.clock.Now()) }()
 	}
-	proposal := newProposal(part)
-	l.shards.Submit(part.shard, proposal)
-	if reply, p = proposal.await(ctx, part.shard); p == nil && l.recorder != nil {
+	if reply, p = l.propose(ctx, part); p == nil && l.recorder != nil {
 		l.recorder.Committed(part.batch, part.sets, reply)
 	}
 	return reply, p
+}
+
+func (l *Limiter) propose(ctx context.Context, part *batchPart) ([]byte, *api.Problem) {
+	proposal := newProposal(part)
+	l.shards.Submit(part.shard, proposal)
+	return proposal.await(ctx, part.shard)
 }
 
 func endCommitSpans(spans tracing.Spans, part *batchPart, p *api.Problem) {

@@ -113,7 +113,8 @@ func (pl *plan) partFor(r *plannedRequest) int {
 	}
 	b, n := pl.batch, len(pl.parts)
 	pl.parts = append(pl.parts, &batchPart{destination: r.destination, slotMapVersion: pl.slotMapVersion, batch: &wire.Batch{
-		Atomic: b.Atomic, Session: b.Session, CallerID: b.CallerID, Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
+		Atomic: b.Atomic, Session: b.Session, Recall: b.Recall, CallerID: b.CallerID,
+		Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
 	}})
 	return n
 }
@@ -162,6 +163,9 @@ func (pl *plan) canSendUnchanged() bool {
 // session numbers its batches for each shard separately. If a batch went to a second
 // shard, its number might already belong to another batch there.
 func (pl *plan) crossShard(a, b *wire.Op, shardA, shardB uint32) *api.Problem {
+	if i := slices.IndexFunc(pl.sets, isDeleted); i >= 0 && pl.batch.Atomic { // its pool may have kept the keys together
+		return errUnknownPolicy(pl.sets[i].Policy)
+	}
 	what := "an atomic batch"
 	if !pl.batch.Atomic {
 		what = "a batch in a session"

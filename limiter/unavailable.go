@@ -90,7 +90,7 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Opt
 	switch {
 	case err == nil:
 		shardBreaker.RecordSuccess()
-	case err == errRerouted:
+	case err == errRerouted, err == errPoolChanged:
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
 	case breaker.IsOutage(err) && !errors.Is(ctx.Err(), context.Canceled):
 		shardBreaker.RecordFailure(start, err)

@@ -57,6 +57,8 @@ func (c catalog) LimitSet(name string) (*policy.Set, bool) { return c.CatalogVie
 func (c catalog) Route(slot uint16) uint32                 { return c.CatalogView().Route(slot) }
 func (c catalog) SlotMapVersion() uint64                   { return c.CatalogView().SlotMapVersion() }
 
+func (c catalog) HasMoved(policy string) bool { return c.CatalogView().HasMoved(policy, c.CatalogTime) }
+
 func (s *Server) handOverOnPeers(ctx context.Context, keys []limiter.Key) {
 	s.node.HandOverOnPeers(ctx, keys)
 }

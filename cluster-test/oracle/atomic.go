@@ -18,18 +18,20 @@ func (m *model) applyAtomic(ops []Op) []outcome {
 	}
 	outcomes := make([]outcome, len(ops))
 	var firstError api.Code
-	retries := 0
+	retries, notOwned := 0, false
 	for i := range ops {
 		outcomes[i] = t.try(&ops[i])
-		if outcomes[i].code == api.NotLeader {
-			return failAll(len(ops), api.NotLeader)
-		}
+		notOwned = notOwned || outcomes[i].code == api.NotLeader
 		firstError = cmp.Or(firstError, outcomes[i].code)
 		if outcomes[i].verdict == Repeated {
 			retries++
 		}
 	}
 	switch {
+	case notOwned && retries > 0 && m.format >= 5:
+		return failAll(len(ops), api.RequestIDReused)
+	case notOwned:
+		return failAll(len(ops), api.NotLeader)
 	case firstError != "":
 		for i := range outcomes {
 			outcomes[i] = fail(cmp.Or(outcomes[i].code, firstError))
@@ -100,7 +102,7 @@ func (t *trial) try(op *Op) outcome {
 	case op.Kind != wire.Take:
 		return fail(api.InvalidRequest)
 	case code == api.NotLeader && t.m.format >= 4: // it may be a retry from before a fork
-		first, reused := t.m.ids.recall(op, t.m.now)
+		first, reused := t.m.ids.recall(op, t.m.now, t.m.format)
 		if first == nil {
 			return fail(cmp.Or(reused, code))
 		}

@@ -56,7 +56,7 @@ func (m *model) believe(op *Op, r result) outcome {
 	if r.status == wire.StatusError {
 		return fail(r.code)
 	}
-	if first, code := m.ids.recall(op, m.now); first != nil {
+	if first, code := m.ids.recall(op, m.now, m.format); first != nil {
 		return outcome{verdict: Repeated, first: first}
 	} else if code != "" {
 		return fail(code)

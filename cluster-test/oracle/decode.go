@@ -52,7 +52,7 @@ type logEntry struct {
 
 // logBatch is what one caller sent to one shard.
 type logBatch struct {
-	atomic bool
+	atomic, recall bool
 	// session is set if seq is above 0.
 	session    [16]byte
 	seq, acked uint64
@@ -169,7 +169,7 @@ func readBatches(r *codec.Reader, cache map[string]*LimitSet, format byte) (batc
 		if r.Err() != nil {
 			return nil
 		}
-		in := logBatch{atomic: b.Atomic, session: b.Session.ID, seq: b.Session.Seq, acked: b.Session.Acked}
+		in := logBatch{atomic: b.Atomic, recall: b.Recall, session: b.Session.ID, seq: b.Session.Seq, acked: b.Session.Acked}
 		for i, op := range b.All() {
 			in.ops = append(in.ops, newOp(&op, sets, b.CallerID))
 			in.ops[i].number = opNumber{in.session, in.seq, i}

@@ -182,7 +182,7 @@ func (m *model) validate(op *Op) api.Code {
 // recall returns the outcome of an operation that doesn't get to its bucket, because it is a retry or its limits
 // are invalid.
 func (m *model) recall(op *Op) (out outcome, ok bool) {
-	switch first, code := m.ids.recall(op, m.now); {
+	switch first, code := m.ids.recall(op, m.now, m.format); {
 	case code != "":
 		return fail(code), true
 	case first != nil:

@@ -1,7 +1,10 @@
 package oracle
 
 import (
+	"cmp"
 	"maps"
+	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -52,19 +55,45 @@ type callerID struct {
 func (op *Op) callerID() callerID { return callerID{op.caller, op.RequestID, op.Budget.Index} }
 
 // recall returns the place of the first operation with this id, or an error code if op is a different operation.
-func (m idMemory) recall(op *Op, now uint64) (*Place, api.Code) {
+func (m idMemory) recall(op *Op, now uint64, format uint8) (*Place, api.Code) {
 	p := m[op.callerID()]
 	if op.RequestID == "" || p == nil || now-p.Commit.TimeNS >= idWindow {
 		return nil, ""
 	}
-	// The revision of the policy may differ.
-	if f := p.Op; f.Kind != op.Kind || f.Set.Policy != op.Set.Policy || f.Key != op.Key || f.Price() != op.Price() {
+	// The revision of the policy may differ. From format 5 on, it may also have gained or lost its anonymous part.
+	f := p.Op
+	was, is := f.Set.Policy, op.Set.Policy
+	if format >= 5 && f.Set.Revision != op.Set.Revision {
+		was, is = strings.TrimSuffix(was, anonymousSuffix), strings.TrimSuffix(is, anonymousSuffix)
+	}
+	if f.Kind != op.Kind || was != is || f.Key != op.Key || f.Price() != op.Price() {
 		return nil, api.RequestIDReused
 	}
 	return p, ""
 }
 
 func (m idMemory) add(p *Place) { m[p.Op.callerID()] = p }
+
+// recallAll returns the outcomes of a batch that only asks for saved answers.
+func (m *model) recallAll(in *logBatch) []outcome {
+	outcomes := failAll(len(in.ops), api.NotFound)
+	var firstError api.Code
+	for i := range in.ops {
+		if first, code := m.ids.recall(&in.ops[i], m.now, m.format); first != nil {
+			outcomes[i] = outcome{verdict: Repeated, first: first}
+		} else if code != "" {
+			outcomes[i] = fail(code)
+		}
+		firstError = cmp.Or(firstError, outcomes[i].code)
+	}
+	switch {
+	case !in.atomic || firstError == "":
+		return outcomes
+	case slices.ContainsFunc(outcomes, func(out outcome) bool { return out.code != api.NotFound }):
+		return failAll(len(outcomes), api.RequestIDReused)
+	}
+	return outcomes
+}
 
 // sessionMemory remembers the answers of sessions; see section 6.3 of Ongaro's dissertation about Raft.
 type sessionMemory map[[16]byte]*sessionState
@@ -93,6 +122,14 @@ func (op *Op) slot() int {
 		return slotInID(op.Hold) % slotCount
 	}
 	return op.Set.slot(op.Key)
+}
+
+// answer returns the place of a batch's first answer, or nil.
+func (m sessionMemory) answer(in *logBatch, now uint64) *Place {
+	if s := m[in.session]; s != nil && now-s.last < sessionWindow {
+		return s.first[in.seq]
+	}
+	return nil
 }
 
 // begin returns the place of the first answer, or an error code. If it returns neither, the batch is new, and must

@@ -193,6 +193,12 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 	if err != nil {
 		return err
 	}
+	if in.recall {
+		if first := s.m.sessions.answer(in, s.m.now); first != nil {
+			return s.replay(places, first, reply)
+		}
+		return s.agreeAll(places, results, s.m.recallAll(in))
+	}
 	inQuota := func(r result) bool { return !s.TrustQuota || r.code != api.TooManyRequests }
 	var refused api.Code // by the session
 	if in.seq != 0 {

@@ -74,14 +74,8 @@ func removalOf(id api.OverrideID) string {
 // PoolMayHaveChanged reports whether the policy or its anonymous part may have gained or lost a pool since it was created.
 // It says so if the history doesn't reach back that far.
 func (p *Policy) PoolMayHaveChanged() bool {
-	pools := func(doc *api.Policy) [2]bool {
-		if doc.Anonymous == nil {
-			return [2]bool{len(doc.Pool) > 0, len(doc.Pool) > 0}
-		}
-		return [2]bool{len(doc.Pool) > 0, len(doc.Anonymous.Pool) > 0}
-	}
 	docs := p.history.documents
-	differs := func(r *api.PolicyRevision) bool { return pools(r.Document) != pools(&p.Doc) }
+	differs := func(r *api.PolicyRevision) bool { return poolsOf(r.Document) != poolsOf(&p.Doc) }
 	return len(docs) == 0 || docs[0].Change != api.PolicyCreated || slices.ContainsFunc(docs, differs)
 }
 

@@ -35,6 +35,9 @@ func (cmd *PutPolicy) apply(v *View, now uint64) *Result {
 		if p := cmp.Or(old.overrides.checkPlans(&doc), old.checkKeepsCredits(&doc)); p != nil {
 			return &Result{Err: p}
 		}
+		if poolsOf(&doc) != poolsOf(&old.Doc) {
+			v.notePastPools(&old.Doc, now)
+		}
 		change = api.PolicyEdited
 	} else if v.PolicyCount() >= maxPolicies {
 		return rejected(api.InvalidRequest,
@@ -75,12 +78,13 @@ type DeletePolicy struct {
 	Condition
 }
 
-func (cmd *DeletePolicy) apply(v *View, _ uint64) *Result {
+func (cmd *DeletePolicy) apply(v *View, now uint64) *Result {
 	old, problem := v.existingPolicy(cmd.Name, cmd.Condition)
 	if problem != nil {
 		return &Result{Err: problem}
 	}
 	v.uncount(old)
+	v.notePastPools(&old.Doc, now)
 	v.policies = v.policies.without(cmd.Name)
 	v.noteEdit(cmd.Name)
 	return &Result{}

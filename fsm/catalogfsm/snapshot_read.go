@@ -96,6 +96,11 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 		}
 		sr.view.revoked = append(sr.view.revoked, [32]byte(payload))
 		return nil
+	case recPastPools:
+		past := new(pastPools)
+		err := decodeStrict(payload, past)
+		sr.view.setPastPools(past)
+		return err
 	case recChunk:
 		sr.view.pendingRestore.chunks = append(sr.view.pendingRestore.chunks, bytes.Clone(payload))
 		return nil

@@ -18,6 +18,7 @@ import (
 //	1 storedHead, once
 //	5 Token, for each token, sorted by name
 //	9 from format 4 on, for each revoked token, oldest first: its hash
+//	11 from format 5 on: pastPools, sorted by policy
 //	6 for each chunk of the restore in progress: its bytes
 //	2 api.Policy, for each policy, sorted by name; each is followed by
 //	3 api.PolicyRevision, for its history: first the documents, then the changes
@@ -36,6 +37,7 @@ const (
 	recPackedOverride = 8
 	recRevoked        = 9
 	recCovered        = 10
+	recPastPools      = 11
 )
 
 type storedHead struct {
@@ -91,7 +93,7 @@ func (c *Capture) ForBackup(now uint64) *Capture {
 // ForBackupWithTokens is like [Capture.ForBackup], but keeps the tokens, and which ones were revoked.
 func (c *Capture) ForBackupWithTokens(now uint64) *Capture {
 	v := *c.view
-	v.pendingRestore = pendingRestore{}
+	v.pendingRestore, v.pastPools = pendingRestore{}, sortedMap[pastPools]{}
 	v.Settings.WebhookURL = "" // it may have a password, and a restore ignores the settings
 	c.view, c.stamp = &v, now
 	return c
@@ -120,6 +122,9 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 	}
 	for _, hash := range v.revoked {
 		_ = w.Record(recRevoked, hash[:])
+	}
+	for _, past := range v.pastPools.from("") {
+		w.writeJSON(recPastPools, past)
 	}
 	for _, chunk := range v.pendingRestore.chunks {
 		_ = w.Record(recChunk, chunk)

@@ -30,9 +30,10 @@ type View struct {
 	Settings      api.Settings
 	LastRestoreID uint64 // id of the last restore, or 0
 
-	secret         []byte            // see [View.Secret]
-	policies       sortedMap[Policy] // by name
-	expiring       sortedMap[Policy] // those with overrides that expire, by expiryKey
+	secret         []byte               // see [View.Secret]
+	policies       sortedMap[Policy]    // by name
+	expiring       sortedMap[Policy]    // those with overrides that expire, by expiryKey
+	pastPools      sortedMap[pastPools] // by the name of the policy; from format 5 on
 	log            editLog
 	pendingRestore pendingRestore
 	sizedFor       [][]string          // an earlier Placement.Holders, or nil; see [View.sizingAfter]

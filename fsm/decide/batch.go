@@ -48,13 +48,21 @@ func (in *Batch) decodeNext(op *bucket.Op) (err error) {
 	return nil
 }
 
-// applyAtomic applies all operations of a batch, or none.
-func (d *Decider) applyAtomic(in *Batch) error {
+func (in *Batch) decodeAll() ([]bucket.Op, error) {
 	ops := make([]bucket.Op, in.N)
 	for i := range ops {
 		if err := in.decodeNext(&ops[i]); err != nil {
-			return err
+			return nil, err
 		}
+	}
+	return ops, nil
+}
+
+// applyAtomic applies all operations of a batch, or none.
+func (d *Decider) applyAtomic(in *Batch) error {
+	ops, err := in.decodeAll()
+	if err != nil {
+		return err
 	}
 	r := request{Decider: d, batch: &atomicBatch{requestIDs: map[string]bool{}, ifDenied: make([]bucket.Result, in.N)}}
 	r.run(ops)

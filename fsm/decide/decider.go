@@ -16,6 +16,7 @@
 //	budgets.go       requests with several budgets
 //	format4.go       accidents that the released formats have frozen
 //	holds.go         renewing and ending reservations, permits and leases
+//	recall.go        retries whose keys have moved to another slot
 //	reset.go         resets; import.go sets what a key has used
 //
 // It follows the rules of package fsm: it is deterministic, and its constants and messages are part of the format.
@@ -77,7 +78,7 @@ func New(c Config) *Decider {
 // is malformed.
 func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 	start := len(dst)
-	session, stored, refusal := d.Sessions.Begin(&in.Session, in.CallerID, d.Store.Stamp, d.Store.Format)
+	session, stored, refusal := d.beginSession(in)
 	if stored != nil {
 		dst = append(dst, stored...)
 		wire.MarkReplayed(dst[start:])
@@ -87,6 +88,8 @@ func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 	switch {
 	case refusal.Code != "":
 		d.reply.addProblem(refused(refusal), in.N)
+	case in.Recall:
+		err = d.recall(in)
 	case in.Atomic:
 		err = d.applyAtomic(in)
 	default:
@@ -97,6 +100,14 @@ func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 		d.Sessions.SaveReply(session, in.Session.Seq, in.keys, dst[start:], d.Store.Format)
 	}
 	return dst, err
+}
+
+// beginSession is [retries.Sessions.Begin], except that a recall leaves the session as it is.
+func (d *Decider) beginSession(in *Batch) (*retries.Session, []byte, retries.Refusal) {
+	if in.Recall {
+		return nil, d.Sessions.Reply(&in.Session, d.Store.Stamp), retries.Refusal{}
+	}
+	return d.Sessions.Begin(&in.Session, in.CallerID, d.Store.Stamp, d.Store.Format)
 }
 
 // Take decides a single take without a batch. The result is valid until the next call.

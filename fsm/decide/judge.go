@@ -182,18 +182,24 @@ var errPartialRetry = api.NewProblem(api.RequestIDReused,
 
 // judgeGroup applies the rules that concern the steps of a group together. Afterwards, all have a problem, or none has.
 func (r *request) judgeGroup(ops []bucket.Op) {
-	var first *api.Problem
+	var first, notOwned *api.Problem
 	retries := 0
 	for i := range r.steps {
 		switch s := &r.steps[i]; {
 		case s.problem != nil && s.problem.Code == api.NotLeader:
-			r.failAll(s.problem)
-			return
+			notOwned = cmp.Or(notOwned, s.problem)
 		case s.problem != nil:
 			first = cmp.Or(first, s.problem)
 		case s.isRetry:
 			retries++
 		}
+	}
+	if notOwned != nil {
+		if retries > 0 && formats.RecalledAnswers.In(r.Store.Format) { // as if no fork had divided the batch
+			notOwned = errPartialRetry
+		}
+		r.failAll(notOwned)
+		return
 	}
 
 	isNewBudgets := r.batch == nil && retries == 0

@@ -5,6 +5,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/retries"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -34,13 +35,25 @@ func (d *Decider) replay(op *bucket.Op, res *bucket.Result) (found bool, _ *api.
 		return false, nil
 	}
 	res.Hold = &res.HoldResult
-	fingerprint, overflow := saved.Decode(&res.Result)
-	if fingerprint != fingerprintOf(op) {
+	want, overflow := saved.Decode(&res.Result)
+	set, named := d.Store.Sets.Get(saved.SetID), op.Set
+	if formats.RecalledAnswers.In(d.Store.Format) && saved.Revision != op.Revision && isSamePolicy(set, op.Set) {
+		named = set
+	}
+	if fingerprint(op.Kind, named, op.KeyHash, op.Price(), op.Budget) != want {
 		return true, api.NewProblem(api.RequestIDReused,
 			"the request_id %s was used for another operation, policy, key or cost", op.RequestID)
 	}
-	res.Set, res.Revision, res.Overflow = d.Store.Sets.Get(saved.SetID), saved.Revision, overflow
+	res.Set, res.Revision, res.Overflow = set, saved.Revision, overflow
 	return true, nil
+}
+
+// isSamePolicy is also true for a policy and its anonymous part. An anonymous take has the policy's own limits while there
+// is no such part, and that may have changed before its retry.
+func isSamePolicy(a, b *bucket.Set) bool {
+	nameA, _ := api.CutAnonymous(a.Policy)
+	nameB, _ := api.CutAnonymous(b.Policy)
+	return nameA == nameB
 }
 
 // saveResult remembers the result of an operation with a new request id. first is the first operation of its request.

@@ -113,6 +113,17 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (
 	return s, nil, Refusal{}
 }
 
+// Reply returns the stored answer to a batch, or nil.
+func (ss *Sessions) Reply(req *wire.Session, now uint64) []byte {
+	if elem := ss.byID[req.ID]; elem != nil {
+		s := elem.Value.(*Session)
+		if i, found := s.search(req.Seq); found && !expired(s.lastUsed, now, SessionWindow) {
+			return s.replies[i].reply
+		}
+	}
+	return nil
+}
+
 func newSession(id [16]byte, caller uint64, format uint8) *Session {
 	s := &Session{id: id, caller: caller}
 	if !formats.DividedAnswers.In(format) {

@@ -122,6 +122,8 @@ const (
 	TrueWarnings Rule = 5
 	// DividedAnswers: request ids and sessions know their slots. A fork divides them and the settled holds, and doesn't copy them.
 	DividedAnswers Rule = 5
+	// RecalledAnswers: a retry finds its answer after its policy has gained or lost a pool, or a fork has divided its batch.
+	RecalledAnswers Rule = 5
 	// SharedRetryMemory: more than three shards share the memory for request ids, sessions and holds.
 	SharedRetryMemory Rule = 5
 	// FreedInNodeFile: node.json says how much disk space a node has freed by dropping replicas.

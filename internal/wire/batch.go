@@ -14,7 +14,7 @@ import (
 // forward it to each other. Log entries store the operations in the same encoding.
 //
 //	u8       version, 1
-//	u8       flags: 1 atomic, 2 session, 4 caller; other bits are 0
+//	u8       flags: 1 atomic, 2 session, 4 caller, 8 recall (only between nodes); other bits are 0
 //	         if session: 16 bytes id, uvarint seq, uvarint acked
 //	         if caller: u64, little-endian; ignored if a client sends it
 //	uvarint  number of policies, 0 if no operation needs one; each
@@ -30,6 +30,7 @@ const (
 	flagAtomic  = 1
 	flagSession = 2
 	flagCaller  = 4
+	flagRecall  = 8
 )
 
 // Session makes a whole batch exactly-once. The state machine stores the reply to (ID, Seq)
@@ -68,6 +69,10 @@ type Batch struct {
 	Policies []PolicyRef
 	N        int    // number of operations
 	Ops      []byte // encoded by [AppendOp]
+
+	// Recall asks only for saved answers: the reply to the session's number, or else the results of the request ids. Other
+	// operations get [api.NotFound], and nothing is applied. It needs format 5.
+	Recall bool
 
 	// CallerID identifies who sent the batch to the cluster: see [CallerID]. It is 0 for the nodes themselves.
 	CallerID uint64
@@ -134,7 +139,7 @@ func (b *Batch) All() iter.Seq2[int, Op] {
 // AppendHeader appends the flags, the session and the caller. Log entries store them in the same way.
 func (b *Batch) AppendHeader(dst []byte) []byte {
 	flags := codec.FlagIf(b.Atomic, flagAtomic) | codec.FlagIf(b.Session.Seq != 0, flagSession) |
-		codec.FlagIf(b.CallerID != 0, flagCaller)
+		codec.FlagIf(b.CallerID != 0, flagCaller) | codec.FlagIf(b.Recall, flagRecall)
 	dst = append(dst, flags)
 	if b.Session.Seq != 0 {
 		dst = append(dst, b.Session.ID[:]...)
@@ -150,10 +155,10 @@ func (b *Batch) AppendHeader(dst []byte) []byte {
 // ReadHeader reads what [Batch.AppendHeader] wrote into an empty batch.
 func (b *Batch) ReadHeader(r *codec.Reader) {
 	flags := r.Byte()
-	if flags&^(flagAtomic|flagSession|flagCaller) != 0 {
+	if flags&^(flagAtomic|flagSession|flagCaller|flagRecall) != 0 {
 		r.Fail(fmt.Errorf("unknown flags %#02x", flags))
 	}
-	b.Atomic = flags&flagAtomic != 0
+	b.Atomic, b.Recall = flags&flagAtomic != 0, flags&flagRecall != 0
 	if s := &b.Session; flags&flagSession != 0 {
 		copy(s.ID[:], r.Bytes(16))
 		s.Seq, s.Acked = r.Uvarint(), r.Uvarint()
@@ -187,6 +192,15 @@ func AppendBatch(dst []byte, b *Batch) []byte {
 // must check their values with [Op.Check]. The batch shares body's memory. Errors are
 // [api.InvalidRequest] problems.
 func DecodeBatch(body []byte) (*Batch, error) {
+	b, err := DecodeForwarded(body)
+	if err == nil && b.Recall {
+		return nil, invalidf("malformed binary batch: unknown flags %#02x", flagRecall)
+	}
+	return b, err
+}
+
+// DecodeForwarded is like [DecodeBatch] for a batch from another node, which may be a [Batch.Recall].
+func DecodeForwarded(body []byte) (*Batch, error) {
 	b, err := decodeBatch(body)
 	if err != nil {
 		return nil, invalidf("malformed binary batch: %v", err)

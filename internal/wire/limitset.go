@@ -264,7 +264,14 @@ func (s *LimitSet) IsPoolLimit(i int) bool {
 
 // Slot returns the slot of a key. If the policy has a pool, all its keys are in the same one.
 func (s *LimitSet) Slot(key string) uint16 {
-	if s.PoolLimits == 0 {
+	return s.slotIf(s.PoolLimits > 0, key)
+}
+
+// OtherSlot returns the slot that a key would have if the set gained or lost a pool.
+func (s *LimitSet) OtherSlot(key string) uint16 { return s.slotIf(s.PoolLimits == 0, key) }
+
+func (s *LimitSet) slotIf(hasPool bool, key string) uint16 {
+	if !hasPool {
 		return api.Slot(key)
 	}
 	policy, _ := api.CutAnonymous(s.Policy)

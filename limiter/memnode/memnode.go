@@ -270,6 +270,8 @@ func (n *Node) LimitSet(name string) (*policy.Set, bool) { return n.CatalogView(
 func (n *Node) Route(slot uint16) uint32                 { return n.CatalogView().Route(slot) }
 func (n *Node) SlotMapVersion() uint64                   { return n.CatalogView().SlotMapVersion() }
 
+func (n *Node) HasMoved(policy string) bool { return n.CatalogView().HasMoved(policy, n.CatalogTime) }
+
 // NewStore returns a store with no disk, no other nodes and no policies. It only knows external limits.
 func NewStore() (adapter.Store, error) {
 	node, err := New(Config{Shards: 1, BucketMemory: 256 << 20, Now: time.Now})

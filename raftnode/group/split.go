@@ -162,7 +162,7 @@ func (s *Shard) admit(p coalescer.Proposal) error {
 		} else {
 			slot = p.Sets()[op.PolicyIndex].Slot(op.Key)
 		}
-		if !s.Machine.Owns(slot) {
+		if !s.Machine.Owns(slot) || p.Batch().Recall { // the answers may have left, too
 			return api.NewProblem(api.NoLeader, "%s is being split, and the new shard is not serving yet", s)
 		}
 	}
