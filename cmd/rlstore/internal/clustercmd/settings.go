@@ -116,6 +116,10 @@ func newSet(a *cli.App) *cobra.Command {
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			var err error
+			var before api.Cluster
+			if s.ReplicationFactor != "" {
+				before, _ = c.Cluster(ctx) // only for a warning
+			}
 			if len(args) == 0 {
 				s, err = c.Settings(ctx)
 			} else {
@@ -129,7 +133,7 @@ func newSet(a *cli.App) *cobra.Command {
 					fmt.Fprintln(a.Stderr, warning)
 				}
 				if slices.Contains(args, "replication-factor") {
-					explainFactor(a.Stderr, &cluster, s.ReplicationFactor)
+					explainFactor(a.Stderr, &before, &cluster, s)
 				}
 			}
 			return a.Print(s, func(w io.Writer) {
@@ -153,8 +157,13 @@ func newSet(a *cli.App) *cobra.Command {
 }
 
 // explainFactor says what follows from a new replication factor.
-func explainFactor(w io.Writer, c *api.Cluster, factor string) {
-	if n, _ := strconv.Atoi(factor); n > len(c.Nodes) {
+func explainFactor(w io.Writer, before, c *api.Cluster, s api.Settings) {
+	if s.BucketMemory != 0 {
+		for _, warning := range health.FactorMemoryWarnings(before, s.ReplicationFactor) {
+			fmt.Fprintln(w, "warning:", warning)
+		}
+	}
+	if n, _ := strconv.Atoi(s.ReplicationFactor); n > len(c.Nodes) {
 		fmt.Fprintf(w, "warning: the cluster has only %s, so shards have fewer than %d replicas until you add more\n",
 			describe.Count(len(c.Nodes), "node", "nodes"), n)
 	} else if c.Moving && len(c.Nodes) > 3 {

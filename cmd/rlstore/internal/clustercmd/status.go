@@ -133,7 +133,7 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 		state = "reachable"
 	}
 	if n.Draining && !diskspace.CanStore(n.Host) { // a node with a full disk needs no restart
-		state += ", draining"
+		state += ", low on disk space"
 	} else if n.Draining {
 		state += ", draining until restarted"
 	}

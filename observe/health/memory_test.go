@@ -14,3 +14,13 @@ func TestARemovalWarnsIfKeysGetLessRoom(t *testing.T) {
 	c.ReplicationFactor = ""
 	testutil.Equal(t, "warnings without a factor", len(RemovalMemoryWarnings(c, "n6")), 0)
 }
+
+func TestAHigherFactorWarnsIfKeysGetLessRoom(t *testing.T) {
+	c := placedCluster("abcabc")
+	for _, factor := range []string{"5", "all"} {
+		testutil.Contains(t, factor, strings.Join(FactorMemoryWarnings(c, factor), ""), "falls by about 50%", "bucket-memory by 100%")
+	}
+	testutil.Equal(t, "warnings for the same factor", len(FactorMemoryWarnings(c, "3")), 0)
+	c.ReplicationFactor = ""
+	testutil.Equal(t, "warnings for a lower factor", len(FactorMemoryWarnings(c, "3")), 0)
+}
