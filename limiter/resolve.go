@@ -61,7 +61,7 @@ func (r *resolver) resolveRequests(pl *plan) {
 				request.problem = whole.Blame(i, p)
 			}
 		}
-		if request.problem == nil && len(ops) > 1 {
+		if request.problem == nil && len(ops) > 1 && !pl.mayPrecedePool(ops) {
 			var buffer budgetBuffer
 			request.problem = steps.CheckTogether(pl.known(request, ops, &buffer))
 		}
@@ -76,6 +76,14 @@ func (r *resolver) resolveRequests(pl *plan) {
 			pl.needsRewrite = true
 		}
 	}
+}
+
+// mayPrecedePool reports whether a request may repeat one from before a budget's policy gained a pool. That has made it
+// invalid, but only the shard can tell.
+func (pl *plan) mayPrecedePool(ops []wire.Op) bool {
+	return ops[0].RequestID != "" && slices.ContainsFunc(ops, func(op wire.Op) bool {
+		return pl.hasMoved[op.PolicyIndex] && pl.sets[op.PolicyIndex].PoolLimits > 0
+	})
 }
 
 // addBudget looks up the limits for an operation, and fits it to the cluster's format. It returns a problem if the

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -60,7 +59,7 @@ func TestRetriesKeepTheirAnswersThroughSplitsPoolsAndDeletions(t *testing.T) {
 				maps.Copy(calls, callsWithIDs(t, name))
 			}
 			for name, send := range calls {
-				if first := send(nodes[0], admin); !strings.Contains(first, string(api.CrossShard)) {
+				if first := send(nodes[0], admin); !isRefused.MatchString(first) {
 					want[name] = send(nodes[0], admin)
 				}
 			}
@@ -111,6 +110,17 @@ func callsWithIDs(t *testing.T, policy string) map[string]call {
 		add("an anonymous take", post(t, "take", anonymous))
 		add("a refund", post(t, "refund", take(policy, "nobody"+a)))
 		add("a reservation", post(t, "reservations", take(policy, a)))
+		for name, policies := range map[string][2]string{"own": {policy, "other"}, "further": {"other", policy}} {
+			both := func() api.TakeRequest {
+				request := take(policies[0], tagged+"user")
+				request.Also = []api.Budget{{Policy: policies[1], Key: tagged}}
+				return request
+			}
+			add("a take with it as the "+name+" budget", post(t, "take", both()))
+			add("an atomic batch with it as the "+name+" budget", post(t, "take/batch", api.BatchRequest{
+				Atomic: true, Requests: []api.TakeRequest{take("other", tagged), both()},
+			}))
+		}
 		add("a take in Go", takeBatch(t, nil, take(policy, a)))
 		add("an atomic batch with one id", post(t, "take/batch", api.BatchRequest{
 			Atomic: true, Requests: []api.TakeRequest{{Policy: "other", Key: b}, take("other", a)},
@@ -135,7 +145,10 @@ func callsWithIDs(t *testing.T, policy string) map[string]call {
 	return calls
 }
 
-var idOfTheCall = regexp.MustCompile(`"request_id":"\w{32}"`)
+var (
+	idOfTheCall = regexp.MustCompile(`"request_id":"\w{32}"`)
+	isRefused   = regexp.MustCompile(`cross-shard|has a pool`) // some calls don't suit some policies
+)
 
 func post(t *testing.T, path string, request any) call {
 	body, err := json.Marshal(request)

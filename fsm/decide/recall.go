@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 var errNothingSaved = api.NewProblem(api.NotFound, "this shard has no answer to an earlier attempt")
@@ -40,4 +41,17 @@ func (d *Decider) recall(in *Batch) error {
 		}
 	}
 	return nil
+}
+
+// failUnlessRetry fails a request whose budgets don't belong together, unless all of them have saved results. A policy may
+// have gained a pool since.
+func (r *request) failUnlessRetry(problem *api.Problem) {
+	for i := range r.steps {
+		s := &r.steps[i]
+		if found, reused := r.replay(s.op, &s.res); !found || reused != nil || !formats.RecalledAnswers.In(r.Store.Format) {
+			r.failAll(problem)
+			return
+		}
+		s.res.FitTo(s.op)
+	}
 }

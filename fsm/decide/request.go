@@ -72,7 +72,7 @@ func (r *request) run(ops []bucket.Op) {
 	r.begin(ops)
 	if r.isGroup {
 		if problem := checkBudgets(ops); problem != nil {
-			r.failAll(problem)
+			r.failUnlessRetry(problem)
 			return
 		}
 	}
