@@ -20,12 +20,14 @@
 //	        reroute              divides parts again after a split                reroute.go
 //	        learnReplies         tells the memory what the shards have said       memory.go
 //	        applyFailureRules    for parts whose shard is down                    unavailable.go
+//	        planAgain            for keys that a pool has moved meanwhile         pool_change.go
 //	        mergeReplies         puts the results in order                        reply.go
 //
 // The rules for memory and for outages are in package steps, which the Go client follows, too.
 //
 // The other files:
 //
+//   - delegate.go lets a plan leave some requests to another.
 //   - loopback.go connects the limiter to package batcher, which fetches tokens for memory.go and probes shards
 //     that are down.
 //   - shards.go declares what the limiter needs from the logs.

@@ -34,6 +34,8 @@ type fakeCluster struct {
 	waiting    int                    // the length of every shard's queue
 	splits     uint64                 // only raises the version of the slot map
 
+	catalogMu sync.RWMutex // for sets and moved, so that putPolicy can run during a request
+
 	mu       sync.Mutex
 	leader   map[uint32]string
 	changed  map[uint32]time.Time // when setLeader was last called
@@ -142,6 +144,8 @@ func (c *fakeCluster) putPolicy(name, doc string) {
 	if errs != nil {
 		c.t.Fatal(errs)
 	}
+	c.catalogMu.Lock()
+	defer c.catalogMu.Unlock()
 	p.Revision = 1
 	if old := c.sets[name]; old != nil {
 		p.Revision = old.Revision + 1
@@ -156,16 +160,23 @@ func (n *fakeNode) LimitSet(name string) (*policy.Set, bool) {
 	if name == n.lacksPolicy {
 		return nil, false
 	}
+	n.catalogMu.RLock()
+	defer n.catalogMu.RUnlock()
 	s, ok := n.sets[name]
 	return s, ok
 }
 
-func (n *fakeNode) HasMoved(name string) bool { return n.moved[name] }
-func (n *fakeNode) Route(slot uint16) uint32  { return shardOf[slot] }
-func (n *fakeNode) ActiveFormat() uint8       { return header.Newest }
-func (n *fakeNode) SlotMapVersion() uint64    { return 1 + n.splits }
-func (n *fakeNode) CatalogUsable() bool       { return !n.replaying.Load() }
-func (n *fakeNode) CatalogCurrent() bool      { return !n.outdated.Load() && n.CatalogUsable() }
+func (n *fakeNode) HasMoved(name string) bool {
+	n.catalogMu.RLock()
+	defer n.catalogMu.RUnlock()
+	return n.moved[name]
+}
+
+func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
+func (n *fakeNode) ActiveFormat() uint8      { return header.Newest }
+func (n *fakeNode) SlotMapVersion() uint64   { return 1 + n.splits }
+func (n *fakeNode) CatalogUsable() bool      { return !n.replaying.Load() }
+func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() && n.CatalogUsable() }
 
 func (c *fakeCluster) setLeader(shard uint32, id string) {
 	c.mu.Lock()

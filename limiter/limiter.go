@@ -137,6 +137,15 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 			return nil, err
 		}
 	}
+	for {
+		if reply, err := l.tryPlan(ctx, b, opts); err != errPoolChanged {
+			return reply, err
+		}
+	}
+}
+
+// tryPlan decides a batch by the policies as they are now. If it returns errPoolChanged, it has applied nothing.
+func (l *Limiter) tryPlan(ctx context.Context, b *wire.Batch, opts Options) ([]byte, error) {
 	pl, err := l.makePlan(ctx, b, opts)
 	if err != nil {
 		return nil, err
@@ -147,9 +156,6 @@ func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) 
 		return nil, l.notLeader(expected)
 	}
 	reply, err := l.sendPlan(ctx, pl, opts)
-	if err == errPoolChanged { // nothing was applied
-		return l.planAndSend(ctx, b, opts)
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -24,9 +24,9 @@ type plan struct {
 
 	overridden []*policy.Set // the sets that an override replaces for at least one budget
 
-	hasMoved   map[int]bool           // by index in sets; see [Catalog.HasMoved]. Usually nil, like recalled
-	recalled   map[int]whole.Response // for the requests that are isRecalled
-	isReplayed bool                   // those are the stored reply to the session's number
+	hasMoved   map[int]bool           // by index in sets; see [Catalog.HasMoved]. Usually nil, like delegated
+	delegated  map[int]whole.Response // by request: what another plan has answered; see delegate.go
+	isReplayed bool                   // that is the stored reply to the session's number
 
 	slotMapVersion uint64       // by which the requests were routed
 	straddles      *api.Problem // if set, a single part has keys of several shards; see [plan.straddle]
@@ -63,11 +63,12 @@ type plannedRequest struct {
 	wantsReceipt bool // and the cluster's format has receipts
 	unenforced   bool // see [steps.Unenforced]
 	fromMemory   bool // a lease, a soft bucket or a failure rule has decided it
-	isRecalled   bool // see recall.go
+	isDelegated  bool // its response is in plan.delegated
+	hasStandIn   bool // so is this one's, but a shard gets a peek for it; see recall.go
 }
 
 func (r *plannedRequest) needsShard() bool {
-	return r.problem == nil && !r.unenforced && !r.fromMemory && !r.isRecalled
+	return r.problem == nil && !r.unenforced && !r.fromMemory && !r.isDelegated
 }
 
 // plannedBudget has the limits for one operation. Both sets are nil if it acts on a hold.

@@ -3,6 +3,7 @@ package limiter
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/whole"
@@ -10,28 +11,29 @@ import (
 )
 
 // If a policy gains or loses a pool, its keys move to other slots, but the answers for retries stay behind. As long as
-// those last, a request that may be a retry first goes to its former slot, in a [wire.Batch.Recall]. See
-// docs/decisions/0004.
+// those last, a request that may be a retry first goes to its former slot, in a [wire.Batch.Recall]. It does so even if
+// both slots seem to be in one shard, because a fork may be dividing them. See docs/decisions/0004.
 
-// recall answers the requests of a plan that their former shards have answered before.
+// recallTimeout is for the Go client, which must get its error before it gives up the attempt and calls its outcome unknown.
+const recallTimeout = time.Second
+
+// recall answers the requests of a plan that their former shards have answered before. It fails only for a batch that
+// must stay whole.
 func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
-	hasMoved := func(r *plannedRequest, op *wire.Op) bool {
-		if op.Kind.ActsOnHold() || !pl.hasMoved[op.PolicyIndex] {
-			return false
-		}
-		return l.catalog.Route(pl.sets[op.PolicyIndex].OtherSlot(op.Key)) != r.shard
+	if opts.NoForward {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, recallTimeout)
+		defer cancel()
 	}
-	var all, withIDs []int
+	var all, movedIDs []int
 	firstHasMoved, hasIDs := false, false
 	for i, ops := range whole.Split(pl.batch) {
-		r, op := &pl.requests[i], &ops[0]
-		if !r.needsShard() {
-			continue
-		}
-		all, hasIDs = append(all, i), hasIDs || op.RequestID != ""
-		firstHasMoved = firstHasMoved || len(all) == 1 && hasMoved(r, op)
-		if op.RequestID != "" && !pl.batch.Atomic && hasMoved(r, op) {
-			withIDs = append(withIDs, i)
+		if op := &ops[0]; pl.requests[i].needsShard() {
+			hasMoved := !op.Kind.ActsOnHold() && pl.hasMoved[op.PolicyIndex]
+			firstHasMoved, hasIDs = firstHasMoved || all == nil && hasMoved, hasIDs || op.RequestID != ""
+			if all = append(all, i); hasMoved && op.RequestID != "" && !pl.batch.Atomic {
+				movedIDs = append(movedIDs, i)
+			}
 		}
 	}
 	// The answer to a batch that must stay whole is with its first key.
@@ -40,43 +42,54 @@ func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
 			return err
 		}
 	}
-	withIDs = slices.DeleteFunc(withIDs, func(i int) bool { return pl.requests[i].isRecalled })
-	if len(withIDs) == 0 {
+	movedIDs = slices.DeleteFunc(movedIDs, func(i int) bool { return pl.delegated[i] != nil })
+	if len(movedIDs) == 0 {
 		return nil
 	}
-	return l.recallRequests(ctx, pl, withIDs, wire.Batch{}, opts)
+	return l.recallRequests(ctx, pl, movedIDs, wire.Batch{}, opts)
 }
 
 // recallRequests sends the requests with the given indexes in b, which is still empty. If a former shard doesn't answer,
 // nobody knows whether they have been charged. So they fail, or their failure rules decide.
 func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b wire.Batch, opts Options) error {
-	b.Recall, b.CallerID, b.Policies = true, pl.batch.CallerID, pl.batch.Policies
-	for i, ops := range whole.Split(pl.batch) {
-		if _, isChosen := slices.BinarySearch(indexes, i); isChosen {
-			for _, op := range ops {
-				b.Add(op)
-			}
-		}
-	}
-	ask := l.planRecall(&b)
+	b.Recall = true
+	ask := l.planRecall(pl.fill(&b, indexes))
 	for n, i := range indexes {
 		ask.requests[n].hasFailureRule = pl.requests[i].hasFailureRule
 	}
 	if err := ask.split(); err != nil {
 		return err
 	}
-	encoded, err := l.sendPlan(ctx, ask, Options{origin: opts.origin, ErrorsAsResults: true})
-	if err != nil && api.AsProblem(err).Code == api.NotFound { // an atomic batch fails as a whole
+	encoded, err := l.sendPlan(ctx, ask, Options{origin: opts.origin, ErrorsAsResults: !ask.mustStayWhole()})
+	switch {
+	case err != nil && api.AsProblem(err).Code == api.NotFound: // an atomic batch fails as a whole
 		return nil
-	} else if err != nil {
+	case err != nil && api.AsProblem(err).Outcome == api.Unknown: // a recall applies nothing
+		return tryLater(api.NoLeader, "shard %d did not say in time whether it has an earlier attempt", ask.parts[0].shard)
+	case err != nil:
 		return err
 	}
-	for _, part := range ask.parts {
-		if part.err != nil && pl.mustStayWhole() { // each of its attempts must leave the same requests to the shard
-			return part.err
+	responses, isReplayed, err := pl.responsesIn(encoded, indexes)
+	if err != nil {
+		return err
+	}
+	pl.isReplayed = pl.isReplayed || isReplayed
+	for n, i := range indexes {
+		switch asked, r := &ask.requests[n], &pl.requests[i]; {
+		case ask.poolHasChanged(asked) && pl.mustStayWhole():
+			return errPoolChanged
+		case ask.poolHasChanged(asked):
+			r.problem = errPoolChanged
+		case isReplayed:
+			pl.delegate(i, responses[n])
+		case responses[n][0].Code == api.NotFound:
+		case pl.mayHaveStandIns():
+			pl.delegated, pl.needsRewrite, r.hasStandIn = with(pl.delegated, i, responses[n]), true, true
+		default:
+			pl.delegate(i, responses[n])
 		}
 	}
-	return pl.takeRecalled(indexes, encoded)
+	return nil
 }
 
 // planRecall routes the requests of b by the slots that their policies don't use now. So a leader accepts a recall only once
@@ -96,22 +109,28 @@ func (l *Limiter) planRecall(b *wire.Batch) *plan {
 	return pl
 }
 
-// takeRecalled keeps the responses in the reply to a recall, except those which say that nothing was saved.
-func (pl *plan) takeRecalled(indexes []int, encoded []byte) error {
-	reply, err := wire.DecodeReply(encoded)
-	if err != nil {
-		return malformedReply(err)
+// A shard stores the reply to a numbered batch by position, and with its first key. So all attempts must have the same
+// shape, whatever they have recalled: a peek stands in for each request that has its answer.
+
+func (pl *plan) mayHaveStandIns() bool {
+	return pl.hasMoved != nil && pl.batch.Session.MayRepeat() && !pl.batch.Atomic && !pl.batch.Recall
+}
+
+func standInFor(op *wire.Op) wire.Op {
+	return wire.Op{Kind: wire.Peek, PolicyIndex: op.PolicyIndex, Key: op.Key, Budget: op.Budget}
+}
+
+var errStoodIn = api.NewProblem(api.NotLeader, "another shard has answered this request_id; send the request in a new batch")
+
+// replaceStandIn corrects res, a shard's result for a budget of the ith request, if it may be that of a stand-in. In a stored
+// reply, that can be one of another attempt.
+func (pl *plan) replaceStandIn(res *whole.Result, i, budget int) {
+	r := &pl.requests[i]
+	isStandIn := res.Status == wire.StatusState && r.kind.MovesTokensOfKey()
+	switch {
+	case r.hasStandIn && (isStandIn || res.Status == wire.StatusError):
+		*res = pl.delegated[i][budget]
+	case isStandIn:
+		*res = failure(errStoodIn, 1)[0]
 	}
-	pl.isReplayed = pl.isReplayed || reply.Replayed
-	for _, i := range indexes {
-		r := &pl.requests[i]
-		var resp whole.Response
-		if err := resp.Read(reply, len(pl.budgetsOf(r))); err != nil {
-			return malformedReply(err)
-		}
-		if r.isRecalled = reply.Replayed || resp[0].Code != api.NotFound; r.isRecalled {
-			pl.recalled = with(pl.recalled, i, resp)
-		}
-	}
-	return nil
 }

@@ -41,11 +41,20 @@ func mergeReplies(pl *plan) []byte {
 			case r.unenforced:
 				steps.DescribeUnenforced(&rb.res, &b.set.LimitSet, r.wantsReceipt)
 				dst = rb.appendDescribed(dst)
-			case r.isRecalled:
-				rb.res = pl.recalled[i][j]
+			case r.isDelegated:
+				rb.res = pl.delegated[i][j]
+				pl.replaceStandIn(&rb.res, i, j)
 				dst = rb.appendDescribed(dst)
 			case r.fromMemory:
 				pl.answers[int(r.firstAnswer)+j].Describe(&rb.res, r.kind)
+				dst = rb.appendDescribed(dst)
+			case pl.mayHaveStandIns() && pl.parts[r.partIndex].err == nil:
+				var resp whole.Response
+				if err := resp.Read(replies[r.partIndex], 1); err != nil {
+					resp = failure(malformedReply(err), 1)
+				}
+				rb.res = resp[0]
+				pl.replaceStandIn(&rb.res, i, j)
 				dst = rb.appendDescribed(dst)
 			default:
 				n := r.partIndex

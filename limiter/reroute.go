@@ -95,22 +95,3 @@ func (pl *plan) straddle() {
 		pl.requests[i].shard = pl.requests[first].shard
 	}
 }
-
-// errPoolChanged is the error of a part that [Limiter.poolHasChanged]. Its requests need new limits, and so a new plan.
-var errPoolChanged = api.NewProblem(api.NoLeader, "a policy gained or lost its pool while the request was on its way; try again")
-
-// poolHasChanged reports whether an edit has moved a key of a part to another shard, so that the leader refuses it for good.
-func (l *Limiter) poolHasChanged(part *batchPart) bool {
-	for _, op := range part.batch.All() {
-		if op.Kind.ActsOnHold() {
-			continue
-		}
-		was := part.sets[op.PolicyIndex]
-		now, exists := l.catalog.LimitSet(was.Policy)
-		hasPool := exists && now.PoolLimits > 0
-		if hasPool != (was.PoolLimits > 0) && l.catalog.Route(was.OtherSlot(op.Key)) != part.shard {
-			return true
-		}
-	}
-	return false
-}

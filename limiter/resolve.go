@@ -81,7 +81,8 @@ func (r *resolver) resolveRequests(pl *plan) {
 // mayPrecedePool reports whether a request may repeat one from before a budget's policy gained a pool. That has made it
 // invalid, but only the shard can tell.
 func (pl *plan) mayPrecedePool(ops []wire.Op) bool {
-	return ops[0].RequestID != "" && slices.ContainsFunc(ops, func(op wire.Op) bool {
+	mayBeRetry := ops[0].RequestID != "" || pl.batch.Session.MayRepeat()
+	return mayBeRetry && slices.ContainsFunc(ops, func(op wire.Op) bool {
 		return pl.hasMoved[op.PolicyIndex] && pl.sets[op.PolicyIndex].PoolLimits > 0
 	})
 }

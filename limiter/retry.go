@@ -28,13 +28,13 @@ const (
 func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
 	tried := attempts{began: time.Now()}
 	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
-		if part.slotMapVersion != l.catalog.SlotMapVersion() {
-			if opts.origin == fromPeer { // the first node divides it again
-				return nil, cmp.Or(part.unknown, l.notLeader(part.shard))
-			}
+		isRerouted := part.slotMapVersion != l.catalog.SlotMapVersion()
+		switch isOutdated := isRerouted || tried.failed && l.poolHasChanged(part); {
+		case isOutdated && opts.origin == fromPeer: // the first node divides it again
+			return nil, cmp.Or(part.unknown, l.notLeader(part.shard))
+		case isRerouted:
 			return nil, errRerouted
-		}
-		if tried.failed && l.poolHasChanged(part) {
+		case isOutdated:
 			return nil, cmp.Or(part.unknown, errPoolChanged)
 		}
 		reply, p := l.sendInLane(ctx, part, opts, &tried)

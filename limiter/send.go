@@ -36,13 +36,17 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte,
 		l.learnReplies(pl)
 	}
 	l.applyFailureRules(pl)
+	if pl.mustStayWhole() && slices.ContainsFunc(pl.parts, func(part *batchPart) bool { return part.err == errPoolChanged }) {
+		return nil, errPoolChanged
+	}
+	l.planAgain(ctx, pl, opts)
 	// A single part can answer for the batch, unless its error would hide takes that were charged from memory.
-	if len(pl.parts) == 1 && (len(pl.answers)+len(pl.recalled) == 0 || pl.mustStayWhole()) {
+	if len(pl.parts) == 1 && (len(pl.answers)+len(pl.delegated) == 0 || pl.mustStayWhole()) {
 		part := pl.parts[0]
 		if pl.straddles != nil && part.reply != nil && part.err != nil && part.err.Code == api.NotLeader {
 			return nil, pl.straddles // the shard has refused an atomic batch
 		}
-		if part.err == nil && pl.wholeInOnePart {
+		if part.err == nil && pl.wholeInOnePart && !pl.mayHaveStandIns() {
 			return part.reply, nil
 		}
 		if part.err != nil && (!opts.ErrorsAsResults || part.batch.Atomic || part.err.Code == api.NotLeader) {
