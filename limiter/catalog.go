@@ -59,7 +59,7 @@ func (l *Limiter) awaitCopy(ctx context.Context, noForward bool, goodEnough func
 		}
 		if noForward || !sleepBeforeRetry(ctx, minRetryWait, nil) {
 			return tryLater(api.NoLeader, "this node does not have all the policies, "+
-				"because it is starting or has lost contact with the catalog's leader")
+				"because it is starting, is waiting to join, or has lost contact with the catalog's leader")
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package limiter
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -173,10 +174,13 @@ func (pl *plan) crossShard(a, b *wire.Op, shardA, shardB uint32) *api.Problem {
 	if !pl.batch.Atomic {
 		what = "a batch in a session"
 	}
-	p := api.NewProblem(api.CrossShard,
-		"%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; "+
-			"using the same {tag} in both keys puts them in one shard, unless a policy has a pool",
-		what, a.Subject(), shardA, b.Subject(), shardB)
+	advice := "using the same {tag} in both keys puts them in one shard, unless a policy has a pool"
+	if i := slices.IndexFunc(pl.sets, func(s *policy.Set) bool { return s != nil && s.PoolLimits > 0 }); i >= 0 {
+		advice = fmt.Sprintf("policy %q has a pool, whose shard doesn't depend on a {tag}, so send its takes on their own",
+			pl.sets[i].Policy)
+	}
+	p := api.NewProblem(api.CrossShard, "%s must stay within one shard, but key %q lives in shard %d and key %q in shard %d; %s",
+		what, a.Subject(), shardA, b.Subject(), shardB, advice)
 	p.SlotMapVersion = pl.slotMapVersion
 	return p
 }

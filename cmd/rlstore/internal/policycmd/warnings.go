@@ -84,7 +84,10 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 		for a, b := old, &d.Policy; a != nil && b != nil; a, b = policy.AnonymousPart(a), policy.AnonymousPart(b) {
 			warnAboutRenamedLimits(w, "policy "+a.Name, a.Limits, b.Limits)
 			warnAboutRenamedLimits(w, "policy "+a.Name, a.Pool, b.Pool)
-			reset = reset || (a.Pool == nil) != (b.Pool == nil)
+			if (a.Pool == nil) != (b.Pool == nil) {
+				warnAboutNewBuckets(w, b)
+				reset = true
+			}
 		}
 		if reset {
 			resets = append(resets, old.Name)
@@ -95,6 +98,21 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 	}
 	return "This adds or removes a pool, so all buckets in these policies will start full again: " +
 		strings.Join(resets, ", ")
+}
+
+// warnAboutNewBuckets says what else follows if p has just gained or lost its pool.
+func warnAboutNewBuckets(w io.Writer, p *api.Policy) {
+	if p.Pool != nil {
+		fmt.Fprintf(w, "warning: policy %s: with a pool, takes that use also will fail, "+
+			"and so will most atomic batches with other policies\n", p.Name)
+	} else {
+		fmt.Fprintf(w, "warning: policy %s: a key that still has a bucket from before the pool gets that one back, "+
+			"instead of a full one\n", p.Name)
+	}
+	if slices.ContainsFunc(p.Limits, func(l api.Limit) bool { return l.Keep > 0 }) {
+		fmt.Fprintf(w, "warning: policy %s: keys can use the allowance of their current window again, "+
+			"and it is listed as included; to avoid that, make this edit when a window begins\n", p.Name)
+	}
 }
 
 // warnAboutLostCredits warns if an edit turns credits off. Their owners have paid for them.
