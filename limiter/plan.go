@@ -61,6 +61,7 @@ type plannedRequest struct {
 	firstAnswer  uint16 // index in plan.answers, if fromMemory
 	kind         wire.Kind
 	wantsReceipt bool // and the cluster's format has receipts
+	hasID        bool // a request id
 	unenforced   bool // see [steps.Unenforced]
 	fromMemory   bool // a lease, a soft bucket or a failure rule has decided it
 	isDelegated  bool // its response is in plan.delegated

@@ -25,21 +25,30 @@ func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
 		ctx, cancel = context.WithTimeout(ctx, recallTimeout)
 		defer cancel()
 	}
-	var all, movedIDs []int
+	var all, moved, movedIDs []int
 	firstHasMoved, hasIDs := false, false
 	for i, ops := range whole.Split(pl.batch) {
-		if op := &ops[0]; pl.requests[i].needsShard() {
-			hasMoved := !op.Kind.ActsOnHold() && pl.hasMoved[op.PolicyIndex]
-			firstHasMoved, hasIDs = firstHasMoved || all == nil && hasMoved, hasIDs || op.RequestID != ""
-			if all = append(all, i); hasMoved && op.RequestID != "" && !pl.batch.Atomic {
-				movedIDs = append(movedIDs, i)
-			}
+		op := &ops[0]
+		if !pl.requests[i].needsShard() {
+			continue
+		}
+		hasMoved := !op.Kind.ActsOnHold() && pl.hasMoved[op.PolicyIndex]
+		firstHasMoved, hasIDs = firstHasMoved || all == nil && hasMoved, hasIDs || op.RequestID != ""
+		all = append(all, i)
+		if hasMoved && op.Kind.MovesTokensOfKey() {
+			moved = append(moved, i)
+		}
+		if hasMoved && op.RequestID != "" && !pl.batch.Atomic {
+			movedIDs = append(movedIDs, i)
 		}
 	}
 	// The answer to a batch that must stay whole is with its first key.
 	if b := pl.batch; firstHasMoved && (b.Session.MayRepeat() || b.Atomic && hasIDs) {
-		if err := l.recallRequests(ctx, pl, all, wire.Batch{Atomic: b.Atomic, Session: b.Session}, opts); err != nil {
+		err := l.recallRequests(ctx, pl, all, wire.Batch{Atomic: b.Atomic, Session: b.Session}, opts)
+		if err != nil && (b.Atomic || err == errPoolChanged || len(moved) == len(all)) {
 			return err
+		} else if err != nil {
+			pl.leaveUnknown(moved, err)
 		}
 	}
 	movedIDs = slices.DeleteFunc(movedIDs, func(i int) bool { return pl.delegated[i] != nil })
@@ -47,6 +56,16 @@ func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
 		return nil
 	}
 	return l.recallRequests(ctx, pl, movedIDs, wire.Batch{}, opts)
+}
+
+// leaveUnknown lets a numbered batch go on without the requests that have moved, after its recall has failed with err. The
+// others needn't wait for the former shard: if it has applied them, their own shard knows that their number is used.
+func (pl *plan) leaveUnknown(moved []int, err error) {
+	p := api.NewProblem(api.OutcomeUnknown, "the policy has lately gained or lost a pool, and the key's former shard can't say "+
+		"whether it has an earlier attempt: %s", api.AsProblem(err).Detail)
+	for _, i := range moved {
+		pl.addStandIn(i, failure(p, len(pl.budgetsOf(&pl.requests[i]))))
+	}
 }
 
 // recallRequests sends the requests with the given indexes in b, which is still empty. If a former shard doesn't answer,
@@ -84,7 +103,7 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 			pl.delegate(i, responses[n])
 		case responses[n][0].Code == api.NotFound:
 		case pl.mayHaveStandIns():
-			pl.delegated, pl.needsRewrite, r.hasStandIn = with(pl.delegated, i, responses[n]), true, true
+			pl.addStandIn(i, responses[n])
 		default:
 			pl.delegate(i, responses[n])
 		}
@@ -116,11 +135,18 @@ func (pl *plan) mayHaveStandIns() bool {
 	return pl.hasMoved != nil && pl.batch.Session.MayRepeat() && !pl.batch.Atomic && !pl.batch.Recall
 }
 
+func (pl *plan) addStandIn(i int, resp whole.Response) {
+	pl.delegated, pl.needsRewrite, pl.requests[i].hasStandIn = with(pl.delegated, i, resp), true, true
+}
+
 func standInFor(op *wire.Op) wire.Op {
 	return wire.Op{Kind: wire.Peek, PolicyIndex: op.PolicyIndex, Key: op.Key, Budget: op.Budget}
 }
 
-var errStoodIn = api.NewProblem(api.NotLeader, "another shard has answered this request_id; send the request in a new batch")
+var (
+	errStoodIn    = api.NewProblem(api.NotLeader, "an earlier attempt has skipped this request; send it in a new batch")
+	errMovedTwice = api.NewProblem(api.OutcomeUnknown, "the policy's pool has changed twice during the attempts of this request")
+)
 
 // replaceStandIn corrects res, a shard's result for a budget of the ith request, if it may be that of a stand-in. In a stored
 // reply, that can be one of another attempt.
@@ -130,6 +156,8 @@ func (pl *plan) replaceStandIn(res *whole.Result, i, budget int) {
 	switch {
 	case r.hasStandIn && (isStandIn || res.Status == wire.StatusError):
 		*res = pl.delegated[i][budget]
+	case isStandIn && r.isDelegated && !r.hasID: // the reply is the former shard's, and the present one may have another
+		*res = failure(errMovedTwice, 1)[0]
 	case isStandIn:
 		*res = failure(errStoodIn, 1)[0]
 	}

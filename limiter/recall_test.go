@@ -51,10 +51,15 @@ func TestOnlyPossibleRetriesAskTheFormerShard(t *testing.T) {
 		c.n1.ask(inSession(batchOf(take("small", movingKey), take("api", movingKey).id("r1")), 1)).
 			want("allowed 1, no-leader")
 		c.n1.ask(inSession(batchOf(take("api", movingKey)), 2)).want("failed: no-leader")
+		shared := inSession(batchOf(take("api", movingKey), take("small", movingKey)), 3)
+		c.n1.ask(shared).want("outcome-unknown, allowed 0")
 		c.putPolicy("api", "{limits: [{rate: 100, per: 1h}], on_unavailable: open}")
 		if a := c.n1.run(take("api", movingKey).id("r1")); a.err != nil || a.source(0) != api.SourceOpen {
 			t.Errorf("got %q, want the failure rule", a)
 		}
+		c.setLeader(poolShard, "n1")
+		c.n1.ask(shared).want("not-leader again, allowed 0 again") // so the client sends the first take in a new batch
+		c.setLeader(poolShard, "")
 		c.moved = nil // the answers have expired
 		c.n1.run(take("api", movingKey).id("r3")).want("allowed 98")
 	})
@@ -70,6 +75,17 @@ func TestANumberedBatchKeepsItsShapeWhateverItRecalls(t *testing.T) {
 		if a := c.n2.ask(batch).want("allowed 2 again, allowed 99 again"); a.results[1].Duplicate {
 			t.Error("a take that was sent once is a duplicate")
 		}
+	})
+	runInBubble(t, "an attempt in between can't recall", func(t *testing.T, c *fakeCluster) {
+		batch := inSession(batchOf(take("api", movingKey), peek("api", movingKey)), 1)
+		c.n1.ask(batch).want("allowed 99, state 99")
+		c.putPolicy("api", withPool)
+		c.setLeader(keyShard, "")
+		c.n1.ask(batch).want("outcome-unknown, state 100")
+		c.setLeader(keyShard, "n1")
+		c.n1.ask(batch).want("allowed 99 again, state 99 again")
+		c.putPolicy("api", withoutPool)
+		c.n1.ask(batch).want("outcome-unknown again, state 100 again")
 	})
 	runInBubble(t, "only its first attempt recalls", func(t *testing.T, c *fakeCluster) {
 		c.n1.run(take("api", movingKey).id("old").cost(30)).want("allowed 70")
