@@ -65,7 +65,7 @@ type plannedRequest struct {
 	unenforced   bool // see [steps.Unenforced]
 	fromMemory   bool // a lease, a soft bucket or a failure rule has decided it
 	isDelegated  bool // its response is in plan.delegated
-	hasStandIn   bool // so is this one's, but a shard gets a peek for it; see recall.go
+	hasStandIn   bool // so is this one's, but a shard gets a peek for it; see stand_in.go
 }
 
 func (r *plannedRequest) needsShard() bool {
