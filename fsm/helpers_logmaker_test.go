@@ -24,7 +24,7 @@ type logMaker struct {
 	format3  bool // billing, blocks, actions and shadow limits
 	format4  bool // with format3: meters, receipts, late reports, unblocks and purges
 	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies from format 5 on
-	format5  bool // with format4: recalls, and a key's billing day often moves, also by a plan
+	format5  bool // with format4: recalls, skips, and a key's billing day often moves, also by a plan
 	seqs     [4]uint64
 	w        EntryWriter
 
@@ -334,6 +334,7 @@ func (l *logMaker) batch() (*wire.Batch, []*policy.Set) {
 		if l.extended() {
 			l.extend(&op)
 		}
+		op.Skipped = l.format5 && !b.Atomic && l.IntN(30) == 0
 		b.Add(op)
 	}
 	return b, l.sets

@@ -27,7 +27,7 @@
 //
 // The other files:
 //
-//   - delegate.go lets a plan leave some requests to another. stand_in.go keeps their places in a numbered batch.
+//   - delegate.go lets a plan leave some requests to another.
 //   - loopback.go connects the limiter to package batcher, which fetches tokens for memory.go and probes shards
 //     that are down.
 //   - shards.go declares what the limiter needs from the logs.

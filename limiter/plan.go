@@ -61,11 +61,10 @@ type plannedRequest struct {
 	firstAnswer  uint16 // index in plan.answers, if fromMemory
 	kind         wire.Kind
 	wantsReceipt bool // and the cluster's format has receipts
-	hasID        bool // a request id
 	unenforced   bool // see [steps.Unenforced]
 	fromMemory   bool // a lease, a soft bucket or a failure rule has decided it
 	isDelegated  bool // its response is in plan.delegated
-	hasStandIn   bool // so is this one's, but a shard gets a peek for it; see stand_in.go
+	isSkipped    bool // its shard gets it as [wire.Op.Skipped]; see recall.go
 }
 
 func (r *plannedRequest) needsShard() bool {

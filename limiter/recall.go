@@ -14,48 +14,65 @@ import (
 // those last, a request that may be a retry first goes to its former slot, in a [wire.Batch.Recall]. It does so even if
 // both slots seem to be in one shard, because a fork may be dividing them. See docs/decisions/0004.
 
+// A shard stores the reply to a numbered batch by position, and with its first key. So all attempts must have the same
+// requests, whatever they have recalled. The shard only skips those that it must not decide.
+
 // recallTimeout is for the Go client, which must get its error before it gives up the attempt and calls its outcome unknown.
 const recallTimeout = time.Second
 
 // recall answers the requests of a plan that their former shards have answered before. It fails only for a batch that
 // must stay whole.
 func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
-	if opts.NoForward {
+	if pl.batch.Session.MayRepeat() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, recallTimeout)
 		defer cancel()
 	}
 	var all, moved, movedIDs []int
-	firstHasMoved, hasIDs := false, false
+	hasIDs := false
 	for i, ops := range whole.Split(pl.batch) {
 		op := &ops[0]
 		if !pl.requests[i].needsShard() {
 			continue
 		}
-		hasMoved := !op.Kind.ActsOnHold() && pl.hasMoved[op.PolicyIndex]
-		firstHasMoved, hasIDs = firstHasMoved || all == nil && hasMoved, hasIDs || op.RequestID != ""
-		all = append(all, i)
-		if hasMoved && op.Kind.MovesTokensOfKey() {
-			moved = append(moved, i)
+		all, hasIDs = append(all, i), hasIDs || op.RequestID != ""
+		if op.Kind.ActsOnHold() || !pl.hasMoved[op.PolicyIndex] {
+			continue
 		}
-		if hasMoved && op.RequestID != "" && !pl.batch.Atomic {
+		if moved = append(moved, i); op.RequestID != "" && !pl.batch.Atomic {
 			movedIDs = append(movedIDs, i)
 		}
 	}
 	// The answer to a batch that must stay whole is with its first key.
-	if b := pl.batch; firstHasMoved && (b.Session.MayRepeat() || b.Atomic && hasIDs) {
+	if b := pl.batch; moved != nil && moved[0] == all[0] && (b.Session.MayRepeat() || b.Atomic && hasIDs) {
 		err := l.recallRequests(ctx, pl, all, wire.Batch{Atomic: b.Atomic, Session: b.Session}, opts)
-		if err != nil && (b.Atomic || err == errPoolChanged || len(moved) == len(all)) {
-			return err
+		if err != nil && !b.Atomic && err != errPoolChanged && pl.skipUnknown(all, moved) {
+			return nil
 		} else if err != nil {
-			pl.leaveUnknown(moved, err)
+			return err
 		}
 	}
-	movedIDs = slices.DeleteFunc(movedIDs, func(i int) bool { return pl.delegated[i] != nil })
+	movedIDs = slices.DeleteFunc(movedIDs, func(i int) bool { // a stored reply may have skipped them
+		return pl.delegated[i] != nil && pl.delegated[i][0].Code != api.OutcomeUnknown
+	})
 	if len(movedIDs) == 0 {
 		return nil
 	}
 	return l.recallRequests(ctx, pl, movedIDs, wire.Batch{}, opts)
+}
+
+// skipUnknown lets a numbered batch go on although its recall has failed, and reports whether any request is left. A key that
+// hasn't moved needn't wait for the former shard: if that has applied it, its own shard knows that the number is used. But no
+// other shard may refuse it, because the client would then send it in a new batch.
+func (pl *plan) skipUnknown(all, moved []int) (anyLeft bool) {
+	for _, i := range all {
+		_, hasMoved := slices.BinarySearch(moved, i)
+		r := &pl.requests[i]
+		r.isSkipped = hasMoved || r.shard != pl.requests[all[0]].shard
+		anyLeft = anyLeft || !r.isSkipped
+	}
+	pl.needsRewrite = true
+	return anyLeft
 }
 
 // recallRequests sends the requests with the given indexes in b, which is still empty. If a former shard doesn't answer,
@@ -92,8 +109,12 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 		case isReplayed:
 			pl.delegate(i, responses[n])
 		case responses[n][0].Code == api.NotFound:
-		case pl.mayHaveStandIns():
-			pl.addStandIn(i, responses[n])
+		case r.isDelegated: // a stored reply has skipped it, and only its first answer is any better
+			if responses[n][0].Duplicate {
+				pl.delegate(i, responses[n])
+			}
+		case pl.batch.Session.MayRepeat() && !pl.batch.Atomic:
+			pl.delegated, pl.needsRewrite, r.isSkipped = with(pl.delegated, i, responses[n]), true, true
 		default:
 			pl.delegate(i, responses[n])
 		}

@@ -58,7 +58,7 @@ func TestOnlyPossibleRetriesAskTheFormerShard(t *testing.T) {
 			t.Errorf("got %q, want the failure rule", a)
 		}
 		c.setLeader(poolShard, "n1")
-		c.n1.ask(shared).want("not-leader again, allowed 0 again") // so the client sends the first take in a new batch
+		c.n1.ask(shared).want("outcome-unknown again, allowed 0 again")
 		c.setLeader(poolShard, "")
 		c.moved = nil // the answers have expired
 		c.n1.run(take("api", movingKey).id("r3")).want("allowed 98")
@@ -77,15 +77,24 @@ func TestANumberedBatchKeepsItsShapeWhateverItRecalls(t *testing.T) {
 		}
 	})
 	runInBubble(t, "an attempt in between can't recall", func(t *testing.T, c *fakeCluster) {
-		batch := inSession(batchOf(take("api", movingKey), peek("api", movingKey)), 1)
-		c.n1.ask(batch).want("allowed 99, state 99")
+		batch := inSession(batchOf(take("api", movingKey), take("small", movingKey), take("small", key)), 1)
+		c.splits = 1 // so that the batch may have keys of two shards
+		c.n1.ask(batch).want("allowed 99, allowed 2, not-leader")
 		c.putPolicy("api", withPool)
 		c.setLeader(keyShard, "")
-		c.n1.ask(batch).want("outcome-unknown, state 100")
+		c.n1.ask(batch).want("outcome-unknown, outcome-unknown, allowed 2")
 		c.setLeader(keyShard, "n1")
-		c.n1.ask(batch).want("allowed 99 again, state 99 again")
-		c.putPolicy("api", withoutPool)
-		c.n1.ask(batch).want("outcome-unknown again, state 100 again")
+		c.n1.ask(batch).want("allowed 99 again, allowed 2 again, not-leader again")
+	})
+	runInBubble(t, "the shard that skips a request has its answer", func(t *testing.T, c *fakeCluster) {
+		c.putPolicy("api", withPool)
+		c.n1.run(take("api", key).id("old")).want("allowed 99")
+		c.moved = map[string]bool{"api": true}
+		delete(c.sets, "api")
+		batch := inSession(batchOf(take("api", key).id("old")), 1)
+		for _, n := range c.nodes {
+			n.ask(batch).want("allowed 99 again")
+		}
 	})
 	runInBubble(t, "only its first attempt recalls", func(t *testing.T, c *fakeCluster) {
 		c.n1.run(take("api", movingKey).id("old").cost(30)).want("allowed 70")
@@ -94,7 +103,7 @@ func TestANumberedBatchKeepsItsShapeWhateverItRecalls(t *testing.T) {
 		c.n1.ask(batch).want("allowed 2, allowed 70 again, allowed 99")
 		c.n2.ask(batch).want("allowed 2 again, allowed 70 again, allowed 99 again")
 		c.putPolicy("api", withoutPool)
-		c.n3.ask(batch).want("allowed 2 again, not-leader again, allowed 99 again")
+		c.n3.ask(batch).want("allowed 2 again, outcome-unknown again, allowed 99 again")
 		c.n3.ask(inSession(batchOf(take("api", movingKey).id("old").cost(30)), 2)).want("allowed 70 again")
 	})
 }
@@ -151,10 +160,12 @@ func (c *fakeCluster) wantAfterEdit(b *wire.Batch, doc, want string) {
 	}
 }
 
-func TestOnlyANodeCanSendARecall(t *testing.T) {
-	b := batchOf(take("api", k1))
-	b.Recall = true
-	if _, err := wire.DecodeBatch(wire.AppendBatch(nil, b)); err == nil {
-		t.Error("a caller's recall was accepted")
+func TestOnlyANodeCanRecallOrSkip(t *testing.T) {
+	recall, skipped := batchOf(take("api", k1)), take("api", k1)
+	recall.Recall, skipped.Skipped = true, true
+	for _, b := range []*wire.Batch{recall, batchOf(skipped)} {
+		if _, err := wire.DecodeBatch(wire.AppendBatch(nil, b)); err == nil {
+			t.Errorf("a caller could send %+v", b)
+		}
 	}
 }

@@ -43,19 +43,12 @@ func mergeReplies(pl *plan) []byte {
 				dst = rb.appendDescribed(dst)
 			case r.isDelegated:
 				rb.res = pl.delegated[i][j]
-				pl.replaceStandIn(&rb.res, i, j)
 				dst = rb.appendDescribed(dst)
 			case r.fromMemory:
 				pl.answers[int(r.firstAnswer)+j].Describe(&rb.res, r.kind)
 				dst = rb.appendDescribed(dst)
-			case pl.mayHaveStandIns() && pl.parts[r.partIndex].err == nil:
-				var resp whole.Response
-				if err := resp.Read(replies[r.partIndex], 1); err != nil {
-					resp = failure(malformedReply(err), 1)
-				}
-				rb.res = resp[0]
-				pl.replaceStandIn(&rb.res, i, j)
-				dst = rb.appendDescribed(dst)
+			case r.isSkipped && pl.delegated[i] != nil && pl.parts[r.partIndex].err == nil:
+				dst = rb.appendSkipped(dst, replies[r.partIndex], &pl.delegated[i][j])
 			default:
 				n := r.partIndex
 				dst = rb.appendNext(dst, pl.parts[n], replies[n], renumbered[n])
@@ -100,6 +93,19 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, r
 		rb.res.SetIndex = renumbered[rb.res.SetIndex]
 	}
 	return wire.AppendResult(dst, &rb.res.Result)
+}
+
+// appendSkipped appends a recalled result in place of the next one in r. But if an earlier attempt has not skipped the
+// operation, r has its first answer.
+func (rb *replyBuilder) appendSkipped(dst []byte, r *wire.Reply, recalled *whole.Result) []byte {
+	var stored whole.Response
+	if err := stored.Read(r, 1); err != nil {
+		return wire.AppendError(dst, malformedReply(err))
+	}
+	if rb.res = stored[0]; rb.res.Code == api.OutcomeUnknown {
+		rb.res = *recalled
+	}
+	return rb.appendDescribed(dst)
 }
 
 // encodeSet encodes a set for a reply.

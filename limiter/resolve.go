@@ -65,7 +65,7 @@ func (r *resolver) resolveRequests(pl *plan) {
 			var buffer budgetBuffer
 			request.problem = steps.CheckTogether(pl.known(request, ops, &buffer))
 		}
-		request.wantsReceipt, request.hasID = own.WantsReceipt, own.RequestID != ""
+		request.wantsReceipt = own.WantsReceipt
 		pl.oneKind = pl.oneKind && own.Kind == pl.requests[0].kind
 		if request.problem != nil {
 			continue

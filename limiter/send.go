@@ -46,7 +46,7 @@ func (l *Limiter) sendPlan(ctx context.Context, pl *plan, opts Options) ([]byte,
 		if pl.straddles != nil && part.reply != nil && part.err != nil && part.err.Code == api.NotLeader {
 			return nil, pl.straddles // the shard has refused an atomic batch
 		}
-		if part.err == nil && pl.wholeInOnePart && !pl.mayHaveStandIns() {
+		if part.err == nil && pl.wholeInOnePart && pl.delegated == nil {
 			return part.reply, nil
 		}
 		if part.err != nil && (!opts.ErrorsAsResults || part.batch.Atomic || part.err.Code == api.NotLeader) {

@@ -83,9 +83,7 @@ func (pl *plan) addToPart(r *plannedRequest, ops []wire.Op) *batchPart {
 	r.partIndex = uint16(n)
 	part := pl.parts[n]
 	for i, b := range pl.budgetsOf(r) {
-		if r.hasStandIn {
-			ops[i] = standInFor(&ops[i])
-		}
+		ops[i].Skipped = ops[i].Skipped || r.isSkipped
 		if pl.format < batcher.NewestFormat {
 			_ = batcher.Downgrade(&ops[i], pl.format) // addBudget has refused what it can't fit
 		}

@@ -61,6 +61,7 @@ type logBatch struct {
 
 // Op is an operation in a log.
 type Op struct {
+	skipped        bool
 	Kind           wire.Kind
 	Set            *LimitSet // has no limits if the operation acts on a hold
 	Key            string
@@ -187,7 +188,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 		Kind: in.Kind, Set: noLimits, Key: in.Key, Cost: in.Cost, RequestID: in.RequestID,
 		costs: string(in.Costs), maxWait: in.MaxWaitMS, Overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
 		KeepUsage: in.KeepUsage, Receipt: in.Receipt, wantsReceipt: in.WantsReceipt, rejects: in.Rejects, spentAt: in.SpentAt,
-		Priority: in.Priority, Budget: in.Budget, Grant: in.Grant,
+		skipped: in.Skipped, Priority: in.Priority, Budget: in.Budget, Grant: in.Grant,
 	}
 	if !in.Kind.ActsOnHold() {
 		op.Set = sets[in.PolicyIndex]

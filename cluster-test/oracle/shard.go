@@ -240,6 +240,8 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 		}
 		outcomes := failAll(end-i, api.TooManyRequests)
 		switch {
+		case p.Op.skipped:
+			outcomes = failAll(end-i, api.OutcomeUnknown)
 		case !inQuota(results[i]):
 		case p.Op.Kind.ActsOnHold():
 			outcomes[0] = s.m.believeEnding(p.Op, results[i])

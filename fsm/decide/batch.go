@@ -152,6 +152,10 @@ func (d *Decider) decodeAhead(in *Batch) error {
 // applyRequest applies a single operation, or the budgets of one request, and adds the results to the reply.
 func (d *Decider) applyRequest(ops []bucket.Op) {
 	op := &ops[0]
+	if op.Skipped {
+		d.reply.addProblem(errSkipped, len(ops))
+		return
+	}
 	if op.Kind.MovesTokensOfKey() || op.Kind == wire.Peek || op.IsBudget() {
 		d.request.run(ops)
 		d.request.answer()

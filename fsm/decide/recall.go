@@ -8,7 +8,11 @@ import (
 	"github.com/rlstore/rlstore/internal/formats"
 )
 
-var errNothingSaved = api.NewProblem(api.NotFound, "this shard has no answer to an earlier attempt")
+var (
+	errNothingSaved = api.NewProblem(api.NotFound, "this shard has no answer to an earlier attempt")
+	errSkipped      = api.NewProblem(api.OutcomeUnknown,
+		"a policy has lately gained or lost a pool, and another shard may have decided an earlier attempt")
+)
 
 // recall answers the operations of a batch from the saved results of their request ids, whoever owns their slots. It
 // changes nothing; see [wire.Batch.Recall].

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"iter"
 	"math/bits"
@@ -191,24 +192,22 @@ func AppendBatch(dst []byte, b *Batch) []byte {
 // DecodeBatch decodes a batch and checks its encoding, including all operations. The caller
 // must check their values with [Op.Check]. The batch shares body's memory. Errors are
 // [api.InvalidRequest] problems.
-func DecodeBatch(body []byte) (*Batch, error) {
-	b, err := DecodeForwarded(body)
-	if err == nil && b.Recall {
-		return nil, invalidf("malformed binary batch: unknown flags %#02x", flagRecall)
-	}
-	return b, err
-}
+func DecodeBatch(body []byte) (*Batch, error) { return decodeFrom(body, false) }
 
-// DecodeForwarded is like [DecodeBatch] for a batch from another node, which may be a [Batch.Recall].
-func DecodeForwarded(body []byte) (*Batch, error) {
-	b, err := decodeBatch(body)
+// DecodeForwarded is like [DecodeBatch] for a batch from another node. It may have [Batch.Recall] and [Op.Skipped].
+func DecodeForwarded(body []byte) (*Batch, error) { return decodeFrom(body, true) }
+
+func decodeFrom(body []byte, isNode bool) (*Batch, error) {
+	b, err := decodeBatch(body, isNode)
 	if err != nil {
 		return nil, invalidf("malformed binary batch: %v", err)
 	}
 	return b, nil
 }
 
-func decodeBatch(body []byte) (*Batch, error) {
+var errOnlyForNodes = errors.New("it has a flag that only nodes may set")
+
+func decodeBatch(body []byte, isNode bool) (*Batch, error) {
 	r := codec.NewReader(body)
 	if v := r.Byte(); v != batchVersion && r.Err() == nil {
 		return nil, fmt.Errorf("unsupported version %d; this node uses version %d", v, batchVersion)
@@ -242,6 +241,9 @@ func decodeBatch(body []byte) (*Batch, error) {
 		var err error
 		if op, rest, err = CutOp(rest); err != nil {
 			return nil, fmt.Errorf("operation %d: %w", i, err)
+		}
+		if (b.Recall || op.Skipped) && !isNode {
+			return nil, errOnlyForNodes
 		}
 		if op.PolicyIndex >= len(b.Policies) && !op.Kind.ActsOnHold() {
 			return nil, fmt.Errorf("operation %d: no policy %d; the batch has %d", i, op.PolicyIndex, len(b.Policies))

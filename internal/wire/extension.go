@@ -30,6 +30,7 @@ const (
 	extBudget    // u8: bits 0-3 index, bits 4-7 count
 	extHighKind  // add 16 to the kind
 	extSpentOver // uvarint
+	extSkipped
 )
 
 // The flags of a result's extension.
@@ -48,10 +49,8 @@ func (op *Op) extensionFlags() uint64 {
 		codec.FlagIf(op.KeepUsage, extKeepUsage) | codec.FlagIf(op.Rejects, extRejects) |
 		codec.FlagIf(op.SpentAt != 0, extSpentAt) | codec.FlagIf(op.Priority, extPriority) |
 		codec.FlagIf(op.Budget.Count != 0, extBudget) | codec.FlagIf(op.Kind > extensionMark, extHighKind)
-	if op.SpentOverNS != 0 {
-		return uint64(low) | extSpentOver
-	}
-	return uint64(low)
+	high := codec.FlagIf(op.SpentOverNS != 0, extSpentOver>>8) | codec.FlagIf(op.Skipped, extSkipped>>8)
+	return uint64(high)<<8 | uint64(low)
 }
 
 // Format returns the oldest format whose nodes understand op.
@@ -88,7 +87,8 @@ func appendOpExtension(dst []byte, op *Op) []byte {
 
 // readOpExtension decodes what follows the mark.
 func readOpExtension(r *codec.Reader, op *Op) {
-	flags := r.Number(1, 2*extSpentOver-1)
+	flags := r.Number(1, 2*extSkipped-1)
+	op.Skipped = flags&extSkipped != 0
 	op.WantsReceipt, op.KeepUsage, op.Rejects = flags&extWantsReceipt != 0, flags&extKeepUsage != 0, flags&extRejects != 0
 	if flags&extReceipt != 0 {
 		if op.Receipt = Receipt(r.Text()); op.Receipt == "" {

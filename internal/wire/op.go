@@ -132,8 +132,11 @@ type Op struct {
 	Rejects   bool
 	KeepUsage bool // for a Reset: only fill the limits
 	Priority  bool // it may use the headroom
-	Budget    Budget
-	Grant     *Grant // if ChangesCredits
+	// Skipped keeps the place of an operation in a numbered batch, which another shard has or may have decided. It gets
+	// [api.OutcomeUnknown], and is not applied. Only nodes set it, in format 5; see [Batch.Recall].
+	Skipped bool
+	Budget  Budget
+	Grant   *Grant // if ChangesCredits
 }
 
 // Flags in the first byte of an operation.
