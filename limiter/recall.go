@@ -28,52 +28,32 @@ func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
 		ctx, cancel = context.WithTimeout(ctx, recallTimeout)
 		defer cancel()
 	}
-	var all, moved, movedIDs []int
-	hasIDs := false
+	var all, movedIDs []int
+	firstHasMoved, hasIDs := false, false
 	for i, ops := range whole.Split(pl.batch) {
 		op := &ops[0]
 		if !pl.requests[i].needsShard() {
 			continue
 		}
-		all, hasIDs = append(all, i), hasIDs || op.RequestID != ""
-		if op.Kind.ActsOnHold() || !pl.hasMoved[op.PolicyIndex] {
-			continue
-		}
-		if moved = append(moved, i); op.RequestID != "" && !pl.batch.Atomic {
+		hasMoved := !op.Kind.ActsOnHold() && pl.hasMoved[op.PolicyIndex]
+		firstHasMoved, hasIDs = firstHasMoved || all == nil && hasMoved, hasIDs || op.RequestID != ""
+		if all = append(all, i); hasMoved && op.RequestID != "" && !pl.batch.Atomic {
 			movedIDs = append(movedIDs, i)
 		}
 	}
 	// The answer to a batch that must stay whole is with its first key.
-	if b := pl.batch; moved != nil && moved[0] == all[0] && (b.Session.MayRepeat() || b.Atomic && hasIDs) {
-		err := l.recallRequests(ctx, pl, all, wire.Batch{Atomic: b.Atomic, Session: b.Session}, opts)
-		if err != nil && !b.Atomic && err != errPoolChanged && pl.skipUnknown(all, moved) {
-			return nil
-		} else if err != nil {
+	if b := pl.batch; firstHasMoved && (b.Session.MayRepeat() && !b.IsFirst || b.Atomic && hasIDs) {
+		if err := l.recallRequests(ctx, pl, all, wire.Batch{Atomic: b.Atomic, Session: b.Session}, opts); err != nil {
 			return err
 		}
 	}
-	movedIDs = slices.DeleteFunc(movedIDs, func(i int) bool { // a stored reply may have skipped them
-		return pl.delegated[i] != nil && pl.delegated[i][0].Code != api.OutcomeUnknown
-	})
-	if len(movedIDs) == 0 {
+	if movedIDs = slices.DeleteFunc(movedIDs, func(i int) bool { return pl.delegated[i] != nil }); len(movedIDs) == 0 {
 		return nil
 	}
 	return l.recallRequests(ctx, pl, movedIDs, wire.Batch{}, opts)
 }
 
-// skipUnknown lets a numbered batch go on although its recall has failed, and reports whether any request is left. A key that
-// hasn't moved needn't wait for the former shard: if that has applied it, its own shard knows that the number is used. But no
-// other shard may refuse it, because the client would then send it in a new batch.
-func (pl *plan) skipUnknown(all, moved []int) (anyLeft bool) {
-	for _, i := range all {
-		_, hasMoved := slices.BinarySearch(moved, i)
-		r := &pl.requests[i]
-		r.isSkipped = hasMoved || r.shard != pl.requests[all[0]].shard
-		anyLeft = anyLeft || !r.isSkipped
-	}
-	pl.needsRewrite = true
-	return anyLeft
-}
+var errNoRecall = tryLater(api.NoLeader, "the key's former shard did not say in time whether it has an earlier attempt")
 
 // recallRequests sends the requests with the given indexes in b, which is still empty. If a former shard doesn't answer,
 // nobody knows whether they have been charged. So they fail, or their failure rules decide.
@@ -91,7 +71,7 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 	case err != nil && api.AsProblem(err).Code == api.NotFound: // an atomic batch fails as a whole
 		return nil
 	case err != nil && api.AsProblem(err).Outcome == api.Unknown: // a recall applies nothing
-		return tryLater(api.NoLeader, "shard %d did not say in time whether it has an earlier attempt", ask.parts[0].shard)
+		return errNoRecall
 	case err != nil:
 		return err
 	}
@@ -101,6 +81,9 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 	}
 	pl.isReplayed = pl.isReplayed || isReplayed
 	for n, i := range indexes {
+		if responses[n][0].Code == api.OutcomeUnknown {
+			responses[n] = failure(errNoRecall, len(responses[n]))
+		}
 		switch asked, r := &ask.requests[n], &pl.requests[i]; {
 		case ask.poolHasChanged(asked) && pl.mustStayWhole():
 			return errPoolChanged
@@ -109,10 +92,6 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 		case isReplayed:
 			pl.delegate(i, responses[n])
 		case responses[n][0].Code == api.NotFound:
-		case r.isDelegated: // a stored reply has skipped it, and only its first answer is any better
-			if responses[n][0].Duplicate {
-				pl.delegate(i, responses[n])
-			}
 		case pl.batch.Session.MayRepeat() && !pl.batch.Atomic:
 			pl.delegated, pl.needsRewrite, r.isSkipped = with(pl.delegated, i, responses[n]), true, true
 		default:

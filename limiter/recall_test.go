@@ -51,17 +51,15 @@ func TestOnlyPossibleRetriesAskTheFormerShard(t *testing.T) {
 		c.n1.ask(inSession(batchOf(take("small", movingKey), take("api", movingKey).id("r1")), 1)).
 			want("allowed 1, no-leader")
 		c.n1.ask(inSession(batchOf(take("api", movingKey)), 2)).want("failed: no-leader")
-		shared := inSession(batchOf(take("api", movingKey), take("small", movingKey)), 3)
-		c.n1.ask(shared).want("outcome-unknown, allowed 0")
+		first := inSession(batchOf(take("api", movingKey)), 3)
+		first.IsFirst = true
+		c.n1.ask(first).want("allowed 98")
 		c.putPolicy("api", "{limits: [{rate: 100, per: 1h}], on_unavailable: open}")
 		if a := c.n1.run(take("api", movingKey).id("r1")); a.err != nil || a.source(0) != api.SourceOpen {
 			t.Errorf("got %q, want the failure rule", a)
 		}
-		c.setLeader(poolShard, "n1")
-		c.n1.ask(shared).want("outcome-unknown again, allowed 0 again")
-		c.setLeader(poolShard, "")
 		c.moved = nil // the answers have expired
-		c.n1.run(take("api", movingKey).id("r3")).want("allowed 98")
+		c.n1.run(take("api", movingKey).id("r3")).want("allowed 97")
 	})
 }
 
@@ -76,15 +74,16 @@ func TestANumberedBatchKeepsItsShapeWhateverItRecalls(t *testing.T) {
 			t.Error("a take that was sent once is a duplicate")
 		}
 	})
-	runInBubble(t, "an attempt in between can't recall", func(t *testing.T, c *fakeCluster) {
-		batch := inSession(batchOf(take("api", movingKey), take("small", movingKey), take("small", key)), 1)
-		c.splits = 1 // so that the batch may have keys of two shards
-		c.n1.ask(batch).want("allowed 99, allowed 2, not-leader")
+	runInBubble(t, "a recall is slow", func(t *testing.T, c *fakeCluster) {
 		c.putPolicy("api", withPool)
-		c.setLeader(keyShard, "")
-		c.n1.ask(batch).want("outcome-unknown, outcome-unknown, allowed 2")
-		c.setLeader(keyShard, "n1")
-		c.n1.ask(batch).want("allowed 99 again, allowed 2 again, not-leader again")
+		batch := func(seq uint64) *wire.Batch {
+			return inSession(batchOf(take("small", key), take("api", movingKey).id("new")), seq)
+		}
+		c.injectFaults(keyShard, verySlowCommit)
+		c.n1.ask(batch(1)).want("allowed 2, no-leader")
+		c.n1.ask(batch(1)).want("allowed 2 again, not-leader again")
+		c.n1.ask(batch(2)).want("allowed 1, allowed 99")
+		time.Sleep(time.Minute) // for the slow commit
 	})
 	runInBubble(t, "the shard that skips a request has its answer", func(t *testing.T, c *fakeCluster) {
 		c.putPolicy("api", withPool)
@@ -92,9 +91,8 @@ func TestANumberedBatchKeepsItsShapeWhateverItRecalls(t *testing.T) {
 		c.moved = map[string]bool{"api": true}
 		delete(c.sets, "api")
 		batch := inSession(batchOf(take("api", key).id("old")), 1)
-		for _, n := range c.nodes {
-			n.ask(batch).want("allowed 99 again")
-		}
+		c.n1.ask(batch).want("allowed 99 again")
+		c.n2.ask(batch).want("not-leader again") // so the client sends it in a new batch
 	})
 	runInBubble(t, "only its first attempt recalls", func(t *testing.T, c *fakeCluster) {
 		c.n1.run(take("api", movingKey).id("old").cost(30)).want("allowed 70")
@@ -103,7 +101,7 @@ func TestANumberedBatchKeepsItsShapeWhateverItRecalls(t *testing.T) {
 		c.n1.ask(batch).want("allowed 2, allowed 70 again, allowed 99")
 		c.n2.ask(batch).want("allowed 2 again, allowed 70 again, allowed 99 again")
 		c.putPolicy("api", withoutPool)
-		c.n3.ask(batch).want("allowed 2 again, outcome-unknown again, allowed 99 again")
+		c.n3.ask(batch).want("allowed 2 again, not-leader again, allowed 99 again")
 		c.n3.ask(inSession(batchOf(take("api", movingKey).id("old").cost(30)), 2)).want("allowed 70 again")
 	})
 }

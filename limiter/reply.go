@@ -47,7 +47,7 @@ func mergeReplies(pl *plan) []byte {
 			case r.fromMemory:
 				pl.answers[int(r.firstAnswer)+j].Describe(&rb.res, r.kind)
 				dst = rb.appendDescribed(dst)
-			case r.isSkipped && pl.delegated[i] != nil && pl.parts[r.partIndex].err == nil:
+			case r.isSkipped && pl.parts[r.partIndex].err == nil:
 				dst = rb.appendSkipped(dst, replies[r.partIndex], &pl.delegated[i][j])
 			default:
 				n := r.partIndex
@@ -102,7 +102,7 @@ func (rb *replyBuilder) appendSkipped(dst []byte, r *wire.Reply, recalled *whole
 	if err := stored.Read(r, 1); err != nil {
 		return wire.AppendError(dst, malformedReply(err))
 	}
-	if rb.res = stored[0]; rb.res.Code == api.OutcomeUnknown {
+	if rb.res = stored[0]; rb.res.Code == api.NotLeader {
 		rb.res = *recalled
 	}
 	return rb.appendDescribed(dst)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"regexp"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -89,6 +90,47 @@ func TestRetriesKeepTheirAnswersThroughSplitsPoolsAndDeletions(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The client has no request id here, and doesn't know of the pool when it repeats its batch.
+func TestAClientIsChargedOnceIfAPoolIsAddedWhileItsResponseIsLost(t *testing.T) {
+	t.Parallel()
+	const limits = "limits: [{algorithm: fixed_window, rate: 1000, per: month, keep: 2}]\n"
+	node := servertest.Start(t, 1, config.Config{Shards: 3})[0]
+	admin, network := servertest.Client(t, node), new(lossyNetwork)
+	c := servertest.Client(t, node, client.WithHTTPClient(&http.Client{Transport: network}))
+	for i := range 6 { // so that some pools are in another shard than the key
+		name := fmt.Sprint("p", i)
+		put := func(doc string) {
+			_, err := admin.PutPolicyYAML(t.Context(), name, []byte(doc))
+			testutil.Must(t, err)
+		}
+		put(limits)
+		network.insteadOfResponse.Store(new(func() { put(limits + "pool: [{rate: 1000, per: 1h}]") }))
+		_, err := c.Take(t.Context(), name, "k", 7)
+		testutil.Must(t, err)
+		list, err := admin.Usage(t.Context(), api.UsageQuery{Policy: name})
+		testutil.Must(t, err)
+		testutil.Equal(t, "the usage of "+name, list.Usage[0].Used, 7)
+		testutil.Equal(t, "a response was lost", network.insteadOfResponse.Load() == nil, true)
+	}
+}
+
+// lossyNetwork can lose the response to one batch. It allows no streams.
+type lossyNetwork struct{ insteadOfResponse atomic.Pointer[func()] }
+
+func (n *lossyNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := http.DefaultTransport.RoundTrip(r)
+	if err != nil || r.Method != http.MethodPost {
+		return resp, err
+	}
+	resp.Header.Del("Upgrade")
+	if instead := n.insteadOfResponse.Swap(nil); instead != nil {
+		resp.Body.Close()
+		(*instead)()
+		return nil, io.ErrUnexpectedEOF
+	}
+	return resp, nil
 }
 
 // call sends a request to a node or through a client, and describes the answer.

@@ -241,7 +241,7 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 		outcomes := failAll(end-i, api.TooManyRequests)
 		switch {
 		case p.Op.skipped:
-			outcomes = failAll(end-i, api.OutcomeUnknown)
+			outcomes = failAll(end-i, api.NotLeader)
 		case !inQuota(results[i]):
 		case p.Op.Kind.ActsOnHold():
 			outcomes[0] = s.m.believeEnding(p.Op, results[i])

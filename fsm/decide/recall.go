@@ -10,8 +10,7 @@ import (
 
 var (
 	errNothingSaved = api.NewProblem(api.NotFound, "this shard has no answer to an earlier attempt")
-	errSkipped      = api.NewProblem(api.OutcomeUnknown,
-		"a policy has lately gained or lost a pool, and another shard may have decided an earlier attempt")
+	errSkipped      = api.NewProblem(api.NotLeader, "another shard may have the answer to this request_id; send it in a new batch")
 )
 
 // recall answers the operations of a batch from the saved results of their request ids, whoever owns their slots. It

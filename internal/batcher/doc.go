@@ -11,7 +11,7 @@
 // # The life of a batch
 //
 // A [Call] splits its items into parts, one for each shard. A part joins the last batch in its sender's queue. A
-// worker takes the batch from the queue, numbers and encodes it, and sends it. The batch's bytes never change after
+// worker takes the batch from the queue, numbers and encodes it, and sends it. The batch's operations never change after
 // that. Items get their results as soon as they arrive. The batch's state describes the items that have none yet:
 //
 //	state         meaning                             the sender then

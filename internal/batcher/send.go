@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Request is one attempt to send a batch.
 type Request struct {
-	Body   []byte   // the encoded batch; it never changes
+	Body   []byte   // the encoded batch; only [wire.Batch.IsFirst] differs between attempts
 	Traces []string // traceparents
 
 	// Begin must be called just before the first byte of Body goes out. It may be called several times, and even
@@ -75,7 +76,11 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 		defer s.mu.Unlock()
 		return !ended && b.beginAttempt()
 	}
-	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, Request{Body: b.body, Traces: b.traces, Begin: begin})
+	body := b.body
+	if earlierUnknown {
+		body = wire.AsRetry(body)
+	}
+	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, Request{Body: body, Traces: b.traces, Begin: begin})
 	fromShard := batchErr == nil && isFromShard(reply)
 	// If a policy has gained or lost a pool, a node may pass a retry to a shard that knows nothing of earlier attempts.
 	knowsBatch := batchErr == nil && slices.Contains([]uint32{0, s.shard, b.shard}, reply.Commit.Shard)
@@ -166,6 +171,9 @@ func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backo
 // encode prepares a batch for its first attempt.
 func (s *Sender) encode(b *batch, session wire.Session) {
 	b.encode(session)
+	if format := s.senders.Format; format != nil && formats.RecalledAnswers.In(format()) {
+		b.body = wire.AsFirst(b.body) // so that no node looks for it in a former shard
+	}
 	first := b.parts[0].items[0]
 	b.shard, b.home = s.shard, s.senders.Cluster.Home(first.Policy, &first.Op)
 }

@@ -35,7 +35,7 @@ type Home struct {
 	Slot      uint16
 }
 
-// Senders holds the sender of each shard. It is safe for concurrent use. Only RoundTrip is optional.
+// Senders holds the sender of each shard. It is safe for concurrent use. Only RoundTrip and Format are optional.
 type Senders struct {
 	Cluster     Cluster
 	Tasks       *background.Group // closing it ends all calls
@@ -44,6 +44,9 @@ type Senders struct {
 
 	// RoundTrip returns the network's round trip time to a shard if that is at least [Far], or else 0.
 	RoundTrip func(shard uint32) time.Duration
+
+	// Format returns the format of the cluster, or 0 if that is unknown.
+	Format func() uint8
 
 	byShard sync.Map // uint32 to *Sender
 }

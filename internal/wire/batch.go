@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,7 +16,8 @@ import (
 // forward it to each other. Log entries store the operations in the same encoding.
 //
 //	u8       version, 1
-//	u8       flags: 1 atomic, 2 session, 4 caller, 8 recall (only between nodes); other bits are 0
+//	u8       flags: 1 atomic, 2 session, 4 caller, 8 recall (only between nodes),
+//	         16 first attempt (only from clients); other bits are 0
 //	         if session: 16 bytes id, uvarint seq, uvarint acked
 //	         if caller: u64, little-endian; ignored if a client sends it
 //	uvarint  number of policies, 0 if no operation needs one; each
@@ -32,6 +34,7 @@ const (
 	flagSession = 2
 	flagCaller  = 4
 	flagRecall  = 8
+	flagFirst   = 16
 )
 
 // Session makes a whole batch exactly-once. The state machine stores the reply to (ID, Seq)
@@ -74,6 +77,10 @@ type Batch struct {
 	// Recall asks only for saved answers: the reply to the session's number, or else the results of the request ids. Other
 	// operations get [api.NotFound], and nothing is applied. It needs format 5.
 	Recall bool
+
+	// IsFirst says that no earlier attempt of this numbered batch can have been applied. It needs format 5. Only
+	// [AsFirst] encodes it, so it never reaches another node or a log.
+	IsFirst bool
 
 	// CallerID identifies who sent the batch to the cluster: see [CallerID]. It is 0 for the nodes themselves.
 	CallerID uint64
@@ -154,8 +161,9 @@ func (b *Batch) AppendHeader(dst []byte) []byte {
 }
 
 // ReadHeader reads what [Batch.AppendHeader] wrote into an empty batch.
-func (b *Batch) ReadHeader(r *codec.Reader) {
-	flags := r.Byte()
+func (b *Batch) ReadHeader(r *codec.Reader) { b.readHeader(r, r.Byte()) }
+
+func (b *Batch) readHeader(r *codec.Reader, flags byte) {
 	if flags&^(flagAtomic|flagSession|flagCaller|flagRecall) != 0 {
 		r.Fail(fmt.Errorf("unknown flags %#02x", flags))
 	}
@@ -189,6 +197,19 @@ func AppendBatch(dst []byte, b *Batch) []byte {
 	return append(dst, b.Ops...)
 }
 
+// AsFirst sets [Batch.IsFirst] in an encoded batch, and returns it.
+func AsFirst(body []byte) []byte {
+	body[1] |= flagFirst
+	return body
+}
+
+// AsRetry returns a copy of an encoded batch without [Batch.IsFirst].
+func AsRetry(body []byte) []byte {
+	body = bytes.Clone(body)
+	body[1] &^= flagFirst
+	return body
+}
+
 // DecodeBatch decodes a batch and checks its encoding, including all operations. The caller
 // must check their values with [Op.Check]. The batch shares body's memory. Errors are
 // [api.InvalidRequest] problems.
@@ -212,8 +233,9 @@ func decodeBatch(body []byte, isNode bool) (*Batch, error) {
 	if v := r.Byte(); v != batchVersion && r.Err() == nil {
 		return nil, fmt.Errorf("unsupported version %d; this node uses version %d", v, batchVersion)
 	}
-	b := new(Batch)
-	b.ReadHeader(r)
+	flags := r.Byte()
+	b := &Batch{IsFirst: flags&flagFirst != 0}
+	b.readHeader(r, flags&^flagFirst)
 	n := r.Number(0, api.MaxBatch)
 	b.Policies = make([]PolicyRef, 0, min(n, 16))
 	for range n {

@@ -132,8 +132,8 @@ type Op struct {
 	Rejects   bool
 	KeepUsage bool // for a Reset: only fill the limits
 	Priority  bool // it may use the headroom
-	// Skipped keeps the place of an operation in a numbered batch, which another shard has or may have decided. It gets
-	// [api.OutcomeUnknown], and is not applied. Only nodes set it, in format 5; see [Batch.Recall].
+	// Skipped keeps the place of an operation in a numbered batch, whose request id a node has looked up in another shard. It
+	// gets [api.NotLeader], and is not applied. Only nodes set it, in format 5; see [Batch.Recall].
 	Skipped bool
 	Budget  Budget
 	Grant   *Grant // if ChangesCredits
