@@ -45,7 +45,7 @@ func (l *Limiter) HandOver(ctx context.Context, keys []Key) {
 // collectSpent calls HandOver on all nodes for the keys that a part refunds or resets. If a node doesn't answer in
 // time, the caller may get fewer tokens back, but never more.
 func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
-	if b := part.batch; !b.Has(wire.Refund) && !b.Has(wire.Reset) && !b.Has(wire.SetUsed) {
+	if !needsSpent(part.batch) {
 		return
 	}
 	var keys []Key
@@ -60,6 +60,11 @@ func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
 	ctx, cancel := context.WithTimeout(ctx, min(handOverTimeout, shardTimeoutWithin(ctx)/2))
 	defer cancel()
 	l.handOverEverywhere(ctx, keys)
+}
+
+// needsSpent reports whether b has a kind of operation that can have to wait for [Limiter.collectSpent].
+func needsSpent(b *wire.Batch) bool {
+	return b.Has(wire.Refund) || b.Has(wire.Reset) || b.Has(wire.SetUsed)
 }
 
 // concernsMemory reports whether a refund or a reset may concern takes from memory. A receipt shows that even if the

@@ -180,8 +180,8 @@ func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options,
 // have to wait for other nodes.
 func (part *batchPart) canCombine() bool {
 	b := part.batch
-	return !b.Atomic && b.Session.Seq == 0 && !b.Recall && !b.Has(wire.Refund) && !b.Has(wire.Reset) &&
-		!b.Has(wire.SetUsed) && entrySize(b, part.sets) < combinedBytes
+	hasOwnRules := b.Atomic || b.Session.Seq != 0 || b.Recall
+	return !hasOwnRules && !needsSpent(b) && entrySize(b, part.sets) < combinedBytes
 }
 
 // ride sends a part at once if the lane is idle, and otherwise together with those that wait.

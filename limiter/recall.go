@@ -42,7 +42,9 @@ func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
 		}
 	}
 	// The answer to a batch that must stay whole is with its first key.
-	if b := pl.batch; firstHasMoved && (b.Session.MayRepeat() && !b.IsFirst || b.Atomic && hasIDs) {
+	b := pl.batch
+	mayRepeatNumber, mayRepeatIDs := b.Session.MayRepeat() && !b.IsFirst, b.Atomic && hasIDs
+	if firstHasMoved && (mayRepeatNumber || mayRepeatIDs) {
 		if err := l.recallRequests(ctx, pl, all, wire.Batch{Atomic: b.Atomic, Session: b.Session}, opts); err != nil {
 			return err
 		}
