@@ -23,7 +23,7 @@ type logMaker struct {
 	large    bool // numbers near their bounds
 	format3  bool // billing, blocks, actions and shadow limits
 	format4  bool // with format3: meters, receipts, late reports, unblocks and purges
-	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies from format 5 on
+	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies
 	format5  bool // with format4: recalls, skips, and a key's billing day often moves, also by a plan
 	seqs     [4]uint64
 	w        EntryWriter

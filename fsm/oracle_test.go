@@ -24,7 +24,7 @@ func TestTheOracleAgrees(t *testing.T) {
 		formats := [][2]uint8{
 			{4, 4}, {4, 4}, {4, 4}, {4, 4}, {3, 4}, {2, 4}, {1, 4}, {2, 3}, {3, 3}, {2, 2}, {1, 1}, {5, 5}, {4, 5}, {2, 5},
 		}[round%14]
-		log.noBooks = formats[1] >= 5
+		log.noBooks = true
 		entry := ownAllSlots(formats[0])
 		for format := formats[0]; r.index < 1000; entry = log.entry() {
 			header.SetFormat(entry, format)

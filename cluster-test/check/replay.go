@@ -8,7 +8,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/fsm"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -48,7 +47,7 @@ func (c *checker) replayAll() (ok bool) {
 // replay applies a log to a state machine, so that there are replies for all operations, even if they never
 // reached a caller. The oracle checks these replies, and the callers' answers must be equal to them.
 func (c *checker) replay(id uint32, s *shard, log []Entry) error {
-	s.model.TrustQuota, s.model.ListGrants = true, s.listGrants
+	s.model.TrustQuota = true
 	s.machine.SetObserver(s.model)
 	checkStalePeeks := func(index uint64) {
 		for _, op := range c.staleAt[position{shard: id, index: index}] {
@@ -76,15 +75,6 @@ func (c *checker) replay(id uint32, s *shard, log []Entry) error {
 	}
 	dateAppends(s.history)
 	return nil
-}
-
-func (s *shard) listGrants(of oracle.BucketName) (grants []api.Grant) {
-	set := &policy.Set{LimitSet: wire.LimitSet{Policy: of.Policy}}
-	set.Encoded = wire.AppendLimitSet(nil, &set.LimitSet)
-	for stripe := range fsm.UsageStripes {
-		grants = append(grants, s.machine.ReadCredits(set, of.Key, 0, stripe).Grants...)
-	}
-	return grants
 }
 
 // apply applies an entry to a shard's machine and model. After a fork, it adds the child to shards.

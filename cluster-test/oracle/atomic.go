@@ -141,7 +141,6 @@ func (t *trial) load(op *Op) *bucket {
 	b := t.buckets[name]
 	t.m.adopt(b, op.Set)
 	t.m.adopt(t.before[name], op.Set)
-	t.m.bookOf(op.name(), b.set)
 	if last := t.pools[name.Policy]; last != nil {
 		b.copyPoolLevels(last)
 	}

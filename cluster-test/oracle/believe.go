@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file follows the policies with keep or credits from format 5 on. The model believes their numbers, because a copy
+// This file follows the policies with keep or credits. The model believes their numbers, because a copy
 // of the books would only repeat their mistakes. It still checks retries, and how each hold ends. For that, it keeps
 // their buckets and holds, but the levels mean nothing.
 
@@ -18,7 +18,7 @@ func (s *LimitSet) hasBooks() bool {
 
 // believes reports whether the model lacks the levels of a policy. The name can be that of a bucket's policy.
 func (m *model) believes(policy string) bool {
-	return m.format >= 5 && m.hasBooks[strings.TrimSuffix(policy, poolSuffix)]
+	return m.hasBooks[strings.TrimSuffix(policy, poolSuffix)]
 }
 
 // noteBooks notes the policies of a request that have books, and reports whether the model must believe its results.

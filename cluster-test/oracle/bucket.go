@@ -23,10 +23,9 @@ type bucket struct {
 
 	blockedFor uint64 // nanoseconds, for the key of the current operation
 	priority   bool   // of that operation
-	wallet     wallet // a copy of the key's; only [model.load] sets it
 
 	edited     bool // it or its pool has adopted new limits since it was stored
-	renumbered bool // and these are a newer revision with other numbers for one of its limits, or other meters
+	renumbered bool // and these are a newer revision with other numbers for one of its limits
 	revived    bool // it is not stored, but got a parked level back
 }
 
@@ -77,7 +76,6 @@ func (b *bucket) adopt(s *LimitSet) {
 			differs := func(l Limit) bool { return l.Name == had.Name && !l.same(&had) }
 			b.renumbered = b.renumbered || b.set.Revision < s.Revision && slices.ContainsFunc(s.Limits, differs)
 		}
-		b.renumbered = b.renumbered || b.set.Revision < s.Revision && !slices.EqualFunc(b.set.Meters, s.Meters, Meter.same)
 		b.convert(s)
 		b.edited = true
 	}
@@ -139,8 +137,6 @@ func (b *bucket) charge(cost Price, wait uint64) bool {
 	for i, v := range b.levels {
 		switch l := &b.set.Limits[i]; {
 		case cost.Of(l) == 0:
-		case l.Credits:
-			b.spendWithCredits(cost.Of(l), b.at.wall)
 		case l.decides():
 			ok = l.spend(v, b.at, cost.Of(l), wait) && ok
 		case b.left(i) >= cost.Of(l):
@@ -168,7 +164,7 @@ func (b *bucket) longestWait(cost Price) (wait uint64, limit int) {
 
 // scarcest returns the limit with the fewest tokens left, relative to its burst.
 func (b *bucket) scarcest() (limit int) {
-	share := func(i int) *big.Rat { return big.NewRat(b.usable(i), b.size(i)) }
+	share := func(i int) *big.Rat { return big.NewRat(b.usable(i), b.set.Limits[i].Burst) }
 	limit = slices.IndexFunc(b.set.Limits, Limit.decides)
 	for i := range b.levels {
 		if b.set.Limits[i].decides() && share(i).Cmp(share(limit)) < 0 {
@@ -184,9 +180,6 @@ func (b *bucket) describe(binding int, next int64) *Answer {
 	a := &Answer{Revision: b.set.Revision}
 	for i := range b.levels {
 		l := &b.set.Limits[i]
-		if l.Credits {
-			a.Credits = b.wallet.balance(b.at.wall)
-		}
 		a.Limits = append(a.Limits, api.LimitState{
 			Name: l.Name, Unit: l.unit, Limit: l.Burst, Shadow: l.Shadow,
 			Remaining:    max(0, b.usable(i)),

@@ -50,7 +50,6 @@ func (m *model) tryBudget(op *Op) (_ outcome, lacking bool) {
 	}
 	b := m.load(op.name(), op.Set)
 	b.priority = op.Priority
-	m.bookOf(b.name, b.set)
 	switch asks := op.Kind == wire.Take || op.Kind == wire.Reserve && m.knownHold(op.holdID()) == nil; {
 	case asks && !op.Overdraw && b.neverAdmits(op.Price()):
 		return fail(api.CostExceedsBurst), false

@@ -1,8 +1,6 @@
 package oracle
 
 import (
-	"slices"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -11,8 +9,6 @@ import (
 
 // take applies a take, and reports whether the levels changed.
 func (b *bucket) take(op *Op) (out outcome, changed bool) {
-	paid := make([]int64, len(b.levels))
-	defer func() { out.paid, out.drawn = paid, b.wallet.drawn }()
 	switch tooHigh := b.neverAdmits(op.Price()); {
 	case b.set.Off:
 		return b.allow(), false
@@ -20,9 +16,7 @@ func (b *bucket) take(op *Op) (out outcome, changed bool) {
 		return fail(api.PermitRequired), false
 	case b.blockedFor > 0 && (op.Overdraw || !tooHigh):
 		return b.refuse(op.Price(), 0), false
-	case op.Overdraw && op.rejects && len(b.set.Meters) > 0 && !b.admits(op.Price()):
-		return b.refuse(op.Price(), 0), false
-	case op.Overdraw && b.overdraw(op.Price(), paid):
+	case op.Overdraw && b.overdraw(op.Price()):
 		if b.set.Limits[0].old { // the reported wait caps cost at the smallest burst
 			return b.refuse(Price{min(op.Cost, b.set.minBurst), op.costs}, 0), true
 		}
@@ -38,11 +32,6 @@ func (b *bucket) take(op *Op) (out outcome, changed bool) {
 	wait, ok := b.borrow(op.Price(), op.maxWait)
 	if !ok {
 		return b.refuse(op.Price(), op.maxWait), false
-	}
-	for i := range paid {
-		if !slices.Contains(unpaid, i) {
-			paid[i] = op.Price().Of(&b.set.Limits[i])
-		}
 	}
 	out = b.allowDespite(unpaid, op.Price())
 	out.answer.WaitMS = millis(wait)
@@ -69,8 +58,8 @@ func (b *bucket) refuse(cost Price, maxWait int64) outcome {
 }
 
 // overdraw charges a take only if it exceeds a limit, and reports whether it does. A limit may go below
-// zero by at most its burst, but a fixed window stops at zero. paid gets what each limit was charged.
-func (b *bucket) overdraw(cost Price, paid []int64) (over bool) {
+// zero by at most its burst, but a fixed window stops at zero.
+func (b *bucket) overdraw(cost Price) (over bool) {
 	over = !b.admits(cost)
 	for i := 0; over && i < len(b.levels); i++ {
 		l := &b.set.Limits[i]
@@ -78,12 +67,8 @@ func (b *bucket) overdraw(cost Price, paid []int64) (over bool) {
 		if l.Algorithm == wire.FixedWindow {
 			floor = 0
 		}
-		if l.Credits {
-			paid[i] = cost.Of(l)
-			b.spendWithCredits(paid[i], b.at.wall)
-		} else if room := b.left(i) - floor; room > 0 && cost.Of(l) > 0 {
-			paid[i] = min(cost.Of(l), room)
-			l.spend(b.levels[i], b.at, paid[i], 0)
+		if room := b.left(i) - floor; room > 0 && cost.Of(l) > 0 {
+			l.spend(b.levels[i], b.at, min(cost.Of(l), room), 0)
 		}
 	}
 	return over

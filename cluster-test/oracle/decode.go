@@ -82,13 +82,11 @@ type Op struct {
 	maxWait      int64  // milliseconds that a take may wait
 	mayBePermit  bool   // the reservation may count against a concurrency limit
 	wantsReceipt bool
-	rejects      bool
 	spentAt      int64
 	wantsUsed    bool
 	number       opNumber
 	caller       uint64 // request ids are scoped by caller
 	overflowed   bool   // the machine found no room for a new bucket; see [Shard.Overflowed]
-	erased       bool   // the machine found that a reset has erased its take; see [Shard.Erased]
 	gotBlock     bool   // its result lists a block, so the machine had room for that
 }
 
@@ -187,7 +185,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 	op := Op{
 		Kind: in.Kind, Set: noLimits, Key: in.Key, Cost: in.Cost, RequestID: in.RequestID,
 		costs: string(in.Costs), maxWait: in.MaxWaitMS, Overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
-		KeepUsage: in.KeepUsage, Receipt: in.Receipt, wantsReceipt: in.WantsReceipt, rejects: in.Rejects, spentAt: in.SpentAt,
+		KeepUsage: in.KeepUsage, Receipt: in.Receipt, wantsReceipt: in.WantsReceipt, spentAt: in.SpentAt,
 		skipped: in.Skipped, Priority: in.Priority, Budget: in.Budget, Grant: in.Grant,
 	}
 	if !in.Kind.ActsOnHold() {

@@ -88,14 +88,13 @@ func (s *Shard) noteTag(op *Op) {
 	}
 }
 
-// clone copies the whole state for another shard. Both share the holds and the books, so one must forget each.
+// clone copies the whole state for another shard. Both share the holds, so one must forget each.
 func (m *model) clone(shard uint32) *model {
 	c := newModel(shard)
 	c.format, c.now, c.offset = m.format, m.now, m.offset
-	c.keys, c.blocks, c.books = maps.Clone(m.keys), maps.Clone(m.blocks), maps.Clone(m.books)
-	c.wallets, c.drawn, c.latest = maps.Clone(m.wallets), maps.Clone(m.drawn), m.latest
+	c.keys, c.blocks = maps.Clone(m.keys), maps.Clone(m.blocks)
 	c.endings, c.ids, c.hasBooks = maps.Clone(m.endings), maps.Clone(m.ids), maps.Clone(m.hasBooks)
-	c.gaps, c.returned, c.canceled = slices.Clone(m.gaps), slices.Clone(m.returned), slices.Clone(m.canceled)
+	c.returned, c.canceled = slices.Clone(m.returned), slices.Clone(m.canceled)
 	for name, b := range m.buckets {
 		c.buckets[name] = b.clone()
 	}
@@ -133,8 +132,6 @@ func (m *model) forget(isGone func(slot int) bool) {
 		}
 	}
 	maps.DeleteFunc(m.parked, func(name BucketName, _ parkedLevels) bool { return gone(name) })
-	maps.DeleteFunc(m.wallets, func(name BucketName, _ wallet) bool { return gone(name) })
 	maps.DeleteFunc(m.blocks, func(name BucketName, _ block) bool { return gone(name) })
-	maps.DeleteFunc(m.books, func(name BucketName, _ *receiptBook) bool { return gone(name) })
 	m.canceled = slices.DeleteFunc(m.canceled, func(id [16]byte) bool { return isGone(slotInID(id)) })
 }

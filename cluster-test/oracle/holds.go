@@ -20,11 +20,8 @@ type hold struct {
 	expires   uint64 // the first stamp at which it is expired
 	uncharged bool   // the limits were not enforced, so it costs nothing and is not a permit
 	unpaid    []int  // the limits in set that it can give nothing back to
-	wasReset  bool   // it was charged until a reset that kept the usage
 	lapsed    bool   // it is a lease that has ended, and waits for its report
 	made      uint64 // stamp
-	madeAt    int64  // time of day
-	drawn     []token
 	bucket    BucketName
 	set       *LimitSet // that it was charged to
 	op        *Op       // that made it
@@ -34,7 +31,7 @@ type hold struct {
 func newHold(op *Op, b *bucket) *hold {
 	return &hold{
 		id: op.holdID(), kind: op.Kind, cost: op.Cost, expires: b.at.now + uint64(op.TTL)*1e6,
-		made: b.at.now, madeAt: b.at.wall, bucket: b.name, set: b.set, op: op,
+		made: b.at.now, bucket: b.name, set: b.set, op: op,
 	}
 }
 
@@ -171,7 +168,7 @@ func (m *model) makeHold(op *Op, b *bucket) (out outcome, changed bool) {
 		h := newHold(op, b)
 		h.unpaid = b.unpaid(cost)
 		b.charge(cost, 0)
-		b.holds, h.drawn = m.holds.add(h), b.wallet.drawn
+		b.holds = m.holds.add(h)
 		out, changed = b.allowDespite(h.unpaid, cost), true
 	}
 	out.answer.Hold = op.Hold[:]
@@ -281,15 +278,10 @@ func (m *model) settleBudget(h *hold, by wire.Kind, cost Price) *ending {
 		e.given = max(0, h.cost-cost.Cost) // at most
 		return e
 	}
-	defer func() { e.committed = m.committed(h, cost, e.committed) }()
-	if h.wasReset && h.set.CreditLimit() >= 0 {
-		m.settleCredits(h, cost.Cost)
-	}
 	if h.uncharged {
 		return e
 	}
 	b, changed := m.load(h.bucket, h.set), false
-	b.wallet.changed = b.wallet.changed || h.drawn != nil
 	m.settleParked(b, h, cost)
 	if h.op.costs != "" || cost.Costs != "" {
 		changed = b.settlePerLimit(e)
@@ -297,66 +289,27 @@ func (m *model) settleBudget(h *hold, by wire.Kind, cost Price) *ending {
 		changed = b.settleFlat(e)
 	}
 	// With warn_at, the bucket is stored even if no level changed. That matters after an edit or a clock correction.
-	if b.payDebts(); changed || h.set.warns || h.drawn != nil && cost != h.price() {
+	if changed || h.set.warns {
 		m.store(b)
 	}
 	return e
-}
-
-// committed returns the final cost of a hold that has just ended. That is the cost that its caller has stated if it
-// counts as usage, and otherwise what the limits were charged.
-func (m *model) committed(h *hold, final Price, charged int64) (stated int64) {
-	meters := h.set.inFormat(m.format).Meters
-	if b := m.buckets[h.bucket]; b != nil && b.set.inFormat(m.format).Meters != nil {
-		meters = b.set.inFormat(m.format).Meters
-	}
-	// If a limit gets keep, its usage begins with what it was charged.
-	adopted := (!h.uncharged || h.wasReset) &&
-		slices.ContainsFunc(meters, func(m Meter) bool {
-			return slices.ContainsFunc(h.set.Limits, func(l Limit) bool { return l.Name == m.Follows })
-		})
-	if !h.set.records() && !adopted {
-		return charged
-	}
-	highest, change := int64(-1), int64(0)
-	for _, l := range h.set.Limits { // the limit with the highest estimate, or in a tie the one that changes most
-		estimate, _ := h.price().lookup(l.Name)
-		cost, named := final.lookup(l.Name)
-		if !named && final.Costs != "" {
-			cost = estimate
-		}
-		diff := max(cost-estimate, estimate-cost)
-		counts := l.decidesByTokens() || l.decides() && !slices.ContainsFunc(h.set.Limits, Limit.decidesByTokens)
-		if counts && (estimate > highest || estimate == highest && diff > change) {
-			highest, change, stated = estimate, diff, cost
-		}
-	}
-	return stated
 }
 
 // settleFlat settles a reservation that has the same cost for all limits, and completes e.
 func (b *bucket) settleFlat(e *ending) (changed bool) {
 	if unused := e.of.cost - e.cost.Cost; unused > 0 {
 		for i := range b.levels {
-			given, rest := int64(0), unused
-			if i == e.of.set.CreditLimit() {
-				given, rest = b.undoDrawn(e.of.drawn, unused, e.of.cost)
-			}
-			given += b.undoLimit(e.of, i, rest)
+			given := b.undoLimit(e.of, i, unused)
 			if changed = changed || given > 0; b.set.Limits[i].decides() {
 				e.given = max(e.given, given)
 			}
 		}
 	} else if e.charged = min(-unused, b.credit()); e.charged > 0 {
 		for i, v := range b.levels {
-			if tokens := min(e.charged, b.creditOf(i)); tokens > 0 && i != b.set.CreditLimit() { // a shadow limit may have less credit
+			if tokens := min(e.charged, b.creditOf(i)); tokens > 0 { // a shadow limit may have less credit
 				b.set.Limits[i].spend(v, b.at, tokens, 0)
 			}
 		}
-	}
-	if more := e.cost.Cost - e.of.cost; more > 0 && b.set.CreditLimit() >= 0 { // its debt has no cap
-		b.spendWithCredits(more, e.of.madeAt)
-		e.charged = more
 	}
 	e.committed = e.of.cost - e.given + e.charged
 	return changed || e.charged > 0
@@ -401,7 +354,7 @@ func (l Limit) decidesByTokens() bool { return l.decides() && l.hasTokens() }
 func (b *bucket) credit() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.set.Limits {
-		if l := &b.set.Limits[i]; l.decidesByTokens() && !l.Credits {
+		if l := &b.set.Limits[i]; l.decidesByTokens() {
 			least = min(least, b.creditOf(i))
 		}
 	}

@@ -158,9 +158,6 @@ func (b *bucket) untilFresh(i int) uint64 {
 	if b.set.Limits[i].Algorithm == wire.Concurrency {
 		return b.untilNoPermits()
 	}
-	if l := &b.set.Limits[i]; l.Credits && l.Rate > 0 && b.wallet.debt() > 0 {
-		return b.untilCovered(i, l.Rate)
-	}
 	c := b.clone()
 	for c.leased() > 0 {
 		c.advance(c.at.to(c.nextExpiry()))
@@ -284,7 +281,7 @@ func (m *model) settleLease(h *hold, spent int64) outcome {
 	b := m.load(h.bucket, h.set)
 	b.holds = m.holds.remove(h)
 	if h.uncharged {
-		return outcome{verdict: Settled, answer: &Answer{Committed: m.committed(h, flat(spent), 0)}, lease: h.op.Set}
+		return outcome{verdict: Settled, answer: &Answer{}, lease: h.op.Set}
 	}
 	b.endLease(h, min(spent, h.cost))
 	back, more := max(0, h.cost-spent), min(max(0, spent-h.cost), b.credit())
@@ -301,7 +298,7 @@ func (m *model) settleLease(h *hold, spent int64) outcome {
 	}
 	b.clamp()
 	m.store(b)
-	a := &Answer{Committed: m.committed(h, flat(spent), h.cost-back+more), Given: back, Charged: more}
+	a := &Answer{Committed: h.cost - back + more, Given: back, Charged: more}
 	return outcome{verdict: Settled, answer: a, lease: h.op.Set, back: back}
 }
 

@@ -1,8 +1,6 @@
 package oracle
 
 import (
-	"bytes"
-	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -19,7 +17,6 @@ type model struct {
 	format   byte   // the highest so far
 	now      uint64 // cluster time: the highest stamp so far
 	offset   int64  // wall time minus cluster time; only fixed windows use it
-	latest   int64  // the highest time of day so far
 	owned    [slotCount]bool
 	version  uint64                 // of the slot map
 	memory   int64                  // the limit for buckets, or 0
@@ -27,11 +24,7 @@ type model struct {
 	keys     map[string]int         // buckets by policy, without shared ones
 	blocks   map[BucketName]block
 	parked   map[BucketName]parkedLevels
-	books    map[BucketName]*receiptBook
-	wallets  map[BucketName]wallet
-	hasBooks map[string]bool    // by policy; see [model.believes]
-	drawn    map[string][]token // by the receipt of their take
-	gaps     []gap
+	hasBooks map[string]bool // by policy; see [model.believes]
 	holds    holdIndex
 	endings  map[[16]byte]*ending // of holds, by id
 	returned []Returned           // by expired reservations, until a [Place] collects them
@@ -43,8 +36,7 @@ type model struct {
 func newModel(shard uint32) *model {
 	return &model{
 		shard: shard, buckets: map[BucketName]*bucket{}, keys: map[string]int{}, blocks: map[BucketName]block{},
-		parked: map[BucketName]parkedLevels{}, books: map[BucketName]*receiptBook{},
-		wallets: map[BucketName]wallet{}, drawn: map[string][]token{}, hasBooks: map[string]bool{},
+		parked: map[BucketName]parkedLevels{}, hasBooks: map[string]bool{},
 		holds:   holdIndex{byID: map[[16]byte]*hold{}, byBucket: map[BucketName][]*hold{}},
 		endings: map[[16]byte]*ending{}, ids: idMemory{}, sessions: sessionMemory{},
 	}
@@ -98,9 +90,6 @@ type outcome struct {
 	believed bool // the numbers are the machine's
 
 	bucket BucketName // that it uses, if it gets that far
-	set    *LimitSet  // of that bucket
-	paid   []int64    // what a take was charged by each limit
-	drawn  []token    // by a take
 	lease  *LimitSet  // the limits in the request for the lease that it ends
 	back   int64      // tokens returned by the hold that it ends
 }
@@ -119,19 +108,13 @@ func (m *model) own(ranges []slotRange) {
 
 // begin does what the store does before the operations of an entry.
 func (m *model) begin(e *logEntry) {
-	previous := m.instant().wall
 	m.format, m.now = max(m.format, e.format), max(m.now, e.stamp)
 	switch e.kind {
 	case entryOwn:
 		m.own(e.own)
 		m.version = e.version
-	case entryClock:
+	case entryClock, entryGap:
 		m.offset = e.offset
-		clear(m.books) // the windows may be earlier ones
-	case entryGap:
-		m.offset = e.offset
-		clear(m.books)
-		m.gaps = append(m.gaps, gap{previous, m.instant().wall, m.owned})
 	case entryPurge:
 		m.purge(e.policy, e.revision)
 	case entryMemory:
@@ -145,7 +128,6 @@ func (m *model) begin(e *logEntry) {
 		}
 		m.expire(most)
 	}
-	m.latest = max(m.latest, m.instant().wall)
 }
 
 // slotOf returns the slot of a key; see [api.Slot].
@@ -191,19 +173,6 @@ func (m *model) recall(op *Op) (out outcome, ok bool) {
 	return fail(op.Set.refusal), op.Set.refusal != ""
 }
 
-// isStranded reports whether op reports usage of a key that can no longer spend from memory.
-func (m *model) isStranded(op *Op) bool {
-	if op.Kind != wire.Sync || op.spentAt == 0 || op.Cost == 0 || op.RequestID != "" {
-		return false
-	}
-	if s := op.Set; s.refusal != api.UnknownPolicy {
-		needsStore := s.keyLimits() < len(s.Limits) || slices.ContainsFunc(s.Limits, func(l Limit) bool { return !l.hasTokens() })
-		return s.refusal == "" && needsStore && len(s.Meters) > 0
-	}
-	b := m.buckets[op.name()]
-	return b != nil && len(b.set.inFormat(m.format).Meters) > 0
-}
-
 // apply applies an operation that is not in an atomic batch.
 func (m *model) apply(op *Op) (out outcome) {
 	if op.Kind.ActsOnHold() {
@@ -212,17 +181,10 @@ func (m *model) apply(op *Op) (out outcome) {
 	if code := m.validate(op); code != "" {
 		return fail(code)
 	}
-	if op.Kind == wire.Sync && op.Receipt != "" && !m.reportsLostLease(op) {
-		op.Cost = 0
-	}
-	if m.isStranded(op) {
-		return outcome{verdict: Recorded}
-	}
 	if out, ok := m.recall(op); ok {
 		return out
 	}
-	if op.Budget.Count == 0 && !op.Set.Off && (op.Kind != wire.SetUsed || op.Set.Meters == nil) &&
-		op.Price().misnames(op.Set, Price{}) {
+	if op.Budget.Count == 0 && !op.Set.Off && op.Price().misnames(op.Set, Price{}) {
 		return fail(api.InvalidRequest)
 	}
 	switch op.Kind {
@@ -232,15 +194,12 @@ func (m *model) apply(op *Op) (out outcome) {
 	case wire.Reset:
 		m.reset(op)
 		return outcome{verdict: WasReset}
-	case wire.AddCredits, wire.VoidCredits:
-		return m.changeCredits(op)
 	case wire.SetUsed:
 		return m.setUsed(op)
 	case wire.Lease:
 		m.freeLeaseID(op.Hold)
 	}
 	b := m.load(m.bucketFor(op, nil), op.Set)
-	m.bookOf(op.name(), b.set)
 	if b.priority = op.Priority; !b.name.isOverflow() {
 		b.blockedFor = m.blockedFor(op, b.set)
 	}
@@ -256,7 +215,7 @@ func (m *model) apply(op *Op) (out outcome) {
 			out.answer = b.describe(b.deny(one, 0).binding, 1)
 		}
 	case wire.Refund:
-		out, changed = m.refund(op, b)
+		out, changed = b.refund(op, m.format)
 	case wire.Sync:
 		out, changed = b.sync(op)
 	case wire.Lease:
@@ -281,18 +240,8 @@ func (m *model) apply(op *Op) (out outcome) {
 // is still open stay, but no longer count against the limits.
 func (m *model) reset(op *Op) {
 	name := op.name()
-	b := m.load(name, op.Set)
-	if m.bookOf(name, b.set); !op.KeepUsage {
-		for _, h := range slices.SortedFunc(slices.Values(b.holds), func(x, y *hold) int { return bytes.Compare(x.id[:], y.id[:]) }) {
-			if h.op.Budget.Count == 0 {
-				b.undoDrawn(h.drawn, h.cost, h.cost)
-			}
-		}
-		m.eraseReceipts(name)
+	if !op.KeepUsage {
 		delete(m.blocks, name)
-	}
-	if b.set.CreditLimit() >= 0 && b.wallet.spentInWindow() > 0 {
-		b.wallet.allowanceUsed, b.wallet.changed = 0, true
 	}
 	m.delete(name)
 	delete(m.parked, name)
@@ -303,12 +252,9 @@ func (m *model) reset(op *Op) {
 			m.endLease(h)
 		case op.KeepUsage && (h.kind == wire.Reserve || h.kind == wire.Lease && h.set.records()),
 			h.kind == wire.Reserve && h.op.Budget.Count != 0:
-			h.uncharged, h.wasReset = true, h.wasReset || !h.uncharged
+			h.uncharged = true
 		default:
 			m.holds.remove(h)
 		}
-	}
-	if m.storeWallet(b); b.set.CreditLimit() >= 0 && b.wallet.debt() > 0 { // the new allowance pays it
-		m.store(m.load(name, b.set))
 	}
 }

@@ -51,8 +51,6 @@ type Shard struct {
 	// TrustQuota accepts too-many-requests for any operation. The model doesn't know how much memory the
 	// records of a caller need.
 	TrustQuota bool
-	// ListGrants returns the grants that the machine lists for a key. Only logs with credits need it.
-	ListGrants func(BucketName) []api.Grant
 
 	m       *model
 	sets    map[string]*LimitSet // by their encoding
@@ -64,7 +62,6 @@ type Shard struct {
 	overflowed []uint32
 
 	tagsOverflowed bool // a key with a tag has found no room
-	erased         []uint32
 }
 
 type sweptBucket struct {
@@ -87,8 +84,8 @@ func (s *Shard) SweptParked(encodedSet []byte, key string) {
 	s.swept = append(s.swept, sweptBucket{string(encodedSet), strings.Clone(key), true})
 }
 
-// Erased notes a refund whose take a reset or a gap has erased, for the next call of Apply.
-func (s *Shard) Erased(offset uint32) { s.erased = append(s.erased, offset) }
+// Erased concerns receipts, which the model believes.
+func (s *Shard) Erased(uint32) {}
 
 // Overflowed notes an operation that found no room, for the next call of Apply.
 func (s *Shard) Overflowed(offset uint32) { s.overflowed = append(s.overflowed, offset) }
@@ -104,11 +101,6 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 		return nil, fmt.Errorf("%d replies to %d batches", len(replies), len(e.batches))
 	}
 	s.m.begin(e)
-	if setsClock := e.kind == entryClock || e.kind == entryGap; setsClock && s.m.format < 5 {
-		if err := s.followClock(); err != nil {
-			return nil, err
-		}
-	}
 	if s.child = nil; e.kind == entryFork {
 		s.child = s.fork(e)
 	}
@@ -119,7 +111,6 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 			commit := api.Commit{Shard: s.m.shard, Index: index, Offset: uint32(len(all) + k), TimeNS: s.m.now}
 			in.ops[k].overflowed = slices.Contains(s.overflowed, commit.Offset)
 			s.noteTag(&in.ops[k])
-			in.ops[k].erased = slices.Contains(s.erased, commit.Offset)
 			places[k] = &Place{Commit: commit, Op: &in.ops[k], Bucket: in.ops[k].name(), at: s.m.instant()}
 			places[k].Format = s.m.format
 		}
@@ -129,7 +120,7 @@ func (s *Shard) Apply(index uint64, entry []byte, replies [][]byte) (all []*Plac
 		all = append(all, places...)
 	}
 	err = s.sweep()
-	s.swept, s.overflowed, s.erased = nil, nil, nil
+	s.swept, s.overflowed = nil, nil
 	return all, err
 }
 
@@ -282,12 +273,9 @@ func (s *Shard) agreeAll(places []*Place, results []result, outcomes []outcome) 
 
 // agree returns an error unless an operation's result is the expected one. It completes the place.
 func (s *Shard) agree(p *Place, r result, out outcome) error {
-	if out.answer != nil && !p.Op.wantsReceipt && p.Op.Grant == nil && !out.believed {
-		out.answer.Credits = 0
-	}
 	diff := r.diff(&out, p.Commit.TimeNS)
-	if diff == "" && out.verdict.Decided() && !out.believed {
-		diff = diffReceipt(p, &out, r.answer.Receipt)
+	if diff == "" && p.Op.Kind == wire.Take && out.verdict.Decided() && !out.believed && r.answer.Receipt != "" {
+		diff = "it has a receipt"
 	} else if diff == "" && out.verdict == Repeated && p.Op.wantsReceipt && r.answer.Receipt != out.first.Answer.Receipt {
 		diff = "its receipt is not the first one"
 	}
@@ -301,12 +289,6 @@ func (s *Shard) agree(p *Place, r result, out outcome) error {
 	p.Canceled, s.m.canceled = s.m.canceled, nil
 	if out.answer != nil {
 		p.Answer = r.answer
-	}
-	if p.Op.Kind == wire.Take && out.verdict.Decided() && !out.believed {
-		s.m.noteReceipt(p.Op.name(), out.set, r.answer.Receipt)
-	}
-	if out.drawn != nil {
-		s.m.drawn[r.answer.Receipt] = out.drawn
 	}
 	if (p.Verdict.Decided() || p.Verdict == HoldRetried) && p.Op.RequestID != "" {
 		s.m.ids.add(p)
@@ -335,7 +317,7 @@ func (r result) diff(out *outcome, now uint64) string {
 		return fmt.Sprintf("the status is %d", r.status)
 	case out.verdict.Decided() == r.answer.Duplicate:
 		return fmt.Sprintf("duplicate is %v", r.answer.Duplicate)
-	case !slices.EqualFunc(r.used, out.used, sameUsed):
+	case !slices.Equal(r.used, out.used):
 		return fmt.Sprintf("used is %v, want %v", r.used, out.used)
 	case out.verdict == WasReset, out.verdict == Unblocked, out.verdict == Recorded:
 		return ""
@@ -347,7 +329,7 @@ func (r result) diff(out *outcome, now uint64) string {
 
 // DiffPeek returns how the answer to a stale peek differs from the state of its bucket, or "".
 func (s *Shard) DiffPeek(set *LimitSet, key string, a *Answer) string {
-	if s.m.believes(set.Policy) || s.m.format >= 5 && set.hasBooks() {
+	if s.m.believes(set.Policy) || set.hasBooks() {
 		return ""
 	}
 	name := set.bucket(key)
@@ -361,3 +343,9 @@ func (s *Shard) DiffPeek(set *LimitSet, key string, a *Answer) string {
 	}
 	return a.Diff(want, s.m.now, true)
 }
+
+// TimeOfDay returns the shard's time of day at this place.
+func (p *Place) TimeOfDay() int64 { return p.at.wall }
+
+// TimeOfDay returns the shard's time of day at the last entry.
+func (s *Shard) TimeOfDay() int64 { return s.m.instant().wall }

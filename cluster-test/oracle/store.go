@@ -108,7 +108,7 @@ func (m *model) share(limit int64) int {
 
 // from returns the outcome with a record of the bucket that decided it.
 func (out outcome) from(b *bucket) outcome {
-	out.bucket, out.set = b.name, b.set
+	out.bucket = b.name
 	if out.answer != nil && b.name.isOverflow() {
 		out.answer.Source = api.SourceOverflow
 	}
@@ -134,7 +134,6 @@ func (m *model) current(name BucketName, s *LimitSet) *bucket {
 func (m *model) load(name BucketName, s *LimitSet) *bucket {
 	b := m.current(name, s)
 	m.adopt(b, s.inFormat(m.format))
-	b.openWallet(m.wallets[name])
 	if b.set.Pool > 0 {
 		pool := m.current(name.Pool(), b.set)
 		pool.adopt(b.set)
@@ -173,9 +172,7 @@ func (m *model) storeEdit(b *bucket) {
 }
 
 func (m *model) storeWithoutPool(b *bucket) {
-	m.bookOf(b.name, b.set)
 	m.park(b)
-	m.storeWallet(b)
 	if m.buckets[b.name] == nil && !b.name.isShared() {
 		m.keys[b.name.Policy]++
 	}
@@ -227,7 +224,6 @@ func (m *model) purge(policy string, revision uint64) {
 	}
 	maps.DeleteFunc(m.parked, func(name BucketName, _ parkedLevels) bool { return purged(name) })
 	maps.DeleteFunc(m.blocks, func(name BucketName, _ block) bool { return purged(name) })
-	clear(m.books)
 }
 
 // sweep deletes a bucket that the machine has deleted. It returns an error unless the bucket was like a new one.
