@@ -141,7 +141,7 @@ func TestShardsShareTheMemoryForAnswers(t *testing.T) {
 		"one of 16 shards":   {header.Newest, 256, 1, 256 << 6},
 		"more bucket-memory": {header.Newest, 256, 1 << 20, 48 << 10},
 		"a slot set apart":   {header.Newest, 1, 1, whole},
-		"format 4":           {releasedFormat, 256, 1, whole},
+		"format 4":           {4, 256, 1, whole},
 	} {
 		t.Run(name, func(t *testing.T) {
 			set, f := testSet("p", 1, 1, day, maxBurst), family{newRigInFormat(t, tc.format, Options{CallerMemory: whole})}
@@ -173,7 +173,7 @@ func (f family) send(b *wire.Batch, set *policy.Set) ([]wire.Result, *wire.Reply
 
 func TestARetryIsChargedOnceAfterASplit(t *testing.T) {
 	set := testSet("p", 1, 1, day, maxBurst)
-	for _, format := range []uint8{releasedFormat, header.Newest} {
+	for _, format := range []uint8{4, header.Newest} {
 		t.Run(fmt.Sprint("first attempt in format ", format), func(t *testing.T) {
 			f := family{newRigInFormat(t, format, Options{})}
 			var attempts []*wire.Batch

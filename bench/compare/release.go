@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-const releaseCommit = "7747fb1d135ba83a182af95dd254f767ec55ebfc"
+const releaseCommit = "eb2eb42b72c20e28f53ccd27870d73851a634084"
 
 // findRelease returns the program of the last release. It shares its cache with the compatibility tests.
 func (r *run) findRelease(ctx context.Context) (string, error) {

@@ -5,5 +5,5 @@
 // source trees.
 //
 // To add a release, add its commit to releases in releases_test.go. If it has a new format, also raise
-// releasedFormat in fsm/format_test.go.
+// releasedFormat in fsm/format_test.go, and teach package randomlog its features.
 package compat

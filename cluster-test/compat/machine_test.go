@@ -31,7 +31,7 @@ func TestRandomLogsHaveTheSameEffectAsInEachRelease(t *testing.T) {
 	forEach(t, releasesFrom("0.4.0"), func(t *testing.T, old *version) {
 		playOld := old.startPlayer(t)
 		for seed := first; seed <= last; seed++ {
-			log := randomlog.Generate(seed)
+			log := randomlog.Generate(seed, old.format)
 			if firstDifference(log.Steps, log.Facts, playOld(log.Steps)) < 0 {
 				continue
 			}

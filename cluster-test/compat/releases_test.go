@@ -20,9 +20,10 @@ import (
 
 // releases lists the commits that every later version must stay compatible with.
 var releases = []*version{
-	{name: "0.2.0", commit: "df9c0af42894400ec9eae39b3a5295a84fd231f9"},
-	{name: "0.3.0", commit: "b77a1fec83ae6407fca0a962ecee6fa57ca8523f"},
-	{name: "0.4.0", commit: "7747fb1d135ba83a182af95dd254f767ec55ebfc"},
+	{name: "0.2.0", commit: "df9c0af42894400ec9eae39b3a5295a84fd231f9", format: 2},
+	{name: "0.3.0", commit: "b77a1fec83ae6407fca0a962ecee6fa57ca8523f", format: 3},
+	{name: "0.4.0", commit: "7747fb1d135ba83a182af95dd254f767ec55ebfc", format: 4},
+	{name: "0.5.0", commit: "eb2eb42b72c20e28f53ccd27870d73851a634084", format: 5},
 }
 
 // releasesFrom returns the named release and the later ones, for tests of what the earlier ones lack.
@@ -42,6 +43,7 @@ var current = &version{name: "this version"}
 type version struct {
 	name   string
 	commit string // "" for the working tree
+	format uint8  // the newest that a release knows
 
 	mu  sync.Mutex // held while the source is extracted or a program is built
 	src string

@@ -94,7 +94,7 @@ const (
 	RevokedTokens Rule = 4
 )
 
-// Format 5, not released yet.
+// Format 5, released with 0.5.0.
 const (
 	// Postings: each token that is served is posted to one window, and paid in one way. A refund comes off that window.
 	Postings Rule = 5

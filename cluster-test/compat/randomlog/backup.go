@@ -101,7 +101,7 @@ func (g *generator) recoverCluster() {
 	if g.format < 3 {
 		return
 	}
-	g.format = 4 // Reassign upgrades a shard
+	g.format = max(g.format, 4) // Reassign upgrades a shard
 	g.wait(pick(g, 0, g.unit, g.longPause()))
 	if len(g.shards) < maxShards && !g.oneIn(3) {
 		g.routes, _ = g.divide(g.routes)

@@ -81,7 +81,9 @@ func (g *generator) send(s *shard, batches ...*batch) {
 
 func (g *generator) nextBatch(s *shard) *batch {
 	if len(g.batches) > 0 && g.uses(retries) {
-		return pick(g, g.batches...)
+		again := *pick(g, g.batches...)
+		again.Recall = g.uses(recalls)
+		return &again
 	}
 	b := new(batch)
 	b.CallerID = pick[uint64](g, 0, 1, 1, 1, 1, 1, 2)
@@ -99,6 +101,9 @@ func (g *generator) nextBatch(s *shard) *batch {
 		if allHaveIDs && r[0].RequestID == "" && r[0].set != nil {
 			id := g.requestID()
 			r = r.with(func(op *operation) { op.RequestID = id })
+		}
+		if !b.Atomic && g.uses(skips) {
+			r = r.with(func(op *operation) { op.Skipped = true })
 		}
 		b.add(r)
 	}
@@ -149,6 +154,10 @@ func (g *generator) learnFrom(r request, result *wire.Result) {
 		g.spendFromMemory(op, wire.FromSoft)
 	case op.Kind == wire.Take && result.Status == wire.StatusAllowed:
 		g.charges = remember(g.charges, r, keptCharges)
+	case op.Kind == wire.CommitHold && result.Receipt != "":
+		op.Op = wire.Op{Key: op.key, Cost: max(1, op.Cost), Receipt: op.Receipt}
+		g.refreshLimits(&op)
+		g.charges = remember(g.charges, request{op}, keptCharges)
 	case op.set != nil && result.Receipt != "" && g.oneIn(2): // an overdraw, or a receipt for nothing
 		g.charges = remember(g.charges, r, keptCharges)
 	}

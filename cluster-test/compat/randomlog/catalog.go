@@ -159,7 +159,10 @@ func (g *generator) editOverride() {
 	o := &api.Override{Key: key}
 	switch {
 	case p.overrides[key] != nil && g.oneIn(2):
-		delete(p.overrides, key)
+		p.overrides[key] = p.overrides[key].Then
+		if p.overrides[key] == nil {
+			delete(p.overrides, key)
+		}
 		g.publish(p, []string{key})
 		return
 	case g.uses(actions):
@@ -168,11 +171,17 @@ func (g *generator) editOverride() {
 		o.Plan, o.StartsOn = "pro", pick(g, 0, g.billingDay())
 		l := pick(g, p.doc.Limits...)
 		g.chooseAmounts(&l)
+		if wire.TraitsOf(l).Calendar && g.uses(closedLimits) {
+			l.Rate = 0
+		}
 		p.doc.Plans = map[string][]api.Limit{o.Plan: {l}}
 	case g.oneIn(4):
 		o.Limits = g.randomLimits(limitNames[g.IntN(2):])
 	default:
 		o.Limits = g.edited(p.doc.Limits, limitNames)
+	}
+	if g.uses(layers) { // it is temporary, and covers what the key had
+		o.TTL, o.Then = api.Duration(hour), p.overrides[key]
 	}
 	p.overrides[key] = o
 	g.publish(p, []string{key})

@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/compat/script"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const maxShards = 5
@@ -95,6 +96,7 @@ func (g *generator) createCluster(routes []api.SlotRange) {
 			}
 		}
 	}
+	g.setSecret()
 	if g.uses(littleMemory) {
 		g.limitMemory()
 	}
@@ -122,9 +124,21 @@ func (g *generator) upgrade(format uint8) {
 		return
 	}
 	g.format = format
+	g.setSecret()
 	if g.oneIn(3) {
 		g.tick()
 		g.saveBackup()
+	}
+}
+
+// setSecret gives all shards the secret for their receipts.
+func (g *generator) setSecret() {
+	if g.format < 5 {
+		return
+	}
+	secret := wire.Secret{byte(g.between(1, 3))} // so that a restore may bring another one
+	for _, s := range g.shards {
+		g.apply(s, fsm.EncodeSecret(g.stamp(s), secret))
 	}
 }
 

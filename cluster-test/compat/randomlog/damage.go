@@ -28,9 +28,9 @@ func (g *generator) applyDamagedEntry() {
 	switch g.IntN(8) {
 	case 0:
 		const kindOffset = 1
-		entry[kindOffset] = byte(g.IntN(15))
+		entry[kindOffset] = byte(g.IntN(16))
 	case 1:
-		header.SetFormat(entry, pick[uint8](g, 0, 1, 2, 3, 4, 200))
+		header.SetFormat(entry, pick(g, 0, 1, 2, 3, 4, g.format, 200))
 	default:
 		entry = append(entry[:header.Size], g.damaged(entry[header.Size:])...)
 	}

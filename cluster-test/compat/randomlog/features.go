@@ -30,6 +30,8 @@ var (
 	credits        = sometimes(40, 4)
 	headroom       = sometimes(20, 4)
 	moreWarnings   = sometimes(40, 4)
+	overage        = sometimes(25, 5)
+	closedLimits   = sometimes(10, 5)
 )
 
 // The features of policies and overrides.
@@ -47,6 +49,7 @@ var (
 	actions        = sometimes(25, 3)
 	switches       = sometimes(50, 3)
 	plans          = sometimes(25, 4)
+	layers         = sometimes(50, 5)
 )
 
 // The kinds of requests besides takes.
@@ -92,6 +95,8 @@ var (
 	boundaries     = sometimes(4, 1)
 	littleMemory   = sometimes(20, 1)
 	fewCallerBytes = sometimes(15, 1)
+	recalls        = sometimes(25, 5)
+	skips          = sometimes(2, 5)
 )
 
 // What happens between entries of operations.

@@ -61,9 +61,9 @@ func (g *generator) chooseWindow(l *api.Limit) {
 func (g *generator) billingDay() int64 { return pick[int64](g, 1, 2, 3, 15, 31) }
 
 func (g *generator) chooseKeep(l *api.Limit) {
-	l.Keep = 0
+	l.Keep, l.Overage = 0, false
 	if g.uses(keep) {
-		l.Keep = pick[int64](g, 1, 1, 2, 3, api.MaxKeep)
+		l.Keep, l.Overage = pick[int64](g, 1, 1, 2, 3, api.MaxKeep), g.uses(overage)
 	}
 }
 

@@ -214,7 +214,7 @@ func (g *generator) actOnHold() operation {
 			op.Cost = pick(g, 0, creator.Cost, creator.Cost/2, g.cost(), g.amount(40))
 		}
 	}
-	return operation{Op: op}
+	return operation{Op: op, target: creator.target}
 }
 
 // spoil changes op so that it is probably invalid. It can still be decoded.

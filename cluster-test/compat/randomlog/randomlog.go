@@ -22,8 +22,8 @@ type Log struct {
 	Facts   [][]script.Fact
 }
 
-// Generate returns the log for a seed. It ends early if the machine panics.
-func Generate(seed uint64) (log *Log) {
+// Generate returns the log for a seed. It ends in the format newest or an earlier one, and ends early if the machine panics.
+func Generate(seed uint64, newest uint8) (log *Log) {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), player: script.NewPlayer(), log: new(Log)}
 	defer func() {
 		cause := recover()
@@ -33,7 +33,7 @@ func Generate(seed uint64) (log *Log) {
 		log = g.log
 	}()
 
-	formats := pick(g, formatHistories...)
+	formats := pick(g, formatHistories[newest]...)
 	g.format = formats[0]
 	theme := g.chooseFeatures()
 	g.log.Summary = fmt.Sprintf("formats %v, about %s", formats, theme)
@@ -56,10 +56,14 @@ func Generate(seed uint64) (log *Log) {
 	return g.log
 }
 
-// formatHistories lists the formats that a log goes through.
-var formatHistories = [][]uint8{
-	{1}, {2}, {3}, {3}, {4}, {4}, {4}, {4}, {4}, {4}, {4},
-	{1, 2}, {1, 3}, {2, 3}, {1, 4}, {2, 4}, {3, 4}, {3, 4}, {3, 4}, {2, 3, 4}, {1, 2, 3, 4},
+// formatHistories lists the formats that a log goes through, by the newest format of the release that it is for. Each release
+// mostly gets its own format, because the earlier ones are compared with earlier releases.
+var formatHistories = map[uint8][][]uint8{
+	4: {
+		{1}, {2}, {3}, {3}, {4}, {4}, {4}, {4}, {4}, {4}, {4},
+		{1, 2}, {1, 3}, {2, 3}, {1, 4}, {2, 4}, {3, 4}, {3, 4}, {3, 4}, {2, 3, 4}, {1, 2, 3, 4},
+	},
+	5: {{5}, {5}, {5}, {5}, {5}, {5}, {4, 5}, {4, 5}, {4, 5}, {2, 5}, {3, 5}, {3, 4, 5}},
 }
 
 type generator struct {

@@ -16,6 +16,12 @@ var themes = []struct {
 		often: []*feature{credits, grants, budgets, atomicBatches, waits, refunds, headroom, priority, overrides, plans},
 	},
 	{
+		name: "plans",
+		often: []*feature{
+			fixedWindows, keep, credits, grants, overage, overrides, plans, layers, months, billingDays, reservations, refunds,
+		},
+	},
+	{
 		name:  "budgets",
 		often: []*feature{budgets, reservations, permits, concurrency, refunds, peeks, overdraws, waits, requestIDs, retries},
 	},

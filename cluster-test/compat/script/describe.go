@@ -17,7 +17,7 @@ import (
 // entryKinds has the names of the kinds in fsm/entry.go.
 var entryKinds = map[uint8]string{
 	1: "ops", 2: "slots", 3: "tick", 4: "clock", 5: "memory limit", 6: "chunk", 7: "end of a restore",
-	8: "purge", 9: "gap", 10: "fork", 11: "webhook", 12: "acks", 13: "synced ops",
+	8: "purge", 9: "gap", 10: "fork", 11: "webhook", 12: "acks", 13: "synced ops", 14: "secret",
 }
 
 // String describes the step, and decodes its data.
