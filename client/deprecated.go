@@ -10,7 +10,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file keeps programs working that were written before 0.2.0. docs/upgrade.md lists the names that could not stay.
+// This file keeps programs working that were written before 0.2.0.
+// deploy/migrate-layout2/README.md lists the names that could not stay.
 
 // Hold is the old name of [Reservation].
 //

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Brings the policies, overrides and counts of a data directory from commit 027e2c9 (file layout 2) into a new cluster.
-# It never changes that directory. See docs/upgrade.md.
+# It never changes that directory. See README.md beside this script.
 set -euo pipefail
 shopt -s nullglob
 

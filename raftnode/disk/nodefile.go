@@ -120,7 +120,7 @@ func (state NodeState) sum() string {
 const Layout2Export = "You can also export its policies, overrides and counts to a new cluster with " +
 	"deploy/migrate-layout2/migrate.sh from rlstore's repository. That leaves out reservations, permits, leases, " +
 	`request IDs, the buckets of inline limits and the history of policies; see "Export to a new cluster" in ` +
-	"docs/upgrade.md"
+	"deploy/migrate-layout2/README.md"
 
 // NodeFile is node.json, with a copy in memory. It is safe for concurrent use.
 type NodeFile struct {
