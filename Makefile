@@ -13,23 +13,28 @@ PYTHON      ?= python3
 SDK_DIST    ?= dist
 VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.go)
 
-# make test tests each package once: those in RACE, CLUSTER and SDK with the targets of those names, and all others with
-# make unit. It leaves CHECKERS to make soak.
+# make test needs only Go, and make check runs the rest. Both find new packages and tests by themselves.
 #
+# make check has all tests of these packages, and those in files with the build tag check.
+CLUSTER = ./cluster-test/proxies ./cluster-test/regions ./cluster-test/faults ./cluster-test/compat ./cluster-test/sim/...
+DOCS    = ./internal/test/doctest ./internal/test/lint
+SDK     = ./sdk
+TAGGED_FILES = $(shell grep -rlE --exclude-dir=node_modules --include='*_test.go' '^//go:build check' .)
+TAGGED_TESTS = $$(sed -nE 's/^func (Test[[:alnum:]]+)\(.*/\1/p' $(TAGGED_FILES) | paste -sd '|' -)
+# Of ./cluster-test, make test has the tests that the README names, and make check the others.
+GUARANTEES = $$(grep -oE 'Test[A-Z][[:alnum:]]+' README.md | paste -sd '|' -)
+# Their tests mostly wait for elections.
+NODES = ./cmd/rlstore ./raftnode ./server ./edge
 # In these packages, goroutines share memory. The tests of ./server also run the ports and the recorders of a whole node.
 # Those that mostly wait come first, so that the processors are busy until the end.
 RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./limiter ./rlsapi ./raftnode/reads \
        ./raftnode/mesh ./raftnode/bootstrap ./raftnode/clustertime ./raftnode/coalescer ./raftnode/group \
        ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \
        ./client/rlhttp ./internal/batcher ./internal/certs
-# The packages that mostly wait come first, while make unit keeps the processors busy.
-CLUSTER = ./cluster-test ./cluster-test/proxies ./cluster-test/regions ./cluster-test/faults ./cmd/rlstore \
-          ./cluster-test/...
-SDK     = ./sdk
 # Their tests show that the other tests can find faults.
 CHECKERS = ./cluster-test/check ./cluster-test/oracle ./cluster-test/workload
-# $(call except,A,B) lists the packages of A that are not in B, in their order.
-except = $$($(GO) list $(1) | grep -vxFf <($(GO) list $(2)))
+# $(call except,A,B) lists the packages of A that have tests and are not in B.
+except = $$($(GO) list -find -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1) | grep -vxFf <($(GO) list -find $(2)))
 # The packages with tests that do more, or run only, in make soak.
 SOAK_PACKAGES = $$(grep -rlF --exclude-dir=node_modules --include='*_test.go' testutil.Soak . | xargs dirname | sort -u)
 # Some npm packages contain Go files.
@@ -41,8 +46,14 @@ race soakrace: export CGO_ENABLED = 1
 # The race detector would otherwise sleep for a second at the end of each test program.
 race soakrace: export GORACE = atexit_sleep_ms=0
 # Most heaps in tests are tiny, so by default the garbage collector would run all the time.
-unit race cluster long soakrace: export GOGC = 300
-# make lint runs go vet, so the tests don't repeat it. With -o, go would spend longer on linking, to add data for debuggers.
+unit nodes guarantees race cluster tagged docs long soakrace: export GOGC = 300
+# Compiling takes much of the time. It is faster with less garbage collection, and without data for debuggers. Inlining
+# doubles the time for go-redis, which only tests use.
+FAST_BUILDS = '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false '-gcflags=github.com/redis/go-redis/...=-dwarf=false -l'
+ifeq ($(findstring -toolexec,$(GOFLAGS)),)
+export GOFLAGS := $(shell $(GO) env GOFLAGS) $(FAST_BUILDS)
+endif
+# make lint runs go vet, so the tests don't repeat it.
 TEST = $(GO) test -vet=off $(TEST_FLAGS) $(TEST_OUTPUT)
 # bbolt is built without checkptr, which would end the process when a test damages its file.
 RACE_TEST = $(TEST) -race -gcflags='go.etcd.io/bbolt/...=-d=checkptr=0'
@@ -51,7 +62,7 @@ export PATH := $(PATH):/usr/sbin
 # No test depends on a real disk, and many wait for fsync. So they use memory, if there are 4 GiB that can hold programs.
 MEMORY = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
 	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4 * 2^20 {print $$6}')
-test soak long: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
+test check soak long: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
 # Work that never waits lets clusters go first, because they cost processor time for as long as they run. Any nicer,
 # and it would starve on a busy machine.
 NICE = nice -n 5
@@ -73,30 +84,37 @@ build: ## build bin/rlstore
 dev: build ## build bin/rlstore, and run three nodes until Ctrl-C
 	bin/rlstore dev
 
+# $(call binary,OS,ARCH) builds a reproducible binary in dist/.
+binary = GOOS=$(1) GOARCH=$(2) $(GO) build -trimpath -ldflags=-s -o dist/rlstore-$(1)-$(2) ./cmd/rlstore
+
 .PHONY: release
 release: ## build reproducible binaries for Linux and macOS in dist/
 	GOOS=windows $(GO) build ./client/... # nodes don't run there, but clients do
 	rm -rf dist
-	for platform in linux/amd64 linux/arm64 darwin/amd64 darwin/arm64; do \
-		GOOS=$${platform%/*} GOARCH=$${platform#*/} \
-			$(GO) build -trimpath -ldflags=-s -o dist/rlstore-$${platform/\//-} ./cmd/rlstore || exit; \
-	done
+	for os in linux darwin; do for arch in amd64 arm64; do $(call binary,$$os,$$arch) || exit; done; done
 	cd dist && sha256sum rlstore-* >SHA256SUMS
 
 .PHONY: packages
 packages: release ## also build packages for Debian, Red Hat, Node.js and Python in dist/
-	for arch in amd64 arm64; do deploy/package/build.sh dist/rlstore-linux-$$arch $$arch $(VERSION) dist || exit; done
-	$(MAKE) sdkdist
+	$(MAKE) deb rpm sdkdist
 	cd dist && sha256sum rlstore* >SHA256SUMS
+
+.PHONY: deb rpm
+deb: ## build only the packages for Debian in dist/
+rpm: ## build only the packages for Red Hat in dist/
+deb rpm:
+	for arch in amd64 arm64; do \
+		$(call binary,linux,$$arch) && deploy/package/build.sh dist/rlstore-linux-$$arch $$arch $(VERSION) dist $@ || exit; \
+	done
 
 .PHONY: sdkdist tarball wheel
 sdkdist: tarball wheel ## build only the packages for Node.js and Python in dist/
 
-tarball: sdk/node/node_modules/.package-lock.json
+tarball: sdk/node/node_modules/.package-lock.json ## build only the package for Node.js in dist/
 	mkdir -p $(SDK_DIST)
 	cd sdk/node && npm pack --pack-destination $(abspath $(SDK_DIST))
 
-wheel:
+wheel: ## build only the package for Python in dist/
 	rm -rf sdk/python/build # or the wheel could get files from an earlier build
 	$(PYTHON) -m build --wheel --no-isolation --outdir $(SDK_DIST) sdk/python
 
@@ -104,18 +122,25 @@ wheel:
 sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json
 	cd sdk/node && npm ci --prefer-offline --ignore-scripts --no-audit --no-fund --no-update-notifier
 
+SUITE = MAKE="$(MAKE)" $(GO) run ./internal/test/suite
+
 .PHONY: test
-test: build ## run all checks and tests that a change must pass
+test: ## run the tests that need only Go
+	@echo "The first run compiles everything, which takes a few minutes. Later runs repeat only what a change can affect."
+	@$(SUITE) build then "guarantees nodes" unit
+
+.PHONY: check
+check: ## run the linters, the race detector, and the tests that are slow or need other programs
 	@# With the race detector, elections time out if much else runs on two cores.
-	@MAKE="$(MAKE)" $(GO) run ./internal/test/suite race "lint deployment" then "sdk cluster" unit
+	@$(SUITE) build then race "lint deployment" then "sdk cluster" "docs tagged"
 
 .PHONY: soak
-soak: overlay long soakrace ## run the tests that make test leaves out, then try new seeds for an hour, or for SOAK_LENGTH
+soak: overlay long soakrace ## run the tests that make test and make check leave out, then try new seeds for an hour, or for SOAK_LENGTH
 	$(GO) run ./cluster-test/soak -length $(SOAK_LENGTH) $(SOAK)
 
 .PHONY: long
 long: ## test the checkers, and run the random searches at their full length with fixed seeds
-	TEST_SOAK=1 $(TEST) -timeout 30m $(CHECKERS) $(SOAK_PACKAGES)
+	TEST_SOAK=1 $(TEST) -tags check -timeout 30m $(CHECKERS) $(SOAK_PACKAGES)
 
 # These share too little memory to be in RACE. Of the state machine's tests, only two write snapshots or peek while entries
 # are applied.
@@ -127,23 +152,37 @@ soakrace:
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
 	@test -z "$$(gofmt -l $(GO_FILES))" || { echo "run make fmt to format these files:"; gofmt -l $(GO_FILES); exit 1; }
-	$(NICE) $(GO) vet ./...
-	$(STATICCHECK) ./...
+	$(NICE) $(GO) vet -tags check ./...
+	$(STATICCHECK) -tags check ./...
 
 .PHONY: unit
 unit: ## test the packages that no other target tests
-	@# Those that start nodes come first, so that they are done before make cluster needs the processors.
-	$(NICE) $(TEST) -timeout 20m \
-		$(call except,./dashboard ./internal/test/doctest ./internal/steps ./respapi ./...,$(RACE) $(CLUSTER) $(SDK))
+	$(NICE) $(TEST) -timeout 20m $(call except,./...,./cluster-test $(NODES) $(CLUSTER) $(DOCS) $(SDK) $(CHECKERS))
+
+.PHONY: nodes
+nodes: ## test the commands, and the packages whose tests start many nodes
+	$(TEST) -timeout 20m $(NODES)
+
+.PHONY: guarantees
+guarantees: ## test the README's guarantees on real processes
+	$(TEST) -run "^($(GUARANTEES))$$" ./cluster-test
 
 .PHONY: race
 race: ## test the concurrent packages with the race detector; RACE=./httpapi tests another one
 	$(RACE_TEST) -p $(PACKAGES) $(RACE)
 
 .PHONY: cluster
-cluster: ## test the commands, and real and simulated clusters with faults
+cluster: ## test real and simulated clusters with faults, proxies and old releases
 	@# One package per processor, as by default. Each runs several clusters, and more would starve each other.
-	$(TEST) -timeout 20m $(call except,$(CLUSTER),$(CHECKERS))
+	$(TEST) -timeout 20m -skip "^($(GUARANTEES))$$" ./cluster-test $(CLUSTER)
+
+.PHONY: docs
+docs: ## check the docs against the program, and the code against its architecture
+	$(NICE) $(TEST) $(DOCS)
+
+.PHONY: tagged
+tagged: ## run the tests with the build tag check, which need a browser, Redis or other programs
+	$(NICE) $(TEST) -tags check -run "^($(TAGGED_TESTS))$$" $(sort $(dir $(TAGGED_FILES)))
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
@@ -204,7 +243,7 @@ fuzz: ## run each fuzz test for 10s; FUZZTIME=1m or 1000000x changes that
 .PHONY: screenshots
 screenshots: ## take pictures of the dashboard in bin/screenshots, and update those of the docs
 	mkdir -p bin/screenshots
-	$(GO) test ./dashboard -count 1 -run Screenshots -screenshots "$$PWD/bin/screenshots"
+	$(GO) test -tags check ./dashboard -count 1 -run Screenshots -screenshots "$$PWD/bin/screenshots"
 	cp bin/screenshots/{dashboard-light,dashboard-dark,key,ban,reset,usage}.png docs/images
 
 .PHONY: fmt

@@ -24,34 +24,6 @@ func (f *fixture) putPlan(doc string, costs map[string]int64) {
 
 const monthly = "limits: [{name: monthly, algorithm: fixed_window, rate: 2000, per: month, starts_on: 17, keep: 3}]"
 
-func TestUsageIsSearchedAndDownloaded(t *testing.T) {
-	f := newFixture(t, 1, config.Config{})
-	f.putPlan(monthly, map[string]int64{"team:a": 200, "team:b": 1800, "=1+1": 1000})
-	b := f.browseAsWriter()
-	b.resize(800, 600)
-	b.open(f.nodes[0].HTTPURL() + "/ui/policies/shop/plan")
-	b.awaitText("2,000 per month, starting on day 17\nUsage is kept for the last 3 finished windows")
-	b.eval("document.querySelector('a.button').click()")
-	const keys = "[...document.querySelectorAll('td .key')].map(k => k.innerText) == "
-	b.await(keys + "'team:b,=1+1,team:a' && !document.querySelector('[hx-trigger]')")
-	b.awaitText("1,800\t90.0%")
-	b.tabTo("[name=search]")
-	b.press("team" + enter)
-	b.await(keys + "'team:b,team:a'")
-	b.tabTo("[name=above]")
-	b.press("80" + enter)
-	b.await(keys + "'team:b'")
-	wantEmptyConsole(t, b)
-
-	link := b.eval("document.querySelector('a[href*=csv]').getAttribute('href')").(string)
-	resp, body := f.send("GET "+link, "", "Cookie", f.login(rootToken))
-	testutil.Equal(t, "the file", resp.Header.Get("Content-Disposition"),
-		"attachment; filename=usage-shop-plan-current.csv")
-	testutil.Contains(t, "the file", body,
-		"key,limit_name,used,limit,window_start,window_end\nteam:b,monthly,1800,2000,")
-	testutil.Equal(t, "the lines in the file", strings.Count(body, "\n"), 2)
-}
-
 func TestUsagePages(t *testing.T) {
 	shared := newFixture(t, 1, config.Config{})
 	for name, check := range map[string]func(*testing.T, *fixture){

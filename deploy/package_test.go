@@ -60,7 +60,12 @@ func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
 		t.Skip("this needs root, and a mount namespace")
 	}
 	dir := t.TempDir()
-	run(t, "package/build.sh", rlstore, runtime.GOARCH, "1.2.3", dir)
+	for i, kind := range []string{"deb", "rpm"} {
+		run(t, "package/build.sh", rlstore, runtime.GOARCH, "1.2.3", dir, kind)
+		if files, err := os.ReadDir(dir); len(files) != i+1 {
+			t.Fatalf("after building the %s, there are the files %v: %v", kind, files, err)
+		}
+	}
 	for install, remove := range map[string]string{
 		"dpkg --install /mnt/*.deb":         "dpkg --purge rlstore",
 		"rpm --install --nodeps /mnt/*.rpm": "rpm --erase rlstore",

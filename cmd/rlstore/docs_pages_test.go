@@ -1,4 +1,4 @@
-//go:build unix
+//go:build check && unix
 
 package main
 
@@ -124,7 +124,7 @@ start_dev() {
 			page = page[:c.start] + strings.Join(lines, "\n") + "\n" + page[c.end:]
 		default:
 			t.Errorf("%s\nprints\n%s\nbut the page shows\n%s\n"+
-				"If that is right, run go test ./cmd/rlstore -run Pages -rewrite-pages.",
+				"If that is right, run go test -tags check ./cmd/rlstore -run Pages -rewrite-pages.",
 				c.text, got, page[c.start:c.end])
 		}
 	}

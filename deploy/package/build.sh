@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Builds a .deb and an .rpm. It needs dpkg-deb and rpmbuild.
+# Builds a .deb with dpkg-deb, an .rpm with rpmbuild, or both.
 set -euo pipefail
-(($# == 4)) || { echo "usage: $0 BINARY amd64|arm64 VERSION DIRECTORY" >&2; exit 2; }
+(($# >= 4)) || { echo "usage: $0 BINARY amd64|arm64 VERSION DIRECTORY [deb] [rpm]" >&2; exit 2; }
 binary=$1 arch=$2 version=$3 out=$(realpath "$4")
+kinds=${*:5}
 here=$(dirname "$(realpath "$0")")
 summary="Replicated store for rate limits"
 url=https://github.com/rlstore/rlstore
@@ -15,7 +16,8 @@ install -D -m 644 -t "$root/usr/lib/systemd/system" "$here/rlstore.service"
 install -D -m 644 -t "$root/etc/rlstore" "$here/rlstore.yaml"
 install -D -m 644 "$here/../../LICENSE" "$root/usr/share/doc/rlstore/copyright"
 
-cat >"$work/rlstore.spec" <<END
+build_rpm() {
+	cat >"$work/rlstore.spec" <<END
 Name: rlstore
 Version: $version
 Release: 1
@@ -42,14 +44,16 @@ $(cat "$here/before-remove.sh")
 %dir /etc/rlstore
 %config(noreplace) /etc/rlstore/rlstore.yaml
 END
-declare -A rpm_arch=([amd64]=x86_64 [arm64]=aarch64)
-rpmbuild --quiet -bb --target "${rpm_arch[$arch]}-linux" --define "_topdir $work/rpm" "$work/rlstore.spec"
-mv "$work"/rpm/RPMS/*/*.rpm "$out"
+	declare -A rpm_arch=([amd64]=x86_64 [arm64]=aarch64)
+	rpmbuild --quiet -bb --target "${rpm_arch[$arch]}-linux" --define "_topdir $work/rpm" "$work/rlstore.spec"
+	mv "$work"/rpm/RPMS/*/*.rpm "$out"
+}
 
-install -D -m 755 "$here/after-install.sh" "$root/DEBIAN/postinst"
-install -m 755 "$here/before-remove.sh" "$root/DEBIAN/prerm"
-echo /etc/rlstore/rlstore.yaml >"$root/DEBIAN/conffiles"
-cat >"$root/DEBIAN/control" <<END
+build_deb() {
+	install -D -m 755 "$here/after-install.sh" "$root/DEBIAN/postinst"
+	install -m 755 "$here/before-remove.sh" "$root/DEBIAN/prerm"
+	echo /etc/rlstore/rlstore.yaml >"$root/DEBIAN/conffiles"
+	cat >"$root/DEBIAN/control" <<END
 Package: rlstore
 Version: $version
 Architecture: $arch
@@ -60,4 +64,10 @@ Priority: optional
 Depends: passwd
 Description: $summary
 END
-dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$out"
+	dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$out"
+	rm -r "$root/DEBIAN"
+}
+
+for kind in ${kinds:-rpm deb}; do
+	"build_$kind"
+done

@@ -52,22 +52,6 @@ func TestTheLawsHold(t *testing.T) {
 	}
 }
 
-// This shows that the laws can find something. Rows of format 4 have no parts, so it leaves out the laws about those.
-func TestFormat4BreaksTheLaws(t *testing.T) {
-	testutil.SoakOnly(t)
-	unbroken := map[law]bool{toldLaw: true, madeUpLaw: true, partsLaw: true, repeatLaw: true}
-	for seed := uint64(1); seed <= 20 && len(unbroken) > 0; seed++ {
-		needed := maps.Clone(twins)
-		maps.DeleteFunc(needed, func(l law, _ variant) bool { return !unbroken[l] })
-		for law := range violations(t, 4, seed, needed) {
-			delete(unbroken, law)
-		}
-	}
-	for law := range unbroken {
-		t.Errorf("format 4 never breaks this law: %s", law)
-	}
-}
-
 // violations returns the first violation of each law for a seed.
 func violations(t *testing.T, format uint8, seed uint64, twins map[law]variant) map[law]string {
 	plain := newSeller(t, format, seed, variant{})

@@ -1,4 +1,5 @@
-// Command suite runs the steps of make test, and ends with a summary of what passed, failed and was skipped.
+// Command suite runs the steps of make test or make check. It shows their progress, and ends with a summary of what
+// passed, failed and was skipped.
 //
 // Each argument is a lane: a list of make targets that run one after the other. Lanes run at the same time, because
 // many tests mostly wait. The argument "then" waits for the lanes before it. All steps run, even after one has failed.
@@ -14,9 +15,16 @@ import (
 	"time"
 )
 
+const progressInterval = 20 * time.Second
+
 func main() {
 	start := time.Now()
 	r := newReport(os.Stdout)
+	go func() {
+		for range time.Tick(progressInterval) {
+			r.showProgress(time.Since(start))
+		}
+	}()
 	var lanes sync.WaitGroup
 	for _, lane := range os.Args[1:] {
 		if lane == "then" {
@@ -25,6 +33,7 @@ func main() {
 		}
 		lanes.Go(func() {
 			for target := range strings.FieldsSeq(lane) {
+				r.startStep(target)
 				r.addStep(target, runStep(r, target))
 			}
 		})

@@ -30,6 +30,7 @@ func (id testID) String() string {
 type report struct {
 	mu                       sync.Mutex
 	out                      io.Writer
+	running                  []string // steps and packages
 	passedSteps, failedSteps []string
 	passed                   int                 // tests, without their subtests
 	failed                   []string            // tests
@@ -63,6 +64,8 @@ func (r *report) handle(e event, running map[testID][]string) {
 	id := testID{e.Package, e.Test}
 	output, isSubtest := running[id], strings.Contains(e.Test, "/")
 	switch {
+	case e.Action == "start":
+		r.running = append(r.running, id.String())
 	case e.Action == "build-output":
 		r.print(e.Output)
 	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
@@ -90,6 +93,7 @@ func (r *report) handle(e event, running map[testID][]string) {
 	}
 	if e.Action == "pass" || e.Action == "skip" || e.Action == "fail" {
 		delete(running, id)
+		r.stop(id.String())
 	}
 }
 
@@ -98,9 +102,28 @@ var needs = regexp.MustCompile(`this needs ([^;:\n]+)`)
 
 func (r *report) print(lines ...string) { fmt.Fprint(r.out, strings.Join(lines, "")) }
 
+// stop takes a step or a package off the list of those that are running.
+func (r *report) stop(name string) {
+	r.running = slices.DeleteFunc(r.running, func(other string) bool { return other == name })
+}
+
+// showProgress says what is running, because compiling prints nothing for minutes.
+func (r *report) showProgress(elapsed time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprintf(r.out, "...  \t%v: %d tests have passed; running: %s\n", elapsed.Round(time.Second), r.passed, list(r.running, 6))
+}
+
+func (r *report) startStep(target string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.running = append(r.running, "make "+target)
+}
+
 func (r *report) addStep(target string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.stop("make " + target)
 	if err == nil {
 		r.passedSteps = append(r.passedSteps, target)
 	} else {

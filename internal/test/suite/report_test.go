@@ -45,3 +45,19 @@ FAILED   b TestBad
 FAILED   make unit (exit status 2)
 `)
 }
+
+func TestTheProgressNamesWhatIsStillRunning(t *testing.T) {
+	events := `{"Action":"start","Package":"a"}
+{"Action":"start","Package":"b"}
+{"Action":"pass","Package":"b","Test":"TestGood"}
+{"Action":"pass","Package":"a"}
+`
+	var out strings.Builder
+	r := newReport(&out)
+	r.startStep("build")
+	r.addStep("build", nil)
+	r.startStep("unit")
+	testutil.Must(t, r.read(strings.NewReader(events)))
+	r.showProgress(time.Minute)
+	testutil.Contains(t, "the output", out.String(), "1m0s: 1 tests have passed; running: make unit, b\n")
+}

@@ -1,0 +1,134 @@
+//go:build check
+
+package dashboard_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/server/config"
+)
+
+// browseAsWriter opens the overview in a new browser, and logs in with a token named "write".
+func (f *fixture) browseAsWriter() *browser {
+	b := newBrowser(f.t)
+	b.open(f.nodes[0].HTTPURL())
+	b.await("document.activeElement.name == 'token'")
+	b.press(f.token(api.RoleWrite) + enter)
+	b.awaitText("The cluster is healthy")
+	b.await("document.querySelector('.chart canvas')")
+	return b
+}
+
+func wantEmptyConsole(t *testing.T, b *browser) {
+	t.Helper()
+	if log := fmt.Sprint(b.do("/se/log", object{"type": "browser"})); log != "[]" {
+		t.Errorf("the browser has logged %s", log)
+	}
+}
+
+func TestSupportUnblocksACustomerWithTheKeyboard(t *testing.T) {
+	f := newFixture(t, 3, config.Config{})
+	b := f.browseAsWriter()
+	b.press("/user:42" + enter)
+	b.awaitText("would be denied, because the limit daily is used up")
+	b.tabTo(".override summary")
+	b.press(enter + tab + "10" + enter)
+	b.awaitText("The next take would be allowed")
+	b.awaitText("The override with 10 per day, for another")
+	if d, err := f.Take(t.Context(), "shop/api", "user:42", 7); err != nil || !d.Allowed {
+		t.Errorf("a take under the override returned %+v, %v; want it allowed", d, err)
+	}
+	for _, step := range []struct{ action, want string }{{"refund", "1 of 10 left"}, {"reset", "You can't undo this"}} {
+		b.tabTo(".refund summary")
+		b.press(enter)
+		b.tabTo("[value=" + step.action + "]")
+		b.press(enter)
+		b.awaitText(step.want)
+	}
+	b.tabTo("[value=reset]")
+	b.press(enter)
+	b.awaitText("10 of 10 left")
+
+	for _, n := range f.nodes { // only one of them has the record
+		b.open(n.HTTPURL() + "/ui/denials?key=user:42")
+		b.awaitText("daily had 0 of 3 left\t2")
+	}
+	wantEmptyConsole(t, b)
+}
+
+func TestEveryPageFitsAPhone(t *testing.T) {
+	f := newFixture(t, 3, config.Config{})
+	_, err := f.PutOverride(t.Context(), "shop/api", someOverride)
+	testutil.Must(t, err)
+	long := "{acme}" + strings.Repeat("w", 120)
+	f.put("sale", forSale)
+	f.override("sale", api.Override{Key: long, Plan: "pro"}, api.Override{Key: long[:90] + "*", Action: api.ActionBan, Reason: long})
+	f.follow("/ui/key?policy=sale&key="+long, "action=credit&amount=1000000&id="+long)
+	b := f.browseAsWriter()
+	b.resize(360, 700)
+	for _, page := range pages {
+		b.open(f.nodes[1].HTTPURL() + page)
+		b.await("document.querySelector('section') && document.documentElement.scrollWidth <= 360")
+	}
+	for _, page := range []string{"/ui/key?key=" + long, "/ui/customer?tag=acme"} { // not even their cards scroll sideways
+		b.open(f.nodes[1].HTTPURL() + page)
+		b.awaitText("banned")
+		b.await("[...document.querySelectorAll('html, section')].every(e => e.scrollWidth <= e.clientWidth)")
+	}
+	wantEmptyConsole(t, b)
+}
+
+func TestRevokingATokenLogsOutAnOpenPage(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	b := f.browseAsWriter()
+	testutil.Must(t, f.RevokeToken(t.Context(), "write"))
+	b.awaitText("Access token") // after the next refresh
+}
+
+func TestChartsTellShadowDenialsFromRealOnes(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	_, err := f.PutPolicyYAML(t.Context(), "trial", []byte("{limits: [{rate: 3, per: 24h}], enforcement: shadow}"))
+	testutil.Must(t, err)
+	for range 10 {
+		_, err := f.Take(t.Context(), "trial", "user:42", 1)
+		testutil.Must(t, err)
+	}
+	b := f.browseAsWriter()
+	b.awaitText("0.0%\n70.0% in shadow")
+	b.awaitText("Denied, last minute\n20.0%") // 4 of 20
+	b.await(`chart.series.slice(1).map((s, i) => s.label + Math.round(step * chart.data[i+1].reduce((a, b) => a + b)))
+		== "Takes/s20,Denials/s4,Shadow denials/s7"`)
+	wantEmptyConsole(t, b)
+}
+
+func TestUsageIsSearchedAndDownloaded(t *testing.T) {
+	f := newFixture(t, 1, config.Config{})
+	f.putPlan(monthly, map[string]int64{"team:a": 200, "team:b": 1800, "=1+1": 1000})
+	b := f.browseAsWriter()
+	b.resize(800, 600)
+	b.open(f.nodes[0].HTTPURL() + "/ui/policies/shop/plan")
+	b.awaitText("2,000 per month, starting on day 17\nUsage is kept for the last 3 finished windows")
+	b.eval("document.querySelector('a.button').click()")
+	const keys = "[...document.querySelectorAll('td .key')].map(k => k.innerText) == "
+	b.await(keys + "'team:b,=1+1,team:a' && !document.querySelector('[hx-trigger]')")
+	b.awaitText("1,800\t90.0%")
+	b.tabTo("[name=search]")
+	b.press("team" + enter)
+	b.await(keys + "'team:b,team:a'")
+	b.tabTo("[name=above]")
+	b.press("80" + enter)
+	b.await(keys + "'team:b'")
+	wantEmptyConsole(t, b)
+
+	link := b.eval("document.querySelector('a[href*=csv]').getAttribute('href')").(string)
+	resp, body := f.send("GET "+link, "", "Cookie", f.login(rootToken))
+	testutil.Equal(t, "the file", resp.Header.Get("Content-Disposition"),
+		"attachment; filename=usage-shop-plan-current.csv")
+	testutil.Contains(t, "the file", body,
+		"key,limit_name,used,limit,window_start,window_end\nteam:b,monthly,1800,2000,")
+	testutil.Equal(t, "the lines in the file", strings.Count(body, "\n"), 2)
+}
