@@ -31,6 +31,8 @@ RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./l
        ./raftnode/mesh ./raftnode/bootstrap ./raftnode/clustertime ./raftnode/coalescer ./raftnode/group \
        ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \
        ./client/rlhttp ./internal/batcher ./internal/certs
+# These differ from their neighbors only in size, so the race detector leaves them to make test.
+BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes
 # Their tests show that the other tests can find faults.
 CHECKERS = ./cluster-test/check ./cluster-test/oracle ./cluster-test/workload
 # $(call except,A,B) lists the packages of A that have tests and are not in B.
@@ -169,7 +171,7 @@ guarantees: ## test the README's guarantees on real processes
 
 .PHONY: race
 race: ## test the concurrent packages with the race detector; RACE=./httpapi tests another one
-	$(RACE_TEST) -p $(PACKAGES) $(RACE)
+	$(RACE_TEST) -p $(PACKAGES) -skip '^($(BULK))$$' $(RACE)
 
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults, proxies and old releases
