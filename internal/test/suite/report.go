@@ -70,8 +70,8 @@ func (r *report) handle(e event, running map[testID][]string) {
 		r.print(e.Output)
 	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
 		running[id] = append(output, e.Output)
-	case e.Action == "pass" && e.Test == "" && len(output) > 0:
-		r.print(output[len(output)-1]) // "ok", with the time
+	case e.Action == "pass" && e.Test == "":
+		r.print(output[max(0, len(output)-1):]...) // "ok", with the time
 	case e.Action == "pass" && !isSubtest:
 		r.passed++
 	case e.Action == "skip" && e.Test != "":
