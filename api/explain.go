@@ -17,6 +17,7 @@ type Explanation struct {
 	Binding string `json:"binding"` // name of the binding limit
 
 	BlockedForMS int64 `json:"blocked_for_ms,omitempty"` // until the key's block ends; see [Policy.BlockFor]
+	PausedForMS  int64 `json:"paused_for_ms,omitempty"`  // until its pause ends, unless it is also blocked; see [PauseRequest]
 
 	Override *Override `json:"override"` // the override that applies to the key, or null
 

@@ -127,7 +127,13 @@ type LimitState struct {
 const (
 	BlockLimit = "(block)" // see [Policy.BlockFor]
 	DenyLimit  = "(deny)"  // see [ActionDeny]
+	PauseLimit = "(pause)" // see [PauseRequest]; its ResetAfterMS is the rest of the pause
 )
+
+// IsStandIn reports whether a limit in a response stands for a block, a deny or a pause.
+func IsStandIn(limit string) bool {
+	return limit == BlockLimit || limit == DenyLimit || limit == PauseLimit
+}
 
 // Commit identifies the log entry behind a decision. To check the decision, replay the log up to
 // this entry.
@@ -185,6 +191,18 @@ type RefundResponse struct {
 // ResetResponse is the response to POST /v1/reset.
 type ResetResponse struct {
 	Reset bool `json:"reset"`
+}
+
+// PauseRequest is the body of POST /v1/pause. Until the pause ends, the key's takes, reservations and permits are denied, but a take
+// that may wait gets a turn after it.
+type PauseRequest struct {
+	KeyRequest
+	Duration string `json:"duration"` // 1ms to 24h, such as "20s"
+}
+
+// PauseResponse is the response to POST /v1/pause.
+type PauseResponse struct {
+	PausedForMS int64 `json:"paused_for_ms"` // more than the duration if the key had a longer pause
 }
 
 // UnblockResponse is the response to POST /v1/unblock.

@@ -12,6 +12,7 @@ const (
 	MaxCost      = 1<<53 - 1  // tokens; also caps rates and bursts; larger JSON numbers lose precision
 	MaxRequestID = 64         // bytes
 	MaxWait      = 86_400_000 // milliseconds; a day
+	MaxPause     = 86_400_000 // likewise
 	MaxNodeID    = 64         // bytes
 	MaxBatch     = 10_000     // requests
 	MaxBody      = 4 << 20    // bytes of an HTTP body

@@ -73,7 +73,7 @@ func (c *census) countStripe(st *state, stripe int) {
 			key := rec.Key()
 			for _, shard := range c.router.shardsOf(s, key) {
 				t := c.tallyOfSet(s, shard)
-				t.add(key, store.BucketBytes(s, key))
+				t.add(key, store.RecordBytes(s, rec))
 				if store.CountsAsKey(shelf, s, key) && !s.Pooled {
 					t.keys++
 				}

@@ -55,6 +55,9 @@ var recordedLogs = map[string]struct {
 	"format5_fork.bin":    {5, recordFork},
 	"format5_restore.bin": {5, recordRestores},
 	"format5_upgrade.bin": {4, recordUpgradeOfCredits},
+	"format6.bin":         {6, recordRandomEntries},
+	"format6_turns.bin":   {6, recordTurns},
+	"format6_upgrade.bin": {5, recordUpgrade},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
@@ -88,7 +91,7 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 		}
 	}
 	testutil.Equal(t, "kinds of entries", len(kinds), kindSecret)
-	testutil.Equal(t, "types of snapshot records", len(types), recSecrets)
+	testutil.Equal(t, "types of snapshot records", len(types), recFormat6Set-1) // only a full memory causes recClosed
 }
 
 func replayLog(t *testing.T, path string, format uint8) {
@@ -378,5 +381,38 @@ func recordMovedDays(r *recorder, now uint64) {
 		set := wire.LimitSet{Policy: "moves", Revision: uint64(1 + i), Limits: []wire.Limit{month}, HasPlansDay: step.isOfPlan}
 		r.add(entryOf(now, batchOf(take("k", int64(1+i))), policy.NewSet(set)))
 		r.addSnapshot()
+	}
+}
+
+// recordTurns has a pause, a queue with free turns, denials with request ids, and a sliding window with more than 128 takes.
+func recordTurns(r *recorder) {
+	set := policy.NewSet(wire.LimitSet{Policy: "turns", Revision: 1, Limits: []wire.Limit{
+		{Name: "bucket", Rate: 500, PerNS: second, Burst: 1},
+		{Name: "fixed", Algorithm: wire.FixedWindow, Rate: 200, PerNS: second, Burst: 200},
+		{Name: "sliding", Algorithm: wire.SlidingWindow, Rate: 300, PerNS: 2 * second, Burst: 300},
+	}})
+	now := uint64(second)
+	do := func(op wire.Op) wire.Result {
+		now += second / 10_000
+		op.Key, op.WantsReceipt = "k", true
+		r.add(entryOf(now, batchOf(op), set))
+		results, _ := decodeReply(r.last.Replies[0])
+		return results[0]
+	}
+	do(wire.Op{Kind: wire.Pause, PauseMS: 1500})
+	var receipts []wire.Receipt
+	for i := range 500 {
+		receipts = append(receipts, do(wire.Op{Kind: wire.Take, Cost: 1, MaxWaitMS: 60_000}).Receipt)
+		switch {
+		case i%7 == 6:
+			do(wire.Op{Kind: wire.Refund, Cost: 1, Receipt: receipts[i-i/7%5]})
+		case i%50 == 0:
+			do(wire.Op{Kind: wire.Take, Cost: 1, RequestID: "again"})
+			do(wire.Op{Kind: wire.Refund, Cost: 1})
+		}
+		if i%125 == 124 {
+			r.addSnapshot()
+			now += second
+		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range testutil.SoakRounds(14, 28) {
+	for round := range testutil.SoakRounds(19, 38) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
 		model := oracle.NewShard(testShard)
@@ -23,7 +23,8 @@ func TestTheOracleAgrees(t *testing.T) {
 		// Some logs are upgraded, and some stay as they are.
 		formats := [][2]uint8{
 			{4, 4}, {4, 4}, {4, 4}, {4, 4}, {3, 4}, {2, 4}, {1, 4}, {2, 3}, {3, 3}, {2, 2}, {1, 1}, {5, 5}, {4, 5}, {2, 5},
-		}[round%14]
+			{6, 6}, {6, 6}, {6, 6}, {5, 6}, {2, 6},
+		}[round%19]
 		log.noBooks = true
 		entry := ownAllSlots(formats[0])
 		for format := formats[0]; r.index < 1000; entry = log.entry() {

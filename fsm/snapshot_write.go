@@ -53,7 +53,7 @@ import (
 //
 // From format 5 on:
 //
-//	20 sets, like type 12, with the rules of format 5
+//	20 sets, like type 12, with the rules of format 5. Type 23 has those of format 6
 //	21 the secrets, if there are any, of 16 bytes each: the shard's own, and then those of restored backups
 //	22 the sessions that forks have closed: one of [retries.Closed.Pieces] per record
 const (
@@ -79,6 +79,7 @@ const (
 	recFormat5Set     = 20
 	recSecrets        = 21
 	recClosed         = 22
+	recFormat6Set     = 23
 
 	flushRecordAt = 32 << 10 // size at which a multi-item record is flushed
 )
@@ -173,6 +174,7 @@ var setRecords = [...]uint8{
 	formats.ExactLevels: recFormat3Set,
 	formats.SharedSets:  recSet,
 	formats.Postings:    recFormat5Set,
+	formats.Turns:       recFormat6Set,
 }
 
 func (c *Capture) writeFormat4(w *snapshot.Writer) error {

@@ -82,7 +82,8 @@ func isRepeatable(b *wire.Batch) bool {
 	}
 	for _, op := range b.All() {
 		knownByHoldID := op.Kind.ActsOnHold() || op.Kind.MakesHold() && op.Kind != wire.Lease
-		if op.Kind != wire.Peek && op.RequestID == "" && !knownByHoldID && !op.Kind.ChangesCredits() {
+		isHarmless := op.Kind == wire.Peek || op.Kind == wire.Pause
+		if !isHarmless && op.RequestID == "" && !knownByHoldID && !op.Kind.ChangesCredits() {
 			return false
 		}
 	}

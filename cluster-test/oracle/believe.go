@@ -25,7 +25,8 @@ func (m *model) believes(policy string) bool {
 // It then no longer knows the other policies of the request either.
 func (m *model) noteBooks(request []Op) (believed bool) {
 	for _, op := range request {
-		if op.Set.hasBooks() || op.Receipt != "" {
+		mayLackTurn := op.maxWait != 0 && op.Set.hasTurns && m.mayLackRoom(0)
+		if op.Set.hasBooks() || op.Receipt != "" || mayLackTurn {
 			m.hasBooks[op.Set.Policy] = true
 		}
 		believed = believed || m.believes(op.Set.Policy)
@@ -36,6 +37,13 @@ func (m *model) noteBooks(request []Op) (believed bool) {
 		}
 	}
 	return believed
+}
+
+// noteLongWindows makes the model believe a policy from format 6 on, once a sliding window may have to merge its takes.
+func (m *model) noteLongWindows(b *bucket) {
+	if slices.ContainsFunc(b.levels, func(v *level) bool { return len(v.takes) >= 128 }) {
+		m.hasBooks[b.set.Policy] = true
+	}
 }
 
 // believeAll returns the outcomes of a request's operations, which have these results.

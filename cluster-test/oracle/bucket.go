@@ -16,6 +16,7 @@ type bucket struct {
 	set    *LimitSet
 	at     instant
 	levels []*level // one for each limit
+	turns  []turn   // in order; never changed in place
 
 	// [model.current] sets these. A stored bucket doesn't have them.
 	name  BucketName
@@ -39,7 +40,7 @@ func fresh(s *LimitSet, at instant) *bucket {
 }
 
 func (b *bucket) clone() *bucket {
-	c := &bucket{set: b.set, at: b.at, levels: make([]*level, len(b.levels)), name: b.name, holds: b.holds}
+	c := &bucket{set: b.set, at: b.at, levels: make([]*level, len(b.levels)), name: b.name, holds: b.holds, turns: b.turns}
 	for i, v := range b.levels {
 		c.levels[i] = v.clone()
 	}
@@ -133,15 +134,21 @@ func (b *bucket) admits(cost Price) bool {
 
 // charge charges every limit for a take that waits. It returns false if one of them would owe too much.
 func (b *bucket) charge(cost Price, wait uint64) bool {
-	ok := true
+	ok, skipped := true, map[string]int64{}
 	for i, v := range b.levels {
 		switch l := &b.set.Limits[i]; {
 		case cost.Of(l) == 0:
+		case wait > 0 && b.followsTurns(i):
+			lost, lent := l.spendAtTurn(v, b.at, cost.Of(l), wait)
+			ok, skipped[l.Name] = ok && lent, lost
 		case l.decides():
 			ok = l.spend(v, b.at, cost.Of(l), wait) && ok
 		case b.left(i) >= cost.Of(l):
 			l.spend(v, b.at, cost.Of(l), 0)
 		}
+	}
+	if wait > 0 && ok {
+		b.addTurn(turn{b.at.now + wait, cost.Cost, skipped})
 	}
 	return ok
 }

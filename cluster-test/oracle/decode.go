@@ -152,8 +152,8 @@ func readBatches(r *codec.Reader, cache map[string]*LimitSet, format byte) (batc
 				return nil
 			}
 			s := newSet(&info, 1)
-			s.later = map[byte]*LimitSet{3: newSet(&info, 3), 4: newSet(&info, 4), 5: newSet(&info, 5)}
-			s.later[3].later, s.later[4].later, cache[encoded] = s.later, s.later, s
+			s.later = map[byte]*LimitSet{3: newSet(&info, 3), 4: newSet(&info, 4), 5: newSet(&info, 5), 6: newSet(&info, 6)}
+			s.later[3].later, s.later[4].later, s.later[5].later, cache[encoded] = s.later, s.later, s.later, s
 		}
 		table[i] = cache[encoded].inFormat(format)
 	}
@@ -210,11 +210,12 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS, Action: info.Action, blockForMS: info.BlockForMS,
 		keepsLimits: info.KeepsLimits,
 	}
+	s.hasTurns = format >= 6 && s.Mode == wire.ModeStrict && !s.Off
 	for i, in := range info.Limits {
 		l := Limit{
 			Name: in.Name, Algorithm: in.Algorithm, Rate: in.Rate, Per: in.PerNS, Burst: in.Burst,
 			unit: in.Unit, warnAt: in.WarnAt, old: format < 3, ledger: format >= 4, Shadow: in.Shadow,
-			Credits: in.Credits, Overage: in.Overage, headroom: in.Headroom,
+			Credits: in.Credits, Overage: in.Overage, headroom: in.Headroom, long: format >= 6,
 		}
 		if l.Algorithm == wire.FixedWindow {
 			l.zone, l.keep = info.Zone, in.Keep

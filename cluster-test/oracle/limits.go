@@ -25,6 +25,7 @@ type LimitSet struct {
 	refusal     api.Code    // the error for every operation if the limits are invalid
 	shadow      bool        // denied takes are allowed anyway
 	Off         bool        // a take passes, and is not charged
+	hasTurns    bool        // see turns.go
 	permits     bool        // there is a concurrency limit, so takes are rejected
 	warns       bool        // a limit has warn_at
 	Pool        int         // how many of the last limits belong to the pool
@@ -58,6 +59,7 @@ type Limit struct {
 	old       bool  // it has the rules of formats 1 and 2
 	ledger    bool  // it has those of format 4 or later
 	movable   bool  // it is monthly, and has those of format 5
+	long      bool  // it has those of format 6
 	ofPlan    bool  // a permanent plan has set startsOn
 
 	bigRate, bigPer *big.Int

@@ -16,6 +16,7 @@ func (b *bucket) refund(op *Op, format byte) (out outcome, changed bool) {
 			l := &b.set.Limits[i]
 			given[i] = l.giveBack(v, b.at, op.Price().Of(l)) - l.clamp(v, b.at, b.leased())
 		}
+		b.dropTurns(op.Cost)
 	}
 	binding := b.scarcest()
 	a := b.describe(binding, 1)

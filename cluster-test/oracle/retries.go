@@ -57,7 +57,7 @@ func (op *Op) callerID() callerID { return callerID{op.caller, op.RequestID, op.
 // recall returns the place of the first operation with this id, or an error code if op is a different operation.
 func (m idMemory) recall(op *Op, now uint64, format uint8) (*Place, api.Code) {
 	p := m[op.callerID()]
-	if op.RequestID == "" || p == nil || now-p.Commit.TimeNS >= idWindow {
+	if op.RequestID == "" || p == nil || now-p.Commit.TimeNS >= idWindow || p.forgottenAt != 0 && now >= p.forgottenAt {
 		return nil, ""
 	}
 	// The revision of the policy may differ. From format 5 on, it may also have gained or lost its anonymous part.
@@ -73,6 +73,21 @@ func (m idMemory) recall(op *Op, now uint64, format uint8) (*Place, api.Code) {
 }
 
 func (m idMemory) add(p *Place) { m[p.Op.callerID()] = p }
+
+// noteDenial lets the ids of a request end with its wait, if it was denied and has charged nothing.
+func (m *model) noteDenial(request []*Place, results []result) {
+	var waitUS uint64
+	for i, p := range request {
+		isCharged := p.Op.Overdraw && p.Batch == nil
+		if m.format < 6 || p.Verdict != Denied || isCharged || strings.HasPrefix(p.Op.RequestID, api.DisposableID) {
+			return
+		}
+		waitUS = max(waitUS, 1, min(results[i].retryUS, idWindow/1000))
+	}
+	for _, p := range request {
+		p.forgottenAt = m.now + waitUS*1000
+	}
+}
 
 // recallAll returns the outcomes of a batch that only asks for saved answers.
 func (m *model) recallAll(in *logBatch) []outcome {

@@ -31,7 +31,8 @@ type Place struct {
 	// Canceled has the ids of the reservations that their expiry has canceled since the previous place.
 	Canceled [][16]byte
 
-	at instant
+	at          instant
+	forgottenAt uint64 // when its request id ends early, or 0
 }
 
 func (p *Place) String() string {
@@ -150,10 +151,11 @@ func (s *Shard) sweep() error {
 
 // result is what the state machine replied to an operation.
 type result struct {
-	status wire.Status
-	code   api.Code // of an error
-	used   []int64  // by each limit, if a peek has asked for that
-	answer *Answer  // unless it is an error
+	status  wire.Status
+	code    api.Code // of an error
+	retryUS uint64   // of the binding limit
+	used    []int64  // by each limit, if a peek has asked for that
+	answer  *Answer  // unless it is an error
 }
 
 // readReply returns the results in a reply.
@@ -171,6 +173,9 @@ func readReply(encoded []byte) ([]result, error) {
 		results[i] = result{status: res.Status, code: res.Code}
 		if res.Status != wire.StatusError {
 			results[i].answer = AnswerOf(&res, reply)
+		}
+		if len(res.Limits) > 0 {
+			results[i].retryUS = res.Limits[res.BindingIndex].RetryAfterUS
 		}
 		for k := 0; res.HasUsed && k < len(res.Limits); k++ {
 			results[i].used = append(results[i].used, res.Limits[k].Used)
@@ -268,13 +273,15 @@ func (s *Shard) agreeAll(places []*Place, results []result, outcomes []outcome) 
 			return err
 		}
 	}
+	s.m.noteDenial(places, results)
 	return nil
 }
 
 // agree returns an error unless an operation's result is the expected one. It completes the place.
 func (s *Shard) agree(p *Place, r result, out outcome) error {
 	diff := r.diff(&out, p.Commit.TimeNS)
-	if diff == "" && p.Op.Kind == wire.Take && out.verdict.Decided() && !out.believed && r.answer.Receipt != "" {
+	hasNoReceipt := p.Op.Kind == wire.Take && !out.believed && (p.Op.maxWait == 0 || !p.Op.Set.hasTurns)
+	if diff == "" && out.verdict.Decided() && hasNoReceipt && r.answer.Receipt != "" {
 		diff = "it has a receipt"
 	} else if diff == "" && out.verdict == Repeated && p.Op.wantsReceipt && r.answer.Receipt != out.first.Answer.Receipt {
 		diff = "its receipt is not the first one"

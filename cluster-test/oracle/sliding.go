@@ -42,7 +42,7 @@ func (l *Limit) remember(v *level, at, tokens int64) {
 	case tokens == 0:
 	case i >= 0:
 		v.takes[i].tokens += tokens
-	case len(v.takes) < 10:
+	case len(v.takes) < 10, l.long: // see [model.noteLongWindows]
 		v.takes = append(v.takes, taken{at, tokens})
 	default:
 		v.takes = append(l.merged(v.takes, at, tokens), taken{at, tokens})

@@ -173,6 +173,7 @@ func (m *model) storeEdit(b *bucket) {
 
 func (m *model) storeWithoutPool(b *bucket) {
 	m.park(b)
+	m.noteLongWindows(b)
 	if m.buckets[b.name] == nil && !b.name.isShared() {
 		m.keys[b.name.Policy]++
 	}
@@ -181,6 +182,7 @@ func (m *model) storeWithoutPool(b *bucket) {
 
 // storePool stores b's levels of the pool. The pool keeps its newest limits.
 func (m *model) storePool(b *bucket) {
+	m.noteLongWindows(b)
 	pool := b.only(b.set.keyLimits(), len(b.levels))
 	if old := m.buckets[b.name.Pool()]; old != nil && old.set.Revision > b.set.Revision {
 		pool.convert(old.set.inFormat(m.format))
@@ -191,6 +193,7 @@ func (m *model) storePool(b *bucket) {
 // only returns a copy of the levels from..to of b, in a bucket that is otherwise new.
 func (b *bucket) only(from, to int) *bucket {
 	c := fresh(b.set, b.at)
+	c.turns = b.turns
 	copy(c.levels[from:to], b.clone().levels[from:to])
 	return c
 }

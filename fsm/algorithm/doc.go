@@ -34,16 +34,19 @@
 // The sliding window remembers when tokens were taken, and counts each for per nanoseconds. A take passes if at most
 // rate tokens count afterwards. A take that waits counts from the end of its wait, and no later take overtakes it.
 //
-// A level has room for ten different times. If it needs another, it merges the two neighbors with the fewest
-// tokens, and keeps the earlier time. It merges only within a window that is aligned to cluster time. So:
+// A level remembers 128 different times in a period. If it needs another, it merges the two neighbors with the fewest
+// tokens. It merges only within a window that is aligned to cluster time. The tokens then count from the earlier time, but
+// for a take that waits, from the later one. So:
 //
 //   - A caller that stays within rate in every interval of length per is never denied.
 //   - An aligned window never admits more than rate, so the average never exceeds it either.
-//   - Any other interval of length per admits at most rate if that is 10 or less, and otherwise less than 1.25 times
-//     the rate, because a merged group has less than a quarter of it.
+//   - Any other interval of length per admits at most rate if it has up to 128 takes, or if they wait. Otherwise, it admits less
+//     than 1.02 times the rate, because a merged group has at most 1/63 of it.
+//
+// Up to format 5, a level remembers ten times, and only the earlier one of a merge.
 //
 // # Edits and formats
 //
-// edit.go converts levels between limits, and debt.go says how much a key can owe afterwards. Formats 1 and 2 have
-// other rules; see [Limit.Legacy] and [WeightedWindow].
+// turns.go has the arithmetic for takes that wait. edit.go converts levels between limits, and debt.go says how much a key
+// can owe afterwards. Formats 1 and 2 have other rules; see [Limit.Legacy] and [WeightedWindow].
 package algorithm

@@ -20,13 +20,14 @@ type Level struct {
 	WindowStart int64  // fixed window: the time of day at which its window started; may be before 1970
 	NextPermit  uint64 // concurrency: if no permit is left, the stamp at which the next one is free
 	groups      groups // sliding window
+	lingering   *group // sliding window: merged tokens that count only for takes that wait; never changed in place
 	moves       moves  // monthly window
 
 	// Weighted window: the tokens charged to each window. The current one contains the bucket's stamp.
 	Previous, Current, Next uint64
 }
 
-// A level is stored as little-endian words, without its Excess and its moves. The first word is signed.
+// A level is stored as little-endian words, without its Excess, its moves and its log. The first word is signed.
 const (
 	wordSize = 8
 	// waitingOffset is subtracted from a debt to store Level.Waiting. It is far larger than any debt.

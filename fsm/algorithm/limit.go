@@ -30,6 +30,7 @@ type Limit struct {
 	IsOfPlan  bool           // see [wire.LimitSet.HasPlansDay]
 
 	isMovable  bool            // see moves.go
+	isLong     bool            // a sliding window, since format 6; see long_window.go
 	exactWaits bool            // since format 4; see [Limit.makeRoom]
 	known      calendar.Window // see [Limit.Prepare]
 }
@@ -51,6 +52,8 @@ func New(from wire.Limit, zone *calendar.Zone, format uint8) Limit {
 		l.Zone = zone.ForWindows(l.Calendar())
 	case l.Algorithm == wire.SlidingWindow && l.Legacy:
 		l.Algorithm = WeightedWindow
+	case l.Algorithm == wire.SlidingWindow:
+		l.isLong = formats.LongWindows.In(format)
 	}
 	return l
 }

@@ -2,18 +2,20 @@ package algorithm
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/calendar"
 )
 
-// maxGroups is how many groups a sliding window stores. It is part of the format.
+// maxGroups is how many groups a sliding window stores in its own words. It is part of the format.
 const maxGroups = 10
 
 // group is a number of tokens that a sliding window counts as taken at one time.
 type group struct {
 	at     uint64 // cluster time; after a restore it may wrap below 0, so only compare differences
 	tokens int64  // at least 1
+	span   uint64 // after a merge, the last of them were taken this much later; only in a long window
 }
 
 // groups is the state of a sliding window: the tokens that still count, oldest first. Those of waiting takes lie
@@ -71,7 +73,11 @@ func (l *Limit) advanceSliding(v *Level, from, now uint64, leasedTokens int64) {
 	if leasedTokens > 0 {
 		refundSliding(v, leasedTokens)
 	}
-	v.groups = v.groups[l.expired(v.groups, from, now):]
+	expired := l.expired(v.groups, from, now)
+	if l.isLong {
+		v.lingering = l.stillLingering(v, expired, from, now)
+	}
+	v.groups = v.groups[expired:]
 	l.record(v, now, 0, leasedTokens)
 }
 
@@ -140,6 +146,9 @@ func (l *Limit) makeRoom(gs groups, now, at uint64, tokens int64) groups {
 	if len(gs) < maxGroups {
 		return gs
 	}
+	if l.isLong {
+		return l.makeRoomInLong(gs, now, at)
+	}
 	first := l.expired(gs, now, at)
 	// If takes wait, the oldest group only matters again if those are refunded. So it may count as long as the second,
 	// if that has also expired by then, or if the window is full until it does.
@@ -147,15 +156,23 @@ func (l *Limit) makeRoom(gs groups, now, at uint64, tokens int64) groups {
 		gs[1].tokens += gs[0].tokens
 		return gs[1:]
 	}
-	// At least nine groups lie in two aligned windows, so they make four pairs or more.
-	best := -1
+	return l.mergeSmallest(gs, first) // at least nine groups lie in two aligned windows, so they make four pairs or more
+}
+
+// mergeSmallest merges the two neighbors with the fewest tokens in place, from index first on. If no two are in the same aligned
+// window, it merges the first two.
+func (l *Limit) mergeSmallest(gs groups, first int) groups {
+	best, least := first, int64(math.MaxInt64)
 	for i := first; i+1 < len(gs); i++ {
-		sameWindow := l.alignedWindow(gs[i].at) == l.alignedWindow(gs[i+1].at)
-		if sameWindow && (best < 0 || gs[i:i+2].sum() < gs[best:best+2].sum()) {
-			best = i
+		tokens := gs[i].tokens + gs[i+1].tokens
+		if tokens < least && l.alignedWindow(gs[i].at) == l.alignedWindow(gs[i+1].at) {
+			best, least = i, tokens
 		}
 	}
 	gs[best].tokens += gs[best+1].tokens
+	if l.isLong {
+		gs[best].span = gs[best+1].last() - gs[best].at
+	}
 	return slices.Delete(gs, best+1, best+2)
 }
 
@@ -186,14 +203,18 @@ func (l *Limit) convertSliding(v Level, now uint64) Level {
 	for len(v.groups) > 0 && int64(now-v.groups[0].at) >= int64(l.Per) {
 		v.groups = v.groups[1:]
 	}
+	v.lingering = nil
 	return v
 }
 
 // A sliding window stores two words for each of its maxGroups: the tokens, and the nanoseconds from the bucket's
-// stamp until they stop counting. Both are 0 for a group that it doesn't have.
+// stamp until they stop counting. Both are 0 for a group that it doesn't have, and for all if it has a log.
 
 func (l *Limit) packSliding(v *Level, stamp uint64, dst []byte) {
 	clear(dst)
+	if v.HasLog() {
+		return
+	}
 	for i, g := range v.groups {
 		binary.LittleEndian.PutUint64(dst[2*i*wordSize:], uint64(g.tokens))
 		binary.LittleEndian.PutUint64(dst[(2*i+1)*wordSize:], l.expiresIn(g, stamp))
@@ -207,7 +228,7 @@ func (l *Limit) unpackSliding(src []byte, stamp uint64) (gs groups) {
 	}
 	gs = make(groups, n)
 	for i := range gs {
-		gs[i] = group{stamp + word(src, 2*i+1) - l.Per, int64(word(src, 2*i))}
+		gs[i] = group{at: stamp + word(src, 2*i+1) - l.Per, tokens: int64(word(src, 2*i))}
 	}
 	return gs
 }
@@ -220,7 +241,7 @@ func (l *Limit) checkSliding(v *Level, now uint64) error {
 			return ErrTokensOutOfRange
 		}
 		expires := l.expiresIn(g, now)
-		if expires <= previous || expires > calendar.MaxTime+maxPer {
+		if expires <= previous || expires > calendar.MaxTime+maxPer || g.span > calendar.MaxTime {
 			return ErrFieldOutOfRange
 		}
 		sum, previous = sum+g.tokens, expires

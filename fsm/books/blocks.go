@@ -39,9 +39,8 @@ func (bk *Books) BlockedFor(op *bucket.Op, s *bucket.Set) uint64 {
 }
 
 func (bk *Books) blockedFor(op *bucket.Op, s *bucket.Set) uint64 {
-	asksForTokens := op.Kind == wire.Take || op.Kind == wire.Peek || op.Kind.MakesHold()
 	switch {
-	case s.Off, !asksForTokens:
+	case s.Off, !asksForTokens(op.Kind):
 		return 0
 	case s.Denies:
 		return wire.DenyRetry

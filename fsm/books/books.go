@@ -16,6 +16,8 @@
 //	debt_edit.go     what an edit does to debts
 //	erased.go        receipts and leases from a time that a restore has erased
 //	blocks.go        block_for, and overrides that deny
+//	pause.go         pauses
+//	turns.go         the turns of takes that wait, and how they are freed
 //	warnings.go      warn_at; rearm.go says when a warning may come again
 //	cashier.go       what format 4 does instead; keeper.go has the same for formats 1 to 3
 //

@@ -41,6 +41,7 @@ type Take struct {
 
 	Payment bucket.Payment // only in format 4
 	posted  posted
+	free    freeTurn
 }
 
 // ClearPayment says that nothing has been paid. It keeps the memory.

@@ -24,6 +24,8 @@ import (
 //   - a reset, an import or a restore has erased the take.
 //   - the take was charged to an overflow bucket and the refund isn't, or the other way round.
 //   - a pool was added or removed since, because that gave the key a new bucket.
+//
+// While takes wait for the key, turns.go applies, too.
 
 func (p poster) Refund(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLimit) (changed bool) {
 	*given = bucket.PerLimit{}
@@ -71,6 +73,9 @@ func (p poster) refundCurrent(op *bucket.Op, b *bucket.Bucket, given *bucket.Per
 			p.refundClosed(b, i, price.ForLimit(s, i))
 		}
 	}
+	if !s.HidesPlan {
+		p.dropLastTurns(b, price.Cost)
+	}
 }
 
 // undoneRow is what a refund with a receipt has taken off the row of one meter.
@@ -112,6 +117,7 @@ func (p poster) undoTake(op *bucket.Op, b *bucket.Bucket, u *undo, given *bucket
 		return
 	}
 	p.undoParkedTake(b, u)
+	undone |= p.freeTurnOf(b, u, given)
 	for i, name := range s.Names {
 		if tokens := u.ofLimit(name); tokens > 0 && !s.IsBilled(i) && !undone.Has(i) {
 			given[i] += b.UndoChargeAt(i, tokens, u.At+u.WaitNS-u.seal.AgoNS)

@@ -167,6 +167,10 @@ func (b *Bucket) UndoCharge(i int, tokens int64, charged *algorithm.Limit, charg
 // UndoChargeAt is like UndoCharge for a charge under today's limit, at a time of day. That survives a restore, unlike cluster
 // time. It may be in the future, for a take that waits.
 func (b *Bucket) UndoChargeAt(i int, tokens, wall int64) (given int64) {
+	if l := &b.Set.Limits[i]; l.IsLong() && wall > b.At.Wall {
+		const rounding = 999 // a wait is stated in microseconds
+		return l.ReturnTurn(&b.Levels[i], tokens, b.At.Stamp+uint64(wall-b.At.Wall)-rounding) - b.clampLimit(i)
+	}
 	return b.UndoCharge(i, tokens, &b.Set.Limits[i], b.At.Stamp-uint64(max(0, b.At.Wall-wall)))
 }
 

@@ -140,6 +140,23 @@ func (v View) DescribeInDeniedBatch(res *Result, ask *Ask, uncharged *Bucket) {
 	}
 }
 
+// DescribeObstacle adds the key's block or pause to the result of a peek or a denial, if it has one. maxWaitMS is that of a take.
+func (v View) DescribeObstacle(res *Result, maxWaitMS int64) {
+	switch {
+	case v.BlockedFor > 0:
+		res.DescribeBlock(v.BlockedFor, true)
+		block := &res.Limits[res.BindingIndex]
+		block.RetryAfterUS = max(block.RetryAfterUS, wire.CeilMicros(v.PausedFor))
+	case v.PausedFor > 0:
+		retry, maxWait := v.PausedFor, uint64(maxWaitMS)*Millisecond
+		if retry > maxWait { // it can have a turn that much earlier
+			retry -= maxWait
+		}
+		res.DescribeBlock(retry, true)
+		res.Limits[res.BindingIndex].ResetAfterUS, res.Paused = wire.CeilMicros(v.PausedFor), true
+	}
+}
+
 // exhausted returns the enforced limits that couldn't pay p even with priority. For an operation without it, a limit
 // with headroom counts only once that is gone, too.
 func (v View) exhausted(p Price) (limits LimitMask) {

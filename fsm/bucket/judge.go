@@ -9,16 +9,19 @@ import (
 type View struct {
 	*Bucket
 	Priority   bool   // it may use the headroom
+	IsShared   bool   // other keys use the bucket, too: it is an overflow bucket, or a further budget of the request
 	BlockedFor uint64 // nanoseconds for which its key is denied in any case, by a block or an override
+	PausedFor  uint64 // nanoseconds for which nothing of its key may go ahead
 }
 
 // Ask is what a take, a reservation or a permit wants of a bucket.
 type Ask struct {
 	Price     Price
 	MaxWaitMS int64
-	Overdraw  bool // see wire.Op
-	Rejects   bool // likewise
-	MayReject bool // its sender is too old to say whether it serves a denied overdraw
+	Turn      *Turn // if the take needn't find its own
+	Overdraw  bool  // see wire.Op
+	Rejects   bool  // likewise
+	MayReject bool  // its sender is too old to say whether it serves a denied overdraw
 
 	// PermitExpires is the stamp until which it counts against a concurrency limit. If it is 0, it can't count, and such a
 	// limit refuses it.
@@ -52,12 +55,14 @@ type Verdict struct {
 	Outcome Outcome
 	Unpaid  LimitMask // if it has passed: the shadow limits that can't pay
 	Price   Price
-	Wait    uint64 // if it has passed: nanoseconds
-	Due     int64  // if it is charged: what the allowance of the limit with credits doesn't cover
+	Wait    uint64     // if it has passed: nanoseconds
+	Skipped wire.Costs // if it has got a turn; see [algorithm.Limit.ChargeTurn]
+	Due     int64      // if it is charged: what the allowance of the limit with credits doesn't cover
 
 	IsServed     bool // the caller may go ahead, so the billed limits are charged whatever the outcome
 	MayFallShort bool // a limit may be charged less than the price
 
+	turn          *Turn     // see Ask
 	mayOwe        bool      // it is an overdraw
 	exhausted     LimitMask // if it is charged despite a denial: as of before that
 	maxWaitMS     int64     // that the wait after a denial allows for
@@ -115,8 +120,16 @@ func (v View) judge(ask *Ask, verdict *Verdict) *api.Problem {
 	}
 
 	wait, passes := uint64(0), v.Allows(p)
-	if !passes && ask.MaxWaitMS != 0 {
+	switch {
+	case ask.Turn != nil:
+		wait, passes, verdict.turn = ask.Turn.Wait, true, ask.Turn
+	case ask.MaxWaitMS == 0:
+	case !passes:
 		wait, passes = v.canBorrow(p, ask.MaxWaitMS)
+	case s.LongWindows > 0 && v.exactWait(p) > 0: // it waits for merged tokens if it can, but they never deny it
+		if exact, ok := v.canBorrow(p, ask.MaxWaitMS); ok {
+			wait = exact
+		}
 	}
 	if !passes {
 		verdict.Outcome, verdict.maxWaitMS = Denied, ask.MaxWaitMS
@@ -149,7 +162,7 @@ func (v View) excess(ask *Ask) excess {
 	return Uniform(ask.Earlier+ask.Price.Cost).excess(s, v.Priority)
 }
 
-// Allows reports whether every enforced limit can pay p now, and the key isn't blocked.
+// Allows reports whether every enforced limit can pay p now, and the key is neither blocked nor paused.
 func (v View) Allows(p Price) bool {
 	for i := range v.Set.Limits {
 		n := p.required(v.Set, i)
@@ -157,7 +170,7 @@ func (v View) Allows(p Price) bool {
 			return false
 		}
 	}
-	return v.BlockedFor == 0
+	return v.BlockedFor == 0 && v.PausedFor == 0
 }
 
 // Apply charges what a verdict says, and reports whether that has changed the bucket. If the verdict may fall short, it
@@ -178,13 +191,15 @@ func (v View) Apply(verdict *Verdict, charged *PerLimit) (changed bool) {
 }
 
 func (v View) apply(verdict *Verdict) {
-	switch verdict.Outcome {
-	case Passed:
-		v.charge(verdict.Price, verdict.Wait) // Judge has made sure that it succeeds
+	switch passed := verdict.Outcome == Passed; { // Judge has made sure that the charges succeed
+	case passed && verdict.Wait > 0:
+		v.chargeTurn(verdict)
+	case passed:
+		v.charge(verdict.Price, 0, nil)
 		if v.Set.NeedsPermit {
 			v.countPermit(verdict.permitExpires)
 		}
-	case Overdrawn:
+	case verdict.Outcome == Overdrawn:
 		for i := range v.Set.Limits {
 			v.overdrawLimit(i, verdict.Price.ForLimit(v.Set, i))
 		}
@@ -195,17 +210,18 @@ func (v View) apply(verdict *Verdict) {
 
 // Assume charges a denied take as if it had waited for its tokens, so that the waits of later takes include it. The
 // bucket must not be stored afterwards.
-func (v View) Assume(p Price) { v.charge(p, v.wait(p)) }
+func (v View) Assume(p Price) { v.charge(p, v.wait(p), nil) }
 
 // AssumeHold is like Assume for a reservation or a permit, which doesn't wait.
 func (v View) AssumeHold(ask *Ask) {
-	v.charge(ask.Price, 0)
+	v.charge(ask.Price, 0, nil)
 	v.countPermit(ask.PermitExpires)
 }
 
 // charge deducts price p from the limits, for a caller that acts after wait. It returns
-// false if a limit can't lend that much, in which case the bucket is invalid.
-func (v View) charge(p Price, wait uint64) bool {
+// false if a limit can't lend that much, in which case the bucket is invalid. Unless skipped is nil, it gets what each limit has
+// skipped for the turn.
+func (v View) charge(p Price, wait uint64, skipped *PerLimit) bool {
 	ok := true
 	for i := range v.Set.Limits {
 		l, level := &v.Set.Limits[i], &v.Levels[i]
@@ -215,6 +231,12 @@ func (v View) charge(p Price, wait uint64) bool {
 			v.cover(i, n)
 		case v.DrawsOnCredits(i):
 			v.Spend(n)
+		case wait > 0 && !v.IsShared && v.Set.FollowsTurns(i):
+			lost, lent := l.ChargeTurn(level, v.At, n, wait)
+			ok = ok && lent
+			if skipped != nil {
+				skipped[i] = lost
+			}
 		case !v.Set.IsShadow(i):
 			ok = l.Charge(level, v.At, n, wait) && ok
 		case v.left(i) >= n:

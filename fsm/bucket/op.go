@@ -29,3 +29,6 @@ func (op *Op) Price() Price { return Price{op.Cost, op.Costs} }
 
 // IsBudget reports whether op belongs to a request with several budgets.
 func (op *Op) IsBudget() bool { return op.Budget.Count != 0 }
+
+// AsksForTurn reports whether op is a take that may wait, under limits that give it a turn.
+func (op *Op) AsksForTurn() bool { return op.MaxWaitMS != 0 && op.Set.HasTurns }

@@ -10,6 +10,7 @@ type Result struct {
 	wire.Result           // the writer of the reply fills in SetIndex and Hold
 	Edition               // what Limits describes; its set is nil if there are none
 	Overflow    bool      // an overflow bucket made the decision
+	Paused      bool      // its last limit stands for a pause, not for a block
 	Exhausted   LimitMask // see View.exhausted; only for a denial
 	HoldResult  wire.HoldResult
 	receipt     []byte // the memory of Receipt
@@ -78,13 +79,15 @@ type Variant byte
 const (
 	variantOverflow = 1 << iota // an overflow bucket made the decision
 	variantBlock                // see Result.DescribeBlock
+	variantPause                // that block is a pause
 	replyVariants
 )
 
 // Variant returns how a reply must describe the set of res.
 func (res *Result) Variant() Variant {
 	hasBlock := len(res.Limits) > len(res.Set.Limits)
-	return Variant(codec.FlagIf(res.Overflow, variantOverflow) | codec.FlagIf(hasBlock, variantBlock))
+	return Variant(codec.FlagIf(res.Overflow, variantOverflow) | codec.FlagIf(hasBlock, variantBlock) |
+		codec.FlagIf(res.Paused, variantPause))
 }
 
 // EncodeForReply returns the encoding of a variant of e. It changes nothing, so any goroutine may call it.
@@ -92,7 +95,9 @@ func (e Edition) EncodeForReply(v Variant) []byte {
 	full := e.Set.Source()
 	full.Revision = e.Revision
 	set := full.ForReply()
-	if v&variantBlock != 0 {
+	if v&variantPause != 0 {
+		set = full.WithPause()
+	} else if v&variantBlock != 0 {
 		set = full.WithBlock()
 	}
 	if v&variantOverflow != 0 {

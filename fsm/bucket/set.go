@@ -41,6 +41,8 @@ type Set struct {
 	Overage       LimitMask // billed limits that deny nothing
 	Closed        LimitMask // see [wire.Limit.IsClosed]
 	LevelWords    int       // size of the levels in a record
+	LongWindows   int       // how many of its limits can have a log after that
+	HasTurns      bool      // takes that wait get turns; see turns.go
 	ZoneShifts    int       // how many changes of the clock its time zone has
 	LimitsHash    uint64    // sets with equal limits share their overflow buckets
 	NeedsPermit   bool      // it has a concurrency limit, so it must be used through permits

@@ -57,6 +57,7 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 		s.slot = source.Slot("")
 		s.Keyspace += PoolMark
 	}
+	s.HasTurns = formats.Turns.In(format) && !s.FromMemory && !s.Off
 	zone := calendar.NewZone(source.Zone)
 	s.addLimits(source.Limits, zone)
 	for i := range s.KeyLimits {
@@ -79,6 +80,9 @@ func (s *Set) addLimits(limits []wire.Limit, zone *calendar.Zone) {
 		s.Names = append(s.Names, source.Name)
 		s.Limits = append(s.Limits, l)
 		s.LevelWords += l.Words()
+		if l.IsLong() {
+			s.LongWindows++
+		}
 		switch {
 		case l.CountsPermits():
 			s.NeedsPermit = true

@@ -9,17 +9,19 @@ import (
 // canBorrow reports whether a take that may wait for up to maxWaitMS can go into debt, and how long it must wait, in
 // nanoseconds.
 func (v View) canBorrow(p Price, maxWaitMS int64) (wait uint64, ok bool) {
-	wait = v.wait(p)
-	if wait > uint64(maxWaitMS)*Millisecond {
-		return wait, false
-	}
+	wait = v.WaitForTurn(p)
+	return wait, wait <= uint64(maxWaitMS)*Millisecond && v.canCharge(p, wait)
+}
+
+// canCharge reports whether the limits lend p to a take that goes ahead after wait.
+func (v View) canCharge(p Price, wait uint64) bool {
 	if wait > 0 && !v.canLend(p) {
-		return wait, false
+		return false
 	}
 	var trial Bucket // only a limit knows how large a debt its level can store
 	trial.CopyFrom(v.Bucket)
-	after := View{Bucket: &trial, Priority: v.Priority}
-	return wait, after.charge(p, wait) && after.hasHeadroom(p)
+	v.Bucket = &trial
+	return v.charge(p, wait, nil) && v.hasHeadroom(p)
 }
 
 // canLend reports whether a take at price p may wait for its tokens; see credits.go and lease.go.
@@ -79,7 +81,7 @@ func (v View) retryAfter(wait uint64, p Price, maxWaitMS int64) uint64 {
 	}
 	later := *v.Bucket // try it, because the debt may still be too large
 	later.Refill(v.At.ShiftTo(v.At.Stamp + retry))
-	if _, ok := (View{Bucket: &later, Priority: v.Priority}).canBorrow(p, maxWaitMS); !ok {
+	if _, ok := (View{Bucket: &later, Priority: v.Priority, IsShared: v.IsShared}).canBorrow(p, maxWaitMS); !ok {
 		return wait
 	}
 	return retry

@@ -124,7 +124,7 @@ func (r *request) draftFor(op *bucket.Op) *draft {
 	}
 	d := r.drafts.spare()
 	blockedFor, isOverflow := r.chooseBucket(&d.Bucket, op, (*books.Books).Load)
-	d.blockedFor = blockedFor
+	d.blockedFor, d.pausedFor = blockedFor, r.Books.PausedFor(op, d.Set)
 	if isOverflow {
 		r.countOverflow(op)
 	}

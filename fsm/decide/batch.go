@@ -7,10 +7,12 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/books"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -39,6 +41,9 @@ func (in *Batch) decodeNext(op *bucket.Op) (err error) {
 			return fmt.Errorf("operation %d: policy %d of %d", in.decoded, op.PolicyIndex, len(in.Sets))
 		}
 		op.Locate(in.Sets[op.PolicyIndex])
+		if op.Kind == wire.Pause && !formats.Pauses.In(op.Set.Format) {
+			return fmt.Errorf("operation %d: a pause needs a later format", in.decoded)
+		}
 		in.keys.Add(op.Slot)
 	}
 	in.decoded++
@@ -185,10 +190,27 @@ func (d *Decider) applyOutsideRequest(op *bucket.Op, res *bucket.Result) *api.Pr
 		return d.Books.ChangeCredits(op, d.loadOwn(op), res)
 	case op.Kind == wire.Unblock:
 		d.Books.Keeper().Unblock(op.Set, op.Key)
+		d.Books.EndPause(op)
+	case op.Kind == wire.Pause:
+		return d.pause(op, res)
 	default:
 		d.reset(op)
 	}
 	res.Status = wire.StatusReset
+	return nil
+}
+
+// pause pauses op's key, and describes it as a peek would.
+func (d *Decider) pause(op *bucket.Op, res *bucket.Result) *api.Problem {
+	if problem := d.Books.Pause(op); problem != nil {
+		return problem
+	}
+	d.Books.View(&d.bucket, op.Edition, op.Key, op.BucketHash)
+	v := bucket.View{Bucket: &d.bucket, PausedFor: d.Ledger.PausedFor(books.KeyOf(op.Set, op.Key), d.Store.Stamp)}
+	beginResult(res, wire.StatusState, v.Bucket)
+	v.DescribeForCost(res, 1)
+	v.DescribeObstacle(res, 0)
+	res.FitTo(op)
 	return nil
 }
 

@@ -116,6 +116,7 @@ func checkRequest(ops []bucket.Op) *api.Problem {
 			}
 		}
 		hasReceipts = hasReceipts || op.Set.HasReceipts() || op.Set.Shadow // it may pay nothing while the others do
+		hasReceipts = hasReceipts || op.AsksForTurn()
 	}
 	for i := range ops {
 		ops[i].SharesReceipt = hasReceipts
@@ -179,6 +180,8 @@ func checkRenamedMeters(s *bucket.Set, costs wire.Costs) *api.Problem {
 
 // checkWaits denies a request that would wait for one budget beyond the window in which another was charged. Charging
 // that one to a later window instead would forfeit its tokens for all who share it.
+//
+// Otherwise, it moves the turn of the request's own key to the end of the longest wait.
 func (r *request) checkWaits() {
 	slowest := &r.steps[0]
 	for i := range r.steps {
@@ -186,17 +189,36 @@ func (r *request) checkWaits() {
 			slowest = &r.steps[i]
 		}
 	}
-	res := &slowest.res
+	res, own := &slowest.res, &r.steps[0]
+	turn := bucket.Turn{Wait: slowest.Verdict.Wait, Due: own.Ask.Price}
+	movesOwn := own.op.AsksForTurn() && own.Verdict.Outcome == bucket.Passed && own.Verdict.Wait < turn.Wait
 	for i := range r.steps {
 		s := &r.steps[i]
 		isTooEarly := s.res.WaitUS < res.WaitUS && !s.draft.CountsAlike(s.res.WaitUS, res.WaitUS)
-		if s.Verdict.Outcome == bucket.Passed && isTooEarly {
+		cannotMove := s == own && movesOwn && !s.uncharged().AllowsTurn(turn)
+		if s.Verdict.Outcome == bucket.Passed && (isTooEarly || cannotMove) {
 			v := slowest.uncharged()
 			res.Reset()
 			beginResult(res, wire.StatusDenied, v.Bucket)
 			v.DescribeDenial(res, slowest.Ask.Price, 0)
+			v.DescribeObstacle(res, 0)
 			slowest.lacks, slowest.exhausted, r.withdrawn = true, res.Exhausted, true
 			return
 		}
 	}
+	if movesOwn {
+		r.moveTurn(own, &turn)
+	}
+}
+
+// moveTurn decides a take again, for a later turn that its bucket permits.
+func (r *request) moveTurn(s *step, turn *bucket.Turn) {
+	s.draft.CopyFrom(&s.draft.before)
+	v := s.view()
+	s.res.Reset()
+	beginResult(&s.res, wire.StatusAllowed, v.Bucket)
+	s.Ask.Turn = turn
+	v.Judge(&s.Ask, &s.Verdict) // it has had no problem before
+	s.apply()
+	v.Describe(&s.res, &s.Verdict)
 }

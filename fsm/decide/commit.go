@@ -16,11 +16,15 @@ func (r *request) commitAll() {
 	case r.steps[0].draft != nil:
 		r.commit(r.steps, r.drafts.list, false)
 	}
+	var lifeUS uint64
+	if r.steps[0].res.Status == wire.StatusDenied {
+		lifeUS = r.lifeOfDenial()
+	}
 	for i := range r.steps {
 		s := &r.steps[i]
 		s.res.FitTo(s.op)
 		if s.op.RequestID != "" && s.draft != nil {
-			r.saveResult(s.op, r.steps[0].op, &s.res)
+			r.saveResult(s.op, r.steps[0].op, &s.res, lifeUS)
 		}
 	}
 }
@@ -94,6 +98,9 @@ func (r *request) pay(s *step) {
 		if s.isForBooks() {
 			s.ClearPayment()
 			r.Books.Cashier().PayTake(op, &d.Bucket, &s.Take, &s.res)
+		}
+		if s.Verdict.Wait > 0 {
+			r.Books.AddTurn(&d.Bucket, &s.Take)
 		}
 	case wire.Sync:
 		r.Books.Cashier().RecordSync(op, &d.Bucket, &s.moved, &s.res)
@@ -241,7 +248,7 @@ func (r *request) post(s *step, atOnce bool) {
 	} else if s.startsBlock {
 		r.startBlock(s)
 	}
-	if s.exhausted != 0 && s.draft.blockedFor == 0 {
+	if s.exhausted != 0 && s.draft.blockedFor == 0 && s.draft.pausedFor == 0 {
 		r.Books.WarnOfDenial(b, s.exhausted)
 	}
 }

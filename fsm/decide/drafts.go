@@ -16,7 +16,7 @@ type draft struct {
 
 // draftState is the part of a draft that starts as 0.
 type draftState struct {
-	blockedFor uint64 // see bucket.View
+	blockedFor, pausedFor uint64 // see bucket.View
 
 	chargedBy *step // the last step that commit has paid for, until it has saved the draft
 

@@ -78,7 +78,7 @@ func (r *request) commitOnOverflow(s *step) {
 // recheckBlock sets for how long op's key is blocked under the limits of a draft that a group may share, and returns d.
 // A lone operation goes by the limits of the key's own bucket, even if it then gets an overflow bucket that has newer ones.
 func (r *request) recheckBlock(d *draft, op *bucket.Op) *draft {
-	d.blockedFor = r.Books.BlockedFor(op, d.Set)
+	d.blockedFor, d.pausedFor = r.Books.BlockedFor(op, d.Set), r.Books.PausedFor(op, d.Set)
 	return d
 }
 

@@ -42,6 +42,9 @@ func (r *request) judgeTake(s *step) *api.Problem {
 	s.Ask.Begin(op.Price())
 	s.Ask.MaxWaitMS, s.Ask.Overdraw, s.Ask.Rejects = op.MaxWaitMS, op.Overdraw, op.Rejects
 	s.Ask.MayReject = !op.WantsReceipt
+	if op.AsksForTurn() {
+		r.askForTurn(s)
+	}
 	if r.batch != nil {
 		r.askInBatch(s)
 	}
@@ -56,6 +59,17 @@ func (r *request) judgeTake(s *step) *api.Problem {
 	return nil
 }
 
+// askForTurn offers a take that may wait a free turn. If there is no room to remember its turn, it can't wait.
+func (r *request) askForTurn(s *step) {
+	s.ClearTurn()
+	switch v := s.view(); {
+	case !r.Books.HasRoomForTurn(v.Bucket):
+		s.Ask.MaxWaitMS = 0
+	case !r.isGroup:
+		r.Books.OfferFreeTurn(v, &s.Take)
+	}
+}
+
 // askInBatch adapts the ask of s to an atomic batch, and prepares its result for the case that the batch is denied.
 func (r *request) askInBatch(s *step) {
 	s.Ask.Price.Named, s.Ask.Overdraw = "", false
@@ -64,7 +78,7 @@ func (r *request) askInBatch(s *step) {
 	ifDenied, v := &r.batch.ifDenied[s.index], s.view()
 	beginResult(ifDenied, wire.StatusDenied, v.Bucket)
 	v.DescribeInDeniedBatch(ifDenied, &s.Ask, &s.draft.before)
-	ifDenied.DescribeBlock(v.BlockedFor, true)
+	v.DescribeObstacle(ifDenied, s.Ask.MaxWaitMS)
 }
 
 // addToGroup lets the later takes of a group see that of s.
@@ -144,17 +158,21 @@ func (r *request) judgeNewHold(s *step) *api.Problem {
 	return v.Judge(&s.Ask, &s.Verdict)
 }
 
-// noteDenial adds a block to the result of s, and notes what follows if it is a denial.
+// noteDenial adds a block or a pause to the result of s, and notes what follows if it is a denial.
 func (r *request) noteDenial(s *step) {
-	res, blockedFor := &s.res, s.draft.blockedFor
-	if blockedFor > 0 {
-		res.DescribeBlock(blockedFor, true)
+	res, isHeldBack := &s.res, s.draft.blockedFor > 0 || s.draft.pausedFor > 0
+	switch isTake := s.op.Kind == wire.Take; {
+	case !isHeldBack, isTake && s.Verdict.Outcome == bucket.Passed: // it has a turn after the pause
+	case isTake:
+		s.view().DescribeObstacle(res, s.Ask.MaxWaitMS)
+	default:
+		s.view().DescribeObstacle(res, 0)
 	}
 	if res.Status != wire.StatusDenied && !res.Shadowed {
 		return
 	}
 	s.exhausted = res.Exhausted
-	s.startsBlock = blockedFor == 0 && books.StartsBlock(s.op, res)
+	s.startsBlock = !isHeldBack && books.StartsBlock(s.op, res)
 	if r.isGroup && res.Status == wire.StatusDenied {
 		stopsOverdraw := res.Set.Denies && !formats.Postings.In(r.Store.Format) // up to format 4, a banned key spares all budgets
 		s.lacks = !s.Ask.Overdraw || stopsOverdraw

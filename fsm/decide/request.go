@@ -132,17 +132,22 @@ func (r *request) answer() {
 }
 
 // view returns the draft of s as its operation sees it.
-func (s *step) view() bucket.View {
-	return bucket.View{Bucket: &s.draft.Bucket, Priority: s.op.Priority, BlockedFor: s.draft.blockedFor}
+func (s *step) view() bucket.View { return s.viewOf(&s.draft.Bucket) }
+
+func (s *step) viewOf(b *bucket.Bucket) bucket.View {
+	return bucket.View{
+		Bucket: b, Priority: s.op.Priority, IsShared: s.op.Budget.Index > 0 || store.IsOverflowKey(b.Key),
+		BlockedFor: s.draft.blockedFor, PausedFor: s.draft.pausedFor,
+	}
 }
 
 // isForBooks reports whether the take of s is recorded, or gets a receipt.
-func (s *step) isForBooks() bool { return s.res.Set.HasReceipts() || s.op.SharesReceipt }
+func (s *step) isForBooks() bool {
+	return s.res.Set.HasReceipts() || s.op.SharesReceipt || s.op.AsksForTurn() && s.Verdict.Outcome == bucket.Passed
+}
 
 // uncharged is like view, but without the charges of a group.
-func (s *step) uncharged() bucket.View {
-	return bucket.View{Bucket: &s.draft.before, Priority: s.op.Priority, BlockedFor: s.draft.blockedFor}
-}
+func (s *step) uncharged() bucket.View { return s.viewOf(&s.draft.before) }
 
 // beginResult starts a result of s that describes b.
 func beginResult(res *bucket.Result, status wire.Status, b *bucket.Bucket) {

@@ -1,6 +1,8 @@
 package decide
 
 import (
+	"strings"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
@@ -35,7 +37,7 @@ func (d *Decider) replay(op *bucket.Op, res *bucket.Result) (found bool, _ *api.
 		return false, nil
 	}
 	res.Hold = &res.HoldResult
-	want, overflow := saved.Decode(&res.Result)
+	want, notes := saved.Decode(&res.Result)
 	set, named := d.Store.Sets.Get(saved.SetID), op.Set
 	if formats.RecalledAnswers.In(d.Store.Format) && saved.Revision != op.Revision && isSamePolicy(set, op.Set) {
 		named = set
@@ -44,7 +46,7 @@ func (d *Decider) replay(op *bucket.Op, res *bucket.Result) (found bool, _ *api.
 		return true, api.NewProblem(api.RequestIDReused,
 			"the request_id %s was used for another operation, policy, key or cost", op.RequestID)
 	}
-	res.Set, res.Revision, res.Overflow = set, saved.Revision, overflow
+	res.Set, res.Revision, res.Overflow, res.Paused = set, saved.Revision, notes.Overflow, notes.Paused
 	return true, nil
 }
 
@@ -56,13 +58,33 @@ func isSamePolicy(a, b *bucket.Set) bool {
 	return nameA == nameB
 }
 
+// lifeOfDenial returns for how many microseconds the request ids of a denied request are remembered, or 0 for as long as usual. Unless it
+// overdraws, it has charged nothing, so the caller may repeat it after its wait. All its ids end together, so that
+// the repetition is no partial retry.
+func (r *request) lifeOfDenial() (lifeUS uint64) {
+	if !formats.BriefDenials.In(r.Store.Format) {
+		return 0
+	}
+	for i := range r.steps {
+		s := &r.steps[i]
+		if s.op.Overdraw && r.batch == nil || strings.HasPrefix(s.op.RequestID, api.DisposableID) {
+			return 0
+		}
+		if len(s.res.Limits) > 0 {
+			lifeUS = max(lifeUS, 1, s.res.Limits[s.res.BindingIndex].RetryAfterUS)
+		}
+	}
+	return lifeUS
+}
+
 // saveResult remembers the result of an operation with a new request id. first is the first operation of its request.
-func (d *Decider) saveResult(op, first *bucket.Op, res *bucket.Result) {
+func (d *Decider) saveResult(op, first *bucket.Op, res *bucket.Result, lifeUS uint64) {
 	d.Store.Sets.Ref(res.Set)
 	res.Commit, res.Hold = d.position(op.Offset), &res.HoldResult
 	req := retries.Request{
 		Caller: op.Caller, ID: savedID(op), Fingerprint: fingerprintOf(op), Slot: op.Slot, FirstSlot: first.Slot,
 	}
 	limits := retries.Limits{SetID: res.Set.ID, Revision: res.Revision}
-	d.RequestIDs.Add(req, limits, &res.Result, res.Overflow, d.Store.Format)
+	notes := retries.Notes{Overflow: res.Overflow, Paused: res.Paused, LifeUS: lifeUS}
+	d.RequestIDs.Add(req, limits, &res.Result, notes, d.Store.Format)
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// reset fills a key's limits, including the parked ones, ends its block, and removes its holds. It also sets its
+// reset fills a key's limits, including the parked ones, ends its block and its pause, and removes its holds. It also sets its
 // current rows to 0. The credits of its reservations return. Spent credits and debts stay. Its warnings can come again.
 //
-// With KeepUsage, it only fills the limits. The block and the rows stay, and so do reservations, because their commits
+// With KeepUsage, it only fills the limits and ends the pause. The block and the rows stay, and so do reservations, because their commits
 // are still usage. They no longer count against any limit. In both cases, a lease may lapse; see [store.Store.EndLease].
 func (d *Decider) reset(op *bucket.Op) {
 	st, b := d.Store, d.loadOwn(op)
@@ -22,6 +22,8 @@ func (d *Decider) reset(op *bucket.Op) {
 	st.Delete(b)
 	st.ForgetParked(b, func(*bucket.Set) bool { return true })
 	d.Books.ResetWarnings(b)
+	d.Books.ForgetTurns(b)
+	d.Books.EndPause(op)
 	if !op.KeepUsage {
 		d.Books.Keeper().Unblock(op.Set, op.Key)
 		d.Books.Keeper().ResetUsage(op, b, all)

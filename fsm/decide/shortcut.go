@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rlstore/rlstore/fsm/books"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/store"
@@ -67,6 +68,9 @@ func (d *Decider) tryPlain(t *plainTake, hash uint64) bool {
 	// ones do.
 	st, s, l := d.Store, t.Set, &t.Set.Limits[0]
 	if t.Cost > l.Burst || t.Key[0] < ' ' || !st.Owned.Has(t.slot) {
+		return false
+	}
+	if d.Ledger.HasPauses() && d.Ledger.PausedFor(books.KeyOf(s, t.Key), st.Stamp) > 0 {
 		return false
 	}
 	buckets := st.Table(store.Buckets)

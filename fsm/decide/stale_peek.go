@@ -47,7 +47,7 @@ func (d *Decider) stalePeek(op *bucket.Op, limits []byte, res *bucket.Result) *a
 	blockedFor, _ := d.chooseBucket(b, op, (*books.Books).View)
 	beginResult(res, wire.StatusState, b)
 	bucket.View{Bucket: b, Priority: op.Priority}.DescribePeek(op, res, 1)
-	res.DescribeBlock(blockedFor, true)
+	bucket.View{BlockedFor: blockedFor, PausedFor: d.Books.PausedFor(op, b.Set)}.DescribeObstacle(res, 0)
 	if op.WantsUsed {
 		d.Books.DescribeUsed(op, b, res)
 	}

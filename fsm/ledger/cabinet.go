@@ -2,13 +2,15 @@ package ledger
 
 import (
 	"encoding/binary"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/internal/codec"
 )
 
-// Wallets and logs of refunds vary in size, so they are Go objects rather than records. A key has at most one of each.
+// Wallets, logs of refunds and queues vary in size, so they are Go objects rather than records. A key has at most one of each.
 
 // folder is what a [cabinet] needs to know about an object.
 type folder struct {
@@ -181,5 +183,13 @@ func (c *cabinetCapture[T, P]) write(cursorItem byte, write func(item []byte)) {
 		for item := range p.items {
 			write(item)
 		}
+	}
+}
+
+// readCursor reads the item that [cabinetCapture.write] begins with, after its type.
+func (c *cabinet[T, P]) readCursor(r *codec.Reader, ignore bool) {
+	stripe, place := r.Byte(), r.Number(0, math.MaxInt32)
+	if !ignore {
+		c.sweptStripe, c.sweptPlace = int(stripe), int(place)
 	}
 }

@@ -9,6 +9,7 @@ import "github.com/rlstore/rlstore/fsm/internal/table"
 func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 	l.wallets.divide(l, to, &to.wallets, moves)
 	l.refunds.divide(l, to, &to.refunds, moves)
+	l.queues.divide(l, to, &to.queues, moves)
 
 	type tally struct {
 		id             uint32 // in the other ledger
@@ -74,5 +75,8 @@ func (l *Ledger) Sizes(stripe int, visit func(a Account, key string, bytes int))
 	}
 	for _, log := range l.refunds.stripes[stripe] {
 		visit(log.key.Account, log.key.Name, log.bytes)
+	}
+	for _, q := range l.queues.stripes[stripe] {
+		visit(q.key.Account, q.key.Name, q.bytes)
 	}
 }

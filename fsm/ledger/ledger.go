@@ -1,5 +1,5 @@
-// Package ledger holds what a shard must not forget about a key: its usage, its credits, its block, and the warnings
-// that it has had. Limits decide whether a take may pass, and may forget; the ledger knows nothing of their levels.
+// Package ledger holds what a shard must not forget about a key: its usage, its credits, its block, its pause, its turns,
+// and the warnings that it has had. Limits decide whether a take may pass, and may forget; the ledger knows nothing of their levels.
 //
 // It follows the rules of package fsm: it is deterministic, and its constants are part of the format. It guarantees:
 //
@@ -10,8 +10,8 @@
 //     whether a new key has room.
 //
 // Start with [Ledger.Post] and [Ledger.Return], which count tokens and pay for them. parts.go says what a row knows.
-// usage.go has the rules for rows, wallet.go for credits, refunds.go for receipts, block.go for blocks, and warning.go for
-// warnings. A [Ledger] is not safe for concurrent use, but several goroutines may read it while nobody writes.
+// usage.go has the rules for rows, wallet.go for credits, refunds.go for receipts, block.go for blocks, queue.go for turns,
+// and warning.go for warnings. A [Ledger] is not safe for concurrent use, but several goroutines may read it while nobody writes.
 package ledger
 
 import (
@@ -32,6 +32,7 @@ type Ledger struct {
 
 	wallets cabinet[Wallet, *Wallet]
 	refunds cabinet[refundLog, *refundLog]
+	queues  cabinet[Queue, *Queue] // it goes by cluster time
 	labels  labels
 	bytes   int
 	shared  int            // rows for the keys that found no room
@@ -63,9 +64,9 @@ func (a Account) Key(name string) Key {
 	return Key{a, name, table.Hash(table.HashOfPolicy(a.Policy), api.Hash(name))}
 }
 
-// Len returns the number of records, wallets and logs of refunds.
+// Len returns the number of records, wallets, logs of refunds and queues.
 func (l *Ledger) Len() int {
-	return l.latest.Len() + l.archive.Len() + len(l.wallets.places) + len(l.refunds.places)
+	return l.latest.Len() + l.archive.Len() + len(l.wallets.places) + len(l.refunds.places) + len(l.queues.places)
 }
 
 // Bytes returns the memory that the records count for.
@@ -94,6 +95,7 @@ func (l *Ledger) Sweep(now algorithm.Moment, budget int, isReserved func(a Accou
 		})
 		l.wallets.sweep(l, now.Wall, budget)
 		l.refunds.sweep(l, now.Wall, budget)
+		l.queues.sweep(l, int64(now.Stamp), budget)
 	}
 }
 
@@ -103,6 +105,7 @@ func (l *Ledger) Purge(policy string) {
 		l.deleteIf(l.Len()+1, func(lab *label, _ table.Record) bool { return lab.Policy == policy })
 		l.wallets.purge(l, policy)
 		l.refunds.purge(l, policy)
+		l.queues.purge(l, policy)
 	}
 }
 

@@ -19,6 +19,7 @@ const (
 	kindWarning
 	kindCarried
 	kindSalvaged
+	kindPause // from format 6 on
 )
 
 // label is the part of a record that many keys share. A [table.Record] has its id in place of a set's.
@@ -99,6 +100,8 @@ type labels struct {
 	refs []int
 	ids  map[label]uint32
 	free []uint32
+
+	pauses int // how many of them are for pauses
 }
 
 func (ls *labels) get(id uint32) *label {
@@ -123,7 +126,7 @@ func (l *Ledger) ref(lab label) uint32 {
 		}
 		lab.Policy, lab.name = strings.Clone(lab.Policy), strings.Clone(lab.name)
 		ls.byID[id], ls.ids[lab] = new(lab), id
-		l.count(lab.Account, labelBytes+len(lab.Policy)+len(lab.name))
+		l.countLabel(&lab, 1)
 	}
 	ls.refs[id]++
 	return id
@@ -141,9 +144,17 @@ func (l *Ledger) release(r table.Record) {
 func (l *Ledger) unref(id uint32, records int) {
 	ls, lab := &l.labels, l.labels.byID[id]
 	if ls.refs[id] -= records; ls.refs[id] == 0 {
-		l.count(lab.Account, -labelBytes-len(lab.Policy)-len(lab.name))
+		l.countLabel(lab, -1)
 		delete(ls.ids, *lab)
 		ls.byID[id], ls.free = nil, append(ls.free, id)
+	}
+}
+
+// countLabel updates the counters when a label is added (delta 1) or removed (delta -1).
+func (l *Ledger) countLabel(lab *label, delta int) {
+	l.count(lab.Account, delta*(labelBytes+len(lab.Policy)+len(lab.name)))
+	if lab.kind == kindPause {
+		l.labels.pauses += delta
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -34,6 +33,11 @@ import (
 //	7 cursor    like 4, for the logs of refunds
 //	8 refunds   see refunds.go
 //
+// And from format 6 on:
+//
+//	9 cursor    like 4, for the queues
+//	10 queue    see queue.go
+//
 // Labels are sorted by their bytes, and numbered from 0. Records are sorted by hash, key, label and values.
 const (
 	itemCursors = iota
@@ -45,6 +49,8 @@ const (
 	itemWalletWithRows
 	itemRefundsCursor
 	itemRefunds
+	itemQueueCursor
+	itemQueue
 )
 
 const (
@@ -59,6 +65,7 @@ type Capture struct {
 	cursors [2]uint64
 	wallets cabinetCapture[Wallet, *Wallet]
 	refunds cabinetCapture[refundLog, *refundLog]
+	queues  cabinetCapture[Queue, *Queue]
 }
 
 // Capture freezes the ledger until [Capture.Release], which needs the same lock.
@@ -66,7 +73,7 @@ func (l *Ledger) Capture() *Capture {
 	return &Capture{
 		labels{byID: slices.Clone(l.labels.byID)},
 		[2]*table.Capture{l.latest.Capture(), l.archive.Capture()}, [2]uint64{l.latest.cursor, l.archive.cursor},
-		l.wallets.capture(), l.refunds.capture(),
+		l.wallets.capture(), l.refunds.capture(), l.queues.capture(),
 	}
 }
 
@@ -83,6 +90,9 @@ func (c *Capture) Write(now uint64, write func(item []byte)) error {
 	c.wallets.write(itemWalletCursor, write)
 	if !c.refunds.isUnused() {
 		c.refunds.write(itemRefundsCursor, write)
+	}
+	if !c.queues.isUnused() {
+		c.queues.write(itemQueueCursor, write)
 	}
 	numbers := c.writeLabels(write)
 	type entry struct {
@@ -184,7 +194,7 @@ type Reader struct {
 // ReadItem reads one item. A backup can be forged, so it rejects what could stop a replica.
 func (lr *Reader) ReadItem(r *codec.Reader) {
 	l, typ, hasPostings := lr.Ledger, r.Byte(), formats.Postings.In(lr.Format)
-	if typ > itemWallet && !hasPostings {
+	if typ > itemWallet && !hasPostings || typ > itemRefunds && !formats.Turns.In(lr.Format) {
 		r.Fail(codec.ErrMalformed)
 		return
 	}
@@ -195,13 +205,13 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 			l.latest.cursor, l.archive.cursor = uint64(latest), uint64(archive)
 		}
 	case itemWalletCursor:
-		if stripe, place := r.Byte(), r.Number(0, math.MaxInt32); !lr.Merge {
-			l.wallets.sweptStripe, l.wallets.sweptPlace = int(stripe), int(place)
-		}
+		l.wallets.readCursor(r, lr.Merge)
 	case itemRefundsCursor:
-		if stripe, place := r.Byte(), r.Number(0, math.MaxInt32); !lr.Merge {
-			l.refunds.sweptStripe, l.refunds.sweptPlace = int(stripe), int(place)
-		}
+		l.refunds.readCursor(r, lr.Merge)
+	case itemQueueCursor:
+		l.queues.readCursor(r, lr.Merge)
+	case itemQueue:
+		l.readQueue(r)
 	case itemWallet, itemWalletWithRows:
 		l.readWallet(r, typ == itemWalletWithRows)
 	case itemRefunds:
@@ -209,7 +219,8 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 	case itemLabel:
 		how := r.Number(0, labelHasParts|labelIsBrief)
 		lab := label{kind: kind(how % labelHasParts), hasParts: how&labelHasParts != 0, isBrief: how&labelIsBrief != 0}
-		if lab.kind > kindSalvaged || how >= labelHasParts && (lab.kind != kindRow || !hasPostings) {
+		isKnown := lab.kind <= kindSalvaged || lab.kind == kindPause && formats.Pauses.In(lr.Format)
+		if !isKnown || how >= labelHasParts && (lab.kind != kindRow || !hasPostings) {
 			r.Fail(codec.ErrMalformed)
 		}
 		lab.Policy, lab.Pooled, lab.name = string(r.Bytes(r.Uvarint())), r.Byte() != 0, string(r.Bytes(r.Uvarint()))

@@ -31,7 +31,7 @@ const (
 //	u8       length of the request id, and its bytes
 //	u8       status; bit 4: it is disposable; bit 5: of an overflow bucket; bit 6: it has a wait; bit 7: shadowed
 //	u8       binding limit; bit 5: there is a second slot; bit 6: there is a slot; bit 7: there are credits
-//	u8       number of limits; bit 6: there is a receipt; bit 7: there is a caller
+//	u8       number of limits; bit 5: it has notes; bit 6: there is a receipt; bit 7: there is a caller
 //	u16      from format 5 on, the slot of the key
 //	u16      the slot of the first key of its atomic batch, if that is another one
 //	u64      caller, if there is one
@@ -42,6 +42,7 @@ const (
 //	16 bytes id of the hold, if the operation made one
 //	uvarint  length of the receipt, and its bytes, if there is one
 //	uvarint  credits, if there are any
+//	uvarint  from format 6 on, if it has notes: twice Notes.LifeUS, plus 1 if it was paused
 type IDs struct {
 	lasting, disposable savedResults
 	memory              *fair.Share
@@ -79,6 +80,13 @@ type Request struct {
 	FirstSlot   uint16 // of the first key of its atomic batch; otherwise, the same as Slot
 }
 
+// Notes is what is saved about a result, besides its fields.
+type Notes struct {
+	Overflow bool   // an overflow bucket has decided
+	Paused   bool   // its last limit stands for a pause
+	LifeUS   uint64 // unless it is 0, Find forgets the result after these microseconds. Its memory stays for as long as that of others
+}
+
 const savedIDOffset = 8 // position of the id's length byte
 
 func (saved *Saved) requestID() string {
@@ -87,6 +95,17 @@ func (saved *Saved) requestID() string {
 
 func (saved *Saved) isDisposable() bool {
 	return saved.Encoded[savedIDOffset+1+len(saved.requestID())]&savedDisposable != 0
+}
+
+// isOver reports whether Find no longer returns the result.
+func (saved *Saved) isOver(now uint64) bool {
+	window := uint64(requestIDWindow)
+	if saved.Encoded[savedIDOffset+len(saved.requestID())+3]&savedHasNotes != 0 {
+		if _, notes := saved.Decode(&wire.Result{Hold: new(wire.HoldResult)}); notes.LifeUS != 0 {
+			window = min(notes.LifeUS, window/1000) * 1000
+		}
+	}
+	return expired(saved.stamp, now, window)
 }
 
 // slots returns [Request.Slot] and [Request.FirstSlot], or anySlot twice.
@@ -139,6 +158,7 @@ const (
 
 // Flags in the byte that holds the number of limits.
 const (
+	savedHasNotes   = 1 << 5
 	savedHasReceipt = 1 << 6
 	savedHasCaller  = 1 << 7
 )
@@ -156,7 +176,7 @@ func (ids *IDs) Find(caller uint64, id string, now uint64) *Saved {
 func (q *savedResults) find(caller uint64, id string, now uint64) (found *Saved) {
 	q.index.Find(indexTag(caller, id), func(value uint32) bool {
 		saved := q.Get(q.Head() + uint64(low31(uint64(value)-q.Head())))
-		if saved.caller == caller && saved.requestID() == id && !expired(saved.stamp, now, requestIDWindow) {
+		if saved.caller == caller && saved.requestID() == id && !saved.isOver(now) {
 			found = saved
 		}
 		return found != nil
@@ -164,22 +184,22 @@ func (q *savedResults) find(caller uint64, id string, now uint64) (found *Saved)
 	return found
 }
 
-// Add remembers a result, whose Commit must be set. Find must have returned nil for its id. overflow says that an
-// overflow bucket has decided.
-func (ids *IDs) Add(req Request, limits Limits, res *wire.Result, overflow bool, format uint8) {
+// Add remembers a result, whose Commit must be set. Find must have returned nil for its id.
+func (ids *IDs) Add(req Request, limits Limits, res *wire.Result, notes Notes, format uint8) {
 	rec := make([]byte, 0, 256) // on the stack
 	rec = binary.LittleEndian.AppendUint64(rec, req.Fingerprint)
 	rec = append(rec, byte(len(req.ID)))
 	rec = append(rec, req.ID...)
-	flags := codec.FlagIf(overflow, savedOverflow) | codec.FlagIf(res.WaitUS != 0, savedHasWait) |
+	flags := codec.FlagIf(notes.Overflow, savedOverflow) | codec.FlagIf(res.WaitUS != 0, savedHasWait) |
 		codec.FlagIf(res.Shadowed, savedShadowed) |
 		codec.FlagIf(formats.DisposableIDs.In(format) && strings.HasPrefix(req.ID, api.DisposableID), savedDisposable)
 	hasSlot := formats.DividedAnswers.In(format)
 	hasFirstSlot := hasSlot && req.FirstSlot != req.Slot
 	rec = append(rec, byte(res.Status)|flags, byte(res.BindingIndex)|codec.FlagIf(res.Credits != 0, savedHasCredits)|
 		codec.FlagIf(hasSlot, savedHasSlot)|codec.FlagIf(hasFirstSlot, savedHasFirstSlot))
+	encodedNotes := min(notes.LifeUS, requestIDWindow/1000)<<1 | uint64(codec.FlagIf(notes.Paused, 1))
 	rec = append(rec, byte(len(res.Limits))|codec.FlagIf(req.Caller != 0, savedHasCaller)|
-		codec.FlagIf(res.Receipt != "", savedHasReceipt))
+		codec.FlagIf(res.Receipt != "", savedHasReceipt)|codec.FlagIf(encodedNotes != 0, savedHasNotes))
 	if hasSlot {
 		rec = binary.LittleEndian.AppendUint16(rec, req.Slot)
 	}
@@ -208,6 +228,9 @@ func (ids *IDs) Add(req Request, limits Limits, res *wire.Result, overflow bool,
 	}
 	if res.Credits != 0 {
 		rec = binary.AppendUvarint(rec, uint64(res.Credits))
+	}
+	if encodedNotes != 0 {
+		rec = binary.AppendUvarint(rec, encodedNotes)
 	}
 	ids.insert(Saved{limits, string(rec), req.Caller, res.Commit.TimeNS})
 }
@@ -269,12 +292,12 @@ func (ids *IDs) forgetOldest(q *savedResults, release func(Limits)) {
 }
 
 // Decode writes the saved result to res, as a duplicate. res must be empty, except that its Hold is not nil.
-func (saved *Saved) Decode(res *wire.Result) (fingerprint uint64, overflow bool) {
-	fingerprint, _, overflow = decode(codec.NewReader(codec.Bytes(saved.Encoded)), res)
-	return fingerprint, overflow
+func (saved *Saved) Decode(res *wire.Result) (fingerprint uint64, notes Notes) {
+	fingerprint, _, notes = decode(codec.NewReader(codec.Bytes(saved.Encoded)), res)
+	return fingerprint, notes
 }
 
-func decode(r *codec.Reader, res *wire.Result) (fingerprint, caller uint64, overflow bool) {
+func decode(r *codec.Reader, res *wire.Result) (fingerprint, caller uint64, notes Notes) {
 	fingerprint = r.Fixed(8)
 	r.Bytes(r.Fixed(1)) // the id
 	status, binding, limits := r.Byte(), r.Byte(), r.Byte()
@@ -293,7 +316,7 @@ func decode(r *codec.Reader, res *wire.Result) (fingerprint, caller uint64, over
 	if status&savedHasWait != 0 {
 		res.WaitUS = r.Uvarint()
 	}
-	for range limits &^ (savedHasCaller | savedHasReceipt) {
+	for range limits &^ (savedHasCaller | savedHasReceipt | savedHasNotes) {
 		values := wire.LimitValues{Remaining: int64(r.Uvarint()), RetryAfterUS: r.Uvarint(), ResetAfterUS: r.Uvarint()}
 		res.Limits = append(res.Limits, values)
 	}
@@ -306,5 +329,10 @@ func decode(r *codec.Reader, res *wire.Result) (fingerprint, caller uint64, over
 	if binding&savedHasCredits != 0 {
 		res.Credits = int64(r.Uvarint())
 	}
-	return fingerprint, caller, status&savedOverflow != 0
+	if limits&savedHasNotes != 0 {
+		encoded := r.Uvarint()
+		notes.LifeUS, notes.Paused = encoded>>1, encoded&1 != 0
+	}
+	notes.Overflow = status&savedOverflow != 0
+	return fingerprint, caller, notes
 }

@@ -16,7 +16,7 @@ type policyMemory struct {
 	sets     int // interned sets
 	setBytes int // see SetBytes
 	keys     int // buckets, excluding parked levels, overflow and pool buckets
-	bytes    int // of all buckets and parked levels, see BucketBytes
+	bytes    int // of all buckets and parked levels, see RecordBytes
 }
 
 // memoryKey returns the name under which a set's memory is counted.
@@ -47,6 +47,14 @@ func BucketBytes(s *bucket.Set, key string) int {
 	return table.RecordSize(len(key), recordWords(s)) + table.IndexBytes
 }
 
+// RecordBytes is like BucketBytes for a stored bucket, which may have logs.
+func RecordBytes(s *bucket.Set, rec table.Record) int {
+	if s.LongWindows > 0 {
+		return table.RecordSize(len(rec.Key()), len(rec.Words())/wordSize) + table.IndexBytes
+	}
+	return BucketBytes(s, rec.Key())
+}
+
 // bytesPerSet is roughly how much memory a set uses.
 const bytesPerSet = 1 << 10
 
@@ -60,8 +68,8 @@ func SetBytes(s *bucket.Set) int {
 }
 
 // count updates the counters when a record is added (delta 1) or removed (delta -1).
-func (st *Store) count(shelf Shelf, s *bucket.Set, key string, delta int) {
-	memory, size := st.Sets.uses[s.ID].memory, BucketBytes(s, key)
+func (st *Store) count(shelf Shelf, s *bucket.Set, key string, size, delta int) {
+	memory := st.Sets.uses[s.ID].memory
 	memory.bytes += delta * size
 	st.bucketMemory += delta * size
 	switch {
@@ -79,10 +87,14 @@ func CountsAsKey(shelf Shelf, s *bucket.Set, key string) bool {
 }
 
 // Reserve counts a bucket that may be stored soon, until [Store.Unreserve]. s must be interned.
-func (st *Store) Reserve(s *bucket.Set, key string) { st.count(Buckets, s, key, 1) }
+func (st *Store) Reserve(s *bucket.Set, key string) {
+	st.count(Buckets, s, key, BucketBytes(s, key), 1)
+}
 
 // Unreserve undoes [Store.Reserve]. If the bucket was stored meanwhile, it has been counted separately.
-func (st *Store) Unreserve(s *bucket.Set, key string) { st.count(Buckets, s, key, -1) }
+func (st *Store) Unreserve(s *bucket.Set, key string) {
+	st.count(Buckets, s, key, BucketBytes(s, key), -1)
+}
 
 // HasRoom reports whether a key may get a new bucket.
 func (st *Store) HasRoom(s *bucket.Set, key string) bool {
@@ -118,6 +130,9 @@ func ShareOfMaxKeys(maxKeys int64, slots int) int {
 func (st *Store) HasMemory(s *bucket.Set, size int) bool {
 	return st.MemoryLimit == 0 || st.bytesOf(s)+size <= st.freeMemory()-size
 }
+
+// HasFreeMemory is like HasMemory for what ends by itself. It may use the room that HasMemory leaves to other policies.
+func (st *Store) HasFreeMemory(size int) bool { return st.MemoryLimit == 0 || size <= st.freeMemory() }
 
 // bytesOf returns the memory accounted to the policy of s.
 func (st *Store) bytesOf(s *bucket.Set) int {

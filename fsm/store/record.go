@@ -10,12 +10,13 @@ import (
 )
 
 // A [table.Record] has the words of each level; see [algorithm.Limit.Pack]. If its set is shared, the revision
-// comes next. If any level has an Excess or moves, one more word per limit follows, and then the moves of all movable levels if
-// any has some. That is rare and ends by itself, so those words don't count against the bucket memory.
+// comes next. If any level has an Excess, moves or a log, one more word per limit follows. Unless that is all, the moves or the log of
+// each level that can have them come last. Excess and moves are rare and end by themselves, so these further words count against
+// the bucket memory only if the set has a long sliding window.
 const wordSize = table.WordSize
 
 // The largest bucket must fit into a record. If it doesn't, this won't compile.
-const _ = uint(table.MaxPayload - (api.MaxKey + bucket.MaxLimits*(algorithm.MaxWords+1)*wordSize + wordSize))
+const _ = uint(table.MaxPayload - (api.MaxKey + bucket.MaxLimits*(algorithm.MaxWords+2)*wordSize + wordSize))
 
 // Unpack reads b's set, stamp and levels from a record. If the record is corrupt, it returns why, and b is invalid.
 func (st *Store) Unpack(b *bucket.Bucket, rec table.Record) Corruption {
@@ -28,11 +29,11 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 		return badSet
 	}
 	words, size := rec.Words(), recordWords(s)*wordSize
-	var excess, moves []byte
+	var excess, tail []byte
 	switch extra := len(words) - size; {
 	case extra == 0:
 	case extra >= len(s.Limits)*wordSize:
-		excess, moves = words[size:], words[size+len(s.Limits)*wordSize:]
+		excess, tail = words[size:], words[size+len(s.Limits)*wordSize:]
 	default:
 		return badSet
 	}
@@ -48,11 +49,16 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 		if len(excess) != 0 {
 			level.Excess = int64(binary.LittleEndian.Uint64(excess[i*wordSize:]))
 		}
-		if len(moves) != 0 && l.IsMovable() {
-			var ok bool
-			if moves, ok = level.CutMoves(moves); !ok {
-				return badField
-			}
+		ok := true
+		switch {
+		case len(tail) == 0:
+		case l.IsMovable():
+			tail, ok = level.CutMoves(tail)
+		case l.IsLong():
+			tail, ok = l.CutLog(tail, level, stamp)
+		}
+		if !ok {
+			return badField
 		}
 		switch l.Check(level, stamp) {
 		case nil:
@@ -62,7 +68,7 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 			return badField
 		}
 	}
-	if len(moves) != 0 {
+	if len(tail) != 0 {
 		return badSet
 	}
 	return Intact
@@ -87,17 +93,22 @@ func pack(b *bucket.Bucket, rec table.Record, words []byte) {
 }
 
 func packExtras(b *bucket.Bucket, words []byte) {
-	moves := words[len(b.Set.Limits)*wordSize:]
+	tail := words[len(b.Set.Limits)*wordSize:]
 	for i := range b.Set.Limits {
-		binary.LittleEndian.PutUint64(words[i*wordSize:], uint64(b.Levels[i].Excess))
-		if len(moves) != 0 && b.Set.Limits[i].IsMovable() {
-			moves = moves[len(b.Levels[i].AppendMoves(moves[:0])):]
+		l, level := &b.Set.Limits[i], &b.Levels[i]
+		binary.LittleEndian.PutUint64(words[i*wordSize:], uint64(level.Excess))
+		switch {
+		case len(tail) == 0:
+		case l.IsMovable():
+			tail = tail[len(level.AppendMoves(tail[:0])):]
+		case l.IsLong():
+			tail = l.PackLog(tail, level, b.At.Stamp)
 		}
 	}
 }
 
-// fitMoves shares the rest of the largest record among b's movable levels, and returns how many words their moves need.
-func fitMoves(b *bucket.Bucket) (words int) {
+// fitTail shares the rest of the largest record among b's moves and logs, and returns how many words they need. Moves come first.
+func fitTail(b *bucket.Bucket) (words int) {
 	s := b.Set
 	room, movable := (table.MaxPayload-api.MaxKey)/wordSize-recordWords(s)-len(s.Limits), 0
 	for i := range s.Limits {
@@ -107,8 +118,14 @@ func fitMoves(b *bucket.Bucket) (words int) {
 	}
 	for i := range s.Limits {
 		if s.Limits[i].IsMovable() {
-			b.Levels[i].FitMoves(room / movable)
+			b.Levels[i].FitMoves((room - s.LongWindows) / movable)
 			words += b.Levels[i].MoveWords()
+		}
+	}
+	for i, left := 0, s.LongWindows; left > 0; i++ {
+		if l := &s.Limits[i]; l.IsLong() {
+			words += l.FitLog(&b.Levels[i], b.At.Stamp, (room-words)/left)
+			left--
 		}
 	}
 	return words
@@ -122,13 +139,13 @@ func recordWords(s *bucket.Set) int {
 	return s.LevelWords
 }
 
-// wordsOf returns how many words b's record needs, once its moves fit.
+// wordsOf returns how many words b's record needs, once its moves and logs fit.
 func wordsOf(b *bucket.Bucket) int {
 	extra := 0
 	for i := range b.Set.Limits {
 		switch level := &b.Levels[i]; {
-		case level.HasMoves():
-			return recordWords(b.Set) + len(b.Set.Limits) + fitMoves(b)
+		case level.HasMoves(), b.Set.LongWindows > 0 && level.HasLog():
+			return recordWords(b.Set) + len(b.Set.Limits) + fitTail(b)
 		case level.Excess != 0:
 			extra = len(b.Set.Limits)
 		}

@@ -23,6 +23,7 @@ import (
 //	           the words of algorithm.Limit.Pack, the first as a varint and the others as uvarints
 //	  uvarint  excess, unless the set has the rules of formats 1 and 2
 //	  uvarint  for a month, from format 5 on: the length of algorithm.Level.AppendMoves, and its bytes; 0 without moves
+//	  u8       for a long sliding window: 1 if algorithm.Limit.AppendLog follows, or else 0
 //	uvarint  revision, if the set is shared
 
 // Capture is a store as of one entry. It shares memory with the store. Until Release, the store copies what it changes.
@@ -144,6 +145,11 @@ func (c *Capture) appendRecord(dst []byte, b *bucket.Bucket, rec table.Record) [
 		if l.IsMovable() {
 			dst = appendMoves(dst, &b.Levels[i])
 		}
+		if l.IsLong() && b.Levels[i].HasLog() {
+			dst = l.AppendLog(append(dst, 1), &b.Levels[i], b.At.Stamp)
+		} else if l.IsLong() {
+			dst = append(dst, 0)
+		}
 	}
 	return appendRevision(dst, b.Edition)
 }
@@ -223,6 +229,9 @@ func (sr *Reader) ReadRecord(r *codec.Reader, shelf Shelf, b *bucket.Bucket) (ok
 		}
 		if l.IsMovable() {
 			readMoves(r, level)
+		}
+		if l.IsLong() && r.Number(0, 1) == 1 {
+			l.ReadLog(r, level, stamp)
 		}
 	}
 	b.Begin(readRevision(r, s), stamp)

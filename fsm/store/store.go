@@ -43,7 +43,7 @@ type Store struct {
 	config          Config
 	tables          [shelves]table.Table
 	holdSums        holdSums
-	bucketMemory    int // the sum of BucketBytes over all buckets and parked levels
+	bucketMemory    int // the sum of RecordBytes over all buckets and parked levels
 	overflowBuckets int
 	swept           bucket.Bucket // memory for Sweep
 }

@@ -33,7 +33,7 @@ func (st *Store) PutRecord(shelf Shelf, b *bucket.Bucket) {
 	if b.Place.Found {
 		rec := t.Edit(b.Place)
 		stored, old := rec.Words(), st.Sets.Get(rec.SetID())
-		if len(stored) == words*wordSize && recordWords(old) == recordWords(b.Set) { // so it counts for the same memory
+		if len(stored) == words*wordSize && (old == b.Set || RecordBytes(old, rec) == RecordBytes(b.Set, rec)) {
 			if old != b.Set {
 				st.Sets.Ref(b.Set)
 				st.Sets.Unref(old)
@@ -47,7 +47,7 @@ func (st *Store) PutRecord(shelf Shelf, b *bucket.Bucket) {
 	st.Sets.Ref(b.Set)
 	rec := t.Insert(b.Place.Hash, b.Key, words)
 	pack(b, rec, rec.Words())
-	st.count(shelf, b.Set, b.Key, 1)
+	st.count(shelf, b.Set, b.Key, RecordBytes(b.Set, rec), 1)
 }
 
 // Delete deletes b's record, if it has one.
@@ -80,7 +80,7 @@ func (st *Store) DeleteAll(shelf Shelf, drop func(*bucket.Set, table.Record) boo
 // release updates the counters for a record that is about to be deleted. It may be corrupt.
 func (st *Store) release(shelf Shelf, rec table.Record) {
 	if s := st.Sets.Get(rec.SetID()); s != nil {
-		st.count(shelf, s, rec.Key(), -1)
+		st.count(shelf, s, rec.Key(), RecordBytes(s, rec), -1)
 		st.Sets.Unref(s)
 	}
 }
@@ -105,7 +105,7 @@ func (st *Store) Divide(shelf Shelf, to *Store, fateOf func(*bucket.Set, table.R
 		}
 		s = adopted[s.ID]
 		to.Sets.Ref(s)
-		to.count(shelf, s, rec.Key(), 1)
+		to.count(shelf, s, rec.Key(), RecordBytes(s, rec), 1)
 		return s.ID, fate
 	})
 }

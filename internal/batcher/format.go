@@ -7,7 +7,7 @@ import (
 )
 
 // NewestFormat is the oldest format that has all operations, so [Downgrade] changes nothing.
-const NewestFormat = uint8(formats.ExtendedOps)
+const NewestFormat = uint8(formats.Pauses)
 
 // Downgrade is [Downgrade] for all operations of an item.
 func (item *Item) Downgrade(active uint8) *api.Problem {
@@ -33,6 +33,8 @@ func Downgrade(op *wire.Op, active uint8) *api.Problem {
 	}
 	what := "importing usage"
 	switch {
+	case op.Kind == wire.Pause:
+		what = "pausing a key"
 	case op.Kind == wire.Unblock:
 		what = "unblocking a key"
 	case op.Kind.ChangesCredits():

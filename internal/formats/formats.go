@@ -130,6 +130,18 @@ const (
 	FreedInNodeFile Rule = 5
 )
 
+// Format 6, not released yet.
+const (
+	// LongWindows: a sliding window remembers 128 times, and no take that waits exceeds it.
+	LongWindows Rule = 6
+	// Turns: a take that waits obeys its key's token buckets when it goes ahead, and has a receipt that frees its turn.
+	Turns Rule = 6
+	// Pauses: a key can be paused.
+	Pauses Rule = 6
+	// BriefDenials: a request id forgets a denial that has charged nothing once its wait is over.
+	BriefDenials Rule = 6
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 
@@ -140,6 +152,8 @@ func (r Rule) Since() uint8 { return uint8(r) }
 // rules of its set until it is next used.
 func OfSets(format uint8) uint8 {
 	switch {
+	case Turns.In(format):
+		return Turns.Since()
 	case Postings.In(format):
 		return Postings.Since()
 	case SharedSets.In(format):

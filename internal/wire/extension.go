@@ -56,6 +56,8 @@ func (op *Op) extensionFlags() uint64 {
 // Format returns the oldest format whose nodes understand op.
 func (op *Op) Format() uint8 {
 	switch {
+	case op.Kind == Pause:
+		return formats.Pauses.Since()
 	case op.Kind == Unblock || op.extensionFlags() != 0:
 		return formats.ExtendedOps.Since()
 	case op.Kind == SetUsed || op.WantsUsed:

@@ -247,10 +247,17 @@ func (s *LimitSet) WithBlock() *LimitSet {
 	return c
 }
 
-// HasBlockLimit reports whether s comes from [LimitSet.WithBlock].
+// WithPause is like WithBlock for a key that is paused.
+func (s *LimitSet) WithPause() *LimitSet {
+	c := s.WithBlock()
+	c.Limits[len(c.Limits)-1].Name = api.PauseLimit
+	return c
+}
+
+// HasBlockLimit reports whether s comes from [LimitSet.WithBlock] or [LimitSet.WithPause].
 func (s *LimitSet) HasBlockLimit() bool {
 	n := len(s.Limits)
-	return n > 0 && (s.Limits[n-1].Name == api.BlockLimit || s.Limits[n-1].Name == api.DenyLimit)
+	return n > 0 && api.IsStandIn(s.Limits[n-1].Name)
 }
 
 // IsPoolLimit reports whether all keys share limit i.

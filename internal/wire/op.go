@@ -41,17 +41,20 @@ const (
 
 	// SetUsed sets how many tokens the limits in its Costs have used. It needs format 3.
 	SetUsed Kind = 13
-	// Unblock ends a key's block and its escalation. Its result has [StatusReset]. It needs format 4.
+	// Unblock ends a key's pause, its block and its escalation. Its result has [StatusReset]. It needs format 4.
 	Unblock Kind = 14
 
 	// These add and void Op.Grant. Its id makes them safe to repeat. They need format 4.
 	AddCredits  Kind = 16
 	VoidCredits Kind = 17
+
+	// Pause holds a key back for Op.PauseMS. Its result is like that of a peek, with the pause as its last limit. It needs format 6.
+	Pause Kind = 18
 )
 
 var kindNames = [...]string{
 	"take", "peek", "refund", "reset", "reserve", "commit", "cancel",
-	"acquire", "renew", "release", "lease", "sync", "extend", "import", "unblock", "kind 15", "credit", "void",
+	"acquire", "renew", "release", "lease", "sync", "extend", "import", "unblock", "kind 15", "credit", "void", "pause",
 }
 
 // String returns the kind's name in metrics and messages. Replies store such messages, so the names are part of the
@@ -108,6 +111,7 @@ type Op struct {
 	RequestID   string    // "" if there is none
 	MaxWaitMS   int64     // for a Take: longest wait, 0 to [api.MaxWait]
 	Hold        *HoldArgs // for the kinds that make a hold or act on one, else nil
+	PauseMS     int64     // for a Pause: 1 to [api.MaxPause]
 	Instance    uint64    // for a Sync: identifies the process that spent the tokens
 
 	// The fields below need format 4; see extension.go.
@@ -168,6 +172,7 @@ const (
 //	14 unblock  policy key
 //	16 credit   policy key grant
 //	17 void     policy key grant
+//	18 pause    policy key duration
 //
 // They are encoded like this:
 //
@@ -175,7 +180,7 @@ const (
 //	policy                  uvarint index into the batch's policies
 //	cost                    uvarint; the maximum for a lease, the tokens spent for a sync
 //	need                    uvarint, the fewest tokens that are useful
-//	wait, ttl               uvarint milliseconds
+//	wait, ttl, duration     uvarint milliseconds
 //	hold                    16 bytes id
 //	flags                   u8: 1 cancel on expiry, 2 counts as a permit
 //	instance                u64, little-endian
@@ -207,6 +212,9 @@ func AppendOp(dst []byte, op Op) []byte {
 	}
 	if op.Kind.ChangesCredits() {
 		return AppendGrant(dst, op.Grant)
+	}
+	if op.Kind == Pause {
+		return binary.AppendUvarint(dst, uint64(op.PauseMS))
 	}
 	if op.Kind == Sync {
 		return binary.LittleEndian.AppendUint64(dst, op.Instance)
@@ -240,7 +248,8 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	onlyForTake := head&(opHasMaxWait|opOverdraw) != 0
 	onlyForPeek := head&opHasCost != 0
-	if op.Kind > Unblock && !op.Kind.ChangesCredits() || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
+	isUnknown := op.Kind == extensionMark || op.Kind > Pause
+	if isUnknown || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	actsOnHold := op.Kind.ActsOnHold()
@@ -274,6 +283,8 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 		op.Instance = r.Fixed(8)
 	} else if op.Kind.ChangesCredits() {
 		op.Grant = ReadGrant(r)
+	} else if op.Kind == Pause {
+		op.PauseMS = r.Number(0, maxNumber)
 	}
 	return op, r.Rest(), r.Err()
 }
@@ -340,6 +351,8 @@ func (op *Op) Check() error {
 	switch {
 	case op.Kind.ChangesCredits():
 		return op.checkGrant()
+	case op.Kind == Pause && (op.PauseMS < 1 || op.PauseMS > api.MaxPause):
+		return invalidf("the pause would last %d ms; it must be 1ms to 24h", op.PauseMS)
 	case op.Kind == Sync:
 		if op.Cost < 0 || op.Cost > api.MaxCost {
 			return invalidf("cost is %d; the cost of a sync must be 0 to %d", op.Cost, api.MaxCost)

@@ -1,0 +1,270 @@
+package books
+
+import (
+	"slices"
+
+	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A key's levels only say where its queue ends. If a take in the middle abandoned its turn by giving them its tokens, the next take
+// would get the same turn as the last one. So the ledger remembers each turn until it comes:
+//
+//   - A refund with the receipt frees that take's turn. Its tokens stay in it, for the next take that can use it. They go back to the
+//     limits instead if that is safe, and makes no take wait longer; see [release].
+//   - A free turn at the end of the queue goes away, and all its tokens go back, with what the limits had skipped for it.
+//   - A refund without a receipt counts as one of the last turns.
+//
+// For example, with one token a second, takes wait for the seconds 1, 2 and 3. If the second one is refunded, the next take gets
+// second 2. If the third is refunded too, both turns go away.
+//
+// This concerns the limits of [bucket.Set.FollowsTurns]. The others get their refunds as if nobody waited.
+
+func (bk *Books) queueOf(b *bucket.Bucket) *ledger.Queue {
+	if !b.Set.HasTurns {
+		return nil
+	}
+	return bk.ledger.Queue(keyOfBucket(b))
+}
+
+func priceOf(t *ledger.Turn) bucket.Price { return bucket.Price{Cost: t.Cost, Named: t.Costs} }
+
+// HasRoomForTurn reports whether one more take can wait for b.
+func (bk *Books) HasRoomForTurn(b *bucket.Bucket) bool {
+	if q := bk.queueOf(b); q != nil && len(q.Turns())-q.After(b.At.Stamp) >= ledger.MaxTurns {
+		return false
+	}
+	return !isKeysOwn(b) || bk.store.HasFreeMemory(ledger.QueueBytes(b.Key))
+}
+
+// OfferFreeTurn gives the ask of t the first free turn that suits it, if that comes before the end of the queue. It changes nothing
+// in the shard.
+func (bk *Books) OfferFreeTurn(v bucket.View, t *Take) {
+	q, s, now := bk.queueOf(v.Bucket), v.Set, v.At.Stamp
+	if q == nil || !q.HasFree() || v.BlockedFor > 0 {
+		return
+	}
+	latest := now + min(v.WaitForTurn(t.Ask.Price), uint64(t.Ask.MaxWaitMS)*bucket.Millisecond)
+	const maxTries = 64 // so that many turns that are too small slow no take down
+	for i, tries := q.After(now+max(1, v.PausedFor)-1), 0; i < len(q.Turns()) && tries < maxTries; i++ {
+		free := &q.Turns()[i]
+		if free.At > latest {
+			return
+		}
+		if !free.IsFree || free.Costs == "" {
+			continue
+		}
+		var due, rest bucket.PerLimit
+		for j, name := range s.Names {
+			due[j], rest[j] = t.Ask.Price.Of(name), free.Costs.Of(name, 0)
+			if rest[j] >= due[j] {
+				due[j], rest[j] = 0, rest[j]-due[j]
+			}
+		}
+		turn := bucket.Turn{Wait: free.At - now, Due: bucket.Price{Named: s.CostsOf(&due)}}
+		if v.AllowsTurn(turn) {
+			t.Ask.Turn, t.free = &turn, freeTurn{isUsed: true, fromEnd: len(q.Turns()) - i, rest: s.CostsOf(&rest)}
+			return
+		}
+		tries++
+	}
+}
+
+// freeTurn says which free turn a take uses.
+type freeTurn struct {
+	isUsed  bool
+	fromEnd int        // 1 for the last turn of the queue
+	rest    wire.Costs // the tokens that remain in it
+}
+
+// ClearTurn says that t uses no free turn.
+func (t *Take) ClearTurn() { t.free = freeTurn{} }
+
+// AddTurn remembers the turn of a take that has passed with a wait.
+func (bk *Books) AddTurn(b *bucket.Bucket, t *Take) {
+	if !b.Set.HasTurns || !isKeysOwn(b) {
+		return
+	}
+	q := bk.ledger.OpenQueue(keyOfBucket(b), b.At.Stamp)
+	defer bk.ledger.CloseQueue(q)
+	price := t.Verdict.Price
+	turn := ledger.Turn{At: b.At.Stamp + t.Verdict.Wait, Cost: price.Cost, Costs: price.Named, Skipped: t.Verdict.Skipped}
+	used := t.free
+	if !used.isUsed || t.Ask.Turn == nil {
+		q.Add(turn)
+		return
+	}
+	i := len(q.Turns()) - used.fromEnd
+	turn.Skipped = q.Turns()[i].Skipped
+	q.Set(i, turn)
+	if used.rest != "" {
+		q.Add(ledger.Turn{At: turn.At, Costs: used.rest, IsFree: true})
+	}
+}
+
+// ForgetTurns deletes the queue of b's key, because its levels start afresh.
+func (bk *Books) ForgetTurns(b *bucket.Bucket) { bk.ledger.DeleteQueue(keyOfBucket(b)) }
+
+// freeTurnOf applies a refund with a receipt to the limits that follow turns, unless nobody waits. It returns those limits.
+func (bk *Books) freeTurnOf(b *bucket.Bucket, u *undo, given *bucket.PerLimit) (done bucket.LimitMask) {
+	if q := bk.queueOf(b); q == nil || q.After(b.At.Stamp) == len(q.Turns()) {
+		return 0
+	}
+	q := bk.ledger.OpenQueue(keyOfBucket(b), b.At.Stamp)
+	defer bk.ledger.CloseQueue(q)
+
+	wall := u.At + u.WaitNS - u.seal.AgoNS
+	at := b.At.Stamp + uint64(wall-b.At.Wall)
+	index := indexOfTurn(q, at, u)
+	var held bucket.PerLimit
+	for i, name := range b.Set.Names {
+		if !b.Set.FollowsTurns(i) {
+			continue
+		}
+		done |= 1 << i
+		tokens := u.ofLimit(name)
+		switch {
+		case index >= 0:
+			given[i], held[i] = given[i]+tokens, tokens
+		case mayReturn(b, i, q.Turns()[firstAfter(q, at, b):], tokens, at):
+			given[i] += b.UndoChargeAt(i, tokens, wall)
+		}
+	}
+	if index >= 0 {
+		turn := q.Turns()[index]
+		q.Set(index, ledger.Turn{At: turn.At, Costs: b.Set.CostsOf(&held), Skipped: turn.Skipped, IsFree: true})
+		release(b, q, index, true)
+		shorten(b, q)
+	}
+	return done
+}
+
+// firstAfter returns the index of the first turn after a cluster time, which may be from before 0.
+func firstAfter(q *ledger.Queue, at uint64, b *bucket.Bucket) int {
+	if int64(at-b.At.Stamp) <= 0 {
+		return 0
+	}
+	return q.After(at)
+}
+
+// indexOfTurn returns the turn that a refund gives back as a whole, or -1. at is its time by the receipt, in whole microseconds.
+func indexOfTurn(q *ledger.Queue, at uint64, u *undo) int {
+	if u.before != (bucket.Price{}) || u.after.Cost != u.Cost {
+		return -1
+	}
+	turns := q.Turns()
+	for i := q.After(at) - 1; i >= 0 && at-turns[i].At < 1000; i-- {
+		if !turns[i].IsFree && turns[i].Cost == u.Cost && isWhole(&turns[i], u) {
+			return i
+		}
+	}
+	return -1
+}
+
+// isWhole reports whether a refund has the costs that a turn names.
+func isWhole(t *ledger.Turn, u *undo) bool {
+	for name, cost := range t.Costs.All() {
+		if u.after.Of(name) != cost {
+			return false
+		}
+	}
+	return (t.Costs == "") == (u.Costs == "")
+}
+
+// mayReturn calls [algorithm.Limit.MayReturn] for limit i.
+func mayReturn(b *bucket.Bucket, i int, later []ledger.Turn, tokens int64, at uint64) bool {
+	return b.Set.Limits[i].MayReturn(b.Levels[i], b.At, tokens, at, func(yield func(uint64, int64) bool) {
+		for k := range slices.Backward(later) {
+			if !yield(later[k].At, priceOf(&later[k]).ForLimit(b.Set, i)) {
+				return
+			}
+		}
+	})
+}
+
+// release gives the tokens of a free turn to the limits that no later turn could then exceed. If that is all of them, the next take
+// gains at the end of the queue. Otherwise, it needs the turn itself, so a limit gets its tokens only if it still allows that turn.
+// Checking a token bucket can take a step for each later turn, so that is optional.
+func release(b *bucket.Bucket, q *ledger.Queue, index int, checksBuckets bool) {
+	s, turn := b.Set, q.Turns()[index]
+	var held bucket.PerLimit
+	var safe, unsafe bucket.LimitMask
+	for i, name := range s.Names {
+		held[i] = turn.Costs.Of(name, 0)
+		isChecked := checksBuckets || s.Limits[i].Algorithm.Traits().Window
+		switch {
+		case held[i] == 0 || !s.FollowsTurns(i):
+		case isChecked && mayReturn(b, i, q.Turns()[index+1:], held[i], turn.At):
+			safe |= 1 << i
+		default:
+			unsafe |= 1 << i
+		}
+	}
+	if safe == 0 {
+		return
+	}
+	for i := range s.KeyLimits {
+		if !safe.Has(i) {
+			continue
+		}
+		l, level := &s.Limits[i], b.Levels[i]
+		l.ReturnTurn(&level, held[i], turn.At)
+		if unsafe == 0 || l.AllowsTurn(&level, b.At, held[i], turn.At-b.At.Stamp) {
+			b.Levels[i], held[i] = level, 0
+		}
+	}
+	turn.Costs = s.CostsOf(&held)
+	q.Set(index, turn)
+}
+
+// dropLastTurns removes the turns whose tokens a refund without a receipt has given back.
+func (bk *Books) dropLastTurns(b *bucket.Bucket, cost int64) {
+	if bk.queueOf(b) == nil {
+		return
+	}
+	q := bk.ledger.OpenQueue(keyOfBucket(b), b.At.Stamp)
+	defer bk.ledger.CloseQueue(q)
+	shorten(b, q)
+	for cost > 0 && len(q.Turns()) > 0 {
+		last := len(q.Turns()) - 1
+		turn := q.Turns()[last]
+		cost, turn.Cost = cost-turn.Cost, max(0, turn.Cost-cost)
+		if turn.Cost == 0 {
+			turn.Costs, turn.IsFree = "", true
+		}
+		q.Set(last, turn)
+		shorten(b, q)
+	}
+}
+
+// shorten removes the free turns at the end of the queue, and gives the limits all that those have held back.
+func shorten(b *bucket.Bucket, q *ledger.Queue) {
+	s, had := b.Set, len(q.Turns())
+	for n := had; n > 0 && q.Turns()[n-1].IsFree; n-- {
+		last := &q.Turns()[n-1]
+		for i, name := range s.Names {
+			if s.FollowsTurns(i) {
+				s.Limits[i].ReturnTurn(&b.Levels[i], last.Costs.Of(name, 0), last.At)
+				s.Limits[i].ReturnSkipped(&b.Levels[i], b.At, last.Skipped.Of(name, 0), last.At)
+			}
+		}
+		q.DropLast()
+	}
+	if len(q.Turns()) == had {
+		return
+	}
+	end := b.At.Stamp
+	if n := len(q.Turns()); n > 0 {
+		end = q.Turns()[n-1].At
+	}
+	for i := 0; q.HasFree() && i < len(q.Turns()); i++ { // the end may now be in their window
+		if q.Turns()[i].IsFree {
+			release(b, q, i, false)
+		}
+	}
+	for i := range s.KeyLimits {
+		s.Limits[i].EndQueueAt(&b.Levels[i], end)
+	}
+	b.Clamp()
+}
