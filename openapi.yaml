@@ -176,12 +176,31 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/ResetResponse"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/pause:
+    post:
+      operationId: pause
+      tags: [takes]
+      summary: "Pause a key"
+      description: "Until the pause ends, the key's takes, reservations and permits are denied, but a take that may wait gets a turn after it. A longer pause stays. The policy's mode must be strict."
+      parameters:
+        - {$ref: "#/components/parameters/Forward"}
+        - {$ref: "#/components/parameters/Timeout"}
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/PauseRequest"}}
+      responses:
+        "200":
+          description: "The key is paused"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/PauseResponse"}}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/unblock:
     post:
       operationId: unblock
       tags: [takes]
-      summary: "End a key's block"
-      description: "Ends the block and its escalation. Limits, usage and reservations stay as they are."
+      summary: "End a key's block or pause"
+      description: "Ends the pause, the block and its escalation. Limits, usage and reservations stay as they are."
       parameters:
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
@@ -1237,7 +1256,7 @@ components:
     Priority: {type: boolean, description: "the request may use the headroom of its limits"}
     Budgets: {type: array, items: {$ref: "#/components/schemas/State"}, description: "with also: each budget, the request's own first. The other fields describe the one with the longest wait, or else the tightest one"}
     CreditBalance: {type: integer, minimum: 0, description: "the key's balance, if a limit has credits and the store has answered. That limit's remaining includes it"}
-    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_.-]+$", description: "what a take has charged and recorded, if a policy has keep or credits; a refund with it undoes only that take. Refunds with a receipt from the store add up to at most its cost"}
+    Receipt: {type: string, pattern: "^rct_[A-Za-z0-9_.-]+$", description: "what a take has charged and recorded, if a policy has keep or credits, or the take may wait; a refund with it undoes only that take. Refunds with a receipt from the store add up to at most its cost"}
     PolicyName: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,63}(/[a-z0-9][a-z0-9._-]{0,63})?$"}
     BucketPolicy: {type: string, pattern: "^[a-z0-9][a-z0-9._-]{0,63}(/[a-z0-9][a-z0-9._-]{0,63})?(:anonymous)?$", description: "a policy's name. With :anonymous, as in responses, it means the policy's anonymous limits"}
     Key: {type: string, description: "who or what to charge: 1 to 512 bytes of UTF-8 without control characters", minLength: 1, maxLength: 512}
@@ -1286,6 +1305,17 @@ components:
         limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
         key: {$ref: "#/components/schemas/Key"}
         anonymous: {$ref: "#/components/schemas/IsAnonymous"}
+    PauseRequest:
+      description: "A key, and how long to pause it"
+      type: object
+      additionalProperties: false
+      required: [key, duration]
+      properties:
+        policy: {$ref: "#/components/schemas/BucketPolicy"}
+        limits: {type: array, items: {$ref: "#/components/schemas/LimitDocument"}, minItems: 1, maxItems: 16}
+        key: {$ref: "#/components/schemas/Key"}
+        anonymous: {$ref: "#/components/schemas/IsAnonymous"}
+        duration: {type: string, description: "1ms to 24h, such as 20s"}
     PeekRequest:
       description: "The buckets to read"
       type: object
@@ -1573,7 +1603,7 @@ components:
       additionalProperties: false
       required: [name, limit, remaining, retry_after_ms, reset_after_ms]
       properties:
-        name: {type: string, description: "(block) for a key's block and (deny) for a ban or an override that denies it; both come last and have the limit 0"}
+        name: {type: string, description: "(block) for a key's block, (pause) for its pause, and (deny) for a ban or an override that denies it; these come last and have the limit 0"}
         shadow: {type: boolean, description: "the limit's own enforcement is shadow"}
         limit: {type: integer, minimum: 0}
         remaining: {type: integer, minimum: 0}
@@ -1667,6 +1697,14 @@ components:
       required: [reset]
       properties:
         reset: {type: boolean}
+    PauseResponse:
+      x-go-name: PauseResult
+      description: "The response to a pause"
+      type: object
+      additionalProperties: false
+      required: [paused_for_ms]
+      properties:
+        paused_for_ms: {type: integer, minimum: 1, description: "more than the duration if the key had a longer pause"}
     UnblockResponse:
       x-go-name: UnblockResult
       description: "The response to an unblock"
@@ -1710,6 +1748,7 @@ components:
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         blocked_for_ms: {type: integer, minimum: 1, description: "only for a blocked key: the time until the block ends"}
+        paused_for_ms: {type: integer, minimum: 1, description: "only for a paused key that is not blocked: the time until the pause ends"}
         binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}
         headers: {type: array, items: {type: string, enum: [x-ratelimit]}, description: "the additional response headers that the policy asks for"}
         check: {$ref: "#/components/schemas/Check"}

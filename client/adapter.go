@@ -29,7 +29,7 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 			Allowed: r.Allowed, Shadowed: r.Shadowed, Charged: r.wasCharged(), Limit: r.Limit, Remaining: r.Remaining,
 			RetryAfter: wire.SpanOf(r.RetryAfter), ResetAfter: wire.SpanOf(r.ResetAfter),
 			Window: r.Window, Wait: r.Wait, Err: r.Err, Receipt: receipt,
-			Credits: r.HasCredits && r.LimitName != api.BlockLimit && r.LimitName != api.DenyLimit,
+			Credits: r.HasCredits && !api.IsStandIn(r.LimitName),
 			Overage: r.Overage, Unenforced: r.Unenforced,
 		}
 		for _, l := range r.Limits {

@@ -14,13 +14,14 @@ import (
 type TakeOption func(*batcher.Item)
 
 // RequestID makes a call safe to repeat from another process: the store applies it once, and
-// returns the first response again for the same id. It remembers an id for five minutes. The client's
-// own retries don't need it.
+// returns the first response again for the same id. It remembers an id for five minutes, but a denial that
+// has charged nothing only until its RetryAfter. The client's own retries don't need it.
 func RequestID(id string) TakeOption { return func(item *batcher.Item) { item.RequestID = id } }
 
 // MaxWait allows a take to reserve tokens that the bucket will have within d. They are charged
 // now, and [Decision.Wait] says how long to wait before using them. This way, callers are served in turn, and
-// each asks only once. d is rounded down to milliseconds and is at most a day.
+// each asks only once. d is rounded down to milliseconds and is at most a day. [Client.TakeAndWait] also does the
+// waiting. For a permit, see [Client.Acquire].
 //
 // If the tokens are not there yet, the store decides, even if the policy is soft. The store may not yet know
 // what clients have spent since their last sync, so the limit can be exceeded by that amount.

@@ -18,13 +18,15 @@ import (
 // Client talks to an rlstore cluster. It is safe for concurrent use; create one per process.
 type Client struct {
 	config
-	tasks     *background.Group // its context ends with Close
-	transport *transport.Transport
-	dir       *directory.Directory
-	senders   *batcher.Senders
-	memory    *membucket.Table // leases, soft buckets and local buckets
-	actions   recentActions
-	closed    atomic.Bool // Close has begun, so no more calls may start
+	tasks       *background.Group // its context ends with Close
+	transport   *transport.Transport
+	dir         *directory.Directory
+	senders     *batcher.Senders
+	memory      *membucket.Table // leases, soft buckets and local buckets
+	actions     recentActions
+	sleepers    *sleepers
+	permitLines permitLines
+	closed      atomic.Bool // Close has begun, so no more calls may start
 
 	watching atomic.Bool // see [Client.watchUnenforced]
 
@@ -34,7 +36,7 @@ type Client struct {
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
 // as http://127.0.0.1:8101 or just 127.0.0.1:8101; the client finds the others. New does not use the network.
 func New(endpoints []string, opts ...Option) (*Client, error) {
-	c := &Client{config: config{timeout: defaultTimeout}, tasks: background.NewGroup()}
+	c := &Client{config: config{timeout: defaultTimeout}, tasks: background.NewGroup(), sleepers: newSleepers()}
 	for _, o := range opts {
 		o(&c.config)
 	}
@@ -95,17 +97,19 @@ const (
 	closeUsageTimeout = 5 * time.Second
 )
 
-// Close closes the client. It first returns leases and charges what soft buckets have spent,
+// Close closes the client. It first gives back the turns of [Client.TakeAndWait], which takes at most a second.
+// Then it returns leases and charges what soft buckets have spent,
 // which takes at most a second, or five if their policy has keep, plus four round trips if the cluster is far away.
 // It logs how many tokens it could not report; see [WithLogger].
 // Calls that are still waiting return [ErrClosed], together with an error that says whether they may have been
 // applied. When Close returns, the client has no requests in flight.
 func (c *Client) Close() error {
+	// A key's last request may have to wait for the one before it, and then for a new connection.
+	travel := (1 + transport.ColdTrips) * c.dir.LongestRoundTrip()
+	c.sleepers.close(min(closeTimeout, c.timeout) + travel)
 	if c.closed.Swap(true) {
 		return nil
 	}
-	// A key's last request may have to wait for the one before it, and then for a new connection.
-	travel := (1 + transport.ColdTrips) * c.dir.LongestRoundTrip()
 	timeout := min(closeTimeout, c.timeout)
 	if c.memory.SpendsUsage() {
 		timeout = closeUsageTimeout

@@ -85,7 +85,8 @@ type Decision struct {
 	ShadowedBy string
 
 	// Receipt says what the take has charged and recorded, so that a refund undoes only that, even in a later window.
-	// Only a policy with keep or credits has receipts. See [Client.Refund] and [Client.RefundReceipt].
+	// Only a policy with keep or credits has receipts, and a take with [MaxWait].
+	// See [Client.Refund] and [Client.RefundReceipt].
 	Receipt string
 
 	// For Refund.

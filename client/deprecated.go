@@ -52,7 +52,7 @@ func (c *Client) Limiter(policy, key string) *Limiter { return &Limiter{c, polic
 func (l *Limiter) Allow() bool { return l.AllowN(time.Time{}, 1) }
 
 // AllowN takes n tokens, or none, and reports whether there were enough. It ignores the time.
-func (l *Limiter) AllowN(_ time.Time, n int) bool { return l.reserve(context.Background(), n, 0).OK() }
+func (l *Limiter) AllowN(_ time.Time, n int) bool { return l.reserve(n, 0).OK() }
 
 // Wait takes one token, and waits for it if necessary.
 func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
@@ -67,17 +67,8 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if end, ok := ctx.Deadline(); ok {
 		maxWait = min(maxWait, time.Until(end))
 	}
-	r := l.reserve(ctx, n, maxWait)
-	if !r.OK() || r.Delay() == 0 {
-		return r.err
-	}
-	select {
-	case <-time.After(r.Delay()):
-		return nil
-	case <-ctx.Done():
-		r.Cancel()
-		return ctx.Err()
-	}
+	d, err := l.c.TakeAndWait(ctx, l.policy, l.key, int64(n), maxWait)
+	return l.refusal(ctx, &d, err)
 }
 
 // Reserve reserves one token.
@@ -86,29 +77,35 @@ func (l *Limiter) Reserve() *LimiterReservation { return l.ReserveN(time.Time{},
 // ReserveN takes n tokens, even if the bucket will only have them later. The result is not OK if n exceeds the burst,
 // if the wait would exceed a day, or if the take fails. It ignores the time.
 func (l *Limiter) ReserveN(_ time.Time, n int) *LimiterReservation {
-	return l.reserve(context.Background(), n, api.MaxWait*time.Millisecond)
+	return l.reserve(n, api.MaxWait*time.Millisecond)
 }
 
-func (l *Limiter) reserve(ctx context.Context, n int, maxWait time.Duration) *LimiterReservation {
-	r := &LimiterReservation{cancel: func() {}}
+func (l *Limiter) reserve(n int, maxWait time.Duration) *LimiterReservation {
+	r, ctx := &LimiterReservation{cancel: func() {}}, context.Background()
 	if n <= 0 {
 		return r
 	}
 	d, err := l.c.Take(ctx, l.policy, l.key, int64(n), MaxWait(maxWait))
-	switch {
-	case err != nil:
-		r.err = err
-	case ctx.Err() != nil && d.Commit == (api.Commit{}): // no shard has had a part in it
-		// A failure rule must not let Wait succeed after its deadline.
-		r.err = fmt.Errorf("rlstore: %w: %w", ctx.Err(), ErrOutcomeUnknown)
-	case !d.Allowed:
-		r.err = fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",
-			l.policy, l.key, n, d.RetryAfter, context.DeadlineExceeded)
-	default:
+	if r.err = l.refusal(ctx, &d, err); r.err == nil {
 		r.readyAt = time.Now().Add(d.Wait)
-		r.cancel = sync.OnceFunc(func() { _ = l.c.Refund(context.Background(), d) }) // if it fails, they stay charged
+		r.cancel = sync.OnceFunc(func() { _ = l.c.Refund(ctx, d) }) // if it fails, they stay charged
 	}
 	return r
+}
+
+// refusal returns why a take with this result must not go ahead, or nil.
+func (l *Limiter) refusal(ctx context.Context, d *Decision, err error) error {
+	switch {
+	case err != nil:
+		return err
+	case ctx.Err() != nil && d.Commit == (api.Commit{}): // no shard has had a part in it
+		// A failure rule must not let Wait succeed after its deadline.
+		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), ErrOutcomeUnknown)
+	case !d.Allowed:
+		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",
+			l.policy, l.key, d.Cost, d.RetryAfter, context.DeadlineExceeded)
+	}
+	return nil
 }
 
 // Burst returns the burst of the tightest limit, or 0 if the store does not respond.

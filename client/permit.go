@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -19,9 +20,10 @@ type Permit struct {
 	Decision        // if Allowed is false, all permits are in use
 	ID       string // "pmt_01f3…"; "" if denied
 
-	c   *Client
-	id  wire.HoldID
-	ttl time.Duration
+	c    *Client
+	id   wire.HoldID
+	ttl  time.Duration
+	line lineName
 
 	renewing chan struct{} // capacity 1; renewals take turns, so that validUntil follows the last one applied
 
@@ -35,17 +37,40 @@ type Permit struct {
 // limits. If all permits are in use, Allowed is false; that is not an error.
 // The options are [Costs], [TTL], [RequestID], [Also], [Priority], [Anonymous] and [Inline].
 //
+// With [MaxWait], it waits until a permit is free, and returns a denial when the time is up. This client's calls for one key wait in
+// order, and only the first one asks the store. Such a call can't have a [RequestID].
+//
 // With the [RequestID] of an earlier call, Acquire renews the permit of that call. It fails with
 // [ErrAlreadySettled] if the permit has ended.
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
-	hold := newHold(key) // the TTL option changes it
-	began := time.Now()
-	op := wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: hold, WantsReceipt: true}
-	res, err := c.submitOp(ctx, policy, op, opts...)
+	item := newItem(policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: newHold(key), WantsReceipt: true}, opts)
+	maxWaitMS := item.MaxWaitMS
+	item.MaxWaitMS = 0
+	switch {
+	case maxWaitMS == 0:
+		return c.acquire(ctx, item)
+	case maxWaitMS < 0 || maxWaitMS > api.MaxWait:
+		return nil, invalidRequest("MaxWait must be 0 to 24h")
+	case item.RequestID != "":
+		return nil, invalidRequest("a permit can't have both MaxWait and RequestID, because the id would repeat its first denial")
+	}
+	return c.awaitPermit(ctx, lineNameOf(&item), time.Duration(maxWaitMS)*time.Millisecond, func(ctx context.Context) (*Permit, error) {
+		hold := *item.Hold
+		hold.ID = newHold(key).ID
+		attempt := item
+		attempt.Hold = &hold
+		return c.acquire(ctx, attempt)
+	})
+}
+
+// acquire asks for a permit once.
+func (c *Client) acquire(ctx context.Context, item batcher.Item) (*Permit, error) {
+	began, ttl := time.Now(), time.Duration(item.Hold.TTLMS)*time.Millisecond
+	res, err := c.submit(ctx, &item)
 	if err != nil {
 		return nil, err
 	}
-	p := &Permit{Decision: res.Decision, c: c, id: res.hold.ID, ttl: time.Duration(hold.TTLMS) * time.Millisecond}
+	p := &Permit{Decision: res.Decision, c: c, id: res.hold.ID, ttl: ttl, line: lineNameOf(&item)}
 	p.validUntil, p.renewing = began.Add(p.ttl), make(chan struct{}, 1)
 	if p.Allowed {
 		p.ID = p.id.Permit()
@@ -109,6 +134,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	}
 	_, err := p.c.submitOp(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.HoldArgs{ID: p.id}})
 	if err == nil { // only now, because this cancels ctx if it came from KeepAlive
+		p.c.permitLines.noteRelease(p.line)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.released = true

@@ -173,7 +173,7 @@ func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOpti
 	return err
 }
 
-// Unblock ends a key's block and its escalation, and changes nothing else. It succeeds if the key is not blocked.
+// Unblock ends a key's pause, its block and its escalation, and changes nothing else. It succeeds if the key is not blocked.
 func (c *Client) Unblock(ctx context.Context, policy, key string, opts ...TakeOption) error {
 	_, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Unblock, Key: key}, opts...)
 	return err

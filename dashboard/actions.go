@@ -25,7 +25,7 @@ func changeKey(req *pageRequest) (any, error) {
 		if err == nil && action == "refill" { // last, because a denial between the two steps would start another block
 			_, err = req.send(http.MethodPost, "/v1/unblock", target)
 		}
-	case "unblock":
+	case "unblock", "resume":
 		_, err = req.send(http.MethodPost, "/v1/unblock", target)
 	case "refund":
 		refund := api.RefundRequest{

@@ -3,6 +3,7 @@ package dashboard_test
 import (
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -43,6 +44,12 @@ limits: [{name: real, rate: 1, per: 24h}, {name: new, rate: 9, per: 24h, enforce
 	want(keyPage, "blocked for another", ">Unblock and refill<")
 	testutil.Contains(t, "the question", f.submit(keyPage, "action=refill", http.StatusOK), "Its block ends", `value="refill"`)
 	submit("action=refill&confirmed=true")
+	want(keyPage, "The next take would be allowed")
+
+	testutil.Must(t, f.Pause(ctx, "login", "10.1.2.3", time.Hour))
+	f.take("login", "10.1.2.3", 1)
+	want(keyPage, "paused for another", ">End the pause<", "The key was <b>paused</b>")
+	submit("action=resume")
 	want(keyPage, "The next take would be allowed")
 
 	_, err = f.PutOverride(ctx, "login", api.Override{Network: "10.0.0.0/8", Action: api.ActionDeny})

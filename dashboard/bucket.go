@@ -62,7 +62,7 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	}
 	b.OwnLimits = b.baseLimits()
 	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { // the page says it in words
-		return l.Name == api.BlockLimit || l.Name == api.DenyLimit
+		return api.IsStandIn(l.Name)
 	})
 	for _, l := range b.Limits { // a limit that is used up says more than one that the plan lacks
 		if b.LacksBindingLimit() && l.RetryAfterMS > 0 && !l.Shadow {

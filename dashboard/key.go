@@ -24,7 +24,8 @@ func (b *bucket) hasTraces() bool {
 	spent := b.Source != api.SourceOverflow && slices.ContainsFunc(b.Levels(), func(l level) bool {
 		return l.Own != nil && (l.Used > 0 || l.Remaining+l.Headroom < l.Limit)
 	})
-	return spent || b.BlockedForMS > 0 || b.Histories != nil || len(b.Wallet.Grants) > 0
+	isHeldBack := b.BlockedForMS > 0 || b.PausedForMS > 0
+	return spent || isHeldBack || b.Histories != nil || len(b.Wallet.Grants) > 0
 }
 
 // isNamed reports whether an override, a ban or a recent change is for exactly this key.
@@ -115,7 +116,7 @@ func keyPage(req *pageRequest) (any, error) {
 
 	data.Denials.loadUnits(req)
 	active := activePolicies(data.Key, top, data.Denials.DenialList)
-	if done := req.FormValue("done"); slices.Contains([]string{"reset", "refund", "unblock", "refill"}, done) {
+	if done := req.FormValue("done"); slices.Contains([]string{"reset", "refund", "unblock", "refill", "resume"}, done) {
 		active[chosen] = true // that may have removed the last trace
 	}
 	known := len(active) > 0

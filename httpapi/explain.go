@@ -60,8 +60,11 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 		Slot:        res.set.Slot(*req.Key), Shard: res.Commit.Shard, Headers: p.Doc.Headers, Check: p.Doc.Check,
 	}
 	out.Passes = out.RetryAfterMS == 0 && !exceedsBurst
-	if last := out.Limits[len(out.Limits)-1]; last.Name == api.BlockLimit {
+	switch last := out.Limits[len(out.Limits)-1]; last.Name {
+	case api.BlockLimit:
 		out.BlockedForMS = last.ResetAfterMS
+	case api.PauseLimit:
+		out.PausedForMS = last.ResetAfterMS
 	}
 	if res.set.Enforcement == wire.EnforceShadow { // also if all of the key's limits are on trial
 		out.Enforcement = policy.MoreLenient(out.Enforcement, api.EnforcementShadow)

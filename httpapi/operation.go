@@ -37,6 +37,8 @@ func newOpBody(kind wire.Kind) opBody {
 		return new(voidBody)
 	case wire.Unblock:
 		return new(keyBody)
+	case wire.Pause:
+		return new(pauseBody)
 	case wire.Reset:
 		return new(resetBody)
 	case wire.Refund:
@@ -90,6 +92,23 @@ type resetBody struct {
 
 func (b *resetBody) fill(op *whole.Request) error {
 	op.KeepUsage = b.KeepUsage
+	return b.keyBody.fill(op)
+}
+
+type pauseBody struct {
+	keyBody
+	Duration *string `json:"duration"`
+}
+
+func (b *pauseBody) fill(op *whole.Request) error {
+	if b.Duration == nil {
+		return api.NewProblem(api.InvalidRequest, `duration is required, such as "20s"`)
+	}
+	d, err := time.ParseDuration(*b.Duration)
+	if err != nil || d <= 0 || d > api.MaxPause*time.Millisecond {
+		return api.NewProblem(api.InvalidRequest, `duration is %.80q; it must be 1ms to 24h, such as "20s"`, *b.Duration)
+	}
+	op.PauseMS = api.Millis(d)
 	return b.keyBody.fill(op)
 }
 

@@ -88,6 +88,8 @@ func (res *result) response() any {
 		return api.CreditResponse{Grant: res.Grant.API(res.op.Key), Balance: res.Credits, Duplicate: res.Duplicate}
 	case wire.Unblock:
 		return api.UnblockResponse{Unblocked: true}
+	case wire.Pause:
+		return api.PauseResponse{PausedForMS: ceilDiv(res.Limits[res.BindingIndex].ResetAfterUS, 1e3)}
 	case wire.Reserve:
 		if res.Hold != nil {
 			return api.ReservationResponse{Decision: res.decision(), ReservationID: res.Hold.ID.Reservation()}
@@ -191,6 +193,8 @@ func (res *result) respondDenied(w http.ResponseWriter, r *request, status strin
 	switch binding.Name {
 	case api.BlockLimit:
 		p.Detail = fmt.Sprintf("policy %q has blocked the key after a denial; retry in %d ms", d.Policy, d.RetryAfterMS)
+	case api.PauseLimit:
+		p.Detail = fmt.Sprintf("the key is paused in policy %q; retry in %d ms", d.Policy, d.RetryAfterMS)
 	case api.DenyLimit:
 		p.Detail = fmt.Sprintf("an override of policy %q denies all takes of the key", d.Policy)
 	}

@@ -53,6 +53,7 @@ var boundedRoutes = []Route{
 	route("refund", "POST /v1/refund", take, namespaced, serveOp(wire.Refund)),
 	route("reset", "POST /v1/reset", write, namespaced, serveOp(wire.Reset)),
 	route("unblock", "POST /v1/unblock", write, namespaced, serveOp(wire.Unblock)),
+	route("pause", "POST /v1/pause", take, namespaced, serveOp(wire.Pause)),
 	route("explain", "POST /v1/explain", takeOrRead, namespaced, (*Handler).explain),
 	route("reserve", "POST /v1/reservations?deny_status", take, namespaced, serveOp(wire.Reserve)),
 	route("reservation-commit", "POST /v1/reservations/{id}/commit", take, namespaced, serveOp(wire.CommitHold)),

@@ -30,6 +30,8 @@ func (d *Denied) Error() string {
 		switch l.Name {
 		case api.BlockLimit:
 			return fmt.Sprintf("this caller is blocked because it has exceeded a limit; try again in %v", wait)
+		case api.PauseLimit:
+			return fmt.Sprintf("this caller is paused; try again in %v", wait)
 		case api.DenyLimit:
 			return "all requests of this caller are denied"
 		}

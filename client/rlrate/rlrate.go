@@ -28,8 +28,7 @@ import (
 //     callers are served in turn.
 //   - If a take fails, nothing is allowed. Allow and Reserve log one such error every 10 seconds
 //     with [log/slog]. To handle errors yourself, use [client.Client.Take].
-//   - Cancel returns the tokens even after the delay has passed, and even if later callers are waiting. Two
-//     callers may then proceed at the same time. The average rate still holds.
+//   - Cancel returns the tokens even after the delay has passed. If later callers are waiting, the next one gets the turn.
 //   - There is no SetLimit and no SetBurst: edit the policy instead.
 //
 // A Limiter has no state and is safe for concurrent use.
@@ -81,7 +80,7 @@ func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 // the policy's on_unavailable decides. If ctx ends during the wait, WaitN tries to return the tokens. After
 // any other error, nothing is charged, unless it is [client.ErrOutcomeUnknown].
 //
-// If the key is blocked, WaitN also waits for the end of the block. If an override denies the key, it fails at once.
+// If the key is blocked or paused, WaitN also waits until that ends. If an override denies the key, it fails at once.
 // If a limit has headroom or credits, waiting callers try again, so they are not served in turn.
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n <= 0 {
@@ -102,16 +101,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",
 			d.Policy, d.Key, n, d.RetryAfter, context.DeadlineExceeded)
 	}
-	if d.Wait == 0 {
-		return nil
-	}
-	select {
-	case <-time.After(d.Wait):
-		return nil
-	case <-ctx.Done():
-		_ = l.c.Refund(context.WithoutCancel(ctx), d) // if it fails, the tokens stay charged
-		return ctx.Err()
-	}
+	return nil
 }
 
 // longestWait is how far ahead the store reserves tokens.
@@ -157,7 +147,7 @@ func (l *Limiter) Tokens() float64 { return float64(l.peek().Remaining) }
 // TokensAt is [Limiter.Tokens]. It ignores the time.
 func (l *Limiter) TokensAt(time.Time) float64 { return l.Tokens() }
 
-// takeInTime takes n tokens, with as long a wait as ctx allows. The store lends nothing to a blocked key, nor from
+// takeInTime takes n tokens, and waits for them as long as ctx allows. The store lends nothing to a blocked key, nor from
 // a limit with headroom or credits. Then takeInTime waits first, if there is time.
 func (l *Limiter) takeInTime(ctx context.Context, n int) (client.Decision, error) {
 	for {
@@ -165,7 +155,7 @@ func (l *Limiter) takeInTime(ctx context.Context, n int) (client.Decision, error
 		if end, ok := ctx.Deadline(); ok {
 			maxWait = min(maxWait, time.Until(end))
 		}
-		d, err := l.c.Take(ctx, l.policy, l.key, int64(n), l.optionsAnd(client.MaxWait(maxWait))...)
+		d, err := l.c.TakeAndWait(ctx, l.policy, l.key, int64(n), maxWait, l.optionsAnd()...)
 		if err != nil || d.Allowed || d.RetryAfter > maxWait {
 			return d, err
 		}

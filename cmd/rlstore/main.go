@@ -69,7 +69,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 		servecmd.NewDev(a), servecmd.NewServe(a), servecmd.NewEdge(a), servecmd.NewRatelimit(a), servecmd.NewConfig(a))
 	section("Use limits:",
 		bucketcmd.NewTake(a), bucketcmd.NewPeek(a), bucketcmd.NewExplain(a),
-		bucketcmd.NewRefund(a), bucketcmd.NewReset(a), bucketcmd.NewUnblock(a),
+		bucketcmd.NewRefund(a), bucketcmd.NewReset(a), bucketcmd.NewPause(a), bucketcmd.NewUnblock(a),
 		policycmd.New(a), usagecmd.New(a), creditcmd.New(a), simulatecmd.New(a))
 	section("See what is happening:",
 		clustercmd.NewStatus(a), monitorcmd.NewTop(a), monitorcmd.NewDenials(a),

@@ -91,7 +91,7 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 		"Shard": api.ShardStatus{}, "Replica": api.MemberStatus{},
 	}
 	for _, v := range []any{ // these have the same name as their schema
-		api.ResetRequest{}, api.UnblockResponse{},
+		api.ResetRequest{}, api.UnblockResponse{}, api.PauseRequest{}, api.PauseResponse{},
 		api.CreditRequest{}, api.VoidRequest{}, api.Grant{}, api.CreditResponse{}, api.CreditList{},
 		api.TakeRequest{}, api.BatchRequest{}, api.KeyRequest{}, api.RefundRequest{}, api.Decision{}, api.LimitState{},
 		api.Webhook{}, api.Warning{}, api.WebhookStatus{},

@@ -86,8 +86,8 @@ func TestAGreedyCallerGetsNoMoreThanTheLimit(t *testing.T) {
 		l := w.anyLimit()
 		w.setLimits(l)
 		var slack int64
-		if l.Algorithm == sliding && l.Rate > 10 {
-			slack = (l.Rate - 1) / 4
+		if l.Algorithm == sliding && l.Rate > 128 {
+			slack = l.Rate / 50
 		}
 		var history []taken
 		for range 150 {
@@ -231,9 +231,6 @@ func TestATakeAndItsRefundCancelOut(t *testing.T) {
 func TestTakesThatWaitAreServedInOrderAndWithinTheLimit(t *testing.T) {
 	forAll(t, func(w *world) {
 		l := w.anyLimit()
-		if l.Algorithm == sliding {
-			l.Rate = min(l.Rate, 10) // it is exact up to here
-		}
 		w.setLimits(l)
 		var history []taken
 		var last time.Time

@@ -160,14 +160,14 @@ func NewUnblock(a *cli.App) *cobra.Command {
 	var refill bool
 	cmd := &cobra.Command{
 		Use:   "unblock POLICY KEY",
-		Short: "End a key's block",
-		Long: `End the block that a policy's block_for has put on a key. Its next block is the shortest one again.
-The key's tokens, usage and reservations stay as they are, so a key without tokens is blocked again
-by its next attempt.
+		Short: "End a key's block or pause",
+		Long: `End a key's pause, and the block that its policy's block_for has put on it. Its next block is the
+shortest one again. The key's tokens, usage and reservations stay as they are, so a key without tokens
+is blocked again by its next attempt.
 
 To let the user in, add --refill. Like 'rlstore reset --keep-usage', it fills all of the key's limits,
-including a monthly quota, and leaves the usage that you bill as it is. If the key is blocked as an
-anonymous caller, it ends that block, too.`,
+including a monthly quota, and leaves the usage that you bill as it is. If the key is denied as an
+anonymous caller, it does the same for that bucket.`,
 		Example: `  rlstore unblock login user:42 --refill
   rlstore unblock api acme`,
 		SuggestFor:  []string{"unban", "unlock"},
@@ -179,7 +179,7 @@ anonymous caller, it ends that block, too.`,
 			if err := o.unblock(ctx, c, refill); err != nil {
 				return err
 			}
-			if x := o.anonymousBucket(ctx, c); refill && x != nil && x.BlockedForMS > 0 {
+			if x := o.anonymousBucket(ctx, c); refill && x != nil && (x.BlockedForMS > 0 || !x.Passes) {
 				anonymous := o
 				anonymous.anonymous = true
 				if err := anonymous.unblock(ctx, c, refill); err != nil {

@@ -84,6 +84,9 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		if closedLimit(x) != "" {
 			next = "after the block, and only with another plan, because " + closedText(x)
 		}
+	case block.Name == api.PauseLimit && closedLimit(x) == "":
+		fmt.Fprintf(w, "denied: %s\n", why)
+		next = fmt.Sprintf("in %s; 'rlstore unblock' ends the pause", describe.DurationMS(x.RetryAfterMS))
 	case closedLimit(x) != "":
 		fmt.Fprintf(w, "denied: %s\n", closedText(x))
 		next = "with another plan; that limit doesn't deny takes that cost nothing of it"
@@ -262,6 +265,8 @@ func reasonText(x *api.Explanation) string {
 		return override + " denies all takes of this key"
 	case x.BlockedForMS > 0:
 		return "the key is blocked for another " + describe.DurationMS(x.BlockedForMS) + " after a denial"
+	case x.PausedForMS > 0:
+		return "the key is paused for another " + describe.DurationMS(x.PausedForMS)
 	}
 	left := describe.Amounts(x.Unit, x.Remaining, x.Limit)
 	if x.Limit == 0 || x.Remaining > x.Limit { // with credits

@@ -100,8 +100,12 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	case s.Source == api.SourceOverride:
 		limits = nil
 		fmt.Fprint(w, "  an override exempts this key, so nothing is charged")
-	case block.Name == api.BlockLimit:
-		fmt.Fprintf(w, "  blocked for %s after a denial", describe.DurationMS(block.ResetAfterMS))
+	case block.Name != "":
+		format := "  blocked for %s after a denial"
+		if block.Name == api.PauseLimit {
+			format = "  paused for %s"
+		}
+		fmt.Fprintf(w, format, describe.DurationMS(block.ResetAfterMS))
 		if s.RetryAfterMS > block.ResetAfterMS {
 			fmt.Fprintf(w, ", retry in %s", describe.DurationMS(s.RetryAfterMS))
 		}
@@ -210,9 +214,9 @@ func writeBudgets(w io.Writer, verdict string, s api.State, verbose bool) {
 	}
 }
 
-// cutBlock separates a key's real limits from [api.BlockLimit] or [api.DenyLimit]. block is zero if there is neither.
+// cutBlock separates a key's real limits from one that [api.IsStandIn]. block is zero if there is none.
 func cutBlock(all []api.LimitState) (limits []api.LimitState, block api.LimitState) {
-	if last := len(all) - 1; last >= 0 && (all[last].Name == api.BlockLimit || all[last].Name == api.DenyLimit) {
+	if last := len(all) - 1; last >= 0 && api.IsStandIn(all[last].Name) {
 		return all[:last], all[last]
 	}
 	return all, block

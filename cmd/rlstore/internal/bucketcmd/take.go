@@ -1,12 +1,20 @@
-// Package bucketcmd has the commands that act on one key's bucket: take, peek, explain, refund, reset and unblock.
+// Package bucketcmd has the commands that act on one key's bucket: take, peek, explain, refund, reset, pause and unblock.
 package bucketcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
+	"os/signal"
+	"slices"
 	"strings"
+	"syscall"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/internal/wire"
 
 	"github.com/spf13/cobra"
 
@@ -65,6 +73,13 @@ Exit code 11 means that nothing was taken, and 12 that tokens may have been take
 }
 
 func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions) error {
+	interrupted := ctx
+	if o.sleep {
+		var stop context.CancelFunc
+		interrupted, stop = signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+		defer stop()
+		ctx = context.WithoutCancel(ctx) // only the response says which turn to give back
+	}
 	d, err := c.TakeOnNode(ctx, api.TakeRequest{
 		Policy: o.policy, Key: o.key, Cost: &o.cost, Also: o.also, Priority: o.priority,
 		Anonymous: o.anonymous, RequestID: string(o.requestID), MaxWaitMS: api.Millis(o.maxWait),
@@ -72,14 +87,16 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 	if err != nil {
 		return err
 	}
-	if o.sleep {
-		time.Sleep(time.Duration(d.WaitMS) * time.Millisecond)
+	if o.sleep && d.Allowed {
+		if backoff.Sleep(interrupted, time.Duration(d.WaitMS)*time.Millisecond) != nil {
+			return giveTurnBack(ctx, c, o, &d)
+		}
 		d.WaitMS = 0
 	}
 	err = a.Print(d, func(w io.Writer) {
 		writeState(w, verdictText(&d), d.State, o.verbose)
 		writeReasons(ctx, w, c, d.State)
-		if d.Allowed && d.Receipt != "" { // a denied take has nothing to refund
+		if d.Allowed && isReceiptUseful(&d) { // a denied take has nothing to refund
 			fmt.Fprintln(w, "receipt", d.Receipt)
 		}
 	})
@@ -90,6 +107,32 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 		return cli.ErrDenied
 	}
 	return nil
+}
+
+// giveTurnBack refunds a take that was interrupted while it waited, and returns the command's error.
+func giveTurnBack(ctx context.Context, c *client.Client, o *bucketOptions, d *api.Decision) error {
+	o.requestID = "" // it belongs to the take
+	var err error
+	switch {
+	case d.Receipt != "":
+		_, err = c.RefundReceipt(ctx, o.policy, o.key, d.Receipt, o.options()...)
+	case d.WaitMS > 0 && d.Source != api.SourceLocal: // the store knows nothing of a node's local bucket
+		_, err = c.RefundN(ctx, o.policy, o.key, o.cost, o.options()...)
+	}
+	if err != nil {
+		return fmt.Errorf("interrupted, and the turn could not be given back: %w", err)
+	}
+	return errors.New("interrupted; the turn was given back")
+}
+
+// isReceiptUseful reports whether a take has a turn to give back, or usage that a refund can undo.
+func isReceiptUseful(d *api.Decision) bool {
+	receipts, _ := wire.ParseReceipts(d.Receipt)
+	isOnlyForTurn := func(r wire.Receipt) bool {
+		charge, _ := r.Charge()
+		return charge.Charged && !charge.Recorded
+	}
+	return d.Receipt != "" && (d.WaitMS > 0 || len(receipts) > 1 || !slices.ContainsFunc(receipts, isOnlyForTurn))
 }
 
 // verdictText returns "allowed" or "denied", followed by anything unusual about the decision.

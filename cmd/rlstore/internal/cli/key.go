@@ -139,5 +139,6 @@ func HasRecord(x *api.Explanation) bool {
 	}
 	isOwn := func(o *api.Override) bool { return o != nil && o.Key == x.Key }
 	hasBalance := x.Debt > 0 || x.Credits != nil && *x.Credits > 0
-	return slices.ContainsFunc(x.Limits, isSpent) || hasBalance || x.BlockedForMS > 0 || isOwn(x.Override) || isOwn(x.Ban)
+	isHeldBack := x.BlockedForMS > 0 || x.PausedForMS > 0
+	return slices.ContainsFunc(x.Limits, isSpent) || hasBalance || isHeldBack || isOwn(x.Override) || isOwn(x.Ban)
 }

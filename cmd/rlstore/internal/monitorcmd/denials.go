@@ -97,6 +97,8 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 			switch d.LimitName {
 			case api.BlockLimit:
 				limit, left = "(blocked)", "-"
+			case api.PauseLimit:
+				limit, left = "(paused)", "-"
 			case api.DenyLimit:
 				limit, left = "(denied by override)", "-"
 			}

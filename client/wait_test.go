@@ -1,0 +1,139 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+const providerPolicies = `
+name: provider
+limits: [{rate: 1, per: 1s, burst: 1}]
+---
+name: slots
+limits: [{algorithm: concurrency, max: 1}]`
+
+// slowLink counts the requests to a store, and delays their responses.
+type slowLink struct {
+	store    *rltest.Store
+	requests atomic.Int64
+	delay    atomic.Int64 // nanoseconds
+}
+
+func (l *slowLink) RoundTrip(r *http.Request) (*http.Response, error) {
+	l.requests.Add(1)
+	resp, err := l.store.RoundTrip(r)
+	time.Sleep(time.Duration(l.delay.Load()))
+	return resp, err
+}
+
+// withProvider runs a test in fake time. The key jobs of the policy provider has just been used.
+func withProvider(t *testing.T, test func(t *testing.T, c *client.Client, link *slowLink)) {
+	synctest.Test(t, func(t *testing.T) {
+		link := &slowLink{store: rltest.New(t, providerPolicies, rltest.Running())}
+		c, err := client.New([]string{"http://rltest"}, client.WithHTTPClient(&http.Client{Transport: link}))
+		testutil.Must(t, err)
+		defer c.Close()
+		_, err = c.TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
+		testutil.Must(t, err)
+		test(t, c, link)
+	})
+}
+
+func TestASleeperGivesItsTurnBackHoweverItEnds(t *testing.T) {
+	for name, test := range map[string]struct {
+		delay  time.Duration // of the take's response
+		closes bool
+		want   error
+	}{
+		"canceled in its sleep": {want: context.Canceled},
+		"canceled on its way":   {delay: 200 * time.Millisecond, want: context.Canceled},
+		"closed in its sleep":   {closes: true, want: client.ErrClosed},
+		"closed on its way":     {delay: 200 * time.Millisecond, closes: true, want: client.ErrClosed},
+	} {
+		withProvider(t, func(t *testing.T, c *client.Client, link *slowLink) {
+			start := time.Now()
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			link.delay.Store(int64(test.delay))
+			time.AfterFunc(100*time.Millisecond, func() {
+				if test.closes {
+					c.Close()
+				} else {
+					cancel()
+				}
+			})
+			_, err := c.TakeAndWait(ctx, "provider", "jobs", 1, time.Minute)
+			testutil.ErrorIs(t, name, err, test.want)
+			_, err = link.store.Client().TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
+			testutil.Must(t, err)
+			testutil.Equal(t, name+": the next turn", time.Since(start), time.Second)
+		})
+	}
+}
+
+func TestAPauseWakesOnlyItsClientsSleepers(t *testing.T) {
+	withProvider(t, func(t *testing.T, c *client.Client, link *slowLink) {
+		start, turns := time.Now(), make([]time.Duration, 3)
+		var sleepers sync.WaitGroup
+		for i, c := range []*client.Client{c, link.store.Client(), c} {
+			sleepers.Go(func() {
+				d, err := c.TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute, client.RequestID(fmt.Sprint("job", i)))
+				testutil.Equal(t, "the result", fmt.Sprint(d.Allowed, d.Wait, err), "true 0s <nil>")
+				turns[i] = time.Since(start)
+			})
+			synctest.Wait()
+		}
+		testutil.Must(t, c.Pause(t.Context(), "provider", "jobs", 20*time.Second))
+		sleepers.Wait()
+		testutil.Equal(t, "the turns", fmt.Sprint(turns[1], min(turns[0], turns[2]), max(turns[0], turns[2])), "2s 20s 21s")
+	})
+}
+
+func TestASlowResponseDoesNotDelayATurn(t *testing.T) {
+	withProvider(t, func(t *testing.T, c *client.Client, link *slowLink) {
+		start := time.Now()
+		link.delay.Store(int64(200 * time.Millisecond))
+		_, err := c.TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the turn", time.Since(start), time.Second)
+	})
+}
+
+func TestCallsWaitForAPermitInOrderAndOnlyOneAsks(t *testing.T) {
+	withProvider(t, func(t *testing.T, c *client.Client, link *slowLink) {
+		held, err := link.store.Client().Acquire(t.Context(), "slots", "k")
+		testutil.Must(t, err)
+		order := make(chan int, 100)
+		var calls sync.WaitGroup
+		for i := range cap(order) {
+			calls.Go(func() {
+				p, err := c.Acquire(t.Context(), "slots", "k", client.MaxWait(time.Minute))
+				testutil.Must(t, err)
+				order <- i
+				testutil.Must(t, p.Release(t.Context()))
+			})
+			synctest.Wait()
+		}
+		start, before := time.Now(), link.requests.Load()
+		late, err := c.Acquire(t.Context(), "slots", "k", client.MaxWait(time.Second))
+		testutil.Equal(t, "a call whose time is up", fmt.Sprint(late.Allowed, time.Since(start), err), "false 1s <nil>")
+		testutil.Between(t, "the requests in that second", link.requests.Load()-before, 1, 25)
+
+		testutil.Must(t, held.Release(t.Context()))
+		calls.Wait()
+		testutil.Between(t, "the time until all have had a permit", time.Since(start), time.Second, 1100*time.Millisecond)
+		for i := range cap(order) {
+			testutil.Equal(t, "the next call", <-order, i)
+		}
+	})
+}
