@@ -15,7 +15,6 @@ package rlgrpc
 
 import (
 	"context"
-	"errors"
 	"strconv"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -181,7 +180,7 @@ func (i *Interceptor) statusOf(err error) error {
 		return nil
 	case middleware.IsUnanswered(err):
 		return status.Error(codes.Unavailable, "rate limiting is unavailable; retry later")
-	case errors.Is(err, client.ErrInvalidRequest):
+	case middleware.IsSendersFault(err):
 		return status.Error(codes.InvalidArgument, "the call has an invalid rate limit key or cost")
 	}
 	return status.Error(codes.Internal, "rate limiting is misconfigured")

@@ -153,6 +153,7 @@ func TestStoreErrorsMapToStatusCodes(t *testing.T) {
 		{"no policy", rltest.Healthy, "nope", "k", false, codes.Internal, client.ErrUnknownPolicy},
 		{"no policy, open", rltest.Healthy, "nope", "k", true, codes.OK, client.ErrUnknownPolicy},
 		{"bad key", rltest.Healthy, "api", "\t", true, codes.InvalidArgument, client.ErrInvalidRequest},
+		{"cost above the burst", rltest.Healthy, "api", "costly", true, codes.InvalidArgument, client.ErrCostExceedsBurst},
 		{"no key", rltest.Healthy, "api", "", true, codes.InvalidArgument, nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -161,6 +162,7 @@ func TestStoreErrorsMapToStatusCodes(t *testing.T) {
 			var got error
 			opts := []rlgrpc.Option{
 				rlgrpc.WithKey(func(context.Context, string) string { return tc.key }),
+				rlgrpc.WithCost(func(context.Context, string) int64 { return int64(max(1, len(tc.key))) }),
 				rlgrpc.OnError(func(_ context.Context, _ string, err error) { got = err }),
 			}
 			if tc.open {

@@ -2,7 +2,6 @@ package rlhttp
 
 import (
 	"encoding/json"
-	"errors"
 	"net/http"
 	"strconv"
 
@@ -47,7 +46,7 @@ func (c *config) allowAfterError(w http.ResponseWriter, r *http.Request, err err
 		return true
 	case middleware.IsUnanswered(err), err == middleware.ErrRequestEnded:
 		respondUnavailable(w, r)
-	case errors.Is(err, client.ErrInvalidRequest):
+	case middleware.IsSendersFault(err):
 		respondProblem(w, r, http.StatusBadRequest, "", "The request has an invalid rate limit key or cost", nil)
 	default:
 		respondProblem(w, r, http.StatusInternalServerError, "", "Rate limiting is misconfigured", nil)

@@ -74,7 +74,7 @@ func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.sk
 // FailOpen serves requests without a limit while the store is unavailable or the policy does not exist, for example
 // because someone deleted it. By default, these requests fail with 503 and 500.
 //
-// A cost above the burst is a 500 even with FailOpen. Otherwise, the most expensive requests would
+// A cost above the burst is a 400 even with FailOpen. Otherwise, the most expensive requests would
 // have no limit. A request whose context has ended fails, too, because its sender can cause that.
 // So does a request that the store turns away because this client is over its quota, and any request while
 // the client can't verify the nodes' certificates.

@@ -171,7 +171,20 @@ func TestCostPolicyAndSkipAreChosenPerRequest(t *testing.T) {
 	wantStatus(t, get(h, "Cost", "x"), 429)
 	wantStatus(t, get(h, "Cost", ""), 200)
 	wantStatus(t, get(h, "Cost", "x", "Probe", "1"), 200)
-	wantStatus(t, get(h, "Cost", "xxx"), 500) // exceeds the burst
+}
+
+func TestACostAboveABurstGets400AndIsReported(t *testing.T) {
+	c := rltest.New(t, "{name: small, limits: [{rate: 2, per: 1h}]}\n---\n{name: large, limits: [{rate: 9, per: 1h}]}").Client()
+	for policy, also := range map[string]string{"small": "large", "large": "small"} {
+		var reported error
+		h := rlhttp.New(c, policy, rlhttp.FailOpen(),
+			rlhttp.WithKey(func(*http.Request) string { return "{a}" }),
+			rlhttp.WithCost(func(*http.Request) int64 { return 3 }),
+			rlhttp.WithOptions(func(*http.Request) []client.TakeOption { return []client.TakeOption{client.Also(also, "{a}")} }),
+			rlhttp.OnError(func(_ *http.Request, err error) { reported = err }))(hello)
+		wantStatus(t, get(h), 400)
+		testutil.Equal(t, "it is reported", errors.Is(reported, client.ErrCostExceedsBurst), true)
+	}
 }
 
 func TestOutageGets503UnlessFailOpen(t *testing.T) {

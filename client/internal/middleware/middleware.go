@@ -69,6 +69,11 @@ func IsUnanswered(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown)
 }
 
+// IsSendersFault reports whether a take failed because of the key or the cost that a request has given it.
+func IsSendersFault(err error) bool {
+	return errors.Is(err, client.ErrInvalidRequest) || errors.Is(err, client.ErrCostExceedsBurst)
+}
+
 // MayFailOpen reports whether the option FailOpen lets a request pass after its take has failed with err.
 func MayFailOpen(err error) bool {
 	if errors.As(err, new(*connerr.TLSError)) { // a wrong CA must not turn off the limits

@@ -81,7 +81,7 @@ export function limiter<Args extends unknown[]>(
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
       client.onError(error);
-      if (error.code === "invalid-request") return refuse(400, INVALID);
+      if (["invalid-request", "cost-exceeds-burst"].includes(error.code)) return refuse(400, INVALID);
       if (!error.retryable && error.code !== "closed") return refuse(500, "Rate limiting is misconfigured");
       return refuse(503, "Rate limiting is unavailable; retry later", { "Retry-After": "1" });
     }

@@ -90,6 +90,19 @@ describe("middleware", { concurrency: true }, () => {
       for (const list of ["RateLimit", "RateLimit-Policy"]) assert.equal(headers.get(list).split(", ").length, 2);
     });
 
+    test(`${policy} answers a cost above a burst with 400, and reports it`, async (t) => {
+      const [small, large] = [`${policy}-small`, `${policy}-large`];
+      await node.send("PUT", `/v1/policies/${small}`, { limits: daily(2) });
+      await node.send("PUT", `/v1/policies/${large}`, { limits: daily(9) });
+      for (const [own, further] of [[small, large], [large, small]]) {
+        const codes = [];
+        const reporting = quiet([node.url], { onError: ({ code }) => codes.push(code) });
+        const also = [{ policy: further, key: "{a}" }];
+        const get = await start(t, reporting, { policy: own, key: () => "{a}", cost: 3, also });
+        assert.deepEqual([(await get()).status, codes], [400, ["cost-exceeds-burst"]]);
+      }
+    });
+
     test(`${policy} accepts whole numbers as keys`, async (t) => {
       const name = `${policy}-ids`;
       await node.send("PUT", `/v1/policies/${name}`, { limits: daily(3) });
