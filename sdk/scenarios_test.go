@@ -51,6 +51,7 @@ type step struct {
 	Details      *details
 	Left, Used   *int
 	LeftSoon     *int `json:"left_soon"`
+	AtLeastMS    int  `json:"at_least_ms"`
 }
 
 func TestScenarios(t *testing.T) {
@@ -149,7 +150,7 @@ func (r *run) step(t *testing.T, name string, s step) {
 	}
 	time.Sleep(time.Duration(s.PauseMS) * time.Millisecond)
 
-	calls := map[*driver][]int{}
+	calls, start := map[*driver][]int{}, time.Now()
 	for _, d := range r.drivers {
 		switch {
 		case s.Start != nil:
@@ -158,6 +159,14 @@ func (r *run) step(t *testing.T, name string, s step) {
 			calls[d] = d.send(t, s.Call, s)
 		case s.Want != nil:
 			calls[d], d.started = d.started, nil
+		}
+	}
+	if s.AtLeastMS > 0 {
+		testutil.Eventually(t, name+": a driver has all answers", func() bool {
+			return slices.ContainsFunc(r.drivers, func(d *driver) bool { return d.answered(calls[d]) })
+		})
+		if took := time.Since(start); took < time.Duration(s.AtLeastMS)*time.Millisecond {
+			t.Errorf("%s: a driver has all answers after only %v", name, took)
 		}
 	}
 	for _, d := range r.drivers {

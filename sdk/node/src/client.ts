@@ -1,3 +1,4 @@
+import { onAbort, withGrace } from "./abort.js";
 import { Batcher } from "./batcher.js";
 import { Cluster, MAX_TIMEOUT_MS, type Repeat } from "./cluster.js";
 import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } from "./credits.js";
@@ -5,31 +6,35 @@ import type { CreditChange, CreditList, CreditOptions } from "./credits.js";
 import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./decision.js";
 import type { ConnectionOptions } from "./endpoint.js";
-import { DeniedError, isOutage, NotAppliedError, RlstoreError, throttledWarning } from "./errors.js";
+import { closedError, DeniedError, isOutage, RlstoreError, throttledWarning } from "./errors.js";
 import { type ClusterEvent, type EventsOptions, EventStream } from "./events.js";
 import { Hold, type Permit, type Reservation } from "./hold.js";
 import { optionChecker } from "./options.js";
 import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./overrides.js";
 import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
 import type { BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
-import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText, withField } from "./request.js";
+import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText } from "./request.js";
+import { toMillis, withField } from "./request.js";
 import { Retries } from "./retries.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
 import type { UsageList, UsageOptions } from "./usage.js";
+import { bucketName, Waiting, type WaitOptions } from "./waiting.js";
 
+const WAIT = ["maxWaitMs", "signal"];
 const BUDGET = ["anonymous", "also", "priority"];
 const CHARGE = ["cost", "costs", ...BUDGET, "requestId"];
 const HOLD = ["cost", "costs", ...BUDGET, "ttlMs"];
 const TERMS = ["limits", "plan", "startsOn", "action", "ttlMs", "then", "reason"];
 const warnUnknown = {
   client: optionChecker("Client", ["endpoints", "token", "ca", "plainToken", "timeoutMs", "onUnavailable", "onError"]),
-  take: optionChecker("take", [...CHARGE, "overdraw", "headers"]),
+  take: optionChecker("take", [...CHARGE, ...WAIT, "overdraw", "headers"]),
   takeInBatch: optionChecker("a take in takeBatch", ["policy", "key", ...CHARGE, "overdraw", "headers"]),
   takeBatch: optionChecker("takeBatch", ["atomic"]),
   peek: optionChecker("peek", BUDGET),
   usage: optionChecker("usage", ["limitName", "prefix", "key", "search", "above", "window", "limit"]),
   refund: optionChecker("refund", [...CHARGE, "receipt", "withinMs"]),
   reset: optionChecker("reset", ["anonymous", "keepUsage"]),
+  pause: optionChecker("pause", ["anonymous", "durationMs"]),
   unblock: optionChecker("unblock", ["anonymous"]),
   setOverride: optionChecker("setOverride", ["key", "network", ...TERMS]),
   setPlan: optionChecker("setPlan", ["startsOn", "ttlMs", "then", "reason"]),
@@ -38,7 +43,7 @@ const warnUnknown = {
   removeOverride: optionChecker("removeOverride", ["key", "network", "action"]),
   events: optionChecker("events", ["past", "signal"]),
   withReservation: optionChecker("withReservation", [...HOLD, "onExpiry", "onFailure"]),
-  withPermit: optionChecker("withPermit", HOLD),
+  withPermit: optionChecker("withPermit", [...HOLD, ...WAIT]),
 };
 
 export interface ClientOptions extends ConnectionOptions {
@@ -55,14 +60,19 @@ export interface ClientOptions extends ConnectionOptions {
   onError?: (error: RlstoreError) => void;
 }
 
-export interface TakeOptions extends OverdrawOptions {
+export interface TakeOptions extends OverdrawOptions, WaitOptions {
   /** Ask for the `RateLimit` headers in {@link Decision.headers}. */
   headers?: boolean;
 }
 
-export interface TakeRequest extends TakeOptions {
+export interface TakeRequest extends Omit<TakeOptions, keyof WaitOptions> {
   policy: string;
   key: string;
+}
+
+export interface PauseOptions extends KeyOptions {
+  /** At most a day. */
+  durationMs: number;
 }
 
 export interface ResetOptions extends KeyOptions {
@@ -82,6 +92,8 @@ export interface HoldOptions extends CostOptions {
   ttlMs?: number;
 }
 
+export interface PermitOptions extends HoldOptions, WaitOptions {}
+
 export interface ReservationOptions extends HoldOptions {
   /** What happens to the estimate if the reservation expires: `commit` (default) keeps it, `cancel` gives it back. */
   onExpiry?: "commit" | "cancel";
@@ -100,6 +112,7 @@ export class Client {
   readonly #cluster: Cluster;
   readonly #retries: Retries;
   readonly #batchers: Batcher[] = [];
+  readonly #waiting = new Waiting();
   readonly #failOpen: boolean;
   readonly #streams = new Set<AbortController>();
   #inFlight = 0;
@@ -119,21 +132,49 @@ export class Client {
     this.#retries = new Retries(this.#cluster, onError);
   }
 
-  /** Charges a key, if it has enough tokens. A denial is not an error: check `allowed`. */
+  /**
+   * Charges a key, if it has enough tokens. A denial is not an error: check `allowed`. With `maxWaitMs`, it sleeps
+   * until its turn has come; if that is too far off, it returns the denial at once.
+   */
   take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
     warnUnknown.take(options);
-    return this.#take(policy, key, options);
+    if (options.maxWaitMs === undefined && !options.signal) return this.#track(() => this.#take(policy, key, options));
+    return withGrace(options.signal, this.#track(() => this.#takeInTurn(policy, key, options)));
   }
 
-  #take(policy: string, key: string, options: TakeOptions): Promise<Decision> {
-    return this.#track(() => {
-      const json = encodeTake(policy, key, options);
-      const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
-      const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));
-      const attempt = (deadline: number, sendBy: number) =>
-        batcher.take(json, options.headers ?? false, deadline, sendBy);
-      const decision = this.#cluster.retry(repeat, attempt);
-      return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error, options)) : decision;
+  #take(policy: string, key: string, options: TakeOptions, maxWaitMs?: number): Promise<Decision> {
+    const json = withField(encodeTake(policy, key, options), "max_wait_ms", maxWaitMs);
+    const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
+    const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));
+    const attempt = (deadline: number, sendBy: number) =>
+      batcher.take(json, options.headers ?? false, deadline, sendBy);
+    const decision = this.#cluster.retry(repeat, attempt);
+    return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error, options)) : decision;
+  }
+
+  #takeInTurn(policy: string, key: string, options: TakeOptions): Promise<Decision> {
+    encodeTake(policy, key, options); // checks them
+    const { anonymous, also = [], maxWaitMs = 0, signal } = options;
+    const withoutId = { ...options, requestId: undefined }; // its id would bring the old turn back
+    return this.#waiting.take(
+      [bucketName({ policy, key }, anonymous), ...also.map((each) => bucketName(each))],
+      { maxWaitMs: toMillis("maxWaitMs", maxWaitMs, 0), signal },
+      (leftMs, again) => this.#take(policy, key, again ? withoutId : options, leftMs),
+      ({ receipt }) => this.#refund(policy, key, { ...withoutId, receipt }).catch(this.onError),
+    );
+  }
+
+  /**
+   * Denies a key's takes, reservations and permits for a while, in all processes. Use it when a provider says to try
+   * again later. Takes that have their turn keep it, except those that sleep in this client. A longer pause stays.
+   */
+  pause(policy: string, key: string, options: PauseOptions): Promise<void> {
+    warnUnknown.pause(options);
+    return this.#track(async () => {
+      const [anonymous, duration] = [options?.anonymous, `${toMillis("durationMs", options?.durationMs, 1)}ms`];
+      const json = withField(encode(policy, key, { anonymous, requestId: false }), "duration", duration);
+      await this.#cluster.call("/v1/pause", json, "idempotent");
+      this.#waiting.paused(bucketName({ policy, key }, anonymous));
     });
   }
 
@@ -148,7 +189,8 @@ export class Client {
     warnUnknown.takeBatch(options);
     for (const take of takes) warnUnknown.takeInBatch(take);
     if (!options.atomic || takes.length === 0) {
-      return Promise.all(takes.map((take) => this.#take(take.policy, take.key, take).catch(asResult)));
+      const send = (take: TakeRequest) => this.#track(() => this.#take(take.policy, take.key, take));
+      return Promise.all(takes.map((take) => send(take).catch(asResult)));
     }
     const decisions = this.#track(() => {
       check(!takes.some((take) => take.overdraw), "an atomic batch can't overdraw; send that take by itself");
@@ -184,17 +226,19 @@ export class Client {
   /** Gives tokens back. To undo a take exactly, pass its own policy, key and `also`, and its `receipt`. */
   refund(policy: string, key: string, options: RefundOptions = {}): Promise<Refund> {
     warnUnknown.refund(options);
+    return this.#track(() => this.#refund(policy, key, options));
+  }
+
+  async #refund(policy: string, key: string, options: RefundOptions): Promise<Refund> {
     const { withinMs, receipt } = options;
     type Answer = WireState & { refunded: number };
-    return this.#track(async () => {
-      const inRange = typeof withinMs === "number" && withinMs >= 1;
-      check(withinMs === undefined || inRange, "withinMs must be a number, at least 1");
-      check(receipt === undefined || (typeof receipt === "string" && receipt !== ""), "receipt must be that of a take");
-      const json = withField(encode(policy, key, options), "receipt", receipt);
-      if (receipt === OPEN_RECEIPT) return openRefund();
-      const wire = await this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), { withinMs });
-      return { ...toState(wire), refunded: wire.refunded };
-    });
+    const inRange = typeof withinMs === "number" && withinMs >= 1;
+    check(withinMs === undefined || inRange, "withinMs must be a number, at least 1");
+    check(receipt === undefined || (typeof receipt === "string" && receipt !== ""), "receipt must be that of a take");
+    const json = withField(encode(policy, key, options), "receipt", receipt);
+    if (receipt === OPEN_RECEIPT) return openRefund();
+    const wire = await this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), { withinMs });
+    return { ...toState(wire), refunded: wire.refunded };
   }
 
   /** Fills a key's bucket, and sets the usage of its current window to 0. The token needs the role `write`. */
@@ -207,7 +251,7 @@ export class Client {
     });
   }
 
-  /** Ends a key's block, if it has one. The token needs the role `write`. */
+  /** Ends a key's block or pause, if it has one. The token needs the role `write`. */
   unblock(policy: string, key: string, options: KeyOptions = {}): Promise<void> {
     warnUnknown.unblock(options);
     return this.#track(async () => {
@@ -310,7 +354,7 @@ export class Client {
    */
   async *events(options: EventsOptions = {}): AsyncGenerator<ClusterEvent, void> {
     warnUnknown.events(options);
-    if (this.#closing) throw new NotAppliedError("closed", "the client is closed");
+    if (this.#closing) throw closedError();
     const { past = false, signal } = options;
     if (signal?.aborted) return;
     const stream = new AbortController();
@@ -369,33 +413,44 @@ export class Client {
   }
 
   /**
-   * Runs `work` with a permit of the policy's concurrency limit.
+   * Runs `work` with a permit of the policy's concurrency limit. With `maxWaitMs`, calls wait for one in order.
    *
    * @throws {DeniedError} if all permits are in use.
    */
   withPermit<T>(
     policy: string,
     key: string,
-    options: HoldOptions,
+    options: PermitOptions,
     work: (permit: Permit) => T | Promise<T>,
   ): Promise<T> {
     warnUnknown.withPermit(options);
     return this.#track(async () => {
-      const { hold, decision } = await this.#hold("/v1/permits", policy, key, options);
+      const { anonymous, priority = false, signal } = options;
+      const maxWaitMs = toMillis("maxWaitMs", options.maxWaitMs ?? 0, 0);
+      const bucket = bucketName({ policy, key }, anonymous);
+      const ask = () => this.#hold("/v1/permits", policy, key, options);
+      signal?.throwIfAborted();
+      const grant = maxWaitMs > 0 ? this.#waiting.permit(bucket, priority, { maxWaitMs, signal }, ask) : ask();
+      const { hold, decision } = await grant;
+      const stop = onAbort(signal, () => hold.abort(signal?.reason));
       try {
+        signal?.throwIfAborted();
         return await work({ decision, signal: hold.signal });
       } finally {
+        stop();
         await hold.release().catch(this.onError);
+        this.#waiting.released(bucket);
       }
     });
   }
 
   /**
-   * Ends `events`, waits for the calls in flight, including reservations and permits, and disconnects. It gives up the
-   * commits and cancels that are retried in the background, and passes each to `onError`.
+   * Ends `events` and all waits, waits for the calls in flight, including reservations and permits, and disconnects. It
+   * gives up the commits and cancels that are retried in the background, and passes each to `onError`.
    */
   close(): Promise<void> {
     for (const stream of this.#streams) stream.abort();
+    this.#waiting.close();
     this.#closing ??= new Promise<void>((resolve) => {
       if (this.#inFlight === 0) resolve();
       else this.#onIdle = resolve;
@@ -404,7 +459,7 @@ export class Client {
   }
 
   async #track<T>(call: () => Promise<T>): Promise<T> {
-    if (this.#closing) throw new NotAppliedError("closed", "the client is closed");
+    if (this.#closing) throw closedError();
     this.#inFlight++;
     try {
       return await call();

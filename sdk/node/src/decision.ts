@@ -45,7 +45,7 @@ export interface Decision extends State {
   shadowedBy?: string;
   /** The cluster had seen the request id before, so this is the original decision. */
   duplicate: boolean;
-  /** Lets a refund undo exactly this take. A take has one with `keep` or credits, or if the client failed open. */
+  /** Lets a refund undo exactly this take. It has one with `keep`, credits or `maxWaitMs`, or if it failed open. */
   receipt?: string;
   /** Headers for your own response: `Retry-After` if denied, and the `RateLimit` headers if you asked for them. */
   headers: Record<string, string>;
@@ -81,7 +81,19 @@ export interface WireDecision extends WireState {
   duplicate: boolean;
   receipt?: string;
   headers?: Record<string, string>;
+  wait_ms?: number;
+  commit?: { shard: number; time_ns: number };
 }
+
+/** An allowed take goes ahead `waitMs` after the cluster time `timeMs` of its shard, which is 0 if none has decided. */
+export interface Turn {
+  waitMs: number;
+  shard: number;
+  timeMs: number;
+}
+
+/** The turns of the decisions that have to wait. Callers only see a decision when its turn has come. */
+export const turns: WeakMap<Decision, Turn> = new WeakMap();
 
 function toLimit(wire: WireLimit): LimitState {
   const { limit, remaining } = wire;
@@ -105,6 +117,9 @@ export function toDecision(wire: WireDecision): Decision {
   const decision: Decision = Object.assign(toState(wire), { allowed, shadowed, duplicate, headers });
   if (wire.shadowed_by) decision.shadowedBy = wire.shadowed_by;
   if (wire.receipt) decision.receipt = wire.receipt;
+  if (wire.wait_ms && wire.commit) {
+    turns.set(decision, { waitMs: wire.wait_ms, shard: wire.commit.shard, timeMs: wire.commit.time_ns / 1e6 });
+  }
   return decision;
 }
 

@@ -73,6 +73,10 @@ for (const base of [RlstoreError, WebhookError]) {
 const kinds = { RlstoreError, NotAppliedError, OutcomeUnknownError, DeniedError, WebhookError };
 for (const [name, kind] of Object.entries(kinds)) mark(kind, name);
 
+export function closedError(): RlstoreError {
+  return new NotAppliedError("closed", "the client is closed");
+}
+
 /** A problem document, as nodes send it. */
 export interface Problem {
   code: string;

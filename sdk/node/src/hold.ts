@@ -7,7 +7,10 @@ import { type Ending, finalError, type Retries } from "./retries.js";
 /** Allows one piece of work under a concurrency limit. */
 export interface Permit {
   readonly decision: Decision;
-  /** Aborts if the client can't renew in time, so that others may get the permit. Pass it on to your work. */
+  /**
+   * Aborts if the client can't renew in time, so that others may get the permit, and with the call's own `signal`. Pass
+   * it on to your work.
+   */
   readonly signal: AbortSignal;
 }
 
@@ -58,6 +61,11 @@ export class Hold {
 
   get signal(): AbortSignal {
     return this.#lost.signal;
+  }
+
+  /** Tells the work to stop. The renewals go on until it has. */
+  abort(reason: unknown): void {
+    this.#lost.abort(reason);
   }
 
   /** Starts the renewals. `since` is when the client first asked for the hold, which can't be older than that. */

@@ -1,6 +1,6 @@
 export { Client } from "./client.js";
 export type { ClientOptions, HoldOptions, RefundOptions, ResetOptions, TakeOptions, TakeRequest } from "./client.js";
-export type { ReservationOptions } from "./client.js";
+export type { PauseOptions, PermitOptions, ReservationOptions } from "./client.js";
 export type { CreditChange, CreditList, CreditOptions, Grant } from "./credits.js";
 export type { BudgetState, Decision, LimitState, Refund, State } from "./decision.js";
 export { DeniedError, NotAppliedError, type Outcome, OutcomeUnknownError, RlstoreError } from "./errors.js";
@@ -11,4 +11,5 @@ export { addressKey, hashed } from "./keys.js";
 export type { BanOptions, Limit, Override, OverrideId, OverrideOptions, PlanOptions } from "./overrides.js";
 export type { Budget, BudgetOptions, ChargeOptions, Costs, KeyOptions, Moment } from "./request.js";
 export type { Usage, UsageList, UsageOptions } from "./usage.js";
+export type { WaitOptions } from "./waiting.js";
 export { type LimitWarning, verifyWebhook, type WebhookHeaders } from "./webhook.js";

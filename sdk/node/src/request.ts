@@ -49,6 +49,7 @@ export interface OverdrawOptions extends ChargeOptions {
 /** No valid request is longer. */
 export const MAX_REQUEST_BYTES = 16_384;
 const MAX_ALSO = 7;
+const DAY_MS = 86_400_000;
 
 const idPrefix = randomBytes(12).toString("base64url");
 let idCount = 0;
@@ -100,7 +101,7 @@ function budgetsOf(also?: readonly Budget[]): Budget[] | undefined {
 }
 
 /** Adds a field to the result of {@link encode}, unless it has no value: older nodes reject fields that they lack. */
-export function withField(json: string, name: string, value: string | boolean | undefined): string {
+export function withField(json: string, name: string, value: string | number | boolean | undefined): string {
   return value ? `${json.slice(0, -1)},"${name}":${JSON.stringify(value)}}` : json;
 }
 
@@ -120,6 +121,14 @@ export function check(ok: boolean, message: string): void {
 export function checkCount(name: string, value: unknown, min: number): void {
   if (isCount(value, min)) return;
   check(false, `${name} must be a whole number from ${min} to 2^53-1, not ${inspect(value, { maxStringLength: 40 })}`);
+}
+
+/** Returns a wait or a pause in whole milliseconds. */
+export function toMillis(name: string, value: unknown, min: number): number {
+  const ms = typeof value === "number" && value >= 0 ? Math.ceil(value) : NaN;
+  if (ms >= min && ms <= DAY_MS) return ms;
+  const message = `${name} must be a number from ${min} to ${DAY_MS}, not ${inspect(value, { maxStringLength: 40 })}`;
+  throw new NotAppliedError("invalid-request", message);
 }
 
 export function checkPolicy(policy: string): void {

@@ -28,10 +28,10 @@ function edit(send) {
 }
 
 async function run(client, call) {
-  const { op, policy, key, cost, receipt, also, priority, ttl_ms: ttlMs, on_expiry: onExpiry } = call;
+  const { op, policy, key, cost, receipt, also, priority, ttl_ms: ttlMs, on_expiry: onExpiry, max_wait_ms: maxWaitMs } = call;
   switch (op) {
     case "take": {
-      const decision = await client.take(policy, key, { cost, also, priority });
+      const decision = await client.take(policy, key, { cost, also, priority, maxWaitMs });
       return answer(decision.allowed ? "allowed" : "denied", decision);
     }
     case "peek":
@@ -41,7 +41,9 @@ async function run(client, call) {
     case "reserve":
       return client.withReservation(policy, key, { cost, ttlMs, onExpiry, also, priority }, (held) => work(call, held));
     case "permit":
-      return client.withPermit(policy, key, { ttlMs, also, priority }, (permit) => work(call, permit));
+      return client.withPermit(policy, key, { ttlMs, also, priority, maxWaitMs }, (permit) => work(call, permit));
+    case "pause":
+      return answer("ok", await client.pause(policy, key, { durationMs: call.duration_ms }));
     case "set_plan":
       return edit(() => client.setPlan(policy, key, call.plan, { ttlMs, then: call.then }));
     case "set_override":

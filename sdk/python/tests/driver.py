@@ -34,8 +34,9 @@ def invoke(client, call):
     options = {name: call[name] for name in names if name in call}
     if "grant" in call:
         options["id"] = call["grant"]
-    if "ttl_ms" in call:
-        options["ttl"] = call["ttl_ms"] / 1000
+    for name, in_ms in {"ttl": "ttl_ms", "max_wait": "max_wait_ms", "seconds": "duration_ms"}.items():
+        if in_ms in call:
+            options[name] = call[in_ms] / 1000
     method = getattr(client, "acquire" if call["op"] == "permit" else call["op"])
     return method(call["policy"], call["key"], **options)
 

@@ -18,6 +18,7 @@ from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
 from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
 from ._lookup import POLL, Address
 from ._nodes import Config, Node
+from ._waiting import Waiting
 from ._wire import Json
 
 T = TypeVar("T")
@@ -59,6 +60,7 @@ class AsyncTransport(Core):
 
     def __init__(self, config: Config, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(config)
+        self.waiting = Waiting(asyncio.Event)
         self._loop = loop
         self._takes, self._others = Lane(self, BATCHES_IN_FLIGHT), Lane(self, OTHERS_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
@@ -210,8 +212,9 @@ class AsyncTransport(Core):
     async def close(self) -> None:
         """Wait for all calls, and close the connections."""
         self._closed = True
+        self.waiting.wake_all()
         await asyncio.sleep(0)  # lets a canceled scope give back what it has just been granted
-        while self._tasks or self._takes.busy or self._others.busy:
+        while self._tasks or self._takes.busy or self._others.busy or self.waiting.takes:
             await (asyncio.wait(self._tasks) if self._tasks else asyncio.sleep(self.clock.tick))
         self._disconnect()
         await asyncio.gather(*self._background, return_exceptions=True)

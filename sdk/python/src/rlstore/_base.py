@@ -14,6 +14,7 @@ from ._core import BATCH, Call, Core
 from ._errors import NotAppliedError, RlstoreError
 from ._nodes import Config, Node
 from ._types import Decision, Override, Refund, Take, UsageList
+from ._waiting import Waiting
 
 T = TypeVar("T")
 C = TypeVar("C", bound=Core)
@@ -68,6 +69,9 @@ class BaseClient(ABC, Generic[C]):
     @abstractmethod
     def _transport(self) -> C: ...
 
+    @abstractmethod
+    def _waiting(self) -> Waiting: ...
+
     def _check_open(self) -> None:
         if self._closed:
             raise NotAppliedError("closed", "the client is closed; create a new one")
@@ -88,6 +92,14 @@ class BaseClient(ABC, Generic[C]):
     def _take_call(self, take: Take, headers: bool = False) -> Call[Decision]:
         body = self._charge(take, DISPOSABLE)
         return Call(None, body, _wire.decision, self._if_open(_wire.open_decision, body), headers)
+
+    def _turn_call(self, take: Take, headers: bool, max_wait_ms: int) -> Call[_wire.Turn]:
+        body = self._charge(take, DISPOSABLE) | {"max_wait_ms": max_wait_ms}
+        return Call(None, body, _wire.turn, self._if_open(lambda: _wire.Turn(_wire.open_decision()), body), headers)
+
+    def _pause_call(self, policy: str, key: str, seconds: float, anonymous: bool) -> Call[None]:
+        duration = {"duration": f"{_wire.millis('a pause', seconds, 1)}ms"}
+        return Call("/v1/pause", _wire.bucket(policy, key, anonymous) | duration, _wire.nothing)
 
     def _take_calls(self, takes: Iterable[Take]) -> list[Call[Decision] | RlstoreError]:
         calls: list[Call[Decision] | RlstoreError] = []

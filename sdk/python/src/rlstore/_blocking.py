@@ -24,6 +24,7 @@ from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
 from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
 from ._lookup import POLL, Address, Lookups, start_thread
 from ._nodes import Config, Node
+from ._waiting import Waiting
 from ._wire import Json
 
 T = TypeVar("T")
@@ -73,6 +74,7 @@ class BlockingTransport(Core):
         super().__init__(config)
         self.callers: set[int] = set()  # the threads that are in a call
         self.on_close: set[Callable[[], None]] = set()  # each ends some work in the background
+        self.waiting = Waiting(lambda: threading.Event())
         self._takes = _Lane(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
@@ -193,7 +195,12 @@ class BlockingTransport(Core):
 
     def close(self) -> None:
         """Wait for the calls of other threads, and close the connections."""
-        others = self.callers - {threading.get_ident()}
+        me = threading.get_ident()
+        self.waiting.wake_all()
+        sleepers = {waiter for waiter in list(self.waiting.takes) if waiter.thread != me}
+        while sleepers := sleepers & self.waiting.takes:  # they give their turns back
+            time.sleep(0.005)
+        others = self.callers - {me}
         while others := others & self.callers:
             time.sleep(0.005)
         for end in list(self.on_close):

@@ -7,22 +7,25 @@ import threading
 import time
 from collections.abc import AsyncGenerator, Generator, Iterable, Mapping, Sequence
 from datetime import date
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal, TypeVar, cast
 
 from . import _credits, _wire
 from ._asyncio import AsyncTransport
 from ._base import BaseClient
 from ._blocking import BlockingTransport
-from ._core import Call
+from ._core import Call, Flow, Nap
 from ._credits import CreditChange, CreditList
 from ._errors import RlstoreError
 from ._events import Follower
 from ._http import Problem
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
 from ._types import Also, Decision, Event, Override, Refund, State, Take, UsageList
+from ._waiting import Waiting, WaitingTake
 
 T = TypeVar("T")
 Costs = Mapping[str, int] | None
+
+CANCEL_GRACE = 1.0  # seconds for which a canceled take waits until it has given its turn back
 
 
 class Client(BaseClient[BlockingTransport]):
@@ -41,6 +44,7 @@ class Client(BaseClient[BlockingTransport]):
         overdraw: bool = False,
         also: Also = None,
         priority: bool = False,
+        max_wait: float | None = None,
     ) -> Decision:
         """Take tokens from the bucket of `key`. A denial is a decision, not an error.
 
@@ -54,6 +58,8 @@ class Client(BaseClient[BlockingTransport]):
             also: Up to seven further budgets, as pairs of a policy and a key. All are charged, or none. All keys need
                 the same `{tag}`.
             priority: The take may use the headroom of its limits.
+            max_wait: Sleep up to this many seconds for a turn, besides the client's timeout. If the turn is further
+                off, the denial comes at once. A take that is interrupted, or whose client is closed, gives it back.
         """
         take = Take(
             policy,
@@ -66,7 +72,26 @@ class Client(BaseClient[BlockingTransport]):
             request_id=request_id,
             overdraw=overdraw,
         )
-        return self._call(self._take_call(take, headers))
+        if max_wait is None:
+            return self._call(self._take_call(take, headers))
+        waiting = WaitingTake(self, take, headers, max_wait)
+        try:
+            self._follow(waiting.flow())
+        except RlstoreError:
+            raise
+        except BaseException:  # such as KeyboardInterrupt or gevent.Timeout
+            self._follow(waiting.give_back())
+            raise
+        return waiting.result()
+
+    def pause(self, policy: str, key: str, seconds: float, *, anonymous: bool = False) -> None:
+        """Deny a key's takes, reservations and permits for a while, in all processes. A longer pause stays.
+
+        Use it when a provider says to try again later. Takes that have their turn keep it, except those that sleep in
+        this client.
+        """
+        self._call(self._pause_call(policy, key, seconds, anonymous))
+        self._waiting().paused((policy, key, bool(anonymous)))
 
     def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
         """Return a decision or an error for each take, in order.
@@ -178,12 +203,18 @@ class Client(BaseClient[BlockingTransport]):
         ttl: float = 30.0,
         also: Also = None,
         priority: bool = False,
+        max_wait: float | None = None,
     ) -> Permit:
-        """Hold a permit for a `with` block. Entering the block raises `DeniedError` if none is free."""
-        return Permit(self, Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority), ttl)
+        """Hold a permit for a `with` block. Entering the block raises `DeniedError` if none is free.
+
+        Args:
+            max_wait: Wait up to this many seconds for a permit. The calls for one key wait in order.
+        """
+        take = Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority)
+        return Permit(self, take, ttl, max_wait=max_wait)
 
     def unblock(self, policy: str, key: str, *, anonymous: bool = False) -> None:
-        """End a key's block and its escalation, and change nothing else. It needs the role write."""
+        """End a key's pause, its block and its escalation, and change nothing else. It needs the role write."""
         self._call(self._unblock_call(policy, key, anonymous))
 
     def set_override(
@@ -305,7 +336,8 @@ class Client(BaseClient[BlockingTransport]):
     def close(self) -> None:
         """Wait for the calls in flight. Later calls raise `NotAppliedError`, but open `with` blocks end as usual.
 
-        It gives up the commits and cancels that are retried in the background, with a warning for each.
+        Calls that wait for a turn or a permit raise that error, too. It gives up the commits and cancels that are
+        retried in the background, with a warning for each.
         """
         self._closed = True
         self._transport().close()
@@ -344,6 +376,19 @@ class Client(BaseClient[BlockingTransport]):
         self._run(call)
         return call.result()
 
+    def _waiting(self) -> Waiting:
+        return self._transport().waiting
+
+    def _follow(self, flow: Flow) -> None:
+        with contextlib.closing(flow):
+            for step in flow:
+                if isinstance(step, Call):
+                    self._run(step)
+                elif isinstance(step, Nap):
+                    cast(threading.Event, step.alarm).wait(step.seconds)
+                else:
+                    time.sleep(step)
+
 
 class AsyncClient(BaseClient[AsyncTransport]):
     """A client for asyncio. Share one between all tasks: it combines their takes into batches."""
@@ -361,8 +406,9 @@ class AsyncClient(BaseClient[AsyncTransport]):
         overdraw: bool = False,
         also: Also = None,
         priority: bool = False,
+        max_wait: float | None = None,
     ) -> Decision:
-        """Take tokens, like `Client.take`. If you cancel the call after it was sent, it may still be charged."""
+        """Take tokens, like `Client.take`. Without `max_wait`, a call that you cancel may still be charged."""
         take = Take(
             policy,
             key,
@@ -374,7 +420,20 @@ class AsyncClient(BaseClient[AsyncTransport]):
             request_id=request_id,
             overdraw=overdraw,
         )
-        return await self._call(self._take_call(take, headers))
+        if max_wait is None:
+            return await self._call(self._take_call(take, headers))
+        waiting = WaitingTake(self, take, headers, max_wait)
+        try:
+            await self._follow(waiting.flow())
+        except asyncio.CancelledError:
+            await asyncio.wait([self._transport().spawn(self._follow(waiting.give_back()))], timeout=CANCEL_GRACE)
+            raise
+        return waiting.result()
+
+    async def pause(self, policy: str, key: str, seconds: float, *, anonymous: bool = False) -> None:
+        """Deny a key's takes, reservations and permits for a while, like `Client.pause`."""
+        await self._call(self._pause_call(policy, key, seconds, anonymous))
+        self._waiting().paused((policy, key, bool(anonymous)))
 
     async def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
         """Return a decision or an error for each take, like `Client.take_batch`."""
@@ -462,12 +521,14 @@ class AsyncClient(BaseClient[AsyncTransport]):
         ttl: float = 30.0,
         also: Also = None,
         priority: bool = False,
+        max_wait: float | None = None,
     ) -> AsyncPermit:
         """Hold a permit for an `async with` block, like `Client.acquire`."""
-        return AsyncPermit(self, Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority), ttl)
+        take = Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority)
+        return AsyncPermit(self, take, ttl, max_wait=max_wait)
 
     async def unblock(self, policy: str, key: str, *, anonymous: bool = False) -> None:
-        """End a key's block and its escalation, and change nothing else. It needs the role write."""
+        """End a key's pause, its block and its escalation, and change nothing else. It needs the role write."""
         await self._call(self._unblock_call(policy, key, anonymous))
 
     async def set_override(
@@ -600,6 +661,29 @@ class AsyncClient(BaseClient[AsyncTransport]):
     async def _call(self, call: Call[T]) -> T:
         await self._start(call)
         return call.result()
+
+    def _waiting(self) -> Waiting:
+        return self._transport().waiting
+
+    async def _follow(self, flow: Flow, shield: bool = False) -> None:
+        """With `shield`, the calls go on even if the task is canceled."""
+        with contextlib.closing(flow):
+            for step in flow:
+                if isinstance(step, Call):
+                    await (asyncio.shield(self._start(step)) if shield else self._start(step))
+                elif isinstance(step, Nap):
+                    await _nap(step)
+                else:
+                    await asyncio.sleep(step)
+
+
+async def _nap(nap: Nap) -> None:
+    """Before Python 3.12, asyncio.wait_for can swallow a cancellation."""
+    timer = asyncio.get_running_loop().call_later(nap.seconds, nap.alarm.set)
+    try:
+        await cast(asyncio.Event, nap.alarm).wait()
+    finally:
+        timer.cancel()
 
 
 def _outcome(call: Call[Decision] | RlstoreError) -> Decision | RlstoreError:

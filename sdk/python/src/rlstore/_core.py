@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from ._clock import Clock
 from ._errors import NotAppliedError, OutcomeUnknownError, RlstoreError
@@ -56,7 +56,7 @@ class Call(Generic[T]):
     method: str = "POST"
     slow: bool = False  # a listing, whose attempts may outlast the deadline
     repeatable: bool = True  # after an unknown outcome
-    follow_up: bool = False  # renews or ends a scope, so it skips the queue and works after close
+    follow_up: bool = False  # ends a scope or a wait, or renews a scope, so it skips the queue and works after close
 
     lane: "Lane | None" = None
     waiter: Waiter = field(init=False)
@@ -77,9 +77,32 @@ class Call(Generic[T]):
             raise self.error
         return self.value
 
+    @property
+    def was_sent(self) -> bool:
+        return self.id_expiry < math.inf
 
-# Steps that both clients can run. It yields a call to wait until that has finished, or seconds to sleep.
-Flow = Generator[Call[Any] | float, None, None]
+    def repetition(self) -> "Call[T]":
+        """Return a follow-up with the same request id."""
+        return Call(self.path, self.body, self.decode, follow_up=True)
+
+
+class Alarm(Protocol):
+    """An Event of threading or of asyncio."""
+
+    def set(self) -> None: ...
+
+    def clear(self) -> None: ...
+
+
+class Nap(NamedTuple):
+    """A sleep that its alarm can end early."""
+
+    seconds: float
+    alarm: Alarm
+
+
+# Steps that both clients can run. It yields a call to wait until that has finished, or seconds to sleep, or a nap.
+Flow = Generator[Call[Any] | float | Nap, None, None]
 
 
 @dataclass(slots=True, eq=False)

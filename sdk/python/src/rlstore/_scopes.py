@@ -15,6 +15,7 @@ from ._core import Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError
 from ._retry import Retry
 from ._types import Decision, Settlement, Take
+from ._waiting import POLL, bucket_of
 
 if TYPE_CHECKING:
     from ._client import AsyncClient, Client
@@ -39,11 +40,19 @@ class _Scope(Generic[C]):
     """The decision that allowed the block."""
 
     def __init__(
-        self, client: C, take: Take, ttl: float, on_expiry: str = "commit", on_failure: str = "cancel"
+        self,
+        client: C,
+        take: Take,
+        ttl: float,
+        on_expiry: str = "commit",
+        on_failure: str = "cancel",
+        max_wait: float | None = None,
     ) -> None:
         self._client: C = client
+        self._max_wait = max_wait
+        self._entered = False
         self._take, self._ttl, self._on_expiry, self._on_failure = take, ttl, on_expiry, on_failure
-        self._begun: Call[Grant] | None = None
+        self._begun: Call[Grant] | None = None  # the latest request for it
         self._worked = False  # the block has called commit, so an exception must not give the estimate back
         self._end: Call[Any] | None = None  # the latest commit, cancel or release
         self._end_by = 0.0  # in time.monotonic; the cluster has expired the scope by then, unless `_end` was applied
@@ -72,19 +81,44 @@ class _Scope(Generic[C]):
         refused = isinstance(error, NotAppliedError) and not error.unavailable and error.code not in GONE
         return self._end is not None and not refused
 
-    def _begin_call(self) -> Call[Grant]:
-        if self._begun:
+    def _check_new(self) -> None:
+        if self._entered:
             raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
+        self._entered = True
+
+    def _ask(self) -> Flow:
         _wire.check_ending("on_failure", self._on_failure)
         body = self._client._charge(self._take) | _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
         self._expires = time.monotonic() + self._ttl
         fail_open = self._client._if_open(lambda: (_wire.open_decision(), None), body)
         self._begun = Call(self._route, body, _wire.grant, fail_open)
-        return self._begun
+        yield self._begun
+        self.decision, _ = self._begun.result()
 
-    def _begin(self, call: Call[Grant]) -> Flow:
-        yield call
-        self.decision, _ = call.result()
+    def _ask_in_line(self, max_wait_ms: int) -> Flow:
+        """Ask until a permit is granted or the time is up, but only while no earlier call of this client waits."""
+        end, ask_at = time.monotonic() + max_wait_ms / 1000, 0.0
+        _wire.bucket(self._take.policy, self._take.key)  # checks them
+        with self._client._waiting().in_line(self._take) as (line, me):
+            while True:
+                self._client._check_open()
+                now, is_first = time.monotonic(), line.waiters[0] is me
+                if now >= end and line.denial is not None and (ask_at or not is_first):
+                    self.decision = line.denial
+                    return
+                if now < end and (not is_first or (now < ask_at and not me.has_news)):
+                    yield from me.nap(min(ask_at, end) if is_first else end)
+                    continue
+                me.has_news = False
+                yield from self._ask()
+                if self.decision.allowed:
+                    return
+                line.denial = self.decision
+                ask_at = time.monotonic() + min(max(self.decision.retry_after, 0.001), POLL)
+
+    def _begin(self) -> Flow:
+        max_wait_ms = 0 if self._max_wait is None else _wire.millis("max_wait", self._max_wait, 0)
+        yield from self._ask_in_line(max_wait_ms) if max_wait_ms else self._ask()
         if not self.decision.allowed:
             raise DeniedError(self.decision, self.decision.policy or self._take.policy)
         if self._id is None or self._expires - time.monotonic() >= self._ttl / 2:
@@ -95,7 +129,7 @@ class _Scope(Generic[C]):
         error = renewal.error
         if self.lost:
             error = error or OutcomeUnknownError("unavailable", "the renewal took longer than the ttl")
-        if error and error.unavailable and call.fail_open:
+        if error and error.unavailable and self._begun and self._begun.fail_open:
             self.decision = _wire.open_decision()
         elif error:
             detail = f"it was granted late and may stay charged, but can't be renewed: {error.detail}"
@@ -185,6 +219,7 @@ class _Scope(Generic[C]):
         if call is None:
             return
         yield call
+        self._client._waiting().released(bucket_of(self._take))
         if not call.error or self._keep_trying():
             return
         # Raising would hide the block's own result or exception, and the ttl ends the scope anyway.
@@ -198,10 +233,10 @@ class _SyncScope(_Scope["Client"]):
     _left: threading.Event
 
     def __enter__(self: S) -> S:
-        call = self._begin_call()
+        self._check_new()
         self._left = threading.Event()
         try:
-            self._run(self._begin(call))
+            self._client._follow(self._begin())
             if self._id is not None:
                 self._spawn(self._keep_renewing(), daemon=True)
         except BaseException:  # including KeyboardInterrupt and gevent.Timeout
@@ -219,18 +254,14 @@ class _SyncScope(_Scope["Client"]):
         for step in flow:
             if isinstance(step, Call):
                 self._client._run(step)
-            elif self._left.wait(step):
+            elif isinstance(step, float | int) and self._left.wait(step):
                 return
 
     def _in_background(self, retry: Retry) -> None:
         on_close = self._client._transport().on_close
 
         def run() -> None:
-            for step in retry.flow():
-                if isinstance(step, Call):
-                    self._client._run(step)
-                else:
-                    time.sleep(step)
+            self._client._follow(retry.flow())
             retry.end()
             on_close.discard(retry.end)
 
@@ -251,9 +282,9 @@ class _AsyncScope(_Scope["AsyncClient"]):
     _renewer: asyncio.Task[None] | None = None
 
     async def __aenter__(self: A) -> A:
-        call = self._begin_call()
+        self._check_new()
         try:
-            await self._run(self._begin(call))
+            await self._run(self._begin())
         except BaseException:  # including CancelledError
             if self._may_hold:
                 self._client._transport().spawn(self._run(self._leave(cancel=True)))
@@ -273,8 +304,7 @@ class _AsyncScope(_Scope["AsyncClient"]):
 
     async def _run(self, flow: Flow) -> None:
         """The calls go on even if the task is canceled."""
-        for step in flow:
-            await (asyncio.shield(self._client._start(step)) if isinstance(step, Call) else asyncio.sleep(step))
+        await self._client._follow(flow, shield=True)
 
 
 class Permit(_SyncScope):

@@ -87,7 +87,7 @@ class Decision(State):
     shadowed_by: str | None = None
     """The limit that would have denied the take, if only its enforcement is shadow. Such a take is charged."""
     receipt: str | None = None
-    """Lets a refund undo exactly this take. A take has one with keep or credits, or if the client failed open."""
+    """Lets a refund undo exactly this take. A take has one with keep, credits or `max_wait`, or if it failed open."""
 
     def __bool__(self) -> bool:
         return self.allowed

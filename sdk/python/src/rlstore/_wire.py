@@ -4,11 +4,12 @@ A node rejects a whole batch if one value has the wrong type, so requests are ch
 """
 
 import json
+import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta, timezone
-from typing import Any, TypeGuard, TypeVar
+from typing import Any, NamedTuple, TypeGuard, TypeVar
 from urllib.parse import quote
 
 from ._errors import NotAppliedError
@@ -127,6 +128,13 @@ def ttl(seconds: object, least: float = 0.001, most: int = MAX_TTL) -> Json:
     if not is_number(seconds) or not least <= seconds <= most:
         raise invalid(f"ttl must be a number of seconds from {least} to {most}, not {seconds!r:.40}")
     return {"ttl": f"{round(seconds * 1000)}ms"}
+
+
+def millis(name: str, seconds: object, least: int) -> int:
+    """Return a wait or a pause in whole milliseconds, of which it needs at least `least`."""
+    if is_number(seconds) and 0 <= seconds <= MAX_TTL and (ms := math.ceil(round(seconds * 1000, 6))) >= least:
+        return ms
+    raise invalid(f"{name} must be a number of seconds from {least / 1000:g} to {MAX_TTL}, not {seconds!r:.40}")
 
 
 def check_ending(name: str, action: object) -> None:
@@ -263,6 +271,19 @@ def nothing(_: Json) -> None:
 def decision(r: Json) -> Decision:
     optional = r.get("headers", {}), r.get("shadowed_by"), r.get("receipt")
     return _complete(Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], *optional), r)
+
+
+class Turn(NamedTuple):
+    """A take goes ahead `wait` seconds after the cluster time `time` of its shard, which is 0 if none has decided."""
+
+    decision: Decision
+    wait: float = 0.0
+    shard: int = 0
+    time: float = 0.0
+
+
+def turn(r: Json) -> Turn:
+    return Turn(decision(r), r["wait_ms"] / 1000, r["commit"]["shard"], r["commit"]["time_ns"] / 1e9)
 
 
 def decisions(r: Json) -> list[Decision]:

@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { after, test } from "node:test";
+import { Client } from "../dist/index.js";
+import { eventually, listen, startNode } from "./node.mjs";
+
+const node = await startNode();
+const { client } = node;
+await node.send("PUT", "/v1/policies/slow", { limits: [{ rate: 1, per: "1m", burst: 10 }] });
+await node.send("PUT", "/v1/policies/one", { limits: [{ algorithm: "concurrency", max: 1 }] });
+after(() => node.stop());
+
+const DAY = 86_400_000;
+const remaining = async (key) => (await client.peek("slow", key)).remaining;
+
+test("aborted takes give their turns back, however many share the signal", async (t) => {
+  const warned = t.mock.method(process, "emitWarning");
+  const stop = new AbortController();
+  await client.take("slow", "a", { cost: 9 });
+  const options = { cost: 2, maxWaitMs: DAY, signal: stop.signal };
+  const takes = Promise.allSettled(Array.from({ length: 200 }, () => client.take("slow", "a", options)));
+  await eventually(async () => assert.ok((await client.peek("slow", "a")).retryAfterMs > 398 * 60_000));
+  stop.abort("enough");
+  assert.deepEqual(new Set((await takes).map((take) => take.reason)), new Set(["enough"]));
+  await eventually(async () => assert.equal(await remaining("a"), 1));
+  assert.equal(warned.mock.callCount(), 0);
+});
+
+test("a take that is aborted before its answer charges nothing", async () => {
+  const stop = new AbortController();
+  const take = client.take("slow", "b", { maxWaitMs: DAY, signal: stop.signal });
+  stop.abort();
+  await assert.rejects(take, { name: "AbortError" });
+  await assert.rejects(client.take("slow", "b", { signal: stop.signal }), { name: "AbortError" });
+  await eventually(async () => assert.equal(await remaining("b"), 10));
+});
+
+test("calls get permits in order, and only the first one asks", async (t) => {
+  let [asking, most, denials] = [0, 0, 0];
+  const server = createServer(async (request, response) => {
+    most = Math.max(most, ++asking);
+    const headers = { "Content-Type": "application/json" };
+    const answer = await fetch(node.url + request.url, { method: "POST", headers, body: await text(request) });
+    const body = await answer.text();
+    denials += JSON.parse(body).allowed === false;
+    asking--;
+    response.writeHead(answer.status, headers).end(body);
+  });
+  const watched = new Client({ endpoints: [`http://${await listen(server)}`], timeoutMs: 30_000 });
+  t.after(() => watched.close().then(() => server.close().closeAllConnections()));
+
+  const [order, quitter] = [[], new AbortController()];
+  const ask = (i) => {
+    const options = { maxWaitMs: DAY, signal: i % 2 ? undefined : quitter.signal };
+    return watched.withPermit("one", "c", options, () => order.push(i));
+  };
+  const { calls } = await client.withPermit("one", "c", {}, async () => {
+    const calls = Promise.allSettled([0, 1, 2, 3, 4, 5, 6, 7].map(ask));
+    await eventually(() => assert.ok(denials >= 3));
+    assert.equal(most, 1);
+    quitter.abort();
+    return { calls };
+  });
+  await calls;
+  assert.deepEqual(order, [1, 3, 5, 7]);
+});
+
+test("the work's signal follows that of the call", async () => {
+  const stop = new AbortController();
+  await client.withPermit("one", "d", { signal: stop.signal }, ({ signal }) => {
+    setImmediate(() => stop.abort());
+    return once(signal, "abort");
+  });
+  assert.equal((await client.peek("one", "d")).remaining, 1);
+});

@@ -1,0 +1,85 @@
+import asyncio
+import signal
+import threading
+
+import pytest
+from conftest import eventually
+
+import rlstore
+
+DAY = 86_400
+SLOW = {"rate": 1, "per": "10m", "burst": 10}
+ONE = {"algorithm": "concurrency", "max": 1}
+
+
+async def soon(condition):
+    await asyncio.to_thread(eventually, condition)
+
+
+@pytest.mark.parametrize("asleep", [True, False])
+def test_canceled_takes_give_their_turns_back(endpoints, client, policy, asleep):
+    name = policy(SLOW)
+    client.take(name, "k", cost=9)
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=30) as waiting:
+            tasks = [asyncio.create_task(waiting.take(name, "k", cost=2, max_wait=DAY)) for _ in range(40)]
+            if asleep:
+                await soon(lambda: client.peek(name, "k").retry_after > 78 * 600)
+            for _ in range(3):  # the batch is on its way
+                await asyncio.sleep(0)
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
+            assert all(task.cancelled() for task in tasks)
+
+    asyncio.run(main())
+    assert client.peek(name, "k").remaining == 1
+
+
+@pytest.mark.parametrize("closes", [True, False])
+def test_a_signal_ends_the_sleep(endpoints, client, policy, closes):
+    name, waiting, main = policy(SLOW), rlstore.Client(endpoints, timeout=30), threading.get_ident()
+    client.take(name, "k", cost=9)
+
+    def interrupt():
+        eventually(lambda: client.peek(name, "k").remaining == 0)
+        signal.pthread_kill(main, signal.SIGUSR1)
+
+    before = signal.signal(signal.SIGUSR1, (lambda *_: waiting.close()) if closes else signal.default_int_handler)
+    interrupter = threading.Thread(target=interrupt)
+    interrupter.start()
+    try:
+        with waiting, pytest.raises(rlstore.NotAppliedError if closes else KeyboardInterrupt):
+            waiting.take(name, "k", cost=2, max_wait=DAY)
+    finally:
+        interrupter.join()
+        signal.signal(signal.SIGUSR1, before)
+    assert client.peek(name, "k").remaining == 1
+
+
+def test_calls_get_permits_in_order_and_only_the_first_one_asks(endpoints, client, policy):
+    name, order, askers = policy(ONE), [], []
+
+    class Watched(rlstore.AsyncClient):
+        def _submit(self, *calls):
+            super()._submit(*calls)
+            askers.append(asyncio.current_task())
+
+    async def job(waiting, number):
+        async with waiting.acquire(name, "k", max_wait=DAY):
+            order.append(number)
+
+    async def main():
+        async with Watched(endpoints, timeout=30) as waiting:
+            with client.acquire(name, "k"):
+                tasks = [asyncio.create_task(job(waiting, number)) for number in range(8)]
+                await soon(lambda: len(askers) >= 3)
+                assert set(askers) == {tasks[0]}
+                for task in tasks[::2]:
+                    task.cancel()
+            await asyncio.wait(tasks)
+
+    asyncio.run(main())
+    assert order == [1, 3, 5, 7]
+    assert client.peek(name, "k").remaining == 1
