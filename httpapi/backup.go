@@ -61,7 +61,7 @@ func (h *Handler) restoreBackup(w http.ResponseWriter, r *request) error {
 	if err := cmp.Or(r.query.err, err); err != nil {
 		return err
 	}
-	if _, err := mediaType(r, api.MediaSnapshot); err != nil {
+	if _, _, err := mediaType(r, api.MediaSnapshot); err != nil {
 		return err
 	}
 	if err := r.beginChange(audit.Change{Snapshot: "restored", Reason: note.Reason}); err != nil {

@@ -1,11 +1,13 @@
 package httpapi
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"mime"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
@@ -13,30 +15,69 @@ import (
 	"github.com/rlstore/rlstore/limiter/quota"
 )
 
-// mediaType returns the request's content type, which must be one of allowed.
-func mediaType(r *request, allowed ...string) (string, error) {
+// mediaType returns the request's content type, which must be one of allowed, and whether it names the charset Latin-1.
+func mediaType(r *request, allowed ...string) (_ string, isLatin1 bool, _ error) {
 	if enc := r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return "", api.NewProblem(api.UnsupportedMediaType,
+		return "", false, api.NewProblem(api.UnsupportedMediaType,
 			"content encoding %.80q is not supported; send the body uncompressed", enc)
 	}
 	given := r.Header.Get("Content-Type")
 	if slices.Contains(allowed, given) { // the usual case, without parsing
-		return given, nil
+		return given, false, nil
 	}
-	media, params, err := mime.ParseMediaType(given)
-	if err == nil {
-		if cs, ok := params["charset"]; ok && !strings.EqualFold(cs, "utf-8") {
-			return "", api.NewProblem(api.UnsupportedMediaType, "charset %.80q is not supported; use UTF-8", cs)
-		}
-		if slices.Contains(allowed, media) {
-			return media, nil
+	if media, params, _ := mime.ParseMediaType(given); slices.Contains(allowed, media) {
+		switch charset := params["charset"]; separators.Replace(strings.ToLower(charset)) {
+		case "", "utf8", "usascii", "ascii":
+			return media, false, nil
+		case "iso88591", "latin1": // the default of several clients for Java and PowerShell
+			return media, true, nil
+		default:
+			return "", false, api.NewProblem(api.UnsupportedMediaType, "charset %.80q is not supported; use UTF-8", charset)
 		}
 	}
 	hint := "use " + describe.Or(allowed) + "; in curl, add -H 'Content-Type: " + allowed[0] + "'"
 	if given == "" {
-		return "", api.NewProblem(api.UnsupportedMediaType, "the request has no content type; %s", hint)
+		return "", false, api.NewProblem(api.UnsupportedMediaType, "the request has no content type; %s", hint)
 	}
-	return "", api.NewProblem(api.UnsupportedMediaType, "content type %.80q is not supported; %s", given, hint)
+	return "", false, api.NewProblem(api.UnsupportedMediaType, "content type %.80q is not supported; %s", given, hint)
+}
+
+var separators = strings.NewReplacer("-", "", "_", "")
+
+// readTyped returns a body of one of the allowed types, with text in UTF-8. If it is optional and empty, the type is "".
+func readTyped(r *request, optional bool, allowed ...string) (media string, body []byte, err error) {
+	if optional && r.ContentLength == 0 {
+		return "", nil, nil
+	}
+	media, isLatin1, typeErr := mediaType(r, allowed...)
+	if typeErr != nil && (!optional || r.ContentLength > maxEmptyBody) {
+		return "", nil, typeErr
+	}
+	if body, err = readBody(r); err != nil || optional && isEmpty(body) {
+		return "", nil, err
+	}
+	if media != api.MediaBatch {
+		body = bytes.TrimPrefix(body, []byte("\ufeff")) // as from a StreamWriter of .NET
+		if isLatin1 && !utf8.Valid(body) {              // other clients only claim it
+			body = fromLatin1(body)
+		}
+	}
+	return media, body, typeErr
+}
+
+func fromLatin1(text []byte) (converted []byte) {
+	for _, b := range text {
+		converted = utf8.AppendRune(converted, rune(b))
+	}
+	return converted
+}
+
+const maxEmptyBody = 8 // bytes
+
+// isEmpty reports whether a body is what a client sends if its caller gives it none: no bytes in chunks, or the JSON of nothing. In
+// PHP, that is an empty list.
+func isEmpty(body []byte) bool {
+	return len(body) <= maxEmptyBody && slices.Contains([]string{"", "null", "[]", `""`}, strings.TrimSpace(string(body)))
 }
 
 // readBody reads the whole body, up to [api.MaxBody] bytes. It fails if the caller's requests need too
@@ -90,10 +131,7 @@ func tooLargeError() error {
 
 // readJSON decodes a body that must be JSON into v.
 func readJSON(r *request, v any) error {
-	if _, err := mediaType(r, api.MediaJSON); err != nil {
-		return err
-	}
-	body, err := readBody(r)
+	_, body, err := readTyped(r, false, api.MediaJSON)
 	if err != nil {
 		return err
 	}
@@ -102,37 +140,29 @@ func readJSON(r *request, v any) error {
 
 // readOptionalJSON is like readJSON, but accepts an empty body.
 func readOptionalJSON(r *request, v any) error {
-	if r.ContentLength == 0 {
-		return nil
+	media, body, err := readTyped(r, true, api.MediaJSON)
+	if err != nil || media == "" {
+		return err
 	}
-	return readJSON(r, v)
+	return decodeJSON(body, v)
 }
 
 // readDocument reads a JSON or YAML body.
 func readDocument(r *request) ([]byte, error) {
-	if _, err := mediaType(r, api.MediaJSON, api.MediaYAML, "text/yaml", "application/x-yaml"); err != nil {
-		return nil, err
-	}
-	return readBody(r)
+	_, body, err := readTyped(r, false, api.MediaJSON, api.MediaYAML, "text/yaml", "application/x-yaml")
+	return body, err
 }
 
 var operationMedia = []string{api.MediaJSON, api.MediaBatch}
 
 // readOperations reads a request's body. A JSON body is decoded into v; a binary one is returned as a batch.
 func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err error) {
-	if optional && r.ContentLength == 0 {
-		return nil, nil
-	}
 	allowed := operationMedia
 	if r.handler.edge != nil { // it couldn't recognize the retries of a session
 		allowed = allowed[:1]
 	}
-	media, err := mediaType(r, allowed...)
-	if err != nil {
-		return nil, err
-	}
-	body, err := readBody(r)
-	if err != nil {
+	media, body, err := readTyped(r, optional, allowed...)
+	if err != nil || media == "" {
 		return nil, err
 	}
 	if r.handler.edge != nil { // its callers don't take turns, because they all have the same token

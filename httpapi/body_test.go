@@ -2,7 +2,9 @@ package httpapi
 
 import (
 	"crypto/rand"
+	"fmt"
 	"io"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -50,7 +52,7 @@ func TestUnsupportedContentTypesAreRejected(t *testing.T) {
 		{"", "no content type"},
 		{"application/x-www-form-urlencoded", "-H 'Content-Type: application/json'"},
 		{"text/plain", `"text/plain" is not supported`},
-		{"application/json; charset=latin1", "charset"},
+		{"application/json; charset=utf-16", "charset"},
 		{"application/jsonx", "not supported"},
 		{"/;;", "not supported"},
 		{"application/yaml", "not supported"},
@@ -63,7 +65,44 @@ func TestUnsupportedContentTypesAreRejected(t *testing.T) {
 		api.UnsupportedMediaType, "application/yaml")
 	for _, supported := range []string{
 		"application/json", "application/json; charset=utf-8", "Application/JSON;charset=UTF-8",
+		"application/json;charset=utf8", `application/json; charset="UTF_8"`, "application/json; charset=US-ASCII",
+		"application/json; charset=ISO-8859-1", "application/json;", "application/json; charset=",
 	} {
 		wantResponse(t, node.do("POST", "/v1/take", body, "Content-Type: "+supported), 200)
 	}
+}
+
+func TestAKeyIsTheSameInEveryCharset(t *testing.T) {
+	node := newTestNode(t)
+	before := node.remaining("api", "zoë")
+	const latin1 = "Content-Type: application/json; charset=ISO-8859-1"
+	wantResponse(t, node.do("POST", "/v1/take", "{\"policy\":\"api\",\"key\":\"zo\xeb\"}", latin1), 200, "zoë")
+	wantResponse(t, node.do("POST", "/v1/take", `{"policy":"api","key":"zoë"}`, latin1), 200, "zoë")
+	wantResponse(t, node.post("/v1/take", "\ufeff"+`{"policy":"api","key":"zoë"}`), 200, "zoë")
+	testutil.Equal(t, "what is left", node.remaining("api", "zoë"), before-3)
+}
+
+func TestAnEmptyBodyMayLookAsClientsSendIt(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: one, limits: [{algorithm: concurrency, max: 1}]}`)
+	release := func(media, body string, length int64) int {
+		permit := decodeInto[map[string]any](t, node.post("/v1/permits", `{"policy":"one","key":"k"}`))
+		req, err := http.NewRequest("POST", fmt.Sprintf("http://%s/v1/permits/%s/release", node.addr, permit["permit_id"]),
+			io.NopCloser(strings.NewReader(body)))
+		testutil.Must(t, err)
+		req.Header.Set("Content-Type", media)
+		req.ContentLength = length
+		resp, err := http.DefaultClient.Do(req)
+		testutil.Must(t, err)
+		resp.Body.Close()
+		return resp.StatusCode
+	}
+	for _, media := range []string{"", "application/json", "application/x-www-form-urlencoded", "text/plain; charset=ISO-8859-1"} {
+		for _, body := range []string{"", "\r\n", "null", "[]", `""`} {
+			for _, length := range []int64{-1, int64(len(body))} {
+				testutil.Equal(t, fmt.Sprintf("%q as %q, with the length %d", body, media, length), release(media, body, length), 200)
+			}
+		}
+	}
+	testutil.Equal(t, "a form", release("application/x-www-form-urlencoded", "a=b", -1), 415)
 }
