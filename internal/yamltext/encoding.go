@@ -12,8 +12,8 @@ import (
 
 var newline = []byte("\n")
 
-// toUTF8 returns the text of a file in UTF-8, without a byte order mark, and with "\n" between its lines.
-func toUTF8(file []byte) ([]byte, *api.FieldError) {
+// ToUTF8 returns the text of a file in UTF-8, without a byte order mark, and with "\n" between its lines.
+func ToUTF8(file []byte) ([]byte, *api.FieldError) {
 	text, ok := file, true
 	// Without a byte order mark, UTF-16 shows in the zero byte of the first character, which is ASCII.
 	switch starts := func(prefix string) bool { return bytes.HasPrefix(file, []byte(prefix)) }; {

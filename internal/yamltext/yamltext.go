@@ -30,7 +30,7 @@ func Each(file []byte, check Check) []api.FieldError { return EachWithList(file,
 
 // EachWithList is like [Each], but a document may exceed [MaxDocumentBytes] by the size of list, unless that is nil.
 func EachWithList(file []byte, check Check, list *LongList) (errs []api.FieldError) {
-	text, err := toUTF8(file)
+	text, err := ToUTF8(file)
 	if err != nil {
 		return []api.FieldError{*err}
 	}

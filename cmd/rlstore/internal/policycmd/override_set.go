@@ -60,12 +60,14 @@ are addresses or networks inside it. An exact key wins, then the smallest networ
 longest pattern. A ban wins over all of them.
 
 With -f, the overrides come from a YAML file with the fields key or network, limits or action
-or plan, starts_on, reason, ttl and then. Separate several overrides with "---".`,
+or plan, starts_on, reason, ttl and then. Separate several overrides with "---".
+With -f and --action, the file has an address or a network on each line, and comments after # or ;.`,
 		Example: `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
   rlstore policy override set api acme --plan pro --ttl 12d --then free
   rlstore policy override set api acme --action ban --ttl 30d
-  rlstore policy override set api --network 10.0.0.0/8 --action allow`,
+  rlstore policy override set api --network 10.0.0.0/8 --action allow
+  rlstore policy override set api -f blocklist.txt --action ban --ttl 2d`,
 		SuggestFor:  []string{"add", "apply", "ban", "create", "put", "rlstore ban"},
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(1, 2),
@@ -79,7 +81,7 @@ or plan, starts_on, reason, ttl and then. Separate several overrides with "---".
 	cmd.Flags().StringVar(&o.then, "then", "", "with --plan and --ttl: the `plan` that follows")
 	cmd.Flags().StringVar(&o.network, "network", "", "a `network` such as 10.0.0.0/8, instead of KEY")
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
-	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides; - is standard input")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides, or with --action, with networks; - is standard input")
 	return a.AcceptSecret(cmd)
 }
 
@@ -91,20 +93,49 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 	if o.plan != "" || o.startsOn != "" || o.then != "" {
 		return nil, cli.Usagef("-f can't be combined with --plan, --starts-on or --then; put them in the file")
 	}
-	if len(args) > 1 || len(o.limits) > 0 || o.ttl != "" || o.network != "" || o.action != "" {
-		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --action or --ttl; " +
-			"put them in the file")
+	if len(args) > 1 || len(o.limits) > 0 || o.network != "" || o.ttl != "" && o.action == "" {
+		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit or --ttl; put them in the file")
 	}
 	text, err := policyfiles.Read(a, o.file)
 	if err != nil {
 		return nil, err
 	}
+	if o.action != "" {
+		return o.fromNetworks(a, text, parser)
+	}
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing makes much garbage, and keeps little
 	list, zeroed, errs := parser.ParseFile(text)
-	o.zeroed = zeroed
-	if len(errs) > 0 {
+	if len(errs) == 0 {
+		o.zeroed = zeroed
+		return list, nil
+	}
+	if networks, _ := policydoc.ParseNetworks(text); networks != nil {
+		return nil, cli.Usagef("%s is a list of networks; say what to do with them, as in --action ban", policyfiles.Name(o.file))
+	}
+	policyfiles.PrintErrors(a, o.file, errs)
+	return nil, errFileHasErrors
+}
+
+var errFileHasErrors = errors.New("nothing was changed, because the file has errors")
+
+// fromNetworks gives each network of a list the override that the flags describe.
+func (o *overrideSetOptions) fromNetworks(a *cli.App, text []byte, parser policydoc.OverridesOf) ([]api.Override, error) {
+	networks, errs := policydoc.ParseNetworks(text)
+	if errs != nil {
+		if list, _, _ := parser.ParseFile(text); list != nil {
+			return nil, cli.Usagef("-f can't be combined with --action for a file of overrides; put it in the file")
+		}
 		policyfiles.PrintErrors(a, o.file, errs)
-		return nil, errors.New("nothing was changed, because the file has errors")
+		return nil, errFileHasErrors
+	}
+	o.network = networks[0]
+	list, err := o.fromFlags(nil, parser)
+	if err != nil {
+		return nil, err
+	}
+	list = slices.Repeat(list, len(networks))
+	for i, network := range networks {
+		list[i].Network = network
 	}
 	return list, nil
 }
