@@ -134,7 +134,7 @@ test: ## run the tests that need only Go
 .PHONY: check
 check: ## run the linters, the race detector, and the tests that are slow or need other programs
 	@# With the race detector, elections time out if much else runs on two cores.
-	@$(SUITE) build then race "lint deployment" then "sdk cluster" "docs tagged"
+	@$(SUITE) build then race "lint deployment" then "sdk cluster" "docs tagged" then provider
 
 .PHONY: soak
 soak: overlay long soakrace ## run the tests that make test and make check leave out, then try new seeds for an hour, or for SOAK_LENGTH
@@ -188,7 +188,13 @@ tagged: ## run the tests with the build tag check, which need a browser, Redis o
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
-	$(TEST) -count 1 $(SDK)
+	$(TEST) -count 1 -skip '^$(PROVIDER_TEST)$$' $(SDK)
+
+# Its calls must be on time, so nothing else may run.
+PROVIDER_TEST = TestWorkersShareAProvider
+.PHONY: provider
+provider: ## let workers in three languages share a strict provider
+	$(TEST) -count 1 -run '^$(PROVIDER_TEST)$$' $(SDK)
 
 .PHONY: deployment
 deployment: build ## test the Helm chart and the packages

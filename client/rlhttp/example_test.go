@@ -119,13 +119,11 @@ func ExampleWithAnonymous_login() {
 	store, err := rltest.Open(`
 name: login/address
 limits: [{rate: 1, per: 1m, burst: 20}]
-block_for: [1m, 15m, 24h]
 ---
 name: login/account
-limits: [{rate: 1, per: 3m, burst: 5}]
-block_for: 15m
+limits: [{rate: 1, per: 3m, burst: 10}]
 anonymous:
-  limits: [{rate: 1, per: 3m, burst: 5}]
+  limits: [{rate: 1, per: 3m, burst: 10}]
 `)
 	if err != nil {
 		log.Fatal(err)
@@ -174,11 +172,11 @@ anonymous:
 		}
 		return statuses
 	}
-	fmt.Println("Ann, on a new laptop:", try(6, "", "right"))
-	fmt.Println("an attacker:", try(6, "", "guess"))
-	fmt.Println("Ann, with her cookie:", try(6, "secret", "right"))
+	fmt.Println("Ann, on a new laptop:", try(11, "", "right"))
+	fmt.Println("an attacker:", try(11, "", "guess"))
+	fmt.Println("Ann, with her cookie:", try(11, "secret", "right"))
 	// Output:
-	// Ann, on a new laptop: [200 200 200 200 200 200]
-	// an attacker: [403 403 403 403 403 429]
-	// Ann, with her cookie: [200 200 200 200 200 200]
+	// Ann, on a new laptop: [200 200 200 200 200 200 200 200 200 200 200]
+	// an attacker: [403 403 403 403 403 403 403 403 403 403 429]
+	// Ann, with her cookie: [200 200 200 200 200 200 200 200 200 200 200]
 }

@@ -7,12 +7,18 @@ import (
 	"io"
 	"net/http"
 	"sync"
+
+	"github.com/rlstore/rlstore/internal/test/browser"
 )
 
 // newApp returns the application behind a proxy.
 func newApp() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/", echo)
+	mux.HandleFunc("/work/", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+		io.WriteString(w, browser.Work)
+	})
 	mux.HandleFunc("/upload", func(w http.ResponseWriter, r *http.Request) {
 		n, _ := io.Copy(io.Discard, r.Body)
 		w.Header().Set("App-Size", fmt.Sprint(n))

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/test/browser"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -39,6 +40,7 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	step("streams", testStreamsAndWebSocketsPass)
 	step("keys", testOddKeysGainNothing)
 	step("sources", testThePolicyChoosesTheKey)
+	t.Run("browsers", func(t *testing.T) { testPagesFromOtherOriginsWork(t, c, proxies) })
 	step("unknown policy", testAnUnknownPolicyAdmitsNothing)
 	step("revoked token", testARevokedTokenAdmitsNothing)
 	step("token for another namespace", testAnInsufficientTokenAdmitsNothing)
@@ -86,6 +88,15 @@ func testHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {
 
 	posted := newUser(p).send(request{method: "POST", headers: []string{"Content-Length: 5"}, body: "hello"})
 	testutil.Equal(t, "what the application gets", posted.Get("App-Method")+" "+posted.Get("App-Body"), "POST hello")
+}
+
+func testPagesFromOtherOriginsWork(t *testing.T, c *cluster, proxies []*proxy) {
+	apis := map[string]string{}
+	for _, p := range proxies {
+		setLimit(t, c, p, browser.Limit, "[secret:X-Api-Key, address]", "[secret:X-Api-Key]")
+		apis[p.name] = "http://" + p.addr
+	}
+	browser.NewPage(t).Check(apis)
 }
 
 func headers(lines ...string) request { return request{headers: lines} }

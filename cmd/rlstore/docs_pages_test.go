@@ -36,7 +36,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/overrides.md", "docs/edits.md", "docs/modes.md", "docs/sell-an-api.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
-		"docs/budgets.md",
+		"docs/budgets.md", "docs/call-a-provider.md",
 		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md", "docs/upgrade.md",
 		"docs/usage.md", "docs/git.md", "docs/regions.md", "docs/grow.md",
 	} {
