@@ -50,10 +50,12 @@ race soakrace: export GORACE = atexit_sleep_ms=0
 # Most heaps in tests are tiny, so by default the garbage collector would run all the time.
 unit nodes guarantees race cluster tagged docs long soakrace: export GOGC = 300
 # Compiling takes much of the time. It is faster with less garbage collection, and without data for debuggers. Inlining
-# doubles the time for go-redis, which only tests use.
+# doubles the time for go-redis, which rlstore itself doesn't use.
 FAST_BUILDS = '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false '-gcflags=github.com/redis/go-redis/...=-dwarf=false -l'
 ifeq ($(findstring -toolexec,$(GOFLAGS)),)
-export GOFLAGS := $(shell $(GO) env GOFLAGS) $(FAST_BUILDS)
+PLAIN_GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null)
+export GOFLAGS := $(PLAIN_GOFLAGS) $(FAST_BUILDS)
+compare: export GOFLAGS := $(PLAIN_GOFLAGS)
 endif
 # make lint runs go vet, so the tests don't repeat it.
 TEST = $(GO) test -vet=off $(TEST_FLAGS) $(TEST_OUTPUT)
@@ -80,7 +82,8 @@ help: ## list these targets
 
 .PHONY: build
 build: ## build bin/rlstore
-	$(GO) build -o bin/rlstore ./cmd/rlstore
+	@# go build would touch a program that is up to date, and go test would then repeat the tests that run it.
+	@test "$$(GOBIN="$$PWD/bin" $(GO) list -f '{{.Stale}}' ./cmd/rlstore)" = false || $(GO) build -o bin/rlstore ./cmd/rlstore
 
 .PHONY: dev
 dev: build ## build bin/rlstore, and run three nodes until Ctrl-C
@@ -101,11 +104,12 @@ packages: release ## also build packages for Debian, Red Hat, Node.js and Python
 	$(MAKE) deb rpm sdkdist
 	cd dist && sha256sum rlstore* >SHA256SUMS
 
+ARCHS = amd64 arm64
 .PHONY: deb rpm
-deb: ## build only the packages for Debian in dist/
+deb: ## build only the packages for Debian in dist/; ARCHS=amd64 leaves out arm64
 rpm: ## build only the packages for Red Hat in dist/
 deb rpm:
-	for arch in amd64 arm64; do \
+	for arch in $(ARCHS); do \
 		$(call binary,linux,$$arch) && deploy/package/build.sh dist/rlstore-linux-$$arch $$arch $(VERSION) dist $@ || exit; \
 	done
 

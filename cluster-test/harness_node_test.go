@@ -18,7 +18,7 @@ type node struct{ process.Node }
 
 // newNode returns a node that is not started, with its files in root. It is killed when the test ends.
 func newNode(t testing.TB, root, id string, flags ...string) *node {
-	n := &node{*process.NewNode(rlstoreBinary, root, id, flags...)}
+	n := &node{*process.NewNode(rlstoreBinary(), root, id, flags...)}
 	t.Cleanup(n.kill)
 	return n
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"runtime"
 	"strconv"
+	"sync"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -18,8 +19,14 @@ import (
 // RLSTORE_CLUSTERTEST_KEEP=1 keeps it.
 var scratchDir string
 
-// rlstoreBinary is the path of the binary under test.
-var rlstoreBinary string
+// rlstoreBinary returns the path of the binary under test.
+var rlstoreBinary = sync.OnceValue(func() string {
+	path, err := process.Build("cmd/rlstore")
+	if err != nil {
+		panic(err)
+	}
+	return path
+})
 
 func TestMain(m *testing.M) {
 	testnode.Main()
@@ -36,10 +43,6 @@ func run(m *testing.M) int {
 		defer os.RemoveAll(scratchDir)
 	} else {
 		fmt.Fprintln(os.Stderr, "keeping", scratchDir)
-	}
-	if rlstoreBinary, err = process.Build("cmd/rlstore"); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
 	}
 	// Parallel tests mostly wait for elections, so run more of them than a small machine has cores.
 	flag.Set("test.parallel", strconv.Itoa(max(6, runtime.GOMAXPROCS(0))))

@@ -56,7 +56,7 @@ func TestAPartialOutageStaysPartial(t *testing.T) {
 // catalog.
 func startPartialOutage(t *testing.T) (o *partialOutage, doomed, healthy []*node) {
 	o = &partialOutage{cluster: &cluster{root: newDir(t)}, redis: map[*node]string{}, dead: 1}
-	for _, member := range process.NewCluster(rlstoreBinary, o.root, 3, "--shards=2") {
+	for _, member := range process.NewCluster(rlstoreBinary(), o.root, 3, "--shards=2") {
 		o.nodes = append(o.nodes, &node{*member})
 	}
 	n1 := o.nodes[0]

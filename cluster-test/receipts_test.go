@@ -44,7 +44,7 @@ func TestTheFirstReceiptsOfFormat5Refund(t *testing.T) {
 		first.putPolicy(t, policy)
 		for _, n := range c.nodes {
 			n.terminate(t)
-			n.Bin, n.Env = rlstoreBinary, nil
+			n.Bin, n.Env = rlstoreBinary(), nil
 			n.startAndWait(t)
 		}
 		var receipts sync.Map // by key and number

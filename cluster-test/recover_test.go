@@ -26,7 +26,7 @@ type recoveryReport struct {
 // runRecover creates a new cluster from the node's data directory, and replaces the directory.
 func (n *node) runRecover(t *testing.T) (report recoveryReport) {
 	t.Helper()
-	cmd := exec.Command(rlstoreBinary, "recover", "-o", "json", "--data-dir", n.Dir, "--yes")
+	cmd := exec.Command(rlstoreBinary(), "recover", "-o", "json", "--data-dir", n.Dir, "--yes")
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

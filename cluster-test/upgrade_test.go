@@ -19,7 +19,7 @@ import (
 func TestAnUpgradeCanBeRolledBackUntilItIsFinalized(t *testing.T) {
 	t.Parallel()
 	old, next := header.Newest, header.Newest+1
-	oldBuild := func(n *node) { n.Bin, n.Env = rlstoreBinary, nil }
+	oldBuild := func(n *node) { n.Bin, n.Env = rlstoreBinary(), nil }
 	newBuild := func(n *node) {
 		testnode.Use(&n.Node, testnode.Options{NextFormat: true, SnapshotBytes: 4 << 10, TrailingBytes: 64 << 10})
 	}

@@ -139,7 +139,7 @@ func TestReceiptsBeginWhenTheUpgradeIsFinalized(t *testing.T) {
 	n.startAndWait(t)
 	policy := n.putMonthly(t, api.ModeStrict)
 	n.terminate(t)
-	n.Bin, n.Env = rlstoreBinary, nil
+	n.Bin, n.Env = rlstoreBinary(), nil
 	n.startAndWait(t)
 
 	c := &cluster{nodes: []*node{n}}

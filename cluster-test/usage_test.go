@@ -122,7 +122,7 @@ func TestBillingWaitsUntilTheUpgradeIsFinalized(t *testing.T) {
 	}
 	n.mustTake(t, api.TakeRequest{Policy: "p", Key: "k", Cost: new(int64(3))})
 	n.terminate(t)
-	n.Bin, n.Env = rlstoreBinary, nil
+	n.Bin, n.Env = rlstoreBinary(), nil
 	n.startAndWait(t)
 
 	cl := (&cluster{nodes: []*node{n}}).client(t)
