@@ -66,7 +66,14 @@ func outlastCancel(ctx context.Context) (context.Context, context.CancelFunc) {
 	if deadline, ok := ctx.Deadline(); ok {
 		longer, release = context.WithDeadline(longer, deadline)
 	}
-	return longer, func() { stop(); release(); cancel() }
+	return longer, func() {
+		if errors.Is(longer.Err(), context.DeadlineExceeded) {
+			<-ctx.Done() // its timer may fire a moment later
+		}
+		stop()
+		release()
+		cancel()
+	}
 }
 
 // Pause denies a key's takes, reservations and permits for d, in all processes. Use it when a provider says to try again later. A

@@ -42,6 +42,7 @@ func (p poster) RecordTake(op *bucket.Op, t *Take, res *bucket.Result) {
 	c.Charged, c.Unpaid = t.charged(s)
 	seal := wire.Seal{Priority: op.Priority, Partial: p.store.HasParked(s, op.Key, op.BucketHash), Immediate: t.posted.immediate}
 	p.number(&seal, s, &c)
+	p.signTurn(op, t, seal.Serial)
 	res.SetSealedReceipt(&c, op.Key, &seal, (*signer)(&p.store.Secret))
 	if s.FromMemory && s.Meters != nil {
 		res.Windows = p.windowsOf(s, c.At)
@@ -122,6 +123,7 @@ type undo struct {
 	isSealed bool
 
 	before, after bucket.Price // what its receipt has refunded without it, and with it
+	turnFromEnd   int          // see [Books.findTurn]
 }
 
 func undoOf(op *bucket.Op) (u undo) {
@@ -181,7 +183,8 @@ func (p poster) CheckRefund(op *bucket.Op) *api.Problem {
 	case !p.hasSealed(op, &u):
 		return bucket.Invalidf("this cluster has not issued the receipt; send it exactly as the take returned it")
 	}
-	if _, known := p.ledger.Refunded(refundsOf(op, &u), u.id()); !known || u.expires() <= p.store.Now().Wall {
+	_, known := p.ledger.Refunded(refundsOf(op, &u), u.id())
+	if !known && p.findTurn(op, &u) == 0 || u.expires() <= p.store.Now().Wall {
 		return bucket.Invalidf("the receipt is too old to tell what it has refunded already, so nothing was refunded; " +
 			"a refund without a receipt concerns the current window")
 	}
@@ -225,6 +228,7 @@ func (p poster) claim(op *bucket.Op) (u undo, counts bool) {
 	}
 
 	k := refundsOf(op, &u)
+	u.turnFromEnd = p.claimTurn(op, &u)
 	r, _ := p.ledger.Refunded(k, u.id())
 	u.before = bucket.Price{Cost: r.Cost, Named: r.Costs}
 	if u.after = u.refundedWith(op); u.after != u.before {

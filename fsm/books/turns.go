@@ -103,6 +103,52 @@ func (bk *Books) AddTurn(b *bucket.Bucket, t *Take) {
 	}
 }
 
+// signTurn gives the turn that t has just got the serial of its receipt.
+func (bk *Books) signTurn(op *bucket.Op, t *Take, serial int64) {
+	k, at := KeyOf(op.Set, op.Key), bk.store.Stamp+t.Verdict.Wait
+	if t.Verdict.Wait == 0 || bk.ledger.Queue(k) == nil {
+		return
+	}
+	q := bk.ledger.OpenQueue(k, bk.store.Stamp)
+	defer bk.ledger.CloseQueue(q)
+	for i := q.After(at) - 1; i >= 0 && q.Turns()[i].At == at; i-- {
+		if turn := q.Turns()[i]; !turn.IsFree && turn.Receipt == 0 && priceOf(&turn) == t.Verdict.Price {
+			turn.Receipt = uint64(serial) + 1
+			q.Set(i, turn)
+			return
+		}
+	}
+}
+
+// findTurn returns where the turn of a receipt stands, with 1 for the last one. It is 0 if the turn has come, or the receipt has
+// refunded anything. So a turn vouches for its receipt, however many refunds the key has had.
+func (bk *Books) findTurn(op *bucket.Op, u *undo) (fromEnd int) {
+	q := bk.ledger.Queue(KeyOf(op.Set, op.Key))
+	if q == nil || u.WaitNS == 0 {
+		return 0
+	}
+	turns := q.Turns()[q.After(bk.store.Stamp):]
+	for i := range slices.Backward(turns) {
+		if turns[i].Receipt == uint64(u.seal.Serial)+1 {
+			return len(turns) - i
+		}
+	}
+	return 0
+}
+
+// claimTurn is like findTurn, but the turn is not found again.
+func (bk *Books) claimTurn(op *bucket.Op, u *undo) (fromEnd int) {
+	if fromEnd = bk.findTurn(op, u); fromEnd > 0 {
+		q := bk.ledger.OpenQueue(KeyOf(op.Set, op.Key), bk.store.Stamp)
+		defer bk.ledger.CloseQueue(q)
+		i := len(q.Turns()) - fromEnd
+		turn := q.Turns()[i]
+		turn.Receipt = 0
+		q.Set(i, turn)
+	}
+	return fromEnd
+}
+
 // ForgetTurns deletes the queue of b's key, because its levels start afresh.
 func (bk *Books) ForgetTurns(b *bucket.Bucket) { bk.ledger.DeleteQueue(keyOfBucket(b)) }
 
@@ -116,7 +162,10 @@ func (bk *Books) freeTurnOf(b *bucket.Bucket, u *undo, given *bucket.PerLimit) (
 
 	wall := u.At + u.WaitNS - u.seal.AgoNS
 	at := b.At.Stamp + uint64(wall-b.At.Wall)
-	index := indexOfTurn(q, at, u)
+	index := len(q.Turns()) - u.turnFromEnd
+	if u.turnFromEnd == 0 || !isWhole(&q.Turns()[index], u) {
+		index = -1
+	}
 	var held bucket.PerLimit
 	for i, name := range b.Set.Names {
 		if !b.Set.FollowsTurns(i) {
@@ -148,28 +197,14 @@ func firstAfter(q *ledger.Queue, at uint64, b *bucket.Bucket) int {
 	return q.After(at)
 }
 
-// indexOfTurn returns the turn that a refund gives back as a whole, or -1. at is its time by the receipt, in whole microseconds.
-func indexOfTurn(q *ledger.Queue, at uint64, u *undo) int {
-	if u.before != (bucket.Price{}) || u.after.Cost != u.Cost {
-		return -1
-	}
-	turns := q.Turns()
-	for i := q.After(at) - 1; i >= 0 && at-turns[i].At < 1000; i-- {
-		if !turns[i].IsFree && turns[i].Cost == u.Cost && isWhole(&turns[i], u) {
-			return i
-		}
-	}
-	return -1
-}
-
-// isWhole reports whether a refund has the costs that a turn names.
+// isWhole reports whether a refund gives all of a turn back.
 func isWhole(t *ledger.Turn, u *undo) bool {
 	for name, cost := range t.Costs.All() {
 		if u.after.Of(name) != cost {
 			return false
 		}
 	}
-	return (t.Costs == "") == (u.Costs == "")
+	return t.Cost == u.Cost && u.after.Cost == u.Cost && (t.Costs == "") == (u.Costs == "")
 }
 
 // mayReturn calls [algorithm.Limit.MayReturn] for limit i.
@@ -231,7 +266,7 @@ func (bk *Books) dropLastTurns(b *bucket.Bucket, cost int64) {
 		turn := q.Turns()[last]
 		cost, turn.Cost = cost-turn.Cost, max(0, turn.Cost-cost)
 		if turn.Cost == 0 {
-			turn.Costs, turn.IsFree = "", true
+			turn.Costs, turn.IsFree, turn.Receipt = "", true, 0
 		}
 		q.Set(last, turn)
 		shorten(b, q)

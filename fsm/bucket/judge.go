@@ -9,7 +9,7 @@ import (
 type View struct {
 	*Bucket
 	Priority   bool   // it may use the headroom
-	IsShared   bool   // other keys use the bucket, too: it is an overflow bucket, or a further budget of the request
+	IsShared   bool   // its token buckets are charged at once: it is an overflow bucket, or a further budget that is not paused
 	BlockedFor uint64 // nanoseconds for which its key is denied in any case, by a block or an override
 	PausedFor  uint64 // nanoseconds for which nothing of its key may go ahead
 }
@@ -231,7 +231,7 @@ func (v View) charge(p Price, wait uint64, skipped *PerLimit) bool {
 			v.cover(i, n)
 		case v.DrawsOnCredits(i):
 			v.Spend(n)
-		case wait > 0 && !v.IsShared && v.Set.FollowsTurns(i):
+		case wait > 0 && v.Set.FollowsTurns(i) && (!v.IsShared || l.Algorithm.Traits().Window):
 			lost, lent := l.ChargeTurn(level, v.At, n, wait)
 			ok = ok && lent
 			if skipped != nil {

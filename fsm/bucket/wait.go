@@ -10,7 +10,12 @@ import (
 // nanoseconds.
 func (v View) canBorrow(p Price, maxWaitMS int64) (wait uint64, ok bool) {
 	wait = v.WaitForTurn(p)
-	return wait, wait <= uint64(maxWaitMS)*Millisecond && v.canCharge(p, wait)
+	return wait, wait <= uint64(maxWaitMS)*Millisecond && v.canCharge(p, wait) && !v.wouldPausePool(p, wait)
+}
+
+// wouldPausePool reports whether a turn after a pause would be charged to a later window of the pool, which holds all its keys back.
+func (v View) wouldPausePool(p Price, wait uint64) bool {
+	return v.PausedFor > 0 && !v.countsAlike(v.Set.KeyLimits, int64(min(wait, v.wait(p))), int64(wait))
 }
 
 // canCharge reports whether the limits lend p to a take that goes ahead after wait.
@@ -89,8 +94,13 @@ func (v View) retryAfter(wait uint64, p Price, maxWaitMS int64) uint64 {
 
 // CountsAlike reports whether b's limits count a take in the same windows after two different waits.
 func (b *Bucket) CountsAlike(shorterUS, longerUS uint64) bool {
-	early, late := b.At.Wall+int64(shorterUS)*1000, b.At.Wall+int64(longerUS)*1000
-	for i := range b.Set.Limits {
+	return b.countsAlike(0, int64(shorterUS)*1000, int64(longerUS)*1000)
+}
+
+// countsAlike is like CountsAlike for the limits from first on, and nanoseconds.
+func (b *Bucket) countsAlike(first int, shorter, longer int64) bool {
+	early, late := b.At.Wall+shorter, b.At.Wall+longer
+	for i := first; i < len(b.Set.Limits); i++ {
 		l := &b.Set.Limits[i]
 		traits := l.Algorithm.Traits()
 		if !traits.Window || b.Set.neverDenies(i) {

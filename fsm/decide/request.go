@@ -136,7 +136,7 @@ func (s *step) view() bucket.View { return s.viewOf(&s.draft.Bucket) }
 
 func (s *step) viewOf(b *bucket.Bucket) bucket.View {
 	return bucket.View{
-		Bucket: b, Priority: s.op.Priority, IsShared: s.op.Budget.Index > 0 || store.IsOverflowKey(b.Key),
+		Bucket: b, Priority: s.op.Priority, IsShared: s.op.Budget.Index > 0 && s.draft.pausedFor == 0 || store.IsOverflowKey(b.Key),
 		BlockedFor: s.draft.blockedFor, PausedFor: s.draft.pausedFor,
 	}
 }

@@ -30,6 +30,7 @@ type Turn struct {
 
 	Skipped wire.Costs // see algorithm.Limit.ChargeTurn
 	IsFree  bool       // its take has abandoned it
+	Receipt uint64     // 1 more than the serial of its take's receipt; 0 once that has refunded anything
 }
 
 // Queue has the turns of a key that haven't come yet. A restore leaves it out, because it has cluster times.
@@ -126,7 +127,7 @@ func (q *Queue) advance(now int64) {
 // In a snapshot, a queue has an item for every 16 turns:
 //
 //	uvarint length, policy; u8 1 if pooled; uvarint length, key
-//	u8       number of turns; each uvarint time, cost; uvarint length, costs; uvarint length, skipped; u8 1 if free
+//	u8       number of turns; each uvarint time, cost; uvarint length, costs; uvarint length, skipped; u8 1 if free; uvarint receipt
 const turnsPerItem = 16
 
 func (q *Queue) items(yield func([]byte) bool) {
@@ -137,7 +138,7 @@ func (q *Queue) items(yield func([]byte) bool) {
 		for _, t := range part {
 			item = binary.AppendUvarint(binary.AppendUvarint(item, t.At), uint64(t.Cost))
 			item = codec.AppendString(codec.AppendString(item, string(t.Costs)), string(t.Skipped))
-			item = append(item, codec.FlagIf(t.IsFree, 1))
+			item = binary.AppendUvarint(append(item, codec.FlagIf(t.IsFree, 1)), t.Receipt)
 		}
 		if !yield(item) {
 			return
@@ -154,6 +155,7 @@ func (l *Ledger) readQueue(r *codec.Reader) {
 	q := l.OpenQueue(k, 0)
 	defer l.CloseQueue(q)
 	for range r.Number(1, turnsPerItem) {
-		q.Add(Turn{uint64(r.Number(1, 1<<63-1)), r.Number(0, api.MaxCost), wire.Costs(r.Text()), wire.Costs(r.Text()), r.Byte() != 0})
+		at, cost := uint64(r.Number(1, 1<<63-1)), r.Number(0, api.MaxCost)
+		q.Add(Turn{at, cost, wire.Costs(r.Text()), wire.Costs(r.Text()), r.Byte() != 0, r.Uvarint()})
 	}
 }

@@ -193,12 +193,67 @@ func TestAKeyObeysItsOwnRateAfterWaitingForAFurtherBudget(t *testing.T) {
 	}
 	w.checkLimits([]api.Limit{own}, takes)
 	testutil.Equal(t, "the first wait", takes[0].Wait, time.Minute)
-	testutil.Equal(t, "the team's tokens, which are charged at once", w.peek("{t}team").Limits[0].Remaining, 95)
 
 	for _, take := range takes {
 		w.abandon(take)
 	}
 	w.mustPass("{t}ann", 1)
+}
+
+func TestAFurtherBudgetObeysItsRateAfterItsPause(t *testing.T) {
+	for _, algorithm := range algorithms {
+		w := newWorld(t)
+		team := limit(algorithm, 1, time.Second)
+		if algorithm == bucket {
+			team.Burst = 1
+		}
+		w.setLimits(limit(bucket, 100, time.Second))
+		w.override("{t}team", 0, team)
+		w.pauseKey("{t}team", time.Minute)
+		var takes []waiter
+		for i := range 5 {
+			takes = append(takes, w.wait(fmt.Sprint("{t}", i), 1, client.Also("p", "{t}team")))
+		}
+		w.checkLimits([]api.Limit{team}, takes)
+		for _, take := range takes {
+			w.abandon(take)
+		}
+		testutil.Must(t, w.c.Unblock(t.Context(), "p", "{t}team"))
+		w.mustPass("{t}team", 1)
+	}
+}
+
+func TestAPauseDoesNotHoldBackTheOtherKeysOfAPool(t *testing.T) {
+	for _, algorithm := range algorithms {
+		w := newWorld(t)
+		pool := limit(algorithm, 1000, time.Minute)
+		pool.Name = "pool"
+		w.setPolicy(api.Policy{Limits: []api.Limit{limit(bucket, 10, time.Second)}, Pool: []api.Limit{pool}})
+		w.pauseKey("paused", 5*time.Minute)
+		if d := w.take("paused", 1, client.MaxWait(day)); max(d.Wait, d.RetryAfter) != 5*time.Minute {
+			t.Errorf("with a pool of %s, the paused key gets %+v", algorithm, d)
+		}
+		w.mustPass("other", 1)
+	}
+}
+
+// A key remembers only its latest 1,024 refunds.
+func TestThousandsOfTurnsCanBeAbandonedButEachOnlyOnce(t *testing.T) {
+	w := newWorld(t)
+	w.setLimits(limit(bucket, 1, time.Second))
+	w.mustPass("k", 1)
+	var takes []waiter
+	for range 3000 {
+		takes = append(takes, w.wait("k", 1))
+	}
+	for _, take := range slices.Backward(takes) {
+		w.abandon(take)
+	}
+	testutil.Equal(t, "the next wait", w.wait("k", 1).Wait, time.Second)
+	if _, err := w.c.RefundN(t.Context(), "p", "k", 1, client.Receipt(takes[len(takes)-1].Receipt)); err == nil {
+		t.Error("a receipt whose refund is forgotten has been accepted again")
+	}
+	testutil.Equal(t, "the wait after that", w.wait("k", 1).Wait, 2*time.Second)
 }
 
 func TestASlidingWindowHoldsAfterATrickle(t *testing.T) {

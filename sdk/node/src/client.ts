@@ -112,7 +112,7 @@ export class Client {
   readonly #cluster: Cluster;
   readonly #retries: Retries;
   readonly #batchers: Batcher[] = [];
-  readonly #waiting = new Waiting();
+  readonly #waiting: Waiting;
   readonly #failOpen: boolean;
   readonly #streams = new Set<AbortController>();
   #inFlight = 0;
@@ -129,6 +129,7 @@ export class Client {
     this.#cluster = new Cluster(endpoints, timeoutMs, options);
     this.#failOpen = onUnavailable === "open";
     this.onError = onError;
+    this.#waiting = new Waiting(onError);
     this.#retries = new Retries(this.#cluster, onError);
   }
 
@@ -160,7 +161,7 @@ export class Client {
       [bucketName({ policy, key }, anonymous), ...also.map((each) => bucketName(each))],
       { maxWaitMs: toMillis("maxWaitMs", maxWaitMs, 0), signal },
       (leftMs, again) => this.#take(policy, key, again ? withoutId : options, leftMs),
-      ({ receipt }) => this.#refund(policy, key, { ...withoutId, receipt }).catch(this.onError),
+      ({ receipt }) => this.#refund(policy, key, { ...withoutId, receipt }),
     );
   }
 

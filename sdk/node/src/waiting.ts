@@ -1,6 +1,6 @@
 import { onAbort } from "./abort.js";
 import { type Decision, type Turn, turns } from "./decision.js";
-import { closedError, DeniedError } from "./errors.js";
+import { closedError, DeniedError, isOutage, type RlstoreError } from "./errors.js";
 import type { Budget } from "./request.js";
 
 const POLL_MS = 50; // how often the first call of a line asks for a permit
@@ -59,7 +59,13 @@ export class Waiting {
   readonly #epochs = new Map<number, number>(); // by shard: when its cluster time was 0, as far as the answers tell
   readonly #nextRefunds: (() => void)[] = [];
   #refunds = 0;
+  readonly #onError: (error: RlstoreError) => void;
   #closed = false;
+
+  /** `onError` is told if a turn can't be given back. */
+  constructor(onError: (error: RlstoreError) => void) {
+    this.#onError = onError;
+  }
 
   /** Asks for a turn, and sleeps until it has come. After a pause of one of the buckets, it asks again. */
   async take(
@@ -140,13 +146,18 @@ export class Waiting {
     for (const waiters of [this.#takes, ...this.#lines.values()]) for (const waiter of waiters) waiter.wake();
   }
 
-  /** The latest goes first, because a queue gets shorter from its end. */
+  /** The latest goes first, because a queue gets shorter from its end. In an outage, they don't time out in turn. */
   async #refund(send: () => Promise<unknown>): Promise<void> {
     if (++this.#refunds > MAX_REFUNDS) await new Promise<void>((resolve) => this.#nextRefunds.push(resolve));
-    await send().finally(() => {
+    try {
+      await send();
+    } catch (error) {
+      if (isOutage(error as RlstoreError)) for (const start of this.#nextRefunds.splice(0)) start();
+      this.#onError(error as RlstoreError);
+    } finally {
       this.#refunds--;
       this.#nextRefunds.pop()?.();
-    });
+    }
   }
 
   #checkWanted(signal?: AbortSignal): void {

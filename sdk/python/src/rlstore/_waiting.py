@@ -57,6 +57,7 @@ class Waiting:
         self.takes: set[Waiter] = set()
         self._lines: dict[tuple[Bucket, bool], Line] = {}  # also by priority
         self._lock = threading.RLock()  # for joining and leaving lines; a signal handler may interrupt that
+        self.refunds = 0  # how many turns were given back
         self._epochs: dict[int, float] = {}  # by shard: when its cluster time was 0, as far as the answers tell
 
     @contextlib.contextmanager
@@ -160,7 +161,13 @@ class WaitingTake:
             take, receipt = replace(self._take, request_id=None, overdraw=False), call.value.decision.receipt
             self._refund = self._client._refund_call(take, None, receipt)
         if refund := self._refund:
-            refund.follow_up = True
-            yield refund
+            refund.follow_up, waiting = True, self._client._waiting()
+            while True:  # among thousands, it may time out in the client's own queue
+                before = waiting.refunds
+                yield refund
+                if not (refund.error and refund.error.unavailable and waiting.refunds > before):
+                    break
+                refund = refund.repetition()
+            waiting.refunds += not refund.error
             if refund.error:
                 log.warning("an abandoned take of policy %r stays charged: %s", self._take.policy, refund.error)
