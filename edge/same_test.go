@@ -41,6 +41,8 @@ const requests = `
 200 POST /v1/take {"policy":"blocks","key":"WHO"}
 429 POST /v1/take?deny_status=429 {"policy":"blocks","key":"WHO"}
 200 POST /v1/peek {"policy":"blocks","key":"WHO"}
+200 POST /v1/pause {"policy":"one","key":"WHO-paused","duration":"1h"}
+429 POST /v1/take?deny_status=429 {"policy":"one","key":"WHO-paused"}
 200 POST /v1/take {"policy":"one","key":"WHO-allow","cost":3}
 429 POST /v1/take?deny_status=429 {"policy":"one","key":"WHO-deny"}
 429 POST /v1/take?deny_status=429 {"policy":"one","key":"WHO-ban"}

@@ -18,7 +18,7 @@ type Door interface {
 
 // edgeRoutes names the routes that need nothing but an [EdgeConfig].
 var edgeRoutes = []string{
-	"take", "check", "take-batch", "peek", "refund", "reserve", "reservation-commit", "reservation-cancel",
+	"take", "check", "take-batch", "peek", "refund", "pause", "reserve", "reservation-commit", "reservation-cancel",
 	"reservation-renew", "acquire", "permit-renew", "permit-release", "livez", "readyz", "metrics",
 	"credit-list",
 }

@@ -45,6 +45,8 @@ func (node *testNode) callRoute(r Route, policy string, headers ...string) respo
 		body = fmt.Sprintf(`{"policy":%q,"key":"k","id":"g","amount":1}`, policy)
 	case "credit-void":
 		body = fmt.Sprintf(`{"policy":%q,"key":"k","id":"g"}`, policy)
+	case "pause":
+		body = fmt.Sprintf(`{"policy":%q,"key":"k","duration":"1s"}`, policy)
 	case "take-batch":
 		body = `{"requests":[` + body + `]}`
 	case "policy-post":
