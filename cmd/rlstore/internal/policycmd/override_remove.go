@@ -12,13 +12,15 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
 type overrideRemoveOptions struct {
 	cli.EditOptions
-	network, action string
+	network, action, file string
 
 	// From the arguments.
 	policy string
@@ -33,7 +35,8 @@ func newOverrideRemove(a *cli.App) *cobra.Command {
 		Long: `Remove the override for exactly this key, pattern or network. After a temporary one, the key returns
 to what lies beneath it. A ban stays.
 
---action ban lifts the ban instead, and changes nothing else. It also succeeds if there is none.`,
+--action ban lifts the ban instead, and changes nothing else. It also succeeds if there is none.
+With -f, it lifts the ban of each network in a block list.`,
 		Aliases:    []string{"delete", "remove"},
 		SuggestFor: []string{"lift", "unban", "unset", "rlstore unban"},
 		Example: `  rlstore policy override rm api 'vip:*'
@@ -42,6 +45,9 @@ to what lies beneath it. A ban stays.
 		Args:        cli.ArgsBetween(1, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			if o.file != "" {
+				return o.liftList(ctx, a, c)
+			}
 			a.WarnIfSecret(ctx, c, o.policy, o.id.Key)
 			if o.action == api.ActionBan {
 				return o.liftBan(ctx, a, c)
@@ -52,6 +58,7 @@ to what lies beneath it. A ban stays.
 	o.Register(cmd)
 	cmd.Flags().StringVar(&o.network, "network", "", "the override's `network`, instead of KEY")
 	cmd.Flags().StringVar(&o.action, "action", "", "with the `action` ban, lift the ban and keep the override")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "", "with --action ban: a `file` with networks; - is standard input")
 	return a.AcceptSecret(cmd)
 }
 
@@ -60,6 +67,10 @@ func (o *overrideRemoveOptions) parseArgs(cmd *cobra.Command, args []string) err
 	switch {
 	case cmd.Flags().Changed("action") && o.action != api.ActionBan: // also a variable that isn't set
 		return cli.Usagef("invalid --action %q; use ban to lift a ban, or leave it out to remove any other override", o.action)
+	case o.file != "" && (len(args) > 1 || o.network != "" || o.action == ""):
+		return cli.Usagef("-f needs --action ban, and can't be combined with KEY or --network")
+	case o.file != "":
+		return nil
 	case len(args) < 2 && o.network == "":
 		return cli.Usagef("missing KEY or --network")
 	case len(args) > 1 && o.network != "":
@@ -121,6 +132,34 @@ func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *clie
 			fmt.Fprintf(w, "The override for %s applies: %s\n", x.Override.ID(), describe.Override(x.Override))
 		}
 		o.writeRemainingBans(w, x.Bans)
+	})
+}
+
+// liftList lifts the bans of a block list.
+func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *client.Client) error {
+	text, err := policyfiles.Read(a, o.file)
+	if err != nil {
+		return err
+	}
+	networks, errs := policydoc.ParseNetworks(text)
+	if errs != nil {
+		policyfiles.PrintErrors(a, o.file, errs)
+		return errFileHasErrors
+	}
+	var bans []api.OverrideID
+	for _, network := range networks {
+		bans = append(bans, api.OverrideID{Network: network, Action: api.ActionBan})
+	}
+	done, lifted := 0, 0
+	for _, edit := range policydoc.SplitEdit(nil, bans) {
+		res, err := c.EditOverrides(ctx, o.policy, edit, o.Options()...)
+		if err != nil {
+			return cli.StoppedAtBatch(done, len(edit.Delete), len(bans), err)
+		}
+		done, lifted = done+len(edit.Delete), lifted+res.Deleted
+	}
+	return a.Print(map[string]any{"policy": o.policy, "deleted": lifted}, func(w io.Writer) {
+		fmt.Fprintf(w, "lifted the bans of %d of %d networks in policy %s\n", lifted, len(bans), o.policy)
 	})
 }
 
