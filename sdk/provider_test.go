@@ -75,9 +75,10 @@ type provider struct {
 	calls            []time.Time // also those that it has refused
 	served           map[string]int
 	wantsPause       bool
-	pausedUntil      time.Time
+	refusesUntil     time.Time
+	pausedUntil      time.Time     // by its Retry-After, which is rounded up
 	paused           time.Duration // in total
-	refused          int
+	refused, inPause int           // calls; the latter includes those that it has served
 	running, busiest int
 }
 
@@ -97,10 +98,17 @@ func (p *provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer p.mu.Unlock()
 	now := time.Now()
 	p.calls = append(p.calls, now)
-	if p.wantsPause || now.Before(p.pausedUntil) {
+	if p.wantsPause {
+		p.wantsPause, p.refusesUntil = false, now.Add(time.Second)
+	}
+	refuses := now.Before(p.refusesUntil)
+	if refuses || now.Before(p.pausedUntil) {
+		p.inPause++
+	}
+	if refuses {
 		until := now.Add(time.Second)
 		p.paused += min(time.Second, until.Sub(p.pausedUntil))
-		p.wantsPause, p.pausedUntil = false, until
+		p.pausedUntil = until
 		p.refused++
 		w.Header().Set("Retry-After", "1")
 		w.WriteHeader(http.StatusTooManyRequests)
@@ -229,7 +237,7 @@ func shareAProvider(t *testing.T, g *guide) (counts bool) {
 	for i := range calls[providerLimit:] {
 		tightest = min(tightest, calls[i+providerLimit].Sub(calls[i]))
 	}
-	share := float64(len(calls)-p.refused) / (calls[len(calls)-1].Sub(calls[0]) - p.paused).Seconds() / providerLimit
+	share := float64(len(calls)-p.inPause) / (calls[len(calls)-1].Sub(calls[0]) - p.paused).Seconds() / providerLimit
 	t.Logf("served %v, which is %.1f%% of the limit; refused %d in pauses; %d calls took at least %v; the longest stall was %v",
 		p.served, 100*share, p.refused, providerLimit+1, tightest, stall)
 	exceeds, wastes := tightest < time.Second-providerJitter, share < 0.9
