@@ -183,6 +183,7 @@ func TestRetryAfterGivesTheReceiverARest(t *testing.T) {
 				upAt := time.Now().Add(time.Second)
 				c := startCluster(t, 3, func(*http.Request) (int, http.Header) {
 					if time.Now().Before(upAt) {
+						time.Sleep(time.Millisecond) // or the scheduler decides how many warnings have had to wait by then
 						return tt.status, tt.header
 					}
 					return http.StatusNoContent, nil
