@@ -79,7 +79,8 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.startHandOver(ctx)
 	}
 	for _, s := range n.groups.Shards() {
-		s.SetDiskLow(space.isLow() || n.peerDisksFull(s))
+		// If this node is elected although another can lead, it hands over at once, and the reserve lasts until then.
+		s.SetDiskLow(space.isFull() || space.isLow() && len(s.Successors()) == 0 || n.peerDisksFull(s))
 	}
 }
 
@@ -96,7 +97,7 @@ func (n *Node) peerDisksFull(s *group.Shard) bool {
 }
 
 // startHandOver starts to hand over this node's groups. It waits for them for at most a second, because
-// takes keep filling the disk meanwhile. The balancing task retries handovers that fail.
+// takes keep filling the disk meanwhile. yieldToFitter retries handovers that fail.
 func (n *Node) startHandOver(ctx context.Context) {
 	wait, done := context.WithTimeout(ctx, time.Second)
 	n.tasks.Go(func() {

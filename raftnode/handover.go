@@ -3,10 +3,12 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/raftnode/group"
 )
 
 // CheckLeader returns nil if this node leads the group. Otherwise, it returns a problem that names the leader.
@@ -59,14 +61,28 @@ func (n *Node) Drain(ctx context.Context) error {
 	return nil
 }
 
-// mustNotLead reports whether this node should lead nothing.
-func (n *Node) mustNotLead() bool { return n.leadershipBlocks.Load() > 0 || n.DiskLow() }
+// isDrainedOrFull reports whether this node should lead only what no other can.
+func (n *Node) isDrainedOrFull() bool { return n.leadershipBlocks.Load() > 0 || n.DiskLow() }
 
-// moveLeaders spreads the leaders over the nodes, or hands over what this node must not lead.
-func (n *Node) moveLeaders(ctx context.Context) {
-	if n.mustNotLead() {
-		n.groups.TryHandOver(ctx)
-	} else {
-		n.groups.BalanceLeaders(ctx)
+// yieldToFitter hands over what other nodes can lead better.
+func (n *Node) yieldToFitter(ctx context.Context) {
+	if n.groups.YieldToFitter(ctx) {
+		n.awaitNewLeaders(ctx)
 	}
+}
+
+// awaitNewLeaders asks the others until this node knows who leads its groups. They can't tell it if its port is unreachable.
+func (n *Node) awaitNewLeaders(ctx context.Context) {
+	poll.Within(ctx, time.Second, 20*time.Millisecond, func() bool {
+		isLeaderless := func(g *group.Group) bool { return g.Replica.IsMember(n.self.ID) && n.groups.FindLeader(g.ID) == "" }
+		if !slices.ContainsFunc(n.groups.All(), isLeaderless) {
+			return true
+		}
+		for _, m := range n.peers.Others() {
+			if n.peers.CanCall(m.ID) {
+				_, _ = n.peers.Ask(ctx, m)
+			}
+		}
+		return false
+	})
 }

@@ -21,10 +21,10 @@ func TestTheLastNodeThatCanLeadDoesNotDrain(t *testing.T) {
 		if slices.ContainsFunc(n.groups.All(), func(g *group.Group) bool { return g.Replica.Leader() == n.self.ID }) {
 			t.Errorf("%s still leads a group", n.Name())
 		}
-		testutil.Eventually(t, "the last node knows", func() bool { return !last.peers.CanLead(n.self.ID) })
+		testutil.Eventually(t, "the last node knows", func() bool { return !last.groups.All()[0].Fitness(n.self.ID).AcceptsHandovers() })
 	}
 	wantRefused(t, api.Conflict, "no other healthy node", func() error { return last.Drain(t.Context()) })
-	if last.mustNotLead() {
+	if last.isDrainedOrFull() {
 		t.Error("the last node is draining after it was refused")
 	}
 	c.mustTake(1)

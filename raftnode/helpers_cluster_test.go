@@ -221,7 +221,7 @@ func (c *testCluster) awaitPreferredLeader(shard uint32) *Node {
 	leader := c.nodes[shard]
 	disagrees := func(n *Node) bool {
 		follows := n.groups.Shard(shard).Replica.Leader() == leader.self.ID
-		return n != leader && (!follows || !leader.peers.CanLead(n.self.ID))
+		return n != leader && (!follows || !leader.groups.Shard(shard).Fitness(n.self.ID).IsBest())
 	}
 	testutil.Eventually(c.t, "the preferred node leads", func() bool {
 		return leader.groups.Shard(shard).Serving() && !slices.ContainsFunc(c.nodes, disagrees)

@@ -128,7 +128,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		SteadyClock: n.clock, WallClock: cfg.WallClock, Logger: n.logger,
 		CallerMemory: cfg.CallerMemory, ElectionTimeout: cfg.ElectionTimeout, SyncEvery: cfg.FsyncInterval,
 		DiskLow: n.DiskLow, DiskCramped: n.diskCramped, DiskFull: n.diskFull, OnApply: n.onApply, OnFatal: n.fail,
-		Webhooks: n.webhooks,
+		DrainedOrFull: n.isDrainedOrFull, Webhooks: n.webhooks,
 	})
 	n.Reads = reads.New(reads.Config{
 		Self: n.self.ID, Groups: reads.From(n.groups), CatalogMachine: n.catalogMachine, Peers: n.peers, Port: n.port,
@@ -196,6 +196,7 @@ func (n *Node) startTasks(ctx context.Context) {
 		return catalog.Age() > time.Second
 	}
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
+	n.tasks.Go(func() { n.peers.WatchLinks(ctx) })
 	n.tasks.Go(func() { catalog.Resume(ctx) })
 
 	every := func(interval time.Duration, f func(context.Context)) {
@@ -209,7 +210,8 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(time.Second, n.enableAuthForRootToken)
 	every(time.Second, n.removeVacant)
 	every(fetchEventsEvery, n.fetchEvents)
-	every(balanceEvery, n.moveLeaders)
+	every(peers.LinkTick, n.yieldToFitter)
+	every(balanceEvery, n.groups.BalanceLeaders)
 	every(balanceEvery, n.groups.PromoteNonvoters)
 
 	n.tasks.Go(func() { n.bootstrap.WarnAboutJoinAddrs(ctx) })

@@ -30,7 +30,8 @@ func (n *Node) ownStatus() peers.Status {
 		Version:              n.cfg.Version,
 		Zone:                 n.cfg.Zone,
 		WallClock:            n.cfg.WallClock(),
-		MustNotLead:          n.mustNotLead(),
+		MustNotLead:          n.isDrainedOrFull(),
+		LacksCatalog:         n.groups.LacksCatalog(),
 		Cramped:              space.isCramped(),
 		BootstrapExpect:      n.cfg.BootstrapExpect,
 		Shards:               n.cfg.Shards,
@@ -155,11 +156,26 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	} else {
 		s.Zone = placement.Zones[string(m.ID)]
 	}
+	s.Problem = cmp.Or(s.Problem, n.linkProblem(m.ID, ok))
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host, Load: s.Load,
 		Zone: s.Zone, Leaving: n.isLeaving(m.ID),
 	}
+}
+
+// linkProblem names the broken links of a member. If it is unreachable, health.Problems says that this node can't connect to it.
+func (n *Node) linkProblem(id member.ID, isReachable bool) string {
+	if !isReachable {
+		if slices.Contains(n.peers.Unreached(n.self.ID), id) {
+			return "it is running, so check the network and its raft port"
+		}
+		return ""
+	}
+	if unreached := n.peers.Unreached(id); unreached != nil && id != n.self.ID {
+		return "it can't connect to the raft port of " + member.Names(unreached) + "; check the network"
+	}
+	return ""
 }
 
 // warningsAbout returns the warnings that follow from a member's status.
@@ -239,7 +255,7 @@ const leaderlessAfter = 5 * time.Second
 func (n *Node) warnIfLeaderless(context.Context) {
 	var leaderless []string
 	for _, g := range n.groups.All() {
-		if g.Replica.IsMember(n.self.ID) && g.Replica.LeaderlessFor() > leaderlessAfter {
+		if g.Replica.IsMember(n.self.ID) && g.Replica.LeaderlessFor() > leaderlessAfter && n.groups.FindLeader(g.ID) == "" {
 			leaderless = append(leaderless, describe.ShardID(g.ID))
 		}
 	}

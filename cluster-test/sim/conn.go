@@ -28,15 +28,16 @@ type half struct {
 	n        *network
 	from, to string
 
-	segments []segment     // on their way, in order
-	bytes    int           // in segments and arrived
-	arrived  []byte        // but not read yet
-	last     time.Time     // when the last segment will arrive
-	timer    *time.Timer   // of the first segment
-	eof      bool          // everything has arrived
-	closed   bool          // by the sender
-	err      error         // if the connection is broken, for both ends
-	changed  chan struct{} // closed and replaced after each change
+	segments  []segment     // on their way, in order
+	bytes     int           // in segments and arrived
+	arrived   []byte        // but not read yet
+	last      time.Time     // when the last segment will arrive
+	timer     *time.Timer   // of the first segment
+	eof       bool          // everything has arrived
+	closed    bool          // by the sender
+	isDropped bool          // by a firewall, until the connection breaks
+	err       error         // if the connection is broken, for both ends
+	changed   chan struct{} // closed and replaced after each change
 }
 
 type segment struct {
@@ -77,7 +78,7 @@ func (h *half) schedule() {
 
 // arrive delivers the segments that are due. While the link is cut, it does nothing; see resume.
 func (h *half) arrive() {
-	if h.err != nil || h.n.link(h.from, h.to).cut {
+	if h.err != nil || h.isDropped || h.n.link(h.from, h.to).cut {
 		return
 	}
 	for _, host := range []string{h.from, h.to} {

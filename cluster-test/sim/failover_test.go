@@ -3,7 +3,6 @@ package sim
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"sync"
@@ -150,14 +149,6 @@ func TestAHealthyClusterHoldsNoElections(t *testing.T) {
 				time.Sleep(2 * time.Second)
 			}
 		}},
-		{"when only one follower can't reach the leader", func(c scene) {
-			for _, cut := range []func(a, b []string) func(){c.separate, c.cut} {
-				mend := cut([]string{c.leaderOf(1).id}, []string{follower(c).id})
-				time.Sleep(keepAlive + 2*time.Second)
-				mend()
-				time.Sleep(3 * time.Second)
-			}
-		}},
 		{"when all disks are slow", func(c scene) {
 			for _, n := range c.nodes {
 				n.disk.change(func(d *drive) { d.slow = 400 * time.Millisecond })
@@ -167,14 +158,11 @@ func TestAHealthyClusterHoldsNoElections(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			setup{nodes: 3, configure: withDefaultSnapshots}.run(t, func(t *testing.T, c scene) {
-				terms := func() string {
-					return fmt.Sprint(c.leaderOf(0).group(0).Replica.Term(), c.leaderOf(1).group(1).Replica.Term())
-				}
-				before, elections := terms(), electionsOf(c.nodes)
+				before, elections := c.terms(), electionsOf(c.nodes)
 				tc.disturb(c)
 				c.delay(c.nodes, c.nodes, 0)
 				testutil.Equal(t, "elections", electionsOf(c.nodes)-elections, 0)
-				testutil.Equal(t, "the terms of the catalog and the shard", terms(), before)
+				testutil.Equal(t, "the terms of the catalog and the shard", c.terms(), before)
 			})
 		})
 	}

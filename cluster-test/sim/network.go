@@ -31,6 +31,7 @@ type network struct {
 	conns     map[*conn]struct{}   // one end of each open connection
 	links     map[[2]string]*link  // with faults, by sender and receiver
 	paused    map[string][]func()  // by host: what happens when it wakes up
+	closed    map[string]bool      // the addresses whose packets a firewall drops
 	lastConn  int                  // number of the last connection
 }
 
@@ -62,7 +63,7 @@ var (
 func newNetwork(rng *rand.Rand) *network {
 	return &network{
 		rng: rng, listeners: map[string]*listener{}, conns: map[*conn]struct{}{},
-		links: map[[2]string]*link{}, paused: map[string][]func(){},
+		links: map[[2]string]*link{}, paused: map[string][]func(){}, closed: map[string]bool{},
 	}
 }
 
@@ -179,6 +180,30 @@ func (n *network) wakeHost(host string) {
 	}
 }
 
+// closePort drops all packets to an address. The connections that its host opens still work.
+func (n *network) closePort(addr string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.closed[addr] = true
+	for c := range n.conns {
+		if c.remoteAddr == addr {
+			c.in.isDropped, c.out.isDropped = true, true
+		}
+	}
+}
+
+// openPort ends closePort, and resets the connections that have lost packets.
+func (n *network) openPort(addr string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.closed, addr)
+	for c := range n.conns {
+		if c.remoteAddr == addr {
+			n.fail(c, errReset)
+		}
+	}
+}
+
 // slow adds a delay to a direction.
 func (n *network) slow(from, to string, d time.Duration) {
 	n.mu.Lock()
@@ -266,7 +291,7 @@ func (n *network) dial(ctx context.Context, from, addr string, alive func() bool
 		}
 		n.mu.Lock()
 		there, back := n.link(from, to), n.link(to, from)
-		if there.cut || back.cut || n.isPaused(from) {
+		if there.cut || back.cut || n.isPaused(from) || n.closed[addr] {
 			n.mu.Unlock()
 			if err := pause(ctx, 100*time.Millisecond<<min(try, 4)); err != nil { // the next SYN
 				return nil, err

@@ -4,17 +4,58 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
+	"sync/atomic"
 
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
 
-// BalanceLeaders spreads the leaders evenly over the nodes. Each call hands over at most one group.
+// A leader leaves quickly if another node is fitter, and comes back slowly. So a link that flaps moves nothing back and forth.
+
+// YieldToFitter hands over each group that another node is fitter to lead, and reports whether there was any.
+func (gs *Groups) YieldToFitter(ctx context.Context) bool {
+	var (
+		transfers sync.WaitGroup // at once, because a node that can't be called takes a heartbeat to notice each one's end
+		moved     atomic.Bool
+		asked     = map[member.ID]bool{}
+	)
+	for _, g := range gs.All() {
+		if !g.Replica.IsLeader() || g.Fitness(g.self).IsBest() || g.Replica.DiskStuck() { // it would abdicate instead
+			continue
+		}
+		fitter := slices.DeleteFunc(g.Successors(), func(id member.ID) bool {
+			// Its status may be a second old, and what has hit this node may have hit it, too.
+			if m, ok := g.peers.Member(id); ok && !asked[id] && g.beatsThisNode(id) && g.peers.CanCall(id) {
+				_, err := g.peers.Ask(ctx, m)
+				asked[id] = err == nil
+			}
+			return !asked[id] || !g.beatsThisNode(id) || !g.peers.IsCaughtUp(id, g.ID)
+		})
+		transfers.Go(func() {
+			for _, id := range fitter {
+				if err := g.Replica.TransferTo(ctx, id); err != nil {
+					g.logger.Debug("could not hand over leadership", "to", id, "error", err)
+					continue
+				}
+				g.logger.Info("handed over leadership to a node that is fitter", "to", id)
+				moved.Store(true)
+				return
+			}
+		})
+	}
+	transfers.Wait()
+	return moved.Load()
+}
+
+// BalanceLeaders spreads the leaders evenly over the fittest nodes. Each call hands over at most one group.
 func (gs *Groups) BalanceLeaders(ctx context.Context) {
 	for _, g := range gs.All() {
+		if !g.Serving() || g.isPinned() || g.isForking() {
+			continue
+		}
 		target := g.preferredLeader()
-		mayMove := g.Serving() && !g.isPinned() && !g.isForking()
-		if !mayMove || !g.keepsUp(target) {
+		if g.peers.LinksOf(target).Unsteady || !g.peers.IsCaughtUp(target, g.ID) || g.beatsThisNode(target) { // YieldToFitter checks that first
 			continue
 		}
 		err := g.Replica.TransferTo(ctx, target)
@@ -30,25 +71,22 @@ func (gs *Groups) BalanceLeaders(ctx context.Context) {
 	}
 }
 
-// keepsUp reports whether another node has caught up with g, and its disk has not been stuck lately.
-func (g *Group) keepsUp(id member.ID) bool {
-	status, _ := g.peers.Status(id)
-	r, _ := status.Replica(g.ID)
-	return g.peers.IsCaughtUp(id, g.ID) && !r.SlowDisk
-}
-
-// preferredLeader returns the node that the placement names, if it can lead. Otherwise, it chooses among the voters
+// preferredLeader returns the node that the placement names, if none is fitter. Otherwise, it chooses among the voters
 // that stay.
 func (g *Group) preferredLeader() member.ID {
 	goal, voters := holders(g.catalogView(), g.ID), g.Replica.Voters()
-	if goal != nil && slices.Contains(voters, goal[0]) && g.canLead(goal[0]) {
+	isFittest := func(id member.ID) bool {
+		own := g.Fitness(id)
+		return own.AcceptsHandovers() && !slices.ContainsFunc(voters, func(other member.ID) bool { return g.Fitness(other).Beats(own) })
+	}
+	if goal != nil && isFittest(goal[0]) {
 		return goal[0]
 	}
-	if goal != nil && !slices.Contains(voters, goal[0]) && g.canLead(g.self) {
+	if goal != nil && !slices.Contains(voters, goal[0]) && isFittest(g.self) {
 		return g.self // until the move is done
 	}
 	return preferredLeader(g.ID, voters, func(id member.ID) bool {
-		return g.canLead(id) && (goal == nil || slices.Contains(goal, id))
+		return isFittest(id) && (goal == nil || slices.Contains(goal, id))
 	})
 }
 
@@ -65,32 +103,6 @@ func preferredLeader(group uint32, voters []member.ID, canLead func(member.ID) b
 		}
 	}
 	return ""
-}
-
-// canLead reports whether a voter, which may be this node, is able to lead.
-func (g *Group) canLead(id member.ID) bool {
-	return id == g.self && !g.cfg.NodeFile.Get().Removed || g.peers.CanLead(id)
-}
-
-// Successors returns the peers that can take over the leadership of g, least loaded first.
-func (g *Group) Successors() (ids []member.ID) {
-	for _, id := range g.Replica.Voters() {
-		if g.peers.CanLead(id) {
-			ids = append(ids, id)
-		}
-	}
-	slices.SortStableFunc(ids, func(a, b member.ID) int { return g.groups.countLeaderships(a) - g.groups.countLeaderships(b) })
-	return ids
-}
-
-// countLeaderships returns how many groups a node leads.
-func (gs *Groups) countLeaderships(id member.ID) (n int) {
-	for _, g := range gs.All() {
-		if g.Replica.Leader() == id {
-			n++
-		}
-	}
-	return n
 }
 
 // TryHandOver tries once to hand over each group that this node leads, unless it is the only voter. led

@@ -16,7 +16,7 @@ const BorrowEvery = 200 * time.Millisecond
 // Borrow gets the commands that other nodes have applied, if Raft doesn't deliver them. Otherwise, each change of the
 // catalog would make a node with a hanging disk refuse takes.
 func (c *Catalog) Borrow(ctx context.Context) {
-	isStranded := c.Replica.Resumed() != nil && !c.hasLeader()
+	isStranded := c.Replica.Resumed() != nil && (!c.hasLeader() || c.Replica.LeaderlessFor() > c.cfg.ElectionTimeout)
 	hasCopy := c.wasCurrent() || isStranded
 	leads := c.Replica.IsLeader() && c.newerLeader() == "" // its callers wait for the results
 	if !hasCopy || leads || c.cfg.RemovalBegun(c.self) {

@@ -47,6 +47,8 @@ type Config struct {
 	RemovalBegun func(id member.ID) bool
 	// DiskLow reports whether this node has too little space for more shards.
 	DiskLow func() bool
+	// DrainedOrFull returns this node's [fitness.Facts.DrainedOrFull].
+	DrainedOrFull func() bool
 	// DiskCramped returns this node's [peers.Status.Cramped].
 	DiskCramped func() bool
 
@@ -186,7 +188,7 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
 		FirstStart: firstStart, FirstMembers: founders, Seed: seed, KeepsLog: g.keepsLog, IsCurrent: isCurrent,
 		Format: cfg.activeFormat, Prerequisite: prerequisite, RepairState: g.repairState, DiskFull: cfg.DiskFull,
-		SyncEvery: syncEvery, MustSync: fsm.MustSync,
+		Fitness: g.Fitness, SyncEvery: syncEvery, MustSync: fsm.MustSync,
 		OnApply:         gs.onApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,

@@ -35,13 +35,19 @@ func (g *Group) findLeader() member.ID {
 }
 
 // newerLeader returns a leader that has announced itself, if this node's replica can't know better. Otherwise, it
-// returns "". A replica that waits for its disk hears from no leader, and may even believe that it still is one.
+// returns "". A replica that waits for its disk hears from no leader, and may even believe that it still is one. Nor does one
+// whose port can't be reached, although its node can call the leader.
 func (g *Group) newerLeader() member.ID {
 	term := g.Replica.Term()
-	if !g.Replica.DiskStuck() {
-		term++
+	if g.Replica.DiskStuck() {
+		return g.peers.LeaderSince(g.ID, term)
 	}
-	return g.peers.LeaderSince(g.ID, term)
+	if g.Replica.Leader() == "" {
+		if id := g.peers.LeaderSince(g.ID, term); id != "" && g.peers.CanCall(id) {
+			return id
+		}
+	}
+	return g.peers.LeaderSince(g.ID, term+1)
 }
 
 // FindLeader returns the member id of a group's leader, or "". This node need not have the group.

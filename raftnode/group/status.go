@@ -22,7 +22,8 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 		Commit: commit, Dispatched: min(g.Replica.Dispatched(), commit),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
-		Unsure: g.Replica.Unsure(), Incomplete: g.repairState() != nil, SlowDisk: g.Replica.HasSlowDisk(),
+		Unsure: g.Replica.Unsure(), Incomplete: g.repairState() != nil,
+		SlowDisk: g.Replica.DiskStuck() || g.groups.hasSlowDisk(),
 	}
 	if g.catalogView().HasGrown() {
 		r.Voters, r.Nonvoters = g.Replica.Membership()

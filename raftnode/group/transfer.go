@@ -21,7 +21,7 @@ const (
 )
 
 // Transfer makes the named node the leader. If to is "", it picks the least loaded voter that can lead. It
-// returns once the new leader is serving. That node keeps the leadership for pinTime, unless it fails.
+// returns once the new leader is serving. That node keeps the leadership for pinTime, unless another becomes fitter.
 func (gs *Groups) Transfer(ctx context.Context, group uint32, to string) (leader string, err error) {
 	id, err := onLeaderOf(ctx, gs, group, rpc.MethodTransfer, to, gs.Group, (*Group).transferAsLeader)
 	if err != nil {
@@ -81,22 +81,16 @@ func (g *Group) transferAsLeader(ctx context.Context, to string) (leader member.
 
 // checkSuccessor returns an error if a node can't become leader of g, which this node leads.
 func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
-	s, ok := g.peers.Status(id)
-	switch {
+	s, _ := g.peers.Status(id)
+	switch rank := g.Fitness(id); {
 	case g.catalogView().IsPlaced() && !g.Replica.IsVoter(id):
 		return api.NewProblem(api.Conflict, "node %s has no vote in %s; its voters are %s",
 			id.Name(), g, member.Names(g.Replica.Voters()))
 	case !g.Replica.IsVoter(id):
 		return api.NewProblem(api.Conflict,
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id.Name(), g)
-	case g.cfg.RemovalBegun(id):
-		return api.NewProblem(api.Conflict,
-			"node %s is being removed from the cluster, so it can't lead %s", id.Name(), g)
-	case !ok:
-		return api.NewProblem(api.Conflict, "node %s is not responding, so it can't lead %s", id.Name(), g)
-	case s.MustNotLead:
-		return api.NewProblem(api.Conflict,
-			"node %s is draining or low on disk space, so it can't lead %s", id.Name(), g)
+	case !rank.AcceptsHandovers():
+		return api.NewProblem(api.Conflict, "node %s %s, so it can't lead %s", id.Name(), rank.Obstacle, g)
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
 		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status

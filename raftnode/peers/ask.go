@@ -104,8 +104,10 @@ func (t *Tracker) ownStatus() Status {
 	return s
 }
 
-// Handlers returns the handler for other nodes' calls of [Tracker.Ask].
-func (t *Tracker) Handlers() mesh.Handlers { return mesh.Handlers{rpc.MethodStatus: t.handleStatus} }
+// Handlers returns the handlers for other nodes' calls of [Tracker.Ask] and [Tracker.WatchLinks].
+func (t *Tracker) Handlers() mesh.Handlers {
+	return mesh.Handlers{rpc.MethodStatus: t.handleStatus, rpc.MethodPing: t.handlePing}
+}
 
 func (t *Tracker) handleStatus(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {
 	own := t.ownStatus()

@@ -4,7 +4,7 @@
 // To use it:
 //
 //  1. Create a [Tracker] with [New], and start its port with [Tracker.Handlers].
-//  2. Once the node is in a cluster, call [Tracker.Run]. Before that, find a cluster with [Tracker.Ask].
+//  2. Once the node is in a cluster, call [Tracker.Run] and [Tracker.WatchLinks]. Before that, find a cluster with [Tracker.Ask].
 //
 // The package promises:
 //
@@ -74,6 +74,7 @@ type Tracker struct {
 	serial           atomic.Uint64 // see [Status.Serial]
 	duplicateWarning rate.Sometimes
 	askNow           chan struct{} // makes Run ask at once, so that a restarted node isn't reported as down
+	links            links
 
 	mu      sync.Mutex                  // guards the rest
 	members map[member.ID]*peer         // by id, this node included
@@ -99,7 +100,7 @@ func New(cfg Config) *Tracker {
 		cfg: cfg, processID: fmt.Sprintf("%016x", rand.Uint64()),
 		duplicateWarning: rate.Sometimes{Interval: time.Minute}, askNow: make(chan struct{}, 1),
 		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{}, claims: map[uint32]claim{},
-		tenures: map[uint32]tenure{},
+		tenures: map[uint32]tenure{}, links: links{self: cfg.Self.ID},
 	}
 	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	t.Track(cfg.Members)
@@ -209,12 +210,6 @@ func (t *Tracker) Status(id member.ID) (s Status, ok bool) {
 	default:
 		return p.Status, true
 	}
-}
-
-// CanLead reports whether another member is reachable, and neither draining nor removed.
-func (t *Tracker) CanLead(id member.ID) bool {
-	s, ok := t.Status(id)
-	return ok && !s.MustNotLead && !t.cfg.RemovalBegun(id)
 }
 
 // IsCaughtUp reports whether another member was recently close behind this node in a group, and [Status.CanStore] it.

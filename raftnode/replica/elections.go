@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/raftnode/fitness"
 )
 
 // NoTimeout is an election timeout that is too long to ever expire.
@@ -47,18 +49,18 @@ func timeoutNow() *raft.TimeoutNowRequest {
 	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}}
 }
 
-var errNoVote = errors.New("this replica has no vote, or its node was removed")
+// Facts returns what the replica itself knows about its fitness.
+func (r *Replica) Facts() fitness.Facts {
+	timeout, _ := r.Timeouts()
+	return fitness.Facts{
+		UnderRepair: r.cfg.RepairState() != nil, Unsure: r.Unsure(), LacksVote: timeout == NoTimeout || !r.IsVoter(r.cfg.MemberID),
+	}
+}
 
 // checkStanding returns why the replica must not obey [timeoutNow], or nil. The library checks nothing.
 func (r *Replica) checkStanding() error {
-	timeout, _ := r.Timeouts()
-	switch {
-	case r.cfg.RepairState() != nil:
-		return errUnderRepair
-	case r.Unsure(): // it could win only with every vote
-		return errUnsure
-	case timeout == NoTimeout || !r.IsVoter(r.cfg.MemberID):
-		return errNoVote
+	if f := fitness.Of(r.Facts()); !f.MayStand() {
+		return errors.New("this replica " + f.Obstacle)
 	}
 	return nil
 }

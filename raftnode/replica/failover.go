@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,6 +26,8 @@ import (
 const (
 	// canvassEvery is how soon a follower asks a voter again. It is also the head start of each voter over the next.
 	canvassEvery = 10 * time.Millisecond
+	// fitterHeadStart is that of a fitter voter. It must cover the time by which two followers differ in noticing a silence.
+	fitterHeadStart = 150 * time.Millisecond
 	// canvassTimeouts is the number of election timeouts after which a follower leaves the election to the library.
 	canvassTimeouts = 2
 )
@@ -86,9 +87,7 @@ func (r *Replica) replaceLeader(ctx context.Context) {
 	defer cancel()
 	term, leader := r.Term(), r.Leader()
 	isNeeded := func() bool { return r.Term() == term && r.raft.State() == raft.Follower && r.lostLeader() != "" }
-	others := slices.DeleteFunc(r.Voters(), func(id member.ID) bool { return id == leader })
-	turn := time.Duration(slices.Index(others, r.cfg.MemberID))
-	if r.checkStanding() != nil || backoff.Sleep(ctx, turn*canvassEvery) != nil {
+	if r.checkStanding() != nil || backoff.Sleep(ctx, r.headStartOfOthers(leader)) != nil {
 		return
 	}
 	_ = poll.Until(ctx, canvassEvery, func() bool {
@@ -108,6 +107,21 @@ func (r *Replica) replaceLeader(ctx context.Context) {
 		cause := cmp.Or(r.lostLeader(), LeaderSilent)
 		return r.campaignIf(ctx, cause, isFavorite)
 	})
+}
+
+// headStartOfOthers returns how long this replica waits before it tries to replace a leader.
+func (r *Replica) headStartOfOthers(leader member.ID) (wait time.Duration) {
+	own := r.cfg.Fitness(r.cfg.MemberID)
+	for _, id := range r.Voters() {
+		switch order := r.cfg.Fitness(id).Compare(own); {
+		case id == leader:
+		case order < 0:
+			wait = max(wait, fitterHeadStart)
+		case order == 0 && id < r.cfg.MemberID:
+			wait += canvassEvery
+		}
+	}
+	return wait
 }
 
 // canvass reports whether a majority would vote for self in a term. It asks for as long as goOn returns true.

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -107,7 +106,7 @@ func (f *followers) confirmedAt(term uint64, self raft.ServerID, voters []raft.S
 	return times[len(voters)-majorityOf(voters)]
 }
 
-// quick returns the voters that have answered within answerTime and write within writeTime, the longest log first.
+// quick returns the voters that have answered within answerTime and write within writeTime.
 func (f *followers) quick(term uint64, voters []raft.Server, answerTime, writeTime time.Duration) (list []progress) {
 	for _, v := range voters {
 		p := f.in(term, v.ID)
@@ -117,7 +116,6 @@ func (f *followers) quick(term uint64, voters []raft.Server, answerTime, writeTi
 			list = append(list, p)
 		}
 	}
-	slices.SortStableFunc(list, func(a, b progress) int { return cmp.Compare(b.stored, a.stored) })
 	return list
 }
 

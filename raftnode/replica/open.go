@@ -67,9 +67,7 @@ func (r *Replica) openFiles(hlog hclog.Logger) error {
 			if slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type == raft.LogCommand }) {
 				r.cfg.ClusterTime.RecordArrival()
 			}
-			if took >= r.stuckAfter() {
-				r.lastStuckWrite.Store(new(time.Now()))
-			}
+			r.recordWrite(took)
 			r.metrics.logWrite.Observe(took.Seconds())
 		},
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/raftnode/fitness"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
@@ -48,6 +49,8 @@ type Config struct {
 	RepairState func() *disk.RepairState
 	// DiskFull reports whether the replica must not write more entries.
 	DiskFull func() bool
+	// Fitness ranks a voter, which may be this node. It is only called after [Replica.Start].
+	Fitness func(member.ID) fitness.Fitness
 	// OnApply gets every command, with its result, after the replica has applied it. The result is nil if that was
 	// before Raft started.
 	OnApply func(group uint32, l *raft.Log, result any)
@@ -82,10 +85,10 @@ type Replica struct {
 	closed          atomic.Bool
 	atLastSnapshot  snapshotCounters
 
-	detector       *detector
-	favorite       favorite
-	leaderExited   chan struct{}             // capacity 1
-	lastStuckWrite atomic.Pointer[time.Time] // when it ended
+	detector     *detector
+	favorite     favorite
+	leaderExited chan struct{} // capacity 1
+	lastWrites   lastWrites
 
 	transferring    *semaphore.Weighted     // a cancelable mutex, held during a leadership transfer
 	failedTransfers map[member.ID]time.Time // by target; guarded by transferring

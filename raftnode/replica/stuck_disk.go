@@ -1,7 +1,10 @@
 package replica
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,9 +15,6 @@ import (
 
 // A leader whose disk hangs still sends heartbeats, so its followers notice nothing. It has to give up by itself.
 
-// slowDiskMemory is how long [Replica.HasSlowDisk] remembers a write that was stuck.
-const slowDiskMemory = 10 * time.Second
-
 // stuckAfter returns how long a write of entries may take: 300 ms with the default timeout.
 func (r *Replica) stuckAfter() time.Duration { return r.cfg.ElectionTimeout * 3 / 10 }
 
@@ -24,10 +24,26 @@ func (r *Replica) DiskStuck() bool {
 	return !since.IsZero() && time.Since(since) >= r.stuckAfter()
 }
 
-// HasSlowDisk reports whether the disk is stuck, or was lately.
-func (r *Replica) HasSlowDisk() bool {
-	at := r.lastStuckWrite.Load()
-	return r.DiskStuck() || at != nil && time.Since(*at) < slowDiskMemory
+// LastWrites returns when the last write of entries ended that was stuck, and the last one that wasn't. Either may be zero.
+func (r *Replica) LastWrites() (slow, fast time.Time) {
+	r.lastWrites.Lock()
+	defer r.lastWrites.Unlock()
+	return r.lastWrites.slow, r.lastWrites.fast
+}
+
+type lastWrites struct {
+	sync.Mutex
+	slow, fast time.Time
+}
+
+func (r *Replica) recordWrite(took time.Duration) {
+	r.lastWrites.Lock()
+	defer r.lastWrites.Unlock()
+	if took >= r.stuckAfter() {
+		r.lastWrites.slow = time.Now()
+	} else {
+		r.lastWrites.fast = time.Now()
+	}
 }
 
 // watchDisk hands the leadership to a follower if a write is stuck, until ctx ends.
@@ -46,7 +62,7 @@ func (r *Replica) watchDisk(ctx context.Context) {
 	}
 }
 
-// abdicate tells the follower with the longest log to stand for election, and reports whether it does. Unlike
+// abdicate tells the fittest follower with the longest log to stand for election, and reports whether it does. Unlike
 // [Replica.TransferTo], it needs nothing from the library, which may be waiting for the disk.
 //
 // It does nothing unless a majority can do without this node, and has faster disks. If all disks are slow, an election
@@ -57,6 +73,9 @@ func (r *Replica) abdicate() bool {
 	if len(quick) < majorityOf(voters) || !r.IsLeader() {
 		return false
 	}
+	slices.SortStableFunc(quick, func(a, b progress) int {
+		return cmp.Or(cmp.Compare(b.stored, a.stored), r.cfg.Fitness(member.ID(a.id)).Compare(r.cfg.Fitness(member.ID(b.id))))
+	})
 	for _, f := range quick {
 		addr, err := r.cfg.Addresses.ServerAddr(f.id)
 		if err == nil && r.transport.TimeoutNow(f.id, addr, timeoutNow(), &raft.TimeoutNowResponse{}) == nil {

@@ -25,6 +25,7 @@ const (
 	MethodHandOver     uint8 = 18 // []limiter.Key -> nothing; older nodes answer that they have no such method
 
 	MethodLendCatalog uint8 = 22 // an index -> the next committed commands, from any node; unknown up to 0.4.0
+	MethodPing        uint8 = 23 // peers.report -> peers.report; unknown up to 0.5.0
 
 	// Calls to the leader of a group. The request comes with the group's id.
 	MethodChangeCatalog   uint8 = 6  // catalogfsm.Command -> its index and result
@@ -97,7 +98,7 @@ func CallBytes(ctx context.Context, port *mesh.Port, to member.Member, method ui
 		addr = mesh.AddrOf(string(to.ID), to.Raft)
 	}
 	send := port.Call
-	if method == MethodStatus {
+	if method == MethodStatus || method == MethodPing {
 		send = port.CallUrgent // a busy node must not look unreachable
 	}
 	return send(ctx, addr, method, body)

@@ -1,0 +1,90 @@
+// Package fitness has the one rule for who may lead a group. Balancing, handovers, abdication and the order of early elections all
+// ask [Of]. Among equals, the placement decides; see raftnode/group/balance.go.
+package fitness
+
+import "cmp"
+
+// Facts is what a node knows about a candidate, which may be the node itself. The zero value is a healthy voter.
+type Facts struct {
+	Silent, Removed, UnderRepair, Unsure, LacksVote bool
+
+	DrainedOrFull bool // it is drained, stopping or low on disk space
+	LacksCatalog  bool // so it refuses takes
+	BrokenLinks   Links
+	SlowDisk      bool
+}
+
+// Links counts the nodes that are up, but can't call a candidate, or can't be called by it. The former are worse, because their callers'
+// takes would fail.
+type Links struct {
+	In  int `json:"in,omitempty"`
+	Out int `json:"out,omitempty"`
+}
+
+// Fitness ranks the candidates of one group.
+type Fitness struct {
+	// Obstacle says what keeps the candidate from leading, or leaves it only the groups that nobody else can lead. It is "" if
+	// nothing does, and otherwise continues "the node ...".
+	Obstacle string
+
+	grade       grade
+	brokenLinks Links
+	slowDisk    bool
+}
+
+type grade int
+
+const (
+	able grade = iota
+	lacksCatalog
+	lastResort
+	barred
+)
+
+// Of returns the fitness of a candidate. A broken link outweighs a slow disk: with the one, some takes fail, and with the other,
+// they are slow.
+func Of(f Facts) Fitness {
+	fitness := Fitness{brokenLinks: f.BrokenLinks, slowDisk: f.SlowDisk}
+	switch {
+	case f.Removed:
+		return Fitness{Obstacle: "is being removed from the cluster", grade: barred}
+	case f.Silent:
+		return Fitness{Obstacle: "is not responding", grade: barred}
+	case f.UnderRepair:
+		return Fitness{Obstacle: "has lost its data", grade: barred}
+	case f.Unsure: // it could win only with every vote
+		return Fitness{Obstacle: "may have lost the end of its log", grade: barred}
+	case f.LacksVote:
+		return Fitness{Obstacle: "has no vote", grade: barred}
+	case f.DrainedOrFull:
+		return Fitness{Obstacle: "is draining or low on disk space", grade: lastResort}
+	case f.LacksCatalog:
+		fitness.grade = lacksCatalog
+	}
+	return fitness
+}
+
+// MayStand reports whether the candidate may stand for election.
+func (f Fitness) MayStand() bool { return f.grade != barred }
+
+// AcceptsHandovers reports whether another node may make the candidate the leader.
+func (f Fitness) AcceptsHandovers() bool { return f.grade < lastResort }
+
+// IsBest reports whether no candidate can be fitter.
+func (f Fitness) IsBest() bool { return f == Fitness{} }
+
+// Compare sorts the fitter candidate first.
+func (f Fitness) Compare(other Fitness) int {
+	return cmp.Or(cmp.Compare(f.grade, other.grade), cmp.Compare(f.brokenLinks.In, other.brokenLinks.In),
+		cmp.Compare(f.brokenLinks.Out, other.brokenLinks.Out), cmp.Compare(count(f.slowDisk), count(other.slowDisk)))
+}
+
+// Beats reports whether f is fitter than other.
+func (f Fitness) Beats(other Fitness) bool { return f.Compare(other) < 0 }
+
+func count(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
