@@ -33,7 +33,10 @@ type scenario struct {
 	TimeoutMS     int    `json:"timeout_ms"`
 	OnUnavailable string `json:"on_unavailable"`
 	Warns         []string
+	AlsoBalanced  bool `json:"also_balanced"`
 	Steps         []step
+
+	isBalanced bool
 }
 
 type step struct {
@@ -67,6 +70,12 @@ func TestScenarios(t *testing.T) {
 		t.Parallel()
 		testLeases(t, plain, programs)
 	})
+	for _, s := range scenarios { // the range ends before the copies
+		if s.AlsoBalanced {
+			s.Name, s.isBalanced = s.Name+", behind one address", true
+			scenarios = append(scenarios, s)
+		}
+	}
 	for i, s := range scenarios {
 		t.Run(s.Name, func(t *testing.T) {
 			if !slices.ContainsFunc(s.Steps, func(s step) bool { return strings.HasSuffix(s.Do, "the leader") }) {
@@ -138,10 +147,27 @@ func (r *run) prepare(t *testing.T, s scenario, programs []program) {
 		default:
 			t.Fatalf("unknown endpoints %q", s.Endpoints)
 		}
+		if s.isBalanced {
+			cfg.Endpoints = []string{startBalancer(t, cfg.Endpoints)}
+		}
 		d := startDriver(t, p, cfg)
 		d.policy, d.relay = r.name+p.name, rel
 		r.drivers = append(r.drivers, d)
 	}
+}
+
+// startBalancer returns one URL for several.
+func startBalancer(t *testing.T, urls []string) string {
+	testutil.NeedProgram(t, "haproxy")
+	var scheme string
+	targets := make([]string, len(urls))
+	for i, url := range urls {
+		scheme, targets[i], _ = strings.Cut(url, "://")
+	}
+	balancer, addr, err := process.StartBalancer(t.Context(), t.TempDir(), targets...)
+	t.Cleanup(balancer.Kill)
+	testutil.Must(t, err)
+	return scheme + "://" + addr
 }
 
 func (r *run) step(t *testing.T, name string, s step) {

@@ -71,6 +71,7 @@ func New(cfg Config, seeds []string) (*Directory, error) {
 		d.useTLS = d.useTLS || n.UsesTLS()
 	}
 	d.seeds, d.seedIDs, d.firstSeed = d.nodes, make([]string, len(d.nodes)), rand.IntN(len(d.nodes))
+	d.seeds[0].IsOnly = cfg.OnlyEndpoints && len(d.seeds) == 1
 	d.nextNode.Store(rand.Uint32()) // so that not all processes start with the same node
 	return d, nil
 }

@@ -81,5 +81,8 @@ func rateEndpoint(ctx context.Context, endpoint *transport.Node, reply *wire.Rep
 	if p != nil && ctx.Err() == nil &&
 		(p.Outcome == api.Unknown || p.Code == api.NoLeader || p.Code == api.NotLeader || p.Code == api.Draining) {
 		endpoint.MarkUnhealthy(p)
+		if endpoint.IsOnly {
+			endpoint.Reconnect()
+		}
 	}
 }

@@ -40,6 +40,8 @@ type pulse struct {
 	heardAt  atomic.Pointer[time.Time] // of the last answer
 	isKnown  atomic.Bool               // the node has answered a batch, so its round trip is known or being measured
 
+	misses atomic.Int64 // how often connections were left since the last reply; see leaveSilentConnections
+
 	mu       sync.Mutex // guards the rest
 	waiting  []*attempt // the oldest first
 	watching bool       // watchAttempts is running
@@ -79,6 +81,9 @@ func (n *Node) SendUnlessSilent(ctx context.Context, batch batcher.Request, forw
 	}
 	defer n.pulse.remove(a)
 	reply, err := n.send(ctx, batch, forward)
+	if err == nil && n.IsOnly {
+		n.pulse.misses.Store(0)
+	}
 	if a.wasLeft.Load() && errors.Is(err, context.Canceled) {
 		return nil, ErrSilent
 	}
@@ -119,6 +124,10 @@ func (n *Node) watchAttempts() {
 			continue
 		}
 		wait = silencePoll
+		if n.IsOnly {
+			n.leaveSilentConnections(waiting)
+			continue
+		}
 		if !n.isSilent() || !oldest.canLeave() {
 			n.expectAnswer(oldest.roundTrip)
 			continue
@@ -128,6 +137,35 @@ func (n *Node) watchAttempts() {
 			a.cancel()
 		}
 	}
+}
+
+// leaveSilentConnections cancels the attempts that are overdue, if a new connection shows a node that is ready. Behind a load balancer,
+// a ping can't tell anything about another connection. Each miss adds patience, so that a cluster that is only slow gets to answer.
+func (n *Node) leaveSilentConnections(waiting []*attempt) {
+	patience := (LateAfter + pingPatience + waiting[0].roundTrip) * time.Duration(2+n.pulse.misses.Load()) / 2
+	overdue := slices.DeleteFunc(waiting, func(a *attempt) bool { return time.Since(a.start) < patience })
+	if len(overdue) == 0 {
+		return
+	}
+	n.Reconnect()
+	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), pingPatience+ColdTrips*overdue[0].roundTrip)
+	defer cancel()
+	if _, err := n.Do(ctx, &Request{Method: http.MethodGet, Path: "/readyz"}); err != nil {
+		return
+	}
+	n.pulse.misses.Add(1)
+	for _, a := range overdue {
+		a.wasLeft.Store(true)
+		a.cancel()
+	}
+}
+
+// Reconnect closes the idle connections, so that a load balancer can choose another node.
+func (n *Node) Reconnect() {
+	for s := n.streams.get(); s != nil; s = n.streams.get() {
+		s.conn.Close()
+	}
+	n.transport.Close()
 }
 
 // expectAnswer pings the node until it answers or refuses, unless it has only just answered.

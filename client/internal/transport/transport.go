@@ -138,6 +138,8 @@ const unhealthyTime = AttemptTimeout + time.Second
 type Node struct {
 	// TokenErr, if not nil, says why the token must not go to this node. Don't send it any requests.
 	TokenErr error
+	// IsOnly says that the client knows no other address, so several nodes may be behind this one. Set it before the first request.
+	IsOnly bool
 
 	transport *Transport
 	base      *url.URL // without a trailing slash

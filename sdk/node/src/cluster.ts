@@ -63,7 +63,9 @@ export class Cluster {
     const watch = this.#watch;
     const endpoint = watch.current;
     const start = this.clock.now();
-    const shouldLeave = this.#endpoints.length > 1 ? () => watch.shouldLeave(endpoint, start) : undefined;
+    // Behind one address, a long listing looks like a silent node.
+    const mustStay = attempt.timeoutMs > ATTEMPT_MS && this.#endpoints.length === 1;
+    const shouldLeave = mustStay ? undefined : () => watch.shouldLeave(endpoint, start);
     try {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
       watch.answered(endpoint, start);

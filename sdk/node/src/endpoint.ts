@@ -40,13 +40,15 @@ interface Answer {
 const NODE_SHARE = 0.8;
 const WATCH_INTERVAL_MS = 15;
 
-/** The connections to one node. Idle ones don't keep the process alive. */
+/** The connections to one address. Idle ones don't keep the process alive. */
 export class Endpoint {
   readonly #url: URL;
   readonly #clock: Clock;
   readonly #secure: boolean;
   readonly #agent: http.Agent;
   readonly #lookup = new Lookup();
+  readonly #answeredAt = new WeakMap<object, number>(); // by socket, on the clock
+  #staleUntil = -Infinity; // a connection whose last answer isn't newer gets no more requests
   readonly #headers: OutgoingHttpHeaders = { "Content-Type": "application/json" };
 
   constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock) {
@@ -87,6 +89,12 @@ export class Endpoint {
     throw this.#errorOf(response.statusCode ?? 0, parseObject(text));
   }
 
+  /** Gives up the connections that haven't answered since a time of the clock, and prefers the name's next address. */
+  reconnect(since: number = this.#clock.now()): void {
+    this.#staleUntil = Math.max(this.#staleUntil, since);
+    this.#lookup.rotate();
+  }
+
   close(): void {
     this.#agent.destroy();
   }
@@ -101,6 +109,9 @@ export class Endpoint {
   #exchange(attempt: Attempt, wantsStream: boolean, shouldLeave?: () => boolean): Promise<Answer> {
     const { method = "POST", path, body, timeoutMs, sendBy = Infinity, unsafe, headers, signal } = attempt;
     const nodeTimeout = wantsStream ? undefined : { "X-Rlstore-Timeout": `${Math.ceil(timeoutMs * NODE_SHARE)}ms` };
+    for (const socket of this.#staleUntil > -Infinity ? Object.values(this.#agent.freeSockets).flat() : []) {
+      if (socket && (this.#answeredAt.get(socket) ?? 0) <= this.#staleUntil) socket.destroy();
+    }
     return new Promise((resolve, reject) => {
       const request: http.ClientRequest = (this.#secure ? https : http).request({
         ...urlToHttpOptions(this.#url),
@@ -148,6 +159,7 @@ export class Endpoint {
           stopTimers();
           return resolve({ response });
         }
+        this.#answeredAt.set(response.socket, this.#clock.now());
         let text = "";
         response.setEncoding("utf8").on("data", (chunk: string) => (text += chunk));
         response.on("end", () => {

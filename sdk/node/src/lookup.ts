@@ -12,6 +12,12 @@ const MAX_AGE_MS = 30_000; // of a result that no attempt has used
 export class Lookup {
   #unused?: Promise<Result>;
   #endedAt = Infinity; // a time of `performance.now()`
+  #rotations = 0;
+
+  /** Makes new connections begin with the name's next address. */
+  rotate(): void {
+    this.#rotations++;
+  }
 
   /** Returns the option `lookup` for one attempt. If that has ended before the result comes, the next one gets it. */
   forAttempt(hasEnded: () => boolean): LookupFunction {
@@ -21,10 +27,12 @@ export class Lookup {
         this.#unused = new Promise((resolve) => dns.lookup(hostname, options, (...result) => resolve(result)));
         void this.#unused.then(() => (this.#endedAt = performance.now()));
       }
-      void this.#unused.then((result) => {
+      void this.#unused.then(([error, found, family]) => {
         if (hasEnded()) return;
         this.#unused = undefined;
-        callback(...result);
+        if (!Array.isArray(found)) return callback(error, found, family);
+        const first = this.#rotations % found.length;
+        callback(error, [...found.slice(first), ...found.slice(0, first)]);
       });
     };
   }

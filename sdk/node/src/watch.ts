@@ -11,6 +11,7 @@ class NodeRecord {
   servedAt = -Infinity; // it answered a call, or said that it is ready
   leftAt = -Infinity;
   nextProbeAt = -Infinity;
+  misses = 0; // how often connections were left since the last answer, if it is the only endpoint
   failedAt = -Infinity; // a time of `performance.now()`; a node that didn't answer is avoided until it does
 }
 
@@ -22,6 +23,9 @@ class NodeRecord {
  * the same time again, it asks the other nodes. It leaves only if one of them does better, despite that head start. So
  * it stays if the cluster is electing a leader, if all nodes are far away, or if this process or its network is the
  * problem.
+ *
+ * A single endpoint may be a load balancer, so a probe can't tell anything about another connection. There, a request
+ * that is overdue leaves its connection as soon as another one shows a node that is ready.
  */
 export class Watch {
   readonly #clock: Clock;
@@ -41,6 +45,7 @@ export class Watch {
   /** Reports whether a request from the time `start` should stop waiting. Ask often, because that sends the probes. */
   shouldLeave(endpoint: Endpoint, start: number): boolean {
     const record = this.#recordOf(endpoint);
+    if (this.#records.size === 1) return this.#shouldLeaveConnection(endpoint, start);
     const better = start > record.leftAt && this.#findBetter(endpoint, start);
     if (better) {
       record.leftAt = this.#clock.now();
@@ -56,6 +61,7 @@ export class Watch {
     const now = this.#clock.now();
     record.answeredAt = record.servedAt = now;
     record.failedAt = -Infinity;
+    record.misses = 0;
     record.latencyMs += (Math.min(now - start, PROBE_TIMEOUT_MS) - record.latencyMs) / 8;
   }
 
@@ -67,6 +73,7 @@ export class Watch {
 
   /** Leaves a node that answers but can't help. Probes show whether the avoided ones are back, so no call has to. */
   moveOn(): void {
+    if (this.#records.size === 1) return this.#current.reconnect();
     this.#switch();
     for (const [endpoint, { failedAt }] of this.#records) {
       if (failedAt > -Infinity && endpoint !== this.#current) void this.#probe(endpoint);
@@ -80,6 +87,23 @@ export class Watch {
     const inTurn = [...endpoints.slice(next), ...endpoints.slice(0, next)];
     const failedAt = (endpoint: Endpoint) => this.#recordOf(endpoint).failedAt;
     this.#current = inTurn.reduce((best, each) => (failedAt(each) < failedAt(best) ? each : best));
+  }
+
+  /** Each miss adds patience, so that a cluster that is only slow gets to answer. */
+  #shouldLeaveConnection(endpoint: Endpoint, start: number): boolean {
+    const [record, now] = [this.#recordOf(endpoint), this.#clock.now()];
+    const patienceMs = Math.max(PATIENCE_MS, 2 * record.latencyMs);
+    if (start > record.leftAt && now >= start + (2 + record.misses) * patienceMs && now >= record.nextProbeAt) {
+      record.nextProbeAt = now + PATIENCE_MS / 2; // this one may get the silent node again
+      endpoint.reconnect(start + patienceMs);
+      const leave = (isReady: boolean) => {
+        if (!isReady || start <= record.leftAt) return;
+        record.leftAt = start + patienceMs;
+        record.misses++;
+      };
+      endpoint.isReady(PROBE_TIMEOUT_MS).then(leave, () => {});
+    }
+    return start <= record.leftAt;
   }
 
   #findBetter(endpoint: Endpoint, waitingSince: number): Endpoint | undefined {

@@ -48,8 +48,9 @@ class _Connection:
     http: h11.Connection = field(default_factory=lambda: h11.Connection(h11.CLIENT))
     used_at: float = 0.0
 
-    def is_open(self) -> bool:
-        return not self.reader.at_eof() and not self.writer.is_closing() and time.monotonic() - self.used_at < MAX_IDLE
+    def is_open(self, stale_until: float) -> bool:
+        is_fresh = self.used_at > max(stale_until, time.monotonic() - MAX_IDLE)
+        return is_fresh and not self.reader.at_eof() and not self.writer.is_closing()
 
     def close(self) -> None:
         self.writer.transport.abort()  # a polite end of TLS would wait for a frozen node
@@ -173,7 +174,7 @@ class AsyncTransport(Core):
 
     def _idle_connection(self, node: Node) -> _Connection | None:
         with contextlib.suppress(IndexError):
-            while not (connection := self._idle[node].pop()).is_open():
+            while not (connection := self._idle[node].pop()).is_open(self.watch.stale_until):
                 connection.close()
             return connection
         return None

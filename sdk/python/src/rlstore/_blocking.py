@@ -174,7 +174,7 @@ class BlockingTransport(Core):
 
     def _idle_connection(self, node: Node) -> "_Connection | None":
         with contextlib.suppress(IndexError):
-            while not (connection := self._idle[node].pop()).is_open():
+            while not (connection := self._idle[node].pop()).is_open(self.watch.stale_until):
                 connection.socket.close()
             return connection
         return None
@@ -228,8 +228,10 @@ class _Connection:
                 if rest:
                     exchange.check_time()
 
-    def is_open(self) -> bool:
+    def is_open(self, stale_until: float) -> bool:
         """A request on a connection that the node has closed would have an unknown outcome."""
+        if self.used_at <= stale_until:
+            return False
         idle_for = time.monotonic() - self.used_at
         if not FRESH < idle_for < MAX_IDLE:
             return idle_for <= FRESH

@@ -201,7 +201,9 @@ class Lane:
         if any(call.limit_headers for call in calls):
             headers["X-Rlstore-Headers"] = "true"
         body = first.body if first.path else {"requests": [call.body for call in calls]}
-        node, path, leave = core.nodes.pick(), first.path or BATCH, core.watch.should_leave
+        node, path = core.nodes.pick(), first.path or BATCH
+        # Behind one address, a long listing looks like a silent node.
+        leave = None if first.slow and len(core.config.nodes) == 1 else core.watch.should_leave
         return Exchange(core.config, node, first.method, path, body, headers, core.clock, end, leave, first.repeatable)
 
     def settle(self, attempt: Attempt, answer: Json | Problem) -> None:
@@ -219,7 +221,7 @@ class Lane:
             if any(isinstance(result, Problem) and result.retryable for result in results):
                 self._core.nodes.demote(node)
                 if attempt.exchange.done:
-                    self._core.watch.probe_avoided()
+                    self._core.watch.move_on()
             for call, result in zip(calls, results, strict=True):
                 if isinstance(result, Problem):
                     self._failed(call, result, now)

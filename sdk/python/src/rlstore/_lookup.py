@@ -7,6 +7,7 @@ the end of the process wait for its threads.
 import _thread
 import contextlib
 import ipaddress
+import itertools
 import math
 import socket
 import sys
@@ -55,6 +56,7 @@ class Lookups:
     def __init__(self) -> None:
         self._unused: dict[Node, _Lookup] = {}
         self._timed_out_at: dict[Address, float] = {}
+        self._rotations = itertools.count()
 
     def start(self, exchange: Exchange) -> Callable[[], list[Address] | None]:
         """Return a function to poll. It returns the addresses, best first, or None while the lookup runs."""
@@ -79,7 +81,9 @@ class Lookups:
             self._unused.pop(lookup.node, None)
         if not lookup.addresses:
             raise OSError(f"cannot look up {lookup.node.host}: {lookup.failure}")
-        return sorted(lookup.addresses, key=lambda address: self._timed_out_at.get(address, -math.inf))
+        first = next(self._rotations) % len(lookup.addresses)  # so that a new connection can avoid a silent node
+        in_turn = [*lookup.addresses[first:], *lookup.addresses[:first]]
+        return sorted(in_turn, key=lambda address: self._timed_out_at.get(address, -math.inf))
 
     def timed_out(self, address: Address) -> None:
         """Let the next attempt start with another address."""

@@ -3,9 +3,13 @@
 If a request waits and its node has said nothing for a while, the client asks that node whether it is ready. After the
 same time again, it asks the other nodes. It leaves only if one of them does better, despite that head start. So it
 stays if the cluster is electing a leader, if all nodes are far away, or if this process or its network is the problem.
+
+A single endpoint may be a load balancer, so a probe can't tell anything about another connection. There, a request that
+is overdue leaves its connection as soon as another one shows a node that is ready.
 """
 
 import math
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -26,6 +30,7 @@ class _Record:
     served_at: float = -math.inf  # it answered a call, or said that it is ready
     left_at: float = -math.inf
     next_probe_at: float = -math.inf
+    misses: int = 0  # how often connections were left since the last answer, if it is the only endpoint
 
 
 class Watch:
@@ -33,16 +38,31 @@ class Watch:
         """`send` sends a probe in the background, and then calls `probed`."""
         self._config, self._nodes, self._clock, self._send = config, nodes, clock, send
         self._records = {node: _Record() for node in config.nodes}
+        self.stale_until = -math.inf  # in time.monotonic; a connection without a later answer gets no more requests
 
     def should_leave(self, exchange: Exchange) -> bool:
         """Return whether to stop waiting for the node. An exchange asks once per tick, which sends the probes."""
-        if len(self._records) == 1:
-            return False
         record = self._records[exchange.node]
+        if len(self._records) == 1:
+            return self._should_leave_connection(exchange, record)
         if exchange.start > record.left_at and (better := self._find_better(exchange.node, exchange.start)):
             record.left_at = self._clock.now
             self._nodes.note(exchange.node, answered=False)
             self._nodes.promote(better)
+        return exchange.start <= record.left_at
+
+    def _should_leave_connection(self, exchange: Exchange, record: _Record) -> bool:
+        """Each miss adds patience, so that a cluster that is only slow gets to answer."""
+        now, patience = self._clock.now, max(PATIENCE, 2 * record.latency)
+        overdue_at = exchange.start + (2 + record.misses) * patience
+        if exchange.start <= record.left_at or now < overdue_at:
+            return exchange.start <= record.left_at
+        if record.served_at >= overdue_at:
+            record.left_at, record.misses = exchange.start + patience, record.misses + 1
+        elif now >= record.next_probe_at:
+            self.stale_until = max(self.stale_until, time.monotonic() - (now - exchange.start - patience))
+            self._probe(exchange.node)
+            record.next_probe_at = now + PATIENCE / 2  # that one may get the silent node again
         return exchange.start <= record.left_at
 
     def _find_better(self, node: Node, waiting_since: float) -> Node | None:
@@ -68,10 +88,13 @@ class Watch:
         if exchange.done:
             record, now = self._records[exchange.node], self._clock.now
             record.answered_at = record.served_at = now
+            record.misses = 0
             record.latency += (min(now - exchange.start, PROBE_TIMEOUT) - record.latency) / 8
 
-    def probe_avoided(self) -> None:
-        """Find out whether the avoided nodes are back, without making a call wait for them."""
+    def move_on(self) -> None:
+        """Leave a node that can't help. Probes show whether the avoided ones are back, so no call has to."""
+        if len(self._records) == 1:  # the next connection may get another node
+            self.stale_until = time.monotonic()
         for node in self._nodes.avoided():
             self._probe(node)
 
