@@ -104,6 +104,12 @@ func (r *run) planFailures(ctx context.Context) (*failureTable, error) {
 				continue
 			}
 		}
+		if f.network {
+			if err := checkNetwork(); err != nil {
+				skip(f, err)
+				continue
+			}
+		}
 		t.rows = append(t.rows, f)
 	}
 	for _, c := range columns {
@@ -133,6 +139,9 @@ func (r *run) measureFault(ctx context.Context, round int, f fault, c contender)
 			err = errors.Join(err, d.close())
 		}
 		s.close()
+		if s.net != "" {
+			err = errors.Join(err, s.net.close())
+		}
 	}()
 	if f.applies != nil && !f.applies(s.trio) {
 		return nil, nil
@@ -165,7 +174,13 @@ func (r *run) measureFault(ctx context.Context, round int, f fault, c contender)
 }
 
 // setUp starts the store, and does all that must precede the calls.
-func (s *scene) setUp(ctx context.Context, round int, f fault) error {
+func (s *scene) setUp(ctx context.Context, round int, f fault) (err error) {
+	if f.network {
+		if s.net, err = newNetwork(); err != nil {
+			return err
+		}
+		s.net.adopt(s.nodes())
+	}
 	if f.loopDisks { // for all nodes, because any of them may become the leader
 		for _, n := range s.nodes() {
 			d, err := mountLoopDisk(n.Dir)

@@ -17,6 +17,7 @@ type fault struct {
 	name
 	what      string // KEYS stands for -stored-keys
 	loopDisks bool   // each node needs a file system that can hang
+	network   bool   // each node needs a network namespace
 	// applies reports whether a store can have this fault. If nil, all can.
 	applies func(trio) bool
 	// prepare runs before the calls begin. It may be nil.
@@ -34,6 +35,8 @@ var faults = []fault{
 		name: "own-disk", what: "the disk of the callers' own node hangs", loopDisks: true,
 		applies: callersChooseNode, prepare: (*scene).callVictim, cause: (*scene).hangDisk,
 	},
+	{name: "link", what: "the link between the leader and the callers' node is cut", network: true, applies: callersChooseNode, cause: (*scene).cutLink},
+	{name: "port", what: "packets to the leader's Raft port are dropped", network: true, applies: callersChooseNode, cause: (*scene).closePort},
 	{name: "follower", what: "a follower is paused", prepare: (*scene).chooseFollower, cause: (*scene).pause},
 	{name: "restart", what: "a rolling restart", cause: (*scene).restartAll},
 	{
@@ -60,6 +63,7 @@ func callersChooseNode(t trio) bool { return !is[*redisTrio](t) }
 type scene struct {
 	trio
 	disks []*loopDisk // of each node, if the fault needs them
+	net   network     // if the fault needs one
 	keys  int         // to store before a snapshot or a split
 
 	leaderOf func(key string) int // before the fault
@@ -140,6 +144,29 @@ func (s *scene) hangDisk(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(backoff.Sleep(ctx, faultLength), d.thaw())
+}
+
+func (s *scene) cutLink(ctx context.Context) error {
+	caller := int(s.caller.Load())
+	return s.dropPackets(ctx, map[int]string{s.victim: "--source " + s.net.ip(caller), caller: "--source " + s.net.ip(s.victim)})
+}
+
+func (s *scene) closePort(ctx context.Context) error {
+	return s.dropPackets(ctx, map[int]string{s.victim: "--protocol tcp --dport " + portOf(s.nodes()[s.victim].Raft)})
+}
+
+// dropPackets applies a rule for each of some nodes; see [network.drop].
+func (s *scene) dropPackets(ctx context.Context, rules map[int]string) error {
+	err := s.checkRoles(ctx)
+	for node, rule := range rules {
+		if err == nil {
+			err = s.net.drop(node, rule)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(backoff.Sleep(ctx, faultLength), s.net.heal())
 }
 
 // restartAll restarts one node after the other, and the leader last. As with a load balancer, the calls leave a node
