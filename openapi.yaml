@@ -1114,6 +1114,7 @@ paths:
       summary: "Check that the node is ready"
       parameters:
         - {$ref: "#/components/parameters/Verbose"}
+        - {name: outage, in: query, description: "with ok, it is enough that the node can apply on_unavailable", schema: {type: string, enum: [ok]}}
       responses:
         "200":
           description: "The node is ready"

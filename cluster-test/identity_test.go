@@ -79,6 +79,9 @@ func TestAWipedNodeWaitsUntilItIsReplaced(t *testing.T) {
 	from := wiped.Log.Size()
 	wiped.start(t)
 	wiped.waitForLog(t, from, "rlstore cluster replace n3")
+	if _, err := wiped.Get(t.Context(), "/readyz?outage=ok"); err == nil || !strings.HasPrefix(err.Error(), "503") {
+		t.Errorf("/readyz?outage=ok returns %v, although the node knows no policy", err)
+	}
 	wiped.kill()
 	c.nodes[0].wantLeft(t, p.Name, "k", 67)
 

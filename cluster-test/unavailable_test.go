@@ -113,6 +113,8 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 			return err == nil && d.Source == "open"
 		})
 		survivor.waitNotReady(t, "no leader is known")
+		_, err = survivor.Get(t.Context(), "/readyz?outage=ok")
+		testutil.Must(t, err)
 	})
 
 	c.nodes[1].start(t)

@@ -117,7 +117,7 @@ var unboundedRoutes = []Route{
 	route("credit-list", "GET /v1/credits?policy&key&tag", takeOrRead, namespaced, (*Handler).listCredits),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),
 	route("livez", "GET /livez?verbose", public, clusterWide, (*Handler).livez),
-	route("readyz", "GET /readyz?verbose", public, clusterWide, (*Handler).readyz),
+	route("readyz", "GET /readyz?verbose&outage", public, clusterWide, (*Handler).readyz),
 	route("metrics", "GET /metrics", api.RoleMetrics, namespaced, (*Handler).serveMetrics),
 	route("version", "GET /v1/version", public, clusterWide, (*Handler).getVersion),
 	route("openapi", "GET /openapi.yaml", takeOrRead, namespaced, (*Handler).getOpenAPI),

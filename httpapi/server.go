@@ -20,6 +20,8 @@ const (
 	// idleTimeout is longer than the 90 s of Go's HTTP client. If the server closed an idle connection first, a
 	// request could get lost.
 	idleTimeout = 2 * time.Minute
+	// reviewEvery is how often a connection in use asks [Server.CanServe]. If no node can, clients don't reconnect for each request.
+	reviewEvery = time.Second
 	// lingerTime is how long a stopping server still answers proxies on their open connections.
 	lingerTime = 500 * time.Millisecond
 )
@@ -27,6 +29,12 @@ const (
 // Server is an HTTP server that also manages streams (see stream.go). [http.Server] stops tracking a connection
 // once it is upgraded.
 type Server struct {
+	// Set these before Serve, if at all.
+	IdleTimeout time.Duration
+	// CanServe reports whether the node can decide any take. While it can't, the server closes its connections, so that a load balancer
+	// can give their clients another node.
+	CanServe func() bool
+
 	http          *http.Server
 	handler       http.Handler
 	upgradedConns atomic.Int64
@@ -42,11 +50,13 @@ type Server struct {
 // stoppingKey finds Server.stopping in the context of a request.
 type stoppingKey struct{}
 
-// NewServer returns a server for handler, with timeouts that close slow and half-open connections within two
-// minutes.
+// reviewKey finds the *atomic.Pointer[time.Time] of a connection's last review in the context of a request.
+type reviewKey struct{}
+
+// NewServer returns a server for handler, with timeouts that close slow and half-open connections.
 func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 	base, cancel := context.WithCancel(context.Background())
-	s := &Server{handler: handler, cancelRequests: cancel, lingerTime: lingerTime}
+	s := &Server{handler: handler, cancelRequests: cancel, lingerTime: lingerTime, IdleTimeout: idleTimeout}
 	s.stopping, s.beginStop = context.WithCancel(base)
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.serve),
@@ -54,7 +64,11 @@ func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 		ReadHeaderTimeout: 5 * time.Second, // headers fit into one or two packets
 		ReadTimeout:       readTimeout,
 		WriteTimeout:      writeTimeout,
-		IdleTimeout:       idleTimeout,
+		ConnContext: func(ctx context.Context, _ net.Conn) context.Context {
+			reviewedAt := new(atomic.Pointer[time.Time])
+			reviewedAt.Store(new(time.Now()))
+			return context.WithValue(ctx, reviewKey{}, reviewedAt)
+		},
 		// The default of 1 MiB is far more than the API needs.
 		MaxHeaderBytes: 32 << 10,
 		// Answer "OPTIONS *" with a 404 problem, like any unknown route.
@@ -67,6 +81,7 @@ func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 // Serve is like [http.Server.Serve].
 func (s *Server) Serve(l net.Listener) error {
 	s.listener.Store(&l)
+	s.http.IdleTimeout = s.IdleTimeout
 	err := s.http.Serve(l)
 	if s.stopping.Err() != nil {
 		return http.ErrServerClosed
@@ -81,7 +96,20 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Connection", "close")
 		}
 	}
+	if s.shouldClose(r) {
+		w.Header().Set("Connection", "close")
+	}
 	s.serveOrUpgrade(w, r)
+}
+
+// shouldClose reports whether a request should be the last one of its connection.
+func (s *Server) shouldClose(r *http.Request) bool {
+	reviewedAt := r.Context().Value(reviewKey{}).(*atomic.Pointer[time.Time])
+	if s.CanServe == nil || time.Since(*reviewedAt.Load()) < reviewEvery {
+		return false
+	}
+	reviewedAt.Store(new(time.Now()))
+	return !s.CanServe()
 }
 
 // linger refuses new connections, and gives proxies time to leave the open ones. [http.Server.Shutdown] drops requests

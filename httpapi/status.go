@@ -26,8 +26,15 @@ func (h *Handler) livez(w http.ResponseWriter, _ *request) error {
 // readyz reports whether this node can serve. It lists all checks if one fails, or with ?verbose.
 func (h *Handler) readyz(w http.ResponseWriter, r *request) error {
 	status, verdict := http.StatusOK, "readyz check passed"
+	checks := h.Ready
+	if r.query.choice("outage", "ok") != "" {
+		checks = h.outageChecks
+	}
+	if r.query.err != nil {
+		return r.query.err
+	}
 	var b strings.Builder
-	for _, c := range h.Ready() {
+	for _, c := range checks() {
 		if c.OK {
 			b.WriteString("[+]" + c.Name + " ok\n")
 			continue
@@ -44,6 +51,15 @@ func (h *Handler) readyz(w http.ResponseWriter, r *request) error {
 	}
 	respondBytes(w, status, mediaText, []byte(b.String()))
 	return nil
+}
+
+// outageChecks pass if the node can decide takes, or else apply their policies' on_unavailable. An edge always can.
+func (h *Handler) outageChecks() []api.ReadinessCheck {
+	if h.edge != nil {
+		return nil
+	}
+	checks := slices.DeleteFunc(h.Ready(), func(c api.ReadinessCheck) bool { return c.Name != "member" })
+	return append(checks, api.ReadinessCheck{Name: "policies", OK: h.Catalog.CatalogUsable(), Detail: "this node does not have them all"})
 }
 
 func (h *Handler) serveMetrics(w http.ResponseWriter, r *request) error {

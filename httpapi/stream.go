@@ -50,7 +50,7 @@ func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) {
 	r = r.Clone(r.Context())
 	r.Body = io.NopCloser(&out.batch)
 	for out.err == nil {
-		conn.SetReadDeadline(time.Now().Add(idleTimeout))
+		conn.SetReadDeadline(time.Now().Add(s.IdleTimeout))
 		if s.stopping.Err() != nil { // the line above may have replaced Shutdown's deadline
 			return
 		}
@@ -61,7 +61,9 @@ func (s *Server) serveStream(w http.ResponseWriter, r *http.Request) {
 		conn.SetReadDeadline(time.Now().Add(readTimeout))
 		out.batch.N, r.ContentLength = int64(frame.Length), int64(frame.Length)
 		s.handler.ServeHTTP(out, r)
-		clear(out.header)
+		if clear(out.header); s.shouldClose(r) {
+			return
+		}
 	}
 }
 

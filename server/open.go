@@ -18,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/quota"
@@ -213,7 +214,7 @@ func (b *builder) addLimiter() {
 // addAPI sets up the ports for HTTP and Redis clients.
 func (b *builder) addAPI() {
 	b.registry.MustRegister(b.node.Collectors()...)
-	b.registry.MustRegister(buildInfo(), collectors.NewGoCollector(),
+	b.registry.MustRegister(buildInfo(), logqueue.Collector(), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	g := guard.New(b.node, b.rootToken)
 	b.guard = g
@@ -232,6 +233,7 @@ func (b *builder) addAPI() {
 	}
 	b.listener = forClients(b.httpListener)
 	b.http = httpapi.NewServer(dashboard.Wrap(handler, g, b.cfg.UIKeyLength), b.log)
+	b.http.IdleTimeout, b.http.CanServe = b.cfg.HTTPIdleTimeout, b.canServe
 	b.registry.MustRegister(b.refusals)
 	if b.redisListener != nil {
 		scripts, _ := respapi.ParseScripts(b.cfg.RedisScripts) // New has validated them

@@ -123,6 +123,14 @@ func (s *Server) Cluster() api.Cluster { return s.node.Cluster() }
 // Name returns the node id, which is configured or generated.
 func (s *Server) Name() string { return s.node.Name() }
 
+// ReopenAuditLog lets the audit log continue in a new file, after its old one was moved away.
+func (s *Server) ReopenAuditLog() { s.audit.Reopen() }
+
+// canServe reports whether this node can decide any take.
+func (s *Server) canServe() bool {
+	return s.node.CheckMembership() == nil && s.node.CatalogUsable() && s.node.Groups().AnyShardServes()
+}
+
 // Node returns the Raft node. Only simulations need it.
 func (s *Server) Node() *raftnode.Node { return s.node }
 

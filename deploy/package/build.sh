@@ -14,6 +14,7 @@ root=$work/root
 install -D -m 755 "$binary" "$root/usr/bin/rlstore"
 install -D -m 644 -t "$root/usr/lib/systemd/system" "$here/rlstore.service"
 install -D -m 644 -t "$root/etc/rlstore" "$here/rlstore.yaml"
+install -D -m 644 "$here/logrotate" "$root/etc/logrotate.d/rlstore"
 install -D -m 644 "$here/../../LICENSE" "$root/usr/share/doc/rlstore/copyright"
 
 build_rpm() {
@@ -43,6 +44,7 @@ $(cat "$here/before-remove.sh")
 /usr/share/doc/rlstore
 %dir /etc/rlstore
 %config(noreplace) /etc/rlstore/rlstore.yaml
+%config(noreplace) /etc/logrotate.d/rlstore
 END
 	declare -A rpm_arch=([amd64]=x86_64 [arm64]=aarch64)
 	rpmbuild --quiet -bb --target "${rpm_arch[$arch]}-linux" --define "_topdir $work/rpm" "$work/rlstore.spec"
@@ -52,7 +54,7 @@ END
 build_deb() {
 	install -D -m 755 "$here/after-install.sh" "$root/DEBIAN/postinst"
 	install -m 755 "$here/before-remove.sh" "$root/DEBIAN/prerm"
-	echo /etc/rlstore/rlstore.yaml >"$root/DEBIAN/conffiles"
+	printf '%s\n' /etc/rlstore/rlstore.yaml /etc/logrotate.d/rlstore >"$root/DEBIAN/conffiles"
 	cat >"$root/DEBIAN/control" <<END
 Package: rlstore
 Version: $version

@@ -4,10 +4,8 @@ package audit
 import (
 	"cmp"
 	"encoding/json"
-	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -118,20 +116,4 @@ func (l *Log) Event(e api.Event) {
 	if e.Type == api.EventMember {
 		l.Write(Line{Time: e.At, Action: "member-" + e.Change, Change: Change{Member: e.Node}, Result: "done"})
 	}
-}
-
-// OpenFile opens a file for [NewLog]. "-" means stdout, and "" means no file. The file stays open
-// until the process ends.
-func OpenFile(path string) (io.Writer, error) {
-	switch path {
-	case "":
-		return nil, nil
-	case "-":
-		return os.Stdout, nil
-	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("cannot open the audit log: %w", err)
-	}
-	return f, nil
 }

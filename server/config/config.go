@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/util/logqueue"
 )
 
 // Config is the configuration of a node. The zero value of a field selects its default; see
@@ -34,6 +35,8 @@ type Config struct {
 	// HTTPAdvertise is the URL or host:port where clients and other nodes reach the API.
 	// Default: HTTPAddr.
 	HTTPAdvertise string
+	// HTTPIdleTimeout is how long the API keeps an idle connection open. Default: two minutes, which is also the least.
+	HTTPIdleTimeout time.Duration
 	// RaftAddr is the host:port where the node listens for other nodes. Port 0 means any
 	// free port. Default: 127.0.0.1:9101.
 	RaftAddr string
@@ -106,10 +109,14 @@ const (
 	defaultRaftAddr = "127.0.0.1:9101"
 )
 
+// minIdleTimeout exceeds the 90 s for which Go's HTTP client reuses a connection.
+const minIdleTimeout = 2 * time.Minute
+
 // WithDefaults returns c with the defaults filled in.
 func (c Config) WithDefaults() Config {
 	c.DataDir = cmp.Or(c.DataDir, "./rlstore-data")
 	c.HTTPAddr = cmp.Or(c.HTTPAddr, defaultHTTPAddr)
+	c.HTTPIdleTimeout = cmp.Or(c.HTTPIdleTimeout, minIdleTimeout)
 	c.RaftAddr = cmp.Or(c.RaftAddr, defaultRaftAddr)
 	c.Shards = cmp.Or(c.Shards, 3)
 	c.ClusterName = cmp.Or(c.ClusterName, "rlstore")
@@ -133,7 +140,7 @@ func (c Config) withDerivedDefaults() Config {
 		c.RaftAdvertise = c.RaftAddr
 	}
 	if c.Logger == nil {
-		c.Logger = c.NewLogger(os.Stderr)
+		c.Logger = c.NewLogger(logqueue.New(os.Stderr))
 	}
 	return c
 }

@@ -30,6 +30,7 @@ func (c *Config) settings() []Setting {
 		{"http-addr", &c.HTTPAddr, "`host:port` where the API listens"},
 		{"http-advertise", &c.HTTPAdvertise,
 			"`host:port` or URL where clients and nodes reach the API (default: --http-addr)"},
+		{"http-idle-timeout", &c.HTTPIdleTimeout, "`duration` for which the API keeps an idle connection; make it exceed your load balancer's"},
 		{"raft-addr", &c.RaftAddr, "`host:port` where this node listens for other nodes"},
 		{"raft-advertise", &c.RaftAdvertise, "`host:port` where other nodes reach this one (default: --raft-addr)"},
 		{"redis-addr", &c.RedisAddr, "`host:port` where this node listens for Redis clients (default: off)"},

@@ -75,6 +75,9 @@ func (v *validator) checkNode() {
 }
 
 func (v *validator) checkAddresses() {
+	if d := v.HTTPIdleTimeout; d < minIdleTimeout {
+		v.reportf("http-idle-timeout", "%v is too short; use at least %v, because clients reuse idle connections", d, minIdleTimeout)
+	}
 	errHTTP, errRaft := checkAddr(v.HTTPAddr, defaultHTTPAddr), checkAddr(v.RaftAddr, defaultRaftAddr)
 	v.report("http-addr", errHTTP)
 	v.report("raft-addr", errRaft)

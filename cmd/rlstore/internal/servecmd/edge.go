@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/util/logqueue"
 )
 
 // NewEdge returns the edge command.
@@ -48,7 +49,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 			if err := cfg.Validate(); err != nil {
 				return cli.InvalidUsage(err)
 			}
-			cfg.Logger = slog.New(slog.NewTextHandler(a.Stderr, nil))
+			cfg.Logger = slog.New(slog.NewTextHandler(logqueue.New(a.Stderr), nil))
 			ctx, stop := cli.UntilSignal(cmd.Context())
 			defer stop()
 			opts := []client.Option{client.WithLogger(cfg.Logger)}

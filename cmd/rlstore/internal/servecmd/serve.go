@@ -2,7 +2,11 @@
 package servecmd
 
 import (
+	"context"
+	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -76,7 +80,7 @@ func NewServe(a *cli.App) *cobra.Command {
 		Use:   "serve",
 		Short: "Run a node",
 		Long: `Run one node. On SIGTERM or SIGINT, the node hands over the shards that it leads, finishes
-its requests and stops. A second signal stops it immediately.
+its requests and stops. A second signal stops it immediately. On SIGHUP, it reopens its audit log.
 
 Each setting can be a flag (--node-id), an environment variable (RLSTORE_NODE_ID) or a key in
 the --config file (node-id: n1). Flags override variables, and variables override the file.
@@ -103,15 +107,29 @@ To see the result, run 'rlstore config print' with the same flags.`,
 			}
 			ctx, stop := cli.UntilSignal(cmd.Context())
 			defer stop()
+			hangups := make(chan os.Signal, 1)
+			signal.Notify(hangups, syscall.SIGHUP) // until the process ends, or one could cut the handover short
 			s, err := server.New(cfg)
 			if err != nil {
 				return err
 			}
+			go reopenOn(ctx, hangups, s)
 			return s.Run(ctx)
 		},
 	}
 	registerSettings(cmd.Flags())
 	return cmd
+}
+
+func reopenOn(ctx context.Context, signals <-chan os.Signal, s *server.Server) {
+	for {
+		select {
+		case <-signals:
+			s.ReopenAuditLog()
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // NewConfig returns the config commands.
