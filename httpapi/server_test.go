@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -18,11 +19,11 @@ func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 	node := newTestNode(t)
 	server := NewServer(node.handler, node.handler.Logger)
 	srv := server.http
-	if min(srv.ReadHeaderTimeout, srv.ReadTimeout, srv.WriteTimeout, srv.IdleTimeout) == 0 || srv.MaxHeaderBytes == 0 {
+	if min(srv.ReadHeaderTimeout, srv.ReadTimeout, srv.WriteTimeout, server.IdleTimeout) == 0 || srv.MaxHeaderBytes == 0 {
 		t.Fatal("a limit is not set")
 	}
 	const short = 100 * time.Millisecond // shorter than in production, to make the test fast
-	srv.ReadHeaderTimeout, srv.ReadTimeout, srv.IdleTimeout = short, 2*short, short
+	srv.ReadHeaderTimeout, srv.ReadTimeout, server.IdleTimeout = short, 2*short, short
 	addr := listen(t, server)
 	const take = "POST /v1/take HTTP/1.1\r\nHost: localhost\r\n"
 	for name, sent := range map[string]string{
@@ -47,6 +48,34 @@ func TestHalfOpenConnectionsAreClosed(t *testing.T) {
 	if node.memory.Used() != 0 {
 		t.Error("a request still counts as in flight")
 	}
+}
+
+func TestAConnectionEndsWhenItIsIdleOrItsNodeCannotServe(t *testing.T) {
+	node := newTestNode(t)
+	start := func(t *testing.T, configure func(*Server)) (ask func() *http.Response, in *bufio.Reader) {
+		server := NewServer(node.handler, node.handler.Logger)
+		configure(server)
+		conn := dial(t, listen(t, server))
+		in = bufio.NewReader(conn)
+		return func() *http.Response {
+			io.WriteString(conn, "HEAD /livez HTTP/1.1\r\nHost: localhost\r\n\r\n")
+			resp, err := http.ReadResponse(in, &http.Request{Method: http.MethodHead})
+			testutil.Must(t, err)
+			return resp
+		}, in
+	}
+	t.Run("idle", func(t *testing.T) {
+		ask, in := start(t, func(s *Server) { s.IdleTimeout = 100 * time.Millisecond })
+		testutil.Equal(t, "the answer closes it", ask().Close, false)
+		_, err := in.ReadByte()
+		testutil.Equal(t, "the end", err, io.EOF)
+	})
+	t.Run("cannot serve", func(t *testing.T) {
+		var reviews atomic.Int32
+		ask, _ := start(t, func(s *Server) { s.CanServe = func() bool { return reviews.Add(1) == 1 } })
+		testutil.Eventually(t, "an answer closes it", func() bool { return ask().Close })
+		testutil.Equal(t, "reviews", reviews.Load(), 2)
+	})
 }
 
 func TestOnlyMalformedRequestsAreAnsweredByNetHTTP(t *testing.T) {

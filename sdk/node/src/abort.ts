@@ -16,14 +16,15 @@ const GRACE_MS = 1000;
 /** Lets an aborted call give back what it has got. If that takes long, as in an outage, it goes on unobserved. */
 export async function withGrace<T>(signal: AbortSignal | undefined, call: Promise<T>): Promise<T> {
   if (!signal) return call;
-  let [timer, stop]: [NodeJS.Timeout?, (() => void)?] = [];
+  let timer: NodeJS.Timeout | undefined;
+  let stop = () => {};
   const late = new Promise<never>((_, reject) => {
     stop = onAbort(signal, () => (timer = setTimeout(reject, GRACE_MS, signal.reason)));
   });
   try {
     return await Promise.race([call, late]);
   } finally {
-    stop?.();
+    stop();
     clearTimeout(timer);
   }
 }

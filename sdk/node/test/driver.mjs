@@ -28,7 +28,8 @@ function edit(send) {
 }
 
 async function run(client, call) {
-  const { op, policy, key, cost, receipt, also, priority, ttl_ms: ttlMs, on_expiry: onExpiry, max_wait_ms: maxWaitMs } = call;
+  const { op, policy, key, cost, receipt, also, priority } = call;
+  const { ttl_ms: ttlMs, on_expiry: onExpiry, max_wait_ms: maxWaitMs } = call;
   switch (op) {
     case "take": {
       const decision = await client.take(policy, key, { cost, also, priority, maxWaitMs });
