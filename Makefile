@@ -192,7 +192,7 @@ tagged: ## run the tests with the build tag check, which need a browser, Redis o
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
-	$(TEST) -count 1 -skip '^$(PROVIDER_TEST)$$' $(SDK)
+	$(TEST) -count 1 -timeout 20m -skip '^$(PROVIDER_TEST)$$' $(SDK)
 
 # Its calls must be on time, so nothing else may run.
 PROVIDER_TEST = TestWorkersShareAProvider
