@@ -66,6 +66,7 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	c.mustTransfer(0, "n1")
 	c.close(2)
 	n := c.open(2, intercept(callsHandshake, func() error { return errors.New("no calls in this test") }))
+	n.leadershipBlocks.Add(1) // or it would lead, as the only node that all can call
 	testutil.Eventually(t, "the node follows the leader", func() bool { return n.CatalogView().SlotMapVersion() > 0 })
 	for _, other := range c.nodes[:2] {
 		testutil.Eventually(t, "another node sends its status", func() bool {

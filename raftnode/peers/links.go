@@ -59,6 +59,7 @@ type link struct {
 	reportAge  int
 	unanswered int
 	isPinging  bool
+	age        int // since this node has started, or learned of the other
 
 	downFor   int // without evidence that it is up
 	unsettled int // counts down to 0
@@ -84,7 +85,7 @@ func (ls *links) tick(others []member.Member) (toPing []member.Member) {
 		if l == nil {
 			l = &link{reportAge: brokenTicks, unanswered: brokenTicks, unsettled: settleTicks}
 		}
-		byID[m.ID], l.reportAge, l.unanswered = l, l.reportAge+1, l.unanswered+1
+		byID[m.ID], l.reportAge, l.unanswered, l.age = l, l.reportAge+1, l.unanswered+1, l.age+1
 		if !l.isPinging {
 			l.isPinging, toPing = true, append(toPing, m)
 		}
@@ -150,7 +151,8 @@ func (ls *links) reportOf(id member.ID) (r report) {
 	if id == ls.self {
 		r = report{Links: ls.own, Unanswered: map[member.ID]int{}}
 		for other, l := range ls.byID {
-			if r.Unanswered[other] = l.unanswered; l.reportAge <= freshTicks {
+			r.Unanswered[other] = min(l.unanswered, l.age) // the others may not have noticed a quick restart
+			if l.reportAge <= freshTicks {
 				r.Heard = append(r.Heard, other)
 			}
 		}

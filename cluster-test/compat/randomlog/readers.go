@@ -43,9 +43,9 @@ func (g *generator) inspectShard(s *shard) {
 
 func (g *generator) replayTake() {
 	t := g.randomTarget()
-	set, hasDay := t.limits(), func(l wire.Limit) bool { return l.StartsOn != 0 }
-	slides := slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Algorithm == wire.SlidingWindow })
-	if slides || set.AllMeters() != nil || set.CreditLimit() >= 0 || slices.ContainsFunc(set.Limits, hasDay) { // a replay has the newest rules
+	set := t.limits()
+	hasNewerRules := func(l wire.Limit) bool { return l.StartsOn != 0 || l.IsClosed() || l.Algorithm == wire.SlidingWindow }
+	if set.AllMeters() != nil || set.CreditLimit() >= 0 || slices.ContainsFunc(set.Limits, hasNewerRules) { // a replay has the newest rules
 		return
 	}
 	limits := &script.Policy{Set: t.limits().Encoded}
