@@ -1,6 +1,8 @@
 package client_test
 
 import (
+	"bytes"
+	"io"
 	"net/http"
 	"sync/atomic"
 	"testing"
@@ -8,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // pausable is a fake cluster whose nodes can stop answering any request.
@@ -52,6 +55,35 @@ func TestASilentNodeCostsOneShortWait(t *testing.T) {
 			testutil.Equal(t, "charged", f.spent("k"), 22)
 		})
 	}
+}
+
+// slowBatches is a fake cluster that needs a while for each batch with the key "slow", and no time for anything else.
+type slowBatches struct{ *fake }
+
+func (s slowBatches) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Body != nil {
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if bytes.Contains(body, []byte("slow")) && backoff.Sleep(r.Context(), 500*time.Millisecond) != nil {
+			return nil, r.Context().Err()
+		}
+	}
+	return s.fake.RoundTrip(r)
+}
+
+func TestASlowShardBehindOneAddressIsNotSilent(t *testing.T) {
+	withFake(t, func(t *testing.T, f *fake) {
+		c := newClient(t, f.urls[:1], client.WithOnlyEndpoints(), withTransport(slowBatches{f}))
+		for i := range 30 {
+			wantAllowed(t, c, "k")
+			start := time.Now()
+			wantAllowed(t, c, "slow")
+			if i > 0 {
+				testutil.Equal(t, "a later wait", time.Since(start), 500*time.Millisecond)
+			}
+		}
+		testutil.Equal(t, "charged", f.spent("slow"), 30)
+	})
 }
 
 func TestANewClientDoesNotWaitForSilentEndpoints(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 type Request struct {
 	Body   []byte   // the encoded batch; only [wire.Batch.IsFirst] differs between attempts
 	Traces []string // traceparents
+	Tries  int      // earlier attempts
 
 	// Begin must be called just before the first byte of Body goes out. It may be called several times, and even
 	// after the attempt has ended. If it returns false, nothing may be sent, and the error is [ErrStopped].
@@ -39,8 +40,8 @@ var (
 // submit them again.
 func (s *Sender) send(ctx context.Context, b *batch) (refusal *api.Problem, stopErr error) {
 	var retries backoff.Backoff
-	for start := time.Now(); ctx.Err() == nil; {
-		state, err := s.attempt(ctx, b)
+	for start, tries := time.Now(), 0; ctx.Err() == nil; tries++ {
+		state, err := s.attempt(ctx, b, tries)
 		switch {
 		case err == nil, errors.Is(err, ErrStopped):
 			return nil, nil
@@ -66,7 +67,7 @@ func (s *Sender) send(ctx context.Context, b *batch) (refusal *api.Problem, stop
 
 // attempt sends a batch once, delivers the results, and returns the batch's new state. If some items still have no
 // result, the error says why.
-func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
+func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, error) {
 	s.mu.Lock()
 	earlierUnknown := b.state == maybeApplied // an earlier attempt has an unknown outcome
 	s.mu.Unlock()
@@ -80,7 +81,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch) (batchState, error) {
 	if earlierUnknown {
 		body = wire.AsRetry(body)
 	}
-	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, Request{Body: body, Traces: b.traces, Begin: begin})
+	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, Request{Body: body, Traces: b.traces, Tries: tries, Begin: begin})
 	fromShard := batchErr == nil && isFromShard(reply)
 	// If a policy has gained or lost a pool, a node may pass a retry to a shard that knows nothing of earlier attempts.
 	knowsBatch := batchErr == nil && slices.Contains([]uint32{0, s.shard, b.shard}, reply.Commit.Shard)

@@ -28,6 +28,8 @@ const (
 	silencePoll = 20 * time.Millisecond
 	// maxSilence is how long a silent node is pinged. After that, it gets another chance.
 	maxSilence = time.Minute
+	// slowMemory is for how long a slowReply adds patience.
+	slowMemory = 10 * time.Second
 )
 
 // ErrSilent is the error of [Node.SendUnlessSilent] if it has left the node.
@@ -40,17 +42,24 @@ type pulse struct {
 	heardAt  atomic.Pointer[time.Time] // of the last answer
 	isKnown  atomic.Bool               // the node has answered a batch, so its round trip is known or being measured
 
-	misses atomic.Int64 // how often connections were left since the last reply; see leaveSilentConnections
+	slow atomic.Pointer[slowReply] // the latest, if [Node.IsOnly]
 
 	mu       sync.Mutex // guards the rest
 	waiting  []*attempt // the oldest first
 	watching bool       // watchAttempts is running
 }
 
+// slowReply is a reply that took longer than a silent connection is waited for.
+type slowReply struct {
+	at   time.Time
+	took time.Duration
+}
+
 // attempt is a batch that waits for its answer.
 type attempt struct {
 	start     time.Time
 	roundTrip time.Duration
+	tries     int
 	canLeave  func() bool
 	cancel    context.CancelFunc
 	wasLeft   atomic.Bool
@@ -70,7 +79,7 @@ func (p *pulse) recordAnswer() {
 // one. guess is the round trip to assume for a node that has not answered yet.
 func (n *Node) SendUnlessSilent(ctx context.Context, batch batcher.Request, forward Forwarding, guess time.Duration,
 	canLeave func() bool) (*wire.Reply, error) {
-	a := &attempt{start: time.Now(), roundTrip: guess, canLeave: canLeave}
+	a := &attempt{start: time.Now(), roundTrip: guess, tries: batch.Tries, canLeave: canLeave}
 	if n.pulse.isKnown.Load() {
 		a.roundTrip = n.RoundTrip()
 	}
@@ -82,7 +91,9 @@ func (n *Node) SendUnlessSilent(ctx context.Context, batch batcher.Request, forw
 	defer n.pulse.remove(a)
 	reply, err := n.send(ctx, batch, forward)
 	if err == nil && n.IsOnly {
-		n.pulse.misses.Store(0)
+		if took := time.Since(a.start); took > LateAfter+pingPatience {
+			n.pulse.slow.Store(&slowReply{time.Now(), took})
+		}
 	}
 	if a.wasLeft.Load() && errors.Is(err, context.Canceled) {
 		return nil, ErrSilent
@@ -140,10 +151,13 @@ func (n *Node) watchAttempts() {
 }
 
 // leaveSilentConnections cancels the attempts that are overdue, if a new connection shows a node that is ready. Behind a load balancer,
-// a ping can't tell anything about another connection. Each miss adds patience, so that a cluster that is only slow gets to answer.
+// a ping can't tell anything about another connection. Each try doubles the patience, so that a shard that is only slow gets to answer.
 func (n *Node) leaveSilentConnections(waiting []*attempt) {
-	patience := (LateAfter + pingPatience + waiting[0].roundTrip) * time.Duration(2+n.pulse.misses.Load()) / 2
-	overdue := slices.DeleteFunc(waiting, func(a *attempt) bool { return time.Since(a.start) < patience })
+	patience := LateAfter + pingPatience + waiting[0].roundTrip
+	if slow := n.pulse.slow.Load(); slow != nil && time.Since(slow.at) < slowMemory {
+		patience = max(patience, 2*slow.took)
+	}
+	overdue := slices.DeleteFunc(waiting, func(a *attempt) bool { return time.Since(a.start) < patience<<min(a.tries, 8) })
 	if len(overdue) == 0 {
 		return
 	}
@@ -153,7 +167,6 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 	if _, err := n.Do(ctx, &Request{Method: http.MethodGet, Path: "/readyz"}); err != nil {
 		return
 	}
-	n.pulse.misses.Add(1)
 	for _, a := range overdue {
 		a.wasLeft.Store(true)
 		a.cancel()

@@ -16,6 +16,7 @@ interface Take {
   since: number;
   deadline: number;
   sendBy: number;
+  tries: number;
   resolve: (decision: Decision) => void;
   reject: (error: unknown) => void;
 }
@@ -25,6 +26,7 @@ interface BatchOptions {
   wantsHeaders: boolean;
   timeoutMs: number;
   sendBy: number;
+  tries: number;
 }
 
 /** Combines the takes of one turn of the event loop into batches. It never waits for more. */
@@ -41,17 +43,24 @@ export class Batcher {
   }
 
   /** Makes one attempt at a take. */
-  take(json: string, wantsHeaders: boolean, deadline: number, sendBy: number): Promise<Decision> {
+  take(json: string, wantsHeaders: boolean, deadline: number, sendBy: number, tries: number): Promise<Decision> {
     return new Promise((resolve, reject) => {
       if (this.#waiting.length === 0) setImmediate(() => this.#flush());
-      this.#waiting.push({ json, wantsHeaders, since: this.#cluster.clock.now(), deadline, sendBy, resolve, reject });
+      const since = this.#cluster.clock.now();
+      this.#waiting.push({ json, wantsHeaders, since, deadline, sendBy, tries, resolve, reject });
     });
   }
 
   /** Makes one attempt at an atomic batch. An error in one take fails all. */
-  async takeAtomically(requests: string[], headers: boolean, deadline: number, sendBy: number): Promise<Decision[]> {
+  async takeAtomically(
+    requests: string[],
+    headers: boolean,
+    deadline: number,
+    sendBy: number,
+    tries: number,
+  ): Promise<Decision[]> {
     const timeoutMs = attemptMs(deadline, this.#cluster.clock.now());
-    const results = await this.#post(requests, { atomic: true, wantsHeaders: headers, timeoutMs, sendBy });
+    const results = await this.#post(requests, { atomic: true, wantsHeaders: headers, timeoutMs, sendBy, tries });
     const error = results.find((result) => result instanceof RlstoreError);
     if (error) throw error;
     return results as Decision[];
@@ -80,8 +89,9 @@ export class Batcher {
     try {
       const wantsHeaders = takes.some((take) => take.wantsHeaders);
       const sendBy = takes.reduce((earliest, take) => Math.min(earliest, take.sendBy), Infinity);
+      const tries = takes.reduce((most, take) => Math.max(most, take.tries), 0);
       const requests = takes.map((take) => take.json);
-      const results = await this.#post(requests, { atomic: false, wantsHeaders, timeoutMs, sendBy });
+      const results = await this.#post(requests, { atomic: false, wantsHeaders, timeoutMs, sendBy, tries });
       results.forEach((result, i) => {
         if (result instanceof RlstoreError) takes[i]!.reject(result);
         else takes[i]!.resolve(result);
@@ -95,7 +105,7 @@ export class Batcher {
 
   async #post(
     requests: string[],
-    { atomic, wantsHeaders, timeoutMs, sendBy }: BatchOptions,
+    { atomic, wantsHeaders, timeoutMs, sendBy, tries }: BatchOptions,
   ): Promise<(Decision | RlstoreError)[]> {
     const { results } = await this.#cluster.post<{ results?: (WireDecision | { error: Problem })[] }>({
       path: "/v1/take/batch",
@@ -103,6 +113,7 @@ export class Batcher {
       headers: wantsHeaders ? { "X-Rlstore-Headers": "true" } : undefined,
       timeoutMs,
       sendBy,
+      tries,
       unsafe: this.#unsafe,
     });
     if (results?.length !== requests.length) {

@@ -147,8 +147,8 @@ export class Client {
     const json = withField(encodeTake(policy, key, options), "max_wait_ms", maxWaitMs);
     const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
     const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));
-    const attempt = (deadline: number, sendBy: number) =>
-      batcher.take(json, options.headers ?? false, deadline, sendBy);
+    const attempt = (deadline: number, sendBy: number, tries: number) =>
+      batcher.take(json, options.headers ?? false, deadline, sendBy, tries);
     const decision = this.#cluster.retry(repeat, attempt);
     return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error, options)) : decision;
   }

@@ -24,7 +24,7 @@ export function attemptMs(deadline: number, now: number): number {
 export type Repeat = "read-only" | "idempotent" | "disposable" | "unsafe";
 
 /** Makes one attempt. `deadline` is a time of the cluster's {@link Clock}, and `sendBy` is {@link Attempt.sendBy}. */
-type Try<T> = (deadline: number, sendBy: number) => Promise<T>;
+type Try<T> = (deadline: number, sendBy: number, tries: number) => Promise<T>;
 
 interface CallOptions {
   method?: string;
@@ -48,8 +48,8 @@ export class Cluster {
   /** Sends a request, with retries. */
   call<T>(path: string, body: string, repeat: Repeat, options: CallOptions = {}): Promise<T> {
     const request = { method: options.method, path, body, unsafe: repeat === "unsafe" };
-    const attempt: Try<T> = (deadline, sendBy) =>
-      this.post({ ...request, timeoutMs: attemptMs(deadline, this.clock.now()), sendBy });
+    const attempt: Try<T> = (deadline, sendBy, tries) =>
+      this.post({ ...request, timeoutMs: attemptMs(deadline, this.clock.now()), sendBy, tries });
     return this.retry(repeat, attempt, options.withinMs);
   }
 
@@ -65,7 +65,7 @@ export class Cluster {
     const start = this.clock.now();
     // Behind one address, a long listing looks like a silent node.
     const mustStay = attempt.timeoutMs > ATTEMPT_MS && this.#endpoints.length === 1;
-    const shouldLeave = mustStay ? undefined : () => watch.shouldLeave(endpoint, start);
+    const shouldLeave = mustStay ? undefined : () => watch.shouldLeave(endpoint, start, attempt.tries ?? 0);
     try {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
       watch.answered(endpoint, start);
@@ -102,7 +102,7 @@ export class Cluster {
     try {
       for (let failures = 1; ; failures++) {
         try {
-          return await attempt(deadline, sendBy);
+          return await attempt(deadline, sendBy, failures - 1);
         } catch (error) {
           if (!(error instanceof RlstoreError)) throw error;
           unknown ||= error.outcome === "unknown" && repeat !== "read-only";

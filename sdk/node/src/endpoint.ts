@@ -24,6 +24,8 @@ export interface Attempt {
   timeoutMs: number;
   /** The request is not sent after this time of `performance.now()`, for example because its id may be forgotten. */
   sendBy?: number;
+  /** How many attempts its call has had before. */
+  tries?: number;
   /** The request must not be repeated, so once it is sent, it waits even for a silent node. */
   unsafe?: boolean;
   headers?: OutgoingHttpHeaders;

@@ -3,6 +3,7 @@ import type { Endpoint } from "./endpoint.js";
 
 const PATIENCE_MS = 150; // at least; twice this is about the time after which a cluster replaces a silent leader
 const PROBE_TIMEOUT_MS = 1000;
+const SLOW_MEMORY_MS = 10_000;
 
 /** What the client knows about a node. The times are those of the {@link Clock}. */
 class NodeRecord {
@@ -11,7 +12,7 @@ class NodeRecord {
   servedAt = -Infinity; // it answered a call, or said that it is ready
   leftAt = -Infinity;
   nextProbeAt = -Infinity;
-  misses = 0; // how often connections were left since the last answer, if it is the only endpoint
+  slow = { at: -Infinity, ms: 0 }; // the latest answer that took longer than a silent connection is waited for
   failedAt = -Infinity; // a time of `performance.now()`; a node that didn't answer is avoided until it does
 }
 
@@ -43,9 +44,9 @@ export class Watch {
   }
 
   /** Reports whether a request from the time `start` should stop waiting. Ask often, because that sends the probes. */
-  shouldLeave(endpoint: Endpoint, start: number): boolean {
+  shouldLeave(endpoint: Endpoint, start: number, tries: number): boolean {
     const record = this.#recordOf(endpoint);
-    if (this.#records.size === 1) return this.#shouldLeaveConnection(endpoint, start);
+    if (this.#records.size === 1) return this.#shouldLeaveConnection(endpoint, start, tries);
     const better = start > record.leftAt && this.#findBetter(endpoint, start);
     if (better) {
       record.leftAt = this.#clock.now();
@@ -61,7 +62,7 @@ export class Watch {
     const now = this.#clock.now();
     record.answeredAt = record.servedAt = now;
     record.failedAt = -Infinity;
-    record.misses = 0;
+    if (now - start > 2 * PATIENCE_MS) record.slow = { at: now, ms: now - start };
     record.latencyMs += (Math.min(now - start, PROBE_TIMEOUT_MS) - record.latencyMs) / 8;
   }
 
@@ -89,21 +90,20 @@ export class Watch {
     this.#current = inTurn.reduce((best, each) => (failedAt(each) < failedAt(best) ? each : best));
   }
 
-  /** Each miss adds patience, so that a cluster that is only slow gets to answer. */
-  #shouldLeaveConnection(endpoint: Endpoint, start: number): boolean {
+  /** Each try doubles the patience, so that a shard that is only slow gets to answer. */
+  #shouldLeaveConnection(endpoint: Endpoint, start: number, tries: number): boolean {
     const [record, now] = [this.#recordOf(endpoint), this.#clock.now()];
-    const patienceMs = Math.max(PATIENCE_MS, 2 * record.latencyMs);
-    if (start > record.leftAt && now >= start + (2 + record.misses) * patienceMs && now >= record.nextProbeAt) {
+    const slowMs = now - record.slow.at < SLOW_MEMORY_MS ? record.slow.ms : 0;
+    const patienceMs = Math.max(PATIENCE_MS, 2 * record.latencyMs, slowMs) * 2 ** tries;
+    const overdueAt = start + 2 * patienceMs;
+    if (now < overdueAt) return false;
+    if (now >= record.nextProbeAt) {
       record.nextProbeAt = now + PATIENCE_MS / 2; // this one may get the silent node again
       endpoint.reconnect(start + patienceMs);
-      const leave = (isReady: boolean) => {
-        if (!isReady || start <= record.leftAt) return;
-        record.leftAt = start + patienceMs;
-        record.misses++;
-      };
-      endpoint.isReady(PROBE_TIMEOUT_MS).then(leave, () => {});
+      const note = (isReady: boolean) => isReady && (record.servedAt = this.#clock.now());
+      endpoint.isReady(PROBE_TIMEOUT_MS).then(note, () => {});
     }
-    return start <= record.leftAt;
+    return record.servedAt >= overdueAt;
   }
 
   #findBetter(endpoint: Endpoint, waitingSince: number): Endpoint | undefined {

@@ -204,7 +204,9 @@ class Lane:
         node, path = core.nodes.pick(), first.path or BATCH
         # Behind one address, a long listing looks like a silent node.
         leave = None if first.slow and len(core.config.nodes) == 1 else core.watch.should_leave
-        return Exchange(core.config, node, first.method, path, body, headers, core.clock, end, leave, first.repeatable)
+        exchange = Exchange(core.config, node, first.method, path, body, headers, core.clock, end, leave)
+        exchange.repeatable, exchange.tries = first.repeatable, max(call.attempts for call in calls)
+        return exchange
 
     def settle(self, attempt: Attempt, answer: Json | Problem) -> None:
         """Finish or retry the calls of an attempt. Only the first answer to an attempt counts."""

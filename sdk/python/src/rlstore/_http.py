@@ -41,6 +41,7 @@ class Exchange:
     end: float  # on that clock
     should_leave: Callable[["Exchange"], bool] | None = None  # whether another node would do better
     repeatable: bool = True  # otherwise, it waits for its node once it is sent
+    tries: int = 0  # earlier attempts of its calls
 
     start: float = field(init=False)  # on the clock
     sent: bool = False  # the node may have got the request
@@ -81,7 +82,9 @@ class Exchange:
 
     def unanswered(self, error: BaseException) -> Problem:
         if isinstance(error, ssl.SSLCertVerificationError):
-            detail = f"cannot verify the certificate of {self.node.url}: {error}; pass the cluster's CA as ca"
+            is_for_other_host = "mismatch" in str(error)
+            advice = "add this host to the node's certificate" if is_for_other_host else "pass the cluster's CA as ca"
+            detail = f"cannot verify the certificate of {self.node.url}: {error}; {advice}"
             return Problem("tls", detail, retryable=False, unknown=False)
         return Problem("unavailable", f"{self.node.url} did not answer: {error!r}", retryable=True, unknown=self.sent)
 

@@ -19,6 +19,7 @@ from ._nodes import Config, Node, Nodes
 
 PATIENCE = 0.15  # seconds, at least; twice this is about the time after which a cluster replaces a silent leader
 PROBE_TIMEOUT = 1.0  # seconds
+SLOW_MEMORY = 10.0  # seconds
 
 
 @dataclass(slots=True)
@@ -30,7 +31,8 @@ class _Record:
     served_at: float = -math.inf  # it answered a call, or said that it is ready
     left_at: float = -math.inf
     next_probe_at: float = -math.inf
-    misses: int = 0  # how often connections were left since the last answer, if it is the only endpoint
+    slow_at: float = -math.inf  # of the latest answer that took longer than a silent connection is waited for
+    slow: float = 0.0  # how long that took
 
 
 class Watch:
@@ -52,18 +54,18 @@ class Watch:
         return exchange.start <= record.left_at
 
     def _should_leave_connection(self, exchange: Exchange, record: _Record) -> bool:
-        """Each miss adds patience, so that a cluster that is only slow gets to answer."""
-        now, patience = self._clock.now, max(PATIENCE, 2 * record.latency)
-        overdue_at = exchange.start + (2 + record.misses) * patience
-        if exchange.start <= record.left_at or now < overdue_at:
-            return exchange.start <= record.left_at
-        if record.served_at >= overdue_at:
-            record.left_at, record.misses = exchange.start + patience, record.misses + 1
-        elif now >= record.next_probe_at:
+        """Each try doubles the patience, so that a shard that is only slow gets to answer."""
+        now = self._clock.now
+        slow = record.slow if now - record.slow_at < SLOW_MEMORY else 0.0
+        patience = max(PATIENCE, 2 * record.latency, slow) * 2.0 ** min(exchange.tries, 8)
+        overdue_at = exchange.start + 2 * patience
+        if now < overdue_at:
+            return False
+        if now >= record.next_probe_at:
             self.stale_until = max(self.stale_until, time.monotonic() - (now - exchange.start - patience))
             self._probe(exchange.node)
             record.next_probe_at = now + PATIENCE / 2  # that one may get the silent node again
-        return exchange.start <= record.left_at
+        return record.served_at >= overdue_at
 
     def _find_better(self, node: Node, waiting_since: float) -> Node | None:
         own, now = self._records[node], self._clock.now
@@ -88,7 +90,8 @@ class Watch:
         if exchange.done:
             record, now = self._records[exchange.node], self._clock.now
             record.answered_at = record.served_at = now
-            record.misses = 0
+            if now - exchange.start > 2 * PATIENCE:
+                record.slow_at, record.slow = now, now - exchange.start
             record.latency += (min(now - exchange.start, PROBE_TIMEOUT) - record.latency) / 8
 
     def move_on(self) -> None:
