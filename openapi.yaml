@@ -2548,6 +2548,7 @@ components:
         disk_size_bytes: {type: integer}
         certificate_expires_at: {type: string, format: date-time}
         version: {type: string}
+        broken_links: {type: integer, description: "how many running nodes it can't connect to"}
         warnings:
           description: "what an operator must do soon, such as renewing a certificate"
           type: array

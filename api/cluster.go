@@ -85,6 +85,9 @@ type ClusterNode struct {
 	Problem string `json:"problem,omitempty"`
 	Host
 	Load
+
+	// BrokenLinks is how many running nodes it can't connect to.
+	BrokenLinks int `json:"broken_links,omitempty"`
 }
 
 // Host reports a node's disk space and when its certificate expires. Unknown values are zero.

@@ -25,6 +25,7 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/util/port"
 	"github.com/rlstore/rlstore/limiter/guard"
@@ -62,7 +63,7 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	}
 	e := &edge{Config: cfg, home: home, tasks: background.NewGroup(), registry: prometheus.NewRegistry()}
 	defer e.tasks.Close()
-	e.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	e.registry.MustRegister(logqueue.Collector(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	e.limitConns = quota.LimitConns(e.registry)
 	if err := e.openCertificates(); err != nil {
 		return err

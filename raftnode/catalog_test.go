@@ -66,7 +66,6 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 	c.mustTransfer(0, "n1")
 	c.close(2)
 	n := c.open(2, intercept(callsHandshake, func() error { return errors.New("no calls in this test") }))
-	n.leadershipBlocks.Add(1) // or it would lead, as the only node that all can call
 	testutil.Eventually(t, "the node follows the leader", func() bool { return n.CatalogView().SlotMapVersion() > 0 })
 	for _, other := range c.nodes[:2] {
 		testutil.Eventually(t, "another node sends its status", func() bool {
@@ -78,6 +77,17 @@ func TestOnlyAnAnswerOfTheLeaderMakesTheCatalogCurrent(t *testing.T) {
 		t.Error("the node trusts a message that it did not ask for")
 	}
 	c.wantNeverUsable(2)
+}
+
+func TestANodeThatCanCallNobodyIsHandedNothing(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.close(2)
+	n := c.open(2, intercept(callsHandshake, func() error { return os.ErrClosed }))
+	testutil.Eventually(t, "the others rank it last, although only it can be called by all", func() bool {
+		g := c.nodes[0].groups.All()[0]
+		return !g.Fitness(g.Replica.Leader()).IsBest() && strings.Contains(g.Fitness(n.self.ID).Obstacle, "majority")
+	})
 }
 
 // cantBorrow is a connection to a node that lends no commands, as if it ran version 0.4.0.

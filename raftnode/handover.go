@@ -48,9 +48,14 @@ func (n *Node) Drain(ctx context.Context) error {
 		return err
 	}
 	for _, g := range n.groups.All() {
-		if len(g.Successors()) == 0 && g.Replica.IsMember(n.self.ID) {
+		switch successors := g.Successors(); {
+		case !g.Replica.IsMember(n.self.ID):
+		case len(successors) == 0:
 			return api.NewProblem(api.Conflict,
 				"node %s is not drained: no other healthy node can become leader of %s", n.self.ID.Name(), g)
+		case !n.isDrainedOrFull() && g.Fitness(successors[0]).HasFewerCallers(g.Fitness(n.self.ID)):
+			return api.NewProblem(api.Conflict, "node %s is not drained: the others have a broken link, so takes would fail; "+
+				"mend the link that 'rlstore status' names first", n.self.ID.Name())
 		}
 	}
 	if err := n.HandOver(ctx); err != nil {

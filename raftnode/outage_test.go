@@ -123,7 +123,6 @@ func TestANodeThatNeverCaughtUpSavesNoProgress(t *testing.T) {
 	testutil.Must(t, d.Close())
 
 	n := c.open(2, intercept(callsHandshake, func() error { return os.ErrClosed }))
-	n.leadershipBlocks.Add(1) // or it would lead, as the only node that all can call
 	testutil.Eventually(t, "the node follows the leader", func() bool { return n.CatalogView().SlotMapVersion() > 0 })
 	c.close(2)
 	catalog, _ := c.open(2).groups.Catalog()

@@ -160,7 +160,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host, Load: s.Load,
-		Zone: s.Zone, Leaving: n.isLeaving(m.ID),
+		Zone: s.Zone, Leaving: n.isLeaving(m.ID), BrokenLinks: len(n.peers.Unreached(m.ID)),
 	}
 }
 

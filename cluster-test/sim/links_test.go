@@ -69,8 +69,15 @@ func TestNoTakeFailsWhenALinkOfTheLeaderBreaks(t *testing.T) {
 				for _, n := range c.nodes {
 					c.changePolicyAt(n)
 					problems := strings.Join(health.Problems(new(n.proc.srv.Cluster())), "\n")
-					testutil.Contains(t, "the problems at "+n.id, problems, "can't connect to", leader.id)
+					testutil.Contains(t, "the problems at "+n.id, problems, "can't connect to", leader.id, "will stop if it loses another node")
 					testutil.Equal(t, "a restart is advised: "+problems, strings.Contains(strings.ToLower(problems), "restart"), false)
+				}
+
+				if name == "both ways" {
+					third := without(c.nodes, leader, follower)[0].proc.srv.Node()
+					testutil.Contains(t, "a drain of the third node", fmt.Sprint(third.Drain(t.Context())), "broken link")
+					_, err := third.Transfer(t.Context(), 1, leader.id)
+					testutil.Contains(t, "a transfer back", fmt.Sprint(err), "broken link")
 				}
 
 				terms := c.terms()

@@ -26,13 +26,15 @@ func votersOf(s *api.ShardStatus, without ...string) []api.MemberStatus {
 
 // spareVoters returns how many of these voters can fail. It is negative if too many have.
 func spareVoters(c *api.Cluster, voters []api.MemberStatus) int {
-	spare := -(len(voters)/2 + 1)
+	spare, brokenEnds := -(len(voters)/2 + 1), 0
 	for _, m := range voters {
 		if canStore(c, m) {
 			spare++
+			brokenEnds += c.Nodes[slices.IndexFunc(c.Nodes, func(n api.ClusterNode) bool { return n.ID == m.ID })].BrokenLinks
 		}
 	}
-	return spare
+	// Of two nodes that can't talk, only one may be of use after the next failure.
+	return max(min(spare, 0), spare-brokenEnds/2)
 }
 
 // stages returns the voters that a shard has now, and those that it may have at any moment because it is moving: a new

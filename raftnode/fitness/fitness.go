@@ -8,6 +8,8 @@ import "cmp"
 type Facts struct {
 	Silent, Removed, UnderRepair, Unsure, LacksVote bool
 
+	CallsNoMajority bool // of the group's voters, although it may hear them
+
 	DrainedOrFull bool // it is drained, stopping or low on disk space
 	LacksCatalog  bool // so it refuses takes
 	BrokenLinks   Links
@@ -56,6 +58,8 @@ func Of(f Facts) Fitness {
 		return Fitness{Obstacle: "may have lost the end of its log", grade: barred}
 	case f.LacksVote:
 		return Fitness{Obstacle: "has no vote", grade: barred}
+	case f.CallsNoMajority:
+		return Fitness{Obstacle: "can't connect to a majority of the nodes", grade: barred}
 	case f.DrainedOrFull:
 		return Fitness{Obstacle: "is draining or low on disk space", grade: lastResort}
 	case f.LacksCatalog:
@@ -72,6 +76,22 @@ func (f Fitness) AcceptsHandovers() bool { return f.grade < lastResort }
 
 // IsBest reports whether no candidate can be fitter.
 func (f Fitness) IsBest() bool { return f == Fitness{} }
+
+// HasFewerCallers reports whether more nodes can't call f than can't call other. If f led instead, more takes would fail.
+func (f Fitness) HasFewerCallers(other Fitness) bool { return f.brokenLinks.In > other.brokenLinks.In }
+
+// Flaw names the worst thing about a candidate that isn't the best. It continues "the node ...".
+func (f Fitness) Flaw() string {
+	switch {
+	case f.Obstacle != "":
+		return f.Obstacle
+	case f.grade == lacksCatalog:
+		return "lacks the latest policies"
+	case f.brokenLinks != Links{}:
+		return "has a broken link to another node"
+	}
+	return "has a slow disk"
+}
 
 // Compare sorts the fitter candidate first.
 func (f Fitness) Compare(other Fitness) int {

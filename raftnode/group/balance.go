@@ -32,13 +32,14 @@ func (gs *Groups) YieldToFitter(ctx context.Context) bool {
 			}
 			return !asked[id] || !g.beatsThisNode(id) || !g.peers.IsCaughtUp(id, g.ID)
 		})
+		flaw := g.Fitness(g.self).Flaw()
 		transfers.Go(func() {
 			for _, id := range fitter {
 				if err := g.Replica.TransferTo(ctx, id); err != nil {
 					g.logger.Debug("could not hand over leadership", "to", id, "error", err)
 					continue
 				}
-				g.logger.Info("handed over leadership to a node that is fitter", "to", id)
+				g.logger.Info("handed over leadership to a node that is fitter", "to", id, "reason", "this node "+flaw)
 				moved.Store(true)
 				return
 			}

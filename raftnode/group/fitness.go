@@ -31,6 +31,8 @@ func (g *Group) facts(id member.ID) (f fitness.Facts) {
 			Silent: !ok, Removed: g.cfg.RemovalBegun(id), UnderRepair: r.AwaitsDemotion, Unsure: r.Unsure,
 			LacksVote: !g.Replica.IsVoter(id), DrainedOrFull: s.MustNotLead, LacksCatalog: s.LacksCatalog,
 			SlowDisk: slices.ContainsFunc(s.Replicas, func(r peers.ReplicaStatus) bool { return r.SlowDisk }),
+
+			CallsNoMajority: !g.peers.CallsMajority(id, g.Replica.Voters()),
 		}
 	}
 	f.LacksCatalog = f.LacksCatalog && g.ID != CatalogID // its leader soon has it

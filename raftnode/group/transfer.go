@@ -91,6 +91,8 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id.Name(), g)
 	case !rank.AcceptsHandovers():
 		return api.NewProblem(api.Conflict, "node %s %s, so it can't lead %s", id.Name(), rank.Obstacle, g)
+	case g.Fitness(g.self).Beats(rank): // it would hand back at once
+		return api.NewProblem(api.Conflict, "node %s %s, so node %s is fitter to lead %s", id.Name(), rank.Flaw(), g.self.Name(), g)
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
 		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status

@@ -94,7 +94,8 @@ type callConn struct {
 	out   *frameWriter
 
 	mu     sync.Mutex
-	err    error // why the connection ended; set once
+	err    error    // why the connection ended; set once
+	conn   net.Conn // nil until connected
 	lastID uint64
 	calls  map[uint64]chan frame // calls without a reply yet, by id; closed if the connection ends
 }
@@ -127,6 +128,10 @@ func (p *Port) runConn(c *callConn, key connKey) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		delete(p.conns, key)
+		// Urgent calls never pause, so they notice an outage. After one, TCP may hold back the other connection for many seconds.
+		if other := p.conns[connKey{addr: key.addr, self: key.self}]; other != nil {
+			other.closeIfIdle()
+		}
 	}
 	conn, err := p.dial(p.ctx, key.addr, hello{protocol: protocolCalls, From: key.self})
 	if err != nil {
@@ -136,7 +141,9 @@ func (p *Port) runConn(c *callConn, key connKey) {
 		return
 	}
 	done := make(chan struct{})
-	c.out = newFrameWriter(conn)
+	c.mu.Lock()
+	c.conn, c.out = conn, newFrameWriter(conn)
+	c.mu.Unlock()
 	p.tasks.Go(func() { c.out.run(done) })
 	close(c.ready)
 	err = c.readReplies(conn, p.pingTimeout)
@@ -174,6 +181,15 @@ func (c *callConn) removeCall(id uint64) chan frame {
 	reply := c.calls[id]
 	delete(c.calls, id)
 	return reply
+}
+
+func (c *callConn) closeIfIdle() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn != nil && len(c.calls) == 0 {
+		c.err = net.ErrClosed // so that a new call is not sent
+		go c.conn.Close()     // TLS may wait to say goodbye
+	}
 }
 
 func (c *callConn) busy() bool {

@@ -17,7 +17,7 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"fsync_interval_ms": 100, "overloads": [{"shard": 1}], "cross_slot_batches": true,
 		"cluster_id": "9c1d", "zone": "a", "version": "0.2.0", "clock": 1798270583000000001, "draining": true,
 		"warnings": ["w"], "problem": "p", "expect": 3, "shards": 4, "memory": 4096, "groups": [`+replica+`],
-		"cramped": true, "root_token": "ab12", "webhook_fingerprint": "ef56",
+		"cramped": true, "lacks_catalog": true, "root_token": "ab12", "webhook_fingerprint": "ef56",
 		"webhook": {"url": "http://h/w", "pending": 3, "oldest_ms": 2, "dropped": 1, "last_error": "e"},
 		"format": 4, "newest_format": 1,
 		"new_nodes": [{"id": "n3#045b0226", "raft": "n3:9101", "http": "http://n3:8101"}],

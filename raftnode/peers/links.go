@@ -198,6 +198,17 @@ func (t *Tracker) CanCall(id member.ID) (ok bool) {
 	return ok
 }
 
+// CallsMajority reports whether a member gets answers from most of some voters, counting itself. Without a report, it is assumed to.
+func (t *Tracker) CallsMajority(id member.ID, voters []member.ID) bool {
+	unanswered, answering := t.links.reportOf(id).Unanswered, 0
+	for _, voter := range voters {
+		if unanswered[voter] < brokenTicks {
+			answering++
+		}
+	}
+	return answering > len(voters)/2
+}
+
 // LinksOf returns what a member, which may be this node, has last said about its links. If this node doesn't hear it, that link is broken.
 func (t *Tracker) LinksOf(id member.ID) (links Links) {
 	ls := &t.links
