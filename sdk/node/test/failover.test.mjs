@@ -22,6 +22,7 @@ async function fakeNode(t, behavior) {
     if (isProbe) node.probes++;
     else node.calls.push(body);
     if (node.delayMs) await sleep(node.delayMs);
+    if (node.callDelayMs && !isProbe) await sleep(node.callDelayMs);
     while (!(isProbe ? node.answersProbes : node.answersCalls) && !response.closed) await sleep(5);
     if (isProbe) response.writeHead(node.ready ? 200 : 503).end();
     else if (node.refusals-- > 0) response.writeHead(503).end(JSON.stringify(REFUSAL));
@@ -113,10 +114,22 @@ test("calls that are unsafe to repeat wait for their node, and others don't wait
   assert.doesNotMatch(JSON.stringify(other.calls), /"unsafe"/);
 });
 
-test("a single endpoint gets no probes", async (t) => {
+test("a call stays with a single endpoint while new connections are silent too", async (t) => {
   const node = await fakeNode(t, FROZEN);
-  await assert.rejects(connect(t, [node], { timeoutMs: 500 }).take("p", "k"), { outcome: "unknown" });
-  assert.equal(node.probes, 0);
+  const take = connect(t, [node]).take("p", "k");
+  await eventually(() => assert.ok(node.probes >= 2));
+  node.answersCalls = true;
+  await take;
+  assert.equal(node.calls.length, 1);
+});
+
+test("a slow node behind a single endpoint gets to answer, and later calls wait for it", async (t) => {
+  const node = await fakeNode(t, { callDelayMs: 450 });
+  const client = connect(t, [node], { timeoutMs: 20_000 });
+  await client.take("p", "k");
+  const before = node.calls.length;
+  await client.take("p", "k");
+  assert.equal(node.calls.length, before + 1);
 });
 
 test("the next node is tried without a pause", async (t) => {

@@ -168,11 +168,20 @@ def test_a_call_that_is_unsafe_to_repeat_waits_for_its_node(nodes, connect):
     assert [call for node in nodes[1:] for call in node.calls if "requests" not in call] == []
 
 
-def test_a_single_endpoint_gets_no_probes(nodes, connect):
+def test_a_call_stays_with_a_single_endpoint_while_new_connections_are_silent_too(nodes, connect):
     nodes[0].freeze()
-    with pytest.raises(rlstore.OutcomeUnknownError):
-        connect(nodes[0].url, timeout=0.5)("take").result()
-    assert nodes[0].probes == 0
+    take = connect(nodes[0].url)("take")
+    eventually(lambda: nodes[0].probes >= 3)
+    nodes[0].answers_calls = True
+    assert take.result().allowed
+    assert len(nodes[0].calls) == 1
+
+
+def test_a_call_leaves_a_silent_node_for_another_address_of_its_name(nodes, connect, monkeypatch):
+    resolve_to(monkeypatch, nodes[0].server_address, nodes[1].server_address)
+    nodes[0].freeze()
+    assert connect("http://node.invalid")("take").result().allowed
+    assert request_ids(nodes[0]) == request_ids(nodes[1])
 
 
 def test_the_next_node_is_tried_without_a_pause(nodes, connect, nowhere, monkeypatch):
