@@ -42,7 +42,7 @@ func (g *Group) newerLeader() member.ID {
 	if g.Replica.DiskStuck() {
 		return g.peers.LeaderSince(g.ID, term)
 	}
-	if g.Replica.Leader() == "" {
+	if id := g.Replica.Leader(); id == "" || id != g.self && time.Since(g.Replica.LastContact()) > g.cfg.ElectionTimeout {
 		if id := g.peers.LeaderSince(g.ID, term); id != "" && g.peers.CanCall(id) {
 			return id
 		}

@@ -73,6 +73,7 @@ type links struct {
 	byID     map[member.ID]*link
 	own      Links
 	unsteady int // ticks; counts down to 0
+	worstOut int // of own.Broken, while unsteady lasts
 }
 
 // tick ages all that is known, and judges the links. It returns the members that have no ping on its way.
@@ -106,8 +107,12 @@ func (ls *links) tick(others []member.Member) (toPing []member.Member) {
 		}
 	}
 	if ls.own.Broken != (fitness.Links{}) {
-		ls.unsteady = steadyTicks
+		ls.unsteady, ls.worstOut = steadyTicks, max(ls.worstOut, ls.own.Broken.Out)
+	} else if ls.unsteady == 0 {
+		ls.worstOut = 0
 	}
+	// When a port opens again, its callers get through seconds apart. The first of them is no fitter for that.
+	ls.own.Suspect.Out = max(ls.own.Suspect.Out, ls.worstOut)
 	ls.own.Unsteady = ls.unsteady > 0 || ls.own.Suspect != fitness.Links{}
 	return toPing
 }
