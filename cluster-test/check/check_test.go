@@ -7,7 +7,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -31,6 +33,30 @@ func TestAPoolIsNotHeldToOldLimits(t *testing.T) {
 		r.view, r.now = old, r.now+1e9
 	}
 	r.Replicas = []*check.Replica{{Entries: r.log}}
+	testutil.Must(t, check.Check(r.Input).Err())
+}
+
+func TestARetryExplainsADenialWhoseAnswerWasLost(t *testing.T) {
+	r := record(t)
+	upgrade := fsm.EncodeTick(r.tick())
+	header.SetFormat(upgrade, 6)
+	r.apply(upgrade)
+	r.put("brief", "strict", api.Limit{Name: "only", Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Second), Burst: 1})
+	take := func(name, id string) {
+		r.send(name, &check.Op{Kind: wire.Take, Policy: "brief", Key: "k", Cost: 1, RequestID: id})
+	}
+	take("first", "")
+	take("denied", "again")
+	take("a later one, which dates the denial", "")
+	r.now += 2e9
+	take("retry", "again")
+	testutil.Equal(t, "the retry is allowed", r.ops["retry"].Answer.Allowed, true)
+	deniedAt := r.ops["denied"].Call
+	r.forget("denied")
+	r.Replicas = []*check.Replica{{Entries: r.log}}
+	wantFound(t, check.Unrequested, check.Check(r.Input))
+
+	r.ops["retry"].Call = deniedAt
 	testutil.Must(t, check.Check(r.Input).Err())
 }
 

@@ -29,6 +29,12 @@ func (c *checker) checkOwners(places []*place) {
 		return matchings[signature]
 	}
 	byHold := c.byHold()
+	byID := map[string][]*request{}
+	for _, q := range requests {
+		if op := q.ops[0]; op.RequestID != "" && op.Outcome != NotApplied {
+			byID[op.RequestID] = append(byID[op.RequestID], q)
+		}
+	}
 	met := map[string]bool{}
 	for _, p := range places {
 		unowned := p.unowned()
@@ -40,6 +46,9 @@ func (c *checker) checkOwners(places []*place) {
 				continue
 			}
 			met[id] = true
+		}
+		if slices.ContainsFunc(byID[p.Op.RequestID], func(q *request) bool { return q.mayHaveBeenDeniedAt(unowned) }) {
+			continue
 		}
 		m := matchingOf(signPlaces(unowned))
 		m.places = append(m.places, p)
@@ -58,6 +67,13 @@ func (c *checker) checkOwners(places []*place) {
 	for _, signature := range slices.Sorted(maps.Keys(matchings)) {
 		c.match(matchings[signature])
 	}
+}
+
+// mayHaveBeenDeniedAt reports whether some places may be an attempt of q that was denied. Once the denial's wait is over, a retry
+// with the same id is decided anew.
+func (q *request) mayHaveBeenDeniedAt(ps []*place) bool {
+	wasCharged := slices.ContainsFunc(ps, func(p *place) bool { return p.Verdict != oracle.Denied })
+	return !wasCharged && q.call <= ps[0].late && q.sign() == signPlaces(ps)
 }
 
 // unowned returns the places at p that a request must explain: p itself, or the atomic batch that starts there.
