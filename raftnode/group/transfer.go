@@ -91,7 +91,7 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id.Name(), g)
 	case !rank.AcceptsHandovers():
 		return api.NewProblem(api.Conflict, "node %s %s, so it can't lead %s", id.Name(), rank.Obstacle, g)
-	case g.Fitness(g.self).Beats(rank): // it would hand back at once
+	case rank.HasFewerCallers(g.Fitness(g.self)): // it would hand back at once. Other flaws may be over already
 		return api.NewProblem(api.Conflict, "node %s %s, so node %s is fitter to lead %s", id.Name(), rank.Flaw(), g.self.Name(), g)
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
