@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/util/hostmemory"
 	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -109,7 +110,7 @@ func (c *Config) setDefaults() {
 	if c.WallClock == nil {
 		c.WallClock = clustertime.WallClock
 	}
-	c.Memory = cmp.Or(c.Memory, hostMemory(os.DirFS("/")))
+	c.Memory = cmp.Or(c.Memory, hostmemory.Limit(os.DirFS("/")))
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -75,7 +74,7 @@ exit.`,
 }
 
 func runDev(ctx context.Context, a *cli.App, o *devOptions) error {
-	timerslack.RestartWithMoreSlack()
+	prepareProcess(a)
 	var hangup []os.Signal
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		hangup = []os.Signal{syscall.SIGHUP}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
@@ -39,7 +38,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 		Annotations: cli.Traits(cli.PrintsNothing),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			timerslack.RestartWithMoreSlack() // first, because it may restart the program
+			prepareProcess(a)
 			if err := setFromEnvironment(a, cmd.LocalFlags()); err != nil {
 				return cli.InvalidUsage(err)
 			}
@@ -89,7 +88,8 @@ func setFromEnvironment(a *cli.App, flags *pflag.FlagSet) (err error) {
 func withHome(ctx context.Context, a *cli.App, opts []client.Option,
 	serve func(context.Context, *client.Client) error) error {
 	if a.Getenv("GOGC") == "" {
-		debug.SetGCPercent(800) // the heap is tiny, so the default would collect many times a second
+		// The heap is usually tiny, so the default would collect many times a second. limitMemory bounds a large one.
+		debug.SetGCPercent(800)
 	}
 	home, err := a.NewClient(a.Endpoints, opts...)
 	if err != nil {

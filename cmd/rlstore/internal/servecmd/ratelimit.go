@@ -12,7 +12,6 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/limiter/memnode"
 	"github.com/rlstore/rlstore/observe/tracing"
@@ -77,7 +76,7 @@ func checkRules(a *cli.App) error {
 }
 
 func runRatelimit(cmd *cobra.Command, a *cli.App) error {
-	timerslack.RestartWithMoreSlack() // first, because it may restart the program
+	prepareProcess(a)
 	s, err := rlsapi.ReadSettings(a.Getenv, logqueue.New(a.Stderr))
 	if err != nil {
 		return cli.InvalidUsage(err)

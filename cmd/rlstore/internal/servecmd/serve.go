@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -100,7 +99,7 @@ To see the result, run 'rlstore config print' with the same flags.`,
 		Annotations: cli.Traits(cli.Offline, cli.PrintsNothing),
 		Args:        cli.ArgsBetween(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			timerslack.RestartWithMoreSlack() // first, because it may restart the program
+			prepareProcess(a)
 			cfg, err := loadConfig(a, cmd.Flags())
 			if err != nil {
 				return err

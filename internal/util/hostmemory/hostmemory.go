@@ -1,4 +1,5 @@
-package raftnode
+// Package hostmemory tells how much memory this process may use.
+package hostmemory
 
 import (
 	"cmp"
@@ -8,9 +9,9 @@ import (
 	"strings"
 )
 
-// hostMemory returns the host's memory in bytes, or the limit of this process's container or systemd unit if that is
+// Limit returns the host's memory in bytes, or the limit of this process's container or systemd unit if that is
 // less. It returns 0 if none is known, as on systems other than Linux. root is the root directory.
-func hostMemory(root fs.FS) (least int64) {
+func Limit(root fs.FS) (least int64) {
 	// valueIn finds prefix in a file and returns the rest of that line.
 	valueIn := func(file, prefix string) string {
 		text, _ := fs.ReadFile(root, file)

@@ -1,4 +1,4 @@
-package raftnode
+package hostmemory
 
 import (
 	"testing"
@@ -9,7 +9,7 @@ import (
 
 func TestTheSmallestMemoryLimitCounts(t *testing.T) {
 	root := fstest.MapFS{}
-	testutil.Equal(t, "without files", hostMemory(root), 0)
+	testutil.Equal(t, "without files", Limit(root), 0)
 	for _, added := range []struct {
 		file, text string
 		want       int64
@@ -22,6 +22,6 @@ func TestTheSmallestMemoryLimitCounts(t *testing.T) {
 		{"proc/self/cgroup", "0::/system.slice/rlstore.service\n", 2048},
 	} {
 		root[added.file] = &fstest.MapFile{Data: []byte(added.text)}
-		testutil.Equal(t, "with "+added.file, hostMemory(root), added.want)
+		testutil.Equal(t, "with "+added.file, Limit(root), added.want)
 	}
 }
