@@ -43,7 +43,8 @@ type bundle struct {
 type certificate struct {
 	tls.Certificate
 	file    string
-	expires time.Time // when it or its CA expires, whichever is first
+	expires time.Time         // when it or its CA expires, whichever is first
+	due     *x509.Certificate // it or its CA, whichever is to be renewed first; see warnFrom
 }
 
 // content maps the path of each file to its bytes.
@@ -93,7 +94,7 @@ func (f Files) parse(c content) (b *bundle, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s %w", b.node.file, err)
 		}
-		b.node.expires = expiry(chains)
+		b.node.setDates(chains)
 		b.api = b.node
 	}
 	if f.HTTPCert != "" {
@@ -109,7 +110,7 @@ func (c content) certificate(file, key string) (*certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s and its key cannot be used: %w", file, err)
 	}
-	return &certificate{pair, file, pair.Leaf.NotAfter}, nil
+	return &certificate{pair, file, pair.Leaf.NotAfter, pair.Leaf}, nil
 }
 
 // chain returns the certificate, followed by those of intermediate CAs.
@@ -153,15 +154,22 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, cluster string) ([]
 
 func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
 
-// expiry returns when the longest-lived chain expires. A chain expires as soon as any of its certificates does.
-func expiry(chains [][]*x509.Certificate) (last time.Time) {
+// setDates takes the dates from the longest-lived chain. A chain expires as soon as any of its certificates does.
+func (c *certificate) setDates(chains [][]*x509.Certificate) {
+	c.expires = time.Time{}
 	for _, chain := range chains {
 		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-		if first.NotAfter.After(last) {
-			last = first.NotAfter
+		if first.NotAfter.After(c.expires) {
+			c.expires = first.NotAfter
+			c.due = slices.MinFunc(chain, func(a, b *x509.Certificate) int { return warnFrom(a).Compare(warnFrom(b)) })
 		}
 	}
-	return last
+}
+
+// warnFrom returns when the warnings about a certificate begin: 14 days before it expires, or in the last quarter of a
+// short life. By then, an automatic renewal is late: cert-manager renews when a third is left.
+func warnFrom(c *x509.Certificate) time.Time {
+	return c.NotAfter.Add(-min(14*24*time.Hour, c.NotAfter.Sub(c.NotBefore)/4))
 }
 
 // LoadPool reads a PEM file with the CAs to trust.

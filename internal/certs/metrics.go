@@ -6,20 +6,28 @@ import (
 
 var (
 	descExpiry = prometheus.NewDesc("rlstore_certificate_expiry_timestamp_seconds",
-		"When the certificate or its CA expires, in seconds since 1970. Renew it 14 days early.",
+		"When the certificate or its CA expires, in seconds since 1970.",
+		[]string{"port"}, nil)
+	descWarning = prometheus.NewDesc("rlstore_certificate_warning_timestamp_seconds",
+		"When the warnings about that expiry begin, in seconds since 1970. Renew the certificate before then.",
 		[]string{"port"}, nil)
 	descBroken = prometheus.NewDesc("rlstore_certificates_broken",
 		"1 if the newest certificate files can't be used, and the old ones stay in use. "+
 			"Investigate if it stays at 1 for a minute.", nil, nil)
 )
 
-func (s *Store) Describe(ch chan<- *prometheus.Desc) { ch <- descExpiry; ch <- descBroken }
+func (s *Store) Describe(ch chan<- *prometheus.Desc) {
+	ch <- descExpiry
+	ch <- descWarning
+	ch <- descBroken
+}
 
 func (s *Store) Collect(ch chan<- prometheus.Metric) {
 	current := s.current.Load()
 	for port, c := range map[string]*certificate{"http": current.api, "raft": current.node} {
 		if c != nil {
 			ch <- prometheus.MustNewConstMetric(descExpiry, prometheus.GaugeValue, float64(c.expires.Unix()), port)
+			ch <- prometheus.MustNewConstMetric(descWarning, prometheus.GaugeValue, float64(warnFrom(c.due).Unix()), port)
 		}
 	}
 	broken := 0.0

@@ -12,12 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
-const (
-	// pollEvery is how often the files are read. A change counts after two polls.
-	pollEvery = 2 * time.Second
-	// warnBefore is how long before a certificate expires the warnings begin.
-	warnBefore = 14 * 24 * time.Hour
-)
+// pollEvery is how often the files are read. A change counts after two polls.
+const pollEvery = 2 * time.Second
 
 // Store holds a node's current certificates.
 type Store struct {
@@ -142,9 +138,9 @@ func (s *Store) Warnings() (list []string) {
 	}
 	current := s.current.Load()
 	for _, c := range slices.Compact([]*certificate{current.node, current.api}) {
-		if c != nil && time.Now().Before(c.expires) && time.Until(c.expires) < warnBefore {
+		if c != nil && time.Now().Before(c.expires) && time.Now().After(warnFrom(c.due)) {
 			list = append(list, fmt.Sprintf("%s or its CA expires at %s; replace it before then",
-				c.file, formatTime(c.expires)))
+				c.file, formatTime(c.due.NotAfter)))
 		}
 	}
 	return list

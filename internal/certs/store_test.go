@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -80,17 +82,57 @@ func TestNewCertificatesAreUsedWithoutARestart(t *testing.T) {
 }
 
 func TestExpiryIsAnnounced(t *testing.T) {
-	dir := newCA(t, "c", "n1")
-	s := open(t, dir+"/n1", "c")
-	for left, want := range map[time.Duration]string{
-		15 * 24 * time.Hour: "", 13 * 24 * time.Hour: "expires at", -time.Hour: "expired at",
+	type days struct{ life, left time.Duration }
+	template := func(d days) *x509.Certificate {
+		tmpl := newTemplate(fmt.Sprint(d), d.left*24*time.Hour)
+		tmpl.NotBefore = tmpl.NotAfter.Add(-d.life * 24 * time.Hour)
+		return tmpl
+	}
+	for _, c := range []struct {
+		node, ca days
+		about    string
+	}{
+		{days{730, 15}, days{3650, 999}, ""},
+		{days{730, 13}, days{3650, 999}, "node"},
+		{days{7, 7}, days{3650, 999}, ""},
+		{days{7, 2}, days{3650, 999}, ""},
+		{days{7, 1}, days{3650, 999}, "node"},
+		{days{7, 7}, days{3650, 13}, "ca"},
 	} {
-		s.current.Load().node.expires = time.Now().Add(left)
-		got := strings.Join(append(s.Warnings(), s.Problem()), "")
-		if want == "" && got != "" || !strings.Contains(got, want) {
-			t.Errorf("%v before expiry: got %q, want %q", left, got, want)
+		dir, ca, node := t.TempDir(), template(c.ca), template(c.node)
+		ca.IsCA, ca.BasicConstraintsValid, node.DNSNames = true, true, []string{"node.c", "localhost"}
+		testutil.Must(t, create(dir+"/ca", "ca", ca, nil))
+		signer, err := tls.LoadX509KeyPair(dir+"/ca/ca.crt", dir+"/ca/ca.key")
+		testutil.Must(t, err)
+		testutil.Must(t, create(dir+"/n1", "tls", node, &signer))
+		testutil.Must(t, os.WriteFile(dir+"/n1/ca.crt", []byte(testutil.ReadFile(t, dir+"/ca/ca.crt")), 0o600))
+		s := open(t, dir+"/n1", "c")
+
+		want := ""
+		if due := map[string]*x509.Certificate{"node": node, "ca": ca}[c.about]; due != nil {
+			want = dir + "/n1/tls.crt or its CA expires at " + formatTime(due.NotAfter) + "; replace it before then"
+		}
+		testutil.Equal(t, fmt.Sprint("the warnings for ", c), strings.Join(s.Warnings(), "")+s.Problem(), want)
+		from := gauge(t, s, "rlstore_certificate_warning_timestamp_seconds")
+		testutil.Equal(t, fmt.Sprint("the alert for ", c), from < float64(time.Now().Unix()), want != "")
+
+		s.current.Load().node.expires = time.Now().Add(-time.Hour)
+		testutil.Contains(t, "the problem after the expiry", s.Problem(), "expired at")
+	}
+}
+
+func gauge(t *testing.T, s *Store, name string) float64 {
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(s)
+	families, err := registry.Gather()
+	testutil.Must(t, err)
+	for _, f := range families {
+		if f.GetName() == name {
+			return f.Metric[0].Gauge.GetValue()
 		}
 	}
+	t.Fatalf("there is no %s", name)
+	return 0
 }
 
 // By default, cert-manager writes an RSA key in PKCS#1, and leaves out the extended key usage.
