@@ -11,14 +11,58 @@ groups:
           summary: "Shard {{ $labels.shard }} has no leader, so its requests fail."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreshardhasnoleader
 
+      # A deleted or pending pod is no target, so it has no "up". The second part finds it: no node reaches it, and the
+      # cluster has more members than targets. A node that was removed from the cluster is no member.
       - alert: RlstoreNodeDown
         expr: >-
           up{job=~".*rlstore.*", job!~".*-edge"} == 0
+          or (
+            max by (job, namespace, instance) (label_replace(rlstore_peer_reachable, "instance", "$1", "peer", "(.*)")) == 0
+            and on (job, namespace)
+            max by (job, namespace) (count by (job, namespace, instance) (rlstore_peer_reachable)) + 1 > count by (job, namespace) (up)
+          )
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "Prometheus can't reach {{ $labels.instance }}."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
+
+      # This ends after an hour, because a cluster that was stopped on purpose looks the same.
+      - alert: RlstoreClusterMissing
+        expr: >-
+          count by (job, namespace) (last_over_time(up{job=~".*rlstore.*", job!~".*-edge"}[1h]))
+          unless count by (job, namespace) (up)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus no longer finds any node of this cluster."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreclustermissing
+
+      - alert: RlstoreRepairNeeded
+        expr: >-
+          max by (job, namespace, peer) (rlstore_repair_needed) == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.peer }} has lost its data or stays silent, and the cluster won't repair it by itself."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerepairneeded
+
+      - alert: RlstoreDataMayBeLost
+        expr: >-
+          max by (job, namespace) (rlstore_backup_of_other_cluster) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "This cluster is new, but found another cluster's backups. It may have lost all its data."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoredatamaybelost
+
+      - alert: RlstoreBackupOverdue
+        expr: >-
+          rlstore_backup_overdue == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups of {{ $labels.instance }} are failing or late."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorebackupoverdue
 
       - alert: RlstoreEdgeDown
         expr: >-
@@ -127,9 +171,11 @@ groups:
           summary: "The Redis port keeps refusing commands, so a caller may not be limiting anything."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerediscommandsrefused
 
+      # Nodes of older versions report only the expiry.
       - alert: RlstoreCertificateExpiring
         expr: >-
-          min by (job, namespace, instance) (rlstore_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+          min by (job, namespace, instance) (rlstore_certificate_warning_timestamp_seconds
+          or rlstore_certificate_expiry_timestamp_seconds - 14 * 86400) < time()
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} expires within 14 days."

@@ -229,3 +229,129 @@ tests:
             exp_annotations:
               summary: Some warnings were dropped, and will never reach the webhook receiver.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhooksdropped
+
+  # All pods of one cluster go. Its edge and the cluster in another namespace stay.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="rlstore",instance="a",namespace="limits"}', values: 1x30 stale}
+      - {series: 'up{job="rlstore",instance="b",namespace="other"}', values: 1x120}
+      - {series: 'up{job="rlstore-edge",instance="e",namespace="limits"}', values: 1x120}
+    alert_rule_test:
+      - {alertname: RlstoreClusterMissing, eval_time: 30m}
+      - alertname: RlstoreClusterMissing
+        eval_time: 34m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore, namespace: limits}
+            exp_annotations:
+              summary: Prometheus no longer finds any node of this cluster.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreclustermissing
+      - {alertname: RlstoreClusterMissing, eval_time: 95m}
+
+  # The pod n2 comes back with a new address at 10m, and goes for good at 30m.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="rlstore",instance="a"}', values: 1x120}
+      - {series: 'up{job="rlstore",instance="b"}', values: 1x9 stale}
+      - {series: 'up{job="rlstore",instance="c"}', values: _x11 1x19 stale}
+      - {series: 'rlstore_peer_reachable{job="rlstore",instance="a",peer="n2"}', values: 1x9 0 1x19 0x90}
+    alert_rule_test:
+      - {alertname: RlstoreNodeDown, eval_time: 14m}
+      - {alertname: RlstoreNodeDown, eval_time: 30m}
+      - alertname: RlstoreNodeDown
+        eval_time: 34m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore, instance: n2}
+            exp_annotations:
+              summary: Prometheus can't reach n2.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
+      - alertname: RlstoreNodeDown
+        eval_time: 120m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore, instance: n2}
+            exp_annotations:
+              summary: Prometheus can't reach n2.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
+      - {alertname: RlstoreClusterMissing, eval_time: 34m}
+
+  # n3 is removed from the cluster before its pod goes.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="rlstore",instance="a"}', values: 1x90}
+      - {series: 'up{job="rlstore",instance="b"}', values: 1x90}
+      - {series: 'up{job="rlstore",instance="c"}', values: 1x32 stale}
+      - {series: 'rlstore_peer_reachable{job="rlstore",instance="a",peer="n2"}', values: 1x90}
+      - {series: 'rlstore_peer_reachable{job="rlstore",instance="a",peer="n3"}', values: 1x30 stale}
+    alert_rule_test:
+      - {alertname: RlstoreNodeDown, eval_time: 36m}
+      - {alertname: RlstoreClusterMissing, eval_time: 36m}
+
+  # A node that is down, and still a target, gives one alert.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="rlstore",instance="a"}', values: 1x90}
+      - {series: 'up{job="rlstore",instance="b"}', values: 1x30 0x60}
+      - {series: 'rlstore_peer_reachable{job="rlstore",instance="a",peer="n2"}', values: 1x30 0x60}
+    alert_rule_test:
+      - alertname: RlstoreNodeDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore, instance: b}
+            exp_annotations:
+              summary: Prometheus can't reach b.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
+
+  # A certificate for 7 days.
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_certificate_expiry_timestamp_seconds{job="rlstore",instance="n1",port="http"}', values: 153600x90}
+      - {series: 'rlstore_certificate_warning_timestamp_seconds{job="rlstore",instance="n1",port="http"}', values: 2400x90}
+    alert_rule_test:
+      - {alertname: RlstoreCertificateExpiring, eval_time: 30m}
+      - alertname: RlstoreCertificateExpiring
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: A certificate of n1 expires within 14 days.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecertificateexpiring
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_backup_overdue{job="rlstore",instance="n1"}', values: 0x30 1x60}
+    alert_rule_test:
+      - {alertname: RlstoreBackupOverdue, eval_time: 45m}
+      - alertname: RlstoreBackupOverdue
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: Backups of n1 are failing or late.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorebackupoverdue
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_backup_of_other_cluster{job="rlstore",instance="n1"}', values: 0x30 1x60}
+      - {series: 'rlstore_backup_of_other_cluster{job="rlstore",instance="n2"}', values: 0x30 1x60}
+    alert_rule_test:
+      - {alertname: RlstoreDataMayBeLost, eval_time: 30m}
+      - alertname: RlstoreDataMayBeLost
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore}
+            exp_annotations:
+              summary: This cluster is new, but found another cluster's backups. It may have lost all its data.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoredatamaybelost
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_repair_needed{job="rlstore",instance="n1",peer="n3"}', values: 0x30 1x60}
+      - {series: 'rlstore_repair_needed{job="rlstore",instance="n2",peer="n3"}', values: 0x30 1x60}
+    alert_rule_test:
+      - {alertname: RlstoreRepairNeeded, eval_time: 32m}
+      - alertname: RlstoreRepairNeeded
+        eval_time: 34m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: rlstore, peer: n3}
+            exp_annotations:
+              summary: n3 has lost its data or stays silent, and the cluster won't repair it by itself.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerepairneeded
