@@ -107,6 +107,7 @@ func TestChangesThatCouldStopTheClusterAreRefused(t *testing.T) {
 	t.Run("shrink from six", testShrinkFromSix)
 	t.Run("shrink to one", testShrinkToOne)
 	t.Run("roll back with the defaults", testRollbackWithDefaults)
+	t.Run("enlarge the volumes", testEnlargeVolumes)
 }
 
 func testUpgrade(t *testing.T) {
@@ -137,5 +138,18 @@ func testUpgrade(t *testing.T) {
 		if (err != nil) != (c.refusal != "") || !strings.Contains(string(out), c.refusal) {
 			t.Errorf("%+v: %v\n%s", c, err, out)
 		}
+	}
+}
+
+// These are the guide's steps, but for the claims, which only a controller would create.
+func testEnlargeVolumes(t *testing.T) {
+	const r, upgrade = release("rlstore-large"), "helm upgrade NAME CHART --reuse-values --set=storage.size=20Gi"
+	r.want(t, 3, "helm install NAME CHART --set=tls.secret=ours,image.tag=20270105")
+	r.want(t, 3, upgrade, "Forbidden")
+	run(t, "kubectl", "delete", "statefulset", string(r)) // --cascade=orphan would wait for a controller
+	r.want(t, 3, upgrade)
+	got := run(t, "kubectl", "get", "statefulset", string(r), "-o=jsonpath={..storage} {..image}")
+	if want := "20Gi rlstore:20270105"; got != want {
+		t.Errorf("the size and the image are %q, want %q", got, want)
 	}
 }

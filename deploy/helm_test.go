@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os/exec"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -23,7 +24,7 @@ import (
 )
 
 // render returns the chart's objects by kind. Unknown and repeated fields are errors.
-func render(t *testing.T, values string) map[string][]runtime.Object {
+func render(t *testing.T, values string, args ...string) map[string][]runtime.Object {
 	need(t, "helm")
 	scheme := runtime.NewScheme()
 	types := runtime.NewSchemeBuilder(apps.AddToScheme, core.AddToScheme, networking.AddToScheme, policy.AddToScheme,
@@ -33,7 +34,8 @@ func render(t *testing.T, values string) map[string][]runtime.Object {
 	}
 	decoder := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer()
 	objects := map[string][]runtime.Object{}
-	rendered := run(t, "helm", "template", "rlstore", "helm/rlstore", "--namespace=limits", "--set="+values)
+	rendered := run(t, "helm", append([]string{"template", "rlstore", "helm/rlstore", "--namespace=limits", "--set=" + values},
+		args...)...)
 	for _, doc := range strings.Split(rendered, "---\n")[1:] {
 		object, kind, err := decoder.Decode([]byte(doc), nil, nil)
 		if err != nil {
@@ -86,6 +88,107 @@ func TestTheChartSetsTheFactorAndTheZones(t *testing.T) {
 			return e.Name == "RLSTORE_ZONE" && strings.Contains(e.ValueFrom.FieldRef.FieldPath, core.LabelTopologyZone)
 		}) {
 			t.Error("the pods get no zone")
+		}
+	}
+}
+
+func TestTheJobSetsOnlyWhatIsAskedFor(t *testing.T) {
+	for values, want := range map[string]string{
+		"{}":                "",
+		"{autoRepair: off}": "auto-repair off", // YAML's false
+		"{autoRepair: 10m, replicationFactor: 3}":              "auto-repair 10m, replication-factor 3",
+		"{autoRepair: 10m, replicationFactor: 3, replicas: 0}": "",
+	} {
+		objects := render(t, "tls.secret=ours", "--values="+writeFile(t, values))
+		var got []string
+		for _, job := range objects["Job"] {
+			for _, c := range job.(*batch.Job).Spec.Template.Spec.Containers {
+				got = append(got, strings.Join(c.Args[2:4], " "))
+				if len(c.VolumeMounts) != 2 {
+					t.Errorf("with %s, %s lacks the CA or the token", values, c.Name)
+				}
+			}
+		}
+		if strings.Join(got, ", ") != want {
+			t.Errorf("with %s, the job sets %q, not %q", values, got, want)
+		}
+		rules := objects["NetworkPolicy"][0].(*networking.NetworkPolicy).Spec.Ingress
+		if admitted := strings.Contains(fmt.Sprint(rules), "rlstore-settings"); admitted != (want != "") {
+			t.Errorf("with %s, the network policy admits the job: %v", values, admitted)
+		}
+	}
+}
+
+func TestTheChartSetsUpBackups(t *testing.T) {
+	// backup=null is what --reuse-values gives after an older chart.
+	for _, values := range []string{"insecure=true", "insecure=true,backup=null"} {
+		if got := flags(render(t, values)); strings.Contains(fmt.Sprint(got), "backup") {
+			t.Errorf("with %s, the flags are %s", values, got)
+		}
+	}
+	objects := render(t, "insecure=true,serviceAccountName=saver,"+
+		"backup.to=s3://bucket/limits,backup.interval=15m,backup.keep=30d,backup.existingSecret=aws")
+	for _, want := range []string{"--backup-to=s3://bucket/limits", "--backup-interval=15m", "--backup-keep=30d"} {
+		if !slices.Contains(flags(objects), want) {
+			t.Errorf("the nodes don't get %s", want)
+		}
+	}
+	pod := objects["StatefulSet"][0].(*apps.StatefulSet).Spec.Template.Spec
+	if from := pod.Containers[0].EnvFrom; len(from) != 1 || from[0].SecretRef.Name != "aws" ||
+		pod.ServiceAccountName != "saver" {
+		t.Errorf("the nodes don't get the credentials: %+v", pod)
+	}
+	if slices.Contains(objects["NetworkPolicy"][0].(*networking.NetworkPolicy).Spec.PolicyTypes, "Egress") {
+		t.Error("the network policy keeps the nodes from S3")
+	}
+	t.Run("rlstore accepts the flags", func(t *testing.T) {
+		run(t, rlstore, slices.Concat([]string{"config", "print"}, flags(objects))...)
+	})
+}
+
+func TestValuesThatLookLikeNumbersStayText(t *testing.T) {
+	const values = `
+image: {tag: N, pullSecrets: [{name: N}]}
+tls: {secret: N, issuerRef: {name: N}}
+rootTokenSecret: N
+webhookSecret: N
+serviceAccountName: N
+priorityClassName: N
+backup: {existingSecret: N}
+replicationFactor: 3
+storage: {className: N, size: 20000000000}
+nodeSelector: {pool: N}
+podAnnotations: {port: N, scrape: true}
+tolerations: [{key: N, value: true, tolerationSeconds: 60}]
+env: [{name: A, value: N}, {name: B, valueFrom: {secretKeyRef: {name: N, key: N, optional: true}}}]
+networkPolicy: {clients: [{podSelector: {matchLabels: {team: N}}}]}
+serviceMonitor: {enabled: true, tokenSecret: N, labels: {release: N}}
+edge: {enabled: true, tokenSecret: N, callerTokenSecret: N, tlsSecret: N, caSecret: N, env: [{name: A, value: N}]}`
+	with := func(set, n string) map[string][]runtime.Object {
+		file := writeFile(t, strings.ReplaceAll(values, ": N", ": "+n))
+		return render(t, set, "--namespace=2027", "--values="+file)
+	}
+	for _, set := range []string{"tls.certManager=false", "tls.certManager=true"} {
+		want := with(set, `"20270105"`)
+		for kind, got := range with(set, "20270105") {
+			if !reflect.DeepEqual(got, want[kind]) {
+				t.Errorf("with %s, quotes change the %s:\n%v\n%v", set, kind, got, want[kind])
+			}
+		}
+	}
+	nodes := render(t, "insecure=true,image.tag=5,nodeSelector.pool=5")["StatefulSet"][0].(*apps.StatefulSet)
+	if pod := nodes.Spec.Template.Spec; pod.Containers[0].Image != "rlstore:5" || pod.NodeSelector["pool"] != "5" {
+		t.Errorf("with --set, the pod is %+v", pod)
+	}
+}
+
+func TestTheChartRefusesADurationWithoutAUnit(t *testing.T) {
+	need(t, "helm")
+	for _, name := range []string{"autoRepair", "backup.interval", "backup.keep", "fsyncInterval"} {
+		out, err := exec.Command("helm", "template", "helm/rlstore",
+			"--set=insecure=true,backup.to=s3://bucket,"+name+"=7").CombinedOutput()
+		if err == nil || !strings.Contains(string(out), name+` is "7"; use a duration`) {
+			t.Errorf("with %s=7, helm printed %s (%v)", name, out, err)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 image:
   repository: rlstore # build it from the Dockerfile, and push it to your registry
-  tag: ""             # default: the chart's appVersion
+  tag: ""             # default: the chart's appVersion. Quote a tag such as "1.10", or YAML makes it 1.1
   pullSecrets: []
 
 # Three nodes can survive losing one; five can survive losing two, unless replicationFactor is 3. New pods join by
@@ -11,6 +11,21 @@ shards: 3 # only for a new cluster; later, run 'rlstore cluster split'
 # How many nodes hold each shard: all, 3 or 5. With a number, more replicas carry more takes. If it is empty, the chart
 # leaves the cluster's setting alone, which is all at first.
 replicationFactor: ""
+
+# How long a member may be silent before the cluster repairs it, such as 5m, or off. If it is empty, the chart leaves
+# the cluster's setting alone, which is 5m in a new cluster and off in an upgraded one.
+autoRepair: ""
+
+backup:
+  to: ""       # s3://BUCKET/PREFIX; empty means no backups. A directory must be below /data, and is lost with its volume
+  interval: "" # default: 1h
+  keep: ""     # how long; default: 7d
+  # A secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL. Pods read it
+  # when they start.
+  existingSecret: ""
+
+# An existing service account for the nodes, such as one with a web identity for backups.
+serviceAccountName: ""
 
 # The field of a pod that has its zone. Kubernetes 1.35 and later copy this label from the pod's machine.
 zoneField: metadata.labels['topology.kubernetes.io/zone']
@@ -43,7 +58,7 @@ tls:
 insecure: false
 
 storage:
-  size: 10Gi
+  size: 10Gi # to change it later, see "Enlarge the volumes" in docs/kubernetes.md
   directory: /data/node # change it only after rlstore recover
   className: "" # choose SSDs, because every take waits for a write
 

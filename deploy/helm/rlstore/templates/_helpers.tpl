@@ -1,3 +1,33 @@
+{{/* A value as text. Helm reads 20270105 from a file, or with --reuse-values, as a float that prints as 2.0270105e+07. */}}
+{{- define "rlstore.text" }}{{ if kindIs "float64" . }}{{ toJson . }}{{ else if not (kindIs "invalid" .) }}{{ . }}{{ end }}{{ end }}
+
+{{/*
+A value, list or map in one line of YAML, with all numbers and booleans quoted. Helm guesses the types, but Kubernetes
+wants strings in names, labels, variables and tolerations, except for the two fields below.
+*/}}
+{{- define "rlstore.strings" }}
+  {{- if kindIs "map" . }}{
+    {{- range $key, $value := . }}{{ toJson $key }}: {{ if has $key (list "optional" "tolerationSeconds") }}
+      {{- toJson $value }}{{ else }}{{ include "rlstore.strings" $value }}{{ end }}, {{ end }}}
+  {{- else if kindIs "slice" . }}[{{ range . }}{{ include "rlstore.strings" . }}, {{ end }}]
+  {{- else if kindIs "invalid" . }}null
+  {{- else }}{{ include "rlstore.text" . | toJson }}
+  {{- end }}
+{{- end }}
+
+{{- define "rlstore.image" -}}
+{{ include "rlstore.text" .Values.image.repository }}:{{ include "rlstore.text" .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{/* It takes a value's name and the value. A number without a unit would keep a pod from starting. */}}
+{{- define "rlstore.duration" }}
+  {{- $text := include "rlstore.text" (last .) }}
+  {{- if not (regexMatch "^(0|([0-9.]+[a-zµ]+)+)?$" $text) }}
+    {{- fail (printf "%s is %q; use a duration with a unit, such as 100ms, 5m or 24h" (first .) $text) }}
+  {{- end }}
+  {{- $text }}
+{{- end }}
+
 {{- define "rlstore.name" -}}
 {{ if contains "rlstore" .Release.Name }}{{ .Release.Name }}{{ else }}{{ .Release.Name }}-rlstore{{ end }}
 {{- end }}
@@ -7,7 +37,7 @@
 {{- end }}
 
 {{- define "rlstore.metadata" -}}
-namespace: {{ .Release.Namespace }}
+namespace: {{ quote .Release.Namespace }}
   labels: {{ include "rlstore.labels" . }}
 {{- end }}
 
@@ -20,7 +50,7 @@ namespace: {{ .Release.Namespace }}
 
 {{- define "rlstore.tlsSecret" -}}
 {{- if .Values.tls.certManager }}{{ include "rlstore.name" . }}-tls
-{{- else }}{{ required "the nodes need certificates; set tls.certManager=true or tls.secret" .Values.tls.secret }}
+{{- else }}{{ required "the nodes need certificates; set tls.certManager=true or tls.secret" .Values.tls.secret | include "rlstore.text" }}
 {{- end }}
 {{- end }}
 
@@ -34,12 +64,29 @@ namespace: {{ .Release.Namespace }}
 
 {{- define "rlstore.edgeMetadata" -}}
 name: {{ include "rlstore.name" . }}-edge
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "rlstore.edgeLabels" . }}
 {{- end }}
 
 {{- define "rlstore.settingsLabels" -}}
 {app.kubernetes.io/name: rlstore-settings, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+
+{{/* What the job in settings.yaml gives to 'rlstore cluster set', as JSON. Without pods, nobody would answer it. */}}
+{{- define "rlstore.settings" }}
+{{- $settings := dict }}
+{{- with .Values.replicationFactor }}
+  {{- $factor := toString . }}
+  {{- if not (has $factor (list "all" "3" "5")) }}{{ fail (printf "replicationFactor is %q; use all, 3 or 5" $factor) }}{{ end }}
+  {{- $_ := set $settings "replication-factor" $factor }}
+{{- end }}
+{{- /* YAML reads off as false. */}}
+{{- if has (toString .Values.autoRepair) (list "off" "false" "0") }}
+  {{- $_ := set $settings "auto-repair" "off" }}
+{{- else if .Values.autoRepair }}
+  {{- $_ := set $settings "auto-repair" (include "rlstore.duration" (list "autoRepair" .Values.autoRepair)) }}
+{{- end }}
+{{- if and $settings (include "rlstore.hasNodes" .) (int .Values.replicas) }}{{ toJson $settings }}{{ end }}
 {{- end }}
 
 {{/* What shrink-policy.yaml must know about the StatefulSet's past, as JSON. A generation forces only one change. */}}

@@ -6,8 +6,8 @@ metadata:
   name: {{ include "rlstore.name" . }}
   {{ include "rlstore.metadata" . }}
 spec:
-  secretName: {{ include "rlstore.tlsSecret" . }}
-  issuerRef: {{ .Values.tls.issuerRef | default (dict "name" (print $name "-ca")) | toJson }}
+  secretName: {{ include "rlstore.tlsSecret" . | quote }}
+  issuerRef: {{ .Values.tls.issuerRef | default (dict "name" (print $name "-ca")) | include "rlstore.strings" }}
   privateKey: {algorithm: ECDSA}
   usages: [digital signature, server auth, client auth]
   dnsNames:

@@ -16,14 +16,14 @@ spec:
   template:
     metadata:
       labels: {{ include "rlstore.edgeLabels" . }}
-      annotations: {{ toJson .Values.podAnnotations }}
+      annotations: {{ include "rlstore.strings" .Values.podAnnotations }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
-      priorityClassName: {{ quote .Values.priorityClassName }}
+      imagePullSecrets: {{ include "rlstore.strings" .Values.image.pullSecrets }}
+      nodeSelector: {{ include "rlstore.strings" .Values.nodeSelector }}
+      tolerations: {{ include "rlstore.strings" .Values.tolerations }}
+      priorityClassName: {{ include "rlstore.strings" .Values.priorityClassName }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -37,7 +37,7 @@ spec:
             matchLabels: {{ include "rlstore.edgeLabels" . }}
       containers:
         - name: edge
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          image: {{ include "rlstore.image" . }}
           args:
             - edge
             - {{ print "--endpoints=" (join "," $endpoints) | quote }}
@@ -58,7 +58,7 @@ spec:
             {{- else }}
             - --insecure
             {{- end }}
-          env: {{ toJson $edge.env }}
+          env: {{ include "rlstore.strings" $edge.env }}
           ports:
             - {name: api, containerPort: 8201}
           livenessProbe:
@@ -86,12 +86,12 @@ spec:
             - {name: ca, mountPath: /ca, readOnly: true}
             {{- end }}
       volumes:
-        - {name: token, secret: {secretName: {{ $edge.tokenSecret }}}}
-        - {name: caller-token, secret: {secretName: {{ $edge.callerTokenSecret }}}}
-        - {name: certs, secret: {secretName: {{ $edge.tlsSecret }}}}
+        - {name: token, secret: {secretName: {{ include "rlstore.strings" $edge.tokenSecret }}}}
+        - {name: caller-token, secret: {secretName: {{ include "rlstore.strings" $edge.callerTokenSecret }}}}
+        - {name: certs, secret: {secretName: {{ include "rlstore.strings" $edge.tlsSecret }}}}
         {{- if $caSecret }}
         # Only the CA, because the secret may also have the nodes' key.
-        - {name: ca, secret: {secretName: {{ $caSecret }}, items: [{key: ca.crt, path: ca.crt}]}}
+        - {name: ca, secret: {secretName: {{ include "rlstore.strings" $caSecret }}, items: [{key: ca.crt, path: ca.crt}]}}
         {{- end }}
       {{- end }}
 ---
@@ -127,6 +127,6 @@ spec:
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 8201}{{ if $edge.redis }}, {port: 6379}{{ end }}]
-      from: {{ toJson .Values.networkPolicy.clients }}
+      from: {{ include "rlstore.strings" .Values.networkPolicy.clients }}
 {{- end }}
 {{- end }}

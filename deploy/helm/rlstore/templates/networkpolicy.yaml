@@ -7,13 +7,13 @@ metadata:
 spec:
   podSelector:
     matchLabels: {{ include "rlstore.labels" . }}
-  policyTypes: [Ingress]
+  policyTypes: [Ingress] # nodes may connect to anything, such as S3 or a webhook's receiver
   ingress:
     - ports: [{port: 8101}, {port: 9101}]
       from:
         - podSelector:
             matchLabels: {{ include "rlstore.labels" . }}
-    {{- if .Values.replicationFactor }}
+    {{- if include "rlstore.settings" . }}
     - ports: [{port: 8101}]
       from:
         - podSelector:
@@ -26,5 +26,5 @@ spec:
             matchLabels: {{ include "rlstore.edgeLabels" . }}
     {{- end }}
     - ports: [{port: 8101}{{ if .Values.redis }}, {port: 6379}{{ end }}]
-      from: {{ toJson .Values.networkPolicy.clients }}
+      from: {{ include "rlstore.strings" .Values.networkPolicy.clients }}
 {{- end }}

@@ -3,8 +3,8 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "rlstore.name" . }}
-  namespace: {{ .Release.Namespace }}
-  labels: {{ toJson .Values.serviceMonitor.labels }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "rlstore.strings" .Values.serviceMonitor.labels }}
 spec:
   selector:
     matchLabels: {{ include "rlstore.labels" . }}
@@ -13,11 +13,11 @@ spec:
       {{- if not .Values.insecure }}
       scheme: https
       authorization:
-        credentials: {name: {{ .Values.serviceMonitor.tokenSecret }}, key: token}
+        credentials: {name: {{ include "rlstore.strings" .Values.serviceMonitor.tokenSecret }}, key: token}
       tlsConfig:
         serverName: {{ include "rlstore.host" . }}
         ca:
-          secret: {name: {{ include "rlstore.tlsSecret" . }}, key: ca.crt}
+          secret: {name: {{ include "rlstore.tlsSecret" . | quote }}, key: ca.crt}
       {{- end }}
 {{- end }}
 {{- if and .Values.serviceMonitor.enabled (.Values.edge).enabled }}
@@ -26,8 +26,8 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ include "rlstore.name" . }}-edge
-  namespace: {{ .Release.Namespace }}
-  labels: {{ toJson .Values.serviceMonitor.labels }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "rlstore.strings" .Values.serviceMonitor.labels }}
 spec:
   selector:
     matchLabels: {{ include "rlstore.edgeLabels" . }}
@@ -36,10 +36,10 @@ spec:
       {{- if not .Values.insecure }}
       scheme: https
       authorization: # an edge accepts no other token
-        credentials: {name: {{ .Values.edge.callerTokenSecret }}, key: token}
+        credentials: {name: {{ include "rlstore.strings" .Values.edge.callerTokenSecret }}, key: token}
       tlsConfig:
         serverName: {{ .Values.serviceMonitor.edgeServerName | default (printf "%s-edge.%s.svc" (include "rlstore.name" .) .Release.Namespace) | quote }}
         ca: # the certificate itself, because the secret need not have its CA
-          secret: {name: {{ .Values.edge.tlsSecret }}, key: tls.crt}
+          secret: {name: {{ include "rlstore.strings" .Values.edge.tlsSecret }}, key: tls.crt}
       {{- end }}
 {{- end }}

@@ -1,12 +1,13 @@
-{{- /* The replication factor belongs to the cluster, not to a node, so a job sets it once the nodes serve. */ -}}
-{{- if and .Values.replicationFactor (include "rlstore.hasNodes" .) }}
-{{- $factor := toString .Values.replicationFactor }}
-{{- if not (has $factor (list "all" "3" "5")) }}{{ fail (printf "replicationFactor is %q; use all, 3 or 5" $factor) }}{{ end }}
+{{- /*
+Some settings belong to the cluster, not to a node, so a job sets them once the nodes serve. The image has no shell, so
+each setting has its own container.
+*/ -}}
+{{- if include "rlstore.settings" . }}
 apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ include "rlstore.name" . }}-settings
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{ include "rlstore.settingsLabels" . }}
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
@@ -19,25 +20,26 @@ spec:
       restartPolicy: Never # the job retries with new pods, whose logs stay
       automountServiceAccountToken: false
       enableServiceLinks: false
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
+      imagePullSecrets: {{ include "rlstore.strings" .Values.image.pullSecrets }}
+      nodeSelector: {{ include "rlstore.strings" .Values.nodeSelector }}
+      tolerations: {{ include "rlstore.strings" .Values.tolerations }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
         runAsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
       containers:
-        - name: rlstore
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+        {{- range $setting, $value := include "rlstore.settings" . | fromJson }}
+        - name: {{ $setting }}
+          image: {{ include "rlstore.image" $ }}
           args:
             - cluster
             - set
-            - replication-factor
-            - {{ quote $factor }}
+            - {{ $setting }}
+            - {{ quote $value }}
             - --timeout=2m
-            - --endpoints={{ ternary "http" "https" .Values.insecure }}://{{ include "rlstore.host" . }}:8101
-            {{- if not .Values.insecure }}
+            - --endpoints={{ ternary "http" "https" $.Values.insecure }}://{{ include "rlstore.host" $ }}:8101
+            {{- if not $.Values.insecure }}
             - --tls-ca=/certs/ca.crt
             - --token-file=/root-token/token
             {{- end }}
@@ -48,12 +50,15 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
-      {{- if not .Values.insecure }}
+          {{- if not $.Values.insecure }}
           volumeMounts:
             - {name: certs, mountPath: /certs, readOnly: true}
             - {name: root-token, mountPath: /root-token, readOnly: true}
+          {{- end }}
+        {{- end }}
+      {{- if not .Values.insecure }}
       volumes:
-        - {name: certs, secret: {secretName: {{ include "rlstore.tlsSecret" . }}, items: [{key: ca.crt, path: ca.crt}]}}
-        - {name: root-token, secret: {secretName: {{ .Values.rootTokenSecret }}}}
+        - {name: certs, secret: {secretName: {{ include "rlstore.tlsSecret" . | quote }}, items: [{key: ca.crt, path: ca.crt}]}}
+        - {name: root-token, secret: {secretName: {{ include "rlstore.strings" .Values.rootTokenSecret }}}}
       {{- end }}
 {{- end }}

@@ -3,6 +3,7 @@
 {{- $domain := include "rlstore.domain" . }}
 {{- if eq (int .Values.replicas) 2 }}{{ fail "two replicas can't survive the loss of one; use three" }}{{ end }}
 {{- $scheme := ternary "HTTP" "HTTPS" .Values.insecure }}
+{{- $backup := .Values.backup | default dict }}{{/* --reuse-values from an older chart has none */}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -19,15 +20,18 @@ spec:
   template:
     metadata:
       labels: {{ include "rlstore.labels" . }}
-      annotations: {{ toJson .Values.podAnnotations }}
+      annotations: {{ include "rlstore.strings" .Values.podAnnotations }}
     spec:
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ include "rlstore.strings" . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       terminationGracePeriodSeconds: 40
-      imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
-      priorityClassName: {{ quote .Values.priorityClassName }}
+      imagePullSecrets: {{ include "rlstore.strings" .Values.image.pullSecrets }}
+      nodeSelector: {{ include "rlstore.strings" .Values.nodeSelector }}
+      tolerations: {{ include "rlstore.strings" .Values.tolerations }}
+      priorityClassName: {{ include "rlstore.strings" .Values.priorityClassName }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -51,7 +55,7 @@ spec:
             matchLabels: {{ include "rlstore.labels" . }}
       containers:
         - name: rlstore
-          image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+          image: {{ include "rlstore.image" . }}
           args:
             - serve
             - --node-id=$(POD)
@@ -68,7 +72,16 @@ spec:
             {{- if gt (int .Values.shards) 16 }}{{ fail "shards can be at most 16; for more, run 'rlstore cluster split' later" }}{{ end }}
             - --shards={{ .Values.shards }}
             {{- with .Values.fsyncInterval }}
-            - --fsync-interval={{ . }}
+            - --fsync-interval={{ include "rlstore.duration" (list "fsyncInterval" .) }}
+            {{- end }}
+            {{- if $backup.to }}
+            - {{ print "--backup-to=" $backup.to | quote }}
+            {{- with include "rlstore.duration" (list "backup.interval" $backup.interval) }}
+            - --backup-interval={{ . }}
+            {{- end }}
+            {{- with include "rlstore.duration" (list "backup.keep" $backup.keep) }}
+            - --backup-keep={{ . }}
+            {{- end }}
             {{- end }}
             - --log-format=json
             {{- if .Values.insecure }}
@@ -94,8 +107,11 @@ spec:
             - {name: RLSTORE_TOKEN_FILE, value: /root-token/token}
             {{- end }}
             {{- range .Values.env }}
-            - {{ toJson . }}
+            - {{ include "rlstore.strings" . }}
             {{- end }}
+          {{- with $backup.existingSecret }}
+          envFrom: [{secretRef: {name: {{ include "rlstore.strings" . }}}}]
+          {{- end }}
           ports:
             - {name: api, containerPort: 8101}
             - {name: raft, containerPort: 9101}
@@ -128,20 +144,20 @@ spec:
             - {name: certs, mountPath: /certs, readOnly: true}
             - {name: root-token, mountPath: /root-token, readOnly: true}
       volumes:
-        - {name: certs, secret: {secretName: {{ include "rlstore.tlsSecret" . }}}}
-        - {name: root-token, secret: {secretName: {{ .Values.rootTokenSecret }}}}
+        - {name: certs, secret: {secretName: {{ include "rlstore.tlsSecret" . | quote }}}}
+        - {name: root-token, secret: {secretName: {{ include "rlstore.strings" .Values.rootTokenSecret }}}}
       {{- else if .Values.webhookSecret }}
       volumes:
       {{- end }}
       {{- with .Values.webhookSecret }}
-        - {name: webhook, secret: {secretName: {{ quote . }}}}
+        - {name: webhook, secret: {secretName: {{ include "rlstore.strings" . }}}}
       {{- end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
+        storageClassName: {{ include "rlstore.strings" . }}
         {{- end }}
-        resources: {requests: {storage: {{ .Values.storage.size }}}}
+        resources: {requests: {storage: {{ include "rlstore.strings" .Values.storage.size }}}}
 {{- end }}
