@@ -22,6 +22,8 @@ COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
 VOLUME /data
+# With a read-only root, the volume is the only place for temporary files, such as that of rlstore usage list -o csv.
+ENV TMPDIR=/data
 ENV RLSTORE_DATA_DIR=/data RLSTORE_HTTP_ADDR=0.0.0.0:8101 RLSTORE_RAFT_ADDR=0.0.0.0:9101
 EXPOSE 8101 9101
 HEALTHCHECK --interval=10s --start-period=1m CMD ["/rlstore", "node", "health"]

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -84,16 +85,28 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	node.Stdout, node.Stderr = &log, &log
 	node.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	testutil.Must(t, node.Start())
-	health := []string{"run", "--env=RLSTORE_ENDPOINTS=http://" + http, "node", "--"}
-	health = append(health, config.Healthcheck.Test[1:]...)
+	inNode := func(args ...string) *exec.Cmd {
+		return buildah(append([]string{"run", "--env=RLSTORE_ENDPOINTS=http://" + http, "node", "--"}, args...)...)
+	}
+	stop := sync.OnceFunc(func() {
+		syscall.Kill(-node.Process.Pid, syscall.SIGKILL)
+		node.Wait()
+	})
+	defer stop()
 	var out []byte
 	healthy := poll.Within(t.Context(), 2*time.Minute, 200*time.Millisecond, func() bool {
-		out, err = buildah(health...).CombinedOutput()
+		out, err = inNode(config.Healthcheck.Test[1:]...).CombinedOutput()
 		return err == nil
 	})
-	syscall.Kill(-node.Process.Pid, syscall.SIGKILL)
-	node.Wait()
 	if !healthy {
+		stop() // it writes the log
 		t.Fatalf("the node is not healthy: %v: %s\n%s", err, out, log.Bytes())
 	}
+
+	// The image's user can write only to /data, as with a read-only root. A CSV export needs a temporary file.
+	apply := inNode("/rlstore", "policy", "apply", "-f", "-")
+	apply.Stdin = strings.NewReader("{name: api, limits: [{algorithm: fixed_window, rate: 9, per: month, keep: 1}]}")
+	must(apply)
+	must(inNode("/rlstore", "take", "api", "acme"))
+	testutil.Contains(t, "the export", string(must(inNode("/rlstore", "usage", "list", "api", "-o", "csv"))), "acme")
 }
