@@ -173,8 +173,9 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 	}
 }
 
-// Reconnect closes the idle connections, so that a load balancer can choose another node.
+// Reconnect closes the idle connections, so that a load balancer, or the name's next address, leads to another node.
 func (n *Node) Reconnect() {
+	n.transport.dialer.moveOn()
 	for s := n.streams.get(); s != nil; s = n.streams.get() {
 		s.conn.Close()
 	}

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -52,6 +51,7 @@ type Transport struct {
 	cfg           Config
 	tasks         *background.Group
 	http          *http.Client
+	dialer        *dialer
 	authorization atomic.Pointer[[]string] // value of the header; nil without a token
 }
 
@@ -60,9 +60,9 @@ func New(cfg Config, tasks *background.Group) (*Transport, error) {
 	if cfg.HTTP != nil && cfg.TLS != nil {
 		return nil, errors.New("WithTLS and WithHTTPClient can't be combined")
 	}
-	t := &Transport{cfg: cfg, tasks: tasks, http: new(http.Client)}
+	t := &Transport{cfg: cfg, tasks: tasks, http: new(http.Client), dialer: newDialer()}
 	if t.ownsHTTP() {
-		t.http.Transport = newHTTPTransport(cfg.TLS)
+		t.http.Transport = newHTTPTransport(t.dialer, cfg.TLS)
 	} else {
 		*t.http = *cfg.HTTP
 	}
@@ -80,11 +80,10 @@ func (t *Transport) Close() {
 	}
 }
 
-func newHTTPTransport(t *tls.Config) *http.Transport {
-	d := &net.Dialer{Timeout: AttemptTimeout, KeepAlive: 15 * time.Second}
+func newHTTPTransport(d *dialer, t *tls.Config) *http.Transport {
 	return &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         d.DialContext,
+		DialContext:         d.dial,
 		TLSClientConfig:     t,
 		TLSHandshakeTimeout: AttemptTimeout,
 		MaxIdleConnsPerHost: maxIdleConns,
