@@ -47,6 +47,9 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	open := map[string]*proxy{}
 	for _, prog := range programs {
 		prog.edits = sites[prog.name].edits
+		if prog.name == "caddy" {
+			prog.edits = append(prog.edits, "health_uri /readyz", "health_uri /readyz?outage=ok")
+		}
 		open[prog.name] = startProxy(t, c, prog)
 	}
 	step("redirects", func(t *testing.T, c *cluster, p *proxy) { testDetoursCostOneToken(t, c, open[p.name]) })
