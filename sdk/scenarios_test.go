@@ -33,7 +33,6 @@ type scenario struct {
 	TimeoutMS     int    `json:"timeout_ms"`
 	OnUnavailable string `json:"on_unavailable"`
 	Warns         []string
-	AlsoBalanced  bool `json:"also_balanced"`
 	Steps         []step
 
 	isBalanced bool
@@ -71,7 +70,8 @@ func TestScenarios(t *testing.T) {
 		testLeases(t, plain, programs)
 	})
 	for _, s := range scenarios { // the range ends before the copies
-		if s.AlsoBalanced {
+		isRefused := s.Endpoints == "none" || slices.ContainsFunc(s.Steps, func(s step) bool { return s.Do == "refuse connections" })
+		if !isRefused { // a balancer would accept those connections
 			s.Name, s.isBalanced = s.Name+", behind one address", true
 			scenarios = append(scenarios, s)
 		}
