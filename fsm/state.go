@@ -52,10 +52,7 @@ func (m *Machine) wholeCallerMemory() int { return cmp.Or(m.options.CallerMemory
 // maxCallerMemory returns the limit for the next entry. It follows from the state, so snapshots omit it.
 func (m *Machine) maxCallerMemory() int {
 	st := m.store
-	if !formats.SharedRetryMemory.In(st.Format) {
-		return m.wholeCallerMemory()
-	}
-	return retries.ShareOfMemory(m.wholeCallerMemory(), st.Owned.Len(), st.Owned.Share(st.MemoryLimit))
+	return retries.ShareOfMemory(st.Format, m.wholeCallerMemory(), st.Owned.Len(), st.Owned.Share(st.MemoryLimit))
 }
 
 // upgrade brings the state to the rules of its format. Buckets and holds follow when they are next used.

@@ -13,7 +13,6 @@ import (
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -246,11 +245,7 @@ func retryMemoryWarnings(before, after *catalogfsm.View) (warnings []string) {
 func retryMemory(v *catalogfsm.View) []int {
 	limits, slots := shardMemory(v), v.SlotCounts()
 	for id := 1; id < len(limits); id++ {
-		if formats.SharedRetryMemory.In(v.Format) {
-			limits[id] = retries.ShareOfMemory(retries.MaxMemory, slots[id], limits[id])
-		} else {
-			limits[id] = retries.MaxMemory
-		}
+		limits[id] = retries.ShareOfMemory(v.Format, retries.MaxMemory, slots[id], limits[id])
 	}
 	return limits
 }

@@ -140,6 +140,10 @@ const (
 	Pauses Rule = 6
 	// BriefDenials: a request id forgets a denial that has charged nothing once its wait is over.
 	BriefDenials Rule = 6
+	// AutoRepair: the catalog has that setting, its last repair, and when its cluster was created.
+	AutoRepair Rule = 6
+	// RoomOfThree: one or two shards together have as much memory for request ids, sessions and holds as three.
+	RoomOfThree Rule = 6
 )
 
 // In reports whether a format has the rule.

@@ -188,7 +188,7 @@ func (gs *Groups) openGroup(id uint32, c *child) (*Group, *fsm.Machine, error) {
 		Disk: cfg.Disk, Port: cfg.Port, Addresses: cfg.Peers,
 		FirstStart: firstStart, FirstMembers: founders, Seed: seed, KeepsLog: g.keepsLog, IsCurrent: isCurrent,
 		Format: cfg.activeFormat, Prerequisite: prerequisite, RepairState: g.repairState, DiskFull: cfg.DiskFull,
-		Fitness: g.Fitness, SyncEvery: syncEvery, MustSync: fsm.MustSync,
+		Shards: func() int { return g.catalogView().Shards() }, Fitness: g.Fitness, SyncEvery: syncEvery, MustSync: fsm.MustSync,
 		OnApply:         gs.onApply,
 		OnFatal:         func(err error) { cfg.OnFatal(fmt.Errorf("%s: %w", cfg.DataDir, err)) },
 		ElectionTimeout: cfg.ElectionTimeout, Logger: g.logger,

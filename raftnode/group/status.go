@@ -156,7 +156,10 @@ func (g *Group) whyNotReady() string {
 	return ""
 }
 
-// Warnings describes the memory limits that shards led by this node have reached.
+// manyBuckets is how many buckets and rows of usage a split divides in about half a second.
+const manyBuckets = 1_000_000
+
+// Warnings describes the sizes and memory limits that shards led by this node have reached.
 func (gs *Groups) Warnings() (list []string) {
 	const largeAnswer = 1 << 10 // in bytes; a caller is refused if its next saved answer would exceed its quota
 	for _, shard := range gs.Shards() {
@@ -168,11 +171,16 @@ func (gs *Groups) Warnings() (list []string) {
 		if stats.CallerMemory > stats.MaxCallerMemory/2-largeAnswer {
 			list = append(list, fmt.Sprintf("shard %d has used half of its memory for sessions, "+
 				"reservations and request ids, and rejects new ones from any caller that has too many; "+
-				"see \"Greedy callers\" in docs/production.md", shard.ID))
+				"see \"Greedy callers\" in docs/limits.md", shard.ID))
+		}
+		view := shard.catalogView()
+		if canSplit := stats.Slots > 1 && view.Shards() < api.MaxShards && len(view.Splits) == 0; canSplit && stats.Buckets > manyBuckets {
+			list = append(list, fmt.Sprintf("shard %d has over a million keys, and a split pauses it for longer as it grows; "+
+				"unless most belong to one pool or {tag}, run 'rlstore cluster split --to %d' soon", shard.ID, min(2*view.Shards(), api.MaxShards)))
 		}
 		if stats.OverflowBuckets > 0 {
 			list = append(list, fmt.Sprintf("%s has reached its max_keys or its share of bucket-memory, "+
-				"so new keys share overflow buckets; see \"Memory\" in docs/production.md",
+				"so new keys share overflow buckets; see \"Memory\" in docs/limits.md",
 				cmp.Or(stats.OverflowPolicy, "a policy")))
 		}
 	}

@@ -90,6 +90,7 @@ func openTransport(t *testing.T, id string, log storedLog) *testTransport {
 	cfg := transportConfig{
 		store: log, checkCall: func(any) error { return nil }, servers: func() []raft.Server { return voters },
 		leadsIn: func(uint64) bool { return false }, snapshots: raft.NewInmemSnapshotStore(),
+		shards:      func() int { return 1 },
 		onHeartbeat: func(uint64) {}, onTimeout: func() {}, reviewCandidate: func(any) error { return nil },
 	}
 	tr.transport = newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{

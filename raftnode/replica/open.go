@@ -93,7 +93,7 @@ func (r *Replica) mustSync(l *raft.Log) bool {
 // openTransport connects the group to the node's port. Raft may use the transport before r.raft is set.
 func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	cfg := transportConfig{
-		store: r.log, snapshots: r.visibleSnapshots(), checkCall: r.checkCall, servers: r.raftServers,
+		store: r.log, snapshots: r.visibleSnapshots(), checkCall: r.checkCall, servers: r.raftServers, shards: r.cfg.Shards,
 		onHeartbeat: r.detector.recordHeartbeat, reviewCandidate: r.reviewCandidate,
 		onTimeout: func() { r.metrics.countElection(Timeout) },
 		leadsIn: func(term uint64) bool {

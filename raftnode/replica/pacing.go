@@ -5,33 +5,37 @@ import (
 	"time"
 )
 
-// copyRate is how many bytes of a snapshot a group sends per second to a node without a vote. No commit
-// waits for such a node, but the copy shares disks and networks with the log. Three shards use 40% of a
-// gigabit link.
-const copyRate = 16 << 20
+// totalCopyRate is how many bytes of snapshots up to three shards together send per second to a node without a vote: 40% of a
+// gigabit link. No commit waits for such a node, but the copy shares disks and networks with the log.
+const totalCopyRate = 48 << 20
 
-// copyTime returns how long it takes to copy the given number of bytes at copyRate.
-func copyTime(bytes int64) time.Duration { return time.Duration(bytes) * (time.Second / copyRate) }
+// copyRate returns the bytes per second for one group, if the cluster has that many shards.
+func copyRate(shards int) int64 { return totalCopyRate / int64(min(max(shards, 1), 3)) }
 
-// throttledReader reads at copyRate.
+// copyTime returns how long it takes to copy the given number of bytes.
+func copyTime(bytes, rate int64) time.Duration {
+	return time.Duration(float64(bytes) / float64(rate) * float64(time.Second))
+}
+
+// throttledReader reads rate bytes per second.
 type throttledReader struct {
-	from  io.Reader
-	start time.Time
-	read  int64
+	from       io.Reader
+	start      time.Time
+	rate, read int64
 }
 
 func (r *throttledReader) Read(p []byte) (int, error) {
-	time.Sleep(copyTime(r.read) - time.Since(r.start))
+	time.Sleep(copyTime(r.read, r.rate) - time.Since(r.start))
 	n, err := r.from.Read(p)
 	r.read += int64(n)
 	return n, err
 }
 
-// throttle limits a snapshot for a nonvoter to copyRate. The copy counts as in progress for twice its
+// throttle limits a snapshot for a nonvoter to a rate. The copy counts as in progress for twice its
 // duration, so that the node can also catch up with the log.
-func (t *transport) throttle(data io.Reader, size int64) io.Reader {
-	t.copyingUntil.Store(new(time.Now().Add(2 * copyTime(size))))
-	return &throttledReader{from: data, start: time.Now()}
+func (t *transport) throttle(data io.Reader, size, rate int64) io.Reader {
+	t.copyingUntil.Store(new(time.Now().Add(2 * copyTime(size, rate))))
+	return &throttledReader{from: data, start: time.Now(), rate: rate}
 }
 
 // copying reports whether a throttled copy is in progress. A new snapshot would delete the entries that the other

@@ -14,9 +14,10 @@ func TestACopyIsSlowAndDelaysSnapshotsOnlyForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var tr transport
 		start := time.Now()
-		r := tr.throttle(bytes.NewReader(make([]byte, copyRate)), copyRate)
-		n, _ := io.Copy(io.Discard, r)
-		testutil.Equal(t, "bytes copied", n, copyRate)
+		const size = totalCopyRate / 3 // what each of three shards sends in a second
+		n, _ := io.Copy(io.Discard, tr.throttle(bytes.NewReader(make([]byte, size)), size, copyRate(3)))
+		testutil.Equal(t, "bytes copied", n, size)
+		testutil.Equal(t, "the rate of a single shard", copyRate(1), 3*copyRate(3))
 		testutil.Equal(t, "the time", time.Since(start).Round(100*time.Millisecond), time.Second)
 		if !tr.copying() {
 			t.Error("snapshots don't wait for the node to catch up")

@@ -42,6 +42,8 @@ type Config struct {
 
 	// Format returns the format that the cluster has agreed on.
 	Format func() uint8
+	// Shards returns how many shards the cluster has. They share the bandwidth for copies.
+	Shards func() int
 	// Prerequisite, if set, returns an entry that the machine must apply before any other in a format, or nil if it has.
 	// It may be applied twice.
 	Prerequisite func(format uint8) ([]byte, error)

@@ -40,7 +40,8 @@ type transportConfig struct {
 	servers   func() []raft.Server    // the group's members
 	committed func() uint64           // the library's commit index
 	leadsIn   func(term uint64) bool
-	hasSpares bool // followers may pause; see [pauseIfSpare]
+	shards    func() int // see [Config.Shards]
+	hasSpares bool       // followers may pause; see [pauseIfSpare]
 
 	onHeartbeat     func(term uint64)
 	onTimeout       func()                  // the library has started an election by itself
@@ -163,7 +164,7 @@ func (t *transport) isNonvoter(id raft.ServerID) bool {
 func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if t.isNonvoter(id) {
-		data = t.throttle(data, args.Size)
+		data = t.throttle(data, args.Size, copyRate(t.shards()))
 	}
 	return t.NetworkTransport.InstallSnapshot(id, addressWithID(id, target), args, resp, data)
 }
