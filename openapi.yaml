@@ -1157,6 +1157,32 @@ paths:
           content:
             application/json: {schema: {$ref: "#/components/schemas/Snapshot"}}
         default: {$ref: "#/components/responses/Problem"}
+  /v1/snapshot/backups:
+    get:
+      operationId: backup-list
+      tags: [cluster]
+      summary: "List the backups at this node's --backup-to"
+      responses:
+        "200":
+          description: "The backups"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/BackupList"}}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/snapshot/backups/{id}/restore:
+    post:
+      operationId: backup-restore
+      tags: [cluster]
+      summary: "Replace all policies and buckets with the ones in a listed backup, or change nothing"
+      parameters:
+        - {name: id, in: path, required: true, description: "The backup's name", schema: {type: string}}
+        - {name: force, in: query, description: "Restore even if the cluster already has policies or buckets", schema: {type: boolean, default: false}}
+        - {$ref: "#/components/parameters/Reason"}
+      responses:
+        "200":
+          description: "What was restored"
+          content:
+            application/json: {schema: {$ref: "#/components/schemas/Snapshot"}}
+        default: {$ref: "#/components/responses/Problem"}
   /metrics:
     get:
       operationId: metrics
@@ -2063,6 +2089,48 @@ components:
         expired: {type: integer, minimum: 0}
         plan: {type: string, description: "that the override assigns"}
         action: {type: string, enum: [allow, deny], description: "that the override has"}
+    Backup:
+      description: "A snapshot that a node has saved to its --backup-to"
+      type: object
+      additionalProperties: false
+      required: [name, cluster_id, saved_at, size_bytes]
+      properties:
+        name: {type: string, description: "rlstore-CLUSTER-TIME.snap"}
+        cluster_id: {type: string, description: "of the cluster that saved it"}
+        saved_at: {type: string, format: date-time}
+        size_bytes: {type: integer}
+    BackupList:
+      description: "The backups at a node's destination"
+      type: object
+      additionalProperties: false
+      required: [node_id, cluster_id, destination, backups]
+      properties:
+        node_id: {type: string}
+        cluster_id: {type: string, description: "the node's cluster"}
+        destination: {type: string}
+        backups: {type: array, items: {$ref: "#/components/schemas/Backup"}, description: "of all clusters, the oldest first"}
+    BackupStatus:
+      description: "What a node knows about its destination. last is the newest backup of this cluster. of_other_cluster is the newest of another, while this one may have started after a total loss"
+      type: object
+      additionalProperties: false
+      required: [destination]
+      properties:
+        destination: {type: string}
+        last: {$ref: "#/components/schemas/Backup"}
+        age_ms: {type: integer, description: "of last"}
+        problem: {type: string, description: "why the last attempt has failed, or that two intervals have passed without a backup"}
+        of_other_cluster: {$ref: "#/components/schemas/Backup"}
+        restore_needs_force: {type: boolean, description: "this cluster has policies or buckets, which restoring of_other_cluster would replace"}
+    Repair:
+      description: "What auto-repair does about a member that no other node hears from"
+      type: object
+      additionalProperties: false
+      required: [node, action]
+      properties:
+        node: {type: string}
+        action: {type: string, enum: [replace, move, moved, none]}
+        in_ms: {type: integer, description: "until it replaces or moves"}
+        reason: {type: string, description: "why the action is none"}
     Snapshot:
       description: "A snapshot of a cluster"
       type: object
@@ -2216,6 +2284,7 @@ components:
       properties:
         replication_factor: {type: string, enum: [all, "3", "5"], description: "how many nodes hold each shard"}
         bucket_memory: {type: string, description: "limits bucket memory on each node, such as 512MiB or 1.5GiB; 0B means no limit and can't be set"}
+        auto_repair: {type: string, description: "how long a member must be silent before the cluster replaces it or moves its replicas: off, or at least 5s"}
         webhook_url: {type: string, maxLength: 2048, description: "gets each warning; off removes it, and responses then lack it. Only an admin sees its user, password and query"}
     Cluster:
       description: "The cluster, as this node sees it. For an access token that is limited to namespaces or has the take role, everything is empty except the nodes' IDs and HTTP addresses, whether they are reachable, the leaders, the slot map and moving"
@@ -2237,6 +2306,7 @@ components:
         pending_splits: {type: integer, description: "how many more shards the cluster is about to get"}
         cancelable_splits: {type: integer, description: "how many of those have not begun, and can be canceled"}
         split_waits_for: {type: string, description: "what holds up the next split"}
+        repairs: {type: array, items: {$ref: "#/components/schemas/Repair"}}
         pending_restore: {type: boolean, description: "a restore is loading its data, or was interrupted; it has changed nothing yet"}
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
@@ -2509,6 +2579,7 @@ components:
         pending_splits: {type: integer}
         cancelable_splits: {type: integer}
         split_waits_for: {type: string}
+        repairs: {type: array, items: {$ref: "#/components/schemas/Repair"}}
         pending_restore: {type: boolean}
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         no_cluster: {type: string}
@@ -2548,6 +2619,7 @@ components:
         disk_size_bytes: {type: integer}
         certificate_expires_at: {type: string, format: date-time}
         version: {type: string}
+        backups: {$ref: "#/components/schemas/BackupStatus"}
         broken_links: {type: integer, description: "how many running nodes it can't connect to"}
         warnings:
           description: "what an operator must do soon, such as renewing a certificate"
@@ -2604,16 +2676,16 @@ components:
       additionalProperties: false
       required: [type]
       properties:
-        type: {type: string, enum: [leader, policy, enforcement, drain, member, warning, gap, slow]}
+        type: {type: string, enum: [leader, policy, enforcement, drain, member, repair, warning, gap, slow]}
         at: {type: string, format: date-time, description: "time on this node; not for gap and slow"}
         shard: {type: integer, minimum: 0, description: "for leader"}
-        node: {type: string, description: "for leader, drain and member; omitted if a shard has no leader"}
+        node: {type: string, description: "for leader, drain, member and repair; omitted if a shard has no leader"}
         term: {type: integer, minimum: 0, description: "for leader"}
         policy: {type: string, description: "for policy"}
-        change: {type: string, description: "for policy: deleted, or a change as in the PolicyRevision schema; for member: joined or removed; for drain: begun or ended; for enforcement: the new value"}
+        change: {type: string, description: "for policy: deleted, or a change as in the PolicyRevision schema; for member: joined or removed; for repair: replace or move; for drain: begun or ended; for enforcement: the new value"}
         override: {type: string, description: "for policy: key or pattern of the changed override or ban"}
         network: {type: string, description: "for policy: network of the changed override or ban"}
-        revision: {type: integer, minimum: 0, description: "for policy and enforcement"}
+        revision: {type: integer, minimum: 0, description: "for policy, enforcement and repair"}
         key: {type: string, description: "for warning"}
         limit_name: {type: string, description: "for warning"}
         threshold: {type: string, description: "for warning, such as 80%"}

@@ -32,6 +32,9 @@ type Cluster struct {
 	// PendingRestore is true while a restore is loading its data, or was interrupted. It has changed nothing yet.
 	PendingRestore bool `json:"pending_restore,omitempty"`
 
+	// Repairs says what auto-repair does about the members that are silent.
+	Repairs []Repair `json:"repairs,omitempty"`
+
 	Format Format `json:"format,omitzero"`
 
 	// Enforcement is the cluster-wide enforcement. It is empty while the node has yet to catch up with the catalog.
@@ -55,6 +58,22 @@ type Cluster struct {
 	// leaders, the slot map and Moving.
 	Redacted bool `json:"redacted,omitempty"`
 }
+
+// Repair is what [Settings.AutoRepair] does about a member that no other node hears from.
+type Repair struct {
+	Node   string `json:"node"`
+	Action string `json:"action"`
+	InMS   int64  `json:"in_ms,omitempty"`  // until it replaces or moves
+	Reason string `json:"reason,omitempty"` // why the action is none
+}
+
+// Values of [Repair.Action].
+const (
+	RepairReplace = "replace" // an empty node with the same id takes its place
+	RepairMove    = "move"    // its replicas go to other nodes until it is back
+	RepairMoved   = "moved"   // they have gone, or are on their way
+	RepairNone    = "none"    // an operator must act
+)
 
 // DeletedPolicy is a deleted policy whose buckets or usage are still there. A purge frees their memory.
 type DeletedPolicy struct {
@@ -88,6 +107,8 @@ type ClusterNode struct {
 
 	// BrokenLinks is how many running nodes it can't connect to.
 	BrokenLinks int `json:"broken_links,omitempty"`
+	// Backups is nil if the node has no --backup-to, or doesn't respond.
+	Backups *BackupStatus `json:"backups,omitempty"`
 }
 
 // Host reports a node's disk space and when its certificate expires. Unknown values are zero.

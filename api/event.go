@@ -7,6 +7,7 @@ const (
 	EventEnforcement = "enforcement" // cluster-wide enforcement changed
 	EventDrain       = "drain"       // a node started or stopped draining
 	EventMember      = "member"      // a node joined or was removed
+	EventRepair      = "repair"      // auto-repair is replacing a node, or moving its replicas
 	EventWarning     = "warning"     // a key has reached the warn_at of a limit
 
 	EventGap  = "gap"  // events before this one may be missing
@@ -29,17 +30,17 @@ type Event struct {
 
 	// The other fields are only set for these types:
 	Shard  *uint32 `json:"shard,omitempty"`  // leader
-	Node   string  `json:"node,omitempty"`   // leader (empty if there is none), drain, member
+	Node   string  `json:"node,omitempty"`   // leader (empty if there is none), drain, member, repair
 	Term   uint64  `json:"term,omitempty"`   // leader
 	Policy string  `json:"policy,omitempty"` // policy, warning
 
 	// Change is "deleted" or a value of [PolicyRevision.Change] for a policy, "joined" or "removed"
-	// for a member, "begun" or "ended" for drain, and the new value for enforcement.
+	// for a member, "begun" or "ended" for drain, "replace" or "move" for a repair, and the new value for enforcement.
 	Change string `json:"change,omitempty"`
 
 	Override string `json:"override,omitempty"` // policy: key or pattern of the changed override
 	Network  string `json:"network,omitempty"`  // policy: instead of Override, its network
-	Revision uint64 `json:"revision,omitempty"` // policy, enforcement
+	Revision uint64 `json:"revision,omitempty"` // policy, enforcement, repair
 
 	// For a warning. Key is empty if the limit belongs to a pool.
 	Key       string `json:"key,omitempty"`

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/human"
 )
@@ -20,10 +21,34 @@ type Settings struct {
 	// WebhookURL gets each warning as a [Webhook]. It is "" if there is none. A change leaves it alone if it is "", and
 	// removes it with [WebhookOff]. Only an admin sees its credentials.
 	WebhookURL string `json:"webhook_url,omitempty"`
+	// AutoRepair is how long a member must be silent before the cluster replaces it or moves its replicas: [AutoRepairOff], or a
+	// duration of at least 5s. A change leaves it alone if it is "".
+	AutoRepair string `json:"auto_repair,omitempty"`
 }
 
 // ReplicateToAll is the default [Settings.ReplicationFactor]: every node holds every shard.
 const ReplicateToAll = "all"
+
+// Values of [Settings.AutoRepair]. New clusters have the default, and upgraded ones have it off.
+const (
+	AutoRepairOff     = "off"
+	DefaultAutoRepair = "5m"
+)
+
+// minAutoRepair exceeds the three seconds after which a node counts as silent.
+const minAutoRepair = 5 * time.Second
+
+// ParseAutoRepair returns a value of [Settings.AutoRepair] in its shortest form, or an [InvalidRequest] problem.
+func ParseAutoRepair(text string) (string, error) {
+	if _, isOff := human.Choice(text, AutoRepairOff); isOff {
+		return AutoRepairOff, nil
+	}
+	d, err := human.Duration(text)
+	if err != nil || d < minAutoRepair {
+		return "", NewProblem(InvalidRequest, "auto_repair is %.40q; %s", text, human.Advice(err, "use off, or a duration of at least 5s, such as 5m"))
+	}
+	return Duration(d).String(), nil
+}
 
 // Bounds of [Settings.BucketMemory].
 const (
@@ -37,6 +62,9 @@ func (s *Settings) Check() error {
 		if err := CheckWebhookURL(s.WebhookURL); err != nil {
 			return err
 		}
+	}
+	if _, err := ParseAutoRepair(s.AutoRepair); err != nil && s.AutoRepair != "" {
+		return err
 	}
 	switch s.ReplicationFactor {
 	case "", ReplicateToAll, "3", "5":

@@ -91,7 +91,8 @@ func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings,
 		req.JSON = struct {
 			Factor string `json:"replication_factor,omitempty"`
 			URL    string `json:"webhook_url,omitempty"`
-		}{s.ReplicationFactor, s.WebhookURL}
+			Repair string `json:"auto_repair,omitempty"`
+		}{s.ReplicationFactor, s.WebhookURL, s.AutoRepair}
 	}
 	return sendAndDecode[api.Settings](ctx, c, req)
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -57,6 +58,45 @@ func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt,
 	err = c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (bool, error) {
 		return false, errorFromAttempt(node.Do(ctx, &req.Request))
 	})
+	return restored, err
+}
+
+// Backups lists the backups at the destination of the node that answers. The client's timeout does not apply, because the node
+// waits for its destination.
+func (c *Client) Backups(ctx context.Context) (list api.BackupList, err error) {
+	req := &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot/backups", Result: &list}
+	ctx, cancel := context.WithTimeout(ctx, snapshotIdleTimeout)
+	defer cancel()
+	err = c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (bool, error) {
+		return false, errorFromAttempt(node.Do(ctx, req))
+	})
+	return list, err
+}
+
+// RestoreBackup is like [Client.RestoreSnapshot] for one of the [Client.Backups]. Nodes may have different destinations, so it
+// asks one after the other until one has the backup. If none has, the error is [ErrNotFound].
+func (c *Client) RestoreBackup(ctx context.Context, name string, force bool) (restored api.Snapshot, err error) {
+	if strings.Trim(name, ".") == "" || strings.Contains(name, "/") {
+		return restored, toClientError(api.NewProblem(api.InvalidRequest, "%.100q is not the name of a backup; leave out its directory", name))
+	}
+	req := newJSONRequest(http.MethodPost, "/v1/snapshot/backups/"+url.PathEscape(name)+"/restore")
+	if req.Result = &restored; force {
+		req.Query.Set("force", "true")
+	}
+	refreshCtx, cancel := context.WithTimeout(ctx, transport.AttemptTimeout)
+	_ = c.dir.Refresh(refreshCtx) // to know all nodes
+	cancel()
+	var missing error
+	err = c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (bool, error) {
+		err := errorFromAttempt(node.Do(ctx, &req.Request))
+		if errors.Is(err, ErrNotFound) {
+			missing, err = err, ErrUnavailable
+		}
+		return false, err
+	})
+	if missing != nil && errors.Is(err, ErrUnavailable) {
+		err = missing
+	}
 	return restored, err
 }
 

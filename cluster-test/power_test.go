@@ -41,7 +41,7 @@ func (n *node) losePower(t *testing.T, synced []byte) {
 	}
 }
 
-// The steps are the rows of the table in docs/production.md. The simulation has many more cases.
+// The steps are the rows of the table in docs/limits.md. The simulation has many more cases.
 func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, func(n *node) { n.Args = append(n.Args, "--fsync-interval", "10s") })

@@ -38,7 +38,7 @@ func (c *cluster) secureClient(t testing.TB) *client.Client {
 	return cl
 }
 
-// A running cluster moves to TLS as docs/production.md says.
+// A running cluster moves to TLS as docs/operate.md says.
 func TestMovingToTLSFailsNoTake(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)

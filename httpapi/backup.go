@@ -3,9 +3,12 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"time"
+
+	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -22,6 +25,13 @@ type Backups interface {
 	Restore(
 		ctx context.Context, r io.Reader, by *catalogfsm.Credential, finish catalogfsm.FinishRestore,
 	) (api.Snapshot, error)
+}
+
+// Archive is where a node saves backups by itself. Errors are problems.
+type Archive interface {
+	List(ctx context.Context) (api.BackupList, error)
+	// Read passes the content of a backup to use, and returns its error.
+	Read(ctx context.Context, name string, use func(io.Reader) error) error
 }
 
 // stallTimeout is how long a read or a write may take. The backup as a whole may take as long as it needs.
@@ -56,21 +66,64 @@ func (s stallWriter) Write(p []byte) (int, error) {
 }
 
 func (h *Handler) restoreBackup(w http.ResponseWriter, r *request) error {
+	if _, _, err := mediaType(r, api.MediaSnapshot); err != nil {
+		return err
+	}
+	return h.restore(w, r, "", func(use func(io.Reader) error) error {
+		return use(stallReader{r.Body, http.NewResponseController(w)})
+	})
+}
+
+func (h *Handler) checkArchive() error {
+	if h.Archive == nil {
+		return api.NewProblem(api.Conflict, "node %s has no destination for backups; start the nodes with --backup-to", h.Cluster().NodeID)
+	}
+	return nil
+}
+
+func (h *Handler) listArchive(w http.ResponseWriter, r *request) error {
+	if err := cmp.Or(r.Confirm(r.route.Role), h.checkArchive()); err != nil {
+		return err
+	}
+	liftDeadlines(w)
+	list, err := h.Archive.List(r.Context())
+	if err != nil {
+		return err
+	}
+	return respondOK(w, list)
+}
+
+func (h *Handler) restoreFromArchive(w http.ResponseWriter, r *request) error {
+	if err := cmp.Or(readOptionalJSON(r, &emptyBody{}), h.checkArchive()); err != nil {
+		return err
+	}
+	name := mux.Vars(r.Request)["id"]
+	return h.restore(w, r, fmt.Sprintf("%.100s", name), func(use func(io.Reader) error) error { return h.Archive.Read(r.Context(), name, use) })
+}
+
+// liftDeadlines lets a request take as long as it needs.
+func liftDeadlines(w http.ResponseWriter) {
+	rc := http.NewResponseController(w)
+	rc.SetReadDeadline(time.Time{})
+	rc.SetWriteDeadline(time.Time{})
+}
+
+// restore restores what read passes on. name is empty for an upload.
+func (h *Handler) restore(w http.ResponseWriter, r *request, name string, read func(use func(io.Reader) error) error) error {
 	force := r.query.flag("force", false)
 	note, err := h.readNote(r)
 	if err := cmp.Or(r.query.err, err); err != nil {
 		return err
 	}
-	if _, _, err := mediaType(r, api.MediaSnapshot); err != nil {
+	if err := r.beginChange(audit.Change{Snapshot: "restored", Backup: name, Reason: note.Reason}); err != nil {
 		return err
 	}
-	if err := r.beginChange(audit.Change{Snapshot: "restored", Reason: note.Reason}); err != nil {
+	liftDeadlines(w)
+	var restored api.Snapshot
+	err = read(func(content io.Reader) (err error) {
+		restored, err = h.Backups.Restore(r.Context(), content, &r.Credential, catalogfsm.FinishRestore{Replace: force, Note: note})
 		return err
-	}
-	rc := http.NewResponseController(w)
-	rc.SetWriteDeadline(time.Time{})
-	by, finish := &r.Credential, catalogfsm.FinishRestore{Replace: force, Note: note}
-	restored, err := h.Backups.Restore(r.Context(), stallReader{r.Body, rc}, by, finish)
+	})
 	if err == nil || api.AsProblem(err).Outcome == api.Unknown {
 		r.change.RevokedTokens = restored.RevokedTokens
 	}

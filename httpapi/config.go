@@ -23,6 +23,7 @@ type Config struct {
 	Guard    *guard.Guard
 	Members  Members
 	Backups  Backups
+	Archive  Archive // nil if the node saves no backups by itself
 	Activity Activity
 	Usage    *usage.Reporter
 	Cluster  func() api.Cluster

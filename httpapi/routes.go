@@ -112,6 +112,8 @@ var boundedRoutes = []Route{
 var unboundedRoutes = []Route{
 	route("snapshot-save", "GET /v1/snapshot?tokens", admin, clusterWide, (*Handler).saveBackup),
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
+	route("backup-list", "GET /v1/snapshot/backups", admin, clusterWide, (*Handler).listArchive),
+	route("backup-restore", "POST /v1/snapshot/backups/{id}/restore?force&reason", admin, clusterWide, (*Handler).restoreFromArchive),
 	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&tag&search&above&window&limit&wide", read, namespaced,
 		(*Handler).listUsage),
 	route("credit-list", "GET /v1/credits?policy&key&tag", takeOrRead, namespaced, (*Handler).listCredits),

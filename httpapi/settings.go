@@ -25,6 +25,7 @@ func (h *Handler) getSettings(w http.ResponseWriter, r *request) error {
 
 func respondSettings(w http.ResponseWriter, s api.Settings) error {
 	s.ReplicationFactor = cmp.Or(s.ReplicationFactor, api.ReplicateToAll)
+	s.AutoRepair = cmp.Or(s.AutoRepair, api.AutoRepairOff)
 	if s.WebhookURL == api.WebhookOff {
 		s.WebhookURL = ""
 	}
@@ -35,12 +36,13 @@ type settingsBody struct {
 	BucketMemory      *api.Bytes `json:"bucket_memory"`
 	ReplicationFactor any        `json:"replication_factor"` // a string or a number
 	WebhookURL        *string    `json:"webhook_url"`
+	AutoRepair        *string    `json:"auto_repair"`
 }
 
-func (b *settingsBody) parse() (s api.Settings, _ error) {
-	if b.BucketMemory == nil && b.ReplicationFactor == nil && b.WebhookURL == nil {
+func (b *settingsBody) parse() (s api.Settings, err error) {
+	if b.ReplicationFactor == nil && *b == (settingsBody{}) {
 		return s, api.NewProblem(api.InvalidRequest,
-			"webhook_url, replication_factor or bucket_memory is required; "+
+			"auto_repair, webhook_url, replication_factor or bucket_memory is required; "+
 				"use a size such as 1GiB, a factor of all, 3 or 5, or a URL")
 	}
 	if b.BucketMemory != nil {
@@ -59,6 +61,11 @@ func (b *settingsBody) parse() (s api.Settings, _ error) {
 			return s, api.CheckWebhookURL("")
 		}
 	}
+	if b.AutoRepair != nil {
+		if s.AutoRepair, err = api.ParseAutoRepair(*b.AutoRepair); err != nil {
+			return s, err
+		}
+	}
 	return s, s.Check()
 }
 
@@ -71,18 +78,18 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	what := audit.Change{ReplicationFactor: change.ReplicationFactor, WebhookURL: api.RedactWebhookURL(change.WebhookURL)}
+	what := audit.Change{
+		ReplicationFactor: change.ReplicationFactor, WebhookURL: api.RedactWebhookURL(change.WebhookURL), AutoRepair: change.AutoRepair,
+	}
 	if change.BucketMemory != 0 {
 		what.BucketMemory = change.BucketMemory.String()
 	}
-	if change.ReplicationFactor == api.ReplicateToAll || change.WebhookURL == api.WebhookOff {
+	if withoutDefaults(change, formats.First) != change {
 		view, err := h.freshCatalog(r)
 		if err != nil {
 			return err
 		}
-		if !formats.Splits.In(view.Format) || !formats.Webhooks.In(view.Format) {
-			change = withoutDefaults(change)
-		}
+		change = withoutDefaults(change, view.Format)
 	}
 	if change == (api.Settings{}) {
 		err = r.beginChange(what)
@@ -97,16 +104,20 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 		BucketMemory:      cmp.Or(change.BucketMemory, known.BucketMemory),
 		ReplicationFactor: cmp.Or(change.ReplicationFactor, known.ReplicationFactor),
 		WebhookURL:        cmp.Or(change.WebhookURL, known.WebhookURL),
+		AutoRepair:        cmp.Or(change.AutoRepair, known.AutoRepair),
 	})
 }
 
-// withoutDefaults removes the values that formats 1 to 3 always have, and have no fields for.
-func withoutDefaults(s api.Settings) api.Settings {
-	if s.ReplicationFactor == api.ReplicateToAll {
+// withoutDefaults removes the values that an old format always has, and has no fields for.
+func withoutDefaults(s api.Settings, format uint8) api.Settings {
+	if s.ReplicationFactor == api.ReplicateToAll && !formats.Splits.In(format) {
 		s.ReplicationFactor = ""
 	}
-	if s.WebhookURL == api.WebhookOff {
+	if s.WebhookURL == api.WebhookOff && !formats.Webhooks.In(format) {
 		s.WebhookURL = ""
+	}
+	if s.AutoRepair == api.AutoRepairOff && !formats.AutoRepair.In(format) {
+		s.AutoRepair = ""
 	}
 	return s
 }

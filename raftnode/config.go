@@ -39,6 +39,9 @@ type Config struct {
 	// RootTokenFingerprint is set if this node has a root token, which keeps auth on in the whole cluster.
 	RootTokenFingerprint string
 	WebhookSecrets       webhook.Secrets // may be nil
+	// BackupTo, if set, is where the node saves backups; see [archive.Config].
+	BackupTo                   string
+	BackupInterval, BackupKeep time.Duration
 
 	// Listener receives all traffic between nodes. The node closes it.
 	Listener net.Listener

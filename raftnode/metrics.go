@@ -1,6 +1,13 @@
 package raftnode
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"maps"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rlstore/rlstore/api"
+)
 
 var (
 	descReachable = prometheus.NewDesc("rlstore_peer_reachable",
@@ -8,20 +15,26 @@ var (
 	descDiskFree = prometheus.NewDesc("rlstore_disk_free_bytes",
 		"Free space on the data directory's disk. Investigate if less than a fifth is free.", nil, nil)
 	descDiskSize = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the data directory's disk.", nil, nil)
-	descJumps    = prometheus.NewDesc("rlstore_clock_jumps_total",
+	descRepair   = prometheus.NewDesc("rlstore_repair_needed",
+		"1 if the peer has lost its data or has been silent for too long, and auto-repair won't act. It should be 0.", []string{"peer"}, nil)
+	descJumps = prometheus.NewDesc("rlstore_clock_jumps_total",
 		"Clock jumps on this machine that were ignored. If it keeps rising, check the clock.", nil, nil)
 )
 
 // Collectors returns this node's metrics.
 func (n *Node) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{n.groups, collector{n}}
+	all := []prometheus.Collector{n.groups, collector{n}}
+	if n.Archive != nil {
+		all = append(all, n.Archive)
+	}
+	return all
 }
 
 // collector reads the state of the node at each scrape.
 type collector struct{ node *Node }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descJumps} {
+	for _, d := range []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descRepair, descJumps} {
 		ch <- d
 	}
 }
@@ -40,7 +53,15 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		reachable[p.ID.Name()] = value
 	}
+	needsRepair := map[string]float64{}
+	isCutOff := !slices.Contains(slices.Collect(maps.Values(reachable)), 1) // then the others may be fine
+	for _, r := range c.node.Cluster().Repairs {
+		if r.Action == api.RepairNone && !isCutOff {
+			needsRepair[r.Node] = 1
+		}
+	}
 	for name, value := range reachable {
+		ch <- prometheus.MustNewConstMetric(descRepair, prometheus.GaugeValue, needsRepair[name], name)
 		ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, value, name)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/observe/webhook"
+	"github.com/rlstore/rlstore/raftnode/archive"
 	"github.com/rlstore/rlstore/raftnode/backup"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
@@ -32,6 +33,7 @@ import (
 // Node is the running node of this process: its Raft groups, raft port and background tasks.
 type Node struct {
 	Backups *backup.Service
+	Archive *archive.Archive // nil without Config.BackupTo
 	Reads   *reads.Reader
 
 	cfg            Config
@@ -137,6 +139,7 @@ func newNode(cfg Config, boot bootstrap.Config, data disk.Disk, nodeFile *disk.N
 		Groups: n.groups, Reads: n.Reads, CatalogMachine: n.catalogMachine, ChangeCatalog: n.ChangeCatalog,
 		DiskLow: n.DiskLow, WallClock: cfg.WallClock, TempDir: cfg.DataDir, Logger: n.logger,
 	}
+	n.Archive = n.newArchive()
 	n.bootstrap = bootstrap.New(boot, nodeFile, n.port, n.peers, n.logger)
 	return n
 }
@@ -209,11 +212,15 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(leaderlessAfter, n.warnIfLeaderless)
 	every(time.Second, n.enableAuthForRootToken)
 	every(time.Second, n.removeVacant)
+	every(time.Second, n.autoRepair)
 	every(fetchEventsEvery, n.fetchEvents)
 	every(peers.LinkTick, n.yieldToFitter)
 	every(balanceEvery, n.groups.BalanceLeaders)
 	every(balanceEvery, n.groups.PromoteNonvoters)
 
+	if n.Archive != nil {
+		n.tasks.Go(func() { n.Archive.Run(ctx) })
+	}
 	n.tasks.Go(func() { n.bootstrap.WarnAboutJoinAddrs(ctx) })
 	n.tasks.Go(func() { _ = poll.Until(ctx, time.Second, func() bool { n.joinGroups(ctx); return n.Removed() }) })
 }

@@ -108,6 +108,13 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID, hasV
 // ReplaceMember removes a node that has lost its disk, and adds the node that has started with the
 // same name and an empty data directory. Its errors are *api.Problem.
 func (n *Node) ReplaceMember(ctx context.Context, name string) error {
+	if err := n.replace(ctx, name); err != nil && !n.wasReplacedByRepair(name) {
+		return err
+	}
+	return nil
+}
+
+func (n *Node) replace(ctx context.Context, name string) error {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
 		return err

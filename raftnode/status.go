@@ -24,7 +24,13 @@ func (n *Node) ownStatus() peers.Status {
 	for _, g := range n.groups.All() {
 		replicas = append(replicas, g.ReplicaStatus())
 	}
+	var backups *api.BackupStatus
+	if n.Archive != nil {
+		backups = n.Archive.Status()
+	}
 	return peers.Status{
+		Backups:              backups,
+		Silences:             n.peers.Silences(),
 		EventEntries:         n.events.Count(),
 		ClusterID:            n.nodeFile.Get().ClusterID,
 		Version:              n.cfg.Version,
@@ -144,6 +150,9 @@ func (n *Node) Cluster() api.Cluster {
 		cluster.Shards, cluster.Moving = catalog.ShardStatuses(view)
 		cluster.Moving = cluster.Moving && !n.awaitsApproval()
 	}
+	if view.ClusterID != "" && !cluster.Removed {
+		cluster.Repairs = n.planRepairs(&cluster, members)
+	}
 	return cluster
 }
 
@@ -160,7 +169,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host, Load: s.Load,
-		Zone: s.Zone, Leaving: n.isLeaving(m.ID), BrokenLinks: len(n.peers.Unreached(m.ID)),
+		Zone: s.Zone, Leaving: n.isLeaving(m.ID), BrokenLinks: len(n.peers.Unreached(m.ID)), Backups: s.Backups,
 	}
 }
 
@@ -183,6 +192,9 @@ func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 	if s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
 		list = append(list, fmt.Sprintf("its root token differs from the one on %s; "+
 			"use the same --root-token-file on all nodes", n.self.ID.Name()))
+	}
+	if s.Backups != nil && s.Backups.Problem != "" {
+		list = append(list, s.Backups.Problem)
 	}
 	if s.MustNotLead && diskspace.CanStore(s.Host) { // a full disk also sets MustNotLead
 		list = append(list, "drained, so /readyz fails until a restart")

@@ -127,6 +127,7 @@ func (b *builder) openNode() (err error) {
 		RaftAdvertise: cfg.RaftAdvertise, HTTPAdvertise: cfg.HTTPAdvertise,
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, FsyncInterval: cfg.FsyncInterval,
 		ShardsIsDefault: !cfg.IsSet("shards"), WebhookSecrets: b.secrets,
+		BackupTo: cfg.BackupTo, BackupInterval: cfg.BackupInterval, BackupKeep: cfg.BackupKeep,
 		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
 
 		OnCatalogChange: b.watcher.CheckCatalog,
@@ -218,8 +219,12 @@ func (b *builder) addAPI() {
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	g := guard.New(b.node, b.rootToken)
 	b.guard = g
+	var archive httpapi.Archive
+	if b.node.Archive != nil {
+		archive = b.node.Archive
+	}
 	handler := httpapi.New(httpapi.Config{
-		Limiter: b.limiter, Catalog: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups,
+		Limiter: b.limiter, Catalog: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups, Archive: archive,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
 		Activity: b.activity, Usage: usage.NewReporter(b.node.Reads, b.limiter.CollectSpent), Guard: g, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,

@@ -25,9 +25,12 @@ var growth = []fault{
 // maxShards limits the splits, because each shard makes a simulation slower.
 const maxShards = 4
 
-// beginGrowth sets the first replication factor, and traps at a few steps.
+// beginGrowth sets the first replication factor, maybe a quick auto-repair, and traps at a few steps.
 func (n *nemesis) beginGrowth() {
 	n.setFactor(n.w.firstFactor)
+	if n.w.seed%2 == 0 { // shorter than some faults, so that their nodes return at any step of a move
+		_ = n.request("PUT", "/v1/cluster/settings", map[string]string{"auto_repair": "5s"})
+	}
 	set := map[step]*trap{}
 	for range n.rng.IntN(7) {
 		set[pick(n.rng, steps)] = &trap{

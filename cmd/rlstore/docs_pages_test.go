@@ -38,7 +38,7 @@ func TestPagesShowWhatHappens(t *testing.T) {
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
 		"docs/budgets.md", "docs/call-a-provider.md",
 		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md", "docs/upgrade.md",
-		"docs/usage.md", "docs/git.md", "docs/regions.md", "docs/grow.md",
+		"docs/usage.md", "docs/git.md", "docs/regions.md", "docs/grow.md", "docs/limits.md",
 	} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()

@@ -8,6 +8,12 @@ data-dir: /var/lib/rlstore
 #bootstrap-expect: 3
 #join: [10.0.0.1:9101, 10.0.0.2:9101, 10.0.0.3:9101]
 
+# Only for a new cluster. One shard is the fastest start, and you can split it later.
+shards: 1
+
+# A bucket, whose AWS_ variables belong into /etc/default/rlstore; or /var/backups/rlstore.
+#backup-to: s3://my-backups/rlstore
+
 # The user rlstore must be able to read these.
 #certs-dir: /etc/rlstore/certs
 #root-token-file: /etc/rlstore/root-token

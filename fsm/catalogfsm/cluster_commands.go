@@ -20,6 +20,10 @@ type Init struct {
 	BucketMemory api.Bytes `json:"bucket_memory,omitempty"`
 	Format       uint8     `json:"format,omitempty"` // 0 means 1
 	Secret       []byte    `json:"secret,omitempty"` // from access.NewReceiptSecret
+
+	// From format 6 on.
+	AutoRepair string `json:"auto_repair,omitempty"`
+	CreatedAt  int64  `json:"created_at,omitempty"` // see [View.CreatedAt]
 }
 
 func (cmd *Init) check() error {
@@ -36,7 +40,7 @@ func (cmd *Init) apply(v *View, _ uint64) *Result {
 	}
 	v.ClusterID, v.SlotMap = cmd.ClusterID, cmd.SlotMap
 	v.routes, _ = cmd.SlotMap.Table() // check has already validated it
-	v.Settings.BucketMemory = cmd.BucketMemory
+	v.Settings.BucketMemory, v.Settings.AutoRepair, v.CreatedAt = cmd.BucketMemory, cmd.AutoRepair, cmd.CreatedAt
 	v.Format, v.secret = max(formats.First, cmd.Format), cmd.Secret
 	v.resolveAll()
 	return &Result{}
@@ -127,18 +131,25 @@ func (cmd *SetSettings) check() error {
 	if s.WebhookURL != "" {
 		s.WebhookURL = api.WebhookOff // the API checks it: what net/url accepts depends on the version of Go
 	}
+	if s.AutoRepair != "" {
+		s.AutoRepair = api.AutoRepairOff // likewise: people may get more ways to write a duration
+	}
 	return s.Check()
 }
 
 func (cmd *SetSettings) apply(v *View, _ uint64) *Result {
 	old, s := v.Settings, &v.Settings
 	s.BucketMemory = cmp.Or(cmd.BucketMemory, old.BucketMemory)
-	s.ReplicationFactor = cmp.Or(cmd.ReplicationFactor, old.ReplicationFactor)
-	if s.ReplicationFactor == api.ReplicateToAll {
-		s.ReplicationFactor = "" // as in the formats that have no factor
-	}
-	if s.WebhookURL = cmp.Or(cmd.WebhookURL, old.WebhookURL); s.WebhookURL == api.WebhookOff {
-		s.WebhookURL = ""
-	}
+	s.ReplicationFactor = afterChange(cmd.ReplicationFactor, old.ReplicationFactor, api.ReplicateToAll)
+	s.WebhookURL = afterChange(cmd.WebhookURL, old.WebhookURL, api.WebhookOff)
+	s.AutoRepair = afterChange(cmd.AutoRepair, old.AutoRepair, api.AutoRepairOff)
 	return &Result{Unchanged: *s == old}
+}
+
+// afterChange returns the value of a setting. The catalog stores its default as "", like the formats that lack the setting.
+func afterChange(change, old, byDefault string) string {
+	if change == byDefault {
+		return ""
+	}
+	return cmp.Or(change, old)
 }

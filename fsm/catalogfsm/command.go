@@ -47,6 +47,7 @@ type Command struct {
 	FinishSplit     *FinishSplit     `json:"finish_split,omitempty"`
 	CommitSplit     *CommitSplit     `json:"commit_split,omitempty"`
 	Cancel          *Cancel          `json:"cancel,omitempty"`
+	SetRepair       *SetRepair       `json:"set_repair,omitempty"`
 }
 
 // entryKind is the kind in the header of every catalog entry.
@@ -91,6 +92,8 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 		return problem
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
+	case c.SetRepair != nil, c.SetSettings != nil && c.SetSettings.AutoRepair != "":
+		return require("auto-repair", formats.AutoRepair, active)
 	case c.SetSettings != nil && c.SetSettings.WebhookURL != "":
 		return require("a webhook URL", formats.Webhooks, active)
 	case c.Cancel != nil, c.CommitSplit != nil, c.RemoveMember != nil && c.RemoveMember.IfLeaving:

@@ -83,7 +83,7 @@ func (m *Machine) Recover(c Recovery) (reverted []string, err error) {
 		v.Settings.BucketMemory = c.bucketMemory(v.SlotCounts())
 	}
 	v.Splits, v.splitCommitted, v.Placement, v.sizedFor = nil, false, Placement{}, nil
-	v.ClusterID = c.ClusterID
+	v.ClusterID, v.CreatedAt, v.Repair = c.ClusterID, 0, Repair{}
 	v.Revision = max(v.Revision, c.Revision) + LostRevisions
 	v.AuthEnabled = v.AuthEnabled || c.AuthEnabled
 	v.setFormat(c.Format, c.Secret)

@@ -66,6 +66,11 @@ type storedHead struct {
 	Secret         []byte     `json:"secret,omitempty"`
 	SplitCommitted bool       `json:"split_committed,omitempty"`
 	SizedFor       [][]string `json:"sized_for,omitempty"`
+
+	// From format 6 on.
+	AutoRepair string `json:"auto_repair,omitempty"`
+	Repair     Repair `json:"repair,omitzero"`
+	CreatedAt  int64  `json:"created_at,omitempty"`
 }
 
 // Capture is the catalog as of one entry. Apply may run at the same time.
@@ -112,6 +117,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		Restored: v.LastRestoreID, Restoring: v.pendingRestore.id, RestoreExpires: v.pendingRestore.expires,
 		ReplicationFactor: v.Settings.ReplicationFactor, Placement: v.Placement, Splits: v.Splits,
 		WebhookURL: v.Settings.WebhookURL, Secret: v.secret, SplitCommitted: v.splitCommitted, SizedFor: v.sizedFor,
+		AutoRepair: v.Settings.AutoRepair, Repair: v.Repair, CreatedAt: v.CreatedAt,
 	}
 	if v.Enforcement.Revision != 0 {
 		head.Enforcement = &v.Enforcement

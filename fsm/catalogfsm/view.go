@@ -24,6 +24,8 @@ type View struct {
 	Splits         []Split     // that have yet to reach SlotMap; the first is in progress
 	Placement      Placement
 	RemovedMembers []string // member ids of removed nodes, oldest first
+	Repair         Repair   // zero if there was none, or its node is back
+	CreatedAt      int64    // when the cluster started without any data, in Unix seconds; 0 if it was upgraded or recovered
 
 	Enforcement   api.Enforcement // of the whole cluster
 	AuthEnabled   bool            // requests need a token

@@ -118,6 +118,11 @@ func Event(e api.Event) (what string) {
 		}
 	case api.EventMember:
 		what = e.Node + " " + e.Change
+	case api.EventRepair:
+		what = "auto-repair is moving the replicas of " + e.Node + " to other nodes"
+		if e.Change == api.RepairReplace {
+			what = "auto-repair is replacing " + e.Node + " with an empty node"
+		}
 	case api.EventWarning:
 		what = fmt.Sprintf("%s has used %s (policy %s, limit %s)",
 			cmp.Or(e.Key, "the pool"), Amounts(e.Unit, e.Used, e.Limit), e.Policy, e.LimitName)

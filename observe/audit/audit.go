@@ -43,7 +43,9 @@ type Change struct {
 	KeepUsage    bool   `json:"keep_usage,omitempty"` // of a reset
 	BucketMemory string `json:"bucket_memory,omitempty"`
 	Snapshot     string `json:"snapshot,omitempty"` // restored or saved, maybe "with tokens"
-	Upgrade      string `json:"upgrade,omitempty"`  // finalized
+	Backup       string `json:"backup,omitempty"`   // the name of the one that is restored
+	AutoRepair   string `json:"auto_repair,omitempty"`
+	Upgrade      string `json:"upgrade,omitempty"` // finalized
 
 	ReplicationFactor string `json:"replication_factor,omitempty"`
 	Shards            int    `json:"shards,omitempty"`      // the goal of a split
@@ -79,7 +81,7 @@ type Line struct {
 	Time    string `json:"time"`              // RFC 3339, when the change ended
 	By      string `json:"by,omitempty"`      // name of the token; empty if there was none
 	Address string `json:"address,omitempty"` // IP address
-	Action  string `json:"action"`            // name of the route, reset, member-joined or member-removed
+	Action  string `json:"action"`            // name of the route, reset, member-joined, member-removed, repair-replace or repair-move
 	Change
 	Result    string `json:"result"` // done, not_applied or unknown
 	Error     string `json:"error,omitempty"`
@@ -110,10 +112,10 @@ func (l *Log) Write(line Line) {
 	}
 }
 
-// Event writes a line if e says that a node has joined or was removed. That can happen without a
+// Event writes a line if e says that a node has joined, was removed or is being repaired. That can happen without a
 // request: nodes with a certificate join by themselves.
 func (l *Log) Event(e api.Event) {
-	if e.Type == api.EventMember {
-		l.Write(Line{Time: e.At, Action: "member-" + e.Change, Change: Change{Member: e.Node}, Result: "done"})
+	if e.Type == api.EventMember || e.Type == api.EventRepair {
+		l.Write(Line{Time: e.At, Action: e.Type + "-" + e.Change, Change: Change{Member: e.Node}, Result: "done"})
 	}
 }

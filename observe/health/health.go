@@ -53,6 +53,7 @@ func Problems(c *api.Cluster) []string {
 	}
 	list := append([]string{}, nodeProblems(c)...) // never null in JSON
 	list = append(list, zoneProblems(c)...)
+	list = append(list, repairProblems(c)...)
 	list = append(list, reportedProblems(c)...)
 	if shards := LeaderlessShards(c); len(shards) > 0 {
 		list = append(list, fmt.Sprintf("no leader for %s. An election takes a few seconds; "+
@@ -121,7 +122,7 @@ func nodeProblems(c *api.Cluster) (list []string) {
 	case len(awaited) > 0 && !slices.ContainsFunc(awaited, func(id string) bool { return AwaitsApproval(c, id) }):
 		list = []string{fmt.Sprintf("the cluster is waiting for %s, because the other nodes may lack the last takes. "+
 			"Start %s, and the cluster continues by itself. If you can't, stop all nodes and run 'rlstore recover'; "+
-			"see \"Lost majority\" in docs/production.md.",
+			"see \"Lost majority\" in docs/runbooks.md.",
 			describe.And(awaited), describe.Plural(len(awaited), "it", "them"))}
 	case LostMajority(c) && mayBeOutdated(c):
 		list = []string{"most nodes may have lost the end of their logs, and are catching up."}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"os"
 	"slices"
 	"time"
@@ -46,12 +45,12 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	if err != nil {
 		return none, err
 	}
-	file, err := s.storeUpload(r)
+	upload, err := s.storeUpload(r)
 	if err != nil {
 		return none, err
 	}
-	defer file.Close()
-	saved, err := check(wholeFile(file), s.CatalogMachine.View().ClusterID)
+	defer upload.file.Close()
+	saved, err := check(upload.content(), s.CatalogMachine.View().ClusterID)
 	if err != nil {
 		return none, api.NewProblem(api.InvalidRequest,
 			"this snapshot can't be restored, so nothing was changed: %v", err)
@@ -81,7 +80,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 		}
 	}()
 	now := func() int64 { return catalog.TimeOfDay(s.WallClock()) }
-	if err := s.sendChunks(ctx, id, wholeFile(file), &saved, now, by); err != nil {
+	if err := s.sendChunks(ctx, id, upload.content(), &saved, now, by); err != nil {
 		return none, notRestored(err)
 	}
 	finish.ID = id
@@ -137,31 +136,25 @@ func (s *Service) handOver(ctx context.Context) {
 	}
 }
 
-// storeUpload copies r to a temporary file. The file has no name, so it vanishes with the process.
-func (s *Service) storeUpload(r io.Reader) (*os.File, error) {
-	file, err := os.CreateTemp(s.TempDir, "restore-*")
+// storeUpload copies r to a temporary file.
+func (s *Service) storeUpload(r io.Reader) (*spool, error) {
+	spooled, err := s.newSpool()
 	if err == nil {
-		err = os.Remove(file.Name())
-	}
-	for err == nil && !s.DiskLow() {
-		if _, err = io.CopyN(file, r, 1<<20); err == io.EOF {
-			return file, nil
+		if _, err = io.Copy(spooled, r); err == nil {
+			return spooled, nil
 		}
+		spooled.file.Close()
 	}
-	file.Close()
 	switch {
-	case err == nil: // the disk is almost full
+	case errors.Is(err, errDiskLow):
 		return nil, api.NewProblem(api.DiskFull,
 			"this node does not have enough disk space for the snapshot, so nothing was changed")
-	case errors.As(err, new(*os.PathError)): // the error is from the file, not from r
+	case errors.As(err, new(*os.PathError)): // the error is from a file, not from the network
 		return nil, api.NewProblem(api.Overloaded,
 			"this node could not store the snapshot, so nothing was changed: %v", err)
 	}
 	return nil, api.NewProblem(api.InvalidRequest, "the snapshot upload failed, so nothing was changed: %v", err)
 }
-
-// wholeFile reads a file from its start, whatever its current offset is.
-func wholeFile(file *os.File) io.Reader { return io.NewSectionReader(file, 0, math.MaxInt64) }
 
 // checkEmpty returns an error if the cluster has policies or buckets.
 func (s *Service) checkEmpty(ctx context.Context) error {

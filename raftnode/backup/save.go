@@ -24,7 +24,7 @@ type Service struct {
 	ChangeCatalog func(ctx context.Context, cmd catalogfsm.Command) (catalogfsm.Result, error)
 	DiskLow       func() bool
 	WallClock     clustertime.Clock
-	TempDir       string // holds a backup while it is restored
+	TempDir       string // holds a backup on its way in or out
 	Logger        *slog.Logger
 
 	// CollectSpent makes all nodes report the takes that they have decided from memory. It can be nil.

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/peers"
@@ -61,6 +62,9 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 	init := &catalogfsm.Init{ClusterID: state.ClusterID, SlotMap: api.EvenSlotMap(uint32(state.Shards))}
 	if state.Plan != nil {
 		init.BucketMemory, init.Format = state.Plan.BucketMemory, state.Plan.Format
+	}
+	if formats.AutoRepair.In(init.Format) {
+		init.AutoRepair, init.CreatedAt = api.DefaultAutoRepair, c.TimeOfDay(c.cfg.WallClock())/int64(time.Second)
 	}
 	init.Secret = access.NewReceiptSecret(init.Format)
 	return catalogfsm.Encode(stamp, catalogfsm.Command{Init: init})

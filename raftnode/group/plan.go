@@ -57,7 +57,7 @@ func (c *Catalog) nextPlacement(view *catalogfsm.View) catalogfsm.Placement {
 	if err != nil { // every node holds everything
 		return next
 	}
-	cluster := placement.Cluster{Nodes: c.placementNodes(&old), Factor: factor, Slots: view.SlotCounts()}
+	cluster := placement.Cluster{Nodes: c.placementNodes(view), Factor: factor, Slots: view.SlotCounts()}
 	for _, n := range cluster.Nodes {
 		if n.Zone != "" && next.Zones == nil {
 			next.Zones = map[string]string{}
@@ -74,7 +74,8 @@ func (c *Catalog) nextPlacement(view *catalogfsm.View) catalogfsm.Placement {
 	return next
 }
 
-func (c *Catalog) placementNodes(p *catalogfsm.Placement) (nodes []placement.Node) {
+func (c *Catalog) placementNodes(view *catalogfsm.View) (nodes []placement.Node) {
+	p := &view.Placement
 	for _, m := range c.Members() {
 		id := string(m.ID)
 		n := placement.Node{ID: id, Zone: p.Zones[id], Leaving: slices.Contains(p.Leaving, id)}
@@ -84,6 +85,8 @@ func (c *Catalog) placementNodes(p *catalogfsm.Placement) (nodes []placement.Nod
 		} else if s, ok := c.peers.Status(m.ID); ok {
 			n.Zone, n.Up, n.Cramped = s.Zone, diskspace.CanStore(s.Host), s.Cramped
 			n.Full = !n.Up
+		} else {
+			n.Full = view.IsAway(id)
 		}
 		if !c.cfg.RemovalBegun(m.ID) {
 			nodes = append(nodes, n)

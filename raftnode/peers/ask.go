@@ -189,7 +189,7 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 	default:
 		p.Status, p.ignoreBefore = s, s.AskedAt
 	}
-	p.lastHeard = time.Now()
+	p.lastHeard, p.isDown = time.Now(), false
 	t.recordClaims(&s)
 	return true
 }

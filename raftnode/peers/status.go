@@ -35,6 +35,10 @@ type Status struct {
 	WebhookFingerprint string `json:"webhook_fingerprint,omitempty"`
 	// Webhook covers the shards that the node leads.
 	Webhook api.WebhookStatus `json:"webhook,omitzero"`
+	// Backups is nil if the node saves none.
+	Backups *api.BackupStatus `json:"backups,omitempty"`
+	// Silences is the node's [Tracker.Silences]. Nodes up to 0.5.0 don't send it.
+	Silences map[member.ID]time.Duration `json:"silences_ns,omitempty"`
 	// Format is the cluster's format as far as the node knows. Nodes up to 0.3.0 don't send it.
 	Format uint8 `json:"format,omitempty"`
 	// NewestFormat is the newest format that the node knows.

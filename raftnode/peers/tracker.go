@@ -88,6 +88,7 @@ type peer struct {
 	// Status is the last answer. Its Member and MustNotLead are newer if the peer has sent a request since then.
 	Status
 	lastHeard     time.Time // when its last message arrived; initially, when this node learned of it
+	isDown        bool      // its process has ended since lastHeard
 	ignoreBefore  time.Time // answers to earlier requests are ignored
 	configProblem string    // why the last request failed; see recordConfigProblem
 }
@@ -238,7 +239,22 @@ func (t *Tracker) IsSilent(id member.ID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.members[id]
-	return p != nil && !isRecent(p.lastHeard)
+	return p != nil && p.isSilent()
+}
+
+func (p *peer) isSilent() bool { return p.isDown || !isRecent(p.lastHeard) }
+
+// Silences says for how long each silent member has been so, or since this process knows it.
+func (t *Tracker) Silences() map[member.ID]time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	silences := map[member.ID]time.Duration{}
+	for id, p := range t.members {
+		if id != t.cfg.Self.ID && p.isSilent() {
+			silences[id] = time.Since(p.lastHeard)
+		}
+	}
+	return silences
 }
 
 // MarkDown records that a member's process has ended. The member is unreachable until it answers again.
@@ -246,6 +262,6 @@ func (t *Tracker) MarkDown(id member.ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.members[id]; p != nil {
-		p.lastHeard, p.AskedAt, p.ignoreBefore = time.Time{}, time.Time{}, time.Now()
+		p.isDown, p.AskedAt, p.ignoreBefore = true, time.Time{}, time.Now()
 	}
 }

@@ -14,7 +14,7 @@ type Node struct {
 	ID      string
 	Zone    string // if it is "", the node shares its zone with no other
 	Up      bool   // it responds, and can store entries
-	Full    bool   // it responds, but can't store entries
+	Full    bool   // it responds but can't store entries, or auto-repair has given up waiting for it
 	Cramped bool   // it gets a replica only if the group would otherwise have too few
 	Leaving bool   // it should hold nothing
 }

@@ -63,6 +63,13 @@ type Config struct {
 	// FsyncInterval, if not 0, is how often the node syncs its shards' logs. Takes then don't wait for the disk.
 	FsyncInterval time.Duration
 
+	// BackupTo is a directory or s3://BUCKET/PREFIX, to which the node saves backups. Default: none.
+	BackupTo string
+	// BackupInterval is the time between backups. Default: an hour.
+	BackupInterval time.Duration
+	// BackupKeep is how long they stay. Default: a week.
+	BackupKeep time.Duration
+
 	// CertsDir contains ca.crt, tls.crt and tls.key. With it, the API speaks only HTTPS, and nodes use
 	// mutual TLS. Default: no TLS.
 	CertsDir string
@@ -119,6 +126,8 @@ func (c Config) WithDefaults() Config {
 	c.HTTPIdleTimeout = cmp.Or(c.HTTPIdleTimeout, minIdleTimeout)
 	c.RaftAddr = cmp.Or(c.RaftAddr, defaultRaftAddr)
 	c.Shards = cmp.Or(c.Shards, 3)
+	c.BackupInterval = cmp.Or(c.BackupInterval, time.Hour)
+	c.BackupKeep = cmp.Or(c.BackupKeep, 7*24*time.Hour)
 	c.ClusterName = cmp.Or(c.ClusterName, "rlstore")
 	c.DenialsSize = cmp.Or(c.DenialsSize, "256MiB")
 	c.LogLevel = cmp.Or(c.LogLevel, "info")
@@ -129,6 +138,9 @@ func (c Config) WithDefaults() Config {
 // withDerivedDefaults sets the fields whose defaults depend on other fields. If an address has port 0, its
 // advertised address stays empty until the node knows the port.
 func (c Config) withDerivedDefaults() Config {
+	if strings.EqualFold(c.BackupTo, "off") {
+		c.BackupTo = ""
+	}
 	if c.HTTPAdvertise == "" && !hasPortZero(c.HTTPAddr) {
 		c.HTTPAdvertise = c.HTTPAddr
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/raftnode/archive"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/respapi"
@@ -29,6 +30,7 @@ func (c Config) Validate() error {
 	v.checkRedisScripts()
 	v.checkTLS()
 	v.checkCluster()
+	v.checkBackups()
 	v.checkReporting()
 	if len(v.errs) == 0 && !c.Insecure {
 		v.checkExposure()
@@ -142,6 +144,16 @@ func (v *validator) checkCluster() {
 	}
 	if v.Shards < 1 || v.Shards > member.MaxShards {
 		v.reportf("shards", "%d is out of range; use 1 to %d", v.Shards, member.MaxShards)
+	}
+}
+
+func (v *validator) checkBackups() {
+	v.report("backup-to", archive.CheckDestination(v.BackupTo))
+	if v.BackupInterval < time.Second {
+		v.reportf("backup-interval", "%v is too short; use at least 1s", v.BackupInterval)
+	}
+	if v.BackupKeep <= 0 {
+		v.reportf("backup-keep", "%v is too short; use a duration such as 7d", v.BackupKeep)
 	}
 }
 

@@ -54,7 +54,7 @@ func TestReferenceHasEveryProblemCode(t *testing.T) {
 
 // startNode starts a cluster of one node and waits until it serves.
 func startNode(t *testing.T) *server.Server {
-	return servertest.Start(t, 1, config.Config{Shards: 1, AllowInlineLimits: true})[0]
+	return servertest.Start(t, 1, config.Config{Shards: 1, AllowInlineLimits: true, BackupTo: t.TempDir()})[0]
 }
 
 // exchange is one example: a block with a request, and a block with its response.
@@ -72,6 +72,20 @@ type exchange struct {
 // last id of that kind.
 var holdID = regexp.MustCompile(`\b(rsv_|pmt_)[0-9a-z]+\b`)
 
+const backupsPath = "/v1/snapshot/backups"
+
+var backupName = regexp.MustCompile(`rlstore-[\w-]+\.snap`)
+
+// awaitBackup returns the name of the node's first backup.
+func awaitBackup(t *testing.T, node *server.Server) (name string) {
+	testutil.Eventually(t, "there is a backup", func() bool {
+		_, list := (&exchange{method: http.MethodGet, target: backupsPath}).send(t, node.HTTPURL())
+		name = backupName.FindString(string(list))
+		return name != ""
+	})
+	return name
+}
+
 var httpBlock = regexp.MustCompile("(?s)```http\n(.*?)\n```\n\n```http\n(.*?)\n```")
 
 // This sends the requests in docs/http-api.md to a new cluster, in order. The responses must match the page,
@@ -88,6 +102,9 @@ func TestHTTPExamplesMatchTheServer(t *testing.T) {
 	for _, m := range httpBlock.FindAllStringSubmatch(page, -1) {
 		x := parseExample(t, m[1], m[2])
 		x.target = holdID.ReplaceAllStringFunc(x.target, func(id string) string { return cmp.Or(ids[id[:4]], id) })
+		if strings.HasPrefix(x.target, backupsPath) {
+			x.target = backupName.ReplaceAllString(x.target, awaitBackup(t, node))
+		}
 		if x.body == "…" {
 			x.body = snapshot
 		}

@@ -20,7 +20,7 @@ var layers = []string{
 	"cmd client/rltest cluster-test/process",
 	"server edge",
 	"httpapi raftnode rlsapi respapi dashboard limiter/memnode cmd/rlstore/loadgen client/rlgrpc client/rlotel",
-	"raftnode/backup raftnode/recovery raftnode/relay raftnode/bootstrap",
+	"raftnode/archive raftnode/backup raftnode/recovery raftnode/relay raftnode/bootstrap",
 	"raftnode/reads",
 	"raftnode/group",
 	"raftnode/coalescer observe/webhook",

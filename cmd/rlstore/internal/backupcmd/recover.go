@@ -32,7 +32,7 @@ With a replication factor, a node has only some of the shards, so add the direct
 with --from. The report says which shards are missing, and which nodes held them.
 
 The old directories are never changed. For the full procedure, see
-https://github.com/rlstore/rlstore/blob/main/docs/production.md#lost-majority`,
+https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#lost-majority`,
 		Example: `  rlstore recover --data-dir data
   rlstore recover --data-dir data --from n2-data --from n3-data --yes`,
 		Annotations: cli.Traits(cli.Offline),

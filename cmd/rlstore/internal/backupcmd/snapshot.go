@@ -2,16 +2,12 @@
 package backupcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -28,7 +24,7 @@ import (
 // NewSnapshot returns the snapshot commands.
 func NewSnapshot(a *cli.App) *cobra.Command {
 	return cli.NewGroup("snapshot", "Back up and restore policies and buckets",
-		newSave(a), newInspect(a), newRestore(a))
+		newSave(a), newList(a), newInspect(a), newRestore(a))
 }
 
 func newSave(a *cli.App) *cobra.Command {
@@ -131,7 +127,7 @@ func newInspect(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:         "inspect FILE",
 		Short:       "Check a snapshot and list its policies and bucket counts",
-		SuggestFor:  []string{"check", "list", "show", "verify"},
+		SuggestFor:  []string{"check", "show", "verify"},
 		Example:     "  rlstore snapshot inspect backup.snap",
 		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(1, 1),
@@ -191,140 +187,4 @@ func runInspect(a *cli.App, file string) error {
 			cli.WriteRow(w, "(deleted policies and inline limits)", s.OtherBuckets)
 		}
 	})
-}
-
-type restoreOptions struct {
-	cli.Confirmation
-	force bool
-}
-
-func newRestore(a *cli.App) *cobra.Command {
-	var o restoreOptions
-	cmd := &cobra.Command{
-		Use:   "restore FILE",
-		Short: "Restore the policies and buckets from a snapshot",
-		Long: `Restore the policies and buckets from a snapshot into a new cluster, with any number of nodes and shards.
-The time since the snapshot counts: buckets have refilled, and overrides, blocks and reservations may have ended.
-
-If another cluster saved the snapshot with --tokens, its access tokens are added, unless they have expired, this
-cluster has revoked them, or their names are in use. A token that an earlier restore added is revoked if the snapshot
-lists it as revoked. Tokens that were created in this cluster always stay.
-
-With --force, this replaces all policies and buckets in a cluster already in use. It keeps its nodes.
-A restore never changes the cluster's settings; the command names those that differ from the snapshot's.
-If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
-		Example: `  rlstore snapshot restore backup.snap
-  rlstore snapshot restore backup.snap --force`,
-		Annotations: cli.NeedsRole(api.RoleAdmin),
-		Args:        cli.ArgsBetween(1, 1),
-		RunE:        func(cmd *cobra.Command, args []string) error { return runRestore(cmd, a, &o, args[0]) },
-	}
-	o.Register(cmd)
-	cmd.Flags().BoolVar(&o.force, "force", false, "replace all policies and buckets in the cluster")
-	return cmd
-}
-
-func runRestore(cmd *cobra.Command, a *cli.App, o *restoreOptions, file string) error {
-	f, err := openSnapshot(file)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	s, err := inspectSnapshot(f)
-	if err != nil {
-		return err
-	}
-	size, err := f.Seek(0, io.SeekEnd)
-	if err != nil {
-		return err
-	}
-	c, err := a.Connect(cmd.Context())
-	if err != nil {
-		return err
-	}
-	if o.force {
-		what := fmt.Sprintf("This replaces all policies and buckets in the cluster with %s, saved %s.",
-			snapshotSummary(&s), s.SavedAt.UTC().Format(time.RFC3339))
-		if err := a.Confirm(&o.Confirmation, what); err != nil {
-			return err
-		}
-	}
-	defer a.ExplainInterrupt("the cluster has either all of the snapshot, or its own data. " +
-		"'rlstore status' shows a restore that is unfinished; it is safe to restore again with --force")()
-	if s, err = c.RestoreSnapshot(cmd.Context(), f, size, o.force); err != nil {
-		return err
-	}
-	reportSettings(a.Stderr, s.SkippedSettings)
-	reportTokens(a.Stderr, &s)
-	if len(s.Tokens) == 0 && a.HasToken() && !o.force {
-		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
-			"and save future snapshots with --tokens.")
-	}
-	return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
-}
-
-// reportSettings names the settings that a restore has not brought along, and the commands that set them.
-func reportSettings(w io.Writer, skipped []api.SkippedSetting) {
-	if len(skipped) > 0 {
-		fmt.Fprintln(w, "A restore doesn't change settings. These were different when the snapshot was saved:")
-	}
-	for _, s := range skipped {
-		fmt.Fprintf(w, "  %s was %s, and is %s here; %s\n", s.Name, s.Saved, s.Current, settingAdvice(s))
-	}
-}
-
-func settingAdvice(s api.SkippedSetting) string {
-	command := "cluster set " + s.Name + " " + s.Saved
-	switch {
-	case s.Name == "shards":
-		return shardsAdvice(s)
-	case s.Name == "webhook-url" && s.Saved != api.WebhookOff:
-		command = "cluster set webhook-url URL"
-	case s.Name == "enforcement":
-		command = "cluster enforcement " + s.Saved
-	case s.Name == "auth":
-		command = "auth enable"
-	}
-	return fmt.Sprintf("to change it, run 'rlstore %s'", command)
-}
-
-// shardsAdvice says what follows from another number of shards. Fewer can also separate keys that were together.
-func shardsAdvice(s api.SkippedSetting) string {
-	const batches = "an atomic batch can now fail with cross-shard unless its keys have the same {tag}"
-	saved, _ := strconv.Atoi(s.Saved)
-	switch current, _ := strconv.Atoi(s.Current); {
-	case current > saved:
-		return batches + ".\n    A tag or a pool has a smaller share of bucket-memory and max_keys, and new keys beyond it are billed to (overflow)." +
-			"\n    Raise those limits, or restore into a new cluster that was started with --shards " + s.Saved
-	case current > 1:
-		return batches + ".\n    For more shards, run 'rlstore cluster split --to " + s.Saved + "'"
-	}
-	return "to change it, run 'rlstore cluster split --to " + s.Saved + "'"
-}
-
-var skipReasonTexts = map[api.SkipReason]string{
-	api.SkipRevoked:   "they were revoked",
-	api.SkipExpired:   "they have expired",
-	api.SkipNameInUse: "other tokens have their names",
-}
-
-// reportTokens says what a restore has done with access tokens.
-func reportTokens(w io.Writer, s *api.Snapshot) {
-	list := func(what string, names []string) {
-		if len(names) > 0 {
-			fmt.Fprintf(w, "These access tokens %s: %s\n", what, strings.Join(names, ", "))
-		}
-	}
-	skipped := func(name string) bool { return slices.Contains(s.SkippedTokens, name) }
-	list("are valid now; if you have revoked one since the snapshot was saved, revoke it again",
-		slices.DeleteFunc(slices.Clone(s.Tokens), skipped))
-	byReason := map[string][]string{}
-	for _, name := range s.SkippedTokens {
-		reason := cmp.Or(skipReasonTexts[s.SkipReasons[name]], "they have expired or were revoked, or their names are in use")
-		byReason[reason] = append(byReason[reason], name)
-	}
-	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
-		list("were not restored, because "+reason, byReason[reason])
-	}
-	list("from an earlier restore no longer work, because the snapshot lists them as revoked", s.RevokedTokens)
 }

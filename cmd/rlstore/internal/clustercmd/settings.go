@@ -82,6 +82,8 @@ func newSet(a *cli.App) *cobra.Command {
 		SuggestFor: []string{"config", "get", "settings"},
 		Long: `Show the cluster settings, or change one:
 
+  auto-repair         how long a node must be silent until the cluster replaces it with an empty one
+                      that has its id, or moves its replicas away: 5m (default in new clusters), or off
   bucket-memory       limits the memory for buckets on each node, such as 1GiB. Beyond that, new
                       keys share overflow buckets. A node needs four times this much memory
   replication-factor  how many nodes hold each shard: all (default), 3 or 5. With a number, more
@@ -99,6 +101,12 @@ func newSet(a *cli.App) *cobra.Command {
 				return nil
 			case len(args) == 2 && args[0] == "bucket-memory":
 				return cli.InvalidUsage(s.BucketMemory.UnmarshalText([]byte(args[1])))
+			case len(args) == 2 && args[0] == "auto-repair":
+				var err error
+				if s.AutoRepair, err = api.ParseAutoRepair(args[1]); err != nil {
+					return cli.Usagef("%s", api.AsProblem(err).Detail)
+				}
+				return nil
 			case len(args) == 2 && args[0] == "webhook-url":
 				s.WebhookURL = args[1]
 				if err := api.CheckWebhookURL(args[1]); err != nil {
@@ -111,7 +119,7 @@ func newSet(a *cli.App) *cobra.Command {
 				}
 				return nil
 			}
-			return cli.Usagef("write 'rlstore cluster set bucket-memory SIZE', " +
+			return cli.Usagef("write 'rlstore cluster set auto-repair DURATION|off', 'rlstore cluster set bucket-memory SIZE', " +
 				"'rlstore cluster set replication-factor all|3|5' or 'rlstore cluster set webhook-url URL|off'")
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
@@ -150,6 +158,9 @@ func newSet(a *cli.App) *cobra.Command {
 				}
 				if shows("webhook-url") {
 					fmt.Fprintf(w, "webhook-url  %s\n", cmp.Or(api.RedactWebhookURL(s.WebhookURL), api.WebhookOff))
+				}
+				if s.AutoRepair != "" && shows("auto-repair") {
+					fmt.Fprintf(w, "auto-repair  %s\n", s.AutoRepair)
 				}
 			})
 		}),

@@ -84,6 +84,9 @@ func writeStatus(w io.Writer, h *health.Report) {
 	if text := h.Tolerance(); text != "" {
 		fmt.Fprintln(w, text)
 	}
+	if loss := h.PossibleLoss(); loss != nil {
+		fmt.Fprintf(w, "\nwarning: %s\n  %s\n", loss.Warning, loss.Command)
+	}
 	fmt.Fprintln(w)
 	header := []any{"NODE", "STATE", "SHARDS LED", "HTTP", "RAFT", "VERSION"}
 	cli.WriteRow(w, append(header, placementCells(&h.Cluster, "ZONE", "SHARDS HELD")...)...)
@@ -101,6 +104,9 @@ func writeStatus(w io.Writer, h *health.Report) {
 	}
 	if h.ReplicationFactor != "" {
 		fmt.Fprintf(w, "\nThe replication factor is %s.\n", h.ReplicationFactor)
+	}
+	if summary := h.BackupSummary(); summary != "" {
+		fmt.Fprintf(w, "\n%s\n", summary)
 	}
 	if moves := h.Moves(); moves != nil {
 		fmt.Fprintf(w, "\nIn progress:\n  %s\n", strings.Join(moves, "\n  "))

@@ -1,0 +1,174 @@
+package backupcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+)
+
+type restoreOptions struct {
+	cli.Confirmation
+	force  bool
+	backup string
+}
+
+func newRestore(a *cli.App) *cobra.Command {
+	var o restoreOptions
+	cmd := &cobra.Command{
+		Use:   "restore [FILE]",
+		Short: "Restore the policies and buckets from a snapshot",
+		Long: `Restore the policies and buckets from a snapshot into a new cluster, with any number of nodes and shards.
+The time since the snapshot counts: buckets have refilled, and overrides, blocks and reservations may have ended.
+With --backup instead of FILE, a node reads the snapshot from its --backup-to.
+
+If another cluster saved the snapshot with --tokens, its access tokens are added, unless they have expired, this
+cluster has revoked them, or their names are in use. A token that an earlier restore added is revoked if the snapshot
+lists it as revoked. Tokens that were created in this cluster always stay.
+
+With --force, this replaces all policies and buckets in a cluster already in use. It keeps its nodes.
+A restore never changes the cluster's settings; the command names those that differ from the snapshot's.
+If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
+		Example: `  rlstore snapshot restore backup.snap
+  rlstore snapshot restore backup.snap --force`,
+		Annotations: cli.NeedsRole(api.RoleAdmin),
+		Args:        cli.ArgsBetween(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case len(args) == 1 && o.backup == "":
+				return restoreFile(cmd.Context(), a, &o, args[0])
+			case len(args) == 0 && o.backup != "":
+				return runRestore(cmd.Context(), a, &o, "those of "+o.backup, func(c *client.Client) (api.Snapshot, error) {
+					return c.RestoreBackup(cmd.Context(), o.backup, o.force)
+				})
+			}
+			return cli.Usagef("give either a FILE, or --backup with a name from 'rlstore snapshot list'")
+		},
+	}
+	o.Register(cmd)
+	cmd.Flags().BoolVar(&o.force, "force", false, "replace all policies and buckets in the cluster")
+	cmd.Flags().StringVar(&o.backup, "backup", "", "`name` of a backup that 'rlstore snapshot list' shows")
+	return cmd
+}
+
+func restoreFile(ctx context.Context, a *cli.App, o *restoreOptions, file string) error {
+	f, err := openSnapshot(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	s, err := inspectSnapshot(f)
+	if err != nil {
+		return err
+	}
+	size, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return err
+	}
+	content := fmt.Sprintf("%s, saved %s", snapshotSummary(&s), s.SavedAt.UTC().Format(time.RFC3339))
+	return runRestore(ctx, a, o, content, func(c *client.Client) (api.Snapshot, error) { return c.RestoreSnapshot(ctx, f, size, o.force) })
+}
+
+// runRestore asks before it replaces anything with content, and reports the result.
+func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content string, restore func(*client.Client) (api.Snapshot, error)) error {
+	c, err := a.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	if o.force {
+		what := "This replaces all policies and buckets in the cluster with " + content + "."
+		if err := a.Confirm(&o.Confirmation, what); err != nil {
+			return err
+		}
+	}
+	defer a.ExplainInterrupt("the cluster has either all of the snapshot, or its own data. " +
+		"'rlstore status' shows a restore that is unfinished; it is safe to restore again with --force")()
+	s, err := restore(c)
+	if err != nil {
+		return err
+	}
+	reportSettings(a.Stderr, s.SkippedSettings)
+	reportTokens(a.Stderr, &s)
+	if len(s.Tokens) == 0 && a.HasToken() && !o.force {
+		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
+			"and save future snapshots with --tokens.")
+	}
+	return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
+}
+
+// reportSettings names the settings that a restore has not brought along, and the commands that set them.
+func reportSettings(w io.Writer, skipped []api.SkippedSetting) {
+	if len(skipped) > 0 {
+		fmt.Fprintln(w, "A restore doesn't change settings. These were different when the snapshot was saved:")
+	}
+	for _, s := range skipped {
+		fmt.Fprintf(w, "  %s was %s, and is %s here; %s\n", s.Name, s.Saved, s.Current, settingAdvice(s))
+	}
+}
+
+func settingAdvice(s api.SkippedSetting) string {
+	command := "cluster set " + s.Name + " " + s.Saved
+	switch {
+	case s.Name == "shards":
+		return shardsAdvice(s)
+	case s.Name == "webhook-url" && s.Saved != api.WebhookOff:
+		command = "cluster set webhook-url URL"
+	case s.Name == "enforcement":
+		command = "cluster enforcement " + s.Saved
+	case s.Name == "auth":
+		command = "auth enable"
+	}
+	return fmt.Sprintf("to change it, run 'rlstore %s'", command)
+}
+
+// shardsAdvice says what follows from another number of shards. Fewer can also separate keys that were together.
+func shardsAdvice(s api.SkippedSetting) string {
+	const batches = "an atomic batch can now fail with cross-shard unless its keys have the same {tag}"
+	saved, _ := strconv.Atoi(s.Saved)
+	switch current, _ := strconv.Atoi(s.Current); {
+	case current > saved:
+		return batches + ".\n    A tag or a pool has a smaller share of bucket-memory and max_keys, and new keys beyond it are billed to (overflow)." +
+			"\n    Raise those limits, or restore into a new cluster that was started with --shards " + s.Saved
+	case current > 1:
+		return batches + ".\n    For more shards, run 'rlstore cluster split --to " + s.Saved + "'"
+	}
+	return "to change it, run 'rlstore cluster split --to " + s.Saved + "'"
+}
+
+var skipReasonTexts = map[api.SkipReason]string{
+	api.SkipRevoked:   "they were revoked",
+	api.SkipExpired:   "they have expired",
+	api.SkipNameInUse: "other tokens have their names",
+}
+
+// reportTokens says what a restore has done with access tokens.
+func reportTokens(w io.Writer, s *api.Snapshot) {
+	list := func(what string, names []string) {
+		if len(names) > 0 {
+			fmt.Fprintf(w, "These access tokens %s: %s\n", what, strings.Join(names, ", "))
+		}
+	}
+	skipped := func(name string) bool { return slices.Contains(s.SkippedTokens, name) }
+	list("are valid now; if you have revoked one since the snapshot was saved, revoke it again",
+		slices.DeleteFunc(slices.Clone(s.Tokens), skipped))
+	byReason := map[string][]string{}
+	for _, name := range s.SkippedTokens {
+		reason := cmp.Or(skipReasonTexts[s.SkipReasons[name]], "they have expired or were revoked, or their names are in use")
+		byReason[reason] = append(byReason[reason], name)
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		list("were not restored, because "+reason, byReason[reason])
+	}
+	list("from an earlier restore no longer work, because the snapshot lists them as revoked", s.RevokedTokens)
+}

@@ -1,0 +1,57 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+// backupStatuses returns those of the nodes that respond and have a destination.
+func (r *Report) backupStatuses() (list []*api.BackupStatus) {
+	for _, n := range r.Nodes {
+		if n.Backups != nil {
+			list = append(list, n.Backups)
+		}
+	}
+	return list
+}
+
+// BackupSummary says how old the last backup is. It is empty if no node saves any.
+func (r *Report) BackupSummary() string {
+	all := r.backupStatuses()
+	if all == nil {
+		return ""
+	}
+	saved := slices.DeleteFunc(slices.Clone(all), func(s *api.BackupStatus) bool { return s.Last == nil })
+	if len(saved) == 0 {
+		return fmt.Sprintf("There is no backup of this cluster at %s yet. The first comes once it has a policy.", all[0].Destination)
+	}
+	newest := slices.MaxFunc(saved, func(a, b *api.BackupStatus) int { return a.Last.SavedAt.Compare(b.Last.SavedAt) })
+	return fmt.Sprintf("The last backup was saved to %s %s ago.", newest.Destination, describe.DurationMS(newest.AgeMS/1000*1000))
+}
+
+// A Loss is what suggests that a cluster has started anew, because all nodes of another have lost their data.
+type Loss struct{ Warning, Command string }
+
+// PossibleLoss returns nil unless the cluster is new, and has found the backups of another.
+func (r *Report) PossibleLoss() *Loss {
+	found := slices.DeleteFunc(r.backupStatuses(), func(s *api.BackupStatus) bool { return s.OfOtherCluster == nil })
+	if len(found) == 0 {
+		return nil
+	}
+	newest := slices.MaxFunc(found, func(a, b *api.BackupStatus) int {
+		return a.OfOtherCluster.SavedAt.Compare(b.OfOtherCluster.SavedAt)
+	})
+	loss := &Loss{
+		Warning: fmt.Sprintf("This cluster is new, but %s has backups of another cluster. If all nodes have lost their data, "+
+			"restore the newest one, from %s:", newest.Destination, newest.OfOtherCluster.SavedAt.Format(time.RFC3339)),
+		Command: "rlstore snapshot restore --backup " + newest.OfOtherCluster.Name,
+	}
+	if slices.ContainsFunc(found, func(s *api.BackupStatus) bool { return s.RestoreNeedsForce }) {
+		loss.Command += " --force"
+	}
+	return loss
+}

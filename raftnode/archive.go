@@ -1,0 +1,38 @@
+package raftnode
+
+import (
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/raftnode/archive"
+	"github.com/rlstore/rlstore/raftnode/group"
+	"github.com/rlstore/rlstore/raftnode/member"
+)
+
+// newArchive returns nil if the node saves no backups by itself.
+func (n *Node) newArchive() *archive.Archive {
+	if n.cfg.BackupTo == "" {
+		return nil
+	}
+	return archive.New(archive.Config{
+		To: n.cfg.BackupTo, Interval: n.cfg.BackupInterval, Keep: n.cfg.BackupKeep, Node: n.Name(),
+		Cluster: n.clusterForArchive, Save: n.Backups.SaveChecked, Logger: n.logger,
+	})
+}
+
+func (n *Node) clusterForArchive() (c archive.Cluster, ok bool) {
+	catalog, err := n.groups.Catalog()
+	view, members := n.CatalogView(), n.peers.Members()
+	if err != nil || view.ClusterID == "" || n.removalBegun(n.self.ID) {
+		return c, false
+	}
+	c = archive.Cluster{
+		ID: view.ClusterID, Now: time.Unix(0, catalog.TimeOfDay(n.cfg.WallClock())), HasPolicies: view.PolicyCount() > 0,
+		HasBuckets: slices.ContainsFunc(n.groups.Shards(), func(s *group.Shard) bool { return s.Machine.Stats().Buckets > 0 }),
+		Rank:       slices.IndexFunc(members, func(m member.Member) bool { return m.ID == n.self.ID }), Nodes: len(members),
+	}
+	if view.CreatedAt != 0 && view.LastRestoreID == 0 {
+		c.NewSince = time.Unix(view.CreatedAt, 0)
+	}
+	return c, true
+}

@@ -1,0 +1,165 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
+)
+
+const (
+	// callTimeout bounds a call to the destination. A transfer also gets a second for each minRate bytes.
+	callTimeout = 20 * time.Second
+	minRate     = 256 << 10
+	// newFor is how long a new cluster warns about the backups of another.
+	newFor = 24 * time.Hour
+)
+
+// Config configures an [Archive].
+type Config struct {
+	To       string // see [CheckDestination]
+	Interval time.Duration
+	Keep     time.Duration
+	Node     string // this node's name
+	// Cluster describes the cluster. ok is false while this node doesn't know it, or is no member.
+	Cluster func() (c Cluster, ok bool)
+	// Save writes a checked backup to a temporary file, and passes that to use.
+	Save   func(ctx context.Context, use func(*io.SectionReader) error) error
+	Logger *slog.Logger
+}
+
+// Cluster is what the schedule depends on.
+type Cluster struct {
+	ID          string
+	Now         time.Time // by the clocks of most nodes, so that a wrong one deletes nothing
+	NewSince    time.Time // when it started without any data; zero if it has been restored, recovered or upgraded
+	HasPolicies bool
+	HasBuckets  bool
+	Rank, Nodes int // this node's position among the members, from 0; and their number
+}
+
+// Archive is a node's view of its destination. It is safe for concurrent use.
+type Archive struct {
+	cfg  Config
+	dest destination
+
+	mu          sync.Mutex   // guards the rest, which only Run changes
+	backups     []api.Backup // as last listed, the oldest first
+	failure     error        // of the last round
+	neededSince time.Time    // since when this process has known that the cluster has policies
+}
+
+// New returns an archive. It doesn't touch the destination.
+func New(cfg Config) *Archive { return &Archive{cfg: cfg, dest: newDestination(cfg.To, cfg.Node)} }
+
+// List returns the backups of all clusters at the destination. The error is an *api.Problem.
+func (a *Archive) List(ctx context.Context) (api.BackupList, error) {
+	backups, err := a.list(ctx)
+	if err != nil {
+		return api.BackupList{}, api.NewProblem(api.Conflict, "node %s %v", a.cfg.Node, err)
+	}
+	c, _ := a.cfg.Cluster()
+	return api.BackupList{NodeID: a.cfg.Node, ClusterID: c.ID, Destination: a.cfg.To, Backups: backups}, nil
+}
+
+func (a *Archive) list(ctx context.Context) ([]api.Backup, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	files, err := a.dest.list(ctx)
+	return backupsAmong(files), a.failed("list the backups at", err)
+}
+
+// Read passes the content of a backup to use. Its own errors are *api.Problem.
+func (a *Archive) Read(ctx context.Context, name string, use func(io.Reader) error) error {
+	if _, ok := parseName(name); !ok {
+		return api.NewProblem(api.InvalidRequest, "%.100q is not the name of a backup; 'rlstore snapshot list' shows them", name)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stall := time.AfterFunc(callTimeout, cancel)
+	content, err := a.dest.open(ctx, name)
+	if !stall.Stop() && err != nil {
+		err = context.DeadlineExceeded
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return api.NewProblem(api.NotFound, "node %s has no backup %s at %s; 'rlstore snapshot list' shows those it has",
+			a.cfg.Node, name, a.cfg.To)
+	case err != nil:
+		return api.NewProblem(api.Conflict, "nothing was changed: node %s %v", a.cfg.Node, a.failed("read the backup at", err))
+	}
+	defer content.Close()
+	return use(stallReader{content, stall})
+}
+
+// stallReader lets a timer fire if a single read takes too long.
+type stallReader struct {
+	from  io.Reader
+	stall *time.Timer
+}
+
+func (r stallReader) Read(p []byte) (int, error) {
+	r.stall.Reset(callTimeout)
+	defer r.stall.Stop()
+	return r.from.Read(p)
+}
+
+// failed says what could not be done with the destination, unless err is nil.
+func (a *Archive) failed(what string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, context.DeadlineExceeded):
+		err = errors.New("it did not answer in time")
+	}
+	return fmt.Errorf("can't %s %s: %w", what, a.cfg.To, err)
+}
+
+// Status returns what the last round has found. It never waits for the destination.
+func (a *Archive) Status() *api.BackupStatus {
+	s := &api.BackupStatus{Destination: a.cfg.To}
+	c, ok := a.cfg.Cluster()
+	if !ok {
+		return s
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	since := a.neededSince
+	if own := a.ownAmong(a.backups, c); own != nil {
+		s.Last = &own[len(own)-1]
+		since = s.Last.SavedAt.Add(time.Second) // the name is rounded down
+		s.AgeMS = max(0, c.Now.Sub(s.Last.SavedAt).Milliseconds())
+	}
+	switch overdue := 2 * a.cfg.Interval; {
+	case a.failure != nil:
+		s.Problem = a.failure.Error()
+	case c.HasPolicies && !since.IsZero() && c.Now.Sub(since) > overdue:
+		s.Problem = fmt.Sprintf("no backup has reached %s for over %s; check that it responds",
+			a.cfg.To, describe.DurationMS(overdue.Milliseconds()))
+	}
+	for _, b := range slices.Backward(a.backups) {
+		if b.ClusterID != c.ID && c.Now.Sub(c.NewSince) < newFor {
+			s.OfOtherCluster, s.RestoreNeedsForce = &b, c.HasPolicies || c.HasBuckets
+			break
+		}
+	}
+	return s
+}
+
+// ownAmong returns the backups of c, the oldest first. One from the future would hold up all others, so it doesn't count.
+func (a *Archive) ownAmong(backups []api.Backup, c Cluster) (own []api.Backup) {
+	for _, b := range backups {
+		if b.ClusterID == c.ID && b.SavedAt.Sub(c.Now) < a.cfg.Interval {
+			own = append(own, b)
+		}
+	}
+	return own
+}

@@ -1,0 +1,161 @@
+package archive
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+var ours, theirs = strings.Repeat("a", 32), strings.Repeat("b", 32)
+
+// shelf is a destination in memory, for tests in virtual time.
+type shelf struct {
+	mu     sync.Mutex
+	files  map[string]int64
+	puts   int
+	putErr error
+	hangs  bool
+}
+
+func (s *shelf) do(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+}
+
+func (s *shelf) list(ctx context.Context) (files map[string]int64, _ error) {
+	var hangs bool
+	if s.do(func() { files, hangs = maps.Clone(s.files), s.hangs }); hangs {
+		<-ctx.Done()
+	}
+	return files, ctx.Err()
+}
+
+func (s *shelf) put(_ context.Context, name string, content *io.SectionReader) (err error) {
+	time.Sleep(2 * time.Second)
+	s.do(func() {
+		if err = s.putErr; err == nil {
+			s.files[name] = content.Size()
+			s.puts++
+		}
+	})
+	return err
+}
+
+func (s *shelf) open(context.Context, string) (io.ReadCloser, error) { return nil, fs.ErrNotExist }
+
+func (s *shelf) remove(_ context.Context, name string) error {
+	s.do(func() { delete(s.files, name) })
+	return nil
+}
+
+func newShelf(names ...string) *shelf {
+	s := &shelf{files: map[string]int64{}}
+	for _, name := range names {
+		s.files[name] = 1
+	}
+	return s
+}
+
+func sectionOf(content []byte) *io.SectionReader {
+	return io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content)))
+}
+
+// run starts one of three nodes, with an interval of ten minutes.
+func run(t *testing.T, dest destination, keep time.Duration, c Cluster) (a *Archive, stop func()) {
+	c.ID, c.Nodes = ours, 3
+	a = &Archive{dest: dest, cfg: Config{
+		To: "the shelf", Interval: 10 * time.Minute, Keep: keep, Logger: slog.New(slog.DiscardHandler),
+		Cluster: func() (Cluster, bool) { now := c; now.Now = time.Now(); return now, true },
+		Save:    func(_ context.Context, use func(*io.SectionReader) error) error { return use(sectionOf([]byte("x"))) },
+	}}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { a.Run(ctx) })
+	t.Cleanup(running.Wait)
+	return a, func() { cancel(); running.Wait() }
+}
+
+func TestASharedDestinationGetsOneBackupInEachIntervalAndALocalOneItsOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared, local := newShelf(), newShelf()
+		_, stopFirst := run(t, shared, time.Hour, Cluster{HasPolicies: true})
+		run(t, shared, time.Hour, Cluster{HasPolicies: true, Rank: 1})
+		last, _ := run(t, shared, time.Hour, Cluster{HasPolicies: true, Rank: 2})
+		run(t, local, time.Hour, Cluster{HasPolicies: true, Rank: 2})
+		time.Sleep(59 * time.Minute)
+		shared.do(func() { testutil.Equal(t, "shared backups", shared.puts, 6) })
+		local.do(func() { testutil.Equal(t, "local backups", local.puts, 6) })
+
+		stopFirst()
+		for range 60 {
+			time.Sleep(time.Minute)
+			testutil.Equal(t, "the problem", last.Status().Problem, "")
+		}
+		shared.do(func() { testutil.Equal(t, "shared backups after their node has stopped", shared.puts, 12) })
+	})
+}
+
+func TestOnlyOldBackupsOfThisClusterAreDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ago := func(cluster string, hours time.Duration) string {
+			return nameOf(cluster, time.Now().Add(-hours*time.Hour))
+		}
+		kept := []string{
+			ago(ours, 30), ago(ours, 20), ago(ours, 10), ago(ours, -1000), ago(theirs, 50),
+			ago(ours, 60) + ".copy", "notes.txt", "rlstore-" + ours + "-20001301T000000Z.snap",
+		}
+		s := newShelf(append(kept, ago(ours, 40), ago(ours, 50))...)
+		run(t, s, time.Hour, Cluster{}) // without policies
+		time.Sleep(time.Hour)
+		slices.Sort(kept)
+		s.do(func() {
+			testutil.Equal(t, "the files", fmt.Sprint(slices.Sorted(maps.Keys(s.files))), fmt.Sprint(kept))
+		})
+	})
+}
+
+func TestStatusShowsADestinationThatFailsUntilItWorksAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShelf(nameOf(ours, time.Now().AddDate(1, 0, 0))) // from a wrong clock
+		s.putErr = errors.New("it is full")
+		a, _ := run(t, s, time.Hour, Cluster{HasPolicies: true})
+		time.Sleep(time.Minute)
+		testutil.Equal(t, "the problem", a.Status().Problem, "can't save a backup to the shelf: it is full")
+		s.do(func() { s.putErr, s.hangs = nil, true })
+		time.Sleep(2 * time.Minute)
+		testutil.Equal(t, "the problem", a.Status().Problem, "can't list the backups at the shelf: it did not answer in time")
+		s.do(func() { s.hangs = false })
+		time.Sleep(lastRetry + time.Minute)
+		testutil.Equal(t, "the problem", a.Status().Problem, "")
+		testutil.Between(t, "the age in ms", a.Status().AgeMS, 1, lastRetry.Milliseconds()+60_000)
+	})
+}
+
+func TestOnlyANewClusterWarnsAboutTheBackupsOfAnotherAndOnlyForADay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		newest := nameOf(theirs, time.Now().Add(-time.Hour))
+		s := newShelf(newest, nameOf(theirs, time.Now().Add(-2*time.Hour)))
+		young, _ := run(t, s, time.Hour, Cluster{NewSince: time.Now().Add(-23 * time.Hour), HasPolicies: true})
+		restored, _ := run(t, s, time.Hour, Cluster{})
+		time.Sleep(59 * time.Minute)
+		testutil.Equal(t, "the backup to restore", young.Status().OfOtherCluster.Name, newest)
+		testutil.Equal(t, "that needs --force", young.Status().RestoreNeedsForce, true)
+		testutil.Equal(t, "after a restore", restored.Status().OfOtherCluster, nil)
+		time.Sleep(2 * time.Minute)
+		testutil.Equal(t, "after a day", young.Status().OfOtherCluster, nil)
+	})
+}

@@ -1,0 +1,114 @@
+package raftnode
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/observe/health"
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/rpc"
+)
+
+// Auto-repair is only a trigger. [health.PlanRepair] decides, for the status of every node and for the catalog's leader, which
+// then writes one entry. The cluster's usual work does the rest, whoever leads:
+//
+//   - To replace a node, the entry removes it. [Node.removeVacant] finishes that, and the waiting node joins like any other
+//     that has a certificate.
+//   - To move its replicas, the entry marks it, and the placement treats it like a node with a full disk until it is back.
+
+// silenceOf returns for how long no node that is up has heard from a member. So a broken link is no silence.
+func (n *Node) silenceOf(id member.ID) time.Duration {
+	silence := n.peers.Silences()[id]
+	for _, m := range n.peers.Others() {
+		if s, isUp := n.peers.Status(m.ID); isUp {
+			silence = min(silence, s.Silences[id])
+		}
+	}
+	return silence
+}
+
+// planRepairs says what the cluster will do about each silent member.
+func (n *Node) planRepairs(c *api.Cluster, members []member.Member) (plans []api.Repair) {
+	view := n.CatalogView()
+	for _, m := range members {
+		silence := n.silenceOf(m.ID)
+		if silence == 0 || n.isLeaving(m.ID) {
+			continue
+		}
+		after, _ := time.ParseDuration(view.Settings.AutoRepair) // 0 if it is off
+		node := health.SilentNode{
+			ID: m.ID.Name(), Silence: silence, RepairAfter: after, HasCertificates: n.cfg.AutoApprove, IsAway: view.IsAway(string(m.ID)),
+		}
+		if plan, ok := health.PlanRepair(c, node); ok {
+			plans = append(plans, plan)
+		}
+	}
+	return plans
+}
+
+// autoRepair begins or ends a repair, if this node leads the catalog.
+func (n *Node) autoRepair(ctx context.Context) {
+	catalog, _ := n.groups.Catalog()
+	if !catalog.Serving() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*rpc.Timeout)
+	defer cancel()
+	var err error
+	view := n.CatalogView()
+	if id := member.ID(view.Repair.Member); view.IsAway(string(id)) && n.responds(id) {
+		_, err = n.ChangeCatalog(ctx, catalogfsm.Command{SetRepair: &catalogfsm.SetRepair{}})
+	} else if len(n.peers.Silences()) > 0 {
+		err = n.beginDueRepair(ctx)
+	}
+	if err != nil {
+		n.logger.Warn("auto-repair could not go on; trying again", "error", err)
+	}
+}
+
+func (n *Node) responds(id member.ID) bool {
+	_, ok := n.peers.Status(id)
+	return ok || id == n.self.ID
+}
+
+func (n *Node) beginDueRepair(ctx context.Context) error {
+	plans := n.Cluster().Repairs
+	i := slices.IndexFunc(plans, func(p api.Repair) bool {
+		return p.InMS == 0 && (p.Action == api.RepairReplace || p.Action == api.RepairMove)
+	})
+	if i < 0 {
+		return nil
+	}
+	plan := plans[i]
+	catalog, _ := n.groups.Catalog()
+	silent, _ := catalog.MemberNamed(plan.Node)
+	if plan.Action == api.RepairReplace { // this can't be undone, so ask everybody again
+		if _, err := n.findNewNode(ctx, api.MemberRequest{ID: plan.Node}); err != nil {
+			return err
+		}
+		if _, err := n.askGroupsAboutRemoval(ctx, plan.Node); err != nil {
+			return err
+		}
+		if _, err := n.peers.Ask(ctx, silent); err == nil {
+			return nil
+		}
+	}
+	n.logger.Warn("a node has been silent for too long, so auto-repair acts", "peer", silent.ID, "action", plan.Action)
+	_, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetRepair: &catalogfsm.SetRepair{Member: string(silent.ID), Action: plan.Action}})
+	return err
+}
+
+// wasReplacedByRepair reports whether the last repair has put a running member in the place of the named node, and no other waits.
+func (n *Node) wasReplacedByRepair(name string) bool {
+	catalog, err := n.groups.Catalog()
+	last := n.CatalogView().Repair
+	if err != nil || last.Action != api.RepairReplace || member.ID(last.Member).Name() != name {
+		return false
+	}
+	m, isMember := catalog.MemberNamed(name)
+	isAnother := func(joiner member.Member) bool { return joiner.ID != m.ID }
+	return isMember && !n.removalBegun(m.ID) && !n.peers.IsSilent(m.ID) && !slices.ContainsFunc(n.joinersNamed(name), isAnother)
+}
