@@ -13,7 +13,7 @@ shards: 3 # only for a new cluster; later, run 'rlstore cluster split'
 replicationFactor: ""
 
 # How long a member may be silent before the cluster repairs it, such as 5m, or off. If it is empty, the chart leaves
-# the cluster's setting alone, which is 5m in a new cluster and off in an upgraded one.
+# the cluster's setting alone, which is 5m in a new cluster and off in an upgraded one. There, set it only after finalize-upgrade.
 autoRepair: ""
 
 backup:

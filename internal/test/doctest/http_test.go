@@ -215,7 +215,7 @@ var volatileFields = []string{
 	"index", "offset", "time_ns", "first", "last", "end", "disk_free_bytes", "disk_size_bytes",
 	"at", "retry_after_ms", "reset_after_ms", "expires_in_ms", "age_ms", "wait_ms", "ttl_ms",
 	"cluster_id", "http", "raft", "version", "go_version", "request_id", "term", "commit_index", "applied_index", "lag",
-	"token", "created_at", "saved_at", "rejected", "reservation_id", "permit_id", "instance", "detail",
+	"destination", "size_bytes", "token", "created_at", "saved_at", "rejected", "reservation_id", "permit_id", "instance", "detail",
 	"takes_per_second", "other_buckets", // a full bucket stays for a second
 }
 
@@ -254,9 +254,12 @@ func (x *exchange) checkResponse(res *http.Response, body []byte) error {
 func withoutVolatile(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
+		if v["raft"] != nil {
+			delete(v, "backups") // of a node, which may not have saved the first one yet
+		}
 		for name, field := range v {
 			v[name] = withoutVolatile(field)
-			if slices.Contains(volatileFields, name) {
+			if slices.Contains(volatileFields, name) || name == "name" && backupName.MatchString(fmt.Sprint(field)) {
 				v[name] = fmt.Sprintf("%T", field)
 			}
 		}
