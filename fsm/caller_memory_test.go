@@ -108,3 +108,10 @@ func TestDisposableIDsMakeRoomAfterThirtySeconds(t *testing.T) {
 	}
 	testutil.Equal(t, "a retry with another kind of id is recognized", send(5990, "lasting").Duplicate, true)
 }
+
+func TestOneShardHasTheRoomOfThree(t *testing.T) {
+	for format, want := range map[uint8]int{5: retries.MaxMemory, 6: 3 * retries.MaxMemory} {
+		r := newRigInFormat(t, format, Options{})
+		testutil.Equal(t, fmt.Sprint("the MiB in format ", format), r.m.Stats().MaxCallerMemory>>20, want>>20)
+	}
+}

@@ -42,7 +42,7 @@ type Applied struct {
 
 // Options are for tests. The zero value is right for production.
 type Options struct {
-	// CallerMemory, if not 0, replaces [retries.MaxMemory]. It must be the same on all replicas.
+	// CallerMemory, if not 0, replaces [retries.MaxMemory], and no shard gets more. It must be the same on all replicas.
 	CallerMemory int
 	Observer     Observer // may be nil
 

@@ -52,7 +52,8 @@ func (m *Machine) wholeCallerMemory() int { return cmp.Or(m.options.CallerMemory
 // maxCallerMemory returns the limit for the next entry. It follows from the state, so snapshots omit it.
 func (m *Machine) maxCallerMemory() int {
 	st := m.store
-	return retries.ShareOfMemory(st.Format, m.wholeCallerMemory(), st.Owned.Len(), st.Owned.Share(st.MemoryLimit))
+	share := retries.ShareOfMemory(st.Format, m.wholeCallerMemory(), st.Owned.Len(), st.Owned.Share(st.MemoryLimit))
+	return min(share, cmp.Or(m.options.CallerMemory, share))
 }
 
 // upgrade brings the state to the rules of its format. Buckets and holds follow when they are next used.

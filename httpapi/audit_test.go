@@ -60,6 +60,8 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 		{"DELETE", "/v1/tokens/ci", "", `"action":"token-revoke","token":"ci","result":"done"`},
 		{"PUT", "/v1/snapshot?reason=drill", "",
 			`"action":"snapshot-restore","reason":"drill","snapshot":"restored","revoked_tokens":["old"],"result":"done"`},
+		{"POST", "/v1/snapshot/backups/b.snap/restore", "",
+			`"action":"backup-restore","snapshot":"restored","backup":"b.snap","revoked_tokens":["old"],"result":"done"`},
 		{"GET", "/v1/snapshot?tokens=true", "",
 			`"action":"snapshot-save","snapshot":"saved with tokens","result":"done"`},
 		{"PUT", "/v1/auth", `{"enabled":true}`, `"action":"auth-put","auth":"enabled","result":"done"`},
@@ -79,7 +81,7 @@ func TestTheAuditLogHasEveryChange(t *testing.T) {
 	} {
 		start := log.Len()
 		media := api.MediaJSON
-		if strings.HasPrefix(tc.path, "/v1/snapshot") {
+		if strings.HasPrefix(tc.path, "/v1/snapshot?") {
 			media = api.MediaSnapshot
 		}
 		got := node.do(tc.method, tc.path, tc.body, ann, "Content-Type: "+media)

@@ -32,6 +32,12 @@ func (fakeBackups) Restore(
 	return api.Snapshot{RevokedTokens: []string{"old"}}, err
 }
 
+func (fakeBackups) List(context.Context) (api.BackupList, error) { return api.BackupList{}, nil }
+
+func (s fakeBackups) Read(_ context.Context, _ string, use func(io.Reader) error) error {
+	return use(strings.NewReader(s.text))
+}
+
 func TestTruncatedBackupIsAnError(t *testing.T) {
 	lost := api.NewProblem(api.NoLeader, "shard 2 has no leader")
 	early := newTestNode(t, func(c *Config) { c.Backups = fakeBackups{err: lost} })

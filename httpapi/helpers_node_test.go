@@ -86,7 +86,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	c := Config{
 		Usage:   usage.NewReporter(node, l.CollectSpent),
 		Limiter: l, Catalog: node, Guard: guard.New(node, new(access.Hash("rls_root"))),
-		Members: fakeMembers{node}, Backups: fakeBackups{},
+		Members: fakeMembers{node}, Backups: fakeBackups{}, Archive: fakeBackups{},
 		Now:      func() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) },
 		Cluster:  func() api.Cluster { return api.Cluster{ClusterID: "c", NodeID: "n1", SlotMap: api.EvenSlotMap(2)} },
 		Ready:    func() []api.ReadinessCheck { node.mu.Lock(); defer node.mu.Unlock(); return node.checks },

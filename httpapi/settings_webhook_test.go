@@ -27,7 +27,7 @@ func TestOnlyAdminsSetTheWebhookURLAndSeeItsCredentials(t *testing.T) {
 	}
 	wantResponse(t, node.get(path, admin), 200, url)
 	wantResponse(t, node.get(path, writer), 200, `"http://xxxxx@hooks.invalid/in?xxxxx"`)
-	const without = `{"bucket_memory":"2GiB","replication_factor":"3"}`
+	const without = `{"bucket_memory":"2GiB","replication_factor":"3","auto_repair":"off"}`
 	wantResponse(t, set("off", admin), 200, without)
 	wantResponse(t, node.get(path, admin), 200, without)
 }

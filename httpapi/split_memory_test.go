@@ -51,7 +51,7 @@ func TestASplitWarnsOfEachLossOfRoom(t *testing.T) {
 			want: []string{"about 250 of 1000 for few"},
 		},
 		"little room for request ids": {
-			memory: "1GiB", split: `"to":64`, want: []string{"request ids, sessions and reservations falls from 256.0 MiB to 12.0 MiB"},
+			memory: "1GiB", split: `"to":64`, want: []string{"request ids, sessions and reservations falls from 384.1 MiB to 12.0 MiB"},
 		},
 		"enough room for request ids": {memory: "4GiB", split: `"to":64`},
 		"much room for request ids":   {memory: "8GiB", split: `"to":64`, want: []string{"together accept up to 6GiB"}},

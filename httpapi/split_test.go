@@ -13,10 +13,10 @@ func TestOneSettingLeavesTheOtherAlone(t *testing.T) {
 	const media = "Content-Type: " + api.MediaJSON
 	node := newTestNode(t)
 	for _, step := range [][2]string{
-		{`{"bucket_memory":"2GiB"}`, `{"bucket_memory":"2GiB","replication_factor":"all"}`},
-		{`{"replication_factor":"all"}`, `{"bucket_memory":"2GiB","replication_factor":"all"}`},
-		{`{"replication_factor":5}`, `{"bucket_memory":"2GiB","replication_factor":"5"}`},
-		{`{"bucket_memory":"3GiB"}`, `{"bucket_memory":"3GiB","replication_factor":"5"}`},
+		{`{"bucket_memory":"2GiB"}`, `{"bucket_memory":"2GiB","replication_factor":"all","auto_repair":"off"}`},
+		{`{"replication_factor":"all"}`, `{"bucket_memory":"2GiB","replication_factor":"all","auto_repair":"off"}`},
+		{`{"replication_factor":5}`, `{"bucket_memory":"2GiB","replication_factor":"5","auto_repair":"off"}`},
+		{`{"bucket_memory":"3GiB"}`, `{"bucket_memory":"3GiB","replication_factor":"5","auto_repair":"off"}`},
 	} {
 		wantResponse(t, node.do("PUT", "/v1/cluster/settings", step[0], media), 200, step[1])
 		wantResponse(t, node.get("/v1/cluster/settings"), 200, step[1])
