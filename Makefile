@@ -30,7 +30,7 @@ NODES = ./cmd/rlstore ./raftnode ./server ./edge
 RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./limiter ./rlsapi ./raftnode/reads \
        ./raftnode/mesh ./raftnode/bootstrap ./raftnode/clustertime ./raftnode/coalescer ./raftnode/group \
        ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \
-       ./client/rlhttp ./internal/batcher ./internal/certs
+       ./client/rlhttp ./internal/batcher ./internal/certs ./raftnode/archive
 # These differ from their neighbors only in size, so the race detector leaves them to make test.
 BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes
 # Their tests show that the other tests can find faults.

@@ -2128,9 +2128,9 @@ components:
       required: [node, action]
       properties:
         node: {type: string}
-        action: {type: string, enum: [replace, move, moved, none]}
+        action: {type: string, enum: [replace, joining, move, moved, none]}
         in_ms: {type: integer, description: "until it replaces or moves"}
-        reason: {type: string, description: "why the action is none"}
+        reason: {type: string, description: "why the action is none, or why it has failed so far"}
     Snapshot:
       description: "A snapshot of a cluster"
       type: object

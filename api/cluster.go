@@ -64,12 +64,13 @@ type Repair struct {
 	Node   string `json:"node"`
 	Action string `json:"action"`
 	InMS   int64  `json:"in_ms,omitempty"`  // until it replaces or moves
-	Reason string `json:"reason,omitempty"` // why the action is none
+	Reason string `json:"reason,omitempty"` // why the action is none, or why it has failed so far
 }
 
 // Values of [Repair.Action].
 const (
 	RepairReplace = "replace" // an empty node with the same id takes its place
+	RepairJoining = "joining" // it was removed for that, and the empty node is no member yet
 	RepairMove    = "move"    // its replicas go to other nodes until it is back
 	RepairMoved   = "moved"   // they have gone, or are on their way
 	RepairNone    = "none"    // an operator must act

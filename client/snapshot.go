@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -86,15 +87,29 @@ func (c *Client) RestoreBackup(ctx context.Context, name string, force bool) (re
 	refreshCtx, cancel := context.WithTimeout(ctx, transport.AttemptTimeout)
 	_ = c.dir.Refresh(refreshCtx) // to know all nodes
 	cancel()
-	var missing error
+	var missing, refused error
+	skipped := 0
 	err = c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (bool, error) {
-		err := errorFromAttempt(node.Do(ctx, &req.Request))
-		if errors.Is(err, ErrNotFound) {
-			missing, err = err, ErrUnavailable
+		switch err := errorFromAttempt(node.Do(ctx, &req.Request)); {
+		case errors.Is(err, ErrNotFound):
+			missing = err
+		case errors.Is(err, ErrConflict): // maybe only because of this node's destination
+			if refused == nil || !strings.Contains(refused.Error(), err.Error()) {
+				refused = errors.Join(refused, err)
+			}
+		default:
+			skipped++
+			return false, err
 		}
-		return false, err
+		return false, ErrUnavailable
 	})
-	if missing != nil && errors.Is(err, ErrUnavailable) {
+	switch {
+	case !errors.Is(err, ErrUnavailable):
+	case refused != nil:
+		err = refused
+	case missing != nil && skipped > 0:
+		err = fmt.Errorf("%w. Not all nodes could be asked", missing)
+	case missing != nil:
 		err = missing
 	}
 	return restored, err

@@ -56,7 +56,7 @@ func TestAClusterReplacesALostDiskAndTellsHowToRestoreAll(t *testing.T) {
 	}
 	c.startForTest(t)
 	testutil.Contains(t, "the settings", c.mustRun(t, "cluster", "set"), "auto-repair  5m")
-	c.awaitStatus(t, "There is no backup of this cluster")
+	c.awaitStatus(t, "No backup of this cluster is known")
 	policy := c.putTokens(t, 100)
 	c.nodes[0].mustTake(t, api.TakeRequest{Policy: policy.Name, Key: "k", Cost: new(int64(30))})
 	taken := time.Now()
@@ -70,10 +70,11 @@ func TestAClusterReplacesALostDiskAndTellsHowToRestoreAll(t *testing.T) {
 	c.awaitStatus(t, "Auto-repair won't repair n3: it is off")
 	testutil.Equal(t, "the metric", c.nodes[0].mustMetric(t, `rlstore_repair_needed{peer="n3"}`), 1)
 	c.mustRun(t, "cluster", "set", "auto-repair", "5s")
-	wiped.waitReady(t)
-	c.awaitStatus(t, "^healthy")
+	testutil.Equal(t, "the first status that is healthy", c.awaitStatus(t, `^healthy: \d`), "healthy: 3")
 	wiped.waitForOwnCopy(t, policy.Name, "k", 70)
-	c.mustRun(t, "cluster", "replace", "n3", "--yes")
+	for _, n := range c.nodes {
+		c.mustRun(t, "cluster", "replace", "n3", "--yes", "--endpoints", n.URL())
+	}
 	testutil.Equal(t, "repairs in the audit log", strings.Count(testutil.ReadFile(t, c.nodes[1].Dir+".audit"), `"action":"repair-replace"`), 1)
 
 	testutil.Eventually(t, "a backup has the take", func() bool {

@@ -30,6 +30,7 @@ func (n *Node) clusterForArchive() (c archive.Cluster, ok bool) {
 		ID: view.ClusterID, Now: time.Unix(0, catalog.TimeOfDay(n.cfg.WallClock())), HasPolicies: view.PolicyCount() > 0,
 		HasBuckets: slices.ContainsFunc(n.groups.Shards(), func(s *group.Shard) bool { return s.Machine.Stats().Buckets > 0 }),
 		Rank:       slices.IndexFunc(members, func(m member.Member) bool { return m.ID == n.self.ID }), Nodes: len(members),
+		LastRestore: view.LastRestoreID,
 	}
 	if view.CreatedAt != 0 && view.LastRestoreID == 0 {
 		c.NewSince = time.Unix(view.CreatedAt, 0)

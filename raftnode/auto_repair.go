@@ -43,14 +43,47 @@ func (n *Node) planRepairs(c *api.Cluster, members []member.Member) (plans []api
 			ID: m.ID.Name(), Silence: silence, RepairAfter: after, HasCertificates: n.cfg.AutoApprove, IsAway: view.IsAway(string(m.ID)),
 		}
 		if plan, ok := health.PlanRepair(c, node); ok {
-			plans = append(plans, plan)
+			plans = append(plans, n.withFailure(plan))
 		}
+	}
+	if awaitsSuccessor(view, members) {
+		plans = append(plans, api.Repair{Node: member.ID(view.Repair.Member).Name(), Action: api.RepairJoining})
 	}
 	return plans
 }
 
+// awaitsSuccessor reports whether auto-repair has removed a member, and no node with its name has been one since.
+func awaitsSuccessor(view *catalogfsm.View, members []member.Member) bool {
+	old := member.ID(view.Repair.Member)
+	if view.Repair.Action != api.RepairReplace || view.Settings.AutoRepair == "" {
+		return false
+	}
+	isSuccessor := func(id string) bool { return member.ID(id) != old && member.ID(id).Name() == old.Name() }
+	removedSince := view.RemovedMembers[slices.Index(view.RemovedMembers, string(old))+1:]
+	return !slices.ContainsFunc(removedSince, isSuccessor) &&
+		!slices.ContainsFunc(members, func(m member.Member) bool { return isSuccessor(string(m.ID)) })
+}
+
+// withFailure gives a plan the reason for which the catalog's leader can't carry it out, if there is one.
+func (n *Node) withFailure(plan api.Repair) api.Repair {
+	failures := []*api.Repair{n.failedRepair.Load()}
+	for _, m := range n.peers.Others() {
+		if s, isUp := n.peers.Status(m.ID); isUp {
+			failures = append(failures, s.FailedRepair)
+		}
+	}
+	for _, f := range failures {
+		if f != nil && f.Node == plan.Node && f.Action == plan.Action {
+			plan.Reason = f.Reason
+		}
+	}
+	return plan
+}
+
 // autoRepair begins or ends a repair, if this node leads the catalog.
 func (n *Node) autoRepair(ctx context.Context) {
+	var failed *api.Repair
+	defer func() { n.failedRepair.Store(failed) }()
 	catalog, _ := n.groups.Catalog()
 	if !catalog.Serving() {
 		return
@@ -61,8 +94,10 @@ func (n *Node) autoRepair(ctx context.Context) {
 	view := n.CatalogView()
 	if id := member.ID(view.Repair.Member); view.IsAway(string(id)) && n.responds(id) {
 		_, err = n.ChangeCatalog(ctx, catalogfsm.Command{SetRepair: &catalogfsm.SetRepair{}})
-	} else if len(n.peers.Silences()) > 0 {
-		err = n.beginDueRepair(ctx)
+	} else if plan, isDue := n.dueRepair(); isDue {
+		if err = n.beginRepair(ctx, plan); err != nil {
+			failed = &api.Repair{Node: plan.Node, Action: plan.Action, Reason: api.AsProblem(err).Detail}
+		}
 	}
 	if err != nil {
 		n.logger.Warn("auto-repair could not go on; trying again", "error", err)
@@ -74,15 +109,18 @@ func (n *Node) responds(id member.ID) bool {
 	return ok || id == n.self.ID
 }
 
-func (n *Node) beginDueRepair(ctx context.Context) error {
-	plans := n.Cluster().Repairs
-	i := slices.IndexFunc(plans, func(p api.Repair) bool {
-		return p.InMS == 0 && (p.Action == api.RepairReplace || p.Action == api.RepairMove)
-	})
-	if i < 0 {
-		return nil
+func (n *Node) dueRepair() (_ api.Repair, isDue bool) {
+	if len(n.peers.Silences()) > 0 {
+		for _, p := range n.Cluster().Repairs {
+			if p.InMS == 0 && (p.Action == api.RepairReplace || p.Action == api.RepairMove) {
+				return p, true
+			}
+		}
 	}
-	plan := plans[i]
+	return api.Repair{}, false
+}
+
+func (n *Node) beginRepair(ctx context.Context, plan api.Repair) error {
 	catalog, _ := n.groups.Catalog()
 	silent, _ := catalog.MemberNamed(plan.Node)
 	if plan.Action == api.RepairReplace { // this can't be undone, so ask everybody again
@@ -110,5 +148,6 @@ func (n *Node) wasReplacedByRepair(name string) bool {
 	}
 	m, isMember := catalog.MemberNamed(name)
 	isAnother := func(joiner member.Member) bool { return joiner.ID != m.ID }
-	return isMember && !n.removalBegun(m.ID) && !n.peers.IsSilent(m.ID) && !slices.ContainsFunc(n.joinersNamed(name), isAnother)
+	isUp := m.ID == n.self.ID || !n.peers.IsSilent(m.ID)
+	return isMember && isUp && !n.removalBegun(m.ID) && !slices.ContainsFunc(n.joinersNamed(name), isAnother)
 }

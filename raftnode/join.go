@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/observe/health"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -30,7 +31,7 @@ func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 	members := catalog.Members()
 	if len(members) == 0 {
 		return nil, api.NewProblem(api.NoLeader,
-			"node %s has just joined and does not know the members yet", n.self.ID.Name())
+			"node %s has just joined and does not know the members yet. %s", n.self.ID.Name(), health.AfterGradualLoss)
 	}
 	state := n.nodeFile.Get()
 	return bootstrap.ClusterInfo{

@@ -56,7 +56,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	needsRepair := map[string]float64{}
 	isCutOff := !slices.Contains(slices.Collect(maps.Values(reachable)), 1) // then the others may be fine
 	for _, r := range c.node.Cluster().Repairs {
-		if r.Action == api.RepairNone && !isCutOff {
+		if (r.Reason != "" || r.Action == api.RepairJoining) && !isCutOff {
 			needsRepair[r.Node] = 1
 		}
 	}

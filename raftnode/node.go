@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
@@ -50,9 +51,10 @@ type Node struct {
 	webhooks       *webhook.Client
 	bootstrap      *bootstrap.Bootstrap
 
-	toldToAwaitApproval atomic.Bool               // the members have said that an operator must approve this node
-	leadershipBlocks    atomic.Int32              // counts drains and shutdowns; if above 0, this node must not lead
-	space               atomic.Pointer[diskSpace] // never nil
+	toldToAwaitApproval atomic.Bool                // the members have said that an operator must approve this node
+	failedRepair        atomic.Pointer[api.Repair] // see peers.Status.FailedRepair
+	leadershipBlocks    atomic.Int32               // counts drains and shutdowns; if above 0, this node must not lead
+	space               atomic.Pointer[diskSpace]  // never nil
 
 	failOnce sync.Once
 	ctx      context.Context // ends with Close

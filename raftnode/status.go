@@ -30,6 +30,7 @@ func (n *Node) ownStatus() peers.Status {
 	}
 	return peers.Status{
 		Backups:              backups,
+		FailedRepair:         n.failedRepair.Load(),
 		Silences:             n.peers.Silences(),
 		EventEntries:         n.events.Count(),
 		ClusterID:            n.nodeFile.Get().ClusterID,

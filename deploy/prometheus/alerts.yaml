@@ -17,14 +17,14 @@ groups:
         expr: >-
           up{job=~".*rlstore.*", job!~".*-edge"} == 0
           or (
-            max by (job, namespace, instance) (label_replace(rlstore_peer_reachable, "instance", "$1", "peer", "(.*)")) == 0
+            max by (job, namespace, instance) (label_replace(max by (job, namespace, peer) (rlstore_peer_reachable), "instance", "$1", "peer", "(.*)")) == 0
             and on (job, namespace)
             max by (job, namespace) (count by (job, namespace, instance) (rlstore_peer_reachable)) + 1 > count by (job, namespace) (up)
           )
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus can't reach {{ $labels.instance }}."
+          summary: "Prometheus can't scrape {{ $labels.instance }}. Run 'rlstore status', with the root token if need be."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
 
       # This ends after an hour, because a cluster that was stopped on purpose looks the same.

@@ -34,7 +34,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, instance: n1}
             exp_annotations:
-              summary: Prometheus can't reach n1.
+              summary: Prometheus can't scrape n1. Run 'rlstore status', with the root token if need be.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
 
   - interval: 1m
@@ -262,14 +262,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, instance: n2}
             exp_annotations:
-              summary: Prometheus can't reach n2.
+              summary: Prometheus can't scrape n2. Run 'rlstore status', with the root token if need be.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
       - alertname: RlstoreNodeDown
         eval_time: 120m
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, instance: n2}
             exp_annotations:
-              summary: Prometheus can't reach n2.
+              summary: Prometheus can't scrape n2. Run 'rlstore status', with the root token if need be.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
       - {alertname: RlstoreClusterMissing, eval_time: 34m}
 
@@ -290,6 +290,8 @@ tests:
     input_series:
       - {series: 'up{job="rlstore",instance="a"}', values: 1x90}
       - {series: 'up{job="rlstore",instance="b"}', values: 1x30 0x60}
+      - {series: 'up{job="rlstore",instance="c"}', values: 1x90}
+      - {series: 'rlstore_peer_reachable{job="rlstore",instance="c",peer="n2"}', values: 1x30 0x60}
       - {series: 'rlstore_peer_reachable{job="rlstore",instance="a",peer="n2"}', values: 1x30 0x60}
     alert_rule_test:
       - alertname: RlstoreNodeDown
@@ -297,7 +299,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, instance: b}
             exp_annotations:
-              summary: Prometheus can't reach b.
+              summary: Prometheus can't scrape b. Run 'rlstore status', with the root token if need be.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
 
   # A certificate for 7 days.

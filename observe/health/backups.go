@@ -27,11 +27,15 @@ func (r *Report) BackupSummary() string {
 	}
 	saved := slices.DeleteFunc(slices.Clone(all), func(s *api.BackupStatus) bool { return s.Last == nil })
 	if len(saved) == 0 {
-		return fmt.Sprintf("There is no backup of this cluster at %s yet. The first comes once it has a policy.", all[0].Destination)
+		return fmt.Sprintf("No backup of this cluster is known at %s. Nodes save none while there is no policy.", all[0].Destination)
 	}
 	newest := slices.MaxFunc(saved, func(a, b *api.BackupStatus) int { return a.Last.SavedAt.Compare(b.Last.SavedAt) })
 	return fmt.Sprintf("The last backup was saved to %s %s ago.", newest.Destination, describe.DurationMS(newest.AgeMS/1000*1000))
 }
+
+// AfterGradualLoss is the advice for empty nodes that have found their cluster before its last member lost its data, too. They
+// can't tell that from a member that is only out of reach, so they wait for it forever.
+const AfterGradualLoss = "If no node has its data any more, stop them all, empty all data directories, and start them again"
 
 // A Loss is what suggests that a cluster has started anew, because all nodes of another have lost their data.
 type Loss struct{ Warning, Command string }

@@ -29,8 +29,9 @@ func PlanRepair(c *api.Cluster, n SilentNode) (plan api.Repair, ok bool) {
 	}
 	left := max(0, n.RepairAfter-n.Silence)
 	plan = api.Repair{Node: n.ID, Action: api.RepairNone}
+	holdsShards := slices.ContainsFunc(ShardsHeldBy(c, n.ID), func(id uint32) bool { return id != 0 }) // the catalog may have no other voter to choose
 	switch unfit := unfitOthers(c, n.ID); {
-	case n.IsAway && waiting == 0 && ShardsHeldBy(c, n.ID) == nil:
+	case n.IsAway && waiting == 0 && !holdsShards:
 		plan.Action = api.RepairMoved
 	case n.RepairAfter == 0:
 		plan.Reason = "it is off"
@@ -49,7 +50,7 @@ func PlanRepair(c *api.Cluster, n SilentNode) (plan api.Repair, ok bool) {
 		plan.Reason = "several nodes with that id are waiting"
 	case waiting == 1:
 		plan.Reason = "without certificates, it can't tell the new node from a stranger"
-	case c.ReplicationFactor != "" && ShardsHeldBy(c, n.ID) != nil:
+	case c.ReplicationFactor != "" && holdsShards:
 		plan.Reason = "no other node has room for its replicas, and no empty node with its id is waiting"
 	default:
 		plan.Reason = "no empty node with its id is waiting"
@@ -89,12 +90,16 @@ func repairProblems(c *api.Cluster) (list []string) {
 		if r.InMS > 0 {
 			when = "in " + describe.DurationMS((r.InMS+999)/1000*1000)
 		}
-		switch r.Action {
-		case api.RepairReplace:
+		switch {
+		case r.Action != api.RepairNone && r.Reason != "":
+			list = append(list, fmt.Sprintf("Auto-repair keeps trying to repair %s, but fails: %s.", r.Node, r.Reason))
+		case r.Action == api.RepairReplace:
 			list = append(list, fmt.Sprintf("Auto-repair will replace %s with the empty node %s, so you can also just wait.", r.Node, when))
-		case api.RepairMove:
+		case r.Action == api.RepairJoining:
+			list = append(list, fmt.Sprintf("Auto-repair is replacing %s, and waits for the empty node to join. If that has stopped, start it again.", r.Node))
+		case r.Action == api.RepairMove:
 			list = append(list, fmt.Sprintf("Auto-repair will move the replicas of %s to other nodes %s, unless it is back by then.", r.Node, when))
-		case api.RepairMoved:
+		case r.Action == api.RepairMoved:
 			list = append(list, fmt.Sprintf("Auto-repair has given the replicas of %s to other nodes. It gets its share back if it returns. "+
 				"If it won't, run 'rlstore cluster remove %[1]s', because no other node is repaired while it is down.", r.Node))
 		default:

@@ -32,3 +32,14 @@ func TestAWipedNodeIsReplacedOnlyIfThatIsSafe(t *testing.T) {
 		testutil.Contains(t, "the status", repairProblems(c)[0], want)
 	}
 }
+
+func TestANodeThatKeepsOnlyItsVoteInTheCatalogHasMoved(t *testing.T) {
+	members := []api.MemberStatus{{ID: "n1", Voter: true}, {ID: "n2", Voter: true}, {ID: "n3", Voter: true}}
+	c := &api.Cluster{
+		Nodes:             []api.ClusterNode{{ID: "n1", Reachable: true}, {ID: "n2", Reachable: true}, {ID: "n3"}},
+		Shards:            []api.ShardStatus{{Members: members}, {ID: 1, Members: members[:2]}},
+		ReplicationFactor: "3",
+	}
+	plan, _ := PlanRepair(c, SilentNode{ID: "n3", Silence: time.Hour, RepairAfter: time.Minute, IsAway: true})
+	testutil.Equal(t, "the plan", plan, api.Repair{Node: "n3", Action: api.RepairMoved})
+}

@@ -26,7 +26,7 @@ func outsiderProblems(c *api.Cluster) []string {
 	case isWaiting:
 		why = c.NodeID + " is waiting for approval."
 	case unknown >= 0:
-		why = fmt.Sprintf("%s doesn't know the members of %s yet.", c.NodeID, describe.ShardName(c.Shards[unknown].ID))
+		why = fmt.Sprintf("%s doesn't know the members of %s yet. %s.", c.NodeID, describe.ShardName(c.Shards[unknown].ID), AfterGradualLoss)
 	default:
 		return nil
 	}

@@ -41,6 +41,7 @@ type Cluster struct {
 	ID          string
 	Now         time.Time // by the clocks of most nodes, so that a wrong one deletes nothing
 	NewSince    time.Time // when it started without any data; zero if it has been restored, recovered or upgraded
+	LastRestore uint64    // changes with each restore
 	HasPolicies bool
 	HasBuckets  bool
 	Rank, Nodes int // this node's position among the members, from 0; and their number

@@ -74,13 +74,20 @@ func sectionOf(content []byte) *io.SectionReader {
 	return io.NewSectionReader(bytes.NewReader(content), 0, int64(len(content)))
 }
 
-// run starts one of three nodes, with an interval of ten minutes.
+// run starts one of three nodes, with an interval of ten minutes. If c has a restore, that happens after three minutes.
 func run(t *testing.T, dest destination, keep time.Duration, c Cluster) (a *Archive, stop func()) {
 	c.ID, c.Nodes = ours, 3
+	start := time.Now()
 	a = &Archive{dest: dest, cfg: Config{
 		To: "the shelf", Interval: 10 * time.Minute, Keep: keep, Logger: slog.New(slog.DiscardHandler),
-		Cluster: func() (Cluster, bool) { now := c; now.Now = time.Now(); return now, true },
-		Save:    func(_ context.Context, use func(*io.SectionReader) error) error { return use(sectionOf([]byte("x"))) },
+		Cluster: func() (Cluster, bool) {
+			now := c
+			if now.Now = time.Now(); now.Now.Sub(start) < 3*time.Minute {
+				now.LastRestore = 0
+			}
+			return now, true
+		},
+		Save: func(_ context.Context, use func(*io.SectionReader) error) error { return use(sectionOf([]byte("x"))) },
 	}}
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -106,6 +113,19 @@ func TestASharedDestinationGetsOneBackupInEachIntervalAndALocalOneItsOwn(t *test
 			testutil.Equal(t, "the problem", last.Status().Problem, "")
 		}
 		shared.do(func() { testutil.Equal(t, "shared backups after their node has stopped", shared.puts, 12) })
+	})
+}
+
+func TestOneBackupFollowsARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		shared := newShelf()
+		for rank := range 3 {
+			run(t, shared, time.Hour, Cluster{HasPolicies: true, Rank: rank, LastRestore: 7})
+		}
+		time.Sleep(2 * time.Minute)
+		shared.do(func() { testutil.Equal(t, "backups before the restore", shared.puts, 1) })
+		time.Sleep(5 * time.Minute)
+		shared.do(func() { testutil.Equal(t, "backups after it", shared.puts, 2) })
 	})
 }
 

@@ -20,6 +20,8 @@ const (
 	firstRetry, lastRetry = time.Second, 5 * time.Minute
 	// maxStagger is how long a node gives the one before it, if all find at once that a backup is missing.
 	maxStagger = 10 * time.Second
+	// afterRestore is how long it waits with the backup after a restore, so that all nodes find the second in its name later.
+	afterRestore = 2 * time.Second
 	// alwaysKept is how many backups stay, however old they are.
 	alwaysKept = 3
 )
@@ -28,6 +30,9 @@ const (
 type schedule struct {
 	*Archive
 	saved string // the name of the last backup that this process has saved
+
+	lastRestore *uint64   // nil before the first round
+	restoredAt  time.Time // when this process last saw that change; earlier backups have other data
 }
 
 // Run saves and deletes backups until ctx ends.
@@ -61,6 +66,10 @@ func (a *Archive) Run(ctx context.Context) {
 func (s *schedule) noteNeed(c Cluster) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	isRestored := s.lastRestore != nil && *s.lastRestore != c.LastRestore
+	if s.lastRestore = &c.LastRestore; isRestored || s.restoredAt.After(c.Now) {
+		s.restoredAt = c.Now
+	}
 	if !c.HasPolicies {
 		s.neededSince = time.Time{}
 	} else if s.neededSince.IsZero() || s.neededSince.After(c.Now) {
@@ -72,11 +81,12 @@ func (s *schedule) noteNeed(c Cluster) {
 // for their turns, within half an interval, so a shared destination gets about one backup in each.
 func (s *schedule) isDue(c Cluster) bool {
 	turn := s.cfg.Interval / time.Duration(2*c.Nodes)
-	if !c.HasPolicies || c.Now.Sub(s.neededSince) < time.Duration(c.Rank)*min(turn, maxStagger) {
+	stagger := time.Duration(c.Rank) * min(turn, maxStagger)
+	if !c.HasPolicies || c.Now.Sub(s.neededSince) < stagger || c.Now.Sub(s.restoredAt) < afterRestore+stagger {
 		return false
 	}
 	own := s.ownAmong(s.backups, c)
-	if own == nil {
+	if own == nil || own[len(own)-1].SavedAt.Before(s.restoredAt) {
 		return true
 	}
 	newest, wait := own[len(own)-1], s.cfg.Interval

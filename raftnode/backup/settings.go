@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // skippedSettings compares the backup's settings with those of the cluster that restores it.
@@ -21,6 +22,9 @@ func skippedSettings(saved, cluster *catalogfsm.View, hadWebhook bool) (list []a
 	compare("shards", strconv.Itoa(saved.Shards()), strconv.Itoa(cluster.Shards()))
 	compare("replication-factor", cmp.Or(saved.Settings.ReplicationFactor, api.ReplicateToAll),
 		cmp.Or(cluster.Settings.ReplicationFactor, api.ReplicateToAll))
+	if formats.AutoRepair.In(saved.Format) {
+		compare("auto-repair", cmp.Or(saved.Settings.AutoRepair, api.AutoRepairOff), cmp.Or(cluster.Settings.AutoRepair, api.AutoRepairOff))
+	}
 	webhook := map[bool]string{true: "set", false: api.WebhookOff}
 	compare("webhook-url", webhook[hadWebhook], webhook[cluster.Settings.WebhookURL != ""])
 	compare("enforcement", saved.Enforcement.Enforcement, cluster.Enforcement.Enforcement)

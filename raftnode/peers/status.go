@@ -37,6 +37,8 @@ type Status struct {
 	Webhook api.WebhookStatus `json:"webhook,omitzero"`
 	// Backups is nil if the node saves none.
 	Backups *api.BackupStatus `json:"backups,omitempty"`
+	// FailedRepair is what auto-repair has just tried in vain, if the node leads the catalog.
+	FailedRepair *api.Repair `json:"failed_repair,omitempty"`
 	// Silences is the node's [Tracker.Silences]. Nodes up to 0.5.0 don't send it.
 	Silences map[member.ID]time.Duration `json:"silences_ns,omitempty"`
 	// Format is the cluster's format as far as the node knows. Nodes up to 0.3.0 don't send it.

@@ -100,7 +100,7 @@ func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content stri
 	}
 	reportSettings(a.Stderr, s.SkippedSettings)
 	reportTokens(a.Stderr, &s)
-	if len(s.Tokens) == 0 && a.HasToken() && !o.force {
+	if len(s.Tokens) == 0 && a.HasToken() && !o.force && o.backup == "" {
 		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
 			"and save future snapshots with --tokens.")
 	}

@@ -22,7 +22,7 @@ wants strings in names, labels, variables and tolerations, except for the two fi
 {{/* It takes a value's name and the value. A number without a unit would keep a pod from starting. */}}
 {{- define "rlstore.duration" }}
   {{- $text := include "rlstore.text" (last .) }}
-  {{- if not (regexMatch "^(0|([0-9.]+[a-zµ]+)+)?$" $text) }}
+  {{- if not (or (regexMatch "^([0-9.]+[a-zµ]+)*$" $text) (and (eq $text "0") (eq (first .) "fsyncInterval"))) }}
     {{- fail (printf "%s is %q; use a duration with a unit, such as 100ms, 5m or 24h" (first .) $text) }}
   {{- end }}
   {{- $text }}
