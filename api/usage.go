@@ -90,6 +90,15 @@ type UsageRow struct {
 	Used      int64  `json:"used"`
 }
 
+// CheckImportedCount returns a problem if an import would set a row below what grants have paid of it.
+func CheckImportedCount(used, fromCredits int64) *Problem {
+	if used >= fromCredits {
+		return nil
+	}
+	return NewProblem(InvalidRequest, "used is %d, but credits have paid %d in this window, and an import keeps that; "+
+		"to give credits back, refund the tokens or add a grant", used, fromCredits)
+}
+
 // UsageImportResult is the response to a [UsageImport]. If a row is invalid, no row is imported.
 type UsageImportResult struct {
 	Imported int             `json:"imported"`

@@ -115,6 +115,9 @@ func (h *Handler) importUsage(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	b, errs := usage.ImportBatch(set, rows)
+	if len(errs) == 0 {
+		errs = append(errs, h.Usage.BelowCredits(r.Context(), set, rows)...)
+	}
 	result := api.UsageImportResult{Errors: errs}
 	if len(errs) > 0 || body.DryRun {
 		return respondOK(w, result)

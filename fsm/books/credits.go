@@ -34,10 +34,8 @@ func (bk *Books) attachWallet(b *bucket.Bucket, beforeEdit *bucket.Credits) {
 	}
 	c.Wallet, c.Balance, c.Debt = w, w.Balance(b.At.Wall), w.Debt()
 	windows := b.Set.Limits[b.Set.CreditLimit].Calendar()
-	start := windows.Start(b.At.Wall)
-	last, spent := w.Period()
-	if start < last.End {
-		c.Spent = spent
+	if !bk.isNewPeriod(w, windows.Start(b.At.Wall)) {
+		_, c.Spent = w.Period()
 	}
 	if c.Debt == 0 || bk.lacksPlan(b.Set) {
 		return
@@ -52,6 +50,13 @@ func (bk *Books) attachWallet(b *bucket.Bucket, beforeEdit *bucket.Credits) {
 	paid := b.SpendAllowance(c.Debt)
 	c.Debt, c.RepaidNow = c.Debt-paid, c.RepaidNow+paid
 	c.Repaid, c.RepaidTo = c.Debt < owed, c.Debt
+}
+
+// isNewPeriod reports whether a wallet has yet to spend anything in the window that starts at a time of day. A plan can end a
+// window early.
+func (bk *Books) isNewPeriod(w *ledger.Wallet, start int64) bool {
+	last, _ := w.Period()
+	return start >= last.End || start > last.Start && formats.CommittedWarnings.In(bk.store.Format)
 }
 
 // lacksPlan reports whether s has the policy's limits instead of the key's, as the set of an action does up to format 4.
@@ -74,7 +79,8 @@ func (bk *Books) openWallet(b *bucket.Bucket) *ledger.Wallet {
 	if i := b.Set.CreditLimit; i >= 0 && !bk.lacksPlan(b.Set) {
 		l := &b.Set.Limits[i]
 		end, _ := l.Calendar().NthStart(b.At.Wall, 1)
-		w.Enter(ledger.Period{Start: l.Calendar().Start(b.At.Wall), End: end, Allowance: l.Burst})
+		start := l.Calendar().Start(b.At.Wall)
+		w.Enter(ledger.Period{Start: start, End: end, Allowance: l.Burst}, bk.isNewPeriod(w, start))
 	}
 	c.Wallet, c.Repaid = w, false
 	return w

@@ -52,6 +52,16 @@ func (bk *Books) rearmIfGrown(b *bucket.Bucket, w *bucket.Warning) {
 	})
 }
 
+// rearmPack forgets the warnings for a pack that a top-up has taken b's key below.
+func (bk *Books) rearmPack(b *bucket.Bucket) {
+	if i := b.Set.CreditLimit; i >= 0 && formats.CommittedWarnings.In(bk.store.Format) {
+		sh, hasPack := bk.shareOf(b, i), bk.livesOnPack(b, i)
+		bk.ledger.ForgetWarnings(keyOfBucket(b), func(id ledger.Warning) bool {
+			return id.Per == packPer && !(hasPack && sh.reaches(id.Percent))
+		})
+	}
+}
+
 // noteRefundedCredits keeps the credits that return from an earlier window from looking like a top-up.
 func (bk *Books) noteRefundedCredits(b *bucket.Bucket) {
 	for n := range b.Set.Warnings {

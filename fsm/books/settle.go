@@ -137,7 +137,7 @@ func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens
 		if posting.MayOwe {
 			p.borrow(b, i, &posting)
 		}
-		p.settlement.Charges[i] -= posting.Beyond - posting.Carried.Tokens
+		p.settlement.Charges[i] -= posting.Beyond - posting.Borrowed.Tokens
 	}
 	p.ledger.Post(row.key, mt, b.At.Wall, &posting)
 }
@@ -195,13 +195,13 @@ func (bk *Books) borrow(b *bucket.Bucket, i int, p *ledger.Posting) {
 	}
 	charged, owed := b.Borrow(i, p.Beyond-skipped)
 	l := &b.Set.Limits[i]
-	if !l.Algorithm.Traits().Calendar { // it has no windows to carry them to
+	if !l.Algorithm.Traits().Calendar { // it has no later windows to borrow from
 		p.Beyond -= charged
 		return
 	}
 	end, _ := l.Calendar().NthStart(b.At.Wall, 1)
 	nextEnd, _ := l.Calendar().NthStart(b.At.Wall, 2) // a debt is at most one burst, so the next window pays it
-	p.Carried = ledger.Carried{Tokens: skipped + charged, Owed: owed, End: end, NextEnd: nextEnd}
+	p.Borrowed = ledger.Borrowed{Tokens: skipped + charged, Owed: owed, End: end, NextEnd: nextEnd}
 }
 
 // loadBucketOf loads the bucket that settles a hold. It is valid until the next call.
@@ -236,6 +236,6 @@ func (p poster) PrepareReset(b *bucket.Bucket, cancelled []*bucket.Hold) {
 	p.syncWallet(b)
 	p.noteReset(b)
 	for i := range b.Set.Meters {
-		p.ledger.ForgetCarried(keyOfBucket(b), &b.Set.Meters[i], b.At.Wall)
+		p.ledger.ForgetBorrowed(keyOfBucket(b), &b.Set.Meters[i], b.At.Wall)
 	}
 }

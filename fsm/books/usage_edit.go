@@ -4,7 +4,6 @@ import (
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/meter"
-	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/formats"
 )
 
@@ -134,35 +133,4 @@ func (bk *Books) carryLeases(holds []*bucket.Hold) {
 			bk.ledger.Carry(KeyOf(h.Set, h.Usage.Key), h.Set.Meters[i].Name, h.Usage.At, mark)
 		}
 	}
-}
-
-func (lk ledgerKeeper) HasRoomToImport(op *bucket.Op, b *bucket.Bucket) bool {
-	isKnown := b.Set.Meters != nil && lk.ledger.Knows(lk.rowsOf(op, false))
-	return isKnown || !lk.store.NeedsOverflowBucket(b)
-}
-
-func (lk ledgerKeeper) ImportUsage(op *bucket.Op, b *bucket.Bucket) {
-	named := bucket.Price{Cost: -1, Named: op.Costs}
-	for i := range b.Set.Meters {
-		mt := &b.Set.Meters[i]
-		switch tokens := named.ForMeter(mt); {
-		case tokens < 0:
-		case mt.HasParts:
-			lk.ledger.ForgetCarried(keyOfBucket(b), mt, b.At.Wall)
-			lk.ledger.ImportParts(lk.rowsOf(op, false), mt, b.At.Wall, tokens, beyondLimit(b.Set, mt, tokens))
-		default:
-			lk.ledger.Import(lk.rowsOf(op, false), mt, b.At.Wall, tokens)
-		}
-	}
-	if lk.hasPostings() {
-		lk.carryLeases(store.SortedByID(lk.store.Holds.Of(b.Set.NameOf(b.Key))))
-	}
-}
-
-// beyondLimit returns how many imported tokens are overage.
-func beyondLimit(s *bucket.Set, mt *meter.Meter, tokens int64) int64 {
-	if !s.IsBilled(mt.LimitIndex) {
-		return 0
-	}
-	return max(0, tokens-s.Limits[mt.LimitIndex].Burst)
 }

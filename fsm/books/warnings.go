@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/formats"
@@ -18,6 +19,11 @@ import (
 // The ledger remembers each threshold that was reached, for the limit's window or period. So it warns once, even if the
 // level goes up and down or the leader changes; rearm.go has the exceptions. These records need no room, because only a key
 // with a bucket gets them.
+//
+// A key without an allowance lives on a pack of credits, which no window renews. Its share and its warnings last as long as that.
+
+// packPer takes the place of a limit's period in the warnings for a pack, and packQuiet is how many nanoseconds they last at most.
+const packPer, packQuiet = -1, 90 * uint64(calendar.Day)
 
 // deniedPercent is the least that a key must have used for a denial to count as 100%. With less, the take was just too large.
 const deniedPercent = 75
@@ -25,13 +31,33 @@ const deniedPercent = 75
 // share is what a key or a pool has used of one limit.
 type share struct {
 	used, total int64
-	hasCredits  bool // some are left
+	earlier     int64 // the part of both that a pack has paid before this window
+	hasCredits  bool  // some are left
 }
 
 func (bk *Books) shareOf(b *bucket.Bucket, i int) share {
-	total := b.Total(i)
-	used := total - b.Left(i) + b.Levels[i].Excess - bk.store.Estimated(b, i)
-	return share{used, total, b.DrawsOnCredits(i) && b.Credits.Balance != 0}
+	var earlier int64
+	if bk.livesOnPack(b, i) {
+		if w := bk.ledger.Wallet(keyOfBucket(b)); w != nil {
+			earlier = w.SpentEarlier(bk.isNewPeriod(w, b.Set.Limits[i].Calendar().Start(b.At.Wall)), b.At.Wall)
+		}
+	}
+	total := b.Total(i) + earlier
+	used := total - b.Left(i) + b.Levels[i].Excess - bk.estimatesInLevel(b, i)
+	return share{used, total, earlier, b.DrawsOnCredits(i) && b.Credits.Balance != 0}
+}
+
+func (bk *Books) livesOnPack(b *bucket.Bucket, i int) bool {
+	return b.DrawsOnCredits(i) && b.Set.Limits[i].Burst == 0 && formats.CommittedWarnings.In(bk.store.Format)
+}
+
+// estimatesInLevel returns what limit i would get back if b's open reservations were canceled. Overage would go first.
+func (bk *Books) estimatesInLevel(b *bucket.Bucket, i int) int64 {
+	tokens := bk.store.Estimated(b, i)
+	if tokens == 0 || !b.Set.IsBilled(i) || !isKeysOwn(b) || !formats.CommittedWarnings.In(bk.store.Format) {
+		return tokens
+	}
+	return max(0, tokens-bk.ledger.LatestOverage(keyOfBucket(b), b.Set.MeterOf(i).Name, b.At.Wall))
 }
 
 func (sh share) reaches(percent int64) bool {
@@ -86,7 +112,7 @@ func (bk *Books) warnOfLimit(b *bucket.Bucket, w *bucket.Warning, isExhausted bo
 		}
 		if percent == 100 && formats.TrueWarnings.In(bk.store.Format) {
 			now := bk.store.Now()
-			bk.ledger.SetWarned(ledgerKeyOf(b, w), warningID(s, w, ledger.UsedAtFull), sh.used, now.Stamp, quietAfter(b, i, percent, now))
+			bk.ledger.SetWarned(ledgerKeyOf(b, w), warningID(s, w, ledger.UsedAtFull), sh.used-sh.earlier, now.Stamp, quietAfter(b, i, percent, now))
 		}
 		bk.emit(s, api.Event{
 			Type: api.EventWarning, Policy: s.Policy, Key: strings.Clone(shown), LimitName: s.Names[i],
@@ -99,7 +125,7 @@ func (bk *Books) warnOfLimit(b *bucket.Bucket, w *bucket.Warning, isExhausted bo
 // must not cause another.
 func (bk *Books) hasOnlyWaited(b *bucket.Bucket, w *bucket.Warning, sh share) bool {
 	id := warningID(b.Set, w, ledger.UsedAtFull)
-	return formats.TrueWarnings.In(bk.store.Format) && bk.ledger.HasWarned(ledgerKeyOf(b, w), id, sh.used, bk.store.Now())
+	return formats.TrueWarnings.In(bk.store.Format) && bk.ledger.HasWarned(ledgerKeyOf(b, w), id, sh.used-sh.earlier, bk.store.Now())
 }
 
 func warningID(s *bucket.Set, w *bucket.Warning, percent uint8) ledger.Warning {
@@ -108,6 +134,14 @@ func warningID(s *bucket.Set, w *bucket.Warning, percent uint8) ledger.Warning {
 
 func (lk ledgerKeeper) ClaimWarning(b *bucket.Bucket, w *bucket.Warning, percent uint8, key string, total int64) bool {
 	s, k, now := b.Set, KeyOf(b.Set, key), lk.store.Now()
+	if lk.livesOnPack(b, w.Limit) {
+		id := ledger.Warning{Limit: s.Names[w.Limit], Percent: int64(percent), Per: packPer}
+		if lk.ledger.IsQuiet(k, id, now) {
+			return false
+		}
+		lk.ledger.SetWarned(k, id, total, now.Stamp, ledger.Quiet{Nanos: packQuiet})
+		return true
+	}
 	hasWarned := func(percent uint8) bool {
 		if formats.TrueWarnings.In(lk.store.Format) {
 			return lk.ledger.IsQuiet(k, warningID(s, w, percent), now)

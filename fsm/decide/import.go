@@ -27,8 +27,9 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 	s := b.Set
 	_, leased := b.Leases()
 	for name, tokens := range op.Costs.All() {
+		tokens, isChanged := d.Books.CorrectRow(op, b, name, tokens)
 		i := importedLimit(s, name)
-		if i < 0 {
+		if i < 0 || !isChanged {
 			continue
 		}
 		if s.IsBilled(i) { // the rest is overage
@@ -41,6 +42,7 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 		b.Levels[i] = s.Limits[i].WithUsed(tokens, b.At)
 	}
 	d.Store.AttachLeases(b)
+	d.Books.AttachAfterImport(b)
 	d.Books.Save(b)
 	d.Books.Keeper().ImportUsage(op, b)
 
@@ -53,7 +55,10 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 
 func (d *Decider) checkImport(op *bucket.Op, b *bucket.Bucket) *api.Problem {
 	s := b.Set
-	for name := range op.Costs.All() {
+	for name, tokens := range op.Costs.All() {
+		if problem := d.Books.CheckImport(b, name, tokens); problem != nil {
+			return problem
+		}
 		if importedLimit(s, name) < 0 && !s.HasMeter(name) {
 			return bucket.Invalidf("policy %q has no limit %q with tokens for this key", s.Policy, name)
 		}

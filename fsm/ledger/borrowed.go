@@ -12,50 +12,50 @@ import (
 // allowance of the current window, and as a debt from that of the next one. The level only knows the sum of all debts. So each
 // row remembers its part, and which of the two windows pays it.
 
-// Carried is the part of a posting that the allowances of later windows pay.
-type Carried struct {
+// Borrowed is the part of a posting that the allowances of later windows pay.
+type Borrowed struct {
 	Tokens       int64
 	Owed         int64 // the part that the next window pays; the current one pays the rest
 	End, NextEnd int64 // of these windows, as times of day
 }
 
-// advanceCarried makes the window of a time of day the current one.
-func (v *values) advanceCarried(now int64) {
+// advanceBorrowed makes the window of a time of day the current one.
+func (v *values) advanceBorrowed(now int64) {
 	switch {
-	case now >= v[rowCarriedNextEnd]:
-		clear(v[rowCarriedOwed : rowCarriedNextEnd+1])
-	case now >= v[rowCarriedEnd]:
-		v[rowCarriedCurrent], v[rowCarriedOwed], v[rowCarriedEnd] = v[rowCarriedOwed], 0, v[rowCarriedNextEnd]
+	case now >= v[rowBorrowedNextEnd]:
+		clear(v[rowBorrowedOwed : rowBorrowedNextEnd+1])
+	case now >= v[rowBorrowedEnd]:
+		v[rowBorrowedCurrent], v[rowBorrowedOwed], v[rowBorrowedEnd] = v[rowBorrowedOwed], 0, v[rowBorrowedNextEnd]
 	}
 }
 
 func (v *values) owed(now int64) int64 {
-	if now >= v[rowCarriedEnd] {
+	if now >= v[rowBorrowedEnd] {
 		return 0
 	}
-	return v[rowCarriedOwed]
+	return v[rowBorrowedOwed]
 }
 
-func (v *values) carry(c *Carried, now int64) {
+func (v *values) borrow(c *Borrowed, now int64) {
 	if c.Tokens == 0 {
 		return
 	}
-	v.advanceCarried(now)
-	v.raise(rowCarried, c.Tokens)
-	v.raise(rowCarriedOwed, c.Owed)
-	v.raise(rowCarriedCurrent, c.Tokens-c.Owed)
-	v[rowCarriedEnd], v[rowCarriedNextEnd] = c.End, c.NextEnd
+	v.advanceBorrowed(now)
+	v.raise(rowBorrowed, c.Tokens)
+	v.raise(rowBorrowedOwed, c.Owed)
+	v.raise(rowBorrowedCurrent, c.Tokens-c.Owed)
+	v[rowBorrowedEnd], v[rowBorrowedNextEnd] = c.End, c.NextEnd
 }
 
-// uncarry takes up to some tokens off what later allowances pay, the latest first, and returns how many.
-func (v *values) uncarry(most, now int64, back *Returned) int64 {
-	v.advanceCarried(now)
-	tokens := v.lower(rowCarried, most)
-	owed := v.lower(rowCarriedOwed, tokens)
+// unborrow takes up to some tokens off what later allowances pay, the latest first, and returns how many.
+func (v *values) unborrow(most, now int64, back *Returned) int64 {
+	v.advanceBorrowed(now)
+	tokens := v.lower(rowBorrowed, most)
+	owed := v.lower(rowBorrowedOwed, tokens)
 	back.ToNextAllowance += owed
-	back.ToCurrentAllowance += v.lower(rowCarriedCurrent, tokens-owed)
-	if v[rowCarried] == 0 {
-		clear(v[rowCarried : rowCarriedNextEnd+1])
+	back.ToCurrentAllowance += v.lower(rowBorrowedCurrent, tokens-owed)
+	if v[rowBorrowed] == 0 {
+		clear(v[rowBorrowed : rowBorrowedNextEnd+1])
 	}
 	return tokens
 }
@@ -75,16 +75,16 @@ func (l *Ledger) LowerOwed(k Key, m *meter.Meter, now, debt, unpaid int64) (over
 	for _, id := range slices.Backward(l.borrowers(&k, m, now)) {
 		r := l.findRow(&k, m.Name, id.start, id.number)
 		v := &r.values
-		v.advanceCarried(now)
-		kept := min(debt, v[rowCarriedOwed])
-		lost := min(unpaid-overage, v[rowCarriedOwed]-kept)
-		paid := v[rowCarriedOwed] - kept - lost
+		v.advanceBorrowed(now)
+		kept := min(debt, v[rowBorrowedOwed])
+		lost := min(unpaid-overage, v[rowBorrowedOwed]-kept)
+		paid := v[rowBorrowedOwed] - kept - lost
 		debt, overage = debt-kept, overage+lost
-		v.raise(rowOverage, v.uncarry(lost, now, new(Returned)))
+		v.raise(rowOverage, v.unborrow(lost, now, new(Returned)))
 		if r.Contains(now) {
-			v.uncarry(paid, now, new(Returned))
+			v.unborrow(paid, now, new(Returned))
 		} else {
-			v.raise(rowCarriedCurrent, v.lower(rowCarriedOwed, paid))
+			v.raise(rowBorrowedCurrent, v.lower(rowBorrowedOwed, paid))
 		}
 		l.resave(&k, &r)
 	}
@@ -103,20 +103,20 @@ func (l *Ledger) MoveOwed(w *Wallet, m *meter.Meter, now, debt int64) {
 	}
 	for _, id := range l.borrowers(&k, m, now) {
 		r := l.findRow(&k, m.Name, id.start, id.number)
-		move(&r, r.values.uncarry(min(debt, r.values.owed(now)), now, new(Returned)))
+		move(&r, r.values.unborrow(min(debt, r.values.owed(now)), now, new(Returned)))
 	}
 	if r := l.findWithParts(&k, m, now, 0); r.label != nil {
 		move(&r, min(debt, l.covered(k, m, &r)))
 	}
 }
 
-// ForgetCarried tells a key's rows that their level was replaced, and has nothing that they have borrowed. It doesn't accept the
+// ForgetBorrowed tells a key's rows that their level was replaced, and has nothing that they have borrowed. It doesn't accept the
 // key "".
-func (l *Ledger) ForgetCarried(k Key, m *meter.Meter, now int64) {
+func (l *Ledger) ForgetBorrowed(k Key, m *meter.Meter, now int64) {
 	l.LowerOwed(k, m, now, 0, 0)
 	for _, id := range l.borrowers(&k, m, now) {
 		r := l.findRow(&k, m.Name, id.start, id.number)
-		clear(r.values[rowCarriedOwed : rowCarriedNextEnd+1])
+		clear(r.values[rowBorrowedOwed : rowBorrowedNextEnd+1])
 		l.resave(&k, &r)
 	}
 }
@@ -131,10 +131,10 @@ type borrower struct {
 func (l *Ledger) borrowers(k *Key, m *meter.Meter, now int64) (rows []borrower) {
 	for _, s := range [...]*shelf{&l.latest, &l.archive} {
 		l.find(s, k, kindRow, func(lab *label, r table.Record) bool {
-			if len(r.Words()) < rowCarriedNextEnd*table.WordSize || lab.name != m.Name {
+			if len(r.Words()) < rowBorrowedNextEnd*table.WordSize || lab.name != m.Name {
 				return false
 			}
-			if v := valuesOf(r); now < v[rowCarriedNextEnd] {
+			if v := valuesOf(r); now < v[rowBorrowedNextEnd] {
 				rows = append(rows, borrower{lab.Start, v.mark().Number})
 			}
 			return false

@@ -24,11 +24,11 @@ const (
 	rowPriority   // tokens of takes with priority; only if the limit has credits and headroom
 
 	// See borrowed.go.
-	rowCarried
-	rowCarriedOwed    // the part that the next window pays
-	rowCarriedCurrent // and the current one
-	rowCarriedEnd     // of the current window, as a time of day
-	rowCarriedNextEnd
+	rowBorrowed
+	rowBorrowedOwed    // the part that the next window pays
+	rowBorrowedCurrent // and the current one
+	rowBorrowedEnd     // of the current window, as a time of day
+	rowBorrowedNextEnd
 
 	rowLent // how much of the window's allowance has gone to other rows; see [Ledger.NoteAllowance]
 
@@ -40,7 +40,9 @@ const (
 	rowFormerLimit
 	rowFormerUntil // the time of day of that edit
 
-	rowValues
+	rowMarkers // from format 6 on; see stretch.go
+
+	rowValues = rowMarkers + maxMarkers*markerValues
 )
 
 // findWithParts is like findMarked, and gives the row its parts.
@@ -90,7 +92,7 @@ func (v *values) lower(i int, most int64) (tokens int64) {
 
 // covered returns the tokens of a row that the allowance of its own window has paid.
 func (l *Ledger) covered(k Key, m *meter.Meter, r *record) int64 {
-	tokens := r.values[rowUsed] - r.values[rowFromCredits] - r.values[rowOverage] - r.values[rowCarried]
+	tokens := r.values[rowUsed] - r.values[rowFromCredits] - r.values[rowOverage] - r.values[rowBorrowed]
 	if w := l.Wallet(k); w != nil {
 		tokens -= w.leftToLaterAllowances(r.id(m))
 	}
@@ -120,25 +122,18 @@ func (l *Ledger) UsedWithPriority(k Key, meter string, now int64) int64 {
 	return l.findRow(&k, meter, now, 0).values[rowPriority]
 }
 
-// ImportParts is [Ledger.Import] for a row with parts. Like a reset, it renumbers the row, so that no earlier take can
-// lower it.
-func (l *Ledger) ImportParts(k Key, m *meter.Meter, now, used, overage int64) {
-	r := l.openWithParts(&k, m, now, true)
-	mark := r.mark()
-	mark.Number++
-	r.values = values{
-		rowUsed: used, rowOverage: overage, rowHasOverage: r.values[rowHasOverage],
-		rowLimit: m.Limit, rowMark: valueOfMark(mark), rowOrigin: int64(originAt(now, byImport)),
-	}
-	l.resave(&k, &r)
+// LatestOverage returns the overage in the latest stretch of a key's current row. It doesn't accept the key "".
+func (l *Ledger) LatestOverage(k Key, meter string, now int64) int64 {
+	r := l.findRow(&k, meter, now, 0)
+	return r.latestStretch().overage
 }
 
 // mergeParts adds the parts of another shard's row for the keys that found no room.
 func (v *values) mergeParts(other *values) {
-	for _, i := range [...]int{rowUnsealed, rowOverage, rowCarried, rowCarriedOwed, rowCarriedCurrent, rowEarlyRefunds} {
+	for _, i := range [...]int{rowUnsealed, rowOverage, rowBorrowed, rowBorrowedOwed, rowBorrowedCurrent, rowEarlyRefunds} {
 		v.raise(i, other[i])
 	}
-	for _, i := range [...]int{rowCarriedEnd, rowCarriedNextEnd, rowEarlyUntil} {
+	for _, i := range [...]int{rowBorrowedEnd, rowBorrowedNextEnd, rowEarlyUntil} {
 		v[i] = max(v[i], other[i])
 	}
 }

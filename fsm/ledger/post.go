@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"github.com/rlstore/rlstore/api"
@@ -18,9 +19,9 @@ type Posting struct {
 	AllowanceStart, AllowanceEnd int64
 
 	// These pay for Beyond, in this order. The rest is overage.
-	Wallet  *Wallet // its grants; it must be open, and may be nil
-	MayOwe  bool    // a debt in that wallet
-	Carried Carried // without a wallet: later allowances
+	Wallet   *Wallet  // its grants; it must be open, and may be nil
+	MayOwe   bool     // a debt in that wallet
+	Borrowed Borrowed // without a wallet: later allowances
 
 	Priority bool // see rowPriority
 	Unsealed bool // see rowUnsealed
@@ -38,16 +39,19 @@ func (l *Ledger) Post(k Key, m *meter.Meter, now int64, p *Posting) (meter.Mark,
 	located := k
 	r := l.openWithParts(&located, m, p.At, p.At == now)
 	v := &r.values
+	if m.HasStretches && k.Name != "" && v.needsStretch(p) { // the keys of a shared row have different plans
+		v.beginStretch(min(now, cmp.Or(p.FirstAt, now)))
+	}
 	v.count(p.At, p.Tokens, 0)
 
-	rest := p.Beyond - p.Carried.Tokens
+	rest := p.Beyond - p.Borrowed.Tokens
 	if p.Wallet != nil {
 		paid, owed := p.Wallet.pay(r.debtOf(r.mark().Number, p, rest), p.MayOwe, now)
 		v.raise(rowFromCredits, paid)
 		rest -= paid + owed
 	}
 	v.raise(rowOverage, rest)
-	v.carry(&p.Carried, now)
+	v.borrow(&p.Borrowed, now)
 	if p.Priority {
 		v.raise(rowPriority, p.Tokens)
 	}
@@ -107,6 +111,9 @@ func (l *Ledger) postInPlace(k *Key, m *meter.Meter, now int64, p *Posting) (_ m
 		return meter.Mark{}, false
 	}
 	if value(rowLimit) != m.Limit || now < Origin(value(rowOrigin)).Since() {
+		return meter.Mark{}, false
+	}
+	if m.HasStretches && len(words) > wordsPerRecord*table.WordSize && new(valuesOf(r)).needsStretch(p) {
 		return meter.Mark{}, false
 	}
 

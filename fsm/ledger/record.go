@@ -227,6 +227,7 @@ func (l *Ledger) replace(k *Key, r record, lab label) record {
 
 // resave is like [record.save] for a row whose size may have changed. k must be located.
 func (l *Ledger) resave(k *Key, r *record) {
+	r.trimStretches()
 	if len(r.shelf.Get(r.place).Words()) == r.words()*table.WordSize {
 		r.save()
 	} else {

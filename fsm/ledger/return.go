@@ -6,6 +6,17 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// The way back. A refund, a cancel and a commit below its estimate are all one thing: some tokens come off the row in which they were
+// posted. [Ledger.Return] does that in four steps:
+//
+//  1. Find the row, and see how far the refund may lower it (return_row.go). A reset or an import may have replaced it.
+//  2. Choose the stretch in which the tokens were posted, together with all later ones (stretch.go). Only if those have too few does
+//     it go on with earlier ones. So what was never served leaves no trace, and what was paid before an upgrade stays paid.
+//  3. There, undo the most expensive tokens first: overage, then debts, then credits, the grant that has paid last first
+//     (return_wallet.go), and then the allowance. It doesn't matter how the tokens themselves were paid, so neither do the order and
+//     the size of refunds.
+//  4. Tell the caller what the allowances get back. Their levels are in buckets, which package books changes.
+
 // Refund is some tokens that come back to one window of one meter: by a refund, a cancel or a lower commit.
 type Refund struct {
 	At     int64  // a time of day in the window
@@ -23,6 +34,8 @@ type Refund struct {
 	// These are for tokens from format 4.
 	IsOldHold bool        // they are a reservation's, so they need no seal
 	Draws     []wire.Draw // that have paid for them
+
+	usedUp stretches // by the parts that have returned so far
 }
 
 // maxAheadNS bounds how long a made-up receipt can wait for tokens from memory. A process estimates one time of day for all
@@ -48,10 +61,7 @@ func (r *Returned) add(more *Returned) {
 	r.Erased = r.Erased || more.Erased
 }
 
-// Return takes tokens off a window in the reverse order of paying: off its overage, then its debt, then its credits, and
-// then its allowance. It doesn't matter how the tokens themselves were paid, so neither do the order and the size of refunds.
-//
-// If the row is gone, its debt and its credits still return.
+// Return takes tokens off a window. If its row is gone, its debt and its credits still return.
 func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Returned) {
 	for rest := *f; rest.Tokens > 0; {
 		rest.Tokens = l.returnPart(k, m, now, &rest, &back)
@@ -59,8 +69,8 @@ func (l *Ledger) Return(k Key, m *meter.Meter, now int64, f *Refund) (back Retur
 	return back
 }
 
-// returnPart returns tokens until a grant has got some back that must pay the debt of another window. It reports how many are left.
-// So the same grants pay, whether a refund comes in parts or at once.
+// returnPart returns tokens until their stretches are empty, or a grant has got some back that must pay the debt of another window.
+// It reports how many are left. So the same grants pay, whether a refund comes in parts or at once.
 func (l *Ledger) returnPart(k Key, m *meter.Meter, now int64, f *Refund, total *Returned) (left int64) {
 	var back Returned
 	defer total.add(&back)
@@ -73,12 +83,17 @@ func (l *Ledger) returnPart(k Key, m *meter.Meter, now int64, f *Refund, total *
 	}
 	isCarriedLease := f.FromMemory && k.Name != "" && f.Row != 0 && f.Row != r.mark().Number
 	v, w := &r.values, l.openIfAny(k, now)
-	tokens := v.reachOf(f, isSharedName(located.Name))
+	tokens, from := v.reachOf(f, isSharedName(located.Name)), v.stretchesFrom(f.At, f.usedUp)
+	part := from.all
 	if w != nil {
 		tokens = max(0, min(tokens, v[rowUsed]-w.paidForOtherWindows(r.id(m), f.At)))
-		if part := v[rowOverage] + v[rowCarried] + w.untilDebtIsPaid(r.id(m), f.At); part < tokens {
-			tokens, left = part, f.Tokens-part
-		}
+		part = min(part, min(v[rowOverage], from.overage)+v[rowBorrowed]+w.untilDebtIsPaid(r.id(m), f.At))
+	}
+	if part < tokens {
+		tokens, left = part, f.Tokens-part
+	}
+	if tokens == from.all {
+		f.usedUp = from
 	}
 	v.uncount(f, tokens)
 	if f.FromMemory && tokens < f.Tokens && left == 0 {
@@ -86,7 +101,7 @@ func (l *Ledger) returnPart(k Key, m *meter.Meter, now int64, f *Refund, total *
 		v[rowEarlyUntil] = max(v[rowEarlyUntil], f.At+min(f.AheadNS, maxAheadNS))
 	}
 
-	back.ToOwnAllowance = r.unpay(w, m, tokens, f, now, &back)
+	back.ToOwnAllowance = r.unpay(w, m, tokens, from, f, now, &back)
 	if isCarriedLease { // a reset has filled the level since, and the lease's report hasn't charged it
 		back.ToOwnAllowance = 0
 	}
@@ -115,23 +130,23 @@ func (v *values) uncount(f *Refund, tokens int64) {
 	v[rowUnsealed], v[rowPriority] = min(v[rowUnsealed], used), min(v[rowPriority], used)
 }
 
-// unpay takes up to some tokens off the parts of a row that its allowance hasn't covered, and returns the rest. w may be nil.
-func (r *record) unpay(w *Wallet, m *meter.Meter, tokens int64, f *Refund, now int64, back *Returned) (rest int64) {
+// unpay takes up to some tokens off what a row's allowance hasn't covered in some stretches, and returns the rest. w may be nil.
+func (r *record) unpay(w *Wallet, m *meter.Meter, tokens int64, from stretches, f *Refund, now int64, back *Returned) (rest int64) {
 	v := &r.values
-	overage := v.lower(rowOverage, tokens)
+	overage := v.lower(rowOverage, min(tokens, from.overage))
 	back.ToKey += overage
-	tokens -= overage
-	tokens -= v.uncarry(tokens, now, back)
+	borrowed := v.unborrow(min(tokens-overage, from.paid), now, back)
+	tokens, credits := tokens-overage-borrowed, from.paid-borrowed
 
 	unlisted := v[rowFromCredits]
 	if w != nil {
 		id := r.id(m)
 		unlisted -= w.paidByGrants(id)
-		n, toGrants := w.unpay(id, f.At, tokens, now, back)
+		n, toGrants := w.unpay(id, f.At, tokens, credits, now, back)
 		v.lower(rowFromCredits, toGrants)
-		tokens -= n
+		tokens, credits = tokens-n, credits-toGrants
 	}
-	unlisted = v.lower(rowFromCredits, min(tokens, unlisted))
+	unlisted = v.lower(rowFromCredits, min(tokens, unlisted, credits))
 	if w != nil { // if it lacks them, their grants are forgotten
 		w.returnUnlisted(unlisted, r.End, f.Draws, now, back)
 	}
@@ -147,7 +162,7 @@ func (l *Ledger) coverCurrent(k Key, m *meter.Meter, w *Wallet, now int64, back 
 	}
 	tokens := back.ToCurrentAllowance
 	back.ToCurrentAllowance = 0
-	rest := r.unpay(w, m, tokens, &Refund{At: now}, now, back)
+	rest := r.unpay(w, m, tokens, wholeRow, &Refund{At: now}, now, back)
 	back.ToCurrentAllowance += rest
 	r.values[rowLent] -= min(tokens, max(0, r.values[rowLent]))
 	l.resave(&k, &r)
@@ -168,7 +183,7 @@ func (l *Ledger) returnWithoutRow(k Key, m *meter.Meter, now int64, f *Refund, f
 	id := rowID{meter: m.Name, hasCredits: m.HasCredits, at: f.At}
 	if isPosted {
 		id.number = f.Row
-		w.unpay(id, f.At, f.Tokens, now, back)
+		w.unpay(id, f.At, f.Tokens, f.Tokens, now, back)
 	} else {
 		w.returnDraws(id, f.Tokens, f.Draws, now, back)
 	}

@@ -75,15 +75,34 @@ func (w *Wallet) Balance(at int64) int64 {
 // Period returns the last argument of [Wallet.Enter], and how many credits were spent in that window.
 func (w *Wallet) Period() (p Period, spent int64) { return w.period, w.spent }
 
-// Enter makes p the current window.
-func (w *Wallet) Enter(p Period) {
-	if p.Start >= w.period.End && w.spent != 0 {
+// Enter makes p the current window. isNew says that it doesn't just continue the last one.
+func (w *Wallet) Enter(p Period, isNew bool) {
+	if isNew && w.spent != 0 {
 		for g := range w.all {
 			g.spentInPeriod = 0
 		}
 		w.spent = 0
 	}
 	w.period = p
+}
+
+// SpentEarlier returns what the key's current pack has paid before this window. That is all grants that can still pay or have paid in
+// this window, or else the one that has paid last. isNew is as for [Wallet.Enter].
+func (w *Wallet) SpentEarlier(isNew bool, now int64) (tokens int64) {
+	hasPack := false
+	for g := range w.all {
+		inWindow := g.spentInPeriod
+		if isNew {
+			inWindow = 0
+		}
+		if inWindow > 0 || g.Remaining() > 0 && !g.hasExpired(now) {
+			tokens, hasPack = tokens+g.Spent-inWindow, true
+		}
+	}
+	if last := w.lastUsed(func(*grant) bool { return !hasPack }); last != nil {
+		return last.Spent
+	}
+	return tokens
 }
 
 // all iterates over the live grants, and then over the ended ones, the latest first.
@@ -233,36 +252,4 @@ func (w *Wallet) drawFirst(tokens, now int64) wire.Draw {
 		w.end(0, now)
 	}
 	return d
-}
-
-// lastUsed returns the matching grant that has paid last, or nil.
-func (w *Wallet) lastUsed(matches func(*grant) bool) (last *grant) {
-	for g := range w.all {
-		if matches(g) && (last == nil || g.lastUse > last.lastUse) {
-			last = g
-		}
-	}
-	return last
-}
-
-// giveBack returns tokens that g has spent. It may move g.
-func (w *Wallet) giveBack(r *Undone, g *grant, tokens int64, ofPeriod bool, now int64) {
-	hadEnded, inPeriod := g.Remaining() == 0, min(g.spentInPeriod, g.Spent-tokens)
-	if ofPeriod {
-		inPeriod = max(0, g.spentInPeriod-tokens)
-	}
-	g.Spent, r.ToGrants, w.spent = g.Spent-tokens, r.ToGrants+tokens, w.spent-g.spentInPeriod+inPeriod
-	g.spentInPeriod = inPeriod
-
-	switch {
-	case g.isVoid:
-		g.Voided, r.Gone = g.Voided+tokens, r.Gone+tokens
-	case g.hasExpired(now):
-		g.Expired, r.Gone = g.Expired+tokens, r.Gone+tokens
-	case tokens > 0:
-		if w.balance += tokens; hadEnded {
-			w.insertLive(*g)
-			w.ended = slices.DeleteFunc(w.ended, func(g grant) bool { return g.Remaining() > 0 })
-		}
-	}
 }

@@ -1,8 +1,6 @@
 package ledger
 
 import (
-	"slices"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/meter"
 )
@@ -86,38 +84,6 @@ func (lab *label) debtOf(number uint32, p *Posting, tokens int64) debt {
 // isFor reports whether a debt of some row is for the allowance at a time of day. Format 4 didn't always note that.
 func (d *debt) isFor(at int64) bool { return d.meter == "" || d.covers(at) }
 
-// paidForOtherWindows returns the tokens of a row that went beyond other allowances than that at a time of day.
-func (w *Wallet) paidForOtherWindows(id rowID, at int64) (tokens int64) {
-	for i := range w.debts {
-		if d := &w.debts[i]; !d.isFor(at) && id.has(d) {
-			tokens += d.tokens
-		}
-	}
-	return tokens + w.sumPayments(func(p *payment) bool { return !p.isFor(at) && id.has(&p.debt) })
-}
-
-// untilDebtIsPaid returns how many tokens [Wallet.unpay] takes until a grant has some back, if another window has a debt for it to
-// pay. Otherwise, it returns [api.MaxCost].
-func (w *Wallet) untilDebtIsPaid(id rowID, at int64) (tokens int64) {
-	for i := range w.debts {
-		if d := &w.debts[i]; id.has(d) && d.isFor(at) {
-			tokens += d.tokens
-		}
-	}
-	if tokens == w.Debt() {
-		return api.MaxCost
-	}
-	for _, p := range slices.Backward(w.paid) {
-		if !id.has(&p.debt) || !p.isFor(at) {
-			continue
-		}
-		if tokens += p.tokens; p.grant != 0 {
-			return tokens
-		}
-	}
-	return api.MaxCost
-}
-
 func (d *debt) isOfSameRow(other *debt) bool {
 	return d.row == other.row && d.from == other.from && d.to == other.to && d.meter == other.meter
 }
@@ -154,43 +120,6 @@ func (w *Wallet) addPayment(p *payment) {
 		}
 	}
 	w.paid = append(w.paid[max(0, n+1-maxPayments):], *p)
-}
-
-// unpay takes up to some tokens off a row's debts, and then off its payments, the last one first: those for the window that
-// contains a time of day. It returns how many in all, and how many of them grants had paid.
-func (w *Wallet) unpay(id rowID, at, most, now int64, back *Returned) (tokens, toGrants int64) {
-	for i := len(w.debts) - 1; i >= 0 && tokens < most; i-- {
-		if d := &w.debts[i]; id.has(d) && d.isFor(at) {
-			tokens += w.lowerDebt(i, most-tokens)
-		}
-	}
-	back.ToKey += tokens
-
-	for i := len(w.paid) - 1; i >= 0 && tokens < most; i-- {
-		p := &w.paid[i]
-		if !id.has(&p.debt) || !p.isFor(at) {
-			continue
-		}
-		n := min(p.tokens, most-tokens)
-		p.tokens, tokens = p.tokens-n, tokens+n
-		isOfPeriod := p.paidAt >= w.period.Start
-		if p.grant != 0 {
-			toGrants += n
-			w.returnToGrant(p.grant, n, isOfPeriod, now, back)
-		} else if isOfPeriod && now < w.period.End {
-			back.ToCurrentAllowance += n
-		}
-	}
-	w.paid = slices.DeleteFunc(w.paid, func(p payment) bool { return p.tokens == 0 })
-	return tokens, toGrants
-}
-
-func (w *Wallet) returnToGrant(number, tokens int64, isOfPeriod bool, now int64, back *Returned) {
-	if g := w.find(func(g *grant) bool { return g.number == number }); g != nil {
-		var r Undone
-		w.giveBack(&r, g, min(tokens, g.Spent), isOfPeriod, now)
-		back.ToKey += r.ToGrants - r.Gone
-	}
 }
 
 // sumPayments adds up the payments that match.

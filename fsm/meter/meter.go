@@ -40,6 +40,8 @@ type Meter struct {
 	HasCredits bool // it follows the limit with credits
 	IsBrief    bool // that limit has no keep, so a row is listed only while it is current; see [Brief]
 
+	HasStretches bool // see [formats.Stretches]
+
 	// Allowances is set if an override has given its limit another period, so that its rows can't say what an allowance
 	// has left. The rows of that meter do, and are never listed.
 	Allowances *Meter
@@ -53,6 +55,7 @@ func New(m wire.Meter, limitIndex int, zone *calendar.Zone, format uint8) Meter 
 	l := algorithm.New(wire.Limit{Algorithm: wire.FixedWindow, PerNS: m.PerNS, StartsOn: m.StartsOn}, zone, format)
 	return Meter{
 		Meter: m, ID: wire.MeterID(m.Name), LimitIndex: limitIndex, HasParts: formats.Postings.In(format), calendar: l.Calendar(),
+		HasStretches: formats.Stretches.In(format),
 	}
 }
 

@@ -144,6 +144,12 @@ const (
 	AutoRepair Rule = 6
 	// RoomOfThree: one or two shards together have as much memory for request ids, sessions and holds as three.
 	RoomOfThree Rule = 6
+	// Stretches: a return doesn't reach what was paid before a top-up or a larger plan, and an import keeps how a row was paid.
+	Stretches Rule = 6
+	// CommittedWarnings: warnings count what was committed in this period, or of a pack if the key has no allowance.
+	CommittedWarnings Rule = 6
+	// Until: an override can end at a time of day, and a plan that ends by itself can begin a new period.
+	Until Rule = 6
 )
 
 // In reports whether a format has the rule.

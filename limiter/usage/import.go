@@ -1,10 +1,12 @@
 package usage
 
 import (
+	"context"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -60,4 +62,28 @@ func limitOf(s *policy.Set, row api.UsageRow) (string, error) {
 			describe.Or(names))
 	}
 	return row.LimitName, nil
+}
+
+// BelowCredits returns the rows of a valid import that say less than grants have paid. So a file is refused as a whole. The shards
+// check that again, and thus it doesn't matter if some can't be read now.
+func (r *Reporter) BelowCredits(ctx context.Context, s *policy.Set, rows []api.UsageRow) (errs []api.UsageRowError) {
+	if !slices.ContainsFunc(s.Limits, func(l wire.Limit) bool { return l.Credits }) || !formats.Stretches.In(r.node.CatalogView().Format) {
+		return nil
+	}
+	q, places := api.UsageQuery{Policy: s.Policy}, map[api.UsageRow]int{}
+	for i, row := range rows {
+		name, _ := limitOf(s.ForKey(row.Key), row)
+		places[api.UsageRow{Key: row.Key, LimitName: name}] = i
+	}
+	if len(rows) == 1 {
+		q.Key = rows[0].Key
+	}
+	_ = r.Each(ctx, q, func(string) {}, func(u *api.Usage) error {
+		if i, ok := places[api.UsageRow{Key: u.Key, LimitName: u.LimitName}]; ok && rows[i].Used < u.FromCredits {
+			errs = append(errs, api.UsageRowError{Index: i, Error: api.CheckImportedCount(rows[i].Used, u.FromCredits)})
+		}
+		return nil
+	})
+	slices.SortFunc(errs, func(a, b api.UsageRowError) int { return a.Index - b.Index })
+	return errs
 }

@@ -29,6 +29,8 @@ const (
 	budgetLaw law = "one more budget with room changes nothing"
 	actionLaw law = "an action that comes and goes changes nothing"
 	banLaw    law = "everything but a sale works under a ban as without one"
+	traceLaw  law = "what was never served leaves no trace"
+	commitLaw law = "a reservation and its commit equal one take"
 	servedLaw law = "a banned key is never served"
 )
 
@@ -38,6 +40,7 @@ var twins = map[law]variant{
 	repeatLaw: {refundsTwice: true},
 	budgetLaw: {addsBudget: true},
 	actionLaw: {addsActions: true},
+	commitLaw: {reservesFirst: true},
 	banLaw:    {worksUnderBans: true},
 }
 

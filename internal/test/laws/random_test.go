@@ -34,6 +34,7 @@ type variant struct {
 	addsBudget     bool
 	addsActions    bool
 	worksUnderBans bool
+	reservesFirst  bool
 }
 
 // product is a policy, as it is now.
@@ -113,6 +114,7 @@ type step struct {
 
 var steps = []step{
 	{12, (*seller).take, true}, {2, (*seller).takeAtomically, true}, {6, (*seller).reserve, true}, {2, (*seller).peek, true},
+	{5, (*seller).serveNothing, true},
 	{5, (*seller).settle, false}, {7, (*seller).refund, false},
 	{1, (*seller).refundWithoutReceipt, false}, {1, (*seller).refundMadeUp, false},
 	{4, (*seller).addCredits, false}, {1, (*seller).voidCredits, false}, {1, (*seller).reset, false},
@@ -322,6 +324,9 @@ func (s *seller) take() {
 	s.note("take %s %s", sale.customers, asJSON(options))
 	body := s.request(sale)
 	maps.Copy(body, options)
+	if s.variant.reservesFirst && len(options) == 2 && s.reserveAndCommit(sale, body) {
+		return
+	}
 	d, problem := try[api.Decision](s.store, "POST /v1/take", body)
 	s.noteDecision(sale, &d, problem, options["overdraw"] == true)
 }
