@@ -314,11 +314,13 @@ paths:
         - {name: search, in: query, description: "only keys that contain this text, in upper or lower case", schema: {type: string}}
         - {name: above, in: query, description: "only rows that have used more than this share, such as 80%", schema: {type: string}}
         - {name: window, in: query, description: "current, previous, all, or a date or time inside the window", schema: {type: string, default: current}}
+        - {name: ended_after, in: query, description: "instead of window: only finished rows whose end is after this date or time", schema: {type: string}}
+        - {name: ended_by, in: query, description: "instead of window: only finished rows whose end is not after this date or time; now by default", schema: {type: string}}
         - {name: limit, in: query, description: "number of rows; by default 1000 in JSON, and all in CSV", schema: {type: integer, minimum: 1, maximum: 100000}}
         - {name: wide, in: query, description: "CSV also gets the columns included, from_credits, owed and overage", schema: {type: boolean, default: false}}
       responses:
         "200":
-          description: "The rows, with the largest share of a limit first. With Accept: text/csv, all rows as CSV in any order, and the header X-Rlstore-Incomplete instead of the field incomplete"
+          description: "The rows, with the largest share of a limit first. With Accept: text/csv, all rows as CSV in any order, and the headers X-Rlstore-Incomplete and X-Rlstore-Ended-By instead of those fields"
           content:
             application/json: {schema: {$ref: "#/components/schemas/UsageList"}}
         default: {$ref: "#/components/responses/Problem"}
@@ -1981,6 +1983,7 @@ components:
         action: {type: string, enum: [allow, deny, ban], description: "a ban denies like deny, but stays above all overrides until its ttl ends or it is lifted"}
         reason: {type: string, maxLength: 256}
         ttl: {$ref: "#/components/schemas/Duration"}
+        until: {type: string, description: "instead of ttl: a date and time within 366 days, or renewal for the end of the key's current window of its billed limit"}
         author: {type: string, description: "ignored"}
         at: {type: string, description: "ignored"}
         revision: {type: integer, minimum: 0, description: "ignored"}
@@ -1990,7 +1993,7 @@ components:
         then: {anyOf: [{$ref: "#/components/schemas/NextPlan"}, {$ref: "#/components/schemas/Override", description: "ignored, because it has a revision"}]}
         replaced: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "ignored"}
     NextPlan:
-      description: "With plan and ttl: the plan that the key gets afterwards"
+      description: "With plan, and ttl or until: the plan that the key gets afterwards"
       type: object
       additionalProperties: false
       required: [plan]
@@ -2011,6 +2014,7 @@ components:
         limits: {type: array, items: {$ref: "#/components/schemas/Limit"}, minItems: 1, maxItems: 16}
         reason: {type: string, maxLength: 256}
         expires_in_ms: {type: integer, minimum: 0, description: "omitted if the override never expires"}
+        until: {type: string, description: "when it ends, if it was written with until"}
         author: {type: string}
         at: {type: string, description: "time of the change"}
         revision: {type: integer, minimum: 0, description: "revision of the policy after the change"}
@@ -2361,6 +2365,7 @@ components:
       properties:
         usage: {type: array, items: {$ref: "#/components/schemas/Usage"}}
         total: {type: integer, minimum: 0, description: "how many rows match, including those beyond limit"}
+        ended_by: {type: string, description: "with ended_after or ended_by: up to when the rows have ended; pass it as the next ended_after"}
         incomplete: {type: array, items: {type: string}, description: "a sentence for each reason why rows may be missing or too low; absent if there is none"}
     Usage:
       description: "What one key has used of one limit in one window"

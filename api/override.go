@@ -23,6 +23,8 @@ type Override struct {
 	Action  string   `json:"action,omitempty"`  // instead of Limits: allow, deny or ban
 	Reason  string   `json:"reason,omitempty"`
 	TTL     Duration `json:"ttl,omitempty"` // in requests: when to remove the override; 0 means never
+	// Until ends it at a time of day instead: a date and time, or [UntilRenewal]. Responses have it in RFC 3339.
+	Until string `json:"until,omitempty"`
 
 	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
 	StartsOn int64  `json:"starts_on,omitempty"` // with Plan: see [Limit.StartsOn]; 0 keeps the key's day
@@ -36,7 +38,7 @@ type Override struct {
 
 	// Then is what the key returns to when this temporary override expires or is deleted.
 	//
-	// In a request with Plan and TTL, it sets that plan in the same step. It then has Plan, and maybe StartsOn and Reason. The
+	// In a request with Plan, and TTL or Until, it sets that plan in the same step. It then has Plan, and maybe StartsOn and Reason. The
 	// server ignores one that has a Revision, because that comes from a response.
 	Then *Override `json:"then,omitempty"`
 
@@ -44,6 +46,12 @@ type Override struct {
 	// limits of the key's own. A change from one permanent plan to another is not listed.
 	Replaced []Override `json:"replaced,omitempty"`
 }
+
+// UntilRenewal is the [Override.Until] for the end of the key's current window of its billed limit.
+const UntilRenewal = "renewal"
+
+// IsTemporary reports whether an override in a request ends by itself.
+func (o Override) IsTemporary() bool { return o.TTL != 0 || o.Until != "" }
 
 // ID returns what identifies o within its policy.
 func (o Override) ID() OverrideID {

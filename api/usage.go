@@ -19,6 +19,9 @@ const (
 // MediaCSV in the Accept header makes GET /v1/usage stream all rows.
 const MediaCSV = "text/csv"
 
+// HeaderEndedBy is [UsageList.EndedBy] in a CSV response, in RFC 3339.
+const HeaderEndedBy = "X-Rlstore-Ended-By"
+
 // HeaderIncomplete is in a CSV response once for each sentence of [UsageList.Incomplete].
 const HeaderIncomplete = "X-Rlstore-Incomplete"
 
@@ -38,6 +41,10 @@ type UsageQuery struct {
 	Window    string // "" means WindowCurrent; or a date or time inside the window, such as "2026-11-05"
 	Limit     int    // how many rows; 0 means DefaultUsageRows, or all rows in CSV
 	Wide      bool   // CSV also gets the columns included, from_credits, owed and overage; JSON always has them
+
+	// Instead of Window, these select the finished rows whose end is after one date or time, and not after another. EndedBy is now
+	// by default. A job that passes [UsageList.EndedBy] as its next EndedAfter gets each row once.
+	EndedAfter, EndedBy string
 }
 
 // Usage is what one key has used of one limit in one window.
@@ -71,8 +78,11 @@ type UsageList struct {
 	Usage []Usage `json:"usage"`
 	Total int     `json:"total"` // how many rows match, including those beyond the query's limit
 
-	// Incomplete has one sentence for each reason why rows may be missing or too low. Only a listing of a key or a tag
-	// can have any, while another shard is unavailable.
+	// EndedBy is the time up to which the rows have ended, if the query has EndedAfter or EndedBy.
+	EndedBy *time.Time `json:"ended_by,omitempty"`
+
+	// Incomplete has one sentence for each reason why rows may be missing or too low: a listing of a key or a tag has left out a
+	// shard that is unavailable, or rows after EndedAfter are no longer kept.
 	Incomplete []string `json:"incomplete,omitempty"`
 }
 

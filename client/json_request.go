@@ -63,7 +63,7 @@ func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err err
 		return req.err
 	}
 	if req.terms != (terms{}) {
-		return invalidRequest("the options ExpiresIn and Then only work with SetPlan, Ban and PutOverride")
+		return invalidRequest("the options ExpiresIn, Until and Then only work with SetPlan, Ban and PutOverride")
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()

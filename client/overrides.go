@@ -43,16 +43,19 @@ func (c *Client) listOverrides(ctx context.Context, policy string,
 }
 
 // PutOverride creates or replaces an override, which gives the keys that match o.Key or o.Network their own
-// limits, or allows, denies or bans all of their takes. [IfMatch] compares the policy's revision. [Reason], [ExpiresIn]
+// limits, or allows, denies or bans all of their takes. [IfMatch] compares the policy's revision. [Reason], [ExpiresIn], [Until]
 // and [Then] replace fields of o. The result's Replaced lists what the write has ended, unless a reply was lost.
 //
-// Without o.TTL, an override from [Client.Overrides] keeps its remaining time. To make it permanent, set
-// o.ExpiresInMS to 0. An o.Then that comes from a response is ignored.
+// Without o.TTL, an override from [Client.Overrides] keeps its end. To make it permanent, clear
+// o.ExpiresInMS and o.Until. An o.Then that comes from a response is ignored.
 func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	opts ...PolicyOption) (api.Override, error) {
 	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
 	o.Reason = cmp.Or(req.Query.Get("reason"), o.Reason)
 	o.TTL, o.Then = cmp.Or(req.terms.ttl, o.TTL), cmp.Or(req.terms.then, o.Then)
+	if req.terms.until != "" {
+		o.Until, o.ExpiresInMS = req.terms.until, 0
+	}
 	req.Query.Del("reason")
 	o = forRequest(o)
 	req.JSON, req.terms = o, terms{}
@@ -65,7 +68,7 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 // SetPlan gives a key one of the policy's plans, in place of any override that it has. A ban stays, and spent tokens stay
 // spent. startsOn is the day on which the key's months start. 0 keeps the key's day.
 //
-// With [ExpiresIn], it starts a trial, after which the key returns to its plan. With [Then] as well, it moves to another one.
+// With [ExpiresIn], it starts a trial, after which the key returns to its plan. With [Then], and that or [Until], it moves to another one.
 // For a pattern, or to learn what the plan has replaced, use [Client.PutOverride].
 func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn int, opts ...PolicyOption) error {
 	if err := checkNoPattern(key, "PutOverride"); err != nil {
@@ -98,7 +101,7 @@ func checkNoPattern(key, instead string) error {
 
 // forRequest turns an override from a response into one for a request.
 func forRequest(o api.Override) api.Override {
-	if o.TTL == 0 && o.ExpiresInMS > 0 {
+	if !o.IsTemporary() && o.ExpiresInMS > 0 {
 		o.TTL = api.Duration(max(wire.SpanOfMillis(o.ExpiresInMS).Duration(), time.Second)) // the shortest TTL
 	}
 	if o.Then != nil && o.Then.Revision != 0 {
@@ -201,8 +204,9 @@ func (c *Client) mayHaveAny(ctx context.Context, policy string, ids []api.Overri
 
 // terms say when an override ends, and what follows it.
 type terms struct {
-	ttl  api.Duration
-	then *api.Override
+	ttl   api.Duration
+	until string
+	then  *api.Override
 }
 
 // ExpiresIn makes the override of [Client.SetPlan], [Client.Ban] or [Client.PutOverride] end after d, which is 1s to a year.
@@ -215,7 +219,18 @@ func ExpiresIn(d time.Duration) PolicyOption {
 	}
 }
 
-// Then names the plan that a key gets when the plan of [Client.SetPlan] ends; see [ExpiresIn]. Use it for a downgrade at the
+// Until is like [ExpiresIn] for a time of day. It goes by the clock of the windows, so it is never early, and a restart of the cluster
+// doesn't delay it.
+func Until(t time.Time) PolicyOption {
+	return func(req *jsonRequest) { req.terms.until = t.UTC().Format(time.RFC3339Nano) }
+}
+
+// UntilRenewal is [Until] for the end of the key's current window of its billed limit.
+func UntilRenewal() PolicyOption {
+	return func(req *jsonRequest) { req.terms.until = api.UntilRenewal }
+}
+
+// Then names the plan that a key gets when the plan of [Client.SetPlan] ends; see [UntilRenewal]. Use it for a downgrade at the
 // end of a period.
 func Then(plan string) PolicyOption {
 	return func(req *jsonRequest) { req.terms.then = &api.Override{Plan: plan} }

@@ -56,14 +56,22 @@ func downloadJSON[T any](ctx context.Context, c *Client, path string, query url.
 // If it fails, w may hold some of the rows. They look like a whole file, so discard them. The exception is an
 // [*IncompleteError]: w then holds all rows of the shards that are up.
 func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) error {
+	_, err := c.ExportUsage(ctx, q, w)
+	return err
+}
+
+// ExportUsage is like [Client.UsageCSV], and also returns [api.UsageList.EndedBy]. That is zero if q has neither of its times.
+func (c *Client) ExportUsage(ctx context.Context, q api.UsageQuery, w io.Writer) (endedBy time.Time, err error) {
 	c.handOverTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
-	return c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r *transport.Download) (bool, error) {
+	err = c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r *transport.Download) (bool, error) {
+		endedBy, _ = time.Parse(time.RFC3339, r.Header.Get(api.HeaderEndedBy))
 		_, err := io.Copy(w, r)
 		if reasons := r.Header.Values(api.HeaderIncomplete); err == nil && len(reasons) > 0 {
 			err = &IncompleteError{reasons}
 		}
 		return true, err
 	})
+	return endedBy, err
 }
 
 // IncompleteError means that [Client.UsageCSV] has written its rows, but some may be missing or too low.
@@ -108,7 +116,7 @@ func usageParameters(q api.UsageQuery) url.Values {
 	values := url.Values{"policy": {q.Policy}}
 	for name, value := range map[string]string{
 		"limit_name": q.LimitName, "prefix": q.Prefix, "key": q.Key, "above": q.Above, "window": q.Window,
-		"search": q.Search, "tag": q.Tag,
+		"search": q.Search, "tag": q.Tag, "ended_after": q.EndedAfter, "ended_by": q.EndedBy,
 	} {
 		if value != "" {
 			values.Set(name, value)

@@ -68,10 +68,14 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	if len(errs) > 0 {
 		return policydoc.Problem(errs)
 	}
+	ttl := o.TTL
+	if err := lookup.resolveUntil(&o); err != nil {
+		return err
+	}
 	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: h.overrideCondition(r, e), Note: e.note}
 	what := audit.Change{
 		Policy: e.policy, Override: o.Key, Network: o.Network, Plan: o.Plan, StartsOn: o.StartsOn, Reason: o.Reason,
-		OverrideAction: o.Action, TTL: o.TTL,
+		OverrideAction: o.Action, TTL: ttl, Until: o.Until,
 	}
 	if o.Then != nil {
 		what.Then = o.Then.Plan
@@ -166,6 +170,13 @@ func readOverrideEdit(r *request, lookup *policyLookup) (edit api.OverrideEdit, 
 	}
 	if len(errs) > 0 {
 		return edit, policydoc.Problem(errs)
+	}
+	for i := range put {
+		if err := lookup.resolveUntil(&put[i]); lookup.err != nil {
+			return edit, lookup.err
+		} else if err != nil {
+			return edit, api.NewProblem(api.InvalidRequest, "put[%d]: %s", i, api.AsProblem(err).Detail)
+		}
 	}
 	edit = api.OverrideEdit{Put: put, Delete: body.Delete, Reason: body.Reason}
 	// Defaults make the log entry larger than the body, and it must still fit into a call between nodes.

@@ -114,7 +114,7 @@ var unboundedRoutes = []Route{
 	route("snapshot-restore", "PUT /v1/snapshot?force&reason", admin, clusterWide, (*Handler).restoreBackup),
 	route("backup-list", "GET /v1/snapshot/backups", admin, clusterWide, (*Handler).listArchive),
 	route("backup-restore", "POST /v1/snapshot/backups/{id}/restore?force&reason", admin, clusterWide, (*Handler).restoreFromArchive),
-	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&tag&search&above&window&limit&wide", read, namespaced,
+	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&tag&search&above&window&ended_after&ended_by&limit&wide", read, namespaced,
 		(*Handler).listUsage),
 	route("credit-list", "GET /v1/credits?policy&key&tag", takeOrRead, namespaced, (*Handler).listCredits),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),

@@ -25,6 +25,7 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 		Policy: q.policy(r), LimitName: q.Get("limit_name"), Prefix: q.Get("prefix"), Key: q.Get("key"),
 		Tag: q.Get("tag"), Search: q.Get("search"), Above: q.Get("above"), Window: q.timeText("window"),
 		Limit: q.count("limit", 0, api.MaxUsageRows), Wide: q.flag("wide", false),
+		EndedAfter: q.timeText("ended_after"), EndedBy: q.timeText("ended_by"),
 	}
 	if query.Policy == "" {
 		q.failf("query parameter policy is required")
@@ -44,8 +45,13 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 	w.Header().Add("Vary", "Accept")
 	if strings.Contains(r.Header.Get("Accept"), api.MediaCSV) {
 		setMedia(w, api.MediaCSV+"; charset=utf-8")
-		warn := func(sentence string) { w.Header().Add(api.HeaderIncomplete, sentence) }
-		return h.writeUsage(bufio.NewWriterSize(stallWriter{w, rc}, 64<<10), r, query, warn)
+		begin := func(list api.UsageList) {
+			w.Header()[api.HeaderIncomplete] = list.Incomplete
+			if list.EndedBy != nil {
+				w.Header().Set(api.HeaderEndedBy, list.EndedBy.Format(time.RFC3339Nano))
+			}
+		}
+		return h.writeUsage(bufio.NewWriterSize(stallWriter{w, rc}, 64<<10), r, query, begin)
 	}
 	list, err := h.Usage.Largest(r.Context(), query, r.reserve)
 	if err != nil {
@@ -56,16 +62,14 @@ func (h *Handler) listUsage(w http.ResponseWriter, r *request) error {
 }
 
 // writeUsage writes CSV. After an error, the response is either a problem or lacks its last chunk.
-func (h *Handler) writeUsage(w *bufio.Writer, r *request, q api.UsageQuery, warn func(string)) (err error) {
+func (h *Handler) writeUsage(w *bufio.Writer, r *request, q api.UsageQuery, begin func(api.UsageList)) (err error) {
 	out := usagecsv.NewWriter(w, q.Wide)
 	if q.Limit == 0 {
-		err = h.Usage.Each(r.Context(), q, warn, out.Write)
+		err = h.Usage.Each(r.Context(), q, begin, out.Write)
 	} else {
 		var list api.UsageList
 		list, err = h.Usage.Largest(r.Context(), q, r.reserve)
-		for _, sentence := range list.Incomplete {
-			warn(sentence)
-		}
+		begin(list)
 		for i := range list.Usage {
 			err = cmp.Or(err, out.Write(&list.Usage[i]))
 		}

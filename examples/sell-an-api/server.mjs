@@ -66,10 +66,9 @@ app.use("/billing", express.json(), (request, response, next) => {
 });
 
 // The new plan applies at once. What the organization has spent this month stays spent.
-// With `until`, the plan ends by itself: after a trial, the old plan is back, and after a downgrade, the plan `then`.
+// With `until`, a time or "renewal", the plan ends by itself. Then the old plan is back, or after a downgrade, the plan `then`.
 app.put("/billing/:org/plan", async ({ params, body }, response) => {
-  const ttlMs = body?.until === undefined ? undefined : Date.parse(body.until) - Date.now();
-  const { plan } = await client.setPlan("org", keyOf(params.org), body?.plan, { ttlMs, then: body?.then });
+  const { plan } = await client.setPlan("org", keyOf(params.org), body?.plan, { until: body?.until, then: body?.then });
   response.json({ plan });
 });
 
@@ -90,12 +89,14 @@ app.post("/billing/:org/payments", async ({ params, body }, response) => {
 });
 
 // Only overage costs extra. The plan or credits have paid for the other tokens, and rlstore collects what is owed.
+// Store each bill's `endedBy`, and pass it as the next one's `after`. So no tokens are billed twice, even if the billing day moves.
 app.get("/billing/:org/bill", async ({ params, query }, response) => {
-  const { usage } = await client.usage("org", { key: keyOf(params.org), limitName: "month", window: query.window ?? "previous" });
+  const rows = query.window ? { window: query.window } : { endedAfter: query.after ?? "2000-01-01" };
+  const { usage, endedBy, incomplete } = await client.usage("org", { key: keyOf(params.org), limitName: "month", ...rows });
   const own = usage.filter((row) => !row.overflow);
   const sum = (part) => own.reduce((total, row) => total + (row[part] ?? 0), 0);
   const tokens = Object.fromEntries(["used", "included", "fromCredits", "owed", "overage"].map((part) => [part, sum(part)]));
-  response.json({ ...tokens, extraCents: tokens.overage * CENTS_PER_TOKEN });
+  response.json({ ...tokens, extraCents: tokens.overage * CENTS_PER_TOKEN, endedBy, incomplete });
 });
 
 // rlstore repeats a warning until this succeeds, always with the same id.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"maps"
 	"math"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -63,29 +64,37 @@ func (v *View) NextExpiry() uint64 {
 
 // Expire removes all overrides, tokens and restores that have expired by the entry's stamp, in a single
 // revision.
-type Expire struct{}
+type Expire struct {
+	Clock Clock `json:"clock,omitzero"` // see [Command.WithClock]
+}
 
-func (*Expire) apply(v *View, now uint64) *Result {
+func (cmd *Expire) apply(v *View, now uint64) *Result {
+	isRetimed := v.followClock(cmd.Clock, now)
 	if v.NextExpiry() > now {
-		return &Result{Unchanged: true}
+		return &Result{Unchanged: !isRetimed}
 	}
+	isChanged, tokens := isRetimed, len(v.tokens)
 	if hasExpired(v.pendingRestore.expires, now) {
-		v.pendingRestore = pendingRestore{}
+		v.pendingRestore, isChanged = pendingRestore{}, true
 	}
 	v.tokens = maps.Clone(v.tokens)
 	maps.DeleteFunc(v.tokens, func(_ [32]byte, t *Token) bool { return t.Expired(now) })
 	unexpired := func(o *override) *override {
-		return o.only(func(layer *override) bool { return !hasExpired(layer.expires, now) })
+		return o.only(func(layer *override) bool { return !layer.hasEnded(cmd.Clock, now) })
 	}
 	for _, old := range v.expiring.from("") {
 		expired := old.expired(now)
 		if len(expired) == 0 {
 			break
 		}
+		if expired = slices.DeleteFunc(expired, func(o *override) bool { return unexpired(o) == o }); len(expired) == 0 {
+			continue // their time of day has yet to come
+		}
+		isChanged = true
 		v.storePolicy(old.Doc, old.shortened(v.Revision, expired, unexpired), old.history.with(&api.PolicyRevision{
 			Revision: v.Revision, Change: api.OverridesExpired, TimeNS: now, Expired: len(expired),
 		}))
 		v.noteOverrideEdits(old.Doc.Name, expired)
 	}
-	return &Result{}
+	return &Result{Unchanged: !isChanged && len(v.tokens) == tokens}
 }

@@ -96,7 +96,7 @@ func (t *overrideTable) shortened(revision uint64, list []*override, rest func(*
 }
 
 // write returns the stack that a put of doc leaves in the table of p. doc has its author and its revision.
-func (t *overrideTable) write(p *api.Policy, doc api.Override, now uint64, format uint8) *override {
+func (t *overrideTable) write(p *api.Policy, doc api.Override, expires uint64, format uint8) *override {
 	existing := t.get(doc.ID())
 	if formats.BillingDays.In(format) {
 		keepBillingDay(&doc, t.billingDay(doc.ID()))
@@ -104,7 +104,8 @@ func (t *overrideTable) write(p *api.Policy, doc api.Override, now uint64, forma
 	if doc.Then != nil && doc.Then.StartsOn != 0 && doc.StartsOn == 0 { // otherwise, it would get the day of the plan beneath
 		doc.StartsOn = max(1, policy.BillingDay(&api.Override{Limits: p.Limits}))
 	}
-	o := newOverride(doc, expiresAt(now, doc.TTL))
+	o := newOverride(doc, expires)
+	o.isSubscription = doc.Plan != "" && (doc.Until != "" || doc.Then != nil) && formats.Until.In(format)
 	if doc.Then == nil {
 		o.then = existing.only(func(older *override) bool { return o.covers(older, format) })
 		return o

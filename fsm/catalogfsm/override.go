@@ -7,6 +7,7 @@ import (
 	"unique"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // override is one override of a policy. It is immutable. A catalog may have millions, so equal terms and notes are
@@ -19,6 +20,11 @@ type override struct {
 	expires  uint64       // cluster time, nanoseconds; 0 is never
 	revision uint64       // of the policy, after the last change of this override
 	then     *override    // what it covers, or nil; see layers.go
+
+	until int64 // the time of day at which it ends, or 0; see until.go
+	// isSubscription says that a temporary plan is no trial, because it was written with until or then. So its billing day can begin a
+	// new period, like that of a permanent one.
+	isSubscription bool
 }
 
 // newOverride returns an override for a document that has passed [policy.CheckOverrideSupported].
@@ -26,7 +32,7 @@ func newOverride(doc api.Override, expires uint64) *override {
 	return &override{
 		sortKey: sortKeyOf(doc.ID()), terms: newTerms(&doc),
 		note: unique.Make(Note{Author: doc.Author, Reason: doc.Reason, At: doc.At}),
-		ttl:  doc.TTL, expires: expires, revision: doc.Revision,
+		ttl:  doc.TTL, expires: expires, revision: doc.Revision, until: policy.UntilOf(&doc),
 	}
 }
 
@@ -100,7 +106,7 @@ func (o *override) prefix() string {
 func (o *override) document() api.Override {
 	doc, id, note := o.terms.document(), o.id(), o.note.Value()
 	doc.Key, doc.Network, doc.TTL, doc.Revision = id.Key, id.Network, o.ttl, o.revision
-	doc.Author, doc.Reason, doc.At = note.Author, note.Reason, note.At
+	doc.Author, doc.Reason, doc.At, doc.Until = note.Author, note.Reason, note.At, policy.FormatUntil(o.until)
 	return doc
 }
 

@@ -16,12 +16,14 @@ type PutOverride struct {
 	Override api.Override `json:"override"` // normalized, without the fields that the server sets
 	Condition
 	Note // its Reason is ignored in favor of Override.Reason
+
+	Clock Clock `json:"clock,omitzero"` // see [Command.WithClock]
 }
 
 func (cmd *PutOverride) check() error { return policy.CheckOverrideSupported(&cmd.Override) }
 
 func (cmd *PutOverride) apply(v *View, now uint64) *Result {
-	edit := EditOverrides{Policy: cmd.Policy, Put: []api.Override{cmd.Override}, Condition: cmd.Condition}
+	edit := EditOverrides{Policy: cmd.Policy, Put: []api.Override{cmd.Override}, Condition: cmd.Condition, Clock: cmd.Clock}
 	edit.Note = Note{Author: cmd.Author, At: cmd.At, Reason: cmd.Override.Reason}
 	res := edit.apply(v, now)
 	if res.Err != nil {
@@ -80,6 +82,8 @@ type EditOverrides struct {
 	Condition
 	Note
 
+	Clock Clock `json:"clock,omitzero"` // see [Command.WithClock]
+
 	liftsAllBans bool // a deletion also lifts the ban beneath a file's
 }
 
@@ -109,6 +113,7 @@ func (cmd *EditOverrides) ids() []api.OverrideID {
 }
 
 func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
+	v.followClock(cmd.Clock, now)
 	old, problem := v.existingPolicy(cmd.Policy, cmd.Condition.narrowedTo(v.Policy(cmd.Policy), cmd.ids()))
 	if problem != nil {
 		return &Result{Err: problem}
@@ -125,7 +130,7 @@ func (cmd *EditOverrides) apply(v *View, now uint64) *Result {
 			return &Result{Err: problem}
 		}
 		doc.Author, doc.At, doc.Revision = cmd.Author, cmd.At, v.Revision
-		existing, o := old.get(doc.ID()), old.tableOf(doc.ID()).write(&old.Doc, doc, now, v.Format)
+		existing, o := old.get(doc.ID()), old.tableOf(doc.ID()).write(&old.Doc, doc, v.expiryOf(&doc, now), v.Format)
 		if existing != nil && o.isBan() {
 			o = o.banOver(existing)
 		}

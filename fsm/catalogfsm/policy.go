@@ -26,10 +26,10 @@ type Policy struct {
 
 // setKey is all that the limit set of a key with an override or a ban depends on.
 type setKey struct {
-	action      string // of a ban or a temporary action above its limits; otherwise ""
-	terms       terms  // those limits; the zero value for the policy's
-	isTemporary bool
-	beneath     assignment // the plan that those cover
+	action  string // of a ban or a temporary action above its limits; otherwise ""
+	terms   terms  // those limits; the zero value for the policy's
+	isTrial bool
+	beneath assignment // the plan that those cover
 }
 
 // noPolicy stands in for the previous version of a new policy.
@@ -46,7 +46,7 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 		k.action = api.ActionDeny
 	}
 	if o != nil {
-		k.terms, k.isTemporary, k.beneath = o.terms, o.expires != 0, o.then.assignment()
+		k.terms, k.isTrial, k.beneath = o.terms, o.expires != 0 && !o.isSubscription, o.then.assignment()
 	} else if k.action == "" {
 		return nil
 	}
@@ -82,6 +82,9 @@ func (p *Policy) documentOf(o *override) *api.Override {
 		return nil
 	}
 	doc := o.document()
+	if o.isSubscription { // its limits are those of a permanent plan
+		doc.TTL = 0
+	}
 	if doc.Then = p.documentOf(o.then); p.whole != nil {
 		doc.Limits = policy.LimitsOf(p.whole, &doc)
 	}

@@ -102,6 +102,9 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	v.Revision = max(v.Revision, saved.Revision+1)
 	v.LastRestoreID, v.pendingRestore = cmd.ID, pendingRestore{}
 	v.policies, v.expiring, v.overrideCount = sortedMap[Policy]{}, sortedMap[Policy]{}, 0
+	if saved.clockOffset != 0 {
+		v.clockOffset = unknownOffset
+	}
 	v.forgetEdits()
 	for _, p := range saved.Policies() {
 		doc := p.Doc

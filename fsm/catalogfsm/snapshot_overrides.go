@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"math"
 	"strings"
 	"unicode/utf8"
 	"unique"
@@ -22,6 +23,7 @@ import (
 //	uvarint  number of its terms
 //	uvarint  ttl, expiry time, revision
 //	string   author, reason, at
+//	uvarint  until; u8 1 for a subscription. From format 6 on, and only if it has one of them
 //
 // What it covers follows in the same form, from the top down. So do the bans, after all overrides of their policy.
 
@@ -63,6 +65,9 @@ func (w *snapshotWriter) writePacked(typ uint8, o *override) {
 		b = binary.AppendUvarint(b, n)
 	}
 	w.buf = codec.AppendString(codec.AppendString(codec.AppendString(b, note.Author), note.Reason), note.At)
+	if o.until != 0 || o.isSubscription {
+		w.buf = append(binary.AppendUvarint(w.buf, uint64(o.until)), codec.FlagIf(o.isSubscription, 1))
+	}
 	_ = w.Record(typ, w.buf) // Close returns its error
 }
 
@@ -84,6 +89,9 @@ func (sr *snapshotReader) readPackedOverride(payload []byte) (*override, error) 
 	id, number := api.OverrideID{Key: strings.Clone(r.Text()), Network: r.Text()}, r.Uvarint()
 	o := &override{sortKey: sortKeyOf(id), ttl: api.Duration(r.Uvarint()), expires: r.Uvarint(), revision: r.Uvarint()}
 	note := Note{Author: r.Text(), Reason: r.Text(), At: r.Text()}
+	if len(r.Rest()) > 0 {
+		o.until, o.isSubscription = r.Number(0, math.MaxInt64), r.Byte() != 0
+	}
 	if len(r.Rest()) > 0 || r.Err() != nil || number >= uint64(len(sr.terms)) || !utf8.ValidString(id.Key) {
 		return nil, errors.New("the override is malformed")
 	}

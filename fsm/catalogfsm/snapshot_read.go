@@ -130,7 +130,7 @@ func (sr *snapshotReader) readHead(payload []byte) (err error) {
 	v.Settings.ReplicationFactor, v.Placement, v.Splits = head.ReplicationFactor, head.Placement, head.Splits
 	v.Settings.WebhookURL, v.secret = head.WebhookURL, head.Secret
 	v.splitCommitted, v.sizedFor = head.SplitCommitted && len(v.Splits) > 0, head.SizedFor
-	v.Settings.AutoRepair, v.Repair, v.CreatedAt = head.AutoRepair, head.Repair, head.CreatedAt
+	v.Settings.AutoRepair, v.Repair, v.CreatedAt, v.clockOffset = head.AutoRepair, head.Repair, head.CreatedAt, head.ClockOffset
 	v.LastRestoreID, v.pendingRestore = head.Restored, pendingRestore{id: head.Restoring, expires: head.RestoreExpires}
 	if v.SlotMap.Version != 0 {
 		v.routes, err = v.SlotMap.Table()

@@ -68,9 +68,10 @@ type storedHead struct {
 	SizedFor       [][]string `json:"sized_for,omitempty"`
 
 	// From format 6 on.
-	AutoRepair string `json:"auto_repair,omitempty"`
-	Repair     Repair `json:"repair,omitzero"`
-	CreatedAt  int64  `json:"created_at,omitempty"`
+	AutoRepair  string `json:"auto_repair,omitempty"`
+	Repair      Repair `json:"repair,omitzero"`
+	CreatedAt   int64  `json:"created_at,omitempty"`
+	ClockOffset int64  `json:"clock_offset,omitempty"`
 }
 
 // Capture is the catalog as of one entry. Apply may run at the same time.
@@ -117,7 +118,7 @@ func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 		Restored: v.LastRestoreID, Restoring: v.pendingRestore.id, RestoreExpires: v.pendingRestore.expires,
 		ReplicationFactor: v.Settings.ReplicationFactor, Placement: v.Placement, Splits: v.Splits,
 		WebhookURL: v.Settings.WebhookURL, Secret: v.secret, SplitCommitted: v.splitCommitted, SizedFor: v.sizedFor,
-		AutoRepair: v.Settings.AutoRepair, Repair: v.Repair, CreatedAt: v.CreatedAt,
+		AutoRepair: v.Settings.AutoRepair, Repair: v.Repair, CreatedAt: v.CreatedAt, ClockOffset: v.clockOffset,
 	}
 	if v.Enforcement.Revision != 0 {
 		head.Enforcement = &v.Enforcement

@@ -43,6 +43,7 @@ type View struct {
 	tokens         map[[32]byte]*Token // by SHA-256 of the secret; a command must clone it before a change
 	revoked        [][32]byte          // the same for revoked tokens, oldest first; from format 4 on
 	routes         *[api.Slots]uint32  // table of SlotMap; nil if there is none yet
+	clockOffset    int64               // time of day minus cluster time, or 0 before the first override with until; see until.go
 	overrideCount  int                 // total across all policies
 }
 

@@ -42,7 +42,7 @@ func (v *values) markerFor(at int64) marker {
 // stretches is what a row has in its last few stretches.
 type stretches struct {
 	all, paid, overage int64
-	since              int64 // when the first of them began; 0 for the whole row
+	first              int // the number of the first, from 0
 }
 
 // wholeRow stands for all stretches of any row.
@@ -51,8 +51,7 @@ var wholeRow = stretches{all: api.MaxCost, paid: api.MaxCost, overage: api.MaxCo
 // after returns what a row has gained since a marker.
 func (v *values) after(m *marker) stretches {
 	now := v.markerFor(0)
-	s := stretches{since: m[markerAt]}
-	s.paid, s.overage = max(0, now[markerPaid]-m[markerPaid]), max(0, now[markerOverage]-m[markerOverage])
+	s := stretches{paid: max(0, now[markerPaid]-m[markerPaid]), overage: max(0, now[markerOverage]-m[markerOverage])}
 	s.all = s.paid + s.overage + max(0, now[markerRest]-m[markerRest])
 	return s
 }
@@ -68,7 +67,8 @@ func (v *values) latestStretch() stretches {
 func (v *values) stretchesFrom(at int64, usedUp stretches) stretches {
 	for i := v.markers() - 1; i >= 0; i-- {
 		s := v.after(v.marker(i))
-		if s.since <= at && s.all > 0 && (usedUp.since == 0 || s.since < usedUp.since) {
+		s.first = i + 1
+		if v.marker(i)[markerAt] <= at && s.all > 0 && (usedUp.first == 0 || s.first < usedUp.first) {
 			return s
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
@@ -63,6 +64,22 @@ func BillingDay(o *api.Override) int64 {
 		}
 	}
 	return o.StartsOn
+}
+
+// UntilOf returns the time of day at which an override from a node or the log ends, or 0 if it has none.
+func UntilOf(o *api.Override) int64 {
+	if t, err := time.Parse(time.RFC3339, o.Until); err == nil {
+		return t.UnixNano()
+	}
+	return 0
+}
+
+// FormatUntil is the inverse of [UntilOf].
+func FormatUntil(wall int64) string {
+	if wall == 0 {
+		return ""
+	}
+	return time.Unix(0, wall).UTC().Format(time.RFC3339Nano)
 }
 
 // startingOn returns limits whose months start on a day. Day 0 changes nothing.

@@ -66,6 +66,9 @@ func CheckOverrideSupported(o *api.Override) error {
 			return fmt.Errorf("the override for %q has a key too, or its network is not in canonical form", o.ID())
 		}
 	}
+	if o.Until != "" && (UntilOf(o) <= 0 || o.TTL == 0) {
+		return fmt.Errorf("the override for %q must have its until in RFC 3339, and a ttl", o.ID())
+	}
 	if then := o.Then; then != nil {
 		if o.Plan == "" || o.TTL == 0 || then.Plan == "" || then.TTL != 0 {
 			return fmt.Errorf("the override for %q can only have then as a temporary plan above a permanent one", o.ID())
@@ -197,6 +200,9 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 
 // CheckOverrideFormat is like [CheckFormat], but for an override.
 func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
+	if o.Until != "" {
+		return checkFormat("the field until needs", formats.Until.Since(), active)
+	}
 	if o.Action == api.ActionBan {
 		return checkFormat("bans need", formats.Bans.Since(), active)
 	}

@@ -11,6 +11,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/human/humantime"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/yamltext"
 )
@@ -24,7 +26,7 @@ const (
 // overrideFields are the fields that a document may have. The server sets the last five. It ignores four
 // of them, but rejects expires_in_ms: ignoring that would make a temporary override permanent.
 var overrideFields = []string{
-	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "then",
+	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then",
 	"expires_in_ms", "author", "at", "revision", "replaced",
 }
 
@@ -129,6 +131,9 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 	if v := fields["ttl"]; v != nil {
 		o.TTL, _ = c.readDuration(v, "ttl", minOverrideTTL, maxOverrideTTL)
 	}
+	if v := fields["until"]; v != nil && (o.TTL == 0 || fields["revision"] == nil) { // otherwise, it is from a response
+		o.Until = c.readUntil(v, fields)
+	}
 	if v := fields["then"]; v != nil && findField(v, "revision") == nil { // otherwise, it is from a response
 		o.Then = c.readThen(v, fields)
 	}
@@ -136,6 +141,17 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
 	}
 	return o
+}
+
+// readUntil checks the text of that field. Only a node knows which time it means.
+func (c *checker) readUntil(n *yaml.Node, fields fieldMap) string {
+	text := strings.TrimSpace(n.Value)
+	if fields["ttl"] != nil {
+		c.errorf(n, "until", "an override has ttl or until, not both; remove one")
+	} else if _, err := humantime.Parse(text, time.UTC); err != nil && text != api.UntilRenewal {
+		c.errorf(n, "until", "invalid time %s; %s", quote(text), human.Advice(err, "use renewal, or a time such as 2027-01-31T12:00:00Z"))
+	}
+	return text
 }
 
 // readOverrideID reads the key or the network.

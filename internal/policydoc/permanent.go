@@ -84,7 +84,7 @@ func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
 
 // checkPermanent adds an error and returns false if the override n would expire. Each apply would start its time again.
 func (c *checker) checkPermanent(n *yaml.Node) bool {
-	field := cmp.Or(findField(n, "ttl"), findField(n, "expires_in_ms"))
+	field := cmp.Or(findField(n, "ttl"), findField(n, "until"), findField(n, "expires_in_ms"))
 	if field != nil {
 		c.errorf(field, field.Value, "overrides in a policy file are permanent; remove this field, "+
 			"or set this override with 'rlstore policy override set --ttl' instead")

@@ -154,8 +154,8 @@ func (c *checker) readPlanOverage(n *yaml.Node, path string, base api.Limit) boo
 
 // readThen reads the plan that follows an override with these fields.
 func (c *checker) readThen(n *yaml.Node, above fieldMap) *api.Override {
-	if above["plan"] == nil || above["ttl"] == nil {
-		c.errorf(n, "then", "this field only works with plan and ttl, as in {plan: pro, ttl: 720h, then: {plan: free}}")
+	if above["plan"] == nil || above["ttl"] == nil && above["until"] == nil {
+		c.errorf(n, "then", "this field only works with plan and ttl or until, as in {plan: pro, until: renewal, then: {plan: free}}")
 		return nil
 	}
 	fields, ok := c.readMapping(n, "then", "{plan: free}", []string{"plan", "starts_on", "reason", "key"})

@@ -110,7 +110,7 @@ func (n *Node) Change(cmd catalogfsm.Command) (catalogfsm.Result, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	entry, err := catalogfsm.Encode(n.CatalogTime(), cmd)
+	entry, err := catalogfsm.Encode(n.CatalogTime(), cmd.WithClock(n.CatalogView(), catalogfsm.Clock{Wall: n.now().UnixNano()}))
 	if err != nil {
 		return catalogfsm.Result{}, err
 	}

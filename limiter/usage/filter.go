@@ -24,11 +24,13 @@ type filter struct {
 	zone  *time.Location
 	now   int64 // the time of day
 	at    int64 // the time in Window, if it has one
+	span  *span // instead of Window; may be nil
 	above int64 // in millionths of the limit
 
 	untils map[previousID]int64 // caches previousUntil
 
-	notKept []string // limits that no longer keep the window for all keys
+	incomplete []string // see [api.UsageList]
+	notKept    []string // limits that no longer keep the window for all keys
 
 	// Overrides may have other limits than their policy, or keep more. So some queries are only known to be wrong
 	// if nothing is found.
@@ -36,8 +38,10 @@ type filter struct {
 	found      bool
 }
 
-// newFilter parses a query. hasRows says whether the shards have kept usage under its policy's name.
-func newFilter(catalog *catalogfsm.View, q api.UsageQuery, now int64, hasRows bool) (f *filter, err error) {
+// newFilter parses a query.
+func newFilter(catalog *catalogfsm.View, q api.UsageQuery, scan *fsm.UsageScan) (f *filter, err error) {
+	earliest, now := clocksOf(scan)
+	hasRows := slices.ContainsFunc(scan.Shards, func(s fsm.UsageSummary) bool { return s.PooledRows || s.OtherRows })
 	name, _ := api.CutAnonymous(q.Policy)
 	p := catalog.Policy(name)
 	if set, _ := catalog.LimitSet(q.Policy); p != nil && set.Policy != q.Policy && hasRows {
@@ -46,7 +50,7 @@ func newFilter(catalog *catalogfsm.View, q api.UsageQuery, now int64, hasRows bo
 	if p == nil && !hasRows {
 		return nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
 	}
-	q.Window, q.Search = cmp.Or(q.Window, api.WindowCurrent), strings.ToLower(q.Search)
+	q.Search = strings.ToLower(q.Search)
 	f = &filter{UsageQuery: q, now: now, set: policy.Unknown(q.Policy), zone: time.UTC}
 	if p != nil {
 		f.set, _ = catalog.LimitSet(q.Policy)
@@ -57,9 +61,13 @@ func newFilter(catalog *catalogfsm.View, q api.UsageQuery, now int64, hasRows bo
 	if f.above, err = parseShare(q.Above); err != nil {
 		return nil, err
 	}
-	anyWindow := q.Window == api.WindowCurrent || q.Window == api.WindowAll
+	if f.span, err = parseSpan(&q, earliest, f.zone); err != nil {
+		return nil, err
+	}
+	f.Window = cmp.Or(q.Window, api.WindowCurrent)
+	anyWindow := f.Window == api.WindowCurrent || f.Window == api.WindowAll
 	if !anyWindow && q.Window != api.WindowPrevious {
-		if f.at, err = parseTime(q.Window, f.zone); err != nil {
+		if f.at, err = parseTime("window", q.Window, "current, previous, ", f.zone); err != nil {
 			return nil, err
 		}
 	}
@@ -67,6 +75,9 @@ func newFilter(catalog *catalogfsm.View, q api.UsageQuery, now int64, hasRows bo
 		return f, nil
 	}
 	limits, err := f.selectLimits()
+	if f.span != nil {
+		f.checkSpanKept(p, limits)
+	}
 	if err != nil || anyWindow {
 		return f, err
 	}
@@ -135,6 +146,9 @@ func (f *filter) isAbove(u *fsm.Usage) bool {
 }
 
 func (f *filter) inWindow(u *fsm.Usage) bool {
+	if f.span != nil {
+		return u.NextEnd != 0 && f.span.after < u.End && u.End <= f.span.by
+	}
 	switch f.Window {
 	case api.WindowAll:
 		return true

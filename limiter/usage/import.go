@@ -78,7 +78,7 @@ func (r *Reporter) BelowCredits(ctx context.Context, s *policy.Set, rows []api.U
 	if len(rows) == 1 {
 		q.Key = rows[0].Key
 	}
-	_ = r.Each(ctx, q, func(string) {}, func(u *api.Usage) error {
+	_ = r.Each(ctx, q, func(api.UsageList) {}, func(u *api.Usage) error {
 		if i, ok := places[api.UsageRow{Key: u.Key, LimitName: u.LimitName}]; ok && rows[i].Used < u.FromCredits {
 			errs = append(errs, api.UsageRowError{Index: i, Error: api.CheckImportedCount(rows[i].Used, u.FromCredits)})
 		}

@@ -28,8 +28,7 @@ func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery,
 		slices.SortFunc(list.Usage, func(a, b api.Usage) int { return compare(&a, &b) })
 		list.Usage = list.Usage[:min(n, len(list.Usage))]
 	}
-	warn := func(sentence string) { list.Incomplete = append(list.Incomplete, sentence) }
-	err := r.Each(ctx, q, warn, func(u *api.Usage) error {
+	err := r.Each(ctx, q, func(head api.UsageList) { list = head }, func(u *api.Usage) error {
 		list.Total++
 		if trimmed && compare(u, &list.Usage[n-1]) >= 0 {
 			return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // Node can read the catalog and all shards.
@@ -36,29 +37,25 @@ func NewReporter(node Node, collectSpent func(ctx context.Context, s *policy.Set
 }
 
 // Each calls visit for each row that matches q, in any order. It ignores q.Limit. A row is only valid during the call.
-// If Each fails, the rows so far are incomplete. Before the first row, it calls warn for each sentence of
-// [api.UsageList.Incomplete].
-func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, warn func(string), visit func(*api.Usage) error) error {
+// If Each fails, the rows so far are incomplete. Before the first row, it passes begin a list without rows.
+func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, begin func(api.UsageList), visit func(*api.Usage) error) error {
 	tag := cmp.Or(q.Tag, tagIn(q.Prefix))
 	if set, ok := r.node.CatalogView().LimitSet(q.Policy); ok {
 		r.collectSpent(ctx, spentUnder(r.node.CatalogView(), set), q.Key, tag)
 	}
-	scan, err := r.node.ScanUsage(ctx, q.Policy, cmp.Or(q.Key, tag))
+	scan, f, err := r.open(ctx, q, cmp.Or(q.Key, tag))
 	if err != nil {
 		return err
 	}
-	var now int64
 	var pooledRows, otherRows bool
 	for _, shard := range scan.Shards {
-		now, pooledRows, otherRows = max(now, shard.Now), pooledRows || shard.PooledRows, otherRows || shard.OtherRows
+		pooledRows, otherRows = pooledRows || shard.PooledRows, otherRows || shard.OtherRows
 	}
-	f, err := newFilter(r.node.CatalogView(), q, now, pooledRows || otherRows)
-	if err != nil {
-		return err
+	head := api.UsageList{Usage: []api.Usage{}, Incomplete: slices.Concat(scan.Incomplete, f.incomplete)}
+	if f.span != nil {
+		head.EndedBy = new(time.Unix(0, f.span.by).In(f.zone))
 	}
-	for _, sentence := range scan.Incomplete {
-		warn(sentence)
-	}
+	begin(head)
 	l := listing{filter: f, visit: visit, held: map[rowID]fsm.Usage{}}
 	passes := []func(*fsm.Usage) error{l.visitOrHold}
 	if pooledRows && otherRows {
@@ -71,6 +68,27 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, warn func(string)
 		}
 	}
 	return cmp.Or(f.checkFound(), l.visitHeld())
+}
+
+// open begins a scan once all its shards have reached the end of q's span, if it has one.
+func (r *Reporter) open(ctx context.Context, q api.UsageQuery, key string) (scan fsm.UsageScan, f *filter, err error) {
+	for hasWaited := false; ; hasWaited = true {
+		if scan, err = r.node.ScanUsage(ctx, q.Policy, key); err != nil {
+			return scan, nil, err
+		}
+		f, err = newFilter(r.node.CatalogView(), q, &scan)
+		now, _ := clocksOf(&scan)
+		if err != nil || f.span == nil || f.span.by <= now {
+			return scan, f, err
+		}
+		ahead := time.Duration(f.span.by - now)
+		if hasWaited || ahead > maxAhead {
+			return scan, nil, inTheFuture(&q, now)
+		}
+		if err := backoff.Sleep(ctx, ahead+time.Millisecond); err != nil {
+			return scan, nil, err
+		}
+	}
 }
 
 // tagIn returns the tag that all keys with a prefix have, or "".

@@ -18,12 +18,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// parseTime returns a time of day. A date stands for its first moment in zone.
-func parseTime(text string, zone *time.Location) (int64, error) {
+// parseTime returns a time of day. A date stands for its first moment in zone. words is what else the parameter may be.
+func parseTime(name, text, words string, zone *time.Location) (int64, error) {
 	t, err := humantime.Parse(text, zone)
 	if err != nil || t.Year() < 1970 || t.Year() > 2100 {
-		return 0, invalidf("window is %.40q; %s", text,
-			human.Advice(err, "use current, previous, a date such as 2026-11-05, or a time such as 2026-11-05T14:00:00Z"))
+		return 0, invalidf("%s is %.40q; %s", name, text,
+			human.Advice(err, "use "+words+"a date such as 2026-11-05, or a time such as 2026-11-05T14:00:00Z"))
 	}
 	return t.UnixNano(), nil
 }
@@ -102,7 +102,7 @@ type previousID struct {
 }
 
 // previousUntil returns until when a finished row counts as the previous one, by today's windows. That is one period from
-// its end, even if an edit has ended it early. So a job that runs once in each period gets it exactly once.
+// its end, even if an edit has ended it early.
 func (f *filter) previousUntil(u *fsm.Usage) int64 {
 	id := previousID{f.set.ForKey(u.Key), u.LimitName, u.End}
 	until, known := f.untils[id]

@@ -36,6 +36,7 @@ type Change struct {
 
 	OverrideAction string       `json:"override_action,omitempty"` // that is set; or ban, if one is lifted
 	TTL            api.Duration `json:"ttl,omitempty"`             // of an override
+	Until          string       `json:"until,omitempty"`           // likewise
 	Then           string       `json:"then,omitempty"`            // the plan that follows it
 	Bans           int          `json:"bans,omitempty"`            // how many of Put are bans
 	Lifts          int          `json:"lifts,omitempty"`           // and of Delete

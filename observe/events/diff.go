@@ -3,10 +3,10 @@ package events
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // updateCluster replaces *known with next, and returns the differences.
@@ -73,7 +73,8 @@ func catalogEvents(before, after *catalogfsm.View) (events []api.Event) {
 		events = append(events, api.Event{Type: api.EventEnforcement, Change: e.Enforcement, Revision: e.Revision})
 	}
 	if r := after.Repair; r != before.Repair && r.Member != "" {
-		events = append(events, api.Event{Type: api.EventRepair, Node: member.ID(r.Member).Name(), Change: r.Action, Revision: r.Revision})
+		name, _, _ := strings.Cut(r.Member, "#")
+		events = append(events, api.Event{Type: api.EventRepair, Node: name, Change: r.Action, Revision: r.Revision})
 	}
 	slices.SortStableFunc(events, func(x, y api.Event) int {
 		return cmp.Or(cmp.Compare(x.Revision, y.Revision), cmp.Compare(x.Policy, y.Policy))

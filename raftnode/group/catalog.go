@@ -137,7 +137,8 @@ func (c *Catalog) expire(ctx context.Context) {
 		return
 	}
 	now := c.clusterTime.Now()
-	if stamp, _ := c.cfg.CatalogMachine.Last(); now < next && now < stamp+catalogfsm.TickEvery {
+	stamp, _ := c.cfg.CatalogMachine.Last()
+	if now < next && now < stamp+catalogfsm.TickEvery && !c.catalogView().HasDrifted(c.clock().Wall, now) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
@@ -145,6 +146,15 @@ func (c *Catalog) expire(ctx context.Context) {
 	if _, err := c.changeAsLeader(ctx, catalogfsm.Command{Expire: &catalogfsm.Expire{}}); err != nil {
 		c.logger.Debug("could not remove expired overrides and tokens; trying again", "error", err)
 	}
+}
+
+// clock returns the time of day, and how far the shards on this node are behind it. Their leaders correct more than clockTolerance.
+func (c *Catalog) clock() catalogfsm.Clock {
+	clock := catalogfsm.Clock{Wall: c.TimeOfDay(c.cfg.WallClock())}
+	for _, s := range c.groups.Shards() {
+		clock.Lag = min(max(clock.Lag, clock.Wall-s.Machine.TimeOfDay(s.Time())), int64(clockTolerance))
+	}
+	return clock
 }
 
 // Change applies a command, and returns when every reachable node has applied it.
@@ -191,7 +201,7 @@ func (c *Catalog) changeAsLeader(ctx context.Context, cmd catalogfsm.Command) (c
 	if cmd.RemoveMember != nil && c.mustStay(ctx, member.ID(cmd.RemoveMember.ID)) {
 		return changeReply{}, api.RemovalCanceled(member.ID(cmd.RemoveMember.ID).Name())
 	}
-	entry, err := catalogfsm.Encode(c.clusterTime.Now(), cmd)
+	entry, err := catalogfsm.Encode(c.clusterTime.Now(), cmd.WithClock(c.catalogView(), c.clock()))
 	if err != nil {
 		if p, ok := errors.AsType[*api.Problem](err); ok {
 			return changeReply{}, p

@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/limiter/memnode"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/raftnode/archive"
 )
 
 const metricsPage = "../../../docs/metrics.md"
@@ -58,7 +59,7 @@ func (r *recordingRegisterer) MustRegister(cs ...prometheus.Collector) {
 
 var describedName = regexp.MustCompile(`fqName: "([^"]+)"`)
 
-// describedMetrics returns the names of the metrics of packages activity, limiter, raftnode and certs.
+// describedMetrics returns the names of the metrics of packages activity, limiter, raftnode, certs and archive.
 func describedMetrics(t *testing.T) []string {
 	var r recordingRegisterer
 	activity.NewRecorder(activity.Config{Registerer: &r})
@@ -76,7 +77,7 @@ func describedMetrics(t *testing.T) []string {
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		defer close(descs)
-		for _, c := range append(append(r.collectors, node.Collectors()...), new(certs.Store)) {
+		for _, c := range append(append(r.collectors, node.Collectors()...), new(certs.Store), new(archive.Archive)) {
 			c.Describe(descs)
 		}
 	}()

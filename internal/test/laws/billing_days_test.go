@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -258,4 +260,85 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 			a.wantLeft(5000)
 		},
 	}.run(t)
+}
+
+func TestAnExportThatBeginsWhereTheLastHasEndedGetsEachRowOnce(t *testing.T) {
+	s := newStore(t, header.Newest)
+	upgrades, late := s.account("p", "upgrades"), s.account("p", "late")
+	late.withPlans()
+	upgrades.override("plan", "free", "starts_on", 5)
+	late.override("plan", "pro", "starts_on", 30)
+	after, exported := "2026-01-01", map[string]int64{}
+	export := func() {
+		list := call[api.UsageList](s, "GET /v1/usage?policy=p&ended_after="+after, nil)
+		testutil.Equal(t, "what is incomplete", asJSON(list.Incomplete), "null")
+		for _, u := range list.Usage {
+			exported[u.Key] += u.Used
+		}
+		after = list.EndedBy.Format(time.RFC3339Nano)
+	}
+	for day := 1; day <= 90; day++ {
+		if s.goTo(time.January, day); day == 31+20 {
+			upgrades.override("plan", "pro", "starts_on", 20)
+		}
+		upgrades.take(1)
+		late.take(1)
+		if s.now.Day() == 5 || s.now.Day() == 28 {
+			export()
+		}
+	}
+	s.goTo(time.June, 1)
+	export()
+	testutil.Equal(t, "the exported tokens", asJSON(exported), `{"late":90,"upgrades":90}`)
+
+	for query, want := range map[string]string{
+		"ended_by=2026-06-02":                        "in the future",
+		"ended_after=2026-06-02":                     "in the future",
+		"ended_by=2026-05-01&window=all":             "can't be combined",
+		"ended_after=2026-05-01&ended_by=2026-04-01": "later than",
+	} {
+		_, problem := try[any](s, "GET /v1/usage?policy=p&"+query, nil)
+		testutil.Contains(t, "the problem", asJSON(problem), want)
+	}
+	s.advance(101 * 31 * 24 * time.Hour)
+	testutil.Contains(t, "a list of rows that are gone", asJSON(call[any](s, "GET /v1/usage?policy=p&ended_after=2026-01-01", nil)), "may be gone")
+}
+
+func TestADowngradeAtRenewalEndsWithThePeriod(t *testing.T) {
+	cases{"": func(a account) {
+		a.withPlans("warn_at", thresholds)
+		a.goTo(time.January, 20)
+		a.override("plan", "pro", "starts_on", 17)
+		a.take(2000)
+		o := call[api.Override](a.store, "PUT "+a.overrides(), object{"key": a.Key, "plan": "pro", "until": "renewal", "then": object{"plan": "free"}})
+		testutil.Equal(a.t, "until", o.Until, "2026-02-17T00:00:00Z")
+		a.advance(time.Date(2026, time.February, 17, 0, 0, 0, -1, time.UTC).Sub(a.now))
+		a.wantLeft(3000)
+		a.advance(1)
+		a.wantLeft(1000)
+		a.wantWarnings()
+		for until, want := range map[string]string{"2026-02-16": "has passed", "2028-01-01": "366 days", "soon": "use renewal"} {
+			_, problem := try[any](a.store, "PUT "+a.overrides(), object{"key": a.Key, "plan": "pro", "until": until})
+			testutil.Contains(a.t, "the problem", asJSON(problem), want)
+		}
+	}}.run(t)
+}
+
+func TestAPaidMonthThatEndsByItselfBeginsANewPeriod(t *testing.T) {
+	for name, end := range map[string][]any{
+		"until":        {"until", "renewal"},
+		"ttl and then": {"ttl", "31d", "then", object{"plan": "free"}},
+	} {
+		cases{name: func(a account) {
+			a.withPlans()
+			a.goTo(time.January, 10)
+			a.override("plan", "pro", "ttl", "14d")
+			a.take(5000)
+			a.goTo(time.January, 20)
+			a.override(append(end, "plan", "pro", "starts_on", 20)...)
+			a.take(500)
+			a.wantLeft(4500)
+			a.wantWaitUntil(4501, time.February, 20)
+		}}.run(t)
+	}
 }

@@ -24,21 +24,21 @@ const WAIT = ["maxWaitMs", "signal"];
 const BUDGET = ["anonymous", "also", "priority"];
 const CHARGE = ["cost", "costs", ...BUDGET, "requestId"];
 const HOLD = ["cost", "costs", ...BUDGET, "ttlMs"];
-const TERMS = ["limits", "plan", "startsOn", "action", "ttlMs", "then", "reason"];
+const TERMS = ["limits", "plan", "startsOn", "action", "ttlMs", "until", "then", "reason"];
 const warnUnknown = {
   client: optionChecker("Client", ["endpoints", "token", "ca", "plainToken", "timeoutMs", "onUnavailable", "onError"]),
   take: optionChecker("take", [...CHARGE, ...WAIT, "overdraw", "headers"]),
   takeInBatch: optionChecker("a take in takeBatch", ["policy", "key", ...CHARGE, "overdraw", "headers"]),
   takeBatch: optionChecker("takeBatch", ["atomic"]),
   peek: optionChecker("peek", BUDGET),
-  usage: optionChecker("usage", ["limitName", "prefix", "key", "search", "above", "window", "limit"]),
+  usage: optionChecker("usage", ["limitName", "prefix", "key", "search", "above", "window", "endedAfter", "endedBy", "limit"]),
   refund: optionChecker("refund", [...CHARGE, "receipt", "withinMs"]),
   reset: optionChecker("reset", ["anonymous", "keepUsage"]),
   pause: optionChecker("pause", ["anonymous", "durationMs"]),
   unblock: optionChecker("unblock", ["anonymous"]),
   setOverride: optionChecker("setOverride", ["key", "network", ...TERMS]),
-  setPlan: optionChecker("setPlan", ["startsOn", "ttlMs", "then", "reason"]),
-  ban: optionChecker("ban", ["ttlMs", "reason"]),
+  setPlan: optionChecker("setPlan", ["startsOn", "ttlMs", "until", "then", "reason"]),
+  ban: optionChecker("ban", ["ttlMs", "until", "reason"]),
   addCredits: optionChecker("addCredits", ["id", "amount", "expiresAt", "reason"]),
   removeOverride: optionChecker("removeOverride", ["key", "network", "action"]),
   events: optionChecker("events", ["past", "signal"]),
@@ -280,8 +280,8 @@ export class Client {
     warnUnknown.setPlan(options);
     checkOneKey(key);
     check(isText(plan), "plan must be the name of a plan; to remove one, use removeOverride");
-    const { startsOn, ttlMs, then, reason } = options;
-    return this.setOverride(policy, { key, plan, startsOn, ttlMs, then, reason });
+    const { startsOn, ttlMs, until, then, reason } = options;
+    return this.setOverride(policy, { key, plan, startsOn, ttlMs, until, then, reason });
   }
 
   /** Returns the override that has the key's `plan`, if any, also beneath a ban or another temporary override. */
@@ -310,7 +310,8 @@ export class Client {
   async ban(policy: string, key: string, options: BanOptions = {}): Promise<Override> {
     warnUnknown.ban(options);
     checkOneKey(key);
-    return this.setOverride(policy, { key, action: "ban", ttlMs: options.ttlMs, reason: options.reason });
+    const { ttlMs, until, reason } = options;
+    return this.setOverride(policy, { key, action: "ban", ttlMs, until, reason });
   }
 
   /** Ends the ban of one key, if there is one. For a prefix, use `removeOverride`. The token needs the role `write`. */

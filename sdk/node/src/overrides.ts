@@ -1,5 +1,5 @@
 import { NotAppliedError } from "./errors.js";
-import { check, checkCount, checkKey, checkPolicy, isText } from "./request.js";
+import { check, checkCount, checkKey, checkPolicy, encodeMoment, isText, type Moment } from "./request.js";
 
 /** A limit as a policy document has it, such as `{ rate: 100, per: "1m" }`. */
 export interface Limit {
@@ -40,19 +40,22 @@ export interface OverrideOptions extends OverrideId {
   action?: "allow" | "deny" | "ban";
   /** Remove the override after this time; never by default. */
   ttlMs?: number;
-  /** With `plan` and `ttlMs`: the plan that follows. By default, the key returns to the plan that it has now. */
+  /** Instead of `ttlMs`: a time, or `"renewal"` for the end of the key's current window of its billed limit. */
+  until?: Moment;
+  /** With `plan`, and `ttlMs` or `until`: the plan that follows. By default, the key returns to the plan that it has now. */
   then?: string;
   reason?: string;
 }
 
-export type PlanOptions = Pick<OverrideOptions, "startsOn" | "ttlMs" | "then" | "reason">;
-export type BanOptions = Pick<OverrideOptions, "ttlMs" | "reason">;
+export type PlanOptions = Pick<OverrideOptions, "startsOn" | "ttlMs" | "until" | "then" | "reason">;
+export type BanOptions = Pick<OverrideOptions, "ttlMs" | "until" | "reason">;
 
 /** An override as the cluster has stored it. */
 export interface Override extends Omit<OverrideOptions, "ttlMs" | "then"> {
   startsOn?: number;
   /** Missing if it never expires. */
   expiresInMs?: number;
+  until?: Date;
   author?: string;
   at?: Date;
   /** The policy's revision after the last change of this override. */
@@ -65,7 +68,7 @@ export interface Override extends Omit<OverrideOptions, "ttlMs" | "then"> {
   replaced?: Override[];
 }
 
-type Converted = "startsOn" | "expiresInMs" | "at" | "next" | "fromFile" | "replaced";
+type Converted = "startsOn" | "expiresInMs" | "until" | "at" | "next" | "fromFile" | "replaced";
 
 export interface WireOverride extends Omit<Override, Converted> {
   then?: WireOverride;
@@ -73,6 +76,7 @@ export interface WireOverride extends Omit<Override, Converted> {
   from_file?: boolean;
   starts_on?: number;
   expires_in_ms?: number;
+  until?: string;
   at?: string;
 }
 
@@ -114,7 +118,8 @@ export function encodeOverride(options: OverrideOptions): string {
   if (ttlMs !== undefined) checkCount("ttlMs", ttlMs, 1000);
   check(options.then === undefined || isText(options.then), "then must be the name of a plan");
   const [ttl, then] = [ttlMs && `${ttlMs}ms`, options.then && { plan: options.then }];
-  const body = { key, network, limits, plan, starts_on: billingDay(startsOn), action, reason, ttl, then };
+  const until = options.until === undefined ? undefined : encodeMoment("until", options.until);
+  const body = { key, network, limits, plan, starts_on: billingDay(startsOn), action, reason, ttl, until, then };
   // JSON would turn NaN into null, and a limit would get its default instead.
   return JSON.stringify(body, (name, value) => {
     const valid = typeof value !== "bigint" && (typeof value !== "number" || Number.isSafeInteger(value));
@@ -125,11 +130,12 @@ export function encodeOverride(options: OverrideOptions): string {
 
 export function toOverride(wire: WireOverride): Override {
   const { key, starts_on: startsOn, expires_in_ms: expiresInMs, from_file: fromFile, ...others } = wire;
-  const { at, then, replaced, ...rest } = others;
+  const { at, until, then, replaced, ...rest } = others;
   const override: Override = rest;
   if (key) override.key = key;
   if (startsOn) override.startsOn = startsOn;
   if (expiresInMs) override.expiresInMs = expiresInMs;
+  if (until) override.until = new Date(until);
   if (at) override.at = new Date(at);
   if (then) override.next = toOverride(then); // a field named `then` would look like a promise
   if (fromFile) override.fromFile = true;

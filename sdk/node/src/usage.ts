@@ -13,6 +13,13 @@ export interface UsageOptions {
   above?: string;
   /** `"current"` (default), `"previous"`, `"all"`, or a date or time inside the window. */
   window?: Moment;
+  /**
+   * Instead of `window`: only finished rows whose end is after this. A job that passes the `endedBy` of its last list gets each
+   * row once.
+   */
+  endedAfter?: Moment;
+  /** Instead of `window`: only finished rows whose end is not after this; now by default. */
+  endedBy?: Moment;
   /** How many rows; 1000 by default. */
   limit?: number;
 }
@@ -48,7 +55,9 @@ export interface UsageList {
   usage: Usage[];
   /** How many rows match, including those beyond `limit`. */
   total: number;
-  /** Why rows may be missing or too low. Only a key's listing can have it, while another shard is unavailable. */
+  /** With `endedAfter` or `endedBy`: up to when the rows have ended. */
+  endedBy?: Date;
+  /** Why rows may be missing or too low: a key's listing has left out a shard that is unavailable, or they are no longer kept. */
   incomplete?: string[];
 }
 
@@ -68,6 +77,7 @@ export interface WireUsageList {
     overflow?: boolean;
   }[];
   total: number;
+  ended_by?: string;
   incomplete?: string[];
 }
 
@@ -75,9 +85,11 @@ export const USAGE_ATTEMPT_MS = 60_000; // millions of keys take several seconds
 
 export function usagePath(policy: string, options: UsageOptions): string {
   const { limitName, prefix, key, search, above, limit } = options;
-  const window = options.window === undefined ? undefined : encodeMoment("window", options.window);
+  const moment = (name: "window" | "endedAfter" | "endedBy") =>
+    options[name] === undefined ? undefined : encodeMoment(name, options[name]);
+  const times = { window: moment("window"), ended_after: moment("endedAfter"), ended_by: moment("endedBy") };
   const query = new URLSearchParams({ policy });
-  for (const [name, value] of Object.entries({ limit_name: limitName, prefix, key, search, above, window, limit })) {
+  for (const [name, value] of Object.entries({ limit_name: limitName, prefix, key, search, above, ...times, limit })) {
     if (value !== undefined) query.set(name, String(value));
   }
   return `/v1/usage?${query.toString()}`;
@@ -98,5 +110,10 @@ export function toUsageList(wire: WireUsageList): UsageList {
     windowEnd: row.window_end ? new Date(row.window_end) : null,
     overflow: row.overflow ?? false,
   }));
-  return { usage, total: wire.total, ...(wire.incomplete ? { incomplete: wire.incomplete } : {}) };
+  return {
+    usage,
+    total: wire.total,
+    ...(wire.ended_by ? { endedBy: new Date(wire.ended_by) } : {}),
+    ...(wire.incomplete ? { incomplete: wire.incomplete } : {}),
+  };
 }

@@ -5,6 +5,7 @@ import http.server
 import inspect
 import socket
 import threading
+import time
 from datetime import datetime, timedelta, timezone
 from urllib.parse import urlsplit
 
@@ -99,6 +100,21 @@ def test_grants_and_billing_days(connect, endpoints, policy):
         client.set_plan(p, "new", "pro", ttl="14d")
     trial = client.set_plan(p, "new", "pro", ttl=timedelta(hours=1))
     assert (trial.starts_on, trial.then.plan, trial.then.expires_in) == (17, "pro", None)
+
+
+def test_renewals_and_exports(connect, endpoints, policy):
+    window = {"name": "w", "algorithm": "fixed_window", "rate": 5, "per": "1s", "keep": 100}
+    client, p = connect(endpoints), policy(window, plans={"pro": [{"name": "w", "rate": 9}]})
+    end = datetime.now(timezone.utc).replace(microsecond=0) + timedelta(days=9)
+    assert client.set_plan(p, "k", "pro", until=end, then="pro").until == end
+    assert client.ban(p, "other", until="renewal").until.microsecond == 0
+    found = client.usage(p, ended_after=end.date() - timedelta(days=20))
+    client.take(p, "k", cost=3)
+    deadline = time.monotonic() + 30
+    while not found.usage and time.monotonic() < deadline:
+        found = client.usage(p, ended_after=found.ended_by)
+    assert [row.used for row in found.usage] == [3]
+    assert client.usage(p, ended_after=found.ended_by).usage == []
 
 
 def test_numbers_and_times_as_other_programs_write_them(connect, endpoints, policy):

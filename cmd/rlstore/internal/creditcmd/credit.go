@@ -30,6 +30,7 @@ func newAdd(a *cli.App) *cobra.Command {
 		Use:   "add POLICY KEY AMOUNT --id ID",
 		Short: "Give a key prepaid tokens",
 		Long: `Give a key prepaid tokens. It spends them once the allowance of its limit with credits: true is used up.
+AMOUNT counts that limit's unit: with microdollars, 25000000 is 25 dollars.
 A key gets each id only once, so the command is safe to repeat.`,
 		Example:     `  rlstore credit add api acme 5000 --id pay_1042 --expires 365d --reason "top-up"`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
@@ -52,16 +53,17 @@ A key gets each id only once, so the command is safe to repeat.`,
 			if err != nil {
 				return err
 			}
-			done := fmt.Sprint("added ", res.Amount)
+			units := cli.UnitsOf(ctx, c, grant.Policy)
+			done := "added " + units.Credits(res.Amount)
 			if res.Spent > 0 { // nothing else can spend a new grant
-				done += fmt.Sprintf(", of which %d paid a debt", res.Spent)
+				done += fmt.Sprintf(", of which %s paid a debt", units.Credits(res.Spent))
 			}
 			var debt int64
 			if res.Balance == 0 {
 				list, _ := c.Credits(ctx, grant.Policy, grant.Key) // the grant is added, so this must not fail the command
 				debt = list.Debt
 			}
-			return printChange(a, res, debt, done, "was added before")
+			return printChange(a, res, units, debt, done, "was added before")
 		}),
 	}
 	flags := cmd.Flags()
@@ -79,14 +81,14 @@ func checkID(id string) error {
 	return nil
 }
 
-func printChange(a *cli.App, res api.CreditResponse, debt int64, done, ifDuplicate string) error {
+func printChange(a *cli.App, res api.CreditResponse, units cli.Units, debt int64, done, ifDuplicate string) error {
 	return a.Print(res, func(w io.Writer) {
 		if res.Duplicate {
 			done = fmt.Sprintf("duplicate: grant %q %s", res.ID, ifDuplicate)
 		}
-		fmt.Fprintf(w, "%s; the balance of %q is %d", done, res.Key, res.Balance)
+		fmt.Fprintf(w, "%s; the balance of %q is %s", done, res.Key, units.Credits(res.Balance))
 		if debt > 0 {
-			fmt.Fprintf(w, ", and it still owes %d", debt)
+			fmt.Fprintf(w, ", and it still owes %s", units.Credits(debt))
 		}
 		fmt.Fprintln(w)
 	})
@@ -108,7 +110,9 @@ func newVoid(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printChange(a, res, 0, fmt.Sprintf("voided %d, and %d stay spent", res.Voided, res.Spent), "was voided before")
+			units := cli.UnitsOf(ctx, c, args[0])
+			done := fmt.Sprintf("voided %s, and %s stay spent", units.Credits(res.Voided), units.Credits(res.Spent))
+			return printChange(a, res, units, 0, done, "was voided before")
 		}),
 	}
 	cmd.Flags().StringVar(&id, "id", "", "the `id` of the grant (required)")
@@ -138,12 +142,12 @@ func newList(a *cli.App) *cobra.Command {
 			case a.WantsCSV():
 				return usagecsv.WriteGrants(a.Stdout, list.Grants)
 			}
-			return a.Print(list, func(w io.Writer) { writeList(w, list) })
+			return a.Print(list, func(w io.Writer) { writeList(w, list, cli.UnitsOf(ctx, c, args[0]).Credits) })
 		}),
 	}
 }
 
-func writeList(w io.Writer, list api.CreditList) {
+func writeList(w io.Writer, list api.CreditList, amount func(tokens int64) string) {
 	if len(list.Grants) == 0 {
 		fmt.Fprintln(w, "There are no grants.")
 	} else {
@@ -153,11 +157,12 @@ func writeList(w io.Writer, list api.CreditList) {
 			if g.ExpiresAt != nil {
 				expires = g.ExpiresAt.Format(time.RFC3339)
 			}
-			cli.WriteRow(w, g.Key, g.ID, g.Amount, g.Remaining, g.Spent, g.Expired, g.Voided, expires, cmp.Or(g.Reason, "-"))
+			cli.WriteRow(w, g.Key, g.ID, amount(g.Amount), amount(g.Remaining), amount(g.Spent), amount(g.Expired), amount(g.Voided),
+				expires, cmp.Or(g.Reason, "-"))
 		}
-		fmt.Fprintf(w, "\nThe balance is %d.\n", list.Balance)
+		fmt.Fprintf(w, "\nThe balance is %s.\n", amount(list.Balance))
 	}
 	if list.Debt > 0 {
-		fmt.Fprintf(w, "The debt is %d. A key's next tokens pay its debt first.\n", list.Debt)
+		fmt.Fprintf(w, "The debt is %s. A key's next tokens pay its debt first.\n", amount(list.Debt))
 	}
 }

@@ -31,6 +31,7 @@ type overrideSetOptions struct {
 	limits  []string
 	action  string
 	ttl     string
+	until   string
 
 	plan, startsOn, then string
 
@@ -46,7 +47,8 @@ func newOverrideSet(a *cli.App) *cobra.Command {
 --limit name=burst,rate=100,per=1s,burst=200
 
 --plan gives it one of the policy's plans instead. Without --starts-on, the key keeps its
-billing day. After an override with --ttl, a key returns to its plan, or moves to that of --then.
+billing day. After an override with --ttl or --until, a key returns to its plan, or moves to that
+of --then. For a downgrade at the end of the paid period, use --until renewal.
 
 --action allow lets every take pass without a charge. --action deny and --limit rate=0 deny
 every take. On a limit with credits, rate=0 only means that there is no allowance.
@@ -60,11 +62,11 @@ are addresses or networks inside it. An exact key wins, then the smallest networ
 longest pattern. A ban wins over all of them.
 
 With -f, the overrides come from a YAML file with the fields key or network, limits or action
-or plan, starts_on, reason, ttl and then. Separate several overrides with "---".
+or plan, starts_on, reason, ttl or until, and then. Separate several overrides with "---".
 With -f and --action, the file has an address or a network on each line, and comments after # or ;.`,
 		Example: `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
-  rlstore policy override set api acme --plan pro --ttl 12d --then free
+  rlstore policy override set api acme --plan pro --until renewal --then free
   rlstore policy override set api acme --action ban --ttl 30d
   rlstore policy override set api --network 10.0.0.0/8 --action allow
   rlstore policy override set api -f blocklist.txt --action ban --ttl 2d`,
@@ -78,9 +80,10 @@ With -f and --action, the file has an address or a network on each line, and com
 	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow, deny or ban")
 	cmd.Flags().StringVar(&o.plan, "plan", "", "a `plan` of the policy, instead of --limit")
 	cmd.Flags().StringVar(&o.startsOn, "starts-on", "", "with --plan: the `day` on which the key's months start, 1 to 31")
-	cmd.Flags().StringVar(&o.then, "then", "", "with --plan and --ttl: the `plan` that follows")
+	cmd.Flags().StringVar(&o.then, "then", "", "with --plan, and --ttl or --until: the `plan` that follows")
 	cmd.Flags().StringVar(&o.network, "network", "", "a `network` such as 10.0.0.0/8, instead of KEY")
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
+	cmd.Flags().StringVar(&o.until, "until", "", "instead of --ttl: a date and `time`, or renewal for the end of the key's billing period")
 	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides, or with --action, with networks; - is standard input")
 	return a.AcceptSecret(cmd)
 }
@@ -93,8 +96,8 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 	if o.plan != "" || o.startsOn != "" || o.then != "" {
 		return nil, cli.Usagef("-f can't be combined with --plan, --starts-on or --then; put them in the file")
 	}
-	if len(args) > 1 || len(o.limits) > 0 || o.network != "" || o.ttl != "" && o.action == "" {
-		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit or --ttl; put them in the file")
+	if len(args) > 1 || len(o.limits) > 0 || o.network != "" || o.ttl+o.until != "" && o.action == "" {
+		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --ttl or --until; put them in the file")
 	}
 	text, err := policyfiles.Read(a, o.file)
 	if err != nil {
@@ -149,8 +152,8 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 		return nil, cli.Usagef("KEY is not valid UTF-8")
 	case o.startsOn != "" && o.plan == "":
 		return nil, cli.Usagef("--starts-on needs --plan; with --limit, use the field starts_on")
-	case o.then != "" && (o.plan == "" || o.ttl == ""):
-		return nil, cli.Usagef("--then needs --plan and --ttl, as in --plan pro --ttl 12d --then free")
+	case o.then != "" && (o.plan == "" || o.ttl+o.until == ""):
+		return nil, cli.Usagef("--then needs --plan and --ttl or --until, as in --plan pro --until renewal --then free")
 	case len(o.limits) == 0 && o.action == "" && o.plan == "":
 		return nil, cli.Usagef("missing --limit, such as --limit rate=100,per=1s, or --action or --plan")
 	}
@@ -174,7 +177,7 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 		doc["then"] = map[string]string{"plan": o.then}
 	}
 	for field, value := range map[string]string{
-		"network": o.network, "action": o.action, "ttl": o.ttl, "plan": o.plan, "starts_on": o.startsOn,
+		"network": o.network, "action": o.action, "ttl": o.ttl, "until": o.until, "plan": o.plan, "starts_on": o.startsOn,
 	} {
 		if value != "" {
 			doc[field] = value

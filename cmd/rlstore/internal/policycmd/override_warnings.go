@@ -210,7 +210,7 @@ func warnAboutNeighbors(w io.Writer, policy string, c overrideChange) {
 
 // warnAboutStartDay warns if a month of an override starts on the 1st, but the policy's month doesn't.
 func warnAboutStartDay(w io.Writer, p *api.Policy, c overrideChange) {
-	if c.new.TTL != 0 && c.day != 0 { // temporary limits keep the key's day
+	if c.new.IsTemporary() && c.day != 0 { // temporary limits keep the key's day
 		return
 	}
 	for _, l := range c.new.Limits {

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,12 +32,15 @@ func newList(a *cli.App) *cobra.Command {
 		Long: `Show how much each key has used, with the largest share of a limit first. Keys that have used
 nothing have no row. Finished windows are available if the limit has the field keep.
 
+For bills, use --ended-after and --ended-by. If each run begins where the last one has ended, you get
+every row exactly once, whatever the keys' billing days are.
+
 --wide adds how the tokens were paid: USED is the sum of INCLUDED, FROM CREDITS, OWED and OVERAGE.
 
 -o csv prints all rows, in any order, unless you set -n. It prints nothing until all of them have
 arrived. --timeout limits how long the command retries, not how long a large list may take.`,
 		Example: `  rlstore usage list api --above 80%
-  rlstore usage list api --window previous --wide -o csv > last-month.csv`,
+  rlstore usage list api --ended-after 2026-11-01 --ended-by 2026-12-01 --wide -o csv > bills.csv`,
 		SuggestFor:  []string{"export", "get", "show"},
 		Annotations: cli.NeedsRole(api.RoleRead, cli.PrintsCSV),
 		Args:        cli.ArgsBetween(1, 1),
@@ -60,7 +64,10 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 			defer warnIncomplete(a, list.Incomplete)
 			var hidesParts bool // JSON has them all
 			err = a.Print(list, func(w io.Writer) {
-				writeList(w, list, q.Wide)
+				writeList(w, list, q.Wide, cli.UnitsOf(ctx, c, q.Policy))
+				if list.EndedBy != nil {
+					fmt.Fprintf(w, "\n%s\n", nextExport(*list.EndedBy))
+				}
 				hidesParts = !q.Wide && slices.ContainsFunc(list.Usage, exceedsAllowance)
 			})
 			if hidesParts {
@@ -78,6 +85,8 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 	flags.StringVar(&q.Above, "above", "", "only keys that have used more than this `share` of a limit, such as 80%")
 	flags.StringVar(&q.Window, "window", "",
 		"the `window`: current (the default), previous, all, or a date or time inside it, such as 2026-11-05")
+	flags.StringVar(&q.EndedAfter, "ended-after", "", "instead of --window: only finished rows whose end is after this date or `time`")
+	flags.StringVar(&q.EndedBy, "ended-by", "", "instead of --window: only finished rows whose end is not after this date or `time` (default now)")
 	flags.IntVarP(&q.Limit, "limit", "n", 0,
 		fmt.Sprintf("largest `number` of rows (default %d, or all with -o csv)", api.DefaultUsageRows))
 	flags.BoolVar(&q.Wide, "wide", false, "add the columns included, from_credits, owed and overage")
@@ -85,6 +94,10 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 }
 
 const wideHint = "Some of this usage was paid with credits, is owed, or is overage. To see how much, add --wide."
+
+func nextExport(endedBy time.Time) string {
+	return fmt.Sprintf("These rows have ended by %s. To get those that follow, use that as --ended-after.", endedBy.Format(time.RFC3339Nano))
+}
 
 func exceedsAllowance(u api.Usage) bool { return u.FromCredits+u.Owed+u.Overage > 0 }
 
@@ -98,7 +111,7 @@ func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, a *cli.Ap
 		defer os.Remove(f.Name())
 	}
 	defer f.Close()
-	err = downloadWide(ctx, c, q, f)
+	endedBy, err := downloadWide(ctx, c, q, f)
 	if incomplete, ok := errors.AsType[*client.IncompleteError](err); ok {
 		defer warnIncomplete(a, incomplete.Reasons)
 	} else if err != nil {
@@ -119,18 +132,21 @@ func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, a *cli.Ap
 	if hidesParts {
 		fmt.Fprintln(a.Stderr, wideHint)
 	}
+	if !endedBy.IsZero() && q.EndedBy == "" {
+		fmt.Fprintln(a.Stderr, nextExport(endedBy))
+	}
 	return nil
 }
 
 // downloadWide asks for the wide columns even if q doesn't, because they decide whether to print [wideHint].
-func downloadWide(ctx context.Context, c *client.Client, q api.UsageQuery, w io.Writer) error {
+func downloadWide(ctx context.Context, c *client.Client, q api.UsageQuery, w io.Writer) (endedBy time.Time, err error) {
 	wide := q
 	wide.Wide = true
-	err := c.UsageCSV(ctx, wide, w)
+	endedBy, err = c.ExportUsage(ctx, wide, w)
 	if p, ok := errors.AsType[*api.Problem](err); ok && p.Code == api.InvalidRequest && !q.Wide {
-		return c.UsageCSV(ctx, q, w) // nodes before 0.5.0 refuse the parameter
+		return c.ExportUsage(ctx, q, w) // nodes before 0.5.0 refuse the parameter
 	}
-	return err
+	return endedBy, err
 }
 
 func warnIncomplete(a *cli.App, reasons []string) {
@@ -139,7 +155,7 @@ func warnIncomplete(a *cli.App, reasons []string) {
 	}
 }
 
-func writeList(w io.Writer, list api.UsageList, wide bool) {
+func writeList(w io.Writer, list api.UsageList, wide bool, units cli.Units) {
 	if len(list.Usage) == 0 {
 		fmt.Fprintln(w, "No usage matches. Keys that have used nothing have no row.")
 		return
@@ -155,9 +171,10 @@ func writeList(w io.Writer, list api.UsageList, wide bool) {
 	}
 	cli.WriteRow(w, header...)
 	for _, u := range list.Usage {
+		amount := func(tokens int64) string { return units.Tokens(u.LimitName, tokens) }
 		limit, share, window := "-", "-", "-"
 		if !u.Overflow {
-			limit = fmt.Sprint(u.Limit)
+			limit = amount(u.Limit)
 		}
 		if u.Limit > 0 {
 			share = fmt.Sprintf("%d%%", u.Used/u.Limit*100+u.Used%u.Limit*100/u.Limit) // 100% means used up
@@ -165,8 +182,11 @@ func writeList(w io.Writer, list api.UsageList, wide bool) {
 		if u.WindowStart != nil && u.WindowEnd != nil {
 			window = windowText(*u.WindowStart, *u.WindowEnd)
 		}
-		cells := []any{u.Key, u.LimitName, u.Used, limit, share, window, u.Unconfirmed}[:narrow]
+		cells := []any{u.Key, u.LimitName, amount(u.Used), limit, share, window, amount(u.Unconfirmed)}[:narrow]
 		for _, part := range usagecsv.Parts(&u, "-") {
+			if tokens, err := strconv.ParseInt(part, 10, 64); err == nil {
+				part = amount(tokens)
+			}
 			cells = append(cells, part)
 		}
 		cli.WriteRow(w, cells[:len(header)]...)

@@ -115,10 +115,8 @@ class BaseClient(ABC, Generic[C]):
         fail_open = self._if_open(lambda: [_wire.open_decision() for _ in requests], *requests)
         return Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, fail_open)
 
-    def _usage_call(self, window: _wire.Moment | date | None, **filters: str | int | None) -> Call[UsageList]:
-        if isinstance(window, date):  # without a time zone, the node reads it in the policy's
-            window = window.isoformat()
-        filters["window"] = None if window is None else _wire.moment("window", window)
+    def _usage_call(self, times: dict[str, _wire.Moment | date | None], **filters: str | int | None) -> Call[UsageList]:
+        filters.update({name: _wire.local_moment(name, value) for name, value in times.items() if value is not None})
         query = urlencode({name: value for name, value in filters.items() if value is not None})
         return Call(f"/v1/usage?{query}", {}, _wire.usage_list, method="GET", slow=True)
 

@@ -120,6 +120,8 @@ class Client(BaseClient[BlockingTransport]):
         search: str | None = None,
         above: str | None = None,
         window: _wire.Moment | date | None = None,
+        ended_after: _wire.Moment | date | None = None,
+        ended_by: _wire.Moment | date | None = None,
         limit: int | None = None,
     ) -> UsageList:
         """List how much each key has used, with the largest share of a limit first. It needs the role read.
@@ -130,16 +132,19 @@ class Client(BaseClient[BlockingTransport]):
             search: Only keys that contain this, in upper or lower case.
             above: Only rows that have used more than this share of their limit, such as "80%".
             window: "current" (the default), "previous", "all", or a date or time inside the window.
+            ended_after: Instead of `window`, only finished rows whose end is after this. A job that passes the
+                `ended_by` of its last list gets each row once.
+            ended_by: Instead of `window`, only finished rows whose end is not after this; now by default.
             limit: How many rows; 1000 by default.
         """
         call = self._usage_call(
+            {"window": window, "ended_after": ended_after, "ended_by": ended_by},
             policy=policy,
             limit_name=limit_name,
             prefix=prefix,
             key=key,
             search=search,
             above=above,
-            window=window,
             limit=limit,
         )
         return self._call(call)
@@ -228,6 +233,7 @@ class Client(BaseClient[BlockingTransport]):
         starts_on: int | str | None = None,
         action: Literal["allow", "deny", "ban"] | None = None,
         ttl: _wire.Lifetime = None,
+        until: _wire.Until = None,
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
@@ -238,9 +244,10 @@ class Client(BaseClient[BlockingTransport]):
             plan: One of the policy's plans.
             starts_on: With a plan, the day on which the key's month starts. By default, the key keeps its day.
             ttl: The seconds, or the timedelta, after which the override ends. By default, it stays.
+            until: Instead of `ttl`, a time, or "renewal" for the end of the key's current window of its billed limit.
             then: With a plan and a ttl, the plan that follows. By default, the key returns to the plan that it has now.
         """
-        terms = _wire.override_terms(limits, ttl, then, plan=plan, starts_on=starts_on, action=action, reason=reason)
+        terms = _wire.override_terms(limits, ttl, until, then, starts_on, plan=plan, action=action, reason=reason)
         body = _wire.override_id(key, network) | terms
         if then is not None:
             _wire.check_then_works(self._call(self._cluster_call()))
@@ -260,6 +267,7 @@ class Client(BaseClient[BlockingTransport]):
         *,
         starts_on: int | str | None = None,
         ttl: _wire.Lifetime = None,
+        until: _wire.Until = None,
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
@@ -269,12 +277,16 @@ class Client(BaseClient[BlockingTransport]):
         """
         _wire.check_one_key(key)
         _wire.string("plan", plan)
-        return self.set_override(policy, key, plan=plan, starts_on=starts_on, ttl=ttl, then=then, reason=reason)
+        return self.set_override(
+            policy, key, plan=plan, starts_on=starts_on, ttl=ttl, until=until, then=then, reason=reason
+        )
 
-    def ban(self, policy: str, key: str, *, ttl: _wire.Lifetime = None, reason: str | None = None) -> Override:
+    def ban(
+        self, policy: str, key: str, *, ttl: _wire.Lifetime = None, until: _wire.Until = None, reason: str | None = None
+    ) -> Override:
         """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
         _wire.check_one_key(key)
-        return self.set_override(policy, key, action="ban", ttl=ttl, reason=reason)
+        return self.set_override(policy, key, action="ban", ttl=ttl, until=until, reason=reason)
 
     def lift_ban(self, policy: str, key: str) -> None:
         """End the ban of one key, if there is one. For a pattern, use `remove_override`. It needs the role write."""
@@ -460,17 +472,19 @@ class AsyncClient(BaseClient[AsyncTransport]):
         search: str | None = None,
         above: str | None = None,
         window: _wire.Moment | date | None = None,
+        ended_after: _wire.Moment | date | None = None,
+        ended_by: _wire.Moment | date | None = None,
         limit: int | None = None,
     ) -> UsageList:
         """List how much each key has used, like `Client.usage`."""
         call = self._usage_call(
+            {"window": window, "ended_after": ended_after, "ended_by": ended_by},
             policy=policy,
             limit_name=limit_name,
             prefix=prefix,
             key=key,
             search=search,
             above=above,
-            window=window,
             limit=limit,
         )
         return await self._call(call)
@@ -542,11 +556,12 @@ class AsyncClient(BaseClient[AsyncTransport]):
         starts_on: int | str | None = None,
         action: Literal["allow", "deny", "ban"] | None = None,
         ttl: _wire.Lifetime = None,
+        until: _wire.Until = None,
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
         """Give a key or a network a plan, limits or an action, like `Client.set_override`."""
-        terms = _wire.override_terms(limits, ttl, then, plan=plan, starts_on=starts_on, action=action, reason=reason)
+        terms = _wire.override_terms(limits, ttl, until, then, starts_on, plan=plan, action=action, reason=reason)
         body = _wire.override_id(key, network) | terms
         if then is not None:
             _wire.check_then_works(await self._call(self._cluster_call()))
@@ -566,18 +581,23 @@ class AsyncClient(BaseClient[AsyncTransport]):
         *,
         starts_on: int | str | None = None,
         ttl: _wire.Lifetime = None,
+        until: _wire.Until = None,
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
         """Give one key a plan, like `Client.set_plan`."""
         _wire.check_one_key(key)
         _wire.string("plan", plan)
-        return await self.set_override(policy, key, plan=plan, starts_on=starts_on, ttl=ttl, then=then, reason=reason)
+        return await self.set_override(
+            policy, key, plan=plan, starts_on=starts_on, ttl=ttl, until=until, then=then, reason=reason
+        )
 
-    async def ban(self, policy: str, key: str, *, ttl: _wire.Lifetime = None, reason: str | None = None) -> Override:
+    async def ban(
+        self, policy: str, key: str, *, ttl: _wire.Lifetime = None, until: _wire.Until = None, reason: str | None = None
+    ) -> Override:
         """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
         _wire.check_one_key(key)
-        return await self.set_override(policy, key, action="ban", ttl=ttl, reason=reason)
+        return await self.set_override(policy, key, action="ban", ttl=ttl, until=until, reason=reason)
 
     async def lift_ban(self, policy: str, key: str) -> None:
         """End the ban of one key, if there is one. For a pattern, use `remove_override`. It needs the role write."""

@@ -135,6 +135,8 @@ class Override:
     """What the key returns to after this temporary override."""
     replaced: Sequence["Override"] = field(default=(), compare=False)
     """Only in the result of a write: what it has ended for good, such as a trial, a deny or the key's own limits."""
+    until: datetime | None = None
+    """When it ends, if it was written with `until`."""
 
 
 @dataclass(slots=True)
@@ -193,4 +195,6 @@ class UsageList:
     total: int
     """How many rows match, including those beyond the limit."""
     incomplete: tuple[str, ...] = ()
-    """Why rows may be missing or too low. Only a key's listing can have any, while another shard is unavailable."""
+    """Why rows may be missing or too low. A shard was left out of a key's listing, or they are no longer kept."""
+    ended_by: datetime | None = None
+    """With `ended_after` or `ended_by`: up to when the rows have ended."""

@@ -8,7 +8,7 @@ import math
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from typing import Any, NamedTuple, TypeGuard, TypeVar
 from urllib.parse import quote
 
@@ -20,6 +20,7 @@ Json = dict[str, Any]
 Limits = Sequence[Mapping[str, Any]] | None
 Lifetime = float | timedelta | None  # of an override; a number is seconds
 Moment = datetime | float | str  # a number is a Unix time in seconds
+Until = Moment | date | None
 
 MAX_KEY = 512  # bytes
 MAX_COST = 2**53 - 1
@@ -64,6 +65,11 @@ def moment(name: str, value: Moment) -> str:
         wanted = "a datetime with a time zone, such as timezone.utc, or a Unix time in seconds"
         raise invalid(f"{name} must be {wanted}, not {value!r:.60}")
     return value.astimezone(timezone.utc).isoformat()
+
+
+def local_moment(name: str, value: Moment | date) -> str:
+    """Like `moment`, but also for a date, or a time without a zone. The node reads those in the policy's."""
+    return value.isoformat() if isinstance(value, date) else moment(name, value)
 
 
 def _costs(costs: object) -> dict[str, int]:
@@ -182,10 +188,11 @@ def _billing_day(day: object) -> int | None:
 
 
 def override_terms(
-    limits: Limits, lifetime: Lifetime, then: str | None, starts_on: int | str | None, **others: str | None
+    limits: Limits, lifetime: Lifetime, until: Until, then: str | None, starts_on: int | str | None, **others: object
 ) -> Json:
     """The node checks the limits and the texts. Here they only have to be JSON."""
     day = _billing_day(starts_on)
+    others["until"] = None if until is None else local_moment("until", until)
     try:
         terms = {"limits": limits and [dict(limit) for limit in limits], "starts_on": day, **others}
         json.dumps(terms, allow_nan=False, ensure_ascii=False).encode()
@@ -236,7 +243,8 @@ def _usage(r: Json) -> Usage:
 
 
 def usage_list(r: Json) -> UsageList:
-    return UsageList([_usage(row) for row in r["usage"]], r["total"], tuple(r.get("incomplete", ())))
+    rows = [_usage(row) for row in r["usage"]]
+    return UsageList(rows, r["total"], tuple(r.get("incomplete", ())), parse_time(r.get("ended_by")))
 
 
 def refund(r: Json) -> Refund:
@@ -252,8 +260,9 @@ def override(r: Json) -> Override:
     terms = r.get("limits", []), r.get("action"), expires_in, r.get("reason")
     plan = r.get("plan"), r.get("starts_on")
     then = override(r["then"]) if "then" in r else None
+    until = parse_time(r.get("until"))
     replaced = tuple(override(each) for each in r.get("replaced", ()))
-    return Override(r["key"] or None, r.get("network"), *terms, r["revision"], *plan, then, replaced)
+    return Override(r["key"] or None, r.get("network"), *terms, r["revision"], *plan, then, replaced, until)
 
 
 def explained_plan(r: Json) -> Override | None:
