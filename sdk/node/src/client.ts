@@ -24,6 +24,7 @@ const WAIT = ["maxWaitMs", "signal"];
 const BUDGET = ["anonymous", "also", "priority"];
 const CHARGE = ["cost", "costs", ...BUDGET, "requestId"];
 const HOLD = ["cost", "costs", ...BUDGET, "ttlMs"];
+const TIMES = ["window", "endedAfter", "endedBy"];
 const TERMS = ["limits", "plan", "startsOn", "action", "ttlMs", "until", "then", "reason"];
 const warnUnknown = {
   client: optionChecker("Client", ["endpoints", "token", "ca", "plainToken", "timeoutMs", "onUnavailable", "onError"]),
@@ -31,7 +32,7 @@ const warnUnknown = {
   takeInBatch: optionChecker("a take in takeBatch", ["policy", "key", ...CHARGE, "overdraw", "headers"]),
   takeBatch: optionChecker("takeBatch", ["atomic"]),
   peek: optionChecker("peek", BUDGET),
-  usage: optionChecker("usage", ["limitName", "prefix", "key", "search", "above", "window", "endedAfter", "endedBy", "limit"]),
+  usage: optionChecker("usage", ["limitName", "prefix", "key", "search", "above", ...TIMES, "limit"]),
   refund: optionChecker("refund", [...CHARGE, "receipt", "withinMs"]),
   reset: optionChecker("reset", ["anonymous", "keepUsage"]),
   pause: optionChecker("pause", ["anonymous", "durationMs"]),

@@ -42,7 +42,7 @@ export interface OverrideOptions extends OverrideId {
   ttlMs?: number;
   /** Instead of `ttlMs`: a time, or `"renewal"` for the end of the key's current window of its billed limit. */
   until?: Moment;
-  /** With `plan`, and `ttlMs` or `until`: the plan that follows. By default, the key returns to the plan that it has now. */
+  /** With `plan`, and `ttlMs` or `until`: the plan that follows. By default, it is the key's plan so far. */
   then?: string;
   reason?: string;
 }

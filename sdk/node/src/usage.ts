@@ -14,8 +14,8 @@ export interface UsageOptions {
   /** `"current"` (default), `"previous"`, `"all"`, or a date or time inside the window. */
   window?: Moment;
   /**
-   * Instead of `window`: only finished rows whose end is after this. A job that passes the `endedBy` of its last list gets each
-   * row once.
+   * Instead of `window`: only finished rows whose end is after this. A job that passes the `endedBy` of its last
+   * list gets each row once.
    */
   endedAfter?: Moment;
   /** Instead of `window`: only finished rows whose end is not after this; now by default. */
@@ -57,7 +57,7 @@ export interface UsageList {
   total: number;
   /** With `endedAfter` or `endedBy`: up to when the rows have ended. */
   endedBy?: Date;
-  /** Why rows may be missing or too low: a key's listing has left out a shard that is unavailable, or they are no longer kept. */
+  /** Why rows may be missing or too low: a shard was left out of a key's listing, or they are no longer kept. */
   incomplete?: string[];
 }
 
