@@ -118,8 +118,10 @@ func (b *bill) add(s *Sale) {
 	case s.Kind == wire.SetUsed:
 		for _, m := range s.Meters {
 			if used := s.imports(&m); used >= 0 {
-				b.accounts[m.Name].clear(s)
-				b.accounts[m.Name].post(s, exactly(used), s.From, s.To)
+				a := b.accounts[m.Name]
+				_, row := a.row(s.From, s.To)
+				a.clear(s, used > 0 && a.sum(row.lo, row.hi, func(p *posting) span { return p.tokens.orNothing() }).has(used))
+				a.post(s, exactly(used), s.From, s.To)
 			}
 		}
 	}
@@ -127,7 +129,7 @@ func (b *bill) add(s *Sale) {
 
 // reset clears the current rows, and ends the key's reservations.
 func (b *bill) reset(s *Sale) {
-	b.each(s, func(a *account, _ int64) { a.clear(s) })
+	b.each(s, func(a *account, _ int64) { a.clear(s, false) })
 	for _, id := range slices.Sorted(maps.Keys(b.sold)) {
 		// A reset leaves shared buckets alone, and reservations that have other budgets, too.
 		made := b.sold[id]
@@ -360,12 +362,14 @@ func (a *account) lower(s *Sale, cost int64, like *posting) {
 	a.post(s, span{-min(cost, max(0, has.hi)), -min(cost, max(0, has.lo))}, like.from, like.to).shared = like.shared
 }
 
-// clear sets the current row to 0, for a reset or an import.
-func (a *account) clear(s *Sale) {
+// clear sets the current row to 0, for a reset or an import. If that may be of the count that the row has, earlier sales may still lower it.
+func (a *account) clear(s *Sale, mayBeUnchanged bool) {
 	inner, outer := a.row(s.From, s.To)
 	for _, p := range a.postings {
 		switch {
 		case p.to < outer.lo, p.from >= outer.hi, p.sale.fromMemory() && p.sale.Early > s.Late:
+		case p.within(inner) && p.knownAt(s) && !p.shared && mayBeUnchanged:
+			p.tokens, p.unsure = span{}, true
 		case p.within(inner) && p.knownAt(s) && !p.shared:
 			p.tokens, p.reset, p.imported = span{}, p.reset || s.Kind == wire.Reset, p.imported || s.Kind == wire.SetUsed
 		default:

@@ -24,6 +24,7 @@ type stack []layer
 type layer struct {
 	api.Override
 	expires uint64 // cluster time; 0 is never
+	isPaid  bool   // it was written with then, in format 6
 }
 
 func (l layer) isTemporaryAction() bool { return l.Action != "" && l.expires != 0 }
@@ -49,7 +50,7 @@ func (o Overrides) clone() Overrides {
 
 // Put writes an override or a ban at a cluster time, and reports whether that changes anything.
 func (o *Overrides) Put(doc api.Override, now uint64, format int) bool {
-	had, top := o.stacks[doc.ID()], layer{Override: doc}
+	had, top := o.stacks[doc.ID()], layer{Override: doc, isPaid: doc.Then != nil && format >= 6}
 	if top.Then = nil; doc.TTL != 0 {
 		top.expires = now + uint64(doc.TTL)
 	}
@@ -187,7 +188,7 @@ func resolveLayers(layers stack, doc *api.Policy, action string, format int) *Li
 		s.inherit(resolve(whole, "").Meters)
 	}
 	for i, l := range s.Limits[:s.keyLimits()] {
-		s.Limits[i].ofPlan = l.startsOn != 0 && top.isPermanentPlan() && top.StartsOn != 0 && format >= 5
+		s.Limits[i].ofPlan = l.startsOn != 0 && (top.isPermanentPlan() || top.isPaid) && top.StartsOn != 0 && format >= 5
 	}
 	return s
 }
