@@ -82,7 +82,7 @@ type UsageList struct {
 	EndedBy *time.Time `json:"ended_by,omitempty"`
 
 	// Incomplete has one sentence for each reason why rows may be missing or too low: a listing of a key or a tag has left out a
-	// shard that is unavailable, or rows after EndedAfter are no longer kept.
+	// shard that is unavailable, or a query with those times has rows that are no longer kept, or beyond its limit.
 	Incomplete []string `json:"incomplete,omitempty"`
 }
 

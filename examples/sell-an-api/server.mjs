@@ -90,8 +90,9 @@ app.post("/billing/:org/payments", async ({ params, body }, response) => {
 
 // Only overage costs extra. The plan or credits have paid for the other tokens, and rlstore collects what is owed.
 // Store each bill's `endedBy`, and pass it as the next one's `after`. So no tokens are billed twice, even if the billing day moves.
+// `by` is that time for this bill. Choose one before your longest request, because an open reservation counts with its estimate.
 app.get("/billing/:org/bill", async ({ params, query }, response) => {
-  const rows = query.window ? { window: query.window } : { endedAfter: query.after ?? "2000-01-01" };
+  const rows = query.window ? { window: query.window } : { endedAfter: query.after ?? "2000-01-01", endedBy: query.by };
   const { usage, endedBy, incomplete } = await client.usage("org", { key: keyOf(params.org), limitName: "month", ...rows });
   const own = usage.filter((row) => !row.overflow);
   const sum = (part) => own.reduce((total, row) => total + (row[part] ?? 0), 0);

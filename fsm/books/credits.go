@@ -34,9 +34,7 @@ func (bk *Books) attachWallet(b *bucket.Bucket, beforeEdit *bucket.Credits) {
 	}
 	c.Wallet, c.Balance, c.Debt = w, w.Balance(b.At.Wall), w.Debt()
 	windows := b.Set.Limits[b.Set.CreditLimit].Calendar()
-	if !bk.isNewPeriod(w, windows.Start(b.At.Wall)) {
-		_, c.Spent = w.Period()
-	}
+	c.Spent = bk.spentInPeriod(w, windows.Start(b.At.Wall))
 	if c.Debt == 0 || bk.lacksPlan(b.Set) {
 		return
 	}
@@ -57,6 +55,14 @@ func (bk *Books) attachWallet(b *bucket.Bucket, beforeEdit *bucket.Credits) {
 func (bk *Books) isNewPeriod(w *ledger.Wallet, start int64) bool {
 	last, _ := w.Period()
 	return start >= last.End || start > last.Start && formats.CommittedWarnings.In(bk.store.Format)
+}
+
+// spentInPeriod returns the credits that a wallet has spent in such a window.
+func (bk *Books) spentInPeriod(w *ledger.Wallet, start int64) (tokens int64) {
+	if !bk.isNewPeriod(w, start) {
+		_, tokens = w.Period()
+	}
+	return tokens
 }
 
 // lacksPlan reports whether s has the policy's limits instead of the key's, as the set of an action does up to format 4.

@@ -31,7 +31,7 @@ const deniedPercent = 75
 // share is what a key or a pool has used of one limit.
 type share struct {
 	used, total int64
-	earlier     int64 // the part of both that a pack has paid before this window
+	earlier     int64 // how much more of both a pack has than this window; less if that has used up other packs
 	hasCredits  bool  // some are left
 }
 
@@ -39,7 +39,7 @@ func (bk *Books) shareOf(b *bucket.Bucket, i int) share {
 	var earlier int64
 	if bk.livesOnPack(b, i) {
 		if w := bk.ledger.Wallet(keyOfBucket(b)); w != nil {
-			earlier = w.SpentEarlier(bk.isNewPeriod(w, b.Set.Limits[i].Calendar().Start(b.At.Wall)), b.At.Wall)
+			earlier = w.SpentOfPack(b.At.Wall) - bk.spentInPeriod(w, b.Set.Limits[i].Calendar().Start(b.At.Wall))
 		}
 	}
 	total := b.Total(i) + earlier

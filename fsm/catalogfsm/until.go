@@ -46,6 +46,14 @@ func (v *View) HasDrifted(wall int64, now uint64) bool {
 	return v.clockOffset != 0 && max(drift, -drift) > maxDrift
 }
 
+// LeftAtExpiry returns how many nanoseconds an override with until may still last at its expiry time, by a clock and a cluster time.
+func (v *View) LeftAtExpiry(clock Clock, now uint64) uint64 {
+	if v.clockOffset == 0 {
+		return 0
+	}
+	return uint64(max(0, v.clockOffset-(clock.Wall-clock.Lag-int64(now))))
+}
+
 // expiryAt returns the cluster time that is expected at a time of day.
 func (v *View) expiryAt(until int64) uint64 { return uint64(max(1, until-v.clockOffset)) }
 

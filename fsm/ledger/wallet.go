@@ -86,21 +86,17 @@ func (w *Wallet) Enter(p Period, isNew bool) {
 	w.period = p
 }
 
-// SpentEarlier returns what the key's current pack has paid before this window. That is all grants that can still pay or have paid in
-// this window, or else the one that has paid last. isNew is as for [Wallet.Enter].
-func (w *Wallet) SpentEarlier(isNew bool, now int64) (tokens int64) {
-	hasPack := false
-	for g := range w.all {
-		inWindow := g.spentInPeriod
-		if isNew {
-			inWindow = 0
-		}
-		if inWindow > 0 || g.Remaining() > 0 && !g.hasExpired(now) {
-			tokens, hasPack = tokens+g.Spent-inWindow, true
+// SpentOfPack returns what a key's pack has paid in all windows. That is its grants that can still pay, or else the one that has paid last.
+func (w *Wallet) SpentOfPack(now int64) (tokens int64) {
+	if w.Balance(now) == 0 {
+		if last := w.lastUsed(func(*grant) bool { return true }); last != nil {
+			return last.Spent
 		}
 	}
-	if last := w.lastUsed(func(*grant) bool { return !hasPack }); last != nil {
-		return last.Spent
+	for i := range w.live {
+		if g := &w.live[i]; !g.hasExpired(now) {
+			tokens += g.Spent
+		}
 	}
 	return tokens
 }

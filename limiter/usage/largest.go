@@ -3,6 +3,7 @@ package usage
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math/bits"
 	"slices"
 	"strings"
@@ -50,7 +51,9 @@ func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery,
 		}
 		return nil
 	})
-	trim()
+	if trim(); list.EndedBy != nil && list.Total > n { // its caller would go on after the rows that it hasn't seen
+		list.Incomplete = append(list.Incomplete, fmt.Sprintf("These are only %d of %d rows; raise the limit, or ask for CSV without one.", n, list.Total))
+	}
 	return list, err
 }
 

@@ -35,6 +35,7 @@ const maxChanges = 1 << 16
 const (
 	expireEvery = time.Second
 	expireGap   = 50 * time.Millisecond
+	expireRetry = 5 * time.Millisecond // after the time at which an override with until should end
 )
 
 // Catalog is group 0, which replicates the catalog.
@@ -81,18 +82,26 @@ func (c *Catalog) Serve(ctx context.Context) {
 	tasks.Go(func() { c.planPlacement(ctx) })
 	tasks.Go(func() { c.followPlacement(ctx) })
 	for ctx.Err() == nil {
+		before := c.catalogView()
 		c.expire(ctx)
 		select {
 		case <-ctx.Done():
-		case <-time.After(c.untilNextExpiry()):
+		case <-time.After(c.untilNextExpiry(c.catalogView() != before)):
 		}
 	}
 }
 
 // untilNextExpiry returns how long the leader can wait before it calls expire again.
-func (c *Catalog) untilNextExpiry() time.Duration {
-	next, now := c.catalogView().NextExpiry(), c.clusterTime.Now()
-	return max(expireGap, time.Duration(min(max(next, now)-now, uint64(expireEvery))))
+func (c *Catalog) untilNextExpiry(hasChanged bool) time.Duration {
+	view, now := c.catalogView(), c.clusterTime.Now()
+	next, least := view.NextExpiry(), time.Millisecond
+	if next <= now { // an override waits for its time of day
+		next += view.LeftAtExpiry(c.clock(), now) + uint64(expireRetry)
+	}
+	if hasChanged || next <= now {
+		least = expireGap
+	}
+	return max(least, time.Duration(min(max(next, now)-now, uint64(expireEvery))))
 }
 
 // Pause waits for the changes in progress, and holds back new ones.

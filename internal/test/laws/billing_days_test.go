@@ -300,6 +300,7 @@ func TestAnExportThatBeginsWhereTheLastHasEndedGetsEachRowOnce(t *testing.T) {
 		_, problem := try[any](s, "GET /v1/usage?policy=p&"+query, nil)
 		testutil.Contains(t, "the problem", asJSON(problem), want)
 	}
+	testutil.Contains(t, "a list that is cut off", asJSON(call[any](s, "GET /v1/usage?policy=p&ended_after=2026-01-01&limit=2", nil)), "only 2 of")
 	s.advance(101 * 31 * 24 * time.Hour)
 	testutil.Contains(t, "a list of rows that are gone", asJSON(call[any](s, "GET /v1/usage?policy=p&ended_after=2026-01-01", nil)), "may be gone")
 }

@@ -171,6 +171,18 @@ func TestWarningsCountWhatWasCommitted(t *testing.T) {
 				a.wantWarnings()
 			}
 		},
+		"or of each pack, if a window has many": func(a account) {
+			a.putPolicy(limits(prepaid(0, "warn_at", "80%")))
+			a.grant(1000)
+			for range 8 {
+				a.take(799)
+				a.wantWarnings()
+				a.take(101)
+				a.wantWarnings("80%: 900/1000")
+				a.grant(1000)
+				a.take(100)
+			}
+		},
 		"even if its last tokens are too few for a take": func(a account) {
 			a.putPolicy(limits(prepaid(0, "warn_at", "100%")))
 			a.grant(1000)

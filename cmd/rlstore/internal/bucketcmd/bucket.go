@@ -88,7 +88,7 @@ that take, in the take's own window, and all of it unless you give a COST. Repea
 			answer := api.RefundResponse{State: apiState(r.State), Refunded: r.Refunded, Duplicate: r.Duplicate}
 			o.completeLongWaits(ctx, c, &answer.State)
 			return a.Print(answer, func(w io.Writer) {
-				verdict := fmt.Sprintf("refunded %d", r.Refunded)
+				verdict := "refunded " + describe.Amounts(answer.Unit, r.Refunded)
 				if r.Duplicate {
 					verdict += " (repeated request id)"
 				}
@@ -135,7 +135,7 @@ which only fills the limits. To only end a block, use 'rlstore unblock'.`,
 			case x.Source == api.SourceOverride && !x.Passes:
 				result = "but " + overrideAdvice(&x)
 			case x.Debt > 0:
-				result = fmt.Sprintf("but its new allowance has gone to its debt, and it still owes %d", x.Debt)
+				result = "but its new allowance has gone to its debt, and it still owes " + creditsText(&x, x.Debt)
 			case x.BlockedForMS > 0:
 				result += ", but " + reasonText(&x) + ". To end that, use 'rlstore unblock'"
 			case x.Source == api.SourceOverflow:

@@ -127,10 +127,10 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 		}
 	}
 	if x.Credits != nil {
-		cli.WriteRow(w, "credits", fmt.Sprintf("%d, included in what is left; see 'rlstore credit list'", *x.Credits))
+		cli.WriteRow(w, "credits", fmt.Sprintf("%s, included in what is left; see 'rlstore credit list'", creditsText(x, *x.Credits)))
 	}
 	if x.Debt > 0 {
-		cli.WriteRow(w, "debt", fmt.Sprintf("%d; the next credits or allowance pay it first", x.Debt))
+		cli.WriteRow(w, "debt", fmt.Sprintf("%s; the next credits or allowance pay it first", creditsText(x, x.Debt)))
 	}
 	leader := "no leader"
 	if x.Leader != nil {
@@ -161,6 +161,15 @@ func closedLimit(x *api.Explanation) string {
 
 func closedText(x *api.Explanation) string {
 	return "the key's plan gives limit " + closedLimit(x) + " the rate 0"
+}
+
+// creditsText describes some tokens of the limit with credits.
+func creditsText(x *api.Explanation, tokens int64) string {
+	unit := x.Unit
+	if i := slices.IndexFunc(x.Limits, func(l api.LimitState) bool { return mayHaveCredits(x, l) }); i >= 0 {
+		unit = x.Limits[i].Unit
+	}
+	return describe.Amounts(unit, tokens)
 }
 
 // mayHaveCredits reports whether l is the limit with credits. An older node doesn't say which one that is.
@@ -274,7 +283,7 @@ func reasonText(x *api.Explanation) string {
 	}
 	text := fmt.Sprintf("limit %s has %s left, and the take costs %s", x.Binding, left, describe.Amounts(x.Unit, x.Cost))
 	if x.Debt > 0 {
-		text += fmt.Sprintf("; the key owes %d", x.Debt)
+		text += "; the key owes " + creditsText(x, x.Debt)
 	}
 	for _, l := range x.Limits {
 		if x.Passes && l.Remaining < x.Cost && slices.Contains(x.Overage, l.Name) {

@@ -118,7 +118,7 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 			RetryAfterMS: s.RetryAfterMS, ResetAfterMS: s.ResetAfterMS,
 		}))
 		if s.Credits != nil {
-			fmt.Fprintf(w, "; credits: %d", *s.Credits)
+			fmt.Fprintf(w, "; credits: %s", describe.Amounts(creditUnit(s), *s.Credits))
 		}
 	}
 	if verbose {
@@ -137,6 +137,24 @@ func writeState(w io.Writer, verdict string, s api.State, verbose bool) {
 	}
 }
 
+// creditUnit returns the unit of a state's credits, or "" if it can't tell. Their limit has at least that much left.
+func creditUnit(s api.State) string {
+	if s.Limits == nil {
+		return s.Unit
+	}
+	units := map[string]bool{}
+	var unit string
+	for _, l := range s.Limits {
+		if l.Remaining >= *s.Credits {
+			unit, units[l.Unit] = l.Unit, true
+		}
+	}
+	if len(units) > 1 {
+		return ""
+	}
+	return unit
+}
+
 // writeDebts adds a line for each budget that has a debt. A peek doesn't say that, so it asks for the key's credits.
 func writeDebts(ctx context.Context, w io.Writer, c *client.Client, s api.State) {
 	for _, b := range budgetsOf(s) {
@@ -144,7 +162,8 @@ func writeDebts(ctx context.Context, w io.Writer, c *client.Client, s api.State)
 			continue
 		}
 		if list, err := c.Credits(ctx, b.Policy, b.Key); err == nil && list.Debt > 0 {
-			fmt.Fprintf(w, "The debt of %q is %d. Its next credits or allowance pay that first.\n", b.Key, list.Debt)
+			fmt.Fprintf(w, "The debt of %q is %s. Its next credits or allowance pay that first.\n", b.Key,
+				cli.UnitsOf(ctx, c, b.Policy).Credits(list.Debt))
 		}
 	}
 }
