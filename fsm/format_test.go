@@ -56,6 +56,8 @@ var recordedLogs = map[string]struct {
 	"format5_restore.bin": {5, recordRestores},
 	"format5_upgrade.bin": {4, recordUpgradeOfCredits},
 	"format6.bin":         {6, recordRandomEntries},
+	"format6_credits.bin": {6, recordCredits},
+	"format6_until.bin":   {6, recordUntil},
 	"format6_turns.bin":   {6, recordTurns},
 	"format6_upgrade.bin": {5, recordUpgrade},
 }
@@ -365,6 +367,21 @@ func recordUpgradeOfCredits(r *recorder) {
 		if i == 149 || i == 152 || i%100 == 99 {
 			r.addSnapshot()
 		}
+	}
+}
+
+// recordUntil lets a plan end with its window, while the key has a debt.
+func recordUntil(r *recorder) {
+	plan := func(rate int64) wire.LimitSet {
+		window := wire.Limit{Name: "w", Algorithm: wire.FixedWindow, Rate: rate, Burst: rate, PerNS: day, Keep: 2}
+		return wire.LimitSet{Policy: "until", Limits: []wire.Limit{window}}
+	}
+	r.add(EncodeClock(0, day))
+	paid := plan(100)
+	paid.Revision, paid.Until, paid.Next = 1, 2*day, string(policy.NewSet(plan(10)).Encoded)
+	for _, now := range []uint64{0, day - 1, day, 2 * day} {
+		r.add(entryOf(now, batchOf(wire.Op{Kind: wire.Take, Key: "k", Cost: 60, Overdraw: true, WantsReceipt: true}), policy.NewSet(paid)))
+		r.addSnapshot()
 	}
 }
 

@@ -75,7 +75,7 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: h.overrideCondition(r, e), Note: e.note}
 	what := audit.Change{
 		Policy: e.policy, Override: o.Key, Network: o.Network, Plan: o.Plan, StartsOn: o.StartsOn, Reason: o.Reason,
-		OverrideAction: o.Action, TTL: ttl, Until: o.Until,
+		OverrideAction: o.Action, TTL: ttl, Until: policy.FormatUntil(policy.UntilOf(&o)),
 	}
 	if o.Then != nil {
 		what.Then = o.Then.Plan

@@ -116,11 +116,13 @@ type catalogBody struct {
 	IfLeaving    bool    `json:"if_leaving"`
 
 	// The model ignores these.
-	ClusterID string `json:"cluster_id"`
-	Secret    string `json:"secret"`
-	Author    string `json:"author"`
-	Reason    string `json:"reason"`
-	At        string `json:"at"`
+	ClusterID  string `json:"cluster_id"`
+	Secret     string `json:"secret"`
+	Author     string `json:"author"`
+	Reason     string `json:"reason"`
+	At         string `json:"at"`
+	CreatedAt  int64  `json:"created_at"`
+	AutoRepair string `json:"auto_repair"` // only for init; no workload sets it, or lasts until a repair
 }
 
 // meets reports whether old, which can be nil, meets the conditions of a command.

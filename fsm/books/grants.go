@@ -23,7 +23,9 @@ func (bk *Books) ChangeCredits(op *bucket.Op, b *bucket.Bucket, res *bucket.Resu
 	}
 	bk.closeWallet(b, w)
 	bk.rearm(b)
-	bk.rearmPack(b)
+	if i := b.Set.CreditLimit; bk.livesOnPack(b, i) {
+		bk.rearmPack(b, i, 1)
+	}
 	res.Status, res.Grant, res.Credits = wire.StatusGrant, w.Grant(op.Grant.ID), w.Balance(b.At.Wall)
 	if mustSave {
 		bk.Save(b)

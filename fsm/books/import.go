@@ -26,8 +26,8 @@ func (bk *Books) CheckImport(b *bucket.Bucket, name string, used int64) *api.Pro
 	return nil
 }
 
-// CorrectRow applies one count of an import to its row, from format 6 on. It returns how many tokens the level of that limit has used,
-// unless the row has that count already. b must be saved.
+// CorrectRow applies one count of an import to its row, from format 6 on, and if possible the same difference to its level. Otherwise,
+// the caller must set that level to ofLevel, which is -1 if it need not. b must be saved.
 func (bk *Books) CorrectRow(op *bucket.Op, b *bucket.Bucket, name string, used int64) (ofLevel int64, isChanged bool) {
 	mt := importedMeter(b.Set, name)
 	if mt == nil {
@@ -35,21 +35,38 @@ func (bk *Books) CorrectRow(op *bucket.Op, b *bucket.Bucket, name string, used i
 	}
 	bk.followEdit(b)
 	bk.syncWallet(b)
-	k := bk.rowsOf(op, false)
-	if used > 0 && used == bk.ledger.Used(k, mt.Name, b.At.Wall) { // 0 must still replace what another shard has counted
-		return 0, false
+	k, i, now := bk.rowsOf(op, false), mt.LimitIndex, b.At.Wall
+	switch {
+	case used > 0 && used == bk.ledger.Used(k, mt.Name, now): // 0 must still replace what another shard has counted
+		return -1, false
+	case followsRow(b, mt):
+		if more := bk.ledger.Correct(k, mt, now, used, max(0, b.Levels[i].Tokens)); more > 0 {
+			b.ChargeAllowance(i, more)
+		} else {
+			b.Refund(i, -more)
+		}
+		return -1, true
 	}
-	allowance := int64(api.MaxCost)
-	if b.Set.IsBilled(mt.LimitIndex) {
-		allowance = b.Set.Limits[mt.LimitIndex].Burst
+	room := int64(api.MaxCost)
+	if bk.ledger.DetachLevel(k, mt, now); b.Set.IsBilled(i) {
+		room = max(0, b.Set.Limits[i].Burst-bk.ledger.Covered(k, mt, now))
 	}
-	return bk.ledger.Correct(k, mt, b.At.Wall, used, allowance), true
+	bk.ledger.Correct(k, mt, now, used, room)
+	return bk.ledger.Covered(k, mt, now), true
+}
+
+// followsRow reports whether the level of a meter has only the tokens of its current row, and debts.
+func followsRow(b *bucket.Bucket, mt *meter.Meter) bool {
+	_, leased := b.Leases()
+	i := mt.LimitIndex
+	return hasAllowances(b, mt) && mt.Allowances == nil && leased == 0 && !b.HasMovedOn(i) && !b.Levels[i].HasMoves()
 }
 
 // AttachAfterImport lets b see the debt that [Books.CorrectRow] has left, and pay it from the level that the import has set.
 func (bk *Books) AttachAfterImport(b *bucket.Bucket) {
 	if formats.Stretches.In(bk.store.Format) {
 		bk.AttachCredits(b)
+		bk.noteAllowances(b)
 	}
 }
 

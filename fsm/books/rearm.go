@@ -29,6 +29,9 @@ func (bk *Books) rearm(b *bucket.Bucket) {
 		if !b.Set.HidesPlan { // its limits are the policy's, and the return of the key's plan must not look like growth
 			bk.rearmIfGrown(b, w)
 		}
+		if bk.livesOnPack(b, w.Limit) {
+			bk.rearmPack(b, w.Limit, 2)
+		}
 	}
 }
 
@@ -52,14 +55,11 @@ func (bk *Books) rearmIfGrown(b *bucket.Bucket, w *bucket.Warning) {
 	})
 }
 
-// rearmPack forgets the warnings for a pack that a top-up has taken b's key below.
-func (bk *Books) rearmPack(b *bucket.Bucket) {
-	if i := b.Set.CreditLimit; i >= 0 && formats.CommittedWarnings.In(bk.store.Format) {
-		sh, hasPack := bk.shareOf(b, i), bk.livesOnPack(b, i)
-		bk.ledger.ForgetWarnings(keyOfBucket(b), func(id ledger.Warning) bool {
-			return id.Per == packPer && !(hasPack && sh.reaches(id.Percent))
-		})
-	}
+// rearmPack forgets the warnings for a pack of which limit i has used less than their share divided by n. After a top-up, n is 1.
+// Otherwise it is 2, which notices the next pack, but not a key that hovers at a threshold.
+func (bk *Books) rearmPack(b *bucket.Bucket, i int, n int64) {
+	sh := bk.shareOf(b, i)
+	bk.ledger.ForgetWarnings(keyOfBucket(b), func(id ledger.Warning) bool { return id.Per == packPer && !sh.reaches(id.Percent/n) })
 }
 
 // noteRefundedCredits keeps the credits that return from an earlier window from looking like a top-up.

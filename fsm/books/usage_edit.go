@@ -25,6 +25,9 @@ func (lk ledgerKeeper) FollowEdit(b *bucket.Bucket) {
 	if !isKeysOwn(b) {
 		return
 	}
+	if b.Ended != nil {
+		lk.followDebts(b.Ended, true)
+	}
 	lk.followDebts(b, true)
 	if b.Set.DescribesRows() {
 		lk.followRows(b)

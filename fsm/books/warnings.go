@@ -36,19 +36,20 @@ type share struct {
 }
 
 func (bk *Books) shareOf(b *bucket.Bucket, i int) share {
-	var earlier int64
+	earlier, excess := int64(0), b.Levels[i].Excess
 	if bk.livesOnPack(b, i) {
+		excess = 0 // it is from an allowance that the key no longer has
 		if w := bk.ledger.Wallet(keyOfBucket(b)); w != nil {
 			earlier = w.SpentOfPack(b.At.Wall) - bk.spentInPeriod(w, b.Set.Limits[i].Calendar().Start(b.At.Wall))
 		}
 	}
 	total := b.Total(i) + earlier
-	used := total - b.Left(i) + b.Levels[i].Excess - bk.estimatesInLevel(b, i)
+	used := total - b.Left(i) + excess - bk.estimatesInLevel(b, i)
 	return share{used, total, earlier, b.DrawsOnCredits(i) && b.Credits.Balance != 0}
 }
 
 func (bk *Books) livesOnPack(b *bucket.Bucket, i int) bool {
-	return b.DrawsOnCredits(i) && b.Set.Limits[i].Burst == 0 && formats.CommittedWarnings.In(bk.store.Format)
+	return i >= 0 && b.DrawsOnCredits(i) && b.Set.Limits[i].Burst == 0 && formats.CommittedWarnings.In(bk.store.Format)
 }
 
 // estimatesInLevel returns what limit i would get back if b's open reservations were canceled. Overage would go first.

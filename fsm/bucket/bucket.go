@@ -22,6 +22,9 @@ type Bucket struct {
 	Revived      bool     // it has no record, but a debt or a parked level that has come back
 	DebtFell     bool     // a billed limit has got tokens back while it was below 0
 
+	// Ended is the bucket in the last moment of limits that have ended since, converted to those that follow. It is usually nil.
+	Ended *Bucket
+
 	Credits Credits
 
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases the index of holds.
@@ -59,7 +62,7 @@ func (b *Bucket) Begin(e Edition, stamp uint64) {
 func (b *Bucket) CopyFrom(other *Bucket) {
 	b.Key, b.Place, b.Edition, b.At = other.Key, other.Place, other.Edition, other.At
 	b.Edit, b.MetersEdited, b.Revived, b.DebtFell = other.Edit, other.MetersEdited, other.Revived, other.DebtFell
-	b.Credits, b.permits = other.Credits, other.permits
+	b.Ended, b.Credits, b.permits = other.Ended, other.Credits, other.permits
 	b.leases, b.leasedTokens = other.leases, other.leasedTokens
 	copy(b.Levels[:], other.Levels[:len(other.Set.Limits)])
 }

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/algorithm"
@@ -81,6 +82,9 @@ func (b *Bucket) Upgrade(now algorithm.Moment) {
 // ChangesNumbersOf reports whether a limit of s has the same name as one of old, but other numbers, or whether s records
 // usage differently. Only then does it matter when a bucket switches to s.
 func (s *Set) ChangesNumbersOf(old *Set) bool {
+	if s.Until != old.Until || s.Next != nil && !bytes.Equal(s.Next.Encoded, old.Next.Encoded) {
+		return true
+	}
 	// A commit goes by the limits in the record, or under an action that hides the plan by those of its reservation.
 	lacks := func(name string) bool { return s.IndexOf(name) < 0 }
 	if s.Billed != 0 && (old.HidesPlan != s.HidesPlan || slices.ContainsFunc(old.Names, lacks)) {

@@ -71,6 +71,10 @@ type Set struct {
 	Warnings   []Warning
 	BeforeLedger
 
+	// From the time of day Until on, the key has the set Next. Both are zero for most sets.
+	Until int64
+	Next  *Set
+
 	// Upgraded is the same set with the rules of the shard's format, if its own are older. The store sets it.
 	Upgraded *Set
 	replies  [replyVariants]ReplyForm
@@ -120,6 +124,14 @@ func (s *Set) Current() *Set { return cmp.Or(s.Upgraded, s) }
 
 // Current returns e with the rules of the shard's format.
 func (e Edition) Current() Edition { return Edition{e.Set.Current(), e.Revision} }
+
+// At returns the edition that e stands for at a time of day.
+func (e Edition) At(wall int64) Edition {
+	if s := e.Set; s.Next != nil && s.Until <= wall {
+		e.Set = s.Next
+	}
+	return e.Current()
+}
 
 // IsShared reports whether several revisions can share s. Whatever refers to it must then store the revision.
 func (s *Set) IsShared() bool { return formats.SharedSets.In(s.Format) }

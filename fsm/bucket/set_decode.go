@@ -69,8 +69,26 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 	if formats.Postings.In(format) && s.Problem == nil {
 		s.addBilling(source.Limits, zone)
 	}
+	if source.Until != 0 {
+		if s.Next, err = decodeNext(s, source.Next, format); err != nil {
+			return nil, err
+		}
+		s.Until = source.Until
+	}
 	s.IsPlain = s.isPlain()
 	return s, nil
+}
+
+// decodeNext decodes the set that follows s, which must fit the same buckets.
+func decodeNext(s *Set, encoded string, format uint8) (*Set, error) {
+	if source, _, err := wire.CutLimitSet([]byte(encoded)); err != nil || source.Until != 0 || source.Revision != 0 {
+		return nil, errors.New("the set that follows it is malformed")
+	}
+	next, err := DecodeSet(encoded, format)
+	if err == nil && (next.Problem != nil || next.Keyspace != s.Keyspace) {
+		err = errors.New("the set that follows it is invalid, or for other buckets")
+	}
+	return next, err
 }
 
 func (s *Set) addLimits(limits []wire.Limit, zone *calendar.Zone) {
@@ -151,7 +169,7 @@ func warningsOf(set *wire.LimitSet) (list []Warning) {
 
 // isPlain reports whether the short cut of package decide may be used for s. A new feature of sets must appear here.
 func (s *Set) isPlain() bool {
-	if s.Problem != nil || !s.IsShared() {
+	if s.Problem != nil || !s.IsShared() || s.Next != nil {
 		return false
 	}
 	isOneTokenBucket := len(s.Limits) == 1 && s.Limits[0].Algorithm.Traits().Refills

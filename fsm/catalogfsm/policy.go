@@ -30,6 +30,8 @@ type setKey struct {
 	terms   terms  // those limits; the zero value for the policy's
 	isTrial bool
 	beneath assignment // the plan that those cover
+	until   int64      // when they end, if the shard can switch to next by itself; see [Policy.successorOf]
+	next    terms
 }
 
 // noPolicy stands in for the previous version of a new policy.
@@ -50,9 +52,15 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 	} else if k.action == "" {
 		return nil
 	}
+	next, isKnown := p.successorOf(o, key)
+	if isKnown && k.action == "" {
+		if k.until = o.until; next != nil {
+			k.next = next.terms
+		}
+	}
 	set, ok := p.setByTerms.Load(k)
 	if !ok {
-		set, _ = p.setByTerms.LoadOrStore(k, p.resolveOverride(k.action, o))
+		set, _ = p.setByTerms.LoadOrStore(k, p.withEnd(p.resolveOverride(k.action, o), k.until, next))
 	}
 	return set.(*policy.Set)
 }

@@ -1,16 +1,24 @@
 package catalogfsm
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/algorithm"
+	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // An override with until ends at a time of day, but all expiry is ordered by cluster time, which pauses while all nodes are down. So
 // such an override also has the cluster time that is expected then. The leader sends the time of day along with the commands that
 // need it. If the two clocks have moved apart, all those expiry times are computed again.
+//
+// The removal reaches the shards some milliseconds later. At the end of a window, that would give away the next allowance. So the limits
+// of a plan that ends then name those that follow, and the shard switches by its own clock.
 
 // maxDrift is how many nanoseconds they may be off. So an override can end that much late, but never early.
 const maxDrift = 50_000_000
@@ -101,10 +109,56 @@ func (o *override) hasEnded(clock Clock, now uint64) bool {
 	return hasExpired(o.expires, now) && (clock.Wall == 0 || o.until <= clock.Wall-clock.Lag)
 }
 
-// BillingDay returns the day on which the months of an override's keys start once it is written, or 0 for the policy's.
-func (p *Policy) BillingDay(doc api.Override) int64 {
-	if day := policy.BillingDay(&doc); day != 0 {
-		return day
+// Renewal returns when the window at a time of day ends for the keys of an override that is written then. ok is false if p has no
+// billed limit.
+func (p *Policy) Renewal(doc api.Override, wall int64) (end int64, ok bool) {
+	day := cmp.Or(policy.BillingDay(&doc), p.overrides.billingDay(api.OverrideID{Key: doc.Key, Network: doc.Network}))
+	return renewalOf(p.Set, day, wall)
+}
+
+// renewalOf is like [Policy.Renewal] for the longest limit of s with keep or credits. day replaces its billing day, unless it is 0.
+func renewalOf(s *policy.Set, day, wall int64) (end int64, ok bool) {
+	var billed *wire.Limit
+	for _, l := range s.Limits[:len(s.Limits)-s.PoolLimits] {
+		if (l.Keep > 0 || l.Credits) && (billed == nil || l.Window() > billed.Window()) {
+			billed = &l
+		}
 	}
-	return p.overrides.billingDay(api.OverrideID{Key: doc.Key, Network: doc.Network})
+	if billed == nil {
+		return 0, false
+	}
+	if day != 0 && billed.PerNS == 0 {
+		billed.StartsOn = uint8(day)
+	}
+	return new(algorithm.New(*billed, calendar.NewZone(s.Zone), header.Newest)).Calendar().NthStart(wall, 1)
+}
+
+// successorOf returns the override that a key has after the until of o, or nil for the policy's limits. isKnown is false unless both
+// have limits, and the second is permanent. o may be nil.
+func (p *Policy) successorOf(o *override, key string) (next *override, isKnown bool) {
+	if o == nil || o.until == 0 || o.action() != "" {
+		return nil, false
+	}
+	next = cmp.Or(o.then, p.overrides.matchIf(key, func(wider *override) bool { return wider.sortKey != o.sortKey }))
+	return next, next == nil || next.expires == 0 && next.action() == ""
+}
+
+// withEnd returns s with the limits that follow it, if a window of s ends at until. That may be 0.
+func (p *Policy) withEnd(s *policy.Set, until int64, next *override) *policy.Set {
+	if until == 0 || s.Hot != nil || s.Mode != wire.ModeStrict {
+		return s
+	}
+	if end, _ := renewalOf(s, 0, until-1); end != until {
+		return s
+	}
+	ending, following := s.LimitSet, p.Set.LimitSet
+	if next != nil {
+		following = p.resolveOverride("", next).LimitSet
+	}
+	following.Revision = 0
+	ending.Until, ending.Next = until, string(wire.AppendLimitSet(nil, &following))
+	if len(s.Encoded)+len(ending.Next) > wire.MaxOpBytes/2 {
+		return s
+	}
+	return policy.NewSet(ending)
 }

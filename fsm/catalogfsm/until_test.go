@@ -1,12 +1,12 @@
 package catalogfsm
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -25,7 +25,7 @@ func TestUntilGoesByTheTimeOfDay(t *testing.T) {
 	send(1, Clock{}, Command{Init: &Init{ClusterID: "c", SlotMap: api.EvenSlotMap(1), Format: header.Newest, Secret: []byte("0123456789abcdef")}})
 	send(1, Clock{}, Command{PutPolicy: &PutPolicy{Policy: testPolicy(t, "p", 1)}})
 	send(minute, Clock{Wall: noon}, Command{EditOverrides: &EditOverrides{Policy: "p", Put: []api.Override{
-		{Key: "until", Action: api.ActionBan, TTL: 1, Until: policy.FormatUntil(until)},
+		{Key: "until", Action: api.ActionBan, TTL: 1, Until: fmt.Sprint(until)},
 		{Key: "ttl", Action: api.ActionDeny, TTL: api.Duration(time.Hour)},
 	}}})
 	revision := m.View().Policy("p").Doc.Revision

@@ -32,12 +32,17 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 		if i < 0 || !isChanged {
 			continue
 		}
+		if s.Meters != nil {
+			d.detachReservations(b, s.Names[i])
+		}
+		if tokens < 0 {
+			continue
+		}
 		if s.IsBilled(i) { // the rest is overage
 			tokens = min(tokens, s.Limits[i].Burst)
 		}
 		if s.Meters != nil {
 			tokens = min(tokens+leased, algorithm.MaxBurst)
-			d.detachReservations(b, s.Names[i])
 		}
 		b.Levels[i] = s.Limits[i].WithUsed(tokens, b.At)
 	}

@@ -13,14 +13,18 @@ var poolKeyHash = api.Hash(bucket.PoolKey)
 // pool. It leaves b.Credits alone. hash is the BucketHashOf the key. If the bucket is missing or corrupt, b starts fresh.
 // View changes nothing in st.
 func (st *Store) View(b *bucket.Bucket, e bucket.Edition, key string, hash uint64) (reason Corruption) {
-	e = e.Current()
+	now := st.Now()
+	e = e.At(now.Wall)
 	b.Key, b.Place = key, st.Find(e.Set, key, hash)
-	b.Edit, b.MetersEdited, b.Revived, b.DebtFell = bucket.Unedited, false, false, false
+	b.Edit, b.MetersEdited, b.Revived, b.DebtFell, b.Ended = bucket.Unedited, false, false, false, nil
 	if b.Place.Found {
 		reason = st.Unpack(b, st.Record(b.Place))
 	}
 	if b.Place.Found && reason == Intact {
-		st.Advance(b, st.Now())
+		if b.Set.Next != nil && b.Set.Until <= now.Wall {
+			st.passEnd(b, now)
+		}
+		st.Advance(b, now)
 	} else {
 		st.startFresh(b, e)
 	}
@@ -33,6 +37,15 @@ func (st *Store) View(b *bucket.Bucket, e bucket.Edition, key string, hash uint6
 		st.joinPool(b)
 	}
 	return reason
+}
+
+// passEnd switches a bucket that was just unpacked to the limits that follow its own, in the last moment of those. So the window that
+// begins then never has their allowance.
+func (st *Store) passEnd(b *bucket.Bucket, now algorithm.Moment) {
+	last := now.Stamp - min(now.Stamp, uint64(now.Wall-b.Set.Until)+1)
+	st.Advance(b, now.ShiftTo(max(last, b.At.Stamp)))
+	st.Adopt(b, b.Edition.At(now.Wall))
+	b.Edit, b.Ended = bucket.Renumbered, new(*b)
 }
 
 func (st *Store) startFresh(b *bucket.Bucket, e bucket.Edition) {

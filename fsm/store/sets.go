@@ -33,7 +33,7 @@ type setKey struct {
 
 // setUse is what the store counts for a set.
 type setUse struct {
-	refs   int           // the buckets, remembered request ids, live holds and older sets that use it
+	refs   int           // the buckets, remembered request ids, live holds and other sets that use it
 	bytes  int           // the memory that it counts for
 	memory *policyMemory // all sets of a policy share one
 }
@@ -132,6 +132,10 @@ func (ss *Sets) add(s *bucket.Set) {
 	ss.byID[s.ID], ss.byBytes[keyOf(s)] = s, s
 	ss.uses[s.ID] = setUse{bytes: SetBytes(s), memory: memory}
 	ss.count(s, 1)
+	if s.Next != nil {
+		s.Next = ss.MustIntern(string(s.Next.Encoded), s.Format).Set
+		ss.Ref(s.Next)
+	}
 	ss.maybeUnused = append(ss.maybeUnused, s)
 }
 
@@ -181,8 +185,10 @@ func (ss *Sets) RemoveUnused() {
 }
 
 func (ss *Sets) remove(s *bucket.Set) {
-	if s.Upgraded != nil {
-		ss.Unref(s.Upgraded)
+	for _, other := range [...]*bucket.Set{s.Upgraded, s.Next} {
+		if other != nil {
+			ss.Unref(other)
+		}
 	}
 	ss.count(s, -1)
 	if ss.uses[s.ID].memory.sets == 0 {

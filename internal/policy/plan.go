@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -66,20 +67,20 @@ func BillingDay(o *api.Override) int64 {
 	return o.StartsOn
 }
 
-// UntilOf returns the time of day at which an override from a node or the log ends, or 0 if it has none.
+// UntilOf returns the time of day at which an override in a command ends, or 0. There, its until has nanoseconds since 1970, because a
+// state machine knows no time zones.
 func UntilOf(o *api.Override) int64 {
-	if t, err := time.Parse(time.RFC3339, o.Until); err == nil {
-		return t.UnixNano()
-	}
-	return 0
+	wall, _ := strconv.ParseInt(o.Until, 10, 64)
+	return wall
 }
 
-// FormatUntil is the inverse of [UntilOf].
+// FormatUntil returns such a time as the API shows it.
 func FormatUntil(wall int64) string {
 	if wall == 0 {
 		return ""
 	}
-	return time.Unix(0, wall).UTC().Format(time.RFC3339Nano)
+	const hour = int64(time.Hour)
+	return time.Date(1970, 1, 1, int(wall/hour), 0, int(wall%hour/1e9), int(wall%1e9), time.UTC).Format(time.RFC3339Nano)
 }
 
 // startingOn returns limits whose months start on a day. Day 0 changes nothing.

@@ -67,7 +67,7 @@ func CheckOverrideSupported(o *api.Override) error {
 		}
 	}
 	if o.Until != "" && (UntilOf(o) <= 0 || o.TTL == 0) {
-		return fmt.Errorf("the override for %q must have its until in RFC 3339, and a ttl", o.ID())
+		return fmt.Errorf("the override for %q must have its until in nanoseconds, and a ttl", o.ID())
 	}
 	if then := o.Then; then != nil {
 		if o.Plan == "" || o.TTL == 0 || then.Plan == "" || then.TTL != 0 {

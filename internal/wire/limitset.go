@@ -156,12 +156,17 @@ type LimitSet struct {
 	Action     Action  // of the key's override
 	Meters     []Meter // nil unless they differ from OwnMeters; see AllMeters
 
-	// HasPlansDay says that a permanent plan has chosen the day on which the months start. If it moves that to today, a new period
+	// HasPlansDay says that a plan which is no trial has chosen the day on which the months start. If it moves that to today, a new period
 	// begins with its whole allowance. It needs format 5, and is not in replies.
 	HasPlansDay bool `json:",omitempty"`
 
 	// KeepsLimits says that the action is a ban or has a ttl, so the limits are still the key's. It needs format 5, and is not in replies.
 	KeepsLimits bool `json:",omitempty"`
+
+	// From the time of day Until on, the key has the set Next instead: its encoding, with the revision 0. So a plan that ends with a
+	// window gives nothing of the next one. They need format 6, and are not in replies.
+	Until int64  `json:",omitempty"`
+	Next  string `json:",omitempty"`
 
 	Source Source // what made the decision; only in replies
 }
@@ -184,6 +189,7 @@ func (s *LimitSet) Format() (format uint8) {
 	needs(formats.Overage, s.hasOverage())
 	needs(formats.BillingDays, s.HasPlansDay)
 	needs(formats.Layers, s.KeepsLimits)
+	needs(formats.Until, s.Until != 0)
 	return format
 }
 
@@ -218,7 +224,7 @@ func (s *LimitSet) hasBlocks() bool { return len(s.BlockForMS) > 0 || s.Action !
 func (s *LimitSet) ForReply() *LimitSet {
 	c := *s
 	c.Zone, c.MaxKeys, c.BlockForMS, c.Action, c.Meters = nil, 0, nil, NoAction, nil
-	c.HasPlansDay, c.KeepsLimits = false, false
+	c.HasPlansDay, c.KeepsLimits, c.Until, c.Next = false, false, 0, ""
 	if s.Action == Allow {
 		c.Source = fromAllow
 	}

@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
@@ -40,8 +41,9 @@ import (
 //	        uvarint keep; uvarint limit; uvarint length, the limit that it follows
 //	shares: for each limit, in percent: u8 headroom; 5 u8 warn_at
 //	overage: for each limit: u8 1 if it has overage, or else 0
+//	end:    uvarint until, from 1; uvarint length, the next set
 //
-// Only log entries have a zone, a maximum number of keys, billing, blocks, meters, shares or overage, and only replies have
+// Only log entries have a zone, a maximum number of keys, billing, blocks, meters, shares, overage or an end, and only replies have
 // a source.
 const (
 	setIsShadow = 1 << iota
@@ -59,6 +61,7 @@ const (
 	setHasOverage
 	setHasPlansDay // it has no section
 	setKeepsLimits // nor has this
+	setHasEnd
 )
 
 // These share a byte with warn_at, which clients ignore. So older ones can decode them.
@@ -77,7 +80,7 @@ const (
 	maxSetMillis   = 1 << 40
 
 	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling |
-		setHasBlocks | setHasMeters | setHasShares | setHasOverage | setHasPlansDay | setKeepsLimits
+		setHasBlocks | setHasMeters | setHasShares | setHasOverage | setHasPlansDay | setKeepsLimits | setHasEnd
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -111,6 +114,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if s.KeepsLimits {
 		flags |= setKeepsLimits
+	}
+	if s.Until != 0 {
+		flags |= setHasEnd
 	}
 	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
@@ -164,6 +170,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 		for _, l := range s.Limits {
 			dst = append(dst, codec.FlagIf(l.Overage, 1))
 		}
+	}
+	if flags&setHasEnd != 0 {
+		dst = codec.AppendString(binary.AppendUvarint(dst, uint64(s.Until)), s.Next)
 	}
 	return dst
 }
@@ -303,6 +312,9 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 		for i := range s.Limits {
 			s.Limits[i].Overage = r.Number(0, 1) == 1
 		}
+	}
+	if flags&setHasEnd != 0 {
+		s.Until, s.Next = r.Number(1, math.MaxInt64), r.Text()
 	}
 	return s
 }

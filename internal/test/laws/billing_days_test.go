@@ -325,6 +325,59 @@ func TestADowngradeAtRenewalEndsWithThePeriod(t *testing.T) {
 	}}.run(t)
 }
 
+func TestAPlanThatEndsWithItsWindowGivesNothingOfTheNext(t *testing.T) {
+	// downgrade goes to the next window, but the catalog has yet to remove the plan.
+	downgrade := func(a account) {
+		a.override("plan", "pro", "until", "renewal", "then", object{"plan": "free"})
+		a.warnings, a.now = nil, start.Add(window+time.Millisecond)
+	}
+	onPro := func(a account, fields ...any) {
+		plans := object{"free": []object{{"name": "bill", "rate": 1000}}, "pro": []object{{"name": "bill", "rate": 10_000}}}
+		a.putPolicy(limits(bill(1000, append(fields, "warn_at", thresholds)...)), "plans", plans)
+		a.override("plan", "pro")
+		a.take(9000)
+	}
+	cases{
+		"to a take": func(a account) {
+			onPro(a)
+			open := a.reserve(100)
+			downgrade(a)
+			a.take(700)
+			a.commit(open, 1000)
+			a.deny(301)
+			a.wantWarnings()
+			a.advance(time.Second)
+			a.wantLeft(300)
+			a.wantRows(row{included: 10_000}, row{window: 1, included: 700})
+		},
+		"to a debt with credits": func(a account) {
+			onPro(a, "credits", true)
+			a.commit(a.reserve(100), 7000)
+			downgrade(a)
+			a.advance(time.Second)
+			a.wantRows(row{included: 11_000, owed: 5000})
+			a.advance(window)
+			a.wantCredits(0, 4000)
+		},
+		"or without": func(a account) {
+			onPro(a)
+			a.commit(a.reserve(100), 7000)
+			downgrade(a)
+			a.advance(time.Second)
+			a.wantRows(row{included: 11_000, overage: 5000})
+			a.wantLeft(0)
+		},
+		"unless the customer has stayed": func(a account) {
+			onPro(a)
+			a.commit(a.reserve(100), 7000)
+			a.override("plan", "pro", "until", "renewal", "then", object{"plan": "free"})
+			a.override("plan", "pro")
+			a.advance(window)
+			a.wantLeft(4000)
+		},
+	}.run(t)
+}
+
 func TestAPaidMonthThatEndsByItselfBeginsANewPeriod(t *testing.T) {
 	for name, end := range map[string][]any{
 		"until":        {"until", "renewal"},

@@ -117,6 +117,24 @@ func TestAnImportKeepsHowARowWasPaid(t *testing.T) {
 			a.wantRows(row{included: 1000, credits: 700})
 			a.wantCredits(100, 0)
 		},
+		"a debt without credits": func(a account) {
+			a.putPolicy(limits(bill(1000)))
+			a.commit(a.reserve(100), 1400)
+			a.importUsage(1399)
+			a.wantRows(row{included: 1000, owed: 399})
+			a.advance(window)
+			a.take(100)
+			a.importUsage(101)
+			a.wantLeft(500)
+		},
+		"what a larger plan has covered": func(a account) {
+			a.putPolicy(limits(bill(10_000)))
+			a.take(9000)
+			a.putPolicy(limits(bill(1000)))
+			a.importUsage(8999)
+			a.putPolicy(limits(bill(10_000)))
+			a.wantLeft(1001)
+		},
 		"overage before an upgrade": func(a account) {
 			a.withOverage()
 			a.override("plan", "pro")
@@ -182,6 +200,16 @@ func TestWarningsCountWhatWasCommitted(t *testing.T) {
 				a.grant(1000)
 				a.take(100)
 			}
+		},
+		"but not of the allowance before it": func(a account) {
+			a.putPolicy(limits(prepaid(10_000, "warn_at", thresholds)))
+			a.take(6000)
+			a.grant(5000)
+			a.putPolicy(limits(prepaid(0, "warn_at", thresholds)))
+			a.take(3999)
+			a.wantWarnings()
+			a.take(1)
+			a.wantWarnings("80%: 4000/5000")
 		},
 		"even if its last tokens are too few for a take": func(a account) {
 			a.putPolicy(limits(prepaid(0, "warn_at", "100%")))

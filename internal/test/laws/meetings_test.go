@@ -150,10 +150,10 @@ func TestADebtWithoutCreditsFollowsItsLevel(t *testing.T) {
 			a.deny(1)
 			a.wantRows(row{included: 100, owed: 10, overage: 40}, row{window: 1, included: 100})
 		},
-		"an import ends it": func(a account) {
+		"an import only makes room for it": func(a account) {
 			commit, _ := owe(a, 100)
 			a.importUsage(70)
-			a.wantRows(row{included: 150}, row{window: 1, included: 70})
+			a.wantRows(row{included: 130, owed: 20}, row{window: 1, included: 70})
 			a.refund("receipt", commit)
 			a.take(30)
 			a.deny(1)

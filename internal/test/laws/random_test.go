@@ -515,6 +515,11 @@ func (s *seller) reset() {
 	c := s.customers[2*s.IntN(3)+1]
 	c.wasReset = true
 	if used := s.Int64N(250); s.oneIn(3) && c.isCounted() {
+		for _, r := range c.rows() {
+			if r.window == windowAt(s.now) {
+				used = max(used, r.credits)
+			}
+		}
 		s.note("import %s %d", c, used)
 		c.importUsage(used)
 		return
