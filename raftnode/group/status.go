@@ -159,6 +159,15 @@ func (g *Group) whyNotReady() string {
 // manyBuckets is how many buckets and rows of usage a split divides in about half a second.
 const manyBuckets = 1_000_000
 
+// splitAdvice returns "" unless a shard has many buckets, and a split can help.
+func splitAdvice(shard uint32, slots, buckets int, view *catalogfsm.View) string {
+	if canSplit := slots > 1 && view.Shards() < api.MaxShards && len(view.Splits) == 0; !canSplit || buckets <= manyBuckets {
+		return ""
+	}
+	return fmt.Sprintf("shard %d has over a million keys, and a split pauses it for longer as it grows; "+
+		"unless most belong to one pool or {tag}, run 'rlstore cluster split --to %d' soon", shard, min(2*view.Shards(), api.MaxShards))
+}
+
 // Warnings describes the sizes and memory limits that shards led by this node have reached.
 func (gs *Groups) Warnings() (list []string) {
 	const largeAnswer = 1 << 10 // in bytes; a caller is refused if its next saved answer would exceed its quota
@@ -173,10 +182,8 @@ func (gs *Groups) Warnings() (list []string) {
 				"reservations and request ids, and rejects new ones from any caller that has too many; "+
 				"see \"Greedy callers\" in docs/limits.md", shard.ID))
 		}
-		view := shard.catalogView()
-		if canSplit := stats.Slots > 1 && view.Shards() < api.MaxShards && len(view.Splits) == 0; canSplit && stats.Buckets > manyBuckets {
-			list = append(list, fmt.Sprintf("shard %d has over a million keys, and a split pauses it for longer as it grows; "+
-				"unless most belong to one pool or {tag}, run 'rlstore cluster split --to %d' soon", shard.ID, min(2*view.Shards(), api.MaxShards)))
+		if advice := splitAdvice(shard.ID, stats.Slots, stats.Buckets, shard.catalogView()); advice != "" {
+			list = append(list, advice)
 		}
 		if stats.OverflowBuckets > 0 {
 			list = append(list, fmt.Sprintf("%s has reached its max_keys or its share of bucket-memory, "+
