@@ -136,6 +136,7 @@ func TestEachFileWithABackupsNameIsWholeWheneverItsNodeIsKilled(t *testing.T) {
 		}
 		n.start(t)
 	}
+	n.waitReady(t)
 	testutil.Eventually(t, "three backups are left, and nothing else", func() bool { return len(list("*")) == 3 && len(list("*.snap")) == 3 })
 	testutil.Must(t, n.callWithRetry("POST", "/v1/snapshot/backups/"+filepath.Base(list("*.snap")[2])+"/restore?force=true", nil, nil))
 }

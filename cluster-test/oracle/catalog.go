@@ -34,6 +34,7 @@ type Catalog struct {
 	current   map[string]*api.Policy
 	overrides map[string]Overrides // by policy
 	removed   map[string]bool      // members, by id
+	repair    [2]string            // the member and the action of the last one
 
 	revisions   map[policyRevision]*resolved
 	deletions   map[string]int      // by policy
@@ -107,6 +108,7 @@ type catalogBody struct {
 	Key      string       `json:"key"`    // of an override
 	Action   string       `json:"action"` // of a ban
 	ID       string       `json:"id"`     // of a member
+	Member   string       `json:"member"` // of a repair, which has an action too
 	Format   int          `json:"format"`
 
 	IfMatch      *uint64 `json:"if_match"`
@@ -116,13 +118,12 @@ type catalogBody struct {
 	IfLeaving    bool    `json:"if_leaving"`
 
 	// The model ignores these.
-	ClusterID  string `json:"cluster_id"`
-	Secret     string `json:"secret"`
-	Author     string `json:"author"`
-	Reason     string `json:"reason"`
-	At         string `json:"at"`
-	CreatedAt  int64  `json:"created_at"`
-	AutoRepair string `json:"auto_repair"` // only for init; no workload sets it, or lasts until a repair
+	ClusterID string `json:"cluster_id"`
+	Secret    string `json:"secret"`
+	Author    string `json:"author"`
+	Reason    string `json:"reason"`
+	At        string `json:"at"`
+	CreatedAt int64  `json:"created_at"`
 }
 
 // meets reports whether old, which can be nil, meets the conditions of a command.
@@ -193,6 +194,8 @@ func (c *Catalog) Apply(entry []byte) error {
 		}
 	case "expire":
 		c.expire()
+	case "set_repair":
+		c.setRepair(body.Member, body.Action)
 	case "remove_member":
 		isCanceled := body.IfLeaving && !slices.Contains(c.layout.leaving, body.ID)
 		if !c.removed[body.ID] && !isCanceled {
@@ -203,6 +206,14 @@ func (c *Catalog) Apply(entry []byte) error {
 		return fmt.Errorf("the oracle has no model of the command %s", command)
 	}
 	return nil
+}
+
+func (c *Catalog) setRepair(member, action string) {
+	isOff, replaces := c.layout.autoRepair == api.AutoRepairOff, action == api.RepairReplace
+	if next := [2]string{member, action}; next != c.repair && !(isOff && member != "") && !(replaces && c.removed[member]) {
+		c.revision++
+		c.repair, c.removed[member] = next, c.removed[member] || replaces
+	}
 }
 
 func (c *Catalog) put(doc api.Policy) {

@@ -9,6 +9,7 @@ import (
 
 // layout models the catalog's settings, placement and splits, only to know which commands raise its revision.
 type layout struct {
+	autoRepair              string
 	memory, factor, webhook string
 
 	version uint64 // of the placement
@@ -26,6 +27,7 @@ type layoutBody struct {
 	Memory  string            `json:"bucket_memory"`
 	Factor  string            `json:"replication_factor"`
 	Webhook string            `json:"webhook_url"`
+	Repair  string            `json:"auto_repair"`
 	Version uint64            `json:"version"`
 	Holders [][]string        `json:"holders"`
 	Zones   map[string]string `json:"zones"`
@@ -39,7 +41,10 @@ type layoutBody struct {
 
 func newLayout(b *catalogBody) layout {
 	shards := len(b.SlotMap.Ranges)
-	return layout{memory: b.Memory, factor: api.ReplicateToAll, webhook: api.WebhookOff, shards: shards, planned: shards}
+	return layout{
+		memory: b.Memory, factor: api.ReplicateToAll, webhook: api.WebhookOff, autoRepair: cmp.Or(b.Repair, api.AutoRepairOff),
+		shards: shards, planned: shards,
+	}
 }
 
 // apply reports whether a command has changed anything.
@@ -50,8 +55,8 @@ func (l *layout) apply(command string, b *catalogBody) bool {
 		if l.factor = cmp.Or(b.Factor, l.factor); b.Memory != "" && b.Memory != api.Bytes(0).String() {
 			l.memory = b.Memory
 		}
-		l.webhook = cmp.Or(b.Webhook, l.webhook)
-		return l.webhook != old.webhook || l.factor != old.factor || l.memory != old.memory
+		l.webhook, l.autoRepair = cmp.Or(b.Webhook, l.webhook), cmp.Or(b.Repair, l.autoRepair)
+		return l.webhook != old.webhook || l.factor != old.factor || l.memory != old.memory || l.autoRepair != old.autoRepair
 	case command == "set_placement" && b.Version == l.version && (b.Holders == nil || len(b.Holders) == l.shards+1):
 		l.version, l.placed, l.leaving = l.version+1, b.Holders != nil, b.Leaving
 	case command == "vacate" && !slices.Contains(l.leaving, b.ID):
