@@ -39,8 +39,14 @@ func (l *Ledger) Post(k Key, m *meter.Meter, now int64, p *Posting) (meter.Mark,
 	located := k
 	r := l.openWithParts(&located, m, p.At, p.At == now)
 	v := &r.values
-	if m.HasStretches && k.Name != "" && v.needsStretch(p) { // the keys of a shared row have different plans
-		v.beginStretch(min(now, cmp.Or(p.FirstAt, now)))
+	if m.HasStretches && k.Name != "" { // the keys of a shared row have different plans
+		var owed int64
+		if w := l.Wallet(k); w != nil {
+			owed = w.owedFor(r.id(m), 0)
+		}
+		if v.trimOwed(owed); v.needsStretch(p, owed) {
+			v.beginStretch(min(now, cmp.Or(p.FirstAt, now)), owed)
+		}
 	}
 	v.count(p.At, p.Tokens, 0)
 
@@ -90,7 +96,8 @@ func (v *values) claimEarlyRefunds(p *Posting, tokens int64) (refunded int64) {
 // exactly the meter's window and limit.
 func (l *Ledger) postInPlace(k *Key, m *meter.Meter, now int64, p *Posting) (_ meter.Mark, ok bool) {
 	isPaid := p.Beyond == 0 || p.Wallet != nil && p.Beyond <= p.Wallet.balance
-	if !isPaid || p.At != now || p.Priority || p.Unsealed {
+	mayOwe := m.HasStretches && !m.HasCredits && l.HasWallets() && l.Wallet(*k) != nil // otherwise, its allowance has paid any debt
+	if !isPaid || mayOwe || p.At != now || p.Priority || p.Unsealed {
 		return meter.Mark{}, false
 	}
 	var lab *label
@@ -113,7 +120,7 @@ func (l *Ledger) postInPlace(k *Key, m *meter.Meter, now int64, p *Posting) (_ m
 	if value(rowLimit) != m.Limit || now < Origin(value(rowOrigin)).Since() {
 		return meter.Mark{}, false
 	}
-	if m.HasStretches && len(words) > wordsPerRecord*table.WordSize && new(valuesOf(r)).needsStretch(p) {
+	if m.HasStretches && len(words) > wordsPerRecord*table.WordSize && new(valuesOf(r)).needsStretch(p, 0) {
 		return meter.Mark{}, false
 	}
 

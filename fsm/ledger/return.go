@@ -136,17 +136,17 @@ func (r *record) unpay(w *Wallet, m *meter.Meter, tokens int64, from stretches, 
 	overage := v.lower(rowOverage, min(tokens, from.overage))
 	back.ToKey += overage
 	borrowed := v.unborrow(min(tokens-overage, from.paid), now, back)
-	tokens, credits := tokens-overage-borrowed, from.paid-borrowed
+	tokens, from.paid = tokens-overage-borrowed, from.paid-borrowed
 
 	unlisted := v[rowFromCredits]
 	if w != nil {
 		id := r.id(m)
 		unlisted -= w.paidByGrants(id)
-		n, toGrants := w.unpay(id, f.At, tokens, credits, now, back)
+		n, toGrants := w.unpay(id, f.At, tokens, from, now, back)
 		v.lower(rowFromCredits, toGrants)
-		tokens, credits = tokens-n, credits-toGrants
+		tokens, from.paid = tokens-n, from.paid-toGrants
 	}
-	unlisted = v.lower(rowFromCredits, min(tokens, unlisted, credits))
+	unlisted = v.lower(rowFromCredits, min(tokens, unlisted, from.paid))
 	if w != nil { // if it lacks them, their grants are forgotten
 		w.returnUnlisted(unlisted, r.End, f.Draws, now, back)
 	}
@@ -183,7 +183,7 @@ func (l *Ledger) returnWithoutRow(k Key, m *meter.Meter, now int64, f *Refund, f
 	id := rowID{meter: m.Name, hasCredits: m.HasCredits, at: f.At}
 	if isPosted {
 		id.number = f.Row
-		w.unpay(id, f.At, f.Tokens, f.Tokens, now, back)
+		w.unpay(id, f.At, f.Tokens, wholeRow, now, back)
 	} else {
 		w.returnDraws(id, f.Tokens, f.Draws, now, back)
 	}

@@ -23,18 +23,19 @@ func TestTheWayBack(t *testing.T) {
 		want        parts
 		toAllowance int64
 	}{
-		"overage goes first":             {"i10 c10 d10 o10", 0, 5, parts{10, 10, 10, 5}, 0},
-		"then the debt":                  {"i10 c10 d10 o10", 0, 15, parts{10, 10, 5, 0}, 0},
-		"then credits":                   {"i10 c10 d10 o10", 0, 25, parts{10, 5, 0, 0}, 0},
-		"then the allowance":             {"i10 c10 d10 o10", 0, 35, parts{5, 0, 0, 0}, 5},
-		"and nothing below 0":            {"i10 o10", 2, 99, parts{}, 10},
-		"after a larger plan":            {"i10 c10 o10 i10", 3, 10, parts{10, 10, 0, 10}, 10},
-		"after a top-up":                 {"i10 o10 c10", 2, 10, parts{10, 0, 0, 10}, 0},
-		"after overage has ended":        {"i10 o10 d10", 2, 10, parts{10, 0, 0, 10}, 0},
-		"later stretches count as well":  {"o10 i10 o10 i10", 1, 15, parts{15, 0, 0, 10}, 5},
-		"an earlier one only if need be": {"o10 i10 o10 i10", 4, 25, parts{5, 0, 0, 10}, 15},
-		"credits of its own stretch":     {"c10 i10 c10", 1, 15, parts{5, 10, 0, 0}, 5},
-		"the oldest stretches merge":     {"o1 i1 o1 i1 o1 i1 o1 i1", 1, 4, parts{4, 0, 0, 0}, 0},
+		"overage goes first":                {"i10 c10 d10 o10", 0, 5, parts{10, 10, 10, 5}, 0},
+		"then the debt":                     {"i10 c10 d10 o10", 0, 15, parts{10, 10, 5, 0}, 0},
+		"then credits":                      {"i10 c10 d10 o10", 0, 25, parts{10, 5, 0, 0}, 0},
+		"then the allowance":                {"i10 c10 d10 o10", 0, 35, parts{5, 0, 0, 0}, 5},
+		"and nothing below 0":               {"i10 o10", 2, 99, parts{}, 10},
+		"after a larger plan":               {"i10 c10 o10 i10", 3, 10, parts{10, 10, 0, 10}, 10},
+		"after a top-up":                    {"i10 o10 c10", 2, 10, parts{10, 0, 0, 10}, 0},
+		"after overage has ended":           {"i10 o10 d10", 2, 10, parts{10, 0, 0, 10}, 0},
+		"without the limit that has a debt": {"i10 d10 i10", 2, 10, parts{10, 0, 10, 0}, 10},
+		"later stretches count as well":     {"o10 i10 o10 i10", 1, 15, parts{15, 0, 0, 10}, 5},
+		"an earlier one only if need be":    {"o10 i10 o10 i10", 4, 25, parts{5, 0, 0, 10}, 15},
+		"credits of its own stretch":        {"c10 i10 c10", 1, 15, parts{5, 10, 0, 0}, 5},
+		"the oldest stretches merge":        {"o1 i1 o1 i1 o1 i1 o1 i1", 1, 4, parts{4, 0, 0, 0}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var l Ledger

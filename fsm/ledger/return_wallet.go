@@ -50,7 +50,7 @@ func (w *Wallet) returnDraws(id rowID, tokens int64, draws []wire.Draw, now int6
 		n := max(0, min(tokens, d.Tokens, w.unsealed))
 		tokens -= n
 		if d.Grant == 0 {
-			n, _ = w.unpay(id, id.at, n, n, now, back)
+			n, _ = w.unpay(id, id.at, n, wholeRow, now, back)
 		} else {
 			n = w.returnDraw(d.Grant, n, id.at >= w.period.Start, now, back)
 		}
@@ -91,11 +91,12 @@ func (w *Wallet) untilDebtIsPaid(id rowID, at int64) (tokens int64) {
 }
 
 // unpay takes up to some tokens off a row's debts, and then off its payments, the last one first: those for the window that
-// contains a time of day. Grants get at most mostToGrants. It returns how many in all, and how many of them grants had paid.
-func (w *Wallet) unpay(id rowID, at, most, mostToGrants, now int64, back *Returned) (tokens, toGrants int64) {
-	for i := len(w.debts) - 1; i >= 0 && tokens < most; i-- {
+// contains a time of day. It stays within some stretches. It returns how many in all, and how many of them grants had paid.
+func (w *Wallet) unpay(id rowID, at, most int64, from stretches, now int64, back *Returned) (tokens, toGrants int64) {
+	mostOwed := min(most, w.owedFor(id, 0)-from.owedBefore)
+	for i := len(w.debts) - 1; i >= 0 && tokens < mostOwed; i-- {
 		if d := &w.debts[i]; id.has(d) && d.isFor(at) {
-			tokens += w.lowerDebt(i, most-tokens)
+			tokens += w.lowerDebt(i, mostOwed-tokens)
 		}
 	}
 	back.ToKey += tokens
@@ -107,7 +108,7 @@ func (w *Wallet) unpay(id rowID, at, most, mostToGrants, now int64, back *Return
 		}
 		n := min(p.tokens, most-tokens)
 		if p.grant != 0 {
-			n = min(n, mostToGrants-toGrants)
+			n = min(n, from.paid-toGrants)
 		}
 		p.tokens, tokens = p.tokens-n, tokens+n
 		isOfPeriod := p.paidAt >= w.period.Start

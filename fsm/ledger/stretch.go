@@ -14,9 +14,10 @@ const maxMarkers = 3
 // The positions of a marker's values, from [rowMarkers] on.
 const (
 	markerAt   = iota // when the stretch began, as a time of day; 0 if the marker is unused
-	markerRest        // included or owed; those two never need a marker between them, because an allowance pays debts first
+	markerRest        // included or owed
 	markerPaid        // by credits, or borrowed
 	markerOverage
+	markerOwed // the part of markerRest that was a debt. Only the wallet knows that, so see [values.trimOwed]
 	markerValues
 )
 
@@ -36,13 +37,14 @@ func (v *values) markers() (n int) {
 // markerFor returns a marker with all that a row has now.
 func (v *values) markerFor(at int64) marker {
 	paid := v[rowFromCredits] + v[rowBorrowed]
-	return marker{at, max(0, v[rowUsed]-paid-v[rowOverage]), paid, v[rowOverage]}
+	return marker{at, max(0, v[rowUsed]-paid-v[rowOverage]), paid, v[rowOverage], 0}
 }
 
 // stretches is what a row has in its last few stretches.
 type stretches struct {
 	all, paid, overage int64
-	first              int // the number of the first, from 0
+	owedBefore         int64 // the row's debt from earlier ones
+	first              int   // the number of the first, from 0
 }
 
 // wholeRow stands for all stretches of any row.
@@ -52,6 +54,7 @@ var wholeRow = stretches{all: api.MaxCost, paid: api.MaxCost, overage: api.MaxCo
 func (v *values) after(m *marker) stretches {
 	now := v.markerFor(0)
 	s := stretches{paid: max(0, now[markerPaid]-m[markerPaid]), overage: max(0, now[markerOverage]-m[markerOverage])}
+	s.owedBefore = m[markerOwed]
 	s.all = s.paid + s.overage + max(0, now[markerRest]-m[markerRest])
 	return s
 }
@@ -75,18 +78,19 @@ func (v *values) stretchesFrom(at int64, usedUp stretches) stretches {
 	return wholeRow
 }
 
-// needsStretch reports whether some tokens of a posting are cheaper than some of a row's latest stretch.
-func (v *values) needsStretch(p *Posting) bool {
+// needsStretch reports whether some tokens of a posting are cheaper than some of a row's latest stretch. owed is the row's debt in
+// the wallet.
+func (v *values) needsStretch(p *Posting, owed int64) bool {
 	latest := v.latestStretch()
 	if p.Tokens > p.Beyond {
-		return latest.paid+latest.overage > 0
+		return latest.paid+latest.overage > 0 || owed > latest.owedBefore
 	}
 	isPaid := p.Borrowed.Tokens > 0 || p.Wallet != nil && (p.Wallet.balance > 0 || p.MayOwe)
 	return p.Tokens > 0 && isPaid && latest.overage > 0
 }
 
 // beginStretch begins a stretch at a time of day, or with the latest one if that is later.
-func (v *values) beginStretch(at int64) {
+func (v *values) beginStretch(at, owed int64) {
 	n := v.markers()
 	if n > 0 {
 		at = max(at, v.marker(n - 1)[markerAt])
@@ -96,6 +100,14 @@ func (v *values) beginStretch(at int64) {
 		n--
 	}
 	*v.marker(n) = v.markerFor(max(1, at))
+	v.marker(n)[markerOwed] = owed
+}
+
+// trimOwed lets the markers follow a debt that has been paid. Call it before the row gets a new one.
+func (v *values) trimOwed(owed int64) {
+	for i := range v.markers() {
+		v.marker(i)[markerOwed] = min(v.marker(i)[markerOwed], owed)
+	}
 }
 
 // trimStretches lets the markers follow a row that has lost tokens, and drops the stretches at its end that have none.
@@ -103,7 +115,7 @@ func (v *values) trimStretches() {
 	now, isLast := v.markerFor(0), true
 	for i := v.markers() - 1; i >= 0; i-- {
 		m := v.marker(i)
-		for j := markerRest; j < markerValues; j++ {
+		for j := markerRest; j <= markerOverage; j++ {
 			m[j] = min(m[j], now[j])
 		}
 		if isLast = isLast && v.after(m).all == 0; isLast {

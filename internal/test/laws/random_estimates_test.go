@@ -10,7 +10,9 @@ import (
 func (s *seller) wouldBeServed(sale *sale, take object) bool {
 	return !slices.ContainsFunc(sale.customers, func(c *customer) bool {
 		state := call[api.PeekResponse](s.store, "POST /v1/peek", c.request("priority", take["priority"]))
-		return !c.isCounted() || state.RetryAfterMS > 0 || state.Remaining < take["cost"].(int64)
+		lacks := func(l api.LimitState) bool { return l.RetryAfterMS > 0 || l.Remaining < take["cost"].(int64) }
+		return !c.isCounted() || lacks(api.LimitState{Remaining: state.Remaining, RetryAfterMS: state.RetryAfterMS}) ||
+			slices.ContainsFunc(state.Limits, lacks)
 	})
 }
 

@@ -211,6 +211,8 @@ func (s *seller) changePlanOfPrefix() {
 	}
 }
 
+func (c *customer) isWaiting() bool { return c.waitsUntil.After(c.now) }
+
 func (c *customer) isCounted() bool {
 	return c.kind != "allow" && c.kind != "deny" && c.product.enforcement != "off"
 }
@@ -429,7 +431,7 @@ func (s *seller) refund() {
 	switch {
 	case sale.hasCosts:
 		send()
-	case s.variant.refundsInParts:
+	case s.variant.refundsInParts && !slices.ContainsFunc(sale.customers, (*customer).isWaiting): // a bucket keeps what a turn needs
 		for rest := tokens; rest > 0; rest -= (rest + 2) / 3 {
 			send("cost", (rest+2)/3)
 		}
