@@ -30,7 +30,9 @@ func (s *seller) serveNothing() {
 			if c.product.credits {
 				wallet = c.credits()
 			}
-			text += describe(c.rows(), wallet) + asJSON(c.left()) + "\n"
+			if text += describe(c.rows(), wallet) + "\n"; !c.isWaiting() { // a bucket keeps what a turn needs
+				text += asJSON(c.left()) + " left\n"
+			}
 		}
 		return text
 	}
