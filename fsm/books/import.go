@@ -18,12 +18,20 @@ func importedMeter(s *bucket.Set, name string) *meter.Meter {
 	return nil
 }
 
-// CheckImport returns a problem if grants have paid more than an import says was used. It changes nothing.
+// CheckImport returns a problem if an import would cost a key credits. It changes nothing.
 func (bk *Books) CheckImport(b *bucket.Bucket, name string, used int64) *api.Problem {
-	if mt := importedMeter(b.Set, name); mt != nil {
-		return api.CheckImportedCount(used, bk.ledger.FromCredits(keyOfBucket(b), mt, b.At.Wall))
+	mt := importedMeter(b.Set, name)
+	if mt == nil {
+		return nil
 	}
-	return nil
+	k, now := keyOfBucket(b), b.At.Wall
+	credits := bk.ledger.FromCredits(k, mt, now)
+	changesPaidRow := credits > 0 && used != bk.ledger.Used(k, mt.Name, now)
+	if changesPaidRow && bk.IsReserved(k.Account, k.Name, mt.WindowAt(now)) { // its commit could no longer return them
+		return api.NewProblem(api.Conflict, "the key has an open reservation, whose estimate credits may have paid; "+
+			"import it once that has ended, or correct it with a refund or an overdraw")
+	}
+	return api.CheckImportedCount(used, credits)
 }
 
 // CorrectRow applies one count of an import to its row, from format 6 on, and if possible the same difference to its level. Otherwise,
@@ -59,7 +67,11 @@ func (bk *Books) CorrectRow(op *bucket.Op, b *bucket.Bucket, name string, used i
 func followsRow(b *bucket.Bucket, mt *meter.Meter) bool {
 	_, leased := b.Leases()
 	i := mt.LimitIndex
-	return hasAllowances(b, mt) && mt.Allowances == nil && leased == 0 && !b.HasMovedOn(i) && !b.Levels[i].HasMoves()
+	if !hasAllowances(b, mt) || mt.Allowances != nil {
+		return false
+	}
+	hasOtherWindows := b.HasMovedOn(i) || b.Levels[i].HasMoves()
+	return leased == 0 && !hasOtherWindows
 }
 
 // AttachAfterImport lets b see the debt that [Books.CorrectRow] has left, and pay it from the level that the import has set.

@@ -97,7 +97,8 @@ func (v *values) claimEarlyRefunds(p *Posting, tokens int64) (refunded int64) {
 func (l *Ledger) postInPlace(k *Key, m *meter.Meter, now int64, p *Posting) (_ meter.Mark, ok bool) {
 	isPaid := p.Beyond == 0 || p.Wallet != nil && p.Beyond <= p.Wallet.balance
 	mayOwe := m.HasStretches && !m.HasCredits && l.HasWallets() && l.Wallet(*k) != nil // otherwise, its allowance has paid any debt
-	if !isPaid || mayOwe || p.At != now || p.Priority || p.Unsealed {
+	isOrdinary := p.At == now && !p.Priority && !p.Unsealed
+	if !isPaid || mayOwe || !isOrdinary {
 		return meter.Mark{}, false
 	}
 	var lab *label

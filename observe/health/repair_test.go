@@ -43,3 +43,8 @@ func TestANodeThatKeepsOnlyItsVoteInTheCatalogHasMoved(t *testing.T) {
 	plan, _ := PlanRepair(c, SilentNode{ID: "n3", Silence: time.Hour, RepairAfter: time.Minute, IsAway: true})
 	testutil.Equal(t, "the plan", plan, api.Repair{Node: "n3", Action: api.RepairMoved})
 }
+
+func TestARepairThatKeepsFailingSaysWhy(t *testing.T) {
+	c := &api.Cluster{Repairs: []api.Repair{{Node: "n3", Action: api.RepairReplace, Reason: "its port is closed"}}}
+	testutil.Contains(t, "the status", repairProblems(c)[0], "keeps trying to repair n3", "its port is closed")
+}

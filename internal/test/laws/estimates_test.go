@@ -108,6 +108,16 @@ func TestAnImportKeepsHowARowWasPaid(t *testing.T) {
 			testutil.Contains(a.t, "the result", asJSON(result), "credits have paid 400")
 			a.wantRows(row{included: 1000, credits: 400})
 		},
+		"or while they have paid an estimate": func(a account) {
+			usesCredits(a)
+			open := a.reserve(100)
+			rows := []api.UsageRow{{Key: a.Key, Used: 1450}}
+			result := call[api.UsageImportResult](a.store, "POST /v1/usage", api.UsageImport{Policy: a.Policy, Usage: rows})
+			testutil.Contains(a.t, "the result", asJSON(result), "open reservation")
+			a.importUsage(1500)
+			a.commit(open, 10)
+			a.wantCredits(90, 0)
+		},
 		"a debt": func(a account) {
 			usesCredits(a)
 			a.overdraw(400)

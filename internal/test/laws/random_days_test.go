@@ -33,13 +33,45 @@ type subscription struct {
 
 // month is the part of a window between two moves. A key may come back to the window, and then gets another row.
 type month struct {
-	end               time.Time // when its tokens stop counting
+	end       time.Time // when its tokens stop counting
+	included  int64
+	stretches []stretch
+}
+
+// stretch is the part of a month since a larger plan, or since its beginning.
+type stretch struct {
+	began             time.Time
 	included, credits int64
+}
+
+// giveBack returns tokens that were bought at some time, and says how many of them grants get.
+func (m *month) giveBack(tokens int64, at time.Time) (toGrants int64) {
+	lower := func(part *int64) int64 {
+		n := min(tokens, *part)
+		tokens, *part = tokens-n, *part-n
+		return n
+	}
+	for first := len(m.stretches) - 1; first >= 0; first-- {
+		if first > 0 && m.stretches[first].began.After(at) {
+			continue
+		}
+		for i := len(m.stretches) - 1; i >= first; i-- {
+			toGrants += lower(&m.stretches[i].credits)
+		}
+		for i := len(m.stretches) - 1; i >= first; i-- {
+			m.included -= lower(&m.stretches[i].included)
+		}
+	}
+	for n := len(m.stretches); n > 0 && m.stretches[n-1].included+m.stretches[n-1].credits == 0; n-- {
+		m.stretches = m.stretches[:n-1]
+	}
+	return toGrants
 }
 
 // purchase is a take or an open reservation.
 type purchase struct {
 	*month
+	at          time.Time
 	tokens      int64
 	receipt, id string
 }
@@ -192,12 +224,19 @@ func (s *subscriber) banOrLift() {
 // charge adds tokens to a month. The allowance pays first.
 func (s *subscriber) charge(m *month, tokens int64) {
 	included := min(tokens, s.room())
-	m.included, m.credits = m.included+included, m.credits+tokens-included
+	if n := len(m.stretches); n == 0 || included > 0 && m.stretches[n-1].credits > 0 {
+		m.stretches = append(m.stretches, stretch{began: s.now})
+	}
+	if all := m.stretches; len(all) > 4 { // the two oldest merge
+		all[1].included, all[1].credits, m.stretches = all[0].included+all[1].included, all[0].credits+all[1].credits, all[1:]
+	}
+	last := &m.stretches[len(m.stretches)-1]
+	m.included, last.included, last.credits = m.included+included, last.included+included, last.credits+tokens-included
 	s.balance, s.served = s.balance-(tokens-included), s.served+tokens
 }
 
 func (s *subscriber) buy() {
-	p := &purchase{month: s.months[len(s.months)-1], tokens: 1 + s.Int64N(1000)}
+	p := &purchase{month: s.months[len(s.months)-1], at: s.now, tokens: 1 + s.Int64N(1000)}
 	reserves, fits := s.IntN(2) == 0, !s.isBanned && p.tokens <= s.room()+s.balance
 	s.note("buy %d, reserve: %t, fits: %t", p.tokens, reserves, fits)
 	switch {
@@ -243,7 +282,5 @@ func (s *subscriber) revise() {
 		return
 	}
 	back := p.tokens - cost
-	toGrant := min(back, p.credits)
-	p.credits, p.included = p.credits-toGrant, p.included-(back-toGrant)
-	s.balance, s.served = s.balance+toGrant, s.served-back
+	s.balance, s.served = s.balance+p.giveBack(back, p.at), s.served-back
 }

@@ -520,6 +520,10 @@ func (s *seller) reset() {
 		for _, r := range c.rows() {
 			if r.window == windowAt(s.now) {
 				used = max(used, r.credits)
+				isOpen := func(open *sale) bool { return slices.Contains(open.customers, c) }
+				if r.credits > 0 && slices.ContainsFunc(s.open, isOpen) { // any other count is refused
+					used = r.used
+				}
 			}
 		}
 		s.note("import %s %d", c, used)

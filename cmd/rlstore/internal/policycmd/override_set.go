@@ -88,6 +88,8 @@ With -f and --action, the file has an address or a network on each line, and com
 	return a.AcceptSecret(cmd)
 }
 
+func (o *overrideSetOptions) isTemporary() bool { return o.ttl != "" || o.until != "" }
+
 // overrides reads the overrides from the file or from the command line.
 func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policydoc.OverridesOf) ([]api.Override, error) {
 	if o.file == "" {
@@ -96,7 +98,8 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 	if o.plan != "" || o.startsOn != "" || o.then != "" {
 		return nil, cli.Usagef("-f can't be combined with --plan, --starts-on or --then; put them in the file")
 	}
-	if len(args) > 1 || len(o.limits) > 0 || o.network != "" || o.ttl+o.until != "" && o.action == "" {
+	namesTarget := len(args) > 1 || o.network != ""
+	if namesTarget || len(o.limits) > 0 || o.isTemporary() && o.action == "" {
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --ttl or --until; put them in the file")
 	}
 	text, err := policyfiles.Read(a, o.file)
@@ -152,7 +155,7 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 		return nil, cli.Usagef("KEY is not valid UTF-8")
 	case o.startsOn != "" && o.plan == "":
 		return nil, cli.Usagef("--starts-on needs --plan; with --limit, use the field starts_on")
-	case o.then != "" && (o.plan == "" || o.ttl+o.until == ""):
+	case o.then != "" && (o.plan == "" || !o.isTemporary()):
 		return nil, cli.Usagef("--then needs --plan and --ttl or --until, as in --plan pro --until renewal --then free")
 	case len(o.limits) == 0 && o.action == "" && o.plan == "":
 		return nil, cli.Usagef("missing --limit, such as --limit rate=100,per=1s, or --action or --plan")
