@@ -89,7 +89,7 @@ func openTransport(t *testing.T, id string, log storedLog) *testTransport {
 	})
 	cfg := transportConfig{
 		store: log, checkCall: func(any) error { return nil }, servers: func() []raft.Server { return voters },
-		leadsIn: func(uint64) bool { return false }, snapshots: raft.NewInmemSnapshotStore(),
+		leadsIn: func(uint64) bool { return true }, snapshots: raft.NewInmemSnapshotStore(),
 		shards:      func() int { return 1 },
 		onHeartbeat: func(uint64) {}, onTimeout: func() {}, reviewCandidate: func(any) error { return nil },
 	}
@@ -112,7 +112,7 @@ func (s spiedStream) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// answer makes the transport answer all calls in place of Raft. It returns their requests.
+// answer makes the transport answer all calls in place of Raft. It returns the first 100 requests.
 func (t *testTransport) answer() <-chan any {
 	requests := make(chan any, 100)
 	t.serve()
@@ -121,7 +121,10 @@ func (t *testTransport) answer() <-chan any {
 			select {
 			case rpc := <-t.Consumer():
 				if rpc.Command.(raft.WithRPCHeader).GetRPCHeader().ProtocolVersion <= raft.ProtocolVersionMax { // see waitIdle
-					requests <- rpc.Command
+					select {
+					case requests <- rpc.Command:
+					default: // the test doesn't look at them
+					}
 				}
 				rpc.Respond(struct{}{}, nil)
 			case <-t.ctx.Done():

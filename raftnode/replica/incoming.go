@@ -63,7 +63,7 @@ func (t *transport) receive(rpc raft.RPC) {
 		if isHeartbeat(args) {
 			t.onHeartbeat(args.Term)
 		}
-		acceptAfterSnapshot(t.store, args)
+		t.acceptAfterSnapshot(args)
 	case *raft.InstallSnapshotRequest:
 		if t.waitIdle() && !isStaleTerm(t.store, args.Term) &&
 			hasEntriesThrough(t.store, args.LastLogIndex, args.LastLogTerm) {
@@ -104,13 +104,21 @@ func (t *transport) deliver(rpc raft.RPC) bool {
 	}
 }
 
-// acceptAfterSnapshot turns off the check of the previous entry, if that comes right before the log's first. It is in
+// acceptAfterSnapshot turns off the check of the previous entry, if the log begins right after it. It is in
 // a snapshot, so it is committed, and the leader has the same one.
 //
 // Workaround "first entries": the library would look for that entry in the log, and refuse the call. A leader that has
 // no earlier entries, as in a new shard, would send its snapshot and the same call forever.
-func acceptAfterSnapshot(log storedLog, args *raft.AppendEntriesRequest) {
-	if first, err := log.FirstIndex(); err == nil && first == args.PrevLogEntry+1 {
+func (t *transport) acceptAfterSnapshot(args *raft.AppendEntriesRequest) {
+	first, err := t.store.FirstIndex()
+	if err != nil || args.PrevLogEntry == 0 {
+		return
+	}
+	follows := first == args.PrevLogEntry+1
+	if first == 0 { // the library may be installing a snapshot right now
+		follows = t.waitIdle() && isEmptyAfter(t.store, t.snapshots, args.PrevLogEntry)
+	}
+	if follows {
 		args.PrevLogEntry, args.PrevLogTerm = 0, 0
 	}
 }
@@ -128,12 +136,15 @@ func skipSnapshot(rpc raft.RPC, args *raft.InstallSnapshotRequest) {
 		Term: args.Term, Success: err == nil}, err)
 }
 
-// waitIdle sends Raft a call with an invalid version, which Raft rejects. Raft accepts a call only
+// invalidHeader makes the library reject a call without looking at the rest.
+var invalidHeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax + 1}
+
+// waitIdle sends Raft a call that it rejects. Raft accepts a call only
 // when it has finished the one before. So when waitIdle returns, the log doesn't change until the
 // next call. It returns false if the transport is closed.
 func (t *transport) waitIdle() bool {
 	return t.deliver(raft.RPC{
-		Command:  &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax + 1}},
+		Command:  &raft.AppendEntriesRequest{RPCHeader: invalidHeader},
 		RespChan: make(chan raft.RPCResponse, 1),
 	})
 }
@@ -205,7 +216,7 @@ func (t *transport) lastEntry() (position, error) {
 }
 
 var (
-	// Candidates recognize errUnderRepair and errUnsure by their text, so it must not change.
+	// Other nodes recognize these errors by their text, so it must not change.
 	errUnsure      = errors.New("this replica may have lost the end of its log")
 	errUnderRepair = errors.New("this replica has lost its data and can't answer yet")
 	errDiskFull    = errors.New("this node's disk is almost full")

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -35,12 +36,12 @@ func startFollower(t *testing.T) *follower {
 	c.LocalID = "b"
 	c.HeartbeatTimeout, c.ElectionTimeout = time.Hour, time.Hour
 	c.Logger = hclog.NewNullLogger()
-	snaps := raft.NewInmemSnapshotStore()
+	snaps := b.snapshots
 	err := raft.BootstrapCluster(c, f.log, f.log, snaps, b, raft.Configuration{Servers: []raft.Server{
 		{ID: "b", Address: "b"}, {ID: "c", Address: "c"}, {ID: "d", Address: "d", Suffrage: raft.Nonvoter},
 	}})
 	testutil.Must(t, err)
-	r, err := raft.NewRaft(c, f.machine, f.log, f.log, snaps, b)
+	r, err := raft.NewRaft(c, f.machine, libraryLog{f.log, snaps}, f.log, snaps, b)
 	testutil.Must(t, err)
 	b.servers = func() []raft.Server { return r.GetConfiguration().Configuration().Servers }
 	b.serve()
@@ -52,14 +53,19 @@ func startFollower(t *testing.T) *follower {
 // Entry 1 is the list of members, of term 1.
 func (f *follower) append(first, last, commit uint64) {
 	f.t.Helper()
+	f.appendInTerm(2, first, last, commit)
+}
+
+func (f *follower) appendInTerm(term, first, last, commit uint64) {
+	f.t.Helper()
 	args := &raft.AppendEntriesRequest{
-		RPCHeader: headerOf("c"), Term: 2, PrevLogEntry: first - 1, PrevLogTerm: 2, LeaderCommitIndex: commit,
+		RPCHeader: headerOf("c"), Term: term, PrevLogEntry: first - 1, PrevLogTerm: term, LeaderCommitIndex: commit,
 	}
 	if first == 2 {
 		args.PrevLogTerm = 1
 	}
 	for i := first; i <= last; i++ {
-		args.Entries = append(args.Entries, &raft.Log{Index: i, Term: 2, Type: raft.LogCommand, Data: []byte("x")})
+		args.Entries = append(args.Entries, &raft.Log{Index: i, Term: term, Type: raft.LogCommand, Data: []byte("x")})
 	}
 	var resp raft.AppendEntriesResponse
 	if err := f.caller.AppendEntries("b", f.addr, args, &resp); err != nil || !resp.Success {
@@ -146,6 +152,36 @@ func TestASnapshotWithNewEntriesIsInstalled(t *testing.T) {
 				t.Errorf("the log still starts at %d", first)
 			}
 		})
+	}
+}
+
+func TestAFollowerGoesOnAfterASnapshotThatReplacesALongerLog(t *testing.T) {
+	for name, last := range map[string]uint64{"as long as the snapshot": 10, "one longer": 11, "much longer": 40} {
+		t.Run(name, func(t *testing.T) {
+			f := startFollower(t)
+			f.append(2, last, 1)
+			testutil.Equal(t, "the snapshot is installed", f.offer(3, 10, 3).Success, true)
+			f.appendInTerm(3, 11, 10, 10) // the leader has nothing new yet
+			f.appendInTerm(3, 11, 12, 12)
+			f.appendInTerm(3, 13, 13, 13)
+			testutil.Eventually(t, "the new entries are applied", func() bool { return f.machine.applied.Load() == 3 })
+			testutil.Equal(t, "the first index", f.firstIndex(), 11)
+		})
+	}
+}
+
+func TestAnEmptyLogAcceptsOnlyWhatFollowsItsSnapshot(t *testing.T) {
+	f := startFollower(t)
+	f.append(2, 40, 1)
+	testutil.Equal(t, "the snapshot is installed", f.offer(3, 10, 3).Success, true)
+	for _, prev := range []uint64{9, 11, 40} {
+		args := &raft.AppendEntriesRequest{
+			RPCHeader: headerOf("c"), Term: 3, PrevLogEntry: prev, PrevLogTerm: 3,
+			Entries: []*raft.Log{{Index: prev + 1, Term: 3}},
+		}
+		var resp raft.AppendEntriesResponse
+		testutil.Must(t, f.caller.AppendEntries("b", f.addr, args, &resp))
+		testutil.Equal(t, fmt.Sprint("success after entry ", prev), resp.Success, false)
 	}
 }
 

@@ -142,7 +142,8 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 		return err
 	}
 	config.NoSnapshotRestoreOnStart = loaded || r.cfg.Seed != nil
-	r.raft, err = raft.NewRaft(config, r.machine, r.log, r.log, r.visibleSnapshots(), r.transport)
+	snapshots := r.visibleSnapshots()
+	r.raft, err = raft.NewRaft(config, r.machine, libraryLog{r.log, snapshots}, r.log, snapshots, r.transport)
 	if err != nil {
 		return err
 	}

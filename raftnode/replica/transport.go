@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
@@ -58,10 +56,6 @@ const (
 	transportTimeout = 3 * time.Second
 	// pooledConns is how many idle connections to a peer a group keeps.
 	pooledConns = 2
-	// silencePoll is how soon replication goes on after a follower has answered again.
-	silencePoll = 50 * time.Millisecond
-	// commitPoll is how soon an entry that was held back goes out after its commit.
-	commitPoll = 2 * time.Millisecond
 )
 
 // newTransport returns the transport of a group. Call serve to receive calls.
@@ -92,82 +86,6 @@ func (t *transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte { 
 // goroutine, and a late heartbeat could reset the node's term. Without the handler, the main
 // goroutine processes heartbeats.
 func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {}
-
-// AppendEntries sends entries to a follower.
-//
-// Workaround "early commits": a follower treats all its entries up to the leader's commit index
-// as committed. Entries after those in this call may be from an older leader and never commit.
-// So the follower only learns of commits up to the last entry of the call.
-func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
-	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if err := t.holdBackLossOfVote(id, args); err != nil {
-		return err
-	}
-	// A nonvoter has no say in elections, so it must not get an entry that all voters could lose.
-	if len(args.Entries) > 0 && t.store.DefersSyncs() && t.isNonvoter(id) {
-		if err := t.store.Sync(); err != nil {
-			return err
-		}
-	}
-	args.LeaderCommitIndex = min(t.store.CapAtDurable(args.LeaderCommitIndex), lastIndexOf(args))
-	err := t.followers.record(id, args, resp, func() error {
-		return t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
-	})
-	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.hasSpares {
-		pauseIfSpare(args.Entries[n-1].Index, t.committed)
-	}
-	if err != nil && !isHeartbeat(args) {
-		t.awaitFollower(id, args.Term)
-	}
-	return err
-}
-
-// holdBackLossOfVote waits until the entries that leave a follower without a vote are committed. That doesn't need the
-// follower, because a change of members counts as soon as the leader has appended it.
-//
-// Workaround "dropped voters": a replica doesn't stand for election once its log says that it has no vote. If the leader
-// fails and no other voter has that entry, they still need the replica's vote, and it refuses their shorter logs.
-func (t *transport) holdBackLossOfVote(id raft.ServerID, args *raft.AppendEntriesRequest) error {
-	isFollower := func(s raft.Server) bool { return s.ID == id }
-	for _, e := range args.Entries {
-		if e.Type != raft.LogConfiguration || slices.ContainsFunc(votersAmong(raft.DecodeConfiguration(e.Data).Servers), isFollower) {
-			continue
-		}
-		// A later entry may have given it a vote. The library sends a new entry just before it updates its members.
-		if e.Term != args.Term && !t.isNonvoter(id) {
-			continue
-		}
-		isCommitted := func() bool { return t.store.CapAtDurable(t.committed()) >= e.Index }
-		_ = poll.Until(t.ctx, commitPoll, func() bool { return isCommitted() || !t.leadsIn(args.Term) })
-		if !isCommitted() {
-			return raft.ErrLeadershipLost
-		}
-	}
-	return nil
-}
-
-// awaitFollower waits until a follower answers a heartbeat, or the leader of a term has nothing more to send to it.
-//
-// Workaround "long pauses": the library doubles its pause after each failed call, up to ten seconds, and sleeps on when
-// the follower is back. With this wait, a whole outage counts as one failure.
-func (t *transport) awaitFollower(id raft.ServerID, term uint64) {
-	_ = poll.Until(t.ctx, silencePoll, func() bool {
-		isMember := slices.ContainsFunc(t.servers(), func(s raft.Server) bool { return s.ID == id })
-		return !t.followers.in(term, id).failing || !t.leadsIn(term) || !isMember
-	})
-}
-
-func (t *transport) isNonvoter(id raft.ServerID) bool {
-	return !slices.ContainsFunc(t.servers(), func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
-}
-
-func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
-	args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if t.isNonvoter(id) {
-		data = t.throttle(data, args.Size, copyRate(t.shards()))
-	}
-	return t.NetworkTransport.InstallSnapshot(id, addressWithID(id, target), args, resp, data)
-}
 
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress,
 	args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
