@@ -53,14 +53,16 @@ func (c *checker) checkOneShardPerKey() {
 // checkChargedOnce finds request ids and numbered batches that two shards have decided. Within a shard, the oracle does
 // that.
 func (c *checker) checkChargedOnce() {
-	first := map[oracle.RetryName]*place{}
+	last := map[oracle.RetryName]*place{}
 	for _, p := range c.places {
 		if !p.Verdict.Decided() || p.Op.Kind == wire.Peek {
 			continue
 		}
 		for _, name := range p.Op.RetryNames() {
-			if first[name] = cmp.Or(first[name], p); first[name].Commit.Shard != p.Commit.Shard {
-				c.add(DoubleCharge, "the %s repeats the %s", p, first[name])
+			before := last[name]
+			last[name] = p
+			if before != nil && before.Commit.Shard != p.Commit.Shard && !before.MayBeDecidedAnew(name, p.Commit.TimeNS) {
+				c.add(DoubleCharge, "the %s repeats the %s", p, before)
 			}
 		}
 	}

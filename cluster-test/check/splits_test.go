@@ -2,6 +2,7 @@ package check_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/check"
@@ -48,4 +49,31 @@ func TestAKeysHistoryContinuesAfterASplit(t *testing.T) {
 	wantFound(t, check.SplitKey, noFork)
 	wantFound(t, check.DoubleCharge, noFork)
 	wantFound(t, check.TimeWentBack, run(func(r *recording) { r.ops["last"].Answer.Commit.TimeNS += 1e9; r.fork() }, 3+4))
+}
+
+func TestAfterASplitOnlyAForgottenDenialIsDecidedAnew(t *testing.T) {
+	run := func(split func(r *recording), isDenied bool, after time.Duration) check.Violations {
+		r := record(t)
+		upgrade := fsm.EncodeTick(r.tick())
+		header.SetFormat(upgrade, 6)
+		r.apply(upgrade)
+		r.put("brief", "strict", api.Limit{Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Second), Burst: 1})
+		take := func(name, id string) {
+			r.send(name, &check.Op{Kind: wire.Take, Policy: "brief", Key: "k", Cost: 1, RequestID: id})
+		}
+		if isDenied {
+			take("another", "")
+		}
+		take("first attempt", "again")
+		split(r)
+		r.now += int64(after)
+		take("retry", "again")
+		r.Replicas = []*check.Replica{{Entries: r.log}}
+		return check.Check(r.Input)
+	}
+	testutil.Must(t, run((*recording).fork, true, 2*time.Second).Err())
+
+	forgetAll := func(r *recording) { r.fork(); r.startEmptyChild() }
+	wantFound(t, check.DoubleCharge, run(forgetAll, true, 0))
+	wantFound(t, check.DoubleCharge, run(forgetAll, false, 2*time.Second))
 }

@@ -57,7 +57,7 @@ func (op *Op) callerID() callerID { return callerID{op.caller, op.RequestID, op.
 // recall returns the place of the first operation with this id, or an error code if op is a different operation.
 func (m idMemory) recall(op *Op, now uint64, format uint8) (*Place, api.Code) {
 	p := m[op.callerID()]
-	if op.RequestID == "" || p == nil || now-p.Commit.TimeNS >= idWindow || p.forgottenAt != 0 && now >= p.forgottenAt {
+	if op.RequestID == "" || p == nil || now-p.Commit.TimeNS >= idWindow || p.isForgottenDenial(now) {
 		return nil, ""
 	}
 	// The revision of the policy may differ. From format 5 on, it may also have gained or lost its anonymous part.
@@ -70,6 +70,15 @@ func (m idMemory) recall(op *Op, now uint64, format uint8) (*Place, api.Code) {
 		return nil, api.RequestIDReused
 	}
 	return p, ""
+}
+
+// isForgottenDenial reports whether p has charged nothing, and its request id has ended with its wait.
+func (p *Place) isForgottenDenial(now uint64) bool { return p.forgottenAt != 0 && now >= p.forgottenAt }
+
+// MayBeDecidedAnew reports whether a retry of p that comes under this name, at the cluster time now, counts as a new
+// operation. Sessions don't forget denials.
+func (p *Place) MayBeDecidedAnew(name RetryName, now uint64) bool {
+	return name.number.seq == 0 && p.isForgottenDenial(now)
 }
 
 func (m idMemory) add(p *Place) { m[p.Op.callerID()] = p }
