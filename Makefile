@@ -7,6 +7,11 @@ FAULTS_RUNS   ?= 1
 SIM_SEEDS   ?= 1-200
 SOAK_LENGTH ?= 1h
 TEST_FLAGS  ?=
+PKG         ?= $(NODES)
+RUN         ?= .
+TIMES       ?= 10
+AT_ONCE     ?= 4
+BUSY        ?= 0
 BENCH       ?= .
 SCALE       ?=
 PYTHON      ?= python3
@@ -48,7 +53,7 @@ race soakrace: export CGO_ENABLED = 1
 # The race detector would otherwise sleep for a second at the end of each test program.
 race soakrace: export GORACE = atexit_sleep_ms=0
 # Most heaps in tests are tiny, so by default the garbage collector would run all the time.
-unit nodes guarantees race cluster tagged docs long soakrace: export GOGC = 300
+unit nodes repeat guarantees race cluster tagged docs long soakrace: export GOGC = 300
 # Compiling takes much of the time. It is faster with less garbage collection, and without data for debuggers. Inlining
 # doubles the time for go-redis, which rlstore itself doesn't use.
 FAST_BUILDS = '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false '-gcflags=github.com/redis/go-redis/...=-dwarf=false -l'
@@ -66,7 +71,7 @@ export PATH := $(PATH):/usr/sbin
 # No test depends on a real disk, and many wait for fsync. So they use memory, if there are 4 GiB that can hold programs.
 MEMORY = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
 	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4 * 2^20 {print $$6}')
-test check soak long: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
+test check repeat soak long: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
 # Work that never waits lets clusters go first, because they cost processor time for as long as they run. Any nicer,
 # and it would starve on a busy machine.
 NICE = nice -n 5
@@ -168,6 +173,10 @@ unit: ## test the packages that no other target tests
 .PHONY: nodes
 nodes: ## test the commands, and the packages whose tests start many nodes
 	$(TEST) -timeout 20m $(NODES)
+
+.PHONY: repeat
+repeat: build ## run each test of make nodes ten times, each in a process of its own; set PKG, RUN, TIMES, AT_ONCE or BUSY
+	$(GO) run ./internal/test/repeat -run '$(RUN)' -times $(TIMES) -at-once $(AT_ONCE) -busy $(BUSY) $(PKG)
 
 .PHONY: guarantees
 guarantees: ## test the README's guarantees on real processes

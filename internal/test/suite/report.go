@@ -33,7 +33,7 @@ type report struct {
 	running                  []string // steps and packages
 	passedSteps, failedSteps []string
 	passed                   int                 // tests, without their subtests
-	failed                   []string            // tests
+	failed                   []string            // tests, and packages that have failed outside of their tests
 	skipped                  map[string][]string // tests by what they need
 }
 
@@ -66,6 +66,10 @@ func (r *report) handle(e event, running map[testID][]string) {
 	switch {
 	case e.Action == "start":
 		r.running = append(r.running, id.String())
+	case e.Action == "run" || e.Action == "cont":
+		running[id] = append(output, "")
+	case e.Action == "pause": // it waits for its turn, so no failure is its fault
+		delete(running, id)
 	case e.Action == "build-output":
 		r.print(e.Output)
 	case e.Action == "output" && !strings.HasPrefix(e.Output, "=== "):
@@ -79,11 +83,7 @@ func (r *report) handle(e event, running map[testID][]string) {
 			r.skipped[need[1]] = append(r.skipped[need[1]], id.String())
 		}
 	case e.Action == "fail" && e.Test == "":
-		for other, lines := range running { // a panic or a timeout leaves tests without a result
-			if other.pkg == id.pkg && other != id {
-				r.print(lines...)
-			}
-		}
+		r.failPackage(id, running)
 		r.print(output...)
 	case e.Action == "fail":
 		r.print(output...)
@@ -94,6 +94,23 @@ func (r *report) handle(e event, running map[testID][]string) {
 	if e.Action == "pass" || e.Action == "skip" || e.Action == "fail" {
 		delete(running, id)
 		r.stop(id.String())
+	}
+}
+
+// failPackage names the tests that a panic or a timeout has left without a result. If no test is to blame, as after an
+// error of the compiler, it names the package.
+func (r *report) failPackage(pkg testID, running map[testID][]string) {
+	for id, lines := range running {
+		if id.pkg != pkg.pkg || id == pkg {
+			continue
+		}
+		r.print(lines...)
+		if !strings.Contains(id.name, "/") {
+			r.failed = append(r.failed, id.String()+" (unfinished)")
+		}
+	}
+	if !slices.ContainsFunc(r.failed, func(test string) bool { return strings.HasPrefix(test, pkg.String()+" ") }) {
+		r.failed = append(r.failed, pkg.String())
 	}
 }
 
@@ -141,7 +158,7 @@ func (r *report) summarize(took time.Duration) bool {
 	for _, need := range slices.Sorted(maps.Keys(r.skipped)) {
 		fmt.Fprintf(r.out, "skipped  for lack of %s: %s\n", need, list(r.skipped[need], 1))
 	}
-	for _, what := range slices.Concat(r.failed, r.failedSteps) {
+	for _, what := range slices.Concat(r.failedSteps, slices.Sorted(slices.Values(r.failed))) {
 		fmt.Fprintln(r.out, "FAILED  ", what)
 	}
 	return len(r.failedSteps) == 0

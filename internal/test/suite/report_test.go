@@ -26,6 +26,11 @@ a linter's complaint
 {"Action":"output","Package":"b","Test":"TestStuck","Output":"panic: timed out\n"}
 {"Action":"output","Package":"b","Output":"FAIL b\n"}
 {"Action":"fail","Package":"b"}
+{"Action":"run","Package":"c","Test":"TestWaiting"}
+{"Action":"pause","Package":"c","Test":"TestWaiting"}
+{"Action":"run","Package":"c","Test":"TestQuiet"}
+{"Action":"fail","Package":"c"}
+{"Action":"fail","Package":"d"}
 `
 	var out strings.Builder
 	r := newReport(&out)
@@ -41,8 +46,11 @@ FAIL b
 
 passed   1 tests in 1m0s; steps: lint
 skipped  for lack of nginx: a TestProxy/one and 1 more
-FAILED   b TestBad
 FAILED   make unit (exit status 2)
+FAILED   b TestBad
+FAILED   b TestStuck (unfinished)
+FAILED   c TestQuiet (unfinished)
+FAILED   d
 `)
 }
 
