@@ -83,6 +83,10 @@ type Config struct {
 	// OnApply is for tests. It gets every command after this node has applied it, in the order of the
 	// group's log. It blocks the state machine. It must not keep the entry.
 	OnApply func(group uint32, l *raft.Log)
+
+	// finishRemovalsEvery is how often the catalog's leader looks for removals that no request is finishing. Only tests
+	// set it.
+	finishRemovalsEvery time.Duration
 }
 
 // Handlers answer the calls from other nodes that are meant for the rest of the process.
@@ -130,6 +134,7 @@ func (c *Config) setDefaults() {
 		c.OpenDisk = func() (disk.Disk, error) { return layout2.Open(c.DataDir, c.Logger) }
 	}
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
+	c.finishRemovalsEvery = cmp.Or(c.finishRemovalsEvery, time.Second)
 	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 64<<20)
 	c.TrailingBytes = cmp.Or(c.TrailingBytes, 16<<20)
 }

@@ -30,6 +30,7 @@ func TestAPeerCountsAsDeadOnlyIfItsPortIsClosed(t *testing.T) {
 	}
 }
 
+// An election would hide the rule, so none may happen: n3 is gone, and Raft on n1 never gives up on its leader.
 func TestFollowersSendNoTakesToASilentLeader(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, slowElections)
@@ -38,10 +39,14 @@ func TestFollowersSendNoTakesToASilentLeader(t *testing.T) {
 	testutil.Eventually(t, "the follower hears from its leader", func() bool {
 		return n.groups.Leader(1).MemberID == string(silent.self.ID)
 	})
+	g.Replica.StopElections()
+	testutil.Must(t, c.nodes[2].groups.All()[1].Replica.Close())
 	testutil.Must(t, silent.groups.All()[1].Replica.Close()) // its port stays open
+	// A leader isn't silent while its status says that it serves. The last such status may be newer than its last heartbeat.
 	testutil.Eventually(t, "the follower misses its leader", func() bool {
-		return time.Since(g.Replica.LastContact()) > slowTimeout || g.Replica.Leader() != silent.self.ID
+		return time.Since(g.Replica.LastContact()) > slowTimeout && n.peers.LeaderSince(1, 0) == ""
 	})
+	testutil.Equal(t, "the leader according to Raft", g.Replica.Leader(), silent.self.ID)
 	if n.groups.Leader(1).MemberID == string(silent.self.ID) {
 		t.Errorf("takes still go to %s", silent.Name())
 	}

@@ -213,7 +213,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	every(time.Second, n.checkSpace)
 	every(leaderlessAfter, n.warnIfLeaderless)
 	every(time.Second, n.enableAuthForRootToken)
-	every(time.Second, n.removeVacant)
+	every(n.cfg.finishRemovalsEvery, n.removeVacant)
 	every(time.Second, n.autoRepair)
 	every(fetchEventsEvery, n.fetchEvents)
 	every(peers.LinkTick, n.yieldToFitter)

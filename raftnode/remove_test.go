@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -88,17 +89,32 @@ func TestImpossibleRemovalsAreRefused(t *testing.T) {
 	c.mustTake(1)
 }
 
+// interruptRemoval does what a request to remove n3 does, up to the first of its two shards.
+func (c *testCluster) interruptRemoval() (id member.ID) {
+	c.t.Helper()
+	id = c.nodes[2].self.ID
+	c.mustChange(catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}})
+	mustSucceed(c.t, func() error { return c.nodes[0].groups.RemoveMember(c.t.Context(), 2, id) })
+	return id
+}
+
 func TestASecondRequestCompletesAnInterruptedRemoval(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3)
-	id := c.nodes[2].self.ID
-	c.mustChange(catalogfsm.Command{RemoveMember: &catalogfsm.RemoveMember{ID: string(id)}})
-	mustSucceed(t, func() error { return c.nodes[0].groups.RemoveMember(t.Context(), 2, id) })
+	c := startCluster(t, 3, func(cfg *Config) { cfg.finishRemovalsEvery = time.Hour })
+	id := c.interruptRemoval()
 	testutil.Eventually(t, "the other shard removes it by itself", func() bool {
 		return !c.nodes[0].groups.Shard(1).Replica.IsMember(id)
 	})
 	testutil.Equal(t, "members before the removal is complete", len(c.nodes[0].Cluster().Nodes), 3)
 	c.mustRemove(1, "n3")
+	c.awaitForgotten(0, "n3")
+}
+
+func TestTheLeadersCompleteAnInterruptedRemoval(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	c.interruptRemoval()
+	c.awaitVoters(0, "n1, n2")
 	c.awaitForgotten(0, "n3")
 }
 
