@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-const releaseCommit = "eb2eb42b72c20e28f53ccd27870d73851a634084"
+const releaseCommit = "d390ab0994ef04324a2b752db2885d942819e68d"
 
 // findRelease returns the program of the last release. It shares its cache with the compatibility tests.
 func (r *run) findRelease(ctx context.Context) (string, error) {

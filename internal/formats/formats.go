@@ -130,7 +130,7 @@ const (
 	FreedInNodeFile Rule = 5
 )
 
-// Format 6, not released yet.
+// Format 6, released with 0.6.0.
 const (
 	// LongWindows: a sliding window remembers 128 times, and no take that waits exceeds it.
 	LongWindows Rule = 6

@@ -231,8 +231,23 @@ func (g *generator) resolve(p *namedPolicy) {
 	}
 	e.set = perhapsOdd(policy.Resolve(&p.doc))
 	for _, key := range slices.Sorted(maps.Keys(p.overrides)) {
-		e.overrides[key] = perhapsOdd(policy.ResolveOverride(p.doc, p.overrides[key], g.format))
+		set := policy.ResolveOverride(p.doc, p.overrides[key], g.format)
+		if g.uses(planEnds) {
+			set = g.endingSoon(set, policy.Resolve(&p.doc))
+		}
+		e.overrides[key] = perhapsOdd(set)
 	}
+}
+
+// endingSoon returns a set like that of a plan with until, which next follows. Only strict sets can end by themselves.
+func (g *generator) endingSoon(set, next *policy.Set) *policy.Set {
+	if set.Mode != wire.ModeStrict || set.Hot != nil || set.Action != 0 {
+		return set
+	}
+	ending, following := set.LimitSet, next.LimitSet
+	following.Revision = 0
+	ending.Until, ending.Next = max(1, g.wall+g.unit*g.between(1, 20)), string(wire.AppendLimitSet(nil, &following))
+	return policy.NewSet(ending)
 }
 
 // publish makes a change of p known. keys are those that it concerns, or nil for all.

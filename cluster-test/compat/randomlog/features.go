@@ -50,12 +50,14 @@ var (
 	switches       = sometimes(50, 3)
 	plans          = sometimes(25, 4)
 	layers         = sometimes(50, 5)
+	planEnds       = sometimes(30, 6)
 )
 
 // The kinds of requests besides takes.
 var (
 	resets       = sometimes(1, 1)
 	unblocks     = sometimes(1, 4)
+	pauses       = sometimes(2, 6)
 	imports      = sometimes(2, 3)
 	voids        = sometimes(1, 4)
 	grants       = sometimes(5, 4)

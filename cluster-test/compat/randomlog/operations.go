@@ -76,6 +76,8 @@ func (g *generator) fill(op *operation) {
 		g.fillRefund(op)
 	case wire.Reset:
 		op.KeepUsage = g.uses(extensions) && g.oneIn(2)
+	case wire.Pause:
+		op.PauseMS = min(g.lifetimeMS(), api.MaxPause)
 	case wire.Reserve, wire.Acquire:
 		op.Costs, op.Hold = g.perhapsCosts(op.set), g.newHold(op)
 	case wire.Lease:

@@ -13,6 +13,7 @@ var kinds = []struct {
 }{
 	{resets, wire.Reset},
 	{unblocks, wire.Unblock},
+	{pauses, wire.Pause},
 	{imports, wire.SetUsed},
 	{voids, wire.VoidCredits},
 	{grants, wire.AddCredits},

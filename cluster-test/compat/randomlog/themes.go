@@ -22,6 +22,10 @@ var themes = []struct {
 		},
 	},
 	{
+		name:  "turns",
+		often: []*feature{waits, pauses, unblocks, refunds, overdraws, slidingWindows, requestIDs, retries, edits},
+	},
+	{
 		name:  "budgets",
 		often: []*feature{budgets, reservations, permits, concurrency, refunds, peeks, overdraws, waits, requestIDs, retries},
 	},
