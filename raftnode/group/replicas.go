@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
@@ -29,6 +30,9 @@ func (gs *Groups) Run(ctx context.Context) {
 	defer gs.tasks.Wait()
 	for _, g := range gs.All() {
 		gs.startTasks(ctx, g)
+		if len(g.Replica.Voters()) == 1 { // the only voter has no leader to wait for
+			gs.tasks.Go(func() { g.Replica.Campaign(ctx, replica.Timeout) })
+		}
 	}
 	for id := uint32(1); id <= api.MaxShards; id++ {
 		if gs.Shard(id) == nil {

@@ -23,7 +23,7 @@ const (
 	DiskStuck    Cause = "disk_stuck" // the leader's
 	Handover     Cause = "handover"
 	NewShard     Cause = "new_shard"
-	Timeout      Cause = "timeout" // the library has started it, because there was no leader
+	Timeout      Cause = "timeout" // there was no leader to replace, as after a start
 )
 
 // Campaign stands for election at once, even if there is a leader, unless the replica must not. It reports whether it
