@@ -36,7 +36,7 @@ import (
 	"github.com/rlstore/rlstore/server/config"
 )
 
-// Option is for tests. It changes what users can't configure.
+// Option changes what users can't configure. It is for tests and `rlstore dev`.
 type Option func(*builder)
 
 // builder holds a server under construction, and the state that only [New] needs.

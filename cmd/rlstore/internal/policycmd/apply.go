@@ -11,8 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
+	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
 type applyOptions struct {
@@ -76,18 +78,37 @@ func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
 	if err := confirmPlan(a, &o.confirmation, p); err != nil {
 		return err
 	}
+	result, applyErr := carryOut(ctx, a, c, p, &o.edit) // what was applied before an error is still printed
+	result.Skipped = o.files.Skipped
+	printErr := a.Print(result, result.write)
+	result.writeUnfinished(a.Stderr)
+	return errors.Join(applyErr, printErr)
+}
 
-	run := applier{client: c, edit: &o.edit, result: applyResult{
+// Apply is 'policy apply --yes' for another command. It leaves standard output to that command.
+func Apply(ctx context.Context, a *cli.App, c *client.Client, docs []policydoc.Doc) error {
+	p, err := newPlan(ctx, c, docs, &pruneOptions{})
+	if err != nil {
+		return err
+	}
+	if warning, _ := p.warn(a.Stderr); warning != "" {
+		fmt.Fprintln(a.Stderr, warning)
+	}
+	result, err := carryOut(ctx, a, c, p, &cli.EditOptions{})
+	_ = cli.WriteTable(a.Stderr, result.write) // like any other message
+	return err
+}
+
+// carryOut applies a plan. Its result is valid after an error, too.
+func carryOut(ctx context.Context, a *cli.App, c *client.Client, p *plan, edit *cli.EditOptions) (applyResult, error) {
+	run := applier{client: c, edit: edit, result: applyResult{
 		Policies: []api.Policy{}, Overrides: map[string]*api.OverrideEditResult{}, Bans: map[string]banCounts{},
-		Skipped: o.files.Skipped,
 	}}
-	applyErr := run.apply(ctx, p) // what was applied before it is still printed
+	err := run.apply(ctx, p)
 	if len(run.result.Policies) > 0 {
 		warnAboutEnforcement(ctx, a, c)
 	}
-	printErr := a.Print(run.result, run.result.write)
-	run.result.writeUnfinished(a.Stderr)
-	return errors.Join(applyErr, printErr)
+	return run.result, err
 }
 
 // confirmPlan is like confirmEdits, but also asks before deleting policies or replacing temporary overrides.

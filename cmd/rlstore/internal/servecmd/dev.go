@@ -5,11 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/signal"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -20,19 +17,30 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policycmd"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/config"
 )
 
-// devNodes is the smallest number of nodes that survives the loss of one.
-const devNodes = 3
+const (
+	// defaultDevNodes is the smallest number of nodes that survives the loss of one.
+	defaultDevNodes = 3
+	maxDevNodes     = 9
+	// setupTimeout is for each request that creates a policy. It is long, because many tests may share the machine.
+	setupTimeout = time.Minute
+)
 
 // demoPolicy has a limit low enough to exceed by hand.
 var demoPolicy = api.Policy{Name: "demo", Limits: []api.Limit{{Rate: 10, Per: api.Duration(time.Second), Burst: 20}}}
 
 type devOptions struct {
+	files              policyfiles.Input
+	nodes              int
 	dataDir            string
-	httpPort, raftPort int
+	httpPort, raftPort int // of the first node; 0 stands for free ports
 	logLevel           string
 	fsyncInterval      time.Duration
 	webhookSecretFile  string
@@ -46,42 +54,69 @@ func NewDev(a *cli.App) *cobra.Command {
 		Short: "Try rlstore with a three-node cluster on this machine",
 		Long: `Run three nodes (n1 to n3) in this process, on the loopback interface. There is a policy named
 "demo", and takes can include their own limits. Without --data-dir, all data is deleted on
-exit.`,
+exit.
+
+To test your application, add your policies with -f, as for 'rlstore policy apply'. With
+--http-port 0, the nodes use free ports. With -o json, this command prints one line as soon as
+it is ready, whose "endpoints" lists the nodes' URLs.`,
 		SuggestFor: []string{"demo", "quickstart", "try"},
 		Example: `  rlstore dev
-  rlstore dev --data-dir data`,
+  rlstore dev --data-dir data
+  rlstore dev --nodes 1 --http-port 0 -o json -f policies/`,
 		Annotations: cli.Traits(cli.Offline),
-		Args:        cli.ArgsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			for _, port := range []int{o.httpPort, o.raftPort} {
-				if port < 1 || port > 1<<16-devNodes {
-					return cli.Usagef("invalid port %d; use 1 to %d, because the nodes also need the next %d ports",
-						port, 1<<16-devNodes, devNodes-1)
-				}
-			}
-			return runDev(cmd.Context(), a, &o)
-		},
+		Args:        cobra.ArbitraryArgs,
+		PreRunE:     o.parseArgs,
+		RunE:        func(cmd *cobra.Command, _ []string) error { return runDev(cmd.Context(), a, &o) },
 	}
+	o.files.Register(cmd)
 	flags := cmd.Flags()
+	flags.IntVar(&o.nodes, "nodes", defaultDevNodes, "`number` of nodes; a single one starts fastest")
 	flags.StringVar(&o.dataDir, "data-dir", "",
 		"`directory` for the nodes' data (default: a temporary one, deleted on exit)")
-	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` for n1; n2 and n3 use the next two")
-	flags.IntVar(&o.raftPort, "raft-port", 9101, "Raft `port` for n1; n2 and n3 use the next two")
+	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` for n1, or 0 for free ports; the others use the next ones")
+	flags.IntVar(&o.raftPort, "raft-port", 9101,
+		"Raft `port` for n1, in the same way; with --http-port 0, it is 0 unless you set it")
 	flags.DurationVar(&o.fsyncInterval, "fsync-interval", 0, config.FsyncIntervalHelp)
 	flags.StringVar(&o.webhookSecretFile, "webhook-secret-file", "", config.WebhookSecretFileHelp)
 	flags.StringVar(&o.logLevel, "log-level", "warn", "log `level`: debug, info, warn or error")
 	return cmd
 }
 
-func runDev(ctx context.Context, a *cli.App, o *devOptions) error {
+func (o *devOptions) parseArgs(cmd *cobra.Command, args []string) error {
+	if o.nodes < 1 || o.nodes > maxDevNodes {
+		return cli.Usagef("invalid --nodes %d; use 1 to %d", o.nodes, maxDevNodes)
+	}
+	if o.httpPort == 0 && !cmd.Flags().Changed("raft-port") {
+		o.raftPort = 0
+	}
+	for _, port := range []int{o.httpPort, o.raftPort} {
+		if highest := 1<<16 - o.nodes; port < 0 || port > highest {
+			return cli.Usagef("invalid port %d; use 0 for free ports, or 1 to %d, because each node needs its own",
+				port, highest)
+		}
+	}
+	if len(o.files.Paths) == 0 {
+		return cli.ArgsBetween(0, 0)(cmd, args)
+	}
+	return o.files.ParseArgs(cmd, args) // the shell expands -f *.yaml
+}
+
+func runDev(ctx context.Context, a *cli.App, o *devOptions) (err error) {
 	prepareProcess(a)
+	var docs []policydoc.Doc
+	if len(o.files.Paths) > 0 {
+		if docs, err = o.files.Policies(a, errors.New("no node was started, because a file has errors")); err != nil {
+			return err
+		}
+	}
 	var hangup []os.Signal
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
 		hangup = []os.Signal{syscall.SIGHUP}
 	}
 	ctx, stop := cli.UntilSignal(ctx, hangup...)
 	defer stop()
-	if o.dataDir == "" {
+	isTemporary := o.dataDir == ""
+	if isTemporary {
 		dir, err := os.MkdirTemp("", "rlstore-dev-")
 		if err != nil {
 			return err
@@ -89,26 +124,21 @@ func runDev(ctx context.Context, a *cli.App, o *devOptions) error {
 		defer os.RemoveAll(dir)
 		o.dataDir = dir
 	}
-	fmt.Fprintln(a.Stderr, "Starting three nodes ...")
-	var nodes []*server.Server
-	for _, cfg := range devConfigs(o) {
-		if err := cfg.WithDefaults().Validate(); err != nil {
-			return cli.InvalidUsage(err)
-		}
-		cfg.Logger = cfg.NewLogger(a.Stderr)
-		s, err := server.New(cfg)
-		if taken, ok := errors.AsType[*server.AddressInUseError](err); ok {
-			return fmt.Errorf("the %s address %s is in use by another process; stop it or set --%[1]s-port",
-				taken.Name, taken.Addr)
-		}
-		if err != nil {
-			return err
-		}
-		nodes = append(nodes, s)
+	fmt.Fprintf(a.Stderr, "Starting %s ...\n", describe.Count(o.nodes, "node", "nodes"))
+	nodes, err := openDevNodes(a, o)
+	if err != nil {
+		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	for _, s := range nodes {
-		g.Go(func() error { return s.Run(ctx) })
+		g.Go(func() error {
+			if !isTemporary {
+				return s.Run(ctx)
+			}
+			// There is nothing to save, and an orderly stop waits 5 s for a connection that a client has not used yet.
+			context.AfterFunc(ctx, func() { s.Abort(nil) })
+			return s.Run(context.WithoutCancel(ctx))
+		})
 	}
 	g.Go(func() error {
 		for _, s := range nodes {
@@ -118,46 +148,31 @@ func runDev(ctx context.Context, a *cli.App, o *devOptions) error {
 				return nil
 			}
 		}
-		if err := createDemo(ctx, nodes); err != nil {
+		if err := createPolicies(ctx, a, nodes[0], docs); err != nil {
 			if ctx.Err() != nil {
 				return nil // the user stopped the cluster
 			}
-			return cli.WithSubject("cannot create policy "+demoPolicy.Name, err)
+			return err
 		}
 		return printWelcome(a, o, nodes)
 	})
 	return g.Wait()
 }
 
-func devConfigs(o *devOptions) []config.Config {
-	addr := func(port, i int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port+i)) }
-	var join []string
-	for i := range devNodes {
-		join = append(join, addr(o.raftPort, i))
-	}
-	var configs []config.Config
-	for i := range devNodes {
-		id := fmt.Sprintf("n%d", i+1)
-		configs = append(configs, config.Config{
-			NodeID: id, DataDir: filepath.Join(o.dataDir, id),
-			HTTPAddr: addr(o.httpPort, i), RaftAddr: addr(o.raftPort, i),
-			BootstrapExpect: devNodes, Join: join,
-			AllowInlineLimits: true, LogLevel: o.logLevel, FsyncInterval: o.fsyncInterval,
-			WebhookSecretFile: o.webhookSecretFile,
-		})
-	}
-	return configs
-}
-
-// createDemo creates the demo policy, unless an earlier run has left it in the data directory.
-func createDemo(ctx context.Context, nodes []*server.Server) error {
-	c, err := client.New([]string{nodes[0].HTTPURL()})
+// createPolicies applies docs. Then it creates the demo policy, unless they or an earlier run have one of that name.
+func createPolicies(ctx context.Context, a *cli.App, node *server.Server, docs []policydoc.Doc) error {
+	c, err := client.New([]string{node.HTTPURL()}, client.WithTimeout(setupTimeout))
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	_, err = cli.EnsurePolicy(ctx, c, demoPolicy)
-	return err
+	if err := policycmd.Apply(ctx, a, c, docs); err != nil {
+		return err
+	}
+	if _, err := cli.EnsurePolicy(ctx, c, demoPolicy); err != nil {
+		return cli.WithSubject("cannot create policy "+demoPolicy.Name, err)
+	}
+	return nil
 }
 
 // printWelcome prints the address and commands to paste.
