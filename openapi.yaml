@@ -80,7 +80,7 @@ paths:
         Any method works, and the body is ignored. The policy's field check says which header has the key. All responses are one line of text that end users may see.
       security: [{proxyToken: []}, {}]
       parameters:
-        - {name: policy, in: path, required: true, description: "The policy's name, with its namespace if it has one", schema: {$ref: "#/components/schemas/PolicyName"}}
+        - {name: policy, in: path, required: true, description: "The policy's name, with its namespace if it has one; or up to eight names, separated by commas", schema: {type: string}}
         - {name: deny_status, in: query, description: Status for denied takes; 429 by default, schema: {type: string, enum: ["429", "403"]}}
       responses:
         "200":
@@ -106,7 +106,7 @@ paths:
       description: |
         An atomic batch is charged as a whole or not at all. All its keys must be in the same shard, so give them the same {tag}.
       parameters:
-        - {name: X-Rlstore-Headers, in: header, description: "with true, each decision has the field headers", schema: {type: string, enum: ["true"]}}
+        - {name: X-Rlstore-Headers, in: header, description: "with true, each decision has the fields headers and tightest", schema: {type: string, enum: ["true"]}}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}
       requestBody:
@@ -1270,9 +1270,9 @@ components:
     Retry-After: {description: "Seconds, rounded up", schema: {type: integer}}
     RateLimit: {description: "State of each limit of every budget, except those that never deny (draft-ietf-httpapi-ratelimit-headers-11 and -12)", schema: {type: string}}
     RateLimit-Policy: {description: "Each limit (draft-ietf-httpapi-ratelimit-headers-11 and -12)", schema: {type: string}}
-    X-RateLimit-Limit: {description: "Size of the limit that is closest to denying takes. Only if the policy has headers: [x-ratelimit]", schema: {type: integer}}
+    X-RateLimit-Limit: {description: "Size of the limit that is closest to denying takes. Only if the policy's headers have x-ratelimit or x-ratelimit-unix", schema: {type: integer}}
     X-RateLimit-Remaining: {description: "Its remaining tokens", schema: {type: integer}}
-    X-RateLimit-Reset: {description: "Seconds until it is full; after a denial, until the take would be allowed", schema: {type: integer}}
+    X-RateLimit-Reset: {description: "Seconds until it is full; after a denial, until the take would be allowed. With x-ratelimit-unix, the Unix time of that moment", schema: {type: integer}}
   responses:
     Problem:
       description: "An error. outcome says whether the request may have been applied."
@@ -1412,6 +1412,8 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
+        on_unavailable: {type: string, enum: [open, local], description: "only in a decision: the policy's rule for outages, unless it is closed"}
+        on_unavailable_for_ms: {type: integer, minimum: 1, description: "how long that rule applies, if it ends"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
@@ -1419,7 +1421,20 @@ components:
         shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         receipt: {$ref: "#/components/schemas/Receipt"}
-        headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
+        headers: {type: object, additionalProperties: {type: string}, description: "only with X-Rlstore-Headers: the headers that middleware should send"}
+        tightest: {$ref: "#/components/schemas/TightestLimit"}
+    TightestLimit:
+      description: "Only with X-Rlstore-Headers: what the X-RateLimit headers say, or would say if the policy asked for them"
+      type: object
+      additionalProperties: false
+      required: [limit, remaining, reset_seconds, reset_at]
+      properties:
+        limit: {type: integer, minimum: 0}
+        remaining: {type: integer, minimum: 0}
+        reset_seconds: {type: integer, minimum: 0}
+        reset_at: {type: integer, minimum: 0, description: "the same moment as a Unix time"}
+        unit: {type: string}
+        unenforced: {type: boolean, description: "the limit denies nothing for now"}
     ReservationRequest:
       description: "A reservation. The cost is an estimate."
       type: object
@@ -1473,6 +1488,8 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
+        on_unavailable: {type: string, enum: [open, local], description: "only in a decision: the policy's rule for outages, unless it is closed"}
+        on_unavailable_for_ms: {type: integer, minimum: 1, description: "how long that rule applies, if it ends"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
@@ -1480,7 +1497,8 @@ components:
         shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         receipt: {$ref: "#/components/schemas/Receipt"}
-        headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
+        headers: {type: object, additionalProperties: {type: string}, description: "only with X-Rlstore-Headers: the headers that middleware should send"}
+        tightest: {$ref: "#/components/schemas/TightestLimit"}
         reservation_id: {$ref: "#/components/schemas/ReservationID"}
     PermitResponse:
       description: "The response to a permit request"
@@ -1502,6 +1520,8 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
+        on_unavailable: {type: string, enum: [open, local], description: "only in a decision: the policy's rule for outages, unless it is closed"}
+        on_unavailable_for_ms: {type: integer, minimum: 1, description: "how long that rule applies, if it ends"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
@@ -1509,7 +1529,8 @@ components:
         shadowed_by: {type: string, description: "the limit that would have denied the take, if only its enforcement is shadow; the other limits were charged"}
         duplicate: {type: boolean, description: "this is the original result, because the request ID was used before"}
         receipt: {$ref: "#/components/schemas/Receipt"}
-        headers: {type: object, additionalProperties: {type: string}, description: "only in a batch with X-Rlstore-Headers: the headers that middleware should send"}
+        headers: {type: object, additionalProperties: {type: string}, description: "only with X-Rlstore-Headers: the headers that middleware should send"}
+        tightest: {$ref: "#/components/schemas/TightestLimit"}
         permit_id: {$ref: "#/components/schemas/PermitID"}
     SettleRequest:
       description: "The actual cost of a reservation. Set cost or costs."
@@ -1590,6 +1611,8 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
+        on_unavailable: {type: string, enum: [open, local], description: "only in a decision: the policy's rule for outages, unless it is closed"}
+        on_unavailable_for_ms: {type: integer, minimum: 1, description: "how long that rule applies, if it ends"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         wait_ms: {type: integer, minimum: 0, description: "wait this long before you proceed"}
@@ -1670,6 +1693,8 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
+        on_unavailable: {type: string, enum: [open, local], description: "only in a decision: the policy's rule for outages, unless it is closed"}
+        on_unavailable_for_ms: {type: integer, minimum: 1, description: "how long that rule applies, if it ends"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         age_ms: {type: integer, minimum: 0, description: "with consistency=stale: time since the replica last heard from the leader"}
@@ -1692,6 +1717,8 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
+        on_unavailable: {type: string, enum: [open, local], description: "only in a decision: the policy's rule for outages, unless it is closed"}
+        on_unavailable_for_ms: {type: integer, minimum: 1, description: "how long that rule applies, if it ends"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
     RefundResponse:
@@ -1714,6 +1741,8 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
+        on_unavailable: {type: string, enum: [open, local], description: "only in a decision: the policy's rule for outages, unless it is closed"}
+        on_unavailable_for_ms: {type: integer, minimum: 1, description: "how long that rule applies, if it ends"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         refunded: {type: integer, minimum: 0, description: "tokens that came off the overage or a debt, or returned to credits or to the limit"}
@@ -1774,12 +1803,14 @@ components:
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
+        on_unavailable: {type: string, enum: [open, local], description: "only in a decision: the policy's rule for outages, unless it is closed"}
+        on_unavailable_for_ms: {type: integer, minimum: 1, description: "how long that rule applies, if it ends"}
         budgets: {$ref: "#/components/schemas/Budgets"}
         commit: {$ref: "#/components/schemas/Commit"}
         blocked_for_ms: {type: integer, minimum: 1, description: "only for a blocked key: the time until the block ends"}
         paused_for_ms: {type: integer, minimum: 1, description: "only for a paused key that is not blocked: the time until the pause ends"}
         binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}
-        headers: {type: array, items: {type: string, enum: [x-ratelimit]}, description: "the additional response headers that the policy asks for"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix]}, description: "the additional response headers that the policy asks for"}
         check: {$ref: "#/components/schemas/Check"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
         ban: {$ref: "#/components/schemas/Override", description: "the ban that covers the key, whatever override says"}
@@ -1914,7 +1945,7 @@ components:
         on_unavailable_for: {$ref: "#/components/schemas/Duration"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
-        headers: {type: array, items: {type: string, enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix]}, maxItems: 2, description: "additional response headers"}
         check: {$ref: "#/components/schemas/Check"}
         block_for:
           description: "how long a key is denied after a denial; a list escalates"
@@ -1948,7 +1979,7 @@ components:
         on_unavailable_for: {$ref: "#/components/schemas/Duration"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
-        headers: {type: array, items: {type: string, enum: [x-ratelimit]}, maxItems: 1, description: "additional response headers"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix]}, maxItems: 2, description: "additional response headers"}
         check: {$ref: "#/components/schemas/Check"}
         block_for: {$ref: "#/components/schemas/Blocks"}
         pool: {$ref: "#/components/schemas/Pool"}

@@ -1,5 +1,8 @@
 package api
 
+// MaxChecks is how many policies one request to /v1/check can name.
+const MaxChecks = 8
+
 // Check says where /v1/check/{policy} finds the key in a request that a proxy passes on.
 type Check struct {
 	// Key lists sources: [KeyAddress], or [KeyHeader] or [KeySecret] followed by a header's name. The first one that

@@ -18,7 +18,7 @@ const (
 	HeaderTimeout   = "X-Rlstore-Timeout"     // how long the caller waits, such as "1500ms"; the node responds in time
 	HeaderSlotMap   = "X-Rlstore-Slot-Map"    // slot map version, in all binary responses
 	HeaderToken     = "X-Rlstore-Token"       // a proxy's access token, for /v1/check
-	HeaderHeaders   = "X-Rlstore-Headers"     // "true" adds the RateLimit headers to each result of a JSON batch
+	HeaderHeaders   = "X-Rlstore-Headers"     // "true" adds the RateLimit headers to the body of each JSON decision
 	HeaderTrace     = "Traceparent"           // W3C Trace Context
 	HeaderTraces    = "X-Rlstore-Traces"      // more traceparents of a batch, separated by commas
 )

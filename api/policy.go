@@ -29,7 +29,8 @@ type Policy struct {
 	OnUnavailableFor Duration `json:"on_unavailable_for,omitempty"`
 
 	// Headers lists additional headers in responses to JSON takes. "x-ratelimit" adds
-	// X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset.
+	// X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset. So does "x-ratelimit-unix", whose reset is a
+	// Unix time; it wins if both are listed.
 	Headers []string `json:"headers,omitempty"`
 
 	// Check says how /v1/check/{policy} finds the key. If nil, the key is the end user's address.

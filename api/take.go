@@ -91,6 +91,11 @@ type State struct {
 	Limits         []LimitState `json:"limits,omitempty"` // all limits, if there are several; always in a peek
 	Commit         Commit       `json:"commit"`
 
+	// These are the policy's [Policy.OnUnavailable] and [Policy.OnUnavailableFor], so that a client can apply them if no
+	// node answers. Only a decision has them, unless the rule is closed. An edge doesn't know them under [SourceOverride].
+	OnUnavailable      string `json:"on_unavailable,omitempty"`
+	OnUnavailableForMS int64  `json:"on_unavailable_for_ms,omitempty"`
+
 	// Budgets has the state of each budget if the request has several, with its own first. The other fields then
 	// describe the one with the longest wait, or else the tightest one.
 	Budgets []State `json:"budgets,omitempty"`
@@ -160,8 +165,21 @@ type Decision struct {
 	// receipts.
 	Receipt string `json:"receipt,omitempty"`
 
-	// Headers are what middleware should send to its own caller. Only a batch with [HeaderHeaders] has them.
+	// Headers are what middleware should send to its own caller. Only a request with [HeaderHeaders] gets them.
 	Headers map[string]string `json:"headers,omitempty"`
+	// Tightest comes with Headers, if they describe a limit.
+	Tightest *TightestLimit `json:"tightest,omitempty"`
+}
+
+// TightestLimit is what the X-RateLimit headers say about a decision, or would say if its policy asked for them.
+// Middleware needs it to choose between several decisions about one request.
+type TightestLimit struct {
+	Limit        int64  `json:"limit"`
+	Remaining    int64  `json:"remaining"`
+	ResetSeconds int64  `json:"reset_seconds"` // until it is full, or after a denial until the take would pass
+	ResetAt      int64  `json:"reset_at"`      // the same as a Unix time
+	Unit         string `json:"unit,omitempty"`
+	Unenforced   bool   `json:"unenforced,omitempty"` // it denies nothing for now
 }
 
 // BatchResult is one result of a batch: a decision or an error.

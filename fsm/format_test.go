@@ -60,6 +60,7 @@ var recordedLogs = map[string]struct {
 	"format6_until.bin":   {6, recordUntil},
 	"format6_turns.bin":   {6, recordTurns},
 	"format6_upgrade.bin": {5, recordUpgrade},
+	"format7_upgrade.bin": {6, recordUpgrade},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's

@@ -102,7 +102,7 @@ func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 	if err != nil {
 		return err
 	}
-	i, withHeaders := 0, r.Header.Get(api.HeaderHeaders) == "true"
+	i := 0
 	var res result
 	for res.op = range whole.Requests(b) {
 		for results[i].Error != nil {
@@ -110,10 +110,7 @@ func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 		}
 		switch err := res.read(reply); {
 		case err == nil:
-			results[i].Decision = new(res.decision())
-			if withHeaders {
-				results[i].Headers = h.headersFor(r, &res)
-			}
+			results[i].Decision = new(h.decision(r, &res))
 		case res.Code == api.NotLeader && h.edge == nil:
 			results[i].Error = h.Limiter.NotLeaderForKey(res.op.Policy, res.op.Key)
 		case res.Status == wire.StatusError:

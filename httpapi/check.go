@@ -3,15 +3,19 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -42,36 +46,94 @@ func fromProxy(next http.Handler) http.Handler {
 	})
 }
 
-// check takes one token for an end user's request.
+// check takes one token of each policy in the path for an end user's request. Like several middlewares, the policies
+// decide in order, the first denial ends the request, and nobody is billed for a request that doesn't pass.
 func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	original := r.Context().Value(endUserRequest{}).(*http.Request)
-	name := strings.TrimPrefix(r.URL.Path, checkPath)
-	rule, err := h.checkRule(r, name)
+	names, err := checkedPolicies(r.URL.Path)
 	if err != nil {
 		return err
+	}
+	var report limitheader.Report
+	var passed []*result
+	for _, name := range names {
+		res, err := h.checkOne(r, name, original)
+		if err != nil {
+			h.refundBilled(r, passed)
+		}
+		if err == errNoKey { // nginx tells this from a denial by the missing headers
+			respondLine(w, http.StatusForbidden, "The request has no key for the rate limit.")
+			return nil
+		} else if err != nil {
+			return err
+		}
+		report = h.report(r, report, res, nil)
+		if !res.Allowed(res.set) {
+			h.refundBilled(r, passed)
+			report.SetIn(w.Header(), limitheader.Report{})
+			res.setRetryAfter(w.Header())
+			respondLine(w, denyStatus(original.URL.RawQuery), "Too many requests. Try again later.")
+			return nil
+		}
+		passed = append(passed, res)
+	}
+	report.SetIn(w.Header(), limitheader.Report{})
+	respondLine(w, http.StatusOK, "Allowed.")
+	return nil
+}
+
+// checkedPolicies returns the names in the path of a check.
+func checkedPolicies(path string) ([]string, error) {
+	names := strings.SplitN(strings.TrimPrefix(path, checkPath), ",", api.MaxChecks+1)
+	if len(names) > api.MaxChecks {
+		return nil, api.NewProblem(api.InvalidRequest, "a check can name at most %d policies", api.MaxChecks)
+	}
+	for i, name := range names {
+		if slices.Contains(names[:i], name) {
+			return nil, api.NewProblem(api.InvalidRequest, "the check names the policy %.140q twice; remove one", name)
+		}
+	}
+	return names, nil
+}
+
+var errNoKey = errors.New("the request has no key")
+
+// checkOne takes one token of a policy for an end user's request.
+func (h *Handler) checkOne(r *request, name string, original *http.Request) (*result, error) {
+	rule, err := h.checkRule(r, name)
+	if err != nil {
+		return nil, err
 	}
 	key, anonymous := keyOf(original, rule)
 	if key == "" {
-		respondLine(w, http.StatusForbidden, "The request has no key for the rate limit.")
-		return nil
+		return nil, errNoKey
 	}
-	body := &keyBody{Policy: &name, Key: &key, Anonymous: anonymous}
-	res, err := h.runOne(r, wire.Op{Kind: wire.Take, Cost: 1}, body, false)
-	if err != nil {
-		return err
+	take := wire.Op{Kind: wire.Take, Cost: 1, WantsReceipt: true}
+	return h.runOne(r, take, &keyBody{Policy: &name, Key: &key, Anonymous: anonymous}, false)
+}
+
+// refundTimeout bounds the refunds of a check, which may have used up its own time. It outlasts a change of leaders.
+const refundTimeout = 2 * time.Second
+
+// refundBilled undoes the takes that have a receipt. The others count attempts.
+func (h *Handler) refundBilled(r *request, takes []*result) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), refundTimeout)
+	defer cancel()
+	longer := *r
+	longer.ctx = ctx
+	for _, take := range takes {
+		receipt := take.budgets.Receipt()
+		if receipt == "" || take.set.SourceName() == api.SourceOpen {
+			continue
+		}
+		body := &refundBody{Receipt: &receipt}
+		name, anonymous := api.CutAnonymous(take.op.Policy)
+		body.keyBody = keyBody{Policy: &name, Key: &take.op.Key, Anonymous: anonymous}
+		if _, err := h.runOne(&longer, wire.Op{Kind: wire.Refund}, body, false); err != nil {
+			r.logger().Warn("could not refund a request that a later policy has turned away, so it may stay billed",
+				"policy", name, "error", err)
+		}
 	}
-	h.setRateLimitHeaders(w.Header(), r, res)
-	if res.Allowed(res.set) {
-		respondLine(w, http.StatusOK, "Allowed.")
-		return nil
-	}
-	res.setRetryAfter(w.Header())
-	status := http.StatusTooManyRequests
-	if denyStatus(original.URL.RawQuery) == "403" {
-		status = http.StatusForbidden
-	}
-	respondLine(w, status, "Too many requests. Try again later.")
-	return nil
 }
 
 // checkRule returns how a policy finds its keys.
@@ -93,15 +155,17 @@ func (h *Handler) checkRule(r *request, name string) (*api.Check, error) {
 	return cmp.Or(p.Check, &policy.DefaultCheck), err
 }
 
-// denyStatus returns the first deny_status in a query, which is the proxy's own. [url.ParseQuery] would return nothing
-// if the end user added too many parameters.
-func denyStatus(query string) string {
+// denyStatus returns the status of a denial. Only the first deny_status in a query counts, which is the proxy's own.
+// [url.ParseQuery] would return nothing if the end user added too many parameters.
+func denyStatus(query string) int {
 	for parameter := range strings.SplitSeq(query, "&") {
-		if status, ok := strings.CutPrefix(parameter, "deny_status="); ok {
-			return status
+		if status, ok := strings.CutPrefix(parameter, "deny_status="); ok && status == "403" {
+			return http.StatusForbidden
+		} else if ok {
+			break
 		}
 	}
-	return ""
+	return http.StatusTooManyRequests
 }
 
 // keyOf returns the key from the first source that r has, or "".

@@ -180,3 +180,56 @@ func TestAStoppingNodeAnswersAProxyOnItsOpenConnection(t *testing.T) {
 	})
 	testutil.Equal(t, "a stopping node closes the connection", check().Close, true)
 }
+
+func TestACheckOfSeveralPoliciesBillsOnlyWhatPasses(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: site, limits: [{rate: 50, per: 24h}], headers: [x-ratelimit]}
+---
+{name: quota, limits: [{algorithm: fixed_window, rate: 100, per: month, keep: 1}], check: {key: [header:X-User]}}
+---
+{name: team/search, limits: [{rate: 3, per: 1h}], check: {key: [header:X-Team]}}`)
+	const path = "/v1/check/site,quota,team/search"
+	var r response
+	for range 30 {
+		r = node.get(path, "X-User: ann", "X-Team: red")
+	}
+	wantResponse(t, r, http.StatusTooManyRequests)
+	testutil.Contains(t, "RateLimit", r.Header.Get("RateLimit"),
+		`"default";r=20;`, `, "quota/default";r=96;`, `, "team/search/default";r=0;`)
+	wantHeader(t, r, "X-RateLimit-Limit", "3")
+	wantHeader(t, r, "X-RateLimit-Remaining", "0")
+	wantHeader(t, r, "Retry-After", "1200")
+
+	r = node.get(path, "X-User: ann")
+	wantResponse(t, r, http.StatusForbidden, "no key")
+	wantHeader(t, r, "RateLimit", "")
+	wantResponse(t, node.get("/v1/check/quota,missing", "X-User: ann"), http.StatusNotFound)
+	wantResponse(t, node.get("/v1/check/quota,quota", "X-User: ann"), http.StatusBadRequest)
+	wantResponse(t, node.get("/v1/check/quota,2,3,4,5,6,7,8,9", "X-User: ann"), http.StatusBadRequest)
+	testutil.Equal(t, "the attempts left", node.remaining("site:anonymous", "127.0.0.1"), 19)
+	testutil.Equal(t, "the quota left", node.remaining("quota", "ann"), 97)
+}
+
+func TestADecisionTellsClientsTheRuleForOutages(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: web, limits: [{rate: 9, per: 1h}], on_unavailable: open, on_unavailable_for: 10m}
+---
+{name: login, limits: [{rate: 9, per: 1h}]}`)
+	wantResponse(t, node.put("/v1/policies/web/overrides", `{"key":"vip","action":"allow"}`), http.StatusCreated)
+	for _, key := range []string{"ann", "vip"} {
+		r := node.post("/v1/take", `{"policy":"web","key":"`+key+`"}`)
+		wantFields(t, r, http.StatusOK, `{"on_unavailable":"open","on_unavailable_for_ms":600000}`)
+	}
+	wantWithout(t, node.post("/v1/take", `{"policy":"login","key":"ann"}`), "on_unavailable")
+}
+
+func TestTheResetCanBeAUnixTime(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: web, limits: [{rate: 1, per: 1h}], headers: [x-ratelimit-unix]}`)
+	before := time.Now().Add(time.Hour).Unix()
+	r := node.post("/v1/take", `{"policy":"web","key":"a"}`, api.HeaderHeaders+": true")
+	tightest := decodeInto[api.Decision](t, r).Tightest
+	testutil.Between(t, "reset_at", tightest.ResetAt, before+1, time.Now().Add(time.Hour).Unix()+1)
+	testutil.Equal(t, "reset_seconds", tightest.ResetSeconds, 3600)
+	testutil.Equal(t, "the header", decodeInto[api.Decision](t, r).Headers["X-RateLimit-Reset"], fmt.Sprint(tightest.ResetAt))
+}

@@ -45,10 +45,10 @@ func serveOp(kind wire.Kind) routeFunc {
 			h.setRateLimitHeaders(w.Header(), r, res)
 		}
 		if res.Status == wire.StatusDenied && denyStatus != "" {
-			res.respondDenied(w, r, denyStatus)
+			res.respondDenied(w, r, h.decision(r, res), denyStatus)
 			return nil
 		}
-		return respondOK(w, res.response())
+		return respondOK(w, h.response(r, res))
 	}
 }
 

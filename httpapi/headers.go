@@ -4,25 +4,26 @@ import (
 	"cmp"
 	"math"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
 func (h *Handler) setRateLimitHeaders(header http.Header, r *request, res *result) {
 	var onStack [4]limitheader.Limit
-	limits := res.budgets.HeaderLimits(onStack[:])
-	limits.AddTo(header)
+	h.report(r, limitheader.Report{}, res, onStack[:]).SetIn(header, limitheader.Report{})
+}
+
+// report adds a decision to what the headers say about a request. It uses the memory of buf.
+func (h *Handler) report(r *request, earlier limitheader.Report, res *result, buf []limitheader.Limit) limitheader.Report {
 	own := res.budgets[0].Set
 	name, _ := api.CutAnonymous(own.Policy)
-	if p, _ := h.policyHTTP(r.Context(), name, own.Revision); slices.Contains(p.Headers, policy.XRateLimit) {
-		limits.SetXRateLimit(header)
-	}
+	p, _ := h.policyHTTP(r.Context(), name, own.Revision)
+	return earlier.With(name, res.budgets.HeaderLimits(buf), limitheader.StyleOf(p.Headers), time.Now())
 }
 
 // setRetryAfter sets the header of a denial to the longest wait of all budgets.
@@ -31,18 +32,27 @@ func (res *result) setRetryAfter(header http.Header) {
 	header.Set("Retry-After", decimal(ceilDiv(cmp.Or(binding.RetryAfterUS, binding.ResetAfterUS), 1e6)))
 }
 
-// headersFor returns the headers that middleware should send to its own caller after a take.
-func (h *Handler) headersFor(r *request, res *result) map[string]string {
-	header := http.Header{}
-	h.setRateLimitHeaders(header, r, res)
-	if !res.Allowed(res.set) {
+// addHeadersIfAsked gives a decision the headers that middleware should send to its own caller.
+func (h *Handler) addHeadersIfAsked(r *request, res *result, d *api.Decision) {
+	if r.Header.Get(api.HeaderHeaders) != "true" {
+		return
+	}
+	var onStack [4]limitheader.Limit
+	report, header := h.report(r, limitheader.Report{}, res, onStack[:]), http.Header{}
+	report.SetIn(header, limitheader.Report{})
+	if !d.Allowed {
 		res.setRetryAfter(header)
 	}
-	fields := make(map[string]string, len(header))
+	d.Headers = make(map[string]string, len(header))
 	for name, values := range header {
-		fields[name] = strings.Join(values, ", ")
+		d.Headers[name] = strings.Join(values, ", ")
 	}
-	return fields
+	if l := report.Limits.Tightest(); l != nil {
+		d.Tightest = &api.TightestLimit{
+			Limit: l.Burst, Remaining: l.Remaining, ResetSeconds: l.WaitSeconds(), ResetAt: l.ResetAt,
+			Unit: l.Unit, Unenforced: l.Unenforced,
+		}
+	}
 }
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }

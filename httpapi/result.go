@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/whole"
@@ -70,18 +71,18 @@ func (res *result) describe(state func(budgetResult) api.State) api.State {
 }
 
 // response returns the body of a response with status 200.
-func (res *result) response() any {
+func (h *Handler) response(r *request, res *result) any {
 	switch res.op.Kind {
 	case wire.Peek:
 		return api.PeekResponse{State: res.describe(budgetResult.stateWithUsed), AgeMS: res.ageMS}
 	case wire.Refund:
-		r := api.RefundResponse{
+		refund := api.RefundResponse{
 			State: res.describe(budgetResult.storeState), Refunded: res.summary.Refunded, Duplicate: res.Duplicate,
 		}
-		if r.Source != api.SourceOverride {
-			r.Source = res.set.Source.String()
+		if refund.Source != api.SourceOverride {
+			refund.Source = res.set.Source.String()
 		}
-		return r
+		return refund
 	case wire.Reset:
 		return api.ResetResponse{Reset: true}
 	case wire.AddCredits, wire.VoidCredits:
@@ -92,11 +93,11 @@ func (res *result) response() any {
 		return api.PauseResponse{PausedForMS: ceilDiv(res.Limits[res.BindingIndex].ResetAfterUS, 1e3)}
 	case wire.Reserve:
 		if res.Hold != nil {
-			return api.ReservationResponse{Decision: res.decision(), ReservationID: res.Hold.ID.Reservation()}
+			return api.ReservationResponse{Decision: h.decision(r, res), ReservationID: res.Hold.ID.Reservation()}
 		}
 	case wire.Acquire:
 		if res.Hold != nil {
-			return api.PermitResponse{Decision: res.decision(), PermitID: res.Hold.ID.Permit()}
+			return api.PermitResponse{Decision: h.decision(r, res), PermitID: res.Hold.ID.Permit()}
 		}
 	case wire.CommitHold, wire.CancelReservation:
 		return api.SettleResponse{
@@ -108,7 +109,7 @@ func (res *result) response() any {
 	case wire.ReleasePermit:
 		return api.ReleaseResponse{Released: true, Duplicate: res.Duplicate, Commit: res.Commit}
 	}
-	return res.decision() // a take or a denial
+	return h.decision(r, res) // a take or a denial
 }
 
 // state returns the state of the bucket. It lists all limits if there are several or listLimits is set.
@@ -150,18 +151,29 @@ func (res budgetResult) stateWithUsed() api.State {
 }
 
 // decidedState returns the state for a decision, whose source is who has made it.
-func (res budgetResult) decidedState() api.State {
+func (h *Handler) decidedState(res budgetResult) api.State {
 	s := res.state(false)
 	s.Source = res.set.SourceName()
+	rule := res.set
+	if s.Source == api.SourceOverride && h.edge == nil { // the set of an action is always closed
+		if set, ok := h.Catalog.CatalogView().LimitSet(rule.Policy); ok {
+			rule = &set.LimitSet
+		}
+	}
+	if rule.OnUnavailable != wire.FailClosed {
+		s.OnUnavailable, s.OnUnavailableForMS = policy.FailureRules[rule.OnUnavailable], rule.UnavailableForMS
+	}
 	return s
 }
 
-func (res *result) decision() api.Decision {
-	return api.Decision{
-		Allowed: res.Allowed(res.set), State: res.describe(budgetResult.decidedState), Duplicate: res.Duplicate,
+func (h *Handler) decision(r *request, res *result) api.Decision {
+	d := api.Decision{
+		Allowed: res.Allowed(res.set), State: res.describe(h.decidedState), Duplicate: res.Duplicate,
 		WaitMS: ceilDiv(res.summary.WaitUS, 1e3), Shadowed: res.summary.Shadowed, ShadowedBy: res.summary.ShadowedBy,
 		Receipt: res.budgets.Receipt(),
 	}
+	h.addHeadersIfAsked(r, res, &d)
+	return d
 }
 
 // denial is a denied take as a problem document.
@@ -172,8 +184,7 @@ type denial struct {
 }
 
 // respondDenied reports a denial with the status that the caller asked for, "403" or "429".
-func (res *result) respondDenied(w http.ResponseWriter, r *request, status string) {
-	d := res.decision()
+func (res *result) respondDenied(w http.ResponseWriter, r *request, d api.Decision, status string) {
 	res.setRetryAfter(w.Header())
 	if status == "403" {
 		respond(w, http.StatusForbidden, api.MediaJSON, d)

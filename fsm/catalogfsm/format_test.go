@@ -28,6 +28,14 @@ func TestFormatsNeverChange(t *testing.T) {
 	}
 }
 
+func TestAUnixResetNeedsFormat7(t *testing.T) {
+	p := testPolicy(t, "p", 1)
+	p.Headers = []string{"x-ratelimit-unix"}
+	if cmd := (Command{PutPolicy: &PutPolicy{Policy: p}}); cmd.CheckFormat(6) == nil || cmd.CheckFormat(7) != nil {
+		t.Error("it doesn't need exactly format 7")
+	}
+}
+
 func TestNetworksAndBulkEditsNeedFormat3(t *testing.T) {
 	limits := testPolicy(t, "p", 1).Limits
 	for _, cmd := range []Command{

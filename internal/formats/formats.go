@@ -152,6 +152,12 @@ const (
 	Until Rule = 6
 )
 
+// Format 7, not released yet.
+const (
+	// UnixReset: a policy's headers can have x-ratelimit-unix.
+	UnixReset Rule = 7
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 

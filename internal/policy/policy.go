@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -25,9 +26,6 @@ const (
 	day = api.Duration(24 * time.Hour)
 )
 
-// XRateLimit in a policy's headers adds X-RateLimit-Limit, -Remaining and -Reset to responses.
-const XRateLimit = "x-ratelimit"
-
 // DefaultCheck applies to a policy without the field check.
 var DefaultCheck = api.Check{Key: []string{api.KeyAddress}, Proxies: 1}
 
@@ -37,7 +35,7 @@ type Choices []string
 // The allowed values of each field that has a fixed set of choices. A value's index is its number in package wire,
 // except for Headers and mode auto.
 var (
-	Headers      = Choices{XRateLimit}
+	Headers      = Choices{limitheader.XRateLimit, limitheader.XRateLimitUnix}
 	Modes        = Choices{api.ModeStrict, api.ModeLeased, api.ModeSoft, api.ModeAuto}
 	FailureRules = Choices{api.FailClosed, api.FailOpen, api.FailLocal}
 	Enforcements = Choices{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff} // strictest first

@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -175,6 +176,9 @@ func CheckFormat(s *Set, active uint8) *api.Problem {
 
 // CheckPolicyFormat is like [CheckFormat], but for a whole policy.
 func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
+	if slices.Contains(p.Headers, limitheader.XRateLimitUnix) && !formats.UnixReset.In(active) {
+		return checkFormat(limitheader.XRateLimitUnix+" needs", formats.UnixReset.Since(), active)
+	}
 	if HasOverage(p) && !formats.Overage.In(active) {
 		return checkFormat("overage needs", formats.Overage.Since(), active)
 	}

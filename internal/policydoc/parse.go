@@ -160,7 +160,7 @@ func (c *checker) readPolicy(n *yaml.Node, name string, known []string) Doc {
 		}
 	}
 	if v := fields["headers"]; v != nil {
-		p.Headers = c.readList(v, "headers", policy.XRateLimit, func(n *yaml.Node, path string) string {
+		p.Headers = c.readList(v, "headers", policy.Headers[0], func(n *yaml.Node, path string) string {
 			return c.readChoice(n, path, policy.Headers)
 		})
 	}

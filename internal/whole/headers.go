@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/util/limitheader"
@@ -21,6 +22,8 @@ func (resp Response) HeaderLimits(buf []limitheader.Limit) limitheader.Limits {
 				Budget: budget, Policy: r.Set.Policy, Name: l.Name, Unit: l.Unit,
 				Burst: l.Burst, Rate: l.Rate, Per: time.Duration(l.PerNS), Window: l.Window(), Remaining: v.Remaining,
 				ResetSeconds: ceilSeconds(v.ResetAfterUS), RetrySeconds: ceilSeconds(v.RetryAfterUS),
+				Excess:  limitheader.Excess(wire.FromMicros(cmp.Or(v.RetryAfterUS, v.ResetAfterUS))),
+				IsFixed: l.Algorithm.Traits().Calendar,
 				Binding: i == r.BindingIndex, DeniesNothing: l.Shadow || l.ReportsOverage,
 				Unenforced: r.Set.Enforcement != wire.EnforceFully,
 			})

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/bits"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -22,6 +23,25 @@ func (ls Limits) AddTo(h http.Header) {
 	if len(ls) == 0 {
 		return
 	}
+	policies, states := ls.lists()
+	// Header.Add would canonicalize the name to "Ratelimit".
+	h["RateLimit-Policy"] = append(h["RateLimit-Policy"], policies)
+	h["RateLimit"] = append(h["RateLimit"], states)
+}
+
+// removeFrom undoes [Limits.AddTo].
+func (ls Limits) removeFrom(h http.Header) {
+	if len(ls) == 0 {
+		return
+	}
+	policies, states := ls.lists()
+	for name, list := range map[string]string{"RateLimit-Policy": policies, "RateLimit": states} {
+		h[name] = slices.DeleteFunc(h[name], func(value string) bool { return value == list })
+	}
+}
+
+// lists returns the values of RateLimit-Policy and RateLimit.
+func (ls Limits) lists() (string, string) {
 	var onStack [2][256]byte
 	policies, states := onStack[0][:0], onStack[1][:0]
 	for i := range ls {
@@ -37,9 +57,7 @@ func (ls Limits) AddTo(h http.Header) {
 		states = appendParameter(appendParameter(states, 'r', l.Remaining), 't', l.WaitSeconds())
 		states = appendParameter(appendParameter(states, 'a', l.Remaining), 'w', l.WaitSeconds())
 	}
-	// Header.Add would canonicalize the name to "Ratelimit".
-	h["RateLimit-Policy"] = append(h["RateLimit-Policy"], string(policies))
-	h["RateLimit"] = append(h["RateLimit"], string(states))
+	return string(policies), string(states)
 }
 
 // appendName begins the next item of a list. Names need no escaping.
@@ -74,18 +92,6 @@ func (l *Limit) quota() int64 {
 	}
 	q, _ := bits.Div64(hi, lo, uint64(l.Per))
 	return max(l.Burst, int64(min(q, MaxInteger)))
-}
-
-// SetXRateLimit sets the older X-RateLimit headers, which describe only one limit.
-func (ls Limits) SetXRateLimit(h http.Header) {
-	l := ls.Tightest()
-	if l == nil {
-		return
-	}
-	// Header.Set would canonicalize the prefix to "X-Ratelimit".
-	h["X-RateLimit-Limit"] = []string{strconv.FormatInt(l.Burst, 10)}
-	h["X-RateLimit-Remaining"] = []string{strconv.FormatInt(l.Remaining, 10)}
-	h["X-RateLimit-Reset"] = []string{strconv.FormatInt(l.WaitSeconds(), 10)}
 }
 
 // Seconds returns d in whole seconds, rounded up.

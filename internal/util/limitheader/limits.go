@@ -24,6 +24,10 @@ type Limit struct {
 	ResetSeconds int64 // until it is full
 	RetrySeconds int64 // until it would allow the same take; 0 unless the take was denied
 
+	Excess  time.Duration // how far [Limit.WaitSeconds] has been rounded up
+	IsFixed bool          // it is a fixed window
+	ResetAt int64         // the Unix time at which WaitSeconds are over; set by [Report.With]
+
 	Binding       bool // the store has named it as the tightest of its budget
 	DeniesNothing bool // it is a shadow limit, or has overage
 	Unenforced    bool // its whole budget denies nothing for now: it is in shadow mode, off or exempt
