@@ -23,8 +23,11 @@ type storeCall struct {
 	onlyStore bool                // no failure rule applies
 
 	// Only for a call with one item.
-	refunded int64
-	hold     wire.HoldResult
+	isSingle bool // see [Client.newSingleCall]
+	// abandoned is the error for a caller that has left while the call goes on. Senders may still write the results then.
+	abandoned error
+	refunded  int64
+	hold      wire.HoldResult
 
 	// These are kept for the next call.
 	itemBuffer      []batcher.Item // backing array for Items
@@ -49,6 +52,7 @@ func (c *Client) freeCall(call *storeCall) {
 	call.Atomic, call.onlyStore, call.encodable = false, false, nil
 	call.results, call.singleResult = nil, [1]BatchResult{}
 	call.refunded, call.hold = 0, wire.HoldResult{}
+	call.isSingle, call.abandoned = false, nil
 	c.callPool.Put(call)
 }
 
@@ -73,6 +77,9 @@ func (call *storeCall) run(ctx context.Context) {
 	}
 	call.client.senders.Start(&call.Call, call.start)
 	call.wait(ctx)
+	if call.abandoned != nil {
+		return
+	}
 	for i := range call.Items {
 		if item := &call.Items[i]; item.Failure != nil {
 			call.results[item.Index].Err = call.client.errorFromBatcher(item.Failure)
@@ -111,7 +118,9 @@ func (call *storeCall) wait(ctx context.Context) {
 	for !call.Wait(ctx, nextCheck) {
 		nextCheck = recheckInterval
 		if ctx.Err() != nil {
-			call.Stop(ctx.Err())
+			if goesOn := call.leave(ctx.Err()); goesOn {
+				return
+			}
 		} else if timeoutApplies(ctx, call.hasFailureRule()) {
 			call.Stop(timeoutError(call.client.timeout))
 		}
@@ -129,6 +138,9 @@ func (call *storeCall) hasFailureRule() bool {
 
 // firstError returns the first error among the results, or nil.
 func (call *storeCall) firstError() error {
+	if call.abandoned != nil {
+		return call.abandoned
+	}
 	for i := range call.results {
 		if err := call.results[i].Err; err != nil {
 			return err

@@ -25,6 +25,7 @@ type Client struct {
 	memory      *membucket.Table // leases, soft buckets and local buckets
 	actions     recentActions
 	sleepers    *sleepers
+	abandoned   abandonedCalls
 	permitLines permitLines
 	closed      atomic.Bool // Close has begun, so no more calls may start
 
@@ -97,7 +98,8 @@ const (
 	closeUsageTimeout = 5 * time.Second
 )
 
-// Close closes the client. It first gives back the turns of [Client.TakeAndWait], which takes at most a second.
+// Close closes the client. It first gives back the turns of [Client.TakeAndWait], which takes at most a second,
+// and what canceled calls have got, which takes at most five.
 // Then it returns leases and charges what soft buckets have spent,
 // which takes at most a second, or five if their policy has keep, plus four round trips if the cluster is far away.
 // It logs how many tokens it could not report; see [WithLogger].
@@ -107,6 +109,7 @@ func (c *Client) Close() error {
 	// A key's last request may have to wait for the one before it, and then for a new connection.
 	travel := (1 + transport.ColdTrips) * c.dir.LongestRoundTrip()
 	c.sleepers.close(min(closeTimeout, c.timeout) + travel)
+	c.abandoned.close(min(closeUsageTimeout, c.timeout) + travel)
 	if c.closed.Swap(true) {
 		return nil
 	}

@@ -40,15 +40,24 @@ func (c *Client) submitOp(ctx context.Context, policy string, op wire.Op, opts .
 // submit decides a single request.
 func (c *Client) submit(ctx context.Context, item *batcher.Item) (opResult, error) {
 	call := c.newSingleCall(item)
+	return c.finishSingle(ctx, call, call.decideFromMemory())
+}
+
+// finishSingle is [storeCall.finish] for a call from newSingleCall, which it frees.
+func (c *Client) finishSingle(ctx context.Context, call *storeCall, waits []steps.Wait) (opResult, error) {
+	call.finish(ctx, waits)
+	if err := call.abandoned; err != nil {
+		go c.finishAbandoned(call)
+		return opResult{}, err
+	}
 	defer c.freeCall(call)
-	call.finish(ctx, call.decideFromMemory())
 	return opResult{call.results[0].Decision, call.refunded, call.hold}, call.results[0].Err
 }
 
 func (c *Client) newSingleCall(item *batcher.Item) *storeCall {
 	call := c.newCall(1)
 	call.Items[0], call.results = *item, call.singleResult[:]
-	call.start, call.operation = time.Now(), item.Kind.String()
+	call.start, call.operation, call.isSingle = time.Now(), item.Kind.String(), true
 	call.onlyStore = item.Kind != wire.Take // [Client.Peek] promises the store's own state
 	return call
 }
@@ -128,6 +137,9 @@ func (call *storeCall) finish(ctx context.Context, waits []steps.Wait) (sent []b
 		n := call.itemsThatFit(rest)
 		call.Items, rest = rest[:n], rest[n:]
 		call.run(ctx)
+		if call.abandoned != nil {
+			return sent
+		}
 		if len(rest) > 0 {
 			call.start = time.Now() // see timeout.go
 		}

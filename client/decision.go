@@ -27,6 +27,7 @@ type State struct {
 	Per        time.Duration // 0 for a calendar month and for a concurrency limit
 
 	Overage    bool // see [LimitState]
+	IsFixed    bool // see [LimitState]
 	Unenforced bool // no limit denies anything: enforcement is shadow or off, or the key is exempt
 
 	// Mode is the policy's mode: "strict", "leased" or "soft".
@@ -69,6 +70,7 @@ type LimitState struct {
 	Per        time.Duration
 	Shadow     bool // the limit's own enforcement is shadow, so it denies nothing
 	Overage    bool // it denies nothing, even if Remaining is 0; see [api.Limit.Overage]
+	IsFixed    bool // it is a fixed window
 }
 
 // Decision is the result of a take.
@@ -114,7 +116,7 @@ func (s *State) fillLimits(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	s.LimitName, s.Unit = binding.Name, binding.Unit
 	s.Limit, s.Remaining = binding.Limit, binding.Remaining
 	s.RetryAfter, s.ResetAfter, s.Window = binding.RetryAfter, binding.ResetAfter, binding.Window
-	s.Rate, s.Per = binding.Rate, binding.Per
+	s.Rate, s.Per, s.IsFixed = binding.Rate, binding.Per, binding.IsFixed
 	s.Overage, s.Unenforced = binding.Overage, set.Enforcement != wire.EnforceFully
 	s.Credits, s.HasCredits = r.Credits, r.HasCredits(set)
 	if len(r.Limits) > 1 || kind == wire.Peek {
@@ -140,8 +142,41 @@ func limitState(l *wire.Limit, v wire.LimitValues) LimitState {
 	return LimitState{
 		Name: l.Name, Unit: l.Unit, Limit: l.Burst, Remaining: v.Remaining, Rate: l.Rate, Per: time.Duration(l.PerNS),
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS), Window: l.Window(),
-		Shadow: l.Shadow, Overage: l.ReportsOverage,
+		Shadow: l.Shadow, Overage: l.ReportsOverage, IsFixed: l.Algorithm.Traits().Calendar,
 	}
+}
+
+// After returns the take for a [Client.Refund] that comes some time after it was sent. If it has no Receipt, a limit
+// that would be full again by now gets nothing, because the tokens would go to a later window. ok is false if nothing
+// is left to refund.
+func (d Decision) After(elapsed time.Duration) (_ Decision, ok bool) {
+	if d.Receipt != "" {
+		return d, true
+	}
+	costs := map[string]int64{}
+	note := func(limit string, resetAfter time.Duration) {
+		if resetAfter <= elapsed {
+			costs[limit] = 0
+		} else if _, seen := costs[limit]; !seen { // budgets share the names in costs
+			costs[limit] = d.costs.Of(limit, d.Cost)
+		}
+	}
+	for _, s := range append([]State{d.State}, d.Budgets...) {
+		note(s.LimitName, s.ResetAfter)
+		for _, l := range s.Limits {
+			if l.Name != s.LimitName { // after a decision from memory, only s has the binding limit's current values
+				note(l.Name, l.ResetAfter)
+			}
+		}
+	}
+	hasLapsed := false
+	for _, cost := range costs {
+		ok, hasLapsed = ok || cost > 0, hasLapsed || cost == 0
+	}
+	if hasLapsed {
+		d.costs = wire.NewCosts(costs)
+	}
+	return d, ok
 }
 
 // wasCharged reports whether a take without [Overdraw] has used up tokens.

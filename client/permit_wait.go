@@ -3,7 +3,6 @@ package client
 import (
 	"container/list"
 	"context"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -94,13 +93,7 @@ func (c *Client) awaitPermit(ctx context.Context, name lineName, maxWait time.Du
 		return nil, c.checkOpen(ctx)
 	}
 	for {
-		asking, cancel := outlastCancel(ctx)
-		p, err := acquire(asking)
-		cancel()
-		if err == nil && p.Allowed && errors.Is(ctx.Err(), context.Canceled) {
-			_ = p.Release(context.WithoutCancel(ctx)) // if it fails, the permit expires
-			return nil, c.checkOpen(ctx)
-		}
+		p, err := acquire(ctx)
 		if err != nil || p.Allowed || isLast {
 			return p, err
 		}

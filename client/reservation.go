@@ -34,6 +34,8 @@ type Settlement struct {
 // [Reservation.Cancel]. If there are too few tokens, Allowed is false; that is not an error. Until it is settled, a
 // reservation also holds a permit for each concurrency limit. The options are [Costs], [TTL], [CancelOnExpiry],
 // [RequestID], [Also], [Priority], [Anonymous] and [Inline].
+//
+// If ctx ends first, the client cancels the reservation that may still arrive, unless the call has a [RequestID].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (*Reservation, error) {
 	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key), WantsReceipt: true}

@@ -111,7 +111,7 @@ func (d *Decision) setFromBucket(item *batcher.Item, mem *membucket.Decision) {
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
 	d.LimitName, d.Unit = binding.Name, binding.Unit
 	d.Limit, d.Window, d.Rate, d.Per = binding.Limit, binding.Window, binding.Rate, binding.Per
-	d.Remaining = mem.Remaining
+	d.Remaining, d.IsFixed = mem.Remaining, binding.IsFixed
 	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter.Duration(), mem.ResetAfter.Duration(), mem.Wait
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
 	d.Source, d.Unenforced = mem.Source.String(), set.Enforcement != wire.EnforceFully

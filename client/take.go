@@ -23,6 +23,9 @@ import (
 //
 // on_unavailable also decides if ctx's deadline passes. If someone you don't trust can set that deadline, wrap ctx in
 // [context.WithoutCancel] so that they can't bypass the limit.
+//
+// If ctx is canceled while the take is on its way, Take returns at once. The client still reads the answer, and refunds a
+// take that has a [Decision.Receipt], unless it has a [RequestID] or [Overdraw].
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
 	item := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost, WantsReceipt: true}, opts)
 	if err := c.checkOpen(ctx); err != nil {
@@ -50,10 +53,8 @@ func (c *Client) finishTake(ctx context.Context, item *batcher.Item, mem *membuc
 	if mem.Verdict == membucket.Pending {
 		waits = []steps.Wait{{Decision: *mem}}
 	}
-	call := c.newSingleCall(item)
-	defer c.freeCall(call)
-	call.finish(ctx, waits)
-	return call.results[0].Decision, call.results[0].Err
+	res, err := c.finishSingle(ctx, c.newSingleCall(item), waits)
+	return res.Decision, err
 }
 
 // TakeOnNode sends a take to the JSON API, so that a node, not this client, applies the failure rule. It is for

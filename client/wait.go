@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -26,12 +27,10 @@ func (c *Client) TakeAndWait(ctx context.Context, policy, key string, cost int64
 	defer c.sleepers.remove(s)
 
 	end := time.Now().Add(maxWait)
-	opts = append(slices.Clip(opts), MaxWait(maxWait))
+	opts = append(slices.Clip(opts), MaxWait(maxWait), func(item *batcher.Item) { item.Refundable = true })
 	for {
 		sent := time.Now()
-		asking, cancel := outlastCancel(ctx)
-		d, err := c.Take(asking, policy, key, cost, opts...)
-		cancel()
+		d, err := c.Take(ctx, policy, key, cost, opts...)
 		if err != nil || !d.Allowed {
 			return d, err
 		}
@@ -45,34 +44,6 @@ func (c *Client) TakeAndWait(ctx context.Context, policy, key string, cost int64
 			return Decision{}, err
 		}
 		opts = append(opts, RequestID(""), MaxWait(max(time.Millisecond, time.Until(end)))) // the id would bring the old turn
-	}
-}
-
-// cancelGrace is how long a canceled call still waits for its response. Without that, it couldn't give back what it has got.
-const cancelGrace = time.Second
-
-// outlastCancel returns a context with ctx's deadline, which ends cancelGrace after ctx is canceled.
-func outlastCancel(ctx context.Context) (context.Context, context.CancelFunc) {
-	if ctx.Done() == nil || ctx.Err() != nil {
-		return ctx, func() {}
-	}
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	stop := context.AfterFunc(ctx, func() {
-		if errors.Is(ctx.Err(), context.Canceled) {
-			time.AfterFunc(cancelGrace, cancel)
-		}
-	})
-	release := func() {}
-	if deadline, ok := ctx.Deadline(); ok {
-		longer, release = context.WithDeadline(longer, deadline)
-	}
-	return longer, func() {
-		if errors.Is(longer.Err(), context.DeadlineExceeded) {
-			<-ctx.Done() // its timer may fire a moment later
-		}
-		stop()
-		release()
-		cancel()
 	}
 }
 
@@ -149,9 +120,13 @@ func (ss *sleepers) close(timeout time.Duration) {
 		close(ss.closing)
 	}
 	ss.mu.Unlock()
+	waitAtMost(&ss.calls, timeout)
+}
+
+func waitAtMost(calls *sync.WaitGroup, timeout time.Duration) {
 	done := make(chan struct{})
 	go func() {
-		ss.calls.Wait()
+		calls.Wait()
 		close(done)
 	}()
 	select {

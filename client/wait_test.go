@@ -74,6 +74,10 @@ func TestASleeperGivesItsTurnBackHoweverItEnds(t *testing.T) {
 			})
 			_, err := c.TakeAndWait(ctx, "provider", "jobs", 1, time.Minute)
 			testutil.ErrorIs(t, name, err, test.want)
+			if !test.closes { // the turn goes back when the response has arrived
+				testutil.Equal(t, name+": the time of the call", time.Since(start), 100*time.Millisecond)
+				time.Sleep(test.delay)
+			}
 			_, err = link.store.Client().TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
 			testutil.Must(t, err)
 			testutil.Equal(t, name+": the next turn", time.Since(start), time.Second)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"net/netip"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -35,4 +36,19 @@ func Example() {
 	// Output:
 	// OK
 	// ResourceExhausted
+}
+
+func ExampleByIP() {
+	store, err := rltest.Open("{name: site, limits: [{rate: 9, per: 1m}]}\n---\n{name: api, limits: [{rate: 1, per: 1m}]}")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer store.Close()
+	c := store.Client() // in production: client.New(endpoints)
+
+	site := rlgrpc.New(c, "site", rlgrpc.WithKey(rlgrpc.ByIP(netip.MustParsePrefix("10.0.0.0/8"))))
+	limit := rlgrpc.New(c, "api", rlgrpc.WithKey(rlgrpc.Hashed(rlgrpc.ByMetadata("x-api-key"))))
+	server := grpc.NewServer(
+		grpc.ChainUnaryInterceptor(site.Unary, limit.Unary), grpc.ChainStreamInterceptor(site.Stream, limit.Stream))
+	defer server.Stop()
 }

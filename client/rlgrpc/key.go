@@ -2,6 +2,8 @@ package rlgrpc
 
 import (
 	"context"
+	"net"
+	"net/netip"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
@@ -16,13 +18,31 @@ type KeyFunc func(ctx context.Context, method string) string
 
 // ByPeer charges the IP address that the call comes from. For IPv6, it charges the /64 network,
 // because a caller usually owns all addresses in it. Behind a proxy, this is the proxy's address:
-// use [ByMetadata] there.
+// use [ByIP] there.
 func ByPeer(ctx context.Context, _ string) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok || p.Addr == nil {
 		return ""
 	}
 	return clientip.Key(clientip.Parse(p.Addr.String())) // "" without an IP address, as on a Unix socket
+}
+
+// ByIP is like [ByPeer] for a server behind proxies, such as grpc-gateway. Pass their networks. For calls from them,
+// it finds the caller in the metadata x-forwarded-for, by the rules of ByIP in package rlhttp: callers can't choose
+// their address, unless those networks include them. A peer on a Unix socket always counts as a proxy.
+func ByIP(trusted ...netip.Prefix) KeyFunc {
+	proxies := clientip.Proxies(trusted)
+	if !proxies.IsValid() {
+		panic("rlgrpc: invalid trusted proxy prefix")
+	}
+	return func(ctx context.Context, _ string) string {
+		p, ok := peer.FromContext(ctx)
+		if !ok || p.Addr == nil {
+			return ""
+		}
+		_, onUnixSocket := p.Addr.(*net.UnixAddr)
+		return proxies.CallerKey(p.Addr.String(), onUnixSocket, metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"))
+	}
 }
 
 // ByMetadata charges the value of a metadata key, for example an API key that has already been verified.

@@ -7,8 +7,12 @@
 // token, the call fails with ResourceExhausted. The details of the error are a google.rpc.RetryInfo
 // and a google.rpc.QuotaFailure with the name of the policy.
 //
-// All responses have header metadata about the tightest limit: ratelimit-limit, ratelimit-remaining
-// and ratelimit-reset, which is in seconds.
+// Responses have header metadata about the tightest limit: ratelimit-limit, ratelimit-remaining
+// and ratelimit-reset, which is in seconds. If a call fails before anything was sent, they are in the trailer instead,
+// so that the caller's retry policy works. A denial has them in its header.
+//
+// Several interceptors on one call act as one. If one denies or fails, it first refunds the earlier takes that have a
+// receipt, so nobody is billed for that call.
 //
 // This is a separate package, so that other users of the client don't depend on grpc.
 package rlgrpc
@@ -16,6 +20,7 @@ package rlgrpc
 import (
 	"context"
 	"strconv"
+	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
@@ -26,9 +31,10 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
-// Taker is implemented by [client.Client].
+// Taker is implemented by [client.Client]. If you wrap a client, also pass on [client.Client.Refund].
 type Taker interface {
 	Take(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (client.Decision, error)
 }
@@ -58,8 +64,8 @@ func WithKey(f KeyFunc) Option { return func(i *Interceptor) { i.key = f } }
 // an API key is not valid. Otherwise, callers could invent keys to avoid these limits.
 func WithAnonymous(f KeyFunc) Option { return func(i *Interceptor) { i.anonymous = f } }
 
-// WithCost sets how many tokens a call costs. The default is 1. Calls that cost 0 or less, for
-// example health checks, pass without a take.
+// WithCost sets how many tokens a call costs. Calls that cost 0 or less pass without a take. By default, those
+// of grpc.health.v1.Health cost 0, so that an outage of the store fails no probe, and all others 1.
 func WithCost(f func(ctx context.Context, method string) int64) Option {
 	return func(i *Interceptor) { i.cost = f }
 }
@@ -87,7 +93,7 @@ func New(t Taker, policy string, opts ...Option) *Interceptor {
 	i := &Interceptor{
 		taker: t, policy: policy, key: ByPeer,
 		anonymous: func(context.Context, string) string { return "" },
-		cost:      func(context.Context, string) int64 { return 1 },
+		cost:      defaultCost,
 		onError:   func(_ context.Context, _ string, err error) { log.Print(err) },
 	}
 	for _, o := range opts {
@@ -96,66 +102,78 @@ func New(t Taker, policy string, opts ...Option) *Interceptor {
 	return i
 }
 
+func defaultCost(_ context.Context, method string) int64 {
+	if strings.HasPrefix(method, "/grpc.health.v1.Health/") {
+		return 0
+	}
+	return 1
+}
+
 // Unary is a [grpc.UnaryServerInterceptor].
 func (i *Interceptor) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
-	handler grpc.UnaryHandler) (any, error) {
-	err := i.take(ctx, info.FullMethod, func(md metadata.MD) error { return grpc.SetHeader(ctx, md) })
+	handler grpc.UnaryHandler) (_ any, err error) {
+	m, isFirst := metadataOf(ctx)
+	if isFirst {
+		m.setHeader = func(md metadata.MD) error { return grpc.SetHeader(ctx, md) }
+		m.setTrailer = func(md metadata.MD) { _ = grpc.SetTrailer(ctx, md) }
+		defer func() { m.finish(err) }()
+	}
+	inner, err := i.take(ctx, info.FullMethod, m)
 	if err != nil {
 		return nil, err
 	}
-	return handler(ctx, req)
+	return handler(inner, req)
 }
 
 // Stream is a [grpc.StreamServerInterceptor].
 func (i *Interceptor) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo,
-	handler grpc.StreamHandler) error {
-	if err := i.take(ss.Context(), info.FullMethod, ss.SetHeader); err != nil {
+	handler grpc.StreamHandler) (err error) {
+	m, isFirst := metadataOf(ss.Context())
+	if isFirst {
+		m.setHeader, m.setTrailer = ss.SetHeader, ss.SetTrailer
+		defer func() { m.finish(err) }()
+	}
+	inner, err := i.take(ss.Context(), info.FullMethod, m)
+	if err != nil {
 		return err
 	}
-	return handler(srv, ss)
+	return handler(srv, &stream{ss, inner, m})
 }
 
-// take charges a call. If it returns an error, the call fails with it.
-func (i *Interceptor) take(ctx context.Context, method string, setHeader func(metadata.MD) error) error {
-	cost := i.cost(ctx, method)
-	if cost <= 0 {
-		return nil
+// take charges a call, and returns the context for its handler. If it returns an error, the call fails with it.
+func (i *Interceptor) take(ctx context.Context, method string, m *limitMetadata) (inner context.Context, _ error) {
+	defer func() {
+		if inner == nil { // also after a panic in one of the application's functions
+			middleware.From(ctx).Abort(ctx)
+		}
+	}()
+	take := middleware.Request{Taker: i.taker, Policy: i.policy, Cost: i.cost(ctx, method)}
+	if take.Cost <= 0 {
+		return m.in(ctx), nil
 	}
-	key, opts := i.key(ctx, method), []client.TakeOption(nil)
-	if key == "" {
-		key, opts = i.anonymous(ctx, method), []client.TakeOption{client.Anonymous()}
+	if take.Key = i.key(ctx, method); take.Key == "" {
+		take.Key, take.Options = i.anonymous(ctx, method), []client.TakeOption{client.Anonymous()}
 	}
-	if key == "" {
-		return status.Error(codes.InvalidArgument, "the call does not identify its sender")
+	if take.Key == "" {
+		return nil, status.Error(codes.InvalidArgument, "the call does not identify its sender")
 	}
 	if i.options != nil {
-		opts = append(opts, i.options(ctx, method)...)
+		take.Options = append(take.Options, i.options(ctx, method)...)
 	}
-	d, err := middleware.Take(ctx, i.taker, i.policy, key, cost, opts, func(err error) { i.onError(ctx, method, err) })
-	if err == middleware.ErrRequestEnded {
-		return status.FromContextError(ctx.Err()).Err()
+	take.OnError = func(err error) { i.onError(ctx, method, err) }
+	charge, err := take.Decide(ctx)
+	if i.failOpen && middleware.MayFailOpen(err) {
+		return m.in(ctx), nil
+	} else if err != nil {
+		return nil, statusOf(ctx, &take, err)
 	}
-	if err != nil {
-		return i.statusOf(err)
+	charge.Describe(limitheader.NoXHeaders)
+	m.describe(charge.Report.Limits.Tightest())
+	if !charge.Decision.Allowed {
+		m.putInHeader()
+		return nil, deniedError(&charge.Decision)
 	}
-	_ = setHeader(limitHeader(&d)) // fails if another interceptor has already sent the header
-	if d.Allowed {
-		return nil
-	}
-	return deniedError(&d)
-}
-
-// limitHeader returns metadata about the tightest limit. ratelimit-reset is the number of seconds until
-// the bucket is full, or after a denial until the same call passes.
-func limitHeader(d *client.Decision) metadata.MD {
-	l := middleware.HeaderLimits(d).Tightest()
-	if l == nil {
-		return nil
-	}
-	return metadata.Pairs(
-		"ratelimit-limit", strconv.FormatInt(l.Burst, 10),
-		"ratelimit-remaining", strconv.FormatInt(l.Remaining, 10),
-		"ratelimit-reset", strconv.FormatInt(l.WaitSeconds(), 10))
+	return m.in(charge.In(ctx)), nil
 }
 
 // deniedError returns the error of a denied call.
@@ -173,14 +191,14 @@ func deniedError(d *client.Decision) error {
 	return detailed.Err()
 }
 
-// statusOf returns the error of a call whose take failed, or nil if the call may pass.
-func (i *Interceptor) statusOf(err error) error {
+// statusOf returns the error of a call whose take has failed.
+func statusOf(ctx context.Context, take *middleware.Request, err error) error {
 	switch {
-	case i.failOpen && middleware.MayFailOpen(err):
-		return nil
+	case err == middleware.ErrRequestEnded:
+		return status.FromContextError(ctx.Err()).Err()
 	case middleware.IsUnanswered(err):
 		return status.Error(codes.Unavailable, "rate limiting is unavailable; retry later")
-	case middleware.IsSendersFault(err):
+	case take.IsSendersFault(err):
 		return status.Error(codes.InvalidArgument, "the call has an invalid rate limit key or cost")
 	}
 	return status.Error(codes.Internal, "rate limiting is misconfigured")

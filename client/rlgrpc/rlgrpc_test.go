@@ -60,6 +60,12 @@ func check(t *testing.T, c healthpb.HealthClient, key string) (header metadata.M
 
 var byKey = rlgrpc.WithKey(rlgrpc.ByMetadata("x-api-key"))
 
+// charging is like [rlgrpc.New], but the calls of the health service cost a token.
+func charging(t rlgrpc.Taker, policy string, opts ...rlgrpc.Option) *rlgrpc.Interceptor {
+	costsOne := rlgrpc.WithCost(func(context.Context, string) int64 { return 1 })
+	return rlgrpc.New(t, policy, append([]rlgrpc.Option{costsOne}, opts...)...)
+}
+
 func wantDenied(t *testing.T, err error) {
 	t.Helper()
 	s := status.Convert(err)
@@ -92,7 +98,7 @@ func wantHeader(t *testing.T, header metadata.MD, limit, remaining, reset string
 
 func TestUnaryCallsAreLimitedPerKey(t *testing.T) {
 	s := rltest.New(t, policies)
-	c := serve(t, rlgrpc.New(s.Client(), "api", byKey))
+	c := serve(t, charging(s.Client(), "api", byKey))
 	header, err := check(t, c, "a")
 	testutil.Must(t, err)
 	wantHeader(t, header, "1", "0", "90")
@@ -110,7 +116,7 @@ func TestUnaryCallsAreLimitedPerKey(t *testing.T) {
 
 func TestABlockedKeyIsToldHowLongToWait(t *testing.T) {
 	s := rltest.New(t, "{name: api, limits: [{rate: 1, per: 1s}], block_for: 2m}")
-	c := serve(t, rlgrpc.New(s.Client(), "api", byKey))
+	c := serve(t, charging(s.Client(), "api", byKey))
 	check(t, c, "a")
 	header, _ := check(t, c, "a")
 	wantHeader(t, header, "1", "0", "120")
@@ -121,7 +127,7 @@ func TestABlockedKeyIsToldHowLongToWait(t *testing.T) {
 }
 
 func TestOpeningAStreamCostsAToken(t *testing.T) {
-	c := serve(t, rlgrpc.New(rltest.New(t, policies).Client(), "api", byKey))
+	c := serve(t, charging(rltest.New(t, policies).Client(), "api", byKey))
 	watch, err := c.Watch(withKey(t, "a"), &healthpb.HealthCheckRequest{})
 	testutil.Must(t, err)
 	if _, err := watch.Recv(); err != nil {
@@ -172,7 +178,7 @@ func TestStoreErrorsMapToStatusCodes(t *testing.T) {
 			if tc.outage != rltest.Healthy {
 				timeout = 20 * time.Millisecond
 			}
-			c := serve(t, rlgrpc.New(s.Client(client.WithTimeout(timeout)), tc.policy, opts...))
+			c := serve(t, charging(s.Client(client.WithTimeout(timeout)), tc.policy, opts...))
 			// The context has no deadline, so the client's timeout applies.
 			_, err := c.Check(t.Context(), &healthpb.HealthCheckRequest{})
 			if status.Code(err) != tc.want || !errors.Is(got, tc.onErr) {
@@ -183,7 +189,7 @@ func TestStoreErrorsMapToStatusCodes(t *testing.T) {
 }
 
 func TestCallsThatCostNothingPass(t *testing.T) {
-	c := serve(t, rlgrpc.New(rltest.New(t, "").Client(), "nope",
+	c := serve(t, charging(rltest.New(t, "").Client(), "nope",
 		rlgrpc.WithCost(func(_ context.Context, method string) int64 {
 			if method == healthpb.Health_Check_FullMethodName {
 				return 0
@@ -218,7 +224,7 @@ func TestByPeerUsesTheAddressOrIPv6Network(t *testing.T) {
 func TestOpenFailureRulePassesWithoutHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, "name: public\nlimits: [{rate: 2, per: 1s}]\non_unavailable: open\n")
-		c := serve(t, rlgrpc.New(s.Client(client.WithTimeout(100*time.Millisecond)), "public", byKey))
+		c := serve(t, charging(s.Client(client.WithTimeout(100*time.Millisecond)), "public", byKey))
 		header, err := check(t, c, "a")
 		testutil.Must(t, err)
 		wantHeader(t, header, "2", "1", "1")
@@ -239,7 +245,7 @@ func TestCallsWithoutAValidKeyAreAnonymous(t *testing.T) {
 		return map[string]string{"k1": "ann"}[metadata.ValueFromIncomingContext(ctx, "x-api-key")[0]]
 	}
 	address := func(context.Context, string) string { return "192.0.2.7" }
-	c := serve(t, rlgrpc.New(s.Client(), "api", rlgrpc.WithKey(customer), rlgrpc.WithAnonymous(address)))
+	c := serve(t, charging(s.Client(), "api", rlgrpc.WithKey(customer), rlgrpc.WithAnonymous(address)))
 	for key, limit := range map[string]string{"k1": "100", "wrong": "5"} {
 		header, err := check(t, c, key)
 		testutil.Must(t, err)
@@ -255,8 +261,8 @@ func TestExpiredCallDoesNotFailOpen(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
 	for name, i := range map[string]*rlgrpc.Interceptor{
-		"FailOpen":     rlgrpc.New(s.Client(), "api", key, rlgrpc.FailOpen()),
-		"failure rule": rlgrpc.New(s.Client(client.WithUnavailable(client.Open)), "api", key),
+		"FailOpen":     charging(s.Client(), "api", key, rlgrpc.FailOpen()),
+		"failure rule": charging(s.Client(client.WithUnavailable(client.Open)), "api", key),
 	} {
 		serve := func(context.Context, any) (any, error) { return "served", nil }
 		_, err := i.Unary(ctx, nil, &grpc.UnaryServerInfo{}, serve)

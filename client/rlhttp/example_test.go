@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rlhttp"
 	"github.com/rlstore/rlstore/client/rltest"
 )
@@ -132,10 +131,10 @@ anonymous:
 	c := store.Client() // in production: client.New(endpoints)
 	mux := http.NewServeMux()
 	cookies := map[string]string{"secret": "ann@example.com"} // from earlier logins
-	passwordIsCorrect := func(r *http.Request) bool { return r.PostFormValue("password") == "right" }
+	passwordIsCorrect := func(_, password string) bool { return password == "right" }
 
-	address := rlhttp.ByIP() // behind a load balancer, pass its network
-	account := func(r *http.Request) string { return strings.ToLower(r.PostFormValue("email")) }
+	address := rlhttp.ByIP(netip.MustParsePrefix("127.0.0.1/32"))
+	account := func(r *http.Request) string { return strings.ToLower(strings.TrimSpace(r.PostFormValue("email"))) }
 	knownBrowser := func(r *http.Request) string {
 		cookie, err := r.Cookie("known")
 		if err != nil || cookies[cookie.Value] != account(r) {
@@ -143,27 +142,21 @@ anonymous:
 		}
 		return account(r)
 	}
-	perAddress := rlhttp.New(c, "login/address", rlhttp.WithKey(address))
-	perAccount := rlhttp.New(c, "login/account", rlhttp.WithKey(knownBrowser), rlhttp.WithAnonymous(account))
+	unlessWrong := rlhttp.RefundIf(func(_ *http.Request, status int) bool { return status < 400 })
+	perAddress := rlhttp.New(c, "login/address", rlhttp.WithKey(address), unlessWrong)
+	perAccount := rlhttp.New(c, "login/account", rlhttp.WithKey(knownBrowser), rlhttp.WithAnonymous(account), unlessWrong)
 
 	login := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !passwordIsCorrect(r) {
+		if !passwordIsCorrect(account(r), r.PostFormValue("password")) {
 			http.Error(w, "wrong password", http.StatusForbidden)
-			return
 		}
-		var opts []client.TakeOption
-		if knownBrowser(r) == "" {
-			opts = append(opts, client.Anonymous())
-		}
-		// If a refund fails, the attempt just counts.
-		c.RefundN(r.Context(), "login/account", account(r), 1, opts...)
-		c.RefundN(r.Context(), "login/address", address(r), 1)
 	})
 	mux.Handle("POST /login", perAddress(perAccount(login)))
 
 	try := func(times int, cookie, password string) (statuses []int) {
-		for range times {
-			r := httptest.NewRequest("POST", "/login", strings.NewReader("email=Ann@example.com&password="+password))
+		for spaces := range times {
+			form := "email=Ann@example.com" + strings.Repeat("+", spaces) + "&password=" + password
+			r := httptest.NewRequest("POST", "/login", strings.NewReader(form))
 			r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 			r.AddCookie(&http.Cookie{Name: "known", Value: cookie})
 			w := httptest.NewRecorder()

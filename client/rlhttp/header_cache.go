@@ -2,12 +2,12 @@ package rlhttp
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 const (
@@ -30,18 +30,18 @@ type headerCache struct {
 type policyHeaders struct {
 	first sync.Once // all requests wait for the first answer; later, only the one that asks does
 
-	mu         sync.Mutex
-	revision   uint64    // the newest that a request has asked about
-	expires    time.Time // ask again after this
-	xRateLimit bool
+	mu       sync.Mutex
+	revision uint64    // the newest that a request has asked about
+	expires  time.Time // ask again after this
+	style    limitheader.Style
 }
 
-// wantsXRateLimit reports whether the policy that made d asks for the X-RateLimit headers. If the store doesn't
+// styleOf returns which X-RateLimit headers the policy that made d asks for. If the store doesn't
 // answer, the last answer stays valid.
-func (c *headerCache) wantsXRateLimit(ctx context.Context, t Taker, policy string, d *client.Decision) bool {
+func (c *headerCache) styleOf(ctx context.Context, t Taker, policy string, d *client.Decision) limitheader.Style {
 	e, ok := t.(explainer)
 	if !ok {
-		return false
+		return limitheader.NoXHeaders
 	}
 	if len(d.Budgets) > 0 { // the top may describe another policy
 		d = &client.Decision{State: d.Budgets[0]}
@@ -57,7 +57,7 @@ func (c *headerCache) wantsXRateLimit(ctx context.Context, t Taker, policy strin
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.xRateLimit
+	return p.style
 }
 
 // refresh asks the store if the last answer is out of date, unless another request is already asking.
@@ -78,6 +78,6 @@ func (p *policyHeaders) refresh(ctx context.Context, e explainer, policy string,
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil && p.revision == d.PolicyRevision {
-		p.xRateLimit, p.expires = slices.Contains(explanation.Headers, "x-ratelimit"), time.Now().Add(headersTTL)
+		p.style, p.expires = limitheader.StyleOf(explanation.Headers), time.Now().Add(headersTTL)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/internal/util/clientip"
@@ -42,31 +41,12 @@ func Hashed(f KeyFunc) KeyFunc {
 // A connection on a Unix socket has no IP address, so ByIP always treats it as a trusted proxy. That proxy must add the
 // caller to X-Forwarded-For. Otherwise, the request has no key, or one that the caller has chosen.
 func ByIP(trusted ...netip.Prefix) KeyFunc {
-	for _, p := range trusted {
-		if !p.IsValid() {
-			panic("rlhttp: invalid trusted proxy prefix")
-		}
-	}
-	isProxy := func(ip netip.Addr) bool {
-		return slices.ContainsFunc(trusted, func(p netip.Prefix) bool { return p.Contains(ip) })
+	proxies := clientip.Proxies(trusted)
+	if !proxies.IsValid() {
+		panic("rlhttp: invalid trusted proxy prefix")
 	}
 	return func(r *http.Request) string {
-		ip := clientip.Parse(r.RemoteAddr)
-		hops := strings.Join(r.Header.Values("X-Forwarded-For"), ",")
-		for isProxy(ip) || !ip.IsValid() && onUnixSocket(r) {
-			i := strings.LastIndexByte(hops, ',')
-			from := clientip.Parse(strings.TrimSpace(hops[i+1:]))
-			if !from.IsValid() {
-				break
-			}
-			ip = from
-			hops = hops[:max(i, 0)]
-		}
-		return clientip.Key(ip) // "" without an IP address
+		_, onUnixSocket := r.Context().Value(http.LocalAddrContextKey).(*net.UnixAddr)
+		return proxies.CallerKey(r.RemoteAddr, onUnixSocket, r.Header.Values("X-Forwarded-For"))
 	}
-}
-
-func onUnixSocket(r *http.Request) bool {
-	_, ok := r.Context().Value(http.LocalAddrContextKey).(*net.UnixAddr)
-	return ok
 }

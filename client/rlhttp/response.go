@@ -1,11 +1,11 @@
 package rlhttp
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"strconv"
 
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
@@ -33,37 +33,28 @@ func respondProblem(w http.ResponseWriter, r *http.Request, status int, kind, ti
 	w.Write(body) // fails only if the caller has gone
 }
 
-func respondDenied(w http.ResponseWriter, r *http.Request, d client.Decision) {
-	violated := middleware.HeaderLimits(&d).Violated()
+func respondDenied(w http.ResponseWriter, r *http.Request, violated []string) {
 	respondProblem(w, r, http.StatusTooManyRequests, limitheader.QuotaExceeded, "Quota exceeded", violated)
 }
 
-// allowAfterError reports whether a request may pass although its take failed. If not, it has
-// answered the request.
-func (c *config) allowAfterError(w http.ResponseWriter, r *http.Request, err error) bool {
+// statusCallerLeft is what nginx logs for a caller who has hung up. A 5xx would look like a fault of the server.
+const statusCallerLeft = 499
+
+// respondFailed answers a request that could not be charged.
+func respondFailed(w http.ResponseWriter, r *http.Request, take *middleware.Request, err error) {
 	switch {
-	case c.failOpen && middleware.MayFailOpen(err):
-		return true
-	case middleware.IsUnanswered(err), err == middleware.ErrRequestEnded:
-		respondUnavailable(w, r)
-	case middleware.IsSendersFault(err):
+	case err == errNoKey:
+		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
+	case err == middleware.ErrRequestEnded && hasHungUp(r):
+		respondProblem(w, r, statusCallerLeft, "", "The request was canceled", nil)
+	case err == middleware.ErrRequestEnded, middleware.IsUnanswered(err):
+		w.Header().Set("Retry-After", "1")
+		respondProblem(w, r, http.StatusServiceUnavailable, "", "Rate limiting is unavailable; retry later", nil)
+	case take.IsSendersFault(err):
 		respondProblem(w, r, http.StatusBadRequest, "", "The request has an invalid rate limit key or cost", nil)
 	default:
 		respondProblem(w, r, http.StatusInternalServerError, "", "Rate limiting is misconfigured", nil)
 	}
-	return false
 }
 
-func respondUnavailable(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Retry-After", "1")
-	respondProblem(w, r, http.StatusServiceUnavailable, "", "Rate limiting is unavailable; retry later", nil)
-}
-
-// setHeaders sets the same rate-limit headers as a node.
-func setHeaders(h http.Header, d *client.Decision, xRateLimit bool) {
-	limits := middleware.HeaderLimits(d)
-	limits.AddTo(h)
-	if xRateLimit {
-		limits.SetXRateLimit(h)
-	}
-}
+func hasHungUp(r *http.Request) bool { return r.Context().Err() == context.Canceled }

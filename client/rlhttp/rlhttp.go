@@ -8,6 +8,10 @@
 // RateLimit and RateLimit-Policy of draft-ietf-httpapi-ratelimit-headers-11 and -12. If the policy has
 // "headers: [x-ratelimit]", they also get X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset.
 //
+// Several middlewares on one request act as one. They decide in the order in which they run, and the headers list all their
+// limits. If one denies or fails, it first refunds the earlier permits, and the takes that have a receipt or [RefundIf]. The other takes
+// stay charged, so a limit by address counts attempts. The same happens if the caller hangs up before the handler begins.
+//
 // The package imports only the standard library and other packages of rlstore.
 package rlhttp
 
@@ -19,8 +23,9 @@ import (
 	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
-// Taker is implemented by [client.Client]. If you wrap a client, also pass on [client.Client.Explain]. The middleware
-// needs it to learn whether a policy asks for the X-RateLimit headers.
+// Taker is implemented by [client.Client]. If you wrap a client, also pass on [client.Client.Explain],
+// [client.Client.Refund] and [client.Client.Acquire]. The middleware needs them to learn whether a policy asks for the
+// X-RateLimit headers, for refunds, and for [WithPermit].
 type Taker interface {
 	Take(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (client.Decision, error)
 }
@@ -30,6 +35,7 @@ type KeyFunc func(r *http.Request) string
 
 // config is set by options.
 type config struct {
+	taker     Taker
 	policy    func(*http.Request) string
 	key       KeyFunc
 	anonymous KeyFunc
@@ -38,7 +44,9 @@ type config struct {
 	options   func(*http.Request) []client.TakeOption // can be nil
 	failOpen  bool
 	onError   func(*http.Request, error)
-	onDenied  func(http.ResponseWriter, *http.Request, client.Decision)
+	onDenied  func(http.ResponseWriter, *http.Request, client.Decision) // can be nil
+	refundIf  func(*http.Request, int) bool                             // can be nil
+	permit    bool
 
 	headers headerCache
 }
@@ -71,6 +79,18 @@ func WithOptions(f func(*http.Request) []client.TakeOption) Option {
 // WithSkip lets some requests pass without a take, for example health checks.
 func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.skip = f } }
 
+// WithPermit limits the requests in flight, with a policy that has a concurrency limit. Each request holds a permit until
+// its handler returns, even if its sender hangs up. [client.TTL] in [WithOptions] sets how long the permits of a process
+// outlast it. If a key has no concurrency limit, its requests are plain takes.
+func WithPermit() Option { return func(c *config) { c.permit = true } }
+
+// RefundIf counts only some outcomes, such as failed logins. The take is refunded if f returns true for the handler's
+// status; that is 500 after a panic. A sender who hangs up before the status is set gets no refund. Neither does a limit
+// that has since begun a new window, or would be full again.
+func RefundIf(f func(r *http.Request, status int) bool) Option {
+	return func(c *config) { c.refundIf = f }
+}
+
 // FailOpen serves requests without a limit while the store is unavailable or the policy does not exist, for example
 // because someone deleted it. By default, these requests fail with 503 and 500.
 //
@@ -80,7 +100,7 @@ func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.sk
 // the client can't verify the nodes' certificates.
 func FailOpen() Option { return func(c *config) { c.failOpen = true } }
 
-// OnError calls f for each request whose take failed, for example to count them. It ignores requests
+// OnError calls f for each request whose take, refund or permit failed, for example to count them. It ignores requests
 // whose sender has disconnected. By default, one error every 10 seconds is logged with [log/slog].
 func OnError(f func(*http.Request, error)) Option { return func(c *config) { c.onError = f } }
 
@@ -99,12 +119,12 @@ func OnDenied(f func(http.ResponseWriter, *http.Request, client.Decision)) Optio
 func New(t Taker, policy string, opts ...Option) func(http.Handler) http.Handler {
 	var log middleware.ErrorLog
 	c := config{
+		taker:     t,
 		key:       ByIP(),
 		anonymous: func(*http.Request) string { return "" },
 		cost:      func(*http.Request) int64 { return 1 },
 		skip:      func(*http.Request) bool { return false },
 		onError:   func(_ *http.Request, err error) { log.Print(err) },
-		onDenied:  respondDenied,
 	}
 	for _, o := range opts {
 		o(&c)
@@ -115,45 +135,20 @@ func New(t Taker, policy string, opts ...Option) func(http.Handler) http.Handler
 		}
 		c.policy = func(*http.Request) string { return policy }
 	}
+	if _, ok := t.(middleware.Refunder); c.refundIf != nil && !ok {
+		panic("rlhttp: RefundIf needs a Taker with the client's method Refund")
+	}
+	if _, ok := t.(middleware.Acquirer); c.permit && !ok {
+		panic("rlhttp: WithPermit needs a Taker with the client's method Acquire")
+	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if c.allow(t, w, r) {
+			switch charge, passes := c.decide(w, r); {
+			case charge != nil:
+				c.serve(next, w, r, charge)
+			case passes:
 				next.ServeHTTP(w, r)
 			}
 		})
 	}
-}
-
-// allow reports whether a request may pass. If not, it has answered the request.
-func (c *config) allow(t Taker, w http.ResponseWriter, r *http.Request) bool {
-	if c.skip(r) {
-		return true
-	}
-	cost := c.cost(r)
-	if cost <= 0 {
-		return true
-	}
-	key, opts := c.key(r), []client.TakeOption(nil)
-	if key == "" {
-		key, opts = c.anonymous(r), []client.TakeOption{client.Anonymous()}
-	}
-	if key == "" {
-		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
-		return false
-	}
-	if c.options != nil {
-		opts = append(opts, c.options(r)...)
-	}
-	policy := c.policy(r)
-	d, err := middleware.Take(r.Context(), t, policy, key, cost, opts, func(err error) { c.onError(r, err) })
-	if err != nil {
-		return c.allowAfterError(w, r, err)
-	}
-	setHeaders(w.Header(), &d, c.headers.wantsXRateLimit(r.Context(), t, policy, &d))
-	if d.Allowed {
-		return true
-	}
-	w.Header().Set("Retry-After", middleware.Seconds(d.RetryAfter))
-	c.onDenied(w, r, d)
-	return false
 }

@@ -286,7 +286,7 @@ func TestCanceledRequestDoesNotFailOpen(t *testing.T) {
 	cancel()
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
-	wantStatus(t, w.Result(), 503)
+	wantStatus(t, w.Result(), 499)
 }
 
 func TestRequestPastItsDeadlineDoesNotPassByAFailureRule(t *testing.T) {

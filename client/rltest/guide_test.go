@@ -319,7 +319,8 @@ func TestTheGuideShowsWhatRuns(t *testing.T) {
 			}
 		}
 	}
-	pages := text + read("../../docs/choose-a-policy.md") + read("../../README.md")
+	pages := text + read("../../docs/choose-a-policy.md") + read("../../README.md") +
+		read("../../docs/limit-an-application.md")
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(pages, -1)
 	if len(blocks) < 5 {
 		t.Fatalf("the guide has %d blocks of Go, want at least 5", len(blocks))

@@ -15,6 +15,8 @@ import (
 type Item struct {
 	whole.Request
 	Index int // for the caller's use
+	// Refundable is for the caller's use, too. It marks a take that is undone if nobody waits for its answer.
+	Refundable bool
 
 	Failure  *Failure // set if the call has ended without a response for the item
 	answered bool
@@ -158,9 +160,21 @@ func (c *Call) Wait(ctx context.Context, d time.Duration) (ended bool) {
 // Stop ends the call at once. Items that have not been sent never will be.
 func (c *Call) Stop(stopErr error) {
 	for _, p := range c.pending {
-		p.sender.withdraw(p, stopErr)
+		p.sender.withdraw(p, stopErr, true)
 	}
 	c.awaitParts(stopErr)
+}
+
+// StopUnlessSent is like [Call.Stop] for a call with one item, but lets it go on if the shard may have applied it. It
+// reports whether the call has ended.
+func (c *Call) StopUnlessSent(stopErr error) bool {
+	for _, p := range c.pending {
+		if !p.sender.withdraw(p, stopErr, false) {
+			return false
+		}
+	}
+	c.awaitParts(stopErr)
+	return true
 }
 
 // awaitParts waits until the senders have handed back all parts. It doesn't submit any items again.

@@ -232,13 +232,13 @@ func (s *Sender) retryFor(b *batch) time.Duration {
 const cancelDelay = 100 * time.Millisecond
 
 // withdraw immediately hands a part back to its call, unless the call already has it. stopErr says why the caller
-// stopped waiting.
-func (s *Sender) withdraw(p *part, stopErr error) {
+// stopped waiting. Without evenIfSent, it leaves a part that may have been applied, and returns false.
+func (s *Sender) withdraw(p *part, stopErr error, evenIfSent bool) bool {
 	s.mu.Lock()
 	b := p.batch
-	if b == nil {
+	if b == nil || b.state == maybeApplied && !evenIfSent {
 		s.mu.Unlock()
-		return
+		return b == nil
 	}
 	if !b.queued() && b.state == sendable { // the encoded batch includes the part, so it must not go out
 		b.state = abandoned
@@ -253,6 +253,7 @@ func (s *Sender) withdraw(p *part, stopErr error) {
 		s.recordFailure(p.call.began, cmp.Or(p.failure.LastErr, stopErr))
 	}
 	p.call.returned <- p
+	return true
 }
 
 // recordFailure tells the breaker about a call that got no answer. The time on the network is not silence.

@@ -1,6 +1,8 @@
 package middleware
 
 import (
+	"cmp"
+
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
@@ -25,6 +27,7 @@ func HeaderLimits(d *client.Decision) limitheader.Limits {
 				Budget: i, Policy: s.Policy, Name: l.Name, Unit: l.Unit,
 				Burst: l.Limit, Rate: l.Rate, Per: l.Per, Window: l.Window, Remaining: l.Remaining,
 				ResetSeconds: limitheader.Seconds(l.ResetAfter), RetrySeconds: limitheader.Seconds(l.RetryAfter),
+				Excess: limitheader.Excess(cmp.Or(l.RetryAfter, l.ResetAfter)), IsFixed: l.IsFixed,
 				Binding: l.Name == s.LimitName, DeniesNothing: l.Overage, Unenforced: s.Unenforced,
 			})
 		}

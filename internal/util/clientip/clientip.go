@@ -3,6 +3,7 @@ package clientip
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -28,6 +29,30 @@ func Key(ip netip.Addr) string {
 		return netip.PrefixFrom(ip, 64).Masked().String()
 	}
 	return ""
+}
+
+// Proxies lists the networks of the proxies that a server trusts.
+type Proxies []netip.Prefix
+
+// IsValid reports whether all networks are.
+func (ps Proxies) IsValid() bool {
+	return !slices.ContainsFunc(ps, func(p netip.Prefix) bool { return !p.IsValid() })
+}
+
+// CallerKey returns the [Key] of whoever has sent a request, which came from peer with these values of X-Forwarded-For.
+// It reads them from right to left, up to the first address that is not a trusted proxy. A peer on a Unix socket is one.
+func (ps Proxies) CallerKey(peer string, onUnixSocket bool, forwardedFor []string) string {
+	ip, hops := Parse(peer), strings.Join(forwardedFor, ",")
+	hasIP := func(p netip.Prefix) bool { return p.Contains(ip) }
+	for slices.ContainsFunc(ps, hasIP) || !ip.IsValid() && onUnixSocket {
+		i := strings.LastIndexByte(hops, ',')
+		from := Parse(strings.TrimSpace(hops[i+1:]))
+		if !from.IsValid() {
+			break
+		}
+		ip, hops = from, hops[:max(i, 0)]
+	}
+	return Key(ip)
 }
 
 // IsLoopback reports whether a host name or an IP address, without a port, always means this machine.

@@ -1,0 +1,103 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
+)
+
+// Charge is one middleware's decision about a request. The next middleware finds it in the request's context, so that
+// all act as one. Those before it form a list.
+type Charge struct {
+	Decision client.Decision
+	// Report describes this decision and the earlier ones, once [Charge.Describe] has been called.
+	Report limitheader.Report
+
+	earlier  *Charge
+	request  Request
+	sent     time.Time
+	refunded atomic.Bool
+
+	permit       *client.Permit // nil unless one is held
+	stopRenewing func()
+}
+
+type chargeKey struct{}
+
+// From returns the last charge of a request, or nil.
+func From(ctx context.Context) *Charge {
+	c, _ := ctx.Value(chargeKey{}).(*Charge)
+	return c
+}
+
+// In returns the context for the next middleware.
+func (c *Charge) In(ctx context.Context) context.Context {
+	return context.WithValue(ctx, chargeKey{}, c)
+}
+
+// Describe sets Report, and returns the report that it replaces.
+func (c *Charge) Describe(style limitheader.Style) (earlier limitheader.Report) {
+	if c.earlier != nil {
+		earlier = c.earlier.Report
+	}
+	c.Report = earlier.With(c.request.Policy, HeaderLimits(&c.Decision), style, time.Now())
+	return earlier
+}
+
+// Abort is for a request that won't reach its handler. So that nobody is billed for it, it refunds the charges that have a
+// receipt, and permits, which never have one. So it does for Refundable ones. The others count attempts. c may be nil.
+func (c *Charge) Abort(ctx context.Context) {
+	for ; c != nil; c = c.earlier {
+		if c.Decision.Receipt != "" || c.permit != nil || c.request.Refundable {
+			c.Refund(ctx)
+		}
+	}
+}
+
+var errNoRefund = errors.New("the middleware's Taker has no method Refund; pass on that of the client")
+
+// Refund undoes an allowed charge, at most once. It goes on if ctx ends.
+func (c *Charge) Refund(ctx context.Context) {
+	d, ok := c.Decision.After(time.Since(c.sent))
+	if !ok || !d.Allowed || c.refunded.Swap(true) {
+		return
+	}
+	err := errNoRefund
+	if refunder, ok := c.request.Taker.(Refunder); ok {
+		err = refunder.Refund(context.WithoutCancel(ctx), d)
+	}
+	if err != nil {
+		c.request.OnError(fmt.Errorf("a request may stay charged, because its refund has failed: %w", err))
+	}
+}
+
+// hold renews a permit until [Charge.Release], even if the sender hangs up.
+func (c *Charge) hold(ctx context.Context, permit *client.Permit) {
+	if !permit.Allowed {
+		return
+	}
+	held, stop := permit.KeepAlive(context.WithoutCancel(ctx))
+	c.permit = permit
+	c.stopRenewing = func() {
+		if held.Err() != nil {
+			c.request.OnError(context.Cause(held))
+		}
+		stop()
+	}
+}
+
+// Release returns the charge's permit, if it has one. It goes on if ctx ends.
+func (c *Charge) Release(ctx context.Context) {
+	if c.permit == nil {
+		return
+	}
+	c.stopRenewing()
+	if err := c.permit.Release(context.WithoutCancel(ctx)); err != nil {
+		c.request.OnError(fmt.Errorf("a permit may stay in use until it expires: %w", err))
+	}
+}

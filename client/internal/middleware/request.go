@@ -1,0 +1,118 @@
+package middleware
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/batcher"
+)
+
+// Taker is implemented by [client.Client].
+type Taker interface {
+	Take(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (client.Decision, error)
+}
+
+// Refunder is a [Taker] that can undo its takes.
+type Refunder interface {
+	Refund(ctx context.Context, d client.Decision) error
+}
+
+// Acquirer is a [Taker] that can acquire permits.
+type Acquirer interface {
+	Acquire(ctx context.Context, policy, key string, opts ...client.TakeOption) (*client.Permit, error)
+}
+
+// ErrRequestEnded means that a request was canceled or has passed its deadline. It must not be served, regardless of
+// the policy or FailOpen. Otherwise, callers could bypass the limit with a tiny deadline.
+var ErrRequestEnded = errors.New("the request has ended")
+
+// Request is what one middleware wants to charge for an incoming request.
+type Request struct {
+	Taker       Taker
+	Policy, Key string
+	Cost        int64
+	Options     []client.TakeOption
+
+	WantsPermit bool // Taker must be an [Acquirer]
+	Refundable  bool // it is given back like a take with a receipt; see [Charge.Abort]
+
+	// OnError gets the client's errors, unless the sender has disconnected.
+	OnError func(error)
+}
+
+// Decide asks the store about a request, whose context is ctx. The charge may be a denial.
+//
+// The client doesn't see the request's deadline, so the client's own timeout also applies, and a take can't use up the
+// time that the request needs for its work.
+func (r *Request) Decide(ctx context.Context) (*Charge, error) {
+	c := &Charge{earlier: From(ctx), request: *r, sent: time.Now()}
+	err := c.ask(hiddenDeadline{ctx})
+	switch ended := ctx.Err(); {
+	case ended == nil && err == nil:
+		return c, nil
+	case ended == nil:
+		r.OnError(err)
+		return nil, err
+	case err == nil: // the client hasn't noticed, so it doesn't give anything back
+		c.Release(ctx)
+		c.Abort(ctx)
+	case ended != context.Canceled:
+		r.OnError(fmt.Errorf("%w, because the request's deadline has passed (%w)", err, ended))
+	}
+	return nil, ErrRequestEnded
+}
+
+// ask makes the take, or acquires the permit.
+func (c *Charge) ask(ctx context.Context) (err error) {
+	r := &c.request
+	opts := slices.Clip(r.Options)
+	if r.Refundable {
+		opts = append(opts, func(item *batcher.Item) { item.Refundable = true })
+	}
+	if r.WantsPermit {
+		withCost := append(slices.Clip(opts), func(item *batcher.Item) { item.Cost = r.Cost })
+		permit, err := r.Taker.(Acquirer).Acquire(ctx, r.Policy, r.Key, withCost...)
+		if err == nil {
+			c.Decision = permit.Decision
+			c.hold(ctx, permit)
+		}
+		if !errors.Is(err, client.ErrInvalidRequest) {
+			return err
+		}
+		// A tier's policy or a key's override may have no concurrency limit. Any other mistake fails the take, too.
+		opts = append(opts, func(item *batcher.Item) { item.Hold = nil })
+	}
+	c.Decision, err = r.Taker.Take(ctx, r.Policy, r.Key, r.Cost, opts...)
+	return err
+}
+
+// IsSendersFault reports whether a request has failed because of a key or the cost, which its sender may have chosen.
+// Whatever else is invalid is a mistake of the programmer.
+func (r *Request) IsSendersFault(err error) bool {
+	if !errors.Is(err, client.ErrInvalidRequest) {
+		return errors.Is(err, client.ErrCostExceedsBurst)
+	}
+	var item batcher.Item
+	for _, apply := range r.Options {
+		apply(&item)
+	}
+	hasBadKey := func(b client.Budget) bool { return api.CheckKey(b.Key) != nil }
+	return api.CheckKey(r.Key) != nil || api.CheckCost(r.Cost) != nil || slices.ContainsFunc(item.Also, hasBadKey)
+}
+
+// hiddenDeadline makes a deadline look like a cancel. So no failure rule decides, and the client gives back what it gets.
+type hiddenDeadline struct{ context.Context }
+
+func (hiddenDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
+
+func (h hiddenDeadline) Err() error {
+	if h.Context.Err() != nil {
+		return context.Canceled
+	}
+	return nil
+}

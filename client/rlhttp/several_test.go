@@ -1,0 +1,254 @@
+package rlhttp_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"mime/multipart"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rlhttp"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+const application = `
+name: address
+limits: [{rate: 50, per: 24h}]
+---
+name: quota
+limits: [{algorithm: fixed_window, rate: 100, per: month, keep: 1}]
+headers: [x-ratelimit]
+---
+name: search
+limits: [{rate: 3, per: 1h}]
+---
+name: windows
+limits: [{name: second, algorithm: fixed_window, rate: 2, per: 1s}, {name: day, rate: 10, per: 24h}]
+---
+name: jobs
+limits: [{name: running, algorithm: concurrency, max: 1}, {name: day, rate: 10, per: 24h}]
+`
+
+// caller is the address of httptest's requests.
+const caller = "192.0.2.1"
+
+func left(t *testing.T, c *client.Client, policy string) (remaining []int64) {
+	t.Helper()
+	s, err := c.Peek(context.Background(), policy, caller)
+	testutil.Must(t, err)
+	for _, l := range s.Limits {
+		remaining = append(remaining, l.Remaining)
+	}
+	return remaining
+}
+
+func wantLeft(t *testing.T, c *client.Client, policy string, want ...int64) {
+	t.Helper()
+	testutil.Equal(t, "the tokens of "+policy, fmt.Sprint(left(t, c, policy)), fmt.Sprint(want))
+}
+
+func respondWith(status int) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
+}
+
+var unlessFailed = rlhttp.RefundIf(func(_ *http.Request, status int) bool { return status < 400 })
+
+func TestNobodyIsBilledForALaterDenial(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	h := rlhttp.New(c, "address")(rlhttp.New(c, "quota")(rlhttp.New(c, "search")(hello)))
+	var r *http.Response
+	for range 30 {
+		r = get(h)
+	}
+	wantLeft(t, c, "address", 20)
+	wantLeft(t, c, "quota", 97)
+	usage, err := c.Usage(t.Context(), api.UsageQuery{Policy: "quota"})
+	testutil.Must(t, err)
+	testutil.Equal(t, "the usage", usage.Usage[0].Used, 3)
+
+	wantStatus(t, r, 429)
+	policies := rawHeader(r.Header, "RateLimit-Policy")
+	testutil.Equal(t, "lines of RateLimit-Policy", len(policies), 1)
+	testutil.Contains(t, "RateLimit-Policy", policies[0], `"default";q=50;`, `, "quota/default";q=100;`, `, "search/default";q=3;`)
+	testutil.Equal(t, "X-RateLimit", fmt.Sprint(rawHeader(r.Header, "X-RateLimit-Limit"),
+		rawHeader(r.Header, "X-RateLimit-Remaining"), rawHeader(r.Header, "X-RateLimit-Reset")), "[3] [0] [1200]")
+	body, _ := io.ReadAll(r.Body)
+	testutil.Contains(t, "the body", string(body), `"violated-policies":["search/default"]`)
+}
+
+func TestNobodyIsBilledForALaterFailure(t *testing.T) {
+	for name, option := range map[string]rlhttp.Option{
+		"no key":         rlhttp.WithKey(rlhttp.ByHeader("Missing")),
+		"unknown policy": rlhttp.WithPolicy(func(*http.Request) string { return "unknown" }),
+		"panic":          rlhttp.WithCost(func(*http.Request) int64 { panic("a bug") }),
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := rltest.New(t, application).Client()
+			never := rlhttp.RefundIf(func(*http.Request, int) bool { return false })
+			failing := rlhttp.New(c, "search", option, rlhttp.OnError(func(*http.Request, error) {}))
+			func() {
+				defer func() { _ = recover() }()
+				get(rlhttp.New(c, "address")(rlhttp.New(c, "quota")(rlhttp.New(c, "windows", never)(failing(hello)))))
+			}()
+			wantLeft(t, c, "address", 49)
+			wantLeft(t, c, "quota", 100)
+			wantLeft(t, c, "windows", 2, 10)
+		})
+	}
+}
+
+func TestTheSamePolicyTwiceGetsDistinctNames(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	limit := rlhttp.New(c, "address")
+	testutil.Equal(t, "RateLimit-Policy", fmt.Sprint(rawHeader(get(limit(limit(limit(hello)))).Header, "RateLimit-Policy")),
+		`["default";q=50;w=86400, "address/default";q=50;w=86400, "address#2/default";q=50;w=86400]`)
+}
+
+func TestTheResetCanBeAUnixTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(300 * time.Millisecond)
+		s := rltest.New(t, `
+{name: window, limits: [{algorithm: fixed_window, rate: 2, per: 1h}], headers: [x-ratelimit, x-ratelimit-unix]}
+---
+{name: bucket, limits: [{rate: 1, per: 10s}], headers: [x-ratelimit-unix]}`, rltest.At(time.Now()))
+		time.Sleep(time.Millisecond) // the store's clock is a little behind
+		for policy, want := range map[string]time.Time{
+			"window": time.Now().Truncate(time.Hour).Add(time.Hour),
+			"bucket": time.Now().Truncate(time.Second).Add(11 * time.Second),
+		} {
+			got := rawHeader(get(rlhttp.New(s.Client(), policy)(hello)).Header, "X-RateLimit-Reset")
+			testutil.Equal(t, policy, got[0], strconv.FormatInt(want.Unix(), 10))
+		}
+	})
+}
+
+func TestRefundIfCountsOnlySomeOutcomes(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	limit := rlhttp.New(c, "search", unlessFailed)
+	hints := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusEarlyHints)
+		w.WriteHeader(http.StatusForbidden)
+	})
+	silent := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	for _, h := range []http.Handler{hello, silent, respondWith(302), respondWith(403), hints} {
+		get(limit(h))
+	}
+	wantLeft(t, c, "search", 1)
+	func() {
+		defer func() { _ = recover() }()
+		get(limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic("a bug") })))
+	}()
+	wantLeft(t, c, "search", 0)
+	wantStatus(t, get(limit(hello)), 429)
+	wantLeft(t, c, "search", 0)
+}
+
+func TestHangingUpEarnsNoRefundOnceTheHandlerHasBegun(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	for _, isAfterStatus := range []bool{true, false} {
+		ctx, hangUp := context.WithCancel(t.Context())
+		rlhttp.New(c, "quota", unlessFailed)(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if isAfterStatus {
+				w.WriteHeader(http.StatusOK)
+			}
+			hangUp()
+		})).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+	}
+	wantLeft(t, c, "quota", 99)
+}
+
+func TestNoRefundReachesALaterWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := rltest.New(t, application, rltest.Running()).Client()
+		get(rlhttp.New(c, "windows", unlessFailed)(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			time.Sleep(time.Second)
+			_, err := c.Take(t.Context(), "windows", caller, 2)
+			testutil.Must(t, err)
+		})))
+		wantLeft(t, c, "windows", 0, 8)
+	})
+}
+
+func TestAPermitLastsUntilTheHandlerEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := rltest.New(t, application, rltest.Running()).Client()
+		limit := rlhttp.New(c, "jobs", rlhttp.WithPermit(), rlhttp.WithCost(func(*http.Request) int64 { return 2 }))
+		ctx, hangUp := context.WithCancel(t.Context())
+		limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			hangUp()
+			time.Sleep(5 * time.Minute) // much longer than its ttl
+			wantStatus(t, get(limit(hello)), 429)
+		})).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+		wantLeft(t, c, "jobs", 1, 8)
+
+		wantStatus(t, get(rlhttp.New(c, "jobs", rlhttp.WithPermit(), unlessFailed)(hello)), 200)
+		wantLeft(t, c, "jobs", 1, 8)
+		wantStatus(t, get(limit(rlhttp.New(c, "search", rlhttp.WithKey(rlhttp.ByHeader("Missing")))(hello))), 400)
+		wantLeft(t, c, "jobs", 1, 8)
+		wantStatus(t, get(rlhttp.New(c, "search", rlhttp.WithPermit())(hello)), 200) // it has no concurrency limit
+		wantLeft(t, c, "search", 2)
+	})
+}
+
+func TestAMistakeOfTheProgrammerIsA500WithACause(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	withoutTag := func(*http.Request) []client.TakeOption { return []client.TakeOption{client.Also("address", "other")} }
+	for says, option := range map[string]rlhttp.Option{
+		"rlhttp.WithPermit": rlhttp.WithPolicy(func(*http.Request) string { return "jobs" }),
+		"policy":            rlhttp.WithPolicy(func(*http.Request) string { return "" }),
+		"tag":               rlhttp.WithOptions(withoutTag),
+	} {
+		cause := errors.New("none")
+		onError := rlhttp.OnError(func(_ *http.Request, err error) { cause = err })
+		wantStatus(t, get(rlhttp.New(c, "search", option, onError)(hello)), 500)
+		testutil.Contains(t, "the cause", cause.Error(), says)
+	}
+}
+
+func TestStreamsAndUpgradesPassThroughRefundIf(t *testing.T) {
+	limit := rlhttp.New(rltest.New(t, application).Client(), "address", unlessFailed)
+	server := httptest.NewServer(limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := http.NewResponseController(w).SetWriteDeadline(time.Time{}); err != nil {
+			t.Error(err)
+		}
+		if r.URL.Path == "/stream" {
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+		} else if conn, _, err := w.(http.Hijacker).Hijack(); err == nil {
+			io.WriteString(conn, "HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+			conn.Close()
+		}
+	})))
+	defer server.Close()
+	for path, status := range map[string]int{"/stream": 200, "/upgrade": 204} {
+		r, err := server.Client().Get(server.URL + path)
+		testutil.Must(t, err)
+		wantStatus(t, r, status)
+		r.Body.Close()
+	}
+}
+
+// Metrics name the route after the handler has returned, and the server then deletes the files of the upload.
+func TestOuterCodeStillSeesTheRouteAndTheUpload(t *testing.T) {
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /things/{id}", func(_ http.ResponseWriter, r *http.Request) { r.FormValue("name") })
+	var body bytes.Buffer
+	form := multipart.NewWriter(&body)
+	testutil.Must(t, errors.Join(form.WriteField("name", "ann"), form.Close()))
+	r := httptest.NewRequest("POST", "/things/7", strings.NewReader(body.String()))
+	r.Header.Set("Content-Type", form.FormDataContentType())
+	rlhttp.New(rltest.New(t, application).Client(), "address")(mux).ServeHTTP(httptest.NewRecorder(), r)
+	testutil.Equal(t, "the route", r.Pattern+" "+r.PathValue("id"), "POST /things/{id} 7")
+	testutil.Equal(t, "it has the upload", r.MultipartForm != nil, true)
+}

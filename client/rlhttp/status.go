@@ -1,0 +1,71 @@
+package rlhttp
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+)
+
+// statusRecorder notes the status of a response for [RefundIf]. Streams, WebSockets and sendfile work through it.
+type statusRecorder struct {
+	http.ResponseWriter
+	request *http.Request
+	status  int  // 0 until it is set
+	tooLate bool // the sender had hung up by then, and may have caused it
+}
+
+func (s *statusRecorder) note(status int) {
+	isFinal := status >= http.StatusOK || status == http.StatusSwitchingProtocols
+	if s.status == 0 && isFinal {
+		s.status, s.tooLate = status, hasHungUp(s.request)
+	}
+}
+
+// outcome returns the status after the handler has ended, or fallback if it has set none. It reports whether the status
+// counts.
+func (s *statusRecorder) outcome(fallback int) (status int, counts bool) {
+	// gin's handlers write to its own writer, whatever a middleware passes on.
+	if own, ok := s.ResponseWriter.(interface{ Status() int }); ok && fallback == http.StatusOK {
+		s.note(own.Status())
+	}
+	// echo sets the status of an error only after its middleware has returned. That error must not pass for a success.
+	if _, isEcho := s.ResponseWriter.(interface{ Before(func()) }); isEcho && s.status == 0 {
+		return 0, false
+	}
+	s.note(fallback)
+	return s.status, !s.tooLate
+}
+
+func (s *statusRecorder) WriteHeader(status int) {
+	s.note(status)
+	s.ResponseWriter.WriteHeader(status)
+}
+
+func (s *statusRecorder) Write(b []byte) (int, error) {
+	s.note(http.StatusOK)
+	return s.ResponseWriter.Write(b)
+}
+
+func (s *statusRecorder) ReadFrom(r io.Reader) (int64, error) {
+	s.note(http.StatusOK)
+	return io.Copy(s.ResponseWriter, r)
+}
+
+func (s *statusRecorder) Flush() { _ = s.FlushError() }
+
+func (s *statusRecorder) FlushError() error {
+	s.note(http.StatusOK)
+	return http.NewResponseController(s.ResponseWriter).Flush()
+}
+
+func (s *statusRecorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, rw, err := http.NewResponseController(s.ResponseWriter).Hijack()
+	if err == nil {
+		s.note(http.StatusSwitchingProtocols)
+	}
+	return conn, rw, err
+}
+
+// Unwrap is for [http.ResponseController].
+func (s *statusRecorder) Unwrap() http.ResponseWriter { return s.ResponseWriter }
