@@ -121,6 +121,8 @@ func (call *storeCall) wait(ctx context.Context) {
 			if goesOn := call.leave(ctx.Err()); goesOn {
 				return
 			}
+		} else if left := call.client.timeout - call.client.freezes.Since(call.start); left > 0 {
+			nextCheck = left // the process was frozen
 		} else if timeoutApplies(ctx, call.hasFailureRule()) {
 			call.Stop(timeoutError(call.client.timeout))
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/client/internal/directory"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/util/background"
 )
@@ -24,6 +25,7 @@ type Client struct {
 	senders     *batcher.Senders
 	memory      *membucket.Table // leases, soft buckets and local buckets
 	actions     recentActions
+	freezes     breaker.Freezes
 	sleepers    *sleepers
 	abandoned   abandonedCalls
 	permitLines permitLines
@@ -60,8 +62,11 @@ func (c *Client) init(endpoints []string) (err error) {
 	if c.maxInFlight != nil && *c.maxInFlight < 1 {
 		return errors.New("at least one batch must be allowed in flight")
 	}
+	outageClock := c.freezes.Clock()
 	if c.clock == nil {
 		c.clock = membucket.MachineClock()
+	} else {
+		outageClock = c.clock.Now
 	}
 	if c.logger == nil {
 		c.logger = slog.New(slog.DiscardHandler)
@@ -71,15 +76,15 @@ func (c *Client) init(endpoints []string) (err error) {
 		return err
 	}
 	cfg := directory.Config{
-		Transport: c.transport, Tasks: c.tasks, Logger: c.logger, Timeout: c.timeout, Now: c.clock.Now,
-		OnlyEndpoints: c.onlyEndpoints,
+		Transport: c.transport, Tasks: c.tasks, Logger: c.logger, Timeout: c.timeout, Now: outageClock,
+		Freezes: &c.freezes, OnlyEndpoints: c.onlyEndpoints,
 	}
 	if c.dir, err = directory.New(cfg, endpoints); err != nil {
 		return err
 	}
 	c.dir.Policies.OnOff = c.watchUnenforced
 	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
-	c.senders.Format = c.dir.Format
+	c.senders.Format, c.senders.Freezes = c.dir.Format, &c.freezes
 	if c.maxInFlight != nil {
 		c.senders.MaxInFlight = *c.maxInFlight
 	} else {

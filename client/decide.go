@@ -128,6 +128,8 @@ func checkAtomic(items []batcher.Item) error {
 
 // finish decides the items that decideFromMemory has left. It returns those that it has tried to send.
 func (call *storeCall) finish(ctx context.Context, waits []steps.Wait) (sent []batcher.Item) {
+	call.client.freezes.Watch()
+	defer call.client.freezes.Unwatch()
 	start := call.start
 	if len(waits) > 0 {
 		call.awaitMemory(ctx, waits)

@@ -14,7 +14,7 @@ import (
 //
 // The timeout counts from when the caller began to wait, including any wait for a lease. If a batch is split, each
 // part gets the whole timeout; otherwise, a large batch would look like an outage. After a real timeout, the shard's
-// breaker fails the remaining parts at once.
+// breaker fails the remaining parts at once. Time in which the process was frozen doesn't count.
 
 // timeoutError means that the client's own timeout ended a call.
 type timeoutError time.Duration
@@ -35,7 +35,7 @@ func timeoutApplies(ctx context.Context, hasRule bool) bool {
 func (c *Client) withTimeoutSince(ctx context.Context, start time.Time,
 	hasRule bool) (context.Context, context.CancelFunc) {
 	if timeoutApplies(ctx, hasRule) {
-		return context.WithDeadline(ctx, start.Add(c.timeout))
+		return c.freezes.WithTimeout(ctx, start, c.timeout)
 	}
 	return context.WithCancel(ctx)
 }
@@ -43,7 +43,10 @@ func (c *Client) withTimeoutSince(ctx context.Context, start time.Time,
 // withTimeout returns a context that ends with ctx or with the client. If ctx has no deadline, the
 // client's timeout applies.
 func (c *Client) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return c.untilClosed(c.withTimeoutSince(ctx, time.Now(), false))
+	if timeoutApplies(ctx, false) {
+		return c.untilClosed(context.WithTimeout(ctx, c.timeout)) // a real deadline, because the node is told of it
+	}
+	return c.untilClosed(context.WithCancel(ctx))
 }
 
 // untilClosed makes [Client.Close] cancel ctx.

@@ -106,6 +106,9 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 	if !mayHaveRule || !stillWantsDecision(err) || !breaker.IsOutage(err) {
 		return
 	}
+	if c.endedByFreeze(start, err) {
+		return
+	}
 	if errors.Is(err, batcher.ErrBreakerOpen) {
 		c.fetchUnknownPolicies(ctx, start, item)
 	}
@@ -126,6 +129,16 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 	}
 }
 
+// endedByFreeze reports whether a call has failed before the store had a chance to answer, because the process was
+// frozen for most of it. The caller's deadline may have passed meanwhile, or the time for safe retries.
+func (c *Client) endedByFreeze(start time.Time, err error) bool {
+	if errors.Is(err, batcher.ErrBreakerOpen) || errors.Is(err, errNoNode) { // other calls have shown the outage
+		return false
+	}
+	waited, frozen := c.freezes.Split(start)
+	return waited < c.timeout && waited < frozen
+}
+
 // fetchUnknownPolicies asks for the rules of an item's unknown policies, because an open breaker fails it without asking
 // any node. Inline and external limits have no policy to ask for.
 func (c *Client) fetchUnknownPolicies(ctx context.Context, start time.Time, item *batcher.Item) {
@@ -135,7 +148,7 @@ func (c *Client) fetchUnknownPolicies(ctx context.Context, start time.Time, item
 	for i := range item.Len() {
 		b := item.BudgetAt(i)
 		if c.dir.Policies.Get(b.Policy) == nil && !wire.IsExternal(b.Policy) {
-			ctx, cancel := context.WithDeadline(ctx, start.Add(c.timeout))
+			ctx, cancel := c.freezes.WithTimeout(ctx, start, c.timeout)
 			c.dir.FetchPolicy(ctx, b.Policy, b.Key)
 			cancel()
 		}

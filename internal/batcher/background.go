@@ -36,8 +36,10 @@ func (senders *Senders) SendInBackground(req *membucket.Request) {
 	for i, op := range req.Ops {
 		c.Items = append(c.Items, Item{Request: whole.Request{Op: op, Policy: req.Policy}, Index: i})
 	}
+	senders.Freezes.Watch()
 	senders.Start(c, time.Now()) // not in the goroutine, so that requests keep their order
 	senders.Tasks.Go(func() {
+		defer senders.Freezes.Unwatch()
 		switch {
 		case c.Wait(context.Background(), backgroundTimeout):
 		case slices.ContainsFunc(req.Ops, func(op wire.Op) bool { return op.Kind == wire.Sync }):

@@ -35,7 +35,7 @@ type Home struct {
 	Slot      uint16
 }
 
-// Senders holds the sender of each shard. It is safe for concurrent use. Only RoundTrip and Format are optional.
+// Senders holds the sender of each shard. It is safe for concurrent use. RoundTrip, Format and Freezes are optional.
 type Senders struct {
 	Cluster     Cluster
 	Tasks       *background.Group // closing it ends all calls
@@ -47,6 +47,9 @@ type Senders struct {
 
 	// Format returns the format of the cluster, or 0 if that is unknown.
 	Format func() uint8
+
+	// Freezes is the one that the breakers have.
+	Freezes *breaker.Freezes
 
 	byShard sync.Map // uint32 to *Sender
 }

@@ -34,7 +34,7 @@ func IsOutage(err error) bool {
 	return p.Code.Info().Status >= http.StatusInternalServerError
 }
 
-// Config configures a breaker. All fields are required.
+// Config configures a breaker. All fields but the last are required.
 type Config struct {
 	// Delay is how long the shard must be silent before a failure opens the breaker.
 	Delay time.Duration
@@ -45,6 +45,8 @@ type Config struct {
 	OnClose func()
 	// Now is the clock for [Breaker.Outage].
 	Now func() time.Duration
+	// Freezes keeps frozen time from counting as silence.
+	Freezes *Freezes
 }
 
 // Breaker is a circuit breaker. It is safe for concurrent use.
@@ -101,17 +103,19 @@ func (b *Breaker) RecordFailure(start time.Time, cause error) {
 	} else if start.Before(b.silentSince) {
 		b.silentSince = start
 	}
-	silence := min(time.Since(b.silentSince), time.Since(b.lastSuccess))
+	silence := min(b.cfg.Freezes.Since(b.silentSince), b.cfg.Freezes.Since(b.lastSuccess))
 	if silence >= b.cfg.Delay && !b.open.Swap(true) {
 		b.cfg.OnOpen(cause)
 	}
 	if !b.probing {
 		b.probing = true
+		b.cfg.Freezes.Watch()
 		b.tasks.Go(b.probeWhileFailing)
 	}
 }
 
 func (b *Breaker) probeWhileFailing() {
+	defer b.cfg.Freezes.Unwatch()
 	for b.awaitNextProbe() {
 		start := time.Now()
 		if err := b.cfg.Probe(); err != nil {

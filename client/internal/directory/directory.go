@@ -25,6 +25,7 @@ type Config struct {
 	Logger    *slog.Logger
 	Timeout   time.Duration        // see client.WithTimeout
 	Now       func() time.Duration // measures outages
+	Freezes   *breaker.Freezes
 
 	OnlyEndpoints bool // see client.WithOnlyEndpoints
 }
@@ -84,9 +85,10 @@ func (d *Directory) NewBreaker(shard uint32, probe func() error) *breaker.Breake
 // newBreaker returns a circuit breaker whose log messages are about subject.
 func (d *Directory) newBreaker(subject string, logger *slog.Logger, probe func() error) *breaker.Breaker {
 	return breaker.New(d.cfg.Tasks, breaker.Config{
-		Delay: min(time.Second, d.cfg.Timeout/2),
-		Now:   d.cfg.Now,
-		Probe: probe,
+		Delay:   min(time.Second, d.cfg.Timeout/2),
+		Now:     d.cfg.Now,
+		Freezes: d.cfg.Freezes,
+		Probe:   probe,
 		OnOpen: func(cause error) {
 			logger.Warn("rlstore: "+subject+" is not responding; its calls fail immediately until it is back",
 				"error", cause)
