@@ -14,7 +14,7 @@ import (
 func TestThePythonPackagePassesItsOwnTests(t *testing.T) {
 	takeTurns(t)
 	python := needPython(t, "pytest", "h11", "httpx", "limits", "flask_limiter", "starlette", "uvicorn",
-		"django", "gevent", "gunicorn")
+		"django", "gevent", "gunicorn", "fastapi")
 	path, err := exec.LookPath(python)
 	testutil.Must(t, err)
 	testutil.NeedProgram(t, filepath.Join(filepath.Dir(path), "uwsgi")) // it is built for one Python
@@ -23,7 +23,7 @@ func TestThePythonPackagePassesItsOwnTests(t *testing.T) {
 
 func TestThePythonPackagePassesItsLint(t *testing.T) {
 	t.Parallel()
-	python := needPython(t, "ruff", "mypy", "h11", "limits")
+	python := needPython(t, "ruff", "mypy", "h11", "limits", "fastapi")
 	mustRunNicely(t, "python", python, "-m", "ruff", "check", ".")
 	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--check", ".")
 	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src")

@@ -1,13 +1,16 @@
+import asyncio
 import contextlib
 import itertools
 import os
 import socket
 import subprocess
+import threading
 import time
 from pathlib import Path
 
 import httpx
 import pytest
+import uvicorn
 
 import rlstore
 
@@ -32,6 +35,25 @@ def eventually(condition):
     while not condition():
         assert time.monotonic() < deadline, "the condition did not become true in time"
         time.sleep(0.02)
+
+
+@contextlib.contextmanager
+def serve_asgi(app, client):
+    """Run an application in uvicorn, and yield its port. Then close the application's client."""
+    server = uvicorn.Server(uvicorn.Config(app, proxy_headers=False, lifespan="off", ws="none", log_config=None))
+
+    async def run(listener):
+        async with client:
+            await server.serve([listener])
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        thread = threading.Thread(target=asyncio.run, args=(run(listener),))
+        thread.start()
+        try:
+            yield listener.getsockname()[1]
+        finally:
+            server.should_exit = True
+            thread.join()
 
 
 @pytest.fixture(scope="session")

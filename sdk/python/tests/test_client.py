@@ -255,6 +255,24 @@ def test_address_key(address, key):
     assert rlstore.address_key(address) == key
 
 
+@pytest.mark.parametrize(
+    ("peer", "forwarded_for", "key"),
+    [
+        ("192.0.2.7", "198.51.100.1", "192.0.2.7"),
+        ("10.0.0.1", "198.51.100.1, 192.0.2.7,10.0.0.2", "192.0.2.7"),
+        ("::ffff:10.0.0.1", "[2001:db8::5]:80", "2001:db8::/64"),
+        ("10.0.0.1", "192.0.2.7, junk, 10.0.0.2", "10.0.0.2"),
+        ("10.0.0.1", None, "10.0.0.1"),
+        ("", "198.51.100.1, 192.0.2.7", "192.0.2.7"),
+        ("unix:", "192.0.2.7, 10.0.0.2", "192.0.2.7"),
+        ("", "192.0.2.7, junk", None),
+        (None, None, None),
+    ],
+)
+def test_client_address(peer, forwarded_for, key):
+    assert rlstore.client_address(peer, forwarded_for, trusted=["10.0.0.0/8"]) == key
+
+
 def test_hashed():
     assert rlstore.hashed("abc") == rlstore.hashed(b"abc") == "ba7816bf8f01cfea414140de5dae2223"
     assert rlstore.hashed("") == rlstore.hashed(None) == ""

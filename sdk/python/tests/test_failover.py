@@ -2,23 +2,28 @@
 
 import asyncio
 import contextlib
+import gc
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
 import threading
+import time
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+import limits
 import pytest
 from conftest import eventually
 
-import rlstore
+import rlstore.limits
 from rlstore._nodes import chance
 
-STATE = {"limit": 9, "remaining": 8, "retry_after_ms": 0, "reset_after_ms": 0, "source": "store"}
+STATE = {"limit": 9, "remaining": 8, "retry_after_ms": 0, "reset_after_ms": 0, "source": "store", "policy": "p"}
 DECISION = {**STATE, "allowed": True, "shadowed": False, "duplicate": False}
 REFUSAL = {"code": "no-leader", "title": "no leader", "outcome": "not_applied", "retryable": True}
 
@@ -31,6 +36,7 @@ class FakeNode(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.calls, self.probes, self.refusals = [], 0, 0
         self.answers_calls, self.answers_probes, self.ready = True, True, True
+        self.decision, self.refusal = DECISION, REFUSAL
 
     def freeze(self):
         self.answers_calls = self.answers_probes = False
@@ -56,9 +62,9 @@ class Handler(BaseHTTPRequestHandler):
         eventually(lambda: node.answers_calls)
         if node.refusals:
             node.refusals -= 1
-            self.answer(503, REFUSAL)
+            self.answer(503, node.refusal)
         else:
-            self.answer(200, {"results": [DECISION] * len(body["requests"])} if "requests" in body else DECISION)
+            self.answer(200, {"results": [node.decision] * len(body["requests"])} if "requests" in body else DECISION)
 
     def answer(self, status, doc):
         text = json.dumps(doc)
@@ -187,6 +193,86 @@ def test_a_call_leaves_a_silent_node_for_another_address_of_its_name(nodes, conn
 def test_the_next_node_is_tried_without_a_pause(nodes, connect, nowhere, monkeypatch):
     monkeypatch.setattr(chance, "uniform", lambda *_: 1e6)  # any pause would outlast the call
     assert connect([nowhere, nodes[0].url])("take").result().allowed
+
+
+def is_unsent(call):
+    error = call.exception()
+    return isinstance(error, rlstore.NotAppliedError) and error.detail == "no node answers, so the call was not sent"
+
+
+def test_the_start_and_the_end_of_an_outage_are_logged(nodes, connect, caplog):
+    start = connect(urls(nodes), timeout=1)
+    for node in nodes:
+        node.freeze()
+    eventually(lambda: is_unsent(start("take")))
+    nodes[2].thaw()
+    eventually(lambda: "the outage is over" in caplog.text)  # without a call
+    eventually(lambda: not start("take").exception())
+    assert caplog.text.count("no node is ready") == 1
+
+
+def test_nodes_without_a_majority_are_asked_once_and_their_answer_wins(nodes, connect, caplog, monkeypatch):
+    monkeypatch.setattr("rlstore._outage.FRESH", 1000)
+    node = nodes[0]
+    node.decision = {**DECISION, "on_unavailable": "open"}
+    start = connect(node.url, timeout=1, on_unavailable="policy")
+    eventually(lambda: start("take").result().source == "store")
+    node.ready, node.refusals = False, 1_000_000
+    eventually(lambda: start("take").exception() and "no node is ready" in caplog.text)
+    node.calls.clear()
+    assert [start("take").exception().code for _ in range(3)] == ["no-leader"] * 3
+    assert len(node.calls) == 3
+
+
+@pytest.mark.parametrize(("code", "ready"), [("too-many-requests", False), ("overloaded", True)])
+def test_a_flood_is_no_outage(nodes, connect, caplog, code, ready):
+    node = nodes[0]
+    node.ready, node.refusals, node.refusal = ready, 1_000_000, {**REFUSAL, "code": code}
+    start = connect(node.url, timeout=1)
+    assert all(call.exception() for call in [start("take") for _ in range(20)])
+    node.refusals = 2
+    assert start("take").result().allowed
+    assert "no node is ready" not in caplog.text
+
+
+def test_a_forked_child_finds_the_end_of_an_outage(nodes, caplog):
+    nodes[0].freeze()
+    with rlstore.Client(nodes[0].url, timeout=1, on_unavailable="open") as client:
+        eventually(lambda: client.take("p", "k") and "no node is ready" in caplog.text)
+        if not (child := os.fork()):
+            try:
+                signal.alarm(100)
+                eventually(lambda: client.take("p", "k").source == "store")
+                os._exit(0)
+            finally:
+                os._exit(1)
+        nodes[0].thaw()
+        assert os.waitpid(child, 0)[1] == 0
+
+
+def test_the_probes_end_with_a_client_that_nobody_closes(nowhere):
+    client = rlstore.Client(nowhere, timeout=0.1, on_unavailable="open")
+    client.take("p", "k")
+    transport = weakref.ref(client._transport())
+    del client
+    eventually(lambda: gc.collect() >= 0 and transport() is None)
+
+
+def test_the_storage_for_limits_follows_the_policy_in_an_outage(nodes):
+    node, item = nodes[0], limits.parse("10/second")
+    uri = f"rlstore://127.0.0.1:{node.server_port}/p"
+    storage = limits.storage.storage_from_string(uri, timeout=1, on_unavailable="policy", policies={"1/day": "other"})
+    limiter = limits.strategies.FixedWindowRateLimiter(storage)
+    with storage.client:
+        node.decision = {**DECISION, "on_unavailable": "open"}
+        assert limiter.hit(item, "ann")
+        node.decision = {**DECISION, "allowed": False, "source": "override", "retry_after_ms": 60_000}
+        assert not limiter.hit(item, "banned")
+        node.freeze()
+        assert [(limiter.hit(item, key), limiter.test(item, key)) for key in ("bob", "banned")] == [(1, 1), (0, 0)]
+        assert limiter.get_window_stats(item, "banned").reset_time == pytest.approx(time.time() + 60, abs=30)
+        with pytest.raises(rlstore.RlstoreError, match="unavailable"):
+            limiter.hit(limits.parse("1/day"), "ann")
 
 
 def resolve_to(monkeypatch, *addresses, before=lambda: None):

@@ -1,13 +1,10 @@
 import asyncio
 import contextlib
-import socket
-import threading
 
 import flask
 import httpx
 import pytest
-import uvicorn
-from conftest import free_ports
+from conftest import serve_asgi
 from starlette.applications import Starlette
 from starlette.responses import PlainTextResponse
 from starlette.routing import Route
@@ -20,13 +17,7 @@ from rlstore import asgi, wsgi
 @contextlib.contextmanager
 def serve_starlette(endpoints, policy, also=None, priority=None, **options):
     client = rlstore.AsyncClient(endpoints, **options)
-
-    @contextlib.asynccontextmanager
-    async def lifespan(_):
-        async with client:
-            yield
-
-    app = Starlette(routes=[Route("/{path}", lambda _: PlainTextResponse("hello"))], lifespan=lifespan)
+    app = Starlette(routes=[Route("/{path}", lambda _: PlainTextResponse("hello"))])
     app.add_middleware(
         asgi.RateLimitMiddleware,
         client=client,
@@ -36,16 +27,8 @@ def serve_starlette(endpoints, policy, also=None, priority=None, **options):
         also=also,
         priority=priority,
     )
-    server = uvicorn.Server(uvicorn.Config(app, proxy_headers=False, lifespan="on", ws="none", log_config=None))
-    with socket.create_server(("127.0.0.1", free_ports(1))) as listener:
-        thread = threading.Thread(target=server.run, args=([listener],))
-        thread.start()
-        try:
-            with httpx.Client(base_url=f"http://127.0.0.1:{listener.getsockname()[1]}", trust_env=False) as user:
-                yield user
-        finally:
-            server.should_exit = True
-            thread.join()
+    with serve_asgi(app, client) as port, httpx.Client(base_url=f"http://127.0.0.1:{port}", trust_env=False) as user:
+        yield user
 
 
 @contextlib.contextmanager

@@ -1,5 +1,6 @@
 """The synchronous client inside real servers, and at the end of a process."""
 
+import contextlib
 import os
 import subprocess
 import sys
@@ -22,6 +23,21 @@ def environment(endpoints, policy):
     return {**os.environ, "PYTHONPATH": path, "ENDPOINTS": ",".join(endpoints), "POLICY": policy}
 
 
+@contextlib.contextmanager
+def run_server(command, directory, env):
+    transport = httpx.HTTPTransport(uds=str(directory / "site.sock"), retries=5)
+    with (
+        (directory / "log").open("w") as output,
+        subprocess.Popen(command, cwd=directory, env=env, stdout=output, stderr=output) as server,
+        httpx.Client(transport=transport, timeout=60, headers={"Connection": "close"}) as user,
+    ):
+        try:
+            eventually(lambda: server.poll() is not None or (directory / "site.sock").exists())
+            yield user
+        finally:
+            server.terminate()
+
+
 @pytest.mark.parametrize(
     ("command", "sender"),  # a Unix socket has no addresses, but uWSGI invents one
     [
@@ -32,22 +48,21 @@ def environment(endpoints, policy):
 def test_django_admits_exactly_the_limit(client, endpoints, policy, tmp_path, command, sender):
     p, log = policy(1000), tmp_path / "log"
     client.set_override(p, sender, limits=[{"rate": 20, "per": "24h"}])
-    env, transport = environment(endpoints, p), httpx.HTTPTransport(uds=str(tmp_path / "site.sock"), retries=5)
-    with (
-        log.open("w") as output,
-        subprocess.Popen(command, cwd=tmp_path, env=env, stdout=output, stderr=output) as server,
-        httpx.Client(transport=transport, timeout=60, headers={"Connection": "close"}) as user,
-    ):
-        try:
-            eventually(lambda: server.poll() is not None or client.peek(p, "import").remaining < 1000)
-            with ThreadPoolExecutor(10) as pool:
-                statuses = sorted(pool.map(lambda _: user.get("http://site/").status_code, range(30)))
-        finally:
-            server.terminate()
+    with run_server(command, tmp_path, environment(endpoints, p)) as user, ThreadPoolExecutor(10) as pool:
+        statuses = sorted(pool.map(lambda _: user.get("http://site/").status_code, range(30)))
     assert statuses == [200] * 20 + [429] * 10, log.read_text()
     assert client.peek(p, "view").remaining == 980
     assert client.peek(p, "exit").remaining < 1000
     assert log.read_text().count("is no IP address") == (sender == "unknown")
+
+
+@pytest.mark.parametrize("workers", ["sync", "gevent"])
+def test_only_the_first_request_of_a_worker_waits_in_an_outage(nowhere, tmp_path, workers):
+    command = [*GUNICORN[:-1], "--preload", f"--worker-class={workers}", "outage:application"]
+    with run_server(command, tmp_path, environment([nowhere], "demo")) as user:
+        waits = [float(user.get("http://site/").text) for _ in range(8)]
+    assert waits[0] > 2 and max(waits[1:]) < 2, waits
+    assert (tmp_path / "log").read_text().count("no node is ready") == 1
 
 
 SCRIPTS = {

@@ -8,7 +8,7 @@ import contextlib
 import functools
 import ssl
 import time
-from collections.abc import AsyncGenerator, Coroutine, Sequence
+from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
@@ -18,6 +18,7 @@ from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
 from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
 from ._lookup import POLL, Address
 from ._nodes import Config, Node
+from ._outage import Outage
 from ._waiting import Waiting
 from ._wire import Json
 
@@ -59,8 +60,8 @@ class _Connection:
 class AsyncTransport(Core):
     """Belongs to one event loop."""
 
-    def __init__(self, config: Config, loop: asyncio.AbstractEventLoop) -> None:
-        super().__init__(config)
+    def __init__(self, config: Config, outage: Outage, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(config, outage)
         self.waiting = Waiting(asyncio.Event)
         self._loop = loop
         self._takes, self._others = Lane(self, BATCHES_IN_FLIGHT), Lane(self, OTHERS_IN_FLIGHT)
@@ -130,6 +131,9 @@ class AsyncTransport(Core):
     def send_probe(self, probe: Exchange) -> None:
         self.background(self._probe(probe))
 
+    def call_later(self, seconds: float, work: Callable[[], None]) -> None:
+        self._loop.call_later(seconds, work)
+
     async def _probe(self, probe: Exchange) -> None:
         await self._send(probe)
         self.watch.probed(probe)
@@ -168,7 +172,7 @@ class AsyncTransport(Core):
             raise exchange.unanswered(error) from error
         finally:
             if reading is not None:
-                _discard(reading)
+                discard(reading)
             if connection is not None:
                 connection.close()
 
@@ -190,7 +194,7 @@ class AsyncTransport(Core):
                     exchange.check_time()
             except BaseException:
                 self.lookups.timed_out(address)
-                _discard(opening)
+                discard(opening)
                 raise
             error = opening.exception()
             if not isinstance(error, OSError) or isinstance(error, ssl.SSLError):
@@ -229,6 +233,6 @@ class AsyncTransport(Core):
                 idle.pop().close()
 
 
-def _discard(task: asyncio.Task[Any]) -> None:
+def discard(task: asyncio.Task[Any]) -> None:
     if not task.cancel() and not task.cancelled():
         task.exception()  # or asyncio would log it

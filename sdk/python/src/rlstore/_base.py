@@ -2,6 +2,7 @@
 
 import os
 import ssl
+import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
@@ -13,6 +14,7 @@ from . import _wire
 from ._core import BATCH, Call, Core
 from ._errors import NotAppliedError, RlstoreError
 from ._nodes import Config, Node
+from ._outage import Outage, Rules
 from ._types import Decision, Override, Refund, Take, UsageList
 from ._waiting import Waiting
 
@@ -32,7 +34,7 @@ class BaseClient(ABC, Generic[C]):
         token: str | None = None,
         ca: str | os.PathLike[str] | ssl.SSLContext | None = None,
         timeout: float = 5.0,
-        on_unavailable: Literal["closed", "open"] = "closed",
+        on_unavailable: Literal["closed", "open", "policy"] = "closed",
         plain_token: bool = False,
     ) -> None:
         """Create a client. It connects on its first call.
@@ -44,7 +46,8 @@ class BaseClient(ABC, Generic[C]):
             timeout: The seconds that a call may take, with all its retries.
             on_unavailable: Whether takes, reservations and permits raise an error ("closed") or are
                 allowed ("open") if the cluster is unavailable. With `also`, a call passes only if all its policies
-                are open, which only a node or an edge can tell.
+                are open, which only a node or an edge can tell. With "policy", a take that no node answers passes if
+                each of its policies was last off or had on_unavailable: open, unless an override last denied its key.
             plain_token: Also send the token to other machines without TLS.
         """
         nodes = [Node.parse(url) for url in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
@@ -52,8 +55,8 @@ class BaseClient(ABC, Generic[C]):
             raise ValueError('endpoints is empty; pass the URLs of the nodes, such as ["http://127.0.0.1:8101"]')
         if not _wire.is_number(timeout) or not 0 < timeout <= MAX_TIMEOUT:
             raise ValueError(f"timeout is {timeout!r}; it must be a number above 0 and at most {MAX_TIMEOUT:g} seconds")
-        if on_unavailable not in ("closed", "open"):
-            raise ValueError(f'on_unavailable is {on_unavailable!r}; it must be "closed" or "open"')
+        if on_unavailable not in ("closed", "open", "policy"):
+            raise ValueError(f'on_unavailable is {on_unavailable!r}; it must be "closed", "open" or "policy"')
         headers = {"Content-Type": "application/json", "User-Agent": "rlstore-python"}
         if token := (token or "").strip():
             if not (token.isascii() and token.isprintable()):
@@ -63,6 +66,9 @@ class BaseClient(ABC, Generic[C]):
             headers["Authorization"] = f"Bearer {token}"
         self._config = Config(nodes, headers, _tls(ca), timeout)
         self._fails_open = on_unavailable == "open"
+        me = weakref.ref(self)  # the probes must end with a client that nobody closes, too
+        self._outage = Outage(nodes, lambda: (client := me()) is not None and not client._closed)
+        self._rules = Rules(self._outage) if on_unavailable == "policy" else None
         self._transports: dict[object, C] = {}  # by process or event loop
         self._closed = False
 
@@ -86,16 +92,33 @@ class BaseClient(ABC, Generic[C]):
     def _charge(self, take: Take, id_prefix: str = "") -> _wire.Json:
         return _wire.charge(take, id_prefix + self._transport().request_id())
 
-    def _if_open(self, result: Callable[[], T], *requests: _wire.Json) -> Callable[[], T] | None:
-        return result if self._fails_open and not any("also" in request for request in requests) else None
+    def _if_open(self, result: Callable[[], T], *requests: _wire.Json) -> Callable[[RlstoreError], T] | None:
+        return (lambda _: result()) if self._fails_open and not any("also" in each for each in requests) else None
+
+    def _decision_call(
+        self, body: _wire.Json, headers: bool, decode: Callable[[_wire.Json], T], wrap: Callable[[Decision], T]
+    ) -> Call[T]:
+        """`wrap` makes the result from a decision of the client's own."""
+        rules = self._rules
+        if rules is None:
+            return Call(None, body, decode, self._if_open(lambda: wrap(_wire.open_decision()), body), headers)
+
+        def learn(answer: _wire.Json) -> T:
+            rules.learn(body, answer)
+            return decode(answer)
+
+        def decide(error: RlstoreError) -> T | None:
+            decision = rules.decide(body) if error.code == "unavailable" else None  # a node's answer wins
+            return None if decision is None else wrap(decision)
+
+        return Call(None, body, learn, decide, headers)
 
     def _take_call(self, take: Take, headers: bool = False) -> Call[Decision]:
-        body = self._charge(take, DISPOSABLE)
-        return Call(None, body, _wire.decision, self._if_open(_wire.open_decision, body), headers)
+        return self._decision_call(self._charge(take, DISPOSABLE), headers, _wire.decision, lambda decision: decision)
 
     def _turn_call(self, take: Take, headers: bool, max_wait_ms: int) -> Call[_wire.Turn]:
         body = self._charge(take, DISPOSABLE) | {"max_wait_ms": max_wait_ms}
-        return Call(None, body, _wire.turn, self._if_open(lambda: _wire.Turn(_wire.open_decision()), body), headers)
+        return self._decision_call(body, headers, _wire.turn, _wire.Turn)
 
     def _pause_call(self, policy: str, key: str, seconds: float, anonymous: bool) -> Call[None]:
         duration = {"duration": f"{_wire.millis('a pause', seconds, 1)}ms"}

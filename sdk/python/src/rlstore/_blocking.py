@@ -24,6 +24,7 @@ from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
 from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
 from ._lookup import POLL, Address, Lookups, start_thread
 from ._nodes import Config, Node
+from ._outage import Outage
 from ._waiting import Waiting
 from ._wire import Json
 
@@ -70,8 +71,8 @@ class _Lane(Lane):
 class BlockingTransport(Core):
     """Belongs to one process. Any thread may use it."""
 
-    def __init__(self, config: Config) -> None:
-        super().__init__(config)
+    def __init__(self, config: Config, outage: Outage) -> None:
+        super().__init__(config, outage)
         self.callers: set[int] = set()  # the threads that are in a call
         self.on_close: set[Callable[[], None]] = set()  # each ends some work in the background
         self.waiting = Waiting(lambda: threading.Event())
@@ -135,6 +136,13 @@ class BlockingTransport(Core):
 
     def send_probe(self, probe: Exchange) -> None:
         start_thread(lambda: self._probe(probe))
+
+    def call_later(self, seconds: float, work: Callable[[], None]) -> None:
+        def sleep_and_work() -> None:
+            time.sleep(seconds)
+            work()
+
+        start_thread(sleep_and_work)
 
     def _probe(self, probe: Exchange) -> None:
         with contextlib.suppress(Problem):

@@ -364,7 +364,7 @@ class Client(BaseClient[BlockingTransport]):
         """A forked child needs its own connections and request ids. uWSGI forks without calling Python's hooks."""
         pid = os.getpid()
         if (transport := self._transports.get(pid)) is None:
-            transport = self._transports.setdefault(pid, BlockingTransport(self._config))
+            transport = self._transports.setdefault(pid, BlockingTransport(self._config, self._outage))
             for parent in list(self._transports):
                 if parent != pid and (inherited := self._transports.pop(parent, None)):
                     inherited.disconnect()
@@ -438,7 +438,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         try:
             await self._follow(waiting.flow())
         except asyncio.CancelledError:
-            await asyncio.wait([self._transport().spawn(self._follow(waiting.give_back()))], timeout=CANCEL_GRACE)
+            await asyncio.wait([self._spawn(waiting.give_back())], timeout=CANCEL_GRACE)
             raise
         return waiting.result()
 
@@ -671,7 +671,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
             for old in list(self._transports):
                 if isinstance(old, asyncio.AbstractEventLoop) and old.is_closed():
                     self._transports.pop(old, None)
-            transport = self._transports[loop] = AsyncTransport(self._config, loop)
+            transport = self._transports[loop] = AsyncTransport(self._config, self._outage, loop)
         return transport
 
     def _start(self, *calls: Call[Any]) -> asyncio.Future[None]:
@@ -684,6 +684,10 @@ class AsyncClient(BaseClient[AsyncTransport]):
 
     def _waiting(self) -> Waiting:
         return self._transport().waiting
+
+    def _spawn(self, flow: Flow) -> asyncio.Task[None]:
+        """Run a flow in a task that `close` waits for."""
+        return self._transport().spawn(self._follow(flow))
 
     async def _follow(self, flow: Flow, shield: bool = False) -> None:
         """With `shield`, the calls go on even if the task is canceled."""

@@ -16,10 +16,11 @@ from dataclasses import dataclass, field
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from ._clock import Clock
-from ._errors import NotAppliedError, OutcomeUnknownError, RlstoreError
+from ._errors import UNAVAILABLE, NotAppliedError, OutcomeUnknownError, RlstoreError
 from ._http import Exchange, Problem
 from ._lookup import Lookups
 from ._nodes import Config, Nodes, chance
+from ._outage import FRESH, PROBE_INTERVAL, Outage
 from ._watch import Watch
 from ._wire import Json
 
@@ -51,12 +52,13 @@ class Call(Generic[T]):
     path: str | None  # None for a take, which joins a batch
     body: Json
     decode: Callable[[Json], T]
-    fail_open: Callable[[], T] | None = None  # gives the result if the cluster is unavailable
+    fail_open: Callable[[RlstoreError], T | None] | None = None  # may give a result if the cluster is unavailable
     limit_headers: bool = False
     method: str = "POST"
     slow: bool = False  # a listing, whose attempts may outlast the deadline
     repeatable: bool = True  # after an unknown outcome
     follow_up: bool = False  # ends a scope or a wait, or renews a scope, so it skips the queue and works after close
+    until: float = math.inf  # in time.monotonic; no attempt begins later
 
     lane: "Lane | None" = None
     waiter: Waiter = field(init=False)
@@ -114,19 +116,35 @@ class Attempt:
 class Core(ABC):
     """What the lanes of one process or event loop share."""
 
-    def __init__(self, config: Config) -> None:
-        self.config = config
+    def __init__(self, config: Config, outage: Outage) -> None:
+        self.config, self.outage = config, outage
         self.nodes = Nodes(config.nodes)
         # A request on a new connection needs a dozen turns of an event loop, and each may cost a step.
         self.clock = Clock(min(max(config.timeout / 25, 0.01), 0.05))
-        self.watch = Watch(config, self.nodes, self.clock, self.send_probe)
+        self.watch = Watch(config, self.nodes, self.clock, outage, self.send_probe)
         self.lookups = Lookups()
         self.jitter = chance.uniform(0.5, 1)  # keeps processes from retrying in step
         self._id_prefix, self._ids = secrets.token_urlsafe(15), itertools.count()
+        self._is_probing = False
 
     @abstractmethod
     def send_probe(self, probe: Exchange) -> None:
         """Send a request in the background, and tell the watch when it has ended."""
+
+    @abstractmethod
+    def call_later(self, seconds: float, work: Callable[[], None]) -> None:
+        """It must not keep the process alive."""
+
+    def keep_probing(self) -> None:
+        """Probe in the background until a node is ready."""
+        if not self._is_probing and self.outage.needs_probes:
+            self._is_probing = True
+            self.watch.probe_all(force=True)
+            self.call_later(PROBE_INTERVAL, self._probe_again)
+
+    def _probe_again(self) -> None:
+        self._is_probing = False
+        self.keep_probing()
 
     def request_id(self) -> str:
         return f"{self._id_prefix}{next(self._ids):x}"
@@ -153,6 +171,7 @@ class Lane:
             self._queue.appendleft(call)
         else:
             self._queue.append(call)
+        self._core.keep_probing()  # the outage may have begun before a fork, or in another event loop
 
     def advance(self) -> None:
         """Act on the time that has passed."""
@@ -163,8 +182,9 @@ class Lane:
         while self._pausing and (self._pausing[0][0] <= now or self._pausing[0][2].waiter.gone()):
             due.append(heapq.heappop(self._pausing)[2])
         self._put_back(due)
-        while self._queue and _is_over(self._queue[0], now):
-            self._give_up(self._queue.popleft())
+        while self._queue and (_is_over(self._queue[0], now) or self._core.outage.is_total):
+            call = self._queue.popleft()
+            self._give_up(call, timed_out=call.deadline <= now)
 
     def next_up(self) -> Call[Any] | None:
         """Return a call that can be sent now, or else the next one to end its pause."""
@@ -180,8 +200,10 @@ class Lane:
             call = self._queue.popleft()
             call.queued = False
             call.id_expiry = min(call.id_expiry, real + call.id_lifetime)
-            if _is_over(call, now) or call.id_expiry <= real:
-                self._give_up(call)
+            if _is_over(call, now) or call.until <= real:
+                self._give_up(call, timed_out=call.deadline <= now)
+            elif call.id_expiry <= real:
+                self._give_up(call, timed_out=True)
             else:
                 calls.append(call)
         if not calls:
@@ -244,22 +266,38 @@ class Lane:
             call.problem = problem
         # The pause is the same for all calls of a batch, so that they stay together.
         pause = min(0.005 * 2 ** min(call.attempts, 6), 0.2) * self._core.jitter
-        if problem.code == "unavailable" and call.attempts < len(self._core.config.nodes):
-            pause = 0.0  # the next attempt goes to another node
+        tries_another_node = problem.code == "unavailable" and call.attempts < len(self._core.config.nodes)
+        if tries_another_node:
+            pause = 0.0
         # An attempt with hardly any time left could only turn "not applied" into "unknown".
         late = call.deadline - now < pause + min(0.2, self._core.config.timeout / 10)
-        if not problem.retryable or late or (call.unknown and not call.repeatable):
-            self._give_up(call)
+        is_futile = problem.code in UNAVAILABLE and self._core.outage.is_on and not tries_another_node
+        if problem.code in UNAVAILABLE and call.deadline - now < FRESH:
+            self._core.watch.probe_all()  # so that the next call needn't wait if this one times out
+        may_repeat = problem.retryable and (call.repeatable or not call.unknown)
+        if not may_repeat or late or is_futile:
+            self._give_up(call, timed_out=late)
         else:
             heapq.heappush(self._pausing, (now + pause, next(self._numbers), call))
 
-    def _give_up(self, call: Call[Any]) -> None:
-        kind = OutcomeUnknownError if call.unknown else NotAppliedError
-        if call.problem is None:
+    def _give_up(self, call: Call[Any], timed_out: bool) -> None:
+        if call.finished:
+            return
+        outage, kind = self._core.outage, OutcomeUnknownError if call.unknown else NotAppliedError
+        if call.problem is not None:
+            error = kind(call.problem.code, call.problem.detail)
+        elif timed_out:
             error = kind("unavailable", f"no node answered within {self._core.config.timeout:g} s")
         else:
-            error = kind(call.problem.code, call.problem.detail)
-        _finish(call, call.fail_open() if call.fail_open and error.unavailable else error)
+            error = kind("unavailable", "no node answers, so the call was not sent")
+        if error.unavailable and timed_out:
+            outage.timed_out(error)
+            self._core.keep_probing()
+        may_pass = error.unavailable and (timed_out or outage.is_on)
+        result = call.fail_open(error) if call.fail_open and may_pass else None
+        if result is not None:
+            outage.passed(error)
+        _finish(call, error if result is None else result)
 
 
 def _is_over(call: Call[Any], now: float) -> bool:

@@ -5,7 +5,7 @@ from typing import ClassVar, Literal
 from ._types import Decision
 
 # Only these codes may fail open. The others blame the caller, who must not gain from them.
-_UNAVAILABLE = frozenset({"unavailable", "no-leader", "overloaded", "draining", "disk-full", "outcome-unknown"})
+UNAVAILABLE = frozenset({"unavailable", "no-leader", "overloaded", "draining", "disk-full", "outcome-unknown"})
 
 
 class RlstoreError(Exception):
@@ -24,7 +24,7 @@ class RlstoreError(Exception):
     @property
     def unavailable(self) -> bool:
         """Whether the call failed because the cluster could not decide it in time."""
-        return self.code in _UNAVAILABLE
+        return self.code in UNAVAILABLE
 
 
 class NotAppliedError(RlstoreError):

@@ -13,6 +13,7 @@ from ._wire import Json
 
 MAX_BODY = 4 << 20  # bytes; a node refuses more, and may close the connection before it can be heard
 MAX_IDLE = 30.0  # seconds; then a node or a NAT may have dropped the connection
+GATEWAY_ERRORS = (502, 503, 504)
 
 
 class Problem(Exception):
@@ -45,6 +46,7 @@ class Exchange:
 
     start: float = field(init=False)  # on the clock
     sent: bool = False  # the node may have got the request
+    untrusted: bool = False  # the node's certificate
     status: int = 0
     done: bool = False
     content: bytearray = field(default_factory=bytearray)  # of the answer; the reader of a stream empties it
@@ -82,6 +84,7 @@ class Exchange:
 
     def unanswered(self, error: BaseException) -> Problem:
         if isinstance(error, ssl.SSLCertVerificationError):
+            self.untrusted = True
             is_for_other_host = "mismatch" in str(error)
             advice = "add this host to the node's certificate" if is_for_other_host else "pass the cluster's CA as ca"
             detail = f"cannot verify the certificate of {self.node.url}: {error}; {advice}"
@@ -97,7 +100,7 @@ class Exchange:
             return self.foreign()
 
     def foreign(self) -> Problem:
-        gateway = self.status in (502, 503, 504)
+        gateway = self.status in GATEWAY_ERRORS
         return Problem(
             "unavailable" if gateway else "bad-response",
             f"the answer from {self.node.url} has status {self.status} and is not from rlstore; "

@@ -1,7 +1,8 @@
 """Keys that equal those of the Go middleware, so that services in both languages share buckets."""
 
 import hashlib
-import ipaddress
+from collections.abc import Iterable
+from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
 
 
 def hashed(secret: str | bytes | None) -> str:
@@ -18,15 +19,42 @@ def address_key(address: str | None) -> str:
 
     For IPv6, the key is the /64 network, because a caller usually owns all addresses in it.
     """
-    host = address or ""
+    ip = _parse(address or "")
+    if isinstance(ip, IPv6Address):
+        return str(IPv6Network((int(ip), 64), strict=False))
+    return str(ip or "")
+
+
+def client_address(peer: str | None, forwarded_for: str | None, trusted: Iterable[str] = ()) -> str | None:
+    """Return the `address_key` of a caller who may be behind proxies, or None if the request has no address.
+
+    It reads the header from right to left, and stops at the first address that is not a trusted proxy, because callers
+    can forge the rest. If there is no such address, the key is that of the last proxy that it has read.
+
+    Args:
+        peer: REMOTE_ADDR. If it is no IP address, as on a Unix socket, the peer counts as a trusted proxy.
+        forwarded_for: The header X-Forwarded-For, or None.
+        trusted: The networks of your proxies, such as ["10.0.0.0/8"]. They must not include callers.
+    """
+    proxies = [ip_network(each, strict=False) for each in ([trusted] if isinstance(trusted, str) else trusted)]
+    address = peer or ""
+    for hop in map(str.strip, reversed((forwarded_for or "").split(","))):
+        ip = _parse(address)
+        is_proxy = ip is None or any(ip in network for network in proxies)
+        if not is_proxy or _parse(hop) is None:
+            break
+        address = hop
+    return address_key(address) or None
+
+
+def _parse(host: str) -> IPv4Address | IPv6Address | None:
+    """The address may have brackets, a port and a zone."""
     if host.startswith("["):
         host = host[1:].partition("]")[0]
     elif host.count(":") == 1:
         host = host.partition(":")[0]
     try:
-        ip = ipaddress.ip_address(host)
+        ip = ip_address(host)
     except ValueError:
-        return ""
-    if isinstance(ip, ipaddress.IPv4Address):
-        return str(ip)
-    return str(ip.ipv4_mapped or ipaddress.IPv6Network((int(ip), 64), strict=False))
+        return None
+    return (ip.ipv4_mapped or ip) if isinstance(ip, IPv6Address) else ip

@@ -3,20 +3,33 @@
 import json
 import logging
 import math
+import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
+from uuid import UUID
 
+from . import _headers, _wire
+from ._charge import Charge
+from ._client import AsyncClient, Client
+from ._core import Flow
 from ._errors import RlstoreError
 from ._keys import address_key
-from ._types import Also, Decision, Take
+from ._scopes import AsyncPermit, Permit
+from ._types import Decision, Take
 
 A = TypeVar("A")  # the application
-C = TypeVar("C")  # the client
+C = TypeVar("C", Client, AsyncClient)
 R = TypeVar("R")  # a request
 
+CHAIN = "rlstore.chain"  # the key of the Chain in a scope or an environment
 UNKNOWN_SENDER = "unknown"  # the key of all requests that have neither a key nor an address
+PERMIT_TTL = 30.0  # seconds
+BAD_INPUT = "The request has an invalid rate limit key or cost"
+
+_NOT_IN_KEYS = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 log = logging.getLogger("rlstore")
 
@@ -35,42 +48,119 @@ class Refusal(Exception):
         }
 
 
+def quota_exceeded() -> Refusal:
+    return Refusal(429, "Quota exceeded", type="https://iana.org/assignments/http-problem-types#quota-exceeded")
+
+
+@dataclass
+class Link(Generic[C]):
+    """What one middleware has got for a request."""
+
+    client: C
+    charge: Charge
+    decision: Decision
+    permit: Permit | AsyncPermit | None
+    refund_if: Callable[[int], Any] | None
+
+    def refund(self) -> Flow:
+        return self.charge.refund(self.decision)
+
+    def release(self) -> Flow:
+        permit, self.permit = self.permit, None
+        if permit:
+            yield from permit._exit()
+
+    def give_back(self) -> Flow:
+        yield from self.release()
+        yield from self.refund()
+
+
+class Chain(Generic[C]):
+    """The middlewares of one request. The first one creates it, adds the headers of all, and watches the response."""
+
+    def __init__(self) -> None:
+        self._decided: list[tuple[str, Decision]] = []
+        self.links: list[Link[C]] = []  # that have not been given back
+        self.unsent = math.inf  # bytes; the caller has the whole response after that many more
+
+    def add(self, link: Link[C]) -> None:
+        self._decided.append((link.charge.take.policy, link.decision))
+        self.links.append(link)
+
+    def pop_links(self) -> list[Link[C]]:
+        links, self.links = self.links, []
+        return links
+
+    def pop_conditions(self) -> list[tuple[Link[C], Callable[[int], Any]]]:
+        """Return each `refund_if` that matters, only once."""
+        conditions = []
+        for link in self.links:
+            refund_if, link.refund_if = link.refund_if, None
+            if refund_if and link.charge.is_refundable(link.decision):
+                conditions.append((link, refund_if))
+        return conditions
+
+    def holders(self) -> list[Link[C]]:
+        return [link for link in self.links if link.permit]
+
+    def start_response(self, method: str | None, status: int, own: Mapping[str, str]) -> list[tuple[str, str]]:
+        """Return the headers to add to `own`, whose names are in lower case. Only lists may be repeated."""
+        length = "0" if method == "HEAD" or status in (204, 304) else own.get("content-length", "")
+        self.unsent = int(length) if length.isdecimal() else math.inf
+        ours = _headers.merged(self._decided).items()
+        return [(name, value) for name, value in ours if name.startswith("RateLimit") or name.lower() not in own]
+
+
 class Middleware(Generic[A, C, R]):
-    """Turns a request into a take, and the result into a verdict."""
+    """Turns a request into a take, and a failure into a response."""
 
     def __init__(
         self,
         app: A,
         client: C,
-        policy: str,
+        policy: str | Callable[[R], Any],
         *,
-        key: Callable[[R], str | None] | None = None,
-        cost: Callable[[R], int] | None = None,
-        also: Callable[[R], Also] | None = None,
-        priority: Callable[[R], bool] | None = None,
+        key: Callable[[R], Any] | None = None,
+        cost: Callable[[R], Any] | None = None,
+        also: Callable[[R], Any] | None = None,
+        priority: Callable[[R], Any] | None = None,
+        on_denied: Callable[[Decision, R], Any] | None = None,
+        refund_if: Callable[[int, R], Any] | None = None,
+        permit: bool = False,
     ) -> None:
-        """Wrap an application.
+        """Wrap an application. Several middlewares on one request act as one. With ASGI, each function may be async.
 
         Args:
-            key: Returns a request's key. Without a key, the client's address is charged, as an anonymous take.
+            policy: The name of the policy, or a function that returns it for a request.
+            key: Returns a request's key: text, bytes, an integer, a UUID or an ObjectId. Without a key, the client's
+                address is charged, as an anonymous take.
             cost: Returns a request's cost; 0 exempts it. The default is 1.
             also: Returns further budgets that a request must fit, as pairs of a policy and a key.
             priority: Returns whether a request may use the headroom of its limits.
+            on_denied: Returns the application that answers a denied request, such as a Starlette or Flask response.
+            refund_if: Returns whether a response with this status gets its cost back. A caller who hangs up gets none.
+            permit: Hold a permit of the policy's concurrency limit until the handler and the response have ended.
         """
-        self._app, self._client, self._policy, self._key, self._cost = app, client, policy, key, cost
-        self._also, self._priority = also, priority
-        self._quiet_until = 0.0
+        self._app, self._policy, self._cost = app, policy, cost
+        self._client: C = client
+        functions = {"also": also, "priority": priority, "key": key, "policy": policy if callable(policy) else None}
+        self._functions = {name: function for name, function in functions.items() if function}
+        self._on_denied, self._refund_if, self._permit = on_denied, refund_if, permit
+        self._quiet_until: dict[int, float] = {}  # by status
         self._warned = False
 
-    def _take_for(self, request: R, address: str | None) -> Take | None:
-        """Return the take for a request, or None if the request is free."""
-        cost = self._cost(request) if self._cost else 1
-        if cost == 0:
-            return None
-        also = self._also(request) if self._also else None
-        priority = self._priority(request) if self._priority else False
-        if self._key and (key := self._key(request)):
-            return Take(self._policy, key, cost=cost, also=also, priority=priority)
+    def _charge_for(self, address: str | None, cost: Any, values: Mapping[str, Any]) -> Charge:
+        """`values` has the result of each of `_functions`. Only what a sender can cause gets status 400."""
+        if _wire.is_number(cost) and not 0 <= cost <= _wire.MAX_COST:
+            raise Refusal(400, BAD_INPUT)
+        policy, key = values.get("policy", self._policy), _key(values.get("key"))
+        also = [_budget(each) for each in values.get("also") or ()]
+        take = Take(policy, key, cost=cost, also=also, priority=values.get("priority", False))
+        if not key:
+            take.key, take.anonymous = self._sender(address, policy), True
+        return Charge(self._client, take, needs_receipt=self._refund_if is None)
+
+    def _sender(self, address: str | None, policy: str) -> str:
         key = address_key(address)
         if not key and not self._warned:
             self._warned = True
@@ -79,26 +169,63 @@ class Middleware(Generic[A, C, R]):
                 "behind a proxy, let the server or a middleware set the client's address",
                 address,
                 UNKNOWN_SENDER,
-                self._policy,
+                policy,
             )
-        return Take(self._policy, key or UNKNOWN_SENDER, cost=cost, also=also, priority=priority, anonymous=True)
+        return key or UNKNOWN_SENDER
 
-    def _admit(self, decision: Decision) -> dict[str, str]:
-        """Return the headers for the application's response, or raise a Refusal."""
-        headers = dict(decision.headers)
-        if decision.allowed:
-            return headers
-        headers.setdefault("Retry-After", str(max(1, math.ceil(decision.retry_after))))  # older nodes send no headers
-        raise Refusal(
-            429, "Quota exceeded", headers, type="https://iana.org/assignments/http-problem-types#quota-exceeded"
-        )
+    def _link(self, charge: Charge, decision: Decision, permit: Permit | AsyncPermit | None, request: R) -> Link[C]:
+        refund_if = self._refund_if
+        condition = (lambda status: refund_if(status, request)) if refund_if else None
+        return Link(self._client, charge, decision, permit, condition)
 
-    def _refusal_for(self, error: RlstoreError) -> Refusal:
-        if (now := time.monotonic()) >= self._quiet_until:  # an outage must not flood the log
-            self._quiet_until = now + 1
-            log.error("refusing requests because a take of policy %r failed: %s", self._policy, error)
-        if error.unavailable or error.code in ("too-many-requests", "closed"):
-            return Refusal(503, "Rate limiting is unavailable; retry later", {"Retry-After": "1"})
-        if error.code in ("invalid-request", "cost-exceeds-burst"):
-            return Refusal(400, "The request has an invalid rate limit key or cost")
-        return Refusal(500, "Rate limiting is misconfigured")
+    def _refusal_for(self, error: Exception) -> Refusal:
+        if isinstance(error, Refusal):
+            return error
+        if hasattr(error, "status_code"):  # an HTTPException, with which a function has chosen the response
+            raise error
+        refusal, cause = Refusal(500, "Rate limiting is misconfigured"), str(error)
+        if not isinstance(error, RlstoreError):
+            cause = repr(error)
+        elif error.unavailable or error.code in ("too-many-requests", "closed"):
+            refusal = Refusal(503, "Rate limiting is unavailable; retry later", {"Retry-After": "1"})
+        elif error.code == "cost-exceeds-burst":
+            refusal = Refusal(400, BAD_INPUT)
+        elif error.code == "permit-required":
+            cause = "permit-required: the policy has a concurrency limit; pass permit=True to the middleware"
+        now = time.monotonic()
+        if now >= self._quiet_until.get(refusal.status, 0.0):  # an outage must not flood the log
+            self._quiet_until[refusal.status] = now + 1
+            trace = None if isinstance(error, RlstoreError) else error
+            log.error("refusing requests because a take of policy %r failed: %s", self._policy, cause, exc_info=trace)
+        return refusal
+
+
+def checked_response(response: Any) -> Any:
+    if not callable(response):
+        raise TypeError(f"on_denied must return an application, such as a response, not {type(response).__name__}")
+    return response
+
+
+def _key(value: object) -> str:
+    """Return an id as a key, or "" if there is none."""
+    if value is None or value is False:
+        return ""
+    is_object_id = any(kind.__name__ == "ObjectId" for kind in type(value).__mro__)
+    if isinstance(value, bytes | bytearray | memoryview):
+        value = bytes(value).decode(errors="surrogateescape")
+    elif isinstance(value, int) and value is not True:
+        value = str(int(value))
+    elif isinstance(value, UUID) or is_object_id:
+        value = str(value)
+    if not isinstance(value, str):
+        raise TypeError(f"a key must be text, bytes, an integer, a UUID or an ObjectId, not {type(value).__name__}")
+    if _NOT_IN_KEYS.search(value) or len(value.encode()) > _wire.MAX_KEY:
+        raise Refusal(400, BAD_INPUT)
+    return value
+
+
+def _budget(budget: Any) -> Any:
+    match budget:
+        case (policy, key) | {"policy": policy, "key": key}:
+            return policy, _key(key)
+    return budget  # the client says what is wrong with it

@@ -47,9 +47,10 @@ class _Scope(Generic[C]):
         on_expiry: str = "commit",
         on_failure: str = "cancel",
         max_wait: float | None = None,
+        headers: bool = False,
     ) -> None:
         self._client: C = client
-        self._max_wait = max_wait
+        self._max_wait, self._headers = max_wait, headers
         self._entered = False
         self._take, self._ttl, self._on_expiry, self._on_failure = take, ttl, on_expiry, on_failure
         self._begun: Call[Grant] | None = None  # the latest request for it
@@ -91,7 +92,7 @@ class _Scope(Generic[C]):
         body = self._client._charge(self._take) | _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
         self._expires = time.monotonic() + self._ttl
         fail_open = self._client._if_open(lambda: (_wire.open_decision(), None), body)
-        self._begun = Call(self._route, body, _wire.grant, fail_open)
+        self._begun = Call(self._route, body, _wire.grant, fail_open, limit_headers=self._headers)
         yield self._begun
         self.decision, _ = self._begun.result()
 
@@ -202,6 +203,14 @@ class _Scope(Generic[C]):
             return False
         return self._on_failure == "cancel"
 
+    def _stop_renewing(self) -> None:
+        raise NotImplementedError
+
+    def _exit(self) -> Flow:
+        """End a permit that has no block."""
+        self._stop_renewing()
+        yield from self._leave(cancel=False)
+
     def _leave(self, cancel: bool) -> Flow:
         """End the scope, unless the block has done so."""
         for interrupted in (self._begun, self._end):  # a grant may yet arrive, or a commit be refused
@@ -247,8 +256,11 @@ class _SyncScope(_Scope["Client"]):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        self._left.set()
+        self._stop_renewing()
         self._run(self._leave(self._cancels(kind)))
+
+    def _stop_renewing(self) -> None:
+        self._left.set()
 
     def _run(self, flow: Flow) -> None:
         for step in flow:
@@ -294,9 +306,12 @@ class _AsyncScope(_Scope["AsyncClient"]):
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        self._stop_renewing()
+        await asyncio.shield(self._client._transport().spawn(self._run(self._leave(self._cancels(kind)))))
+
+    def _stop_renewing(self) -> None:
         if self._renewer is not None:
             self._renewer.cancel()
-        await asyncio.shield(self._client._transport().spawn(self._run(self._leave(self._cancels(kind)))))
 
     def _in_background(self, retry: Retry) -> None:
         task = self._client._transport().background(self._run(retry.flow()))

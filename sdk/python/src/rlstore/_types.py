@@ -88,6 +88,7 @@ class Decision(State):
     """The limit that would have denied the take, if only its enforcement is shadow. Such a take is charged."""
     receipt: str | None = None
     """Lets a refund undo exactly this take. A take has one with keep, credits or `max_wait`, or if it failed open."""
+    _tightest: Mapping[str, Any] | None = field(default=None, kw_only=True, repr=False, compare=False)
 
     def __bool__(self) -> bool:
         return self.allowed

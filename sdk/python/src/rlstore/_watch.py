@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from ._clock import Clock
 from ._http import Exchange
 from ._nodes import Config, Node, Nodes
+from ._outage import Outage
 
 PATIENCE = 0.15  # seconds, at least; twice this is about the time after which a cluster replaces a silent leader
 PROBE_TIMEOUT = 1.0  # seconds
@@ -36,9 +37,11 @@ class _Record:
 
 
 class Watch:
-    def __init__(self, config: Config, nodes: Nodes, clock: Clock, send: Callable[[Exchange], None]) -> None:
+    def __init__(
+        self, config: Config, nodes: Nodes, clock: Clock, outage: Outage, send: Callable[[Exchange], None]
+    ) -> None:
         """`send` sends a probe in the background, and then calls `probed`."""
-        self._config, self._nodes, self._clock, self._send = config, nodes, clock, send
+        self._config, self._nodes, self._clock, self._outage, self._send = config, nodes, clock, outage, send
         self._records = {node: _Record() for node in config.nodes}
         self.stale_until = -math.inf  # in time.monotonic; a connection without a later answer gets no more requests
 
@@ -80,13 +83,13 @@ class Watch:
         for other, record in self._records.items():
             if (record.answered_at if silent else record.served_at) >= overdue_at:
                 return other
-        for other in self._records:
-            self._probe(other)
+        self.probe_all()
         return None
 
     def ended(self, exchange: Exchange) -> None:
         """Take note of the end of an attempt."""
         self._nodes.note(exchange.node, answered=exchange.done)
+        self._outage.ended(exchange)
         if exchange.done:
             record, now = self._records[exchange.node], self._clock.now
             record.answered_at = record.served_at = now
@@ -101,9 +104,16 @@ class Watch:
         for node in self._nodes.avoided():
             self._probe(node)
 
-    def _probe(self, node: Node) -> None:
+    def probe_all(self, force: bool = False) -> None:
+        """`force` is for probes in the background, because the clock stands still while no call waits."""
+        if self._outage.is_total:  # or each dead connection would use up a probe
+            self.stale_until = time.monotonic()
+        for node in self._records:
+            self._probe(node, force)
+
+    def _probe(self, node: Node, force: bool = False) -> None:
         record, now = self._records[node], self._clock.now
-        if now >= record.next_probe_at:
+        if force or now >= record.next_probe_at:
             record.next_probe_at = end = now + PROBE_TIMEOUT
             self._send(Exchange(self._config, node, "GET", "/readyz", {}, {}, self._clock, end))
 
@@ -114,4 +124,6 @@ class Watch:
             record.served_at = self._clock.now
         if probe.done:
             record.answered_at = self._clock.now
-            self._nodes.note(probe.node, answered=True)
+        if probe.done or self._outage.since is not None:
+            self._nodes.note(probe.node, answered=probe.done)
+        self._outage.probed(probe)

@@ -279,7 +279,8 @@ def nothing(_: Json) -> None:
 
 def decision(r: Json) -> Decision:
     optional = r.get("headers", {}), r.get("shadowed_by"), r.get("receipt")
-    return _complete(Decision(*_state(r), r["allowed"], r["shadowed"], r["duplicate"], *optional), r)
+    verdict = r["allowed"], r["shadowed"], r["duplicate"]
+    return _complete(Decision(*_state(r), *verdict, *optional, _tightest=r.get("tightest")), r)
 
 
 class Turn(NamedTuple):

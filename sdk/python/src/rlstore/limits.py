@@ -125,12 +125,15 @@ class RlstoreStorage(Storage):
 
     def _explain(self, key: str, cost: int) -> tuple[State, bool]:
         """Return the state of a bucket for a take of this cost, and whether the take can be denied at all."""
-        call: Call[tuple[State, bool]] = Call(
-            "/v1/explain",
-            _wire.bucket(*self._bucket(key), False) | {"cost": cost},
-            _explained,
-            self.client._if_open(lambda: (_wire.open_decision(), False)),
-        )
+        body, rules = _wire.bucket(*self._bucket(key), False) | {"cost": cost}, self.client._rules
+
+        def by_policy(_: RlstoreError) -> tuple[State, bool] | None:
+            """Unlike a take, this also applies after a node's error, because nodes explain nothing in an outage."""
+            decision = rules.decide(body) if rules else None
+            return None if decision is None else (decision, not decision.allowed)
+
+        fail_open = self.client._if_open(lambda: (_wire.open_decision(), False)) or by_policy
+        call: Call[tuple[State, bool]] = Call("/v1/explain", body, _explained, fail_open)
         return self.client._call(call)
 
 

@@ -1,0 +1,59 @@
+"""Limits for single routes of FastAPI. They are dependencies, so they can run after the login."""
+
+import functools
+from collections.abc import AsyncIterator, Callable
+from typing import TYPE_CHECKING, Annotated, Any, cast
+
+from ._client import AsyncClient
+from ._middleware import CHAIN
+from .asgi import App, RateLimitMiddleware, _serve
+
+if TYPE_CHECKING:
+    from fastapi import FastAPI
+
+__all__ = ["install", "rate_limit"]
+
+
+class _Refused(Exception):
+    def __init__(self, response: App) -> None:
+        self.response = response
+
+
+async def _respond(request: Any, refused: Any) -> Any:
+    return refused.response
+
+
+def install(app: "FastAPI") -> None:
+    """Prepare an application for `rate_limit`. A dependency by itself can neither see a response nor send one."""
+    app.add_middleware(lambda app: functools.partial(_serve, app))
+    app.add_exception_handler(_Refused, _respond)
+
+
+def rate_limit(
+    client: AsyncClient, policy: str | Callable[[Any], Any], *, after: Callable[..., Any] | None = None, **options: Any
+) -> Any:
+    """Return a dependency that limits a route or a router. It acts as one with the request's other limits.
+
+    Args:
+        after: A dependency that runs first, such as your login. `policy`, `key`, `cost`, `also` and `priority` get its
+            result. Without it, they get the `Request`, as `on_denied` and `refund_if` always do.
+        options: Those of `rlstore.asgi.RateLimitMiddleware`.
+    """
+    from fastapi import Depends  # only now, so that the whole package can be imported without it
+    from fastapi.requests import HTTPConnection
+
+    limiter = RateLimitMiddleware(cast(App, None), client, policy, **options)
+
+    async def itself(request: HTTPConnection) -> HTTPConnection:
+        return request
+
+    async def limit(request: HTTPConnection, subject: Annotated[Any, Depends(after or itself)]) -> AsyncIterator[None]:
+        if _Refused not in request.app.exception_handlers:
+            raise RuntimeError("rate_limit needs rlstore.fastapi.install(app), also for each mounted application")
+        async with request.scope[CHAIN].in_use():
+            response = await limiter._admit(request.scope, request, subject)
+            if response is not None:
+                raise _Refused(response)
+            yield
+
+    return Depends(limit)

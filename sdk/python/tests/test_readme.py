@@ -1,0 +1,105 @@
+"""Runs the README's code in the real frameworks."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Annotated
+
+import fastapi
+import httpx
+import pytest
+from conftest import BINARY, serve_asgi
+from fastapi.responses import PlainTextResponse
+from fastapi.testclient import TestClient
+
+import rlstore
+from rlstore.fastapi import install, rate_limit
+
+README = (Path(__file__).parents[1] / "README.md").read_text()
+BILLED = {"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1}
+
+
+def block(text):
+    """Return the only code block that has this text."""
+    [code] = [code for code in re.findall(r"(?s)```python\n(.*?)```", README) if text in code]
+    return code
+
+
+def current_user(x_user: Annotated[int | None, fastapi.Header()] = None):
+    if x_user is None:
+        raise fastapi.HTTPException(401)
+    return SimpleNamespace(id=x_user)
+
+
+def test_a_route_of_fastapi_acts_as_one_with_the_site(endpoints, client, policy):
+    api, search = policy(BILLED), policy(3)
+    code = block("FastAPI(lifespan") + block("rlstore.fastapi")
+    names = {"rlstore": rlstore, "endpoints": endpoints, "current_user": current_user}
+    exec(code.replace('"api"', repr(api)).replace('"search"', repr(search)), names)
+    with TestClient(names["app"], headers={"X-Api-Key": "secret"}) as user:
+        responses = [user.get("/search?q=a", headers={"X-User": name}) for name in "111112"]
+        assert user.get("/search?q=a").status_code == 401
+    assert [response.status_code for response in responses] == [200, 200, 200, 429, 429, 200]
+    assert re.findall(r'"(.*?)";r=(\d+)', responses[4].headers["RateLimit"]) == [
+        ("default", "96"),
+        (f"{search}/default", "0"),
+    ]
+    assert (responses[4].json()["title"], "Retry-After" in responses[4].headers) == ("Quota exceeded", True)
+    assert client.peek(api, rlstore.hashed("secret")).used == 5
+    assert [client.peek(search, key).remaining for key in "12"] == [0, 2]
+    assert names["client"]._closed
+
+
+def test_a_route_has_the_options_of_the_middleware(endpoints, client, policy):
+    p = policy({"name": "day", "rate": 1, "per": "24h", "burst": 2}, {"algorithm": "concurrency", "max": 1})
+    app, async_client = fastapi.FastAPI(), rlstore.AsyncClient(endpoints, timeout=30)
+    install(app)
+    limit = rate_limit(
+        async_client,
+        lambda request: p,
+        key=lambda request: request.path_params["name"],
+        refund_if=lambda status, request: status == 404,
+        on_denied=lambda decision, request: PlainTextResponse(f"not {request.url.path}", 429),
+        permit=True,
+    )
+
+    @app.get("/{name}", dependencies=[limit])
+    def handler(name: str, found: bool = True):
+        if not found:
+            raise fastapi.HTTPException(404)
+        return PlainTextResponse(str(client.peek(p, name).limits[1].remaining))
+
+    with serve_asgi(app, async_client) as port, httpx.Client(trust_env=False, timeout=120) as user:
+        responses = [user.get(f"http://127.0.0.1:{port}/a?found={found}") for found in (0, 0, 0, 1, 1, 1)]
+    assert [response.status_code for response in responses] == [404, 404, 404, 200, 200, 429]
+    assert [response.text for response in responses[3:]] == ["0", "0", "not /a"]
+    assert all("RateLimit" in response.headers for response in responses)
+
+
+def test_a_route_says_that_install_is_missing(endpoints):
+    app = fastapi.FastAPI()
+    app.get("/", dependencies=[rate_limit(rlstore.AsyncClient(endpoints), "demo")])(lambda: "hello")
+    with pytest.raises(RuntimeError, match="install"):
+        TestClient(app).get("/")
+
+
+TESTS_OF_A_TEAM = """
+import pytest, rlstore
+
+@pytest.mark.parametrize("run", range(2))
+def test_counts_are_fresh(endpoints, run):
+    with rlstore.Client(endpoints, timeout=30) as client:
+        assert [client.take("login", "ann").allowed for _ in range(2)] == [True, False]
+"""
+
+
+def test_the_fixture_gives_each_test_fresh_counts(tmp_path):
+    (tmp_path / "conftest.py").write_text(block("pytest.fixture"))
+    (tmp_path / "test_team.py").write_text(TESTS_OF_A_TEAM)
+    (tmp_path / "policies.yaml").write_text("{name: login, limits: [{rate: 1, per: 24h}]}")
+    (tmp_path / "rlstore").symlink_to(Path(BINARY).resolve())
+    paths = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHONPATH": str(Path(rlstore.__file__).parents[1])}
+    subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, env=os.environ | paths, check=True, timeout=300)
