@@ -113,7 +113,7 @@ func startDriver(t *testing.T, p program, cfg config) *driver {
 			testutil.Contains(t, "the warnings of "+d.name, stderr.String(), cfg.warns...)
 			return
 		}
-		// A client may warn that it fails open. Other warnings are about tasks or connections that were left behind.
+		// Outside of outages, warnings are about tasks or connections that were left behind.
 		if stderr.Len() > 0 && cfg.OnUnavailable != "open" {
 			t.Errorf("%s wrote to standard error:\n%.4000s", d.name, stderr.String())
 		}
@@ -152,7 +152,8 @@ func (d *driver) send(t *testing.T, c call, s step) (ids []int) {
 		line["id"] = fmt.Append(nil, d.lastID)
 		testutil.Must(t, json.NewEncoder(&lines).Encode(line))
 	}
-	if _, err := io.WriteString(d.input, strings.ReplaceAll(lines.String(), "$org", d.policy+"-org")); err != nil {
+	policies := strings.NewReplacer("$own", d.policy, "$org", d.policy+"-org")
+	if _, err := io.WriteString(d.input, policies.Replace(lines.String())); err != nil {
 		t.Fatalf("%s doesn't read its input: %v", d.name, err)
 	}
 	return ids

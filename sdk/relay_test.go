@@ -21,6 +21,7 @@ type relay struct {
 	hold    atomic.Pointer[hold]
 	inUse   atomic.Pointer[url.URL] // the node that got the latest call
 	silent  atomic.Pointer[url.URL] // this node gets requests, but none of its answers pass
+	cut     atomic.Bool             // no request passes, and its connection is closed
 }
 
 // A hold is a period in which no answer passes.
@@ -40,6 +41,9 @@ func startRelay(t *testing.T, targets []string) (r *relay, urls []string) {
 		testutil.Must(t, err)
 		server := &http.Server{Handler: &httputil.ReverseProxy{
 			Rewrite: func(req *httputil.ProxyRequest) {
+				if r.cut.Load() {
+					panic(http.ErrAbortHandler)
+				}
 				req.SetURL(u)
 				if req.In.Method == http.MethodPost {
 					r.inUse.Store(u)
@@ -95,6 +99,10 @@ func (r *relay) do(t *testing.T, action string) {
 		close(h.ended)
 	case "silence the node in use":
 		r.silent.Store(r.inUse.Load())
+	case "cut off the nodes":
+		r.cut.Store(true)
+	case "reconnect the nodes":
+		r.cut.Store(false)
 	case "refuse connections":
 		for _, server := range r.servers {
 			server.Close()

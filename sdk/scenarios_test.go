@@ -27,6 +27,8 @@ type scenario struct {
 	Limit         json.RawMessage
 	OrgLimit      json.RawMessage `json:"org_limit"`
 	Plans         json.RawMessage
+	Policy        map[string]any
+	OrgPolicy     map[string]any `json:"org_policy"`
 	Role          string
 	Enforcement   string
 	Endpoints     string
@@ -54,6 +56,8 @@ type step struct {
 	Left, Used   *int
 	LeftSoon     *int `json:"left_soon"`
 	AtLeastMS    int  `json:"at_least_ms"`
+	AtMostMS     int  `json:"at_most_ms"`
+	Until        *answer
 }
 
 func TestScenarios(t *testing.T) {
@@ -119,9 +123,12 @@ func (r *run) prepare(t *testing.T, s scenario, programs []program) {
 		if s.Plans != nil {
 			policy["plans"] = s.Plans
 		}
+		maps.Copy(policy, s.Policy)
 		c.must(t, "PUT", "/v1/policies/"+r.name+p.name, policy, nil)
 		if s.OrgLimit != nil {
-			c.must(t, "PUT", "/v1/policies/"+r.name+p.name+"-org", map[string]any{"limits": []any{s.OrgLimit}}, nil)
+			org := map[string]any{"limits": []any{s.OrgLimit}}
+			maps.Copy(org, s.OrgPolicy)
+			c.must(t, "PUT", "/v1/policies/"+r.name+p.name+"-org", org, nil)
 		}
 	}
 	var created struct{ Token string }
@@ -176,6 +183,11 @@ func (r *run) step(t *testing.T, name string, s step) {
 	}
 	time.Sleep(time.Duration(s.PauseMS) * time.Millisecond)
 
+	if s.Until != nil {
+		r.repeat(t, name, s)
+		return
+	}
+
 	calls, start := map[*driver][]int{}, time.Now()
 	for _, d := range r.drivers {
 		switch {
@@ -193,6 +205,14 @@ func (r *run) step(t *testing.T, name string, s step) {
 		})
 		if took := time.Since(start); took < time.Duration(s.AtLeastMS)*time.Millisecond {
 			t.Errorf("%s: a driver has all answers after only %v", name, took)
+		}
+	}
+	if s.AtMostMS > 0 {
+		for _, d := range r.drivers {
+			d.await(t, calls[d])
+			if took := time.Since(start); took > time.Duration(s.AtMostMS)*time.Millisecond {
+				t.Errorf("%s, %s: the answers took %v", d.name, name, took)
+			}
 		}
 	}
 	for _, d := range r.drivers {
@@ -217,6 +237,16 @@ func (r *run) step(t *testing.T, name string, s step) {
 			}
 			testutil.Equal(t, what+": the usage", used, *s.Used)
 		}
+	}
+}
+
+// repeat makes a step's call until each driver has given the answer that the step waits for.
+func (r *run) repeat(t *testing.T, name string, s step) {
+	for _, d := range r.drivers {
+		testutil.Eventually(t, fmt.Sprintf("%s, %s: an answer is %+v", d.name, name, *s.Until), func() bool {
+			a := d.await(t, d.send(t, s.Call, s))[0]
+			return a.Result == s.Until.Result && a.Source == s.Until.Source
+		})
 	}
 }
 
