@@ -48,6 +48,8 @@ func (call *storeCall) leave(ctxErr error) (goesOn bool) {
 func (c *Client) finishAbandoned(call *storeCall) {
 	defer c.abandoned.Done()
 	defer c.freeCall(call)
+	c.freezes.Watch()
+	defer c.freezes.Unwatch()
 	ctx := context.Background()
 	call.wait(ctx)
 	item, d := &call.Items[0], call.results[0].Decision
