@@ -50,7 +50,8 @@ func (c *Client) finishAbandoned(call *storeCall) {
 	defer c.freeCall(call)
 	c.freezes.Watch()
 	defer c.freezes.Unwatch()
-	ctx := context.Background()
+	ctx, sent := context.Background(), call.start
+	call.start = time.Now() // a caller with a deadline may have used up the timeout
 	call.wait(ctx)
 	item, d := &call.Items[0], call.results[0].Decision
 	var err error
@@ -62,9 +63,9 @@ func (c *Client) finishAbandoned(call *storeCall) {
 		_, err = c.submitOp(ctx, "", wire.Op{Kind: wire.CancelReservation, Hold: &wire.HoldArgs{ID: call.hold.ID}})
 	case item.Kind == wire.Acquire:
 		permit := Permit{Decision: d, c: c, id: call.hold.ID, line: lineNameOf(item)}
-		err = errors.Join(permit.Release(ctx), c.refundAbandoned(ctx, call))
+		err = errors.Join(permit.Release(ctx), c.refundLate(ctx, d, sent))
 	case d.Receipt != "" || item.Refundable:
-		err = c.refundAbandoned(ctx, call)
+		err = c.refundLate(ctx, d, sent)
 	}
 	if err != nil {
 		c.logger.Warn("rlstore: a caller has left, and what it may have got could not be given back",
@@ -72,8 +73,8 @@ func (c *Client) finishAbandoned(call *storeCall) {
 	}
 }
 
-func (c *Client) refundAbandoned(ctx context.Context, call *storeCall) error {
-	if d, ok := call.results[0].After(time.Since(call.start)); ok {
+func (c *Client) refundLate(ctx context.Context, d Decision, sent time.Time) error {
+	if d, ok := d.After(time.Since(sent)); ok {
 		return c.Refund(ctx, d)
 	}
 	return nil

@@ -58,7 +58,7 @@ func (d *Decision) chargedBudgets() (wire.Receipts, wire.Costs) {
 	receipts, costs := make(wire.Receipts, len(d.Budgets)), maps.Collect(d.costs.All())
 	paid := map[string]bool{} // by the name of a limit
 	for i, b := range d.Budgets {
-		if !isCounted(b.Source) || b.RetryAfter > 0 {
+		if !isCounted(b.Source) || b.RetryAfter > 0 || d.lapsed[i] {
 			receipts[i] = wire.ReceiptForNothing
 			continue
 		}

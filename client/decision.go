@@ -95,6 +95,7 @@ type Decision struct {
 	reserved bool
 	inline   string // JSON of inline limits
 	costs    wire.Costs
+	lapsed   [wire.MaxBudgets]bool // the budgets that get nothing; see After
 }
 
 // BatchResult is the result of one request of a batch. If Err is not nil, ignore the Decision.
@@ -144,39 +145,6 @@ func limitState(l *wire.Limit, v wire.LimitValues) LimitState {
 		RetryAfter: wire.FromMicros(v.RetryAfterUS), ResetAfter: wire.FromMicros(v.ResetAfterUS), Window: l.Window(),
 		Shadow: l.Shadow, Overage: l.ReportsOverage, IsFixed: l.Algorithm.Traits().Calendar,
 	}
-}
-
-// After returns the take for a [Client.Refund] that comes some time after it was sent. If it has no Receipt, a limit
-// that would be full again by now gets nothing, because the tokens would go to a later window. ok is false if nothing
-// is left to refund.
-func (d Decision) After(elapsed time.Duration) (_ Decision, ok bool) {
-	if d.Receipt != "" {
-		return d, true
-	}
-	costs := map[string]int64{}
-	note := func(limit string, resetAfter time.Duration) {
-		if resetAfter <= elapsed {
-			costs[limit] = 0
-		} else if _, seen := costs[limit]; !seen { // budgets share the names in costs
-			costs[limit] = d.costs.Of(limit, d.Cost)
-		}
-	}
-	for _, s := range append([]State{d.State}, d.Budgets...) {
-		note(s.LimitName, s.ResetAfter)
-		for _, l := range s.Limits {
-			if l.Name != s.LimitName { // after a decision from memory, only s has the binding limit's current values
-				note(l.Name, l.ResetAfter)
-			}
-		}
-	}
-	hasLapsed := false
-	for _, cost := range costs {
-		ok, hasLapsed = ok || cost > 0, hasLapsed || cost == 0
-	}
-	if hasLapsed {
-		d.costs = wire.NewCosts(costs)
-	}
-	return d, ok
 }
 
 // wasCharged reports whether a take without [Overdraw] has used up tokens.

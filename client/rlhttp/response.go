@@ -45,7 +45,8 @@ func respondFailed(w http.ResponseWriter, r *http.Request, take *middleware.Requ
 	switch {
 	case err == errNoKey:
 		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
-	case err == middleware.ErrRequestEnded && hasHungUp(r):
+	case err == middleware.ErrRequestEnded && context.Cause(r.Context()) == context.Canceled: // a signal has a cause
+		w.Header().Set("Retry-After", "1")
 		respondProblem(w, r, statusCallerLeft, "", "The request was canceled", nil)
 	case err == middleware.ErrRequestEnded, middleware.IsUnanswered(err):
 		w.Header().Set("Retry-After", "1")
@@ -56,5 +57,3 @@ func respondFailed(w http.ResponseWriter, r *http.Request, take *middleware.Requ
 		respondProblem(w, r, http.StatusInternalServerError, "", "Rate limiting is misconfigured", nil)
 	}
 }
-
-func hasHungUp(r *http.Request) bool { return r.Context().Err() == context.Canceled }

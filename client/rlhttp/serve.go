@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"reflect"
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
@@ -13,7 +14,10 @@ var errNoKey = errors.New("the request has no key")
 
 // decide reports whether a request may pass, and returns its charge if it has one. Otherwise, it answers the request.
 func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.Charge, passes bool) {
-	ctx := r.Context()
+	ctx, own := r.Context(), exchangeOf(w, r)
+	if earlier := middleware.From(ctx); earlier != nil && !own.continues(earlier.Exchange) {
+		ctx = (*middleware.Charge)(nil).In(ctx)
+	}
 	defer func() {
 		if !passes { // also after a panic in one of the application's functions
 			middleware.From(ctx).Abort(ctx)
@@ -35,6 +39,7 @@ func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.C
 		respondFailed(w, r, &take, err)
 		return nil, false
 	}
+	charge.Exchange = own
 	d := &charge.Decision
 	earlier := charge.Describe(c.headers.styleOf(ctx, c.taker, take.Policy, d))
 	charge.Report.SetIn(w.Header(), earlier)
@@ -49,6 +54,20 @@ func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.C
 		respondDenied(w, r, charge.Report.Limits.Violated())
 	}
 	return nil, false
+}
+
+// exchange identifies a request and its response by the addresses of their headers.
+type exchange struct{ request, response uintptr }
+
+func exchangeOf(w http.ResponseWriter, r *http.Request) exchange {
+	return exchange{reflect.ValueOf(r.Header).Pointer(), reflect.ValueOf(w.Header()).Pointer()}
+}
+
+// continues reports whether an earlier charge is for the same request. Middleware may copy the request or buffer the
+// response. If both are new, a handler has made a request of its own, as for a batch. Its denial must not refund the batch.
+func (e exchange) continues(earlier any) bool {
+	before, ok := earlier.(exchange)
+	return ok && (e.request == before.request || e.response == before.response)
 }
 
 // takeFor asks the application's functions what to charge. A free request has no cost.
@@ -85,8 +104,7 @@ func (c *config) serve(next http.Handler, w http.ResponseWriter, r *http.Request
 	defer charge.Release(ctx)
 	inner := r.WithContext(charge.In(ctx))
 	defer func() {
-		// Outer middleware reads the route from its own request, and the server deletes the uploads that it finds there.
-		if inner.Pattern != r.Pattern || inner.MultipartForm != r.MultipartForm {
+		if hasChanged(r, inner) {
 			*r = *inner.WithContext(ctx)
 		}
 	}()
@@ -103,4 +121,11 @@ func (c *config) serve(next http.Handler, w http.ResponseWriter, r *http.Request
 	}()
 	next.ServeHTTP(recorder, inner)
 	fallback = http.StatusOK
+}
+
+// hasChanged reports whether inner handlers have written to their copy of a request what outer code reads from the original:
+// metrics the route, logs the form and the address, and the server the uploads that it must delete.
+func hasChanged(r, inner *http.Request) bool {
+	hasParsed := len(inner.Form) != len(r.Form) || inner.MultipartForm != r.MultipartForm
+	return hasParsed || inner.Pattern != r.Pattern || inner.RemoteAddr != r.RemoteAddr
 }

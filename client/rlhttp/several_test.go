@@ -36,6 +36,13 @@ limits: [{rate: 3, per: 1h}]
 name: windows
 limits: [{name: second, algorithm: fixed_window, rate: 2, per: 1s}, {name: day, rate: 10, per: 24h}]
 ---
+name: prepaid
+limits: [{name: running, algorithm: concurrency, max: 1}, {name: month, algorithm: fixed_window, rate: 0, per: month, credits: true}]
+---
+name: fast
+limits: [{rate: 100, per: 1s}]
+on_unavailable: open
+---
 name: jobs
 limits: [{name: running, algorithm: concurrency, max: 1}, {name: day, rate: 10, per: 24h}]
 `
@@ -251,4 +258,82 @@ func TestOuterCodeStillSeesTheRouteAndTheUpload(t *testing.T) {
 	rlhttp.New(rltest.New(t, application).Client(), "address")(mux).ServeHTTP(httptest.NewRecorder(), r)
 	testutil.Equal(t, "the route", r.Pattern+" "+r.PathValue("id"), "POST /things/{id} 7")
 	testutil.Equal(t, "it has the upload", r.MultipartForm != nil, true)
+}
+
+func TestOuterCodeStillSeesTheParsedForm(t *testing.T) {
+	r := httptest.NewRequest("POST", "/", strings.NewReader("name=ann"))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	parse := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { r.ParseForm() })
+	rlhttp.New(rltest.New(t, application).Client(), "address")(parse).ServeHTTP(httptest.NewRecorder(), r)
+	testutil.Equal(t, "the name", r.FormValue("name"), "ann")
+}
+
+func TestAPermitThatWasNeverUsedReturnsItsCredits(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	_, err := c.AddCredits(t.Context(), api.CreditRequest{Policy: "prepaid", Key: caller, ID: "pack", Amount: 50})
+	testutil.Must(t, err)
+	for range 10 {
+		get(rlhttp.New(c, "prepaid", rlhttp.WithPermit())(rlhttp.New(c, "search")(hello)))
+	}
+	wantLeft(t, c, "prepaid", 1, 47)
+}
+
+func TestABudgetThatIsFullAgainDoesNotStopTheRefundOfOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := rltest.New(t, application, rltest.Running()).Client()
+		also := func(*http.Request) []client.TakeOption { return []client.TakeOption{client.Also("fast", caller)} }
+		get(rlhttp.New(c, "search", unlessFailed, rlhttp.WithOptions(also))(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+			time.Sleep(time.Second)
+			_, err := c.Take(t.Context(), "fast", caller, 100)
+			testutil.Must(t, err)
+		})))
+		wantLeft(t, c, "search", 3)
+		wantLeft(t, c, "fast", 0)
+	})
+}
+
+func TestOnlyTheRequestsOwnDenialRefundsIt(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	quota, search := rlhttp.New(c, "quota"), rlhttp.New(c, "search")(hello)
+	batch := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		search.ServeHTTP(httptest.NewRecorder(), r.Clone(r.Context()))
+	})
+	for range 5 {
+		wantStatus(t, get(quota(batch)), 200)
+	}
+	wantStatus(t, get(quota(http.TimeoutHandler(search, time.Minute, ""))), 429)
+	wantLeft(t, c, "quota", 95)
+}
+
+func TestARequestWithAnIDIsBilledOnce(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	quota := rlhttp.New(c, "quota", rlhttp.WithOptions(func(*http.Request) []client.TakeOption {
+		return []client.TakeOption{client.RequestID("order-7")}
+	}))
+	turnedAway := quota(rlhttp.New(c, "search", rlhttp.WithKey(rlhttp.ByHeader("Missing")))(hello))
+	wantStatus(t, get(turnedAway), 400)
+	wantStatus(t, get(quota(hello)), 200)
+	wantStatus(t, get(turnedAway), 400)
+	wantLeft(t, c, "quota", 99)
+}
+
+func TestWithPermitKeepsTheFailureRuleOfAPolicyWithoutPermits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := rltest.New(t, application, rltest.Running())
+		c, quiet := s.Client(), rlhttp.OnError(func(*http.Request, error) {})
+		fast, jobs := rlhttp.New(c, "fast", rlhttp.WithPermit())(hello), rlhttp.New(c, "jobs", rlhttp.WithPermit(), quiet)(hello)
+		wantStatus(t, get(fast), 200)
+		s.SetOutage(rltest.NoLeader)
+		wantStatus(t, get(fast), 200)
+		wantStatus(t, get(jobs), 503)
+	})
+}
+
+func TestACallerWhoIsStillThereGets503DuringAShutdown(t *testing.T) {
+	ctx, stop := context.WithCancelCause(t.Context())
+	stop(errors.New("terminated")) // as signal.NotifyContext does
+	w := httptest.NewRecorder()
+	rlhttp.New(rltest.New(t, application).Client(), "address")(hello).
+		ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
+	wantStatus(t, w.Result(), 503)
 }

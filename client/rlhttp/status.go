@@ -2,12 +2,12 @@ package rlhttp
 
 import (
 	"bufio"
-	"io"
+	"context"
 	"net"
 	"net/http"
 )
 
-// statusRecorder notes the status of a response for [RefundIf]. Streams, WebSockets and sendfile work through it.
+// statusRecorder notes the status of a response for [RefundIf]. Streams and WebSockets work through it.
 type statusRecorder struct {
 	http.ResponseWriter
 	request *http.Request
@@ -18,7 +18,7 @@ type statusRecorder struct {
 func (s *statusRecorder) note(status int) {
 	isFinal := status >= http.StatusOK || status == http.StatusSwitchingProtocols
 	if s.status == 0 && isFinal {
-		s.status, s.tooLate = status, hasHungUp(s.request)
+		s.status, s.tooLate = status, s.request.Context().Err() == context.Canceled
 	}
 }
 
@@ -47,9 +47,11 @@ func (s *statusRecorder) Write(b []byte) (int, error) {
 	return s.ResponseWriter.Write(b)
 }
 
-func (s *statusRecorder) ReadFrom(r io.Reader) (int64, error) {
-	s.note(http.StatusOK)
-	return io.Copy(s.ResponseWriter, r)
+// CloseNotify is deprecated, but gin's streams panic without it.
+func (s *statusRecorder) CloseNotify() <-chan bool {
+	closed := make(chan bool, 1)
+	context.AfterFunc(s.request.Context(), func() { closed <- true })
+	return closed
 }
 
 func (s *statusRecorder) Flush() { _ = s.FlushError() }

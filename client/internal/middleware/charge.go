@@ -17,6 +17,8 @@ type Charge struct {
 	Decision client.Decision
 	// Report describes this decision and the earlier ones, once [Charge.Describe] has been called.
 	Report limitheader.Report
+	// Exchange is for the middleware's use. It identifies the request.
+	Exchange any
 
 	earlier  *Charge
 	request  Request
@@ -35,7 +37,7 @@ func From(ctx context.Context) *Charge {
 	return c
 }
 
-// In returns the context for the next middleware.
+// In returns the context for the next middleware. If c is nil, that finds no earlier charges.
 func (c *Charge) In(ctx context.Context) context.Context {
 	return context.WithValue(ctx, chargeKey{}, c)
 }
@@ -51,9 +53,12 @@ func (c *Charge) Describe(style limitheader.Style) (earlier limitheader.Report) 
 
 // Abort is for a request that won't reach its handler. So that nobody is billed for it, it refunds the charges that have a
 // receipt, and permits, which never have one. So it does for Refundable ones. The others count attempts. c may be nil.
+//
+// A charge with a request id stays, because a retry would be served as its duplicate, and never be billed.
 func (c *Charge) Abort(ctx context.Context) {
 	for ; c != nil; c = c.earlier {
-		if c.Decision.Receipt != "" || c.permit != nil || c.request.Refundable {
+		goesBack := c.Decision.Receipt != "" || c.permit != nil || c.request.Refundable
+		if goesBack && c.request.item().RequestID == "" {
 			c.Refund(ctx)
 		}
 	}
@@ -61,10 +66,10 @@ func (c *Charge) Abort(ctx context.Context) {
 
 var errNoRefund = errors.New("the middleware's Taker has no method Refund; pass on that of the client")
 
-// Refund undoes an allowed charge, at most once. It goes on if ctx ends.
+// Refund undoes an allowed charge, at most once. It goes on if ctx ends. A duplicate was paid by another request.
 func (c *Charge) Refund(ctx context.Context) {
 	d, ok := c.Decision.After(time.Since(c.sent))
-	if !ok || !d.Allowed || c.refunded.Swap(true) {
+	if !ok || !d.Allowed || d.Duplicate || c.refunded.Swap(true) {
 		return
 	}
 	err := errNoRefund

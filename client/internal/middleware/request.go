@@ -75,20 +75,41 @@ func (c *Charge) ask(ctx context.Context) (err error) {
 		opts = append(opts, func(item *batcher.Item) { item.Refundable = true })
 	}
 	if r.WantsPermit {
-		withCost := append(slices.Clip(opts), func(item *batcher.Item) { item.Cost = r.Cost })
-		permit, err := r.Taker.(Acquirer).Acquire(ctx, r.Policy, r.Key, withCost...)
-		if err == nil {
-			c.Decision = permit.Decision
-			c.hold(ctx, permit)
-		}
-		if !errors.Is(err, client.ErrInvalidRequest) {
-			return err
-		}
-		// A tier's policy or a key's override may have no concurrency limit. Any other mistake fails the take, too.
-		opts = append(opts, func(item *batcher.Item) { item.Hold = nil })
+		return c.acquire(ctx, slices.Clip(opts))
 	}
 	c.Decision, err = r.Taker.Take(ctx, r.Policy, r.Key, r.Cost, opts...)
 	return err
+}
+
+// acquire asks for a permit. A tier's policy or a key's override may have no concurrency limit, so it makes a take instead
+// if the store refuses the permit, or if a failure rule may apply.
+func (c *Charge) acquire(ctx context.Context, opts []client.TakeOption) error {
+	r := &c.request
+	withCost := func(item *batcher.Item) { item.Cost = r.Cost }
+	permit, permitErr := r.Taker.(Acquirer).Acquire(ctx, r.Policy, r.Key, append(opts, withCost)...)
+	if permitErr == nil {
+		c.Decision = permit.Decision
+		c.hold(ctx, permit)
+		return nil
+	}
+	if !errors.Is(permitErr, client.ErrInvalidRequest) && !IsUnanswered(permitErr) {
+		return permitErr
+	}
+	withoutTTL := func(item *batcher.Item) { item.Hold = nil }
+	d, err := r.Taker.Take(ctx, r.Policy, r.Key, r.Cost, append(opts, withoutTTL)...)
+	if errors.Is(err, client.ErrPermitRequired) {
+		return permitErr
+	}
+	c.Decision = d
+	return err
+}
+
+// item returns what the options say.
+func (r *Request) item() (item batcher.Item) {
+	for _, apply := range r.Options {
+		apply(&item)
+	}
+	return item
 }
 
 // IsSendersFault reports whether a request has failed because of a key or the cost, which its sender may have chosen.
@@ -97,12 +118,8 @@ func (r *Request) IsSendersFault(err error) bool {
 	if !errors.Is(err, client.ErrInvalidRequest) {
 		return errors.Is(err, client.ErrCostExceedsBurst)
 	}
-	var item batcher.Item
-	for _, apply := range r.Options {
-		apply(&item)
-	}
 	hasBadKey := func(b client.Budget) bool { return api.CheckKey(b.Key) != nil }
-	return api.CheckKey(r.Key) != nil || api.CheckCost(r.Cost) != nil || slices.ContainsFunc(item.Also, hasBadKey)
+	return api.CheckKey(r.Key) != nil || api.CheckCost(r.Cost) != nil || slices.ContainsFunc(r.item().Also, hasBadKey)
 }
 
 // hiddenDeadline makes a deadline look like a cancel. So no failure rule decides, and the client gives back what it gets.
