@@ -81,7 +81,9 @@ func TestBothNodeManifestsDescribeTheSamePackage(t *testing.T) {
 	atRoot := strings.ReplaceAll(testutil.ReadFile(t, "../package.json"), "sdk/node/", "")
 	testutil.Must(t, json.Unmarshal([]byte(atRoot), &root))
 	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, "node/package.json")), &own))
-	for _, field := range strings.Fields("name version engines main types typesVersions exports files dependencies") {
+	const fields = "name version engines main types typesVersions exports files " +
+		"dependencies peerDependencies peerDependenciesMeta"
+	for _, field := range strings.Fields(fields) {
 		if string(root[field]) != string(own[field]) {
 			t.Errorf("%s is %s in package.json, but %s in sdk/node/package.json", field, root[field], own[field])
 		}

@@ -11,20 +11,13 @@ export function onAbort(signal: AbortSignal | undefined, callback: () => void): 
   return () => all.delete(callback);
 }
 
-const GRACE_MS = 1000;
-
-/** Lets an aborted call give back what it has got. If that takes long, as in an outage, it goes on unobserved. */
-export async function withGrace<T>(signal: AbortSignal | undefined, call: Promise<T>): Promise<T> {
-  if (!signal) return call;
-  let timer: NodeJS.Timeout | undefined;
-  let stop = () => {};
-  const late = new Promise<never>((_, reject) => {
-    stop = onAbort(signal, () => (timer = setTimeout(reject, GRACE_MS, signal.reason)));
+/**
+ * Rejects as soon as `signal` aborts, while `call` goes on and gives back what it gets. Once it has called `keep`, its
+ * caller waits for it whatever the signal does.
+ */
+export function unlessAborted<T>(signal: AbortSignal | undefined, call: (keep: () => void) => Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const keep = onAbort(signal, () => reject(signal?.reason as Error));
+    void call(keep).then(resolve, reject).finally(keep);
   });
-  try {
-    return await Promise.race([call, late]);
-  } finally {
-    stop();
-    clearTimeout(timer);
-  }
 }

@@ -1,6 +1,7 @@
 import { attemptMs, type Cluster, MIN_ATTEMPT_MS } from "./cluster.js";
 import { type Decision, toDecision, type WireDecision } from "./decision.js";
 import { fromProblem, isOutage, NotAppliedError, OutcomeUnknownError, type Problem, RlstoreError } from "./errors.js";
+import { afterThisTurn } from "./timers.js";
 
 // Batches are small, so that a node works on one while this process handles another. They also fit into a node's limit
 // of 4 MiB, even if each take has MAX_REQUEST_BYTES.
@@ -9,6 +10,8 @@ const MAX_BATCH = 128;
 const MAX_IN_FLIGHT = 16;
 // Takes share a batch only if their timeouts are this close, so that one that is nearly out of time can't rush others.
 const TIMEOUT_SLACK_MS = 50;
+
+export const ASK_FOR_HEADERS: Record<string, string> = { "X-Rlstore-Headers": "true" };
 
 interface Take {
   json: string;
@@ -45,7 +48,7 @@ export class Batcher {
   /** Makes one attempt at a take. */
   take(json: string, wantsHeaders: boolean, deadline: number, sendBy: number, tries: number): Promise<Decision> {
     return new Promise((resolve, reject) => {
-      if (this.#waiting.length === 0) setImmediate(() => this.#flush());
+      if (this.#waiting.length === 0) afterThisTurn(() => this.#flush());
       const since = this.#cluster.clock.now();
       this.#waiting.push({ json, wantsHeaders, since, deadline, sendBy, tries, resolve, reject });
     });
@@ -110,7 +113,7 @@ export class Batcher {
     const { results } = await this.#cluster.post<{ results?: (WireDecision | { error: Problem })[] }>({
       path: "/v1/take/batch",
       body: `{"atomic":${atomic},"requests":[${requests.join(",")}]}`,
-      headers: wantsHeaders ? { "X-Rlstore-Headers": "true" } : undefined,
+      headers: wantsHeaders ? ASK_FOR_HEADERS : undefined,
       timeoutMs,
       sendBy,
       tries,
@@ -122,6 +125,7 @@ export class Batcher {
     const answers = results.map((result) => ("error" in result ? fromProblem(result.error) : toDecision(result)));
     // The node may be cut off from the others.
     if (answers.some((answer) => answer instanceof RlstoreError && isOutage(answer))) this.#cluster.moveOn();
+    if (results.some((result) => "source" in result && result.source === "store")) this.#cluster.outage.served();
     return answers;
   }
 }

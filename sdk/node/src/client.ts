@@ -1,5 +1,5 @@
-import { onAbort, withGrace } from "./abort.js";
-import { Batcher } from "./batcher.js";
+import { onAbort, unlessAborted } from "./abort.js";
+import { ASK_FOR_HEADERS, Batcher } from "./batcher.js";
 import { Cluster, MAX_TIMEOUT_MS, type Repeat } from "./cluster.js";
 import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } from "./credits.js";
 import type { CreditChange, CreditList, CreditOptions } from "./credits.js";
@@ -8,7 +8,7 @@ import type { Decision, Refund, State, WireDecision, WireState } from "./decisio
 import type { ConnectionOptions } from "./endpoint.js";
 import { closedError, DeniedError, isOutage, RlstoreError, throttledWarning } from "./errors.js";
 import { type ClusterEvent, type EventsOptions, EventStream } from "./events.js";
-import { Hold, type Permit, type Reservation } from "./hold.js";
+import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./hold.js";
 import { optionChecker } from "./options.js";
 import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./overrides.js";
 import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
@@ -16,6 +16,8 @@ import type { BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOpt
 import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText } from "./request.js";
 import { toMillis, withField } from "./request.js";
 import { Retries } from "./retries.js";
+import { Rules } from "./rules.js";
+import { findRealTimers, performance } from "./timers.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
 import type { UsageList, UsageOptions } from "./usage.js";
 import { bucketName, Waiting, type WaitOptions } from "./waiting.js";
@@ -53,10 +55,10 @@ export interface ClientOptions extends ConnectionOptions {
   /** How long a call may take, with its retries; 5000 by default, and at most 240000. */
   timeoutMs?: number;
   /**
-   * What a take does if the cluster is unavailable: `closed` (default) throws, and `open` allows it. A take with
-   * `also` passes only if all its policies are `open`, which only a node or an edge can tell.
+   * What a take does if the cluster is unavailable: `closed` (default) throws, and `open` allows it unless it has
+   * `also`. With `policy`, it passes if no node answers and each of its policies was last `off` or `open`.
    */
-  onUnavailable?: "closed" | "open";
+  onUnavailable?: "closed" | "open" | "policy";
   /** Gets the errors that no caller sees, such as those of takes that fail open. By default, they become warnings. */
   onError?: (error: RlstoreError) => void;
 }
@@ -105,16 +107,33 @@ export interface ReservationOptions extends HoldOptions {
   onFailure?: "commit" | "cancel";
 }
 
+/** What this package's middleware needs from a client. It is not for applications, and may change in any release. */
+export interface Internal {
+  /** Makes `close` wait for `work`. */
+  keepOpen<T>(work: () => Promise<T>): Promise<T>;
+  /** Also works while the client closes. */
+  refund(policy: string, key: string, options: RefundOptions): Promise<Refund>;
+  /** Asks for a permit, which fails open like a take. It returns undefined if the policy has no permits for the key. */
+  acquire(policy: string, key: string, options: CostOptions): Promise<{ decision: Decision; hold?: Hold } | undefined>;
+}
+
 /** A client of an rlstore cluster. Share one in your process, so that it can combine takes into batches. */
 export class Client {
   /** {@link ClientOptions.onError}, for middleware. */
   readonly onError: (error: RlstoreError) => void;
+  /** @internal */
+  readonly internal: Internal = {
+    keepOpen: (work) => this.#keepOpen(work),
+    refund: (policy, key, options) => this.#refund(policy, key, options),
+    acquire: (policy, key, options) => this.#track(() => this.#acquire(policy, key, options)),
+  };
 
   readonly #cluster: Cluster;
   readonly #retries: Retries;
   readonly #batchers: Batcher[] = [];
   readonly #waiting: Waiting;
   readonly #failOpen: boolean;
+  readonly #rules?: Rules; // only for `onUnavailable: "policy"`
   readonly #streams = new Set<AbortController>();
   #inFlight = 0;
   #closing?: Promise<void>;
@@ -126,9 +145,12 @@ export class Client {
     if (!Array.isArray(endpoints) || !endpoints.length) throw new TypeError("endpoints must be a list of URLs");
     const inRange = Number.isFinite(timeoutMs) && timeoutMs >= 1 && timeoutMs <= MAX_TIMEOUT_MS;
     if (!inRange) throw new TypeError(`timeoutMs must be a number from 1 to ${MAX_TIMEOUT_MS}`);
-    if (!["closed", "open"].includes(onUnavailable)) throw new TypeError('onUnavailable must be "closed" or "open"');
+    if (!["closed", "open", "policy"].includes(onUnavailable)) {
+      throw new TypeError('onUnavailable must be "closed", "open" or "policy"');
+    }
     this.#cluster = new Cluster(endpoints, timeoutMs, options);
     this.#failOpen = onUnavailable === "open";
+    if (onUnavailable === "policy") this.#rules = new Rules();
     this.onError = onError;
     this.#waiting = new Waiting(onError);
     this.#retries = new Retries(this.#cluster, onError);
@@ -141,7 +163,7 @@ export class Client {
   take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
     warnUnknown.take(options);
     if (options.maxWaitMs === undefined && !options.signal) return this.#track(() => this.#take(policy, key, options));
-    return withGrace(options.signal, this.#track(() => this.#takeInTurn(policy, key, options)));
+    return unlessAborted(options.signal, (keep) => this.#track(() => this.#takeInTurn(policy, key, options, keep)));
   }
 
   #take(policy: string, key: string, options: TakeOptions, maxWaitMs?: number): Promise<Decision> {
@@ -151,18 +173,21 @@ export class Client {
     const attempt = (deadline: number, sendBy: number, tries: number) =>
       batcher.take(json, options.headers ?? false, deadline, sendBy, tries);
     const decision = this.#cluster.retry(repeat, attempt);
-    return this.#failOpen ? decision.catch((error) => this.#allowInOutage(error, options)) : decision;
+    if (!this.#failOpen && !this.#rules) return decision;
+    const take = { policy, key, ...options };
+    return decision.then((answer) => this.#learn(take, answer), (error) => this.#decideInOutage(error, [take]));
   }
 
-  #takeInTurn(policy: string, key: string, options: TakeOptions): Promise<Decision> {
+  #takeInTurn(policy: string, key: string, options: TakeOptions, keep: () => void): Promise<Decision> {
     encodeTake(policy, key, options); // checks them
     const { anonymous, also = [], maxWaitMs = 0, signal } = options;
     const withoutId = { ...options, requestId: undefined }; // its id would bring the old turn back
     return this.#waiting.take(
       [bucketName({ policy, key }, anonymous), ...also.map((each) => bucketName(each))],
-      { maxWaitMs: toMillis("maxWaitMs", maxWaitMs, 0), signal },
+      { maxWaitMs: toMillis("maxWaitMs", maxWaitMs, 0), signal, keep },
       (leftMs, again) => this.#take(policy, key, again ? withoutId : options, leftMs),
-      ({ receipt }) => this.#refund(policy, key, { ...withoutId, receipt }),
+      // Other takes stay charged, because a limit by address should count attempts.
+      async ({ receipt }) => (receipt || maxWaitMs > 0) && this.#refund(policy, key, { ...withoutId, receipt }),
     );
   }
 
@@ -201,7 +226,10 @@ export class Client {
       const repeat = repeatOf(...takes);
       return this.#cluster
         .retry(repeat, (...times) => this.#batcherFor(repeat, false).takeAtomically(requests, headers, ...times))
-        .catch((error) => takes.map((take) => this.#allowInOutage(error, take)));
+        .then(
+          (answers) => answers.map((answer, i) => this.#learn(takes[i]!, answer)),
+          (error) => takes.map(() => this.#decideInOutage(error, takes)),
+        );
     });
     return decisions.catch((error) => takes.map(() => asResult(error)));
   }
@@ -390,7 +418,7 @@ export class Client {
       const { onExpiry = "commit", onFailure = "cancel" } = options;
       check(["commit", "cancel"].includes(onExpiry), 'onExpiry must be "commit" or "cancel"');
       check(["commit", "cancel"].includes(onFailure), 'onFailure must be "commit" or "cancel"');
-      const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options, onExpiry === "cancel");
+      const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options, { onExpiry });
       const commits: Promise<unknown>[] = [];
       const send: Reservation["commit"] = async (cost) => hold.commit(encodeCommit(cost));
       const commit: Reservation["commit"] = (cost) => {
@@ -452,6 +480,7 @@ export class Client {
    * gives up the commits and cancels that are retried in the background, and passes each to `onError`.
    */
   close(): Promise<void> {
+    findRealTimers();
     for (const stream of this.#streams) stream.abort();
     this.#waiting.close();
     this.#closing ??= new Promise<void>((resolve) => {
@@ -461,8 +490,12 @@ export class Client {
     return this.#closing;
   }
 
-  async #track<T>(call: () => Promise<T>): Promise<T> {
-    if (this.#closing) throw closedError();
+  #track<T>(call: () => Promise<T>): Promise<T> {
+    return this.#closing ? Promise.reject(closedError()) : this.#keepOpen(call);
+  }
+
+  async #keepOpen<T>(call: () => Promise<T>): Promise<T> {
+    findRealTimers();
     this.#inFlight++;
     try {
       return await call();
@@ -485,20 +518,41 @@ export class Client {
     return this.#cluster.retry("read-only", () => this.#cluster.post<T>(attempt));
   }
 
-  #allowInOutage(error: unknown, { also }: BudgetOptions): Decision {
-    if (also?.length || !(this.#failOpen && error instanceof RlstoreError && isOutage(error))) throw error;
-    this.onError(error);
-    return openDecision();
+  #learn(take: TakeRequest, decision: Decision): Decision {
+    this.#rules?.learn(take, decision);
+    return decision;
   }
 
-  async #hold(path: string, policy: string, key: string, options: HoldOptions, cancelOnExpiry = false) {
-    const { cost, costs, anonymous, also, priority, ttlMs = 30_000 } = options;
+  /** Decides takes that have failed together, as `onUnavailable` says, or throws their error. */
+  #decideInOutage(error: unknown, takes: readonly TakeRequest[]): Decision {
+    if (!(error instanceof RlstoreError && isOutage(error))) throw error;
+    let decision: Decision | undefined;
+    if (this.#failOpen && !takes.some((take) => take.also?.length)) decision = openDecision();
+    // Any other code is from a node, which has applied the policies' rules itself.
+    else if (error.code === "unavailable") decision = this.#rules?.decide(takes, this.#cluster.outage.durationMs);
+    if (!decision) throw error;
+    this.onError(error);
+    return decision;
+  }
+
+  async #acquire(policy: string, key: string, options: CostOptions): ReturnType<Internal["acquire"]> {
+    try {
+      return await this.#hold("/v1/permits", policy, key, options, { headers: ASK_FOR_HEADERS });
+    } catch (error) {
+      if (error instanceof DeniedError) return { decision: error.decision };
+      if (error instanceof RlstoreError && error.code === "invalid-request") return undefined;
+      return { decision: this.#decideInOutage(error, [{ policy, key, ...options }]) };
+    }
+  }
+
+  async #hold(path: string, policy: string, key: string, options: HoldOptions, extras: HoldExtras = {}) {
+    const { cost, costs, anonymous, also, priority, ttlMs = DEFAULT_TTL_MS } = options;
     type Answer = WireDecision & { reservation_id?: string; permit_id?: string };
     const since = performance.now();
     const request = encode(policy, key, { cost, costs, anonymous, also, priority }, ttlMs);
-    const json = withField(request, "on_expiry", cancelOnExpiry && "cancel");
-    const wire = await this.#cluster.call<Answer>(path, json, "idempotent");
-    const decision = toDecision(wire);
+    const json = withField(request, "on_expiry", extras.onExpiry === "cancel" && "cancel");
+    const wire = await this.#cluster.call<Answer>(path, json, "idempotent", { headers: extras.headers });
+    const decision = this.#learn({ policy, key, anonymous, also }, toDecision(wire));
     if (!decision.allowed) throw new DeniedError(decision, decision.policy ?? policy);
     const id = wire.reservation_id ?? wire.permit_id;
     const owner = `key ${JSON.stringify(key)} of policy ${JSON.stringify(policy)}`;
@@ -506,6 +560,11 @@ export class Client {
     await hold.start(since);
     return { hold, decision };
   }
+}
+
+interface HoldExtras {
+  onExpiry?: "commit" | "cancel";
+  headers?: Record<string, string>;
 }
 
 function repeatOf(...calls: ChargeOptions[]): Repeat {

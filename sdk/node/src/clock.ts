@@ -1,3 +1,5 @@
+import { after, afterThisTurn, performance } from "./timers.js";
+
 // A call gets at least this many turns of the event loop, however long they take. Connecting with TLS needs about six.
 const MIN_TURNS = 20;
 
@@ -9,7 +11,7 @@ const MIN_TURNS = 20;
  */
 export class Clock {
   readonly #maxStepMs: number; // the most that the clock advances between two ticks
-  #ticker?: NodeJS.Timeout;
+  #ticking = false;
   #users = 0;
   #tickedAt = 0; // a time of `performance.now()`
   #time = 0; // this clock's time at that tick
@@ -22,9 +24,9 @@ export class Clock {
   /** Keeps the clock running until the matching {@link release}. An idle client has no timer. */
   acquire(): void {
     this.#users++;
-    if (this.#ticker) return;
+    if (this.#ticking) return;
     this.#tickedAt = performance.now();
-    this.#ticker = setInterval(() => this.#tick(), Math.floor(this.#maxStepMs / 2)).unref();
+    this.#tick();
   }
 
   release(): void {
@@ -43,14 +45,14 @@ export class Clock {
     let canceled = false;
     const check = () => {
       const leftMs = end - this.now();
-      if (leftMs > 0) timer = setTimeout(check, Math.ceil(leftMs));
-      else setImmediate(() => canceled || expire()); // timers run before the loop reads what has arrived
+      if (leftMs > 0) stop = after(Math.ceil(leftMs), check);
+      else afterThisTurn(() => canceled || expire()); // timers run before the loop reads what has arrived
     };
-    let timer = setTimeout(check, ms);
+    let stop = after(ms, check);
     return () => {
       if (!canceled) this.release();
       canceled = true;
-      clearTimeout(timer);
+      stop();
     };
   }
 
@@ -58,8 +60,7 @@ export class Clock {
     const real = performance.now();
     this.#time = this.now(real);
     this.#tickedAt = real;
-    if (this.#users > 0) return;
-    clearInterval(this.#ticker);
-    this.#ticker = undefined;
+    this.#ticking = this.#users > 0;
+    if (this.#ticking) after(Math.floor(this.#maxStepMs / 2), () => this.#tick(), { keepsAlive: false });
   }
 }

@@ -1,11 +1,13 @@
-import { setTimeout as sleep } from "node:timers/promises";
 import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
 import { isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
+import { Outage } from "./outage.js";
+import { performance, sleep } from "./timers.js";
 import { Watch } from "./watch.js";
 
 export const ATTEMPT_MS = 1000; // then another node gets a chance, even if this one says that it is ready
 export const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not applied" into "unknown"
+const SLOW_MS = 300; // an attempt that waits longer may be the first of an outage
 const MAX_PAUSE_MS = 250; // between attempts; short, so that calls go on soon after an election
 
 // A shard forgets a request id after five minutes, and maybe a disposable one after 30 seconds. Retries must end first.
@@ -29,11 +31,13 @@ type Try<T> = (deadline: number, sendBy: number, tries: number) => Promise<T>;
 interface CallOptions {
   method?: string;
   withinMs?: number;
+  headers?: Attempt["headers"];
 }
 
 /** Sends requests to the endpoint that its {@link Watch} chooses, and retries. */
 export class Cluster {
   readonly clock: Clock;
+  readonly outage: Outage;
   readonly timeoutMs: number;
   readonly #endpoints: Endpoint[];
   readonly #watch: Watch;
@@ -42,12 +46,13 @@ export class Cluster {
     this.clock = new Clock(Math.min(timeoutMs, ATTEMPT_MS));
     this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock));
     this.#watch = new Watch(this.#endpoints, this.clock);
+    this.outage = new Outage(this.#endpoints, this.clock);
     this.timeoutMs = timeoutMs;
   }
 
   /** Sends a request, with retries. */
   call<T>(path: string, body: string, repeat: Repeat, options: CallOptions = {}): Promise<T> {
-    const request = { method: options.method, path, body, unsafe: repeat === "unsafe" };
+    const request = { method: options.method, headers: options.headers, path, body, unsafe: repeat === "unsafe" };
     const attempt: Try<T> = (deadline, sendBy, tries) =>
       this.post({ ...request, timeoutMs: attemptMs(deadline, this.clock.now()), sendBy, tries });
     return this.retry(repeat, attempt, options.withinMs);
@@ -61,14 +66,15 @@ export class Cluster {
   /** Sends a request once. If that fails because of the node, the next request goes to another one. */
   async post<T>(attempt: Attempt): Promise<T> {
     const watch = this.#watch;
-    const endpoint = watch.current;
+    const endpoint = this.#choose();
     const start = this.clock.now();
     // Behind one address, a long listing looks like a silent node.
     const mustStay = attempt.timeoutMs > ATTEMPT_MS && this.#endpoints.length === 1;
-    const shouldLeave = mustStay ? undefined : () => watch.shouldLeave(endpoint, start, attempt.tries ?? 0);
+    const shouldLeave = mustStay ? undefined : () => this.#shouldLeave(endpoint, start, attempt.tries ?? 0);
     try {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
       watch.answered(endpoint, start);
+      this.outage.answered();
       return answer;
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
@@ -89,7 +95,7 @@ export class Cluster {
 
   /**
    * Repeats `attempt` until it succeeds, fails for good, or the time is up. `withinMs` can shorten that time. Like the
-   * life of a request id, it also passes while the event loop is blocked.
+   * life of a request id, it also passes while the event loop is blocked. In an outage, there is only one attempt.
    */
   async retry<T>(repeat: Repeat, attempt: Try<T>, withinMs: number = Infinity): Promise<T> {
     this.clock.acquire();
@@ -110,7 +116,10 @@ export class Cluster {
           if (error.code === "too-many-requests") overQuota = error;
           const hasOtherNode = isUnanswered(error) && failures < this.#endpoints.length;
           const pauseMs = hasOtherNode ? 0 : Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
-          const late = Math.min(deadline - this.clock.now(), sendBy - performance.now()) - pauseMs < MIN_ATTEMPT_MS;
+          const timedOut = deadline - this.clock.now() - pauseMs < MIN_ATTEMPT_MS;
+          const hadFullTime = withinMs >= this.timeoutMs;
+          if (timedOut && hadFullTime && isOutage(overQuota ?? error)) this.outage.timedOut();
+          const late = timedOut || sendBy - performance.now() - pauseMs < MIN_ATTEMPT_MS || this.outage.isOn;
           const wrongCa = error.code === "tls" && failures >= this.#endpoints.length;
           if (!error.retryable || wrongCa || late || (unknown && repeat === "unsafe")) {
             throw withOutcome(overQuota && isOutage(error) ? overQuota : error, unknown);
@@ -124,7 +133,23 @@ export class Cluster {
   }
 
   close(): void {
+    this.outage.close();
     for (const endpoint of this.#endpoints) endpoint.close();
+  }
+
+  /** In an outage, only a node that answers probes is worth asking. */
+  #choose(): Endpoint {
+    if (!this.outage.isOn) return this.#watch.current;
+    const endpoint = this.startingWith().find((each) => this.outage.answering.has(each));
+    if (endpoint) return endpoint;
+    const message = "no node answers, so the call was not sent; the client keeps looking for one";
+    throw new NotAppliedError("unavailable", message, { retryable: true });
+  }
+
+  #shouldLeave(endpoint: Endpoint, start: number, tries: number): boolean {
+    if (this.outage.isOn) return !this.outage.answering.has(endpoint);
+    if (this.clock.now() - start > SLOW_MS) this.outage.suspect();
+    return this.#watch.shouldLeave(endpoint, start, tries);
   }
 }
 

@@ -72,6 +72,18 @@ export interface WireState extends WireLimit {
   budgets?: (WireState & { policy: string; key: string })[];
   policy?: string;
   key?: string;
+  on_unavailable?: "open" | "local";
+  on_unavailable_for_ms?: number;
+}
+
+/** What the X-RateLimit headers say about a decision, or would say. */
+export interface Tightest {
+  limit: number;
+  remaining: number;
+  reset_seconds: number;
+  reset_at: number;
+  unit?: string;
+  unenforced?: boolean;
 }
 
 export interface WireDecision extends WireState {
@@ -81,6 +93,7 @@ export interface WireDecision extends WireState {
   duplicate: boolean;
   receipt?: string;
   headers?: Record<string, string>;
+  tightest?: Tightest;
   wait_ms?: number;
   commit?: { shard: number; time_ns: number };
 }
@@ -120,7 +133,14 @@ export function toDecision(wire: WireDecision): Decision {
   if (wire.wait_ms && wire.commit) {
     turns.set(decision, { waitMs: wire.wait_ms, shard: wire.commit.shard, timeMs: wire.commit.time_ns / 1e6 });
   }
-  return decision;
+  return Object.defineProperty(decision, WIRE, { value: wire });
+}
+
+const WIRE = Symbol.for("rlstore.wire"); // the same if a process loads the package twice
+
+/** Returns a decision as its node sent it, with the fields that only this package needs. */
+export function wireOf(decision: Decision): WireDecision | undefined {
+  return Reflect.get(decision, WIRE) as WireDecision | undefined;
 }
 
 /** The receipt that nodes, too, give a take that has passed uncounted in an outage. */
@@ -131,6 +151,12 @@ const openState: WireState = { limit: 0, remaining: 0, retry_after_ms: 0, reset_
 /** Returns the decision of a client that fails open. */
 export function openDecision(): Decision {
   return toDecision({ ...openState, allowed: true, shadowed: false, duplicate: false, receipt: OPEN_RECEIPT });
+}
+
+/** Returns the decision for a banned or denied key in an outage. Nodes, too, give it a wait of a minute. */
+export function overrideDenial(): Decision {
+  const state = { ...openState, retry_after_ms: 60_000, reset_after_ms: 60_000, source: "override" } as const;
+  return toDecision({ ...state, allowed: false, shadowed: false, duplicate: false });
 }
 
 /** Returns the answer to a refund with {@link OPEN_RECEIPT}. */

@@ -5,6 +5,7 @@ import { urlToHttpOptions } from "node:url";
 import type { Clock } from "./clock.js";
 import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type RlstoreError } from "./errors.js";
 import { Lookup } from "./lookup.js";
+import { after, performance } from "./timers.js";
 
 export interface ConnectionOptions {
   /** An access token. */
@@ -129,12 +130,13 @@ export class Endpoint {
       let phase: "connecting" | "handshake" | "sent" = "connecting";
       const watch = () => {
         const mustStay = unsafe && phase === "sent";
-        if (shouldLeave?.() && !mustStay) request.destroy(new Error("another node answers sooner"));
+        if (shouldLeave?.() && !mustStay) request.destroy(new Error("the node is silent"));
+        else stopWatching = after(WATCH_INTERVAL_MS, watch);
       };
-      const watching = shouldLeave && setInterval(watch, WATCH_INTERVAL_MS);
+      let stopWatching = shouldLeave && after(WATCH_INTERVAL_MS, watch);
       const stopTimers = () => {
         stopExpiry();
-        clearInterval(watching);
+        stopWatching?.();
       };
       const fail = (cause: NodeJS.ErrnoException) => {
         stopTimers();

@@ -1,4 +1,5 @@
 import type { Decision } from "./decision.js";
+import { performance } from "./timers.js";
 
 /** Whether a failed call had an effect: `not_applied` means no, and `unknown` means maybe. */
 export type Outcome = "not_applied" | "unknown";
@@ -91,17 +92,23 @@ export function fromProblem({ code, title, detail, outcome, retryable }: Problem
   return new Kind(code, detail ?? title, { retryable });
 }
 
+/** Returns the same kind of error with another message. */
+export function reworded(cause: RlstoreError, message: string): RlstoreError {
+  const Kind = cause.outcome === "not_applied" ? NotAppliedError : OutcomeUnknownError;
+  return new Kind(cause.code, message, { retryable: cause.retryable, cause });
+}
+
 /** Reports whether the cluster couldn't decide. A caller over its quota is no outage: its users could cause that. */
 export function isOutage(error: RlstoreError): boolean {
   return error.retryable && error.code !== "too-many-requests" && error.code !== "tls";
 }
 
-/** Returns a function that emits at most one warning in 10 seconds, because in an outage every call has an error. */
+/** Returns a function that emits one warning per code in 10 seconds, because in an outage every call has an error. */
 export function throttledWarning(): (error: RlstoreError) => void {
-  let next = 0;
+  const next = new Map<string, number>();
   return (error) => {
-    if (performance.now() < next) return;
-    next = performance.now() + 10_000;
+    if (performance.now() < (next.get(error.code) ?? 0)) return;
+    next.set(error.code, performance.now() + 10_000);
     process.emitWarning(error.message, { type: "RlstoreWarning", code: error.code });
   };
 }

@@ -1,8 +1,9 @@
 import type { IncomingMessage } from "node:http";
-import { setTimeout as sleep } from "node:timers/promises";
+import { unlessAborted } from "./abort.js";
 import { ATTEMPT_MS, type Cluster } from "./cluster.js";
 import type { Endpoint } from "./endpoint.js";
 import { RlstoreError } from "./errors.js";
+import { performance, sleep } from "./timers.js";
 
 export interface EventsOptions {
   /** Start with the events that a node remembers, which are the last 1024. */
@@ -62,7 +63,7 @@ export class EventStream {
         downSince = performance.now();
         this.#onError(opened);
       }
-      await sleep(this.#pauseMs, undefined, { signal: this.#signal }).catch(() => {});
+      await unlessAborted(this.#signal, () => sleep(this.#pauseMs)).catch(() => {});
       this.#pauseMs = Math.min(2 * this.#pauseMs, MAX_PAUSE_MS);
     }
   }

@@ -4,9 +4,11 @@ import type { Request, Response } from "express";
 import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 import type { Client, ResetOptions } from "./client.js";
 import type { Decision, LimitState, State } from "./decision.js";
+import { setHeaders } from "./headers.js";
 import { addressKey, toKey } from "./keys.js";
-import { setHeaders } from "./middleware.js";
+import { refundsOf, type Take, wasCharged } from "./refunds.js";
 import type { KeyOptions } from "./request.js";
+import { performance } from "./timers.js";
 
 /**
  * Returns options for express-rate-limit that make rlstore its store: `rateLimit(withPolicy(client, "api"))`. The limit
@@ -37,15 +39,6 @@ export function withPolicy(
 
 const usesOurNetworks = (options: Partial<Options>) => !options.keyGenerator && options.ipv6Subnet === undefined;
 
-// A refund needs time to reach its shard, so none is sent this close to the end of a window.
-const REFUND_MARGIN_MS = 100;
-
-interface Take {
-  key: string;
-  decision: Decision;
-  since: number; // the time of `performance.now()` before it was sent, so its window can't seem to end too late
-}
-
 class PolicyStore implements Store {
   readonly prefix: string; // the policy's name; express-rate-limit reads it to tell stores apart
 
@@ -69,7 +62,7 @@ class PolicyStore implements Store {
     const decision = await this.#client.take(this.prefix, key, { ...this.#options, headers: true });
     // express-rate-limit denies a request if it has more hits than the limit.
     const hits = decision.allowed ? Math.max(usedOf(decision), 1) : limitOf(decision) + 1;
-    const select = () => (this.#current = { key, decision, since });
+    const select = () => (this.#current = { policy: this.prefix, key, options: this.#options, decision, since });
     return {
       resetTime: new Date(Date.now() + waitMsOf(decision)),
       // express-rate-limit reads this and then calls `limit`, without an await. Nothing else links the two calls.
@@ -86,7 +79,8 @@ class PolicyStore implements Store {
     const { decision } = take;
     const headers = headersOf(decision, this.#wanted);
     setHeaders(headers, (name) => response.getHeader(name), (name, value) => response.setHeader(name, value));
-    if (wasCharged(decision) && (this.#wanted.skipFailedRequests || this.#wanted.skipSuccessfulRequests)) {
+    const skips = this.#wanted.skipFailedRequests || this.#wanted.skipSuccessfulRequests;
+    if (skips && wasCharged(decision)) {
       finished(response, () => void this.#refundIfSkipped(take, request, response).catch(this.#client.onError));
     }
     return limitOf(decision);
@@ -119,35 +113,13 @@ class PolicyStore implements Store {
     const answered = response.writableEnded || response.headersSent;
     const failed = !answered || !(await requestWasSuccessful(request, response));
     const skipped = failed ? skip.skipFailedRequests : skip.skipSuccessfulRequests && response.writableEnded;
-    if (skipped) await this.#refund(take);
-  }
-
-  /** Refunds only the limits that still count the take. A later window would get a token that it never spent. */
-  async #refund({ key, decision, since }: Take): Promise<void> {
-    if (decision.receipt) {
-      // The store sees to that itself, and takes back the usage even if its window has ended.
-      await this.#client.refund(this.prefix, key, { ...this.#options, receipt: decision.receipt });
-      return;
-    }
-    const elapsedMs = performance.now() - since;
-    // A shadow limit that has a wait was not charged.
-    const counts = (limit: LimitState) => !limit.retryAfterMs && limit.resetAfterMs - elapsedMs > REFUND_MARGIN_MS;
-    const limits: LimitState[] = decision.limits.length > 0 ? decision.limits : [decision];
-    const counting = limits.filter(counts);
-    if (counting.length === 0) return;
-    const withinMs = Math.min(...counting.map((limit) => limit.resetAfterMs)) - elapsedMs;
-    const ended = decision.limits.filter((limit) => !counts(limit));
-    const costs = ended.length > 0 ? Object.fromEntries(ended.map(({ name }) => [name, 0])) : undefined;
-    await this.#client.refund(this.prefix, key, { ...this.#options, costs, withinMs });
+    if (skipped) await Promise.all(refundsOf(take).map((refund) => this.#client.refund(...refund)));
   }
 }
 
 const limitOf = (state: LimitState) => Math.max(state.limit, 1); // a decision without a bucket has the limit 0
 const usedOf = (state: State) => state.limit - state.remaining;
 const waitMsOf = (decision: Decision) => (decision.allowed ? decision.resetAfterMs : decision.retryAfterMs);
-// A shadowed take may have charged no limit, but with a receipt, it counts as usage.
-const wasCharged = ({ allowed, shadowed, shadowedBy, receipt, source }: Decision) =>
-  allowed && (!shadowed || !!shadowedBy || !!receipt) && ["store", "overflow", "lease", "soft"].includes(source);
 
 /**
  * Returns the limit for headers that can describe only one. It comes from the node's `RateLimit` header, because a

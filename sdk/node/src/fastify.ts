@@ -1,20 +1,38 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Client } from "./client.js";
-import { limiter, type MiddlewareOptions, setHeaders } from "./middleware.js";
+import type { Decision } from "./decision.js";
+import { Limiter, type MiddlewareOptions } from "./middleware.js";
+import { admit } from "./node-http.js";
 
 type Args = [request: FastifyRequest, reply: FastifyReply];
 
-export type RateLimitOptions = MiddlewareOptions<Args>;
+export interface RateLimitOptions extends MiddlewareOptions<Args> {
+  /**
+   * Answers a denied request like a handler: it sends, returns or throws. The reply already has the status 429,
+   * `Retry-After` and the `RateLimit` headers.
+   */
+  onDenied?: (decision: Decision, ...args: Args) => unknown;
+}
 
 /**
  * Returns a hook for Fastify's `onRequest` or `preHandler`. A request's address is `request.ip`, which follows the
  * setting `trustProxy`.
  */
 export function rateLimit(client: Client, options: RateLimitOptions): (...args: Args) => Promise<unknown> {
-  const decide = limiter(client, options, (request) => request.ip);
+  const limiter = new Limiter<Args>(client, options, (request) => request.ip);
+  const { onDenied } = options;
   return async (request, reply) => {
-    const { headers, refusal } = await decide(request, reply);
-    setHeaders(headers, (name) => reply.getHeader(name), (name, value) => reply.header(name, value));
-    return refusal && reply.code(refusal.status).send(refusal.body);
+    const refusal = await admit(limiter, request, reply);
+    if (!refusal || reply.sent) return;
+    reply.code(refusal.status);
+    if (refusal.denial && onDenied) {
+      const payload = await onDenied(refusal.denial, request, reply);
+      if (payload !== undefined) reply.send(payload);
+    } else {
+      reply.headers(refusal.headers).send(refusal.body);
+    }
+    await reply;
+    // If the caller hangs up during an `onSend` hook, the reply counts as unsent, and Fastify would run the handler.
+    if (!reply.sent) reply.hijack();
   };
 }

@@ -3,6 +3,9 @@ import type { Decision } from "./decision.js";
 import { OutcomeUnknownError, type RlstoreError } from "./errors.js";
 import type { Costs } from "./request.js";
 import { type Ending, finalError, type Retries } from "./retries.js";
+import { after, afterThisTurn, type Cancel, performance } from "./timers.js";
+
+export const DEFAULT_TTL_MS = 30_000;
 
 /** Allows one piece of work under a concurrency limit. */
 export interface Permit {
@@ -45,8 +48,8 @@ export class Hold {
   readonly #path: string | undefined; // undefined if the cluster holds nothing, because enforcement is off
   readonly #ttlMs: number;
   readonly #lost = new AbortController();
-  #renewal?: NodeJS.Timeout;
-  #expiry?: NodeJS.Timeout;
+  #cancelRenewal?: Cancel;
+  #cancelExpiry?: Cancel;
   #renewedAt = 0; // a time of `performance.now()`
   #ended = false;
   #ending?: Ending; // the latest commit or cancel
@@ -104,6 +107,12 @@ export class Hold {
     await this.#call("release", "");
   }
 
+  /** Renews one last time, so that it expires after a whole TTL. If that fails, it only expires a little sooner. */
+  async linger(): Promise<void> {
+    this.stop();
+    await this.#renew().catch(() => {});
+  }
+
   /** Whether a commit or cancel goes on in the background. */
   get retrying(): boolean {
     return this.#ending !== undefined && this.#retries.has(this.#ending);
@@ -112,8 +121,8 @@ export class Hold {
   /** Stops the renewals. */
   stop(): void {
     this.#ended = true;
-    clearTimeout(this.#renewal);
-    clearTimeout(this.#expiry);
+    this.#cancelRenewal?.();
+    this.#cancelExpiry?.();
   }
 
   /** Sends a commit or cancel, in place of any that is still being retried. */
@@ -147,12 +156,12 @@ export class Hold {
     if (this.#ended) return;
     const leftMs = since + this.#ttlMs - performance.now();
     // The TTL also passes while the event loop is blocked. But a renewal's answer may have arrived, so read it first.
-    const expire = () => setImmediate(() => {
+    const expire = () => afterThisTurn(() => {
       if (this.#renewedAt !== since) return;
       this.#lose(new OutcomeUnknownError("unavailable", "no renewal succeeded within the TTL"));
     });
-    clearTimeout(this.#expiry);
-    this.#expiry = setTimeout(expire, Math.max(leftMs, 0));
+    this.#cancelExpiry?.();
+    this.#cancelExpiry = after(Math.max(leftMs, 0), expire);
     this.#renewIn(Math.max(leftMs / 3, 0));
   }
 
@@ -161,8 +170,8 @@ export class Hold {
       if (!error.retryable) this.#lose(error);
       else if (!this.#ended) this.#renewIn(Math.min(this.#ttlMs / 10, 1000));
     };
-    clearTimeout(this.#renewal);
-    this.#renewal = setTimeout(() => void this.#renew().catch(failed), delayMs);
+    this.#cancelRenewal?.();
+    this.#cancelRenewal = after(delayMs, () => void this.#renew().catch(failed));
   }
 
   #lose(reason: RlstoreError): void {

@@ -1,3 +1,4 @@
+import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
 import { isIPv4, isIPv6 } from "node:net";
 import { inspect } from "node:util";
@@ -28,11 +29,33 @@ export function addressKey(address: string | null | undefined): string | undefin
   return `${shortest(`${groups.slice(0, 4).join(":")}::`)}/64`;
 }
 
+/** What frameworks and databases use as an id. An object, such as a UUID or an ObjectId, needs a `toString`. */
+export type Id = string | number | bigint | Uint8Array | { toString(): string };
+
+/** Returns an id as text, or undefined if it is none. Bytes that aren't text, as in a binary UUID, become hex. */
+export function idToKey(id: unknown): string | undefined {
+  if (typeof id === "string") return id;
+  // Several users may round to one unsafe number.
+  if (typeof id === "bigint" || Number.isSafeInteger(id)) return String(id);
+  if (id instanceof Uint8Array) {
+    const bytes = Buffer.from(id);
+    return bytes.toString(isUtf8(bytes) && !NOT_IN_KEYS.test(bytes.toString()) ? "utf8" : "hex");
+  }
+  const text = typeof id === "object" && !Array.isArray(id) ? (id as Id | null)?.toString?.() : undefined;
+  return text && /^[\w-]+$/.test(text) ? text : undefined; // not "[object Object]", a date or a whole document
+}
+
+// Cc is the control characters, and Cs is halves of surrogate pairs, which only UTF-16 keeps apart.
+const NOT_IN_KEYS = /[\p{Cc}\p{Cs}]/u;
+
+export function isValidKey(text: string): boolean {
+  return text !== "" && Buffer.byteLength(text) <= 512 && !NOT_IN_KEYS.test(text);
+}
+
 /** Turns any value into a valid key. A valid key stays as it is, and text that a node would refuse is hashed. */
 export function toKey(value: unknown): string {
   const text = describe(value);
-  // Cc is the control characters, and Cs is halves of surrogate pairs, which only UTF-16 keeps apart.
-  if (text !== "" && Buffer.byteLength(text) <= 512 && !/[\p{Cc}\p{Cs}]/u.test(text)) return text;
+  if (isValidKey(text)) return text;
   return `sha256:${createHash("sha256").update(text, "utf16le").digest("hex")}`;
 }
 

@@ -1,5 +1,6 @@
 import dns from "node:dns";
 import type { LookupFunction } from "node:net";
+import { performance } from "./timers.js";
 
 type Result = Parameters<Parameters<LookupFunction>[2]>;
 

@@ -1,109 +1,216 @@
+import { inspect } from "node:util";
+import { Charge, waitForReturns } from "./charge.js";
 import type { Client } from "./client.js";
-import { RlstoreError } from "./errors.js";
-import { addressKey } from "./keys.js";
+import type { Decision } from "./decision.js";
+import { NotAppliedError, reworded, RlstoreError } from "./errors.js";
+import { HeaderReport, type HeaderValues } from "./headers.js";
+import type { Hold } from "./hold.js";
+import { addressKey, type Id, idToKey, isValidKey } from "./keys.js";
 import { optionChecker } from "./options.js";
-import type { Budget } from "./request.js";
+import type { Take } from "./refunds.js";
+import { check, checkPolicy, isCount } from "./request.js";
+import { performance } from "./timers.js";
 
-type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
+export type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
+
+type Budgets = readonly { policy: string; key: Id }[];
 
 /** The options of all middleware. Its functions get the framework's request. */
 export interface MiddlewareOptions<Args extends unknown[]> {
   policy: string | Getter<Args, string>;
   /**
    * Whose bucket to charge. Requests without a key are charged to their address, anonymously. Return a key only
-   * after you have verified it, or callers can invent keys to get new buckets. A safe integer or a bigint is the same
-   * key as its decimal digits.
+   * after you have verified it, or callers can invent keys to get new buckets. An id is the same key as its text.
    */
-  key?: Getter<Args, string | number | bigint | null | undefined>;
+  key?: Getter<Args, Id | null | undefined>;
   /** Tokens per request; 1 by default. Requests that cost 0 pass without a take. */
   cost?: number | Getter<Args, number>;
   /** Further budgets that a request must fit, such as its team's. All keys need the same `{tag}`. */
-  also?: readonly Budget[] | Getter<Args, readonly Budget[] | undefined>;
+  also?: Budgets | Getter<Args, Budgets | undefined>;
   /** Whether a request may use the headroom of its limits. */
   priority?: boolean | Getter<Args, boolean | undefined>;
   /** Lets some requests pass without a take, such as health checks. */
   skip?: Getter<Args, boolean>;
+  /** Gives the tokens back for some statuses. It isn't asked if the caller hangs up before the handler has set one. */
+  refundIf?: Getter<[status: number, request: Args[0]], boolean>;
+  /** Holds a permit of the policy's concurrency limit until both the handler and the response have ended. */
+  permit?: boolean;
 }
 
-/** The headers for the response. With `refusal`, the request must not reach its handler. */
+/** The response to a request that must not reach its handler. */
+export interface Refusal {
+  status: number;
+  headers: HeaderValues;
+  body: string;
+  /** Only with status 429, for `onDenied`. */
+  denial?: Decision;
+}
+
+/** A request passes unless it has a `refusal`. It has no `charge` if the middleware has skipped it. */
 export interface Verdict {
-  headers: Record<string, string>;
-  refusal?: { status: number; body: string };
+  charge?: Charge;
+  refusal?: Refusal;
 }
 
-const warnUnknown = optionChecker("rateLimit", ["policy", "key", "cost", "also", "priority", "skip"]);
+/** What the middlewares of one request share, so that they act as one. */
+export class Stack {
+  readonly headers: HeaderReport = new HeaderReport();
+  readonly charges: Charge[] = [];
+  readonly hasLeft: () => boolean;
 
-const INVALID = "The request has an invalid rate limit key or cost";
-const QUOTA_EXCEEDED = "https://iana.org/assignments/http-problem-types#quota-exceeded";
+  /** `hasLeft` reports whether the caller has hung up. */
+  constructor(hasLeft: () => boolean) {
+    this.hasLeft = hasLeft;
+  }
+
+  async giveBack(): Promise<void> {
+    await Promise.all(this.charges.map((charge) => charge.giveBack()));
+  }
+}
+
+/** The property of a request that has its {@link Stack}. It is the same if a process loads the package twice. */
+export const STACK: symbol = Symbol.for("rlstore.stack");
+
+/** Nobody reads this response, but a log may show nginx's status for a caller who has hung up. */
+export const LEFT: Refusal = refusal(499, "The caller has hung up");
+
+const INVALID = refusal(400, "The request has an invalid rate limit key or cost");
+const UNIDENTIFIED = refusal(400, "The request does not identify its sender");
+const MISCONFIGURED = refusal(500, "Rate limiting is misconfigured");
+const UNAVAILABLE = refusal(503, "Rate limiting is unavailable; retry later", { "Retry-After": "1" });
+const DENIED = refusal(429, "Quota exceeded", {}, "https://iana.org/assignments/http-problem-types#quota-exceeded");
 const UNKNOWN_SENDER = "unknown"; // the key of all requests that have neither a key nor an address
 
-/**
- * Returns the function that decides each request, which is the same in every framework. Without `address`, a request
- * needs a key.
- */
-export function limiter<Args extends unknown[]>(
-  client: Client,
-  settings: MiddlewareOptions<Args>,
-  address?: Getter<Args, string | null | undefined>,
-): (...args: Args) => Promise<Verdict> {
-  warnUnknown(settings);
-  const { policy, key, cost = 1, also, priority, skip } = settings;
-  if (!policy) throw new TypeError("the middleware needs a policy");
-  let warned = false;
-  const unknownSender = () => {
-    const message = `a request has no key and no IP address, so all such requests share the key "${UNKNOWN_SENDER}"; ` +
-      "behind a proxy, let the framework trust it";
-    if (!warned) process.emitWarning(message, { type: "RlstoreWarning", code: "unknown-sender" });
-    warned = true;
-    return UNKNOWN_SENDER;
-  };
-  return async (...args) => {
-    if (await skip?.(...args)) return { headers: {} };
+const OPTIONS = ["policy", "key", "cost", "also", "priority", "skip", "refundIf", "permit", "onDenied"];
+const warnUnknown = optionChecker("rateLimit", OPTIONS);
+
+/** A key or cost that the request's sender may have chosen. All other invalid input is the programmer's mistake. */
+class SendersError extends NotAppliedError {}
+
+/** What the application's functions say about a request, before it is checked. */
+interface Wish {
+  policy: string;
+  id: unknown;
+  anonymous: boolean;
+  cost: number;
+  also?: Budgets;
+  priority?: boolean;
+}
+
+/** Decides requests, the same way in every framework. */
+export class Limiter<Args extends unknown[]> {
+  readonly #client: Client;
+  readonly #options: MiddlewareOptions<Args>;
+  readonly #address?: Getter<Args, string | null | undefined>;
+  #warned = false;
+
+  /** Without `address`, a request needs a key. */
+  constructor(client: Client, options: MiddlewareOptions<Args>, address?: Getter<Args, string | null | undefined>) {
+    warnUnknown(options);
+    if (!options.policy) throw new TypeError("the middleware needs a policy");
+    this.#client = client;
+    this.#options = { ...options };
+    this.#address = address;
+  }
+
+  /** Unless the request passes, this gives back its earlier charges. It throws if a function of the options does. */
+  decide(stack: Stack, args: Args): Promise<Verdict> {
+    return this.#client.internal.keepOpen(async () => {
+      try {
+        if (await this.#options.skip?.(...args)) return {};
+        const verdict = await this.#decide(stack, args);
+        if (!verdict.refusal && !stack.hasLeft()) return verdict;
+        await stack.giveBack();
+        return stack.hasLeft() ? { refusal: LEFT } : verdict;
+      } catch (error) {
+        await stack.giveBack();
+        if (stack.hasLeft()) return { refusal: LEFT };
+        throw error;
+      }
+    });
+  }
+
+  async #decide(stack: Stack, args: Args): Promise<Verdict> {
+    const { policy, key, cost = 1, also, priority, refundIf } = this.#options;
     const tokens = typeof cost === "function" ? await cost(...args) : cost;
-    if (tokens === 0) return { headers: {} };
-    const id = await key?.(...args);
-    // Several users may round to one unsafe number, and NaN must not fall back to the address.
-    if (typeof id === "number" && !Number.isSafeInteger(id)) return refuse(400, INVALID);
-    const identity = typeof id === "number" || typeof id === "bigint" ? String(id) : id;
-    const bucket = identity || (address && (addressKey(await address(...args)) ?? unknownSender()));
-    if (!bucket) return refuse(400, "The request does not identify its sender");
-    const name = typeof policy === "function" ? await policy(...args) : policy;
-    const options = {
+    if (tokens === 0) return {};
+    const identity = await key?.(...args);
+    if (stack.hasLeft()) return { refusal: LEFT }; // and its address is gone
+    const anonymous = isMissing(identity);
+    if (anonymous && !this.#address) return { refusal: UNIDENTIFIED };
+    const wish = {
+      id: anonymous ? (addressKey(await this.#address?.(...args)) ?? this.#unknownSender()) : identity,
+      anonymous,
       cost: tokens,
+      policy: typeof policy === "function" ? await policy(...args) : policy,
       also: typeof also === "function" ? await also(...args) : also,
       priority: typeof priority === "function" ? await priority(...args) : priority,
-      anonymous: !identity,
-      headers: true,
     };
     try {
-      const { allowed, headers } = await client.take(name, bucket, options);
-      return allowed ? { headers } : refuse(429, "Quota exceeded", headers, QUOTA_EXCEEDED);
+      const { take, hold } = await this.#take(wish);
+      stack.headers.add(take.policy, take.decision);
+      if (!take.decision.allowed) return { refusal: { ...DENIED, denial: take.decision } };
+      const charge = new Charge(this.#client, take, hold, refundIf && ((status) => refundIf(status, args[0])));
+      stack.charges.push(charge);
+      return { charge };
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
-      client.onError(error);
-      if (["invalid-request", "cost-exceeds-burst"].includes(error.code)) return refuse(400, INVALID);
-      if (!error.retryable && error.code !== "closed") return refuse(500, "Rate limiting is misconfigured");
-      return refuse(503, "Rate limiting is unavailable; retry later", { "Retry-After": "1" });
+      const advice = `policy ${JSON.stringify(wish.policy)} has a concurrency limit; give its middleware permit: true`;
+      this.#client.onError(error.code === "permit-required" ? reworded(error, advice) : error);
+      return { refusal: refusalFor(error) };
     }
-  };
-}
-
-/** Answers with a problem document (RFC 9457). End users see it, so it names no key or policy. */
-function refuse(status: number, title: string, headers: Verdict["headers"] = {}, type?: string): Verdict {
-  return {
-    headers: { ...headers, "Content-Type": "application/problem+json", "Cache-Control": "no-store" },
-    refusal: { status, body: JSON.stringify({ type, title, status }) },
-  };
-}
-
-/** Calls `set` for each header. The `RateLimit` headers are lists, so they keep what other middleware has set. */
-export function setHeaders(
-  headers: Verdict["headers"],
-  get: (name: string) => string | number | string[] | null | undefined,
-  set: (name: string, value: string) => unknown,
-): void {
-  for (const [name, value] of Object.entries(headers)) {
-    const before = /^RateLimit(-Policy)?$/.test(name) && get(name);
-    set(name, before ? `${String(before)}, ${value}` : value);
   }
+
+  async #take({ policy, id, anonymous, cost, also, priority }: Wish): Promise<{ take: Take; hold?: Hold }> {
+    checkPolicy(policy);
+    const key = keyOf(id);
+    const mayBeSenders = typeof cost === "number" && typeof this.#options.cost === "function";
+    if (mayBeSenders && !isCount(cost, 1)) throw new SendersError("invalid-request", `the cost ${cost} is invalid`);
+    check(also === undefined || Array.isArray(also), "also must be a list of budgets");
+    const budgets = also?.map((each) => ({ policy: each?.policy, key: keyOf(each?.key) }));
+    const options = { cost, anonymous, also: budgets, priority, headers: true };
+    await waitForReturns({ policy, key }, options);
+    const since = performance.now();
+    const permit = this.#options.permit ? await this.#client.internal.acquire(policy, key, options) : undefined;
+    const decision = permit?.decision ?? (await this.#client.take(policy, key, options));
+    return { take: { policy, key, options, decision, since }, hold: permit?.hold };
+  }
+
+  #unknownSender(): string {
+    const message = `a request has no key and no IP address, so all such requests share the key "${UNKNOWN_SENDER}"; ` +
+      "behind a proxy, let the framework trust it";
+    if (!this.#warned) process.emitWarning(message, { type: "RlstoreWarning", code: "unknown-sender" });
+    this.#warned = true;
+    return UNKNOWN_SENDER;
+  }
+}
+
+/** 0 is an id, and NaN must not fall back to the address. */
+function isMissing(id: unknown): boolean {
+  return id instanceof Uint8Array ? id.length === 0 : !id && typeof id !== "number" && typeof id !== "bigint";
+}
+
+function keyOf(id: unknown): string {
+  const key = idToKey(id);
+  if (key !== undefined && isValidKey(key)) return key;
+  // A sender can repeat a query parameter, which makes an array, or send digits that make no safe integer.
+  if (key || typeof id === "number" || Array.isArray(id)) {
+    throw new SendersError("invalid-request", "a key must be one id of up to 512 bytes, without control characters");
+  }
+  const found = inspect(id, { depth: -1 }); // its fields may be secret
+  throw new NotAppliedError("invalid-request", `a key must be text, bytes, an integer or an id object, not ${found}`);
+}
+
+function refusalFor(error: RlstoreError): Refusal {
+  if (error instanceof SendersError || error.code === "cost-exceeds-burst") return INVALID;
+  return error.retryable || error.code === "closed" ? UNAVAILABLE : MISCONFIGURED;
+}
+
+/** Returns a problem document (RFC 9457). End users see it, so it names no key or policy. */
+function refusal(status: number, title: string, headers: HeaderValues = {}, type?: string): Refusal {
+  return {
+    status,
+    headers: { ...headers, "Content-Type": "application/problem+json", "Cache-Control": "no-store" },
+    body: JSON.stringify({ type, title, status }),
+  };
 }

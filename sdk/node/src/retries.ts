@@ -1,5 +1,6 @@
 import type { Cluster } from "./cluster.js";
 import { NotAppliedError, OutcomeUnknownError, type RlstoreError } from "./errors.js";
+import { after, type Cancel, performance } from "./timers.js";
 
 const PAUSE_MS = 500; // between rounds
 const ROUND_MS = 1000; // a round keeps the process alive, so it is short
@@ -32,7 +33,7 @@ export class Retries {
   readonly #cluster: Cluster;
   readonly #onError: (error: RlstoreError) => void;
   readonly #pending = new Map<Ending, RlstoreError>(); // with the latest error
-  #timer?: NodeJS.Timeout; // set until its round has ended
+  #cancelPause?: Cancel; // set until its round has ended
   #round?: Promise<unknown>;
   #closed = false;
 
@@ -61,7 +62,7 @@ export class Retries {
   /** Waits for the attempts in flight, and reports the endings that are left. */
   async close(): Promise<void> {
     this.#closed = true;
-    clearTimeout(this.#timer);
+    this.#cancelPause?.();
     await this.#round;
     for (const [ending, error] of this.#pending) this.#onError(finalError(ending, error));
     this.#pending.clear();
@@ -69,12 +70,12 @@ export class Retries {
 
   #schedule(): void {
     if (this.#closed || this.#pending.size === 0) return;
-    this.#timer ??= setTimeout(() => {
+    this.#cancelPause ??= after(PAUSE_MS, () => {
       this.#round = Promise.all([...this.#pending.keys()].map((ending) => this.#try(ending))).finally(() => {
-        this.#timer = undefined;
+        this.#cancelPause = undefined;
         this.#schedule();
       });
-    }, PAUSE_MS).unref();
+    }, { keepsAlive: false });
   }
 
   async #try(ending: Ending): Promise<void> {

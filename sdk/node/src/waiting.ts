@@ -2,6 +2,7 @@ import { onAbort } from "./abort.js";
 import { type Decision, type Turn, turns } from "./decision.js";
 import { closedError, DeniedError, isOutage, type RlstoreError } from "./errors.js";
 import type { Budget } from "./request.js";
+import { after, performance } from "./timers.js";
 
 const POLL_MS = 50; // how often the first call of a line asks for a permit
 const MAX_REFUNDS = 32; // in flight; each needs a connection, and thousands of sleepers may wake at once
@@ -9,7 +10,7 @@ const MAX_REFUNDS = 32; // in flight; each needs a connection, and thousands of 
 export interface WaitOptions {
   /** Wait up to this long, at most a day. The wait doesn't count toward the client's `timeoutMs`. */
   maxWaitMs?: number;
-  /** Ends the wait. The call gives back what it has got, and throws the signal's reason. */
+  /** The call throws the signal's reason at once, and gives back a turn, a permit or a take with a receipt. */
   signal?: AbortSignal;
 }
 
@@ -32,8 +33,8 @@ class Waiter {
   /** Sleeps until a time of `performance.now()`, or until it is woken. */
   nap(until: number): Promise<void> {
     return new Promise((resolve) => {
-      const timer = setTimeout(resolve, Math.ceil(until - performance.now()));
-      this.wake = () => resolve(clearTimeout(timer));
+      const cancel = after(Math.ceil(until - performance.now()), resolve);
+      this.wake = () => resolve(cancel());
     });
   }
 
@@ -67,10 +68,13 @@ export class Waiting {
     this.#onError = onError;
   }
 
-  /** Asks for a turn, and sleeps until it has come. After a pause of one of the buckets, it asks again. */
+  /**
+   * Asks for a turn, and sleeps until it has come. After a pause of one of the buckets, it asks again. It calls `keep`
+   * once it no longer heeds the signal.
+   */
   async take(
     buckets: string[],
-    { maxWaitMs = 0, signal }: WaitOptions,
+    { maxWaitMs = 0, signal, keep }: WaitOptions & { keep: () => void },
     ask: (maxWaitMs: number, again: boolean) => Promise<Decision>,
     giveBack: (decision: Decision) => Promise<unknown>,
   ): Promise<Decision> {
@@ -88,7 +92,10 @@ export class Waiting {
         const goesAt = turn ? this.#timeOf(turn, sent) + turn.waitMs : sent;
         const isDisturbed = () => signal?.aborted || (turn && (me.hasNews || this.#closed));
         while (!isDisturbed() && performance.now() < goesAt) await me.nap(goesAt);
-        if (!isDisturbed()) return decision;
+        if (!isDisturbed()) {
+          keep();
+          return decision;
+        }
         await this.#refund(() => giveBack(decision));
       }
     } finally {

@@ -31,6 +31,7 @@ const remaining = async (key) => (await client.peek("ten", key)).remaining;
 /** Returns a client that talks to the node through `relay`, which gets a function that forwards the request. */
 async function relayed(t, relay, options) {
   const server = createServer(async (request, response) => {
+    if (request.url === "/readyz") return response.writeHead(503).end(); // on a busy machine, the client probes
     const body = JSON.parse((await text(request)) || "{}");
     const answer = await relay(() => node.send("POST", request.url, body), response, request, body);
     if (answer) response.end(JSON.stringify(answer));

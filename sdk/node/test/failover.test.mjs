@@ -147,6 +147,5 @@ test("a slow lookup delays no call, is not repeated, and serves a later call", a
   assert.equal(mock.callCount(), 1);
   const [, { all }, finish] = mock.calls[0].arguments;
   finish(null, all ? [{ address: "127.0.0.1", family: 4 }] : "127.0.0.1", 4);
-  await sleep(1);
-  assert.equal((await client.take("p", "k")).source, "store");
+  await eventually(async () => assert.equal((await client.take("p", "k")).source, "store"));
 });

@@ -40,6 +40,7 @@ test("a take that is aborted before its answer charges nothing", async () => {
 test("calls get permits in order, and only the first one asks", async (t) => {
   let [asking, most, denials] = [0, 0, 0];
   const server = createServer(async (request, response) => {
+    if (request.url === "/readyz") return response.writeHead(503).end(); // on a busy machine, the client probes
     most = Math.max(most, ++asking);
     const headers = { "Content-Type": "application/json" };
     const answer = await fetch(node.url + request.url, { method: "POST", headers, body: await text(request) });

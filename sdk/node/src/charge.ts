@@ -1,0 +1,105 @@
+import { onAbort } from "./abort.js";
+import type { Client } from "./client.js";
+import { NotAppliedError, reworded, RlstoreError } from "./errors.js";
+import type { Hold } from "./hold.js";
+import { refundsOf, type Take } from "./refunds.js";
+import type { Budget, BudgetOptions } from "./request.js";
+import { after } from "./timers.js";
+import { bucketName } from "./waiting.js";
+
+const MAX_WAIT_MS = 1000; // for the returns of earlier requests, which include the application's `refundIf`
+
+const returns = new Map<string, Set<Promise<void>>>(); // the refunds and releases on their way, by bucket
+
+function bucketsOf(own: Budget, { anonymous, also }: BudgetOptions): string[] {
+  return [bucketName(own, anonymous), ...(also ?? []).map((each) => bucketName(each))];
+}
+
+/** Waits for what is on its way back to a request's buckets, because its caller may have sent the last request, too. */
+export async function waitForReturns(own: Budget, options: BudgetOptions): Promise<void> {
+  const pending = returns.size > 0 ? bucketsOf(own, options).flatMap((name) => [...(returns.get(name) ?? [])]) : [];
+  if (pending.length === 0) return;
+  await new Promise<void>((resolve) => {
+    const cancel = after(MAX_WAIT_MS, resolve);
+    void Promise.allSettled(pending).then(() => resolve(cancel()));
+  });
+}
+
+/** What one middleware has got for a request: a take, or a permit. Its methods report errors instead of throwing. */
+export class Charge {
+  readonly #client: Client;
+  readonly #take: Take;
+  #hold?: Hold; // until it is released
+  #refundIf?: (status: number) => boolean | Promise<boolean>; // until the status is known
+  #refundable = true;
+  #letClose = () => {};
+
+  constructor(client: Client, take: Take, hold?: Hold, refundIf?: (status: number) => boolean | Promise<boolean>) {
+    this.#client = client;
+    this.#take = take;
+    this.#hold = hold;
+    this.#refundIf = refundIf;
+    if (!hold) return;
+    void client.internal.keepOpen(() => new Promise<void>((resolve) => (this.#letClose = resolve)));
+    onAbort(hold.signal, () => this.#report("a request has lost its permit, and goes on", hold.signal.reason));
+  }
+
+  get hasPermit(): boolean {
+    return this.#hold !== undefined;
+  }
+
+  get wantsStatus(): boolean {
+    return this.#refundIf !== undefined;
+  }
+
+  /** The handler won't run. A take without a receipt or `refundIf` stays charged, because it counts attempts. */
+  async giveBack(): Promise<void> {
+    const wanted = this.wantsStatus || this.#take.decision.receipt !== undefined;
+    this.#refundIf = undefined;
+    await Promise.all([wanted && this.#return("refund", () => this.#refund()), this.release()]);
+  }
+
+  /** The handler has set a status for a caller who is still there. */
+  async answered(status: number): Promise<void> {
+    const refundIf = this.#refundIf;
+    this.#refundIf = undefined;
+    if (refundIf) await this.#return("refund", async () => (await refundIf(status)) && this.#refund());
+  }
+
+  async release(): Promise<void> {
+    const hold = this.#hold;
+    this.#hold = undefined;
+    if (hold) await this.#return("release the permit of", () => hold.release());
+    this.#letClose();
+  }
+
+  /** Lets the permit last for its TTL from now, unless it is released sooner. */
+  linger(): void {
+    void this.#hold?.linger().finally(this.#letClose);
+  }
+
+  async #refund(): Promise<void> {
+    if (!this.#refundable) return;
+    this.#refundable = false;
+    await Promise.all(refundsOf(this.#take).map((refund) => this.#client.internal.refund(...refund)));
+  }
+
+  /** Sends a refund or release, for which `close` and the next requests of its buckets wait. */
+  async #return(action: string, send: () => Promise<unknown>): Promise<void> {
+    const buckets = bucketsOf(this.#take, this.#take.options);
+    const failed = (error: unknown) => this.#report(`could not ${action} a request`, error);
+    const done = this.#client.internal.keepOpen(send).then(() => {}, failed);
+    for (const name of buckets) returns.set(name, (returns.get(name) ?? new Set()).add(done));
+    await done;
+    for (const name of buckets) {
+      returns.get(name)?.delete(done);
+      if (returns.get(name)?.size === 0) returns.delete(name);
+    }
+  }
+
+  #report(what: string, cause: unknown): void {
+    const message = `policy ${JSON.stringify(this.#take.policy)}: ${what}: ${String(cause)}`;
+    const isOurs = cause instanceof RlstoreError;
+    this.#client.onError(isOurs ? reworded(cause, message) : new NotAppliedError("refund-if", message, { cause }));
+  }
+}

@@ -1,0 +1,16 @@
+import type { Context, MiddlewareHandler } from "hono";
+import type { Client } from "./client.js";
+import { type WebOptions, Wrapper } from "./web.js";
+
+export type RateLimitOptions = WebOptions<[context: Context]>;
+
+/** Returns middleware for Hono. The options' functions get the context. */
+export function rateLimit(client: Client, options: RateLimitOptions): MiddlewareHandler {
+  const wrapper = new Wrapper(client, options);
+  return async (context, next) => {
+    const response = await wrapper.serve(context.req.raw, [context], () => next().then(() => context.res));
+    // Hono copies the old response's headers over the new one's. Only a refusal needs that, for those of CORS.
+    context.res = context.finalized ? undefined : context.res;
+    context.res = response;
+  };
+}

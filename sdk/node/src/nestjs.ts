@@ -1,0 +1,34 @@
+import { type CanActivate, HttpException } from "@nestjs/common";
+import type { Client } from "./client.js";
+import type { Decision } from "./decision.js";
+import { Limiter, type MiddlewareOptions } from "./middleware.js";
+import { admit, type AnyResponse, setResponseHeaders } from "./node-http.js";
+
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- as in NestJS, they depend on the platform
+type Args = [request: any, response: any];
+
+export interface RateLimitOptions extends MiddlewareOptions<Args> {
+  /** Returns the body of the 429, or throws an exception of your own. The response already has the headers. */
+  onDenied?: (decision: Decision, ...args: Args) => unknown;
+}
+
+/**
+ * Returns a guard for NestJS on Express or Fastify. List it after the guard that sets `request.user`. It refuses a
+ * request with an `HttpException`, which your exception filters get.
+ */
+export function rateLimit(client: Client, options: RateLimitOptions): CanActivate {
+  const limiter = new Limiter<Args>(client, options, (request: { ip?: string }) => request.ip);
+  const { onDenied } = options;
+  return {
+    async canActivate(context) {
+      if (context.getType() !== "http") throw new TypeError("this guard needs an HTTP route; use client.take here");
+      const [request, response] = context.getArgs<[unknown, AnyResponse]>();
+      const refusal = await admit(limiter, request, response);
+      if (!refusal) return true;
+      const own = refusal.denial && (await onDenied?.(refusal.denial, request, response));
+      if (own) throw new HttpException(own, refusal.status);
+      setResponseHeaders(response, refusal.headers);
+      throw new HttpException(JSON.parse(refusal.body) as object, refusal.status);
+    },
+  };
+}

@@ -1,0 +1,73 @@
+// The part of the middleware that all frameworks on top of node:http share.
+import type { ServerResponse } from "node:http";
+import type { Charge } from "./charge.js";
+import { type HeaderValues, setHeaders } from "./headers.js";
+import { type Limiter, type Refusal, Stack, STACK } from "./middleware.js";
+
+/** Express extends the response of node:http, and Fastify wraps it. */
+export type AnyResponse = ServerResponse | Reply;
+
+interface Reply extends Pick<ServerResponse, "getHeader"> {
+  raw: ServerResponse;
+  header(name: string, value: string): unknown;
+}
+
+const rawOf = (response: AnyResponse) => ("writeHead" in response ? response : response.raw);
+
+/** Decides a request and sets its rate limit headers. It returns undefined if the request passes. */
+export async function admit<Args extends [request: unknown, response: AnyResponse]>(
+  limiter: Limiter<Args>,
+  ...args: Args
+): Promise<Refusal | undefined> {
+  const response = rawOf(args[1]);
+  const isOver = () => hasHungUp(response) || response.writableEnded; // say, a timeout has answered meanwhile
+  const stack = (Reflect.get(response, STACK) as Stack | undefined) ?? new Stack(isOver);
+  Reflect.set(response, STACK, stack);
+  const { charge, refusal } = await limiter.decide(stack, args);
+  if (charge?.wantsStatus) followStatus(charge, response);
+  if (charge?.hasPermit) followEnd(charge, response);
+  setResponseHeaders(args[1], stack.headers.flush());
+  return refusal;
+}
+
+export function setResponseHeaders(response: AnyResponse, headers: HeaderValues): void {
+  if (rawOf(response).headersSent) return;
+  const set = "writeHead" in response ? response.setHeader.bind(response) : response.header.bind(response);
+  setHeaders(headers, (name) => response.getHeader(name), set);
+}
+
+function hasHungUp(response: ServerResponse): boolean {
+  const socket = response.req?.socket; // adapters for tests and for serverless functions may have none
+  return response.destroyed || socket?.destroyed || socket?.writableEnded;
+}
+
+/** Node.js has no event for the moment at which the status is set, but every response passes through `writeHead`. */
+function followStatus(charge: Charge, response: ServerResponse): void {
+  const writeHead = response.writeHead.bind(response) as (...args: unknown[]) => ServerResponse;
+  response.writeHead = (...args: unknown[]) => {
+    const result = writeHead(...args);
+    if (!hasHungUp(response)) void charge.answered(response.statusCode);
+    return result;
+  };
+}
+
+/** The handler's end can't be seen, so `end()` stands for it. After a hang-up, no event tells of that call. */
+function followEnd(charge: Charge, response: ServerResponse): void {
+  let closed = false;
+  const connection = response.socket ? response : response.req.socket; // a pipelined response waits for its socket
+  const onClose = () => {
+    closed = true;
+    if (response.writableEnded) void charge.release();
+    else charge.linger();
+  };
+  connection.once("close", onClose);
+  response.once("finish", () => {
+    connection.off("close", onClose);
+    onClose(); // with HTTP/2, a hang-up also causes this event
+  });
+  const end = response.end.bind(response) as (...args: unknown[]) => ServerResponse;
+  response.end = (...args: unknown[]) => {
+    if (closed) void charge.release();
+    return end(...args);
+  };
+}

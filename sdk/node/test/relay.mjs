@@ -1,0 +1,33 @@
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import { listen } from "./node.mjs";
+
+const NO_LEADER = JSON.stringify({ code: "no-leader", title: "no leader", outcome: "not_applied", retryable: true });
+
+/**
+ * Passes requests on to a node while its `mode` is "working". Otherwise it is "silent", "dropping", "leaderless", or
+ * "only ready", in which it answers only probes. `calls` counts all requests but probes. If you set `hold`, each answer
+ * waits for what that function returns.
+ */
+export async function startRelay(t, node) {
+  const relay = { mode: "working", calls: 0, hold: undefined };
+  const server = createServer(async (request, response) => {
+    const isProbe = request.url === "/readyz";
+    if (!isProbe) relay.calls++;
+    if (relay.mode === "dropping") return response.destroy();
+    if (relay.mode === "leaderless") return response.writeHead(503).end(NO_LEADER);
+    if (relay.mode === "silent" || (relay.mode === "only ready" && !isProbe)) return;
+    if (isProbe) return response.end();
+    const headers = { "Content-Type": "application/json", "X-Rlstore-Headers": "true" };
+    try {
+      const answer = await fetch(node.url + request.url, { method: "POST", headers, body: await text(request) });
+      const body = await answer.text();
+      await relay.hold?.(body);
+      response.writeHead(answer.status, headers).end(body);
+    } catch {
+      response.destroy(); // the client has given up, or the node has stopped
+    }
+  });
+  t.after(() => server.close().closeAllConnections());
+  return Object.assign(relay, { url: `http://${await listen(server)}` });
+}
