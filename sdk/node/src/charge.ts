@@ -52,9 +52,12 @@ export class Charge {
     return this.#refundIf !== undefined;
   }
 
-  /** The handler won't run. A take without a receipt or `refundIf` stays charged, because it counts attempts. */
+  /**
+   * The handler won't run. A take without a receipt or `refundIf` stays charged, because it counts attempts. A permit
+   * never has a receipt, but may be billed.
+   */
   async giveBack(): Promise<void> {
-    const wanted = this.wantsStatus || this.#take.decision.receipt !== undefined;
+    const wanted = this.wantsStatus || this.hasPermit || this.#take.decision.receipt !== undefined;
     this.#refundIf = undefined;
     await Promise.all([wanted && this.#return("refund", () => this.#refund()), this.release()]);
   }

@@ -12,6 +12,7 @@ import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./hold.js";
 import { optionChecker } from "./options.js";
 import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./overrides.js";
 import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
+import { refundsOf } from "./refunds.js";
 import type { BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
 import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText } from "./request.js";
 import { toMillis, withField } from "./request.js";
@@ -45,7 +46,7 @@ const warnUnknown = {
   addCredits: optionChecker("addCredits", ["id", "amount", "expiresAt", "reason"]),
   removeOverride: optionChecker("removeOverride", ["key", "network", "action"]),
   events: optionChecker("events", ["past", "signal"]),
-  withReservation: optionChecker("withReservation", [...HOLD, "onExpiry", "onFailure"]),
+  withReservation: optionChecker("withReservation", [...HOLD, "onExpiry", "onFailure", "signal"]),
   withPermit: optionChecker("withPermit", [...HOLD, ...WAIT]),
 };
 
@@ -105,6 +106,8 @@ export interface ReservationOptions extends HoldOptions {
    * it. Use `commit` for a streamed answer, or a caller who hangs up pays nothing.
    */
   onFailure?: "commit" | "cancel";
+  /** Until the work begins, the call throws its reason at once, and gives the estimate back. Then the work gets it. */
+  signal?: AbortSignal;
 }
 
 /** What this package's middleware needs from a client. It is not for applications, and may change in any release. */
@@ -163,7 +166,7 @@ export class Client {
   take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
     warnUnknown.take(options);
     if (options.maxWaitMs === undefined && !options.signal) return this.#track(() => this.#take(policy, key, options));
-    return unlessAborted(options.signal, (keep) => this.#track(() => this.#takeInTurn(policy, key, options, keep)));
+    return this.#trackUnlessAborted(options.signal, (keep) => this.#takeInTurn(policy, key, options, keep));
   }
 
   #take(policy: string, key: string, options: TakeOptions, maxWaitMs?: number): Promise<Decision> {
@@ -182,12 +185,13 @@ export class Client {
     encodeTake(policy, key, options); // checks them
     const { anonymous, also = [], maxWaitMs = 0, signal } = options;
     const withoutId = { ...options, requestId: undefined }; // its id would bring the old turn back
+    // Without a receipt, a take counts attempts. With an id, its caller could repeat it, and be served for free.
+    const goesBack = (receipt?: string) => maxWaitMs > 0 || (receipt && !options.requestId && !options.overdraw);
     return this.#waiting.take(
       [bucketName({ policy, key }, anonymous), ...also.map((each) => bucketName(each))],
       { maxWaitMs: toMillis("maxWaitMs", maxWaitMs, 0), signal, keep },
       (leftMs, again) => this.#take(policy, key, again ? withoutId : options, leftMs),
-      // Other takes stay charged, because a limit by address should count attempts.
-      async ({ receipt }) => (receipt || maxWaitMs > 0) && this.#refund(policy, key, { ...withoutId, receipt }),
+      async ({ receipt }) => goesBack(receipt) && this.#refund(policy, key, { ...withoutId, receipt }),
     );
   }
 
@@ -414,8 +418,8 @@ export class Client {
     work: (reservation: Reservation) => T | Promise<T>,
   ): Promise<T> {
     warnUnknown.withReservation(options);
-    return this.#track(async () => {
-      const { onExpiry = "commit", onFailure = "cancel" } = options;
+    return this.#trackUnlessAborted(options?.signal, async (keep) => {
+      const { onExpiry = "commit", onFailure = "cancel", signal } = options;
       check(["commit", "cancel"].includes(onExpiry), 'onExpiry must be "commit" or "cancel"');
       check(["commit", "cancel"].includes(onFailure), 'onFailure must be "commit" or "cancel"');
       const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options, { onExpiry });
@@ -426,6 +430,11 @@ export class Client {
         commits.push(call);
         return call;
       };
+      const report = (error: RlstoreError) => hold.retrying || this.onError(error);
+      if (signal?.aborted) await hold.cancel().catch(report);
+      signal?.throwIfAborted();
+      keep();
+      const stop = onAbort(signal, () => hold.abort(signal?.reason));
       let cancels = false;
       try {
         return await work({ decision, signal: hold.signal, commit });
@@ -433,8 +442,8 @@ export class Client {
         cancels = onFailure === "cancel";
         throw error;
       } finally {
+        stop();
         const committed = (await Promise.allSettled(commits)).some(hasRealCost);
-        const report = (error: RlstoreError) => hold.retrying || this.onError(error);
         // If a commit has failed, the work was still done, so its tokens must not come back.
         if (cancels && commits.length === 0) await hold.cancel().catch(report);
         else if (!committed) await send(options.costs ?? options.cost ?? 1).catch(report);
@@ -455,17 +464,20 @@ export class Client {
     work: (permit: Permit) => T | Promise<T>,
   ): Promise<T> {
     warnUnknown.withPermit(options);
-    return this.#track(async () => {
+    return this.#trackUnlessAborted(options?.signal, async (keep) => {
       const { anonymous, priority = false, signal } = options;
       const maxWaitMs = toMillis("maxWaitMs", options.maxWaitMs ?? 0, 0);
       const bucket = bucketName({ policy, key }, anonymous);
       const ask = () => this.#hold("/v1/permits", policy, key, options);
-      signal?.throwIfAborted();
       const grant = maxWaitMs > 0 ? this.#waiting.permit(bucket, priority, { maxWaitMs, signal }, ask) : ask();
-      const { hold, decision } = await grant;
+      const { hold, decision, since } = await grant;
       const stop = onAbort(signal, () => hold.abort(signal?.reason));
       try {
+        // The policy's other limits have been charged for work that won't be done.
+        const refunds = signal?.aborted ? refundsOf({ policy, key, options, decision, since }) : [];
+        for (const refund of refunds) await this.#refund(...refund).catch(this.onError);
         signal?.throwIfAborted();
+        keep();
         return await work({ decision, signal: hold.signal });
       } finally {
         stop();
@@ -492,6 +504,12 @@ export class Client {
 
   #track<T>(call: () => Promise<T>): Promise<T> {
     return this.#closing ? Promise.reject(closedError()) : this.#keepOpen(call);
+  }
+
+  /** If the caller leaves before `call` has called `keep`, the call goes on without it, and `close` still waits. */
+  #trackUnlessAborted<T>(signal: AbortSignal | undefined, call: (keep: () => void) => Promise<T>): Promise<T> {
+    if (signal?.aborted) return Promise.reject(signal.reason as Error);
+    return unlessAborted(signal, (keep) => this.#track(() => call(keep)));
   }
 
   async #keepOpen<T>(call: () => Promise<T>): Promise<T> {
@@ -558,7 +576,7 @@ export class Client {
     const owner = `key ${JSON.stringify(key)} of policy ${JSON.stringify(policy)}`;
     const hold = new Hold(this.#cluster, this.#retries, owner, id && `${path}/${id}`, ttlMs);
     await hold.start(since);
-    return { hold, decision };
+    return { hold, decision, since };
   }
 }
 

@@ -1,6 +1,6 @@
 import type { RefundOptions } from "./client.js";
 import type { Decision, LimitState, State } from "./decision.js";
-import type { Budget, CostOptions } from "./request.js";
+import type { Budget, CostOptions, Costs } from "./request.js";
 import { performance } from "./timers.js";
 
 // A refund needs time to reach its shard, so none is sent this close to the end of a window.
@@ -8,7 +8,7 @@ const MARGIN_MS = 100;
 
 /** A take or permit that has been decided. */
 export interface Take extends Budget {
-  options: Omit<CostOptions, "costs">;
+  options: CostOptions;
   decision: Decision;
   /** The time of `performance.now()` before it was sent, so its window can't seem to end too late. */
   since: number;
@@ -28,19 +28,27 @@ export function wasCharged(decision: Decision): boolean {
 /** Returns the refunds that undo a take. No later window gets a token, because it never spent that one. */
 export function refundsOf({ policy, key, options, decision, since }: Take): RefundArguments[] {
   const { receipt, budgets = [decision] } = decision;
-  const { cost, anonymous, also } = options;
+  const { cost, costs, anonymous, also = [] } = options;
   if (!wasCharged(decision)) return [];
   // The store knows the take's window, and takes back the usage even if that has ended.
   if (receipt) return [[policy, key, { anonymous, also, receipt }]];
+  const terms = budgets.map((budget) => termsOf(budget, performance.now() - since));
+  if (costs && also.length > 0) {
+    // The answer doesn't say which budget each name in `costs` belongs to, so all of it goes back, or nothing.
+    const withinMs = Math.min(...terms.map((each) => (each && !each.costs ? each.withinMs : 0)));
+    return withinMs > 0 ? [[policy, key, { cost, costs, anonymous, also, withinMs }]] : [];
+  }
   // Each budget gets a refund of its own, because `costs` can't tell their limits apart.
-  return [{ policy, key }, ...(also ?? [])].flatMap((budget, i): RefundArguments[] => {
-    const terms = termsOf(budgets[i]!, performance.now() - since);
-    return terms ? [[budget.policy, budget.key, { ...terms, cost, anonymous: i === 0 && anonymous }]] : [];
+  return [{ policy, key }, ...also].flatMap((budget, i): RefundArguments[] => {
+    const own = terms[i];
+    if (!own) return [];
+    const refund = { cost, costs: own.costs ? { ...costs, ...own.costs } : costs, withinMs: own.withinMs };
+    return [[budget.policy, budget.key, { ...refund, anonymous: i === 0 && anonymous }]];
   });
 }
 
 /** Restricts a refund to the limits that still count the take. It returns undefined if there are none. */
-function termsOf(state: State, elapsedMs: number): RefundOptions | undefined {
+function termsOf(state: State, elapsedMs: number): { costs?: Costs; withinMs: number } | undefined {
   // A shadow limit that has a wait was not charged.
   const counts = (limit: LimitState) => !limit.retryAfterMs && limit.resetAfterMs - elapsedMs > MARGIN_MS;
   const limits: LimitState[] = state.limits.length > 0 ? state.limits : [state];

@@ -5,6 +5,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Client, DeniedError, RlstoreError } from "../dist/index.js";
 
 class WorkFailed extends Error {}
+class Left extends Error {}
+
+let callers = new AbortController(); // of the calls in progress
 
 const answer = (result, { remaining, source, receipt, credits, balance, plan, replaced, key, budgets } = {}) => ({
   result, remaining, source, receipt, plan,
@@ -14,8 +17,8 @@ const answer = (result, { remaining, source, receipt, credits, balance, plan, re
   budgets: budgets?.map((budget) => budget.remaining),
 });
 
-async function work(call, { decision, commit }) {
-  await sleep(call.hold_ms ?? 0);
+async function work(call, signal, { decision, commit }) {
+  await sleep(call.hold_ms ?? 0, undefined, { signal }).catch(() => signal.throwIfAborted());
   if (call.commit !== undefined) await commit(call.commit);
   if (call.fail) throw new WorkFailed();
   return answer("allowed", decision);
@@ -30,9 +33,11 @@ function edit(send) {
 async function run(client, call) {
   const { op, policy, key, cost, receipt, also, priority } = call;
   const { ttl_ms: ttlMs, on_expiry: onExpiry, max_wait_ms: maxWaitMs } = call;
+  const { signal } = callers;
+  const scope = (held) => work(call, signal, held);
   switch (op) {
     case "take": {
-      const decision = await client.take(policy, key, { cost, also, priority, maxWaitMs });
+      const decision = await client.take(policy, key, { cost, also, priority, maxWaitMs, signal });
       return answer(decision.allowed ? "allowed" : "denied", decision);
     }
     case "peek":
@@ -40,9 +45,9 @@ async function run(client, call) {
     case "refund":
       return answer("ok", await client.refund(policy, key, { cost, receipt, also, priority }));
     case "reserve":
-      return client.withReservation(policy, key, { cost, ttlMs, onExpiry, also, priority }, (held) => work(call, held));
+      return client.withReservation(policy, key, { cost, ttlMs, onExpiry, also, priority, signal }, scope);
     case "permit":
-      return client.withPermit(policy, key, { ttlMs, also, priority, maxWaitMs }, (permit) => work(call, permit));
+      return client.withPermit(policy, key, { ttlMs, also, priority, maxWaitMs, signal }, scope);
     case "pause":
       return answer("ok", await client.pause(policy, key, { durationMs: call.duration_ms }));
     case "set_plan":
@@ -61,6 +66,10 @@ async function run(client, call) {
       return answer("ok", await client.voidCredits(policy, key, call.grant));
     case "credits":
       return answer("ok", await client.credits(policy, key));
+    case "leave":
+      callers.abort(new Left());
+      callers = new AbortController();
+      return { result: "ok" };
     case "close":
       await client.close();
       return { result: "ok" };
@@ -71,6 +80,7 @@ async function run(client, call) {
 
 function failure(error) {
   if (error instanceof WorkFailed) return { result: "failed" };
+  if (error instanceof Left) return { result: "left" };
   if (error instanceof DeniedError) return answer("denied", error.decision);
   if (error instanceof RlstoreError) return { result: error.outcome, code: error.code };
   throw error;

@@ -1,7 +1,9 @@
 // What the client does while no node is ready. A relay in front of a real node stands for the network.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { once } from "node:events";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import express from "express";
 import { rateLimit } from "express-rate-limit";
@@ -123,10 +125,47 @@ test("the store for express-rate-limit follows the policy, too", async (t) => {
 });
 
 /** Runs a module in a process of its own, which must exit by itself. */
-async function run(code) {
-  const options = { cwd: new URL(".", import.meta.url), timeout: 60_000 };
-  return (await promisify(execFile)(process.execPath, ["--input-type=module", "-e", code], options)).stdout;
+function run(code) {
+  const options = { cwd: new URL(".", import.meta.url), timeout: 60_000, killSignal: "SIGKILL" };
+  const running = promisify(execFile)(process.execPath, ["--input-type=module", "-e", code], options);
+  return Object.assign(running.then(({ stdout }) => stdout), { child: running.child });
 }
+
+async function freeze(child, ms) {
+  child.kill("SIGSTOP");
+  await sleep(ms);
+  child.kill("SIGCONT");
+}
+
+test("a take doesn't time out while its process is frozen", async (t) => {
+  const relay = await startRelay(t, node);
+  const output = run(`
+    import { Client } from "rlstore";
+    const client = new Client({ endpoints: ["${relay.url}"], timeoutMs: 4000, onUnavailable: "open" });
+    console.log((await client.take("closed", "frozen")).source);`);
+  let frozen;
+  relay.hold = () => (frozen ??= freeze(output.child, 4500));
+  assert.equal(await output, "store\n");
+});
+
+test("a process that was frozen in an outage asks the cluster again", async (t) => {
+  const relay = await startRelay(t, node);
+  relay.mode = "dropping";
+  const output = run(`
+    import { once } from "node:events";
+    import { readSync, writeSync } from "node:fs";
+    import { Client } from "rlstore";
+    const client = new Client({ endpoints: ["${relay.url}"], timeoutMs: 4000, onUnavailable: "open", onError() {} });
+    await Promise.all([client.take("closed", "thawed"), once(process, "warning")]);
+    writeSync(1, "outage ");
+    readSync(0, Buffer.alloc(1)); // as in a serverless function, the next take comes before any timer
+    console.log((await client.take("closed", "thawed")).source);`);
+  await once(output.child.stdout, "data");
+  relay.mode = "working";
+  await freeze(output.child, 3000);
+  output.child.stdin.end("go");
+  assert.equal(await output, "outage store\n");
+});
 
 test("the probes don't keep the process alive", async () => {
   const output = await run(`

@@ -14,11 +14,11 @@ export async function serve(t, listener) {
       const response = await fetch(url + path, { headers });
       return { status: response.status, headers: response.headers, body: await response.text() };
     },
-    /** Starts a request, and returns a function that hangs up and waits until the server has noticed that. */
+    /** Starts a request, and returns a function that hangs up and returns the server's closed response. */
     async start(headers) {
       const request = httpGet(url, { headers, agent: false }).on("error", () => {});
       const [, response] = await once(server, "request");
-      return () => (request.destroy(), once(response, "close"));
+      return () => (request.destroy(), once(response, "close").then(() => response));
     },
   };
 }

@@ -206,6 +206,15 @@ describe("all frameworks share this code", () => {
     assert.deepEqual([await app.left("three"), app.errors], ["3", []]);
   });
 
+  test("a refund works after the first TTL of its permit", async (t) => {
+    const now = performance.now.bind(performance);
+    const handle = () => (t.mock.method(performance, "now", () => now() + 31_000), ok());
+    const app = await start(t, express, [{ policy: "rated-jobs", permit: true, refundIf: () => true }], handle);
+    await app.get();
+    await app.client.close();
+    assert.deepEqual([await app.left("rated-jobs"), app.errors], ["10,1", []]);
+  });
+
   test("a refundIf that throws is reported, and changes no response", async (t) => {
     const app = await start(t, express, [{ policy: "three", refundIf: () => assert.fail("mine") }]);
     assert.deepEqual([await app.statuses({}), await app.left("three")], [[200], "2"]);
