@@ -102,7 +102,9 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 	} else if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		err = &connerr.NoResponseError{Nodes: []string{node.String()}, Err: errAttemptTimeout}
 	}
-	node.MarkUnhealthy(err)
+	if _, frozen := d.cfg.Freezes.Split(start); frozen == 0 { // otherwise, the node may well have answered
+		node.MarkUnhealthy(err)
+	}
 	return nil, err
 }
 
