@@ -18,7 +18,9 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/client"
@@ -29,12 +31,31 @@ func main() {
 	endpoints := flag.String("endpoints", "http://127.0.0.1:8101,http://127.0.0.1:8102,http://127.0.0.1:8103",
 		"URLs of the rlstore nodes")
 	flag.Parse()
-	c, err := client.New(strings.Split(*endpoints, ","), client.WithTimeout(3*time.Second))
-	if err != nil {
-		log.Fatal(err)
+	if err := run(strings.Split(*endpoints, ",")); err != nil {
+		log.Fatal(err) // not in run, where it would skip Close
 	}
+}
+
+// run serves until a signal comes. Then it finishes the open requests, and closes the client.
+func run(endpoints []string) error {
+	c, err := client.New(endpoints, client.WithTimeout(3*time.Second))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	server := &http.Server{Addr: "127.0.0.1:8080", Handler: newAPI(c)}
+	failed := make(chan error, 1)
+	go func() { failed <- server.ListenAndServe() }()
 	log.Print("serving http://127.0.0.1:8080/hello")
-	log.Fatal(http.ListenAndServe("127.0.0.1:8080", newAPI(c)))
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+		stop() // a second signal doesn't wait
+		return server.Shutdown(context.Background())
+	}
 }
 
 // customers are listed by API key. A real API would use its database.

@@ -119,7 +119,9 @@ app.use((error, request, response, next) => {
   } else next(error);
 });
 
-app.listen(PORT, "127.0.0.1", (error) => {
+const server = app.listen(PORT, "127.0.0.1", (error) => {
   if (error) throw error;
   console.log(`serving http://127.0.0.1:${PORT}`);
 });
+// Finish the open requests before the process ends, so that their reservations are settled.
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => server.close(() => client.close()));

@@ -21,6 +21,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/client"
@@ -36,12 +37,16 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer c.Close()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer c.Close() // with a leased policy, it returns the tokens that this worker has not spent
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	if err := work(ctx, rlrate.New(c, "third-party", "all-workers"), os.Stdin); err != nil {
-		log.Print(err)
-	}
+	go func() { // so that a signal also ends a worker that waits for input
+		defer stop()
+		if err := work(ctx, rlrate.New(c, "third-party", "all-workers"), os.Stdin); err != nil {
+			log.Print(err)
+		}
+	}()
+	<-ctx.Done()
 }
 
 // work fetches one URL per line, as fast as the limit allows.
