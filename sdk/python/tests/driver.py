@@ -8,12 +8,23 @@ import threading
 import time
 
 import rlstore
+from rlstore._clock import Clock
 
 output = threading.Lock()
 
 
 class Failure(Exception):
     """What a scope raises if its call has "fail"."""
+
+
+class Interrupt(BaseException):
+    """What a thread gets if its caller leaves. Like gevent.Timeout, it comes where the thread has waited."""
+
+
+def interrupt_if_left(seconds=0):
+    left = getattr(threading.current_thread(), "left", None)
+    if left and left.wait(seconds):
+        raise Interrupt
 
 
 def configure(kind):
@@ -30,6 +41,8 @@ def configure(kind):
 def invoke(client, call):
     if call["op"] == "close":
         return client.close()
+    if call["op"] == "leave":
+        return asyncio.sleep(0) if isinstance(client, rlstore.AsyncClient) else None
     names = ("cost", "receipt", "also", "priority", "plan", "then", "action", "amount", "on_expiry")
     options = {name: call[name] for name in names if name in call}
     if "grant" in call:
@@ -66,6 +79,8 @@ def answering(call):
         answer.update(result=error.outcome, code=error.code)
     except Failure:
         answer.update(result="failed")
+    except (Interrupt, asyncio.CancelledError):
+        answer.update(result="left")
     with output:
         print(json.dumps(answer), flush=True)
 
@@ -78,12 +93,21 @@ class ObservedClient(rlstore.Client):
         if started := getattr(threading.current_thread(), "started", None):
             started.set()
 
+    def _follow(self, flow):
+        def interruptible():
+            with contextlib.closing(flow):
+                for step in flow:
+                    interrupt_if_left()
+                    yield step
+
+        super()._follow(interruptible())
+
 
 def run_sync(client, call):
     with answering(call) as report:
         if call["op"] in ("reserve", "permit"):
             with invoke(client, call) as scope:
-                time.sleep(call.get("hold_ms", 0) / 1000)
+                interrupt_if_left(call.get("hold_ms", 0) / 1000)
                 if "commit" in call:
                     scope.commit(call["commit"])
                 if call.get("fail"):
@@ -95,15 +119,20 @@ def run_sync(client, call):
 
 
 def main_sync():
+    Clock.advance = lambda self, advance=Clock.advance: (interrupt_if_left(), advance(self))
     with configure(ObservedClient) as client:
         threads = []
         for line in sys.stdin:
             call = json.loads(line)
             thread = threading.Thread(target=run_sync, args=(client, call))
-            thread.started = threading.Event()
-            if call["op"] == "close":
+            thread.started, thread.left = threading.Event(), threading.Event()
+            if call["op"] in ("close", "leave"):
                 for earlier in threads:
                     earlier.started.wait()
+            if call["op"] == "leave":
+                for earlier in threads:
+                    earlier.left.set()
+                client._waiting().wake_all()
             thread.start()
             threads.append(thread)
             while call["op"] == "close" and not client._closed:  # later calls must not overtake it either
@@ -130,7 +159,12 @@ async def main_async():
     async with configure(rlstore.AsyncClient) as client:
         tasks = []
         while line := await asyncio.to_thread(sys.stdin.readline):
-            tasks.append(asyncio.create_task(run_async(client, json.loads(line))))
+            call = json.loads(line)
+            if call["op"] == "leave":
+                await asyncio.sleep(0)  # so that each task has begun
+                for task in tasks:
+                    task.cancel()
+            tasks.append(asyncio.create_task(run_async(client, call)))
         await asyncio.gather(*tasks)
 
 

@@ -20,6 +20,7 @@ from starlette.routing import Route
 
 import rlstore
 from rlstore import asgi, wsgi
+from rlstore._http import Exchange
 
 BILLED = {"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1}
 DAILY = {"rate": 1, "per": "24h", "burst": 100}
@@ -335,6 +336,64 @@ def test_a_permit_covers_background_tasks(endpoints, client, policy):
         assert [user.get(path).status_code for path in ("/later", "/200")] == [200, 429]
         site.go.set()
         eventually(lambda: left(client, p) == [1])
+
+
+@pytest.mark.parametrize("last", ["take", "permit", "failure"])
+def test_a_caller_who_hangs_up_before_the_handler_costs_nothing(site, client, policy, caplog, last):
+    address, quota, failures = policy(50), policy(BILLED), policy(40)
+    reached = threading.Event()
+
+    def wait_for_the_hang_up(_):
+        reached.set()
+        assert site.go.wait(120)
+        return "missing" if last == "failure" else failures
+
+    running = policy(ONE_AT_A_TIME)
+    limits = [{"policy": address}, {"policy": quota}, {"policy": running, "permit": True}]
+    limits.append({"policy": wait_for_the_hang_up, "refund_if": lambda *_: False, "permit": last == "permit"})
+    with site(*limits):
+        with site.hang_up_after("/200"):
+            assert reached.wait(120)
+        site.go.set()
+        eventually(lambda: site.ended)
+    assert (site.begun, left(client, address, quota, running, failures)) == (0, [49, 100, 1, 40])
+    assert [record.getMessage() for record in caplog.records if record.levelname != "INFO"] == []
+
+
+@pytest.mark.parametrize("permit", [False, True])
+@pytest.mark.parametrize("kind", ["asgi", "wsgi"])
+def test_a_request_that_is_interrupted_during_a_take_costs_nothing(
+    endpoints, client, policy, monkeypatch, kind, permit
+):
+    quota, last = policy(BILLED), policy({"name": "day", **DAILY}, *[ONE_AT_A_TIME] * permit)
+    tasks, answer = [], Exchange.answer
+
+    def interrupt(exchange):
+        if last in str(exchange.body):
+            monkeypatch.setattr(Exchange, "answer", answer)
+            if kind == "wsgi":
+                raise KeyboardInterrupt
+            tasks[0].cancel()
+        return answer(exchange)
+
+    def limited(module, limiter):
+        inner = module.RateLimitMiddleware(None, limiter, last, key=lambda _: "k", refund_if=min, permit=permit)
+        return module.RateLimitMiddleware(inner, limiter, quota, key=lambda _: "k")
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=30) as limiter:
+            tasks.append(asyncio.create_task(limited(asgi, limiter)({"type": "http"}, asyncio.Event().wait, None)))
+            await asyncio.wait(tasks)
+            assert tasks[0].cancelled()
+
+    monkeypatch.setattr(Exchange, "answer", interrupt)
+    if kind == "asgi":
+        asyncio.run(main())
+    else:
+        with rlstore.Client(endpoints, timeout=30) as limiter, pytest.raises(KeyboardInterrupt):
+            limited(wsgi, limiter)({}, None)
+    assert left(client, quota) == [100]
+    assert [limit.remaining for limit in client.peek(last, "k").limits] == [100, *[1] * permit]
 
 
 def test_a_later_denial_releases_and_refunds_a_permit(site, client, policy):

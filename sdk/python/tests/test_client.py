@@ -183,6 +183,24 @@ def test_an_interrupted_thread_leaves_its_batch_to_the_others(client, policy, mo
     assert client.peek(p, "k").remaining == 0  # the interrupted take was sent, and no retry was charged
 
 
+@pytest.mark.parametrize("atomic", [False, True])
+def test_an_interrupted_batch_is_refunded_unless_its_caller_may_repeat_it(
+    endpoints, client, policy, monkeypatch, atomic
+):
+    p = policy({"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1})
+
+    def interrupt(_, answer=Exchange.answer):
+        monkeypatch.setattr(Exchange, "answer", answer)
+        raise KeyboardInterrupt
+
+    takes = [Take(p, "{t}a"), Take(p, "{t}b", cost=5), Take(p, "{t}c", request_id=f"order-{p}")]
+    takes += [] if atomic else [Take(p, "{t}d", overdraw=True)]
+    monkeypatch.setattr(Exchange, "answer", interrupt)
+    with rlstore.Client(endpoints, timeout=30) as interrupted, pytest.raises(KeyboardInterrupt):
+        interrupted.take_batch(takes, atomic=atomic)
+    assert [client.peek(p, take.key).used for take in takes] == [0, 0, 1, 1][: len(takes)]
+
+
 def test_async_client_outlives_a_loop(endpoints, policy):
     p, client = policy(5), rlstore.AsyncClient(endpoints)
     assert asyncio.run(client.take(p, "k")).remaining == 4

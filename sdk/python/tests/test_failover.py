@@ -250,6 +250,42 @@ def test_a_forked_child_finds_the_end_of_an_outage(nodes, caplog):
         assert os.waitpid(child, 0)[1] == 0
 
 
+FREEZES = """
+import sys, rlstore
+rlstore._core.ATTEMPT = rlstore._watch.PATIENCE = 1000
+rlstore._base.DISPOSABLE_TIMEOUT = 3
+client = rlstore.Client(sys.argv[1], on_unavailable="open")
+for line in sys.stdin:
+    try:
+        print(client.take("p", "k").source, flush=True)
+    except rlstore.RlstoreError as error:
+        print(error.outcome, flush=True)
+"""
+
+
+@pytest.mark.parametrize(("during", "want"), [("not_applied", "store"), ("unknown", "unknown"), ("an outage", "store")])
+def test_time_in_which_a_process_was_frozen_is_no_outage(nodes, during, want):
+    """It is frozen during an outage, or during an attempt that has this outcome."""
+    node, env = nodes[0], {**os.environ, "PYTHONPATH": str(Path(rlstore.__file__).parents[1])}
+    pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
+    node.freeze()
+    with subprocess.Popen([sys.executable, "-c", FREEZES, node.url], env=env, text=True, **pipes) as process:
+        print(file=process.stdin, flush=True)
+        if during == "an outage":
+            assert process.stdout.readline() == "open\n"
+            assert any("no node is ready" in line for line in process.stderr)
+        else:
+            eventually(lambda: node.calls)
+            node.refusals, node.refusal = 1, {**REFUSAL, "outcome": during}
+        process.send_signal(signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
+        time.sleep(3.1)  # longer than the life of a request id, and that of a probe's result
+        node.thaw()
+        print(file=process.stdin, flush=True)
+        process.send_signal(signal.SIGCONT)
+        assert process.stdout.readline() == f"{want}\n"
+
+
 def test_the_probes_end_with_a_client_that_nobody_closes(nowhere):
     client = rlstore.Client(nowhere, timeout=0.1, on_unavailable="open")
     client.take("p", "k")

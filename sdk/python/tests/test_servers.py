@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -63,6 +64,22 @@ def test_only_the_first_request_of_a_worker_waits_in_an_outage(nowhere, tmp_path
         waits = [float(user.get("http://site/").text) for _ in range(8)]
     assert waits[0] > 2 and max(waits[1:]) < 2, waits
     assert (tmp_path / "log").read_text().count("no node is ready") == 1
+
+
+@pytest.mark.parametrize(
+    "command", [GUNICORN, [*GUNICORN, "--worker-class=gevent"], UWSGI], ids=["gunicorn", "gevent", "uwsgi"]
+)
+def test_a_caller_who_has_hung_up_is_neither_served_nor_billed(client, endpoints, policy, tmp_path, command):
+    p = policy({"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1})
+    with run_server(command, tmp_path, environment(endpoints, p)) as user, socket.socket(socket.AF_UNIX) as caller:
+        assert user.get("http://site/").status_code == 200
+        caller.connect(str(tmp_path / "site.sock"))
+        caller.sendall(b"GET / HTTP/1.1\r\nHost: site\r\nX-Wait-For: hung-up\r\n\r\n")
+        caller.shutdown(socket.SHUT_WR)
+        (tmp_path / "hung-up").touch()
+        assert caller.recv(12, socket.MSG_WAITALL) == b"HTTP/1.1 499"
+    used = {row.key: row.used for row in client.usage(p).usage if row.key not in ("import", "exit")}
+    assert used.pop("view") == 1 and sum(used.values()) == 1
 
 
 SCRIPTS = {

@@ -75,11 +75,13 @@ class AsyncTransport(Core):
 
     def start(self, calls: Sequence[Call[Any]]) -> asyncio.Future[None]:
         """Return a future that is done when the calls have finished. Cancel it to drop those that aren't sent yet."""
-        if calls[0].lane is not None and isinstance(calls[0].waiter, _Waiter):
+        if calls[0].lane is not None and isinstance(calls[0].waiter, _Waiter) and not calls[0].waiter.gone():
             return calls[0].waiter.future
         waiter = _Waiter(self._loop.create_future(), len(calls))
         for call in calls:
-            (self._others if call.path else self._takes).add(call, waiter)
+            if call.lane is None:
+                (self._others if call.path else self._takes).add(call, waiter)
+            call.waiter = waiter
         self._dispatch_soon()
         return waiter.future
 

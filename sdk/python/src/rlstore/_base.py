@@ -11,7 +11,8 @@ from typing import Any, Generic, Literal, TypeVar
 from urllib.parse import urlencode
 
 from . import _wire
-from ._core import BATCH, Call, Core
+from ._charge import Charge
+from ._core import BATCH, Call, Core, Flow, abandon
 from ._errors import NotAppliedError, RlstoreError
 from ._nodes import Config, Node
 from ._outage import Outage, Rules
@@ -78,6 +79,14 @@ class BaseClient(ABC, Generic[C]):
     @abstractmethod
     def _waiting(self) -> Waiting: ...
 
+    @abstractmethod
+    def _spawn(self, flow: Flow) -> object:
+        """Run a flow in the background. `close` waits for it."""
+
+    def _abandon(self, *calls: Call[Any]) -> None:
+        if sent := [call for call in calls if call.undo and call.was_sent]:
+            self._spawn(abandon(sent))
+
     def _check_open(self) -> None:
         if self._closed:
             raise NotAppliedError("closed", "the client is closed; create a new one")
@@ -113,8 +122,10 @@ class BaseClient(ABC, Generic[C]):
 
         return Call(None, body, learn, decide, headers)
 
-    def _take_call(self, take: Take, headers: bool = False) -> Call[Decision]:
-        return self._decision_call(self._charge(take, DISPOSABLE), headers, _wire.decision, lambda decision: decision)
+    def _take_call(self, take: Take, headers: bool = False, charge: Charge | None = None) -> Call[Decision]:
+        call = self._decision_call(self._charge(take, DISPOSABLE), headers, _wire.decision, lambda decision: decision)
+        call.undo = (charge or Charge(self, take)).refund
+        return call
 
     def _turn_call(self, take: Take, headers: bool, max_wait_ms: int) -> Call[_wire.Turn]:
         body = self._charge(take, DISPOSABLE) | {"max_wait_ms": max_wait_ms}
@@ -134,9 +145,15 @@ class BaseClient(ABC, Generic[C]):
         return calls
 
     def _atomic_call(self, takes: Iterable[Take]) -> Call[list[Decision]]:
-        requests = [self._charge(take) for take in takes]
+        charges = [Charge(self, take) for take in takes]
+        requests = [self._charge(charge.take) for charge in charges]
+
+        def undo(decisions: list[Decision]) -> Flow:
+            for charge, decision in zip(charges, decisions, strict=True):
+                yield from charge.refund(decision)
+
         fail_open = self._if_open(lambda: [_wire.open_decision() for _ in requests], *requests)
-        return Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, fail_open)
+        return Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, fail_open, undo=undo)
 
     def _usage_call(self, times: dict[str, _wire.Moment | date | None], **filters: str | int | None) -> Call[UsageList]:
         filters.update({name: _wire.local_moment(name, value) for name, value in times.items() if value is not None})

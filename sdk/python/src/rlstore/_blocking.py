@@ -75,6 +75,7 @@ class BlockingTransport(Core):
         super().__init__(config, outage)
         self.callers: set[int] = set()  # the threads that are in a call
         self.on_close: set[Callable[[], None]] = set()  # each ends some work in the background
+        self._workers: set[threading.Thread] = set()
         self.waiting = Waiting(lambda: threading.Event())
         self._takes = _Lane(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
@@ -133,6 +134,22 @@ class BlockingTransport(Core):
             with lane.lock:
                 lane.settle(attempt, answer)
                 lane.wake_next(me)
+
+    def spawn(self, work: Callable[[], None]) -> None:
+        """Start a thread that `close` and the end of the process wait for."""
+
+        def run() -> None:
+            try:
+                work()
+            finally:
+                self._workers.discard(thread)
+
+        thread = threading.Thread(target=run, name="rlstore", daemon=False)
+        self._workers.add(thread)
+        try:
+            thread.start()
+        except RuntimeError:  # as at the end of the process
+            run()
 
     def send_probe(self, probe: Exchange) -> None:
         start_thread(lambda: self._probe(probe))
@@ -210,6 +227,8 @@ class BlockingTransport(Core):
             time.sleep(0.005)
         others = self.callers - {me}
         while others := others & self.callers:
+            time.sleep(0.005)
+        while any(thread.is_alive() for thread in list(self._workers)):
             time.sleep(0.005)
         for end in list(self.on_close):
             end()

@@ -23,11 +23,13 @@ log = logging.getLogger("rlstore")
 class Charge:
     """Create it just before its take is sent. With `needs_receipt`, a take without a receipt stays charged."""
 
-    def __init__(self, client: BaseClient[Any], take: Take, needs_receipt: bool = True) -> None:
+    def __init__(self, client: BaseClient[Any], take: Take, needs_receipt: bool = True, sent: float = 0) -> None:
         self.take, self._client, self.needs_receipt = take, client, needs_receipt
-        self._sent = time.monotonic()
+        self._sent = sent or time.monotonic()
 
     def is_refundable(self, decision: Decision) -> bool:
+        if self.take.overdraw or self.take.request_id:  # the work is done; a repetition would be served for free
+            return False
         if not decision.allowed or all(each.source in UNCOUNTED for each in decision.budgets or [decision]):
             return False
         if decision.receipt:  # even a shadowed take counts as usage

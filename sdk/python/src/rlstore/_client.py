@@ -25,8 +25,6 @@ from ._waiting import Waiting, WaitingTake
 T = TypeVar("T")
 Costs = Mapping[str, int] | None
 
-CANCEL_GRACE = 1.0  # seconds for which a canceled take waits until it has given its turn back
-
 
 class Client(BaseClient[BlockingTransport]):
     """A client for synchronous code. Share one between all threads: it combines their takes into batches."""
@@ -47,6 +45,9 @@ class Client(BaseClient[BlockingTransport]):
         max_wait: float | None = None,
     ) -> Decision:
         """Take tokens from the bucket of `key`. A denial is a decision, not an error.
+
+        If the call is interrupted, the client refunds the take in the background, provided that it has a receipt, and
+        neither a `request_id` nor `overdraw`.
 
         Args:
             costs: A cost for each of the limits with these names, instead of `cost`.
@@ -80,7 +81,7 @@ class Client(BaseClient[BlockingTransport]):
         except RlstoreError:
             raise
         except BaseException:  # such as KeyboardInterrupt or gevent.Timeout
-            self._follow(waiting.give_back())
+            self._spawn(waiting.give_back())
             raise
         return waiting.result()
 
@@ -101,7 +102,7 @@ class Client(BaseClient[BlockingTransport]):
         if atomic:
             return self._call(self._atomic_call(takes))
         calls = self._take_calls(takes)
-        self._run(*(call for call in calls if isinstance(call, Call)))
+        self._wait(*(call for call in calls if isinstance(call, Call)))
         return [_outcome(call) for call in calls]
 
     def peek(
@@ -384,9 +385,19 @@ class Client(BaseClient[BlockingTransport]):
             if self._closed:  # a scope may outlive its client
                 transport.disconnect()
 
+    def _wait(self, *calls: Call[Any]) -> None:
+        try:
+            self._run(*calls)
+        except BaseException:  # such as KeyboardInterrupt or gevent.Timeout
+            self._abandon(*calls)
+            raise
+
     def _call(self, call: Call[T]) -> T:
-        self._run(call)
+        self._wait(call)
         return call.result()
+
+    def _spawn(self, flow: Flow) -> None:
+        self._transport().spawn(lambda: self._follow(flow))
 
     def _waiting(self) -> Waiting:
         return self._transport().waiting
@@ -420,7 +431,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         priority: bool = False,
         max_wait: float | None = None,
     ) -> Decision:
-        """Take tokens, like `Client.take`. Without `max_wait`, a call that you cancel may still be charged."""
+        """Take tokens, like `Client.take`. Canceling the task counts as an interruption."""
         take = Take(
             policy,
             key,
@@ -438,7 +449,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         try:
             await self._follow(waiting.flow())
         except asyncio.CancelledError:
-            await asyncio.wait([self._spawn(waiting.give_back())], timeout=CANCEL_GRACE)
+            self._spawn(waiting.give_back())
             raise
         return waiting.result()
 
@@ -453,7 +464,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
             return await self._call(self._atomic_call(takes))
         calls = self._take_calls(takes)
         if valid := [call for call in calls if isinstance(call, Call)]:
-            await self._start(*valid)
+            await self._wait(*valid)
         return [_outcome(call) for call in calls]
 
     async def peek(
@@ -678,15 +689,21 @@ class AsyncClient(BaseClient[AsyncTransport]):
         self._submit(*calls)
         return self._transport().start(calls)
 
+    async def _wait(self, *calls: Call[Any]) -> None:
+        try:
+            await self._start(*calls)
+        except asyncio.CancelledError:
+            self._abandon(*calls)
+            raise
+
     async def _call(self, call: Call[T]) -> T:
-        await self._start(call)
+        await self._wait(call)
         return call.result()
 
     def _waiting(self) -> Waiting:
         return self._transport().waiting
 
     def _spawn(self, flow: Flow) -> asyncio.Task[None]:
-        """Run a flow in a task that `close` waits for."""
         return self._transport().spawn(self._follow(flow))
 
     async def _follow(self, flow: Flow, shield: bool = False) -> None:

@@ -6,12 +6,13 @@ pausing, it advances the clock and asks for the next attempt once per tick.
 
 import heapq
 import itertools
+import logging
 import math
 import secrets
 import time
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
 from dataclasses import dataclass, field
 from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
@@ -36,6 +37,8 @@ BATCHES_IN_FLIGHT = 2  # takes that arrive meanwhile form the next batch
 # A single take can make a node refuse its whole batch with these codes.
 _CONTAGIOUS = frozenset({"invalid-request", "forbidden", "payload-too-large"})
 
+log = logging.getLogger("rlstore")
+
 
 class Waiter(Protocol):
     def wake(self) -> None: ...
@@ -59,6 +62,7 @@ class Call(Generic[T]):
     repeatable: bool = True  # after an unknown outcome
     follow_up: bool = False  # ends a scope or a wait, or renews a scope, so it skips the queue and works after close
     until: float = math.inf  # in time.monotonic; no attempt begins later
+    undo: "Callable[[T], Flow] | None" = None  # gives back the result, if the caller has left
 
     lane: "Lane | None" = None
     waiter: Waiter = field(init=False)
@@ -83,6 +87,11 @@ class Call(Generic[T]):
     def was_sent(self) -> bool:
         return self.id_expiry < math.inf
 
+    @property
+    def is_unwanted(self) -> bool:
+        """Whether the caller has left, and nothing needs the answer for an undo."""
+        return self.waiter.gone() and not (self.undo and self.unknown)
+
     def repetition(self) -> "Call[T]":
         """Return a follow-up with the same request id."""
         return Call(self.path, self.body, self.decode, follow_up=True)
@@ -105,6 +114,17 @@ class Nap(NamedTuple):
 
 # Steps that both clients can run. It yields a call to wait until that has finished, or seconds to sleep, or a nap.
 Flow = Generator[Call[Any] | float | Nap, None, None]
+
+
+def abandon(calls: Iterable[Call[Any]]) -> Flow:
+    """Read the answers that a caller hasn't waited for, and give back what they grant."""
+    for call in calls:
+        if not call.finished:
+            yield call
+        if call.undo and not call.error:
+            yield from call.undo(call.value)
+        elif isinstance(call.error, OutcomeUnknownError):
+            log.warning("an abandoned take may stay charged: %s", call.error)
 
 
 @dataclass(slots=True, eq=False)
@@ -179,7 +199,7 @@ class Lane:
         for attempt in [a for a in self._in_flight if a.exchange.end + ATTEMPT < now]:  # its sender is stuck or dead
             self.settle(attempt, attempt.exchange.unanswered(TimeoutError("timed out")))
         due = []
-        while self._pausing and (self._pausing[0][0] <= now or self._pausing[0][2].waiter.gone()):
+        while self._pausing and (self._pausing[0][0] <= now or self._pausing[0][2].is_unwanted):
             due.append(heapq.heappop(self._pausing)[2])
         self._put_back(due)
         while self._queue and (_is_over(self._queue[0], now) or self._core.outage.is_total):
@@ -199,12 +219,14 @@ class Lane:
         while self._queue and not (calls and (calls[0].path or len(calls) >= calls[0].batch_limit)):
             call = self._queue.popleft()
             call.queued = False
-            call.id_expiry = min(call.id_expiry, real + call.id_lifetime)
             if _is_over(call, now) or call.until <= real:
                 self._give_up(call, timed_out=call.deadline <= now)
-            elif call.id_expiry <= real:
-                self._give_up(call, timed_out=True)
+            elif call.unknown and call.id_expiry <= real:  # if that comes early, the process was frozen
+                allowed = min(self._core.config.timeout, call.id_lifetime)
+                self._give_up(call, timed_out=call.deadline - now < allowed / 2)
             else:
+                if not call.unknown:  # no shard knows the id yet
+                    call.id_expiry = real + call.id_lifetime
                 calls.append(call)
         if not calls:
             return None
@@ -301,7 +323,7 @@ class Lane:
 
 
 def _is_over(call: Call[Any], now: float) -> bool:
-    return call.finished or call.deadline <= now or call.waiter.gone()
+    return call.finished or call.deadline <= now or call.is_unwanted
 
 
 def _finish(call: Call[T], result: T | RlstoreError) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import ssl
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -45,6 +46,7 @@ class Exchange:
     tries: int = 0  # earlier attempts of its calls
 
     start: float = field(init=False)  # on the clock
+    began: float = field(init=False)  # in time.monotonic
     sent: bool = False  # the node may have got the request
     untrusted: bool = False  # the node's certificate
     status: int = 0
@@ -52,7 +54,7 @@ class Exchange:
     content: bytearray = field(default_factory=bytearray)  # of the answer; the reader of a stream empties it
 
     def __post_init__(self) -> None:
-        self.start = self.clock.now
+        self.start, self.began = self.clock.now, time.monotonic()
 
     def encode(self, http: h11.Connection) -> bytes:
         body = json.dumps(self.body, separators=(",", ":"), ensure_ascii=False).encode() if self.body else b""

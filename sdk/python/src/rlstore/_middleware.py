@@ -7,7 +7,6 @@ import re
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from http import HTTPStatus
 from typing import Any, Generic, TypeVar
 from uuid import UUID
 
@@ -38,7 +37,7 @@ class Refusal(Exception):
     """The response to a request that must not reach the application. It names no key and no policy."""
 
     def __init__(self, status: int, title: str, headers: dict[str, str] | None = None, **fields: str) -> None:
-        self.status = HTTPStatus(status)
+        self.status = status
         self.body = json.dumps({**fields, "title": title, "status": status}).encode()
         self.headers = {
             **(headers or {}),
@@ -50,6 +49,11 @@ class Refusal(Exception):
 
 def quota_exceeded() -> Refusal:
     return Refusal(429, "Quota exceeded", type="https://iana.org/assignments/http-problem-types#quota-exceeded")
+
+
+def caller_left() -> Refusal:
+    """Nobody reads it, but servers need a response, and their logs must not show an error."""
+    return Refusal(499, "The caller has hung up")
 
 
 @dataclass
@@ -99,6 +103,11 @@ class Chain(Generic[C]):
             if refund_if and link.charge.is_refundable(link.decision):
                 conditions.append((link, refund_if))
         return conditions
+
+    def abandon(self) -> None:
+        """Give everything back in the background, because the request was interrupted before its handler."""
+        for link in self.pop_links():
+            link.client._spawn(link.give_back())
 
     def holders(self) -> list[Link[C]]:
         return [link for link in self.links if link.permit]

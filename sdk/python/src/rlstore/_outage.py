@@ -17,7 +17,9 @@ from ._nodes import Node
 from ._types import Decision
 
 PROBE_INTERVAL = 0.5  # seconds
-FRESH = 2.5  # seconds for which a failed probe counts; so what a process knew before it was frozen doesn't
+FRESH = (
+    3.0  # seconds from its start in which a failed probe counts, so what a process knew before it was frozen doesn't
+)
 QUIET = 10.0  # seconds between warnings about calls that pass
 MAX_REMEMBERED = 32_768  # policies, and likewise denied keys
 DENIED_FOR = 60.0  # seconds; a node says the same if no refill would help
@@ -65,7 +67,7 @@ class Outage:
         """Any other answer than "not ready" ends the outage, so that calls fail for a wrong certificate or path."""
         self.ended(probe)
         if probe.status in GATEWAY_ERRORS or not (probe.status or probe.untrusted):
-            self._unready_at[probe.node] = time.monotonic()
+            self._unready_at[probe.node] = max(self._unready_at[probe.node], probe.began)
             self._report_start()
             return
         self._unready_at[probe.node], self.since = -math.inf, None

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
 
 from . import _wire
+from ._charge import Charge
 from ._core import Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError
 from ._retry import Retry
@@ -54,6 +55,7 @@ class _Scope(Generic[C]):
         self._entered = False
         self._take, self._ttl, self._on_expiry, self._on_failure = take, ttl, on_expiry, on_failure
         self._begun: Call[Grant] | None = None  # the latest request for it
+        self._begun_at = 0.0  # in time.monotonic
         self._worked = False  # the block has called commit, so an exception must not give the estimate back
         self._end: Call[Any] | None = None  # the latest commit, cancel or release
         self._end_by = 0.0  # in time.monotonic; the cluster has expired the scope by then, unless `_end` was applied
@@ -90,7 +92,8 @@ class _Scope(Generic[C]):
     def _ask(self) -> Flow:
         _wire.check_ending("on_failure", self._on_failure)
         body = self._client._charge(self._take) | _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
-        self._expires = time.monotonic() + self._ttl
+        self._begun_at = time.monotonic()
+        self._expires = self._begun_at + self._ttl
         fail_open = self._client._if_open(lambda: (_wire.open_decision(), None), body)
         self._begun = Call(self._route, body, _wire.grant, fail_open, limit_headers=self._headers)
         yield self._begun
@@ -206,6 +209,13 @@ class _Scope(Generic[C]):
     def _stop_renewing(self) -> None:
         raise NotImplementedError
 
+    def _abandon(self) -> Flow:
+        """Give back what was granted for a block that never runs. A permit may be billed, but has no receipt."""
+        yield from self._leave(cancel=True)
+        if self._route == PERMITS and self._begun and self._id:
+            charge = Charge(self._client, self._take, needs_receipt=False, sent=self._begun_at)
+            yield from charge.refund(self._begun.value[0])
+
     def _exit(self) -> Flow:
         """End a permit that has no block."""
         self._stop_renewing()
@@ -247,11 +257,11 @@ class _SyncScope(_Scope["Client"]):
         try:
             self._client._follow(self._begin())
             if self._id is not None:
-                self._spawn(self._keep_renewing(), daemon=True)
+                self._start_renewing()
         except BaseException:  # including KeyboardInterrupt and gevent.Timeout
             self._left.set()
             if self._may_hold:
-                self._spawn(self._leave(cancel=True), daemon=False)
+                self._client._spawn(self._abandon())
             raise
         return self
 
@@ -283,9 +293,9 @@ class _SyncScope(_Scope["Client"]):
         except RuntimeError:  # as at the end of the process
             retry.end()
 
-    def _spawn(self, flow: Flow, daemon: bool) -> None:
+    def _start_renewing(self) -> None:
         try:
-            threading.Thread(target=self._run, args=(flow,), name="rlstore", daemon=daemon).start()
+            threading.Thread(target=self._run, args=(self._keep_renewing(),), name="rlstore", daemon=True).start()
         except RuntimeError as error:  # as at the end of the process
             log.warning("a reservation or permit of policy %r lasts only for its ttl: %s", self._take.policy, error)
 
@@ -299,7 +309,7 @@ class _AsyncScope(_Scope["AsyncClient"]):
             await self._run(self._begin())
         except BaseException:  # including CancelledError
             if self._may_hold:
-                self._client._transport().spawn(self._run(self._leave(cancel=True)))
+                self._client._spawn(self._abandon())
             raise
         if self._id is not None:
             self._renewer = asyncio.create_task(self._run(self._keep_renewing()))

@@ -10,9 +10,20 @@ from typing import Any
 from ._charge import Charge
 from ._client import AsyncClient
 from ._core import Flow
-from ._errors import DeniedError, NotAppliedError
+from ._errors import DeniedError, NotAppliedError, RlstoreError
 from ._inbox import Inbox, Message, Receive
-from ._middleware import CHAIN, PERMIT_TTL, Chain, Link, Middleware, Refusal, checked_response, log, quota_exceeded
+from ._middleware import (
+    CHAIN,
+    PERMIT_TTL,
+    Chain,
+    Link,
+    Middleware,
+    Refusal,
+    caller_left,
+    checked_response,
+    log,
+    quota_exceeded,
+)
 from ._scopes import AsyncPermit
 from ._types import Decision, Take
 
@@ -62,6 +73,9 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
             charge = self._charge_for(address, cost, values)
             decision, permit = await self._decide(charge)
             chain.add(self._link(charge, decision, permit, request))
+            if chain.inbox.has_left:
+                charge.needs_receipt &= permit is None  # as if the caller had interrupted it
+                raise caller_left()
             if decision.allowed:
                 return None
             await chain.give_back()
@@ -71,7 +85,11 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
             return response
         except Exception as error:
             await chain.give_back()
-            return functools.partial(_refuse, self._refusal_for(error))
+            is_moot = isinstance(error, RlstoreError) and chain.inbox.has_left
+            return functools.partial(_refuse, caller_left() if is_moot else self._refusal_for(error))
+        except BaseException:  # such as CancelledError
+            chain.abandon()
+            raise
 
     async def _decide(self, charge: Charge) -> tuple[Decision, AsyncPermit | None]:
         if self._permit:
@@ -84,7 +102,7 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
             except NotAppliedError as error:
                 if error.code != "invalid-request":  # this key may have no concurrency limit
                     raise
-        return await self._client._call(self._client._take_call(charge.take, headers=True)), None
+        return await self._client._call(self._client._take_call(charge.take, headers=True, charge=charge)), None
 
 
 async def _serve(app: App, scope: Scope, receive: Receive, send: Send) -> None:
@@ -204,8 +222,9 @@ async def _refuse(refusal: Refusal, scope: Scope, receive: Receive, send: Send) 
         await send({"type": "websocket.close"})  # the server answers the handshake with 403
         return
     headers = _encode(refusal.headers.items())
-    await send({"type": "http.response.start", "status": refusal.status.value, "headers": headers})
-    await send({"type": "http.response.body", "body": refusal.body})
+    with contextlib.suppress(OSError):  # some servers raise it if the caller has left
+        await send({"type": "http.response.start", "status": refusal.status, "headers": headers})
+        await send({"type": "http.response.body", "body": refusal.body})
 
 
 def _encode(headers: Iterable[tuple[str, str]]) -> list[tuple[bytes, bytes]]:

@@ -5,12 +5,23 @@ import inspect
 import socket
 import sys
 from collections.abc import Callable, Iterable, Iterator
+from http.client import responses
 from typing import Any
 
 from ._charge import Charge
 from ._client import Client
-from ._errors import DeniedError, NotAppliedError
-from ._middleware import CHAIN, PERMIT_TTL, Chain, Middleware, Refusal, checked_response, log, quota_exceeded
+from ._errors import DeniedError, NotAppliedError, RlstoreError
+from ._middleware import (
+    CHAIN,
+    PERMIT_TTL,
+    Chain,
+    Middleware,
+    Refusal,
+    caller_left,
+    checked_response,
+    log,
+    quota_exceeded,
+)
 from ._scopes import Permit
 from ._types import Decision
 
@@ -52,6 +63,9 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             charge = self._charge_for(environ.get("REMOTE_ADDR"), cost, values)
             decision, permit = self._decide(charge)
             chain.add(self._link(charge, decision, permit, environ))
+            if _has_left(environ):
+                charge.needs_receipt &= permit is None  # as if the caller had interrupted it
+                raise caller_left()
             if decision.allowed:
                 return None
             chain.give_back()
@@ -61,7 +75,11 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             return response
         except Exception as error:
             chain.give_back()
-            return functools.partial(_refuse, self._refusal_for(error))
+            is_moot = isinstance(error, RlstoreError) and _has_left(environ)
+            return functools.partial(_refuse, caller_left() if is_moot else self._refusal_for(error))
+        except BaseException:  # such as gevent.Timeout
+            chain.abandon()
+            raise
 
     def _decide(self, charge: Charge) -> tuple[Decision, Permit | None]:
         if self._permit:
@@ -73,7 +91,7 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             except NotAppliedError as error:
                 if error.code != "invalid-request":  # this key may have no concurrency limit
                     raise
-        return self._client._call(self._client._take_call(charge.take, headers=True)), None
+        return self._client._call(self._client._take_call(charge.take, headers=True, charge=charge)), None
 
 
 class _Chain(Chain[Client]):
@@ -166,10 +184,14 @@ class _Chain(Chain[Client]):
 def _has_left(environ: Environ) -> bool:
     """WSGI doesn't tell whether the caller has hung up, but gunicorn, uWSGI and Werkzeug's server let one look."""
     if "uwsgi.version" in environ and (uwsgi := sys.modules.get("uwsgi")):
-        return not uwsgi.is_connected(uwsgi.connection_fd())
+        with socket.fromfd(uwsgi.connection_fd(), socket.AF_INET, socket.SOCK_STREAM) as copy:
+            copy.settimeout(0)  # that also applies to the original, which uWSGI needs to be non-blocking
+            return _is_closed(copy)
     connection: socket.socket | None = environ.get("gunicorn.socket") or environ.get("werkzeug.socket")
-    if connection is None:
-        return False
+    return connection is not None and _is_closed(connection)
+
+
+def _is_closed(connection: socket.socket) -> bool:
     timeout = connection.gettimeout()
     connection.settimeout(0)
     try:
@@ -188,5 +210,6 @@ def _plain(value: Any) -> Any:
 
 
 def _refuse(refusal: Refusal, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-    start_response(f"{refusal.status.value} {refusal.status.phrase}", list(refusal.headers.items()))
+    phrase = responses.get(refusal.status, "Client Closed Request")
+    start_response(f"{refusal.status} {phrase}", list(refusal.headers.items()))
     return [] if environ["REQUEST_METHOD"] == "HEAD" else [refusal.body]

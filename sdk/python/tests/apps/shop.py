@@ -2,6 +2,7 @@
 
 import atexit
 import os
+import time
 
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
@@ -26,6 +27,11 @@ def home(request):
     return HttpResponse("hello")
 
 
+def no_key(environ):
+    while not os.path.exists(environ.get("HTTP_X_WAIT_FOR", ".")):
+        time.sleep(0.01)
+
+
 urlpatterns = [path("", home)]
 settings.configure(
     ROOT_URLCONF=__name__,
@@ -33,4 +39,4 @@ settings.configure(
     ALLOWED_HOSTS=["*"],
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
 )
-application = RateLimitMiddleware(get_wsgi_application(), client, POLICY)
+application = RateLimitMiddleware(get_wsgi_application(), client, POLICY, key=no_key)
