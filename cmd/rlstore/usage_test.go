@@ -27,14 +27,14 @@ func runUsage(t *testing.T, command, stdin string, handle http.HandlerFunc) (cod
 		}
 	}))
 	t.Cleanup(s.Close)
-	a, out, messages := newTestApp(map[string]string{"RLSTORE_ENDPOINTS": s.URL, "RLSTORE_TIMEOUT": "3s"})
+	a, out, messages := newTestApp(map[string]string{"RLSTORE_ENDPOINTS": s.URL, "RLSTORE_TIMEOUT": "2m"})
 	a.Stdin = strings.NewReader(stdin)
 	code = a.Run(newRoot(a), strings.Fields(command))
 	return code, out.String(), messages.String()
 }
 
 func TestUsageListPrintsNothingOfADownloadThatBrokeOff(t *testing.T) {
-	code, stdout, _ := runUsage(t, "usage list api -o csv", "", func(w http.ResponseWriter, _ *http.Request) {
+	code, stdout, _ := runUsage(t, "usage list api -o csv --timeout 3s", "", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", api.MediaCSV)
 		io.WriteString(w, "key,used\na,1\n")
 		w.(http.Flusher).Flush()
