@@ -92,6 +92,7 @@ func startProxy(t *testing.T, c *cluster, prog program, namespaces ...string) *p
 		":8080", p.addr,
 		"listen 8080", "listen "+p.addr,
 		"/v1/check/web", "/v1/check/"+p.policy(),
+		"$rlstore_policies web;", "$rlstore_policies "+p.policy()+";",
 		"/etc/rlstore", dir,
 		"\nhttp {", "\nhttp {"+nginxPaths,
 	)

@@ -41,6 +41,7 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	step("keys", testOddKeysGainNothing)
 	step("sources", testThePolicyChoosesTheKey)
 	t.Run("browsers", func(t *testing.T) { testPagesFromOtherOriginsWork(t, c, proxies) })
+	t.Run("several policies", func(t *testing.T) { testARouteAddsToTheSitesPolicies(t, c) })
 	step("unknown policy", testAnUnknownPolicyAdmitsNothing)
 	step("revoked token", testARevokedTokenAdmitsNothing)
 	step("token for another namespace", testAnInsufficientTokenAdmitsNothing)
