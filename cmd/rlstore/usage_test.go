@@ -34,7 +34,7 @@ func runUsage(t *testing.T, command, stdin string, handle http.HandlerFunc) (cod
 }
 
 func TestUsageListPrintsNothingOfADownloadThatBrokeOff(t *testing.T) {
-	code, stdout, _ := runUsage(t, "usage list api -o csv --timeout 3s", "", func(w http.ResponseWriter, _ *http.Request) {
+	code, stdout, _ := runUsage(t, "usage list api -o csv", "", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", api.MediaCSV)
 		io.WriteString(w, "key,used\na,1\n")
 		w.(http.Flusher).Flush()
@@ -74,13 +74,20 @@ func TestUsageImportSaysWhatItDid(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var imports atomic.Int32
+			var hasBroken atomic.Bool
 			handle := func(w http.ResponseWriter, r *http.Request) {
 				var in api.UsageImport
 				json.NewDecoder(r.Body).Decode(&in)
 				result := api.UsageImportResult{Imported: len(in.Usage)}
 				if in.DryRun == c.dryRun && in.Usage[0].Key == "k10000" {
-					if c.problem == nil {
+					if c.problem == nil && !hasBroken.Swap(true) {
 						panic(http.ErrAbortHandler)
+					}
+					if c.problem == nil { // this ends the retries, and says nothing about the first attempt
+						w.Header().Set("Content-Type", api.MediaProblem)
+						w.WriteHeader(http.StatusForbidden)
+						json.NewEncoder(w).Encode(api.NewProblem(api.Forbidden, "the token was revoked"))
+						return
 					}
 					result.Imported, result.Errors = len(in.Usage)-1, []api.UsageRowError{{Index: 5, Error: c.problem}}
 				}
