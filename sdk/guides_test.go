@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/rs/cors"
@@ -209,12 +211,11 @@ func TestOnlyWrongPasswordsLockALoginOut(t *testing.T) {
 		defer gate.RUnlock()
 	}))
 	defer checker.Close()
-	servers := map[string]string{
-		"express": g.serve("node", g.nodeProgram("login", `import express from "express"; const app = express();
+	express := g.nodeProgram("login", `import express from "express"; const app = express();
 const isKnownBrowser = (request) => request.headers.cookie === "known=1";
 const passwordIsCorrect = (_, password) => fetch("`+checker.URL+`").then(() => password === "right");
-`+g.blocks("js", "")+listenInExpress)),
-		"django": g.serve(g.python, g.pythonProgram("login", "Client", `import contextlib, django.conf, urllib.request
+`+g.blocks("js", "")+`app.listen(...process.argv.slice(2));`)
+	g.pythonProgram("login", "Client", `import django.conf, urllib.request
 from django.core.wsgi import get_wsgi_application
 from django.http import HttpResponse
 from django.urls import path
@@ -222,16 +223,36 @@ django.conf.settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
 is_known_browser = lambda request, _: "known" in request.COOKIES
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 password_is_correct = lambda _, password: opener.open("`+checker.URL+`").close() or password == "right"
-`+g.blocks("python", "")+`urlpatterns, application = [path("login", login)], get_wsgi_application()`+listenInWSGI)),
+`+g.blocks("python", "")+`urlpatterns, application = [path("login", login)], get_wsgi_application()`)
+	gunicorn := []string{g.python, "-m", "gunicorn", "login:application", "--threads", "30", "--bind"}
+	servers := map[string][2]string{ // the network and the address of each
+		"express-tcp": {"tcp", process.FreeAddr()}, "express-unix": {"unix", filepath.Join(g.dir, "e")},
+		"django-tcp": {"tcp", process.FreeAddr()}, "django-unix": {"unix", filepath.Join(g.dir, "d")},
 	}
+	host, port, _ := net.SplitHostPort(servers["express-tcp"][1])
+	g.start("node", express, port, host)
+	g.start("node", express, "./e")
+	g.start(append(gunicorn, servers["django-tcp"][1])...)
+	g.start(append(gunicorn, "unix:d")...)
 	c := g.goClient()
 	for name, server := range servers {
+		dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial(server[0], server[1]) }
+		testutil.Eventually(t, name+" listens", func() bool {
+			conn, err := dial(t.Context(), "", "")
+			return err == nil && conn.Close() == nil
+		})
+		proxy := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+		const caller = "198.51.100.7"
+		var spaces atomic.Int64 // each attempt spells the name differently
 		try := func(password, cookie string) int {
-			form := url.Values{"email": {name + "@example.com"}, "password": {password}}
-			request, _ := http.NewRequest("POST", server+"/login", strings.NewReader(form.Encode()))
-			request.Header = http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Cookie": {cookie}}
-			request.Close = true
-			response, err := http.DefaultClient.Do(request)
+			email := name + "@example.com" + strings.Repeat(" ", int(spaces.Add(1)))
+			form := url.Values{"email": {email}, "password": {password}}
+			request, _ := http.NewRequest("POST", "http://shop/login", strings.NewReader(form.Encode()))
+			request.Header = http.Header{
+				"Content-Type": {"application/x-www-form-urlencoded"}, "Cookie": {cookie},
+				"X-Forwarded-For": {"192.0.2.66, " + caller}, // the caller has forged the first
+			}
+			response, err := proxy.Do(request)
 			if err != nil {
 				t.Error(err)
 				return 0
@@ -239,7 +260,7 @@ password_is_correct = lambda _, password: opener.open("`+checker.URL+`").close()
 			response.Body.Close()
 			return response.StatusCode
 		}
-		testutil.Must(t, c.Reset(t.Context(), "login/address", "127.0.0.1"))
+		testutil.Must(t, c.Reset(t.Context(), "login/address", caller))
 
 		gate.Lock()
 		statuses := make(chan int, 25)
@@ -255,12 +276,15 @@ password_is_correct = lambda _, password: opener.open("`+checker.URL+`").close()
 		testutil.Equal(t, name+": correct logins at once", fmt.Sprint(counts), "map[200:10 429:15]")
 		testutil.Equal(t, name+": the next login", try("right", "known=1"), 200)
 
-		testutil.Must(t, c.Reset(t.Context(), "login/address", "127.0.0.1"))
+		testutil.Must(t, c.Reset(t.Context(), "login/address", caller))
 		var guesses []int
 		for range 11 {
 			guesses = append(guesses, try("wrong", ""))
 		}
 		testutil.Equal(t, name+": guesses", fmt.Sprint(guesses), fmt.Sprint(append(slices.Repeat([]int{403}, 10), 429)))
+		attempts, err := c.Peek(t.Context(), "login/address", caller)
+		testutil.Must(t, err)
+		testutil.Between(t, name+": the attempts that the caller's address has left", attempts.Remaining, 9, 11)
 		testutil.Equal(t, name+": the owner", try("right", "known=1"), 200)
 	}
 }

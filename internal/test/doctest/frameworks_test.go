@@ -1,0 +1,17 @@
+package doctest
+
+import (
+	"testing"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// go.md shows the code of that module, which ./... leaves out.
+func TestTheMiddlewareWorksInChiGinAndEcho(t *testing.T) {
+	p := clientProject{t, "../../../examples/frameworks"}
+	if _, err := p.try("go", "mod", "download", "github.com/gin-gonic/gin"); err != nil {
+		testutil.SkipOrFail(t, "this needs gin, chi and echo from a Go module proxy: %v", err)
+	}
+	testutil.Contains(t, "the output", p.run("go", "test", "."), "ok")
+	p.run("go", "vet", ".")
+}
