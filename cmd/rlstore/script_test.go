@@ -31,7 +31,8 @@ import (
 //	listening                  waits until a node listens on $HTTP
 //	dev [ARGS…]                starts rlstore dev on free ports and waits until it is ready;
 //	                           sets $RLSTORE_ENDPOINTS, and $HTTP3 to the port of n3
-//	exec await-leaders         waits until its leaders stay put
+//	exec await-leaders         waits until its leaders stay put; needed before takes are counted, because a
+//	                           take that a handover repeats is a duplicate, which top and denials leave out
 //	post PATH JSON             sends it to n3, for what no command does, and expects status 200
 //	stopdev                    stops it with SIGTERM, and expects exit code 0
 func TestTranscripts(t *testing.T) {
