@@ -32,6 +32,8 @@ func TestTheNodePackagePassesItsLint(t *testing.T) {
 	t.Parallel()
 	needNodeModules(t)
 	mustRunNicely(t, "node", "npm", "run", "lint")
+	mustRunNicely(t, "node", "sh", "-c", // ESLint ignores files outside of its directory
+		"npx eslint --stdin --stdin-filename test/server.mjs <../../examples/application/server.mjs")
 }
 
 func TestTheNodePackageInstalls(t *testing.T) {

@@ -24,9 +24,10 @@ func TestThePythonPackagePassesItsOwnTests(t *testing.T) {
 func TestThePythonPackagePassesItsLint(t *testing.T) {
 	t.Parallel()
 	python := needPython(t, "ruff", "mypy", "h11", "limits", "fastapi")
-	mustRunNicely(t, "python", python, "-m", "ruff", "check", ".")
-	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--check", ".")
-	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src")
+	const example = "../../examples/application/server.py"
+	mustRunNicely(t, "python", python, "-m", "ruff", "check", "--config", "pyproject.toml", ".", example)
+	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--config", "pyproject.toml", "--check", ".", example)
+	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src", example)
 }
 
 func TestThePythonPackageInstalls(t *testing.T) {

@@ -49,12 +49,13 @@ export function refundsOf({ policy, key, options, decision, since }: Take): Refu
 
 /** Restricts a refund to the limits that still count the take. It returns undefined if there are none. */
 function termsOf(state: State, elapsedMs: number): { costs?: Costs; withinMs: number } | undefined {
-  // A shadow limit that has a wait was not charged.
-  const counts = (limit: LimitState) => !limit.retryAfterMs && limit.resetAfterMs - elapsedMs > MARGIN_MS;
+  // Credits may have paid for a limit that is still full. A shadow limit that has a wait was not charged.
+  const leftMs = (limit: LimitState) => (limit.resetAfterMs || Infinity) - elapsedMs;
+  const counts = (limit: LimitState) => !limit.retryAfterMs && leftMs(limit) > MARGIN_MS;
   const limits: LimitState[] = state.limits.length > 0 ? state.limits : [state];
   const counting = limits.filter(counts);
   if (counting.length === 0 || !isCounted(state)) return undefined;
-  const withinMs = Math.min(...counting.map((limit) => limit.resetAfterMs)) - elapsedMs;
+  const withinMs = Math.min(...counting.map(leftMs));
   const ended = state.limits.filter((limit) => !counts(limit));
   const costs = ended.length > 0 ? Object.fromEntries(ended.map(({ name }) => [name, 0])) : undefined;
   return { costs, withinMs };

@@ -206,6 +206,14 @@ describe("all frameworks share this code", () => {
     assert.deepEqual([await app.left("three"), app.errors], ["3", []]);
   });
 
+  test("a permit that was never used returns its credits", async (t) => {
+    await node.send("PUT", "/v1/policies/prepaid", { limits: [{ ...month, name: "m", rate: 0, credits: true }, running] });
+    const app = await start(t, express, [{ policy: "prepaid", permit: true }, { policy: "three" }]);
+    await node.client.addCredits("prepaid", app.key, { id: "pack", amount: 50 });
+    assert.deepEqual(await app.statuses({}, {}, {}, {}, {}), [200, 200, 200, 429, 429]);
+    await app.wantLeft("prepaid", "47,1");
+  });
+
   test("a refund works after the first TTL of its permit", async (t) => {
     const now = performance.now.bind(performance);
     const handle = () => (t.mock.method(performance, "now", () => now() + 31_000), ok());

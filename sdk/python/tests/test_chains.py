@@ -398,11 +398,24 @@ def test_a_request_that_is_interrupted_during_a_take_costs_nothing(
 
 def test_a_later_denial_releases_and_refunds_a_permit(site, client, policy):
     both, tier = policy({"name": "month", **BILLED}, ONE_AT_A_TIME), policy(1)
-    with site(
-        {"policy": both, "permit": True, "refund_if": lambda *_: False}, {"policy": tier, "permit": True}
-    ) as user:
+    with site({"policy": both, "permit": True}, {"policy": tier, "permit": True}) as user:
         assert [user.get("/200").status_code for _ in range(3)] == [200, 429, 429]
     assert {limit.name: limit.remaining for limit in client.peek(both, "k").limits} == {"month": 99, "running": 1}
+
+
+def test_a_permit_that_was_never_used_returns_its_credits(site, client, policy):
+    prepaid = policy({"name": "month", **BILLED, "rate": 0, "credits": True}, ONE_AT_A_TIME)
+    client.add_credits(prepaid, "k", 50, id="pack")
+    with site({"policy": prepaid, "permit": True}, {"policy": policy(1)}) as user:
+        assert [user.get("/200").status_code for _ in range(3)] == [200, 429, 429]
+    assert client.peek(prepaid, "k").credits == 49
+
+
+def test_a_budget_that_is_full_again_does_not_stop_the_refund_of_others(site, client, policy):
+    slow, fast = policy(DAILY), policy({"rate": 1_000_000, "per": "1s"})  # both limits are called default
+    with site({"policy": slow, "also": lambda _: [(fast, "k")], "refund_if": lambda *_: True}) as user:
+        assert user.get("/200").status_code == 200
+    assert left(client, slow) == [100]
 
 
 def test_a_denied_caller_is_not_told_to_send_its_body(endpoints, client, policy):

@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 import math
 import time
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from ._core import Flow
-from ._headers import items_of
-from ._types import Decision, Take
+from ._types import Decision, LimitState, State, Take
 
 if TYPE_CHECKING:
     from ._base import BaseClient
@@ -39,30 +39,39 @@ class Charge:
     def refund(self, decision: Decision) -> Flow:
         if not self.is_refundable(decision):
             return
-        take, until = self.take, math.inf
-        if not decision.receipt:  # then only the client can keep the refund from a later window
-            now, ends = time.monotonic(), self._window_ends(decision)
-            over = {name for name, end in ends if end <= now}
-            until = min((end for name, end in ends if name not in over), default=now)
-            if until <= now or "" in over:
-                return
-            take = replace(take, costs=dict.fromkeys(over, 0) or None)
-        if call := self._client._refund_call(take, None, decision.receipt):
-            call.follow_up, call.until = True, until
-            yield call
-            if call.error:
-                log.warning("cannot refund a take of policy %r, so it may stay charged: %s", take.policy, call.error)
+        for take, until in [(self.take, math.inf)] if decision.receipt else self._still_counted(decision):
+            if call := self._client._refund_call(take, None, decision.receipt):
+                call.follow_up, call.until = True, until
+                yield call
+                if call.error:
+                    log.warning(
+                        "cannot refund a take of policy %r, so it may stay charged: %s", take.policy, call.error
+                    )
 
-    def _window_ends(self, decision: Decision) -> list[tuple[str, float]]:
-        """Return when each limit is full again, at the earliest. The name is "" if the decision doesn't tell it."""
-        listed = [name.rpartition("/")[2] for name, _ in items_of(decision, "RateLimit")]  # in the order of the budgets
-        ends = []
-        for budget in decision.budgets or [decision]:
-            only = listed[0] if listed else ""  # only the headers name the limit of a budget that has just one
-            # A shadow limit that would have denied the take was not charged.
-            waits = [(each.name, 0 if each.retry_after else each.reset_after) for each in budget.limits]
-            for name, wait in waits or [(only, budget.reset_after)]:
-                ends.append((name, self._sent + wait))
-                if listed[:1] == [name]:
-                    del listed[0]
-        return ends
+    def _still_counted(self, decision: Decision) -> list[tuple[Take, float]]:
+        """Return what to refund without a receipt, and until when, so that no later window gets it."""
+        whole, states = self.take, decision.budgets or [decision]
+        terms = [self._terms(state) for state in states]
+        if whole.costs and whole.also:  # the answer doesn't say which budget each name in costs belongs to
+            is_intact = all(until and not over for over, until in terms)
+            return [(whole, min(until for _, until in terms))] if is_intact else []
+        # Each budget gets a refund of its own, because costs can't tell their limits apart.
+        takes = [replace(whole, also=None)]
+        takes += [Take(state.policy, state.key, cost=whole.cost, priority=whole.priority) for state in states[1:]]
+        return [
+            (replace(take, costs={**(take.costs or {}), **over} or None), until)
+            for take, (over, until) in zip(takes, terms, strict=True)
+            if until
+        ]
+
+    def _terms(self, state: State) -> tuple[dict[str, int], float]:
+        """Return a cost of 0 for each limit that is full again, and when the next one is. That is 0 if none is left."""
+        over, ends = {}, []
+        limits: Sequence[LimitState | State] = state.limits or [state]
+        for limit in limits:
+            end = self._sent + (limit.reset_after or math.inf)  # credits may have paid for a limit that is still full
+            if end > time.monotonic() and not limit.retry_after:  # a shadow limit that has a wait was not charged
+                ends.append(end)
+            elif isinstance(limit, LimitState):
+                over[limit.name] = 0
+        return over, 0 if state.source in UNCOUNTED else min(ends, default=0)

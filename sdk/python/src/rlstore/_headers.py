@@ -30,17 +30,17 @@ def _lists(decided: Decided) -> dict[str, str]:
     lists: dict[str, list[str]] = {"RateLimit-Policy": [], "RateLimit": []}
     taken: set[str] = set()
     for position, (policy, decision) in enumerate(decided):
-        names = {name: name for name, _ in items_of(decision, "RateLimit")}
+        names = {name: name for name, _ in _items_of(decision, "RateLimit")}
         for name in taken & names.keys():
             is_free = f"{policy}/{name}" not in taken | names.keys()
             names[name] = f"{policy}/{name}" if is_free else f"{policy}#{position}/{name}"
         taken.update(names.values())
         for header, items in lists.items():
-            items += [f'"{names[name]}"{parameters}' for name, parameters in items_of(decision, header)]
+            items += [f'"{names[name]}"{parameters}' for name, parameters in _items_of(decision, header)]
     return {header: ", ".join(items) for header, items in lists.items() if items}
 
 
-def items_of(decision: Decision, header: str) -> list[list[str]]:
+def _items_of(decision: Decision, header: str) -> list[list[str]]:
     """Return the name and the parameters of each item. Names need no escaping."""
     return [item.split('"', 2)[1:] for item in decision.headers.get(header, "").split(", ") if item]
 

@@ -183,6 +183,7 @@ class Middleware(Generic[A, C, R]):
         return key or UNKNOWN_SENDER
 
     def _link(self, charge: Charge, decision: Decision, permit: Permit | AsyncPermit | None, request: R) -> Link[C]:
+        charge.needs_receipt &= permit is None  # a permit never has one, but may be billed
         refund_if = self._refund_if
         condition = (lambda status: refund_if(status, request)) if refund_if else None
         return Link(self._client, charge, decision, permit, condition)

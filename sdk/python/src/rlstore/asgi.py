@@ -74,7 +74,6 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
             decision, permit = await self._decide(charge)
             chain.add(self._link(charge, decision, permit, request))
             if chain.inbox.has_left:
-                charge.needs_receipt &= permit is None  # as if the caller had interrupted it
                 raise caller_left()
             if decision.allowed:
                 return None

@@ -64,7 +64,6 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             decision, permit = self._decide(charge)
             chain.add(self._link(charge, decision, permit, environ))
             if _has_left(environ):
-                charge.needs_receipt &= permit is None  # as if the caller had interrupted it
                 raise caller_left()
             if decision.allowed:
                 return None
