@@ -156,6 +156,10 @@ type Problem struct {
 	RetryAfter time.Duration `json:"-"`
 }
 
+// LacksPolicies begins the detail of [NoLeader] from a node that can't apply on_unavailable either, as while it starts.
+// The packages for Node.js and Python look for this text, so it must not change.
+const LacksPolicies = "this node does not have all the policies"
+
 // FieldError is one error in a document.
 type FieldError struct {
 	Line    int    `json:"line"` // from 1; 0 if unknown

@@ -54,6 +54,14 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
+	// A take must get its answer even if the proxy hangs up for its end user, so that it can be refunded.
+	connection := r.ctx
+	r.ctx = context.WithoutCancel(connection)
+	if deadline, ok := connection.Deadline(); ok {
+		var cancel context.CancelFunc
+		r.ctx, cancel = context.WithDeadline(r.ctx, deadline)
+		defer cancel()
+	}
 	var report limitheader.Report
 	var passed []*result
 	for _, name := range names {
@@ -77,10 +85,18 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 		}
 		passed = append(passed, res)
 	}
+	if connection.Err() == context.Canceled {
+		h.refundBilled(r, passed)
+		respondLine(w, statusCallerLeft, "The request was canceled.")
+		return nil
+	}
 	report.SetIn(w.Header(), limitheader.Report{})
 	respondLine(w, http.StatusOK, "Allowed.")
 	return nil
 }
+
+// statusCallerLeft is what nginx logs for a caller who has hung up.
+const statusCallerLeft = 499
 
 // checkedPolicies returns the names in the path of a check.
 func checkedPolicies(path string) ([]string, error) {

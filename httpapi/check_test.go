@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
+	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 )
 
@@ -232,4 +234,17 @@ func TestTheResetCanBeAUnixTime(t *testing.T) {
 	testutil.Between(t, "reset_at", tightest.ResetAt, before+1, time.Now().Add(time.Hour).Unix()+1)
 	testutil.Equal(t, "reset_seconds", tightest.ResetSeconds, 3600)
 	testutil.Equal(t, "the header", decodeInto[api.Decision](t, r).Headers["X-RateLimit-Reset"], fmt.Sprint(tightest.ResetAt))
+}
+
+func TestAProxyThatHangsUpDuringACheckIsNotBilled(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: quota, limits: [{algorithm: fixed_window, rate: 100, per: month, keep: 1}]}`)
+	ctx, hangUp := context.WithCancel(t.Context())
+	defer hangUp()
+	node.onSubmit(func(shard uint32, p *limiter.Proposal) {
+		hangUp()
+		node.Node.Submit(shard, p)
+	})
+	wantResponse(t, node.serve(httptest.NewRequestWithContext(ctx, "GET", "/v1/check/quota", nil)), 499)
+	testutil.Equal(t, "the quota left", node.remaining("quota:anonymous", "192.0.2.1"), 100)
 }

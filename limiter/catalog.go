@@ -58,7 +58,7 @@ func (l *Limiter) awaitCopy(ctx context.Context, noForward bool, goodEnough func
 			return err
 		}
 		if noForward || !sleepBeforeRetry(ctx, minRetryWait, nil) {
-			return tryLater(api.NoLeader, "this node does not have all the policies, "+
+			return tryLater(api.NoLeader, api.LacksPolicies+", "+
 				"because it is starting, is waiting to join, or has lost contact with the catalog's leader")
 		}
 	}

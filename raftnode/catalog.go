@@ -36,7 +36,7 @@ func (n *Node) FreshCatalog() (*catalogfsm.View, error) {
 		return nil, catalogfsm.ErrRemoved
 	case !n.CatalogCurrent():
 		return nil, api.NewProblem(api.NoLeader,
-			"this node does not have all the policies and tokens yet, "+
+			api.LacksPolicies+" and tokens yet, "+
 				"because it is starting or has lost contact with the catalog's leader")
 	}
 	return n.CatalogView(), nil

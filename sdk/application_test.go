@@ -85,6 +85,16 @@ func TestTheApplicationAnswersAlikeInEachLanguage(t *testing.T) {
 	g.cluster.nodes.Kill()
 	wantAlike(t, apps, whileAllAreDown)
 
+	testutil.Must(t, leader.Start())
+	testutil.Eventually(t, "searches go on until a node that is starting decides them", func() bool {
+		for _, app := range apps {
+			response, _ := app.send(t, visit{route: "GET /search", user: "ann"})
+			testutil.Equal(t, app.name+": a search", response.StatusCode, http.StatusOK)
+		}
+		status, _ := request(leader, "", "GET", "/readyz?outage=ok", nil, nil)
+		return status == http.StatusOK
+	})
+
 	g.cluster.heal(t)
 	used := map[string]int64{}
 	var usage api.UsageList

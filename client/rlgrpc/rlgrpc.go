@@ -48,6 +48,7 @@ type Interceptor struct {
 	anonymous KeyFunc
 	cost      func(ctx context.Context, method string) int64
 	options   func(ctx context.Context, method string) []client.TakeOption // can be nil
+	refundIf  func(ctx context.Context, method string, err error) bool     // can be nil
 	failOpen  bool
 	onError   func(ctx context.Context, method string, err error)
 }
@@ -73,6 +74,12 @@ func WithCost(f func(ctx context.Context, method string) int64) Option {
 // WithOptions adds options to the take of each call, such as [client.Also] and [client.Priority].
 func WithOptions(f func(ctx context.Context, method string) []client.TakeOption) Option {
 	return func(i *Interceptor) { i.options = f }
+}
+
+// RefundIf counts only some outcomes. The take is refunded if f returns true for the handler's error, which may be nil. So
+// callers that retry your own errors need not pay for each attempt. A call that its sender has ended gets no refund.
+func RefundIf(f func(ctx context.Context, method string, err error) bool) Option {
+	return func(i *Interceptor) { i.refundIf = f }
 }
 
 // FailOpen serves calls without a limit while the store is unavailable or the policy does not exist.
@@ -122,7 +129,9 @@ func (i *Interceptor) Unary(ctx context.Context, req any, info *grpc.UnaryServer
 	if err != nil {
 		return nil, err
 	}
-	return handler(inner, req)
+	reply, err := handler(inner, req)
+	i.settle(ctx, inner, info.FullMethod, err)
+	return reply, err
 }
 
 // Stream is a [grpc.StreamServerInterceptor].
@@ -137,7 +146,19 @@ func (i *Interceptor) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 	if err != nil {
 		return err
 	}
-	return handler(srv, &stream{ss, inner, m})
+	err = handler(srv, &stream{ss, inner, m})
+	i.settle(ss.Context(), inner, info.FullMethod, err)
+	return err
+}
+
+// settle applies [RefundIf] to a call whose handler has returned err. inner is the context from take.
+func (i *Interceptor) settle(ctx, inner context.Context, method string, err error) {
+	if i.refundIf == nil || ctx.Err() != nil {
+		return
+	}
+	if own := middleware.From(inner); own != middleware.From(ctx) && i.refundIf(ctx, method, err) {
+		own.Refund(ctx)
+	}
 }
 
 // take charges a call, and returns the context for its handler. If it returns an error, the call fails with it.
@@ -147,7 +168,7 @@ func (i *Interceptor) take(ctx context.Context, method string, m *limitMetadata)
 			middleware.From(ctx).Abort(ctx)
 		}
 	}()
-	take := middleware.Request{Taker: i.taker, Policy: i.policy, Cost: i.cost(ctx, method)}
+	take := middleware.Request{Taker: i.taker, Policy: i.policy, Cost: i.cost(ctx, method), Refundable: i.refundIf != nil}
 	if take.Cost <= 0 {
 		return m.in(ctx), nil
 	}

@@ -107,6 +107,22 @@ func TestACallersRetryPolicyStillWorks(t *testing.T) {
 	})
 }
 
+func TestRefundIfKeepsRetriesOffTheBill(t *testing.T) {
+	forEachMethod(t, func(t *testing.T, method string) {
+		var attempts atomic.Int64
+		isOurFault := func(_ context.Context, _ string, err error) bool { return status.Code(err) == codes.Unavailable }
+		conn := serveShop(t, func(context.Context) error {
+			if attempts.Add(1)%2 == 0 {
+				return nil
+			}
+			return status.Error(codes.Unavailable, "try again")
+		}, rlgrpc.New(rltest.New(t, shop).Client(), "quota", byKey, rlgrpc.RefundIf(isOurFault)))
+		for _, want := range []string{"OK [99] []", "OK [98] []"} {
+			testutil.Equal(t, "a call that fails once", callShop(t, conn, method), want)
+		}
+	})
+}
+
 func TestAHandlerCanStillSendItsHeaderAndChooseACompressor(t *testing.T) {
 	forEachMethod(t, func(t *testing.T, method string) {
 		conn := serveShop(t, func(ctx context.Context) error {

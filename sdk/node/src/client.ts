@@ -6,7 +6,7 @@ import type { CreditChange, CreditList, CreditOptions } from "./credits.js";
 import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./decision.js";
 import type { ConnectionOptions } from "./endpoint.js";
-import { closedError, DeniedError, isOutage, RlstoreError, throttledWarning } from "./errors.js";
+import { closedError, DeniedError, isOutage, isUndecided, RlstoreError, throttledWarning } from "./errors.js";
 import { type ClusterEvent, type EventsOptions, EventStream } from "./events.js";
 import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./hold.js";
 import { optionChecker } from "./options.js";
@@ -546,8 +546,7 @@ export class Client {
     if (!(error instanceof RlstoreError && isOutage(error))) throw error;
     let decision: Decision | undefined;
     if (this.#failOpen && !takes.some((take) => take.also?.length)) decision = openDecision();
-    // Any other code is from a node, which has applied the policies' rules itself.
-    else if (error.code === "unavailable") decision = this.#rules?.decide(takes, this.#cluster.outage.durationMs);
+    else if (isUndecided(error)) decision = this.#rules?.decide(takes, this.#cluster.outage.durationMs);
     if (!decision) throw error;
     this.onError(error);
     return decision;

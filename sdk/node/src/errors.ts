@@ -103,6 +103,11 @@ export function isOutage(error: RlstoreError): boolean {
   return error.retryable && error.code !== "too-many-requests" && error.code !== "tls";
 }
 
+/** Reports whether no node has applied the policies' rules. One that is starting answers, but can't. */
+export function isUndecided(error: RlstoreError): boolean {
+  return error.code === "unavailable" || error.message.includes("this node does not have all the policies");
+}
+
 /** Returns a function that emits one warning per code in 10 seconds, because in an outage every call has an error. */
 export function throttledWarning(): (error: RlstoreError) => void {
   const next = new Map<string, number>();

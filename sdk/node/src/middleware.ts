@@ -57,6 +57,10 @@ export class Stack {
   readonly headers: HeaderReport = new HeaderReport();
   readonly charges: Charge[] = [];
   readonly hasLeft: () => boolean;
+  /** Only for wrappers: the charges whose handlers run. They go back only if those pass an inner refusal on. */
+  readonly running: Charge[] = [];
+  /** The status with which an inner wrapper has refused the request. */
+  refusedWith?: number;
 
   /** `hasLeft` reports whether the caller has hung up. */
   constructor(hasLeft: () => boolean) {
@@ -64,7 +68,8 @@ export class Stack {
   }
 
   async giveBack(): Promise<void> {
-    await Promise.all(this.charges.map((charge) => charge.giveBack()));
+    const charges = this.hasLeft() ? [...this.running, ...this.charges] : this.charges;
+    await Promise.all(charges.map((charge) => charge.giveBack()));
   }
 }
 

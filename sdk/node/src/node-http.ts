@@ -23,6 +23,7 @@ export async function admit<Args extends [request: unknown, response: AnyRespons
   const isOver = () => hasHungUp(response) || response.writableEnded; // say, a timeout has answered meanwhile
   const stack = (Reflect.get(response, STACK) as Stack | undefined) ?? new Stack(isOver);
   Reflect.set(response, STACK, stack);
+  if (response.headersSent) stack.charges.length = 0; // a handler has served the request, and then called next()
   const { charge, refusal } = await limiter.decide(stack, args);
   if (charge?.wantsStatus) followStatus(charge, response);
   if (charge?.hasPermit) followEnd(charge, response);

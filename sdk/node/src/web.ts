@@ -45,14 +45,21 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
   async #serve(stack: Stack, request: Request, args: Args, handler: Handler): Promise<Response> {
     const deciding = unlessAborted(request.signal, () => this.#limiter.decide(stack, args));
     const { charge, refusal } = await deciding.catch((error: unknown) => {
+      stack.refusedWith = 500;
       if (!stack.hasLeft()) throw error;
       void stack.giveBack();
       return { charge: undefined, refusal: LEFT };
     });
-    if (refusal) return this.#refuse(refusal, args);
+    if (refusal) {
+      stack.refusedWith = refusal.status;
+      const response = await this.#refuse(refusal, args);
+      stack.refusedWith = response.status;
+      return response;
+    }
     this.#serving.add(stack);
     Reflect.set(args[0], STACK, stack);
-    return charge ? run(charge, request, handler) : handler();
+    stack.running.push(...stack.charges.splice(0));
+    return charge ? run(charge, stack, request, handler) : handler();
   }
 
   #refuse({ status, headers, body, denial }: Refusal, args: Args): Response | Promise<Response> {
@@ -61,7 +68,7 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
 }
 
 /** Runs the handler of a request that has been charged. */
-async function run(charge: Charge, request: Request, handler: Handler): Promise<Response> {
+async function run(charge: Charge, stack: Stack, request: Request, handler: Handler): Promise<Response> {
   let response: Response | undefined;
   let streams = false;
   try {
@@ -69,23 +76,28 @@ async function run(charge: Charge, request: Request, handler: Handler): Promise<
     streams = charge.hasPermit && Boolean(response.body) && request.method !== "HEAD"; // nobody reads that body
     return streams ? new Response(withPermit(response.body!, charge, request.signal), response) : response;
   } finally {
-    const answered = !request.signal?.aborted && charge.answered(response?.status ?? 500);
+    const status = response?.status ?? 500;
+    const isRefusal = stack.refusedWith !== undefined && (status >= 400 || status === stack.refusedWith);
+    if (isRefusal) await charge.giveBack();
+    const answered = !request.signal?.aborted && charge.answered(status);
     await Promise.all([answered, !streams && charge.release()]);
   }
 }
 
-/** Returns a copy of a body that releases the permit when it ends, fails or is no longer wanted. */
+/** Returns a copy of a body that releases the permit when it ends or fails. After a hang-up, the permit expires. */
 function withPermit(body: ReadableStream, charge: Charge, signal?: AbortSignal): ReadableStream {
   const source: ReadableStreamDefaultReader<unknown> = body.getReader();
   let canceling: Promise<unknown> | undefined; // the handler's code may still be producing the body until this ends
   const cancel = (reason?: unknown) => (canceling ??= source.cancel(reason).catch(() => {})).then(end);
   // A server may drop a body without canceling it, because its caller has left or other middleware has replaced it.
-  const stopListening = onAbort(signal, () => void cancel(signal?.reason));
+  // One that is already complete ends in the meantime.
+  const stopListening = onAbort(signal, () => void after(0, () => void cancel(signal?.reason)));
   const stopWaiting = after(DEFAULT_TTL_MS, () => void (copy.locked || charge.release()), { keepsAlive: false });
   function end(): Promise<void> {
     stopListening();
     stopWaiting();
-    return charge.release();
+    // A handler may write on after its body was canceled, as with Hono's streams. Nothing tells when it ends.
+    return canceling && signal?.aborted ? Promise.resolve(charge.linger()) : charge.release();
   }
   const pull = async (controller: ReadableStreamDefaultController) => {
     const { done, value } = await source.read().catch((error: unknown) => {

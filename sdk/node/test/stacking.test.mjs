@@ -4,7 +4,9 @@ import { randomUUID } from "node:crypto";
 import { PassThrough } from "node:stream";
 import { after, describe, test } from "node:test";
 import { ObjectId, UUID } from "bson";
+import newExpress from "express";
 import { Client } from "rlstore";
+import { rateLimit as forExpress } from "rlstore/express";
 import { rateLimit as forFetch } from "rlstore/fetch";
 import { frameworks, header } from "./frameworks.mjs";
 import { eventually, freeAddress, startNode } from "./node.mjs";
@@ -214,6 +216,17 @@ describe("all frameworks share this code", () => {
     await app.wantLeft("prepaid", "47,1");
   });
 
+  test("a handler that has answered stays billed if it calls next()", async (t) => {
+    const key = randomUUID();
+    const client = new Client({ endpoints: [node.url], timeoutMs: 30_000 });
+    const [bill, later] = ["billed", "hundred"].map((policy) => forExpress(client, { policy, key: () => key }));
+    const answer = (request, response, next) => (response.send("hello"), next());
+    const app = await serve(t, newExpress().use(bill, answer, later));
+    await app.get();
+    await client.close();
+    assert.equal((await node.client.peek("billed", key)).used, 1);
+  });
+
   test("a refund works after the first TTL of its permit", async (t) => {
     const now = performance.now.bind(performance);
     const handle = () => (t.mock.method(performance, "now", () => now() + 31_000), ok());
@@ -255,17 +268,33 @@ describe("fetch", () => {
   const endless = () => new Response(new ReadableStream({ pull: (controller) => controller.enqueue("a") }));
 
   test("a body that nobody reads to its end frees the permit", async () => {
-    const left = new AbortController();
     const broken = () => new Response(new ReadableStream({ pull: (controller) => controller.error(new Error()) }));
     await limit("unread", () => new Response("hello"))(new Request("http://localhost"));
     await limit("broken", broken)(new Request("http://localhost"));
     await limit("head", endless)(new Request("http://localhost", { method: "HEAD" }));
     await (await limit("canceled", endless)(new Request("http://localhost"))).body.cancel();
+    await Promise.all(["unread", "broken", "head", "canceled"].map(wantFree));
+  });
+
+  test("a handler that answers despite an inner denial stays billed", async () => {
+    const key = () => "composed";
+    const inner = forFetch(node.client, { policy: "three", key }, () => new Response("part"));
+    const outer = forFetch(node.client, { policy: "billed", key }, async (request) => {
+      return new Response(String((await inner(request)).status));
+    });
+    const parts = [];
+    for (let i = 0; i < 5; i++) parts.push(await (await outer(new Request("http://localhost"))).text());
+    assert.deepEqual([parts.join(), (await node.client.peek("billed", key())).used], ["200,200,200,429,429", 5]);
+  });
+
+  test("hanging up on a stream frees no permit", async () => {
+    const [left, client] = [new AbortController(), new Client({ endpoints: [node.url], timeoutMs: 30_000 })];
+    const stream = forFetch(client, { policy: "jobs", key: () => "stream", permit: true }, endless);
     const request = new Request("http://localhost", { signal: left.signal });
-    await limit("dropped", endless)(request);
+    await stream(request); // the server drops the body
     left.abort();
-    await Promise.all(["unread", "broken", "head", "canceled", "dropped"].map(wantFree));
-    assert.ok(request.signal.aborted);
+    await client.close(); // it would wait for a permit that is still being renewed
+    assert.deepEqual([(await node.client.peek("jobs", "stream")).remaining, request.signal.aborted], [0, true]);
   });
 
   test("one Request can be sent twice at once", async () => {

@@ -13,6 +13,7 @@ import httpx
 import pytest
 import werkzeug.serving
 from conftest import eventually, serve_asgi
+from django.http import HttpResponse
 from starlette.applications import Starlette
 from starlette.background import BackgroundTask
 from starlette.responses import PlainTextResponse, StreamingResponse
@@ -187,8 +188,7 @@ def test_ids_are_keys_and_a_function_chooses_the_policy(site, client, policy):
         for headers in [{"X-User": "zoë".encode()}, {}, {}, {}]:
             assert user.get("/200", headers={"X-Tier": "pro", **headers}).status_code == 200
         assert [user.get("/200", headers={"X-Tier": "free", "X-User": "a"}).status_code for _ in "12"] == [200, 429]
-        for bad in (b"\xff", b"a\tb", b"x" * 513):
-            assert user.get("/200", headers={"X-Tier": "pro", "X-User": bad}).status_code == 400
+        assert user.get("/200", headers={"X-Tier": "pro", "X-User": b"x" * 513}).status_code == 400
     assert [client.peek(tiers[b"pro"], str(key)).remaining for key in ["zoë", *ids]] == [8] * 4
 
 
@@ -432,3 +432,49 @@ def test_flasks_test_client_releases_permits(client, policy):
     app.get("/")(lambda: "hello")
     app.wsgi_app = wsgi.RateLimitMiddleware(app.wsgi_app, client, policy(ONE_AT_A_TIME), permit=True)
     assert [app.test_client().get("/").status_code for _ in range(2)] == [200, 200]
+
+
+def test_a_denied_part_does_not_refund_a_batch_in_wsgi(client, policy):
+    billed, app = policy(BILLED), flask.Flask(__name__)
+    item = wsgi.RateLimitMiddleware(flask.Response("item"), client, policy(1), key=lambda _: "k")
+
+    @app.get("/batch")
+    def batch():
+        return flask.Response.from_app(item, {**flask.request.environ, "PATH_INFO": "/item"}, buffered=True).status
+
+    app.wsgi_app = wsgi.RateLimitMiddleware(app.wsgi_app, client, billed, key=lambda _: "k")
+    assert [app.test_client().get("/batch").text[:3] for _ in range(3)] == ["200", "429", "429"]
+    assert left(client, billed) == [97]
+
+
+def test_a_denied_part_does_not_refund_a_batch_in_asgi(endpoints, client, policy):
+    billed, limiter = policy(BILLED), rlstore.AsyncClient(endpoints, timeout=30)
+    item = asgi.RateLimitMiddleware(PlainTextResponse("item"), limiter, policy(1), key=lambda _: "k")
+
+    async def batch(scope, receive, send):
+        messages = asyncio.Queue()
+        await item({**scope, "path": "/item"}, receive, messages.put)
+        await PlainTextResponse(str(messages.get_nowait()["status"]))(scope, receive, send)
+
+    with serve_asgi(asgi.RateLimitMiddleware(batch, limiter, billed, key=lambda _: "k"), limiter) as port:
+        parts = [httpx.get(f"http://127.0.0.1:{port}/batch", trust_env=False, timeout=60).text for _ in range(3)]
+    assert parts == ["200", "429", "429"]
+    assert left(client, billed) == [97]
+
+
+def test_on_denied_may_return_a_response_of_django(site, policy):
+    def too_many(*_):
+        return HttpResponse("slow down", status=429, content_type="text/html", charset="utf-8")
+
+    with site({"policy": policy(1), "on_denied": too_many}) as user:
+        user.get("/200")
+        denial = user.get("/200")
+    assert (denial.status_code, denial.text, denial.headers["Content-Type"]) == (429, "slow down", "text/html")
+    assert "Retry-After" in denial.headers
+
+
+def test_a_binary_id_is_a_key(site, client, policy):
+    p, user_id = policy(5), uuid.UUID(int=0xFF00).bytes
+    with site({"policy": p, "key": lambda _: user_id}) as user:
+        assert user.get("/200").status_code == 200
+    assert client.peek(p, user_id.hex()).remaining == 4

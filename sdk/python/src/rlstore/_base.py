@@ -15,7 +15,7 @@ from ._charge import Charge
 from ._core import BATCH, Call, Core, Flow, abandon
 from ._errors import NotAppliedError, RlstoreError
 from ._nodes import Config, Node
-from ._outage import Outage, Rules
+from ._outage import LACKS_POLICIES, Outage, Rules
 from ._types import Decision, Override, Refund, Take, UsageList
 from ._waiting import Waiting
 
@@ -117,7 +117,8 @@ class BaseClient(ABC, Generic[C]):
             return decode(answer)
 
         def decide(error: RlstoreError) -> T | None:
-            decision = rules.decide(body) if error.code == "unavailable" else None  # a node's answer wins
+            is_undecided = error.code == "unavailable" or LACKS_POLICIES in str(error)
+            decision = rules.decide(body) if is_undecided else None  # a node's answer wins
             return None if decision is None else wrap(decision)
 
         return Call(None, body, learn, decide, headers)

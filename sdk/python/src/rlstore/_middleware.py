@@ -14,7 +14,7 @@ from . import _headers, _wire
 from ._charge import Charge
 from ._client import AsyncClient, Client
 from ._core import Flow
-from ._errors import RlstoreError
+from ._errors import NotAppliedError, RlstoreError
 from ._keys import address_key
 from ._scopes import AsyncPermit, Permit
 from ._types import Decision, Take
@@ -82,10 +82,16 @@ class Link(Generic[C]):
 class Chain(Generic[C]):
     """The middlewares of one request. The first one creates it, adds the headers of all, and watches the response."""
 
-    def __init__(self) -> None:
+    def __init__(self, method: str | None, path: str) -> None:
+        self._method, self._path = method, path
         self._decided: list[tuple[str, Decision]] = []
         self.links: list[Link[C]] = []  # that have not been given back
         self.unsent = math.inf  # bytes; the caller has the whole response after that many more
+
+    def is_for(self, method: str | None, path: str) -> bool:
+        """A handler's own requests, as for a batch, may inherit the chain. Their denials must not refund the batch."""
+        is_same_path = self._path.endswith(path) or path.endswith(self._path)  # mounts move a prefix
+        return method == self._method and is_same_path
 
     def add(self, link: Link[C]) -> None:
         self._decided.append((link.charge.take.policy, link.decision))
@@ -112,9 +118,9 @@ class Chain(Generic[C]):
     def holders(self) -> list[Link[C]]:
         return [link for link in self.links if link.permit]
 
-    def start_response(self, method: str | None, status: int, own: Mapping[str, str]) -> list[tuple[str, str]]:
+    def start_response(self, status: int, own: Mapping[str, str]) -> list[tuple[str, str]]:
         """Return the headers to add to `own`, whose names are in lower case. Only lists may be repeated."""
-        length = "0" if method == "HEAD" or status in (204, 304) else own.get("content-length", "")
+        length = "0" if self._method == "HEAD" or status in (204, 304) else own.get("content-length", "")
         self.unsent = int(length) if length.isdecimal() else math.inf
         ours = _headers.merged(self._decided).items()
         return [(name, value) for name, value in ours if name.startswith("RateLimit") or name.lower() not in own]
@@ -188,6 +194,10 @@ class Middleware(Generic[A, C, R]):
         condition = (lambda status: refund_if(status, request)) if refund_if else None
         return Link(self._client, charge, decision, permit, condition)
 
+    def _takes_instead(self, error: NotAppliedError) -> bool:
+        """Return whether to make a take after a permit has failed, because the key may have no concurrency limit."""
+        return error.code == "invalid-request" or (error.unavailable and self._client._rules is not None)
+
     def _refusal_for(self, error: Exception) -> Refusal:
         if isinstance(error, Refusal):
             return error
@@ -211,8 +221,14 @@ class Middleware(Generic[A, C, R]):
 
 
 def checked_response(response: Any) -> Any:
+    if hasattr(response, "content") and not callable(response):  # Django's responses are no applications
+        refusal = Refusal(response.status_code, "")
+        refusal.body, refusal.headers = response.content, dict(response.items())
+        raise refusal
     if not callable(response):
-        raise TypeError(f"on_denied must return an application, such as a response, not {type(response).__name__}")
+        raise TypeError(
+            f"on_denied must return an application, or a framework's response, not {type(response).__name__}"
+        )
     return response
 
 
@@ -222,7 +238,8 @@ def _key(value: object) -> str:
         return ""
     is_object_id = any(kind.__name__ == "ObjectId" for kind in type(value).__mro__)
     if isinstance(value, bytes | bytearray | memoryview):
-        value = bytes(value).decode(errors="surrogateescape")
+        text = bytes(value).decode(errors="surrogateescape")
+        value = value.hex() if _NOT_IN_KEYS.search(text) else text  # a binary id is the same key as in Node.js
     elif isinstance(value, int) and value is not True:
         value = str(int(value))
     elif isinstance(value, UUID) or is_object_id:

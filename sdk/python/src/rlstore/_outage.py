@@ -23,6 +23,7 @@ FRESH = (
 QUIET = 10.0  # seconds between warnings about calls that pass
 MAX_REMEMBERED = 32_768  # policies, and likewise denied keys
 DENIED_FOR = 60.0  # seconds; a node says the same if no refill would help
+LACKS_POLICIES = "this node does not have all the policies"  # so it can't apply their rules, as while it starts
 
 log = logging.getLogger("rlstore")
 

@@ -99,7 +99,7 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
             except DeniedError as denied:
                 return denied.decision, None
             except NotAppliedError as error:
-                if error.code != "invalid-request":  # this key may have no concurrency limit
+                if not self._takes_instead(error):
                     raise
         return await self._client._call(self._client._take_call(charge.take, headers=True, charge=charge)), None
 
@@ -109,7 +109,7 @@ async def _serve(app: App, scope: Scope, receive: Receive, send: Send) -> None:
     if scope["type"] not in _LIMITED:
         return await app(scope, receive, send)
     chain: _Chain | None = scope.get(CHAIN)
-    if chain and chain.users:
+    if chain and chain.users and chain.is_for(scope.get("method"), scope.get("path", "")):
         async with chain.in_use():
             return await app(scope, receive, send)
     chain = scope[CHAIN] = _Chain(scope, receive, send)
@@ -123,9 +123,9 @@ async def _serve(app: App, scope: Scope, receive: Receive, send: Send) -> None:
 
 class _Chain(Chain[AsyncClient]):
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        super().__init__()
+        super().__init__(scope.get("method"), scope.get("path", ""))
         self.users = 0
-        self._method, self._send, self.inbox = scope.get("method"), send, Inbox(receive)
+        self._send, self.inbox = send, Inbox(receive)
         self._released: asyncio.Future[None] | None = None
         self._linger: asyncio.TimerHandle | None = None
         self.receive = self.inbox.receive if scope["type"] == "http" else receive
@@ -150,7 +150,7 @@ class _Chain(Chain[AsyncClient]):
             status, own = message.get("status", 101), list(message.get("headers", ()))
             await self.count(status)
             named = {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in own}
-            message = {**message, "headers": [*own, *_encode(self.start_response(self._method, status, named))]}
+            message = {**message, "headers": [*own, *_encode(self.start_response(status, named))]}
         elif kind == "websocket.close":  # before the handshake, the server answers with 403
             await self.count(403)
         elif kind.startswith("http.response."):

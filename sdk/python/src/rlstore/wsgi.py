@@ -44,7 +44,8 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
     """Charges each request, and adds the rate-limit headers to the response. The client's address is REMOTE_ADDR."""
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-        if CHAIN in environ:
+        chain: _Chain | None = environ.get(CHAIN)
+        if chain and chain.is_for(environ.get("REQUEST_METHOD"), environ.get("PATH_INFO", "")):
             return self._limited(environ, start_response)
         return _Chain(environ, start_response).serve(self._limited)
 
@@ -88,7 +89,7 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             except DeniedError as denied:
                 return denied.decision, None
             except NotAppliedError as error:
-                if error.code != "invalid-request":  # this key may have no concurrency limit
+                if not self._takes_instead(error):
                     raise
         return self._client._call(self._client._take_call(charge.take, headers=True, charge=charge)), None
 
@@ -97,7 +98,7 @@ class _Chain(Chain[Client]):
     """It is also the response's body, if a refund or a permit depends on that."""
 
     def __init__(self, environ: Environ, start_response: StartResponse) -> None:
-        super().__init__()
+        super().__init__(environ.get("REQUEST_METHOD"), environ.get("PATH_INFO", ""))
         self._environ, self._start_response = environ, start_response
         self._status = 0
         self._body: Iterable[bytes] = ()
@@ -120,7 +121,7 @@ class _Chain(Chain[Client]):
     def _start(self, status: str, own: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], Any]:
         self._environ.pop(CHAIN, None)
         self._status, named = int(status[:3]), {name.lower(): value for name, value in own}
-        ours = self.start_response(self._environ.get("REQUEST_METHOD"), self._status, named)
+        ours = self.start_response(self._status, named)
         write = self._start_response(status, [*own, *ours], exc_info)
 
         def count_and_write(data: bytes) -> Any:
