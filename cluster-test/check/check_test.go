@@ -60,6 +60,22 @@ func TestARetryExplainsADenialWhoseAnswerWasLost(t *testing.T) {
 	testutil.Must(t, check.Check(r.Input).Err())
 }
 
+func TestOnlyTheHoldOfACallerThatLeftMayBeCanceledUnasked(t *testing.T) {
+	r := record(t)
+	id := wire.NewHoldID("k", [14]byte{9})
+	reserve := &check.Op{Kind: wire.Reserve, Policy: "bucket", Key: "k", Cost: 1, Hold: id[:], TTLMS: 1000}
+	r.send("abandoned", reserve)
+	r.send("undoing", &check.Op{Kind: wire.CancelReservation, Policy: "bucket", Key: "k", Hold: id[:]})
+	r.forget("undoing")
+	lose(reserve, check.Unknown)
+	reserve.Hold = nil
+	r.Replicas = []*check.Replica{{Node: "n1", Entries: r.log}}
+	wantFound(t, check.Unrequested, check.Check(r.Input))
+
+	reserve.Left = true
+	testutil.Must(t, check.Check(r.Input).Err())
+}
+
 // A node puts the slot of a policy's pool into the id of a hold. The caller's id has the slot of its key.
 func TestAnUnansweredLeaseIsFoundUnderAnotherSlot(t *testing.T) {
 	r := record(t)

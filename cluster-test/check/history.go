@@ -54,6 +54,8 @@ type Op struct {
 	Atomic int64
 	// Greedy means that the caller takes as much as it can, so the store may reject it with too-many-requests.
 	Greedy bool
+	// Left means that the caller's context ended during a call of the Go client, which then undoes a hold by itself.
+	Left bool
 	// Stale means that a peek did not use the log.
 	Stale bool
 	// Node is the address of the only node that got the request, or "". If that node decides it from memory and then

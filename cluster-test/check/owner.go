@@ -35,10 +35,10 @@ func (c *checker) checkOwners(places []*place) {
 			byID[op.RequestID] = append(byID[op.RequestID], q)
 		}
 	}
-	met := map[string]bool{}
+	met, givenBack := map[string]bool{}, c.givenBack(places, requests, byHold)
 	for _, p := range places {
 		unowned := p.unowned()
-		if unowned == nil {
+		if unowned == nil || givenBack[p] {
 			continue
 		}
 		if id := p.holdKey(); id != "" {

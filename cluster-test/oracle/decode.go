@@ -198,9 +198,9 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 	return op
 }
 
-// inFormat returns s with the rules of a format.
+// inFormat returns s with the rules of a format. Format 6 is the last that changed them.
 func (s *LimitSet) inFormat(format byte) *LimitSet {
-	return cmp.Or(s.later[format], s)
+	return cmp.Or(s.later[min(format, 6)], s)
 }
 
 func newSet(info *wire.LimitSet, format byte) *LimitSet {

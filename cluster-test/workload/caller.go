@@ -174,7 +174,11 @@ func (c *Caller) record(op *check.Op, request func() (*oracle.Answer, error)) {
 func (c *Caller) viaClient(op *check.Op) {
 	ctx, cancel := c.requestContext()
 	defer cancel()
-	c.record(op, func() (*oracle.Answer, error) { return c.cl.Send(ctx, op) })
+	c.record(op, func() (*oracle.Answer, error) {
+		answer, err := c.cl.Send(ctx, op)
+		op.Left = ctx.Err() != nil
+		return answer, err
+	})
 }
 
 // viaBatch sends takes with one call of the Go client.
