@@ -31,6 +31,7 @@ from ._wire import Json
 T = TypeVar("T")
 
 DOZE = 0.25  # seconds after which a thread looks at its lane although nobody has woken it
+LONGEST_NAP = 1.0  # seconds; the handler of a signal that comes just before a sleep runs only after it
 FRESH = 0.05  # seconds in which a connection is reused without the system calls that show whether it is still open
 IDLE_CONNECTIONS = 32  # for each node
 
@@ -55,6 +56,25 @@ class _Waiter:
         return self.interrupted
 
 
+class Bell:
+    """An alarm that a signal handler may set. An Event's own lock could be held by the code that it has interrupted."""
+
+    def __init__(self) -> None:
+        self._silent = threading.Lock()
+        self._silent.acquire()
+
+    def set(self) -> None:
+        with contextlib.suppress(RuntimeError):  # it is set already
+            self._silent.release()
+
+    def clear(self) -> None:
+        self._silent.acquire(False)
+
+    def wait(self, seconds: float) -> None:
+        """Return once it is set, or after LONGEST_NAP at the latest."""
+        self._silent.acquire(True, min(max(seconds, 0), LONGEST_NAP))
+
+
 class _Lane(Lane):
     def __init__(self, core: Core, width: int) -> None:
         super().__init__(core, width)
@@ -76,7 +96,7 @@ class BlockingTransport(Core):
         self.callers: set[int] = set()  # the threads that are in a call
         self.on_close: set[Callable[[], None]] = set()  # each ends some work in the background
         self._workers: set[threading.Thread] = set()
-        self.waiting = Waiting(lambda: threading.Event())
+        self.waiting = Waiting(Bell)
         self._takes = _Lane(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None

@@ -12,7 +12,7 @@ from typing import Any, Literal, TypeVar, cast
 from . import _credits, _wire
 from ._asyncio import AsyncTransport
 from ._base import BaseClient
-from ._blocking import BlockingTransport
+from ._blocking import Bell, BlockingTransport
 from ._core import Call, Flow, Nap
 from ._credits import CreditChange, CreditList
 from ._errors import RlstoreError
@@ -408,7 +408,7 @@ class Client(BaseClient[BlockingTransport]):
                 if isinstance(step, Call):
                     self._run(step)
                 elif isinstance(step, Nap):
-                    cast(threading.Event, step.alarm).wait(step.seconds)
+                    cast(Bell, step.alarm).wait(step.seconds)
                 else:
                     time.sleep(step)
 

@@ -98,7 +98,7 @@ class Call(Generic[T]):
 
 
 class Alarm(Protocol):
-    """An Event of threading or of asyncio."""
+    """A Bell, or an Event of asyncio."""
 
     def set(self) -> None: ...
 
