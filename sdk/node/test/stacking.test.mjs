@@ -209,7 +209,8 @@ describe("all frameworks share this code", () => {
   });
 
   test("a permit that was never used returns its credits", async (t) => {
-    await node.send("PUT", "/v1/policies/prepaid", { limits: [{ ...month, name: "m", rate: 0, credits: true }, running] });
+    const limits = [{ ...month, name: "m", rate: 0, credits: true }, running];
+    await node.send("PUT", "/v1/policies/prepaid", { limits });
     const app = await start(t, express, [{ policy: "prepaid", permit: true }, { policy: "three" }]);
     await node.client.addCredits("prepaid", app.key, { id: "pack", amount: 50 });
     assert.deepEqual(await app.statuses({}, {}, {}, {}, {}), [200, 200, 200, 429, 429]);
