@@ -31,7 +31,7 @@ type account struct {
 	bySale    map[*Sale]*posting
 	latest    int64        // time of day of the store's sales
 	used      oracle.Meter // of the last sale that has recorded or lowered anything
-	tangled   bool         // the clock was set back across an edit, so the order of the rows is not that of the sales
+	tangled   bool         // a clock was set back, or a take waited, across an edit: the rows are not in the order of the sales
 }
 
 // calendar is a meter, and the time of day from which it sets the windows.
@@ -175,6 +175,8 @@ func (a *account) follow(m oracle.Meter, now int64, uses bool) {
 			if p.from == now { // it came first within the same log entry
 				p.from--
 			}
+			// A take that waits has begun a later row. The store ends that one, but only at a sale within it.
+			a.tangled = a.tangled || p.from > now && p.sale.Answer != nil && p.sale.Answer.WaitMS > 0
 		}
 	}
 	if uses {
