@@ -37,6 +37,7 @@ var (
 	tsExport = regexp.MustCompile(`(?m)^export (?:type )?\{([^}]*)\}|^export (?:async |abstract )?\w+ (\w+)`)
 	tsType   = regexp.MustCompile(
 		`(?m)^(?:export )?(?:abstract )?(?:class|interface) (\w+)(.*)\{(?:\}|\n((?:.*\n)*?)\})`)
+	tsAlias  = regexp.MustCompile(`(?m)^export type (\w+)(?:<.*?>)? = (\w+Options)<.*;()$`) // has the groups of tsType
 	tsMember = regexp.MustCompile(`(?m)^  (?:(?:override|readonly|async|get|static) )*(\w+)(?:\??[:(<]| =)`)
 	tsWord   = regexp.MustCompile(`\w+`)
 )
@@ -47,10 +48,14 @@ func nodeNames(t *testing.T, v *version) (names []string) {
 	files, err := filepath.Glob(filepath.Join(dir, "src/*.ts"))
 	testutil.Must(t, err)
 	types := map[string][]string{} // matches of tsType
-	for _, file := range files {
-		for _, m := range tsType.FindAllStringSubmatch(testutil.ReadFile(t, file), -1) {
+	declare := func(file string) {
+		text := testutil.ReadFile(t, file)
+		for _, m := range append(tsType.FindAllStringSubmatch(text, -1), tsAlias.FindAllStringSubmatch(text, -1)...) {
 			types[m[1]] = m
 		}
+	}
+	for _, file := range files {
+		declare(file)
 	}
 	var addMembers func(path, typeName string)
 	addMembers = func(path, typeName string) {
@@ -69,6 +74,7 @@ func nodeNames(t *testing.T, v *version) (names []string) {
 	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, filepath.Join(dir, "package.json"))), &manifest))
 	for entry, target := range manifest.Exports {
 		source := filepath.Join(dir, "src", strings.TrimSuffix(filepath.Base(target.Default), ".js")+".ts")
+		declare(source) // several entry points have a type of the same name
 		for _, m := range tsExport.FindAllStringSubmatch(testutil.ReadFile(t, source), -1) {
 			for _, name := range tsWord.FindAllString(m[1]+m[2], -1) {
 				if path := "rlstore" + entry[1:] + ": " + name; name != "type" {
