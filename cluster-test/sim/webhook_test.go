@@ -54,7 +54,12 @@ func TestAReceiverThatWasDownWhileLeadersChangedGetsEveryWarning(t *testing.T) {
 			id := *status().Shards[1].Leader
 			leader := w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id })]
 			leader.kill(false)
+			// A node that has had many 503s makes one retry in 8 s, and after the split two shards take turns.
+			latest := time.Now().Add(30*time.Second + time.Duration(warnings)*2*8*time.Second)
 			time.Sleep(*receiverDown / 6)
+			for receiver.Seen() < warnings && time.Now().Before(latest) {
+				time.Sleep(time.Second)
+			}
 			testutil.Equal(t, "warnings that the new leader has tried", receiver.Seen(), warnings)
 			testutil.Must(t, leader.start())
 			time.Sleep(*receiverDown / 6)
