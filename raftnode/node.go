@@ -60,7 +60,7 @@ type Node struct {
 	ctx      context.Context // ends with Close
 	stop     context.CancelFunc
 	starting sync.WaitGroup // runs enterCluster
-	placing  sync.WaitGroup // runs [group.Groups.Run]
+	placing  sync.WaitGroup // runs [group.Groups.Run], and what else must end before the groups close
 	tasks    sync.WaitGroup // all other goroutines that Close waits for
 }
 
@@ -202,7 +202,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	}
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
 	n.tasks.Go(func() { n.peers.WatchLinks(ctx) })
-	n.tasks.Go(func() { catalog.Resume(ctx) })
+	n.placing.Go(func() { catalog.Resume(ctx) }) // it writes to the log
 
 	every := func(interval time.Duration, f func(context.Context)) {
 		n.tasks.Go(func() { poll.Every(ctx, interval, f) })
