@@ -19,7 +19,8 @@ func (h *Handler) setRateLimitHeaders(header http.Header, r *request, res *resul
 }
 
 // report adds a decision to what the headers say about a request. It uses the memory of buf.
-func (h *Handler) report(r *request, earlier limitheader.Report, res *result, buf []limitheader.Limit) limitheader.Report {
+func (h *Handler) report(r *request, earlier limitheader.Report, res *result,
+	buf []limitheader.Limit) limitheader.Report {
 	own := res.budgets[0].Set
 	name, _ := api.CutAnonymous(own.Policy)
 	p, _ := h.policyHTTP(r.Context(), name, own.Revision)

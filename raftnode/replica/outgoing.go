@@ -63,7 +63,10 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 func (t *transport) holdBackLossOfVote(id raft.ServerID, args *raft.AppendEntriesRequest) error {
 	isFollower := func(s raft.Server) bool { return s.ID == id }
 	for _, e := range args.Entries {
-		if e.Type != raft.LogConfiguration || slices.ContainsFunc(votersAmong(raft.DecodeConfiguration(e.Data).Servers), isFollower) {
+		if e.Type != raft.LogConfiguration {
+			continue
+		}
+		if voters := votersAmong(raft.DecodeConfiguration(e.Data).Servers); slices.ContainsFunc(voters, isFollower) {
 			continue
 		}
 		// A later entry may have given it a vote. The library sends a new entry just before it updates its members.
