@@ -87,16 +87,13 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	}
 	if connection.Err() == context.Canceled {
 		h.refundBilled(r, passed)
-		respondLine(w, statusCallerLeft, "The request was canceled.")
+		respondLine(w, limitheader.StatusCallerLeft, "The request was canceled.")
 		return nil
 	}
 	report.SetIn(w.Header(), limitheader.Report{})
 	respondLine(w, http.StatusOK, "Allowed.")
 	return nil
 }
-
-// statusCallerLeft is what nginx logs for a caller who has hung up.
-const statusCallerLeft = 499
 
 // checkedPolicies returns the names in the path of a check.
 func checkedPolicies(path string) ([]string, error) {

@@ -37,9 +37,6 @@ func respondDenied(w http.ResponseWriter, r *http.Request, violated []string) {
 	respondProblem(w, r, http.StatusTooManyRequests, limitheader.QuotaExceeded, "Quota exceeded", violated)
 }
 
-// statusCallerLeft is what nginx logs for a caller who has hung up. A 5xx would look like a fault of the server.
-const statusCallerLeft = 499
-
 // respondFailed answers a request that could not be charged.
 func respondFailed(w http.ResponseWriter, r *http.Request, take *middleware.Request, err error) {
 	switch {
@@ -47,7 +44,7 @@ func respondFailed(w http.ResponseWriter, r *http.Request, take *middleware.Requ
 		respondProblem(w, r, http.StatusBadRequest, "", "The request does not identify its sender", nil)
 	case err == middleware.ErrRequestEnded && context.Cause(r.Context()) == context.Canceled: // a signal has a cause
 		w.Header().Set("Retry-After", "1")
-		respondProblem(w, r, statusCallerLeft, "", "The request was canceled", nil)
+		respondProblem(w, r, limitheader.StatusCallerLeft, "", "The request was canceled", nil)
 	case err == middleware.ErrRequestEnded, middleware.IsUnanswered(err):
 		w.Header().Set("Retry-After", "1")
 		respondProblem(w, r, http.StatusServiceUnavailable, "", "Rate limiting is unavailable; retry later", nil)

@@ -14,6 +14,9 @@ const (
 	XRateLimitUnix = "x-ratelimit-unix" // the reset is a Unix time
 )
 
+// StatusCallerLeft is the status for a caller who has hung up. It is the one that nginx logs.
+const StatusCallerLeft = 499
+
 // Style says which X-RateLimit headers a response gets. If policies differ, the greatest style wins.
 type Style uint8
 
