@@ -1,53 +1,169 @@
 package transport
 
 import (
+	"bufio"
+	"cmp"
 	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
 	"net"
+	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
-// dialer opens connections. If a name has several addresses, it can prefer another one than before.
+// maxUsualTime limits how much one slow connection delays the next one's search for another address.
+const maxUsualTime = 500 * time.Millisecond
+
+// dialer opens connections. If a name has several addresses, it hands out a connection only after the other side has
+// answered on it, because the kernel of a frozen node still accepts connections. So a dead address gets no request.
 type dialer struct {
 	net.Dialer
-	lookup func(ctx context.Context, host string) ([]string, error)
+	tls       *tls.Config
+	lookup    func(ctx context.Context, host string) ([]string, error)
+	headStart time.Duration // of an address before the next one is tried too, beyond the time that the winner took
 
-	turn   atomic.Uint32 // which address comes first; while it is 0, the system chooses
-	isUsed atomic.Bool   // a connection was tried in this turn
+	turn    atomic.Uint32 // counts the calls of moveOn
+	winners sync.Map      // "host:port" to winner
 }
 
-func newDialer() *dialer {
+// winner is the address of a name that has answered last. New connections try it first.
+type winner struct {
+	ip   string
+	took time.Duration // to connect and to answer
+	turn uint32        // when the connection began
+}
+
+// openFunc connects to one of a name's addresses.
+type openFunc func(ctx context.Context, ip string) (net.Conn, error)
+
+func newDialer(t *tls.Config) *dialer {
 	return &dialer{
-		Dialer: net.Dialer{Timeout: AttemptTimeout, KeepAlive: 15 * time.Second},
-		lookup: net.DefaultResolver.LookupHost,
+		Dialer:    net.Dialer{KeepAlive: 15 * time.Second},
+		tls:       cmp.Or(t, new(tls.Config)),
+		lookup:    net.DefaultResolver.LookupHost,
+		headStart: LateAfter,
 	}
 }
 
-// moveOn prefers the next address. Many requests may fail at once, so it never skips one that it hasn't tried.
-func (d *dialer) moveOn() {
-	if d.isUsed.Swap(false) {
-		d.turn.Add(1)
-	}
+// moveOn prefers the address after the winner. Many requests may fail at once, so a second call skips no further one.
+func (d *dialer) moveOn() { d.turn.Add(1) }
+
+func (d *dialer) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	return d.connect(ctx, address, false)
 }
 
-func (d *dialer) dial(ctx context.Context, network, address string) (conn net.Conn, err error) {
-	d.isUsed.Store(true)
-	turn := d.turn.Load()
+func (d *dialer) dialTLS(ctx context.Context, _, address string) (net.Conn, error) {
+	return d.connect(ctx, address, true)
+}
+
+func (d *dialer) connect(ctx context.Context, address string, useTLS bool) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*AttemptTimeout) // one to connect, and one to answer
+	defer cancel()
 	host, port, err := net.SplitHostPort(address)
-	if err != nil || turn == 0 {
-		return d.DialContext(ctx, network, address)
-	}
-	ips, err := d.lookup(ctx, host)
 	if err != nil {
-		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
+		return nil, err
 	}
-	slices.Sort(ips) // name servers shuffle them
-	first := int(turn % uint32(len(ips)))
-	for _, ip := range slices.Concat(ips[first:], ips[:first]) {
-		if conn, err = d.DialContext(ctx, network, net.JoinHostPort(ip, port)); err == nil {
-			break
+	ips := []string{""} // a URL without a host means this machine
+	if host != "" {
+		if ips, err = d.lookup(ctx, host); err != nil {
+			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 		}
 	}
-	return conn, err
+	return d.race(ctx, address, ips, func(ctx context.Context, ip string) (net.Conn, error) {
+		target := net.JoinHostPort(ip, port)
+		switch {
+		case useTLS: // the handshake is an answer
+			config := d.tls.Clone()
+			config.ServerName = cmp.Or(config.ServerName, host)
+			return (&tls.Dialer{NetDialer: &d.Dialer, Config: config}).DialContext(ctx, "tcp", target)
+		case len(ips) > 1:
+			return d.dialAndPing(ctx, target, address)
+		}
+		return d.DialContext(ctx, "tcp", target)
+	})
+}
+
+// race returns the first connection that opens. It tries the next address as soon as one fails or is late.
+func (d *dialer) race(ctx context.Context, address string, ips []string, open openFunc) (net.Conn, error) {
+	type result struct {
+		winner
+		conn net.Conn
+		err  error
+	}
+	results, over := make(chan result), make(chan struct{})
+	defer close(over)
+	turn := d.turn.Load()
+	ips, patience := d.plan(address, ips)
+	var firstErr error
+	for waiting := 0; len(ips) > 0 || waiting > 0; {
+		var late <-chan time.Time
+		if len(ips) > 0 {
+			go func(ip string, start time.Time) {
+				conn, err := open(ctx, ip)
+				select {
+				case results <- result{winner{ip, time.Since(start), turn}, conn, err}:
+				case <-over:
+					if err == nil {
+						conn.Close()
+					}
+				}
+			}(ips[0], time.Now())
+			ips, waiting, late = ips[1:], waiting+1, time.After(patience)
+		}
+		select {
+		case <-late:
+		case r := <-results:
+			if r.err == nil {
+				d.winners.Store(address, r.winner)
+				return r.conn, nil
+			}
+			if errors.As(r.err, new(*tls.CertificateVerificationError)) { // a silent address must not hide it
+				return nil, r.err
+			}
+			firstErr = cmp.Or(firstErr, r.err)
+			waiting--
+		}
+	}
+	return nil, firstErr
+}
+
+// plan returns the order in which to try a name's addresses, and how long to wait before each next one.
+func (d *dialer) plan(address string, ips []string) (ordered []string, patience time.Duration) {
+	stored, _ := d.winners.Load(address)
+	last, ok := stored.(winner)
+	if !ok {
+		return ips, d.headStart
+	}
+	ips = slices.Sorted(slices.Values(ips)) // name servers shuffle them
+	first, found := slices.BinarySearch(ips, last.ip)
+	if found && last.turn != d.turn.Load() {
+		first++
+	}
+	return slices.Concat(ips[first:], ips[:first]), d.headStart + min(last.took, maxUsualTime)
+}
+
+// dialAndPing returns a connection to target, after any answer to HTTP's request that does nothing.
+func (d *dialer) dialAndPing(ctx context.Context, target, host string) (net.Conn, error) {
+	conn, err := d.DialContext(ctx, "tcp", target)
+	if err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	fmt.Fprintf(conn, "OPTIONS * HTTP/1.1\r\nHost: %s\r\n\r\n", host) // if this fails, so does the read
+	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if !stop() {
+		return nil, ctx.Err()
+	}
+	if err == nil && !resp.Close && resp.ContentLength == 0 {
+		return conn, nil
+	}
+	conn.Close()
+	if err != nil {
+		return nil, err
+	}
+	return d.DialContext(ctx, "tcp", target) // a proxy has answered with an error page
 }

@@ -60,7 +60,7 @@ func New(cfg Config, tasks *background.Group) (*Transport, error) {
 	if cfg.HTTP != nil && cfg.TLS != nil {
 		return nil, errors.New("WithTLS and WithHTTPClient can't be combined")
 	}
-	t := &Transport{cfg: cfg, tasks: tasks, http: new(http.Client), dialer: newDialer()}
+	t := &Transport{cfg: cfg, tasks: tasks, http: new(http.Client), dialer: newDialer(cfg.TLS)}
 	if t.ownsHTTP() {
 		t.http.Transport = newHTTPTransport(t.dialer, cfg.TLS)
 	} else {
@@ -84,7 +84,8 @@ func newHTTPTransport(d *dialer, t *tls.Config) *http.Transport {
 	return &http.Transport{
 		Proxy:               http.ProxyFromEnvironment,
 		DialContext:         d.dial,
-		TLSClientConfig:     t,
+		DialTLSContext:      d.dialTLS,
+		TLSClientConfig:     t, // for connections through a proxy
 		TLSHandshakeTimeout: AttemptTimeout,
 		MaxIdleConnsPerHost: maxIdleConns,
 		IdleConnTimeout:     idleTimeout,
