@@ -42,14 +42,16 @@ interface Answer {
 // The share of an attempt that the node may use. The rest lets its answer arrive, which may say "not applied".
 const NODE_SHARE = 0.8;
 const WATCH_INTERVAL_MS = 15;
+const PING_TIMEOUT_MS = 1000; // like that of an attempt
 
 /** The connections to one address. Idle ones don't keep the process alive. */
 export class Endpoint {
   readonly #url: URL;
   readonly #clock: Clock;
   readonly #secure: boolean;
+  readonly #ca: ConnectionOptions["ca"];
   readonly #agent: http.Agent;
-  readonly #lookup = new Lookup();
+  readonly #lookup = new Lookup((address, signal) => this.#ping(address, signal));
   readonly #answeredAt = new WeakMap<object, number>(); // by socket, on the clock
   #staleUntil = -Infinity; // a connection whose last answer isn't newer gets no more requests
   readonly #headers: OutgoingHttpHeaders = { "Content-Type": "application/json" };
@@ -59,6 +61,7 @@ export class Endpoint {
     this.#url = new URL(endpoint);
     this.#clock = clock;
     this.#secure = this.#url.protocol === "https:";
+    this.#ca = ca;
     const pool = { keepAlive: true, timeout: 30_000 }; // drop idle connections before a node or a NAT does
     this.#agent = this.#secure ? new https.Agent({ ...pool, ca }) : new http.Agent(pool);
     if (!token) return;
@@ -102,6 +105,22 @@ export class Endpoint {
     this.#agent.destroy();
   }
 
+  /** Sends HTTP's request that does nothing, without the token. A failed TLS handshake counts as an answer. */
+  #ping(address: string, signal: AbortSignal): Promise<Error | undefined> {
+    return new Promise((resolve) => {
+      const { port, host } = this.#url;
+      const options = { host: address, port, method: "OPTIONS", path: "*", headers: { Host: host }, signal };
+      const request = (this.#secure ? https : http).request({ ...options, ca: this.#ca, agent: false });
+      const stopExpiry = this.#clock.after(PING_TIMEOUT_MS, () => request.destroy(new Error("no address answers")));
+      let isConnected = false;
+      request.on("socket", (socket) => socket.once("connect", () => (isConnected = true)));
+      request.on("error", (error) => resolve(this.#secure && isConnected && isTlsError(error) ? undefined : error));
+      request.on("response", () => resolve(undefined));
+      request.on("close", stopExpiry);
+      request.end();
+    });
+  }
+
   #errorOf(status: number, json: object | null): RlstoreError {
     if (json && "code" in json && "outcome" in json) return fromProblem(json as Problem);
     const message = `${this.#url.origin} answered with status ${status}, but not like rlstore; check the endpoint`;
@@ -140,7 +159,8 @@ export class Endpoint {
       };
       const fail = (cause: NodeJS.ErrnoException) => {
         stopTimers();
-        const badTls = phase === "handshake" && cause.code !== undefined && !/^(ECONNRESET|EPIPE)$/.test(cause.code);
+        this.#lookup.doubt();
+        const badTls = phase === "handshake" && isTlsError(cause);
         const Kind = phase === "sent" ? OutcomeUnknownError : NotAppliedError;
         const message = `${this.#url.origin}: ${cause.message || cause.code}`;
         reject(new Kind(badTls ? "tls" : "unavailable", message, { retryable: true, cause }));
@@ -173,6 +193,11 @@ export class Endpoint {
       });
     });
   }
+}
+
+/** Reports whether an error during a handshake comes from TLS, and not from the connection or this client. */
+function isTlsError({ code }: NodeJS.ErrnoException): boolean {
+  return code !== undefined && !/^(ECONNRESET|EPIPE)$/.test(code);
 }
 
 export function parseObject(text: string): object | null {

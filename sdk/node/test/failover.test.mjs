@@ -2,7 +2,9 @@
 // machine stops the client's clock, too.
 import assert from "node:assert/strict";
 import dns from "node:dns";
+import { once } from "node:events";
 import { createServer } from "node:http";
+import net from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -17,6 +19,7 @@ const THAWED = { answersCalls: true, answersProbes: true };
 async function fakeNode(t, behavior) {
   const node = { calls: [], probes: 0, refusals: 0, delayMs: 0, ready: true, ...THAWED, ...behavior };
   const server = createServer(async (request, response) => {
+    if (request.method === "OPTIONS") return response.end();
     const isProbe = request.url === "/readyz";
     const body = JSON.parse((await text(request)) || "{}");
     if (isProbe) node.probes++;
@@ -136,6 +139,32 @@ test("the next node is tried without a pause", async (t) => {
   const dead = { url: `http://${await freeAddress()}` };
   const client = connect(t, [...Array(8).fill(dead), await fakeNode(t)]); // eight pauses would take over a second
   assert.ok((await client.take("p", "k")).allowed);
+});
+
+/** Makes a name whose first address refuses connections, and whose second is frozen. It returns what that receives. */
+async function putDeadAddressesBefore(t, url) {
+  const received = [];
+  const frozen = net.createServer((socket) => socket.once("data", (data) => received.push(data)).on("error", () => {}));
+  await once(frozen.listen(Number(new URL(url).port), "127.0.0.3"), "listening");
+  t.after(() => frozen.close());
+  const found = ["127.0.0.2", "127.0.0.3", "127.0.0.1"].map((address) => ({ address, family: 4 }));
+  t.mock.method(dns, "lookup", (_name, _options, callback) => callback(null, found));
+  return { url: url.replace("127.0.0.1", "node.invalid"), received };
+}
+
+const ON_LINUX = { skip: process.platform !== "linux" && "other systems have only one loopback address" };
+
+test("a new client gets past a name's dead addresses, and remembers them", ON_LINUX, async (t) => {
+  const name = await putDeadAddressesBefore(t, (await fakeNode(t)).url);
+  const client = connect(t, [name], { timeoutMs: 20_000 });
+  await client.take("p", "k", { requestId: false }); // it could not be repeated if the frozen address had got it
+  await Promise.all([client.peek("p", "a"), client.peek("p", "b"), client.peek("p", "c")]); // on new connections
+  assert.deepEqual(name.received.map((data) => data.toString("ascii", 0, 9)), ["OPTIONS *"]);
+});
+
+test("a frozen address doesn't hide another one's TLS error", ON_LINUX, async (t) => {
+  const name = await putDeadAddressesBefore(t, (await fakeNode(t)).url.replace("http", "https"));
+  await assert.rejects(connect(t, [name]).take("p", "k"), { code: "tls", outcome: "not_applied" });
 });
 
 test("a slow lookup delays no call, is not repeated, and serves a later call", async (t) => {

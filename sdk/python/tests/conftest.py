@@ -6,6 +6,7 @@ import socket
 import subprocess
 import threading
 import time
+import types
 from pathlib import Path
 
 import httpx
@@ -95,3 +96,23 @@ def nowhere():
     with socket.socket() as reserved:  # bound, so that nobody else gets the port, but not listening
         reserved.bind(("127.0.0.1", 0))
         yield f"http://127.0.0.1:{reserved.getsockname()[1]}"
+
+
+@pytest.fixture
+def dead(nowhere):
+    """Return addresses that refuse connections, drop packets, and are frozen, and what the last one has received."""
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=0) as full,
+        socket.create_connection(full.getsockname()),
+        socket.create_server(("127.0.0.1", 0)) as frozen,
+    ):
+
+        def received():
+            frozen.setblocking(False)
+            with contextlib.suppress(BlockingIOError):
+                while True:
+                    with frozen.accept()[0] as connection:
+                        yield connection.recv(100)
+
+        refusing = ("127.0.0.1", int(nowhere.rpartition(":")[2]))
+        yield types.SimpleNamespace(addresses=[refusing, full.getsockname(), frozen.getsockname()], received=received)

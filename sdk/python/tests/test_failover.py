@@ -37,6 +37,7 @@ class FakeNode(ThreadingHTTPServer):
         self.calls, self.probes, self.refusals = [], 0, 0
         self.answers_calls, self.answers_probes, self.ready = True, True, True
         self.decision, self.refusal = DECISION, REFUSAL
+        self.knows_pings = True
 
     def freeze(self):
         self.answers_calls = self.answers_probes = False
@@ -55,6 +56,12 @@ class Handler(BaseHTTPRequestHandler):
         self.server.probes += 1
         eventually(lambda: self.server.answers_probes)
         self.answer(200 if self.server.ready else 503, "")
+
+    def do_OPTIONS(self):
+        if self.server.knows_pings:
+            self.answer(200, "")
+        else:
+            self.send_error(400)  # and closes the connection, as nginx does
 
     def do_POST(self):
         node, body = self.server, json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -330,12 +337,24 @@ def test_a_slow_lookup_delays_no_call_and_serves_a_later_one(nodes, connect, mon
     eventually(lambda: start("take").result() and nodes[0].calls)
 
 
-def test_a_silent_address_does_not_hide_the_next(nodes, connect, nowhere, monkeypatch):
-    with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
-        refusing = ("127.0.0.1", int(nowhere.rpartition(":")[2]))
-        resolve_to(monkeypatch, refusing, full.getsockname(), nodes[0].server_address)
-        monkeypatch.setattr("rlstore._core.ATTEMPT", 0.3)
-        assert connect("http://node.invalid")("take").result().allowed
+@pytest.mark.parametrize("knows_pings", [True, False])
+def test_a_new_client_gets_past_dead_addresses_and_remembers_them(nodes, connect, dead, monkeypatch, knows_pings):
+    node = nodes[0]
+    node.knows_pings = knows_pings
+    resolve_to(monkeypatch, *dead.addresses, node.server_address)
+    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)  # no probes
+    start = connect("http://node.invalid")
+    start("unblock").result()  # it could not be repeated if the frozen address had got it
+    assert [request[:9] for request in dead.received()] == [b"OPTIONS *"]
+
+    monkeypatch.setattr("rlstore._lookup.Lookups.failed", lambda *_: 1 / 0)  # no other address may be tried
+    node.answers_calls = False
+    takes = [start("take")]
+    eventually(lambda: len(node.calls) == 2)
+    takes.append(start("take"))  # it needs a new connection
+    eventually(lambda: len(node.calls) == 3 or takes[1].done())
+    node.thaw()
+    assert all(take.result().allowed for take in takes)
 
 
 def test_a_silent_handshake_ends_with_the_call(connect):

@@ -1,3 +1,5 @@
+import asyncio
+import socket
 import subprocess
 
 import pytest
@@ -8,8 +10,13 @@ import rlstore
 TOKEN = "a-root-token-that-is-long-enough-for-rlstore"
 
 
-def test_tls_and_tokens(tmp_path):
-    for command in ["ca"], ["node", "n1", "--host", "127.0.0.1"]:
+async def take_async(url, **options):
+    async with rlstore.AsyncClient(url, **options) as client:
+        await client.take("none", "k")
+
+
+def test_tls_and_tokens(tmp_path, dead, monkeypatch):
+    for command in ["ca"], ["node", "n1", "--host", "127.0.0.1,node.invalid"]:
         subprocess.run([BINARY, "cert", *command, "--dir", tmp_path], check=True)
     (tmp_path / "token").write_text(TOKEN)
     port, ca = free_ports(2), tmp_path / "n1" / "ca.crt"
@@ -20,7 +27,7 @@ def test_tls_and_tokens(tmp_path):
         *("--certs-dir", tmp_path / "n1", "--root-token-file", tmp_path / "token"),
     ]
 
-    def code(**options):
+    def code(url=url, **options):
         with rlstore.Client(url, **options) as client, pytest.raises(rlstore.RlstoreError) as caught:
             client.take("none", "k")
         return caught.value.code
@@ -30,5 +37,12 @@ def test_tls_and_tokens(tmp_path):
             eventually(lambda: code(ca=ca, token=TOKEN) == "unknown-policy")  # the token was accepted
             assert code(ca=ca, token="wrong", on_unavailable="open") == "unauthorized"
             assert code(token=TOKEN, on_unavailable="open") == "tls"
+
+            found = [(socket.AF_INET, 0, 0, "", address) for address in [*dead.addresses, ("127.0.0.1", port)]]
+            monkeypatch.setattr(socket, "getaddrinfo", lambda *_: found)
+            assert code("https://node.invalid", ca=ca, token=TOKEN) == "unknown-policy"
+            assert code("https://node.invalid", token=TOKEN) == "tls"
+            with pytest.raises(rlstore.RlstoreError, match="unknown-policy"):
+                asyncio.run(take_async("https://node.invalid", ca=ca, token=TOKEN))
         finally:
             node.terminate()

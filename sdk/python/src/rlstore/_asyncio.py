@@ -16,7 +16,7 @@ import h11
 
 from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
 from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
-from ._lookup import POLL, Address
+from ._lookup import POLL, Trial
 from ._nodes import Config, Node
 from ._outage import Outage
 from ._waiting import Waiting
@@ -190,31 +190,48 @@ class AsyncTransport(Core):
         while (addresses := poll()) is None:  # noqa: ASYNC110 (a thread can't set an Event)
             await asyncio.sleep(POLL)
         for address in addresses:
-            opening = self._loop.create_task(self._open(exchange.node, address))
+            exchange.check_time()
+            trial = self.lookups.trial(exchange, address, is_only=len(addresses) == 1)
+            opening = self._loop.create_task(self._open(trial))
             try:
                 while not (await asyncio.wait([opening], timeout=exchange.clock.tick))[0]:
-                    exchange.check_time()
-            except BaseException:
-                self.lookups.timed_out(address)
+                    trial.exchange.check_time()
+                connection = opening.result()
+            except FAILURES as failure:
+                self.lookups.failed(exchange.node, trial, failure)
+                error = failure
+            else:
+                self.lookups.answered(exchange.node, trial)
+                return connection
+            finally:
                 discard(opening)
-                raise
-            error = opening.exception()
-            if not isinstance(error, OSError) or isinstance(error, ssl.SSLError):
-                break
-        return opening.result()
+        raise error
 
-    async def _open(self, node: Node, address: Address) -> _Connection:
-        tls = None
-        if node.secure:
+    async def _open(self, trial: Trial) -> _Connection:
+        exchange, tls = trial.exchange, None
+        if exchange.node.secure:
             tls = self._tls = self._tls or self.config.tls()
-        sock = address.new_socket()
+        sock = trial.address.new_socket()
         try:
-            await self._loop.sock_connect(sock, address.target)
+            await self._loop.sock_connect(sock, trial.address.target)
         except BaseException:
             sock.close()
             raise
-        name = node.host if tls else None
-        return _Connection(*await asyncio.open_connection(sock=sock, ssl=tls, server_hostname=name))
+        name = exchange.node.host if tls else None
+        connection = _Connection(*await asyncio.open_connection(sock=sock, ssl=tls, server_hostname=name))
+        if not trial.needs_ping:
+            return connection
+        try:
+            connection.writer.write(exchange.encode(connection.http))
+            while not exchange.done:
+                exchange.receive(connection.http, await connection.reader.read(1 << 16))
+            if reuse(connection.http):
+                return connection
+        except BaseException:
+            connection.close()
+            raise
+        connection.close()  # a proxy may close the connection after its error page
+        return await self._open(trial._replace(needs_ping=False))
 
     async def close(self) -> None:
         """Wait for all calls, and close the connections."""

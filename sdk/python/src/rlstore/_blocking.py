@@ -22,7 +22,7 @@ import h11
 
 from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
 from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
-from ._lookup import POLL, Address, Lookups, start_thread
+from ._lookup import POLL, Address, Trial, start_thread
 from ._nodes import Config, Node
 from ._outage import Outage
 from ._waiting import Waiting
@@ -195,15 +195,7 @@ class BlockingTransport(Core):
         connection = None
         try:
             connection = (self._idle_connection(exchange.node) if pooled else None) or self._connect(exchange)
-            connection.write(exchange.encode(connection.http), exchange)
-            while not exchange.done:
-                try:
-                    exchange.receive(connection.http, connection.socket.recv(1 << 16))
-                except TimeoutError as error:
-                    _raise_unless_tick(error)
-                if not exchange.done:
-                    exchange.check_time()
-                    yield
+            yield from connection.converse(exchange)
             idle = self._idle[exchange.node]
             if pooled and len(idle) < IDLE_CONNECTIONS and reuse(connection.http):
                 kept, connection = connection, None
@@ -225,7 +217,27 @@ class BlockingTransport(Core):
         return None
 
     def _connect(self, exchange: Exchange) -> "_Connection":
-        sock = _dial(exchange, self.lookups)
+        poll = self.lookups.start(exchange)
+        while (addresses := poll()) is None:
+            time.sleep(POLL)
+        for address in addresses:
+            exchange.check_time()
+            trial = self.lookups.trial(exchange, address, is_only=len(addresses) == 1)
+            try:
+                connection = self._open(trial)
+            except FAILURES as failure:
+                if _is_from_signal_handler(failure):
+                    raise
+                self.lookups.failed(exchange.node, trial, failure)
+                error = failure
+            else:
+                self.lookups.answered(exchange.node, trial)
+                return connection
+        raise error
+
+    def _open(self, trial: Trial) -> "_Connection":
+        exchange = trial.exchange
+        sock = _dial(trial.address, exchange)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             sock.settimeout(exchange.clock.tick)
@@ -233,10 +245,18 @@ class BlockingTransport(Core):
                 self._tls = self._tls or self.config.tls()
                 sock = self._tls.wrap_socket(sock, server_hostname=exchange.node.host, do_handshake_on_connect=False)
                 _patiently(sock.do_handshake, exchange)
+            connection = _Connection(sock)
+            if not trial.needs_ping:
+                return connection
+            for _ in connection.converse(exchange):
+                pass
+            if reuse(connection.http):
+                return connection
         except BaseException:
             sock.close()
             raise
-        return _Connection(sock)
+        sock.close()  # a proxy may close the connection after its error page
+        return self._open(trial._replace(needs_ping=False))
 
     def close(self) -> None:
         """Wait for the calls of other threads, and close the connections."""
@@ -266,6 +286,17 @@ class BlockingTransport(Core):
 class _Connection:
     def __init__(self, sock: socket.socket) -> None:
         self.socket, self.http, self.used_at = sock, h11.Connection(h11.CLIENT), 0.0
+
+    def converse(self, exchange: Exchange) -> Generator[None, None, None]:
+        self.write(exchange.encode(self.http), exchange)
+        while not exchange.done:
+            try:
+                exchange.receive(self.http, self.socket.recv(1 << 16))
+            except TimeoutError as error:
+                _raise_unless_tick(error)
+            if not exchange.done:
+                exchange.check_time()
+                yield
 
     def write(self, data: bytes, exchange: Exchange) -> None:
         rest = memoryview(data)
@@ -320,25 +351,8 @@ def _patiently(operation: Callable[..., T], exchange: Exchange, *args: object) -
         exchange.check_time()
 
 
-def _dial(exchange: Exchange, lookups: Lookups) -> socket.socket:
+def _dial(address: Address, exchange: Exchange) -> socket.socket:
     """Like socket.create_connection, but with the exchange's clock."""
-    poll = lookups.start(exchange)
-    while (addresses := poll()) is None:
-        time.sleep(POLL)
-    for address in addresses:
-        try:
-            return _dial_address(address, exchange)
-        except TimeoutError:
-            lookups.timed_out(address)
-            raise
-        except OSError as failure:
-            if _is_from_signal_handler(failure):
-                raise
-            error = failure
-    raise error
-
-
-def _dial_address(address: Address, exchange: Exchange) -> socket.socket:
     with contextlib.ExitStack() as cleanup:
         sock = cleanup.enter_context(address.new_socket())
         if (code := sock.connect_ex(address.target)) in (errno.EINPROGRESS, errno.EWOULDBLOCK):

@@ -1,7 +1,10 @@
-"""Name lookups that no call has to wait for beyond its deadline.
+"""Name lookups that no call has to wait for beyond its deadline, and the choice between a name's addresses.
 
 The system's lookup can't be interrupted, so it gets a thread of its own. An executor would not do: `asyncio.run` and
 the end of the process wait for its threads.
+
+The kernel of a frozen node still accepts connections. So if a name has several addresses, a new connection gets a
+request only after the other side has answered on it: with its TLS handshake, or else to a ping.
 """
 
 import _thread
@@ -10,16 +13,19 @@ import ipaddress
 import itertools
 import math
 import socket
+import ssl
 import sys
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from ._http import MAX_IDLE, Exchange
 from ._nodes import Node
 
 POLL = 0.002  # seconds between two looks at a lookup; polling works alike for threads, greenlets and tasks
+PATIENCE = 0.25  # seconds, at least, in which an address must answer; then the next one gets its turn
+MAX_PATIENCE = 1.0  # seconds
 
 
 class Address(NamedTuple):
@@ -50,12 +56,21 @@ class _Lookup:
             self.ended_at = time.monotonic()
 
 
+class Trial(NamedTuple):
+    """The opening of a connection to one address."""
+
+    address: Address
+    exchange: Exchange  # limits the time
+    needs_ping: bool  # then the transport must send that exchange
+
+
 class Lookups:
     """Runs one lookup per node at a time. If it outlasts its attempt, the next attempt gets the result."""
 
     def __init__(self) -> None:
         self._unused: dict[Node, _Lookup] = {}
-        self._timed_out_at: dict[Address, float] = {}
+        self._failed_at: dict[Address, float] = {}
+        self._patience: dict[Node, float] = {}
         self._rotations = itertools.count()
 
     def start(self, exchange: Exchange) -> Callable[[], list[Address] | None]:
@@ -83,11 +98,33 @@ class Lookups:
             raise OSError(f"cannot look up {lookup.node.host}: {lookup.failure}")
         first = next(self._rotations) % len(lookup.addresses)  # so that a new connection can avoid a silent node
         in_turn = [*lookup.addresses[first:], *lookup.addresses[:first]]
-        return sorted(in_turn, key=lambda address: self._timed_out_at.get(address, -math.inf))
+        return sorted(in_turn, key=lambda address: self._failed_at.get(address, -math.inf))
 
-    def timed_out(self, address: Address) -> None:
-        """Let the next attempt start with another address."""
-        self._timed_out_at[address] = time.monotonic()
+    def trial(self, exchange: Exchange, address: Address, is_only: bool) -> Trial:
+        """Begin to open a connection for an exchange. Call `answered` or `failed` at the end."""
+        if is_only:
+            return Trial(address, exchange, needs_ping=False)
+
+        def should_leave(_: Exchange) -> bool:
+            exchange.check_time()
+            return False
+
+        node, clock = exchange.node, exchange.clock
+        end = clock.now + self._patience.get(node, PATIENCE)
+        ping = Exchange(exchange.config, replace(node, path=""), "OPTIONS", "*", {}, {}, clock, end, should_leave)
+        return Trial(address, ping, needs_ping=not node.secure)
+
+    def answered(self, node: Node, trial: Trial) -> None:
+        self._failed_at.pop(trial.address, None)
+        self._patience[node] = min(PATIENCE + trial.exchange.clock.now - trial.exchange.start, MAX_PATIENCE)
+
+    def failed(self, node: Node, trial: Trial, error: BaseException) -> None:
+        """Make new connections try this address last. Raise the error if it is about the certificate."""
+        if isinstance(error, ssl.SSLCertVerificationError):  # a silent address must not hide it
+            raise error
+        self._failed_at[trial.address] = time.monotonic()
+        if trial.exchange.clock.now >= trial.exchange.end:  # all addresses may be far away
+            self._patience[node] = min(2 * (trial.exchange.end - trial.exchange.start), MAX_PATIENCE)
 
 
 def _literal(node: Node) -> Address | None:
