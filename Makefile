@@ -234,7 +234,7 @@ bench: ## run benchmarks; BENCH=REGEXP selects some
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
 
 .PHONY: compare
-compare: ## compare loads and failures with Redis 8.8, etcd and the last release; COMPARE sets flags, such as "-rounds 3"
+compare: ## compare with Redis 8.8, etcd and the last release; COMPARE sets flags, such as "-measure distance"
 	bench/compare/compare.sh $(COMPARE)
 
 .PHONY: scale

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
@@ -51,34 +50,49 @@ func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) er
 	if err != nil {
 		return err
 	}
-	_, port, _ := net.SplitHostPort(addr)
-	config := fmt.Appendf(nil,
-		"{domain: d, descriptors: [{key: k, rate_limit: {unit: second, requests_per_unit: %d}}]}", perSecond)
-	env := []string{
-		"RUNTIME_ROOT=" + dir, "RUNTIME_SUBDIRECTORY=r", "RUNTIME_WATCH_ROOT=false",
-		"DISABLE_STATS=true", "PORT=0", "DEBUG_PORT=0", "GRPC_PORT=" + port,
-	}
-	err = errors.Join(os.MkdirAll(dir+"/r/config", 0o700), os.WriteFile(dir+"/r/config/d.yaml", config, 0o600),
-		r.start("env", append(env, command...)...))
+	env, err := configureEnvoy(dir, addr)
 	if err != nil {
 		return err
 	}
-	conn, err := grpc.NewClient(addr,
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticConnWindowSize(1<<20))
+	if err := r.start("env", append(env, command...)...); err != nil {
+		return err
+	}
+	conn, err := dialEnvoy(addr)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+	take := envoyTake(conn)
+	if err := eventually(ctx, name, func() bool { ok, _ := take(ctx, "first"); return ok }); err != nil {
+		return err
+	}
+	return r.drive(ctx, name, take, r.load(callers, 1))
+}
+
+// configureEnvoy writes the rules to dir, and returns the environment of a service that listens at addr.
+func configureEnvoy(dir, addr string) (env []string, _ error) {
+	config := fmt.Appendf(nil,
+		"{domain: d, descriptors: [{key: k, rate_limit: {unit: second, requests_per_unit: %d}}]}", perSecond)
+	env = []string{
+		"RUNTIME_ROOT=" + dir, "RUNTIME_SUBDIRECTORY=r", "RUNTIME_WATCH_ROOT=false",
+		"DISABLE_STATS=true", "PORT=0", "DEBUG_PORT=0", "GRPC_PORT=" + portOf(addr),
+		"HOST=127.0.0.1", "DEBUG_HOST=127.0.0.1", "GRPC_HOST=127.0.0.1",
+	}
+	return env, errors.Join(os.MkdirAll(dir+"/r/config", 0o700), os.WriteFile(dir+"/r/config/d.yaml", config, 0o600))
+}
+
+func dialEnvoy(addr string) (*grpc.ClientConn, error) {
+	return grpc.NewClient(addr,
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticConnWindowSize(1<<20))
+}
+
+func envoyTake(conn *grpc.ClientConn) single {
 	service := rls.NewRateLimitServiceClient(conn)
-	take := single(func(ctx context.Context, key string) (bool, error) {
+	return func(ctx context.Context, key string) (bool, error) {
 		entries := []*common.RateLimitDescriptor_Entry{{Key: "k", Value: key}}
 		resp, err := service.ShouldRateLimit(ctx, &rls.RateLimitRequest{
 			Domain: "d", Descriptors: []*common.RateLimitDescriptor{{Entries: entries}},
 		})
 		return err == nil && resp.Statuses[0].LimitRemaining > 0, err
-	})
-	if err := eventually(ctx, name, func() bool { ok, _ := take(ctx, "first"); return ok }); err != nil {
-		return err
 	}
-	return r.drive(ctx, name, take, r.load(callers, 1))
 }

@@ -92,11 +92,7 @@ func (r *run) planFailures(ctx context.Context) (*failureTable, error) {
 		return nil, err
 	}
 	t := &failureTable{keys: r.storedKeys, cells: map[[2]name]*cell{}}
-	skip := func(what fmt.Stringer, reason error) {
-		note := fmt.Sprintf("skipped %s: %v", what, reason)
-		log.Print(note)
-		t.notes = append(t.notes, note)
-	}
+	skip := func(what fmt.Stringer, reason error) { t.notes = append(t.notes, skipped(what, reason)) }
 	for _, f := range rows {
 		if f.loopDisks {
 			if err := checkLoopDisks(filepath.Join(r.lab.dir, f.String())); err != nil {

@@ -84,7 +84,7 @@ func (s *scene) cast(ctx context.Context, round int) (err error) {
 	return nil
 }
 
-var errLeaderMoved = errors.New("a leader has changed before the fault")
+var errLeaderMoved = errors.New("a leader has changed unexpectedly")
 
 // checkRoles returns errLeaderMoved if the fault would hit a node in another role than planned.
 func (s *scene) checkRoles(ctx context.Context) error {

@@ -86,11 +86,11 @@ func startSteal() (share func() float64) {
 
 // disk measures syncs of one file, of the two that a commit needs, and of the nine logs of three nodes.
 func (r *run) disk(context.Context) error {
-	return errors.Join(r.measureSyncs(1), r.measureSyncs(2), r.measureSyncs(9))
+	return errors.Join(r.measureSyncs(1, time.Second), r.measureSyncs(2, time.Second), r.measureSyncs(9, time.Second))
 }
 
-// measureSyncs appends to n files and syncs them in parallel, again and again for a second.
-func (r *run) measureSyncs(n int) error {
+// measureSyncs appends to n files and syncs them in parallel, again and again for some time.
+func (r *run) measureSyncs(n int, length time.Duration) error {
 	var files []*os.File
 	for range n {
 		f, err := os.CreateTemp(r.lab.dir, "sync")
@@ -102,7 +102,7 @@ func (r *run) measureSyncs(n int) error {
 	}
 	var times []time.Duration
 	page := make([]byte, 4096)
-	for end := time.Now().Add(time.Second); time.Now().Before(end); {
+	for end := time.Now().Add(length); time.Now().Before(end); {
 		start := time.Now()
 		var round errgroup.Group
 		for _, f := range files {
@@ -117,7 +117,7 @@ func (r *run) measureSyncs(n int) error {
 		times = append(times, time.Since(start))
 	}
 	slices.Sort(times)
-	r.figures.add(fmt.Sprint(n, " syncs"), float64(n*len(times)))
+	r.figures.add(fmt.Sprint(n, " syncs"), float64(n*len(times))/length.Seconds())
 	r.figures.add(fmt.Sprint(n, " syncs p50"), ms(times[len(times)/2]))
 	return nil
 }

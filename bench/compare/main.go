@@ -13,12 +13,17 @@
 //	loads     throughput and latency, beside Redis
 //	failures  what callers notice when a node fails, beside the last release, etcd, and Redis with Sentinel
 //	release   rlstore's loads, beside the last release
+//	distance  latency between zones and with slow disks, beside the last release and Redis with replicas and fsync
 //
 // The default is the first two, or the one whose flags are set:
 //
 //	make compare COMPARE="-only batches"
 //	make compare COMPARE="-faults kill,pause,disk -stores rlstore,release -rounds 3"
 //	make compare COMPARE="-measure release -rounds 4 -duration 2s"
+//	make compare COMPARE="-measure distance -scenarios 8ms,slow-syncs -only go,json -stores rlstore,redis"
+//
+// For distance, relays give every hop the same round trip, and the program slowsync makes the syncs slow. Two processes
+// send takes at random times; see package openloop. Callers of the last release use its clients, too.
 //
 // Servers listen on free ports of the loopback interface. Their files are in a temporary
 // directory, which is removed at the end.
@@ -50,16 +55,19 @@ func main() {
 	flag.StringVar(&r.rlstore, "rlstore", "bin/rlstore", "the program to measure")
 	flag.StringVar(&r.ratelimit, "ratelimit", "",
 		"the `program` of envoyproxy/ratelimit; without it, that is not measured")
-	flag.StringVar(&r.only, "only", "", "measure only the loads whose name matches this `regexp`")
+	flag.StringVar(&r.only, "only", "", "measure only the loads whose name matches this `regexp`;\n"+
+		"distance: comma-separated list of ways in, out of "+names(ways))
 	flag.StringVar(&r.profiles, "profiles", "",
 		"write a processor profile of one node for each of rlstore's loads to this `directory`")
 	flag.IntVar(&r.keys, "keys", 100_000, "`number` of keys")
-	flag.DurationVar(&r.duration, "duration", 5*time.Second,
-		"`duration` of each measurement; there is also a warm-up of a fifth of it")
-	flag.StringVar(&r.measure, "measure", "", "comma-separated `list` of what to measure: loads, failures or release")
+	flag.DurationVar(&r.duration, "duration", 0,
+		"`duration` of each measurement; there is also a warm-up of a fifth of it (default 5s, or 3s for distance alone)")
+	flag.StringVar(&r.measure, "measure", "", "comma-separated `list` of what to measure, out of "+names(measurements))
 	flag.StringVar(&r.release, "release", "", "the `program` of the last release (default: built from the git history)")
 	flag.StringVar(&r.faults, "faults", "", "failures: comma-separated `list` of rows, out of "+names(faults))
-	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders))
+	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders)+
+		";\ndistance: out of "+names(distantStores))
+	flag.StringVar(&r.scenarios, "scenarios", "", "distance: comma-separated `list` of tables, out of "+names(scenarios))
 	flag.IntVar(&r.storedKeys, "stored-keys", 2_000_000, "failures: `number` of keys for the snapshot and the split")
 	flag.DurationVar(&r.after, "after", 3*time.Second, "failures: `duration` for which the calls go on after a fault")
 	flag.IntVar(&r.rounds, "rounds", 1, "`number` of rounds; the tables have the medians")
@@ -68,10 +76,16 @@ func main() {
 	flag.StringVar(&r.greedy, "greedy", "",
 		"instead, measure how much this `attack` by one caller slows another one down; all measures all attacks")
 	attacker := flag.String("attack", "", "run only this `attack` against the nodes in the arguments")
+	protocol := flag.String("call", "", "run only a caller with this `protocol`, for the address and policy that follow")
+	timeSyncs := flag.Bool("time-syncs", false, "print only the median time of a sync in -dir, in milliseconds")
 	flag.Parse()
 	var err error
 	if *bare != "" {
 		err = serveBare(*bare)
+	} else if *protocol != "" {
+		err = runCaller(*protocol, flag.Args())
+	} else if *timeSyncs {
+		err = r.printSyncTime(*dir)
 	} else if *attacker != "" {
 		for _, a := range attacks {
 			if a.name == *attacker {
@@ -119,6 +133,7 @@ type run struct {
 	release    string
 	faults     string
 	stores     string
+	scenarios  string
 	storedKeys int
 	after      time.Duration
 
@@ -140,13 +155,15 @@ func (r *run) all(dir string) (err error) {
 		return err
 	}
 	defer r.stop()
+	r.measure = cmp.Or(r.measure, r.measureByDefault())
+	r.duration = cmp.Or(r.duration, r.durationByDefault())
 	if r.greedy != "" {
 		return r.measureGreedy(ctx, os.Stdout)
 	}
 	if r.rounds < 1 {
 		return errors.New("-rounds must be at least 1")
 	}
-	selected, err := choose("-measure", cmp.Or(r.measure, r.measureByDefault()), measurements)
+	selected, err := choose("-measure", r.measure, measurements)
 	if err != nil {
 		return err
 	}
@@ -169,18 +186,28 @@ type measurement struct {
 
 var measurements = []measurement{
 	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures}, {"release", (*run).measureBesideRelease},
+	{"distance", (*run).measureDistance},
 }
 
 func (r *run) measureByDefault() string {
 	loads := r.only != "" || r.profiles != ""
 	failures := r.faults != "" || r.stores != ""
 	switch {
+	case r.scenarios != "":
+		return "distance"
 	case loads == failures:
 		return "loads,failures"
 	case loads:
 		return "loads"
 	}
 	return "failures"
+}
+
+func (r *run) durationByDefault() time.Duration {
+	if r.measure == "distance" {
+		return 3 * time.Second
+	}
+	return 5 * time.Second
 }
 
 // part is some loads that share their servers.

@@ -54,12 +54,17 @@ func (r *run) addReplicas(ctx context.Context, s *redisStore, n int, flags []str
 		}
 		replica.Close()
 	}
+	s.replicated = n > 0
+	return s.awaitReplicas(ctx, n)
+}
+
+// awaitReplicas waits until n replicas have caught up.
+func (s *redisStore) awaitReplicas(ctx context.Context, n int) error {
 	c, err := s.conn()
 	if err != nil {
 		return err
 	}
 	defer s.free(c)
-	s.replicated = n > 0
 	return eventually(ctx, "the replicas", func() bool {
 		c.command("INCR", "probe")
 		c.command("WAIT", strconv.Itoa(n), "100")

@@ -41,6 +41,16 @@ func buildRelease(ctx context.Context, program string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	if err := extractRelease(ctx, dir); err != nil {
+		return err
+	}
+	if _, err := output(ctx, "go", "build", "-C", dir, "-buildvcs=false", "-o", "built", "./cmd/rlstore"); err != nil {
+		return err
+	}
+	return os.Rename(filepath.Join(dir, "built"), program)
+}
+
+func extractRelease(ctx context.Context, dir string) error {
 	archive := filepath.Join(dir, "src.tar")
 	if _, err := output(ctx, "git", "archive", "--output", archive, releaseCommit); err != nil {
 		return fmt.Errorf("the release is not in the git history; run 'git fetch --unshallow', or use -release: %w", err)
@@ -48,10 +58,42 @@ func buildRelease(ctx context.Context, program string) error {
 	if _, err := output(ctx, "tar", "-xf", archive, "-C", dir); err != nil {
 		return err
 	}
-	if _, err := output(ctx, "go", "build", "-C", dir, "-buildvcs=false", "-o", "built", "./cmd/rlstore"); err != nil {
+	return os.Remove(archive)
+}
+
+// releaseSource returns a directory with the source of the last release, and with this tree's callers in it.
+func releaseSource(ctx context.Context) (string, error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(cache, "rlstore-releases", releaseCommit, "with-callers")
+	if _, err := os.Stat(dir); err != nil {
+		if err := createReleaseSource(ctx, dir); err != nil {
+			return "", err
+		}
+	}
+	for _, file := range callerSources {
+		if _, err := output(ctx, "install", "-D", "--compare", file, filepath.Join(dir, file)); err != nil {
+			return "", err
+		}
+	}
+	return dir, nil
+}
+
+func createReleaseSource(ctx context.Context, dir string) error {
+	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
 		return err
 	}
-	return os.Rename(filepath.Join(dir, "built"), program)
+	partial, err := os.MkdirTemp(filepath.Dir(dir), "tmp-") // so that other runs never see half the source
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(partial)
+	if err := extractRelease(ctx, partial); err != nil {
+		return err
+	}
+	return os.Rename(partial, dir)
 }
 
 // measureBesideRelease runs each of rlstore's parts with this tree's program and then with the release's, or the other

@@ -1,0 +1,154 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"log"
+	"net"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
+)
+
+// relay returns an address that leads to target, as if it were a round trip away. It listens until ctx ends.
+func relay(ctx context.Context, target string, roundTrip time.Duration) (addr string, _ error) {
+	return serveConns(ctx, func(near net.Conn) {
+		defer near.Close()
+		time.Sleep(roundTrip) // TCP's handshake
+		far, err := net.Dial("tcp", target)
+		if err != nil {
+			return
+		}
+		go copyLate(far, near, roundTrip/2)
+		copyLate(near, far, roundTrip/2)
+	})
+}
+
+// serveConns listens at a free address until ctx ends, and starts a goroutine for each connection.
+func serveConns(ctx context.Context, serve func(net.Conn)) (addr string, _ error) {
+	listener, err := net.Listen("tcp", process.FreeAddr())
+	if err != nil {
+		return "", err
+	}
+	context.AfterFunc(ctx, func() { listener.Close() })
+	go func() {
+		for {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			go serve(conn)
+		}
+	}()
+	return listener.Addr().String(), nil
+}
+
+// copyLate delivers what src sends after a delay, and then closes dst.
+func copyLate(dst, src net.Conn, delay time.Duration) {
+	defer dst.Close()
+	timer, err := newExactTimer()
+	if err != nil {
+		log.Printf("a relay drops a connection: %v", err)
+		return
+	}
+	defer timer.file.Close()
+	type packet struct {
+		data []byte
+		due  time.Time
+	}
+	inFlight := make(chan packet, 1024) // enough that no packet waits for an earlier one
+	go func() {
+		defer close(inFlight)
+		buf := make([]byte, 32<<10)
+		for {
+			n, err := src.Read(buf)
+			inFlight <- packet{bytes.Clone(buf[:n]), time.Now().Add(delay)}
+			if err != nil {
+				return
+			}
+		}
+	}()
+	for p := range inFlight {
+		timer.sleepUntil(p.due)
+		_, _ = dst.Write(p.data) // if dst has gone, the other direction closes src
+	}
+}
+
+// exactTimer is a timerfd. Go's own timers are up to a millisecond late in an idle process, because it waits in epoll,
+// which counts whole milliseconds.
+type exactTimer struct {
+	fd   int
+	file *os.File
+}
+
+func newExactTimer() (exactTimer, error) {
+	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
+	if err != nil {
+		return exactTimer{}, err
+	}
+	return exactTimer{fd, os.NewFile(uintptr(fd), "timer")}, nil
+}
+
+func (t exactTimer) sleepUntil(due time.Time) {
+	wait := time.Until(due)
+	if wait <= 0 {
+		return
+	}
+	err := unix.TimerfdSettime(t.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(wait.Nanoseconds())}, nil)
+	if err == nil {
+		var expirations [8]byte
+		_, _ = t.file.Read(expirations[:])
+	}
+}
+
+// dialEcho returns a connection that gets back what it sends, through a relay.
+func dialEcho(ctx context.Context, roundTrip time.Duration) (net.Conn, error) {
+	echo, err := serveConns(ctx, func(conn net.Conn) {
+		defer conn.Close()
+		_, _ = io.Copy(conn, conn)
+	})
+	if err != nil {
+		return nil, err
+	}
+	addr, err := relay(ctx, echo, roundTrip)
+	if err != nil {
+		return nil, err
+	}
+	return net.Dial("tcp", addr)
+}
+
+// ping returns the real round trip of a connection from dialEcho.
+func ping(echo net.Conn) (time.Duration, error) {
+	var b [1]byte
+	began := time.Now()
+	if _, err := echo.Write(b[:]); err != nil {
+		return 0, err
+	}
+	_, err := echo.Read(b[:])
+	return time.Since(began), err
+}
+
+// relayOverhead returns the least that a relay adds to the round trip that it is given, by copying and waking up.
+func relayOverhead(ctx context.Context) (time.Duration, error) {
+	const roundTrip, pings = 2 * time.Millisecond, 100
+	ctx, closeRelay := context.WithCancel(ctx)
+	defer closeRelay()
+	echo, err := dialEcho(ctx, roundTrip)
+	if err != nil {
+		return 0, err
+	}
+	defer echo.Close()
+	overhead := 300 * time.Microsecond // more would only show that the machine is busy right now
+	for range pings {
+		measured, err := ping(echo)
+		if err != nil {
+			return 0, err
+		}
+		overhead = min(overhead, measured-roundTrip)
+	}
+	return overhead, nil
+}
