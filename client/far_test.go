@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/pace"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -118,7 +119,7 @@ func TestAFarTakeNeedsOneRoundTrip(t *testing.T) {
 					t.Errorf("one of %d takes needed %v at a round trip of %v", calls, took, trip)
 				}
 			}
-			testutil.Equal(t, "most batches in flight", l.maxInFlight, 11)
+			testutil.Between(t, "most batches in flight", l.maxInFlight, 10, pace.Usual)
 
 			took := slowest(100, trip, func() { // these can't share a batch
 				_, err := c.TakeBatch(t.Context(), []client.Request{{Policy: "api", Key: "k"}}, client.Atomic())
@@ -145,7 +146,7 @@ func TestBatchingFollowsChangesInDistance(t *testing.T) {
 		for _, step := range []struct {
 			trip     time.Duration
 			inFlight int
-		}{{80 * time.Millisecond, 11}, {300 * time.Millisecond, 11}, {time.Millisecond, 1}} {
+		}{{80 * time.Millisecond, 13}, {300 * time.Millisecond, 13}, {time.Millisecond / 2, 1}} {
 			l.roundTrip.Store(int64(step.trip))
 			slowest(10, time.Minute, func() { wantAllowed(t, c, "k") })
 			l.maxInFlight = 0

@@ -2,7 +2,6 @@ package limiter
 
 import (
 	"context"
-	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,15 +9,13 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/observe/tracing"
+	"github.com/rlstore/rlstore/internal/pace"
 )
 
 // A lane is one caller's way to one shard's leader. It does two things:
 //
 //   - It combines the small parts that arrive while one is on its way, so that they share the costs of a hop and of a
-//     log entry.
+//     log entry. If that one only waits for the network or a disk, they don't wait for it; see package pace.
 //   - While the node has several callers, it limits how much one of them has in progress, so that the others get
 //     processor time. Its units are called turns.
 //
@@ -33,9 +30,6 @@ const (
 	bytesPerTurn = 1 << 10
 	// aloneAfter is how long a node must have had a single caller before that caller needs no turns.
 	aloneAfter = time.Minute
-	// combinedBytes is the size of the operations and limits at which a combined part is full. Only smaller parts are
-	// combined, so the result has fewer than [api.MaxBatch] operations: each needs at least four bytes.
-	combinedBytes = 16 << 10
 )
 
 var errNoTurn = api.NewProblem(api.TooManyRequests,
@@ -45,8 +39,9 @@ var errNoTurn = api.NewProblem(api.TooManyRequests,
 type lanes struct {
 	size int64 // of each lane, in turns
 
-	mu   sync.Mutex
-	byID map[laneID]*lane
+	mu     sync.Mutex
+	byID   map[laneID]*lane
+	meters map[uint32]*pace.Meter // by shard; they outlast the lanes
 
 	lastCaller  atomic.Uint64
 	sharedUntil atomic.Pointer[time.Time] // until then, the node has several callers
@@ -65,15 +60,11 @@ type lane struct {
 	answeredAt atomic.Pointer[time.Time] // when the shard last answered a part; nil if it has not
 
 	// These are guarded by lanes.mu.
-	users   int
-	busy    bool // small parts are on their way
-	waiting []rider
-}
-
-// rider is a small part that waits to be combined with others.
-type rider struct {
-	*Proposal
-	ctx context.Context
+	users    int
+	inFlight int // small parts, or groups of riders
+	waiting  []rider
+	meter    *pace.Meter
+	gate     pace.Gate
 }
 
 func (ls *lanes) noteCaller(caller uint64) {
@@ -93,7 +84,10 @@ func (ls *lanes) enter(id laneID) *lane {
 	defer ls.mu.Unlock()
 	ln := ls.byID[id]
 	if ln == nil {
-		ln = &lane{id: id, turns: semaphore.NewWeighted(ls.size)}
+		if ls.meters[id.shard] == nil {
+			ls.meters = with(ls.meters, id.shard, &pace.Meter{})
+		}
+		ln = &lane{id: id, turns: semaphore.NewWeighted(ls.size), meter: ls.meters[id.shard]}
 		ls.byID = with(ls.byID, id, ln)
 	}
 	ln.users++
@@ -174,114 +168,4 @@ func (l *Limiter) sendInLane(ctx context.Context, part *batchPart, opts Options,
 		ln.answeredAt.Store(new(time.Now()))
 	}
 	return reply, p
-}
-
-// canCombine reports whether the part is small, and would not affect the operations next to it. Refunds and resets can
-// have to wait for other nodes.
-func (part *batchPart) canCombine() bool {
-	b := part.batch
-	hasOwnRules := b.Atomic || b.Session.Seq != 0 || b.Recall
-	return !hasOwnRules && !needsSpent(b) && entrySize(b, part.sets) < combinedBytes
-}
-
-// ride sends a part at once if the lane is idle, and otherwise together with those that wait.
-func (l *Limiter) ride(ctx context.Context, ln *lane, part *batchPart) ([]byte, *api.Problem) {
-	l.lanes.mu.Lock()
-	if ln.busy {
-		proposal := newProposal(part)
-		ln.waiting = append(ln.waiting, rider{proposal, ctx})
-		l.lanes.mu.Unlock()
-		return proposal.await(ctx, part.shard)
-	}
-	ln.busy = true
-	l.lanes.mu.Unlock()
-	defer func() {
-		if riders := l.lanes.nextRiders(ln); riders != nil {
-			go l.drain(ln, riders)
-		}
-	}()
-	return l.sendNumbered(ctx, part, Options{})
-}
-
-// nextRiders returns those that wait. If there are none, the lane becomes idle.
-func (ls *lanes) nextRiders(ln *lane) (riders []rider) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	riders, ln.waiting, ln.busy = ln.waiting, nil, ln.waiting != nil
-	return riders
-}
-
-// drain sends riders, and then those that have arrived meanwhile, until the lane is idle.
-func (l *Limiter) drain(ln *lane, riders []rider) {
-	for ; riders != nil; riders = l.lanes.nextRiders(ln) {
-		var full sync.WaitGroup
-		for len(riders) > 0 {
-			part, claimed, rest := combine(ln.id, riders)
-			if riders = rest; len(rest) > 0 {
-				full.Go(func() { l.sendCombined(part, claimed) })
-			} else if claimed != nil {
-				l.sendCombined(part, claimed)
-			}
-		}
-		full.Wait()
-	}
-}
-
-// combine fills a part with the first riders. It skips those that have given up.
-func combine(id laneID, riders []rider) (part *batchPart, claimed, rest []rider) {
-	ops := make([]byte, 0, min(combinedBytes, len(riders)*(len(riders[0].batch.Ops)+8)))
-	part = &batchPart{
-		destination: id.destination, slotMapVersion: math.MaxUint64, batch: &wire.Batch{CallerID: id.caller, Ops: ops},
-	}
-	for ; len(riders) > 0 && len(part.batch.Ops)+part.setBytes < combinedBytes; riders = riders[1:] {
-		if r := riders[0]; r.Claim() {
-			claimed, part.slotMapVersion = append(claimed, r), min(part.slotMapVersion, r.version)
-			for _, op := range r.batch.All() {
-				var set *policy.Set
-				if !op.Kind.ActsOnHold() {
-					set = r.sets[op.PolicyIndex]
-				}
-				part.add(&op, set, r.batch.Policies)
-			}
-		}
-	}
-	return part, claimed, riders
-}
-
-// sendCombined sends a part for as long as any of its riders waits, and gives each its own results.
-func (l *Limiter) sendCombined(part *batchPart, riders []rider) {
-	var p *api.Problem
-	defer func() {
-		if panicked := l.asProblem(recover()); panicked != nil {
-			p = panicked
-		}
-		for _, r := range riders { // those without a reply
-			r.Done(nil, p)
-		}
-	}()
-	var deadline time.Time
-	var spans tracing.Spans
-	for _, r := range riders {
-		if d, _ := r.ctx.Deadline(); d.After(deadline) {
-			deadline = d
-		}
-		spans = append(spans, tracing.From(r.ctx)...)
-	}
-	ctx, cancel := context.WithDeadline(tracing.With(context.Background(), spans), deadline)
-	defer cancel()
-	encoded, p := l.sendNumbered(ctx, part, Options{})
-	if p != nil {
-		return
-	}
-	reply, err := wire.DecodeReply(encoded)
-	for err == nil && len(riders) > 0 {
-		var own []byte
-		if own, err = reply.Cut(riders[0].batch.N); err == nil {
-			riders[0].Done(own, nil)
-			riders = riders[1:]
-		}
-	}
-	if err != nil {
-		p = malformedReply(err)
-	}
 }

@@ -39,10 +39,10 @@
 //
 // An item also fails with an unknown outcome if a reply is lost, and the retry finds that its policy does not exist.
 //
-// # Far shards
+// # Batches that overlap
 //
-// Near a shard, the next batch waits for the one in flight, unless that is stuck. If the shard is [Far] away, that would
-// double a call's time, so a batch goes out every tenth of a round trip, and about ten are in flight.
+// While processors are the limit, the next batch waits for the one in flight, unless that is stuck. If batches mostly
+// wait for the network or a disk, they overlap, as package pace decides. For a shard that is [Far] away, they always do.
 //
 // Batches in flight may be applied in any order, and nothing may depend on that. A caller orders its calls by waiting
 // for each. Package membucket does so for the lease requests and syncs of a key: it has at most one open. Only the
@@ -51,7 +51,7 @@
 // # Files
 //
 //   - call.go splits a caller's operations by shard, and waits for them.
-//   - sender.go queues them, and decides when to send the next batch. pace.go decides that for far shards.
+//   - sender.go queues them, and decides when to send the next batch. pace.go decides that while batches overlap.
 //   - session.go numbers the batches, so that a stuck one holds up no other.
 //   - batch.go tracks whether a batch may have been applied, encodes it, and hands out its results.
 //   - send.go sends a batch, and retries it. errors.go classifies the errors of its attempts.

@@ -81,6 +81,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	if earlierUnknown {
 		body = wire.AsRetry(body)
 	}
+	start := time.Now()
 	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, Request{Body: body, Traces: b.traces, Tries: tries, Begin: begin})
 	fromShard := batchErr == nil && isFromShard(reply)
 	// If a policy has gained or lost a pool, a node may pass a retry to a shard that knows nothing of earlier attempts.
@@ -92,6 +93,9 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ended = true
+	if fromShard {
+		s.meter.Record(time.Since(start))
+	}
 	var itemErr error
 	if batchErr == nil {
 		var delivered int

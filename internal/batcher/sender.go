@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/pace"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -39,10 +40,11 @@ type Home struct {
 type Senders struct {
 	Cluster     Cluster
 	Tasks       *background.Group // closing it ends all calls
-	MaxInFlight int               // batches per shard, unless it is far away
+	MaxInFlight int               // batches per shard, unless they overlap; see pace.go
 	RetryFor    time.Duration     // how long to retry a batch; must be well below a session's ten minutes
 
-	// RoundTrip returns the network's round trip time to a shard if that is at least [Far], or else 0.
+	// RoundTrip returns the network's round trip time to a shard if that is at least [Far], or else 0. Without it,
+	// MaxInFlight always applies.
 	RoundTrip func(shard uint32) time.Duration
 
 	// Format returns the format of the cluster, or 0 if that is unknown.
@@ -96,8 +98,8 @@ type Sender struct {
 	watching        bool // the timer of watchForSlowBatches is running
 
 	roundTrip time.Duration // when the last batch started; 0 unless the shard is far away
-	lastStart time.Time     // of that batch, if the shard is far away
-	gathering bool          // the timer of isDue is running
+	meter     pace.Meter
+	gate      pace.Gate
 }
 
 // LastError returns the error of the last attempt, or nil.
@@ -132,10 +134,10 @@ const largeQueue = 512
 //
 // While a small batch is in flight, it is better to let the next one grow than to send it at once:
 // benchmarks with a busy store show this. So there is a second batch in flight only if it is large,
-// or if all others have stalled or are slow. For a shard that is far away, see pace.go.
+// or if all others have stalled or are slow. If batches mostly wait for the wire or the disk, see pace.go.
 func (s *Sender) startWorker() {
-	if s.roundTrip > 0 {
-		if len(s.queue) > 0 && s.startingWorkers == 0 && s.isDue() {
+	if trip := s.trip(); trip > 0 {
+		if len(s.queue) > 0 && s.startingWorkers == 0 && s.isDue(trip) {
 			s.startingWorkers++
 			s.senders.Tasks.Go(s.work)
 		}
@@ -179,10 +181,10 @@ func (s *Sender) watchForSlowBatches() {
 
 // mayContinue reports whether a worker may take the next batch. s.mu is held.
 func (s *Sender) mayContinue() bool {
-	if s.roundTrip > 0 {
-		return s.isDue()
+	if trip := s.trip(); trip > 0 {
+		return s.isDue(trip)
 	}
-	return len(s.inFlight) < s.senders.MaxInFlight // there may be more from when the shard was far away
+	return len(s.inFlight) < s.senders.MaxInFlight // there may be more from when batches overlapped
 }
 
 // work sends batches until the queue is empty, or the next one has to wait.
@@ -197,9 +199,8 @@ func (s *Sender) work() {
 		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.retryFor(b))
 		s.encode(b, s.numbers.Next())
 		s.inFlight = append(s.inFlight, b)
-		if s.roundTrip = s.senders.roundTrip(s.shard); s.roundTrip > 0 {
-			s.lastStart = time.Now()
-		}
+		s.roundTrip = s.senders.roundTrip(s.shard)
+		s.gate.Start()
 		s.startWorker() // for the rest of the queue
 		s.mu.Unlock()
 

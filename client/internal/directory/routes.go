@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/pace"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -120,7 +121,7 @@ const maxWarmConns = 64
 
 // warmConns returns how many connections a far node needs for its share of the shards.
 func warmConns(shards, nodes int) int {
-	return min(maxWarmConns, batcher.UsualInFlight*max(1, (shards+nodes-1)/nodes))
+	return min(maxWarmConns, pace.Usual*max(1, (shards+nodes-1)/nodes))
 }
 
 // RoundTrip returns the network's round trip time to a shard that is far away, or else 0.

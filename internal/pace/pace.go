@@ -1,0 +1,88 @@
+// Package pace decides when a batch may start while others are on their way. The Go client, the lanes of a node and the
+// coalescer all ask it, and their waits add up. See docs/decisions/0046.
+//
+// A batch that waits for the one before it grows, which saves processor time. But if that one spends its time on the
+// network or in a sync, the wait only makes callers slower. So a [Meter] compares the time of its batches with the
+// shortest that it has seen, the floor:
+//
+//	the floor   most batches take   because                              so the next one
+//	is low      any time            the store is near, and syncs fast    waits
+//	is high     about the floor     they wait for the wire or the disk   starts at once
+//	is high     twice as long       they queue for processors            waits
+package pace
+
+import "time"
+
+const (
+	// minTrip is the lowest floor at which batches overlap. Below it, a batch mostly needs processors.
+	minTrip = 2 * time.Millisecond
+	// maxTrip is the highest. No healthy store needs longer, and more batches would add to the load of another.
+	maxTrip = 250 * time.Millisecond
+	// memory is the number of batches after which one has lost about two thirds of its weight.
+	memory = 16
+
+	// eager is how many batches may be in flight before the next has to gather calls.
+	eager = 4
+	// perTrip is how many more start in the time of one batch, if calls keep coming.
+	perTrip = 10
+	// Usual is how many batches a busy [Gate] has in flight at most, while they all take about the floor.
+	Usual = eager + perTrip
+	// Max is how many it allows. It only gets there if the store is slow, and then larger batches help.
+	Max = 2 * perTrip
+)
+
+// Meter finds out whether the batches for one shard should overlap. Its user's lock guards it.
+type Meter struct {
+	floor     Floor
+	slowShare float64 // of the recent batches, from 0 to 1
+}
+
+// Record records how long a batch took that has succeeded.
+func (m *Meter) Record(took time.Duration) {
+	if m.Trip() > 0 { // if overlapping batches could raise the floor, they would hide the load that they cause
+		m.floor.Keep()
+	}
+	m.floor.Add(took)
+	m.slowShare -= m.slowShare / memory
+	if took > 2*m.floor.Get() {
+		m.slowShare += 1.0 / memory
+	}
+}
+
+// Trip returns the time that a batch spends on the wire and the disk, or 0 if batches should not overlap.
+func (m *Meter) Trip() time.Duration {
+	floor := m.floor.Get()
+	if floor < minTrip || floor > maxTrip || m.slowShare > 0.5 {
+		return 0
+	}
+	return floor
+}
+
+// Gate spreads the batches of one sender over a trip. Its user's lock guards it.
+type Gate struct {
+	lastStart time.Time
+	timer     *time.Timer // see IsDue
+}
+
+// Start records that a batch starts.
+func (g *Gate) Start() { g.lastStart = time.Now() }
+
+// IsDue reports whether a batch may join those in flight, if each of them needs a trip. If it only has to gather calls
+// for a little longer, wake is called then, in a goroutine of its own. Otherwise, ask again when a batch has ended.
+func (g *Gate) IsDue(trip time.Duration, inFlight int, wake func()) bool {
+	if inFlight < eager {
+		return true
+	}
+	if inFlight >= Max {
+		return false
+	}
+	wait := trip/perTrip - time.Since(g.lastStart)
+	if wait <= 0 {
+		return true
+	}
+	if g.timer != nil {
+		g.timer.Stop()
+	}
+	g.timer = time.AfterFunc(wait, wake)
+	return false
+}
