@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/internal/pace"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -34,8 +35,8 @@ type Proposal interface {
 }
 
 const (
-	// maxInFlight is how many entries may be in progress. While one is written and replicated,
-	// the next one fills. With more, entries would only be smaller.
+	// maxInFlight is how many entries may be in progress, unless they wait for the network. While one is written and
+	// replicated, the next one fills. With more, entries would only be smaller.
 	maxInFlight = 2
 	// overlapBytes is how many bytes must be queued before a second entry starts while the first is in
 	// progress. A small second entry would cost each disk another write.
@@ -65,9 +66,11 @@ type Coalescer struct {
 	queue    fairQueue
 	sets     map[*policy.Set]bool // the sets in the entry that dequeue is filling
 	inFlight int                  // entries in progress
+	meter    pace.Meter
+	gate     pace.Gate
 
 	wake     chan struct{}      // capacity 1: the queue is not empty, or an entry is done
-	proposed chan proposedEntry // capacity maxInFlight
+	proposed chan proposedEntry // capacity pace.Max
 	stop     context.CancelCauseFunc
 	loops    sync.WaitGroup
 }
@@ -75,6 +78,8 @@ type Coalescer struct {
 // Log appends entries to a shard's log. [replica.Replica] implements it.
 type Log interface {
 	Propose(entry []byte) raft.ApplyFuture
+	// IsPipelined reports whether an entry can go to a follower before that has confirmed the last one.
+	IsPipelined() bool
 }
 
 // proposedEntry is an entry in progress.
@@ -91,7 +96,7 @@ func New(shard uint32, log Log, t *clustertime.Timekeeper) *Coalescer {
 		shard: shard, log: log, clusterTime: t, metrics: newMetrics(shard),
 		sets: map[*policy.Set]bool{}, queue: newQueue(),
 		wake:     make(chan struct{}, 1),
-		proposed: make(chan proposedEntry, maxInFlight),
+		proposed: make(chan proposedEntry, pace.Max),
 		stop:     stop,
 	}
 	c.loops.Go(func() { c.proposeLoop(ctx) })
@@ -230,8 +235,7 @@ func (c *Coalescer) proposeLoop(ctx context.Context) {
 func (c *Coalescer) dequeue() []Proposal {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	tooSmallToOverlap := c.inFlight > 0 && c.queue.bytes < overlapBytes
-	if !c.accepting() || len(c.queue.waiting) == 0 || c.inFlight == maxInFlight || tooSmallToOverlap {
+	if !c.accepting() || len(c.queue.waiting) == 0 || !c.isDue() {
 		return nil
 	}
 	size := wire.EntryOverhead // more than enough for the entry's own header
@@ -253,7 +257,29 @@ func (c *Coalescer) dequeue() []Proposal {
 		c.queue.pop()
 	}
 	c.inFlight++
+	c.gate.Start()
 	return taken
+}
+
+// isDue reports whether another entry may start. c.mu is held.
+//
+// Without a pipeline, an entry would wait for the one in progress anyway, so it may as well grow. That is also the
+// shortest wait for a slow disk: the leader and its followers then sync at the same time.
+func (c *Coalescer) isDue() bool {
+	isLarge := c.queue.bytes >= overlapBytes
+	if c.inFlight == 0 || isLarge && c.inFlight < maxInFlight {
+		return true
+	}
+	trip := c.meter.Trip()
+	return trip > 0 && c.log.IsPipelined() && c.gate.IsDue(trip, c.inFlight, c.signal)
+}
+
+// recordCommit records how long an entry has needed until it was applied.
+func (c *Coalescer) recordCommit(took time.Duration) {
+	c.metrics.commit.Observe(took.Seconds())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.meter.Record(took)
 }
 
 // entryDone makes room for another entry.
@@ -313,7 +339,7 @@ func (c *Coalescer) completeLoop(ctx context.Context) {
 				p.Done(nil, problem)
 			}
 		} else {
-			c.metrics.commit.Observe(time.Since(e.start).Seconds())
+			c.recordCommit(time.Since(e.start))
 			applied := e.future.Response().(*fsm.Applied)
 			for i, p := range e.proposals {
 				p.Done(applied.Replies[i], nil)

@@ -29,6 +29,8 @@ func (l fakeLog) Propose(entry []byte) raft.ApplyFuture {
 	return f
 }
 
+func (fakeLog) IsPipelined() bool { return true }
+
 type fakeFuture struct {
 	entry    []byte
 	err      chan error // receives the outcome

@@ -9,8 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// MaxEntriesPerWrite is how many entries a node writes at once. Raft sends a follower the same number.
-const MaxEntriesPerWrite = 16
+// MaxWriteBytes is the size at which a write takes no further entries. A call to a follower has the same limit, so it
+// needs one sync.
+const MaxWriteBytes = 4 << 20
 
 // writeQueue holds entries on their way to the disk.
 type writeQueue struct {
@@ -40,7 +41,7 @@ func (q *writeQueue) writePending() {
 	}
 	q.running = true
 	for len(q.pending) > 0 && q.failed() == nil {
-		logs := q.pending[:min(len(q.pending), MaxEntriesPerWrite)]
+		logs := nextWrite(q.pending)
 		q.mu.Unlock()
 		err := q.write(logs)
 		q.mu.Lock()
@@ -51,6 +52,18 @@ func (q *writeQueue) writePending() {
 		q.written = make(chan struct{})
 	}
 	q.running = false
+}
+
+// nextWrite returns the first entries, up to the one that reaches MaxWriteBytes.
+func nextWrite(logs []*raft.Log) []*raft.Log {
+	bytes := 0
+	for i, l := range logs {
+		bytes += len(l.Data)
+		if bytes >= MaxWriteBytes {
+			return logs[:i+1]
+		}
+	}
+	return logs
 }
 
 // pendingAt returns a pending entry, or nil.

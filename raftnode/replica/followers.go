@@ -1,11 +1,14 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/internal/pace"
 )
 
 // followers is what a leader has learned from the answers to its calls. The library keeps that to itself.
@@ -22,8 +25,11 @@ type progress struct {
 	askedAt time.Time // when the newest call was sent that it has answered as a follower
 	failing bool      // a call has failed, and it has answered no heartbeat since
 
-	writingSince time.Time     // when entries were sent that it has yet to confirm; zero if there are none
+	sent         uint64        // the last index in the newest call with entries
+	writingSince time.Time     // since when it has had entries to confirm, and confirmed none; zero if it has none
 	lastWrite    time.Duration // how long it took to confirm the last entries
+
+	heartbeats, writes pace.Floor // how long it needs at least to answer a heartbeat, and a call with entries
 }
 
 // in returns the progress of a follower in a term.
@@ -33,6 +39,13 @@ func (f *followers) in(term uint64, id raft.ServerID) progress {
 	if term != f.term {
 		return progress{}
 	}
+	return f.byID[id]
+}
+
+// latest returns the progress of a follower in the last term in which this node has called anyone.
+func (f *followers) latest(id raft.ServerID) progress {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	return f.byID[id]
 }
 
@@ -52,14 +65,18 @@ func (f *followers) update(term uint64, id raft.ServerID, change func(*progress)
 	f.byID[id] = p
 }
 
-// record runs call, which sends args to a follower and sets resp.
-func (f *followers) record(id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
-	call func() error) error {
-	start, writes := time.Now(), len(args.Entries) > 0
-	if writes {
-		f.update(args.Term, id, func(p *progress) { p.writingSince = start })
+// recordCall records that a call to a follower starts now.
+func (f *followers) recordCall(id raft.ServerID, args *raft.AppendEntriesRequest) {
+	if len(args.Entries) > 0 {
+		f.update(args.Term, id, func(p *progress) {
+			p.sent, p.writingSince = lastIndexOf(args), cmp.Or(p.writingSince, time.Now())
+		})
 	}
-	err := call()
+}
+
+// recordAnswer records the end of a call.
+func (f *followers) recordAnswer(id raft.ServerID, args *raft.AppendEntriesRequest, start time.Time,
+	resp *raft.AppendEntriesResponse, err error) {
 	f.update(args.Term, id, func(p *progress) {
 		if err != nil {
 			p.failing = p.failing || !isHeartbeat(args)
@@ -72,16 +89,22 @@ func (f *followers) record(id raft.ServerID, args *raft.AppendEntriesRequest, re
 		if start.After(p.askedAt) {
 			p.askedAt = start
 		}
+		took := time.Since(start)
 		if isHeartbeat(args) {
 			p.failing = false
+			p.heartbeats.Add(took)
 		} else if resp.Success {
 			p.stored = lastIndexOf(args)
 		}
-		if writes {
-			p.writingSince, p.lastWrite = time.Time{}, time.Since(start)
+		if len(args.Entries) == 0 {
+			return
+		}
+		p.writingSince, p.lastWrite = time.Time{}, took
+		p.writes.Add(took)
+		if resp.Success && p.stored < p.sent { // it goes on with the next call in a pipeline
+			p.writingSince = time.Now()
 		}
 	})
-	return err
 }
 
 func lastIndexOf(args *raft.AppendEntriesRequest) uint64 {

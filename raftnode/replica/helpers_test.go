@@ -90,11 +90,13 @@ func openTransport(t *testing.T, id string, log storedLog) *testTransport {
 	cfg := transportConfig{
 		store: log, checkCall: func(any) error { return nil }, servers: func() []raft.Server { return voters },
 		leadsIn: func(uint64) bool { return true }, snapshots: raft.NewInmemSnapshotStore(),
+		onOverlap: func() {}, lastIndex: func() uint64 { last, _ := log.LastIndex(); return last },
 		shards:      func() int { return 1 },
 		onHeartbeat: func(uint64) {}, onTimeout: func() {}, reviewCandidate: func(any) error { return nil },
 	}
 	tr.transport = newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: spiedStream{port.AddGroup(1), tr}, MaxPool: 1, Timeout: time.Minute, Logger: hclog.NewNullLogger(),
+		MaxRPCsInFlight: pipelineWindow + 2,
 	}))
 	port.Start()
 	t.Cleanup(func() { testutil.Must(t, errors.Join(tr.Close(), port.Close())) })

@@ -44,6 +44,9 @@ func (r *Replica) applyPrerequisite(ctx context.Context, format uint8) error {
 	return Await(ctx, r.raft.Apply(entry, enqueueTimeout))
 }
 
+// IsPipelined reports whether this node leads, and has a follower so far away that calls to it overlap.
+func (r *Replica) IsPipelined() bool { return r.transport.pipelines.Load() > 0 }
+
 // notProposed is the future of an entry that Raft never got.
 type notProposed struct{}
 

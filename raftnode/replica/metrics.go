@@ -10,6 +10,7 @@ import (
 type metrics struct {
 	logWrite, logSync, apply prometheus.Histogram
 	leadershipChanges        prometheus.Counter
+	overlappingCalls         prometheus.Counter
 	elections                map[Cause]prometheus.Counter
 }
 
@@ -41,6 +42,11 @@ func newMetrics(group uint32) *metrics {
 			Name: "rlstore_leadership_changes_total", ConstLabels: shard,
 			Help: "Times this node gained or lost leadership. Investigate if there are several per minute.",
 		}),
+		overlappingCalls: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "rlstore_overlapping_calls_total", ConstLabels: shard,
+			Help: "Calls that this node sent to a follower before the last one was answered. " +
+				"They begin at a round trip of 1 ms.",
+		}),
 	}
 }
 
@@ -49,7 +55,7 @@ func (m *metrics) countElection(cause Cause) { m.elections[cause].Inc() }
 // Metrics returns the replica's metrics.
 func (r *Replica) Metrics() []prometheus.Metric {
 	m := r.metrics
-	list := []prometheus.Metric{m.logWrite, m.logSync, m.apply, m.leadershipChanges}
+	list := []prometheus.Metric{m.logWrite, m.logSync, m.apply, m.leadershipChanges, m.overlappingCalls}
 	for _, counter := range m.elections {
 		list = append(list, counter)
 	}

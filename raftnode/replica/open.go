@@ -95,6 +95,7 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 	cfg := transportConfig{
 		store: r.log, snapshots: r.visibleSnapshots(), checkCall: r.checkCall, servers: r.raftServers, shards: r.cfg.Shards,
 		onHeartbeat: r.detector.recordHeartbeat, reviewCandidate: r.reviewCandidate,
+		onOverlap: r.metrics.overlappingCalls.Inc,
 		onTimeout: func() { r.metrics.countElection(Timeout) },
 		leadsIn: func(term uint64) bool {
 			started := r.started.Load()
@@ -106,6 +107,12 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 			}
 			return 0
 		},
+		lastIndex: func() uint64 {
+			if started := r.started.Load(); started != nil {
+				return started.LastIndex()
+			}
+			return 0
+		},
 		hasSpares: r.cfg.ID != 0, // the catalog's changes wait for all nodes
 	}
 	return newTransport(cfg, raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
@@ -113,7 +120,7 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 		Logger:                hlog.Named("transport"),
 		Stream:                r.cfg.Port.AddGroup(r.cfg.ID),
 		MaxPool:               pooledConns,
-		MaxRPCsInFlight:       1, // no pipelining, because it can get stuck while heartbeats work
+		MaxRPCsInFlight:       pipelineWindow + 2, // so that its own limit never blocks
 		Timeout:               transportTimeout,
 	}))
 }
@@ -217,8 +224,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.LeaderLeaseTimeout = timeout
 	// If the leader has nothing else to send, followers learn of the last commit after this time.
 	c.CommitTimeout = 200 * time.Millisecond
-	// An entry is at most 256 KiB, so a message is at most about 4 MiB.
-	c.MaxAppendEntries = disk.MaxEntriesPerWrite
+	c.MaxAppendEntries = libraryCallEntries
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false // a removed node stays up to say that it was removed

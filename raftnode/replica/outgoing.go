@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
 // This file has the calls with which a leader replicates its log.
@@ -19,40 +20,87 @@ const (
 	commitPoll = 2 * time.Millisecond
 )
 
-// AppendEntries sends entries to a follower.
-//
-// Workaround "early commits": a follower treats all its entries up to the leader's commit index
-// as committed. Entries after those in this call may be from an older leader and never commit.
-// So the follower only learns of commits up to the last entry of the call.
-//
-// Workaround "mixed calls": the library reads the entries one by one, and goes on if a new leader replaces the log
-// meanwhile. That happens only after this node has stepped down, so a node that still leads has read its own entries.
-// They may go out later, as the last call to a removed member does.
+const (
+	// libraryCallEntries is how many entries the library puts into a call. They have up to 256 KiB each, so together
+	// they stay within [disk.MaxWriteBytes].
+	libraryCallEntries = 16
+	// maxCallEntries is how many [transport.fill] makes of them. Nodes up to 0.6.0 need a sync for each 16, and answer
+	// no heartbeat meanwhile.
+	maxCallEntries = 1024
+)
+
+// AppendEntries sends entries or a heartbeat to a follower, and waits for the answer.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if !isHeartbeat(args) && !t.leadsIn(args.Term) {
-		return raft.ErrLeadershipLost
-	}
-	if err := t.holdBackLossOfVote(id, args); err != nil {
+	if _, err := t.prepare(id, args); err != nil {
 		return err
 	}
-	// A nonvoter has no say in elections, so it must not get an entry that all voters could lose.
-	if len(args.Entries) > 0 && t.store.DefersSyncs() && t.isNonvoter(id) {
-		if err := t.store.Sync(); err != nil {
-			return err
-		}
-	}
-	args.LeaderCommitIndex = min(t.store.CapAtDurable(args.LeaderCommitIndex), lastIndexOf(args))
-	err := t.followers.record(id, args, resp, func() error {
-		return t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
-	})
-	if n := len(args.Entries); err == nil && resp.Success && n > 0 && t.hasSpares {
-		pauseIfSpare(args.Entries[n-1].Index, t.committed)
+	t.followers.recordCall(id, args)
+	start := time.Now()
+	err := t.NetworkTransport.AppendEntries(id, addressWithID(id, target), args, resp)
+	t.followers.recordAnswer(id, args, start, resp, err)
+	if err == nil && resp.Success && len(args.Entries) > 0 && t.hasSpares {
+		pauseIfSpare(lastIndexOf(args), t.committed)
 	}
 	if err != nil && !isHeartbeat(args) {
 		t.awaitFollower(id, target, args.Term)
 	}
 	return err
+}
+
+// prepare makes a call safe to send, or returns why it must not go out. Every call needs it, also in a pipeline. It
+// changes args in place, because the library credits the follower with whatever they hold after the call. isFull says
+// that further entries did not fit.
+//
+// Workaround "early commits": a follower treats all its entries up to the leader's commit index
+// as committed. Entries after those in this call may be from an older leader and never commit.
+// So the follower only learns of commits up to the last entry of the call.
+//
+// Workaround "mixed calls": the entries are read one by one, even if a new leader replaces the log meanwhile.
+// That happens only after this node has stepped down, so a node that still leads has read its own entries.
+// They may go out later, as the last call to a removed member does.
+func (t *transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (isFull bool, err error) {
+	isFull = t.fill(args)
+	if !isHeartbeat(args) && !t.leadsIn(args.Term) {
+		return false, raft.ErrLeadershipLost
+	}
+	if err := t.holdBackLossOfVote(id, args); err != nil {
+		return false, err
+	}
+	// A nonvoter has no say in elections, so it must not get an entry that all voters could lose.
+	if len(args.Entries) > 0 && t.store.DefersSyncs() && t.isNonvoter(id) {
+		if err := t.store.Sync(); err != nil {
+			return false, err
+		}
+	}
+	args.LeaderCommitIndex = min(t.store.CapAtDurable(args.LeaderCommitIndex), lastIndexOf(args))
+	return isFull, nil
+}
+
+// fill adds entries to a call that has reached the library's limit, and reports whether still more are waiting.
+//
+// Workaround "short calls": the library counts entries, whatever their size. A follower that is slow or far away would
+// fall behind small ones for ever.
+func (t *transport) fill(args *raft.AppendEntriesRequest) (isFull bool) {
+	if len(args.Entries) < libraryCallEntries {
+		return false
+	}
+	bytes := 0
+	for _, e := range args.Entries {
+		bytes += len(e.Data)
+	}
+	for last := t.lastIndex(); lastIndexOf(args) < last; {
+		if bytes >= disk.MaxWriteBytes || len(args.Entries) >= maxCallEntries {
+			return true
+		}
+		var e raft.Log
+		if t.store.GetLog(lastIndexOf(args)+1, &e) != nil { // a snapshot has replaced it
+			return true
+		}
+		args.Entries = append(args.Entries, &e)
+		bytes += len(e.Data)
+	}
+	return false
 }
 
 // holdBackLossOfVote waits until the entries that leave a follower without a vote are committed. That doesn't need the

@@ -49,8 +49,7 @@ const (
 	// sparePause is the longest that pauseIfSpare waits. If another follower stalls, a take waits at most
 	// this much longer.
 	sparePause = 10 * time.Millisecond
-	// spareLag is the lag, in entries, at which a pause ends early. It is half the lag that still counts as
-	// caught up.
+	// spareLag is the lag, in entries, at which a pause ends early. By then, a call saves most of what it can.
 	spareLag = 8
 )
 

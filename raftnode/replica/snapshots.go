@@ -13,7 +13,7 @@ const (
 	// whatever their size: enough for a follower that was briefly unreachable, but few enough to
 	// read in a second.
 	trailingMin = 64
-	trailingMax = 10_240
+	trailingMax = 65_536
 )
 
 // snapshotCounters is the state of a group's counters at its last snapshot.

@@ -22,6 +22,7 @@ type transport struct {
 	copyingUntil atomic.Pointer[time.Time] // see copying
 	election     atomic.Pointer[election]  // the last one in which this replica was a candidate
 	followers    followers
+	pipelines    atomic.Int32 // that are open
 
 	rpcs         chan raft.RPC // incoming calls for the group's Raft
 	betweenCalls chan func()   // see between
@@ -37,10 +38,12 @@ type transportConfig struct {
 	checkCall func(command any) error // returns why the replica must not answer a call, or nil
 	servers   func() []raft.Server    // the group's members
 	committed func() uint64           // the library's commit index
+	lastIndex func() uint64           // the end of the log, as far as the library knows
 	leadsIn   func(term uint64) bool
 	shards    func() int // see [Config.Shards]
 	hasSpares bool       // followers may pause; see [pauseIfSpare]
 
+	onOverlap       func() // a call has started before the one before it was answered
 	onHeartbeat     func(term uint64)
 	onTimeout       func()                  // the library has started an election by itself
 	reviewCandidate func(command any) error // may change a request for a vote, or refuse it
