@@ -16,7 +16,11 @@ import (
 // startCluster starts nodes of a version. If the test fails, it prints the end of their logs.
 func startCluster(t *testing.T, v *version, size int, flags ...string) process.Cluster {
 	t.Helper()
-	c := process.NewCluster(v.binary(t), t.TempDir(), size, flags...)
+	return start(t, process.NewCluster(v.binary(t), t.TempDir(), size, flags...))
+}
+
+func start(t *testing.T, c process.Cluster) process.Cluster {
+	t.Helper()
 	t.Cleanup(func() {
 		c.Kill()
 		for _, n := range c {

@@ -3,6 +3,7 @@ package compat
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
@@ -83,6 +84,34 @@ func TestEachReleaseUpgradesAndRollsBackUnderLoadWithExactCounts(t *testing.T) {
 		}
 		finalize(t, c)
 		l.await(t)
+
+		confirmed := l.finish(t)
+		nodes.Kill()
+		testutil.Must(t, nodes.Start(t.Context()))
+		testutil.Equal(t, "the charges after all nodes have replayed their logs", charges(t, c, "load"), confirmed)
+	})
+}
+
+func TestAPipelinedLogIsExactBesideNodesOfTheLastRelease(t *testing.T) {
+	forEach(t, releases[len(releases)-1:], func(t *testing.T, old *version) {
+		program := old.program(t)
+		current.binary(t)
+		nodes, link := process.NewCluster(old.binary(t), t.TempDir(), 3), &process.Link{RoundTrip: 8 * time.Millisecond}
+		for _, n := range nodes {
+			addr, err := link.Forward(t.Context(), n.Raft)
+			testutil.Must(t, err)
+			n.Args = append(n.Args, "--raft-advertise="+addr)
+		}
+		c := newClient(t, start(t, nodes).URLs())
+		l := startLoad(t, program, c, nodes)
+		restartAs(t, nodes[0], current)
+		for _, victim := range []*process.Node{nodes[1], nodes[0]} {
+			testutil.Eventually(t, "several entries are in flight", func() bool { return nodes[0].HasPipelined(t.Context()) })
+			victim.Proc.Kill()
+			l.await(t)
+			testutil.Must(t, victim.Start())
+			testutil.Must(t, victim.WaitReady(t.Context()))
+		}
 
 		confirmed := l.finish(t)
 		nodes.Kill()

@@ -35,7 +35,7 @@ type cluster struct {
 }
 
 // startCluster starts three or five nodes and waits until they are ready.
-func startCluster(t *testing.T, rng *rand.Rand) *cluster {
+func startCluster(t *testing.T, rng *rand.Rand, roundTrip time.Duration) *cluster {
 	dir, err := os.MkdirTemp("", "rlstore-faults-")
 	testutil.Must(t, err)
 	c := &cluster{t: t, dir: dir, begun: time.Now(), shards: 2 + rng.IntN(3)}
@@ -50,7 +50,9 @@ func startCluster(t *testing.T, rng *rand.Rand) *cluster {
 	c.nodes = process.NewCluster("", dir, size, fmt.Sprint("--shards=", c.shards))
 	for _, n := range c.nodes {
 		// These sizes are so small that nodes need snapshots within seconds.
-		testnode.Use(n, testnode.Options{SnapshotBytes: 256 << 10, TrailingBytes: 64 << 10, AppliedDir: dir})
+		testnode.Use(n, testnode.Options{
+			SnapshotBytes: 256 << 10, TrailingBytes: 64 << 10, AppliedDir: dir, RoundTrip: roundTrip,
+		})
 	}
 	if sandboxed {
 		c.isolate()
@@ -63,7 +65,7 @@ func startCluster(t *testing.T, rng *rand.Rand) *cluster {
 			}
 		}
 	})
-	c.logf("%d nodes, %d shards", size, c.shards)
+	c.logf("%d nodes, %d shards, round trips of %v", size, c.shards, roundTrip)
 	testutil.Must(t, c.nodes.Start(t.Context()))
 	return c
 }

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -56,7 +57,8 @@ const (
 // run starts a cluster, sends it requests while faults happen, and checks the answers.
 func run(t *testing.T, seed uint64) {
 	random := func(purpose int) *rand.Rand { return rand.New(rand.NewPCG(seed, uint64(purpose))) }
-	c := startCluster(t, random(-1))
+	roundTrip := time.Duration(seed%2) * 8 * time.Millisecond
+	c := startCluster(t, random(-1), roundTrip)
 	load := &workload.Workload{
 		Policies: workload.NewPolicies(random(-2)), Journal: workload.NewJournal(), Errorf: t.Errorf,
 		Nodes: c.addrs, Pace: 30 * time.Millisecond,
@@ -83,6 +85,11 @@ func run(t *testing.T, seed uint64) {
 		}
 	}
 
+	if roundTrip > 0 {
+		testutil.Eventually(t, "several entries are in flight", func() bool {
+			return slices.ContainsFunc(c.nodes, func(n *process.Node) bool { return n.HasPipelined(t.Context()) })
+		})
+	}
 	end := time.Now().Add(*length)
 	faults.Go(func() { (&nemesis{c, random(-3)}).disturbNodes(end) })
 	if sandboxed {

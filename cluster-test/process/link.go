@@ -1,56 +1,60 @@
-package regions
+package process
 
 import (
 	"bytes"
 	"context"
 	"net"
 	"sync/atomic"
-	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
-const roundTrip = 80 * time.Millisecond
-
-// link is the network between a region and home: a TCP proxy that delays every byte.
-type link struct {
-	// While cut is set, nothing arrives, not even the end of a connection. Afterwards it arrives late, as it does
+// Link is a network that delays every byte.
+type Link struct {
+	RoundTrip time.Duration
+	// While Cut is set, nothing arrives, not even the end of a connection. Afterwards it arrives late, as it does
 	// when TCP retransmits.
-	cut atomic.Bool
+	Cut atomic.Bool
 }
 
-// forward returns an address that leads to target until the test ends.
-func (l *link) forward(t *testing.T, target string) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	testutil.Must(t, err)
-	t.Cleanup(func() { listener.Close() })
+// Forward returns an address that leads to target until ctx ends.
+func (l *Link) Forward(ctx context.Context, target string) (addr string, err error) {
+	listener, err := net.Listen("tcp", FreeAddr())
+	if err != nil {
+		return "", err
+	}
+	context.AfterFunc(ctx, func() { listener.Close() })
 	go func() {
 		for {
 			near, err := listener.Accept()
 			if err != nil {
 				return
 			}
-			go l.connect(t.Context(), near, target)
+			go l.connect(ctx, near, target)
 		}
 	}()
-	return listener.Addr().String()
+	return listener.Addr().String(), nil
 }
 
-func (l *link) connect(ctx context.Context, near net.Conn, target string) {
-	defer near.Close()
-	l.awaitArrival(ctx, time.Now().Add(roundTrip)) // TCP's handshake
+func (l *Link) connect(ctx context.Context, near net.Conn, target string) {
+	l.awaitArrival(ctx, time.Now().Add(l.RoundTrip)) // TCP's handshake
 	far, err := net.Dial("tcp", target)
 	if err != nil {
+		near.Close()
 		return
 	}
+	l.Join(ctx, near, far)
+}
+
+// Join passes on what each connection sends to the other, in the background. Both are closed when one ends.
+func (l *Link) Join(ctx context.Context, near, far net.Conn) {
 	go l.copy(ctx, far, near)
-	l.copy(ctx, near, far)
+	go l.copy(ctx, near, far)
 }
 
 // copy delivers what src sends half a round trip later, and then closes dst.
-func (l *link) copy(ctx context.Context, dst, src net.Conn) {
+func (l *Link) copy(ctx context.Context, dst, src net.Conn) {
 	type packet struct {
 		data []byte
 		due  time.Time
@@ -61,7 +65,7 @@ func (l *link) copy(ctx context.Context, dst, src net.Conn) {
 		buf := make([]byte, 32<<10)
 		for {
 			n, err := src.Read(buf)
-			inFlight <- packet{bytes.Clone(buf[:n]), time.Now().Add(roundTrip / 2)}
+			inFlight <- packet{bytes.Clone(buf[:n]), time.Now().Add(l.RoundTrip / 2)}
 			if err != nil {
 				return
 			}
@@ -74,8 +78,8 @@ func (l *link) copy(ctx context.Context, dst, src net.Conn) {
 	}
 }
 
-func (l *link) awaitArrival(ctx context.Context, due time.Time) {
+func (l *Link) awaitArrival(ctx context.Context, due time.Time) {
 	time.Sleep(time.Until(due))
-	for l.cut.Load() && backoff.Sleep(ctx, 10*time.Millisecond) == nil {
+	for l.Cut.Load() && backoff.Sleep(ctx, 10*time.Millisecond) == nil {
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -102,6 +103,14 @@ func (n *Node) Ready(ctx context.Context) error {
 
 // WaitReady waits until the node can serve. It fails as soon as the node ends.
 func (n *Node) WaitReady(ctx context.Context) error { return n.Proc.WaitFor(ctx, timeout, n.Ready) }
+
+var overlaps = regexp.MustCompile(`(?m)^rlstore_overlapping_calls_total\S* [1-9]`)
+
+// HasPipelined reports whether the node's process has had several calls to a follower in flight.
+func (n *Node) HasPipelined(ctx context.Context) bool {
+	metrics, _ := n.Get(ctx, "/metrics")
+	return overlaps.Match(metrics)
+}
 
 // Cluster is the nodes n1, n2, … of a cluster.
 type Cluster []*Node

@@ -63,7 +63,7 @@ func TestOneLimitHoldsAcrossRegions(t *testing.T) {
 
 	step("a region that is cut off spends its leases, and then follows on_unavailable")
 	closed, open := w.getLease(t, c.edges[0], "closed"), w.getLease(t, c.edges[0], "open")
-	c.cut.Store(true)
+	c.Cut.Store(true)
 	failed := w.spend(t, closed)
 	p, ok := errors.AsType[*api.Problem](failed.err)
 	if !ok || p.Code != api.NoLeader && p.Code != api.OutcomeUnknown {
@@ -90,7 +90,7 @@ func TestOneLimitHoldsAcrossRegions(t *testing.T) {
 	tr.awaitLeases(t, connected)
 
 	step("the region recovers by itself")
-	c.cut.Store(false)
+	c.Cut.Store(false)
 	for _, l := range []*lease{closed, open} {
 		testutil.Eventually(t, "a new lease of "+l.policy, func() bool { return take(l.edge, l.policy, l.key).leased() })
 	}

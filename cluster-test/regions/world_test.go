@@ -13,6 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
+const roundTrip = 80 * time.Millisecond
+
 // world is a home cluster and its regions. Home has one shard, so that one leader decides all takes.
 type world struct {
 	nodes   process.Cluster
@@ -21,7 +23,7 @@ type world struct {
 }
 
 type region struct {
-	link
+	process.Link
 	edges process.Cluster
 }
 
@@ -43,9 +45,12 @@ func startWorld(t *testing.T, policies map[string]string) *world {
 
 	for i := range w.regions {
 		r := &w.regions[i]
+		r.RoundTrip = roundTrip
 		var endpoints []string
 		for _, n := range w.nodes {
-			endpoints = append(endpoints, "http://"+r.forward(t, n.HTTP))
+			addr, err := r.Forward(t.Context(), n.HTTP)
+			testutil.Must(t, err)
+			endpoints = append(endpoints, "http://"+addr)
 		}
 		for j := range 2 {
 			e := process.NewNode(bin, dir, fmt.Sprintf("edge-%c%d", 'a'+i, j+1))

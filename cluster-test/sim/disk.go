@@ -141,7 +141,8 @@ func (m *mount) write(apply func()) error {
 	m.last++
 	id := m.last
 	m.pending[id] = apply
-	d := min(fsyncMax, fsyncMin+time.Duration(m.rng.ExpFloat64()*float64(300*time.Microsecond))) + m.slow
+	d := min(fsyncMax, fsyncMin+time.Duration(m.rng.ExpFloat64()*float64(300*time.Microsecond)))
+	d += m.node.w.syncTime + m.slow
 	m.slowest = max(m.slowest, d+50*time.Millisecond)
 	m.mu.Unlock()
 	time.Sleep(d)

@@ -18,12 +18,13 @@ import (
 
 // setup describes a cluster with one shard, and without faults.
 type setup struct {
-	nodes         int
-	factor        string // "" leaves the default
-	zones         int    // 0 if nodes have none
-	seed          uint64 // is added to TEST_SEED
-	fsyncInterval time.Duration
-	configure     func(*raftnode.Config)
+	nodes              int
+	factor             string // "" leaves the default
+	zones              int    // 0 if nodes have none
+	seed               uint64 // is added to TEST_SEED
+	fsyncInterval      time.Duration
+	distance, syncTime time.Duration // see [network.distance] and [world.syncTime]
+	configure          func(*raftnode.Config)
 }
 
 func (s setup) start(t *testing.T, seed uint64) *world {
@@ -32,9 +33,10 @@ func (s setup) start(t *testing.T, seed uint64) *world {
 		t: t, seed: seed, rng: rng, log: &logBuffer{},
 		load:   &workload.Workload{Policies: workload.NewPolicies(rng), Journal: workload.NewJournal(), Errorf: t.Errorf},
 		shards: 1, snapshotBytes: 8 << 10, intervals: []time.Duration{s.fsyncInterval}, power: newPowerRecord(2),
-		configure: s.configure, zones: s.zones,
+		configure: s.configure, zones: s.zones, syncTime: s.syncTime,
 	}
 	w.net, w.load.Nodes = newNetwork(w.source(ofNetwork)), w.known
+	w.net.distance = s.distance
 	var join []string
 	for i := range s.nodes {
 		join = append(join, fmt.Sprintf("n%d:9101", i+1))

@@ -90,7 +90,8 @@ func (l *openLog) change(syncs bool, f func() error) (err error) {
 func (l *openLog) StoreLogs(logs []*raft.Log) error {
 	var reached []step
 	err := l.change(!l.deferred, func() error {
-		for i := range logs {
+		for i, e := range logs {
+			l.m.node.w.copies.add(entryID{logTerm{l.group, e.Term}, e.Index}, l.m.node)
 			reached = append(reached, l.note(logs, i))
 		}
 		l.files.hasEntries = true

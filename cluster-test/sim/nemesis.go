@@ -65,6 +65,7 @@ var kinds = []fault{
 	{"hanging-disk-leader", func(n *nemesis) func() { return n.hangDisk(n.leader()) }},
 	{"failing-disk", (*nemesis).failingDisk},
 	{"full-disk", (*nemesis).fullDisk},
+	{"almost-full-disk", (*nemesis).almostFullDisk},
 	{"bit-flip", (*nemesis).bitFlip},
 	{"clock-jump", (*nemesis).clockJump},
 	{"clock-drift", (*nemesis).clockDrift},

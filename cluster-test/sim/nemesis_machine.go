@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/diskspace"
 )
 
 // This file has the faults of processes, disks and clocks.
@@ -130,6 +132,14 @@ func (n *nemesis) fullDisk() func() {
 	n.w.logf("the disk of %s is full", node.id)
 	node.disk.change(func(d *drive) { d.full = true })
 	return func() { node.disk.change(func(d *drive) { d.full = false }) }
+}
+
+// almostFullDisk makes a node refuse entries, once it has noticed.
+func (n *nemesis) almostFullDisk() func() {
+	node := n.anyNode()
+	n.w.logf("the disk of %s is almost full", node.id)
+	node.disk.leaveFree(diskspace.Reserve(diskSize) / 4)
+	return func() { node.disk.change(func(d *drive) { d.used = 0 }) }
 }
 
 // bitFlip damages the files of one group, or of all, on a stopped node. Only one node may be damaged

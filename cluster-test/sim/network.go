@@ -24,7 +24,8 @@ import (
 //
 // mu guards everything. Nobody waits while holding it.
 type network struct {
-	rng *rand.Rand // under mu
+	rng      *rand.Rand    // under mu
+	distance time.Duration // adds to the latency between any two hosts; it never changes
 
 	mu        sync.Mutex
 	listeners map[string]*listener // by address
@@ -83,7 +84,7 @@ func (n *network) link(from, to string) *link {
 // randomLatency returns a random latency. The caller holds n.mu.
 func (n *network) randomLatency(from, to string) time.Duration {
 	d := latencyMin + time.Duration(n.rng.ExpFloat64()*float64(100*time.Microsecond))
-	return min(d, latencyMax) + n.link(from, to).delay
+	return min(d, latencyMax) + n.distance + n.link(from, to).delay
 }
 
 // cut stops everything that from sends to to.

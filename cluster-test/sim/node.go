@@ -136,6 +136,7 @@ func (n *node) start() error {
 		// Leftover goroutines can't reach the disk or network.
 		p.alive.Store(false)
 		p.stopped = time.Now()
+		n.w.countOverlaps(p)
 		p.mount.crash()
 		n.w.net.crash(n.id, false)
 		stop()
@@ -154,7 +155,9 @@ func (p *process) record(n *node, group uint32, l *raft.Log) {
 	delete(p.deleted, group)
 	p.applied.Entries = append(p.applied.Entries, entry)
 	p.mu.Unlock()
-	n.w.power.applied(entry)
+	if n.w.power.applied(entry) {
+		n.w.checkCopies(idOf(entry))
+	}
 	if l.Index > n.applied[group].Load() { // a replay after a restart is no step
 		n.applied[group].Store(l.Index)
 		_, s := stepsOfCommand(group, l)

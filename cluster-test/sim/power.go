@@ -98,14 +98,18 @@ func (p *powerRecord) termStarted(group uint32, first *raft.Log, termBefore uint
 	p.terms[logTerm{group, first.Term}] = termStart{first.Index, termBefore}
 }
 
-func (p *powerRecord) applied(e check.Entry) {
+// applied records that a replica has applied an entry, and reports whether it is the first.
+func (p *powerRecord) applied(e check.Entry) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if _, ok := p.appliedAt[idOf(e)]; !ok {
-		if p.appliedAt[idOf(e)] = time.Now(); e.Group == 0 {
-			p.lastOfCatalog.Store(new(idOf(e)))
-		}
+	if _, ok := p.appliedAt[idOf(e)]; ok {
+		return false
 	}
+	p.appliedAt[idOf(e)] = time.Now()
+	if e.Group == 0 {
+		p.lastOfCatalog.Store(new(idOf(e)))
+	}
+	return true
 }
 
 // lostEntries returns the applied entries that the newest log of their group doesn't have.

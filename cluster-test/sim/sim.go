@@ -52,7 +52,7 @@ func Run(t *testing.T, seed uint64) (s Summary, log []byte) {
 	}
 	w.checkSnapshots()
 	s.Faults, s.Ops, s.Digest = w.counts, in.History.Counts(), digest(in)
-	s.Ops["lost with the power"] = lost
+	s.Ops["lost with the power"], s.Ops[overlappingCalls] = lost, int(w.overlaps.Load())
 	return s, w.log.buf.Bytes()
 }
 

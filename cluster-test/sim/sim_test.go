@@ -82,10 +82,13 @@ func TestSeeds(t *testing.T) {
 	if last-first+1 < 30 {
 		return // too few seeds to cover every fault
 	}
-	for _, f := range slices.Concat(kinds, growth, []fault{missedGrowth, {name: forcedElection}}) {
+	for _, f := range slices.Concat(kinds, growth, []fault{missedGrowth, calm, {name: forcedElection}}) {
 		if total.Faults[f.name] == 0 {
 			t.Errorf("the fault %s never happened", f.name)
 		}
+	}
+	if total.Ops[overlappingCalls] == 0 {
+		t.Error("no leader ever had several calls to a follower in flight")
 	}
 	for _, s := range steps {
 		if last-first+1 >= 500 && total.Faults[s.faultName()] == 0 {

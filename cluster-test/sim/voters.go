@@ -43,12 +43,7 @@ func (w *world) checkConfiguration(id entryID, now raft.Configuration) step {
 	if v.configs == nil {
 		v.configs = map[entryID]raft.Configuration{}
 	}
-	var previous entryID
-	for other := range v.configs {
-		if other.group == id.group && previous.index < other.index && other.index < id.index && w.power.hasEntry(id.term, other) {
-			previous = other
-		}
-	}
+	previous := w.configurationBefore(id)
 	_, known := v.configs[id]
 	v.configs[id] = now
 	had, has := votersOf(v.configs[previous]), votersOf(now)
@@ -67,6 +62,17 @@ func (w *world) checkConfiguration(id entryID, now raft.Configuration) step {
 		return voterRemoved
 	}
 	return ""
+}
+
+// configurationBefore returns the last configuration before an entry, in the same log. w.voters.mu is held.
+func (w *world) configurationBefore(id entryID) (previous entryID) {
+	for other := range w.voters.configs {
+		isBetween := other.group == id.group && previous.index < other.index && other.index < id.index
+		if isBetween && w.power.hasEntry(id.term, other) {
+			previous = other
+		}
+	}
+	return previous
 }
 
 // hasJoined reports whether the entry that adds a node to the catalog's group is certainly committed.

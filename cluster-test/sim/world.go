@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,8 +30,11 @@ type world struct {
 	log     *logBuffer
 	power   *powerRecord
 	voters  voterRecord
+	copies  copyRecord
 	traps   traps
 	elector elector
+
+	overlaps atomic.Int64 // see countOverlaps
 
 	load     *workload.Workload
 	retrying sync.WaitGroup // see splitShards
@@ -54,6 +58,7 @@ type world struct {
 	greedy        int             // callers that take as much as they can
 	faults        time.Duration   // how long faults happen
 	intervals     []time.Duration // the values of --fsync-interval that nodes choose from
+	syncTime      time.Duration   // adds to that of each sync
 
 	counts   map[string]int   // faults by kind
 	replicas []*check.Replica // of all processes so far; only for the main goroutine
@@ -76,6 +81,7 @@ const (
 	ofIntervals
 	ofGrowth
 	ofElections
+	ofDistance
 	ofDisks   = 100
 	ofCallers = 1000
 )
@@ -130,6 +136,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	if w.maxFaults = 3; seed%4 != 0 && !withoutVotingRule() {
 		n = w.planGrowth(w.source(ofGrowth))
 	}
+	w.planDistance(w.source(ofDistance))
 	w.power = newPowerRecord(n)
 	w.elector.plan(w.source(ofElections))
 	var join []string
@@ -219,6 +226,9 @@ func (w *world) run() {
 		wg.Go(func() { c.RunGreedy(ctx) })
 	}
 	nemesis.run(w.faults)
+	if w.rng.IntN(3) == 0 {
+		nemesis.cause(calm)
+	}
 	nemesis.cause(lastOutage)
 	nemesis.healAll()
 	w.counts[forcedElection] = w.elector.end()

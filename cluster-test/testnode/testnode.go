@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -24,6 +25,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
+	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/server"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -40,6 +42,8 @@ type Options struct {
 	Format uint8
 	// AppliedDir is a directory in which the node records what it applies; see [ReadApplied].
 	AppliedDir string
+	// RoundTrip is added to the connections with other nodes.
+	RoundTrip time.Duration
 }
 
 const optionsEnv = "RLSTORE_TESTNODE"
@@ -90,6 +94,9 @@ func serve(options string, args []string) error {
 		if o.ClockFile != "" {
 			c.Clock = openClock(o.ClockFile)
 		}
+		if o.RoundTrip > 0 {
+			c.Dial = dialOver(&process.Link{RoundTrip: o.RoundTrip})
+		}
 		if o.AppliedDir != "" {
 			c.OnApply = recordApplied(o.AppliedDir, cfg.NodeID)
 		}
@@ -100,6 +107,18 @@ func serve(options string, args []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	return s.Run(ctx)
+}
+
+func dialOver(link *process.Link) func(context.Context, string) (net.Conn, error) {
+	return func(ctx context.Context, addr string) (net.Conn, error) {
+		far, err := mesh.DialTCP(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		own, near := net.Pipe()
+		link.Join(context.Background(), near, far)
+		return own, nil
+	}
 }
 
 // must ends the node if the test's own files fail, because its results would be wrong.
