@@ -2689,6 +2689,7 @@ components:
         lag: {type: integer, minimum: 0}
         repairing: {type: boolean, description: "its files were damaged; it doesn't vote until it has copied the data from the leader"}
         may_have_lost_entries: {type: boolean, description: "its machine or volume stopped with an unsynced log; it doesn't vote until it has caught up"}
+        behind: {type: boolean, description: "it has fallen seconds behind its leader, and is no spare until it has caught up"}
     SlotMap:
       description: "The shard that owns each slot"
       type: object

@@ -145,6 +145,8 @@ type MemberStatus struct {
 	// MayHaveLostEntries is true if the replica's machine or volume stopped before it had synced its log, which needs
 	// --fsync-interval. Until it has caught up, its vote counts only if all voters agree.
 	MayHaveLostEntries bool `json:"may_have_lost_entries,omitempty"`
+	// Behind is true if the replica has fallen seconds behind its leader, until it has caught up. It is no spare then.
+	Behind bool `json:"behind,omitempty"`
 }
 
 // ReadinessCheck is one of the conditions that GET /readyz reports, each on a line of text.

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/observe/health"
 	"github.com/rlstore/rlstore/raftnode/group"
 )
 
@@ -41,8 +43,8 @@ func (n *Node) HandOver(ctx context.Context) error {
 
 // Drain is HandOver for a node that keeps running. Until it restarts, the node answers, forwards
 // and replicates, but leads nothing. If it is elected because the others have failed, it hands over
-// again as soon as one of them can lead. If no other node can lead, Drain fails and changes
-// nothing. Its errors are *api.Problem.
+// again as soon as one of them can lead. If no other node can lead, or one that is needed is
+// behind, Drain fails and changes nothing. Its errors are *api.Problem.
 func (n *Node) Drain(ctx context.Context) error {
 	if _, err := n.groups.Catalog(); err != nil {
 		return err
@@ -58,12 +60,30 @@ func (n *Node) Drain(ctx context.Context) error {
 				"mend the link that 'rlstore status' names first", n.self.ID.Name())
 		}
 	}
+	if behind := n.laggardsNeededToStop(); behind != nil {
+		return api.NewProblem(api.Conflict, "node %s is not drained: takes would stall if it stopped; "+
+			"first let %s catch up", n.self.ID.Name(), describe.And(behind))
+	}
 	if err := n.HandOver(ctx); err != nil {
 		n.leadershipBlocks.Add(-1) // balancing will bring the groups back
 		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID.Name(), err)
 	}
 	n.logger.Info("this node is drained; until it restarts, it leads only if no other node can")
 	return nil
+}
+
+// laggardsNeededToStop names the other nodes that are behind, if the cluster can't do without this node.
+func (n *Node) laggardsNeededToStop() (names []string) {
+	cluster := n.Cluster()
+	if health.CanStop(&cluster, n.Name()) {
+		return nil
+	}
+	for _, other := range cluster.Nodes {
+		if other.ID != n.Name() && health.Behind(&cluster, other.ID) {
+			names = append(names, other.ID)
+		}
+	}
+	return names
 }
 
 // isDrainedOrFull reports whether this node should lead only what no other can.

@@ -99,6 +99,15 @@ groups:
           summary: "Shard {{ $labels.shard }} changed its leader more than ten times in 15 minutes."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreleaderskeepchanging
 
+      - alert: RlstoreNodeBehind
+        expr: >-
+          max by (job, namespace, instance) (rlstore_shard_behind) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} can't keep up with its leaders, so it is no spare."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodebehind
+
       - alert: RlstoreDiskSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, namespace, instance, le) (rate(rlstore_log_write_seconds_bucket[5m]))) > 0.05

@@ -79,6 +79,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'rlstore_shard_behind{job="rlstore",instance="n1",shard="1"}', values: 0x20 1x2 0x10 1x30}
+    alert_rule_test:
+      - {alertname: RlstoreNodeBehind, eval_time: 23m}
+      - alertname: RlstoreNodeBehind
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: n1 can't keep up with its leaders, so it is no spare.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodebehind
+
+  - interval: 1m
+    input_series:
       - {series: 'rlstore_log_write_seconds_bucket{job="rlstore",instance="n1",le="0.01"}', values: 0+100x30 3050+50x60}
       - {series: 'rlstore_log_write_seconds_bucket{job="rlstore",instance="n1",le="0.2"}', values: 0+100x90}
       - {series: 'rlstore_log_write_seconds_bucket{job="rlstore",instance="n1",le="+Inf"}', values: 0+100x90}

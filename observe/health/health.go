@@ -65,6 +65,9 @@ func Problems(c *api.Cluster) []string {
 		} else if MayHaveLostEntries(c, n.ID) {
 			list = append(list, n.ID+" may have lost the end of its log when its machine stopped "+
 				"or its volume was detached. It can't vote until it has caught up.")
+		} else if Behind(c, n.ID) && diskspace.CanStore(n.Host) { // a full disk is a problem of its own
+			list = append(list, n.ID+" is behind the other nodes. If its lag in 'rlstore status --verbose' "+
+				"doesn't fall, check its disk, processor and network.")
 		}
 	}
 	switch stopped := shardsWithoutMajority(c); {

@@ -83,6 +83,13 @@ func MayHaveLostEntries(c *api.Cluster, id string) bool {
 	})
 }
 
+// Behind reports whether a node lags so far in a shard where it votes that takes would stall if they needed it.
+func Behind(c *api.Cluster, id string) bool {
+	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id && m.Voter && m.Behind })
+	})
+}
+
 // awaitedNodes lists the voters without which a shard can't elect a leader, because too many of the others may have
 // lost entries.
 func awaitedNodes(c *api.Cluster) (ids []string) {

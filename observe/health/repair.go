@@ -61,10 +61,10 @@ func PlanRepair(c *api.Cluster, n SilentNode) (plan api.Repair, ok bool) {
 	return plan, plan.Action != api.RepairNone || waiting > 0 || left == 0
 }
 
-// unfitOthers lists the members besides one that are down, lack a vote or are under repair.
+// unfitOthers lists the members besides one that are down, lack a vote, are behind or are under repair.
 func unfitOthers(c *api.Cluster, id string) (unfit []string) {
 	for _, n := range c.Nodes {
-		isWhole := !AwaitsVote(c, n.ID) && !Repairing(c, n.ID) && !MayHaveLostEntries(c, n.ID)
+		isWhole := !AwaitsVote(c, n.ID) && !Repairing(c, n.ID) && !MayHaveLostEntries(c, n.ID) && !Behind(c, n.ID)
 		if n.ID != id && !(n.Reachable && isWhole) {
 			unfit = append(unfit, n.ID)
 		}

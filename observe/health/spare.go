@@ -14,7 +14,7 @@ import (
 // canStore reports whether a shard can count on a replica.
 func canStore(c *api.Cluster, m api.MemberStatus) bool {
 	hasRoom := func(n api.ClusterNode) bool { return n.ID == m.ID && n.Reachable && diskspace.CanStore(n.Host) }
-	return !m.MayHaveLostEntries && !m.Repairing && slices.ContainsFunc(c.Nodes, hasRoom)
+	return !m.MayHaveLostEntries && !m.Repairing && !m.Behind && slices.ContainsFunc(c.Nodes, hasRoom)
 }
 
 // votersOf returns a shard's voters, apart from the named nodes.

@@ -131,6 +131,7 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 	}
 	remaining := slices.DeleteFunc(voters, func(v member.ID) bool { return v == id })
 	var full []member.ID // a disk that is only low still accepts the removal, which may be part of a repair
+	var behind []member.ID
 	responds := func(voter member.ID) bool {
 		if voter == g.self {
 			return true
@@ -146,6 +147,8 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 		}
 		if diskspace.Full(s.DiskFree, s.DiskSize) {
 			full = append(full, voter)
+		} else if s.IsBehind(g.ID) {
+			behind = append(behind, voter)
 		}
 		return true
 	}
@@ -160,6 +163,9 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 	case len(remaining)-len(down)-len(full) <= len(remaining)/2:
 		return id, api.NewProblem(api.Conflict, "without node %s, too few nodes could store the entries of %s; "+
 			"first free some disk space on %s", id.Name(), g, member.Names(full))
+	case len(remaining)-len(down)-len(full)-len(behind) <= len(remaining)/2:
+		return id, api.NewProblem(api.Conflict, "without node %s, %s would stall; first let %s catch up",
+			id.Name(), g, member.Names(behind))
 	}
 	return id, nil
 }

@@ -57,8 +57,10 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 	report("term", float64(r.Term), "Raft term.")
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
 	report("applied_index", float64(r.Dispatched), "Index of the last entry given to the state machine.")
-	report("applied_lag_entries", float64(r.Commit-r.Dispatched),
-		"Committed entries not yet given to the state machine. Investigate if it stays above 16 for minutes.")
+	report("applied_lag_entries", float64(g.lag()),
+		"Entries that the leader has committed, and this node has not yet given to the state machine.")
+	report("behind", oneIf(g.isBehind() && g.Replica.IsVoter(g.self)),
+		"1 if this voter has fallen 3 s behind the leader, until it has caught up. Investigate if it lasts for minutes.")
 	report("log_appended_bytes_total", float64(g.Replica.AppendedBytes()),
 		"Bytes appended to the log. The count starts at the log's size at startup.")
 	report("repairing", oneIf(g.repairing.Load()),

@@ -84,15 +84,16 @@ func (gs *Groups) shardStatus(id uint32, known peers.ReplicaStatus, goal []membe
 	for _, node := range slices.Sorted(slices.Values(slices.Concat(known.Voters, known.Nonvoters))) {
 		peer, _ := gs.cfg.Peers.Status(node)
 		reported, ok := peer.Replica(id)
+		isBehind := peer.IsBehind(id)
 		if node == gs.cfg.Self.ID {
 			if g, err := gs.Group(id); err == nil {
-				reported, ok = g.ReplicaStatus(), true
+				reported, ok, isBehind = g.ReplicaStatus(), true, g.isBehind()
 			}
 		}
 		m := api.MemberStatus{ID: node.Name(), Voter: slices.Contains(known.Voters, node)}
 		if ok {
 			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Dispatched, reported.Repairing
-			m.MayHaveLostEntries = reported.Unsure
+			m.MayHaveLostEntries, m.Behind = reported.Unsure, isBehind
 			commit = max(commit, reported.Commit)
 		}
 		s.Members = append(s.Members, m)
@@ -139,7 +140,7 @@ func (g *Group) whyNotReady() string {
 	if detail := g.repairProgress(); detail != "" {
 		return detail
 	}
-	dispatched, committed := g.Replica.Dispatched(), g.Replica.Committed()
+	_, knowsCommit := g.peers.LeaderCommit(g.ID)
 	switch leader := g.Replica.Leader(); {
 	case g.Replica.Unsure():
 		return unsureDetail
@@ -147,13 +148,25 @@ func (g *Group) whyNotReady() string {
 		return "no leader is known"
 	case leader == g.self && !g.Serving():
 		return "this node is the new leader and is not serving yet"
-	case dispatched+peers.MaxLag < committed:
-		return fmt.Sprintf("this node is %d entries behind", committed-dispatched)
+	case leader != g.self && !knowsCommit:
+		return "this node does not know yet how far it is behind the leader"
+	case g.isBehind():
+		return fmt.Sprintf("this node is %d entries behind", g.lag())
 	case g.ID == CatalogID && g.catalogView().IsPlaced() && !g.repairing.Load(): // most nodes have no vote there
 	case !g.Replica.IsVoter(g.self): // a rolling restart must wait for the vote
 		return "this node has no vote"
 	}
 	return ""
+}
+
+// isBehind is [peers.Observation.IsBehind] for this node's replica.
+func (g *Group) isBehind() bool { return g.peers.IsSelfBehind(g.ID, g.Replica.Dispatched()) }
+
+// lag returns how many committed entries this replica has yet to dispatch, as of the leader's last status.
+func (g *Group) lag() uint64 {
+	commit, _ := g.peers.LeaderCommit(g.ID)
+	commit = max(commit, g.Replica.Committed())
+	return commit - min(commit, g.Replica.Dispatched())
 }
 
 // manyBuckets is how many buckets and rows of usage a split divides in about half a second.

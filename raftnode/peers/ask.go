@@ -65,11 +65,7 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	}
 	s.AskedAt, s.HeardAt = asked, t.cfg.SteadyClock.Now()
 	s.WallOffset = s.WallClock - (before+s.HeardAt)/2
-	for _, r := range own.Replicas {
-		if theirs, _ := s.Replica(r.Group); s.CanStore(r.Group) && theirs.Dispatched+MaxLag >= r.Commit {
-			s.caughtUp = append(s.caughtUp, r.Group)
-		}
-	}
+	t.lags.observe(&s, &own)
 	if s.DuplicateAt != "" && s.ClusterID == own.ClusterID {
 		t.cfg.OnFatal(duplicateNodeError(own.ID, s.DuplicateAt, "this one"))
 	}
@@ -101,6 +97,7 @@ func (t *Tracker) ownStatus() Status {
 	if s.ClusterID == "" {
 		s.Joiners = t.Joiners()
 	}
+	t.lags.record(&s)
 	return s
 }
 
@@ -191,6 +188,7 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 	}
 	p.lastHeard, p.isDown = time.Now(), false
 	t.recordClaims(&s)
+	t.lags.record(&s)
 	return true
 }
 

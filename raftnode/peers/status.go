@@ -76,8 +76,13 @@ type Observation struct {
 	// WallOffset is the peer's wall clock minus this node's steady clock, at the same moment.
 	WallOffset int64
 	HeardAt    int64    // this node's steady clock when the answer arrived
-	caughtUp   []uint32 // the groups that the peer could store, and in which it was at most MaxLag entries behind this node
+	caughtUp   []uint32 // the groups that the peer could store, and had caught up with; see lag.go
+	behind     []uint32 // see IsBehind
 }
+
+// IsBehind reports whether the node's replica has lagged by seconds, and has yet to catch up. A majority that needs it
+// would stall.
+func (o *Observation) IsBehind(group uint32) bool { return slices.Contains(o.behind, group) }
 
 // isAnswer reports whether this node asked for the status. If not, the status came with the peer's own request.
 func (s *Status) isAnswer() bool { return !s.AskedAt.IsZero() }
@@ -115,10 +120,11 @@ type ReplicaStatus struct {
 // CanVote reports whether the replica's vote would count, if it is a voter.
 func (r ReplicaStatus) CanVote() bool { return !r.AwaitsDemotion && !r.Unsure }
 
-// CanStore reports whether a group can count on the node's replica: it is open and intact, and has disk space.
+// CanStore reports whether a group can count on the node's replica: it is open and intact, keeps up, and has
+// disk space.
 func (s *Status) CanStore(group uint32) bool {
 	r, ok := s.Replica(group)
-	return ok && r.CanVote() && diskspace.CanStore(s.Host)
+	return ok && r.CanVote() && !s.IsBehind(group) && diskspace.CanStore(s.Host)
 }
 
 // Replica returns the state of the node's replica of a group.

@@ -40,8 +40,6 @@ const (
 	ReachableFor = 3 * time.Second
 	// MaxJoiners is how many joiners a node remembers.
 	MaxJoiners = 128
-	// MaxLag is how many entries a replica may be behind and still count as caught up.
-	MaxLag = 16
 )
 
 // Config configures a [Tracker].
@@ -75,6 +73,7 @@ type Tracker struct {
 	duplicateWarning rate.Sometimes
 	askNow           chan struct{} // makes Run ask at once, so that a restarted node isn't reported as down
 	links            links
+	lags             lags
 
 	mu      sync.Mutex                  // guards the rest
 	members map[member.ID]*peer         // by id, this node included
@@ -102,6 +101,7 @@ func New(cfg Config) *Tracker {
 		duplicateWarning: rate.Sometimes{Interval: time.Minute}, askNow: make(chan struct{}, 1),
 		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{}, claims: map[uint32]claim{},
 		tenures: map[uint32]tenure{}, links: links{self: cfg.Self.ID},
+		lags: lags{self: cfg.Self.ID, byGroup: map[uint32]*commits{}},
 	}
 	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	t.Track(cfg.Members)
@@ -213,7 +213,7 @@ func (t *Tracker) Status(id member.ID) (s Status, ok bool) {
 	}
 }
 
-// IsCaughtUp reports whether another member was recently close behind this node in a group, and [Status.CanStore] it.
+// IsCaughtUp reports whether another member has recently caught up with a group, and [Status.CanStore] it.
 // Promotions and handovers need that.
 func (t *Tracker) IsCaughtUp(id member.ID, group uint32) bool {
 	s, _ := t.Status(id)

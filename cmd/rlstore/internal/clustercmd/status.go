@@ -149,7 +149,7 @@ func writeNode(w io.Writer, c *api.Cluster, n *api.ClusterNode) {
 	switch {
 	case health.Repairing(c, n.ID):
 		state += ", repairing"
-	case health.MayHaveLostEntries(c, n.ID):
+	case health.MayHaveLostEntries(c, n.ID), health.Behind(c, n.ID):
 		state += ", catching up"
 	case health.AwaitsVote(c, n.ID):
 		state += ", no vote yet"
