@@ -49,8 +49,10 @@ func (t *distanceTable) print(out io.Writer) error {
 	w := newTable(out)
 	w.header("way in", "store", "p50 in ms", "in round trips", "÷ Redis's", "p99 in ms", "in round trips",
 		"failed", "nodes' processor ms/s", "measured round trip")
+	slowest := 0.0
 	for _, l := range t.loads {
 		figure := func(what string) float64 { return t.figures.median(l.String() + " " + what) }
+		slowest = max(slowest, figure("round trip"))
 		failed := 0.0
 		for _, n := range t.figures[l.String()+" failed"] {
 			failed += n
@@ -61,6 +63,9 @@ func (t *distanceTable) print(out io.Writer) error {
 			fmt.Sprintf("%.0f", failed), amount(figure("processor")), fmt.Sprintf("%.2f", figure("round trip")))
 	}
 	fmt.Fprintln(w)
+	if slowest > 1.25*roundTrip {
+		fmt.Fprint(w, "The machine was too busy to keep the round trip, so don't rely on this table.\n\n")
+	}
 	return w.Flush()
 }
 

@@ -5,6 +5,7 @@
 //  2. It reads a line with a JSON array: the time of each take, in milliseconds from now.
 //  3. It starts each take at its time, with a new key, and doesn't wait for earlier ones.
 //  4. It prints a JSON array with the latency of each take in milliseconds, or -1 if the take failed or was denied.
+//     Only the first error goes to stderr.
 //
 // A latency counts from the real start of the take, because the timers of Go, Node.js and asyncio can all be a
 // millisecond late.
@@ -56,13 +57,15 @@ func play(prefix string, plan []float64, take Take) []float64 {
 	return latencies
 }
 
+var firstFailure sync.Once
+
 func measure(key string, take Take) float64 {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	began := time.Now()
 	allowed, err := take(ctx, key)
 	if err != nil || !allowed {
-		log.Printf("a take was not allowed; error: %v", err)
+		firstFailure.Do(func() { log.Printf("a take was not allowed; error: %v", err) })
 		return Failed
 	}
 	return float64(time.Since(began)) / float64(time.Millisecond)

@@ -9,6 +9,7 @@ const FIRST_TAKES = 32;
 
 const [url, policy] = process.argv.slice(2);
 const client = new Client({ endpoints: [url] });
+let hasFailed = false;
 
 async function measure(key) {
   const began = performance.now();
@@ -16,7 +17,8 @@ async function measure(key) {
     const decision = await client.take(policy, key);
     return decision.allowed && decision.source === "store" ? performance.now() - began : FAILED;
   } catch (error) {
-    console.error(String(error));
+    if (!hasFailed) console.error(String(error));
+    hasFailed = true;
     return FAILED;
   }
 }

@@ -4,6 +4,7 @@ PYTHONPATH=src python3 bench/distance.py asyncio|threads URL POLICY
 """
 
 import asyncio
+import itertools
 import json
 import os
 import sys
@@ -16,10 +17,18 @@ FAILED = -1
 FIRST_TAKES = 32
 MAX_THREADS = 256
 
+failures = itertools.count()
+
 
 def latency(decision, began):
     if decision.allowed and decision.source == "store":
         return (time.monotonic() - began) * 1000
+    return FAILED
+
+
+def failure(error):
+    if next(failures) == 0:
+        print(error, file=sys.stderr)
     return FAILED
 
 
@@ -42,8 +51,7 @@ def with_asyncio(url, policy):
         try:
             return latency(await client.take(policy, key), began)
         except Exception as error:
-            print(error, file=sys.stderr)
-            return FAILED
+            return failure(error)
 
     async def play(prefix, plan):
         takes = []
@@ -63,8 +71,7 @@ def with_threads(url, policy):
         try:
             return latency(client.take(policy, key), began)
         except Exception as error:
-            print(error, file=sys.stderr)
-            return FAILED
+            return failure(error)
 
     def play(prefix, plan):
         takes = []
