@@ -83,15 +83,20 @@ func spawn(ctx context.Context, f func(context.Context)) (stop func()) {
 // lead runs while this node is the leader. The node begins to serve when prepare has succeeded.
 func (r *Replica) lead(ctx context.Context) {
 	defer spawn(ctx, r.watchDisk)()
-	start := time.Now()
+	const pause = 50 * time.Millisecond
+	var refusedFor time.Duration // it counts the pauses, so that a process that is short of processors doesn't give up
 	stuck := false
-	err := poll.Until(ctx, 50*time.Millisecond, func() bool {
+	err := poll.Until(ctx, pause, func() bool {
 		err := r.prepare(ctx)
 		if err != nil {
 			r.cfg.Logger.Debug("this node is the new leader, but can't serve yet", "error", err)
 		}
-		stuck = errors.Is(err, raft.ErrLeadershipTransferInProgress) &&
-			time.Since(start) > stuckTransferTimeouts*r.cfg.ElectionTimeout
+		if errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			refusedFor += pause
+		} else {
+			refusedFor = 0
+		}
+		stuck = refusedFor > stuckTransferTimeouts*r.cfg.ElectionTimeout
 		return err == nil || stuck
 	})
 	if err != nil || ctx.Err() != nil {

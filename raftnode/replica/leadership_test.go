@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
@@ -61,6 +62,39 @@ func TestANewLeaderWithAStuckTransferEndsTheProcess(t *testing.T) {
 		}
 	})
 }
+
+func TestASlowNewLeaderSurvivesATransferThatFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := leaderWithStuckTransfers(t)
+		hooks := &slowStart{r: r}
+		r.log, r.hooks = emptyLog(t), hooks
+		r.cfg.OnFatal = func(err error) { t.Error(err) }
+		r.cfg.Machine.Last = func() (stamp, index uint64) { return 0, 0 }
+		r.cfg.Format = func() uint8 { return 1 }
+		r.cfg.ClusterTime = clustertime.NewTimekeeper(clustertime.NewSteadyClock(clustertime.WallClock))
+		r.lead(t.Context())
+		testutil.Equal(t, "it serves", hooks.serves, true)
+	})
+}
+
+// slowStart needs long to prepare, and then meets a transfer.
+type slowStart struct {
+	LeaderHooks
+	r               *Replica
+	started, serves bool
+}
+
+func (h *slowStart) FirstEntry(uint64) ([]byte, error) {
+	if !h.started {
+		h.started = true
+		time.Sleep(2 * stuckTransferTimeouts * h.r.cfg.ElectionTimeout)
+		h.r.raft.LeadershipTransferToServer("b", "b")
+		synctest.Wait()
+	}
+	return []byte("first"), nil
+}
+
+func (h *slowStart) Serve(context.Context) { h.serves = true }
 
 // leaderWithStuckTransfers returns the leader of a group in memory. Its follower b ignores transfers.
 func leaderWithStuckTransfers(t *testing.T) *Replica {
