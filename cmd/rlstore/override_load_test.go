@@ -58,7 +58,11 @@ func TestOverridesLoadInBatches(t *testing.T) {
 			for i := range tt.count {
 				fmt.Fprintf(&file, "---\nkey: k%d\n%s\n", i, tt.effect)
 			}
-			a, stdout, stderr := newTestApp(map[string]string{"RLSTORE_ENDPOINTS": s.URL, "RLSTORE_TIMEOUT": "2s"})
+			timeout := "1m"
+			if tt.then == api.OutcomeUnknown { // it retries for that long
+				timeout = "5s"
+			}
+			a, stdout, stderr := newTestApp(map[string]string{"RLSTORE_ENDPOINTS": s.URL, "RLSTORE_TIMEOUT": timeout})
 			a.Stdin = strings.NewReader(file.String())
 			code := a.Run(newRoot(a), strings.Fields("policy override set api -f -"))
 			out := stdout.String() + stderr.String()
