@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"log"
@@ -16,16 +15,8 @@ import (
 
 // relay returns an address that leads to target, as if it were a round trip away. It listens until ctx ends.
 func relay(ctx context.Context, target string, roundTrip time.Duration) (addr string, _ error) {
-	return serveConns(ctx, func(near net.Conn) {
-		defer near.Close()
-		time.Sleep(roundTrip) // TCP's handshake
-		far, err := net.Dial("tcp", target)
-		if err != nil {
-			return
-		}
-		go copyLate(far, near, roundTrip/2)
-		copyLate(near, far, roundTrip/2)
-	})
+	link := &process.Link{RoundTrip: roundTrip, NewTimer: newExactTimer}
+	return link.Forward(ctx, target)
 }
 
 // serveConns listens at a free address until ctx ends, and starts a goroutine for each connection.
@@ -47,62 +38,26 @@ func serveConns(ctx context.Context, serve func(net.Conn)) (addr string, _ error
 	return listener.Addr().String(), nil
 }
 
-// copyLate delivers what src sends after a delay, and then closes dst.
-func copyLate(dst, src net.Conn, delay time.Duration) {
-	defer dst.Close()
-	timer, err := newExactTimer()
-	if err != nil {
-		log.Printf("a relay drops a connection: %v", err)
-		return
-	}
-	defer timer.file.Close()
-	type packet struct {
-		data []byte
-		due  time.Time
-	}
-	inFlight := make(chan packet, 1024) // enough that no packet waits for an earlier one
-	go func() {
-		defer close(inFlight)
-		buf := make([]byte, 32<<10)
-		for {
-			n, err := src.Read(buf)
-			inFlight <- packet{bytes.Clone(buf[:n]), time.Now().Add(delay)}
-			if err != nil {
-				return
-			}
-		}
-	}()
-	for p := range inFlight {
-		timer.sleepUntil(p.due)
-		_, _ = dst.Write(p.data) // if dst has gone, the other direction closes src
-	}
-}
-
-// exactTimer is a timerfd. Go's own timers are up to a millisecond late in an idle process, because it waits in epoll,
-// which counts whole milliseconds.
-type exactTimer struct {
-	fd   int
-	file *os.File
-}
-
-func newExactTimer() (exactTimer, error) {
+// newExactTimer returns a timerfd. Go's own timers are up to a millisecond late in an idle process, because it waits in
+// epoll, which counts whole milliseconds.
+func newExactTimer() (sleep func(time.Duration), stop func()) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
-		return exactTimer{}, err
+		log.Printf("a relay has no exact timer: %v", err)
+		return time.Sleep, func() {}
 	}
-	return exactTimer{fd, os.NewFile(uintptr(fd), "timer")}, nil
-}
-
-func (t exactTimer) sleepUntil(due time.Time) {
-	wait := time.Until(due)
-	if wait <= 0 {
-		return
+	file := os.NewFile(uintptr(fd), "timer")
+	sleep = func(d time.Duration) {
+		if d <= 0 {
+			return
+		}
+		err := unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(d.Nanoseconds())}, nil)
+		if err == nil {
+			var expirations [8]byte
+			_, _ = file.Read(expirations[:])
+		}
 	}
-	err := unix.TimerfdSettime(t.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(wait.Nanoseconds())}, nil)
-	if err == nil {
-		var expirations [8]byte
-		_, _ = t.file.Read(expirations[:])
-	}
+	return sleep, func() { file.Close() }
 }
 
 // dialEcho returns a connection that gets back what it sends, through a relay.

@@ -16,6 +16,8 @@ type Link struct {
 	// While Cut is set, nothing arrives, not even the end of a connection. Afterwards it arrives late, as it does
 	// when TCP retransmits.
 	Cut atomic.Bool
+	// NewTimer, if set, replaces Go's timers in one direction of a connection. They can be a millisecond late.
+	NewTimer func() (sleep func(time.Duration), stop func())
 }
 
 // Forward returns an address that leads to target until ctx ends.
@@ -38,7 +40,8 @@ func (l *Link) Forward(ctx context.Context, target string) (addr string, err err
 }
 
 func (l *Link) connect(ctx context.Context, near net.Conn, target string) {
-	l.awaitArrival(ctx, time.Now().Add(l.RoundTrip)) // TCP's handshake
+	time.Sleep(l.RoundTrip) // TCP's handshake
+	l.waitWhileCut(ctx)
 	far, err := net.Dial("tcp", target)
 	if err != nil {
 		near.Close()
@@ -72,14 +75,19 @@ func (l *Link) copy(ctx context.Context, dst, src net.Conn) {
 		}
 	}()
 	defer dst.Close()
+	sleep, stop := time.Sleep, func() {}
+	if l.NewTimer != nil {
+		sleep, stop = l.NewTimer()
+	}
+	defer stop()
 	for p := range inFlight {
-		l.awaitArrival(ctx, p.due)
+		sleep(time.Until(p.due))
+		l.waitWhileCut(ctx)
 		_, _ = dst.Write(p.data) // if dst has gone, the other direction closes src
 	}
 }
 
-func (l *Link) awaitArrival(ctx context.Context, due time.Time) {
-	time.Sleep(time.Until(due))
+func (l *Link) waitWhileCut(ctx context.Context) {
 	for l.Cut.Load() && backoff.Sleep(ctx, 10*time.Millisecond) == nil {
 	}
 }
