@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -32,6 +33,8 @@ type Config struct {
 
 	// HandOverOnPeers calls [Limiter.HandOver] on the other nodes, and waits for them until ctx ends. It can be nil.
 	HandOverOnPeers func(ctx context.Context, keys []Key)
+	// LeastCommitTime returns how long the disks and the network need for one log entry. It can be nil.
+	LeastCommitTime func() time.Duration
 }
 
 // Limiter decides batches. It is safe for concurrent use.
@@ -68,6 +71,7 @@ func New(c Config) *Limiter {
 	}
 	l.inFlight = cmp.Or(c.Memory, quota.NewBudget(quota.TotalBytes))
 	l.lanes.size = int64(runtime.GOMAXPROCS(0)) * turnsPerCPU
+	l.load.leastCommitTime = c.LeastCommitTime
 	l.tasks = background.NewGroup()
 	l.senders = l.newSenders()
 	l.memory = membucket.NewTable(membucket.Config{

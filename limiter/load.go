@@ -19,6 +19,9 @@ const (
 	loadWindow = 2 * time.Second
 	// With fewer than minSamples in a window, a shard has stalled, and a split wouldn't help.
 	minSamples = 16
+	// Even an idle shard makes a take wait for the entry in progress and for its own. A split can't shorten that. So the
+	// average wait must also be as long as overloadedCommits commits, which leaves a margin for disks that vary.
+	overloadedCommits = 5
 	// maxKeySamples is enough to know a slot's share to within about a tenth.
 	maxKeySamples = 128
 
@@ -28,7 +31,8 @@ const (
 
 // loadMonitor collects an [api.Load].
 type loadMonitor struct {
-	crossSlotUntil atomic.Int64 // a time of the limiter's clock
+	crossSlotUntil  atomic.Int64         // a time of the limiter's clock
+	leastCommitTime func() time.Duration // see [Config]
 
 	mu        sync.Mutex // guards the maps, which are by shard
 	windows   map[uint32]*loadSamples
@@ -98,11 +102,20 @@ func (m *loadMonitor) sample(part *batchPart, start, now time.Duration) {
 		w.keys = append(w.keys, randomKey(part))
 	}
 	if length := now - w.start; length >= loadWindow {
-		if w.count >= minSamples && w.waited*sampleEvery >= length*busyQueueLength {
+		if m.isOverload(w, length) {
 			m.overloads[part.shard] = overload{findCause(part.shard, w.keys), now + reportOverloadFor, w.slotMapVersion}
 		}
 		delete(m.windows, part.shard)
 	}
+}
+
+// isOverload reports whether many operations have waited in a window, and not just for the disks and the network.
+func (m *loadMonitor) isOverload(w *loadSamples, length time.Duration) bool {
+	if w.count < minSamples || w.waited*sampleEvery < length*busyQueueLength {
+		return false
+	}
+	averageWait := w.waited / time.Duration(w.count)
+	return m.leastCommitTime == nil || averageWait >= overloadedCommits*m.leastCommitTime()
 }
 
 func randomKey(part *batchPart) keySample {

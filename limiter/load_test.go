@@ -21,12 +21,13 @@ func TestAnOverloadNamesItsCause(t *testing.T) {
 		want        []api.Overload
 	}{
 		{"short waits", 10 * ms, ms, 4, false, nil},
+		{"waits for a few commits", 2 * ms, 4 * ms, 1, false, nil},
 		{"a stall", time.Second, time.Second, 4, false, nil},
 		{"many keys", 10 * ms, 10 * ms, 1, false, []api.Overload{{Shard: 2}}},
 		{"one key", 10 * ms, 10 * ms, 3, false, []api.Overload{{Shard: 2, Key: "hot", Policy: "api", Percent: 75}}},
 		{"a pool", 10 * ms, 10 * ms, 1, true, []api.Overload{{Shard: 2, Key: "hot", Policy: "api", Pool: true, Percent: 100}}},
 	} {
-		var m loadMonitor
+		m := loadMonitor{leastCommitTime: func() time.Duration { return ms }}
 		var now time.Duration
 		set := &policy.Set{LimitSet: wire.LimitSet{Policy: "api"}}
 		if tc.pool {

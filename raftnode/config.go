@@ -59,6 +59,8 @@ type Config struct {
 	Clock clustertime.Clock
 	// WallClock is the source of the time of day. The default is clustertime.WallClock.
 	WallClock clustertime.Clock
+	// CPUTime returns the processor time that the node has used. Without it, the node never counts as busy.
+	CPUTime func() time.Duration
 	// Memory is how much memory the node may use, in bytes. A new cluster chooses its bucket memory
 	// accordingly. The default is the machine's or container's limit.
 	Memory int64
@@ -108,6 +110,9 @@ type Health struct {
 }
 
 func (c *Config) setDefaults() {
+	if c.CPUTime == nil {
+		c.CPUTime = func() time.Duration { return 0 }
+	}
 	if c.OnEvents == nil {
 		c.OnEvents = func([]api.Event, time.Time) {}
 	}

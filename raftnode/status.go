@@ -77,6 +77,9 @@ func (n *Node) ownWarnings() (list []string) {
 	if warning := n.cfg.WebhookSecrets.Warning(); warning != "" {
 		list = append(list, warning)
 	}
+	if warning := n.paceWarning(); warning != "" {
+		list = append(list, warning)
+	}
 	space := n.space.Load()
 	if space.isCramped() && !space.isLow() && n.CatalogView().IsPlaced() {
 		list = append(list, fmt.Sprintf("its disk was almost full, so shards move back only when it has %d MiB free",

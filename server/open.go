@@ -36,7 +36,7 @@ import (
 	"github.com/rlstore/rlstore/server/config"
 )
 
-// Option changes what users can't configure. It is for tests and `rlstore dev`.
+// Option changes what users can't configure.
 type Option func(*builder)
 
 // builder holds a server under construction, and the state that only [New] needs.
@@ -61,6 +61,17 @@ func WithListeners(api, nodes net.Listener) Option {
 // the network.
 func WithNode(change func(*raftnode.Config)) Option {
 	return func(b *builder) { b.nodeChanges = append(b.nodeChanges, change) }
+}
+
+// WithOwnProcess says that no other node runs in this process, so all its processor time is that of the node.
+func WithOwnProcess() Option {
+	return WithNode(func(c *raftnode.Config) { c.CPUTime = processCPUTime })
+}
+
+func processCPUTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only for invalid arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // New opens the node's listeners and its data directory. It doesn't wait for the cluster.
@@ -207,7 +218,7 @@ func (b *builder) addLimiter() {
 	b.limiter = limiter.New(limiter.Config{
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups(), b.node.Reads},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,
-		HandOverOnPeers: b.Server.handOverOnPeers,
+		HandOverOnPeers: b.Server.handOverOnPeers, LeastCommitTime: b.node.LeastCommitTime,
 	})
 	b.node.Backups.CollectSpent = b.limiter.CollectAllSpent
 }

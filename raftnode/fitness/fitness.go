@@ -10,10 +10,11 @@ type Facts struct {
 
 	CallsNoMajority bool // of the group's voters, although it may hear them
 
-	DrainedOrFull bool // it is drained, stopping or low on disk space
-	LacksCatalog  bool // so it refuses takes
-	BrokenLinks   Links
-	SlowDisk      bool
+	DrainedOrFull   bool // it is drained, stopping or low on disk space
+	LacksCatalog    bool // so it refuses takes
+	BrokenLinks     Links
+	SlowDisk        bool // a write is stuck, or was lately
+	SlowerThanPeers bool // much slower, and for long; see raftnode/peers/pace.go
 }
 
 // Links counts the nodes that are up, but can't call a candidate, or can't be called by it. The former are worse, because their callers'
@@ -32,6 +33,7 @@ type Fitness struct {
 	grade       grade
 	brokenLinks Links
 	slowDisk    bool
+	slower      bool
 }
 
 type grade int
@@ -46,7 +48,7 @@ const (
 // Of returns the fitness of a candidate. A broken link outweighs a slow disk: with the one, some takes fail, and with the other,
 // they are slow.
 func Of(f Facts) Fitness {
-	fitness := Fitness{brokenLinks: f.BrokenLinks, slowDisk: f.SlowDisk}
+	fitness := Fitness{brokenLinks: f.BrokenLinks, slowDisk: f.SlowDisk, slower: f.SlowerThanPeers}
 	switch {
 	case f.Removed:
 		return Fitness{Obstacle: "is being removed from the cluster", grade: barred}
@@ -89,14 +91,17 @@ func (f Fitness) Flaw() string {
 		return "lacks the latest policies"
 	case f.brokenLinks != Links{}:
 		return "has a broken link to another node"
+	case f.slowDisk:
+		return "has a slow disk"
 	}
-	return "has a slow disk"
+	return "is much slower than its peers"
 }
 
 // Compare sorts the fitter candidate first.
 func (f Fitness) Compare(other Fitness) int {
 	return cmp.Or(cmp.Compare(f.grade, other.grade), cmp.Compare(f.brokenLinks.In, other.brokenLinks.In),
-		cmp.Compare(f.brokenLinks.Out, other.brokenLinks.Out), cmp.Compare(count(f.slowDisk), count(other.slowDisk)))
+		cmp.Compare(f.brokenLinks.Out, other.brokenLinks.Out), cmp.Compare(count(f.slowDisk), count(other.slowDisk)),
+		cmp.Compare(count(f.slower), count(other.slower)))
 }
 
 // Beats reports whether f is fitter than other.

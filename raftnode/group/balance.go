@@ -6,7 +6,9 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/rlstore/rlstore/raftnode/fitness"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
@@ -59,10 +61,15 @@ func (gs *Groups) BalanceLeaders(ctx context.Context) {
 		if g.peers.LinksOf(target).Unsteady || !g.peers.IsCaughtUp(target, g.ID) || g.beatsThisNode(target) { // YieldToFitter checks that first
 			continue
 		}
+		penalty := g.penaltyOf(target)
+		if penalty.InForce() {
+			continue
+		}
 		err := g.Replica.TransferTo(ctx, target)
 		if errors.Is(err, replica.ErrCantLead) {
 			continue // nothing was attempted; other groups may still move
 		}
+		penalty.Impose(firstRetryAfter) // it matters only if the target fails, and this node leads again
 		if err != nil {
 			g.logger.Warn("could not transfer leadership", "to", target, "error", err)
 		} else {
@@ -70,6 +77,27 @@ func (gs *Groups) BalanceLeaders(ctx context.Context) {
 		}
 		return
 	}
+}
+
+// firstRetryAfter is the least time between the first and the second time that balancing hands a group to a node.
+const firstRetryAfter = 10 * time.Second
+
+// pastTarget is a process to which balancing has handed a group.
+type pastTarget struct {
+	processID string
+	penalty   fitness.Penalty
+}
+
+// penaltyOf returns the wait of a node that has been given g before, and has failed to keep it. A restart ends it.
+func (g *Group) penaltyOf(id member.ID) *fitness.Penalty {
+	if g.pastTargets == nil {
+		g.pastTargets = map[member.ID]*pastTarget{}
+	}
+	s, _ := g.peers.Status(id)
+	if past := g.pastTargets[id]; past == nil || past.processID != s.ProcessID {
+		g.pastTargets[id] = &pastTarget{processID: s.ProcessID}
+	}
+	return &g.pastTargets[id].penalty
 }
 
 // preferredLeader returns the node that the placement names, if none is fitter. Otherwise, it chooses among the voters

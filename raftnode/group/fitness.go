@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -24,6 +25,7 @@ func (g *Group) facts(id member.ID) (f fitness.Facts) {
 		f = g.Replica.Facts()
 		f.Removed, f.DrainedOrFull = g.cfg.NodeFile.Get().Removed, g.cfg.DrainedOrFull()
 		f.LacksCatalog, f.SlowDisk = g.groups.LacksCatalog(), g.groups.hasSlowDisk()
+		f.SlowerThanPeers = g.peers.Pace().Slow != ""
 	} else {
 		s, ok := g.peers.Status(id)
 		r, _ := s.Replica(g.ID)
@@ -32,6 +34,7 @@ func (g *Group) facts(id member.ID) (f fitness.Facts) {
 			LacksVote: !g.Replica.IsVoter(id), DrainedOrFull: s.MustNotLead, LacksCatalog: s.LacksCatalog,
 			SlowDisk: slices.ContainsFunc(s.Replicas, func(r peers.ReplicaStatus) bool { return r.SlowDisk }),
 
+			SlowerThanPeers: s.Pace != nil && s.Pace.Slow != "",
 			CallsNoMajority: !g.peers.CallsMajority(id, g.Replica.Voters()),
 		}
 	}
@@ -63,6 +66,16 @@ func (gs *Groups) hasSlowDisk() bool {
 		}
 	}
 	return lastSlow.After(lastFast) || time.Since(lastSlow) < slowDiskMemory
+}
+
+// TakeFastestWrite returns the time of this node's fastest write to any log since the last call, or 0.
+func (gs *Groups) TakeFastestWrite() (fastest time.Duration) {
+	for _, g := range gs.All() {
+		if took := g.Replica.TakeFastestWrite(); took > 0 {
+			fastest = min(cmp.Or(fastest, took), took)
+		}
+	}
+	return fastest
 }
 
 // Successors returns the peers that can take over the leadership of g: the fittest first, and then the least loaded.

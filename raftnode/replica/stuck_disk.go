@@ -31,14 +31,24 @@ func (r *Replica) LastWrites() (slow, fast time.Time) {
 	return r.lastWrites.slow, r.lastWrites.fast
 }
 
+// TakeFastestWrite returns the time of the fastest write of entries since the last call, or 0 if there was none.
+func (r *Replica) TakeFastestWrite() (took time.Duration) {
+	r.lastWrites.Lock()
+	defer r.lastWrites.Unlock()
+	took, r.lastWrites.fastest = r.lastWrites.fastest, 0
+	return took
+}
+
 type lastWrites struct {
 	sync.Mutex
 	slow, fast time.Time
+	fastest    time.Duration
 }
 
 func (r *Replica) recordWrite(took time.Duration) {
 	r.lastWrites.Lock()
 	defer r.lastWrites.Unlock()
+	r.lastWrites.fastest = min(cmp.Or(r.lastWrites.fastest, took), took)
 	if took >= r.stuckAfter() {
 		r.lastWrites.slow = time.Now()
 	} else {

@@ -108,7 +108,7 @@ To see the result, run 'rlstore config print' with the same flags.`,
 			defer stop()
 			hangups := make(chan os.Signal, 1)
 			signal.Notify(hangups, syscall.SIGHUP) // until the process ends, or one could cut the handover short
-			s, err := server.New(cfg)
+			s, err := server.New(cfg, server.WithOwnProcess())
 			if err != nil {
 				return err
 			}

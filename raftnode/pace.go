@@ -1,0 +1,37 @@
+package raftnode
+
+import (
+	"context"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/raftnode/peers"
+)
+
+// busyCPUTime is how much processor time in a tick shows that a process is busy, and not starved: a third of a core.
+const busyCPUTime = peers.PaceTick / 3
+
+// watchPace compares this node's speed with that of its peers, until ctx ends.
+func (n *Node) watchPace(ctx context.Context) {
+	used := n.cfg.CPUTime()
+	poll.Every(ctx, peers.PaceTick, func(context.Context) {
+		before, wasSlow := used, n.peers.Pace().Slow != ""
+		used = n.cfg.CPUTime()
+		n.peers.JudgePace(n.groups.TakeFastestWrite(), used-before >= busyCPUTime)
+		if warning := n.paceWarning(); warning != "" && !wasSlow {
+			n.logger.Warn("this node is slow: " + warning)
+		}
+	})
+}
+
+// paceWarning returns "" unless this node counts as much slower than its peers.
+func (n *Node) paceWarning() string {
+	part := n.peers.Pace().Slow
+	if part == "" {
+		return ""
+	}
+	return "its " + part + " has been much slower than that of the other nodes, so they lead its shards for now"
+}
+
+// LeastCommitTime is [peers.Tracker.LeastCommitTime].
+func (n *Node) LeastCommitTime() time.Duration { return n.peers.LeastCommitTime() }
