@@ -1,10 +1,10 @@
 package raftnode
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -70,11 +70,10 @@ func TestACrashRightAfterAChangeBringsNoOlderCatalogBack(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)
 	c.close(1)
-	var armed atomic.Bool
 	crashed := make(chan string, 1)
 	c.open(1, func(cfg *Config) {
-		cfg.OnApply = func(id uint32, _ *raft.Log) {
-			if id == group.CatalogID && armed.CompareAndSwap(true, false) {
+		cfg.OnApply = func(id uint32, l *raft.Log) {
+			if id == group.CatalogID && bytes.Contains(l.Data, []byte(`"delete_policy":`)) {
 				crashed <- copyOf(t, cfg.DataDir)
 			}
 		}
@@ -82,7 +81,6 @@ func TestACrashRightAfterAChangeBringsNoOlderCatalogBack(t *testing.T) {
 	c.awaitReady()
 	c.mustChange(putPolicy("p"))
 	testutil.Eventually(t, "the node has the policy", func() bool { return c.nodes[1].CatalogView().Policy("p") != nil })
-	armed.Store(true)
 	c.mustChange(catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: "p"}})
 	dir := <-crashed
 	c.closeAll()
