@@ -7,13 +7,16 @@ import { afterThisTurn } from "./timers.js";
 // of 4 MiB, even if each take has MAX_REQUEST_BYTES.
 const MAX_BATCH = 128;
 // Further takes wait here. If a burst were sent at once, all its attempts would time out, and so would the retries.
-const MAX_IN_FLIGHT = 16;
+const MAX_TAKES_IN_FLIGHT = 16 * MAX_BATCH;
+// Each needs a connection. With 300 takes a second that last 35 ms each, about ten are in flight.
+const MAX_BATCHES_IN_FLIGHT = 32;
 // Takes share a batch only if their timeouts are this close, so that one that is nearly out of time can't rush others.
 const TIMEOUT_SLACK_MS = 50;
 
 export const ASK_FOR_HEADERS: Record<string, string> = { "X-Rlstore-Headers": "true" };
 
 interface Take {
+  key: string;
   json: string;
   wantsHeaders: boolean;
   since: number;
@@ -25,6 +28,8 @@ interface Take {
 }
 
 interface BatchOptions {
+  /** The batch should go to the leader of this key. */
+  key?: string;
   atomic: boolean;
   wantsHeaders: boolean;
   timeoutMs: number;
@@ -37,7 +42,8 @@ export class Batcher {
   readonly #cluster: Cluster;
   readonly #unsafe: boolean;
   readonly #waiting: Take[] = [];
-  #inFlight = 0;
+  #batchesInFlight = 0;
+  #takesInFlight = 0;
 
   /** `unsafe` says that its takes have no request ids. */
   constructor(cluster: Cluster, unsafe: boolean) {
@@ -46,11 +52,18 @@ export class Batcher {
   }
 
   /** Makes one attempt at a take. */
-  take(json: string, wantsHeaders: boolean, deadline: number, sendBy: number, tries: number): Promise<Decision> {
+  take(
+    key: string,
+    json: string,
+    wantsHeaders: boolean,
+    deadline: number,
+    sendBy: number,
+    tries: number,
+  ): Promise<Decision> {
     return new Promise((resolve, reject) => {
       if (this.#waiting.length === 0) afterThisTurn(() => this.#flush());
       const since = this.#cluster.clock.now();
-      this.#waiting.push({ json, wantsHeaders, since, deadline, sendBy, tries, resolve, reject });
+      this.#waiting.push({ key, json, wantsHeaders, since, deadline, sendBy, tries, resolve, reject });
     });
   }
 
@@ -71,7 +84,7 @@ export class Batcher {
 
   #flush(): void {
     const now = this.#cluster.clock.now();
-    while (this.#waiting[0] && this.#inFlight < MAX_IN_FLIGHT) {
+    while (this.#waiting[0] && this.#hasRoom()) {
       const timeoutMs = attemptMs(this.#waiting[0].deadline, now);
       const fits = (take?: Take) => take && Math.abs(attemptMs(take.deadline, now) - timeoutMs) <= TIMEOUT_SLACK_MS;
       let size = 1;
@@ -87,14 +100,22 @@ export class Batcher {
     }
   }
 
+  #hasRoom(): boolean {
+    return this.#batchesInFlight < MAX_BATCHES_IN_FLIGHT && this.#takesInFlight < MAX_TAKES_IN_FLIGHT;
+  }
+
   async #send(takes: Take[], timeoutMs: number): Promise<void> {
-    this.#inFlight++;
+    this.#batchesInFlight++;
+    this.#takesInFlight += takes.length;
     try {
       const wantsHeaders = takes.some((take) => take.wantsHeaders);
       const sendBy = takes.reduce((earliest, take) => Math.min(earliest, take.sendBy), Infinity);
       const tries = takes.reduce((most, take) => Math.max(most, take.tries), 0);
       const requests = takes.map((take) => take.json);
-      const results = await this.#post(requests, { atomic: false, wantsHeaders, timeoutMs, sendBy, tries });
+      // A batch has takes of several shards. If a leader fails, only a node that forwards can repeat an unsafe take.
+      const goesToLeader = takes.length === 1 && tries === 0 && !this.#unsafe;
+      const key = goesToLeader ? takes[0]!.key : undefined;
+      const results = await this.#post(requests, { key, atomic: false, wantsHeaders, timeoutMs, sendBy, tries });
       results.forEach((result, i) => {
         if (result instanceof RlstoreError) takes[i]!.reject(result);
         else takes[i]!.resolve(result);
@@ -102,14 +123,16 @@ export class Batcher {
     } catch (error) {
       for (const take of takes) take.reject(error);
     }
-    this.#inFlight--;
+    this.#batchesInFlight--;
+    this.#takesInFlight -= takes.length;
     this.#flush();
   }
 
   async #post(
     requests: string[],
-    { atomic, wantsHeaders, timeoutMs, sendBy, tries }: BatchOptions,
+    { key, atomic, wantsHeaders, timeoutMs, sendBy, tries }: BatchOptions,
   ): Promise<(Decision | RlstoreError)[]> {
+    const endpoint = this.#cluster.choose(key);
     const { results } = await this.#cluster.post<{ results?: (WireDecision | { error: Problem })[] }>({
       path: "/v1/take/batch",
       body: `{"atomic":${atomic},"requests":[${requests.join(",")}]}`,
@@ -118,13 +141,13 @@ export class Batcher {
       sendBy,
       tries,
       unsafe: this.#unsafe,
-    });
+    }, endpoint);
     if (results?.length !== requests.length) {
       throw new OutcomeUnknownError("bad-response", "the answer doesn't have a result per take; check the endpoints");
     }
     const answers = results.map((result) => ("error" in result ? fromProblem(result.error) : toDecision(result)));
     // The node may be cut off from the others.
-    if (answers.some((answer) => answer instanceof RlstoreError && isOutage(answer))) this.#cluster.moveOn();
+    if (answers.some((answer) => answer instanceof RlstoreError && isOutage(answer))) this.#cluster.moveOn(endpoint);
     if (results.some((result) => "source" in result && result.source === "store")) this.#cluster.outage.served();
     return answers;
   }

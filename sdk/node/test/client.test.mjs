@@ -9,6 +9,7 @@ import { text } from "node:stream/consumers";
 import { after, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { addressKey, Client, DeniedError, hashed, NotAppliedError, RlstoreError } from "../dist/index.js";
+import { slotOf } from "../dist/slot.js";
 import { binary, eventually, freeAddress, listen, startNode } from "./node.mjs";
 
 const node = await startNode();
@@ -84,6 +85,14 @@ test("a burst waits in the client instead of flooding the node", async (t) => {
 });
 
 describe("client", { concurrency: 3 }, () => {
+  test("keys have the same slots as in a node", async () => {
+    const keys = Array.from({ length: 70 }, (_, i) => "user:é".repeat(20).slice(0, i + 1));
+    for (const key of [...keys, "a{b}c{d}", "{}{x}", "a{b", "a}b{c}", "{{x}}"]) {
+      const { slot } = await node.send("POST", "/v1/explain", { policy: "ten", key });
+      assert.equal(slotOf(key), slot, key);
+    }
+  });
+
   test("lists usage", async () => {
     const limits = [{ name: "month", algorithm: "fixed_window", rate: 10, per: "month" }];
     await node.send("PUT", "/v1/policies/plans", { limits });

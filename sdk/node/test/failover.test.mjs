@@ -7,8 +7,9 @@ import { createServer } from "node:http";
 import net from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../dist/index.js";
+import { slotOf } from "../dist/slot.js";
 import { eventually, freeAddress, listen } from "./node.mjs";
 
 const DECISION = { allowed: true, limit: 9, remaining: 8, retry_after_ms: 0, reset_after_ms: 0, source: "store" };
@@ -20,6 +21,7 @@ async function fakeNode(t, behavior) {
   const node = { calls: [], probes: 0, refusals: 0, delayMs: 0, ready: true, ...THAWED, ...behavior };
   const server = createServer(async (request, response) => {
     if (request.method === "OPTIONS") return response.end();
+    if (request.url === "/v1/cluster") return response.end(JSON.stringify(node.cluster ?? {}));
     const isProbe = request.url === "/readyz";
     const body = JSON.parse((await text(request)) || "{}");
     if (isProbe) node.probes++;
@@ -53,13 +55,13 @@ for (const ready of [true, false]) {
     const nodes = await fakeNodes(t, FROZEN, { ready }, { ready });
     const client = connect(t, nodes);
     const calls = [client.peek("p", "k"), client.refund("p", "k"), client.withPermit("p", "k", {}, () => {})];
-    for (let i = 0; i < 20; i++) { // more batches than may be in flight
+    for (let i = 0; i < 40; i++) { // more batches than may be in flight
       calls.push(client.take("p", "k"));
       await sleep(1);
     }
     await Promise.all(calls);
-    assert.equal(new Set(takesOf(...nodes).map((take) => take.request_id)).size, 20);
-    assert.equal(takesOf(...nodes.slice(1)).length, 20);
+    assert.equal(new Set(takesOf(...nodes).map((take) => take.request_id)).size, 40);
+    assert.equal(takesOf(...nodes.slice(1)).length, 40);
   });
 }
 
@@ -139,6 +141,38 @@ test("the next node is tried without a pause", async (t) => {
   const dead = { url: `http://${await freeAddress()}` };
   const client = connect(t, [...Array(8).fill(dead), await fakeNode(t)]); // eight pauses would take over a second
   assert.ok((await client.take("p", "k")).allowed);
+});
+
+test("takes wait for no earlier answer until the connections are used up", async (t) => {
+  const node = await fakeNode(t, { answersCalls: false });
+  t.mock.method(performance, "now", () => 0); // no attempt times out
+  const client = connect(t, [node]);
+  const takes = [];
+  for (let i = 0; i < 32; i++) {
+    takes.push(client.take("p", "k"));
+    await eventually(() => assert.equal(node.calls.length, takes.length));
+  }
+  for (let i = 0; i < 5; i++) {
+    takes.push(client.take("p", "k"));
+    await setImmediate();
+  }
+  node.answersCalls = true;
+  await Promise.all(takes);
+  assert.deepEqual(node.calls.map((call) => call.requests.length), [...Array(32).fill(1), 5]);
+});
+
+test("a take goes to its leader until that fails", async (t) => {
+  const slot = slotOf("k");
+  const shards = [{ id: 1, leader: "n2" }, { id: 2, leader: "n3" }];
+  const ranges = [{ from: 0, to: slot - 1, shard: 1 }, { from: slot, to: slot, shard: 2 }];
+  const named = (id) => ({ cluster: { node_id: id, shards, slot_map: { ranges } } });
+  const [first, follower, leader] = await fakeNodes(t, {}, named("n2"), named("n3"));
+  t.mock.method(performance, "now", () => 0); // there is only one survey
+  const client = connect(t, [first, follower, leader]);
+  for (let i = 0; i < 1000 && leader.calls.length === 0; i++) await client.take("p", "k");
+  leader.refusals = Infinity;
+  for (let i = 0; i < 3; i++) await client.take("p", "k");
+  assert.deepEqual(callCounts([follower, leader]), [0, 2]);
 });
 
 /** Makes a name whose first address refuses connections, and whose second is frozen. It returns what that receives. */

@@ -7,12 +7,14 @@ import socket
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import httpx
 import pytest
 from conftest import free_ports
 
 import rlstore
 from rlstore import Take
 from rlstore._http import Exchange
+from rlstore._slot import slot
 
 
 def test_take_peek_refund(client, policy):
@@ -61,6 +63,13 @@ def test_usage(client, endpoints, policy):
             return await other.usage(p, key="a+&1")
 
     assert asyncio.run(one_key()).usage == [row]
+
+
+def test_keys_have_the_same_slots_as_in_a_node(endpoints):
+    keys = [("user:é" * 20)[:n] for n in range(1, 70)] + ["a{b}c{d}", "{}{x}", "a{b", "a}b{c}", "{{x}}"]
+    with httpx.Client(base_url=endpoints[0], trust_env=False) as http:
+        for key in keys:
+            assert slot(key) == http.post("/v1/explain", json={"policy": "demo", "key": key}).json()["slot"], key
 
 
 def test_threads_admit_exactly_the_limit(client, policy):

@@ -21,7 +21,10 @@ import pytest
 from conftest import eventually
 
 import rlstore.limits
+from rlstore._core import BATCHES_IN_FLIGHT, Lane
 from rlstore._nodes import chance
+from rlstore._pace import Pace
+from rlstore._slot import slot
 
 STATE = {"limit": 9, "remaining": 8, "retry_after_ms": 0, "reset_after_ms": 0, "source": "store", "policy": "p"}
 DECISION = {**STATE, "allowed": True, "shadowed": False, "duplicate": False}
@@ -37,7 +40,7 @@ class FakeNode(ThreadingHTTPServer):
         self.calls, self.probes, self.refusals = [], 0, 0
         self.answers_calls, self.answers_probes, self.ready = True, True, True
         self.decision, self.refusal = DECISION, REFUSAL
-        self.knows_pings = True
+        self.knows_pings, self.cluster = True, {}
 
     def freeze(self):
         self.answers_calls = self.answers_probes = False
@@ -53,6 +56,8 @@ class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self):
+        if self.path == "/v1/cluster":
+            return self.answer(200, self.server.cluster)
         self.server.probes += 1
         eventually(lambda: self.server.answers_probes)
         self.answer(200 if self.server.ready else 503, "")
@@ -100,7 +105,7 @@ def connect(request):
 
         def sync(urls, **options):
             client = stack.enter_context(rlstore.Client(urls, **{"timeout": 20, **options}))
-            pool = stack.enter_context(ThreadPoolExecutor(20))
+            pool = stack.enter_context(ThreadPoolExecutor(64))
             return lambda method: pool.submit(getattr(client, method), "p", "k")
 
         def in_loop(urls, **options):
@@ -200,6 +205,76 @@ def test_a_call_leaves_a_silent_node_for_another_address_of_its_name(nodes, conn
 def test_the_next_node_is_tried_without_a_pause(nodes, connect, nowhere, monkeypatch):
     monkeypatch.setattr(chance, "uniform", lambda *_: 1e6)  # any pause would outlast the call
     assert connect([nowhere, nodes[0].url])("take").result().allowed
+
+
+def test_takes_wait_for_no_earlier_answer_until_the_connections_are_used_up(nodes, connect, monkeypatch):
+    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)
+    node, takes = nodes[0], []
+    node.answers_calls = False
+    start = connect(node.url, timeout=200)
+    for _ in range(BATCHES_IN_FLIGHT):
+        takes.append(start("take"))
+        eventually(lambda: len(node.calls) == len(takes))
+    added = count_calls(monkeypatch)
+    takes += [start("take") for _ in range(10)]
+    eventually(lambda: len(added) == 10)
+    node.thaw()
+    assert all(take.result().allowed for take in takes)
+    assert [len(call["requests"]) for call in node.calls] == [1] * BATCHES_IN_FLIGHT + [10]
+
+
+@pytest.mark.parametrize(("reason", "alone"), [("a high rate", 2), ("a burst", 9)])
+def test_many_takes_share_requests(nodes, connect, monkeypatch, reason, alone):
+    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)
+    monkeypatch.setattr("rlstore._pace.MANY_TAKES", 10)
+    monkeypatch.setattr("rlstore._pace.RECENTLY", 1000 if reason == "a high rate" else 0)
+    monkeypatch.setattr("rlstore._pace.SLOW", 1e9)
+    node, takes = nodes[0], []
+    start = connect(node.url, timeout=200)
+    for _ in range(10):
+        start("take").result()
+    node.calls.clear()
+    node.answers_calls = False
+    added = count_calls(monkeypatch)
+    for _ in range(alone + 5):
+        takes.append(start("take"))
+        eventually(lambda: len(added) == len(takes) and len(node.calls) >= min(len(takes), alone))
+    node.thaw()
+    assert all(take.result().allowed for take in takes)
+    assert [len(call["requests"]) for call in node.calls] == [1] * alone + [5]
+
+
+@pytest.mark.parametrize(("usual_ms", "seconds", "waits"), [(35, 1, False), (60, 1, True), (60, 30, False)])
+def test_takes_wait_while_batches_are_much_slower_than_before(usual_ms, seconds, waits):
+    pace = Pace()
+    pace.note_answer(0, 0.016)
+    for n in range(100 * seconds):
+        pace.note_answer(n / 100, n / 100 + usual_ms / 1000)
+    assert pace.should_wait(unanswered=3) == waits
+
+
+def count_calls(monkeypatch):
+    """Return a list of the calls that get into a lane from now on."""
+    added, add = [], Lane.add
+    monkeypatch.setattr(Lane, "add", lambda *args: (add(*args), added.append(args)))
+    return added
+
+
+def test_a_take_goes_to_its_leader_until_that_fails(nodes, connect, monkeypatch):
+    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)
+    monkeypatch.setattr("rlstore._leaders.SURVEY_TAKES", 1)
+    monkeypatch.setattr("rlstore._leaders.PROBE_TIMEOUT", 1000)
+    monkeypatch.setattr("rlstore._leaders.SURVEY_INTERVAL", 1000)
+    _, follower, leader = nodes
+    shards = [{"id": 1, "leader": "n2"}, {"id": 2, "leader": "n3"}]
+    ranges = [{"from": 0, "to": slot("k") - 1, "shard": 1}, {"from": slot("k"), "to": slot("k"), "shard": 2}]
+    follower.cluster = {"node_id": "n2", "shards": shards, "slot_map": {"ranges": ranges}}
+    leader.cluster = {**follower.cluster, "node_id": "n3"}
+    start = connect(urls(nodes))
+    eventually(lambda: start("take").result() and leader.calls)
+    leader.refusals = 1000
+    assert all(start("take").result().allowed for _ in range(3))
+    assert (len(follower.calls), len(leader.calls)) == (0, 2)
 
 
 def is_unsent(call):

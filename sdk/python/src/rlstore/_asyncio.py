@@ -130,15 +130,15 @@ class AsyncTransport(Core):
             return problem
         return exchange.answer()
 
-    def send_probe(self, probe: Exchange) -> None:
-        self.background(self._probe(probe))
+    def send_probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
+        self.background(self._probe(probe, ended))
 
     def call_later(self, seconds: float, work: Callable[[], None]) -> None:
         self._loop.call_later(seconds, work)
 
-    async def _probe(self, probe: Exchange) -> None:
+    async def _probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
         await self._send(probe)
-        self.watch.probed(probe)
+        ended(probe)
 
     def _settle(self, lane: Lane, attempt: Attempt, task: asyncio.Task[Json | Problem]) -> None:
         if task.cancelled() or task.exception():  # usually, the loop is shutting down; nobody may wait forever

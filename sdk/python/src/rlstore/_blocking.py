@@ -171,8 +171,8 @@ class BlockingTransport(Core):
         except RuntimeError:  # as at the end of the process
             run()
 
-    def send_probe(self, probe: Exchange) -> None:
-        start_thread(lambda: self._probe(probe))
+    def send_probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
+        start_thread(lambda: self._probe(probe, ended))
 
     def call_later(self, seconds: float, work: Callable[[], None]) -> None:
         def sleep_and_work() -> None:
@@ -181,12 +181,12 @@ class BlockingTransport(Core):
 
         start_thread(sleep_and_work)
 
-    def _probe(self, probe: Exchange) -> None:
+    def _probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
         with contextlib.suppress(Problem):
             for _ in self.exchange(probe):
                 if self._closed:
                     break
-        self.watch.probed(probe)
+        ended(probe)
         if self._closed:
             self.disconnect()
 

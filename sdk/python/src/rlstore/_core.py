@@ -19,9 +19,11 @@ from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 from ._clock import Clock
 from ._errors import UNAVAILABLE, NotAppliedError, OutcomeUnknownError, RlstoreError
 from ._http import Exchange, Problem
+from ._leaders import Leaders
 from ._lookup import Lookups
-from ._nodes import Config, Nodes, chance
+from ._nodes import Config, Node, Nodes, chance
 from ._outage import FRESH, PROBE_INTERVAL, Outage
+from ._pace import Pace
 from ._watch import Watch
 from ._wire import Json
 
@@ -32,7 +34,8 @@ ATTEMPT = 1.0  # seconds, even if the node says that it is ready
 LISTING_ATTEMPT = 60.0  # seconds; millions of keys take several
 GRACE = 0.1  # seconds by which a call may overrun its deadline, so that it doesn't rush the others in its batch
 MAX_BATCH = 1000  # takes; only long keys in `also` can exceed a node's 4 MiB, and then the batch is split
-BATCHES_IN_FLIGHT = 2  # takes that arrive meanwhile form the next batch
+BATCHES_IN_FLIGHT = 32  # each needs a connection; with 300 takes a second that last 35 ms, about ten are in flight
+BUSY_BATCHES_IN_FLIGHT = 2  # if processors are short; takes that arrive meanwhile form the next batch
 
 # A single take can make a node refuse its whole batch with these codes.
 _CONTAGIOUS = frozenset({"invalid-request", "forbidden", "payload-too-large"})
@@ -142,14 +145,15 @@ class Core(ABC):
         # A request on a new connection needs a dozen turns of an event loop, and each may cost a step.
         self.clock = Clock(min(max(config.timeout / 25, 0.01), 0.05))
         self.watch = Watch(config, self.nodes, self.clock, outage, self.send_probe)
+        self.leaders = Leaders(config, self.clock, self.send_probe)
         self.lookups = Lookups()
         self.jitter = chance.uniform(0.5, 1)  # keeps processes from retrying in step
         self._id_prefix, self._ids = secrets.token_urlsafe(15), itertools.count()
         self._is_probing = False
 
     @abstractmethod
-    def send_probe(self, probe: Exchange) -> None:
-        """Send a request in the background, and tell the watch when it has ended."""
+    def send_probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
+        """Send a request in the background."""
 
     @abstractmethod
     def call_later(self, seconds: float, work: Callable[[], None]) -> None:
@@ -179,6 +183,7 @@ class Lane:
         self._pausing: list[tuple[float, int, Call[Any]]] = []  # a heap, by the time of the retry
         self._numbers = itertools.count()
         self._in_flight: list[Attempt] = []
+        self._pace = Pace()
 
     @property
     def busy(self) -> bool:
@@ -187,6 +192,7 @@ class Lane:
     def add(self, call: Call[Any], waiter: Waiter) -> None:
         call.lane, call.waiter, call.queued = self, waiter, True
         call.deadline = self._core.clock.now + min(self._core.config.timeout, call.id_lifetime)
+        self._pace.note_take()
         if call.follow_up:
             self._queue.appendleft(call)
         else:
@@ -208,12 +214,12 @@ class Lane:
 
     def next_up(self) -> Call[Any] | None:
         """Return a call that can be sent now, or else the next one to end its pause."""
-        if self._queue and len(self._in_flight) < self._width:
+        if self._queue and self._has_room():
             return self._queue[0]
         return self._pausing[0][2] if self._pausing else None
 
     def next_attempt(self) -> Attempt | None:
-        if len(self._in_flight) >= self._width:
+        if not self._queue or not self._has_room():
             return None
         now, real, calls = self._core.clock.now, time.monotonic(), list[Call[Any]]()
         while self._queue and not (calls and (calls[0].path or len(calls) >= calls[0].batch_limit)):
@@ -234,6 +240,23 @@ class Lane:
         self._in_flight.append(attempt)
         return attempt
 
+    def _has_room(self) -> bool:
+        """Return whether the first call in the queue may be sent now."""
+        if len(self._in_flight) >= self._width:
+            return False
+        is_for_takes = self._queue[0].path is None  # other calls can't share a request
+        if len(self._in_flight) < BUSY_BATCHES_IN_FLIGHT or not is_for_takes:
+            return True
+        unanswered = len(self._queue) + sum(len(attempt.calls) for attempt in self._in_flight)
+        return not self._pace.should_wait(unanswered)
+
+    def _choose_node(self, calls: list[Call[Any]]) -> Node:
+        """Only a single take goes to its leader, because the takes of a batch belong to several shards."""
+        first = calls[0]
+        is_new_take = first.path is None and not first.attempts
+        leader = self._core.leaders.find(first.body["key"]) if is_new_take and len(calls) == 1 else None
+        return leader or self._core.nodes.pick()
+
     def _exchange(self, calls: list[Call[Any]], now: float) -> Exchange:
         core, first, deadlines = self._core, calls[0], [call.deadline for call in calls]
         end = min(max(deadlines), min(deadlines) + GRACE)
@@ -245,7 +268,7 @@ class Lane:
         if any(call.limit_headers for call in calls):
             headers["X-Rlstore-Headers"] = "true"
         body = first.body if first.path else {"requests": [call.body for call in calls]}
-        node, path = core.nodes.pick(), first.path or BATCH
+        node, path = self._choose_node(calls), first.path or BATCH
         # Behind one address, a long listing looks like a silent node.
         leave = None if first.slow and len(core.config.nodes) == 1 else core.watch.should_leave
         exchange = Exchange(core.config, node, first.method, path, body, headers, core.clock, end, leave)
@@ -266,8 +289,11 @@ class Lane:
             now, results = self._core.clock.now, _results(attempt, answer)
             if any(isinstance(result, Problem) and result.retryable for result in results):
                 self._core.nodes.demote(node)
+                self._core.leaders.forget(node)
                 if attempt.exchange.done:
                     self._core.watch.move_on()
+            elif not isinstance(results[0], Problem):
+                self._pace.note_answer(attempt.exchange.began, time.monotonic())
             for call, result in zip(calls, results, strict=True):
                 if isinstance(result, Problem):
                     self._failed(call, result, now)

@@ -22,6 +22,9 @@ PATIENCE = 0.15  # seconds, at least; twice this is about the time after which a
 PROBE_TIMEOUT = 1.0  # seconds
 SLOW_MEMORY = 10.0  # seconds
 
+# Sends a request in the background, and passes it to the function when it has ended.
+SendProbe = Callable[[Exchange, Callable[[Exchange], None]], None]
+
 
 @dataclass(slots=True)
 class _Record:
@@ -37,10 +40,7 @@ class _Record:
 
 
 class Watch:
-    def __init__(
-        self, config: Config, nodes: Nodes, clock: Clock, outage: Outage, send: Callable[[Exchange], None]
-    ) -> None:
-        """`send` sends a probe in the background, and then calls `probed`."""
+    def __init__(self, config: Config, nodes: Nodes, clock: Clock, outage: Outage, send: SendProbe) -> None:
         self._config, self._nodes, self._clock, self._outage, self._send = config, nodes, clock, outage, send
         self._records = {node: _Record() for node in config.nodes}
         self.stale_until = -math.inf  # in time.monotonic; a connection without a later answer gets no more requests
@@ -115,9 +115,9 @@ class Watch:
         record, now = self._records[node], self._clock.now
         if force or now >= record.next_probe_at:
             record.next_probe_at = end = now + PROBE_TIMEOUT
-            self._send(Exchange(self._config, node, "GET", "/readyz", {}, {}, self._clock, end))
+            self._send(Exchange(self._config, node, "GET", "/readyz", {}, {}, self._clock, end), self._probed)
 
-    def probed(self, probe: Exchange) -> None:
+    def _probed(self, probe: Exchange) -> None:
         record = self._records[probe.node]
         record.next_probe_at = probe.start + PATIENCE
         if probe.status == 200:
