@@ -25,19 +25,21 @@ func syncsOf(d time.Duration) sickness {
 	}
 }
 
-// lostPackets delays what the nodes send in 3% of all milliseconds, for as long as TCP needs to send it again.
+// lostPackets delays what the nodes send and get in 3% of all milliseconds, as if TCP had to send it again.
 func lostPackets(ctx context.Context, c scene, nodes []*node) {
 	rng := rand.New(rand.NewPCG(c.seed, 1))
-	for pause(ctx, time.Millisecond) == nil {
-		for i := range nodes {
-			var delay time.Duration
-			if rng.IntN(100) < 3 {
-				delay = 200 * time.Millisecond
-			}
-			c.delay(nodes[i:i+1], c.nodes, delay)
+	lose := func(from, to string) {
+		var delay time.Duration
+		if rng.IntN(100) < 3 {
+			delay = 200 * time.Millisecond
 		}
+		c.net.slow(from, to, delay)
 	}
-	c.delay(nodes, c.nodes, 0)
+	for pause(ctx, time.Millisecond) == nil {
+		eachLink(ids(nodes), ids(c.nodes), lose)
+		eachLink(ids(c.nodes), ids(nodes), lose)
+	}
+	c.delay(c.nodes, c.nodes, 0)
 }
 
 // starved lets the first node talk for only 10 ms in 100, like a container with a tenth of a processor.

@@ -25,14 +25,14 @@ const (
 	slowWriteFactor = 3
 	slowWriteMargin = 15 * time.Millisecond
 
-	// A node is slow if sickSeconds of the last recentSeconds were bad. A loss of 3% in one direction spoils about 17.
+	// A node is slow if sickSeconds of the last recentSeconds were bad. A loss of 3% in one direction spoils about 15.
 	recentSeconds = 30
-	sickSeconds   = 12
+	sickSeconds   = 9
 	// lateLinkSeconds is how many of these a link must have had, for its peer to bear witness.
 	lateLinkSeconds = 3
 	// contrast is how many times more bad seconds the node must have had than another link of that peer. There, all 64
 	// seconds count, so that a noisy network rarely looks good by chance.
-	contrast = 6
+	contrast = 10
 
 	// firstSlowPenalty is how long a node still counts as slow after the last evidence.
 	firstSlowPenalty = time.Minute
