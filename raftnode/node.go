@@ -202,7 +202,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	}
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
 	n.tasks.Go(func() { n.peers.WatchLinks(ctx) })
-	n.tasks.Go(func() { n.watchPace(ctx) })
+	n.tasks.Go(func() { n.watchSpeed(ctx) })
 	n.placing.Go(func() { catalog.Resume(ctx) }) // it writes to the log
 
 	every := func(interval time.Duration, f func(context.Context)) {

@@ -77,7 +77,7 @@ func (n *Node) ownWarnings() (list []string) {
 	if warning := n.cfg.WebhookSecrets.Warning(); warning != "" {
 		list = append(list, warning)
 	}
-	if warning := n.paceWarning(); warning != "" {
+	if warning := n.speedWarning(); warning != "" {
 		list = append(list, warning)
 	}
 	space := n.space.Load()

@@ -14,7 +14,7 @@ type Facts struct {
 	LacksCatalog    bool // so it refuses takes
 	BrokenLinks     Links
 	SlowDisk        bool // a write is stuck, or was lately
-	SlowerThanPeers bool // much slower, and for long; see raftnode/peers/pace.go
+	SlowerThanPeers bool // much slower, and for long; see raftnode/peers/speed.go
 }
 
 // Links counts the nodes that are up, but can't call a candidate, or can't be called by it. The former are worse, because their callers'

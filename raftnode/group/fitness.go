@@ -25,7 +25,7 @@ func (g *Group) facts(id member.ID) (f fitness.Facts) {
 		f = g.Replica.Facts()
 		f.Removed, f.DrainedOrFull = g.cfg.NodeFile.Get().Removed, g.cfg.DrainedOrFull()
 		f.LacksCatalog, f.SlowDisk = g.groups.LacksCatalog(), g.groups.hasSlowDisk()
-		f.SlowerThanPeers = g.peers.Pace().Slow != ""
+		f.SlowerThanPeers = g.peers.Speed().Slow != ""
 	} else {
 		s, ok := g.peers.Status(id)
 		r, _ := s.Replica(g.ID)
@@ -34,7 +34,7 @@ func (g *Group) facts(id member.ID) (f fitness.Facts) {
 			LacksVote: !g.Replica.IsVoter(id), DrainedOrFull: s.MustNotLead, LacksCatalog: s.LacksCatalog,
 			SlowDisk: slices.ContainsFunc(s.Replicas, func(r peers.ReplicaStatus) bool { return r.SlowDisk }),
 
-			SlowerThanPeers: s.Pace != nil && s.Pace.Slow != "",
+			SlowerThanPeers: s.Speed != nil && s.Speed.Slow != "",
 			CallsNoMajority: !g.peers.CallsMajority(id, g.Replica.Voters()),
 		}
 	}

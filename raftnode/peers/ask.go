@@ -94,7 +94,7 @@ func (t *Tracker) ownStatus() Status {
 	serial := t.serial.Add(1) // first, so that a higher one stands for a state that was read after this call began
 	s := t.cfg.Status()
 	s.Member, s.ProcessID, s.Serial = t.cfg.Self, t.processID, serial
-	s.Pace = new(t.Pace())
+	s.Speed = new(t.Speed())
 	if s.ClusterID == "" {
 		s.Joiners = t.Joiners()
 	}

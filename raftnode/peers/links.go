@@ -184,7 +184,7 @@ func (t *Tracker) ping(ctx context.Context, m member.Member) {
 	err := rpc.Call(ctx, t.cfg.Port, m, rpc.MethodPing, t.links.reportOf(t.cfg.Self.ID), &theirs)
 	_, isProblem := errors.AsType[*api.Problem](err)
 	if err == nil {
-		t.pacer.recordPing(m.ID, time.Since(start))
+		t.speedometer.recordPing(m.ID, time.Since(start))
 	}
 	t.links.with(m.ID, func(l *link) {
 		if l.isPinging = false; err == nil || isProblem {

@@ -41,8 +41,8 @@ type Status struct {
 	FailedRepair *api.Repair `json:"failed_repair,omitempty"`
 	// Silences is the node's [Tracker.Silences]. Nodes up to 0.5.0 don't send it.
 	Silences map[member.ID]time.Duration `json:"silences_ns,omitempty"`
-	// Pace is the node's [Tracker.Pace]. Nodes up to 0.6.0 don't send it.
-	Pace *Pace `json:"pace,omitempty"`
+	// Speed is the node's [Tracker.Speed]. Nodes up to 0.6.0 don't send it.
+	Speed *Speed `json:"speed,omitempty"`
 	// Format is the cluster's format as far as the node knows. Nodes up to 0.3.0 don't send it.
 	Format uint8 `json:"format,omitempty"`
 	// NewestFormat is the newest format that the node knows.

@@ -48,7 +48,7 @@ type Config struct {
 	Members     []member.Member // the members saved by the previous run
 	Port        *mesh.Port
 	SteadyClock *clustertime.SteadyClock
-	// Status returns the status of this node. The tracker adds Member, ProcessID, Pace and Joiners.
+	// Status returns the status of this node. The tracker adds Member, ProcessID, Speed and Joiners.
 	Status func() Status
 	// RaftMembers returns the members of the cluster with the addresses at which they joined. It
 	// returns nil while this node does not know all of them.
@@ -74,7 +74,7 @@ type Tracker struct {
 	askNow           chan struct{} // makes Run ask at once, so that a restarted node isn't reported as down
 	links            links
 	lags             lags
-	pacer            pacer
+	speedometer      speedometer
 
 	mu      sync.Mutex                  // guards the rest
 	members map[member.ID]*peer         // by id, this node included
@@ -102,8 +102,8 @@ func New(cfg Config) *Tracker {
 		duplicateWarning: rate.Sometimes{Interval: time.Minute}, askNow: make(chan struct{}, 1),
 		members: map[member.ID]*peer{}, joiners: map[member.Member]time.Time{}, claims: map[uint32]claim{},
 		tenures: map[uint32]tenure{}, links: links{self: cfg.Self.ID},
-		lags:  lags{self: cfg.Self.ID, byGroup: map[uint32]*commits{}},
-		pacer: pacer{self: cfg.Self.ID, pings: map[member.ID]pings{}},
+		lags:        lags{self: cfg.Self.ID, byGroup: map[uint32]*commits{}},
+		speedometer: speedometer{self: cfg.Self.ID, pings: map[member.ID]pings{}},
 	}
 	t.Track([]member.Member{cfg.Self}) // first, because its addresses on disk may be old
 	t.Track(cfg.Members)

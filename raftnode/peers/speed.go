@@ -15,8 +15,8 @@ import (
 // leaders and followers have alike: the time for a write, and late pings, which show lost packets and a starved
 // process. Both count seconds instead of adding up delays, so that one long stall is no sickness.
 
-// PaceTick is the time between two calls of [Tracker.JudgePace].
-const PaceTick = time.Second
+// SpeedTick is the time between two calls of [Tracker.JudgeSpeed].
+const SpeedTick = time.Second
 
 const (
 	// latePing is far above a round trip between zones, and below TCP's 200 ms for a lost packet.
@@ -51,8 +51,8 @@ func (s seconds) next(isSet bool) seconds {
 func (s seconds) count() int  { return bits.OnesCount64(uint64(s)) }
 func (s seconds) recent() int { return (s & (1<<recentSeconds - 1)).count() }
 
-// Pace is what a node has measured, and its verdict on itself.
-type Pace struct {
+// Speed is what a node has measured, and its verdict on itself.
+type Speed struct {
 	// Write is its fastest write to a log, in the last second that had any. Slower ones may have waited for a processor.
 	Write time.Duration `json:"write_ns,omitempty"`
 	// Late has the seconds in which a peer answered a ping late.
@@ -64,12 +64,12 @@ type Pace struct {
 // pings describes the answers of one peer in one second.
 type pings struct{ fastest, slowest time.Duration }
 
-// pacer measures and judges this node.
-type pacer struct {
+// speedometer measures and judges this node.
+type speedometer struct {
 	self member.ID
 
 	mu               sync.Mutex
-	own              Pace // its map is replaced, and never changed
+	own              Speed // its map is replaced, and never changed
 	pings            map[member.ID]pings
 	roundTrips       map[member.ID]time.Duration
 	slowWrites, busy seconds
@@ -77,15 +77,15 @@ type pacer struct {
 	leastCommit      time.Duration
 }
 
-func (p *pacer) recordPing(id member.ID, took time.Duration) {
+func (p *speedometer) recordPing(id member.ID, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old := p.pings[id]
 	p.pings[id] = pings{min(cmp.Or(old.fastest, took), took), max(old.slowest, took)}
 }
 
-// tick ends a second. peers has all other members, with nil for those whose pace is unknown.
-func (p *pacer) tick(peers map[member.ID]*Pace, write time.Duration, isBusy bool) {
+// tick ends a second. peers has all other members, with nil for those whose speed is unknown.
+func (p *speedometer) tick(peers map[member.ID]*Speed, write time.Duration, isBusy bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	late := map[member.ID]seconds{}
@@ -115,7 +115,7 @@ func (p *pacer) tick(peers map[member.ID]*Pace, write time.Duration, isBusy bool
 
 // mostAreWitnesses reports whether over half of the peers are well, and show that this node is slower. So if the load
 // makes each leader slow in turn, the leadership doesn't go round.
-func mostAreWitnesses(peers map[member.ID]*Pace, isWitness func(member.ID, *Pace) bool) bool {
+func mostAreWitnesses(peers map[member.ID]*Speed, isWitness func(member.ID, *Speed) bool) bool {
 	witnesses := 0
 	for id, peer := range peers {
 		if peer != nil && peer.Slow == "" && isWitness(id, peer) {
@@ -125,29 +125,29 @@ func mostAreWitnesses(peers map[member.ID]*Pace, isWitness func(member.ID, *Pace
 	return witnesses > len(peers)/2
 }
 
-func isSlowWrite(write time.Duration, peers map[member.ID]*Pace) bool {
-	return mostAreWitnesses(peers, func(_ member.ID, peer *Pace) bool {
+func isSlowWrite(write time.Duration, peers map[member.ID]*Speed) bool {
+	return mostAreWitnesses(peers, func(_ member.ID, peer *Speed) bool {
 		return peer.Write > 0 && write >= slowWriteFactor*peer.Write+slowWriteMargin
 	})
 }
 
 // answersLate reports whether pings from and to this node are often late, while those between its peers are not.
-func (p *pacer) answersLate(peers map[member.ID]*Pace) bool {
+func (p *speedometer) answersLate(peers map[member.ID]*Speed) bool {
 	excused := p.busy | p.busy<<1 | p.busy>>1 // the nodes' seconds begin at different times
-	lateWith := func(id member.ID, peer *Pace) seconds { return (p.own.Late[id] | peer.Late[p.self]) &^ excused }
+	lateWith := func(id member.ID, peer *Speed) seconds { return (p.own.Late[id] | peer.Late[p.self]) &^ excused }
 	var bad seconds
 	for id, peer := range peers {
 		if peer != nil {
 			bad |= lateWith(id, peer)
 		}
 	}
-	return bad.recent() >= sickSeconds && mostAreWitnesses(peers, func(id member.ID, peer *Pace) bool {
+	return bad.recent() >= sickSeconds && mostAreWitnesses(peers, func(id member.ID, peer *Speed) bool {
 		return lateWith(id, peer).recent() >= lateLinkSeconds && contrast*lateOnBestLink(id, peers) < bad.recent()
 	})
 }
 
 // lateOnBestLink counts the bad seconds of a peer's best link to another peer.
-func lateOnBestLink(id member.ID, peers map[member.ID]*Pace) int {
+func lateOnBestLink(id member.ID, peers map[member.ID]*Speed) int {
 	least := 64
 	for otherID, other := range peers {
 		if other != nil && otherID != id {
@@ -159,7 +159,7 @@ func lateOnBestLink(id member.ID, peers map[member.ID]*Pace) int {
 
 // updateRoundTrips keeps the fastest ping to each peer. A second of heavy load may have no fast one, so the estimate
 // rises by only 3% a second.
-func (p *pacer) updateRoundTrips() {
+func (p *speedometer) updateRoundTrips() {
 	roundTrips := map[member.ID]time.Duration{}
 	for id, ping := range p.pings {
 		old := cmp.Or(p.roundTrips[id], ping.fastest)
@@ -169,7 +169,7 @@ func (p *pacer) updateRoundTrips() {
 }
 
 // estimateCommit returns how long this node's write takes, or a call to the median peer with its write.
-func (p *pacer) estimateCommit(peers map[member.ID]*Pace) time.Duration {
+func (p *speedometer) estimateCommit(peers map[member.ID]*Speed) time.Duration {
 	var calls []time.Duration
 	for id, roundTrip := range p.roundTrips {
 		calls = append(calls, roundTrip+cmp.Or(peers[id], &p.own).Write)
@@ -181,32 +181,32 @@ func (p *pacer) estimateCommit(peers map[member.ID]*Pace) time.Duration {
 	return max(p.own.Write, calls[(len(calls)-1)/2])
 }
 
-// JudgePace updates [Tracker.Pace]. write is this node's fastest write since the last call, or 0. isBusy says that the
+// JudgeSpeed updates [Tracker.Speed]. write is this node's fastest write since the last call, or 0. isBusy says that the
 // process has had plenty of processor time, so any other leader would answer as late.
-func (t *Tracker) JudgePace(write time.Duration, isBusy bool) {
-	peers, hasOldNode := map[member.ID]*Pace{}, false
+func (t *Tracker) JudgeSpeed(write time.Duration, isBusy bool) {
+	peers, hasOldNode := map[member.ID]*Speed{}, false
 	for _, m := range t.Others() {
 		s, ok := t.Status(m.ID)
-		peers[m.ID], hasOldNode = s.Pace, hasOldNode || ok && s.Pace == nil
+		peers[m.ID], hasOldNode = s.Speed, hasOldNode || ok && s.Speed == nil
 	}
 	if hasOldNode { // it would keep handing the leadership back
 		for id := range peers {
 			peers[id] = nil
 		}
 	}
-	t.pacer.tick(peers, write, isBusy)
+	t.speedometer.tick(peers, write, isBusy)
 }
 
-// Pace returns that of this node.
-func (t *Tracker) Pace() Pace {
-	t.pacer.mu.Lock()
-	defer t.pacer.mu.Unlock()
-	return t.pacer.own
+// Speed returns that of this node.
+func (t *Tracker) Speed() Speed {
+	t.speedometer.mu.Lock()
+	defer t.speedometer.mu.Unlock()
+	return t.speedometer.own
 }
 
 // LeastCommitTime returns about how long the disks and the network need to commit one entry of this node.
 func (t *Tracker) LeastCommitTime() time.Duration {
-	t.pacer.mu.Lock()
-	defer t.pacer.mu.Unlock()
-	return t.pacer.leastCommit
+	t.speedometer.mu.Lock()
+	defer t.speedometer.mu.Unlock()
+	return t.speedometer.leastCommit
 }

@@ -9,24 +9,24 @@ import (
 )
 
 // busyCPUTime is how much processor time in a tick shows that a process is busy, and not starved: a third of a core.
-const busyCPUTime = peers.PaceTick / 3
+const busyCPUTime = peers.SpeedTick / 3
 
-// watchPace compares this node's speed with that of its peers, until ctx ends.
-func (n *Node) watchPace(ctx context.Context) {
+// watchSpeed compares this node's speed with that of its peers, until ctx ends.
+func (n *Node) watchSpeed(ctx context.Context) {
 	used := n.cfg.CPUTime()
-	poll.Every(ctx, peers.PaceTick, func(context.Context) {
-		before, wasSlow := used, n.peers.Pace().Slow != ""
+	poll.Every(ctx, peers.SpeedTick, func(context.Context) {
+		before, wasSlow := used, n.peers.Speed().Slow != ""
 		used = n.cfg.CPUTime()
-		n.peers.JudgePace(n.groups.TakeFastestWrite(), used-before >= busyCPUTime)
-		if warning := n.paceWarning(); warning != "" && !wasSlow {
+		n.peers.JudgeSpeed(n.groups.TakeFastestWrite(), used-before >= busyCPUTime)
+		if warning := n.speedWarning(); warning != "" && !wasSlow {
 			n.logger.Warn("this node is slow: " + warning)
 		}
 	})
 }
 
-// paceWarning returns "" unless this node counts as much slower than its peers.
-func (n *Node) paceWarning() string {
-	part := n.peers.Pace().Slow
+// speedWarning returns "" unless this node counts as much slower than its peers.
+func (n *Node) speedWarning() string {
+	part := n.peers.Speed().Slow
 	if part == "" {
 		return ""
 	}
