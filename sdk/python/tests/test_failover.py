@@ -244,7 +244,7 @@ def test_many_takes_share_requests(nodes, connect, monkeypatch, reason, alone):
     assert [len(call["requests"]) for call in node.calls] == [1] * alone + [5]
 
 
-@pytest.mark.parametrize(("usual_ms", "seconds", "waits"), [(35, 1, False), (60, 1, True), (60, 30, False)])
+@pytest.mark.parametrize(("usual_ms", "seconds", "waits"), [(25, 1, False), (40, 1, True), (40, 30, False)])
 def test_takes_wait_while_batches_are_much_slower_than_before(usual_ms, seconds, waits):
     pace = Pace()
     pace.note_answer(0, 0.016)
