@@ -40,6 +40,7 @@ type pipeline struct {
 	inner raft.AppendPipeline
 
 	inFlight atomic.Int32           // calls
+	isSpare  atomic.Bool            // the entries in the last answer were committed without it
 	answers  chan raft.AppendFuture // not buffered, so that a call stays in flight until the library has its answer
 	answered chan struct{}          // capacity 1
 	ctx      context.Context        // its cause is why the pipeline has ended
@@ -87,7 +88,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest,
 		return nil, err
 	}
 	if len(args.Entries) == 0 { // it needs no sync. An error would make a handover fail
-		return future, p.awaitFewerThan(pipelineWindow, nil)
+		return future, p.await(p.hasRoom, nil)
 	}
 
 	// In a pipeline, the library sends one call for each new entry, so a backlog would stay. The pipeline must not end
@@ -95,15 +96,27 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest,
 	follower := p.t.followers.latest(p.id)
 	isNear := follower.distance() < 2.0/3 // lower than at the start, because each change costs a connection
 	if isFull || isNear {
-		return nil, errors.Join(errPipelineEnds, p.awaitFewerThan(1, nil))
+		return nil, errors.Join(errPipelineEnds, p.await(p.isIdle, nil))
 	}
-	if gap := follower.gap(); gap >= minGap {
-		if err := p.awaitFewerThan(1, time.After(gap)); err != nil {
-			return nil, err
-		}
-	}
-	return future, p.awaitFewerThan(pipelineWindow, nil)
+	return future, p.pause(follower.gap())
 }
+
+// pause waits after a call with entries, until the follower is ready for more. A spare follower waits longer; see
+// [pauseIfSpare]. Those that are furthest ahead are never spare, so some always get each entry at once.
+func (p *pipeline) pause(gap time.Duration) error {
+	start := time.Now()
+	if gap >= minGap {
+		_ = p.await(p.isIdle, time.After(gap)) // the last wait fails, too
+	}
+	if !p.isNeeded() {
+		_ = p.await(p.isNeeded, time.After(sparePause-time.Since(start)))
+	}
+	return p.await(p.hasRoom, nil)
+}
+
+func (p *pipeline) isIdle() bool   { return p.inFlight.Load() == 0 }
+func (p *pipeline) hasRoom() bool  { return p.inFlight.Load() < pipelineWindow }
+func (p *pipeline) isNeeded() bool { return !p.isSpare.Load() }
 
 // gap returns the time between two calls with entries: about as long as the follower needs for one. With less, calls would
 // queue there, each for a sync of its own. Such a queue counts as well, so it drains.
@@ -117,9 +130,9 @@ func (p progress) distance() float64 {
 	return float64(p.heartbeats.Get()) / max(float64(minRoundTrip), minWireShare*float64(p.writes.Get()))
 }
 
-// awaitFewerThan waits until fewer calls are in flight, or until timeout, which may be nil. It fails if the pipeline ends.
-func (p *pipeline) awaitFewerThan(calls int32, timeout <-chan time.Time) error {
-	for p.inFlight.Load() >= calls {
+// await waits for answers until done returns true, or until timeout, which may be nil. It fails if the pipeline ends.
+func (p *pipeline) await(done func() bool, timeout <-chan time.Time) error {
+	for !done() {
 		select {
 		case <-p.answered:
 		case <-timeout:
@@ -171,6 +184,9 @@ func (p *pipeline) check(future raft.AppendFuture) error {
 	}
 	if !resp.Success {
 		return errRefused
+	}
+	if args := future.Request(); len(args.Entries) > 0 && p.t.hasSpares {
+		p.isSpare.Store(p.t.committed() >= lastIndexOf(args))
 	}
 	return nil
 }
