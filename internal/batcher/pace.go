@@ -9,6 +9,9 @@ const Far = 15 * time.Millisecond
 // maxOverlapping is the limit for batches that can't grow, such as atomic ones, while batches overlap.
 const maxOverlapping = 128
 
+// floodOps is what a shard needs about 2 ms of processor time for, on its three replicas.
+const floodOps = 2 * largeQueue
+
 // roundTrip returns the network's round trip time to a shard that is far away, or else 0.
 func (senders *Senders) roundTrip(shard uint32) time.Duration {
 	if senders.RoundTrip == nil {
@@ -26,7 +29,26 @@ func (s *Sender) trip() time.Duration {
 	if s.roundTrip > 0 {
 		return s.roundTrip
 	}
-	return s.meter.Trip()
+	trip := s.meter.Trip()
+	if trip == 0 || s.isFlooded() {
+		return 0
+	}
+	return trip
+}
+
+// isFlooded reports whether so many operations are unanswered that they keep the processors busy. The meter can't tell,
+// because even the fastest of such batches is slow. s.mu is held.
+func (s *Sender) isFlooded() bool {
+	ops := 0
+	for _, batches := range [][]*batch{s.inFlight, s.queue} {
+		for _, b := range batches {
+			ops += b.ops
+			if ops >= floodOps {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // isDue reports whether the first batch in the queue may overlap with those in flight now. s.mu is held.

@@ -5,7 +5,7 @@ processors are short:
 
     sign                                                    who is short of them
     50 takes have arrived within 0.1 s, or are unanswered   this process, if each took a request of its own
-    most batches take twice as long as the fastest          this process or the store; the wire always takes as long
+    most batches take 1.5 times as long as the fastest      this process or the store; the wire always takes as long
 """
 
 import math
@@ -14,7 +14,7 @@ from collections import deque
 
 MANY_TAKES = 50
 RECENTLY = 0.1  # seconds
-SLOW = 2  # times the floor; a batch that a node forwards takes about 1.5 times as long without any load
+SLOW = 1.5  # times the floor; with two batches in flight, waiting costs less than that
 PERIOD = 10.0  # seconds; the floor is the time of the fastest batch in this period and the one before
 MEMORY = 16  # batches after which one has lost about two thirds of its weight
 
