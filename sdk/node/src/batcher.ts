@@ -1,6 +1,7 @@
 import { attemptMs, type Cluster, MIN_ATTEMPT_MS } from "./cluster.js";
 import { type Decision, toDecision, type WireDecision } from "./decision.js";
 import { fromProblem, isOutage, NotAppliedError, OutcomeUnknownError, type Problem, RlstoreError } from "./errors.js";
+import type { Target } from "./leaders.js";
 import { afterThisTurn } from "./timers.js";
 
 // Batches are small, so that a node works on one while this process handles another. They also fit into a node's limit
@@ -16,7 +17,7 @@ const TIMEOUT_SLACK_MS = 50;
 export const ASK_FOR_HEADERS: Record<string, string> = { "X-Rlstore-Headers": "true" };
 
 interface Take {
-  key: string;
+  target: Target;
   json: string;
   wantsHeaders: boolean;
   since: number;
@@ -28,8 +29,8 @@ interface Take {
 }
 
 interface BatchOptions {
-  /** The batch should go to the leader of this key. */
-  key?: string;
+  /** The batch should go to this take's leader. */
+  target?: Target;
   atomic: boolean;
   wantsHeaders: boolean;
   timeoutMs: number;
@@ -53,7 +54,7 @@ export class Batcher {
 
   /** Makes one attempt at a take. */
   take(
-    key: string,
+    target: Target,
     json: string,
     wantsHeaders: boolean,
     deadline: number,
@@ -63,7 +64,7 @@ export class Batcher {
     return new Promise((resolve, reject) => {
       if (this.#waiting.length === 0) afterThisTurn(() => this.#flush());
       const since = this.#cluster.clock.now();
-      this.#waiting.push({ key, json, wantsHeaders, since, deadline, sendBy, tries, resolve, reject });
+      this.#waiting.push({ target, json, wantsHeaders, since, deadline, sendBy, tries, resolve, reject });
     });
   }
 
@@ -114,8 +115,8 @@ export class Batcher {
       const requests = takes.map((take) => take.json);
       // A batch has takes of several shards. If a leader fails, only a node that forwards can repeat an unsafe take.
       const goesToLeader = takes.length === 1 && tries === 0 && !this.#unsafe;
-      const key = goesToLeader ? takes[0]!.key : undefined;
-      const results = await this.#post(requests, { key, atomic: false, wantsHeaders, timeoutMs, sendBy, tries });
+      const target = goesToLeader ? takes[0]!.target : undefined;
+      const results = await this.#post(requests, { target, atomic: false, wantsHeaders, timeoutMs, sendBy, tries });
       results.forEach((result, i) => {
         if (result instanceof RlstoreError) takes[i]!.reject(result);
         else takes[i]!.resolve(result);
@@ -130,9 +131,9 @@ export class Batcher {
 
   async #post(
     requests: string[],
-    { key, atomic, wantsHeaders, timeoutMs, sendBy, tries }: BatchOptions,
+    { target, atomic, wantsHeaders, timeoutMs, sendBy, tries }: BatchOptions,
   ): Promise<(Decision | RlstoreError)[]> {
-    const endpoint = this.#cluster.choose(key);
+    const endpoint = this.#cluster.choose(target);
     const { results } = await this.#cluster.post<{ results?: (WireDecision | { error: Problem })[] }>({
       path: "/v1/take/batch",
       body: `{"atomic":${atomic},"requests":[${requests.join(",")}]}`,
@@ -146,6 +147,9 @@ export class Batcher {
       throw new OutcomeUnknownError("bad-response", "the answer doesn't have a result per take; check the endpoints");
     }
     const answers = results.map((result) => ("error" in result ? fromProblem(result.error) : toDecision(result)));
+    for (const result of results) {
+      if ("mode" in result && result.policy) this.#cluster.leaders.noteMode(result.policy, result.mode);
+    }
     // The node may be cut off from the others.
     if (answers.some((answer) => answer instanceof RlstoreError && isOutage(answer))) this.#cluster.moveOn(endpoint);
     if (results.some((result) => "source" in result && result.source === "store")) this.#cluster.outage.served();

@@ -174,7 +174,7 @@ export class Client {
     const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
     const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));
     const attempt = (deadline: number, sendBy: number, tries: number) =>
-      batcher.take(key, json, options.headers ?? false, deadline, sendBy, tries);
+      batcher.take({ policy, key }, json, options.headers ?? false, deadline, sendBy, tries);
     const decision = this.#cluster.retry(repeat, attempt);
     if (!this.#failOpen && !this.#rules) return decision;
     const take = { policy, key, ...options };

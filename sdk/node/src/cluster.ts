@@ -1,7 +1,7 @@
 import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
 import { isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
-import { Leaders } from "./leaders.js";
+import { Leaders, type Target } from "./leaders.js";
 import { Outage } from "./outage.js";
 import { performance, sleep } from "./timers.js";
 import { Watch } from "./watch.js";
@@ -42,13 +42,13 @@ export class Cluster {
   readonly timeoutMs: number;
   readonly #endpoints: Endpoint[];
   readonly #watch: Watch;
-  readonly #leaders: Leaders;
+  readonly leaders: Leaders;
 
   constructor(urls: readonly string[], timeoutMs: number, options: ConnectionOptions) {
     this.clock = new Clock(Math.min(timeoutMs, ATTEMPT_MS));
     this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock));
     this.#watch = new Watch(this.#endpoints, this.clock);
-    this.#leaders = new Leaders(this.#endpoints);
+    this.leaders = new Leaders(this.#endpoints);
     this.outage = new Outage(this.#endpoints, this.clock);
     this.timeoutMs = timeoutMs;
   }
@@ -80,7 +80,7 @@ export class Cluster {
       return answer;
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
-      if (error.retryable) this.#leaders.forget(endpoint);
+      if (error.retryable) this.leaders.forget(endpoint);
       if (isUnanswered(error)) {
         watch.failed(endpoint);
       } else {
@@ -93,7 +93,7 @@ export class Cluster {
 
   /** Makes the next request go to another endpoint than this one. */
   moveOn(endpoint: Endpoint = this.#watch.current): void {
-    this.#leaders.forget(endpoint);
+    this.leaders.forget(endpoint);
     if (endpoint === this.#watch.current) this.#watch.moveOn();
   }
 
@@ -142,11 +142,11 @@ export class Cluster {
   }
 
   /**
-   * Returns the endpoint for the next request: if possible, the leader of `key`. In an outage, only a node that answers
+   * Returns the endpoint for the next request: if possible, the leader of `target`. In an outage, only a node that answers
    * probes is worth asking.
    */
-  choose(key?: string): Endpoint {
-    if (!this.outage.isOn) return (key && this.#leaders.find(key)) || this.#watch.current;
+  choose(target?: Target): Endpoint {
+    if (!this.outage.isOn) return (target && this.leaders.find(target)) || this.#watch.current;
     const endpoint = this.startingWith().find((each) => this.outage.answering.has(each));
     if (endpoint) return endpoint;
     const message = "no node answers, so the call was not sent; the client keeps looking for one";

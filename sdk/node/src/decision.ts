@@ -87,6 +87,7 @@ export interface Tightest {
 }
 
 export interface WireDecision extends WireState {
+  mode?: string;
   allowed: boolean;
   shadowed: boolean;
   shadowed_by?: string;

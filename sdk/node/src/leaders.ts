@@ -6,6 +6,13 @@ import { performance } from "./timers.js";
 const SURVEY_TAKES = 100; // since the last survey
 const SURVEY_INTERVAL_MS = 30_000;
 const SURVEY_TIMEOUT_MS = 1000;
+const MAX_POLICIES = 10_000; // as many as a cluster can have
+
+/** What decides where a take should go. */
+export interface Target {
+  policy: string;
+  key: string;
+}
 
 /** The slots `from` to `to`, inclusive. */
 interface SlotRange {
@@ -23,10 +30,13 @@ interface WireCluster {
 /**
  * Knows which endpoint leads the shard of a key. A take that goes there saves a round trip. This is only a hint,
  * because any node forwards a take.
+ *
+ * It is for strict policies alone. With others, a node decides from its memory, so all calls must go to the same one.
  */
 export class Leaders {
   readonly #endpoints: readonly Endpoint[];
   readonly #slots = new Map<Endpoint, SlotRange[]>();
+  readonly #isStrict = new Map<string, boolean>(); // by policy: whether all its decisions have been
   #takes = 0;
   #surveyedAt = -Infinity; // a time of `performance.now()`
 
@@ -35,12 +45,19 @@ export class Leaders {
   }
 
   /** Returns the endpoint for a take, if one has said that it leads the key's shard. */
-  find(key: string): Endpoint | undefined {
-    if (this.#endpoints.length === 1) return undefined;
+  find({ policy, key }: Target): Endpoint | undefined {
+    if (this.#endpoints.length === 1 || !this.#isStrict.get(policy)) return undefined;
     this.#surveyIfDue();
     const slot = slotOf(key);
     const hasSlot = ({ from, to }: SlotRange) => from <= slot && slot <= to;
     return this.#endpoints.find((endpoint) => this.#slots.get(endpoint)?.some(hasSlot));
+  }
+
+  /** Takes note of the mode in a decision. */
+  noteMode(policy: string, mode?: string): void {
+    const wasStrict = this.#isStrict.get(policy);
+    if (wasStrict === undefined && this.#isStrict.size >= MAX_POLICIES) return;
+    this.#isStrict.set(policy, mode === "strict" && wasStrict !== false);
   }
 
   /** Stops preferring a node that has failed, until the next survey. */

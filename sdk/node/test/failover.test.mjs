@@ -19,6 +19,7 @@ const THAWED = { answersCalls: true, answersProbes: true };
 
 async function fakeNode(t, behavior) {
   const node = { calls: [], probes: 0, refusals: 0, delayMs: 0, ready: true, ...THAWED, ...behavior };
+  const decide = ({ policy }) => ({ ...DECISION, policy, mode: policy === "leased" ? "leased" : "strict" });
   const server = createServer(async (request, response) => {
     if (request.method === "OPTIONS") return response.end();
     if (request.url === "/v1/cluster") return response.end(JSON.stringify(node.cluster ?? {}));
@@ -31,7 +32,7 @@ async function fakeNode(t, behavior) {
     while (!(isProbe ? node.answersProbes : node.answersCalls) && !response.closed) await sleep(5);
     if (isProbe) response.writeHead(node.ready ? 200 : 503).end();
     else if (node.refusals-- > 0) response.writeHead(503).end(JSON.stringify(REFUSAL));
-    else response.end(JSON.stringify(body.requests ? { results: body.requests.map(() => DECISION) } : DECISION));
+    else response.end(JSON.stringify(body.requests ? { results: body.requests.map(decide) } : DECISION));
   });
   node.url = `http://${await listen(server)}`;
   t.after(() => server.close().closeAllConnections());
@@ -170,6 +171,7 @@ test("a take goes to its leader until that fails", async (t) => {
   t.mock.method(performance, "now", () => 0); // there is only one survey
   const client = connect(t, [first, follower, leader]);
   for (let i = 0; i < 1000 && leader.calls.length === 0; i++) await client.take("p", "k");
+  for (let i = 0; i < 3; i++) await client.take("leased", "k"); // these stay with the node that has the lease
   leader.refusals = Infinity;
   for (let i = 0; i < 3; i++) await client.take("p", "k");
   assert.deepEqual(callCounts([follower, leader]), [0, 2]);

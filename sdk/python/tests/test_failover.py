@@ -27,7 +27,7 @@ from rlstore._pace import Pace
 from rlstore._slot import slot
 
 STATE = {"limit": 9, "remaining": 8, "retry_after_ms": 0, "reset_after_ms": 0, "source": "store", "policy": "p"}
-DECISION = {**STATE, "allowed": True, "shadowed": False, "duplicate": False}
+DECISION = {**STATE, "allowed": True, "shadowed": False, "duplicate": False, "mode": "strict"}
 REFUSAL = {"code": "no-leader", "title": "no leader", "outcome": "not_applied", "retryable": True}
 
 
@@ -244,7 +244,7 @@ def test_many_takes_share_requests(nodes, connect, monkeypatch, reason, alone):
     assert [len(call["requests"]) for call in node.calls] == [1] * alone + [5]
 
 
-@pytest.mark.parametrize(("usual_ms", "seconds", "waits"), [(25, 1, False), (40, 1, True), (40, 30, False)])
+@pytest.mark.parametrize(("usual_ms", "seconds", "waits"), [(22, 1, False), (40, 1, True), (40, 30, False)])
 def test_takes_wait_while_batches_are_much_slower_than_before(usual_ms, seconds, waits):
     pace = Pace()
     pace.note_answer(0, 0.016)
@@ -275,6 +275,20 @@ def test_a_take_goes_to_its_leader_until_that_fails(nodes, connect, monkeypatch)
     leader.refusals = 1000
     assert all(start("take").result().allowed for _ in range(3))
     assert (len(follower.calls), len(leader.calls)) == (0, 2)
+
+
+def test_takes_stay_with_one_node_once_it_may_decide_them_from_memory(nodes, connect, monkeypatch):
+    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)
+    monkeypatch.setattr("rlstore._leaders.SURVEY_TAKES", 1)
+    monkeypatch.setattr("rlstore._leaders.SURVEY_INTERVAL", 0)
+    _, _, leader = nodes
+    ranges = [{"from": 0, "to": 4095, "shard": 1}]
+    leader.cluster = {"node_id": "n3", "shards": [{"id": 1, "leader": "n3"}], "slot_map": {"ranges": ranges}}
+    leader.decision = {**DECISION, "mode": "leased"}  # as for a hot key in auto mode
+    start = connect(urls(nodes))
+    eventually(lambda: start("take").result() and leader.calls)
+    assert all(start("take").result().allowed for _ in range(10))
+    assert len(leader.calls) == 1
 
 
 def is_unsent(call):

@@ -254,8 +254,9 @@ class Lane:
         """Only a single take goes to its leader, because the takes of a batch belong to several shards."""
         first = calls[0]
         is_new_take = first.path is None and not first.attempts
-        leader = self._core.leaders.find(first.body["key"]) if is_new_take and len(calls) == 1 else None
-        return leader or self._core.nodes.pick()
+        if not is_new_take or len(calls) > 1:
+            return self._core.nodes.pick()
+        return self._core.leaders.find(first.body.get("policy", ""), first.body["key"]) or self._core.nodes.pick()
 
     def _exchange(self, calls: list[Call[Any]], now: float) -> Exchange:
         core, first, deadlines = self._core, calls[0], [call.deadline for call in calls]
@@ -294,6 +295,8 @@ class Lane:
                     self._core.watch.move_on()
             elif not isinstance(results[0], Problem):
                 self._pace.note_answer(attempt.exchange.began, time.monotonic())
+            if calls[0].path is None and not isinstance(answer, Problem):
+                self._core.leaders.note_modes(answer)
             for call, result in zip(calls, results, strict=True):
                 if isinstance(result, Problem):
                     self._failed(call, result, now)

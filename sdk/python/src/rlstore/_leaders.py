@@ -1,6 +1,7 @@
 """Which endpoint leads the shard of a key, without I/O. Threads need no lock: a race costs one survey at most.
 
 A take that goes to its leader saves a round trip. This is only a hint, because any node forwards a take.
+It is for strict policies alone. With others, a node decides from its memory, so all calls must go to the same one.
 """
 
 import contextlib
@@ -17,22 +18,33 @@ from ._wire import Json
 # A survey asks each endpoint which slots it leads. It needs both, so that it adds little to the load of the takes.
 SURVEY_TAKES = 100  # since the last survey
 SURVEY_INTERVAL = 30.0  # seconds
+MAX_POLICIES = 10_000  # as many as a cluster can have
 
 
 class Leaders:
     def __init__(self, config: Config, clock: Clock, send: SendProbe) -> None:
         self._config, self._clock, self._send = config, clock, send
         self._slots: dict[Node, list[range]] = {node: [] for node in config.nodes}
+        self._is_strict: dict[str, bool] = {}  # by policy: whether all its decisions have been
         self._takes = 0
         self._surveyed_at = -math.inf  # in time.monotonic
 
-    def find(self, key: str) -> Node | None:
+    def find(self, policy: str, key: str) -> Node | None:
         """Return the endpoint for a take, if one has said that it leads the key's shard."""
-        if len(self._slots) == 1:
+        if len(self._slots) == 1 or not self._is_strict.get(policy):
             return None
         self._survey_if_due()
         wanted = slot(key)
         return next((node for node, led in self._slots.items() if any(wanted in slots for slots in led)), None)
+
+    def note_modes(self, answer: Json) -> None:
+        """Take note of the modes in the answer to a batch."""
+        with contextlib.suppress(LookupError, AttributeError, TypeError):  # its calls fail with the reason
+            for result in answer["results"]:
+                policy = result.get("policy")
+                has_room = policy in self._is_strict or len(self._is_strict) < MAX_POLICIES
+                if "mode" in result and has_room:
+                    self._is_strict[policy] = result["mode"] == "strict" and self._is_strict.get(policy, True)
 
     def forget(self, node: Node) -> None:
         """Stop preferring a node that has failed, until the next survey."""
