@@ -9,7 +9,9 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,8 +28,9 @@ type dialer struct {
 	lookup    func(ctx context.Context, host string) ([]string, error)
 	headStart time.Duration // of an address before the next one is tried too, beyond the time that the winner took
 
-	turn    atomic.Uint32 // counts the calls of moveOn
-	winners sync.Map      // "host:port" to winner
+	usesSOCKS atomic.Bool   // such a proxy would not understand a ping
+	turn      atomic.Uint32 // counts the calls of moveOn
+	winners   sync.Map      // "host:port" to winner
 }
 
 // winner is the address of a name that has answered last. New connections try it first.
@@ -36,6 +39,8 @@ type winner struct {
 	took time.Duration // to connect and to answer
 	turn uint32        // when the connection began
 }
+
+type proxyFunc = func(*http.Request) (*url.URL, error)
 
 // openFunc connects to one of a name's addresses.
 type openFunc func(ctx context.Context, ip string) (net.Conn, error)
@@ -51,6 +56,17 @@ func newDialer(t *tls.Config) *dialer {
 
 // moveOn prefers the address after the winner. Many requests may fail at once, so a second call skips no further one.
 func (d *dialer) moveOn() { d.turn.Add(1) }
+
+// proxy returns the proxy that choose has for a request. It is called before each new connection.
+func (d *dialer) proxy(choose proxyFunc) proxyFunc {
+	return func(r *http.Request) (*url.URL, error) {
+		u, err := choose(r)
+		if u != nil && strings.HasPrefix(u.Scheme, "socks") {
+			d.usesSOCKS.Store(true)
+		}
+		return u, err
+	}
+}
 
 func (d *dialer) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return d.connect(ctx, address, false)
@@ -80,7 +96,7 @@ func (d *dialer) connect(ctx context.Context, address string, useTLS bool) (net.
 			config := d.tls.Clone()
 			config.ServerName = cmp.Or(config.ServerName, host)
 			return (&tls.Dialer{NetDialer: &d.Dialer, Config: config}).DialContext(ctx, "tcp", target)
-		case len(ips) > 1:
+		case len(ips) > 1 && !d.usesSOCKS.Load():
 			return d.dialAndPing(ctx, target, address)
 		}
 		return d.DialContext(ctx, "tcp", target)

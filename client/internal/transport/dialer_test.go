@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -122,4 +123,24 @@ func TestANewConnectionGoesToTheNamesNextAddress(t *testing.T) {
 		d.moveOn()
 		d.moveOn() // another request has failed on the same address
 	}
+}
+
+func TestASOCKSProxyWithTwoAddressesGetsNoPing(t *testing.T) {
+	proxy, err := net.Listen("tcp", alive+":0")
+	testutil.Must(t, err)
+	defer proxy.Close()
+	_, port, _ := net.SplitHostPort(proxy.Addr().String())
+	d := newDialer(nil)
+	d.lookup = func(context.Context, string) ([]string, error) { return []string{alive, alive}, nil }
+	d.headStart = time.Hour
+	transport := newHTTPTransport(d, nil)
+	transport.Proxy = d.proxy(http.ProxyURL(&url.URL{Scheme: "socks5", Host: "proxy.invalid:" + port}))
+	go (&http.Client{Transport: transport}).Get("http://node.invalid") // it fails when the proxy hangs up
+	conn, err := proxy.Accept()
+	testutil.Must(t, err)
+	defer conn.Close()
+	var version [1]byte
+	_, err = conn.Read(version[:])
+	testutil.Must(t, err)
+	testutil.Equal(t, "the first byte", version[0], 5)
 }

@@ -82,7 +82,7 @@ func (t *Transport) Close() {
 
 func newHTTPTransport(d *dialer, t *tls.Config) *http.Transport {
 	return &http.Transport{
-		Proxy:               http.ProxyFromEnvironment,
+		Proxy:               d.proxy(http.ProxyFromEnvironment),
 		DialContext:         d.dial,
 		DialTLSContext:      d.dialTLS,
 		TLSClientConfig:     t, // for connections through a proxy
