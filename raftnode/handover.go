@@ -60,6 +60,9 @@ func (n *Node) Drain(ctx context.Context) error {
 				"mend the link that 'rlstore status' names first", n.self.ID.Name())
 		}
 	}
+	if n.laggardsNeededToStop() != nil { // one may have caught up since its last status
+		n.peers.AskAll(ctx)
+	}
 	if behind := n.laggardsNeededToStop(); behind != nil {
 		return api.NewProblem(api.Conflict, "node %s is not drained: takes would stall if it stopped; "+
 			"first let %s catch up", n.self.ID.Name(), describe.And(behind))

@@ -17,6 +17,8 @@ var (
 	descDiskSize = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the data directory's disk.", nil, nil)
 	descRepair   = prometheus.NewDesc("rlstore_repair_needed",
 		"1 if the peer has lost its data or has been silent for too long, and auto-repair won't act. It should be 0.", []string{"peer"}, nil)
+	descSlow = prometheus.NewDesc("rlstore_slower_than_peers",
+		"1 while this node counts as much slower than its peers, so that they lead. It should be 0.", nil, nil)
 	descJumps = prometheus.NewDesc("rlstore_clock_jumps_total",
 		"Clock jumps on this machine that were ignored. If it keeps rising, check the clock.", nil, nil)
 )
@@ -34,13 +36,18 @@ func (n *Node) Collectors() []prometheus.Collector {
 type collector struct{ node *Node }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descRepair, descJumps} {
+	for _, d := range []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descRepair, descSlow, descJumps} {
 		ch <- d
 	}
 }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(c.node.clock.Jumps()))
+	slow := 0.0
+	if c.node.peers.Speed().Slow != "" {
+		slow = 1
+	}
+	ch <- prometheus.MustNewConstMetric(descSlow, prometheus.GaugeValue, slow)
 	if space := c.node.space.Load(); space.size > 0 {
 		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(space.free))
 		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(space.size))

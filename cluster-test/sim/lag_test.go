@@ -79,8 +79,9 @@ func TestAFollowerThatCannotKeepUpIsNoSpare(t *testing.T) {
 		testutil.Contains(t, "a drain", fmt.Sprint(good.proc.srv.Node().Drain(t.Context())), advice)
 		testutil.Contains(t, "a removal", fmt.Sprint(good.proc.srv.Node().RemoveMember(t.Context(), good.id)), advice)
 
-		c.await("the cluster is healthy", func() bool { return slow.isReady() && good.health().Healthy })
+		c.await("it is ready", slow.isReady) // a rolling restart waits for nothing else
 		testutil.Must(t, good.proc.srv.Node().Drain(t.Context()))
+		testutil.Equal(t, "it is behind", strings.Contains(fmt.Sprint(good.health().Problems), "is behind"), false)
 	})
 }
 

@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -105,7 +106,8 @@ func TestALeaderThatIsMuchSlowerThanItsPeersHandsOver(t *testing.T) {
 func TestLeadersStayUnlessOneNodeIsSick(t *testing.T) {
 	busy := func(c *raftnode.Config) {
 		withDefaultSnapshots(c)
-		c.CPUTime = func() time.Duration { return time.Duration(time.Now().UnixNano()) } // a whole processor
+		start, processors := time.Now(), time.Duration(runtime.GOMAXPROCS(0))
+		c.CPUTime = func() time.Duration { return time.Since(start) * processors }
 	}
 	for name, tc := range map[string]struct {
 		sickness
@@ -159,5 +161,19 @@ func TestSlowSyncsAreNoOverload(t *testing.T) {
 		defer l.stop()
 		l.busyFor(5 * time.Second)
 		testutil.Equal(t, "the advice", strings.Join(leader.health().Advice, "\n"), "")
+	})
+}
+
+func TestAFarNodeHidesNoSlowDisk(t *testing.T) {
+	setup{nodes: 3, configure: withDefaultSnapshots}.run(t, func(_ *testing.T, c scene) {
+		leader := c.leaderOf(1)
+		far := without(c.nodes, leader, c.leaderOf(0))
+		c.delay(far, c.nodes, 35*time.Millisecond)
+		c.delay(c.nodes, far, 35*time.Millisecond)
+		l := c.startLoad(c.overHTTP("HTTP", leader))
+		defer l.stop()
+		time.Sleep(15 * time.Second)
+		leader.slowSyncs(50 * time.Millisecond)
+		c.await("the leader hands over", func() bool { return c.leaderOf(1) != leader })
 	})
 }

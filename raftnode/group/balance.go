@@ -69,7 +69,9 @@ func (gs *Groups) BalanceLeaders(ctx context.Context) {
 		if errors.Is(err, replica.ErrCantLead) {
 			continue // nothing was attempted; other groups may still move
 		}
-		penalty.Impose(firstRetryAfter) // it matters only if the target fails, and this node leads again
+		if !errors.Is(err, replica.ErrBusy) {
+			penalty.Impose(firstRetryAfter) // it matters only if the target fails, and this node leads again
+		}
 		if err != nil {
 			g.logger.Warn("could not transfer leadership", "to", target, "error", err)
 		} else {

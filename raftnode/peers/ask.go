@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -24,7 +25,7 @@ func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) 
 		start := time.Now()
 		t.AskAll(ctx)
 		interval := askEvery
-		if afterRound() {
+		if pollFaster := afterRound(); pollFaster || t.awaitsCatchUp() {
 			interval /= 5
 		}
 		select {
@@ -34,6 +35,14 @@ func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) 
 		case <-time.After(time.Until(start.Add(interval))):
 		}
 	}
+}
+
+// awaitsCatchUp reports whether a peer is behind. Once it is ready, a rolling restart goes on, so the others must know soon.
+func (t *Tracker) awaitsCatchUp() bool {
+	return slices.ContainsFunc(t.Others(), func(m member.Member) bool {
+		s, ok := t.Status(m.ID)
+		return ok && len(s.behind) > 0
+	})
 }
 
 // AskAll updates the list of members, and then asks every other member for its status once.

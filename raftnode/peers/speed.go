@@ -38,6 +38,12 @@ const (
 	firstSlowPenalty = time.Minute
 )
 
+// The parts that [Speed.Slow] names.
+const (
+	slowDisk    = "disk"
+	slowAnswers = "network or processor"
+)
+
 // seconds has a bit for each of the last 64 seconds. The lowest is the newest.
 type seconds uint64
 
@@ -103,22 +109,22 @@ func (p *speedometer) tick(peers map[member.ID]*Speed, write time.Duration, isBu
 
 	switch {
 	case p.slowWrites.recent() >= sickSeconds:
-		p.own.Slow = "disk"
+		p.own.Slow = slowDisk
 		p.penalty.Impose(firstSlowPenalty)
 	case p.answersLate(peers):
-		p.own.Slow = "network or processor"
+		p.own.Slow = slowAnswers
 		p.penalty.Impose(firstSlowPenalty)
 	case !p.penalty.InForce():
 		p.own.Slow = ""
 	}
 }
 
-// mostAreWitnesses reports whether over half of the peers are well, and show that this node is slower. So if the load
-// makes each leader slow in turn, the leadership doesn't go round.
-func mostAreWitnesses(peers map[member.ID]*Speed, isWitness func(member.ID, *Speed) bool) bool {
+// mostAreWitnesses reports whether over half of the peers show that this node is slower in some part. Those that count
+// as slow in that part don't. So if the load makes each leader slow in turn, the leadership doesn't go round.
+func mostAreWitnesses(peers map[member.ID]*Speed, part string, isWitness func(member.ID, *Speed) bool) bool {
 	witnesses := 0
 	for id, peer := range peers {
-		if peer != nil && peer.Slow == "" && isWitness(id, peer) {
+		if peer != nil && peer.Slow != part && isWitness(id, peer) {
 			witnesses++
 		}
 	}
@@ -126,7 +132,7 @@ func mostAreWitnesses(peers map[member.ID]*Speed, isWitness func(member.ID, *Spe
 }
 
 func isSlowWrite(write time.Duration, peers map[member.ID]*Speed) bool {
-	return mostAreWitnesses(peers, func(_ member.ID, peer *Speed) bool {
+	return mostAreWitnesses(peers, slowDisk, func(_ member.ID, peer *Speed) bool {
 		return peer.Write > 0 && write >= slowWriteFactor*peer.Write+slowWriteMargin
 	})
 }
@@ -141,7 +147,7 @@ func (p *speedometer) answersLate(peers map[member.ID]*Speed) bool {
 			bad |= lateWith(id, peer)
 		}
 	}
-	return bad.recent() >= sickSeconds && mostAreWitnesses(peers, func(id member.ID, peer *Speed) bool {
+	return bad.recent() >= sickSeconds && mostAreWitnesses(peers, slowAnswers, func(id member.ID, peer *Speed) bool {
 		return lateWith(id, peer).recent() >= lateLinkSeconds && contrast*lateOnBestLink(id, peers) < bad.recent()
 	})
 }

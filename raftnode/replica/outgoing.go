@@ -26,7 +26,7 @@ const (
 	libraryCallEntries = 16
 	// maxCallEntries is how many [transport.fill] makes of them. Nodes up to 0.6.0 need a sync for each 16, and answer
 	// no heartbeat meanwhile.
-	maxCallEntries = 1024
+	maxCallEntries = 512
 )
 
 // AppendEntries sends entries or a heartbeat to a follower, and waits for the answer.
