@@ -189,9 +189,9 @@ func TestRetryAfterGivesTheReceiverARest(t *testing.T) {
 					return http.StatusNoContent, nil
 				})
 				c.add(300, "early")
-				time.Sleep(time.Until(upAt) - 1) // at upAt, retries may be due, and would race with the count
+				time.Sleep(time.Until(upAt) - time.Nanosecond) // at upAt, retries may be due, and would race with the count
 				testutil.Between(t, "requests", c.requests.Load(), 3, 3*4*startOpen)
-				time.Sleep(1)
+				time.Sleep(time.Nanosecond)
 				c.add(300, "late")
 				rest := time.Second + c.timeUntil(599)
 				testutil.Between(t, "the rest", rest, tt.want, tt.want+2*time.Second)
