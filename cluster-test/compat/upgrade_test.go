@@ -106,7 +106,7 @@ func TestAPipelinedLogIsExactBesideNodesOfTheLastRelease(t *testing.T) {
 		l := startLoad(t, program, c, nodes)
 		restartAs(t, nodes[0], current)
 		for _, victim := range []*process.Node{nodes[1], nodes[0]} {
-			testutil.Eventually(t, "several entries are in flight", func() bool { return nodes[0].HasPipelined(t.Context()) })
+			testutil.Eventually(t, "calls overlap", func() bool { return nodes[0].HasPipelined(t.Context()) })
 			victim.Proc.Kill()
 			l.await(t)
 			testutil.Must(t, victim.Start())

@@ -57,7 +57,7 @@ func TestATakeWaitsForTheNetworkAndTheDiskAlone(t *testing.T) {
 
 func TestASlowFollowerKeepsUp(t *testing.T) {
 	for name, slow := range map[string]func(scene, *node){
-		"with syncs of 50 ms": func(_ scene, n *node) { n.disk.change(func(d *drive) { d.slow = 50 * time.Millisecond }) },
+		"with syncs of 50 ms": func(_ scene, n *node) { n.slowSyncs(50 * time.Millisecond) },
 		"70 ms away": func(c scene, n *node) {
 			c.delay(c.nodes, []*node{n}, 35*time.Millisecond)
 			c.delay([]*node{n}, c.nodes, 35*time.Millisecond)

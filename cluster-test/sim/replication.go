@@ -113,7 +113,8 @@ var calm = fault{"calm", func(n *nemesis) func() {
 func (w *world) findLagging(goals map[uint32]uint64) *runningReplica {
 	groups := w.runningReplicas()
 	isFollowed := func(group uint32, id member.ID) bool {
-		return slices.ContainsFunc(groups[group], func(r runningReplica) bool { return r.Serving() && r.Replica.IsMember(id) })
+		leadsIt := func(r runningReplica) bool { return r.Serving() && r.Replica.IsMember(id) }
+		return slices.ContainsFunc(groups[group], leadsIt)
 	}
 	for _, id := range slices.Sorted(maps.Keys(goals)) {
 		for _, r := range groups[id] {

@@ -42,7 +42,8 @@
 // # Batches that overlap
 //
 // While processors are the limit, the next batch waits for the one in flight, unless that is stuck. If batches mostly
-// wait for the network or a disk, they overlap, as package pace decides. For a shard that is [Far] away, they always do.
+// wait for the network or a disk, they overlap, as package pace decides. For a shard that is [Far] away, they always
+// do.
 //
 // Batches in flight may be applied in any order, and nothing may depend on that. A caller orders its calls by waiting
 // for each. Package membucket does so for the lease requests and syncs of a key: it has at most one open. Only the

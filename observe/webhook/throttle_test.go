@@ -189,7 +189,7 @@ func TestRetryAfterGivesTheReceiverARest(t *testing.T) {
 					return http.StatusNoContent, nil
 				})
 				c.add(300, "early")
-				time.Sleep(time.Until(upAt) - time.Nanosecond) // at upAt, retries may be due, and would race with the count
+				time.Sleep(time.Until(upAt) - time.Nanosecond) // retries that are due at upAt would race
 				testutil.Between(t, "requests", c.requests.Load(), 3, 3*4*startOpen)
 				time.Sleep(time.Nanosecond)
 				c.add(300, "late")

@@ -37,7 +37,8 @@ func (t *Tracker) Run(ctx context.Context, afterRound func() (pollFaster bool)) 
 	}
 }
 
-// awaitsCatchUp reports whether a peer is behind. Once it is ready, a rolling restart goes on, so the others must know soon.
+// awaitsCatchUp reports whether a peer is behind. Once it is ready, a rolling restart goes on, so the others must know
+// soon.
 func (t *Tracker) awaitsCatchUp() bool {
 	return slices.ContainsFunc(t.Others(), func(m member.Member) bool {
 		s, ok := t.Status(m.ID)

@@ -59,7 +59,8 @@ func (s seconds) recent() int { return (s & (1<<recentSeconds - 1)).count() }
 
 // Speed is what a node has measured, and its verdict on itself.
 type Speed struct {
-	// Write is its fastest write to a log, in the last second that had any. Slower ones may have waited for a processor.
+	// Write is its fastest write to a log, in the last second that had any. Slower ones may have waited for a
+	// processor.
 	Write time.Duration `json:"write_ns,omitempty"`
 	// Late has the seconds in which a peer answered a ping late.
 	Late map[member.ID]seconds `json:"late,omitempty"`
@@ -187,8 +188,8 @@ func (p *speedometer) estimateCommit(peers map[member.ID]*Speed) time.Duration {
 	return max(p.own.Write, calls[(len(calls)-1)/2])
 }
 
-// JudgeSpeed updates [Tracker.Speed]. write is this node's fastest write since the last call, or 0. isBusy says that the
-// process has had plenty of processor time, so any other leader would answer as late.
+// JudgeSpeed updates [Tracker.Speed]. write is this node's fastest write since the last call, or 0. isBusy says that
+// the process has had plenty of processor time, so any other leader would answer as late.
 func (t *Tracker) JudgeSpeed(write time.Duration, isBusy bool) {
 	peers, hasOldNode := map[member.ID]*Speed{}, false
 	for _, m := range t.Others() {

@@ -10,15 +10,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader sends a far follower its next entries before the last ones are confirmed. The follower doesn't know: it handles
-// one call after the other, and writes before it answers. See docs/decisions/0046.
+// A leader sends a far follower its next entries before the last ones are confirmed. The follower doesn't know: it
+// handles one call after the other, and writes before it answers. See docs/decisions/0046.
 
 const (
 	// minRoundTrip is the one from which calls overlap. On a shorter one, larger calls save more than the wait costs.
 	minRoundTrip = time.Millisecond
 	// A round trip must also be at least this part of a call with entries. Otherwise, that mostly waits for the disk.
 	minWireShare = 0.2
-	// pipelineWindow is how many calls may be unanswered. Empty ones count, because a handover sends them without a pause.
+	// pipelineWindow is how many calls may be unanswered. Empty ones count, because a handover sends them without a
+	// pause.
 	pipelineWindow = 16
 	// minGap is the shortest pause between two calls. Timers are no more precise.
 	minGap = time.Millisecond
@@ -29,8 +30,9 @@ var (
 	errRefused      = errors.New("the follower has refused a call")
 )
 
-// pipeline wraps the library's pipeline to one follower. The library sends from one goroutine, which also calls Close, and
-// reads the answers in another. After any error, it goes on with single calls from the last entry that was confirmed.
+// pipeline wraps the library's pipeline to one follower. The library sends from one goroutine, which also calls Close,
+// and reads the answers in another. After any error, it goes on with single calls from the last entry that was
+// confirmed.
 //
 // Workaround "stuck pipelines": the library stops reading answers at the first refusal. Its own pipeline then blocks
 // the sender for good, while heartbeats go on. This one ends.
@@ -118,8 +120,8 @@ func (p *pipeline) isIdle() bool   { return p.inFlight.Load() == 0 }
 func (p *pipeline) hasRoom() bool  { return p.inFlight.Load() < pipelineWindow }
 func (p *pipeline) isNeeded() bool { return !p.isSpare.Load() }
 
-// gap returns the time between two calls with entries: about as long as the follower needs for one. With less, calls would
-// queue there, each for a sync of its own. Such a queue counts as well, so it drains.
+// gap returns the time between two calls with entries: about as long as the follower needs for one. With less, calls
+// would queue there, each for a sync of its own. Such a queue counts as well, so it drains.
 func (p progress) gap() time.Duration {
 	roundTrip := p.heartbeats.Get()
 	return max(p.lastWrite-roundTrip, roundTrip/pipelineWindow)
@@ -173,8 +175,8 @@ func (p *pipeline) relay() {
 
 // check records an answer, and returns an error unless it is a success.
 //
-// Workaround "ignored errors": in a pipeline, the library only reads the response, which may be half decoded. So a call that
-// has failed must not say that it has succeeded.
+// Workaround "ignored errors": in a pipeline, the library only reads the response, which may be half decoded. So a call
+// that has failed must not say that it has succeeded.
 func (p *pipeline) check(future raft.AppendFuture) error {
 	err, resp := future.Error(), future.Response()
 	p.t.followers.recordAnswer(p.id, future.Request(), future.Start(), resp, err)

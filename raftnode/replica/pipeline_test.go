@@ -27,7 +27,8 @@ func openPipeline(t *testing.T, log storedLog) (p raft.AppendPipeline, a, b *tes
 // send sends the entries from first to last, and claims that entry 100 is committed.
 func send(p raft.AppendPipeline, first, last uint64) error {
 	args := &raft.AppendEntriesRequest{
-		RPCHeader: headerOf("a"), Term: 1, PrevLogEntry: first - 1, Entries: commands(first, last), LeaderCommitIndex: 100,
+		RPCHeader: headerOf("a"), Term: 1, PrevLogEntry: first - 1, Entries: commands(first, last),
+		LeaderCommitIndex: 100,
 	}
 	_, err := p.AppendEntries(args, &raft.AppendEntriesResponse{})
 	return err
@@ -76,7 +77,7 @@ func TestAPipelineEndsAtTheFirstFailure(t *testing.T) {
 				}
 				sent <- err
 			}()
-			testutil.Eventually(t, "the window is full", func() bool { return p.(*pipeline).inFlight.Load() == pipelineWindow })
+			testutil.Eventually(t, "the window is full", func() bool { return !p.(*pipeline).hasRoom() })
 			rpc, _ := b.nextCall()
 			rpc.RespChan <- answer
 			testutil.Equal(t, "the library sees a success", (<-p.Consumer()).Response().Success, false)

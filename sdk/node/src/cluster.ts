@@ -142,8 +142,8 @@ export class Cluster {
   }
 
   /**
-   * Returns the endpoint for the next request: if possible, the leader of `target`. In an outage, only a node that answers
-   * probes is worth asking.
+   * Returns the endpoint for the next request: if possible, the leader of `target`. In an outage, only a node that
+   * answers probes is worth asking.
    */
   choose(target?: Target): Endpoint {
     if (!this.outage.isOn) return (target && this.leaders.find(target)) || this.#watch.current;
