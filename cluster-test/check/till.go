@@ -45,7 +45,9 @@ type Sale struct {
 	Shadow      bool // its policy is in shadow mode; only for [Till.CheckAdmissions]
 	Banned      bool // the key's override denies it
 	Postings    bool // it was decided in format 5 or later
-	Restores    int  // how many came before it; each begins another cluster time
+	// HidesCredits means that its answer has no balance, as for the refunds that the Go client makes by itself.
+	HidesCredits bool
+	Restores     int // how many came before it; each begins another cluster time
 }
 
 // Listing is a complete answer to GET /v1/usage with window=all.

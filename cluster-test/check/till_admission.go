@@ -153,7 +153,7 @@ func (e *entitlement) add(s *Sale) (_ Kind, what string) {
 		return "", ""
 	}
 	most := e.balance
-	if s.Limits[0].Credits && !s.Off {
+	if s.Limits[0].Credits && !s.Off && !s.HidesCredits {
 		e.balance = s.Answer.Credits
 	}
 	if what == "" && e.balance > most {

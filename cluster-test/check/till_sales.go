@@ -97,6 +97,7 @@ func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 			Off:         set.Off || acts || p.Answer != nil && p.Answer.Source == api.SourceOff,
 			MayOverflow: op.Answer.Overflowed(), HasAlso: p.Op.Budget.Count != 0,
 			Shadow: set.IsShadow(), Banned: set.Action == wire.Deny, Postings: formats.Postings.In(p.Format),
+			HidesCredits: op.Kind == wire.Refund && !p.Op.WantsReceipt,
 		})
 	}
 	return sales

@@ -81,7 +81,7 @@ type Op struct {
 	costs        string // per limit; see [Price]
 	maxWait      int64  // milliseconds that a take may wait
 	mayBePermit  bool   // the reservation may count against a concurrency limit
-	wantsReceipt bool
+	WantsReceipt bool
 	spentAt      int64
 	wantsUsed    bool
 	number       opNumber
@@ -185,7 +185,7 @@ func newOp(in *wire.Op, sets []*LimitSet, caller uint64) Op {
 	op := Op{
 		Kind: in.Kind, Set: noLimits, Key: in.Key, Cost: in.Cost, RequestID: in.RequestID,
 		costs: string(in.Costs), maxWait: in.MaxWaitMS, Overdraw: in.Overdraw, wantsUsed: in.WantsUsed, caller: caller,
-		KeepUsage: in.KeepUsage, Receipt: in.Receipt, wantsReceipt: in.WantsReceipt, spentAt: in.SpentAt,
+		KeepUsage: in.KeepUsage, Receipt: in.Receipt, WantsReceipt: in.WantsReceipt, spentAt: in.SpentAt,
 		skipped: in.Skipped, Priority: in.Priority, Budget: in.Budget, Grant: in.Grant,
 	}
 	if !in.Kind.ActsOnHold() {

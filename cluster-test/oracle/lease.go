@@ -258,7 +258,7 @@ func (m *model) expireLease(h *hold) {
 
 // awaitsReport reports whether h is a lease whose tokens are unconfirmed usage.
 func (h *hold) awaitsReport() bool {
-	return h.kind == wire.Lease && h.op.wantsReceipt && h.set.records() && !h.lapsed
+	return h.kind == wire.Lease && h.op.WantsReceipt && h.set.records() && !h.lapsed
 }
 
 // endLease ends a lease that was not reported. If its report would be usage, it lapses, and waits an hour for that.

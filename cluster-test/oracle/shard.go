@@ -283,7 +283,7 @@ func (s *Shard) agree(p *Place, r result, out outcome) error {
 	hasNoReceipt := p.Op.Kind == wire.Take && !out.believed && (p.Op.maxWait == 0 || !p.Op.Set.hasTurns)
 	if diff == "" && out.verdict.Decided() && hasNoReceipt && r.answer.Receipt != "" {
 		diff = "it has a receipt"
-	} else if diff == "" && out.verdict == Repeated && p.Op.wantsReceipt && r.answer.Receipt != out.first.Answer.Receipt {
+	} else if diff == "" && out.verdict == Repeated && p.Op.WantsReceipt && r.answer.Receipt != out.first.Answer.Receipt {
 		diff = "its receipt is not the first one"
 	}
 	if diff != "" {
