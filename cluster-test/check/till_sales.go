@@ -109,7 +109,7 @@ func (p *place) told(set *oracle.LimitSet) *Op {
 		return new(*o)
 	}
 	a := *cmp.Or(p.Answer, &oracle.Answer{Revision: set.Revision})
-	if set.Action != wire.NoAction {
+	if set.Action != wire.NoAction && p.Op.Kind != wire.Refund { // the answer to a refund shows no deny
 		a.Source = api.SourceOverride
 	}
 	op := &Op{
