@@ -70,19 +70,27 @@ func (c scene) infect(s sickness, nodes ...*node) (cure func()) {
 	}
 }
 
+// busy makes a node report that it uses all its processors.
+func busy(c *raftnode.Config) {
+	withDefaultSnapshots(c)
+	start, processors := time.Now(), time.Duration(runtime.GOMAXPROCS(0))
+	c.CPUTime = func() time.Duration { return time.Since(start) * processors }
+}
+
 func (n *node) warnings() string { return strings.Join(n.health().Warnings(), "\n") }
 
 func TestALeaderThatIsMuchSlowerThanItsPeersHandsOver(t *testing.T) {
 	for name, tc := range map[string]struct {
 		sickness
-		part string
+		part      string
+		configure func(*raftnode.Config)
 	}{
-		"slow syncs":   {syncsOf(50 * time.Millisecond), "disk"},
-		"lost packets": {lostPackets, "network"},
-		"starved":      {starved, "network or processor"},
+		"slow syncs":   {syncsOf(50 * time.Millisecond), "disk", withDefaultSnapshots},
+		"lost packets": {lostPackets, "network", busy},
+		"starved":      {starved, "network or processor", withDefaultSnapshots},
 	} {
 		t.Run(name, func(t *testing.T) {
-			setup{nodes: 3, configure: withDefaultSnapshots}.run(t, func(t *testing.T, c scene) {
+			setup{nodes: 3, configure: tc.configure}.run(t, func(t *testing.T, c scene) {
 				sick, start := c.leaderOf(1), time.Now()
 				cure := c.infect(tc.sickness, sick)
 				defer cure()
@@ -104,11 +112,6 @@ func TestALeaderThatIsMuchSlowerThanItsPeersHandsOver(t *testing.T) {
 }
 
 func TestLeadersStayUnlessOneNodeIsSick(t *testing.T) {
-	busy := func(c *raftnode.Config) {
-		withDefaultSnapshots(c)
-		start, processors := time.Now(), time.Duration(runtime.GOMAXPROCS(0))
-		c.CPUTime = func() time.Duration { return time.Since(start) * processors }
-	}
 	for name, tc := range map[string]struct {
 		sickness
 		everywhere bool

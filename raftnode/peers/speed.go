@@ -21,6 +21,8 @@ const SpeedTick = time.Second
 const (
 	// latePing is far above a round trip between zones, and below TCP's 200 ms for a lost packet.
 	latePing = 40 * time.Millisecond
+	// lostPing is that time. Load alone rarely explains it.
+	lostPing = 200 * time.Millisecond
 	// A write is slow if it takes slowWriteFactor times as long as a peer's, plus slowWriteMargin.
 	slowWriteFactor = 3
 	slowWriteMargin = 15 * time.Millisecond
@@ -80,6 +82,7 @@ type speedometer struct {
 	pings            map[member.ID]pings
 	roundTrips       map[member.ID]time.Duration
 	slowWrites, busy seconds
+	lost             seconds // in which a ping took lostPing
 	penalty          fitness.Penalty
 	leastCommit      time.Duration
 }
@@ -95,15 +98,16 @@ func (p *speedometer) recordPing(id member.ID, took time.Duration) {
 func (p *speedometer) tick(peers map[member.ID]*Speed, write time.Duration, isBusy bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	late := map[member.ID]seconds{}
+	late, hasLost := map[member.ID]seconds{}, false
 	for id := range peers {
+		hasLost = hasLost || p.pings[id].slowest >= lostPing
 		if s := p.own.Late[id].next(p.pings[id].slowest >= latePing); s != 0 {
 			late[id] = s
 		}
 	}
 	p.own.Late, p.own.Write = late, cmp.Or(write, p.own.Write)
 	p.slowWrites = p.slowWrites.next(isSlowWrite(write, peers))
-	p.busy = p.busy.next(isBusy)
+	p.busy, p.lost = p.busy.next(isBusy), p.lost.next(hasLost)
 	p.updateRoundTrips()
 	p.leastCommit = p.estimateCommit(peers)
 	clear(p.pings)
@@ -141,6 +145,7 @@ func isSlowWrite(write time.Duration, peers map[member.ID]*Speed) bool {
 // answersLate reports whether pings from and to this node are often late, while those between its peers are not.
 func (p *speedometer) answersLate(peers map[member.ID]*Speed) bool {
 	excused := p.busy | p.busy<<1 | p.busy>>1 // the nodes' seconds begin at different times
+	excused &^= p.lost
 	lateWith := func(id member.ID, peer *Speed) seconds { return (p.own.Late[id] | peer.Late[p.self]) &^ excused }
 	var bad seconds
 	for id, peer := range peers {
