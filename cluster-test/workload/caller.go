@@ -301,6 +301,15 @@ func (c *Caller) post(withID bool) {
 	}
 }
 
+// outlivesDenial reports whether a request was decided after the wait of its earlier denial. That is then forgotten.
+func outlivesDenial(later, denial *oracle.Answer) bool {
+	if denial.Allowed || denial.RetryAfterMS <= 0 {
+		return false
+	}
+	wait := uint64(denial.RetryAfterMS-1) * 1e6 // it was rounded up
+	return later.Commit.TimeNS > denial.Commit.TimeNS+wait
+}
+
 // postToTwoNodes sends the same request to two nodes at the same time. Both must return the same decision.
 func (c *Caller) postToTwoNodes(op *check.Op) (*oracle.Answer, error) {
 	var answers [2]*oracle.Answer
@@ -323,6 +332,10 @@ func (c *Caller) postToTwoNodes(op *check.Op) (*oracle.Answer, error) {
 		return b, nil
 	case b.Commit.Index == 0:
 		return a, nil
+	case outlivesDenial(a, b):
+		return a, nil
+	case outlivesDenial(b, a):
+		return b, nil
 	case *a.Commit != *b.Commit || a.Allowed != b.Allowed || a.Refunded != b.Refunded:
 		c.w.Errorf("request %s was sent twice and got different answers: %+v at %+v and %+v at %+v",
 			op.RequestID, a, a.Commit, b, b.Commit)
