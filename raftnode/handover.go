@@ -22,11 +22,13 @@ func (n *Node) Transfer(ctx context.Context, groupID uint32, to string) (leader 
 }
 
 // HandOver transfers leadership of all groups away from a node that is about to stop. From then on, it accepts
-// no transfers, and forwards new takes to the new leaders. HandOver returns when this node has handed over
-// all that it can, or when ctx ends. If it is a group's only voter, it serves that group until Close.
+// no transfers, and forwards new takes to the new leaders. HandOver returns when this node has handed over all that it
+// can and the others follow the new leaders, or when ctx ends. If it is a group's only voter, it serves that group until
+// Close.
 func (n *Node) HandOver(ctx context.Context) error {
 	n.leadershipBlocks.Add(1)
 	n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
+	defer n.awaitFollowers(ctx)
 	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
 		led, stuck = n.groups.TryHandOver(ctx)
@@ -39,6 +41,26 @@ func (n *Node) HandOver(ctx context.Context) error {
 		return fmt.Errorf("no other healthy node can lead %d shards", led)
 	}
 	return nil
+}
+
+// followTimeout is how long a node that stops waits for the others to follow the new leaders. A voter needs eight syncs
+// for a new term and a vote, so it covers syncs of half a second.
+const followTimeout = 5 * time.Second
+
+// awaitFollowers waits until each voter that keeps up knows the new leaders. One with a slow disk answers no heartbeat
+// while it writes its vote. If this node stopped meanwhile, a new leader would lose its majority and step down.
+func (n *Node) awaitFollowers(ctx context.Context) {
+	poll.Within(ctx, followTimeout, 20*time.Millisecond, func() bool {
+		isSettled := true
+		for _, m := range n.peers.Others() {
+			isVoting := func(g *group.Group) bool { return g.HasYetToFollow(m.ID) }
+			if n.peers.CanCall(m.ID) && slices.ContainsFunc(n.groups.All(), isVoting) {
+				_, _ = n.peers.Ask(ctx, m)
+				isSettled = isSettled && !slices.ContainsFunc(n.groups.All(), isVoting)
+			}
+		}
+		return isSettled
+	})
 }
 
 // Drain is HandOver for a node that keeps running. Until it restarts, the node answers, forwards

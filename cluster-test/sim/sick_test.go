@@ -180,3 +180,22 @@ func TestAFarNodeHidesNoSlowDisk(t *testing.T) {
 		c.await("the leader hands over", func() bool { return c.leaderOf(1) != leader })
 	})
 }
+
+func TestALeaderCanStopWhileAFollowerHasVerySlowSyncs(t *testing.T) {
+	setup{nodes: 3, configure: withDefaultSnapshots}.run(t, func(t *testing.T, c scene) {
+		leader := c.leaderOf(1)
+		slow := without(c.nodes, leader, c.leaderOf(0))[0]
+		good := without(c.nodes, leader, slow)[0]
+		defer c.infect(syncsOf(200*time.Millisecond), slow)()
+		time.Sleep(20 * time.Second)
+
+		tk := c.overHTTP("HTTP at the good follower", good)
+		l := c.startLoad(tk)
+		term := good.group(1).Replica.Term()
+		testutil.Must(t, leader.terminate())
+		time.Sleep(10 * time.Second)
+		l.stop()
+		testutil.Equal(t, "the elections", good.group(1).Replica.Term()-term, 1)
+		c.checkTakes(tk, time.Second)
+	})
+}

@@ -130,3 +130,11 @@ func (g *Group) isPinned() bool {
 	until := g.pinnedUntil.Load()
 	return until != nil && time.Now().Before(*until)
 }
+
+// HasYetToFollow reports whether another voter keeps up, but didn't know the group's latest leader in its last status.
+func (g *Group) HasYetToFollow(id member.ID) bool {
+	s, _ := g.peers.Status(id)
+	r, _ := s.Replica(g.ID)
+	isFollowing := r.Term >= g.Replica.Term() && r.Leader != ""
+	return g.Replica.IsVoter(id) && s.CanStore(g.ID) && !isFollowing
+}
