@@ -130,7 +130,7 @@ func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens
 		p.settlement.Charges[i] += tokens
 	}
 	if posting.Beyond > 0 && b.DrawsOnCredits(i) {
-		p.postWithWallet(row.key, b, mt, &posting)
+		p.followRow(row, p.postWithWallet(row.key, b, mt, &posting))
 		return
 	}
 	if posting.Beyond > 0 && s.IsBilled(i) {
@@ -139,7 +139,17 @@ func (p poster) postExtra(b *bucket.Bucket, h *bucket.Hold, row *holdRow, tokens
 		}
 		p.settlement.Charges[i] -= posting.Beyond - posting.Borrowed.Tokens
 	}
-	p.ledger.Post(row.key, mt, b.At.Wall, &posting)
+	mark, _ := p.ledger.Post(row.key, mt, b.At.Wall, &posting)
+	p.followRow(row, mark)
+}
+
+// followRow gives a reservation the mark of the row that has its extra cost. That is a new row if refunds had emptied
+// the old one before its window ended. After a reset or an import, the old mark stays, because the estimate is erased.
+func (p poster) followRow(row *holdRow, mark meter.Mark) {
+	isMoved := row.mark.Number != 0 && row.mark.Number != mark.Number
+	if isMoved && formats.CommitsInNewRows.In(p.store.Format) && !p.ledger.WasSet(row.key, row.meter, row.at) {
+		row.mark = mark
+	}
 }
 
 // hasLostLimit reports whether an edit of the policy has renamed or removed the limit of a reservation's meter. An override would

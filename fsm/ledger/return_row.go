@@ -41,6 +41,12 @@ func (l *Ledger) rowFor(k *Key, m *meter.Meter, now int64, f *Refund) (record, f
 	return record{}, wasPurged
 }
 
+// WasSet reports whether a reset or an import has set the row that contains a time of day.
+func (l *Ledger) WasSet(k Key, m *meter.Meter, at int64) bool {
+	r := l.findMarked(&k, m, at, 0)
+	return r.label != nil && r.origin().WasSet()
+}
+
 // WasSetAfterRow reports whether a reset or an import has set a key's current row, and a time of day belongs to an earlier one. The
 // level then lacks its tokens, even if its window has that time.
 func (l *Ledger) WasSetAfterRow(k Key, m *meter.Meter, at, now int64) bool {

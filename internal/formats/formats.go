@@ -156,6 +156,8 @@ const (
 const (
 	// UnixReset: a policy's headers can have x-ratelimit-unix.
 	UnixReset Rule = 7
+	// CommitsInNewRows: if the row of a reservation is gone, the receipt of its commit names the row that has the extra cost.
+	CommitsInNewRows Rule = 7
 )
 
 // In reports whether a format has the rule.

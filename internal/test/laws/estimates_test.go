@@ -231,3 +231,19 @@ func TestWarningsCountWhatWasCommitted(t *testing.T) {
 		},
 	}.run(t)
 }
+
+func TestACommitCanBeRefundedAfterItsRowWasDropped(t *testing.T) {
+	cases{
+		"because a refund had emptied it": func(a account) {
+			a.putPolicy(limits(bill(1000)))
+			open := a.reserve(100)
+			a.refund("cost", 100)
+			a.advance(window)
+			a.take(7)
+			receipt := a.commit(open, 300)
+			a.wantRows(row{included: 200}, row{window: 1, included: 7})
+			a.refund("receipt", receipt)
+			a.wantRows(row{window: 1, included: 7})
+		},
+	}.run(t)
+}
