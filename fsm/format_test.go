@@ -60,6 +60,8 @@ var recordedLogs = map[string]struct {
 	"format6_until.bin":   {6, recordUntil},
 	"format6_turns.bin":   {6, recordTurns},
 	"format6_upgrade.bin": {5, recordUpgrade},
+	"format7.bin":         {7, recordRandomEntries},
+	"format7_turns.bin":   {7, recordTurns},
 	"format7_upgrade.bin": {6, recordUpgrade},
 }
 

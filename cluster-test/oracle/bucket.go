@@ -19,8 +19,9 @@ type bucket struct {
 	turns  []turn   // in order; never changed in place
 
 	// [model.current] sets these. A stored bucket doesn't have them.
-	name  BucketName
-	holds []*hold // including expired ones that are not settled yet
+	name   BucketName
+	format byte    // of the log
+	holds  []*hold // including expired ones that are not settled yet
 
 	blockedFor uint64 // nanoseconds, for the key of the current operation
 	priority   bool   // of that operation
@@ -41,6 +42,7 @@ func fresh(s *LimitSet, at instant) *bucket {
 
 func (b *bucket) clone() *bucket {
 	c := &bucket{set: b.set, at: b.at, levels: make([]*level, len(b.levels)), name: b.name, holds: b.holds, turns: b.turns}
+	c.format = b.format
 	for i, v := range b.levels {
 		c.levels[i] = v.clone()
 	}

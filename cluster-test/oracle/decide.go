@@ -63,11 +63,11 @@ func (b *bucket) overdraw(cost Price) (over bool) {
 	over = !b.admits(cost)
 	for i := 0; over && i < len(b.levels); i++ {
 		l := &b.set.Limits[i]
-		floor := max(-l.Burst, l.Burst-maxNumber)
+		room := b.creditOf(i)
 		if l.Algorithm == wire.FixedWindow {
-			floor = 0
+			room = b.left(i)
 		}
-		if room := b.left(i) - floor; room > 0 && cost.Of(l) > 0 {
+		if room > 0 && cost.Of(l) > 0 {
 			l.spend(b.levels[i], b.at, min(cost.Of(l), room), 0)
 		}
 	}

@@ -361,10 +361,15 @@ func (b *bucket) credit() int64 {
 	return least
 }
 
-// creditOf returns how much can be charged to limit i.
+// creditOf returns how much can be charged to limit i. From format 7 on, its debt counts as of the last turn.
 func (b *bucket) creditOf(i int) int64 {
-	l := &b.set.Limits[i]
-	return max(0, b.left(i)-max(-l.Burst, l.Burst-maxNumber))
+	l, left := &b.set.Limits[i], b.left(i)
+	if n := len(b.turns); n > 0 && b.turns[n-1].at > b.at.now && b.format >= 7 && b.followsTurns(i) && l.hasTokens() {
+		later, end := b.levels[i].clone(), b.at.to(b.turns[n-1].at)
+		l.advance(later, b.at.now, end, 0)
+		left = max(left, l.left(later, end))
+	}
+	return max(0, min(left+l.Burst, b.left(i)-(l.Burst-maxNumber)))
 }
 
 // undoLimit returns tokens of a hold to limit i, and reports how many it accepted. A token bucket accepts them up

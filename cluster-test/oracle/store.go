@@ -122,7 +122,7 @@ func (m *model) current(name BucketName, s *LimitSet) *bucket {
 		b = stored.clone()
 		b.upgrade(m.format)
 	}
-	b.name, b.holds = name, m.holds.byBucket[name]
+	b.name, b.holds, b.format = name, m.holds.byBucket[name], m.format
 	if m.buckets[name] == nil && m.unpark(b, nil) {
 		b.revived, b.edited, b.renumbered = true, true, true
 	}

@@ -209,9 +209,9 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 }
 
 // Overdraw charges a denied take, up to a debt of one burst. A fixed window stops at zero, so that the next one
-// starts full.
-func (l *Limit) Overdraw(v *Level, at Moment, cost int64) {
-	most := l.MaxCharge(v, at.Stamp)
+// starts full. queuedFor is as for [Limit.MaxChargeAfter].
+func (l *Limit) Overdraw(v *Level, at Moment, cost int64, queuedFor uint64) {
+	most := l.MaxChargeAfter(v, at, queuedFor)
 	if l.Algorithm == wire.FixedWindow {
 		most = max(0, v.Tokens)
 	}
@@ -293,6 +293,19 @@ func (l *Limit) counts(chargedAt uint64, at Moment) bool {
 // level can store, whichever is smaller.
 func (l *Limit) MaxCharge(v *Level, now uint64) int64 {
 	return max(0, l.Left(v, now)-max(-l.Burst, l.Burst-MaxBurst))
+}
+
+// MaxChargeAfter is like [Limit.MaxCharge] for a level whose last turn comes in queuedFor nanoseconds. Only what it will
+// still owe then counts as debt.
+func (l *Limit) MaxChargeAfter(v *Level, at Moment, queuedFor uint64) int64 {
+	most := l.MaxCharge(v, at.Stamp)
+	if queuedFor == 0 {
+		return most
+	}
+	later, end := *v, at.ShiftTo(at.Stamp+queuedFor)
+	l.Advance(&later, at.Stamp, end, 0)
+	storable := l.Left(v, at.Stamp) - (l.Burst - MaxBurst)
+	return max(most, min(storable, l.MaxCharge(&later, end.Stamp)))
 }
 
 // InBounds reports whether the arithmetic of this package can handle l.

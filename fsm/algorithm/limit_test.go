@@ -122,7 +122,7 @@ func TestOverdrawingLeavesADebtOfAtMostOneBurst(t *testing.T) {
 		{"a weighted window", weighted, 99, -10, 15.5 * second}, // then 45% of 20 tokens count
 	} {
 		level := tt.limit.Fresh(Moment{})
-		tt.limit.Overdraw(&level, Moment{}, tt.cost)
+		tt.limit.Overdraw(&level, Moment{}, tt.cost, 0)
 		testutil.Equal(t, tt.name+": tokens left", tt.limit.Left(&level, 0), tt.wantLeft)
 		testutil.Equal(t, tt.name+": the wait", tt.limit.Wait(&level, Moment{}, 1, 0), tt.wantWait)
 	}

@@ -1,6 +1,7 @@
 package algorithm
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/rlstore/rlstore/internal/tokenmath"
@@ -89,24 +90,41 @@ func (l *Limit) ReturnTurn(v *Level, tokens int64, turn uint64) (given int64) {
 	return given
 }
 
-// MayReturn reports whether a turn's tokens can go back to the level although others wait after it. That must not let a new take
-// exceed the limit together with them. later yields their times and tokens, the last one first.
-func (l *Limit) MayReturn(v Level, at Moment, tokens int64, turn uint64, later func(yield func(uint64, int64) bool)) bool {
+// SpareTokens returns how many of a turn's tokens can go back to the level although others wait after it. That must not
+// let a new take exceed the limit together with them. later yields their times and tokens, the last one first.
+func (l *Limit) SpareTokens(v Level, at Moment, tokens int64, turn uint64, later iter.Seq2[uint64, int64]) int64 {
+	allIf := func(isSafe bool) int64 {
+		if isSafe {
+			return tokens
+		}
+		return 0
+	}
 	for laterTurn, laterTokens := range later {
 		switch {
 		case laterTokens == 0:
 		case l.Algorithm == wire.FixedWindow: // the level would give them to its last window
-			return l.isSameWindow(at, turn, laterTurn)
+			return allIf(l.isSameWindow(at, turn, laterTurn))
 		case l.isLong: // always right, but of no use to a new take if they stop counting before it
-			return int64(turn-at.Stamp) <= 0 || laterTurn-turn < l.Per
-		default: // without this turn, the bucket must not have been full at a later one
+			return allIf(int64(turn-at.Stamp) <= 0 || laterTurn-turn < l.Per)
+		default: // with these tokens, the bucket must not be full before a later turn
 			v.Tokens += laterTokens
-			if l.untilTokens(&v, l.Burst-tokens) < laterTurn-at.Stamp {
-				return false
+			if tokens = min(tokens, l.roomUntil(v, laterTurn-at.Stamp)); tokens == 0 {
+				return 0
 			}
 		}
 	}
-	return true
+	return tokens
+}
+
+// roomUntil returns how many tokens a token bucket can get without being full before wait has passed.
+func (l *Limit) roomUntil(v Level, wait uint64) int64 {
+	if wait == 0 {
+		return MaxBurst
+	}
+	if v.Tokens < l.Burst && l.Rate > 0 {
+		l.refill(&v, wait-1)
+	}
+	return max(0, l.Burst-v.Tokens-1)
 }
 
 // EndQueueAt tells a sliding window that no take waits beyond a time. See [postponeOne] for why it may have later tokens.

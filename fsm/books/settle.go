@@ -57,6 +57,7 @@ func (p poster) Settle(h *bucket.Hold, final bucket.Price) (wire.HoldResult, wir
 		rows = p.rowsOfHold(h, b.Set)
 		p.settleRows(b, h, final, rows)
 		p.settleParked(b, h, final)
+		b.QueuedFor = p.QueuedFor(b)
 		b.SettleReservation(h, final, bucket.Returned{}, settlement)
 		if settlement.Changed || rows != nil || h.Set.Warnings != nil && !h.Uncharged {
 			p.Save(b)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -26,6 +27,15 @@ func (bk *Books) queueOf(b *bucket.Bucket) *ledger.Queue {
 		return nil
 	}
 	return bk.ledger.Queue(keyOfBucket(b))
+}
+
+// QueuedFor returns the nanoseconds until the last turn of b, or 0. See [bucket.Bucket.QueuedFor].
+func (bk *Books) QueuedFor(b *bucket.Bucket) uint64 {
+	q := bk.queueOf(b)
+	if q == nil || !formats.ChargesAmongTurns.In(bk.store.Format) {
+		return 0
+	}
+	return max(q.Turns()[len(q.Turns())-1].At, b.At.Stamp) - b.At.Stamp
 }
 
 func priceOf(t *ledger.Turn) bucket.Price { return bucket.Price{Cost: t.Cost, Named: t.Costs} }
@@ -167,27 +177,33 @@ func (bk *Books) freeTurnOf(b *bucket.Bucket, u *undo, given *bucket.PerLimit) (
 		index = -1
 	}
 	var held bucket.PerLimit
+	isExact := formats.ChargesAmongTurns.In(bk.store.Format)
 	for i, name := range b.Set.Names {
 		if !b.Set.FollowsTurns(i) {
 			continue
 		}
 		done |= 1 << i
 		tokens := u.ofLimit(name)
-		switch {
-		case index >= 0:
+		if index >= 0 {
 			given[i], held[i] = given[i]+tokens, tokens
-		case mayReturn(b, i, q.Turns()[firstAfter(q, at, b):], tokens, at):
-			given[i] += b.UndoChargeAt(i, tokens, wall)
+			continue
+		}
+		spare := spareTokens(b, i, q.Turns()[firstAfter(q, at, b):], tokens, at)
+		if spare == tokens || spare > 0 && isExact {
+			given[i] += b.UndoChargeAt(i, spare, wall)
 		}
 	}
 	if index >= 0 {
 		turn := q.Turns()[index]
 		q.Set(index, ledger.Turn{At: turn.At, Costs: b.Set.CostsOf(&held), Skipped: turn.Skipped, IsFree: true})
-		release(b, q, index, true)
+		release(b, q, index, u.turnFromEnd <= maxCheckedTurns || !isExact)
 		shorten(b, q)
 	}
 	return done
 }
+
+// maxCheckedTurns bounds the work for one abandoned turn. Further from the end, its tokens stay in it for the next take.
+const maxCheckedTurns = 256
 
 // firstAfter returns the index of the first turn after a cluster time, which may be from before 0.
 func firstAfter(q *ledger.Queue, at uint64, b *bucket.Bucket) int {
@@ -207,9 +223,9 @@ func isWhole(t *ledger.Turn, u *undo) bool {
 	return t.Cost == u.Cost && u.after.Cost == u.Cost && (t.Costs == "") == (u.Costs == "")
 }
 
-// mayReturn calls [algorithm.Limit.MayReturn] for limit i.
-func mayReturn(b *bucket.Bucket, i int, later []ledger.Turn, tokens int64, at uint64) bool {
-	return b.Set.Limits[i].MayReturn(b.Levels[i], b.At, tokens, at, func(yield func(uint64, int64) bool) {
+// spareTokens calls [algorithm.Limit.SpareTokens] for limit i.
+func spareTokens(b *bucket.Bucket, i int, later []ledger.Turn, tokens int64, at uint64) int64 {
+	return b.Set.Limits[i].SpareTokens(b.Levels[i], b.At, tokens, at, func(yield func(uint64, int64) bool) {
 		for k := range slices.Backward(later) {
 			if !yield(later[k].At, priceOf(&later[k]).ForLimit(b.Set, i)) {
 				return
@@ -230,7 +246,7 @@ func release(b *bucket.Bucket, q *ledger.Queue, index int, checksBuckets bool) {
 		isChecked := checksBuckets || s.Limits[i].Algorithm.Traits().Window
 		switch {
 		case held[i] == 0 || !s.FollowsTurns(i):
-		case isChecked && mayReturn(b, i, q.Turns()[index+1:], held[i], turn.At):
+		case isChecked && spareTokens(b, i, q.Turns()[index+1:], held[i], turn.At) == held[i]:
 			safe |= 1 << i
 		default:
 			unsafe |= 1 << i

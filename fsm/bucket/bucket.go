@@ -27,6 +27,9 @@ type Bucket struct {
 
 	Credits Credits
 
+	// QueuedFor is the nanoseconds until its last turn. Only an overdraw and a commit need it, so only they set it.
+	QueuedFor uint64
+
 	// The live permits, sorted by expiry, if the set has a concurrency limit. Aliases the index of holds.
 	permits []*Hold
 
@@ -55,7 +58,15 @@ type Change struct {
 // Begin sets b's limits and time, and detaches its leases. The caller must set the levels.
 func (b *Bucket) Begin(e Edition, stamp uint64) {
 	b.Edition, b.At.Stamp = e, stamp
-	b.leases, b.leasedTokens = nil, 0
+	b.leases, b.leasedTokens, b.QueuedFor = nil, 0, 0
+}
+
+// queuedFor returns QueuedFor if the turns account for the level of limit i.
+func (b *Bucket) queuedFor(i int) uint64 {
+	if b.Set.FollowsTurns(i) {
+		return b.QueuedFor
+	}
+	return 0
 }
 
 // CopyFrom makes b a copy of another bucket. It is much faster than an assignment, because it skips the unused levels.
@@ -63,7 +74,7 @@ func (b *Bucket) CopyFrom(other *Bucket) {
 	b.Key, b.Place, b.Edition, b.At = other.Key, other.Place, other.Edition, other.At
 	b.Edit, b.MetersEdited, b.Revived, b.DebtFell = other.Edit, other.MetersEdited, other.Revived, other.DebtFell
 	b.Ended, b.Credits, b.permits = other.Ended, other.Credits, other.permits
-	b.leases, b.leasedTokens = other.leases, other.leasedTokens
+	b.leases, b.leasedTokens, b.QueuedFor = other.leases, other.leasedTokens, other.QueuedFor
 	copy(b.Levels[:], other.Levels[:len(other.Set.Limits)])
 }
 

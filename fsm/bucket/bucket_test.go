@@ -14,7 +14,7 @@ func TestCopyFromCopiesEveryField(t *testing.T) {
 	b := newBucket(limits(tokens("a", 10), tokens("b", 20)))
 	b.Key, b.Place.Found, b.At.Wall, b.Credits.Debt = "k", true, 1, 1
 	b.Edit, b.MetersEdited, b.Revived, b.DebtFell = Edited, true, true, true
-	b.Ended = new(Bucket)
+	b.Ended, b.QueuedFor = new(Bucket), 1
 	b.permits, b.leases, b.leasedTokens = []*Hold{{}}, []*Hold{{}, {}}, 1
 	for field, value := range reflect.ValueOf(*b).Fields() {
 		if value.IsZero() {

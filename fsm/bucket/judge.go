@@ -253,7 +253,7 @@ func (b *Bucket) overdrawLimit(i int, tokens int64) {
 	case b.DrawsOnCredits(i):
 		b.Spend(tokens)
 	default:
-		b.Set.Limits[i].Overdraw(&b.Levels[i], b.At, tokens)
+		b.Set.Limits[i].Overdraw(&b.Levels[i], b.At, tokens, b.queuedFor(i))
 	}
 }
 

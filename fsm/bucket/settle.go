@@ -174,7 +174,7 @@ func (b *Bucket) undoHold(i int, tokens int64, h *Hold) (given int64) {
 // concurrency limit has no tokens, so it accepts any number.
 func (b *Bucket) chargeCapped(i int, tokens int64) (charged int64) {
 	if l := &b.Set.Limits[i]; !l.CountsPermits() {
-		tokens = min(tokens, l.MaxCharge(&b.Levels[i], b.At.Stamp))
+		tokens = min(tokens, l.MaxChargeAfter(&b.Levels[i], b.At, b.queuedFor(i)))
 		l.Charge(&b.Levels[i], b.At, tokens, 0)
 	}
 	return tokens
@@ -186,7 +186,7 @@ func (b *Bucket) maxCharge() int64 {
 	least := int64(api.MaxCost)
 	for i := range b.Set.Limits {
 		if b.Set.enforcesTokens(i) && !b.DrawsOnCredits(i) && !b.Set.Billed.Has(i) {
-			least = min(least, b.Set.Limits[i].MaxCharge(&b.Levels[i], b.At.Stamp))
+			least = min(least, b.Set.Limits[i].MaxChargeAfter(&b.Levels[i], b.At, b.queuedFor(i)))
 		}
 	}
 	return least

@@ -125,6 +125,9 @@ func (r *request) draftFor(op *bucket.Op) *draft {
 	d := r.drafts.spare()
 	blockedFor, isOverflow := r.chooseBucket(&d.Bucket, op, (*books.Books).Load)
 	d.blockedFor, d.pausedFor = blockedFor, r.Books.PausedFor(op, d.Set)
+	if op.Overdraw {
+		d.QueuedFor = r.Books.QueuedFor(&d.Bucket)
+	}
 	if isOverflow {
 		r.countOverflow(op)
 	}

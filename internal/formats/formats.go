@@ -158,6 +158,8 @@ const (
 	UnixReset Rule = 7
 	// CommitsInNewRows: if the row of a reservation is gone, the receipt of its commit names the row that has the extra cost.
 	CommitsInNewRows Rule = 7
+	// ChargesAmongTurns: while takes wait, a refund returns what no turn needs, and the turns don't count as debt.
+	ChargesAmongTurns Rule = 7
 )
 
 // In reports whether a format has the rule.

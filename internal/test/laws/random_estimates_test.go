@@ -30,9 +30,7 @@ func (s *seller) serveNothing() {
 			if c.product.credits {
 				wallet = c.credits()
 			}
-			if text += describe(c.rows(), wallet) + "\n"; !c.isWaiting() { // a bucket keeps what a turn needs
-				text += asJSON(c.left()) + " left\n"
-			}
+			text += describe(c.rows(), wallet) + "\n" + asJSON(c.left()) + " left\n"
 		}
 		return text
 	}

@@ -55,8 +55,6 @@ type customer struct {
 	grantIDs []string
 	wasReset bool // or imported
 
-	waitsUntil time.Time // when the last wait of its takes ends
-
 	told             map[int]*tally // by window
 	hasUnclearWindow bool           // a take has waited for another window, although the key's allowance had no say in that
 	books            string         // as last logged
@@ -211,8 +209,6 @@ func (s *seller) changePlanOfPrefix() {
 	}
 }
 
-func (c *customer) isWaiting() bool { return c.waitsUntil.After(c.now) }
-
 func (c *customer) isCounted() bool {
 	return c.kind != "allow" && c.kind != "deny" && c.product.enforcement != "off"
 }
@@ -271,9 +267,6 @@ func (s *seller) request(sale *sale, fields ...any) object {
 // post notes that a sale was served after a wait.
 func (s *seller) post(sale *sale, wait time.Duration) {
 	for _, c := range sale.customers {
-		if end := s.now.Add(wait); end.After(c.waitsUntil) {
-			c.waitsUntil = end
-		}
 		now, later := c.tally(s.now), c.tally(s.now.Add(wait))
 		switch {
 		case !c.isCounted():
@@ -431,7 +424,7 @@ func (s *seller) refund() {
 	switch {
 	case sale.hasCosts:
 		send()
-	case s.variant.refundsInParts && !slices.ContainsFunc(sale.customers, (*customer).isWaiting): // a bucket keeps what a turn needs
+	case s.variant.refundsInParts:
 		for rest := tokens; rest > 0; rest -= (rest + 2) / 3 {
 			send("cost", (rest+2)/3)
 		}

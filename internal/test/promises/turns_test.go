@@ -347,3 +347,46 @@ func TestAPauseDeniesAndChangesNothingElse(t *testing.T) {
 	w.setPolicy(api.Policy{Limits: []api.Limit{limit(bucket, 10, day)}, Mode: api.ModeLeased})
 	testutil.Contains(t, "a pause in leased mode", fmt.Sprint(w.c.Pause(t.Context(), "p", "k", time.Second)), "not in strict mode")
 }
+
+func TestARefundReturnsWhatNoTurnNeeds(t *testing.T) {
+	for _, parts := range []int64{1, 3} {
+		w := newWorld(t)
+		w.setLimits(api.Limit{Rate: 100, Per: api.Duration(time.Second), Burst: 4000})
+		estimate := w.wait("k", 4000)
+		first := w.wait("k", 2000)
+		var refunded int64
+		for range parts {
+			r, err := w.c.RefundN(t.Context(), "p", "k", 3000/parts, client.Receipt(estimate.Receipt))
+			testutil.Must(t, err)
+			refunded += r.Refunded
+		}
+		testutil.Equal(t, "the refund", refunded, 2000)
+		testutil.Equal(t, "the turn for a whole burst", w.wait("k", 4000).at.Sub(first.at), 20*time.Second)
+	}
+}
+
+func TestWorkThatIsDoneDelaysTheNextTurnHoweverManyWait(t *testing.T) {
+	for _, algorithm := range []string{bucket, sliding} {
+		for _, waiters := range []int{1, 8} {
+			w := newWorld(t)
+			w.setLimits(limit(algorithm, 2000, 20*time.Second))
+			reservation, err := w.c.Reserve(t.Context(), "p", "commit", 2000)
+			testutil.Must(t, err)
+			w.mustPass("overdraw", 2000)
+			var last waiter
+			for range waiters {
+				w.wait("overdraw", 500)
+				last = w.wait("commit", 500)
+			}
+			w.take("overdraw", 2000, client.Overdraw())
+			_, err = reservation.Commit(t.Context(), 4000)
+			testutil.Must(t, err)
+
+			want := map[string]time.Duration{bucket: 25 * time.Second, sliding: 20 * time.Second}[algorithm]
+			for _, key := range []string{"overdraw", "commit"} {
+				what := fmt.Sprintf("%s, %s, %d waiters: the next turn", algorithm, key, waiters)
+				testutil.Equal(t, what, w.wait(key, 500).at.Sub(last.at), want)
+			}
+		}
+	}
+}
