@@ -204,7 +204,7 @@ sdk: ## lint and test the packages for Node.js and Python
 	$(TEST) -count 1 -timeout 20m -skip '^$(PROVIDER_TEST)$$' $(SDK)
 
 # Its calls must be on time, so nothing else may run.
-PROVIDER_TEST = TestWorkersShareAProvider
+PROVIDER_TEST = TestWorkersShareA(Provider|Model)
 .PHONY: provider
 provider: ## let workers in three languages share a strict provider
 	$(TEST) -count 1 -run '^$(PROVIDER_TEST)$$' $(SDK)

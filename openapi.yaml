@@ -1423,6 +1423,16 @@ components:
         receipt: {$ref: "#/components/schemas/Receipt"}
         headers: {type: object, additionalProperties: {type: string}, description: "only with X-Rlstore-Headers: the headers that middleware should send"}
         tightest: {$ref: "#/components/schemas/TightestLimit"}
+        refills: {type: array, items: {$ref: "#/components/schemas/Refill"}, description: "only with a wait: the limits of the take's own budget that only time can refill"}
+    Refill:
+      description: "How fast a limit refills, so that a client can tell how long its backlog will take"
+      type: object
+      additionalProperties: false
+      required: [name, limit, window_ms]
+      properties:
+        name: {type: string}
+        limit: {type: integer, minimum: 1}
+        window_ms: {type: integer, minimum: 0, description: "the time in which it gains that many tokens, rounded down"}
     TightestLimit:
       description: "Only with X-Rlstore-Headers: what the X-RateLimit headers say, or would say if the policy asked for them"
       type: object

@@ -165,10 +165,20 @@ type Decision struct {
 	// receipts.
 	Receipt string `json:"receipt,omitempty"`
 
+	// Refills lets a client with a backlog tell how long that will take. Only a take with a wait has them.
+	Refills []Refill `json:"refills,omitempty"`
+
 	// Headers are what middleware should send to its own caller. Only a request with [HeaderHeaders] gets them.
 	Headers map[string]string `json:"headers,omitempty"`
 	// Tightest comes with Headers, if they describe a limit.
 	Tightest *TightestLimit `json:"tightest,omitempty"`
+}
+
+// Refill describes one of the limits that can deny a take, in the take's own budget.
+type Refill struct {
+	Name     string `json:"name"`
+	Limit    int64  `json:"limit"`
+	WindowMS int64  `json:"window_ms"` // the time in which it gains Limit tokens, rounded down
 }
 
 // TightestLimit is what the X-RateLimit headers say about a decision, or would say if its policy asked for them.

@@ -62,7 +62,7 @@ func (c *Client) finishAbandoned(call *storeCall) {
 	case item.Kind == wire.Reserve:
 		_, err = c.submitOp(ctx, "", wire.Op{Kind: wire.CancelReservation, Hold: &wire.HoldArgs{ID: call.hold.ID}})
 	case item.Kind == wire.Acquire:
-		permit := Permit{Decision: d, c: c, id: call.hold.ID, line: lineNameOf(item)}
+		permit := Permit{Decision: d, c: c, id: call.hold.ID, line: lineOf(item)}
 		err = errors.Join(permit.Release(ctx), c.refundLate(ctx, d, sent))
 	case d.Receipt != "" || item.Refundable:
 		err = c.refundLate(ctx, d, sent)

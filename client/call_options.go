@@ -21,7 +21,7 @@ func RequestID(id string) TakeOption { return func(item *batcher.Item) { item.Re
 // MaxWait allows a take to reserve tokens that the bucket will have within d. They are charged
 // now, and [Decision.Wait] says how long to wait before using them. This way, callers are served in turn, and
 // each asks only once. d is rounded down to milliseconds and is at most a day. [Client.TakeAndWait] also does the
-// waiting. For a permit, see [Client.Acquire].
+// waiting. [Client.Reserve] and [Client.Acquire] sleep for up to d.
 //
 // If the tokens are not there yet, the store decides, even if the policy is soft. The store may not yet know
 // what clients have spent since their last sync, so the limit can be exceeded by that amount.

@@ -18,7 +18,7 @@ const maxPolicyName = 139
 func checkItem(item *batcher.Item) error {
 	switch err := item.Check(); {
 	case item.MaxWaitMS != 0 && item.Kind != wire.Take:
-		return invalidRequest("MaxWait is only for takes and permits")
+		return invalidRequest("MaxWait is only for takes, reservations and permits")
 	case item.Hold != nil && !item.Kind.MakesHold() && !item.Kind.ActsOnHold():
 		return invalidRequest("TTL and CancelOnExpiry are only for reservations and permits")
 	case item.Receipt != "" && item.Kind != wire.Refund:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client/internal/directory"
+	"github.com/rlstore/rlstore/client/internal/line"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
@@ -19,17 +20,16 @@ import (
 // Client talks to an rlstore cluster. It is safe for concurrent use; create one per process.
 type Client struct {
 	config
-	tasks       *background.Group // its context ends with Close
-	transport   *transport.Transport
-	dir         *directory.Directory
-	senders     *batcher.Senders
-	memory      *membucket.Table // leases, soft buckets and local buckets
-	actions     recentActions
-	freezes     breaker.Freezes
-	sleepers    *sleepers
-	abandoned   abandonedCalls
-	permitLines permitLines
-	closed      atomic.Bool // Close has begun, so no more calls may start
+	tasks     *background.Group // its context ends with Close
+	transport *transport.Transport
+	dir       *directory.Directory
+	senders   *batcher.Senders
+	memory    *membucket.Table // leases, soft buckets and local buckets
+	actions   recentActions
+	freezes   breaker.Freezes
+	lines     *line.Lines[Decision]
+	abandoned abandonedCalls
+	closed    atomic.Bool // Close has begun, so no more calls may start
 
 	watching atomic.Bool // see [Client.watchUnenforced]
 
@@ -39,7 +39,7 @@ type Client struct {
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such
 // as http://127.0.0.1:8101 or just 127.0.0.1:8101; the client finds the others. New does not use the network.
 func New(endpoints []string, opts ...Option) (*Client, error) {
-	c := &Client{config: config{timeout: defaultTimeout}, tasks: background.NewGroup(), sleepers: newSleepers()}
+	c := &Client{config: config{timeout: defaultTimeout}, tasks: background.NewGroup(), lines: line.New[Decision]()}
 	for _, o := range opts {
 		o(&c.config)
 	}
@@ -113,7 +113,8 @@ const (
 func (c *Client) Close() error {
 	// A key's last request may have to wait for the one before it, and then for a new connection.
 	travel := (1 + transport.ColdTrips) * c.dir.LongestRoundTrip()
-	c.sleepers.close(min(closeTimeout, c.timeout) + travel)
+	c.lines.Close()
+	waitAtMost(&c.lines.Calls, min(closeTimeout, c.timeout)+travel)
 	c.abandoned.close(min(closeUsageTimeout, c.timeout) + travel)
 	if c.closed.Swap(true) {
 		return nil

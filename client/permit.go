@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/line"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -23,7 +24,7 @@ type Permit struct {
 	c    *Client
 	id   wire.HoldID
 	ttl  time.Duration
-	line lineName
+	line line.Name
 
 	renewing chan struct{} // capacity 1; renewals take turns, so that validUntil follows the last one applied
 
@@ -46,23 +47,20 @@ type Permit struct {
 // [ErrAlreadySettled] if the permit has ended.
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	item := newItem(policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: newHold(key), WantsReceipt: true}, opts)
-	maxWaitMS := item.MaxWaitMS
-	item.MaxWaitMS = 0
-	switch {
-	case maxWaitMS == 0:
-		return c.acquire(ctx, item)
-	case maxWaitMS < 0 || maxWaitMS > api.MaxWait:
-		return nil, invalidRequest("MaxWait must be 0 to 24h")
-	case item.RequestID != "":
-		return nil, invalidRequest("a permit can't have both MaxWait and RequestID, because the id would repeat its first denial")
-	}
-	return c.awaitPermit(ctx, lineNameOf(&item), time.Duration(maxWaitMS)*time.Millisecond, func(ctx context.Context) (*Permit, error) {
-		hold := *item.Hold
-		hold.ID = newHold(key).ID
-		attempt := item
-		attempt.Hold = &hold
-		return c.acquire(ctx, attempt)
+	var p *Permit
+	d, err := c.awaitHold(ctx, item, func(item batcher.Item) (_ Decision, err error) {
+		if p, err = c.acquire(ctx, item); err != nil {
+			return Decision{}, err
+		}
+		return p.Decision, nil
 	})
+	switch {
+	case err != nil:
+		return nil, err
+	case !d.Allowed:
+		return &Permit{Decision: d, c: c}, nil
+	}
+	return p, nil
 }
 
 // acquire asks for a permit once.
@@ -72,7 +70,7 @@ func (c *Client) acquire(ctx context.Context, item batcher.Item) (*Permit, error
 	if err != nil {
 		return nil, err
 	}
-	p := &Permit{Decision: res.Decision, c: c, id: res.hold.ID, ttl: ttl, line: lineNameOf(&item)}
+	p := &Permit{Decision: res.Decision, c: c, id: res.hold.ID, ttl: ttl, line: lineOf(&item)}
 	p.validUntil, p.renewing = began.Add(p.ttl), make(chan struct{}, 1)
 	if p.Allowed {
 		p.ID = p.id.Permit()
@@ -136,7 +134,7 @@ func (p *Permit) Release(ctx context.Context) error {
 	}
 	_, err := p.c.submitOp(ctx, "", wire.Op{Kind: wire.ReleasePermit, Hold: &wire.HoldArgs{ID: p.id}})
 	if err == nil { // only now, because this cancels ctx if it came from KeepAlive
-		p.c.permitLines.noteRelease(p.line)
+		p.c.lines.Freed(p.line)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.released = true

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/line"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -14,8 +16,9 @@ type Reservation struct {
 	Decision        // if Allowed is false, nothing is reserved
 	ID       string // "rsv_01f3…"; any process can settle the reservation with it; "" if denied
 
-	c  *Client
-	id wire.HoldID
+	c    *Client
+	id   wire.HoldID
+	line line.Name
 }
 
 // Settlement is how a reservation ended.
@@ -35,18 +38,26 @@ type Settlement struct {
 // reservation also holds a permit for each concurrency limit. The options are [Costs], [TTL], [CancelOnExpiry],
 // [RequestID], [Also], [Priority], [Anonymous] and [Inline].
 //
+// With [MaxWait], it waits until the tokens are there, and returns a denial when the time is up. It stands in the line of
+// [Client.TakeAndWait], and the TTL begins when it goes ahead. Such a call can't have a [RequestID].
+//
 // If ctx ends first, the client cancels the reservation that may still arrive, unless the call has a [RequestID].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (*Reservation, error) {
 	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key), WantsReceipt: true}
-	res, err := c.submitOp(ctx, policy, op, opts...)
+	r, item := &Reservation{c: c}, newItem(policy, op, opts)
+	d, err := c.awaitHold(ctx, item, func(item batcher.Item) (Decision, error) {
+		res, err := c.submit(ctx, &item)
+		r.id = res.hold.ID
+		return res.Decision, err
+	})
 	if err != nil {
 		return nil, err
 	}
-	r := &Reservation{Decision: res.Decision, c: c, id: res.hold.ID}
+	r.Decision = d
 	r.reserved = true
 	if r.Allowed {
-		r.ID = r.id.Reservation()
+		r.ID, r.line = r.id.Reservation(), lineOf(&item)
 	}
 	return r, nil
 }
@@ -102,6 +113,7 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 	if err != nil {
 		return Settlement{}, err
 	}
+	r.c.lines.Freed(r.line)
 	return Settlement{
 		Committed: res.hold.Committed, Refunded: res.hold.Refunded, Charged: res.hold.Charged,
 		Duplicate: res.Duplicate, Commit: res.Commit, Receipt: res.Receipt,

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -8,47 +9,166 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/line"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// TakeAndWait is like [Client.Take] with [MaxWait], but it sleeps until its turn has come. If that is too far off, it returns the
-// denial at once. [Decision.Wait] is 0.
+// TakeAndWait is like [Client.Take], but it sleeps for up to maxWait, until its turn has come. [Decision.Wait] is 0. If
+// the turn is known to be too far off, it returns the denial at once.
 //
-// If ctx ends or the client is closed first, it gives its turn back, and fails with ctx's error or [ErrClosed]. If this client
-// pauses the key, it gives its turn back and asks for another, within what is left of maxWait.
+// This client's calls for the same key and budgets wait in order, and hold turns only for about the next second. If ctx
+// ends or the client is closed first, the call gives its turn back, and fails with ctx's error or [ErrClosed].
 func (c *Client) TakeAndWait(ctx context.Context, policy, key string, cost int64, maxWait time.Duration,
 	opts ...TakeOption) (Decision, error) {
-	item := newItem(policy, wire.Op{Key: key}, opts)
-	s, ok := c.sleepers.add(append(item.Also, Budget{Policy: item.Policy, Key: key}))
-	if !ok {
-		return Decision{}, errClientClosed
-	}
-	defer c.sleepers.remove(s)
-
-	end := time.Now().Add(maxWait)
 	opts = append(slices.Clip(opts), MaxWait(maxWait), func(item *batcher.Item) { item.Refundable = true })
-	for {
-		sent := time.Now()
+	item := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
+	take := func(opts ...TakeOption) (Decision, error) {
 		d, err := c.Take(ctx, policy, key, cost, opts...)
-		if err != nil || !d.Allowed {
+		if err == nil && d.Allowed && errors.Is(ctx.Err(), context.Canceled) {
+			_ = c.Refund(context.WithoutCancel(ctx), d)
+			return Decision{}, ctx.Err()
+		}
+		return d, err
+	}
+	if item.MaxWaitMS == 0 {
+		return take(opts...)
+	}
+	if err := checkItem(&item); err != nil {
+		return Decision{}, err
+	}
+	call, err := c.joinLine(&item, item.MaxWaitMS)
+	if err != nil {
+		return Decision{}, err
+	}
+	defer call.Leave()
+	for {
+		left, err := call.AwaitAsk(ctx)
+		if err != nil {
+			return Decision{}, errorInLine(err)
+		}
+		d, err := take(append(opts, func(item *batcher.Item) { item.MaxWaitMS = max(api.Millis(left), 1) })...)
+		switch {
+		case left == 0: // only the store can describe the denial
+			if _, tooFarBy := call.Expired(); err == nil && !d.Allowed {
+				d.RetryAfter = max(d.RetryAfter, tooFarBy)
+			}
+			d.Wait = 0
+			return d, err
+		case isPassingOutage(ctx, err) && call.SitOutOutage():
+			continue
+		case err == nil && d.passesWithoutTurn(left):
+			call.Poll(d, d.RetryAfter)
+			continue
+		case err != nil || !d.Allowed:
 			return d, err
 		}
-		again, err := c.sleepers.sleep(ctx, s, &d, sent)
-		if err == nil && !again {
+		call.Allowed(d, d.answerForLine())
+		if d.Wait == 0 {
+			return d, nil
+		}
+		d, goes, err := call.AwaitTurn(ctx, func() time.Duration { return c.pausedFor(ctx, &item) })
+		if goes {
 			d.Wait = 0
 			return d, nil
 		}
 		_ = c.Refund(context.WithoutCancel(ctx), d) // if it fails, the tokens stay charged
 		if err != nil {
-			return Decision{}, err
+			return Decision{}, errorInLine(err)
 		}
-		opts = append(opts, RequestID(""), MaxWait(max(time.Millisecond, time.Until(end)))) // the id would bring the old turn
+		opts = append(opts, RequestID("")) // it would bring the old turn back
 	}
 }
 
-// Pause denies a key's takes, reservations and permits for d, in all processes. Use it when a provider says to try again later. A
-// take that may wait gets a turn after the pause. Takes that have their turn keep it, except those that sleep in this client.
+// awaitHold asks for a reservation or a permit until it is granted, or its MaxWait is over. ask returns the decision.
+func (c *Client) awaitHold(ctx context.Context, item batcher.Item,
+	ask func(batcher.Item) (Decision, error)) (Decision, error) {
+	maxWaitMS := item.MaxWaitMS
+	item.MaxWaitMS = 0
+	switch err := checkItem(&item); {
+	case err != nil:
+		return Decision{}, err
+	case maxWaitMS == 0:
+		return ask(item)
+	case maxWaitMS > api.MaxWait:
+		return Decision{}, invalidRequest("MaxWait must be 0 to 24h")
+	case item.RequestID != "":
+		return Decision{}, invalidRequest("a reservation or a permit can't have both MaxWait and RequestID, " +
+			"because the id would repeat its first denial")
+	}
+	call, err := c.joinLine(&item, maxWaitMS)
+	if err != nil {
+		return Decision{}, err
+	}
+	defer call.Leave()
+	for {
+		left, err := call.AwaitAsk(ctx)
+		if err != nil {
+			return Decision{}, cmp.Or(c.checkOpen(ctx), errClientClosed)
+		}
+		if denial, _ := call.Expired(); left == 0 && denial != nil {
+			return *denial, nil
+		}
+		item.Hold = new(*item.Hold)
+		item.Hold.ID = wire.RandomHoldID(item.Key)
+		d, err := ask(item)
+		switch {
+		case left > 0 && isPassingOutage(ctx, err) && call.SitOutOutage():
+		case left > 0 && err == nil && !d.Allowed:
+			call.Poll(d, d.RetryAfter)
+		default:
+			return d, err
+		}
+	}
+}
+
+func (c *Client) joinLine(item *batcher.Item, maxWaitMS int64) (*line.Call[Decision], error) {
+	wish := line.Wish{IsHold: item.Kind.MakesHold(), Cost: item.Cost, Costs: item.Costs, RequestID: item.RequestID}
+	call, err := c.lines.Join(lineOf(item), wish, time.Duration(maxWaitMS)*time.Millisecond)
+	if err != nil {
+		return nil, errClientClosed
+	}
+	return call, nil
+}
+
+// lineOf returns the line of an item that has passed checkItem.
+func lineOf(item *batcher.Item) line.Name {
+	name := line.Name{Inline: item.Inline, Priority: item.Priority}
+	for i := range item.Len() {
+		name.Budgets[i] = item.BudgetAt(i)
+	}
+	return name
+}
+
+// errorInLine returns the caller's error for a wait that has ended early.
+func errorInLine(err error) error {
+	if errors.Is(err, line.ErrClosed) {
+		return errClientClosed
+	}
+	return err
+}
+
+// isPassingOutage reports whether a request was not applied, and may succeed later.
+func isPassingOutage(ctx context.Context, err error) bool {
+	return errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrClosed) && ctx.Err() == nil
+}
+
+// pausedFor returns the rest of the longest pause among an item's budgets. It is 0 if the store doesn't answer.
+func (c *Client) pausedFor(ctx context.Context, item *batcher.Item) (rest time.Duration) {
+	peek := newItem(item.Policy, wire.Op{Kind: wire.Peek, Key: item.Key, WantsReceipt: true}, nil)
+	peek.Inline, peek.Also = item.Inline, item.Also
+	res, _ := c.submit(ctx, &peek)
+	for _, l := range res.allLimits() {
+		if l.Name == api.PauseLimit {
+			rest = max(rest, l.ResetAfter)
+		}
+	}
+	return rest
+}
+
+// Pause denies a key's takes, reservations and permits for d, in all processes. Use it when a provider says to try again
+// later. A take that may wait gets a turn after the pause. The calls of [Client.TakeAndWait] stop at once in this client,
+// and within two seconds in others.
 //
 // d is rounded up to milliseconds, and is at most a day. A longer pause of the key stays. The policy's mode must be strict. The
 // options are [Anonymous] and [Inline].
@@ -57,70 +177,8 @@ func (c *Client) Pause(ctx context.Context, policy, key string, d time.Duration,
 	if _, err := c.submit(ctx, &item); err != nil {
 		return err
 	}
-	c.sleepers.wake(item.BudgetAt(0))
+	c.lines.Paused(item.BudgetAt(0))
 	return nil
-}
-
-// sleepers has the calls of [Client.TakeAndWait] that are in progress.
-type sleepers struct {
-	closing chan struct{}
-	calls   sync.WaitGroup
-
-	mu       sync.Mutex
-	all      map[*sleeper]bool
-	isClosed bool
-	epochs   map[uint32]time.Time // by shard: when its cluster time was 0, as far as the responses tell
-}
-
-type sleeper struct {
-	budgets []Budget
-	paused  chan struct{} // capacity 1
-}
-
-func newSleepers() *sleepers {
-	return &sleepers{closing: make(chan struct{}), all: map[*sleeper]bool{}, epochs: map[uint32]time.Time{}}
-}
-
-// add fails if the client is being closed.
-func (ss *sleepers) add(budgets []Budget) (_ *sleeper, ok bool) {
-	ss.mu.Lock()
-	defer ss.mu.Unlock()
-	if ss.isClosed {
-		return nil, false
-	}
-	s := &sleeper{budgets, make(chan struct{}, 1)}
-	ss.all[s] = true
-	ss.calls.Add(1)
-	return s, true
-}
-
-func (ss *sleepers) remove(s *sleeper) {
-	ss.mu.Lock()
-	defer ss.mu.Unlock()
-	delete(ss.all, s)
-	ss.calls.Done()
-}
-
-// wake tells the sleepers of a key that it is paused.
-func (ss *sleepers) wake(paused Budget) {
-	ss.mu.Lock()
-	defer ss.mu.Unlock()
-	for s := range ss.all {
-		if slices.Contains(s.budgets, paused) && len(s.paused) == 0 {
-			s.paused <- struct{}{}
-		}
-	}
-}
-
-// close wakes all sleepers, and waits until they have given their turns back, but at most for timeout.
-func (ss *sleepers) close(timeout time.Duration) {
-	ss.mu.Lock()
-	if !ss.isClosed {
-		ss.isClosed = true
-		close(ss.closing)
-	}
-	ss.mu.Unlock()
-	waitAtMost(&ss.calls, timeout)
 }
 
 func waitAtMost(calls *sync.WaitGroup, timeout time.Duration) {
@@ -133,45 +191,4 @@ func waitAtMost(calls *sync.WaitGroup, timeout time.Duration) {
 	case <-done:
 	case <-time.After(timeout):
 	}
-}
-
-// sleep waits for the turn of an allowed take that was sent at the given time. again says that its key was paused meanwhile.
-func (ss *sleepers) sleep(ctx context.Context, s *sleeper, d *Decision, sent time.Time) (again bool, _ error) {
-	decided := ss.timeOf(d.Commit, sent, time.Now())
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return false, ctx.Err()
-	}
-	if d.Wait == 0 {
-		return false, nil
-	}
-	select {
-	case <-time.After(time.Until(decided.Add(d.Wait))):
-		return false, nil
-	case <-s.paused:
-		return true, nil
-	case <-ss.closing:
-		return false, errClientClosed
-	case <-ctx.Done():
-		return false, ctx.Err()
-	}
-}
-
-// timeOf returns when the store has made a decision. A wait counts from then: if its response was slow, say because the leader has
-// failed, the take would otherwise go ahead together with later ones. Each response narrows down where the shard's clock stands.
-func (ss *sleepers) timeOf(c api.Commit, sent, received time.Time) time.Time {
-	if c.Shard == 0 {
-		return received
-	}
-	ss.mu.Lock()
-	defer ss.mu.Unlock()
-	epoch, isKnown := ss.epochs[c.Shard]
-	decided := epoch.Add(time.Duration(c.TimeNS))
-	switch {
-	case !isKnown || decided.After(received):
-		decided = received
-	case decided.Before(sent):
-		decided = sent
-	}
-	ss.epochs[c.Shard] = decided.Add(-time.Duration(c.TimeNS))
-	return decided
 }

@@ -3,9 +3,11 @@ package client_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,10 +29,14 @@ type slowLink struct {
 	store    *rltest.Store
 	requests atomic.Int64
 	delay    atomic.Int64 // nanoseconds
+	isDown   atomic.Bool
 }
 
 func (l *slowLink) RoundTrip(r *http.Request) (*http.Response, error) {
 	l.requests.Add(1)
+	if l.isDown.Load() {
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	}
 	resp, err := l.store.RoundTrip(r)
 	time.Sleep(time.Duration(l.delay.Load()))
 	return resp, err
@@ -83,24 +89,6 @@ func TestASleeperGivesItsTurnBackHoweverItEnds(t *testing.T) {
 			testutil.Equal(t, name+": the next turn", time.Since(start), time.Second)
 		})
 	}
-}
-
-func TestAPauseWakesOnlyItsClientsSleepers(t *testing.T) {
-	withProvider(t, func(t *testing.T, c *client.Client, link *slowLink) {
-		start, turns := time.Now(), make([]time.Duration, 3)
-		var sleepers sync.WaitGroup
-		for i, c := range []*client.Client{c, link.store.Client(), c} {
-			sleepers.Go(func() {
-				d, err := c.TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute, client.RequestID(fmt.Sprint("job", i)))
-				testutil.Equal(t, "the result", fmt.Sprint(d.Allowed, d.Wait, err), "true 0s <nil>")
-				turns[i] = time.Since(start)
-			})
-			synctest.Wait()
-		}
-		testutil.Must(t, c.Pause(t.Context(), "provider", "jobs", 20*time.Second))
-		sleepers.Wait()
-		testutil.Equal(t, "the turns", fmt.Sprint(turns[1], min(turns[0], turns[2]), max(turns[0], turns[2])), "2s 20s 21s")
-	})
 }
 
 func TestASlowResponseDoesNotDelayATurn(t *testing.T) {

@@ -172,8 +172,22 @@ func (h *Handler) decision(r *request, res *result) api.Decision {
 		WaitMS: ceilDiv(res.summary.WaitUS, 1e3), Shadowed: res.summary.Shadowed, ShadowedBy: res.summary.ShadowedBy,
 		Receipt: res.budgets.Receipt(),
 	}
+	if d.WaitMS > 0 {
+		own := res.budget(0)
+		d.Refills = own.refills()
+	}
 	h.addHeadersIfAsked(r, res, &d)
 	return d
+}
+
+// refills describes the limits that only time can refill.
+func (res *budgetResult) refills() (list []api.Refill) {
+	for _, l := range res.set.Limits {
+		if l.Burst > 0 && !l.Shadow && !l.ReportsOverage && !l.Credits {
+			list = append(list, api.Refill{Name: l.Name, Limit: l.Burst, WindowMS: l.Window().Milliseconds()})
+		}
+	}
+	return list
 }
 
 // denial is a denied take as a problem document.

@@ -39,6 +39,30 @@ func callProvider(ctx context.Context, c *client.Client, request *http.Request) 
 	}
 }
 
+func askInTurn(ctx context.Context, c *client.Client, prompt string, estimate int64) (Answer, error) {
+	for {
+		r, err := c.Reserve(ctx, "model", "jobs", 1, client.Costs(map[string]int64{"tokens": estimate}),
+			client.MaxWait(10*time.Minute), client.TTL(5*time.Minute))
+		if err != nil {
+			return Answer{}, err
+		}
+		if !r.Allowed {
+			return Answer{}, errors.New("no tokens became free")
+		}
+		answer, err := askModel(ctx, prompt)
+		if err == nil && answer.RetryAfter > 0 {
+			err = c.Pause(ctx, "model", "jobs", answer.RetryAfter)
+		}
+		if err != nil {
+			return Answer{}, err // the estimate stays charged
+		}
+		_, err = r.CommitCosts(ctx, map[string]int64{"tokens": answer.Tokens})
+		if err != nil || answer.RetryAfter == 0 {
+			return answer, err
+		}
+	}
+}
+
 func callWithPermit(ctx context.Context, c *client.Client, request *http.Request) ([]byte, error) {
 	permit, err := c.Acquire(ctx, "provider-calls", "jobs", client.MaxWait(10*time.Minute))
 	if err != nil {

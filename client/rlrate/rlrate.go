@@ -180,7 +180,8 @@ func (l *Limiter) wholeWait(ctx context.Context, d *client.Decision) time.Durati
 		return InfDuration
 	}
 	s, err := l.c.Peek(ctx, l.policy, l.key, l.optionsAnd(func(peek *batcher.Item) { peek.Cost = d.Cost })...)
-	if err != nil {
+	isBehindBacklog := d.RetryAfter > s.RetryAfter+time.Second // the store doesn't know the calls that wait here
+	if err != nil || isBehindBacklog {
 		return InfDuration
 	}
 	return max(s.RetryAfter, d.RetryAfter, time.Millisecond)

@@ -46,7 +46,7 @@ const warnUnknown = {
   addCredits: optionChecker("addCredits", ["id", "amount", "expiresAt", "reason"]),
   removeOverride: optionChecker("removeOverride", ["key", "network", "action"]),
   events: optionChecker("events", ["past", "signal"]),
-  withReservation: optionChecker("withReservation", [...HOLD, "onExpiry", "onFailure", "signal"]),
+  withReservation: optionChecker("withReservation", [...HOLD, ...WAIT, "onExpiry", "onFailure"]),
   withPermit: optionChecker("withPermit", [...HOLD, ...WAIT]),
 };
 
@@ -98,7 +98,7 @@ export interface HoldOptions extends CostOptions {
 
 export interface PermitOptions extends HoldOptions, WaitOptions {}
 
-export interface ReservationOptions extends HoldOptions {
+export interface ReservationOptions extends HoldOptions, WaitOptions {
   /** What happens to the estimate if the reservation expires: `commit` (default) keeps it, `cancel` gives it back. */
   onExpiry?: "commit" | "cancel";
   /**
@@ -161,7 +161,7 @@ export class Client {
 
   /**
    * Charges a key, if it has enough tokens. A denial is not an error: check `allowed`. With `maxWaitMs`, it sleeps
-   * until its turn has come; if that is too far off, it returns the denial at once.
+   * in a line until its turn has come; if that is known to be too far off, it returns the denial at once.
    */
   take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
     warnUnknown.take(options);
@@ -183,21 +183,23 @@ export class Client {
 
   #takeInTurn(policy: string, key: string, options: TakeOptions, keep: () => void): Promise<Decision> {
     encodeTake(policy, key, options); // checks them
-    const { anonymous, also = [], maxWaitMs = 0, signal } = options;
+    const { anonymous, also } = options;
+    const maxWaitMs = toMillis("maxWaitMs", options.maxWaitMs ?? 0, 0);
+    check(!(maxWaitMs > 0 && options.overdraw), "overdraw is only for takes that don't wait");
     const withoutId = { ...options, requestId: undefined }; // its id would bring the old turn back
     // Without a receipt, a take counts attempts. With an id, its caller could repeat it, and be served for free.
     const goesBack = (receipt?: string) => maxWaitMs > 0 || (receipt && !options.requestId && !options.overdraw);
-    return this.#waiting.take(
-      [bucketName({ policy, key }, anonymous), ...also.map((each) => bucketName(each))],
-      { maxWaitMs: toMillis("maxWaitMs", maxWaitMs, 0), signal, keep },
-      (leftMs, again) => this.#take(policy, key, again ? withoutId : options, leftMs),
-      async ({ receipt }) => goesBack(receipt) && this.#refund(policy, key, { ...withoutId, receipt }),
-    );
+    return this.#waiting.take({ ...options, policy, key, maxWaitMs }, {
+      ask: (leftMs, again) => this.#take(policy, key, again ? withoutId : options, leftMs),
+      giveBack: async ({ receipt }) => goesBack(receipt) && this.#refund(policy, key, { ...withoutId, receipt }),
+      peek: () => this.#peek(policy, key, { anonymous, also }),
+      keep,
+    });
   }
 
   /**
    * Denies a key's takes, reservations and permits for a while, in all processes. Use it when a provider says to try
-   * again later. Takes that have their turn keep it, except those that sleep in this client. A longer pause stays.
+   * again later. Sleeping takes stop at once in this client, and within two seconds in others. A longer pause stays.
    */
   pause(policy: string, key: string, options: PauseOptions): Promise<void> {
     warnUnknown.pause(options);
@@ -241,11 +243,12 @@ export class Client {
   /** Returns a key's state without charging it. */
   peek(policy: string, key: string, options: BudgetOptions = {}): Promise<State> {
     warnUnknown.peek(options);
-    const { anonymous, also, priority } = options;
-    return this.#track(async () => {
-      const json = encode(policy, key, { anonymous, also, priority, requestId: false });
-      return toState(await this.#cluster.call("/v1/peek", json, "read-only"));
-    });
+    return this.#track(() => this.#peek(policy, key, options));
+  }
+
+  async #peek(policy: string, key: string, { anonymous, also, priority }: BudgetOptions): Promise<State> {
+    const json = encode(policy, key, { anonymous, also, priority, requestId: false });
+    return toState(await this.#cluster.call("/v1/peek", json, "read-only"));
   }
 
   /**
@@ -407,7 +410,8 @@ export class Client {
   /**
    * Charges an estimated cost, and runs `work`, which commits the real cost. If it returns without a commit, the
    * estimate stays charged. If it throws before a commit, `onFailure` decides. A commit or cancel that fails in an
-   * outage is retried in the background until the reservation expires.
+   * outage is retried in the background until the reservation expires. With `maxWaitMs`, calls wait for their tokens
+   * in order.
    *
    * @throws {DeniedError} if the key has too few tokens.
    */
@@ -422,9 +426,10 @@ export class Client {
       const { onExpiry = "commit", onFailure = "cancel", signal } = options;
       check(["commit", "cancel"].includes(onExpiry), 'onExpiry must be "commit" or "cancel"');
       check(["commit", "cancel"].includes(onFailure), 'onFailure must be "commit" or "cancel"');
-      const { hold, decision } = await this.#hold("/v1/reservations", policy, key, options, { onExpiry });
+      const { hold, decision } = await this.#holdInLine("/v1/reservations", policy, key, options, { onExpiry });
+      const freed = () => this.#waiting.freed({ ...options, policy, key });
       const commits: Promise<unknown>[] = [];
-      const send: Reservation["commit"] = async (cost) => hold.commit(encodeCommit(cost));
+      const send: Reservation["commit"] = async (cost) => hold.commit(encodeCommit(cost)).finally(freed);
       const commit: Reservation["commit"] = (cost) => {
         const call = send(cost);
         commits.push(call);
@@ -448,6 +453,7 @@ export class Client {
         if (cancels && commits.length === 0) await hold.cancel().catch(report);
         else if (!committed) await send(options.costs ?? options.cost ?? 1).catch(report);
         hold.stop();
+        freed();
       }
     });
   }
@@ -465,12 +471,8 @@ export class Client {
   ): Promise<T> {
     warnUnknown.withPermit(options);
     return this.#trackUnlessAborted(options?.signal, async (keep) => {
-      const { anonymous, priority = false, signal } = options;
-      const maxWaitMs = toMillis("maxWaitMs", options.maxWaitMs ?? 0, 0);
-      const bucket = bucketName({ policy, key }, anonymous);
-      const ask = () => this.#hold("/v1/permits", policy, key, options);
-      const grant = maxWaitMs > 0 ? this.#waiting.permit(bucket, priority, { maxWaitMs, signal }, ask) : ask();
-      const { hold, decision, since } = await grant;
+      const { signal } = options;
+      const { hold, decision, since } = await this.#holdInLine("/v1/permits", policy, key, options);
       const stop = onAbort(signal, () => hold.abort(signal?.reason));
       try {
         // The policy's other limits have been charged for work that won't be done.
@@ -482,7 +484,7 @@ export class Client {
       } finally {
         stop();
         await hold.release().catch(this.onError);
-        this.#waiting.released(bucket);
+        this.#waiting.freed({ ...options, policy, key });
       }
     });
   }
@@ -560,6 +562,13 @@ export class Client {
       if (error instanceof RlstoreError && error.code === "invalid-request") return undefined;
       return { decision: this.#decideInOutage(error, [{ policy, key, ...options }]) };
     }
+  }
+
+  #holdInLine(path: string, policy: string, key: string, options: PermitOptions, extras?: HoldExtras) {
+    const maxWaitMs = toMillis("maxWaitMs", options.maxWaitMs ?? 0, 0);
+    if (maxWaitMs > 0) encode(policy, key, options, options.ttlMs); // checks them
+    const ask = () => this.#hold(path, policy, key, options, extras);
+    return this.#waiting.hold({ ...options, policy, key, maxWaitMs }, ask);
   }
 
   async #hold(path: string, policy: string, key: string, options: HoldOptions, extras: HoldExtras = {}) {

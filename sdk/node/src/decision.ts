@@ -96,6 +96,7 @@ export interface WireDecision extends WireState {
   headers?: Record<string, string>;
   tightest?: Tightest;
   wait_ms?: number;
+  refills?: { name: string; limit: number; window_ms: number }[];
   commit?: { shard: number; time_ns: number };
 }
 

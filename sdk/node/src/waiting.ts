@@ -1,11 +1,12 @@
 import { onAbort } from "./abort.js";
-import { type Decision, type Turn, turns } from "./decision.js";
-import { closedError, DeniedError, isOutage, type RlstoreError } from "./errors.js";
-import type { Budget } from "./request.js";
-import { after, performance } from "./timers.js";
+import { type Decision, type State, type Turn, turns } from "./decision.js";
+import { closedError, DeniedError, isOutage, RlstoreError } from "./errors.js";
+import { limitsOf } from "./forecast.js";
+import { Line, Waiter } from "./line.js";
+import type { Budget, CostOptions } from "./request.js";
+import { performance } from "./timers.js";
 
-const POLL_MS = 50; // how often the first call of a line asks for a permit
-const MAX_REFUNDS = 32; // in flight; each needs a connection, and thousands of sleepers may wake at once
+const MAX_REFUNDS = 32; // in flight; each needs a connection, and the sleepers of many keys may wake at once
 
 export interface WaitOptions {
   /** Wait up to this long, at most a day. The wait doesn't count toward the client's `timeoutMs`. */
@@ -14,48 +15,49 @@ export interface WaitOptions {
   signal?: AbortSignal;
 }
 
+/** A call that may wait, with options that have been checked. */
+export interface Wait extends Budget, CostOptions, WaitOptions {
+  maxWaitMs: number;
+  requestId?: string | false;
+  headers?: boolean;
+}
+
+/** The requests of a take that may wait. */
+export interface TakeSteps {
+  /** `again` says that it has given a turn back. */
+  ask(maxWaitMs: number, again: boolean): Promise<Decision>;
+  giveBack(decision: Decision): Promise<unknown>;
+  peek(): Promise<State>;
+  /** Is called once the take no longer heeds its signal. */
+  keep(): void;
+}
+
 /** Names a key's bucket. `key` comes last, because it may contain anything. */
 export function bucketName({ policy, key }: Budget, anonymous: boolean = false): string {
   return `${policy}${anonymous ? ":anonymous" : ""} ${key}`;
 }
 
-/** A call that waits. */
-class Waiter {
-  readonly buckets: string[];
-  /** A bucket was paused, or has a free permit. */
-  hasNews = false;
-  wake = () => {};
-
-  constructor(buckets: string[]) {
-    this.buckets = buckets;
-  }
-
-  /** Sleeps until a time of `performance.now()`, or until it is woken. */
-  nap(until: number): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = after(Math.ceil(until - performance.now()), resolve);
-      this.wake = () => resolve(cancel());
-    });
-  }
-
-  tell(): void {
-    this.hasNews = true;
-    this.wake();
-  }
+function bucketsOf(call: Budget & CostOptions): string[] {
+  return [bucketName(call, call.anonymous), ...(call.also ?? []).map((each) => bucketName(each))];
 }
 
-/** The calls for the permits of one bucket, in order. The store keeps no queue for them, so only the first one asks. */
-class Line extends Set<Waiter> {
-  denial?: DeniedError;
+const lineName = (buckets: string[], priority: boolean = false): string => JSON.stringify([priority, buckets]);
 
-  get first(): Waiter | undefined {
-    return this.values().next().value;
-  }
+function isPassingOutage(error: unknown): boolean {
+  return error instanceof RlstoreError && isOutage(error) && error.outcome === "not_applied";
 }
 
-/** The takes of a client that wait for their turns, and its calls that wait for permits. */
+/** Reports whether a take is denied although it would pass in time. A limit with headroom gives no turns. */
+function passesWithoutTurn(denial: Decision, leftMs: number): boolean {
+  return denial.resetAfterMs <= leftMs && !limitsOf(denial).some(({ name }) => name?.startsWith("("));
+}
+
+function pausedForMs(state: State): number {
+  return Math.max(0, ...limitsOf(state).map((limit) => (limit.name === "(pause)" ? limit.resetAfterMs : 0)));
+}
+
+/** The calls of a client that wait for turns, reservations and permits. */
 export class Waiting {
-  readonly #takes = new Set<Waiter>();
   readonly #lines = new Map<string, Line>();
   readonly #epochs = new Map<number, number>(); // by shard: when its cluster time was 0, as far as the answers tell
   readonly #nextRefunds: (() => void)[] = [];
@@ -68,89 +70,98 @@ export class Waiting {
     this.#onError = onError;
   }
 
-  /**
-   * Asks for a turn, and sleeps until it has come. After a pause of one of the buckets, it asks again. It calls `keep`
-   * once it no longer heeds the signal.
-   */
-  async take(
-    buckets: string[],
-    { maxWaitMs = 0, signal, keep }: WaitOptions & { keep: () => void },
-    ask: (maxWaitMs: number, again: boolean) => Promise<Decision>,
-    giveBack: (decision: Decision) => Promise<unknown>,
-  ): Promise<Decision> {
-    const [me, end] = [new Waiter(buckets), performance.now() + maxWaitMs];
-    const stop = onAbort(signal, () => me.wake());
-    this.#takes.add(me);
-    try {
-      for (let again = false; ; again = true) {
-        this.#checkWanted(signal);
-        me.hasNews = false;
-        const sent = performance.now();
-        const decision = await ask(again ? Math.max(Math.ceil(end - sent), 1) : maxWaitMs, again);
-        if (!decision.allowed) return decision;
-        const turn = turns.get(decision);
-        const goesAt = turn ? this.#timeOf(turn, sent) + turn.waitMs : sent;
-        const isDisturbed = () => signal?.aborted || (turn && (me.hasNews || this.#closed));
-        while (!isDisturbed() && performance.now() < goesAt) await me.nap(goesAt);
-        if (!isDisturbed()) {
-          keep();
-          return decision;
-        }
-        await this.#refund(() => giveBack(decision));
+  /** Sleeps until a take's turn has come. */
+  async take(call: Wait, steps: TakeSteps): Promise<Decision> {
+    const { cost, costs, requestId, headers, maxWaitMs, signal } = call;
+    const terms = JSON.stringify([cost, costs, requestId, headers]);
+    const inTurn = (line: Line, me: Waiter) => this.#takeInTurn(line, me, steps);
+    const decision = await (maxWaitMs > 0 ? this.#inLine(call, terms, inTurn) : steps.ask(0, false));
+    if (signal?.aborted && decision.allowed) await this.#refund(() => steps.giveBack(decision));
+    signal?.throwIfAborted();
+    steps.keep();
+    return decision;
+  }
+
+  async #takeInTurn(line: Line, me: Waiter, steps: TakeSteps): Promise<Decision> {
+    for (let again = false; ; ) {
+      const leftMs = await line.awaitAsk(me);
+      let decision: Decision;
+      try {
+        decision = await steps.ask(Math.max(leftMs, 1), again); // only the store can describe a denial
+      } catch (error) {
+        if (leftMs > 0 && isPassingOutage(error) && line.sitOutOutage(me)) continue;
+        throw error;
       }
-    } finally {
-      this.#takes.delete(me);
-      stop();
+      if (!decision.allowed && me.tooFarByMs > decision.retryAfterMs) {
+        decision.retryAfterMs = Math.ceil(me.tooFarByMs);
+        decision.headers["Retry-After"] = String(Math.ceil(me.tooFarByMs / 1000));
+      }
+      if (leftMs === 0) return decision;
+      if (!decision.allowed) {
+        if (!passesWithoutTurn(decision, leftMs)) return decision;
+        line.poll(me, decision.retryAfterMs);
+        continue;
+      }
+      const turn = turns.get(decision);
+      line.allowed(me, decision, turn ? this.#timeOf(turn, me.sent) : me.sent, turn?.waitMs ?? 0);
+      if (!turn || await line.awaitTurn(me, () => steps.peek().then(pausedForMs, () => 0))) return me.turn.decision;
+      await this.#refund(() => steps.giveBack(me.turn.decision));
+      again = true;
     }
   }
 
-  /** Calls `ask` until it no longer throws a `DeniedError`, or the time is up. */
-  async permit<T>(bucket: string, priority: boolean, options: WaitOptions, ask: () => Promise<T>): Promise<T> {
-    const { maxWaitMs = 0, signal } = options;
-    const [me, end, name] = [new Waiter([bucket]), performance.now() + maxWaitMs, `${priority} ${bucket}`];
-    const line = this.#lines.get(name) ?? new Line();
-    const stop = onAbort(signal, () => me.wake());
-    this.#lines.set(name, line.add(me));
-    try {
-      for (let askAt = 0; ; ) {
-        this.#checkWanted(signal);
-        const now = performance.now();
-        if (now >= end && line.denial && (askAt > 0 || line.first !== me)) throw line.denial;
-        if (now < end && (line.first !== me || (now < askAt && !me.hasNews))) {
-          await me.nap(line.first === me ? Math.min(askAt, end) : end);
-          continue;
-        }
-        me.hasNews = false;
+  /** Calls `ask` for a reservation or a permit until it no longer throws a `DeniedError`, or the time is up. */
+  hold<T>(call: Wait, ask: () => Promise<T>): Promise<T> {
+    if (call.maxWaitMs === 0) return ask();
+    return this.#inLine(call, undefined, async (line, me) => {
+      for (;;) {
+        const leftMs = await line.awaitAsk(me);
+        if (leftMs === 0 && line.denial) throw line.denial;
         try {
           return await ask();
         } catch (error) {
-          if (!(error instanceof DeniedError)) throw error;
-          line.denial = error;
-          askAt = performance.now() + Math.min(Math.max(error.decision.retryAfterMs, 1), POLL_MS);
+          if (leftMs > 0 && error instanceof DeniedError) {
+            line.denial = error;
+            line.poll(me, error.decision.retryAfterMs);
+          } else if (leftMs === 0 || !isPassingOutage(error) || !line.sitOutOutage(me)) throw error;
         }
       }
+    });
+  }
+
+  async #inLine<T>(call: Wait, terms: string | undefined, wait: (line: Line, me: Waiter) => Promise<T>): Promise<T> {
+    const { cost = 1, costs, priority, maxWaitMs, signal } = call;
+    const buckets = bucketsOf(call);
+    const name = lineName(buckets, priority);
+    const line = this.#lines.get(name) ?? new Line(buckets);
+    const me = new Waiter({ cost, costs: { ...costs }, terms }, maxWaitMs, () => this.#checkWanted(signal));
+    const stop = onAbort(signal, () => me.wake());
+    this.#lines.set(name, line);
+    line.join(me);
+    try {
+      return await wait(line, me);
     } finally {
-      line.delete(me);
-      if (line.size === 0) this.#lines.delete(name);
-      line.first?.wake();
+      line.leave(me);
+      if (line.calls.size === 0) this.#lines.delete(name);
       stop();
     }
   }
 
   /** Makes the sleepers of a bucket ask again. */
   paused(bucket: string): void {
-    for (const waiter of this.#takes) if (waiter.buckets.includes(bucket)) waiter.tell();
+    for (const line of this.#lines.values()) if (line.buckets.includes(bucket)) line.restart();
   }
 
-  /** Lets the first calls for a bucket's permits ask at once. */
-  released(bucket: string): void {
-    for (const priority of [true, false]) this.#lines.get(`${priority} ${bucket}`)?.first?.tell();
+  /** Lets the first calls like this one ask at once, because a permit or some tokens are back. */
+  freed(call: Budget & CostOptions): void {
+    if (this.#lines.size === 0) return;
+    for (const priority of [true, false]) this.#lines.get(lineName(bucketsOf(call), priority))?.freed();
   }
 
   /** Ends all waits. */
   close(): void {
     this.#closed = true;
-    for (const waiters of [this.#takes, ...this.#lines.values()]) for (const waiter of waiters) waiter.wake();
+    for (const line of this.#lines.values()) for (const call of line.calls) call.wake();
   }
 
   /** The latest goes first, because a queue gets shorter from its end. In an outage, they don't time out in turn. */

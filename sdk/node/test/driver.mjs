@@ -45,7 +45,7 @@ async function run(client, call) {
     case "refund":
       return answer("ok", await client.refund(policy, key, { cost, receipt, also, priority }));
     case "reserve":
-      return client.withReservation(policy, key, { cost, ttlMs, onExpiry, also, priority, signal }, scope);
+      return client.withReservation(policy, key, { cost, ttlMs, onExpiry, also, priority, maxWaitMs, signal }, scope);
     case "permit":
       return client.withPermit(policy, key, { ttlMs, also, priority, maxWaitMs, signal }, scope);
     case "pause":

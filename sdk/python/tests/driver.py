@@ -9,6 +9,7 @@ import time
 
 import rlstore
 from rlstore._clock import Clock
+from rlstore._core import Nap
 
 output = threading.Lock()
 
@@ -85,19 +86,25 @@ def answering(call):
         print(json.dumps(answer), flush=True)
 
 
+def report_start():
+    if started := getattr(threading.current_thread(), "started", None):
+        started.set()
+
+
 class ObservedClient(rlstore.Client):
-    """Reports when a thread's call is in flight, so that a later close can't overtake it."""
+    """Reports when a thread's call is in flight or in a line, so that a later close can't overtake it."""
 
     def _submit(self, *calls):
         super()._submit(*calls)
-        if started := getattr(threading.current_thread(), "started", None):
-            started.set()
+        report_start()
 
     def _follow(self, flow):
         def interruptible():
             with contextlib.closing(flow):
                 for step in flow:
                     interrupt_if_left()
+                    if isinstance(step, Nap):
+                        report_start()
                     yield step
 
         super()._follow(interruptible())

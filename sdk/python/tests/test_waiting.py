@@ -1,6 +1,7 @@
 import asyncio
 import signal
 import threading
+import time
 
 import pytest
 from conftest import eventually
@@ -25,7 +26,7 @@ def test_canceled_takes_give_their_turns_back(endpoints, client, policy, asleep)
         async with rlstore.AsyncClient(endpoints, timeout=30) as waiting:
             tasks = [asyncio.create_task(waiting.take(name, "k", cost=2, max_wait=DAY)) for _ in range(40)]
             if asleep:
-                await soon(lambda: client.peek(name, "k").retry_after > 78 * 600)
+                await soon(lambda: client.peek(name, "k").retry_after > 600)
             for _ in range(3):  # the batch is on its way
                 await asyncio.sleep(0)
             for task in tasks:
@@ -56,6 +57,56 @@ def test_a_signal_ends_the_sleep(endpoints, client, policy, closes):
         interrupter.join()
         signal.signal(signal.SIGUSR1, before)
     assert client.peek(name, "k").remaining == 1
+
+
+def test_a_backlog_keeps_its_order_through_a_pause_and_a_blocked_event_loop(endpoints, policy):
+    name, order, starts = policy({"rate": 50, "per": "1s", "burst": 1}), [], []
+
+    async def job(waiting, number):
+        assert await waiting.take(name, "k", max_wait=DAY)
+        order.append(number)
+        starts.append(time.monotonic())
+        if number == 20:
+            await waiting.pause(name, "k", 0.1)
+        if number == 60:
+            threading.Event().wait(0.3)
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=30) as waiting:
+            await asyncio.gather(*(job(waiting, number) for number in range(100)))
+
+    asyncio.run(main())
+    assert order == list(range(100))
+    assert starts[70] - starts[61] > 0.1
+
+
+def test_a_take_that_has_held_its_turn_for_long_notices_the_pause_of_another_process(endpoints, client, policy):
+    name = policy({"rate": 1, "per": "3s", "burst": 1})
+
+    def pause():
+        eventually(lambda: client.peek(name, "k").retry_after > 3)
+        client.pause(name, "k", 300)
+
+    with rlstore.Client(endpoints, timeout=30) as waiting:
+        assert waiting.take(name, "k")
+        (other := threading.Thread(target=pause)).start()
+        assert not waiting.take(name, "k", max_wait=60)
+        other.join()
+
+
+def test_the_end_of_a_backlog_is_denied_at_once_if_its_turns_are_too_far_off(endpoints, policy):
+    name = policy({"rate": 1, "per": "1m", "burst": 10})
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=30) as waiting:
+            tasks = [asyncio.create_task(waiting.take(name, "k", cost=10, max_wait=3300)) for _ in range(20)]
+            denials = await asyncio.gather(*tasks[7:])  # five more get a turn, and one might
+            assert all(not denial and denial.retry_after > 290 for denial in denials)
+            assert not any(task.done() for task in tasks[1:7])
+            for task in tasks:
+                task.cancel()
+
+    asyncio.run(main())
 
 
 def test_calls_get_permits_in_order_and_only_the_first_one_asks(endpoints, client, policy):

@@ -19,8 +19,9 @@ from ._errors import RlstoreError
 from ._events import Follower
 from ._http import Problem
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
+from ._turns import WaitingTake
 from ._types import Also, Decision, Event, Override, Refund, State, Take, UsageList
-from ._waiting import Waiting, WaitingTake
+from ._waiting import Waiting
 
 T = TypeVar("T")
 Costs = Mapping[str, int] | None
@@ -59,8 +60,9 @@ class Client(BaseClient[BlockingTransport]):
             also: Up to seven further budgets, as pairs of a policy and a key. All are charged, or none. All keys need
                 the same `{tag}`.
             priority: The take may use the headroom of its limits.
-            max_wait: Sleep up to this many seconds for a turn, besides the client's timeout. If the turn is further
-                off, the denial comes at once. A take that is interrupted, or whose client is closed, gives it back.
+            max_wait: Sleep in a line for up to this many seconds, besides the client's timeout. If the turn is known to
+                be further off, the denial comes at once. A take that is interrupted, or whose client is closed, gives
+                its turn back.
         """
         take = Take(
             policy,
@@ -88,8 +90,8 @@ class Client(BaseClient[BlockingTransport]):
     def pause(self, policy: str, key: str, seconds: float, *, anonymous: bool = False) -> None:
         """Deny a key's takes, reservations and permits for a while, in all processes. A longer pause stays.
 
-        Use it when a provider says to try again later. Takes that have their turn keep it, except those that sleep in
-        this client.
+        Use it when a provider says to try again later. Sleeping takes stop at once in this client, and within two
+        seconds in others.
         """
         self._call(self._pause_call(policy, key, seconds, anonymous))
         self._waiting().paused((policy, key, bool(anonymous)))
@@ -187,6 +189,7 @@ class Client(BaseClient[BlockingTransport]):
         priority: bool = False,
         on_expiry: Literal["commit", "cancel"] = "commit",
         on_failure: Literal["commit", "cancel"] = "cancel",
+        max_wait: float | None = None,
     ) -> Reservation:
         """Charge an estimate for a `with` block. Entering the block raises `DeniedError` if the limit is reached.
 
@@ -195,9 +198,10 @@ class Client(BaseClient[BlockingTransport]):
             on_failure: The same choice if the block raises an exception, or its task is canceled, before a commit.
                 Use "commit" for a streamed answer, or a caller who hangs up pays nothing. If the block is in a
                 generator that is closed, the estimate always stays charged.
+            max_wait: Wait up to this many seconds for the tokens. The calls for one key wait in order.
         """
         take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority)
-        return Reservation(self, take, ttl, on_expiry, on_failure)
+        return Reservation(self, take, ttl, on_expiry, on_failure, max_wait)
 
     def acquire(
         self,
@@ -531,10 +535,11 @@ class AsyncClient(BaseClient[AsyncTransport]):
         priority: bool = False,
         on_expiry: Literal["commit", "cancel"] = "commit",
         on_failure: Literal["commit", "cancel"] = "cancel",
+        max_wait: float | None = None,
     ) -> AsyncReservation:
         """Charge an estimate for an `async with` block, like `Client.reserve`."""
         take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority)
-        return AsyncReservation(self, take, ttl, on_expiry, on_failure)
+        return AsyncReservation(self, take, ttl, on_expiry, on_failure, max_wait)
 
     def acquire(
         self,

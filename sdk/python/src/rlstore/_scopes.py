@@ -16,7 +16,6 @@ from ._core import Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError
 from ._retry import Retry
 from ._types import Decision, Settlement, Take
-from ._waiting import POLL, bucket_of
 
 if TYPE_CHECKING:
     from ._client import AsyncClient, Client
@@ -89,36 +88,35 @@ class _Scope(Generic[C]):
             raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
         self._entered = True
 
-    def _ask(self) -> Flow:
+    def _request(self) -> Call[Grant]:
         _wire.check_ending("on_failure", self._on_failure)
         body = self._client._charge(self._take) | _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
         self._begun_at = time.monotonic()
         self._expires = self._begun_at + self._ttl
         fail_open = self._client._if_open(lambda: (_wire.open_decision(), None), body)
         self._begun = Call(self._route, body, _wire.grant, fail_open, limit_headers=self._headers)
-        yield self._begun
-        self.decision, _ = self._begun.result()
+        return self._begun
+
+    def _ask(self) -> Flow:
+        yield (call := self._request())
+        self.decision, _ = call.result()
 
     def _ask_in_line(self, max_wait_ms: int) -> Flow:
-        """Ask until a permit is granted or the time is up, but only while no earlier call of this client waits."""
-        end, ask_at = time.monotonic() + max_wait_ms / 1000, 0.0
-        _wire.bucket(self._take.policy, self._take.key)  # checks them
-        with self._client._waiting().in_line(self._take) as (line, me):
-            while True:
-                self._client._check_open()
-                now, is_first = time.monotonic(), line.waiters[0] is me
-                if now >= end and line.denial is not None and (ask_at or not is_first):
-                    self.decision = line.denial
-                    return
-                if now < end and (not is_first or (now < ask_at and not me.has_news)):
-                    yield from me.nap(min(ask_at, end) if is_first else end)
+        """Ask until it is granted or the time is up, but only while no earlier call of this client waits."""
+        self._request()  # checks it
+        with self._client._waiting().in_line(self._take, max_wait_ms) as (line, me):
+            while (yield from line.await_ask(me, self._client._check_open)):
+                yield (call := self._request())
+                if line.sit_out_outage(me, call):
                     continue
-                me.has_news = False
-                yield from self._ask()
+                self.decision, _ = call.result()
                 if self.decision.allowed:
                     return
-                line.denial = self.decision
-                ask_at = time.monotonic() + min(max(self.decision.retry_after, 0.001), POLL)
+                line.poll(me, self.decision)
+            if (denial := line.denial) is None:
+                yield from self._ask()
+            else:
+                self.decision = denial
 
     def _begin(self) -> Flow:
         max_wait_ms = 0 if self._max_wait is None else _wire.millis("max_wait", self._max_wait, 0)
@@ -238,7 +236,7 @@ class _Scope(Generic[C]):
         if call is None:
             return
         yield call
-        self._client._waiting().released(bucket_of(self._take))
+        self._client._waiting().freed(self._take)
         if not call.error or self._keep_trying():
             return
         # Raising would hide the block's own result or exception, and the ttl ends the scope anyway.
@@ -361,6 +359,7 @@ class Reservation(_SyncScope):
         if call is None:
             return Settlement()
         self._client._run(call)
+        self._client._waiting().freed(self._take)
         self._keep_trying()
         return call.result()
 
@@ -382,5 +381,6 @@ class AsyncReservation(_AsyncScope):
         if call is None:
             return Settlement()
         await asyncio.shield(self._client._start(call))
+        self._client._waiting().freed(self._take)
         self._keep_trying()
         return call.result()

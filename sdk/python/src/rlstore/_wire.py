@@ -290,10 +290,12 @@ class Turn(NamedTuple):
     wait: float = 0.0
     shard: int = 0
     time: float = 0.0
+    refills: Sequence[Json] = ()
 
 
 def turn(r: Json) -> Turn:
-    return Turn(decision(r), r["wait_ms"] / 1000, r["commit"]["shard"], r["commit"]["time_ns"] / 1e9)
+    commit = r["commit"]
+    return Turn(decision(r), r["wait_ms"] / 1000, commit["shard"], commit["time_ns"] / 1e9, r.get("refills", ()))
 
 
 def decisions(r: Json) -> list[Decision]:

@@ -1,0 +1,291 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+const (
+	tenASecond = "{name: p, limits: [{rate: 10, per: 1s, burst: 1}]}"
+	aModel     = `{name: p, limits: [{name: requests, rate: 600, per: 1m, burst: 10},
+	                               {name: tokens, rate: 150000, per: 1m, burst: 5000}]}`
+)
+
+// A workshop runs jobs against the key k of the policy p, in fake time.
+type workshop struct {
+	*testing.T
+	link  *slowLink
+	c     *client.Client
+	began time.Time
+	jobs  sync.WaitGroup
+
+	mu             sync.Mutex
+	order          []int // of the jobs that have started
+	starts, denied []time.Duration
+	errs           []error
+}
+
+func inWorkshop(t *testing.T, policy string, test func(w *workshop)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &workshop{T: t, link: &slowLink{store: rltest.New(t, policy, rltest.Running())}, began: time.Now()}
+		w.c = w.newClient()
+		test(w)
+		w.c.Close()
+		w.jobs.Wait()
+	})
+}
+
+func (w *workshop) newClient() *client.Client {
+	c, err := client.New([]string{"http://rltest"}, client.WithHTTPClient(&http.Client{Transport: w.link}))
+	testutil.Must(w, err)
+	w.Cleanup(func() { c.Close() })
+	return c
+}
+
+// add starts a job, and lets it find its place in the line.
+func (w *workshop) add(ctx context.Context, job int, maxWait time.Duration, opts ...client.TakeOption) {
+	w.jobs.Go(func() {
+		d, err := w.c.TakeAndWait(ctx, "p", "k", 1, maxWait, opts...)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		switch {
+		case err != nil:
+			w.errs = append(w.errs, err)
+		case d.Allowed:
+			w.order, w.starts = append(w.order, job), append(w.starts, time.Since(w.began))
+		default:
+			w.denied = append(w.denied, time.Since(w.began))
+		}
+	})
+	synctest.Wait()
+}
+
+func (w *workshop) addAll(jobs int, maxWait time.Duration) {
+	for job := range jobs {
+		w.add(w.Context(), job, maxWait)
+	}
+}
+
+func (w *workshop) sleep(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func (w *workshop) wantAllInOrder(jobs int) {
+	w.Helper()
+	w.jobs.Wait()
+	testutil.Equal(w, "the jobs that have started", len(w.order), jobs)
+	testutil.Equal(w, fmt.Sprintf("their order is kept in %.200s", fmt.Sprint(w.order)), slices.IsSorted(w.order), true)
+}
+
+// requestsDuring counts the requests to the store.
+func (w *workshop) requestsDuring(f func()) int64 {
+	before := w.link.requests.Load()
+	f()
+	synctest.Wait()
+	return w.link.requests.Load() - before
+}
+
+func tokensOf(n int64) client.TakeOption { return client.Costs(map[string]int64{"tokens": n}) }
+
+func TestABacklogOfMixedSizesKeepsItsOrderThroughPauses(t *testing.T) {
+	inWorkshop(t, aModel, func(w *workshop) {
+		random := rand.New(rand.NewPCG(testutil.Seed(w), 0))
+		var tokens int64
+		for job := range 1000 {
+			size := 200 + random.Int64N(1601)
+			tokens += size
+			w.add(w.Context(), job, 10*time.Minute, tokensOf(size))
+		}
+		for range 2 {
+			w.sleep(time.Minute)
+			requests := w.requestsDuring(func() { testutil.Must(w, w.c.Pause(w.Context(), "p", "k", time.Second)) })
+			testutil.Between(w, "the requests for a pause", requests, 1, 20)
+		}
+		w.wantAllInOrder(1000)
+		needed := time.Duration(tokens-5000) * time.Minute / 150_000
+		testutil.Between(w, "the time for all", w.starts[999], needed, needed+3*time.Second)
+	})
+}
+
+func TestALineHoldsTurnsForAboutASecond(t *testing.T) {
+	inWorkshop(t, tenASecond, func(w *workshop) {
+		w.addAll(5000, time.Hour)
+		w.sleep(3 * time.Second)
+		state, err := w.link.store.Client().Peek(w.Context(), "p", "k")
+		testutil.Must(w, err)
+		testutil.Between(w, "the wait for another process", state.RetryAfter, time.Second, 1300*time.Millisecond)
+		testutil.Between(w, "the requests for closing", w.requestsDuring(func() { w.c.Close() }), 1, 15)
+		w.jobs.Wait()
+		testutil.Equal(w, "the jobs that have failed", len(w.errs), 5000-len(w.order))
+		testutil.ErrorIs(w, "their error", w.errs[0], client.ErrClosed)
+	})
+}
+
+func TestThePauseOfAnotherProcessStopsABacklog(t *testing.T) {
+	for _, policy := range []string{tenASecond, "{name: p, limits: [{rate: 1, per: 5s, burst: 1}]}"} {
+		inWorkshop(t, policy, func(w *workshop) {
+			w.addAll(100, time.Hour)
+			w.sleep(2500 * time.Millisecond)
+			testutil.Must(w, w.link.store.Client().Pause(w.Context(), "p", "k", 5*time.Minute))
+			w.wantAllInOrder(100)
+			isInPause := func(at time.Duration) bool { return at > 4*time.Second && at < 302500*time.Millisecond }
+			testutil.Equal(w, "a job has started in the pause", slices.ContainsFunc(w.starts, isInPause), false)
+		})
+	}
+}
+
+func TestJobsWhoseTurnsAreTooFarOffAreDeniedAtOnce(t *testing.T) {
+	inWorkshop(t, tenASecond, func(w *workshop) {
+		w.addAll(1000, 30*time.Second)
+		testutil.Between(w, "the denials", len(w.denied), 697, 699)
+		d, err := w.c.TakeAndWait(w.Context(), "p", "k", 1, 10*time.Second)
+		testutil.Must(w, err)
+		testutil.Between(w, "the time until one more may wait", d.RetryAfter, 20*time.Second, 21*time.Second)
+		testutil.Equal(w, "the time so far", time.Since(w.began), 0)
+		w.wantAllInOrder(301)
+	})
+}
+
+func TestOverageMakesNoTurnSeemFarOff(t *testing.T) {
+	const policy = `{name: p, limits: [{name: rate, rate: 10, per: 1s, burst: 1},
+		{name: bill, algorithm: fixed_window, rate: 5, per: month, keep: 1, overage: true},
+		{name: trial, rate: 1, per: 1h, enforcement: shadow}]}`
+	inWorkshop(t, policy, func(w *workshop) {
+		w.addAll(100, time.Minute)
+		w.wantAllInOrder(100)
+	})
+}
+
+func TestNoJobWaitsLongerThanItHasAllowed(t *testing.T) {
+	inWorkshop(t, tenASecond, func(w *workshop) {
+		rival := &workshop{T: w.T, link: w.link, c: w.newClient(), began: w.began}
+		rival.addAll(300, time.Hour)
+		w.addAll(200, 20*time.Second)
+		w.jobs.Wait()
+		testutil.Between(w, "the jobs that have started", len(w.order), 70, 120)
+		testutil.Between(w, "the last answer", slices.Max(slices.Concat(w.starts, w.denied)), 0, 20*time.Second)
+		rival.wantAllInOrder(300)
+	})
+}
+
+func TestTheTurnOfACanceledJobGoesToTheNextInLine(t *testing.T) {
+	inWorkshop(t, tenASecond, func(w *workshop) {
+		ctx, cancel := context.WithCancel(w.Context())
+		for job := range 40 {
+			w.add([]context.Context{w.Context(), ctx}[job%2], job, time.Minute)
+		}
+		cancel()
+		w.wantAllInOrder(20)
+		testutil.Equal(w, "the last start", w.starts[19].Round(time.Millisecond), 1900*time.Millisecond)
+	})
+}
+
+func TestAFastLineAsksForSeveralTurnsAtOnce(t *testing.T) {
+	for _, burst := range []int{1, 500} {
+		inWorkshop(t, fmt.Sprintf("{name: p, limits: [{rate: 500, per: 1s, burst: %d}]}", burst), func(w *workshop) {
+			w.link.delay.Store(int64(16 * time.Millisecond))
+			w.addAll(2000, time.Minute)
+			w.jobs.Wait()
+			testutil.Between(w, "the time for all", w.starts[1999], 0, 4300*time.Millisecond)
+		})
+	}
+}
+
+func TestABacklogSitsOutAnOutage(t *testing.T) {
+	inWorkshop(t, tenASecond, func(w *workshop) {
+		w.addAll(200, time.Hour)
+		w.link.isDown.Store(true)
+		w.sleep(time.Minute)
+		w.link.isDown.Store(false)
+		w.jobs.Wait()
+		testutil.Between(w, "the jobs that have started", len(w.order), 199, 200)
+		testutil.Equal(w, "one was refused", errors.Is(errors.Join(w.errs...), client.ErrUnavailable), false)
+	})
+}
+
+func TestABacklogWaitsForALimitWithHeadroom(t *testing.T) {
+	inWorkshop(t, "{name: p, limits: [{rate: 10, per: 1s, burst: 10, headroom: 50%}]}", func(w *workshop) {
+		w.addAll(50, time.Minute)
+		w.sleep(time.Second)
+		d, err := w.c.TakeAndWait(w.Context(), "p", "k", 5, time.Minute, client.Priority())
+		testutil.Equal(w, "an urgent call", fmt.Sprint(d.Allowed, time.Since(w.began), err), "true 1s <nil>")
+		w.wantAllInOrder(50)
+	})
+}
+
+func TestWhatACommitGivesBackServesTheNextReservation(t *testing.T) {
+	inWorkshop(t, aModel, func(w *workshop) {
+		var used [2]atomic.Int64
+		ctx, stop := context.WithTimeout(w.Context(), time.Minute)
+		defer stop()
+		for process, c := range []*client.Client{w.c, w.newClient()} {
+			for range 4 {
+				w.jobs.Go(func() {
+					for ctx.Err() == nil {
+						r, err := c.Reserve(w.Context(), "p", "k", 1, tokensOf(2000), client.MaxWait(time.Minute))
+						testutil.Must(w, err)
+						time.Sleep(300 * time.Millisecond)
+						_, err = r.CommitCosts(w.Context(), map[string]int64{"tokens": 500})
+						testutil.Must(w, err)
+						used[process].Add(500)
+					}
+				})
+			}
+		}
+		w.sleep(time.Minute)
+		testutil.Between(w, "the tokens of a minute", used[0].Load()+used[1].Load(), 145_000, 155_000)
+		testutil.Between(w, "those of one process", used[0].Load(), 30_000, 120_000)
+		w.jobs.Wait()
+	})
+}
+
+func TestTheTTLOfAReservationBeginsWhenItGoesAhead(t *testing.T) {
+	inWorkshop(t, "{name: p, limits: [{rate: 1, per: 10s}]}", func(w *workshop) {
+		w.addAll(1, time.Minute)
+		late, err := w.c.Reserve(w.Context(), "p", "k", 1, client.MaxWait(time.Second))
+		testutil.Equal(w, "one whose time is up", fmt.Sprint(late.Allowed, time.Since(w.began), err), "false 1s <nil>")
+		r, err := w.c.Reserve(w.Context(), "p", "k", 1, client.MaxWait(time.Minute), client.TTL(time.Second))
+		testutil.Must(w, err)
+		testutil.Between(w, "its start", time.Since(w.began), 10*time.Second, 10100*time.Millisecond)
+		_, err = r.Cancel(w.Context())
+		testutil.Must(w, err)
+	})
+}
+
+// BenchmarkBacklog reports the requests to the store for each job, which must not grow with the backlog.
+func BenchmarkBacklog(b *testing.B) {
+	for _, jobs := range []int{500, 5000, 50_000} {
+		b.Run(fmt.Sprint(jobs, " jobs"), func(b *testing.B) {
+			link := &slowLink{store: rltest.New(b, "{name: p, limits: [{rate: 5000, per: 1s, burst: 50}]}", rltest.Running())}
+			c, err := client.New([]string{"http://rltest"}, client.WithHTTPClient(&http.Client{Transport: link}))
+			testutil.Must(b, err)
+			defer c.Close()
+			for b.Loop() {
+				var calls sync.WaitGroup
+				for range jobs {
+					calls.Go(func() {
+						if d, err := c.TakeAndWait(b.Context(), "p", "k", 1, time.Hour); !d.Allowed {
+							b.Errorf("no turn: %v", err)
+						}
+					})
+				}
+				calls.Wait()
+			}
+			b.ReportMetric(float64(link.requests.Load())/float64(b.N*jobs), "requests/job")
+		})
+	}
+}

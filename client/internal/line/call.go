@@ -1,0 +1,257 @@
+package line
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// ErrClosed means that [Lines.Close] has ended a wait.
+var ErrClosed = errors.New("the lines are closed")
+
+// Wish is what a call asks for. Calls with equal ones can exchange their turns.
+type Wish struct {
+	IsHold    bool // a reservation or a permit
+	Cost      int64
+	Costs     wire.Costs
+	RequestID string
+}
+
+// Answer describes an allowed take.
+type Answer struct {
+	Commit  api.Commit
+	Wait    time.Duration
+	Limits  []Limit
+	Refills []api.Refill
+}
+
+// Call is a place in a line. Only one goroutine may use it.
+type Call[D any] struct {
+	lines *Lines[D]
+	line  *line[D]
+	wish  Wish
+	alarm chan struct{} // capacity 1
+
+	end        time.Time     // when its time is up
+	tooFarBy   time.Duration // by how much its turn would have been after that
+	place      *list.Element // in the queue, or nil
+	sent       time.Time     // its latest request
+	turn       turn[D]
+	mustReturn bool // see [line.restart]
+	wasLate    bool // for a turn
+}
+
+type turn[D any] struct {
+	decision  D
+	asked, at time.Time
+}
+
+// Leave takes the call out of its line.
+func (c *Call[D]) Leave() {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	c.line.detach(c)
+	c.line.calls--
+	if c.line.calls == 0 {
+		delete(c.lines.lines, c.line.name)
+	}
+	c.lines.Calls.Done()
+}
+
+// AwaitAsk waits until the call may ask the store, and returns the time that it has left. That is 0 if its time is up, or
+// its turn is known to be too far off. If it had a turn, it must have given that back.
+func (c *Call[D]) AwaitAsk(ctx context.Context) (left time.Duration, _ error) {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	l := c.line
+	if c.mustReturn {
+		c.mustReturn = false
+		l.returning--
+		l.wakeFirst()
+	}
+	for {
+		if err := c.checkWanted(ctx); err != nil {
+			return 0, err
+		}
+		now := time.Now()
+		at, isNext := l.askAt(c)
+		switch {
+		case !now.Before(c.end):
+			l.detach(c)
+			return 0, nil
+		case !isNext || at.After(c.end):
+			c.nap(ctx, c.end)
+		case at.After(now):
+			c.nap(ctx, at)
+		default:
+			l.detach(c)
+			l.asking, l.hasNews, c.sent = append(l.asking, c), false, now
+			if c.wish.IsHold { // so that no take asks meanwhile
+				l.forecast = forecast{}
+			}
+			return c.end.Sub(now), nil
+		}
+	}
+}
+
+// Expired is for a call that has no time left. It returns the latest denial that its line has got by polling, or nil, and
+// by how much the call's turn is known to be too late.
+func (c *Call[D]) Expired() (denial *D, tooFarBy time.Duration) {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	return c.line.denial, c.tooFarBy
+}
+
+// Poll returns a denied call to the front of the queue.
+func (c *Call[D]) Poll(denial D, retryAfter time.Duration) {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	wait := min(max(retryAfter, time.Millisecond), pollEvery)
+	wait += rand.N(wait / 8) // or the fastest process would win each time
+	c.line.denial, c.line.hasWaited = &denial, true
+	c.putBack(c.sent.Add(wait))
+}
+
+// SitOutOutage returns a call whose request was not applied to the front of the queue, and reports whether it has. Only a
+// line that has had to wait does so. Otherwise, a short outage would fail its whole backlog.
+func (c *Call[D]) SitOutOutage() bool {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	if c.line.hasWaited {
+		c.line.denial, c.line.forecast = nil, forecast{}
+		c.putBack(time.Now().Add(lookahead / 4))
+	}
+	return c.line.hasWaited
+}
+
+func (c *Call[D]) putBack(askAt time.Time) {
+	c.line.detach(c)
+	c.line.enqueue(c, c.line.queue.PushFront)
+	c.line.pollAt = askAt
+}
+
+// Allowed records that the store has allowed a take. If that has a wait, call [Call.AwaitTurn] next.
+func (c *Call[D]) Allowed(decision D, a Answer) {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	l, now := c.line, time.Now()
+	c.turn = turn[D]{decision, c.sent, c.lines.timeOf(a.Commit, c.sent, now).Add(a.Wait)}
+	if c.mustReturn {
+		return
+	}
+	l.detach(c)
+	if !c.sent.Before(l.forecast.sent) {
+		l.forecast = forecast{a, c.sent, c.turn.at, now.Sub(c.sent)}
+	}
+	if a.Wait == 0 {
+		return
+	}
+	l.hasWaited = true
+	l.addHolder(c)
+	if l.forecast.isStalled() && (l.hasUnjudged || a.Wait > longHold) {
+		l.judgeQueue()
+	}
+}
+
+// AwaitTurn waits until the call's turn has come, and returns that turn's decision. Unless it reports true, the caller
+// must give the turn back. pausedFor asks the store for the rest of a pause.
+func (c *Call[D]) AwaitTurn(ctx context.Context, pausedFor func() time.Duration) (_ D, goes bool, _ error) {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	l := c.line
+	for {
+		if err := c.checkWanted(ctx); err != nil || c.mustReturn {
+			if err != nil { // so that no other call exchanges turns with it
+				l.detach(c)
+			}
+			return c.turn.decision, false, err
+		}
+		now, at := time.Now(), c.turn.at
+		isStale := later(now, at).Sub(later(c.turn.asked, l.checkedAt)) > longHold
+		switch {
+		case l.holders[0] != c:
+			c.nap(ctx, time.Time{})
+		case isStale && now.Before(at.Add(-checkAhead)):
+			c.nap(ctx, at.Add(-checkAhead))
+		case isStale:
+			c.checkForPause(pausedFor)
+		case now.Before(at):
+			c.nap(ctx, at)
+		case !c.hasOverslept(now):
+			l.detach(c)
+			return c.turn.decision, true, nil
+		case c.wasLate: // a process that is always late must still get on
+			l.detach(c)
+			l.restart()
+			return c.turn.decision, true, nil
+		default:
+			c.wasLate = true
+			l.restart()
+		}
+	}
+}
+
+func (c *Call[D]) checkForPause(pausedFor func() time.Duration) {
+	sent := time.Now()
+	c.lines.mu.Unlock()
+	rest := pausedFor()
+	c.lines.mu.Lock()
+	c.line.checkedAt = time.Now()
+	if rest > 0 && sent.Add(rest).Sub(c.turn.at) > lateness && !c.mustReturn {
+		c.line.restart()
+	}
+}
+
+// hasOverslept reports whether the first holder would start too close to the next call.
+func (c *Call[D]) hasOverslept(now time.Time) bool {
+	l, late := c.line, now.Sub(c.turn.at)
+	if len(l.holders) == 1 {
+		return late > lateness && len(l.asking) > 0
+	}
+	return late > max(lateness, l.holders[1].turn.at.Sub(c.turn.at)/2)
+}
+
+// dismissIfTooFar ends the time of a take if its turn can't come before that, and reports whether it has. ahead has the
+// tokens of the queue up to and including the take.
+func (c *Call[D]) dismissIfTooFar(ahead *tokens) bool {
+	if over := c.line.forecast.earliest(ahead).Sub(c.end); over > rounding && !c.wish.IsHold && c.tooFarBy == 0 {
+		c.end, c.tooFarBy = time.Now(), over
+		c.wake()
+	}
+	return c.tooFarBy > 0
+}
+
+func (c *Call[D]) checkWanted(ctx context.Context) error {
+	if c.lines.isClosed {
+		return ErrClosed
+	}
+	return ctx.Err()
+}
+
+func (c *Call[D]) wake() {
+	select {
+	case c.alarm <- struct{}{}:
+	default:
+	}
+}
+
+// nap releases the lock until a time, if that isn't zero, or until anything happens that concerns the call.
+func (c *Call[D]) nap(ctx context.Context, until time.Time) {
+	c.lines.mu.Unlock()
+	defer c.lines.mu.Lock()
+	var timer <-chan time.Time
+	if !until.IsZero() {
+		timer = time.After(time.Until(until))
+	}
+	select {
+	case <-timer:
+	case <-c.alarm:
+	case <-c.lines.closing:
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,260 @@
+// Package line keeps the calls of a client that wait for tokens or permits. The packages for Node.js and Python follow
+// the same rules.
+//
+// A backlog waits in its own process. Calls with the same [Name] stand in one line, in order:
+//
+//  1. A call waits in the queue until it may ask the store; see [Call.AwaitAsk].
+//  2. A take that gets a turn holds it until it comes; see [Call.AwaitTurn]. A line holds turns only for about the next
+//     second, and at least one. So a pause or an edit takes effect soon, and a process that is killed wastes little.
+//  3. The store keeps no queue for reservations and permits. The first one polls; see [Call.Poll].
+//
+// If the turns of a line are no longer good, it restarts: its calls give them back, and ask again in the same order.
+package line
+
+import (
+	"container/list"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+const (
+	// lookahead is how long before its last turn a line asks for another. It outlasts the election of a leader.
+	lookahead = time.Second
+	// longHold is the time after which a call checks for a pause before it uses its turn.
+	longHold = 1500 * time.Millisecond
+	// checkAhead is how long before the turn it does so, so that the answer is in time.
+	checkAhead = 200 * time.Millisecond
+	// lateness is how late a call may always start. Timers and busy processors cause that much.
+	lateness = 25 * time.Millisecond
+	// rounding is how far apart two answers can put the same moment.
+	rounding = 2 * time.Millisecond
+	// pollEvery is how often a call without a turn asks, unless this client frees something first.
+	pollEvery = 50 * time.Millisecond
+)
+
+// Name says which calls wait for the same thing.
+type Name struct {
+	Budgets  [wire.MaxBudgets]api.Budget
+	Inline   string
+	Priority bool
+}
+
+// Lines has the lines of a client. D is the store's decision. It is safe for concurrent use.
+type Lines[D any] struct {
+	closing chan struct{}
+
+	mu       sync.Mutex // also guards each line and its calls
+	lines    map[Name]*line[D]
+	isClosed bool
+	epochs   map[uint32]time.Time // by shard: when its cluster time was 0, as far as the answers tell
+
+	// Calls counts those that have joined a line and not left it.
+	Calls sync.WaitGroup
+}
+
+// New returns a client's lines.
+func New[D any]() *Lines[D] {
+	return &Lines[D]{closing: make(chan struct{}), lines: map[Name]*line[D]{}, epochs: map[uint32]time.Time{}}
+}
+
+// Join adds a call to the end of a line. The caller must end it with [Call.Leave].
+func (ls *Lines[D]) Join(name Name, wish Wish, maxWait time.Duration) (*Call[D], error) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if ls.isClosed {
+		return nil, ErrClosed
+	}
+	l := ls.lines[name]
+	if l == nil {
+		l = &line[D]{name: name}
+		ls.lines[name] = l
+	}
+	ls.Calls.Add(1)
+	l.calls++
+	c := &Call[D]{lines: ls, line: l, wish: wish, end: time.Now().Add(maxWait), alarm: make(chan struct{}, 1)}
+	l.enqueue(c, l.queue.PushBack)
+	if l.forecast.isStalled() {
+		c.dismissIfTooFar(&l.backlog)
+	} else {
+		l.hasUnjudged = true
+	}
+	return c, nil
+}
+
+// Paused restarts the lines of a key.
+func (ls *Lines[D]) Paused(budget api.Budget) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for name, l := range ls.lines {
+		if slices.Contains(name.Budgets[:], budget) {
+			l.restart()
+		}
+	}
+}
+
+// Freed lets the first call of a line ask at once, whatever its priority, because a permit or some tokens are back.
+func (ls *Lines[D]) Freed(name Name) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for _, name.Priority = range [...]bool{true, false} {
+		if l := ls.lines[name]; l != nil {
+			l.hasNews = true
+			l.wakeFirst()
+		}
+	}
+}
+
+// Close ends all waits with [ErrClosed].
+func (ls *Lines[D]) Close() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if !ls.isClosed {
+		ls.isClosed = true
+		close(ls.closing)
+	}
+}
+
+// timeOf returns when the store has made a decision. A wait counts from then: if its answer was slow, say because the
+// leader has failed, the take would otherwise go ahead together with later ones. Each answer narrows down where the
+// shard's clock stands.
+func (ls *Lines[D]) timeOf(c api.Commit, sent, received time.Time) time.Time {
+	if c.Shard == 0 {
+		return received
+	}
+	epoch, isKnown := ls.epochs[c.Shard]
+	decided := epoch.Add(time.Duration(c.TimeNS))
+	switch {
+	case !isKnown || decided.After(received):
+		decided = received
+	case decided.Before(sent):
+		decided = sent
+	}
+	ls.epochs[c.Shard] = decided.Add(-time.Duration(c.TimeNS))
+	return decided
+}
+
+// line has each of its calls in at most one of queue, asking and holders.
+type line[D any] struct {
+	name  Name
+	calls int
+
+	queue     list.List  // of *Call
+	backlog   tokens     // of the queue
+	asking    []*Call[D] // in the order in which they have begun
+	holders   []*Call[D] // in the order of their turns
+	returning int        // the calls in the queue that have yet to give a turn back
+
+	forecast    forecast
+	hasUnjudged bool      // a call has joined while the forecast could say nothing
+	hasWaited   bool      // the store has made a call wait
+	checkedAt   time.Time // for a pause
+
+	denial  *D // the latest for a call that polls
+	pollAt  time.Time
+	hasNews bool // something has come back since the last ask
+}
+
+func (l *line[D]) enqueue(c *Call[D], push func(any) *list.Element) {
+	c.place = push(c)
+	l.backlog.add(&c.wish, 1)
+}
+
+// detach takes a call from wherever it stands.
+func (l *line[D]) detach(c *Call[D]) {
+	if c.place != nil {
+		l.queue.Remove(c.place)
+		l.backlog.add(&c.wish, -1)
+		c.place = nil
+	} else if i := slices.Index(l.asking, c); i >= 0 {
+		l.asking = slices.Delete(l.asking, i, i+1)
+	} else if i := slices.Index(l.holders, c); i >= 0 {
+		l.holders = slices.Delete(l.holders, i, i+1)
+	}
+	if c.mustReturn {
+		c.mustReturn = false
+		l.returning--
+	}
+	l.wakeFirst()
+}
+
+// wakeFirst wakes the two calls that watch the clock for all.
+func (l *line[D]) wakeFirst() {
+	if first := l.queue.Front(); first != nil {
+		first.Value.(*Call[D]).wake()
+	}
+	if len(l.holders) > 0 {
+		l.holders[0].wake()
+	}
+}
+
+// askAt returns when a call may ask. ok is false if that depends on other calls.
+func (l *line[D]) askAt(c *Call[D]) (at time.Time, ok bool) {
+	switch {
+	case l.queue.Front() != c.place || l.returning > 0:
+		return at, false
+	case c.wish.IsHold && len(l.asking)+len(l.holders) > 0:
+		return at, false
+	case len(l.asking) > 0 && !l.forecast.hasRoom(&c.wish, len(l.asking)+1):
+		return at, false
+	}
+	if !l.hasNews {
+		at = l.pollAt
+	}
+	if n := len(l.holders); n > 0 {
+		at = later(at, l.holders[n-1].turn.at.Add(-lookahead))
+	}
+	return at, true
+}
+
+// addHolder sorts a call with a turn in. That is early if another call has abandoned it. Then it goes to those that have
+// waited longer, as far as they have asked for the same.
+func (l *line[D]) addHolder(c *Call[D]) {
+	l.holders = append(l.holders, c)
+	for i := len(l.holders) - 1; i > 0; i-- {
+		ahead, behind := l.holders[i-1], l.holders[i]
+		if ahead.turn.at.Sub(behind.turn.at) <= rounding {
+			break
+		}
+		if ahead.wish == behind.wish && !ahead.turn.at.After(behind.end) {
+			ahead.turn, behind.turn = behind.turn, ahead.turn
+		} else {
+			l.holders[i-1], l.holders[i] = behind, ahead
+		}
+	}
+	l.wakeFirst()
+}
+
+// restart makes the calls that have a turn, or are asking for one, give it back and return to the front of the queue.
+func (l *line[D]) restart() {
+	for _, c := range slices.Backward(slices.Concat(l.holders, l.asking)) {
+		l.enqueue(c, l.queue.PushFront)
+		c.mustReturn = true
+		l.returning++
+		c.wake()
+	}
+	l.holders, l.asking, l.forecast = nil, nil, forecast{}
+}
+
+// judgeQueue dismisses the calls whose turns are too far off.
+func (l *line[D]) judgeQueue() {
+	var ahead tokens
+	for e := l.queue.Front(); e != nil; e = e.Next() {
+		c := e.Value.(*Call[D])
+		ahead.add(&c.wish, 1)
+		if c.dismissIfTooFar(&ahead) {
+			ahead.add(&c.wish, -1)
+		}
+	}
+	l.hasUnjudged = false
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}

@@ -1,0 +1,272 @@
+// A backlog waits in its own process. client/internal/line in the Go client explains the rules and the numbers.
+import type { Decision } from "./decision.js";
+import type { DeniedError } from "./errors.js";
+import { Forecast, type Price, Tokens } from "./forecast.js";
+import { after, performance } from "./timers.js";
+
+const LOOKAHEAD_MS = 1000; // how long before its last turn a line asks for another
+const LONG_HOLD_MS = 1500; // after which a call checks for a pause before it uses its turn
+const CHECK_AHEAD_MS = 200; // how long before the turn it does so
+const LATENESS_MS = 25; // how late a call may always start
+const ROUNDING_MS = 2; // how far apart two answers can put the same moment
+const POLL_MS = 50; // how often a call without a turn asks
+
+/** What a call asks for. Takes with the same `terms` can exchange their turns. A reservation or permit has none. */
+export interface Wish extends Price {
+  terms?: string;
+}
+
+/** A place in a ring. A Set would be slow, because it searches for its first member. */
+class Link {
+  previous: Link = this;
+  next: Link = this;
+
+  linkAfter(other: Link): void {
+    [this.previous, this.next] = [other, other.next];
+    this.previous.next = this.next.previous = this;
+  }
+
+  unlink(): void {
+    [this.previous.next, this.next.previous] = [this.next, this.previous];
+    this.previous = this.next = this;
+  }
+}
+
+/** A call that waits. Its times are those of `performance.now()`. */
+export class Waiter extends Link {
+  readonly wish: Wish;
+  /** Throws if the call is no longer wanted. */
+  readonly check: () => void;
+  end: number;
+  /** By how much its turn would have been after its end. */
+  tooFarByMs = 0;
+  sent = 0;
+  turn!: { decision: Decision; asked: number; at: number };
+  mustReturn = false;
+  wasLate = false;
+  wake: () => void = () => {};
+
+  constructor(wish: Wish, maxWaitMs: number, check: () => void) {
+    super();
+    this.wish = wish;
+    this.end = performance.now() + maxWaitMs;
+    this.check = check;
+  }
+
+  /** Sleeps until a time, or until it is woken. */
+  nap(until: number): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = after(Math.ceil(until - performance.now()), resolve);
+      this.wake = () => resolve(cancel());
+    });
+  }
+}
+
+/** The calls that wait for the same budgets, in order. Each is in the queue, is asking, or holds a turn. */
+export class Line {
+  readonly buckets: string[];
+  readonly calls: Set<Waiter> = new Set();
+  /** The latest for a reservation or permit. */
+  denial?: DeniedError;
+  readonly #queue = new Link();
+  readonly #backlog = new Tokens(); // of the queue
+  readonly #asking = new Set<Waiter>();
+  #holders: Waiter[] = []; // in the order of their turns
+  #returning = 0; // the calls in the queue that have yet to give a turn back
+  #forecast?: Forecast;
+  #hasUnjudged = false; // a call has joined while the forecast could say nothing
+  #hasWaited = false; // the store has made a call wait
+  #hasNews = false; // something has come back since the last ask
+  #pollAt = 0;
+  #checkedAt = 0; // for a pause
+
+  constructor(buckets: string[]) {
+    this.buckets = buckets;
+  }
+
+  join(me: Waiter): void {
+    this.calls.add(me);
+    this.#enqueue(me, this.#queue.previous);
+    if (this.#forecast?.isStalled) this.#dismissIfTooFar(me, this.#backlog);
+    else this.#hasUnjudged = true;
+  }
+
+  leave(me: Waiter): void {
+    this.calls.delete(me);
+    this.#detach(me);
+  }
+
+  /** Waits until a call may ask, and returns the time that it has left, or 0. It must have given back any turn. */
+  async awaitAsk(me: Waiter): Promise<number> {
+    this.#noteReturn(me);
+    for (;;) {
+      me.check();
+      const [now, at] = [performance.now(), Math.min(this.#askAt(me), me.end)];
+      if (now < at) {
+        await me.nap(at);
+        continue;
+      }
+      this.#detach(me);
+      if (now >= me.end) return 0;
+      this.#asking.add(me);
+      [this.#hasNews, me.sent] = [false, now];
+      if (!me.wish.terms) this.#forecast = undefined; // so that no take asks meanwhile
+      return Math.ceil(me.end - now);
+    }
+  }
+
+  /** Returns a denied call to the front of the queue. Without the random part, the fastest process would always win. */
+  poll(me: Waiter, retryAfterMs: number): void {
+    this.#hasWaited = true;
+    this.#putBack(me, me.sent + Math.min(Math.max(retryAfterMs, 1), POLL_MS) * (1 + Math.random() / 8));
+  }
+
+  /** Does the same after a request that was not applied, if the line has had to wait. It reports whether it has. */
+  sitOutOutage(me: Waiter): boolean {
+    if (!this.#hasWaited) return false;
+    this.denial = this.#forecast = undefined;
+    this.#putBack(me, performance.now() + LOOKAHEAD_MS / 4);
+    return true;
+  }
+
+  /** Records an allowed take. If it has a wait, call `awaitTurn` next. */
+  allowed(me: Waiter, decision: Decision, decided: number, waitMs: number): void {
+    me.turn = { decision, asked: me.sent, at: decided + waitMs };
+    if (me.mustReturn) return;
+    this.#detach(me);
+    if (me.sent >= (this.#forecast?.sent ?? 0)) this.#forecast = new Forecast(decision, me.sent, me.turn.at);
+    if (waitMs === 0) return;
+    this.#hasWaited = true;
+    this.#addHolder(me);
+    if (this.#forecast?.isStalled && (this.#hasUnjudged || waitMs > LONG_HOLD_MS)) this.#judgeQueue();
+  }
+
+  /** Waits until a call's turn has come. Unless it reports true, the call must give that back. */
+  async awaitTurn(me: Waiter, pausedForMs: () => Promise<number>): Promise<boolean> {
+    while (!me.mustReturn) {
+      try {
+        me.check();
+      } catch {
+        this.#detach(me); // so that no other call exchanges turns with it
+        return false;
+      }
+      const [now, { at, asked }] = [performance.now(), me.turn];
+      const isStale = Math.max(now, at) - Math.max(asked, this.#checkedAt) > LONG_HOLD_MS;
+      if (this.#holders[0] !== me) await me.nap(Math.max(at, now + LOOKAHEAD_MS));
+      else if (isStale && now < at - CHECK_AHEAD_MS) await me.nap(at - CHECK_AHEAD_MS);
+      else if (isStale) await this.#checkForPause(me, pausedForMs);
+      else if (now < at) await me.nap(at);
+      else if (this.#start(me, now - at)) return true;
+    }
+    return false;
+  }
+
+  /** Makes the calls that have a turn, or are asking for one, give it back and return to the front of the queue. */
+  restart(): void {
+    for (const call of [...this.#holders, ...this.#asking].reverse()) {
+      this.#enqueue(call, this.#queue);
+      call.mustReturn = true;
+      this.#returning++;
+      call.wake();
+    }
+    [this.#holders, this.#forecast] = [[], undefined];
+    this.#asking.clear();
+  }
+
+  /** Lets the first call ask at once. */
+  freed(): void {
+    this.#hasNews = true;
+    this.#wakeFirst();
+  }
+
+  /** Reports whether the first holder starts. If it has overslept, it only does the second time, and alone. */
+  #start(me: Waiter, lateMs: number): boolean {
+    const next = this.#holders[1]?.turn.at ?? (this.#asking.size > 0 ? me.turn.at : Infinity);
+    const hasOverslept = lateMs > Math.max(LATENESS_MS, (next - me.turn.at) / 2);
+    const starts = !hasOverslept || me.wasLate;
+    me.wasLate = hasOverslept;
+    if (starts) this.#detach(me);
+    if (hasOverslept) this.restart();
+    return starts;
+  }
+
+  async #checkForPause(me: Waiter, pausedForMs: () => Promise<number>): Promise<void> {
+    const [sent, restMs] = [performance.now(), await pausedForMs()];
+    this.#checkedAt = performance.now();
+    if (restMs > 0 && sent + restMs - me.turn.at > LATENESS_MS && !me.mustReturn) this.restart();
+  }
+
+  #askAt(me: Waiter): number {
+    const asking = this.#asking.size;
+    if (this.#queue.next !== me || this.#returning > 0) return Infinity;
+    if (!me.wish.terms && asking + this.#holders.length > 0) return Infinity;
+    if (asking > 0 && !this.#forecast?.hasRoom(me.wish, asking + 1)) return Infinity;
+    return Math.max(this.#hasNews ? 0 : this.#pollAt, (this.#holders.at(-1)?.turn.at ?? 0) - LOOKAHEAD_MS);
+  }
+
+  /** A turn is early if another call has abandoned it. Then it goes to those that have waited longer for the same. */
+  #addHolder(me: Waiter): void {
+    const holders = this.#holders;
+    for (let i = holders.push(me) - 1; i > 0; i--) {
+      const [ahead, behind] = [holders[i - 1]!, holders[i]!];
+      if (ahead.turn.at - behind.turn.at <= ROUNDING_MS) break;
+      const canExchange = ahead.wish.terms === behind.wish.terms && ahead.turn.at <= behind.end;
+      if (canExchange) [ahead.turn, behind.turn] = [behind.turn, ahead.turn];
+      else holders.splice(i - 1, 2, behind, ahead);
+    }
+    this.#wakeFirst();
+  }
+
+  #judgeQueue(): void {
+    const ahead = new Tokens();
+    for (let call = this.#queue.next; call instanceof Waiter; call = call.next) {
+      ahead.add(call.wish, 1);
+      if (this.#dismissIfTooFar(call, ahead)) ahead.add(call.wish, -1);
+    }
+    this.#hasUnjudged = false;
+  }
+
+  /** Ends the time of a take if its turn can't come before that. `ahead` includes the take's own tokens. */
+  #dismissIfTooFar(call: Waiter, ahead: Tokens): boolean {
+    const overMs = (this.#forecast?.earliest(ahead) ?? 0) - call.end;
+    if (overMs > ROUNDING_MS && call.wish.terms && !call.tooFarByMs) {
+      [call.end, call.tooFarByMs] = [0, overMs];
+      call.wake();
+    }
+    return call.tooFarByMs > 0;
+  }
+
+  #putBack(me: Waiter, askAt: number): void {
+    this.#detach(me);
+    this.#enqueue(me, this.#queue);
+    this.#pollAt = askAt;
+  }
+
+  #enqueue(call: Waiter, previous: Link): void {
+    call.linkAfter(previous);
+    this.#backlog.add(call.wish, 1);
+  }
+
+  /** Takes a call from wherever it stands. */
+  #detach(call: Waiter): void {
+    if (call.next !== call) {
+      call.unlink();
+      this.#backlog.add(call.wish, -1);
+    } else if (!this.#asking.delete(call) && this.#holders.includes(call)) {
+      this.#holders.splice(this.#holders.indexOf(call), 1);
+    }
+    this.#noteReturn(call);
+  }
+
+  #noteReturn(call: Waiter): void {
+    if (call.mustReturn) this.#returning--;
+    call.mustReturn = false;
+    this.#wakeFirst();
+  }
+
+  /** Wakes the two calls that watch the clock for all. */
+  #wakeFirst(): void {
+    if (this.#queue.next instanceof Waiter) this.#queue.next.wake();
+    this.#holders[0]?.wake();
+  }
+}

@@ -1,0 +1,266 @@
+"""A backlog waits in its own process. client/internal/line in the Go client explains the rules and the numbers."""
+
+import math
+import threading
+import time
+from collections import OrderedDict
+from collections.abc import Callable, Generator
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from ._core import Alarm, Call, Nap
+from ._forecast import Forecast, Tokens, limits_of
+from ._nodes import chance
+from ._types import Decision, State, Take
+from ._wire import Turn
+
+# All are seconds.
+LOOKAHEAD = 1.0  # how long before its last turn a line asks for another
+LONG_HOLD = 1.5  # after which a call checks for a pause before it uses its turn
+CHECK_AHEAD = 0.2  # how long before the turn it does so
+LATENESS = 0.025  # how late a call may always start
+ROUNDING = 0.002  # how far apart two answers can put the same moment
+POLL = 0.05  # how often a call without a turn asks
+
+
+class Held(NamedTuple):
+    decision: Decision
+    asked: float
+    at: float
+
+
+@dataclass(slots=True, eq=False)
+class Waiter:
+    """A call that waits. Its times are those of time.monotonic."""
+
+    take: Take
+    terms: object  # takes with equal ones can exchange their turns; None for a reservation or permit
+    end: float
+    alarm: Alarm
+    thread: int = field(default_factory=lambda: threading.get_ident())  # gevent may patch that late
+    too_far_by: float = 0.0  # by how much its turn would have been after its end
+    sent: float = 0.0
+    turn: Held = field(init=False)
+    must_return: bool = False
+    was_late: bool = False
+
+    def nap(self, until: float) -> Generator[Nap, None, None]:
+        yield Nap(until - time.monotonic(), self.alarm)
+        self.alarm.clear()
+
+
+class Line:
+    """The calls that wait for the same budgets, in order. Each is in the queue, is asking, or holds a turn."""
+
+    def __init__(self) -> None:
+        self.calls: set[Waiter] = set()
+        self.denial: Decision | None = None  # the latest for a call that polls
+        self._lock = threading.RLock()  # a signal handler may interrupt its holder
+        self._queue: OrderedDict[Waiter, None] = OrderedDict()
+        self._backlog = Tokens()  # of the queue
+        self._asking: dict[Waiter, None] = {}
+        self._holders: list[Waiter] = []  # in the order of their turns
+        self._returning = 0  # the calls in the queue that have yet to give a turn back
+        self._forecast: Forecast | None = None
+        self._has_unjudged = False  # a call has joined while the forecast could say nothing
+        self._has_waited = False  # the store has made a call wait
+        self._has_news = False  # something has come back since the last ask
+        self._poll_at = 0.0
+        self._checked_at = 0.0  # for a pause
+
+    def join(self, me: Waiter) -> None:
+        with self._lock:
+            self.calls.add(me)
+            self._enqueue(me, last=True)
+            if self._forecast and self._forecast.is_stalled:
+                self._dismiss_if_too_far(me, self._forecast.earliest(self._backlog))
+            else:
+                self._has_unjudged = True
+
+    def leave(self, me: Waiter) -> None:
+        with self._lock:
+            self.calls.discard(me)
+            self._detach(me)
+
+    def await_ask(self, me: Waiter, check_open: Callable[[], None]) -> Generator[Nap, None, int]:
+        """Wait until a call may ask, and return the milliseconds that it has left. It must have given back any turn."""
+        with self._lock:
+            self._note_return(me)
+        while True:
+            check_open()
+            with self._lock:
+                now, at = time.monotonic(), min(self._ask_at(me), me.end)
+                if now >= at:
+                    return self._begin_ask(me, now)
+            yield from me.nap(at)
+
+    def poll(self, me: Waiter, denial: Decision) -> None:
+        """Return a denied call to the front of the queue."""
+        wait = min(max(denial.retry_after, 0.001), POLL) * chance.uniform(1, 1.125)  # or the fastest would always win
+        with self._lock:
+            self.denial, self._has_waited = denial, True
+            self._put_back(me, me.sent + wait)
+
+    def sit_out_outage(self, me: Waiter, call: Call[Any]) -> bool:
+        """Do the same if a request was not applied, and the line has had to wait. Return whether that is so."""
+        if not (self._has_waited and call.error and call.error.unavailable and call.error.outcome == "not_applied"):
+            return False
+        with self._lock:
+            self.denial = self._forecast = None
+            self._put_back(me, time.monotonic() + LOOKAHEAD / 4)
+        return True
+
+    def allowed(self, me: Waiter, turn: Turn, decided: float) -> None:
+        """Record an allowed take. If it has a wait, call `await_turn` next."""
+        with self._lock:
+            me.turn = Held(turn.decision, me.sent, decided + turn.wait)
+            if me.must_return:
+                return
+            self._detach(me)
+            if self._forecast is None or me.sent >= self._forecast.sent:
+                self._forecast = Forecast(turn, me.sent, me.turn.at)
+            if not turn.wait:
+                return
+            self._has_waited = True
+            self._add_holder(me)
+            if self._forecast.is_stalled and (self._has_unjudged or turn.wait > LONG_HOLD):
+                self._judge_queue(self._forecast)
+
+    def await_turn(
+        self, me: Waiter, is_closed: Callable[[], bool], peek: Callable[[], Call[State]]
+    ) -> Generator[Nap | Call[Any], None, bool]:
+        """Wait until a call's turn has come. Unless this returns True, the call must give that back."""
+        while True:
+            with self._lock:
+                if is_closed():
+                    self._detach(me)  # so that no other call exchanges turns with it
+                if is_closed() or me.must_return:
+                    return False
+                now, at, is_first = time.monotonic(), me.turn.at, self._holders[0] is me
+                is_stale = max(now, at) - max(me.turn.asked, self._checked_at) > LONG_HOLD
+                if is_first and not is_stale and now >= at and self._start(me, now - at):
+                    return True
+            if not is_first:
+                yield from me.nap(max(at, now + LOOKAHEAD))
+            elif is_stale and now >= at - CHECK_AHEAD:
+                yield (call := peek())
+                self._note_pause(me, now, call)
+            else:
+                yield from me.nap(at - CHECK_AHEAD if is_stale else at)
+
+    def restart(self) -> None:
+        """Make the calls that have a turn, or are asking for one, give it back and return to the front of the queue."""
+        with self._lock:
+            for call in reversed([*self._holders, *self._asking]):
+                self._enqueue(call, last=False)
+                call.must_return = True
+                self._returning += 1
+                call.alarm.set()
+            self._holders, self._asking, self._forecast = [], {}, None
+
+    def freed(self) -> None:
+        """Let the first call ask at once."""
+        with self._lock:
+            self._has_news = True
+            self._wake_first()
+
+    def _note_pause(self, me: Waiter, sent: float, peek: Call[State]) -> None:
+        limits = () if peek.error else limits_of(peek.value)
+        ends = [sent + limit.reset_after for limit in limits if limit.name == "(pause)"]
+        with self._lock:
+            self._checked_at = time.monotonic()
+            if ends and max(ends) - me.turn.at > LATENESS and not me.must_return:
+                self.restart()
+
+    def _start(self, me: Waiter, late: float) -> bool:
+        """Return whether the first holder starts. If it has overslept, it only does the second time, and alone."""
+        gap = 0.0 if self._asking else math.inf
+        if len(self._holders) > 1:
+            gap = self._holders[1].turn.at - me.turn.at
+        has_overslept = late > max(LATENESS, gap / 2)
+        starts, me.was_late = not has_overslept or me.was_late, has_overslept
+        if starts:
+            self._detach(me)
+        if has_overslept:
+            self.restart()
+        return starts
+
+    def _ask_at(self, me: Waiter) -> float:
+        if next(iter(self._queue)) is not me or self._returning:
+            return math.inf
+        if me.terms is None and (self._asking or self._holders):
+            return math.inf
+        if self._asking and not (self._forecast and self._forecast.has_room(me.take, len(self._asking) + 1)):
+            return math.inf
+        after_turns = self._holders[-1].turn.at - LOOKAHEAD if self._holders else 0.0
+        return max(after_turns, 0.0 if self._has_news else self._poll_at)
+
+    def _begin_ask(self, me: Waiter, now: float) -> int:
+        self._detach(me)
+        if now >= me.end:
+            return 0
+        self._asking[me], self._has_news, me.sent = None, False, now
+        if me.terms is None:  # so that no take asks meanwhile
+            self._forecast = None
+        return math.ceil((me.end - now) * 1000)
+
+    def _add_holder(self, me: Waiter) -> None:
+        """A turn is early if another call has abandoned it. It goes to those that have waited longer for the same."""
+        holders = self._holders
+        holders.append(me)
+        for i in range(len(holders) - 1, 0, -1):
+            ahead, behind = holders[i - 1], holders[i]
+            if ahead.turn.at - behind.turn.at <= ROUNDING:
+                break
+            if ahead.terms == behind.terms and ahead.turn.at <= behind.end:
+                ahead.turn, behind.turn = behind.turn, ahead.turn
+            else:
+                holders[i - 1], holders[i] = behind, ahead
+        self._wake_first()
+
+    def _judge_queue(self, forecast: Forecast) -> None:
+        ahead = Tokens()
+        for call in list(self._queue):
+            ahead.add(call.take, 1)
+            if self._dismiss_if_too_far(call, forecast.earliest(ahead)):
+                ahead.add(call.take, -1)
+        self._has_unjudged = False
+
+    def _dismiss_if_too_far(self, call: Waiter, earliest: float) -> bool:
+        if earliest - call.end > ROUNDING and call.terms is not None and not call.too_far_by:
+            call.end, call.too_far_by = 0.0, earliest - call.end
+            call.alarm.set()
+        return call.too_far_by > 0
+
+    def _put_back(self, me: Waiter, ask_at: float) -> None:
+        self._detach(me)
+        self._enqueue(me, last=False)
+        self._poll_at = ask_at
+
+    def _enqueue(self, call: Waiter, last: bool) -> None:
+        self._queue[call] = None
+        self._queue.move_to_end(call, last)
+        self._backlog.add(call.take, 1)
+
+    def _detach(self, call: Waiter) -> None:
+        """Take a call from wherever it stands."""
+        if call in self._queue:
+            del self._queue[call]
+            self._backlog.add(call.take, -1)
+        elif call in self._asking:
+            del self._asking[call]
+        elif call in self._holders:
+            self._holders.remove(call)
+        self._note_return(call)
+
+    def _note_return(self, call: Waiter) -> None:
+        self._returning -= call.must_return
+        call.must_return = False
+        self._wake_first()
+
+    def _wake_first(self) -> None:
+        """Wake the two calls that watch the clock for all."""
+        if self._queue:
+            next(iter(self._queue)).alarm.set()
+        if self._holders:
+            self._holders[0].alarm.set()

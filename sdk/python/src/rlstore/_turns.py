@@ -1,0 +1,112 @@
+"""A take that waits for its turn, as flows without I/O."""
+
+import logging
+import math
+from dataclasses import replace
+from typing import Any
+
+from . import _wire
+from ._base import BaseClient
+from ._core import Call, Flow
+from ._forecast import limits_of
+from ._line import Line, Waiter
+from ._types import Decision, State, Take
+
+log = logging.getLogger("rlstore")
+
+
+class WaitingTake:
+    """A take with `max_wait`. Run `flow`, and if that is interrupted, `give_back`."""
+
+    def __init__(self, client: BaseClient[Any], take: Take, headers: bool, max_wait: float) -> None:
+        self._client, self._take, self._headers = client, take, headers
+        self._max_wait_ms = _wire.millis("max_wait", max_wait, 0)
+        if self._max_wait_ms and take.overdraw:
+            raise _wire.invalid("overdraw is only for takes that don't wait")
+        self._call: Call[_wire.Turn] | None = None  # the latest request for a turn, until that is given back
+        self._holder: Waiter | None = None  # while it has a turn, which may have been another call's
+        self._refund: Call[Any] | None = None
+
+    def result(self) -> Decision:
+        assert self._call is not None
+        return self._holder.turn.decision if self._holder else self._call.result().decision
+
+    def _ask(self, max_wait_ms: int) -> Call[_wire.Turn]:
+        self._call = self._client._turn_call(self._take, self._headers, max_wait_ms)
+        return self._call
+
+    def _peek(self) -> Call[State]:
+        body = _wire.bucket(self._take.policy, self._take.key, self._take.anonymous, self._take.also)
+        return Call("/v1/peek", body, _wire.state, follow_up=True)
+
+    def flow(self) -> Flow:
+        if not self._max_wait_ms:
+            yield self._ask(0)
+            return
+        take = self._take
+        terms = (take.cost, take.costs, take.request_id, self._headers)
+        with self._client._waiting().in_line(take, self._max_wait_ms, terms) as (line, me):
+            while left_ms := (yield from line.await_ask(me, self._client._check_open)):
+                yield (call := self._ask(left_ms))
+                if line.sit_out_outage(me, call):
+                    continue
+                turn = call.result()
+                if turn.decision.allowed:
+                    yield from self._sleep(line, me, turn)
+                    if self._holder:
+                        return
+                elif _passes_without_turn(turn.decision, left_ms / 1000):
+                    line.poll(me, turn.decision)
+                else:
+                    return
+            yield (call := self._ask(1))  # only the store can describe the denial
+            _postpone(call.result().decision, me.too_far_by)
+
+    def _sleep(self, line: Line, me: Waiter, turn: _wire.Turn) -> Flow:
+        """Sleep until the turn has come, or give it back."""
+        client = self._client
+        line.allowed(me, turn, client._waiting().time_of(turn, me.sent))
+        self._holder = me
+        if not turn.wait or (yield from line.await_turn(me, lambda: client._closed, self._peek)):
+            return
+        yield from self.give_back()
+        self._take = replace(self._take, request_id=None)  # it would bring the old turn back
+        self._call = self._holder = self._refund = None
+
+    def give_back(self) -> Flow:
+        if not (call := self._call):
+            return
+        if call.was_sent and (not call.finished or (call.error and call.waiter.gone())):
+            yield (call := call.repetition())  # its request id brings the answer that was not waited for
+        if not call.finished or call.error or not call.value.decision.allowed:
+            return
+        if self._refund:
+            self._refund = self._refund.repetition()
+        else:
+            decision = self._holder.turn.decision if self._holder else call.value.decision
+            take = replace(self._take, request_id=None, overdraw=False)
+            self._refund = self._client._refund_call(take, None, decision.receipt)
+        if refund := self._refund:
+            refund.follow_up, waiting = True, self._client._waiting()
+            while True:  # among thousands, it may time out in the client's own queue
+                before = waiting.refunds
+                yield refund
+                if not (refund.error and refund.error.unavailable and waiting.refunds > before):
+                    break
+                refund = refund.repetition()
+            waiting.refunds += not refund.error
+            if refund.error:
+                log.warning("an abandoned take of policy %r stays charged: %s", self._take.policy, refund.error)
+
+
+def _passes_without_turn(denial: Decision, left: float) -> bool:
+    """Return whether a take is denied although it would pass in time. A limit with headroom gives no turns."""
+    return denial.reset_after <= left and not any(limit.name.startswith("(") for limit in limits_of(denial))
+
+
+def _postpone(decision: Decision, too_far_by: float) -> None:
+    """Add what only this process knows to a denial."""
+    if not decision.allowed and too_far_by > decision.retry_after:
+        decision.retry_after = round(too_far_by, 3)
+        if "Retry-After" in decision.headers:
+            decision.headers = {**decision.headers, "Retry-After": str(math.ceil(too_far_by))}
