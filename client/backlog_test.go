@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -148,6 +149,55 @@ func TestThePauseOfAnotherProcessStopsABacklog(t *testing.T) {
 	}
 }
 
+// rival returns another process, which shares the store.
+func (w *workshop) rival() *workshop {
+	return &workshop{T: w.T, link: w.link, c: w.newClient(), began: w.began}
+}
+
+func TestBacklogsGoOnSoonAfterAPauseIsEnded(t *testing.T) {
+	inWorkshop(t, tenASecond, func(w *workshop) {
+		rival, operator := w.rival(), w.link.store.Client()
+		rival.addAll(50, time.Hour)
+		w.addAll(50, time.Hour)
+		testutil.Must(w, operator.Pause(w.Context(), "p", "k", 5*time.Minute))
+		w.sleep(time.Minute)
+		testutil.Must(w, operator.Unblock(w.Context(), "p", "k"))
+		w.wantAllInOrder(50)
+		rival.wantAllInOrder(50)
+		testutil.Between(w, "the time for all", time.Since(w.began), 68*time.Second, 71*time.Second)
+	})
+}
+
+func TestABacklogGoesOnAfterAReset(t *testing.T) {
+	inWorkshop(t, "{name: p, limits: [{rate: 1, per: 1h, burst: 5}]}", func(w *workshop) {
+		w.addAll(10, 24*time.Hour)
+		w.sleep(10 * time.Minute)
+		testutil.Must(w, w.link.store.Client().Reset(w.Context(), "p", "k"))
+		w.jobs.Wait()
+		testutil.Between(w, "the last start", w.starts[9], 10*time.Minute, 10*time.Minute+30*time.Second)
+	})
+}
+
+func TestBacklogsObeyARaisedRate(t *testing.T) {
+	inWorkshop(t, "{name: p, limits: [{rate: 47, per: 1s, burst: 1}]}", func(w *workshop) {
+		rival := w.rival()
+		rival.addAll(300, time.Hour)
+		w.addAll(300, time.Hour)
+		w.sleep(3 * time.Second)
+		limits := []api.Limit{{Rate: 70, Per: api.Duration(time.Second), Burst: 1}}
+		_, err := w.link.store.Client().PutPolicy(w.Context(), api.Policy{Name: "p", Limits: limits})
+		testutil.Must(w, err)
+		w.wantAllInOrder(300)
+		rival.wantAllInOrder(300)
+		starts := slices.Sorted(slices.Values(slices.Concat(w.starts, rival.starts)))
+		for i, at := range starts[73:] {
+			if at-starts[i] < time.Second {
+				w.Fatalf("74 calls have started from %v to %v", starts[i], at)
+			}
+		}
+	})
+}
+
 func TestJobsWhoseTurnsAreTooFarOffAreDeniedAtOnce(t *testing.T) {
 	inWorkshop(t, tenASecond, func(w *workshop) {
 		w.addAll(1000, 30*time.Second)
@@ -172,7 +222,7 @@ func TestOverageMakesNoTurnSeemFarOff(t *testing.T) {
 
 func TestNoJobWaitsLongerThanItHasAllowed(t *testing.T) {
 	inWorkshop(t, tenASecond, func(w *workshop) {
-		rival := &workshop{T: w.T, link: w.link, c: w.newClient(), began: w.began}
+		rival := w.rival()
 		rival.addAll(300, time.Hour)
 		w.addAll(200, 20*time.Second)
 		w.jobs.Wait()
@@ -223,6 +273,11 @@ func TestABacklogWaitsForALimitWithHeadroom(t *testing.T) {
 		w.sleep(time.Second)
 		d, err := w.c.TakeAndWait(w.Context(), "p", "k", 5, time.Minute, client.Priority())
 		testutil.Equal(w, "an urgent call", fmt.Sprint(d.Allowed, time.Since(w.began), err), "true 1s <nil>")
+		testutil.Must(w, w.c.Pause(w.Context(), "p", "k", time.Second))
+		w.wantAllInOrder(50)
+	})
+	inWorkshop(t, "{name: p, limits: [{rate: 60, per: 1m, headroom: 20%}]}", func(w *workshop) {
+		w.addAll(50, 10*time.Second) // which is too short to fill the bucket
 		w.wantAllInOrder(50)
 	})
 }
@@ -263,6 +318,22 @@ func TestTheTTLOfAReservationBeginsWhenItGoesAhead(t *testing.T) {
 		testutil.Between(w, "its start", time.Since(w.began), 10*time.Second, 10100*time.Millisecond)
 		_, err = r.Cancel(w.Context())
 		testutil.Must(w, err)
+	})
+}
+
+func TestAReservationIsDeniedOnlyForItsOwnReasons(t *testing.T) {
+	inWorkshop(t, "{name: p, limits: [{rate: 5, per: 24h}]}", func(w *workshop) {
+		reserve := func(cost int64, maxWait time.Duration) string {
+			r, err := w.c.Reserve(w.Context(), "p", "k", cost, client.MaxWait(maxWait))
+			return fmt.Sprint(r.Allowed, time.Since(w.began), err)
+		}
+		reserve(3, time.Second)
+		w.jobs.Go(func() { reserve(4, 3*time.Second) })
+		synctest.Wait()
+		testutil.Equal(w, "a small one behind a large one", reserve(1, time.Second), "true 1s <nil>")
+		w.jobs.Wait()
+		testutil.Must(w, w.c.Pause(w.Context(), "p", "k", time.Hour))
+		testutil.Equal(w, "one in a long pause", reserve(1, time.Minute), "false 3s <nil>")
 	})
 }
 

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -22,42 +21,52 @@ import (
 func (c *Client) TakeAndWait(ctx context.Context, policy, key string, cost int64, maxWait time.Duration,
 	opts ...TakeOption) (Decision, error) {
 	opts = append(slices.Clip(opts), MaxWait(maxWait), func(item *batcher.Item) { item.Refundable = true })
-	item := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
-	take := func(opts ...TakeOption) (Decision, error) {
-		d, err := c.Take(ctx, policy, key, cost, opts...)
-		if err == nil && d.Allowed && errors.Is(ctx.Err(), context.Canceled) {
-			_ = c.Refund(context.WithoutCancel(ctx), d)
-			return Decision{}, ctx.Err()
-		}
-		return d, err
+	t := waitingTake{c: c, policy: policy, opts: opts}
+	t.item = newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
+	if t.item.MaxWaitMS == 0 {
+		return t.send(ctx, 0)
 	}
-	if item.MaxWaitMS == 0 {
-		return take(opts...)
-	}
-	if err := checkItem(&item); err != nil {
+	if err := checkItem(&t.item); err != nil {
 		return Decision{}, err
 	}
-	call, err := c.joinLine(&item, item.MaxWaitMS)
+	call, err := c.joinLine(&t.item, t.item.MaxWaitMS)
 	if err != nil {
 		return Decision{}, err
 	}
 	defer call.Leave()
+	d, err := t.wait(ctx, call)
+	d.Wait = 0
+	if errors.Is(err, line.ErrClosed) {
+		return d, errClientClosed
+	}
+	return d, err
+}
+
+// waitingTake is a call of [Client.TakeAndWait].
+type waitingTake struct {
+	c      *Client
+	policy string
+	opts   []TakeOption
+	item   batcher.Item
+	polls  bool // the store gives it no turn, as for a limit with headroom
+}
+
+func (t *waitingTake) wait(ctx context.Context, call *line.Call[Decision]) (Decision, error) {
+	peek := func() line.Outlook { return t.c.outlookOf(ctx, &t.item) }
 	for {
 		left, err := call.AwaitAsk(ctx)
 		if err != nil {
-			return Decision{}, errorInLine(err)
+			return Decision{}, err
 		}
-		d, err := take(append(opts, func(item *batcher.Item) { item.MaxWaitMS = max(api.Millis(left), 1) })...)
+		if left == 0 {
+			_, tooFarBy := call.Expired()
+			return t.giveUp(ctx, tooFarBy)
+		}
+		d, err := t.ask(ctx, left)
 		switch {
-		case left == 0: // only the store can describe the denial
-			if _, tooFarBy := call.Expired(); err == nil && !d.Allowed {
-				d.RetryAfter = max(d.RetryAfter, tooFarBy)
-			}
-			d.Wait = 0
-			return d, err
 		case isPassingOutage(ctx, err) && call.SitOutOutage():
 			continue
-		case err == nil && d.passesWithoutTurn(left):
+		case err == nil && t.polls && d.mayPassIn(left):
 			call.Poll(d, d.RetryAfter)
 			continue
 		case err != nil || !d.Allowed:
@@ -67,59 +76,54 @@ func (c *Client) TakeAndWait(ctx context.Context, policy, key string, cost int64
 		if d.Wait == 0 {
 			return d, nil
 		}
-		d, goes, err := call.AwaitTurn(ctx, func() time.Duration { return c.pausedFor(ctx, &item) })
+		d, goes, err := call.AwaitTurn(ctx, peek)
 		if goes {
-			d.Wait = 0
 			return d, nil
 		}
-		_ = c.Refund(context.WithoutCancel(ctx), d) // if it fails, the tokens stay charged
+		_ = t.c.Refund(context.WithoutCancel(ctx), d) // if it fails, the tokens stay charged
 		if err != nil {
-			return Decision{}, errorInLine(err)
+			return Decision{}, err
 		}
-		opts = append(opts, RequestID("")) // it would bring the old turn back
+		call.SitOutPause(ctx, peek)
+		t.opts = append(t.opts, RequestID("")) // it would bring the old turn back
 	}
 }
 
-// awaitHold asks for a reservation or a permit until it is granted, or its MaxWait is over. ask returns the decision.
-func (c *Client) awaitHold(ctx context.Context, item batcher.Item,
-	ask func(batcher.Item) (Decision, error)) (Decision, error) {
-	maxWaitMS := item.MaxWaitMS
-	item.MaxWaitMS = 0
-	switch err := checkItem(&item); {
-	case err != nil:
-		return Decision{}, err
-	case maxWaitMS == 0:
-		return ask(item)
-	case maxWaitMS > api.MaxWait:
-		return Decision{}, invalidRequest("MaxWait must be 0 to 24h")
-	case item.RequestID != "":
-		return Decision{}, invalidRequest("a reservation or a permit can't have both MaxWait and RequestID, " +
-			"because the id would repeat its first denial")
+// ask asks for a turn. A denial with a short RetryAfter means that the turn is a little too far off, or that the store gives
+// none. A take that doesn't wait tells which, because its RetryAfter is the whole wait.
+func (t *waitingTake) ask(ctx context.Context, left time.Duration) (Decision, error) {
+	if t.polls {
+		return t.send(ctx, time.Millisecond)
 	}
-	call, err := c.joinLine(&item, maxWaitMS)
-	if err != nil {
-		return Decision{}, err
+	d, err := t.send(ctx, left)
+	if err != nil || !d.mayPassIn(left) || t.item.RequestID != "" {
+		return d, err
 	}
-	defer call.Leave()
-	for {
-		left, err := call.AwaitAsk(ctx)
-		if err != nil {
-			return Decision{}, cmp.Or(c.checkOpen(ctx), errClientClosed)
-		}
-		if denial, _ := call.Expired(); left == 0 && denial != nil {
-			return *denial, nil
-		}
-		item.Hold = new(*item.Hold)
-		item.Hold.ID = wire.RandomHoldID(item.Key)
-		d, err := ask(item)
-		switch {
-		case left > 0 && isPassingOutage(ctx, err) && call.SitOutOutage():
-		case left > 0 && err == nil && !d.Allowed:
-			call.Poll(d, d.RetryAfter)
-		default:
-			return d, err
-		}
+	whole, err := t.send(ctx, time.Millisecond)
+	t.polls = err == nil && whole.mayPassIn(left)
+	if err == nil && !whole.Allowed && !t.polls {
+		return d, nil
 	}
+	return whole, err
+}
+
+// giveUp asks once more, because only the store can describe a denial.
+func (t *waitingTake) giveUp(ctx context.Context, tooFarBy time.Duration) (Decision, error) {
+	d, err := t.send(ctx, time.Millisecond)
+	if err == nil && !d.Allowed {
+		d.RetryAfter = max(d.RetryAfter, tooFarBy)
+	}
+	return d, err
+}
+
+func (t *waitingTake) send(ctx context.Context, maxWait time.Duration) (Decision, error) {
+	wait := func(item *batcher.Item) { item.MaxWaitMS = api.Millis(maxWait) }
+	d, err := t.c.Take(ctx, t.policy, t.item.Key, t.item.Cost, append(t.opts, wait)...)
+	if err == nil && d.Allowed && errors.Is(ctx.Err(), context.Canceled) {
+		_ = t.c.Refund(context.WithoutCancel(ctx), d)
+		return Decision{}, ctx.Err()
+	}
+	return d, err
 }
 
 func (c *Client) joinLine(item *batcher.Item, maxWaitMS int64) (*line.Call[Decision], error) {
@@ -140,30 +144,17 @@ func lineOf(item *batcher.Item) line.Name {
 	return name
 }
 
-// errorInLine returns the caller's error for a wait that has ended early.
-func errorInLine(err error) error {
-	if errors.Is(err, line.ErrClosed) {
-		return errClientClosed
-	}
-	return err
-}
-
 // isPassingOutage reports whether a request was not applied, and may succeed later.
 func isPassingOutage(ctx context.Context, err error) bool {
 	return errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrClosed) && ctx.Err() == nil
 }
 
-// pausedFor returns the rest of the longest pause among an item's budgets. It is 0 if the store doesn't answer.
-func (c *Client) pausedFor(ctx context.Context, item *batcher.Item) (rest time.Duration) {
+// outlookOf peeks at the budgets of an item.
+func (c *Client) outlookOf(ctx context.Context, item *batcher.Item) line.Outlook {
 	peek := newItem(item.Policy, wire.Op{Kind: wire.Peek, Key: item.Key, WantsReceipt: true}, nil)
 	peek.Inline, peek.Also = item.Inline, item.Also
-	res, _ := c.submit(ctx, &peek)
-	for _, l := range res.allLimits() {
-		if l.Name == api.PauseLimit {
-			rest = max(rest, l.ResetAfter)
-		}
-	}
-	return rest
+	res, err := c.submit(ctx, &peek)
+	return line.Outlook{IsKnown: err == nil, PausedFor: res.restOf(api.PauseLimit), RetryAfter: res.RetryAfter}
 }
 
 // Pause denies a key's takes, reservations and permits for d, in all processes. Use it when a provider says to try again

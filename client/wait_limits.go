@@ -10,11 +10,20 @@ import (
 
 // This file reads from a decision what a line needs to know.
 
-// passesWithoutTurn reports whether a take is denied although it would pass in time. The store gives no turns for a limit
-// with headroom.
-func (d *Decision) passesWithoutTurn(left time.Duration) bool {
-	isHeldBack := func(l LimitState) bool { return api.IsStandIn(l.Name) }
-	return !d.Allowed && d.ResetAfter <= left && !slices.ContainsFunc(d.allLimits(), isHeldBack)
+// mayPassIn reports whether a take is denied, but could be repeated within some time.
+func (d *Decision) mayPassIn(left time.Duration) bool {
+	isRefused := d.restOf(api.BlockLimit, api.DenyLimit) > 0
+	return !d.Allowed && !isRefused && max(d.RetryAfter, d.restOf(api.PauseLimit)) <= left
+}
+
+// restOf returns how long the longest of some stand-ins, such as a pause, holds the key back.
+func (s *State) restOf(standIns ...string) (rest time.Duration) {
+	for _, l := range s.allLimits() {
+		if slices.Contains(standIns, l.Name) {
+			rest = max(rest, l.RetryAfter, l.ResetAfter)
+		}
+	}
+	return rest
 }
 
 // allLimits returns the limits of all budgets, even if there is only one.
@@ -45,6 +54,7 @@ func (d *Decision) answerForLine() line.Answer {
 	if len(d.Budgets) > 0 {
 		own = &d.Budgets[0]
 	}
+	a.Revision = own.PolicyRevision
 	for _, l := range own.allLimits() {
 		mayHaveCredits := own.Credits > 0 && l.IsFixed
 		if l.Limit > 0 && !l.Shadow && !l.Overage && !mayHaveCredits {

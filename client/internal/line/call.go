@@ -24,10 +24,11 @@ type Wish struct {
 
 // Answer describes an allowed take.
 type Answer struct {
-	Commit  api.Commit
-	Wait    time.Duration
-	Limits  []Limit
-	Refills []api.Refill
+	Commit   api.Commit
+	Revision uint64 // of its policy
+	Wait     time.Duration
+	Limits   []Limit
+	Refills  []api.Refill
 }
 
 // Call is a place in a line. Only one goroutine may use it.
@@ -44,11 +45,7 @@ type Call[D any] struct {
 	turn       turn[D]
 	mustReturn bool // see [line.restart]
 	wasLate    bool // for a turn
-}
-
-type turn[D any] struct {
-	decision  D
-	asked, at time.Time
+	isPaused   bool // as of its latest peek
 }
 
 // Leave takes the call out of its line.
@@ -141,6 +138,9 @@ func (c *Call[D]) Allowed(decision D, a Answer) {
 	defer c.lines.mu.Unlock()
 	l, now := c.line, time.Now()
 	c.turn = turn[D]{decision, c.sent, c.lines.timeOf(a.Commit, c.sent, now).Add(a.Wait)}
+	if n := len(l.holders); n > 0 && l.forecast.isOutdatedBy(&a) { // more new turns would fall between the old ones
+		l.pollAt = l.holders[n-1].turn.at
+	}
 	if c.mustReturn {
 		return
 	}
@@ -156,64 +156,6 @@ func (c *Call[D]) Allowed(decision D, a Answer) {
 	if l.forecast.isStalled() && (l.hasUnjudged || a.Wait > longHold) {
 		l.judgeQueue()
 	}
-}
-
-// AwaitTurn waits until the call's turn has come, and returns that turn's decision. Unless it reports true, the caller
-// must give the turn back. pausedFor asks the store for the rest of a pause.
-func (c *Call[D]) AwaitTurn(ctx context.Context, pausedFor func() time.Duration) (_ D, goes bool, _ error) {
-	c.lines.mu.Lock()
-	defer c.lines.mu.Unlock()
-	l := c.line
-	for {
-		if err := c.checkWanted(ctx); err != nil || c.mustReturn {
-			if err != nil { // so that no other call exchanges turns with it
-				l.detach(c)
-			}
-			return c.turn.decision, false, err
-		}
-		now, at := time.Now(), c.turn.at
-		isStale := later(now, at).Sub(later(c.turn.asked, l.checkedAt)) > longHold
-		switch {
-		case l.holders[0] != c:
-			c.nap(ctx, time.Time{})
-		case isStale && now.Before(at.Add(-checkAhead)):
-			c.nap(ctx, at.Add(-checkAhead))
-		case isStale:
-			c.checkForPause(pausedFor)
-		case now.Before(at):
-			c.nap(ctx, at)
-		case !c.hasOverslept(now):
-			l.detach(c)
-			return c.turn.decision, true, nil
-		case c.wasLate: // a process that is always late must still get on
-			l.detach(c)
-			l.restart()
-			return c.turn.decision, true, nil
-		default:
-			c.wasLate = true
-			l.restart()
-		}
-	}
-}
-
-func (c *Call[D]) checkForPause(pausedFor func() time.Duration) {
-	sent := time.Now()
-	c.lines.mu.Unlock()
-	rest := pausedFor()
-	c.lines.mu.Lock()
-	c.line.checkedAt = time.Now()
-	if rest > 0 && sent.Add(rest).Sub(c.turn.at) > lateness && !c.mustReturn {
-		c.line.restart()
-	}
-}
-
-// hasOverslept reports whether the first holder would start too close to the next call.
-func (c *Call[D]) hasOverslept(now time.Time) bool {
-	l, late := c.line, now.Sub(c.turn.at)
-	if len(l.holders) == 1 {
-		return late > lateness && len(l.asking) > 0
-	}
-	return late > max(lateness, l.holders[1].turn.at.Sub(c.turn.at)/2)
 }
 
 // dismissIfTooFar ends the time of a take if its turn can't come before that, and reports whether it has. ahead has the

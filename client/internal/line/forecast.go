@@ -1,6 +1,7 @@
 package line
 
 import (
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -32,6 +33,11 @@ func (f *forecast) hasRoom(w *Wish, takes int) bool {
 		}
 	}
 	return f.Limits != nil
+}
+
+// isOutdatedBy reports whether the limits have been edited since.
+func (f *forecast) isOutdatedBy(a *Answer) bool {
+	return f.Wait > 0 && a.Revision > f.Revision && !slices.Equal(a.Refills, f.Refills)
 }
 
 // isStalled reports whether the latest turn is so far off that the store would deny a take that doesn't wait.

@@ -28,6 +28,9 @@ const (
 	longHold = 1500 * time.Millisecond
 	// checkAhead is how long before the turn it does so, so that the answer is in time.
 	checkAhead = 200 * time.Millisecond
+	// farOff is the wait from which on a call also peeks meanwhile, at least every rarestCheck.
+	farOff      = 3 * time.Second
+	rarestCheck = 30 * time.Second
 	// lateness is how late a call may always start. Timers and busy processors cause that much.
 	lateness = 25 * time.Millisecond
 	// rounding is how far apart two answers can put the same moment.
@@ -195,6 +198,8 @@ func (l *line[D]) wakeFirst() {
 func (l *line[D]) askAt(c *Call[D]) (at time.Time, ok bool) {
 	switch {
 	case l.queue.Front() != c.place || l.returning > 0:
+		return at, false
+	case len(l.holders) > 0 && time.Since(l.holders[0].turn.at) > lateness: // it would overtake a call that has overslept
 		return at, false
 	case c.wish.IsHold && len(l.asking)+len(l.holders) > 0:
 		return at, false

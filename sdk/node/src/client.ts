@@ -568,7 +568,7 @@ export class Client {
     const maxWaitMs = toMillis("maxWaitMs", options.maxWaitMs ?? 0, 0);
     if (maxWaitMs > 0) encode(policy, key, options, options.ttlMs); // checks them
     const ask = () => this.#hold(path, policy, key, options, extras);
-    return this.#waiting.hold({ ...options, policy, key, maxWaitMs }, ask);
+    return this.#waiting.hold({ ...options, policy, key, maxWaitMs }, path === "/v1/permits", ask);
   }
 
   async #hold(path: string, policy: string, key: string, options: HoldOptions, extras: HoldExtras = {}) {

@@ -72,6 +72,7 @@ export interface WireState extends WireLimit {
   budgets?: (WireState & { policy: string; key: string })[];
   policy?: string;
   key?: string;
+  policy_revision?: number;
   on_unavailable?: "open" | "local";
   on_unavailable_for_ms?: number;
 }

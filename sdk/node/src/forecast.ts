@@ -29,6 +29,12 @@ export function limitsOf(state: State): (LimitState & { name?: string })[] {
   return (state.budgets ?? [state]).flatMap((budget): LimitState[] => budget.limits.length ? budget.limits : [budget]);
 }
 
+/** Returns how long the longest of some stand-ins, such as "(pause)", holds the key back. */
+export function restMsOf(state: State, ...standIns: string[]): number {
+  const limits = limitsOf(state).filter(({ name = "" }) => standIns.includes(name));
+  return Math.max(0, ...limits.flatMap((limit) => [limit.retryAfterMs, limit.resetAfterMs]));
+}
+
 /** What a line's latest turn says about the next ones. Its times are those of `performance.now()`. */
 export class Forecast {
   readonly sent: number;
@@ -59,6 +65,13 @@ export class Forecast {
       const each = name === undefined ? Math.max(cost, ...Object.values(costs)) : costs[name] ?? cost;
       return takes * each <= remaining / 2 + refill;
     });
+  }
+
+  /** Reports whether the limits have been edited since. */
+  isOutdatedBy(decision: Decision): boolean {
+    const [before, now] = [wireOf(this.#decision), wireOf(decision)];
+    const isEdited = (now?.budgets?.[0] ?? now)?.policy_revision !== (before?.budgets?.[0] ?? before)?.policy_revision;
+    return isEdited && Boolean(before?.refills) && JSON.stringify(now?.refills) !== JSON.stringify(before?.refills);
   }
 
   /** Returns a time before which some more tokens can't be there. Other processes can only make that later. */

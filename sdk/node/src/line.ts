@@ -1,12 +1,14 @@
 // A backlog waits in its own process. client/internal/line in the Go client explains the rules and the numbers.
-import type { Decision } from "./decision.js";
+import type { Decision, State } from "./decision.js";
 import type { DeniedError } from "./errors.js";
-import { Forecast, type Price, Tokens } from "./forecast.js";
+import { Forecast, type Price, restMsOf, Tokens } from "./forecast.js";
 import { after, performance } from "./timers.js";
 
 const LOOKAHEAD_MS = 1000; // how long before its last turn a line asks for another
 const LONG_HOLD_MS = 1500; // after which a call checks for a pause before it uses its turn
 const CHECK_AHEAD_MS = 200; // how long before the turn it does so
+const FAR_OFF_MS = 3000; // the wait from which on it also peeks meanwhile
+const RAREST_CHECK_MS = 30_000;
 const LATENESS_MS = 25; // how late a call may always start
 const ROUNDING_MS = 2; // how far apart two answers can put the same moment
 const POLL_MS = 50; // how often a call without a turn asks
@@ -15,6 +17,9 @@ const POLL_MS = 50; // how often a call without a turn asks
 export interface Wish extends Price {
   terms?: string;
 }
+
+/** Returns undefined if the store doesn't answer. */
+type Peek = () => Promise<State | undefined>;
 
 /** A place in a ring. A Set would be slow, because it searches for its first member. */
 class Link {
@@ -35,8 +40,7 @@ class Link {
 /** A call that waits. Its times are those of `performance.now()`. */
 export class Waiter extends Link {
   readonly wish: Wish;
-  /** Throws if the call is no longer wanted. */
-  readonly check: () => void;
+  readonly isWanted: () => boolean;
   end: number;
   /** By how much its turn would have been after its end. */
   tooFarByMs = 0;
@@ -44,13 +48,14 @@ export class Waiter extends Link {
   turn!: { decision: Decision; asked: number; at: number };
   mustReturn = false;
   wasLate = false;
+  isPaused = false; // as of its latest peek
   wake: () => void = () => {};
 
-  constructor(wish: Wish, maxWaitMs: number, check: () => void) {
+  constructor(wish: Wish, maxWaitMs: number, isWanted: () => boolean) {
     super();
     this.wish = wish;
     this.end = performance.now() + maxWaitMs;
-    this.check = check;
+    this.isWanted = isWanted;
   }
 
   /** Sleeps until a time, or until it is woken. */
@@ -99,8 +104,7 @@ export class Line {
   /** Waits until a call may ask, and returns the time that it has left, or 0. It must have given back any turn. */
   async awaitAsk(me: Waiter): Promise<number> {
     this.#noteReturn(me);
-    for (;;) {
-      me.check();
+    while (me.isWanted()) {
       const [now, at] = [performance.now(), Math.min(this.#askAt(me), me.end)];
       if (now < at) {
         await me.nap(at);
@@ -113,6 +117,7 @@ export class Line {
       if (!me.wish.terms) this.#forecast = undefined; // so that no take asks meanwhile
       return Math.ceil(me.end - now);
     }
+    return 0;
   }
 
   /** Returns a denied call to the front of the queue. Without the random part, the fastest process would always win. */
@@ -132,6 +137,8 @@ export class Line {
   /** Records an allowed take. If it has a wait, call `awaitTurn` next. */
   allowed(me: Waiter, decision: Decision, decided: number, waitMs: number): void {
     me.turn = { decision, asked: me.sent, at: decided + waitMs };
+    // After an edit, more new turns would fall between the old ones.
+    if (this.#forecast?.isOutdatedBy(decision)) this.#pollAt = this.#holders.at(-1)?.turn.at ?? 0;
     if (me.mustReturn) return;
     this.#detach(me);
     if (me.sent >= (this.#forecast?.sent ?? 0)) this.#forecast = new Forecast(decision, me.sent, me.turn.at);
@@ -142,23 +149,30 @@ export class Line {
   }
 
   /** Waits until a call's turn has come. Unless it reports true, the call must give that back. */
-  async awaitTurn(me: Waiter, pausedForMs: () => Promise<number>): Promise<boolean> {
-    while (!me.mustReturn) {
-      try {
-        me.check();
-      } catch {
-        this.#detach(me); // so that no other call exchanges turns with it
-        return false;
-      }
-      const [now, { at, asked }] = [performance.now(), me.turn];
-      const isStale = Math.max(now, at) - Math.max(asked, this.#checkedAt) > LONG_HOLD_MS;
+  async awaitTurn(me: Waiter, peek: Peek): Promise<boolean> {
+    while (!me.mustReturn && me.isWanted()) {
+      const [now, { at }] = [performance.now(), me.turn];
+      const checkAt = this.#nextCheck(me, now);
       if (this.#holders[0] !== me) await me.nap(Math.max(at, now + LOOKAHEAD_MS));
-      else if (isStale && now < at - CHECK_AHEAD_MS) await me.nap(at - CHECK_AHEAD_MS);
-      else if (isStale) await this.#checkForPause(me, pausedForMs);
-      else if (now < at) await me.nap(at);
+      else if (now < (checkAt ?? at)) await me.nap(checkAt ?? at);
+      else if (checkAt !== undefined) await this.#checkTurn(me, peek);
       else if (this.#start(me, now - at)) return true;
     }
+    if (!me.isWanted()) this.#detach(me); // so that no other call exchanges turns with it
     return false;
+  }
+
+  /** Keeps the line from asking during a long pause. With a turn after it, it would sleep on if that ended early. */
+  async sitOutPause(me: Waiter, peek: Peek): Promise<void> {
+    while (me.isPaused && me.isWanted()) {
+      const [sent, state] = [performance.now(), await peek()];
+      const restMs = state ? restMsOf(state, "(pause)") : 0;
+      me.isPaused = restMs > 2 * LOOKAHEAD_MS && sent + restMs < me.end;
+      this.#forecast = new Forecast(me.turn.decision, sent, sent + restMs);
+      const next = sent + LOOKAHEAD_MS;
+      while (me.isPaused && me.isWanted() && performance.now() < next) await me.nap(next);
+    }
+    this.#forecast = undefined;
   }
 
   /** Makes the calls that have a turn, or are asking for one, give it back and return to the front of the queue. */
@@ -181,7 +195,7 @@ export class Line {
 
   /** Reports whether the first holder starts. If it has overslept, it only does the second time, and alone. */
   #start(me: Waiter, lateMs: number): boolean {
-    const next = this.#holders[1]?.turn.at ?? (this.#asking.size > 0 ? me.turn.at : Infinity);
+    const next = this.#holders[1]?.turn.at ?? (this.calls.size > 1 ? me.turn.at : Infinity);
     const hasOverslept = lateMs > Math.max(LATENESS_MS, (next - me.turn.at) / 2);
     const starts = !hasOverslept || me.wasLate;
     me.wasLate = hasOverslept;
@@ -190,15 +204,30 @@ export class Line {
     return starts;
   }
 
-  async #checkForPause(me: Waiter, pausedForMs: () => Promise<number>): Promise<void> {
-    const [sent, restMs] = [performance.now(), await pausedForMs()];
+  /** A holder peeks shortly before a turn that it has held for long, and ever more rarely while one is far off. */
+  #nextCheck({ turn: { asked, at } }: Waiter, now: number): number | undefined {
+    const known = Math.max(asked, this.#checkedAt);
+    if (Math.max(now, at) - known <= LONG_HOLD_MS) return undefined;
+    const next = known + Math.min(Math.max(3 * (known - asked), CHECK_AHEAD_MS), RAREST_CHECK_MS);
+    return at - next > FAR_OFF_MS ? next : at - CHECK_AHEAD_MS;
+  }
+
+  /** Restarts the line if a turn is in a pause or behind a long one, or if a reset or an edit has made room. */
+  async #checkTurn(me: Waiter, peek: Peek): Promise<void> {
+    const [sent, state] = [performance.now(), await peek()];
     this.#checkedAt = performance.now();
-    if (restMs > 0 && sent + restMs - me.turn.at > LATENESS_MS && !me.mustReturn) this.restart();
+    if (!state || me.mustReturn) return;
+    const restMs = restMsOf(state, "(pause)");
+    const isInPause = restMs > Math.max(me.turn.at - sent, 0) + LATENESS_MS;
+    const hasRoomBefore = state.retryAfterMs < me.turn.at - this.#checkedAt - LOOKAHEAD_MS;
+    me.isPaused = restMs > FAR_OFF_MS;
+    if (isInPause || me.isPaused || hasRoomBefore) this.restart();
   }
 
   #askAt(me: Waiter): number {
     const asking = this.#asking.size;
     if (this.#queue.next !== me || this.#returning > 0) return Infinity;
+    if (performance.now() - (this.#holders[0]?.turn.at ?? Infinity) > LATENESS_MS) return Infinity; // it has overslept
     if (!me.wish.terms && asking + this.#holders.length > 0) return Infinity;
     if (asking > 0 && !this.#forecast?.hasRoom(me.wish, asking + 1)) return Infinity;
     return Math.max(this.#hasNews ? 0 : this.#pollAt, (this.#holders.at(-1)?.turn.at ?? 0) - LOOKAHEAD_MS);

@@ -1,7 +1,7 @@
 import { onAbort } from "./abort.js";
 import { type Decision, type State, type Turn, turns } from "./decision.js";
 import { closedError, DeniedError, isOutage, RlstoreError } from "./errors.js";
-import { limitsOf } from "./forecast.js";
+import { restMsOf } from "./forecast.js";
 import { Line, Waiter } from "./line.js";
 import type { Budget, CostOptions } from "./request.js";
 import { performance } from "./timers.js";
@@ -47,13 +47,10 @@ function isPassingOutage(error: unknown): boolean {
   return error instanceof RlstoreError && isOutage(error) && error.outcome === "not_applied";
 }
 
-/** Reports whether a take is denied although it would pass in time. A limit with headroom gives no turns. */
-function passesWithoutTurn(denial: Decision, leftMs: number): boolean {
-  return denial.resetAfterMs <= leftMs && !limitsOf(denial).some(({ name }) => name?.startsWith("("));
-}
-
-function pausedForMs(state: State): number {
-  return Math.max(0, ...limitsOf(state).map((limit) => (limit.name === "(pause)" ? limit.resetAfterMs : 0)));
+/** Reports whether a take is denied, but could be repeated within some time. */
+function mayPassIn(decision: Decision, leftMs: number): boolean {
+  if (decision.allowed || restMsOf(decision, "(block)", "(deny)") > 0) return false;
+  return Math.max(decision.retryAfterMs, restMsOf(decision, "(pause)")) <= leftMs;
 }
 
 /** The calls of a client that wait for turns, reservations and permits. */
@@ -74,7 +71,7 @@ export class Waiting {
   async take(call: Wait, steps: TakeSteps): Promise<Decision> {
     const { cost, costs, requestId, headers, maxWaitMs, signal } = call;
     const terms = JSON.stringify([cost, costs, requestId, headers]);
-    const inTurn = (line: Line, me: Waiter) => this.#takeInTurn(line, me, steps);
+    const inTurn = (line: Line, me: Waiter) => this.#takeInTurn(line, me, steps, call);
     const decision = await (maxWaitMs > 0 ? this.#inLine(call, terms, inTurn) : steps.ask(0, false));
     if (signal?.aborted && decision.allowed) await this.#refund(() => steps.giveBack(decision));
     signal?.throwIfAborted();
@@ -82,12 +79,24 @@ export class Waiting {
     return decision;
   }
 
-  async #takeInTurn(line: Line, me: Waiter, steps: TakeSteps): Promise<Decision> {
-    for (let again = false; ; ) {
+  async #takeInTurn(line: Line, me: Waiter, steps: TakeSteps, { signal, requestId }: Wait): Promise<Decision> {
+    const peek = () => steps.peek().catch(() => undefined);
+    let [again, polls] = [false, false];
+    // A short `retryAfterMs` means that the turn is a little too far off, or that the store gives none, as for a limit
+    // with headroom. A take that doesn't wait tells which.
+    const ask = async (leftMs: number) => {
+      const decision = await steps.ask(polls ? 1 : Math.max(leftMs, 1), again);
+      if (polls || requestId || !mayPassIn(decision, leftMs)) return decision;
+      const whole = await steps.ask(1, again);
+      polls = mayPassIn(whole, leftMs);
+      return polls || whole.allowed ? whole : decision;
+    };
+    for (;;) {
       const leftMs = await line.awaitAsk(me);
+      this.#checkWanted(signal);
       let decision: Decision;
       try {
-        decision = await steps.ask(Math.max(leftMs, 1), again); // only the store can describe a denial
+        decision = await ask(leftMs); // also if the time is up, because only the store can describe a denial
       } catch (error) {
         if (leftMs > 0 && isPassingOutage(error) && line.sitOutOutage(me)) continue;
         throw error;
@@ -98,29 +107,32 @@ export class Waiting {
       }
       if (leftMs === 0) return decision;
       if (!decision.allowed) {
-        if (!passesWithoutTurn(decision, leftMs)) return decision;
+        if (!polls || !mayPassIn(decision, leftMs)) return decision;
         line.poll(me, decision.retryAfterMs);
         continue;
       }
       const turn = turns.get(decision);
       line.allowed(me, decision, turn ? this.#timeOf(turn, me.sent) : me.sent, turn?.waitMs ?? 0);
-      if (!turn || await line.awaitTurn(me, () => steps.peek().then(pausedForMs, () => 0))) return me.turn.decision;
+      if (!turn || await line.awaitTurn(me, peek)) return me.turn.decision;
       await this.#refund(() => steps.giveBack(me.turn.decision));
+      await line.sitOutPause(me, peek);
       again = true;
     }
   }
 
   /** Calls `ask` for a reservation or a permit until it no longer throws a `DeniedError`, or the time is up. */
-  hold<T>(call: Wait, ask: () => Promise<T>): Promise<T> {
+  hold<T>(call: Wait, isPermit: boolean, ask: () => Promise<T>): Promise<T> {
     if (call.maxWaitMs === 0) return ask();
     return this.#inLine(call, undefined, async (line, me) => {
       for (;;) {
         const leftMs = await line.awaitAsk(me);
-        if (leftMs === 0 && line.denial) throw line.denial;
+        this.#checkWanted(call.signal);
+        if (leftMs === 0 && line.denial && isPermit) throw line.denial; // a smaller reservation may still pass
         try {
           return await ask();
         } catch (error) {
           if (leftMs > 0 && error instanceof DeniedError) {
+            if (!isPermit && restMsOf(error.decision, "(pause)", "(block)", "(deny)") > leftMs) throw error;
             line.denial = error;
             line.poll(me, error.decision.retryAfterMs);
           } else if (leftMs === 0 || !isPassingOutage(error) || !line.sitOutOutage(me)) throw error;
@@ -134,7 +146,8 @@ export class Waiting {
     const buckets = bucketsOf(call);
     const name = lineName(buckets, priority);
     const line = this.#lines.get(name) ?? new Line(buckets);
-    const me = new Waiter({ cost, costs: { ...costs }, terms }, maxWaitMs, () => this.#checkWanted(signal));
+    const isWanted = () => !this.#closed && !signal?.aborted;
+    const me = new Waiter({ cost, costs: { ...costs }, terms }, maxWaitMs, isWanted);
     const stop = onAbort(signal, () => me.wake());
     this.#lines.set(name, line);
     line.join(me);

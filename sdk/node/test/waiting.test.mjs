@@ -67,6 +67,22 @@ test("a take that has held its turn for long notices the pause of another proces
   assert.equal((await take).allowed, false);
 });
 
+test("a backlog goes on when a long pause is ended", async () => {
+  await client.pause("fifty", "h", { durationMs: DAY / 2 });
+  const jobs = runJobs("h", 10, () => {});
+  await client.take("fifty", "other", { maxWaitMs: DAY }); // in the same batch, so the first job has its turn
+  await eventually(async () => assert.equal((await client.peek("fifty", "h")).limits[0].remaining, 1));
+  await client.unblock("fifty", "h");
+  assert.ok((await jobs).isInOrder);
+});
+
+test("a backlog waits for a limit with headroom, also through a pause", async () => {
+  await node.send("PUT", "/v1/policies/spare", { limits: [{ rate: 50, per: "1s", burst: 4, headroom: "50%" }] });
+  await client.pause("spare", "i", { durationMs: 200 });
+  const takes = await Promise.all(Array.from({ length: 10 }, () => client.take("spare", "i", { maxWaitMs: DAY })));
+  assert.ok(takes.every((take) => take.allowed));
+});
+
 test("the end of a backlog is denied at once if its turns are too far off", async () => {
   const [stop, denials] = [new AbortController(), []];
   const take = () => client.take("slow", "g", { cost: 10, maxWaitMs: 3_300_000, signal: stop.signal });

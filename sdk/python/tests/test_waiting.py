@@ -94,6 +94,26 @@ def test_a_take_that_has_held_its_turn_for_long_notices_the_pause_of_another_pro
         other.join()
 
 
+def test_a_backlog_goes_on_when_a_long_pause_is_ended(endpoints, client, policy):
+    name = policy({"rate": 50, "per": "1s", "burst": 1})
+    client.pause(name, "k", DAY / 2)
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=30) as waiting:
+            jobs = asyncio.gather(*(waiting.take(name, "k", max_wait=DAY) for _ in range(10)))
+            await soon(lambda: waiting._transports and next(iter(waiting._transports.values())).waiting.refunds)
+            client.unblock(name, "k")
+            assert all(await jobs)
+
+    asyncio.run(main())
+
+
+def test_a_take_waits_for_a_limit_with_headroom_also_through_a_pause(client, policy):
+    name = policy({"rate": 50, "per": "1s", "burst": 4, "headroom": "50%"})
+    client.pause(name, "k", 0.2)
+    assert all(client.take(name, "k", max_wait=DAY) for _ in range(10))
+
+
 def test_the_end_of_a_backlog_is_denied_at_once_if_its_turns_are_too_far_off(endpoints, policy):
     name = policy({"rate": 1, "per": "1m", "burst": 10})
 

@@ -31,6 +31,12 @@ def limits_of(state: State) -> Sequence[LimitState]:
     return state.limits or [LimitState("", state.limit, state.remaining, state.retry_after, state.reset_after)]
 
 
+def rest_of(state: State, *stand_ins: str) -> float:
+    """Return how long the longest of some stand-ins, such as "(pause)", holds the key back."""
+    limits = [limit for limit in limits_of(state) if limit.name in stand_ins]
+    return max((max(limit.retry_after, limit.reset_after) for limit in limits), default=0.0)
+
+
 class Forecast:
     """Its times are those of time.monotonic."""
 
@@ -56,6 +62,10 @@ class Forecast:
             if takes * each > limit.remaining / 2 + max(limit.limit - limit.remaining, 0) * share:
                 return False
         return True
+
+    def is_outdated_by(self, turn: Turn) -> bool:
+        """Return whether the limits have been edited since."""
+        return bool(self._turn.refills) and turn.revision > self._turn.revision and turn.refills != self._turn.refills
 
     def earliest(self, more: Tokens) -> float:
         """Return a time before which some more tokens can't be there. Other processes can only make that later."""

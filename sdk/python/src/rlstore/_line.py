@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from ._core import Alarm, Call, Nap
-from ._forecast import Forecast, Tokens, limits_of
+from ._forecast import Forecast, Tokens, rest_of
 from ._nodes import chance
 from ._types import Decision, State, Take
 from ._wire import Turn
@@ -18,6 +18,8 @@ from ._wire import Turn
 LOOKAHEAD = 1.0  # how long before its last turn a line asks for another
 LONG_HOLD = 1.5  # after which a call checks for a pause before it uses its turn
 CHECK_AHEAD = 0.2  # how long before the turn it does so
+FAR_OFF = 3.0  # the wait from which on it also peeks meanwhile
+RAREST_CHECK = 30.0
 LATENESS = 0.025  # how late a call may always start
 ROUNDING = 0.002  # how far apart two answers can put the same moment
 POLL = 0.05  # how often a call without a turn asks
@@ -43,6 +45,7 @@ class Waiter:
     turn: Held = field(init=False)
     must_return: bool = False
     was_late: bool = False
+    is_paused: bool = False  # as of its latest peek
 
     def nap(self, until: float) -> Generator[Nap, None, None]:
         yield Nap(until - time.monotonic(), self.alarm)
@@ -114,6 +117,8 @@ class Line:
         """Record an allowed take. If it has a wait, call `await_turn` next."""
         with self._lock:
             me.turn = Held(turn.decision, me.sent, decided + turn.wait)
+            if self._holders and self._forecast and self._forecast.is_outdated_by(turn):
+                self._poll_at = self._holders[-1].turn.at  # more new turns would fall between the old ones
             if me.must_return:
                 return
             self._detach(me)
@@ -137,16 +142,29 @@ class Line:
                 if is_closed() or me.must_return:
                     return False
                 now, at, is_first = time.monotonic(), me.turn.at, self._holders[0] is me
-                is_stale = max(now, at) - max(me.turn.asked, self._checked_at) > LONG_HOLD
-                if is_first and not is_stale and now >= at and self._start(me, now - at):
+                check_at = self._next_check(me.turn, now)
+                if is_first and check_at is None and now >= at and self._start(me, now - at):
                     return True
             if not is_first:
                 yield from me.nap(max(at, now + LOOKAHEAD))
-            elif is_stale and now >= at - CHECK_AHEAD:
+            elif check_at is not None and now >= check_at:
                 yield (call := peek())
-                self._note_pause(me, now, call)
+                self._check_turn(me, now, call)
             else:
-                yield from me.nap(at - CHECK_AHEAD if is_stale else at)
+                yield from me.nap(check_at or at)
+
+    def sit_out_pause(
+        self, me: Waiter, is_closed: Callable[[], bool], peek: Callable[[], Call[State]]
+    ) -> Generator[Nap | Call[Any], None, None]:
+        """Keep the line from asking during a long pause. With a turn after it, it would sleep on if that ends early."""
+        while me.is_paused and not is_closed():
+            sent = time.monotonic()
+            yield (call := peek())
+            rest = 0.0 if call.error else rest_of(call.value, "(pause)")
+            me.is_paused = rest > 2 * LOOKAHEAD and sent + rest < me.end
+            self._forecast = Forecast(Turn(me.turn.decision), sent, sent + rest) if me.is_paused else None
+            while me.is_paused and not is_closed() and time.monotonic() < sent + LOOKAHEAD:
+                yield from me.nap(sent + LOOKAHEAD)
 
     def restart(self) -> None:
         """Make the calls that have a turn, or are asking for one, give it back and return to the front of the queue."""
@@ -164,17 +182,30 @@ class Line:
             self._has_news = True
             self._wake_first()
 
-    def _note_pause(self, me: Waiter, sent: float, peek: Call[State]) -> None:
-        limits = () if peek.error else limits_of(peek.value)
-        ends = [sent + limit.reset_after for limit in limits if limit.name == "(pause)"]
+    def _next_check(self, turn: Held, now: float) -> float | None:
+        """A holder peeks shortly before a turn that it has held for long, and ever more rarely while one is far off."""
+        known = max(turn.asked, self._checked_at)
+        if max(now, turn.at) - known <= LONG_HOLD:
+            return None
+        next_check = known + min(max(3 * (known - turn.asked), CHECK_AHEAD), RAREST_CHECK)
+        return next_check if turn.at - next_check > FAR_OFF else turn.at - CHECK_AHEAD
+
+    def _check_turn(self, me: Waiter, sent: float, peek: Call[State]) -> None:
+        """Restart the line if a turn is in a pause or behind a long one, or if a reset or an edit has made room."""
         with self._lock:
             self._checked_at = time.monotonic()
-            if ends and max(ends) - me.turn.at > LATENESS and not me.must_return:
+            if peek.error or me.must_return:
+                return
+            rest = rest_of(peek.value, "(pause)")
+            is_in_pause = rest > max(me.turn.at - sent, 0) + LATENESS
+            has_room_before = peek.value.retry_after < me.turn.at - self._checked_at - LOOKAHEAD
+            me.is_paused = rest > FAR_OFF
+            if is_in_pause or me.is_paused or has_room_before:
                 self.restart()
 
     def _start(self, me: Waiter, late: float) -> bool:
         """Return whether the first holder starts. If it has overslept, it only does the second time, and alone."""
-        gap = 0.0 if self._asking else math.inf
+        gap = 0.0 if self._asking or self._queue else math.inf
         if len(self._holders) > 1:
             gap = self._holders[1].turn.at - me.turn.at
         has_overslept = late > max(LATENESS, gap / 2)
@@ -187,6 +218,8 @@ class Line:
 
     def _ask_at(self, me: Waiter) -> float:
         if next(iter(self._queue)) is not me or self._returning:
+            return math.inf
+        if self._holders and time.monotonic() - self._holders[0].turn.at > LATENESS:  # it has overslept
             return math.inf
         if me.terms is None and (self._asking or self._holders):
             return math.inf

@@ -14,6 +14,7 @@ from . import _wire
 from ._charge import Charge
 from ._core import Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError
+from ._forecast import rest_of
 from ._retry import Retry
 from ._types import Decision, Settlement, Take
 
@@ -105,15 +106,16 @@ class _Scope(Generic[C]):
         """Ask until it is granted or the time is up, but only while no earlier call of this client waits."""
         self._request()  # checks it
         with self._client._waiting().in_line(self._take, max_wait_ms) as (line, me):
-            while (yield from line.await_ask(me, self._client._check_open)):
+            while left_ms := (yield from line.await_ask(me, self._client._check_open)):
                 yield (call := self._request())
                 if line.sit_out_outage(me, call):
                     continue
                 self.decision, _ = call.result()
-                if self.decision.allowed:
+                held_back_ms = rest_of(self.decision, "(pause)", "(block)", "(deny)") * 1000
+                if self.decision.allowed or (self._route == RESERVATIONS and held_back_ms > left_ms):
                     return
                 line.poll(me, self.decision)
-            if (denial := line.denial) is None:
+            if (denial := line.denial) is None or self._route == RESERVATIONS:  # a smaller one may still pass
                 yield from self._ask()
             else:
                 self.decision = denial

@@ -2,13 +2,14 @@
 
 import logging
 import math
+from collections.abc import Generator
 from dataclasses import replace
 from typing import Any
 
 from . import _wire
 from ._base import BaseClient
 from ._core import Call, Flow
-from ._forecast import limits_of
+from ._forecast import rest_of
 from ._line import Line, Waiter
 from ._types import Decision, State, Take
 
@@ -26,6 +27,7 @@ class WaitingTake:
         self._call: Call[_wire.Turn] | None = None  # the latest request for a turn, until that is given back
         self._holder: Waiter | None = None  # while it has a turn, which may have been another call's
         self._refund: Call[Any] | None = None
+        self._polls = False  # the store gives it no turn, as for a limit with headroom
 
     def result(self) -> Decision:
         assert self._call is not None
@@ -47,7 +49,7 @@ class WaitingTake:
         terms = (take.cost, take.costs, take.request_id, self._headers)
         with self._client._waiting().in_line(take, self._max_wait_ms, terms) as (line, me):
             while left_ms := (yield from line.await_ask(me, self._client._check_open)):
-                yield (call := self._ask(left_ms))
+                call = yield from self._ask_for_turn(left_ms)
                 if line.sit_out_outage(me, call):
                     continue
                 turn = call.result()
@@ -55,12 +57,26 @@ class WaitingTake:
                     yield from self._sleep(line, me, turn)
                     if self._holder:
                         return
-                elif _passes_without_turn(turn.decision, left_ms / 1000):
+                elif self._polls and _may_pass_in(call, left_ms):
                     line.poll(me, turn.decision)
                 else:
                     return
             yield (call := self._ask(1))  # only the store can describe the denial
             _postpone(call.result().decision, me.too_far_by)
+
+    def _ask_for_turn(self, left_ms: int) -> Generator[Call[Any], None, Call[_wire.Turn]]:
+        """Return the finished request.
+
+        A short `retry_after` means that the turn is a little too far off, or that the store gives none. A take that
+        doesn't wait tells which.
+        """
+        yield (first := self._ask(1 if self._polls else left_ms))
+        if self._polls or self._take.request_id or not _may_pass_in(first, left_ms):
+            return first
+        yield (whole := self._ask(1))
+        self._polls = _may_pass_in(whole, left_ms)
+        self._call = whole if self._polls or whole.error or whole.value.decision else first
+        return self._call
 
     def _sleep(self, line: Line, me: Waiter, turn: _wire.Turn) -> Flow:
         """Sleep until the turn has come, or give it back."""
@@ -72,6 +88,7 @@ class WaitingTake:
         yield from self.give_back()
         self._take = replace(self._take, request_id=None)  # it would bring the old turn back
         self._call = self._holder = self._refund = None
+        yield from line.sit_out_pause(me, lambda: client._closed, self._peek)
 
     def give_back(self) -> Flow:
         if not (call := self._call):
@@ -99,9 +116,11 @@ class WaitingTake:
                 log.warning("an abandoned take of policy %r stays charged: %s", self._take.policy, refund.error)
 
 
-def _passes_without_turn(denial: Decision, left: float) -> bool:
-    """Return whether a take is denied although it would pass in time. A limit with headroom gives no turns."""
-    return denial.reset_after <= left and not any(limit.name.startswith("(") for limit in limits_of(denial))
+def _may_pass_in(call: Call[_wire.Turn], left_ms: int) -> bool:
+    """Return whether a take is denied, but could be repeated within some time."""
+    if call.error or (decision := call.value.decision).allowed or rest_of(decision, "(block)", "(deny)"):
+        return False
+    return max(decision.retry_after, rest_of(decision, "(pause)")) <= left_ms / 1000
 
 
 def _postpone(decision: Decision, too_far_by: float) -> None:

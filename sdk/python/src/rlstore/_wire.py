@@ -291,11 +291,13 @@ class Turn(NamedTuple):
     shard: int = 0
     time: float = 0.0
     refills: Sequence[Json] = ()
+    revision: int = 0  # of its policy
 
 
 def turn(r: Json) -> Turn:
-    commit = r["commit"]
-    return Turn(decision(r), r["wait_ms"] / 1000, commit["shard"], commit["time_ns"] / 1e9, r.get("refills", ()))
+    times = r["wait_ms"] / 1000, r["commit"]["shard"], r["commit"]["time_ns"] / 1e9
+    revision = r.get("budgets", [r])[0].get("policy_revision", 0)
+    return Turn(decision(r), *times, r.get("refills", ()), revision)
 
 
 def decisions(r: Json) -> list[Decision]:
