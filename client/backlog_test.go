@@ -89,7 +89,11 @@ func (w *workshop) wantAllInOrder(jobs int) {
 	w.Helper()
 	w.jobs.Wait()
 	testutil.Equal(w, "the jobs that have started", len(w.order), jobs)
-	testutil.Equal(w, fmt.Sprintf("their order is kept in %.200s", fmt.Sprint(w.order)), slices.IsSorted(w.order), true)
+	for i := 1; i < len(w.order); i++ {
+		if w.order[i] < w.order[i-1] && w.starts[i] > w.starts[i-1] { // goroutines of the same moment have no order
+			w.Fatalf("job %d has started before job %d", w.order[i-1], w.order[i])
+		}
+	}
 }
 
 // requestsDuring counts the requests to the store.
