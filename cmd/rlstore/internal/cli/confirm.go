@@ -40,6 +40,16 @@ func (a *App) Confirm(c *Confirmation, what string) error {
 	return errors.New("canceled; nothing was changed")
 }
 
+// ConfirmOrWarn is like Confirm for a command that scripts have always run without --yes. So without a terminal, or with
+// --yes, it only warns.
+func (a *App) ConfirmOrWarn(c *Confirmation, what string) error {
+	if c.Yes || !a.CanAsk() {
+		fmt.Fprintln(a.Stderr, "warning:", what)
+		return nil
+	}
+	return a.Confirm(c, what)
+}
+
 // CanAsk reports whether a user can see a question and answer it.
 func (a *App) CanAsk() bool { return IsTerminal(a.Stdin) && IsTerminal(a.Stderr) }
 
