@@ -95,12 +95,13 @@ func (t *waitingTake) ask(ctx context.Context, left time.Duration) (Decision, er
 	if t.polls {
 		return t.send(ctx, time.Millisecond)
 	}
+	end := time.Now().Add(left)
 	d, err := t.send(ctx, left)
 	if err != nil || !d.mayPassIn(left) || t.item.RequestID != "" {
 		return d, err
 	}
 	whole, err := t.send(ctx, time.Millisecond)
-	t.polls = err == nil && whole.mayPassIn(left)
+	t.polls = err == nil && whole.mayPassIn(time.Until(end)-time.Millisecond) // less what it was allowed to wait
 	if err == nil && !whole.Allowed && !t.polls {
 		return d, nil
 	}

@@ -85,10 +85,11 @@ export class Waiting {
     // A short `retryAfterMs` means that the turn is a little too far off, or that the store gives none, as for a limit
     // with headroom. A take that doesn't wait tells which.
     const ask = async (leftMs: number) => {
+      const end = performance.now() + leftMs;
       const decision = await steps.ask(polls ? 1 : Math.max(leftMs, 1), again);
       if (polls || requestId || !mayPassIn(decision, leftMs)) return decision;
       const whole = await steps.ask(1, again);
-      polls = mayPassIn(whole, leftMs);
+      polls = mayPassIn(whole, end - performance.now() - 1); // less what it was allowed to wait
       return polls || whole.allowed ? whole : decision;
     };
     for (;;) {

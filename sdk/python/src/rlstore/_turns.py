@@ -2,6 +2,7 @@
 
 import logging
 import math
+import time
 from collections.abc import Generator
 from dataclasses import replace
 from typing import Any
@@ -70,11 +71,12 @@ class WaitingTake:
         A short `retry_after` means that the turn is a little too far off, or that the store gives none. A take that
         doesn't wait tells which.
         """
+        end = time.monotonic() + left_ms / 1000
         yield (first := self._ask(1 if self._polls else left_ms))
         if self._polls or self._take.request_id or not _may_pass_in(first, left_ms):
             return first
         yield (whole := self._ask(1))
-        self._polls = _may_pass_in(whole, left_ms)
+        self._polls = _may_pass_in(whole, int((end - time.monotonic()) * 1000) - 1)  # less what it was allowed to wait
         self._call = whole if self._polls or whole.error or whole.value.decision else first
         return self._call
 
