@@ -78,6 +78,9 @@ func New(c Config) *Limiter {
 		Clock: l.clock, Send: l.senders.SendInBackground,
 		Format: c.Catalog.ActiveFormat, TimeOfDay: c.TimeOfDay,
 	})
+	if l.recorder != nil {
+		l.recorder.LogTo(l.logger)
+	}
 	if c.Registerer != nil {
 		c.Registerer.MustRegister(collector{l})
 	}
@@ -92,8 +95,12 @@ func (l *Limiter) Close() {
 	l.memory.WarnOfUnreported(l.logger)
 }
 
-// Warnings says what an operator should do about this node's memory for leased, soft and local keys.
+// Warnings says what an operator should do about unknown policies, and about this node's memory for leased, soft and
+// local keys.
 func (l *Limiter) Warnings() (list []string) {
+	if l.recorder != nil {
+		list = l.recorder.Warnings()
+	}
 	if full := l.memory.Stats().FullPolicies; len(full) > 0 {
 		name := full[0]
 		if len(full) > 1 {

@@ -91,6 +91,16 @@ groups:
           summary: "Takes have been failing for five minutes."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoretakesfail
 
+      # One mistyped command leaves the window before the alert fires.
+      - alert: RlstoreUnknownPolicy
+        expr: >-
+          sum by (job, namespace) (rate(rlstore_operations_failed_total{code="unknown-policy"}[3m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Takes keep failing because their policy doesn't exist. 'rlstore status' names it."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreunknownpolicy
+
       - alert: RlstoreLeadersKeepChanging
         expr: >-
           sum by (job, namespace, shard) (increase(rlstore_leadership_changes_total[15m])) > 20

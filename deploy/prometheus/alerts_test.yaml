@@ -64,6 +64,22 @@ tests:
               summary: Takes have been failing for five minutes.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoretakesfail
 
+  # A typo after 10 minutes, and a service without its policy from 30 to 50.
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_operations_failed_total{job="rlstore",instance="n1",code="unknown-policy"}', values: 0x9 1x20 61+60x19 1201x20}
+    alert_rule_test:
+      - {alertname: RlstoreUnknownPolicy, eval_time: 16m}
+      - {alertname: RlstoreUnknownPolicy, eval_time: 30m}
+      - alertname: RlstoreUnknownPolicy
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore}
+            exp_annotations:
+              summary: Takes keep failing because their policy doesn't exist. 'rlstore status' names it.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreunknownpolicy
+      - {alertname: RlstoreUnknownPolicy, eval_time: 54m}
+
   - interval: 1m
     input_series:
       - {series: 'rlstore_leadership_changes_total{job="rlstore",instance="n1",shard="1"}', values: 0x20 8x9 10+4x60}

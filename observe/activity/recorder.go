@@ -34,6 +34,7 @@ type Recorder struct {
 	elapsed func() time.Duration
 	top     *top
 	denials *denials.Log
+	unknown unknownPolicies
 
 	onlyMetrics bool
 
@@ -52,6 +53,7 @@ func NewRecorder(c Config) *Recorder {
 	auto := promauto.With(c.Registerer)
 	r := &Recorder{
 		policy: c.LimitSet, elapsed: c.Elapsed, top: newTop(), denials: c.Denials, onlyMetrics: c.OnlyMetrics,
+		unknown: unknownPolicies{byName: map[string]*unknownPolicy{}},
 		decisions: auto.NewCounterVec(prometheus.CounterOpts{
 			Name: "rlstore_decisions_total",
 			Help: "Takes, reservations and permits requested by this node's callers, " +
@@ -96,6 +98,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	bySet := make([]resultCounts, len(reply.Sets))
 	var res wire.Result
 	var blamed blame
+	var lacksPolicy bool
 	for i := range reply.N {
 		if ok, _ := reply.Next(&res); !ok {
 			break
@@ -103,6 +106,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 		switch {
 		case res.Status == wire.StatusError:
 			r.failed.WithLabelValues(string(res.Code)).Inc()
+			lacksPolicy = lacksPolicy || res.Code == api.UnknownPolicy
 			if res.Code == api.TooManyRequests {
 				total[rejected] = 1
 			}
@@ -118,6 +122,9 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 		default:
 			bySet[res.SetIndex][resultAllowed]++
 		}
+	}
+	if lacksPolicy {
+		r.noteUnknownPolicies(caller, b)
 	}
 	now := time.Now()
 	for i, c := range bySet {
@@ -157,8 +164,11 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error) {
 	code := api.AsProblem(err).Code
 	r.failed.WithLabelValues(string(code)).Add(float64(b.N))
-	if code == api.TooManyRequests {
+	switch code {
+	case api.TooManyRequests:
 		r.Rejected(caller)
+	case api.UnknownPolicy:
+		r.noteUnknownPolicies(caller, b)
 	}
 }
 
