@@ -106,9 +106,13 @@ func newAuthDisable(a *cli.App) *cobra.Command {
 }
 
 func setAuth(ctx context.Context, a *cli.App, c *client.Client, enabled bool) error {
+	before, errBefore := c.Auth(ctx)
 	auth, err := c.SetAuth(ctx, enabled)
 	if err != nil {
 		return err
+	}
+	if errBefore == nil && before.Enabled == enabled {
+		fmt.Fprintln(a.Stderr, "note: nothing changed, because auth was already", authText(&auth))
 	}
 	return a.Print(auth, func(w io.Writer) { fmt.Fprintln(w, authText(&auth)) })
 }

@@ -29,7 +29,8 @@ Nodes and clients only need ca.crt. Anyone who has ca.key can add nodes, so keep
 		Example:     `  rlstore cert ca`,
 		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(0, 0),
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			warnAboutTLSFlags(a, cmd)
 			if err := certs.CreateCA(dir); err != nil {
 				return err
 			}
@@ -56,7 +57,8 @@ and replace the files on the node. A running node picks them up within 10 s.`,
 		Annotations: cli.Traits(cli.Offline),
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE:     cli.CheckNodeArg,
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
+			warnAboutTLSFlags(a, cmd)
 			name := args[0]
 			if name == "ca" || strings.Trim(name, ".") == "" {
 				return cli.Usagef("a node's directory can't be named %q", name)
@@ -83,6 +85,11 @@ and replace the files on the node. A running node picks them up within 10 s.`,
 		"`name` or IP address at which clients reach the node; can be repeated")
 	cmd.Flags().StringVar(&cluster, "cluster-name", "rlstore", "the same `name` as for 'rlstore serve'")
 	return cmd
+}
+
+// warnAboutTLSFlags covers the global flags that look as if they chose the files.
+func warnAboutTLSFlags(a *cli.App, cmd *cobra.Command) {
+	a.WarnIfSet(cmd, "here; the files are in --dir", "tls-ca", "tls-cert", "tls-key")
 }
 
 // hostName matches the DNS names that a certificate can have, including wildcards.

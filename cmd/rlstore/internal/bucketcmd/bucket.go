@@ -27,11 +27,13 @@ func NewPeek(a *cli.App) *cobra.Command {
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			a.WarnIfSecret(ctx, c, o.policy, o.key)
+			o.chooseKey(ctx, a, c)
 			s, err := c.Peek(ctx, o.policy, o.key, o.options()...)
 			if err != nil {
 				return err
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
+			o.checkAnonymous(ctx, a, c)
 			answer := api.PeekResponse{State: apiState(s)}
 			o.completeLongWaits(ctx, c, &answer.State)
 			addUsed(&answer.State, &s)
@@ -46,7 +48,7 @@ func NewPeek(a *cli.App) *cobra.Command {
 	o.registerAnonymous(cmd)
 	o.registerAlso(cmd)
 	o.registerPriority(cmd)
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }
 
 // NewRefund returns the refund command.
@@ -76,6 +78,9 @@ that take, in the take's own window, and all of it unless you give a COST. Repea
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) (err error) {
 			a.WarnIfSecret(ctx, c, o.policy, o.key)
+			if receipt == "" && o.requestID == "" { // these belong to exactly one key
+				o.chooseKey(ctx, a, c)
+			}
 			var r client.RefundResult
 			if receipt != "" && len(args) < 3 {
 				r, err = c.RefundReceipt(ctx, o.policy, o.key, receipt, o.options()...)
@@ -84,6 +89,11 @@ that take, in the take's own window, and all of it unless you give a COST. Repea
 			}
 			if err != nil {
 				return err
+			}
+			o.checkAnonymous(ctx, a, c)
+			if r.Refunded == 0 && !r.Duplicate {
+				fmt.Fprintf(a.Stderr, "warning: no tokens went back to %q; "+
+					"its limits are full, or the take was refunded before or belongs to an earlier window\n", o.key)
 			}
 			answer := api.RefundResponse{State: apiState(r.State), Refunded: r.Refunded, Duplicate: r.Duplicate}
 			o.completeLongWaits(ctx, c, &answer.State)
@@ -101,7 +111,7 @@ that take, in the take's own window, and all of it unless you give a COST. Repea
 	o.registerRequestID(cmd)
 	o.registerAlso(cmd)
 	cmd.Flags().StringVar(&receipt, "receipt", "", "undo only the take with this `receipt`")
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }
 
 // NewReset returns the reset command.
@@ -114,7 +124,10 @@ func NewReset(a *cli.App) *cobra.Command {
 		Long: `Give a key all its tokens back, and end its block, reservations and permits.
 
 This also sets the key's usage in the current window to 0. If you bill from it, add --keep-usage,
-which only fills the limits. To only end a block, use 'rlstore unblock'.`,
+which only fills the limits. To only end a block, use 'rlstore unblock'.
+
+If a limit is billed or is a quota for a day or longer, the command names the numbers first, and asks
+on a terminal.`,
 		Example: `  rlstore reset demo user:42
   rlstore reset api acme --keep-usage`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
@@ -126,6 +139,11 @@ which only fills the limits. To only end a block, use 'rlstore unblock'.`,
 				opts, usage = append(opts, client.KeepUsage()), "Limits with keep still list what it has used."
 			}
 			a.WarnIfSecret(ctx, c, o.policy, o.key)
+			o.chooseKey(ctx, a, c)
+			before := o.explain(ctx, a, c)
+			if err := o.confirmRefill(ctx, a, c, keepUsage, before); err != nil {
+				return err
+			}
 			if err := c.Reset(ctx, o.policy, o.key, opts...); err != nil {
 				return err
 			}
@@ -143,15 +161,19 @@ which only fills the limits. To only end a block, use 'rlstore unblock'.`,
 					"To give the key its own bucket, raise max_keys or bucket-memory"
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
-			return a.Print(api.ResetResponse{Reset: true}, func(w io.Writer) {
-				fmt.Fprintf(w, "reset %s in policy %s; %s\n%s\n", o.key, o.policy, result, usage)
-			})
+			text := fmt.Sprintf("reset %s in policy %s; %s\n%s", o.key, o.policy, result, usage)
+			if isUnused(before) {
+				text = fmt.Sprintf("nothing to reset: policy %s has no record that %s has used any tokens",
+					o.policy, o.key)
+			}
+			return a.PrintText(api.ResetResponse{Reset: true}, text, isUnused(before))
 		}),
 	}
+	o.Register(cmd)
 	o.registerAnonymous(cmd)
 	cmd.Flags().BoolVar(&keepUsage, "keep-usage", false,
 		"only fill the limits, and leave the usage of limits with keep as it is")
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }
 
 // NewUnblock returns the unblock command.
@@ -176,10 +198,21 @@ anonymous caller, it does the same for that bucket.`,
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			a.WarnIfSecret(ctx, c, o.policy, o.key)
+			o.chooseKey(ctx, a, c)
+			before := o.explain(ctx, a, c)
+			var deniedAnonymous *api.Explanation
+			if refill {
+				if x := o.anonymousBucket(ctx, c); x != nil && (x.BlockedForMS > 0 || !x.Passes) {
+					deniedAnonymous = x
+				}
+				if err := o.confirmRefill(ctx, a, c, true, before, deniedAnonymous); err != nil {
+					return err
+				}
+			}
 			if err := o.unblock(ctx, c, refill); err != nil {
 				return err
 			}
-			if x := o.anonymousBucket(ctx, c); refill && x != nil && (x.BlockedForMS > 0 || !x.Passes) {
+			if deniedAnonymous != nil {
 				anonymous := o
 				anonymous.anonymous = true
 				if err := anonymous.unblock(ctx, c, refill); err != nil {
@@ -187,7 +220,9 @@ anonymous caller, it does the same for that bucket.`,
 				}
 			}
 			var remark string
-			if refill {
+			hitNothing := before != nil && !describe.MayBeHeldBack(before)
+			if refill && (!isUnused(before) || deniedAnonymous != nil) {
+				hitNothing = false
 				remark = ", and has all its tokens again"
 			}
 			switch x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...); {
@@ -203,14 +238,17 @@ anonymous caller, it does the same for that bucket.`,
 					", and a denial can block it again. To let it in, use " + refillAdvice(&x)
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
-			return a.Print(api.UnblockResponse{Unblocked: true}, func(w io.Writer) {
-				fmt.Fprintf(w, "%s is not blocked in policy %s now%s\n", o.key, o.policy, remark)
-			})
+			text := fmt.Sprintf("%s is not blocked in policy %s now%s", o.key, o.policy, remark)
+			if hitNothing {
+				text = "nothing to unblock: " + text
+			}
+			return a.PrintText(api.UnblockResponse{Unblocked: true}, text, hitNothing)
 		}),
 	}
+	o.Register(cmd)
 	o.registerAnonymous(cmd)
 	cmd.Flags().BoolVar(&refill, "refill", false, "also fill the key's limits, and keep its billed usage")
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }
 
 func (o *bucketOptions) unblock(ctx context.Context, c *client.Client, refill bool) error {

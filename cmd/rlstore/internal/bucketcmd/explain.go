@@ -30,10 +30,12 @@ func NewExplain(a *cli.App) *cobra.Command {
 		Args:        cli.ArgsBetween(2, 3),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			o.chooseKey(ctx, a, c)
 			x, err := c.Explain(ctx, o.policy, o.key, o.cost, o.options()...)
 			if err != nil {
 				return err
 			}
+			o.warnIfNotAnonymous(a, x.Policy)
 			o.mentionAnonymousBucket(ctx, a, c)
 			if hashed := a.WarnIfSecret(ctx, c, o.policy, o.key); hashed != nil {
 				fmt.Fprintf(a.Stderr, "note: for the hash, %s\n", reasonText(hashed))
@@ -45,7 +47,7 @@ func NewExplain(a *cli.App) *cobra.Command {
 	}
 	o.registerAnonymous(cmd)
 	o.registerPriority(cmd)
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }
 
 func writeExplanation(w io.Writer, x *api.Explanation) {
@@ -183,11 +185,7 @@ func earlierUseText(x *api.Explanation, l api.LimitState) string {
 	if l.Used == nil || x.Source == api.SourceOverride { // under an action, x lacks the headroom
 		return ""
 	}
-	left := l.Remaining + x.Headroom[l.Name]
-	if l.Name == x.CreditLimit {
-		left = max(0, left-*x.Credits)
-	}
-	earlier := l.Limit - left - *l.Used
+	earlier := describe.Refill(x, l) - *l.Used
 	if earlier <= 0 {
 		return ""
 	}

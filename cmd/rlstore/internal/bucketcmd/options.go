@@ -2,7 +2,9 @@ package bucketcmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -17,6 +19,7 @@ import (
 
 // bucketOptions holds the arguments and flags of the commands that act on one bucket.
 type bucketOptions struct {
+	cli.Confirmation
 	policy, key string
 	cost        int64
 	requestID   requestID
@@ -64,6 +67,45 @@ func (o *bucketOptions) parseArgs(_ *cobra.Command, args []string) error {
 		return cli.Usagef("invalid COST %q; %s", args[2], human.Advice(err, "use a whole number"))
 	}
 	return cli.InvalidUsage(api.CheckCost(o.cost))
+}
+
+// chooseKey replaces an IPv6 address with its /64, if that is what the policy knows.
+func (o *bucketOptions) chooseKey(ctx context.Context, a *cli.App, c *client.Client) {
+	given := o.key
+	o.key = a.ChooseKey(given, cli.InPolicy(ctx, c, o.policy))
+	if o.key == given || o.anonymous || len(o.also) > 0 {
+		return
+	}
+	if x := o.explain(ctx, a, c); x != nil && !cli.HasRecord(x) {
+		o.anonymous = true
+		fmt.Fprintln(a.Stderr, "note: the policy knows it only as an anonymous caller, so this implies --anonymous")
+	}
+}
+
+// explain returns the key's state, and warns if --anonymous has no effect. It returns nil after an error, because
+// remarks must not fail the command.
+func (o *bucketOptions) explain(ctx context.Context, a *cli.App, c *client.Client) *api.Explanation {
+	x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...)
+	if err != nil {
+		return nil
+	}
+	o.warnIfNotAnonymous(a, x.Policy)
+	return &x
+}
+
+// checkAnonymous is like warnIfNotAnonymous for a result of the Go client, which only repeats the name in the request.
+func (o *bucketOptions) checkAnonymous(ctx context.Context, a *cli.App, c *client.Client) {
+	if o.anonymous {
+		o.explain(ctx, a, c)
+	}
+}
+
+// warnIfNotAnonymous warns if --anonymous has had no effect. answered is the name of the policy in the response.
+func (o *bucketOptions) warnIfNotAnonymous(a *cli.App, answered string) {
+	if o.anonymous && len(o.also) == 0 && answered == o.policy {
+		fmt.Fprintf(a.Stderr, "warning: --anonymous has no effect, because policy %s has no anonymous limits\n",
+			o.policy)
+	}
 }
 
 func (o *bucketOptions) options() []client.TakeOption {

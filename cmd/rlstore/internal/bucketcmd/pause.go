@@ -39,12 +39,18 @@ A longer pause of the key stays. 'rlstore unblock' ends it.`,
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			a.WarnIfSecret(ctx, c, o.policy, o.key)
+			o.chooseKey(ctx, a, c)
 			if err := c.Pause(ctx, o.policy, o.key, time.Duration(length), o.options()...); err != nil {
 				return err
 			}
 			answer := api.PauseResponse{PausedForMS: api.Millis(time.Duration(length))}
-			if x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...); err == nil { // it is paused all the same
+			if x := o.explain(ctx, a, c); x != nil {
 				answer.PausedForMS = max(answer.PausedForMS, x.PausedForMS)
+				if x.Enforcement != api.EnforcementEnforce {
+					fmt.Fprintln(a.Stderr, "warning: the pause holds nothing back while enforcement is", x.Enforcement)
+				} else if x.Source == api.SourceOverride && x.Passes {
+					fmt.Fprintln(a.Stderr, "warning: the pause holds nothing back, because", reasonText(x))
+				}
 			}
 			return a.Print(answer, func(w io.Writer) {
 				fmt.Fprintf(w, "%s is paused in policy %s for %s\n", o.key, o.policy, describe.DurationMS(answer.PausedForMS))
@@ -52,5 +58,5 @@ A longer pause of the key stays. 'rlstore unblock' ends it.`,
 		}),
 	}
 	o.registerAnonymous(cmd)
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }

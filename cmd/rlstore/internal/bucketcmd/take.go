@@ -87,6 +87,12 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 	if err != nil {
 		return err
 	}
+	o.warnIfNotAnonymous(a, d.Policy)
+	// A take is an application's own request, so its key never changes.
+	network := describe.CallerKey(o.key)
+	if network != "" && d.Source == api.SourceStore && cli.InPolicy(ctx, c, o.policy)(network) {
+		a.MentionNetwork(o.key)
+	}
 	if o.sleep && d.Allowed {
 		if backoff.Sleep(interrupted, time.Duration(d.WaitMS)*time.Millisecond) != nil {
 			return giveTurnBack(ctx, c, o, &d)

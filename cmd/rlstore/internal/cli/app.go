@@ -33,6 +33,7 @@ type App struct {
 
 	client      *client.Client // set by Connect
 	keyIsHashed bool           // see [App.AcceptSecret]
+	keyIsExact  bool           // see [App.AcceptAddress]
 }
 
 // Install adds the global flags, help, completion and usage errors to a complete tree of commands.

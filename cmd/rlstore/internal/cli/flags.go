@@ -92,6 +92,24 @@ func ParseWhen(flag, text string, direction time.Duration, zone *time.Location) 
 	return time.Time{}, Usagef("invalid --%s %.40q; %s", flag, text, human.Advice(errTime, advice))
 }
 
+// WarnIfSet warns that these flags have no effect, if the user has set them. why continues the sentence.
+func (a *App) WarnIfSet(cmd *cobra.Command, why string, flags ...string) {
+	for _, name := range flags {
+		if cmd.Flags().Changed(name) {
+			fmt.Fprintf(a.Stderr, "warning: --%s has no effect %s\n", name, why)
+		}
+	}
+}
+
+// WarnIfEmpty warns about the command's flags that are set to "". In a script, that usually means an unset variable.
+func (a *App) WarnIfEmpty(cmd *cobra.Command) {
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if value := f.Value.String(); value == "" || value == "[]" {
+			a.WarnIfSet(cmd, "because it is empty", f.Name)
+		}
+	})
+}
+
 // EditOptions are the flags of every command whose change is recorded in a history.
 type EditOptions struct{ Author, Reason string }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
@@ -133,12 +134,16 @@ func (a *App) MentionSecret() {
 // HasRecord reports whether the store holds anything for exactly this key. A pool or an overflow bucket only shows that
 // some key was used.
 func HasRecord(x *api.Explanation) bool {
-	isSpent := func(l api.LimitState) bool {
-		isShared := x.Source == api.SourceOverflow || strings.HasPrefix(l.Name, "pool") // only a pool has such names
-		return !isShared && (l.Used != nil && *l.Used > 0 || l.Remaining+x.Headroom[l.Name] < l.Limit)
-	}
 	isOwn := func(o *api.Override) bool { return o != nil && o.Key == x.Key }
 	hasBalance := x.Debt > 0 || x.Credits != nil && *x.Credits > 0
 	isHeldBack := x.BlockedForMS > 0 || x.PausedForMS > 0
-	return slices.ContainsFunc(x.Limits, isSpent) || hasBalance || isHeldBack || isOwn(x.Override) || isOwn(x.Ban)
+	return HasSpent(x) || hasBalance || isHeldBack || isOwn(x.Override) || isOwn(x.Ban)
+}
+
+// HasSpent reports whether the key has used some of its own limits.
+func HasSpent(x *api.Explanation) bool {
+	return slices.ContainsFunc(x.Limits, func(l api.LimitState) bool {
+		isShared := x.Source == api.SourceOverflow || strings.HasPrefix(l.Name, "pool") // only a pool has such names
+		return !isShared && (l.Used != nil && *l.Used > 0 || describe.Refill(x, l) > 0)
+	})
 }

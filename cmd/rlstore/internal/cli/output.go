@@ -19,6 +19,15 @@ func (a *App) Print(v any, table func(w io.Writer)) error {
 	return WriteTable(a.Stdout, table)
 }
 
+// PrintText is like [App.Print] for a result in words. If the command has hit nothing, the JSON doesn't show that, so
+// the words then go to stderr.
+func (a *App) PrintText(v any, text string, hitNothing bool) error {
+	if hitNothing && a.WantsJSON() {
+		fmt.Fprintln(a.Stderr, "warning:", text)
+	}
+	return a.Print(v, func(w io.Writer) { fmt.Fprintln(w, text) })
+}
+
 // WriteTable calls table, and aligns the rows that it writes. It escapes characters that would garble them.
 func WriteTable(w io.Writer, table func(w io.Writer)) error {
 	aligned := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)

@@ -23,9 +23,12 @@ node is ready, and 1 if not. To check the whole cluster, run 'rlstore status'.
 
 This also works if the node only speaks HTTPS. On the same machine, you don't need --tls-ca.`,
 		Example: `  rlstore node health --endpoints http://127.0.0.1:8102`,
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 || len(a.Endpoints) != 1 {
 				return cli.Usagef("choose a single node by its address, such as --endpoints 127.0.0.1:8102")
+			}
+			if a.WantsJSON() {
+				a.WarnIfSet(cmd, "here, because the checks are plain text", "output")
 			}
 			return runHealth(a)
 		},

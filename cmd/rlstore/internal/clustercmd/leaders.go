@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -40,9 +41,13 @@ spread the load.`,
 			return err
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			before, _ := c.Cluster(ctx) // only for a note
 			leader, err := c.Transfer(ctx, shard, to)
 			if err != nil {
 				return err
+			}
+			if slices.Contains(health.ShardsLedBy(&before, leader), shard) {
+				fmt.Fprintf(a.Stderr, "note: nothing changed, because %s was already the leader\n", leader)
 			}
 			return a.Print(api.TransferResponse{Shard: shard, Leader: leader}, func(w io.Writer) {
 				fmt.Fprintf(w, "%s now leads %s\n", leader, describe.ShardName(shard))
@@ -90,6 +95,9 @@ func runDrain(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confirma
 	before, err := readClusterWithNode(ctx, c, id)
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(before.Nodes, func(n api.ClusterNode) bool { return n.ID == id && n.Draining }) {
+		fmt.Fprintf(a.Stderr, "note: %s is already draining\n", id)
 	}
 	if !health.CanStop(&before, id) {
 		fmt.Fprintf(a.Stderr, "warning: the cluster has no majority without %s, "+

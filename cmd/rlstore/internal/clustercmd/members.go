@@ -146,6 +146,9 @@ func runRemove(ctx context.Context, a *cli.App, c *client.Client, o *removeOptio
 	if err != nil {
 		return err
 	}
+	if !hasNode(before.Nodes, id) {
+		return a.PrintText(s, fmt.Sprintf("nothing to remove: %s is not a member; %s", id, membersText(&s)), true)
+	}
 	return a.Print(s, func(w io.Writer) {
 		fmt.Fprintf(w, "removed %s; %s\n", id, membersText(&s))
 		if health.Reachable(&before, id) {

@@ -35,7 +35,10 @@ This has no effect on policies that are already more lenient.`,
 		Annotations: cli.Traits(cli.ShowsOrSets),
 		ValidArgs:   values,
 		Args:        cli.ArgsBetween(0, 1),
-		PreRunE: func(_ *cobra.Command, args []string) error {
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				a.WarnIfSet(cmd, "without a VALUE", "author", "reason")
+			}
 			if len(args) == 1 && !slices.Contains(values, args[0]) {
 				return cli.Usagef("invalid VALUE %q; use %s", args[0], describe.Or(values))
 			}
@@ -76,7 +79,8 @@ func runEnforcement(ctx context.Context, a *cli.App, c *client.Client, o *cli.Ed
 
 func newSet(a *cli.App) *cobra.Command {
 	var s api.Settings
-	return &cobra.Command{
+	var o cli.Confirmation
+	cmd := &cobra.Command{
 		Use:        "set [NAME VALUE]",
 		Short:      "Show or change cluster settings",
 		SuggestFor: []string{"config", "get", "settings"},
@@ -125,8 +129,14 @@ func newSet(a *cli.App) *cobra.Command {
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			var err error
 			var before api.Cluster
-			if s.ReplicationFactor != "" {
+			if s.ReplicationFactor != "" || s.WebhookURL == api.WebhookOff {
 				before, _ = c.Cluster(ctx) // only for a warning
+			}
+			if s.WebhookURL == api.WebhookOff && before.Webhook.Pending > 0 {
+				waiting := describe.Count(before.Webhook.Pending, "warning that is", "warnings that are")
+				if err := a.ConfirmOrWarn(&o, "This discards "+waiting+" waiting for delivery."); err != nil {
+					return err
+				}
 			}
 			if len(args) == 0 {
 				s, err = c.Settings(ctx)
@@ -165,6 +175,8 @@ func newSet(a *cli.App) *cobra.Command {
 			})
 		}),
 	}
+	o.Register(cmd)
+	return cmd
 }
 
 // explainFactor says what follows from a new replication factor.

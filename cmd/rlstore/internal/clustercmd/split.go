@@ -47,6 +47,7 @@ carries on; 'rlstore cluster cancel split' drops the splits that have not begun.
 			case has("policy") && (has("to") || o.request.Policy == ""):
 				return cli.Usagef("--policy needs a name, and only works with --key")
 			case has("key"):
+				a.MentionNetwork(o.request.Key)
 				return cli.InvalidUsage(api.CheckKey(o.request.Key))
 			case o.request.Check() != nil:
 				return cli.Usagef("--to is %d; a cluster can have 1 to %d shards", o.request.To, api.MaxShards)

@@ -20,7 +20,7 @@ import (
 // New returns the credit commands.
 func New(a *cli.App) *cobra.Command {
 	return cli.NewGroup("credit", "Add, void and list prepaid credits",
-		a.AcceptSecret(newAdd(a)), a.AcceptSecret(newVoid(a)), a.AcceptSecret(newList(a)))
+		a.AcceptAddress(newAdd(a)), a.AcceptAddress(newVoid(a)), a.AcceptAddress(newList(a)))
 }
 
 func newAdd(a *cli.App) *cobra.Command {
@@ -49,6 +49,7 @@ A key gets each id only once, so the command is safe to repeat.`,
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			a.WarnIfSecret(ctx, c, grant.Policy, grant.Key)
+			grant.Key = a.ChooseKey(grant.Key, hasGrantsOrRecord(ctx, c, grant.Policy))
 			res, err := c.AddCredits(ctx, grant)
 			if err != nil {
 				return err
@@ -74,6 +75,14 @@ A key gets each id only once, so the command is safe to repeat.`,
 	return cmd
 }
 
+// hasGrantsOrRecord is like [cli.InPolicy], but also counts grants that have ended. So a retry finds its key.
+func hasGrantsOrRecord(ctx context.Context, c *client.Client, policy string) func(key string) bool {
+	return func(key string) bool {
+		list, err := c.Credits(ctx, policy, key)
+		return err != nil || len(list.Grants) > 0 || cli.InPolicy(ctx, c, policy)(key)
+	}
+}
+
 func checkID(id string) error {
 	if id == "" {
 		return cli.Usagef("--id is required; it names the grant, and is usually the id of the payment")
@@ -96,6 +105,7 @@ func printChange(a *cli.App, res api.CreditResponse, units cli.Units, debt int64
 
 func newVoid(a *cli.App) *cobra.Command {
 	var id string
+	var o cli.Confirmation
 	cmd := &cobra.Command{
 		Use:         "void POLICY KEY --id ID",
 		Short:       "Remove what remains of a grant",
@@ -106,15 +116,31 @@ func newVoid(a *cli.App) *cobra.Command {
 		PreRunE:     func(*cobra.Command, []string) error { return checkID(id) },
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			a.WarnIfSecret(ctx, c, args[0], args[1])
-			res, err := c.VoidCredits(ctx, args[0], args[1], id)
+			key := a.ChooseKey(args[1], hasGrantsOrRecord(ctx, c, args[0]))
+			units := cli.UnitsOf(ctx, c, args[0])
+			list, _ := c.Credits(ctx, args[0], key) // the void itself will say what is wrong
+			for _, g := range list.Grants {
+				if g.ID != id || g.Remaining == 0 {
+					continue
+				}
+				what := fmt.Sprintf("This removes the %s that %q has left of grant %q.",
+					units.Credits(g.Remaining), key, id)
+				if err := a.ConfirmOrWarn(&o, what); err != nil {
+					return err
+				}
+			}
+			res, err := c.VoidCredits(ctx, args[0], key, id)
 			if err != nil {
 				return err
 			}
-			units := cli.UnitsOf(ctx, c, args[0])
 			done := fmt.Sprintf("voided %s, and %s stay spent", units.Credits(res.Voided), units.Credits(res.Spent))
+			if res.Voided == 0 {
+				done = fmt.Sprintf("nothing to void: grant %q was spent or has expired", id)
+			}
 			return printChange(a, res, units, 0, done, "was voided before")
 		}),
 	}
+	o.Register(cmd)
 	cmd.Flags().StringVar(&id, "id", "", "the `id` of the grant (required)")
 	return cmd
 }
@@ -132,7 +158,7 @@ func newList(a *cli.App) *cobra.Command {
 			var list api.CreditList
 			if len(args) == 2 {
 				a.WarnIfSecret(ctx, c, args[0], args[1])
-				list, err = c.Credits(ctx, args[0], args[1])
+				list, err = c.Credits(ctx, args[0], a.ChooseKey(args[1], hasGrantsOrRecord(ctx, c, args[0])))
 			} else {
 				list, err = c.AllCredits(ctx, args[0])
 			}

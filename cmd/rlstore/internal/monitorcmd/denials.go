@@ -30,7 +30,8 @@ decision. Times are in this machine's time zone.`,
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
 		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(0, 0),
-		PreRunE: func(*cobra.Command, []string) error {
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			a.WarnIfEmpty(cmd)
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
 				return err
 			}
@@ -51,7 +52,7 @@ decision. Times are in this machine's time zone.`,
 	cmd.Flags().StringVar(&since, "since", "24h", "earliest `time`, or an age such as 7d")
 	cmd.Flags().StringVar(&until, "until", "", "latest `time`, or an age such as 7d (default: now)")
 	cmd.Flags().IntVarP(&q.Limit, "limit", "n", 100, "`number` of rows")
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }
 
 // parseTime parses the value of a flag into t. The value is a local time, or a duration before now. An empty
@@ -65,6 +66,12 @@ func parseTime(flag, text string, t *time.Time) (err error) {
 }
 
 func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQuery) error {
+	q.Key = a.ChooseKey(q.Key, func(key string) bool {
+		probe := q
+		probe.Key, probe.Limit = key, 1
+		list, err := c.Denials(ctx, probe)
+		return err != nil || len(list.Denials) > 0
+	})
 	list, err := c.Denials(ctx, q)
 	if err != nil {
 		return err

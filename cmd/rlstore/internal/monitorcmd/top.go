@@ -61,7 +61,11 @@ printed once.`,
   rlstore top --policy api --by taken -n 5`,
 		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(0, 0),
-		PreRunE: func(*cobra.Command, []string) error {
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			a.WarnIfEmpty(cmd)
+			if !updates(a) {
+				a.WarnIfSet(cmd, "without a terminal, or with -o json", "every")
+			}
 			switch {
 			case o.by != api.TopDenied && o.by != api.TopTaken:
 				return cli.Usagef("invalid --by %q; use %s or %s", o.by, api.TopDenied, api.TopTaken)
@@ -83,8 +87,11 @@ printed once.`,
 	return cmd
 }
 
+// updates reports whether top keeps running.
+func updates(a *cli.App) bool { return cli.IsTerminal(a.Stdout) && !a.WantsJSON() }
+
 func runTop(ctx context.Context, a *cli.App, c *client.Client, o *topOptions) error {
-	if cli.IsTerminal(a.Stdout) && !a.WantsJSON() {
+	if updates(a) {
 		return watchTop(ctx, a, c, o)
 	}
 	top, err := o.fetch(ctx, c, o.keys)

@@ -38,7 +38,8 @@ The events come from one node. If it stops, the command continues with another o
 		SuggestFor:  []string{"events", "logs", "monitor", "tail"},
 		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(0, 0),
-		PreRunE: func(*cobra.Command, []string) error {
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			a.WarnIfEmpty(cmd)
 			for _, t := range o.types {
 				if !slices.Contains(eventTypes, t) {
 					return cli.Usagef("invalid --type %q; use %s", t, describe.Or(eventTypes))

@@ -46,6 +46,7 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 		Args:        cli.ArgsBetween(1, 1),
 		PreRunE: func(cmd *cobra.Command, args []string) error {
 			q.Policy = args[0]
+			a.WarnIfEmpty(cmd)
 			if cmd.Flags().Changed("limit") && (q.Limit < 1 || q.Limit > api.MaxUsageRows) {
 				return cli.Usagef("invalid -n %d; it must be from 1 to %d. For all rows, use -o csv without -n",
 					q.Limit, api.MaxUsageRows)
@@ -54,6 +55,10 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			a.WarnIfSecret(ctx, c, q.Policy, q.Key)
+			q.Key = a.ChooseKey(q.Key, func(key string) bool {
+				list, err := c.Usage(ctx, api.UsageQuery{Policy: q.Policy, Key: key, Window: api.WindowAll})
+				return err != nil || slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return !u.Overflow })
+			})
 			if a.WantsCSV() {
 				return printCSV(ctx, c, q, a)
 			}
@@ -90,7 +95,7 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 	flags.IntVarP(&q.Limit, "limit", "n", 0,
 		fmt.Sprintf("largest `number` of rows (default %d, or all with -o csv)", api.DefaultUsageRows))
 	flags.BoolVar(&q.Wide, "wide", false, "add the columns included, from_credits, owed and overage")
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }
 
 const wideHint = "Some of this usage was paid with credits, is owed, or is overage. To see how much, add --wide."
