@@ -2,7 +2,6 @@ package dashboard
 
 import (
 	"encoding/json"
-	"net/http"
 	"net/url"
 
 	"github.com/rlstore/rlstore/api"
@@ -21,20 +20,13 @@ func changeKey(req *pageRequest) (any, error) {
 		if req.FormValue("confirmed") != "true" {
 			return confirmReset(req, target)
 		}
-		_, err = req.send(http.MethodPost, "/v1/reset", api.ResetRequest{KeyRequest: target, KeepUsage: true})
-		if err == nil && action == "refill" { // last, because a denial between the two steps would start another block
-			_, err = req.send(http.MethodPost, "/v1/unblock", target)
-		}
+		action, err = resetKey(req, target, action)
 	case "unblock", "resume":
-		_, err = req.send(http.MethodPost, "/v1/unblock", target)
+		action, err = unblockKey(req, target, action)
 	case "refund":
-		refund := api.RefundRequest{
-			Policy: name, Key: key, Anonymous: anonymous,
-			Cost: new(req.formInt("cost")), RequestID: req.FormValue("request_id"),
-		}
-		_, err = req.send(http.MethodPost, "/v1/refund", refund)
+		action, err = refundKey(req, target)
 	case "void":
-		_, err = req.send(http.MethodPost, "/v1/credits/void", api.VoidRequest{Policy: name, Key: key, ID: req.FormValue("id")})
+		action, err = voidGrant(req, name, key)
 	case "credit":
 		action, err = addCredits(req, name, key)
 	case "override", "plan":

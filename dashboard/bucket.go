@@ -4,8 +4,10 @@ import (
 	"crypto/rand"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/describe"
 )
 
 // bucket is the state of a key in one policy.
@@ -17,6 +19,8 @@ type bucket struct {
 	Seen      bool        // something shows that the key was used
 	Problem   *api.Problem
 	RequestID string // so that submitting a form twice refunds only once
+
+	RecentDenials []denial // see [denialTable.recent]
 
 	Wallet        api.CreditList
 	CreditProblem *api.Problem
@@ -90,6 +94,17 @@ func (b *bucket) IsClosed(name string) bool {
 func (b *bucket) IsDenied() bool {
 	return !b.Passes && b.Enforcement == api.EnforcementEnforce && !b.LacksBindingLimit()
 }
+
+// lastDenial returns when the key was last denied, or the zero time if that wasn't recently.
+func (b *bucket) lastDenial() (last time.Time) {
+	if len(b.RecentDenials) > 0 {
+		last = b.RecentDenials[0].Last
+	}
+	return last
+}
+
+// Refill returns how many tokens of a limit a reset gives the key.
+func (b *bucket) Refill(l level) int64 { return describe.Refill(&b.Explanation, l.LimitState) }
 
 // HasShadowLimit reports whether one of the key's limits is on trial.
 func (b *bucket) HasShadowLimit() bool {

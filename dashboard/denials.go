@@ -23,6 +23,9 @@ func denialsPage(req *pageRequest) (any, error) {
 	}
 	var t denialTable
 	err := req.get("/v1/denials?"+query.Encode(), &t.DenialList)
+	if err == nil && len(t.Denials) == 0 && req.CallerKey("key") != "" {
+		return req.pageOfCaller("key"), nil
+	}
 	t.loadUnits(req)
 	return t, err
 }
@@ -51,6 +54,28 @@ type denial struct {
 	api.Denial
 	Unit     string // of the limit that has denied, or ""
 	IsBanned bool   // the key is known to have been banned then; the record doesn't tell a ban from a deny
+}
+
+// recent sums up one key's denials in a policy that have lasted into the last hour. It returns one for each limit, the
+// latest first.
+func (t denialTable) recent(policy string) (sums []denial) {
+	rows := t.Rows()
+	slices.SortStableFunc(rows, func(a, b denial) int { return b.Last.Compare(a.Last) })
+	for _, d := range rows {
+		if d.Policy != policy || d.Shadowed || time.Since(d.Last) > time.Hour {
+			continue
+		}
+		i := slices.IndexFunc(sums, func(sum denial) bool { return sum.LimitName == d.LimitName })
+		if i < 0 {
+			sums = append(sums, d)
+			continue
+		}
+		sums[i].Count += d.Count
+		if d.First.Before(sums[i].First) {
+			sums[i].First = d.First
+		}
+	}
+	return sums
 }
 
 // Rows returns the denials with their units.

@@ -32,33 +32,34 @@ func findPage(req *pageRequest) (any, error) {
 // because the page that the visitor gets instead shows them.
 func pageOfHash(req *pageRequest, secret string, list api.PolicyList) redirect {
 	hash := keyhash.Of(strings.TrimSpace(secret))
-	if hash == "" {
+	if hash == "" || !isKnown(req, hash, list) {
 		return ""
 	}
+	return redirect("/ui/key?hashed=true&key=" + hash)
+}
+
+// isKnown reports whether the store has a record of a key in some policies.
+func isKnown(req *pageRequest, key string, list api.PolicyList) bool {
 	var known atomic.Bool
 	var calls errgroup.Group
 	calls.SetLimit(16)
 	var denials api.DenialList
 	var top api.Top
-	calls.Go(func() error { return req.get("/v1/denials?since=168h&limit=1&key="+hash, &denials) })
+	calls.Go(func() error { return req.get("/v1/denials?since=168h&limit=1&key="+url.QueryEscape(key), &denials) })
 	calls.Go(func() (err error) {
 		top, err = req.busiestKeys("")
 		return err
 	})
-	for _, p := range list.Policies {
+	for _, b := range bucketsIn(list) {
 		calls.Go(func() error {
-			b := newBucket(&p, false)
-			b.explain(req, hash)
-			b.loadCredits(req, hash)
-			if b.Problem == nil && (b.hasTraces() || b.isNamed(hash)) {
+			b.explain(req, key)
+			b.loadCredits(req, key)
+			if b.Problem == nil && (b.hasTraces() || b.isNamed(key)) {
 				known.Store(true)
 			}
 			return nil
 		})
 	}
 	calls.Wait()
-	if !known.Load() && len(activePolicies(hash, top, denials)) == 0 {
-		return ""
-	}
-	return redirect("/ui/key?hashed=true&key=" + hash)
+	return known.Load() || len(activePolicies(key, top, denials)) > 0
 }

@@ -75,13 +75,7 @@ func keyPage(req *pageRequest) (any, error) {
 		return nil, err
 	}
 	data.Unchecked = list.Total - len(list.Policies)
-	var buckets []*bucket
-	for _, p := range list.Policies {
-		buckets = append(buckets, newBucket(&p, false))
-		if p.Anonymous != nil {
-			buckets = append(buckets, newBucket(&p, true))
-		}
-	}
+	buckets := bucketsIn(list)
 
 	var calls, listings errgroup.Group
 	calls.SetLimit(16)
@@ -116,12 +110,14 @@ func keyPage(req *pageRequest) (any, error) {
 
 	data.Denials.loadUnits(req)
 	active := activePolicies(data.Key, top, data.Denials.DenialList)
-	if done := req.FormValue("done"); slices.Contains([]string{"reset", "refund", "unblock", "refill", "resume"}, done) {
+	refills := []string{"reset", "refund", "refunded-before", "refunded-less", "unblock", "refill", "resume"}
+	if slices.Contains(refills, req.FormValue("done")) {
 		active[chosen] = true // that may have removed the last trace
 	}
 	known := len(active) > 0
 	for _, b := range buckets {
 		b.Seen = b.hasTraces() || active[b.fullName()]
+		b.RecentDenials = data.Denials.recent(b.fullName())
 		known = known || b.Seen || b.Problem != nil || b.HistoryProblem != nil ||
 			b.isNamed(data.Key)
 		switch {
@@ -130,6 +126,11 @@ func keyPage(req *pageRequest) (any, error) {
 		case !b.Anonymous:
 			data.Unseen = append(data.Unseen, b.Name)
 		}
+	}
+	slices.SortStableFunc(data.Buckets, func(a, b *bucket) int { return b.lastDenial().Compare(a.lastDenial()) })
+	mayMeanCaller := req.Method == http.MethodGet && req.FormValue("exact") == "" && req.FormValue("done") == ""
+	if caller := req.CallerKey("key"); caller != "" && mayMeanCaller && !known && isKnown(req, caller, list) {
+		return req.pageOfCaller("key"), nil
 	}
 	if !known && req.Method == http.MethodGet && chosen == "" {
 		if to := pageOfHash(req, data.Key, list); to != "" {
@@ -148,6 +149,17 @@ func keyPage(req *pageRequest) (any, error) {
 		data.Similar.Matches = slices.DeleteFunc(data.Similar.Matches, data.Customer.lists)
 	}
 	return data, err
+}
+
+// bucketsIn returns the buckets that a key can have in some policies.
+func bucketsIn(list api.PolicyList) (buckets []*bucket) {
+	for _, p := range list.Policies {
+		buckets = append(buckets, newBucket(&p, false))
+		if p.Anonymous != nil {
+			buckets = append(buckets, newBucket(&p, true))
+		}
+	}
+	return buckets
 }
 
 // activePolicies returns the names of the policies in which a key had takes or denials. A bucket that has refilled

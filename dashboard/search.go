@@ -65,6 +65,9 @@ func findKeysOrHash(req *pageRequest, text, only string, list api.PolicyList) (a
 		if to := pageOfHash(req, text, list); to != "" {
 			return to, nil
 		}
+		if req.CallerKey("contains") != "" {
+			return req.pageOfCaller("contains"), nil
+		}
 	}
 	return s, err
 }

@@ -139,6 +139,10 @@ func usagePage(req *pageRequest) (any, error) {
 		req.Problem = api.AsProblem(err) // keep the form, so that the visitor can choose another window
 		return data, nil
 	}
+	hasKey := slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return !u.Overflow })
+	if !hasKey && req.CallerKey("search") != "" {
+		return req.pageOfCaller("search"), nil
+	}
 	data.Rows, data.Total = newUsageRows(list.Usage, &data.Policy, data.Limits()), list.Total
 	data.Incomplete = list.Incomplete
 	data.HasOverflow = slices.ContainsFunc(list.Usage, func(u api.Usage) bool { return u.Overflow })
