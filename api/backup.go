@@ -27,8 +27,23 @@ type BackupStatus struct {
 	// Problem says why the last attempt has failed, or that two intervals have passed without a backup.
 	Problem string `json:"problem,omitempty"`
 	// OfOtherCluster is the newest backup of another cluster. It is only set while this cluster may have started after a total
-	// loss: for a day, or until a restore.
+	// loss: for a day or while AwaitsRestore is true, and until a restore.
 	OfOtherCluster *Backup `json:"of_other_cluster,omitempty"`
+	// OfOtherClusters is set at the same times. It has the newest backup of each other cluster, the newest first.
+	OfOtherClusters []Backup `json:"of_other_clusters,omitempty"`
+	// AwaitsRestore is true if takes fail as in an outage, until a restore or the first policy.
+	AwaitsRestore bool `json:"awaits_restore,omitempty"`
 	// RestoreNeedsForce is true if this cluster has policies or buckets, which restoring OfOtherCluster would replace.
 	RestoreNeedsForce bool `json:"restore_needs_force,omitempty"`
 }
+
+// AwaitsRestore follows [LacksPolicies] in the detail of [NoLeader] from a cluster that may have lost all its data.
+// The packages for Node.js and Python look for this text, so it must not change.
+const AwaitsRestore = "the cluster is waiting for a restore"
+
+// PreferBackup is the value of the Prefer header with which a forced restore fails, instead of going on, if the node
+// can't save a backup first. The problem is a [Conflict] whose detail begins with [NoBackupFirst].
+const PreferBackup = "handling=strict"
+
+// NoBackupFirst is explained at [PreferBackup].
+const NoBackupFirst = "the current data could not be backed up"

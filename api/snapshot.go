@@ -28,6 +28,10 @@ type Snapshot struct {
 	RevokedTokens []string `json:"revoked_tokens,omitempty"`
 	// SkippedSettings lists the settings that differ after a restore from those of the cluster that saved the snapshot.
 	SkippedSettings []SkippedSetting `json:"skipped_settings,omitempty"`
+	// PreviousBackup names the backup that has what a forced restore has replaced. If the node has failed to save it,
+	// BackupError says why.
+	PreviousBackup string `json:"previous_backup,omitempty"`
+	BackupError    string `json:"backup_error,omitempty"`
 }
 
 // SkippedSetting is a setting that a restore has left as it was.

@@ -51,11 +51,37 @@ func (c *Client) saveSnapshot(ctx context.Context, w io.Writer, query url.Values
 // The client's timeout does not apply.
 func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt,
 	size int64, force bool) (restored api.Snapshot, err error) {
-	req := newJSONRequest(http.MethodPut, "/v1/snapshot")
-	req.Result, req.Snapshot = &restored, io.NewSectionReader(snapshot, 0, size)
-	if force {
+	return c.Restore(ctx, Restore{File: io.NewSectionReader(snapshot, 0, size), Force: force})
+}
+
+// Restore says what [Client.Restore] restores: File, or else the backup with the name Backup.
+type Restore struct {
+	File   *io.SectionReader
+	Backup string
+	// Force replaces the data of a cluster that is in use. A node that saves backups saves one first.
+	Force bool
+	// NeedsBackup makes the restore fail with [ErrConflict] if that fails. Otherwise, only the result says so.
+	NeedsBackup bool
+}
+
+func (r *Restore) newRequest(method, path string, result *api.Snapshot) *jsonRequest {
+	req := newJSONRequest(method, path)
+	req.Result, req.Snapshot = result, r.File
+	if r.Force {
 		req.Query.Set("force", "true")
 	}
+	if r.NeedsBackup {
+		req.Header.Set("Prefer", api.PreferBackup)
+	}
+	return req
+}
+
+// Restore is [Client.RestoreSnapshot] or [Client.RestoreBackup], with all options.
+func (c *Client) Restore(ctx context.Context, r Restore) (restored api.Snapshot, err error) {
+	if r.File == nil {
+		return c.restoreBackup(ctx, r)
+	}
+	req := r.newRequest(http.MethodPut, "/v1/snapshot", &restored)
 	err = c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (bool, error) {
 		return false, errorFromAttempt(node.Do(ctx, &req.Request))
 	})
@@ -77,13 +103,15 @@ func (c *Client) Backups(ctx context.Context) (list api.BackupList, err error) {
 // RestoreBackup is like [Client.RestoreSnapshot] for one of the [Client.Backups]. Nodes may have different destinations, so it
 // asks one after the other until one has the backup. If none has, the error is [ErrNotFound].
 func (c *Client) RestoreBackup(ctx context.Context, name string, force bool) (restored api.Snapshot, err error) {
+	return c.Restore(ctx, Restore{Backup: name, Force: force})
+}
+
+func (c *Client) restoreBackup(ctx context.Context, r Restore) (restored api.Snapshot, err error) {
+	name := r.Backup
 	if strings.Trim(name, ".") == "" || strings.Contains(name, "/") {
 		return restored, toClientError(api.NewProblem(api.InvalidRequest, "%.100q is not the name of a backup; leave out its directory", name))
 	}
-	req := newJSONRequest(http.MethodPost, "/v1/snapshot/backups/"+url.PathEscape(name)+"/restore")
-	if req.Result = &restored; force {
-		req.Query.Set("force", "true")
-	}
+	req := r.newRequest(http.MethodPost, "/v1/snapshot/backups/"+url.PathEscape(name)+"/restore", &restored)
 	refreshCtx, cancel := context.WithTimeout(ctx, transport.AttemptTimeout)
 	_ = c.dir.Refresh(refreshCtx) // to know all nodes
 	cancel()

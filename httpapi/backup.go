@@ -32,6 +32,8 @@ type Archive interface {
 	List(ctx context.Context) (api.BackupList, error)
 	// Read passes the content of a backup to use, and returns its error.
 	Read(ctx context.Context, name string, use func(io.Reader) error) error
+	// SaveNow saves a backup and returns its name, or "" if this node saves none. Its error is a plain one.
+	SaveNow(ctx context.Context) (name string, err error)
 }
 
 // stallTimeout is how long a read or a write may take. The backup as a whole may take as long as it needs.
@@ -121,7 +123,19 @@ func (h *Handler) restore(w http.ResponseWriter, r *request, name string, read f
 	liftDeadlines(w)
 	var restored api.Snapshot
 	err = read(func(content io.Reader) (err error) {
+		var previous, failure string
+		if force && h.Archive != nil { // content is open by now, so it survives if this backup gets an old one deleted
+			if previous, err = h.Archive.SaveNow(r.Context()); err != nil {
+				failure = err.Error()
+			}
+		}
+		if failure != "" && r.Header.Get("Prefer") == api.PreferBackup {
+			return api.NewProblem(api.Conflict, "%s, so nothing was changed: %s", api.NoBackupFirst, failure)
+		} else if failure != "" {
+			r.logger().Warn("restoring without a backup of the current data", "error", failure)
+		}
 		restored, err = h.Backups.Restore(r.Context(), content, &r.Credential, catalogfsm.FinishRestore{Replace: force, Note: note})
+		restored.PreviousBackup, restored.BackupError = previous, failure
 		return err
 	})
 	if err == nil || api.AsProblem(err).Outcome == api.Unknown {

@@ -34,6 +34,8 @@ func (fakeBackups) Restore(
 
 func (fakeBackups) List(context.Context) (api.BackupList, error) { return api.BackupList{}, nil }
 
+func (fakeBackups) SaveNow(context.Context) (string, error) { return "", nil }
+
 func (s fakeBackups) Read(_ context.Context, _ string, use func(io.Reader) error) error {
 	return use(strings.NewReader(s.text))
 }

@@ -49,7 +49,23 @@ func (l *Limiter) awaitPolicies(ctx context.Context, b *wire.Batch, opts Options
 	if l.catalog.CheckMembership() == nil && l.catalog.CatalogUsable() && l.canResolve(b, opts.forbidden) {
 		return nil
 	}
-	return l.awaitCopy(ctx, opts.NoForward, l.catalog.CatalogCurrent)
+	if err := l.awaitCopy(ctx, opts.NoForward, l.catalog.CatalogCurrent); err != nil {
+		return err
+	}
+	if l.checkDataLoss == nil || l.canResolve(b, opts.forbidden) || onlyEdits(b) {
+		return nil
+	}
+	return l.checkDataLoss()
+}
+
+// onlyEdits reports whether b has nothing but an operator's changes. Clients refresh their failure rules with peeks.
+func onlyEdits(b *wire.Batch) bool {
+	for kind := range b.Kinds() {
+		if roleFor(kind) != api.RoleWrite {
+			return false
+		}
+	}
+	return true
 }
 
 func (l *Limiter) awaitCopy(ctx context.Context, noForward bool, goodEnough func() bool) error {

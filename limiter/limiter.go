@@ -33,6 +33,8 @@ type Config struct {
 
 	// HandOverOnPeers calls [Limiter.HandOver] on the other nodes, and waits for them until ctx ends. It can be nil.
 	HandOverOnPeers func(ctx context.Context, keys []Key)
+	// CheckDataLoss returns a problem if unknown policies may have been lost with all disks. It can be nil.
+	CheckDataLoss func() error
 	// LeastCommitTime returns how long the disks and the network need for one log entry. It can be nil.
 	LeastCommitTime func() time.Duration
 }
@@ -56,6 +58,7 @@ type Limiter struct {
 	tasks   *background.Group
 
 	handOverOnPeers func(context.Context, []Key) // can be nil
+	checkDataLoss   func() error                 // can be nil
 
 	logger   *slog.Logger
 	metrics  *metrics
@@ -68,6 +71,7 @@ func New(c Config) *Limiter {
 		catalog: c.Catalog, shards: c.Shards, resolver: newResolver(c.Catalog, c.AllowInline),
 		clock: cmp.Or(c.Clock, membucket.MachineClock()), logger: cmp.Or(c.Logger, slog.Default()),
 		metrics: newMetrics(c.Registerer), recorder: c.Recorder, handOverOnPeers: c.HandOverOnPeers,
+		checkDataLoss: c.CheckDataLoss,
 	}
 	l.inFlight = cmp.Or(c.Memory, quota.NewBudget(quota.TotalBytes))
 	l.lanes.size = int64(runtime.GOMAXPROCS(0)) * turnsPerCPU

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/raftnode/archive"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -30,10 +31,40 @@ func (n *Node) clusterForArchive() (c archive.Cluster, ok bool) {
 		ID: view.ClusterID, Now: time.Unix(0, catalog.TimeOfDay(n.cfg.WallClock())), HasPolicies: view.PolicyCount() > 0,
 		HasBuckets: slices.ContainsFunc(n.groups.Shards(), func(s *group.Shard) bool { return s.Machine.Stats().Buckets > 0 }),
 		Rank:       slices.IndexFunc(members, func(m member.Member) bool { return m.ID == n.self.ID }), Nodes: len(members),
-		LastRestore: view.LastRestoreID,
+		LastRestore: view.LastRestoreID, Revision: view.Revision,
 	}
 	if view.CreatedAt != 0 && view.LastRestoreID == 0 {
 		c.NewSince = time.Unix(view.CreatedAt, 0)
 	}
 	return c, true
+}
+
+var (
+	errAwaitsRestore = api.NewProblem(api.NoLeader, api.LacksPolicies+" and tokens: "+api.AwaitsRestore+
+		", because it is empty and has found another cluster's backups. Restore one, or apply a policy to start anew; "+
+		"'rlstore status' shows the backups, with the root token if there is one")
+	errLooksForBackups = api.NewProblem(api.NoLeader,
+		api.LacksPolicies+" and tokens yet, because it is starting and looking for backups")
+)
+
+// CheckDataLoss returns a problem if the cluster may have lost its policies and tokens. It must not call one unknown
+// then, because callers would drop their failure rules.
+func (n *Node) CheckDataLoss() error {
+	view := n.CatalogView()
+	if view.PolicyCount() > 0 || view.LastRestoreID != 0 {
+		return nil
+	}
+	if n.Archive != nil && n.Archive.IsLooking() {
+		return errLooksForBackups
+	}
+	if n.Archive != nil && n.Archive.Status().AwaitsRestore {
+		return errAwaitsRestore
+	}
+	for _, m := range n.peers.Others() { // they may have other destinations
+		s, _ := n.peers.Status(m.ID)
+		if s.Backups != nil && s.Backups.AwaitsRestore {
+			return errAwaitsRestore
+		}
+	}
+	return nil
 }

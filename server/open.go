@@ -219,6 +219,7 @@ func (b *builder) addLimiter() {
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups(), b.node.Reads},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,
 		HandOverOnPeers: b.Server.handOverOnPeers, LeastCommitTime: b.node.LeastCommitTime,
+		CheckDataLoss: b.node.CheckDataLoss,
 	})
 	b.node.Backups.CollectSpent = b.limiter.CollectAllSpent
 }
@@ -229,6 +230,7 @@ func (b *builder) addAPI() {
 	b.registry.MustRegister(buildInfo(), logqueue.Collector(), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	g := guard.New(b.node, b.rootToken)
+	g.CheckDataLoss = b.node.CheckDataLoss
 	b.guard = g
 	var archive httpapi.Archive
 	if b.node.Archive != nil {

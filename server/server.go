@@ -85,6 +85,10 @@ func (s *Server) health() raftnode.Health {
 	if s.limiter != nil { // the node is opened first
 		h.Warnings, h.Load = s.limiter.Warnings(), s.limiter.Load()
 	}
+	if s.limiter != nil && s.node.Archive != nil {
+		h.Warnings = append(h.Warnings, s.node.Archive.Warnings()...)
+	}
+	h.Warnings = append(h.Warnings, s.cfg.Warnings()...)
 	h.Warnings = append(h.Warnings, s.refusals.Warnings()...)
 	if s.guard != nil {
 		h.Warnings = append(h.Warnings, s.guard.Warnings()...)

@@ -32,6 +32,9 @@ type Catalog interface {
 
 // Guard checks the callers of requests. It is safe for concurrent use.
 type Guard struct {
+	// CheckDataLoss, if set before the first use, returns a problem if unknown tokens may have been lost with all disks.
+	CheckDataLoss func() error
+
 	catalog    Catalog
 	rootHash   *[sha256.Size]byte
 	rejections *rejections
@@ -140,6 +143,12 @@ func (g *Guard) identify(id *Identity, secret string, usable bool) (rejectReason
 			return "", err
 		}
 		t = view.Token(hash)
+	}
+	isForTakes := id.role == api.RoleTake || id.role == api.RoleTakeOrRead
+	if t == nil && isForTakes && g.CheckDataLoss != nil {
+		if err := g.CheckDataLoss(); err != nil {
+			return "", err
+		}
 	}
 	switch {
 	case t == nil:

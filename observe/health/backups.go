@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -38,7 +39,11 @@ func (r *Report) BackupSummary() string {
 const AfterGradualLoss = "If no node has its data any more, stop them all, empty all data directories, and start them again"
 
 // A Loss is what suggests that a cluster has started anew, because all nodes of another have lost their data.
-type Loss struct{ Warning, Command string }
+type Loss struct {
+	Warning  string
+	Commands []string // one for each other cluster, the newest backup first
+	Command  string   // the same as lines, with all but the first indented
+}
 
 // PossibleLoss returns nil unless the cluster is new, and has found the backups of another.
 func (r *Report) PossibleLoss() *Loss {
@@ -46,16 +51,35 @@ func (r *Report) PossibleLoss() *Loss {
 	if len(found) == 0 {
 		return nil
 	}
+	var backups []api.Backup
+	force := ""
+	for _, s := range found {
+		backups = append(append(backups, *s.OfOtherCluster), s.OfOtherClusters...) // old nodes have only the former
+		if s.RestoreNeedsForce {
+			force = " --force"
+		}
+	}
+	slices.SortStableFunc(backups, func(a, b api.Backup) int { return b.SavedAt.Compare(a.SavedAt) })
+	loss, seen := new(Loss), map[string]bool{}
+	for _, b := range backups {
+		if !seen[b.ClusterID] {
+			loss.Commands = append(loss.Commands, "rlstore snapshot restore --backup "+b.Name+force)
+		}
+		seen[b.ClusterID] = true
+	}
+	loss.Command = strings.Join(loss.Commands, "\n  ")
 	newest := slices.MaxFunc(found, func(a, b *api.BackupStatus) int {
 		return a.OfOtherCluster.SavedAt.Compare(b.OfOtherCluster.SavedAt)
 	})
-	loss := &Loss{
-		Warning: fmt.Sprintf("This cluster is new, but %s has backups of another cluster. If all nodes have lost their data, "+
-			"restore the newest one, from %s:", newest.Destination, newest.OfOtherCluster.SavedAt.Format(time.RFC3339)),
-		Command: "rlstore snapshot restore --backup " + newest.OfOtherCluster.Name,
+	loss.Warning = fmt.Sprintf("This cluster is new, but %s has backups of another cluster. If all nodes have lost their "+
+		"data, restore the newest one, from %s:", newest.Destination, backups[0].SavedAt.Format(time.RFC3339))
+	if len(seen) > 1 {
+		loss.Warning = fmt.Sprintf("This cluster is new, but %s has backups of %d other clusters. The newest may be "+
+			"a stale copy from a drill; 'rlstore snapshot list' shows each cluster's history. "+
+			"If all nodes have lost their data, run one of these:", newest.Destination, len(seen))
 	}
-	if slices.ContainsFunc(found, func(s *api.BackupStatus) bool { return s.RestoreNeedsForce }) {
-		loss.Command += " --force"
+	if slices.ContainsFunc(found, func(s *api.BackupStatus) bool { return s.AwaitsRestore }) {
+		loss.Warning = "Takes fail as in an outage until a restore or the first policy. " + loss.Warning
 	}
 	return loss
 }

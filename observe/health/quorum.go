@@ -173,3 +173,12 @@ func countVoters(c *api.Cluster, s *api.ShardStatus) (voters, up int) {
 	}
 	return voters, up
 }
+
+// MayBeOrphaned reports whether the responding node has joined a cluster of which it finds no leader and no voter.
+// See [AfterGradualLoss].
+func MayBeOrphaned(c *api.Cluster) bool {
+	return !slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		_, up := countVoters(c, &s)
+		return up > 0 || Leader(c, &s) != ""
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -21,7 +22,12 @@ const (
 	minRate     = 256 << 10
 	// newFor is how long a new cluster warns about the backups of another.
 	newFor = 24 * time.Hour
+	// maxOthers bounds the other clusters in a node's status.
+	maxOthers = 20
 )
+
+// Off is an interval that writes nothing to the destination, or a time to keep that deletes nothing.
+const Off time.Duration = math.MinInt64
 
 // Config configures an [Archive].
 type Config struct {
@@ -42,6 +48,7 @@ type Cluster struct {
 	Now         time.Time // by the clocks of most nodes, so that a wrong one deletes nothing
 	NewSince    time.Time // when it started without any data; zero if it has been restored, recovered or upgraded
 	LastRestore uint64    // changes with each restore
+	Revision    uint64    // changes with each edit of the catalog
 	HasPolicies bool
 	HasBuckets  bool
 	Rank, Nodes int // this node's position among the members, from 0; and their number
@@ -51,15 +58,27 @@ type Cluster struct {
 type Archive struct {
 	cfg  Config
 	dest destination
+	// isReadOnly stands for the interval Off. cfg.Interval then only paces the listings.
+	isReadOnly bool
 
 	mu          sync.Mutex   // guards the rest, which only Run changes
 	backups     []api.Backup // as last listed, the oldest first
 	failure     error        // of the last round
 	neededSince time.Time    // since when this process has known that the cluster has policies
+	hadPolicies bool         // at any time that this process knows of
+	hasLooked   bool         // the first listing has ended
+	// Neither keeps backups from being saved.
+	readFailure, deleteFailure error
 }
 
 // New returns an archive. It doesn't touch the destination.
-func New(cfg Config) *Archive { return &Archive{cfg: cfg, dest: newDestination(cfg.To, cfg.Node)} }
+func New(cfg Config) *Archive {
+	a := &Archive{cfg: cfg, dest: newDestination(cfg.To, cfg.Node), isReadOnly: cfg.Interval == Off}
+	if a.isReadOnly {
+		a.cfg.Interval = time.Hour
+	}
+	return a
+}
 
 // List returns the backups of all clusters at the destination. The error is an *api.Problem.
 func (a *Archive) List(ctx context.Context) (api.BackupList, error) {
@@ -99,6 +118,40 @@ func (a *Archive) Read(ctx context.Context, name string, use func(io.Reader) err
 	}
 	defer content.Close()
 	return use(stallReader{content, stall})
+}
+
+// SaveNow saves a backup outside the schedule, and returns its name. That is "" if the schedule would save none either.
+func (a *Archive) SaveNow(ctx context.Context) (name string, _ error) {
+	c, ok := a.cfg.Cluster()
+	if !ok || !c.HasPolicies || a.isReadOnly {
+		return "", nil
+	}
+	backups, err := a.list(ctx)
+	if err != nil {
+		return "", err
+	}
+	// Names have whole seconds, and this must not overwrite a backup.
+	for slices.ContainsFunc(backups, func(b api.Backup) bool { return b.Name == nameOf(c.ID, c.Now) }) {
+		time.Sleep(time.Second)
+		c.Now = c.Now.Add(time.Second)
+	}
+	b, err := a.save(ctx, c)
+	return b.Name, err
+}
+
+func (a *Archive) save(ctx context.Context, c Cluster) (api.Backup, error) {
+	b, _ := parseName(nameOf(c.ID, c.Now))
+	err := a.cfg.Save(ctx, func(content *io.SectionReader) error {
+		b.SizeBytes = content.Size()
+		ctx, cancel := context.WithTimeout(ctx, callTimeout+time.Duration(b.SizeBytes/minRate)*time.Second)
+		defer cancel()
+		return a.dest.put(ctx, b.Name, content)
+	})
+	if err != nil {
+		return api.Backup{}, a.failed("save a backup to", err)
+	}
+	a.cfg.Logger.Info("saved a backup", "name", b.Name, "bytes", b.SizeBytes)
+	return b, nil
 }
 
 // stallReader lets a timer fire if a single read takes too long.
@@ -142,17 +195,55 @@ func (a *Archive) Status() *api.BackupStatus {
 	switch overdue := 2 * a.cfg.Interval; {
 	case a.failure != nil:
 		s.Problem = a.failure.Error()
+	case a.isReadOnly:
 	case c.HasPolicies && !since.IsZero() && c.Now.Sub(since) > overdue:
 		s.Problem = fmt.Sprintf("no backup has reached %s for over %s; check that it responds",
 			a.cfg.To, describe.DurationMS(overdue.Milliseconds()))
 	}
-	for _, b := range slices.Backward(a.backups) {
-		if b.ClusterID != c.ID && c.Now.Sub(c.NewSince) < newFor {
-			s.OfOtherCluster, s.RestoreNeedsForce = &b, c.HasPolicies || c.HasBuckets
-			break
-		}
+	others := newestOfOthers(a.backups, c)
+	s.AwaitsRestore = others != nil && a.isUnused(c)
+	if s.AwaitsRestore || others != nil && c.Now.Sub(c.NewSince) < newFor {
+		s.OfOtherCluster, s.OfOtherClusters, s.RestoreNeedsForce = &others[0], others, c.HasPolicies || c.HasBuckets
 	}
 	return s
+}
+
+// isUnused reports whether a cluster has had neither a policy nor a restore. a.mu is held.
+func (a *Archive) isUnused(c Cluster) bool {
+	return !c.HasPolicies && !a.hadPolicies && c.LastRestore == 0 && a.ownAmong(a.backups, c) == nil
+}
+
+// IsLooking reports whether the first listing has yet to end.
+func (a *Archive) IsLooking() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !a.hasLooked
+}
+
+// Warnings says what is wrong with a destination that takes backups.
+func (a *Archive) Warnings() (list []string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.readFailure != nil {
+		list = append(list, fmt.Sprintf("%v. Backups are saved, but a restore would fail; let the node read them",
+			a.readFailure))
+	}
+	if a.deleteFailure != nil {
+		list = append(list, fmt.Sprintf("%v. New ones are saved; let the node delete, or set --backup-keep off",
+			a.deleteFailure))
+	}
+	return list
+}
+
+// newestOfOthers returns the newest backup of each cluster besides c, the newest first.
+func newestOfOthers(backups []api.Backup, c Cluster) (newest []api.Backup) {
+	seen := map[string]bool{c.ID: true}
+	for _, b := range slices.Backward(backups) {
+		if !seen[b.ClusterID] && len(newest) < maxOthers {
+			seen[b.ClusterID], newest = true, append(newest, b)
+		}
+	}
+	return newest
 }
 
 // ownAmong returns the backups of c, the oldest first. One from the future would hold up all others, so it doesn't count.

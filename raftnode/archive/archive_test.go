@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"maps"
 	"slices"
@@ -23,11 +22,11 @@ var ours, theirs = strings.Repeat("a", 32), strings.Repeat("b", 32)
 
 // shelf is a destination in memory, for tests in virtual time.
 type shelf struct {
-	mu     sync.Mutex
-	files  map[string]int64
-	puts   int
-	putErr error
-	hangs  bool
+	mu                         sync.Mutex
+	files                      map[string]int64
+	puts                       int
+	putErr, openErr, removeErr error
+	hangs                      bool
 }
 
 func (s *shelf) do(f func()) {
@@ -55,11 +54,18 @@ func (s *shelf) put(_ context.Context, name string, content *io.SectionReader) (
 	return err
 }
 
-func (s *shelf) open(context.Context, string) (io.ReadCloser, error) { return nil, fs.ErrNotExist }
+func (s *shelf) open(context.Context, string) (_ io.ReadCloser, err error) {
+	s.do(func() { err = s.openErr })
+	return io.NopCloser(strings.NewReader("x")), err
+}
 
-func (s *shelf) remove(_ context.Context, name string) error {
-	s.do(func() { delete(s.files, name) })
-	return nil
+func (s *shelf) remove(_ context.Context, name string) (err error) {
+	s.do(func() {
+		if err = s.removeErr; err == nil {
+			delete(s.files, name)
+		}
+	})
+	return err
 }
 
 func newShelf(names ...string) *shelf {
@@ -75,10 +81,10 @@ func sectionOf(content []byte) *io.SectionReader {
 }
 
 // run starts one of three nodes, with an interval of ten minutes. If c has a restore, that happens after three minutes.
-func run(t *testing.T, dest destination, keep time.Duration, c Cluster) (a *Archive, stop func()) {
+func run(t *testing.T, dest destination, keep time.Duration, c Cluster, changes ...func(*Config)) (a *Archive, stop func()) {
 	c.ID, c.Nodes = ours, 3
 	start := time.Now()
-	a = &Archive{dest: dest, cfg: Config{
+	cfg := Config{
 		To: "the shelf", Interval: 10 * time.Minute, Keep: keep, Logger: slog.New(slog.DiscardHandler),
 		Cluster: func() (Cluster, bool) {
 			now := c
@@ -88,7 +94,12 @@ func run(t *testing.T, dest destination, keep time.Duration, c Cluster) (a *Arch
 			return now, true
 		},
 		Save: func(_ context.Context, use func(*io.SectionReader) error) error { return use(sectionOf([]byte("x"))) },
-	}}
+	}
+	for _, change := range changes {
+		change(&cfg)
+	}
+	a = New(cfg)
+	a.dest = dest
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { a.Run(ctx) })
@@ -170,7 +181,7 @@ func TestOnlyANewClusterWarnsAboutTheBackupsOfAnotherAndOnlyForADay(t *testing.T
 		newest := nameOf(theirs, time.Now().Add(-time.Hour))
 		s := newShelf(newest, nameOf(theirs, time.Now().Add(-2*time.Hour)))
 		young, _ := run(t, s, time.Hour, Cluster{NewSince: time.Now().Add(-23 * time.Hour), HasPolicies: true})
-		restored, _ := run(t, s, time.Hour, Cluster{})
+		restored, _ := run(t, s, time.Hour, Cluster{LastRestore: 7})
 		time.Sleep(59 * time.Minute)
 		testutil.Equal(t, "the backup to restore", young.Status().OfOtherCluster.Name, newest)
 		testutil.Equal(t, "that needs --force", young.Status().RestoreNeedsForce, true)
@@ -178,4 +189,67 @@ func TestOnlyANewClusterWarnsAboutTheBackupsOfAnotherAndOnlyForADay(t *testing.T
 		time.Sleep(2 * time.Minute)
 		testutil.Equal(t, "after a day", young.Status().OfOtherCluster, nil)
 	})
+}
+
+// oldBackups returns a destination with five old backups of this cluster.
+func oldBackups() *shelf {
+	s := newShelf()
+	for days := range 5 {
+		s.files[nameOf(ours, time.Now().AddDate(0, 0, -1-days))] = 1
+	}
+	return s
+}
+
+func TestOffWritesNothingOrDeletesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		untouched, growing := oldBackups(), oldBackups()
+		drill, _ := run(t, untouched, time.Hour, Cluster{HasPolicies: true, LastRestore: 7},
+			func(c *Config) { c.Interval = Off })
+		run(t, growing, Off, Cluster{HasPolicies: true})
+		time.Sleep(179 * time.Minute)
+		_, err := drill.SaveNow(t.Context())
+		testutil.Must(t, err)
+		untouched.do(func() {
+			testutil.Equal(t, "files and writes", [2]int{len(untouched.files), untouched.puts}, [2]int{5, 0})
+		})
+		testutil.Equal(t, "the problem", drill.Status().Problem, "")
+		growing.do(func() { testutil.Equal(t, "files without deletions", len(growing.files), 5+18) })
+	})
+}
+
+func TestMissingRightsToReadOrDeleteWarnButAreNoFailedBackups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := oldBackups()
+		s.openErr, s.removeErr = errors.New("denied"), errors.New("denied")
+		a, _ := run(t, s, time.Hour, Cluster{HasPolicies: true})
+		time.Sleep(time.Minute)
+		testutil.Equal(t, "the problem", a.Status().Problem, "")
+		testutil.Contains(t, "the warnings", fmt.Sprint(a.Warnings()), "a restore would fail", "--backup-keep off")
+		s.do(func() { s.openErr, s.removeErr = nil, nil })
+		time.Sleep(2 * time.Minute)
+		testutil.Equal(t, "warnings with the rights", len(a.Warnings()), 0)
+	})
+}
+
+func TestABackupSoonHasAllOfTheFirstPolicies(t *testing.T) {
+	for _, pause := range []time.Duration{50 * time.Millisecond, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			start, s := time.Now().Add(time.Second), newShelf()
+			policies := func() int { return max(0, min(int(time.Since(start)/(50*time.Millisecond)), 50)) }
+			if pause > time.Second { // two files are applied one after the other
+				policies = func() int { return 25 * max(0, min(int(time.Since(start)/pause), 2)) }
+			}
+			a, _ := run(t, s, time.Hour, Cluster{}, func(c *Config) {
+				c.Cluster = func() (Cluster, bool) {
+					n := policies()
+					return Cluster{ID: ours, Nodes: 1, Now: time.Now(), HasPolicies: n > 0, Revision: uint64(n)}, true
+				}
+				c.Save = func(_ context.Context, use func(*io.SectionReader) error) error {
+					return use(sectionOf(make([]byte, policies())))
+				}
+			})
+			time.Sleep(20 * time.Second)
+			testutil.Equal(t, "policies in the last backup", a.Status().Last.SizeBytes, 50)
+		})
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"io/fs"
@@ -155,5 +156,35 @@ func TestADestinationWithASecretIsRefusedWithoutRepeatingIt(t *testing.T) {
 		err := CheckDestination(to)
 		testutil.Equal(t, to+" is valid", err == nil, isValid)
 		testutil.Equal(t, "the error has the secret", strings.Contains(fmt.Sprint(err), secretKey), false)
+	}
+}
+
+func TestAPrivateCAIsTrustedOnlyWithItsBundle(t *testing.T) {
+	server := httptest.NewTLSServer(fakeS3(t))
+	defer server.Close()
+	useS3(t, server.URL)
+	_, err := newBucket("backups").list(t.Context())
+	testutil.Contains(t, "the error", fmt.Sprint(err), "certificate")
+	bundle := filepath.Join(t.TempDir(), "ca.pem")
+	block := &pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}
+	testutil.Must(t, os.WriteFile(bundle, pem.EncodeToMemory(block), 0o600))
+	t.Setenv("AWS_CA_BUNDLE", bundle)
+	_, err = newBucket("backups").list(t.Context())
+	testutil.Must(t, err)
+}
+
+// With a region, signing a URL needs no network.
+func TestRequestsGoToTheHostThatTheVariablesName(t *testing.T) {
+	for _, c := range []struct{ endpoint, variable, value, want string }{
+		{"", "AWS_USE_DUALSTACK_ENDPOINT", "", "backups.s3.eu-west-1.amazonaws.com"},
+		{"", "AWS_USE_DUALSTACK_ENDPOINT", "true", "backups.s3.dualstack.eu-west-1.amazonaws.com"},
+		{"https://s3.example.com", "AWS_S3_ADDRESSING_STYLE", "virtual", "backups.s3.example.com"},
+	} {
+		useS3(t, c.endpoint)
+		t.Setenv("AWS_REGION", "eu-west-1")
+		t.Setenv(c.variable, c.value)
+		signed, err := newBucket("backups").client.PresignedGetObject(t.Context(), "backups", "file", time.Minute, nil)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the host", signed.Host, c.want)
 	}
 }

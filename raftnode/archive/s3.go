@@ -3,10 +3,12 @@ package archive
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"net/url"
 	"os"
 	"strings"
@@ -57,10 +59,48 @@ func newS3Client() (*minio.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return minio.New(endpoint.Host, &minio.Options{
+	transport, err := newTransport()
+	if err != nil {
+		return nil, err
+	}
+	lookups := map[string]minio.BucketLookupType{
+		"": minio.BucketLookupAuto, "auto": minio.BucketLookupAuto,
+		"path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS,
+	}
+	lookup, ok := lookups[os.Getenv("AWS_S3_ADDRESSING_STYLE")]
+	if !ok {
+		return nil, errors.New("AWS_S3_ADDRESSING_STYLE must be auto, path or virtual")
+	}
+	client, err := minio.New(endpoint.Host, &minio.Options{
+		Transport: transport, BucketLookup: lookup,
 		Creds: creds, Secure: endpoint.Scheme == "https", Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 		MaxRetries: 3, // the schedule repeats what fails, and status should show why soon
 	})
+	if err != nil {
+		return nil, err
+	}
+	// By default, minio-go rewrites AWS hosts to dual-stack names, which private endpoints lack.
+	wantsDualStack := strings.EqualFold(os.Getenv("AWS_USE_DUALSTACK_ENDPOINT"), "true")
+	client.SetS3EnableDualstack(wantsDualStack || strings.Contains(endpoint.Host, ".dualstack."))
+	return client, nil
+}
+
+// newTransport trusts the certificates in AWS_CA_BUNDLE instead of the system's, as AWS's own tools do.
+func newTransport() (*http.Transport, error) {
+	transport, err := minio.DefaultTransport(true)
+	file := os.Getenv("AWS_CA_BUNDLE")
+	if err != nil || file == "" {
+		return transport, err
+	}
+	bundle, err := os.ReadFile(file)
+	if err != nil {
+		return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
+	}
+	transport.TLSClientConfig.RootCAs = x509.NewCertPool()
+	if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(bundle) {
+		return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no certificate in PEM form", file)
+	}
+	return transport, nil
 }
 
 func endpointOf(service string) string {

@@ -20,8 +20,11 @@ const (
 	firstRetry, lastRetry = time.Second, 5 * time.Minute
 	// maxStagger is how long a node gives the one before it, if all find at once that a backup is missing.
 	maxStagger = 10 * time.Second
-	// afterRestore is how long it waits with the backup after a restore, so that all nodes find the second in its name later.
-	afterRestore = 2 * time.Second
+	// afterChange is how long it waits with the backup after a restore or a step of the setup. The next step may come
+	// meanwhile, and all nodes find the second in the backup's name later than the change.
+	afterChange = 2 * time.Second
+	// maxSetup bounds the setup, whose edits could otherwise put off the first backup forever.
+	maxSetup = 5 * time.Minute
 	// alwaysKept is how many backups stay, however old they are.
 	alwaysKept = 3
 )
@@ -30,14 +33,19 @@ const (
 type schedule struct {
 	*Archive
 	saved string // the name of the last backup that this process has saved
+	read  string // and that it has read back
 
-	lastRestore *uint64   // nil before the first round
-	restoredAt  time.Time // when this process last saw that change; earlier backups have other data
+	lastRestore *uint64 // nil before the first round
+	revision    uint64
+	changedAt   time.Time // when this process last saw a restore or a step of the setup; earlier backups lack that
 }
 
 // Run saves and deletes backups until ctx ends.
 func (a *Archive) Run(ctx context.Context) {
 	s := schedule{Archive: a}
+	// Takes wait for the first listing, so it runs while the nodes elect their leaders.
+	backups, _ := a.list(ctx) // the first round reports errors
+	s.publish(backups)
 	var lastRound time.Time
 	var retryAfter time.Duration // 0 unless the last round has failed
 	poll.Every(ctx, tick, func(ctx context.Context) {
@@ -67,14 +75,22 @@ func (s *schedule) noteNeed(c Cluster) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	isRestored := s.lastRestore != nil && *s.lastRestore != c.LastRestore
-	if s.lastRestore = &c.LastRestore; isRestored || s.restoredAt.After(c.Now) {
-		s.restoredAt = c.Now
-	}
+	isEdited := s.lastRestore != nil && s.revision != c.Revision
+	s.lastRestore, s.revision, s.hadPolicies = &c.LastRestore, c.Revision, s.hadPolicies || c.HasPolicies
 	if !c.HasPolicies {
 		s.neededSince = time.Time{}
 	} else if s.neededSince.IsZero() || s.neededSince.After(c.Now) {
 		s.neededSince = c.Now
 	}
+	if isRestored || isEdited && s.isInSetup(c) || s.changedAt.After(c.Now) {
+		s.changedAt = c.Now
+	}
+}
+
+// isInSetup reports whether a cluster is getting its first policies and tokens, which arrive one by one.
+func (s *schedule) isInSetup(c Cluster) bool {
+	isEarly := c.Now.Sub(s.neededSince) < min(maxSetup, s.cfg.Interval/2-afterChange)
+	return isEarly && len(s.ownAmong(s.backups, c)) < alwaysKept
 }
 
 // isDue reports whether this node should save a backup now. The node that saved the newest one goes on time. The others wait
@@ -82,11 +98,12 @@ func (s *schedule) noteNeed(c Cluster) {
 func (s *schedule) isDue(c Cluster) bool {
 	turn := s.cfg.Interval / time.Duration(2*c.Nodes)
 	stagger := time.Duration(c.Rank) * min(turn, maxStagger)
-	if !c.HasPolicies || c.Now.Sub(s.neededSince) < stagger || c.Now.Sub(s.restoredAt) < afterRestore+stagger {
+	isTooSoon := c.Now.Sub(s.neededSince) < stagger || c.Now.Sub(s.changedAt) < afterChange+stagger
+	if s.isReadOnly || !c.HasPolicies || isTooSoon {
 		return false
 	}
 	own := s.ownAmong(s.backups, c)
-	if own == nil || own[len(own)-1].SavedAt.Before(s.restoredAt) {
+	if own == nil || own[len(own)-1].SavedAt.Before(s.changedAt) {
 		return true
 	}
 	newest, wait := own[len(own)-1], s.cfg.Interval
@@ -103,40 +120,69 @@ func (s *schedule) round(ctx context.Context, c Cluster) error {
 		return err
 	}
 	s.publish(backups)
-	if s.isDue(c) {
-		err = s.failed("save a backup to", s.save(ctx, c))
+	if s.isReadOnly {
+		return nil
 	}
-	// Also after a failure, because the destination may be full.
-	return cmp.Or(err, s.failed("delete old backups at", s.prune(ctx, c)))
+	defer s.checkRights(ctx, c) // also after a failure, because the destination may be full
+	if !s.isDue(c) {
+		return nil
+	}
+	b, err := s.save(ctx, c)
+	if err != nil {
+		return err
+	}
+	s.saved = b.Name
+	s.publish(append(slices.Clip(backups), b))
+	return nil
 }
 
 func (s *schedule) publish(backups []api.Backup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.backups = backups
+	s.backups, s.hasLooked = backups, true
 }
 
-func (s *schedule) save(ctx context.Context, c Cluster) error {
-	b, _ := parseName(nameOf(c.ID, c.Now))
-	err := s.cfg.Save(ctx, func(content *io.SectionReader) error {
-		b.SizeBytes = content.Size()
-		ctx, cancel := context.WithTimeout(ctx, callTimeout+time.Duration(b.SizeBytes/minRate)*time.Second)
-		defer cancel()
-		return s.dest.put(ctx, b.Name, content)
-	})
+// checkRights tries to read the newest backup and to delete old ones, and warns of what fails.
+func (s *schedule) checkRights(ctx context.Context, c Cluster) {
+	readFailure := s.failed("read the backups at", s.readBack(ctx, c))
+	deleteFailure := s.failed("delete old backups at", s.prune(ctx, c))
+	if ctx.Err() != nil {
+		return
+	}
+	before := len(s.Warnings())
+	s.mu.Lock()
+	s.readFailure, s.deleteFailure = readFailure, deleteFailure
+	s.mu.Unlock()
+	if warnings := s.Warnings(); len(warnings) > before {
+		s.cfg.Logger.Warn("the destination for backups needs attention", "problems", warnings)
+	}
+}
+
+// readBack reads the start of the newest backup, because nothing else would before a restore.
+func (s *schedule) readBack(ctx context.Context, c Cluster) error {
+	own := s.ownAmong(s.backups, c)
+	if own == nil || own[len(own)-1].Name == s.read {
+		return nil
+	}
+	name := own[len(own)-1].Name
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	content, err := s.dest.open(ctx, name)
 	if err != nil {
 		return err
 	}
-	s.cfg.Logger.Info("saved a backup", "name", b.Name, "bytes", b.SizeBytes)
-	s.saved = b.Name
-	s.publish(append(slices.Clip(s.backups), b))
+	defer content.Close()
+	if _, err := io.ReadFull(content, make([]byte, 1)); err != nil {
+		return err
+	}
+	s.read = name
 	return nil
 }
 
 func (s *schedule) prune(ctx context.Context, c Cluster) error {
 	own := s.ownAmong(s.backups, c)
 	for _, b := range own[:max(0, len(own)-alwaysKept)] {
-		if c.Now.Sub(b.SavedAt) <= s.cfg.Keep {
+		if s.cfg.Keep == Off || c.Now.Sub(b.SavedAt) <= s.cfg.Keep {
 			break
 		}
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)

@@ -65,9 +65,9 @@ type Config struct {
 
 	// BackupTo is a directory or s3://BUCKET/PREFIX, to which the node saves backups. Default: none.
 	BackupTo string
-	// BackupInterval is the time between backups. Default: an hour.
+	// BackupInterval is the time between backups, or archive.Off. Default: an hour.
 	BackupInterval time.Duration
-	// BackupKeep is how long they stay. Default: a week.
+	// BackupKeep is how long they stay, or archive.Off. Default: a week.
 	BackupKeep time.Duration
 
 	// CertsDir contains ca.crt, tls.crt and tls.key. With it, the API speaks only HTTPS, and nodes use

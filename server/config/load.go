@@ -102,9 +102,9 @@ func (c *Config) set(s Setting, text string, o origin) error {
 		}
 		*p = b
 	case *time.Duration:
-		d, err := human.Duration(text)
+		d, err := s.parseDuration(text)
 		if err != nil {
-			return invalid(err, "a duration, such as 100ms")
+			return invalid(err, s.durationExample())
 		}
 		*p = d
 	case *[]string:
@@ -203,7 +203,7 @@ func (c *Config) setYAML(s Setting, n *yaml.Node, o origin) error {
 	case *bool:
 		want = "true or false"
 	case *time.Duration:
-		want = "a duration, such as 100ms"
+		want = s.durationExample()
 	case *[]string:
 		want = "a list of strings"
 		notString := func(e *yaml.Node) bool { return e.ShortTag() != "!!str" }
@@ -243,7 +243,7 @@ func (c Config) Effective() []Effective {
 			v = append([]string{}, list...) // never null in JSON
 		}
 		if d, ok := v.(time.Duration); ok {
-			v = d.String()
+			v = formatDuration(d)
 		}
 		out = append(out, Effective{s.Name, v, origin})
 	}

@@ -149,11 +149,11 @@ func (v *validator) checkCluster() {
 
 func (v *validator) checkBackups() {
 	v.report("backup-to", archive.CheckDestination(v.BackupTo))
-	if v.BackupInterval < time.Second {
-		v.reportf("backup-interval", "%v is too short; use at least 1s", v.BackupInterval)
+	if v.BackupInterval < time.Second && v.BackupInterval != archive.Off {
+		v.reportf("backup-interval", "%v is too short; use at least 1s, or off", v.BackupInterval)
 	}
-	if v.BackupKeep <= 0 {
-		v.reportf("backup-keep", "%v is too short; use a duration such as 7d", v.BackupKeep)
+	if v.BackupKeep <= 0 && v.BackupKeep != archive.Off {
+		v.reportf("backup-keep", "%v is too short; use a duration such as 7d, or off", v.BackupKeep)
 	}
 }
 

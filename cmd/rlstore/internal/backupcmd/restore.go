@@ -3,6 +3,7 @@ package backupcmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -38,6 +39,7 @@ cluster has revoked them, or their names are in use. A token that an earlier res
 lists it as revoked. Tokens that were created in this cluster always stay.
 
 With --force, this replaces all policies and buckets in a cluster already in use. It keeps its nodes.
+A cluster that saves backups saves one first. If that fails, the command asks on a terminal, and otherwise warns.
 A restore never changes the cluster's settings; the command names those that differ from the snapshot's.
 If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
@@ -49,9 +51,7 @@ If the command fails, nothing has changed, unless it says that the outcome is un
 			case len(args) == 1 && o.backup == "":
 				return restoreFile(cmd.Context(), a, &o, args[0])
 			case len(args) == 0 && o.backup != "":
-				return runRestore(cmd.Context(), a, &o, "those of "+o.backup, func(c *client.Client) (api.Snapshot, error) {
-					return c.RestoreBackup(cmd.Context(), o.backup, o.force)
-				})
+				return runRestore(cmd.Context(), a, &o, "those of "+o.backup, client.Restore{Backup: o.backup})
 			}
 			return cli.Usagef("give either a FILE, or --backup with a name from 'rlstore snapshot list'")
 		},
@@ -77,11 +77,13 @@ func restoreFile(ctx context.Context, a *cli.App, o *restoreOptions, file string
 		return err
 	}
 	content := fmt.Sprintf("%s, saved %s", snapshotSummary(&s), s.SavedAt.UTC().Format(time.RFC3339))
-	return runRestore(ctx, a, o, content, func(c *client.Client) (api.Snapshot, error) { return c.RestoreSnapshot(ctx, f, size, o.force) })
+	return runRestore(ctx, a, o, content, client.Restore{File: io.NewSectionReader(f, 0, size)})
 }
 
+const lostSinceBackup = "all changes since the last backup are lost."
+
 // runRestore asks before it replaces anything with content, and reports the result.
-func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content string, restore func(*client.Client) (api.Snapshot, error)) error {
+func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content string, r client.Restore) error {
 	c, err := a.Connect(ctx)
 	if err != nil {
 		return err
@@ -94,10 +96,26 @@ func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content stri
 	}
 	defer a.ExplainInterrupt("the cluster has either all of the snapshot, or its own data. " +
 		"'rlstore status' shows a restore that is unfinished; it is safe to restore again with --force")()
-	s, err := restore(c)
+	r.Force, r.NeedsBackup = o.force, !o.Yes && a.CanAsk()
+	s, err := c.Restore(ctx, r)
+	if errors.Is(err, client.ErrConflict) && strings.Contains(err.Error(), api.NoBackupFirst) {
+		what := strings.TrimPrefix(err.Error(), "rlstore: ") + "\nIf you restore anyway, " + lostSinceBackup
+		if err := a.Confirm(&o.Confirmation, what); err != nil {
+			return err
+		}
+		r.NeedsBackup = false
+		s, err = c.Restore(ctx, r)
+	}
 	if err != nil {
 		return err
 	}
+	if s.BackupError != "" {
+		fmt.Fprintf(a.Stderr, "warning: %s: %s. So %s\n", api.NoBackupFirst, s.BackupError, lostSinceBackup)
+	} else if s.PreviousBackup != "" {
+		fmt.Fprintf(a.Stderr, "The previous data was backed up. To undo this restore, run:\n"+
+			"  rlstore snapshot restore --backup %s --force\n", s.PreviousBackup)
+	}
+	warnIfEmpty(a.Stderr, &s)
 	reportSettings(a.Stderr, s.SkippedSettings)
 	reportTokens(a.Stderr, &s)
 	if len(s.Tokens) == 0 && a.HasToken() && !o.force && o.backup == "" {

@@ -29,6 +29,7 @@ func NewSnapshot(a *cli.App) *cobra.Command {
 
 func newSave(a *cli.App) *cobra.Command {
 	var withTokens bool
+	var confirmation cli.Confirmation
 	cmd := &cobra.Command{
 		Use:        "save FILE",
 		Short:      "Save all policies and buckets to a file",
@@ -54,10 +55,17 @@ the snapshot goes to stdout and isn't checked.`,
 			if old != nil && !old.Mode().IsRegular() {
 				return cli.Usagef("%s is not a regular file; use a name such as backup.snap, or - for stdout", args[0])
 			}
+			if old != nil && a.CanAsk() { // scripts learn of it afterwards
+				what := fmt.Sprintf("This replaces %s, from %s.", args[0], old.ModTime().UTC().Format(time.RFC3339))
+				if err := a.Confirm(&confirmation, what); err != nil {
+					return err
+				}
+			}
 			s, err := saveSnapshot(ctx, download, args[0])
 			if err != nil {
 				return err
 			}
+			warnIfEmpty(a.Stderr, &s)
 			if old != nil {
 				fmt.Fprintln(a.Stderr, "replaced the existing file", args[0])
 			}
@@ -71,7 +79,14 @@ the snapshot goes to stdout and isn't checked.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&withTokens, "tokens", false, "include the hashes of the access tokens")
+	confirmation.Register(cmd)
 	return cmd
+}
+
+func warnIfEmpty(w io.Writer, s *api.Snapshot) {
+	if len(s.Policies) == 0 && s.OtherBuckets == 0 {
+		fmt.Fprintf(w, "warning: the snapshot is empty, because cluster %s had no policies or buckets\n", s.ClusterID)
+	}
 }
 
 // saveSnapshot downloads a snapshot to a temporary file, checks it, and renames it to file.

@@ -27,7 +27,11 @@ func registerSettings(flags *pflag.FlagSet) {
 		case int:
 			flags.Int(s.Name, value, s.Help)
 		case time.Duration:
-			flags.Duration(s.Name, value, s.Help)
+			if s.CanBeOff() {
+				flags.String(s.Name, value.String(), s.Help)
+			} else {
+				flags.Duration(s.Name, value, s.Help)
+			}
 		case string:
 			flags.String(s.Name, value, s.Help)
 		default: // a comma-separated list
@@ -69,6 +73,9 @@ func loadConfig(a *cli.App, flags *pflag.FlagSet) (config.Config, error) {
 		if cfg.IsSet(name) {
 			cfg.NewLogger(a.Stderr).Warn("this setting has no effect any more; remove it", "setting", name)
 		}
+	}
+	for _, warning := range cfg.Warnings() {
+		cfg.NewLogger(a.Stderr).Warn(warning)
 	}
 	return cfg, cli.InvalidUsage(err)
 }
