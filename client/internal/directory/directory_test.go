@@ -56,7 +56,10 @@ func TestOnlyARestoredClusterMayGoBackInTime(t *testing.T) {
 	testutil.Equal(t, "leader after a report from a lagging node", leaderOf(d, 1), "http://n1")
 	testutil.Must(t, d.update(cluster("b", "n2", 1), d.seeds[0], 0))
 	testutil.Equal(t, "leader of the restored cluster", leaderOf(d, 1), "http://n2")
-	testutil.Equal(t, "policy of the old cluster", d.Policies.Get("api"), nil)
+	d.Policies.forgetFormerAfter(&wire.Reply{})
+	testutil.Equal(t, "the old failure rule stays", d.Policies.Get("api") != nil, true)
+	d.Policies.forgetFormerAfter(&wire.Reply{Sets: []wire.LimitSet{{Policy: "other", Limits: make([]wire.Limit, 1)}}})
+	testutil.Equal(t, "policy of the old cluster after a decision", d.Policies.Get("api"), nil)
 }
 
 // A client that was idle while its cluster was replaced has had no error that would make it ask.

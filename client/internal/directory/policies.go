@@ -24,10 +24,13 @@ type PolicyCache struct {
 	// OnOff, if set before the first use, is called when a policy turns out to be off. It must not block or use the cache.
 	OnOff func()
 
-	mu       sync.RWMutex
-	byName   map[string]*wire.LimitSet
-	hasPools atomic.Bool // some policy has had a pool
-	sawOlder atomic.Bool // a node has sent an older revision; see watchCluster
+	mu     sync.RWMutex
+	byName map[string]*wire.LimitSet
+	// former has the policies of an earlier cluster at the same addresses, until this one has decided a take.
+	former    map[string]*wire.LimitSet
+	hasFormer atomic.Bool // saves the lock for each reply
+	hasPools  atomic.Bool // some policy has had a pool
+	sawOlder  atomic.Bool // a node has sent an older revision; see watchCluster
 }
 
 // policiesIn returns the policies that came with a node's reply or error.
@@ -48,6 +51,8 @@ func (c *PolicyCache) Learn(sets []wire.LimitSet) (changed bool) {
 			name, _ := api.CutAnonymous(set.Policy)
 			delete(c.byName, name)
 			delete(c.byName, api.Anonymous(name))
+			delete(c.former, name)
+			delete(c.former, api.Anonymous(name))
 		case c.isNew(set):
 			c.makeRoomFor(set.Policy)
 			set = set.Clone()
@@ -72,17 +77,50 @@ func (c *PolicyCache) makeRoomFor(name string) {
 	}
 }
 
-func (c *PolicyCache) clear() {
+// retire makes way for the policies of another cluster. That may be empty and wait for a restore, so the old failure
+// rules still apply.
+func (c *PolicyCache) retire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	clear(c.byName)
+	if len(c.byName) > 0 {
+		c.former, c.byName = c.byName, map[string]*wire.LimitSet{}
+		c.hasFormer.Store(true)
+	}
+}
+
+// forgetFormerAfter drops the retired policies if a reply shows that the new cluster decides by its own.
+func (c *PolicyCache) forgetFormerAfter(reply *wire.Reply) {
+	isOfPolicy := func(set wire.LimitSet) bool { return isNamed(&set) && len(set.Limits) > 0 }
+	if !c.hasFormer.Load() || !slices.ContainsFunc(reply.Sets, isOfPolicy) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.former = nil
+	c.hasFormer.Store(false)
+}
+
+// AnyName returns the name of a known policy, or "" if there is none.
+func (c *PolicyCache) AnyName() string {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, known := range []map[string]*wire.LimitSet{c.byName, c.former} {
+		for name := range known {
+			return name
+		}
+	}
+	return ""
+}
+
+func isNamed(set *wire.LimitSet) bool {
+	return set.Policy != "" && !strings.HasPrefix(set.Policy, wire.AdHocPrefix)
 }
 
 // isNew reports whether set should replace what the client knows about its policy. c.mu is held.
 func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	known := c.byName[set.Policy]
 	switch {
-	case set.Policy == "" || strings.HasPrefix(set.Policy, wire.AdHocPrefix):
+	case !isNamed(set):
 		return false
 	case known == nil:
 		return true
@@ -130,9 +168,16 @@ func (c *PolicyCache) namesWith(matches func(*wire.LimitSet) bool) (names []stri
 func (c *PolicyCache) Get(name string) *wire.LimitSet {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	known := c.byName[name]
+	if known := lookUp(c.byName, name); known != nil {
+		return known
+	}
+	return lookUp(c.former, name)
+}
+
+func lookUp(byName map[string]*wire.LimitSet, name string) *wire.LimitSet {
+	known := byName[name]
 	if whole, anonymous := api.CutAnonymous(name); anonymous {
-		if p := c.byName[whole]; known == nil || p != nil && p.Revision > known.Revision {
+		if p := byName[whole]; known == nil || p != nil && p.Revision > known.Revision {
 			return p
 		}
 	}

@@ -140,7 +140,7 @@ func (d *Directory) update(cluster *api.Cluster, from *transport.Node, took time
 			r.shards, r.version = old.shards, old.version
 		}
 	} else {
-		d.Policies.clear() // a restored cluster may have lower terms and revisions
+		d.Policies.retire() // a restored cluster may have lower terms and revisions
 		d.cfg.Tasks.Go(func() { d.checkSeeds(r.clusterID) })
 	}
 	for _, s := range cluster.Shards {

@@ -91,6 +91,9 @@ func (d *Directory) Send(ctx context.Context, shard uint32, r batcher.Request) (
 		node.RecordBatch(time.Since(start), d.routes.Load().warmConns)
 	}
 	d.Policies.Learn(policiesIn(reply, err))
+	if err == nil {
+		d.Policies.forgetFormerAfter(reply)
+	}
 	if d.cfg.OnlyEndpoints {
 		rateEndpoint(ctx, node, reply, err)
 	}

@@ -117,3 +117,8 @@ export function throttledWarning(): (error: RlstoreError) => void {
     process.emitWarning(error.message, { type: "RlstoreWarning", code: error.code });
   };
 }
+
+/** Reports whether the cluster has lost its data. Its nodes are ready, but a retry won't help before a restore. */
+export function awaitsRestore(error: RlstoreError): boolean {
+  return error.message.includes("the cluster is waiting for a restore");
+}

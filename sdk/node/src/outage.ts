@@ -27,6 +27,8 @@ export class Outage {
   readonly #answering = new Set<Endpoint>();
   #trouble?: Trouble;
   #since?: number; // the first timeout, on the clock
+  #unansweredSince?: number; // as a time of performance.now(); a node that is ready doesn't end it
+  #awaitsRestore = false;
   #probing = false;
   #closed = false;
 
@@ -47,6 +49,7 @@ export class Outage {
 
   /** How long ago the first call timed out. */
   get durationMs(): number {
+    if (this.#awaitsRestore) return performance.now() - this.#unansweredSince!; // the clock stands still between calls
     return this.#since === undefined ? 0 : this.#clock.now() - this.#since;
   }
 
@@ -59,12 +62,21 @@ export class Outage {
 
   timedOut(): void {
     this.#since ??= this.#clock.now();
+    this.#unansweredSince ??= performance.now();
     this.suspect().timedOut = true;
     this.#reportStart();
   }
 
+  /** The nodes are back without their data, so the outage goes on for `on_unavailable_for`. */
+  awaitRestore(): void {
+    this.#unansweredSince ??= performance.now();
+    this.#awaitsRestore = true;
+  }
+
   /** A node has answered a call. It may have done that without a majority, so this ends only a suspicion. */
   answered(): void {
+    this.#unansweredSince = undefined;
+    this.#awaitsRestore = false;
     if (!this.#trouble?.timedOut) this.#trouble = undefined;
   }
 

@@ -24,6 +24,7 @@ QUIET = 10.0  # seconds between warnings about calls that pass
 MAX_REMEMBERED = 32_768  # policies, and likewise denied keys
 DENIED_FOR = 60.0  # seconds; a node says the same if no refill would help
 LACKS_POLICIES = "this node does not have all the policies"  # so it can't apply their rules, as while it starts
+AWAITS_RESTORE = "the cluster is waiting for a restore"  # its nodes are ready, but a retry won't help
 
 log = logging.getLogger("rlstore")
 
@@ -37,6 +38,8 @@ class Outage:
 
     def __init__(self, nodes: Sequence[Node], is_in_use: Callable[[], bool]) -> None:
         self.since: float | None = None  # in time.monotonic: the first timeout since a node was last ready
+        self._undecided_since: float | None = None  # the same since the last decision
+        self._awaits_restore = False
         self._is_in_use = is_in_use
         self._unready_at = dict.fromkeys(nodes, -math.inf)
         self._answers = dict.fromkeys(nodes, True)
@@ -56,7 +59,20 @@ class Outage:
     def needs_probes(self) -> bool:
         return self.since is not None and self._is_in_use()
 
+    @property
+    def duration(self) -> float:
+        since = self._undecided_since if self._awaits_restore else self.since
+        return 0.0 if since is None else time.monotonic() - since
+
+    def await_restore(self) -> None:
+        """The nodes are back without their data, so the outage goes on for on_unavailable_for."""
+        self._undecided_since, self._awaits_restore = self._undecided_since or time.monotonic(), True
+
+    def decided(self) -> None:
+        self._undecided_since, self._awaits_restore = None, False
+
     def timed_out(self, error: RlstoreError) -> None:
+        self._undecided_since = self._undecided_since or time.monotonic()
         if self.since is None:
             self.since, self._cause = time.monotonic(), str(error)
         self._report_start()
@@ -97,6 +113,7 @@ class Rules:
         self._denied: OrderedDict[tuple[str, str], bool] = OrderedDict()  # by an override
 
     def learn(self, request: _wire.Json, answer: _wire.Json) -> None:
+        self._outage.decided()
         for budget, state in zip(_budgets(request), answer.get("budgets") or [answer], strict=False):
             if budget.get("anonymous"):
                 part = ":anonymous" if state["policy"].endswith(":anonymous") else ""
@@ -117,7 +134,7 @@ class Rules:
 
     def decide(self, request: _wire.Json) -> Decision | None:
         """Return None if the take must fail."""
-        now, passes = time.monotonic(), True
+        duration, passes = self._outage.duration, True
         for budget in _budgets(request):
             name = self._name(budget)
             open_for = self._open_for.get(name, 0.0)
@@ -125,7 +142,7 @@ class Rules:
                 continue
             if (name, budget["key"]) in self._denied:
                 return Decision(0, 0, DENIED_FOR, DENIED_FOR, "override", allowed=False)
-            passes &= now - (self._outage.since or now) < open_for
+            passes &= duration < open_for
         return _wire.open_decision() if passes else None
 
     def _name(self, budget: _wire.Json) -> str:

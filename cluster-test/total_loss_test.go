@@ -1,0 +1,94 @@
+package clustertest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
+	t.Parallel()
+	for _, withTokens := range []bool{false, true} {
+		t.Run(fmt.Sprint("tokens=", withTokens), func(t *testing.T) {
+			t.Parallel()
+			dir, token := newDir(t), ""
+			backups, policies := filepath.Join(dir, "backups"), filepath.Join(dir, "policies.yaml")
+			n := newNode(t, dir, "n1", "--bootstrap-expect=1", "--shards=1", "--backup-to="+backups)
+			env := []string{"RLSTORE_ENDPOINTS=" + n.URL(), "RLSTORE_TIMEOUT=1m"}
+			if withTokens {
+				testutil.Must(t, os.WriteFile(dir+"/root", []byte(strings.Repeat("r", 40)), 0o600))
+				n.Args, env = append(n.Args, "--root-token-file="+dir+"/root"), append(env, "RLSTORE_TOKEN_FILE="+dir+"/root")
+			}
+			run := func(args ...string) string {
+				t.Helper()
+				cmd := exec.Command(rlstoreBinary(), args...)
+				cmd.Env = env
+				out, err := cmd.CombinedOutput()
+				if err != nil {
+					t.Fatalf("rlstore %v: %v\n%s", args, err, out)
+				}
+				return string(out)
+			}
+			n.startAndWait(t)
+			if withTokens {
+				token = regexp.MustCompile(`rls_\S+`).FindString(run("token", "create", "app", "--role=take"))
+			}
+			const limits = "limits: [{name: l, rate: 100, per: 8760h}]\n"
+			text := "name: open\non_unavailable: open\n" + limits + "---\nname: closed\n" + limits
+			testutil.Must(t, os.WriteFile(policies, []byte(text), 0o600))
+			run("policy", "apply", "-f", policies)
+			c, err := client.New([]string{n.URL()}, client.WithToken(token), client.WithTimeout(500*time.Millisecond))
+			testutil.Must(t, err)
+			defer c.Close()
+			source := func(policy string) string {
+				d, err := c.Take(t.Context(), policy, "k", 1)
+				if err != nil {
+					return err.Error()
+				}
+				return d.Source
+			}
+			testutil.Eventually(t, "the store decides", func() bool { return source("open") == api.SourceStore })
+			var saved []string
+			testutil.Eventually(t, "there is a backup", func() bool {
+				saved, _ = filepath.Glob(backups + "/rlstore-*")
+				return saved != nil
+			})
+			name := filepath.Base(saved[0])
+			drill := "rlstore-" + strings.Repeat("d", 32) + "-20991231T000000Z.snap"
+			testutil.Must(t, os.Link(saved[0], filepath.Join(backups, drill)))
+
+			n.kill()
+			testutil.Must(t, os.RemoveAll(n.Dir))
+			n.startAndWait(t)
+			testutil.Eventually(t, "a take fails with the reason", func() bool {
+				return strings.Contains(source("closed"), api.AwaitsRestore)
+			})
+			testutil.Equal(t, "the source of an open take", source("open"), api.SourceOpen)
+			testutil.Contains(t, "the status", run("status"), "--backup "+name, "--backup "+drill)
+			run("snapshot", "restore", "--backup", name)
+			testutil.Eventually(t, "the store decides again", func() bool { return source("closed") == api.SourceStore })
+			testutil.Contains(t, "a typo", source("typo"), "no policy")
+
+			run("take", "closed", "mine", "30")
+			undo := regexp.MustCompile(`snapshot restore .*`).FindString(run("snapshot", "restore", "--backup", drill, "--force", "--yes"))
+			testutil.Contains(t, "after the wrong restore", run("peek", "closed", "mine"), "100 of 100")
+			run(append(strings.Fields(undo), "--yes")...)
+			testutil.Contains(t, "after its undoing", run("peek", "closed", "mine"), "70 of 100")
+
+			run("snapshot", "save", dir+"/file.snap")
+			testutil.Must(t, os.Rename(backups, backups+".gone"))
+			testutil.Must(t, os.WriteFile(backups, nil, 0o600))
+			testutil.Contains(t, "a restore without a destination", run("snapshot", "restore", dir+"/file.snap", "--force", "--yes"),
+				"warning: "+api.NoBackupFirst, "restored 2 policies")
+		})
+	}
+}
