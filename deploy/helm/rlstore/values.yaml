@@ -18,8 +18,8 @@ autoRepair: ""
 
 backup:
   to: ""       # s3://BUCKET/PREFIX; empty means no backups. A directory must be below /data, and is lost with its volume
-  interval: "" # default: 1h
-  keep: ""     # how long; default: 7d
+  interval: "" # default: 1h; "off", in quotes, writes nothing
+  keep: ""     # how long; default: 7d; "off" deletes nothing
   # A secret with variables such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and AWS_ENDPOINT_URL. Pods read it
   # when they start.
   existingSecret: ""

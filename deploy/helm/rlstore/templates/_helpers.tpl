@@ -22,7 +22,7 @@ wants strings in names, labels, variables and tolerations, except for the two fi
 {{/* It takes a value's name and the value. A number without a unit would keep a pod from starting. */}}
 {{- define "rlstore.duration" }}
   {{- $text := include "rlstore.text" (last .) }}
-  {{- if not (or (regexMatch "^([0-9.]+[a-zµ]+)*$" $text) (and (eq $text "0") (eq (first .) "fsyncInterval"))) }}
+  {{- if not (or (regexMatch "^([0-9.]+[a-zµ]+)*$" $text) (and (eq $text "0") (eq (first .) "fsyncInterval")) (and (eq $text "off") (hasPrefix "backup." (first .)))) }}
     {{- fail (printf "%s is %q; use a duration with a unit, such as 100ms, 5m or 24h" (first .) $text) }}
   {{- end }}
   {{- $text }}
