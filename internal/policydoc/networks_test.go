@@ -21,3 +21,32 @@ func TestABlockListMayBeSavedLikeAPolicyFile(t *testing.T) {
 		}
 	}
 }
+
+func TestBlockListsAreReadAsTheyArePublished(t *testing.T) {
+	for _, file := range []string{
+		`{"cidr":"192.0.2.0/24","sblid":"SBL1"}` + "\n" + `{"cidr":"198.51.100.7/32"}` + "\n" + `{"type":"metadata","records":2}`,
+		"# IP\tnumber of lists\n192.0.2.0/24\t9\n198.51.100.7\t3",
+		"     12 192.0.2.0/24\n198.51.100.7 3",
+		`"seen","dst_ip","note"` + "\n" + `"2026-01-01 10:00:00","192.0.2.0/24","a, #1; ""b"""` + "\n,,\n" + `"", "198.51.100.7", ""`,
+		"seen;address\n01.02.2026;192.0.2.0/24\n02.02.2026;198.51.100.7",
+		"\"IP address\"\n\"192.0.2.0/24\"\n\"198.51.100.7\"",
+	} {
+		networks, errs := ParseNetworks([]byte(file))
+		testutil.Equal(t, file, fmt.Sprint(networks, errs), "[192.0.2.0/24 198.51.100.7/32] []")
+	}
+}
+
+func TestAnUnclearLineOfABlockListIsAnError(t *testing.T) {
+	for line, want := range map[string]string{
+		"192.0.2.0\t192.0.2.255\t24":                "several addresses",
+		"192.0.2.0 - 192.0.2.255":                   "invalid network",
+		"192.0.2.300,5":                             `invalid network "192.0.2.300"`,
+		"0.0.0.0 bad.example":                       "invalid network",
+		"bad.example":                               "invalid network",
+		"network,prefix_length":                     "masks",
+		`{"network":"10.0.0.0/8","action":"allow"}`: "cidr or ip",
+	} {
+		_, errs := ParseNetworks([]byte(line + "\n198.51.100.7"))
+		testutil.Contains(t, line, fmt.Sprint(errs), want)
+	}
+}
