@@ -26,6 +26,12 @@ type Override struct {
 	// Until ends it at a time of day instead: a date and time, or [UntilRenewal]. Responses have it in RFC 3339.
 	Until string `json:"until,omitempty"`
 
+	// Merge, in a PUT with Limits, changes only the fields that are set in the limits that are named. The node copies
+	// all else from what the key has now. It refuses to end a trial, a pending downgrade or an action.
+	Merge bool `json:"merge,omitempty"`
+	// LimitFields replaces Limits in a merge that sets a field to zero, as in {"name": "month", "overage": false}.
+	LimitFields []map[string]any `json:"-"`
+
 	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
 	StartsOn int64  `json:"starts_on,omitempty"` // with Plan: see [Limit.StartsOn]; 0 keeps the key's day
 	FromFile bool   `json:"from_file,omitempty"` // with Plan or a ban: 'rlstore policy apply' has set it, and may remove it
@@ -45,6 +51,10 @@ type Override struct {
 	// Replaced is only in the response to a write. It lists what the write has ended for good, such as a trial, a deny or
 	// limits of the key's own. A change from one permanent plan to another is not listed.
 	Replaced []Override `json:"replaced,omitempty"`
+
+	// Dropped is only in the response to a PUT. It names the limits with keep or credits that the key has lost, or whose
+	// overage it has lost.
+	Dropped []string `json:"dropped,omitempty"`
 }
 
 // UntilRenewal is the [Override.Until] for the end of the key's current window of its billed limit.

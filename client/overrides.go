@@ -45,6 +45,7 @@ func (c *Client) listOverrides(ctx context.Context, policy string,
 // PutOverride creates or replaces an override, which gives the keys that match o.Key or o.Network their own
 // limits, or allows, denies or bans all of their takes. [IfMatch] compares the policy's revision. [Reason], [ExpiresIn], [Until]
 // and [Then] replace fields of o. The result's Replaced lists what the write has ended, unless a reply was lost.
+// So does Dropped for billed limits. To change only some numbers of a key, set o.Merge.
 //
 // Without o.TTL, an override from [Client.Overrides] keeps its end. To make it permanent, clear
 // o.ExpiresInMS and o.Until. An o.Then that comes from a response is ignored.
@@ -59,10 +60,29 @@ func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	req.Query.Del("reason")
 	o = forRequest(o)
 	req.JSON, req.terms = o, terms{}
+	if o.Merge {
+		req.JSON = mergeBody(o)
+	}
 	if err := c.checkThen(ctx, o); err != nil {
 		return api.Override{}, err
 	}
 	return sendAndDecode[api.Override](ctx, c, req)
+}
+
+// mergeBody returns the request for a merge. A node that doesn't know the field merge rejects it.
+func mergeBody(o api.Override) any {
+	type setFields api.Limit // without the method that adds a rate of 0
+	var limits []any
+	for _, l := range o.Limits {
+		limits = append(limits, setFields(l))
+	}
+	for _, fields := range o.LimitFields {
+		limits = append(limits, fields)
+	}
+	return struct {
+		api.Override
+		Limits []any `json:"limits"`
+	}{o, limits}
 }
 
 // SetPlan gives a key one of the policy's plans, in place of any override that it has. A ban stays, and spent tokens stay
@@ -107,7 +127,7 @@ func forRequest(o api.Override) api.Override {
 	if o.Then != nil && o.Then.Revision != 0 {
 		o.Then = nil
 	}
-	o.ExpiresInMS, o.Replaced = 0, nil
+	o.ExpiresInMS, o.Replaced, o.Dropped = 0, nil, nil
 	return o
 }
 
@@ -127,7 +147,8 @@ func (c *Client) checkThen(ctx context.Context, put ...api.Override) error {
 }
 
 // EditOverrides makes up to [api.MaxOverrideEdit] changes to a policy's overrides in one revision, or none of them.
-// It treats each of edit.Put as [Client.PutOverride] does. [Reason] replaces edit.Reason, not the overrides' reasons.
+// It treats each of edit.Put as [Client.PutOverride] does, but refuses Merge.
+// [Reason] replaces edit.Reason, not the overrides' reasons.
 //
 // If a reply is lost, the client sends the edit again, and the result may count its changes as unchanged. A cluster
 // that uses a format below 3 answers with an [api.Conflict] problem.

@@ -160,3 +160,12 @@ overrides: [{key: acme, plan: text}]
 		}
 	}
 }
+
+func TestAMergeSendsOnlyTheFieldsThatAreSet(t *testing.T) {
+	c := rltest.New(t, `{name: api, limits: [{algorithm: fixed_window, rate: 10, per: month, keep: 1}]}`).Client()
+	merge := api.Override{Key: "acme", Merge: true, Limits: []api.Limit{{Overage: true}}}
+	stored, err := c.PutOverride(t.Context(), "api", merge)
+	testutil.Must(t, err)
+	testutil.Equal(t, "the rate", stored.Limits[0].Rate, 10)
+	testutil.Equal(t, "overage", stored.Limits[0].Overage, true)
+}

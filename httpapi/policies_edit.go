@@ -62,11 +62,15 @@ func (h *Handler) applyEdit(w http.ResponseWriter, r *request, what audit.Change
 	if err != nil {
 		return err
 	}
+	return respondToEdit(w, r, what.Policy, res)
+}
+
+func respondToEdit(w http.ResponseWriter, r *request, policy string, res catalogfsm.Result) error {
 	status := http.StatusOK
 	if res.Created {
 		status = http.StatusCreated
 		if r.URL.Path == "/v1/policies" {
-			w.Header().Set("Location", "/v1/policies/"+what.Policy) // names need no escaping
+			w.Header().Set("Location", "/v1/policies/"+policy) // names need no escaping
 		}
 	}
 	if res.PolicyRevision > 0 {

@@ -23,11 +23,11 @@ const (
 	maxOverrideTTL = year
 )
 
-// overrideFields are the fields that a document may have. The server sets the last five. It ignores four
+// overrideFields are the fields that a document may have. The server sets the last six. It ignores five
 // of them, but rejects expires_in_ms: ignoring that would make a temporary override permanent.
 var overrideFields = []string{
-	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then",
-	"expires_in_ms", "author", "at", "revision", "replaced",
+	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then", "merge",
+	"expires_in_ms", "author", "at", "revision", "replaced", "dropped",
 }
 
 // OverridesOf parses the overrides of the policy that it returns, which may be nil. It is called only for a limit with
@@ -112,7 +112,12 @@ func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
 		return o
 	}
 	o.Key, o.Network = c.readOverrideID(n, fields)
-	if _, ok := fields["plan"]; ok {
+	if v := fields["merge"]; v != nil {
+		o.Merge = c.readBool(v, "merge")
+	}
+	if o.Merge {
+		o.LimitFields = c.readMerge(n, fields)
+	} else if _, ok := fields["plan"]; ok {
 		c.readAssignment(fields, &o)
 	} else {
 		o.Limits, o.Action = c.readOverrideEffect(n, fields)

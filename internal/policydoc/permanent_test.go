@@ -39,6 +39,10 @@ func TestOnlyFilesCanListOverrides(t *testing.T) {
 	testutil.Contains(t, "errors", formatErrors(errs), "3 overrides: only files for 'rlstore policy apply'")
 }
 
+func TestALongListLeavesMostOfTheHistory(t *testing.T) {
+	testutil.Equal(t, "edits", len(SplitEdit(make([]api.Override, 21_000), nil)), 3)
+}
+
 func TestSplitEditsFitIntoRequests(t *testing.T) {
 	put := make([]api.Override, EditSize)
 	for i := range put {

@@ -28,7 +28,7 @@ const BUDGET = ["anonymous", "also", "priority"];
 const CHARGE = ["cost", "costs", ...BUDGET, "requestId"];
 const HOLD = ["cost", "costs", ...BUDGET, "ttlMs"];
 const TIMES = ["window", "endedAfter", "endedBy"];
-const TERMS = ["limits", "plan", "startsOn", "action", "ttlMs", "until", "then", "reason"];
+const TERMS = ["limits", "merge", "plan", "startsOn", "action", "ttlMs", "until", "then", "reason"];
 const warnUnknown = {
   client: optionChecker("Client", ["endpoints", "token", "ca", "plainToken", "timeoutMs", "onUnavailable", "onError"]),
   take: optionChecker("take", [...CHARGE, ...WAIT, "overdraw", "headers"]),

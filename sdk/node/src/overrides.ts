@@ -30,8 +30,10 @@ export interface OverrideId {
 }
 
 export interface OverrideOptions extends OverrideId {
-  /** They replace all limits of the policy. */
+  /** They replace all limits of the policy, unless `merge` is set. */
   limits?: readonly Limit[];
+  /** Change only the named fields of the named limits. Without `ttlMs` or `until`, the key leaves its plan. */
+  merge?: boolean;
   /** Instead of `limits`: one of the policy's plans. */
   plan?: string;
   /** With `plan`: the day on which the key's month starts. By default, the key keeps its day. */
@@ -51,7 +53,7 @@ export type PlanOptions = Pick<OverrideOptions, "startsOn" | "ttlMs" | "until" |
 export type BanOptions = Pick<OverrideOptions, "ttlMs" | "until" | "reason">;
 
 /** An override as the cluster has stored it. */
-export interface Override extends Omit<OverrideOptions, "ttlMs" | "then"> {
+export interface Override extends Omit<OverrideOptions, "ttlMs" | "then" | "merge"> {
   startsOn?: number;
   /** Missing if it never expires. */
   expiresInMs?: number;
@@ -66,6 +68,8 @@ export interface Override extends Omit<OverrideOptions, "ttlMs" | "then"> {
   fromFile?: boolean;
   /** Only in the result of a write: what it has ended for good, such as a trial, a deny or the key's own limits. */
   replaced?: Override[];
+  /** Only in the result of a write: the billed limits that the key has lost, or whose overage it has lost. */
+  dropped?: string[];
 }
 
 type Converted = "startsOn" | "expiresInMs" | "until" | "at" | "next" | "fromFile" | "replaced";
@@ -119,7 +123,8 @@ export function encodeOverride(options: OverrideOptions): string {
   check(options.then === undefined || isText(options.then), "then must be the name of a plan");
   const [ttl, then] = [ttlMs && `${ttlMs}ms`, options.then && { plan: options.then }];
   const until = options.until === undefined ? undefined : encodeMoment("until", options.until);
-  const body = { key, network, limits, plan, starts_on: billingDay(startsOn), action, reason, ttl, until, then };
+  const merge = options.merge === false ? undefined : options.merge; // an older node rejects the field
+  const body = { key, network, limits, merge, plan, starts_on: billingDay(startsOn), action, reason, ttl, until, then };
   // JSON would turn NaN into null, and a limit would get its default instead.
   return JSON.stringify(body, (name, value) => {
     const valid = typeof value !== "bigint" && (typeof value !== "number" || Number.isSafeInteger(value));

@@ -176,6 +176,14 @@ describe("client", { concurrency: 3 }, () => {
     assert.deepEqual(nothing, { committed: 0, refunded: 0, charged: 0, duplicate: false });
   });
 
+  test("merges overrides, and reports dropped limits", () => untilKnown("merged", async (key) => {
+    const month = { name: "month", algorithm: "fixed_window", rate: 5, per: "month", keep: 1 };
+    await node.send("PUT", "/v1/policies/merged", { limits: [{ ...daily(1), name: "day" }, month] });
+    const merged = await client.setOverride("merged", { key, merge: true, limits: [{ name: "day", rate: 9 }] });
+    assert.deepEqual([merged.limits.map((limit) => limit.rate), merged.dropped], [[9, 5], undefined]);
+    assert.deepEqual((await client.setOverride("merged", { key, limits: [daily(7)] })).dropped, ["month"]);
+  }));
+
   test("sets and removes overrides, and ends blocks", () => untilKnown("a+b &", async (key) => {
     await node.send("PUT", "/v1/policies/team/plan", { limits: [daily(1)], block_for: "48h" });
     const stored = await client.setOverride("team/plan", { key, limits: [daily(7)], ttlMs: 600_000, reason: "trial" });

@@ -142,6 +142,16 @@ def test_numbers_and_times_as_other_programs_write_them(connect, endpoints, poli
             client.set_plan(p, "k", "pro", starts_on=given)
 
 
+def test_merge_keeps_the_billed_limit_that_a_plain_override_drops(connect, endpoints, policy):
+    client, p = connect(endpoints), policy(1)
+    month = {"name": "month", "algorithm": "fixed_window", "rate": 5, "per": "month", "keep": 1}
+    burst = {"name": "burst", "rate": 7, "per": "24h"}
+    client.set_override(p, "k", limits=[burst, month])
+    merged = client.set_override(p, "k", limits=[{"name": "burst", "rate": 9}], merge=True)
+    assert ([limit["rate"] for limit in merged.limits], merged.dropped) == ([9, 5], ())
+    assert client.set_override(p, "k", limits=[burst]).dropped == ("month",)
+
+
 def test_overrides(connect, endpoints, policy):
     client, p = connect(endpoints), policy(1)
     stored = client.set_override(p, "a&b", limits=[{"rate": 7, "per": "24h"}], ttl=90 * 86400, reason="pro")

@@ -234,6 +234,7 @@ class Client(BaseClient[BlockingTransport]):
         *,
         network: str | None = None,
         limits: _wire.Limits = None,
+        merge: bool = False,
         plan: str | None = None,
         starts_on: int | str | None = None,
         action: Literal["allow", "deny", "ban"] | None = None,
@@ -246,6 +247,7 @@ class Client(BaseClient[BlockingTransport]):
 
         Args:
             limits: As in a policy, such as `[{"rate": 100, "per": "1m"}]`.
+            merge: Change only the named fields of the named limits. Without `ttl` or `until`, the key leaves its plan.
             plan: One of the policy's plans.
             starts_on: With a plan, the day on which the key's month starts. By default, the key keeps its day.
             ttl: The seconds, or the timedelta, after which the override ends. By default, it stays.
@@ -253,7 +255,7 @@ class Client(BaseClient[BlockingTransport]):
             then: With a plan and a ttl, the plan that follows. By default, the key returns to the plan that it has now.
         """
         terms = _wire.override_terms(limits, ttl, until, then, starts_on, plan=plan, action=action, reason=reason)
-        body = _wire.override_id(key, network) | terms
+        body = _wire.override_id(key, network) | terms | _wire.merge_field(merge)
         if then is not None:
             _wire.check_then_works(self._call(self._cluster_call()))
         return self._call(self._set_override_call(policy, body))
@@ -568,6 +570,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         *,
         network: str | None = None,
         limits: _wire.Limits = None,
+        merge: bool = False,
         plan: str | None = None,
         starts_on: int | str | None = None,
         action: Literal["allow", "deny", "ban"] | None = None,
@@ -578,7 +581,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
     ) -> Override:
         """Give a key or a network a plan, limits or an action, like `Client.set_override`."""
         terms = _wire.override_terms(limits, ttl, until, then, starts_on, plan=plan, action=action, reason=reason)
-        body = _wire.override_id(key, network) | terms
+        body = _wire.override_id(key, network) | terms | _wire.merge_field(merge)
         if then is not None:
             _wire.check_then_works(await self._call(self._cluster_call()))
         return await self._call(self._set_override_call(policy, body))

@@ -138,6 +138,8 @@ class Override:
     """Only in the result of a write: what it has ended for good, such as a trial, a deny or the key's own limits."""
     until: datetime | None = None
     """When it ends, if it was written with `until`."""
+    dropped: Sequence[str] = field(default=(), compare=False)
+    """Only in the result of a write: the billed limits that the key has lost, or whose overage it has lost."""
 
 
 @dataclass(slots=True)

@@ -177,6 +177,13 @@ def check_then_works(cluster: Json) -> None:
         raise NotAppliedError("invalid-policy", f"then needs format 5, but the cluster uses format {active}; {advice}")
 
 
+def merge_field(merge: object) -> Json:
+    """An older node rejects the field, so it is only sent if it is true."""
+    if merge is not None and not isinstance(merge, bool):
+        raise invalid(f"merge must be True or False, not {merge!r:.40}")
+    return {"merge": True} if merge else {}
+
+
 def _billing_day(day: object) -> int | None:
     if isinstance(day, str) and re.fullmatch("[0-9]{1,2}", day.strip()):
         day = int(day)
@@ -262,7 +269,8 @@ def override(r: Json) -> Override:
     then = override(r["then"]) if "then" in r else None
     until = parse_time(r.get("until"))
     replaced = tuple(override(each) for each in r.get("replaced", ()))
-    return Override(r["key"] or None, r.get("network"), *terms, r["revision"], *plan, then, replaced, until)
+    dropped = tuple(r.get("dropped", ()))
+    return Override(r["key"] or None, r.get("network"), *terms, r["revision"], *plan, then, replaced, until, dropped)
 
 
 def explained_plan(r: Json) -> Override | None:

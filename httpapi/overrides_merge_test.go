@@ -1,0 +1,99 @@
+package httpapi
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+func newMeteredNode(t *testing.T) (put func(body string, headers ...string) response) {
+	node := newTestNode(t)
+	wantResponse(t, node.do("PUT", "/v1/policies/shop", `{"limits":[{"name":"burst","rate":10,"per":"1s","burst":20},
+		{"name":"month","algorithm":"fixed_window","rate":100,"per":"month","keep":12,"headroom":"10%"}],
+		"plans":{"free":[],"metered":[{"name":"month","rate":500,"overage":true}],"closed":[{"name":"month","rate":0}]}}`,
+		jsonType), 201)
+	return func(body string, headers ...string) response {
+		return node.do("PUT", "/v1/policies/shop/overrides", body, append(headers, jsonType)...)
+	}
+}
+
+const raiseBurst = `"merge":true,"limits":[{"name":"burst","burst":900}]`
+
+func TestAMergeKeepsThePlansOverageAndBillingDay(t *testing.T) {
+	put := newMeteredNode(t)
+	put(`{"key":"k","plan":"metered","starts_on":17}`)
+	wantFields(t, put(`{"key":"k","ttl":"1h",`+raiseBurst+`}`), 200,
+		`{"limits":[{"rate":10,"burst":900},{"rate":500,"overage":true,"starts_on":17}],"then":{"plan":"metered"}}`)
+	wantFields(t, put(`{"key":"k","ttl":"1h","merge":true,"limits":[{"name":"month","overage":false}]}`), 200,
+		`{"limits":[{"burst":900},{"rate":500,"starts_on":17}],"dropped":["month"]}`)
+
+	put(`{"key":"vip:*","plan":"metered"}`)
+	wantFields(t, put(`{"key":"vip:1",`+raiseBurst+`}`), 201, `{"limits":[{"burst":900},{"overage":true}]}`)
+	wantFields(t, put(`{"key":"vip:*",`+raiseBurst+`}`), 200, `{"replaced":[{"plan":"metered"}]}`)
+}
+
+func TestAWriteNamesTheBilledLimitsThatItDrops(t *testing.T) {
+	put := newMeteredNode(t)
+	const month = `{"name":"month","algorithm":"fixed_window","rate":9,"per":"month"`
+	for terms, want := range map[string]string{
+		`"limits":[{"name":"burst","rate":99,"per":"1s"}]`: "[month]",
+		`"limits":[` + month + `}],"ttl":"1h"`:             "[month]",
+		`"limits":[` + month + `,"overage":true}]`:         "[]",
+		`"plan":"free"`:    "[month]",
+		`"action":"allow"`: "[month]",
+		`"action":"deny"`:  "[]",
+		raiseBurst:         "[]",
+	} {
+		put(`{"key":"k","plan":"metered"}`)
+		if got := decodeInto[api.Override](t, put(`{"key":"k",`+terms+`}`)).Dropped; fmt.Sprint(got) != want {
+			t.Errorf("%s drops %v, want %s", terms, got, want)
+		}
+	}
+}
+
+func TestAMergeRefusesToDoMoreThanItSays(t *testing.T) {
+	put := newMeteredNode(t)
+	const limits = `"limits":[{"name":"burst","rate":5,"per":"1s"}]`
+	for has, ttl := range map[string]string{
+		`"plan":"metered","ttl":"1h"`:                               `"ttl":"1h",`,
+		`"plan":"metered","until":"renewal","then":{"plan":"free"}`: `"ttl":"1h",`,
+		`"action":"deny"`:                                           ``,
+		`"action":"allow","ttl":"1h"`:                               `"ttl":"1h",`,
+		limits:                                                      `"ttl":"1h",`,
+		limits + `,"ttl":"1h"`:                                      ``,
+	} {
+		put(`{"key":"k",` + has + `}`)
+		wantProblem(t, put(`{"key":"k",`+ttl+raiseBurst+`}`), api.Conflict, "nothing was changed")
+	}
+	put(`{"key":"k","plan":"closed"}`)
+	wantProblem(t, put(`{"key":"k",`+raiseBurst+`}`), api.InvalidPolicy, "denies all takes")
+	wantProblem(t, put(`{"key":"new",`+raiseBurst+`}`, `If-Match: "1"`), api.RevisionConflict, "")
+	for terms, want := range map[string]string{
+		`"limits":[{"name":"brust","rate":5}]`:   "use burst or month",
+		`"limits":[{"rate":5}]`:                  "name of each limit",
+		`"limits":[{"name":"burst"}]`:            "changes nothing",
+		`"limits":[{"name":"month","burst":5}]`:  "only token_bucket",
+		`"limits":[{"name":"burst","rate":"?"}]`: "rate",
+		`"plan":"free"`:                          "only changes limits",
+	} {
+		wantProblem(t, put(`{"key":"new","merge":true,`+terms+`}`), api.InvalidPolicy, want)
+	}
+	batch := newTestNode(t).do("PATCH", overridesPath, `{"put":[{"key":"k",`+raiseBurst+`}]}`, jsonType)
+	wantProblem(t, batch, api.InvalidRequest, "send it with PUT")
+}
+
+func TestConcurrentMergesAllTakeEffect(t *testing.T) {
+	put := newMeteredNode(t)
+	for i := range 20 {
+		merge := func(limit string) response {
+			return put(fmt.Sprintf(`{"key":"k%d","merge":true,"limits":[%s]}`, i, limit))
+		}
+		var writers sync.WaitGroup
+		writers.Go(func() { merge(`{"name":"burst","rate":11}`) })
+		writers.Go(func() { merge(`{"name":"month","rate":101}`) })
+		writers.Wait()
+		wantFields(t, merge(`{"name":"burst","burst":21}`), 200, `{"limits":[{"rate":11,"burst":21},{"rate":101}]}`)
+	}
+}
