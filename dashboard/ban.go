@@ -2,11 +2,14 @@ package dashboard
 
 import (
 	"net/http"
+	"net/netip"
 	"net/url"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 // banKey bans a key. It returns the earlier ban, if that was a policy file's.
@@ -20,7 +23,19 @@ func banKey(req *pageRequest, policy, key string) (replaced []api.Override, err 
 		}
 		ban.TTL = api.Duration(d)
 	}
-	return putOverride(req, policy, ban)
+	stored, err := putOverride(req, policy, ban)
+	return stored.Replaced, err
+}
+
+// MissedCallers returns the network that the visitor probably means, if the key is no caller's: an IPv6 address, or a
+// network of several callers. Otherwise, it returns "".
+func (b *bucket) MissedCallers() string {
+	network, ok := policy.NetworkOfKey(b.Key)
+	caller, _ := policy.NetworkOfKey(clientip.Key(network.Addr()))
+	if !ok || network == caller {
+		return ""
+	}
+	return netip.PrefixFrom(network.Addr(), min(network.Bits(), caller.Bits())).Masked().String()
 }
 
 // liftBan lifts the ban that the form names, so that a page that is out of date can't lift a wider one than it shows. Without a

@@ -1,9 +1,11 @@
 package dashboard
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,6 +28,12 @@ func (b *bucket) OverrideLimits() []api.Limit {
 	return limits
 }
 
+// MayRefuseMerge reports whether new limits could end something other than a permanent plan, which a merge never does.
+func (b *bucket) MayRefuseMerge() bool {
+	isTemporary := b.Override != nil && b.Override.ExpiresInMS > 0
+	return isTemporary || b.OverrideAction() != "" || len(b.LostToATrial()) > 0
+}
+
 // OverrideAction returns the action of the key's override, or "".
 func (b *bucket) OverrideAction() string {
 	if b.Override == nil {
@@ -35,10 +43,11 @@ func (b *bucket) OverrideAction() string {
 }
 
 // LastDay returns the date to prefill in the override form: the current override's last day, "" if it never
-// expires, or a week from today if there is no override.
+// expires, or a week from today if the key has no limits or action of its own.
 func (b *bucket) LastDay() string {
 	left := 7 * 24 * time.Hour
-	if o := b.Override; o != nil && (o.Plan == "" || o.ExpiresInMS > 0) { // a permanent override would replace the plan
+	hasOwn := b.Override != nil && !isShared(*b.Override)
+	if o := b.Override; hasOwn && (o.Plan == "" || o.ExpiresInMS > 0) { // a permanent override would replace the plan
 		left = wire.SpanOfMillis(b.Override.ExpiresInMS).Duration()
 	}
 	if left == 0 {
@@ -58,16 +67,90 @@ func saveOverride(req *pageRequest, policy, key string) (replaced []api.Override
 			return nil, api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
 		}
 	}
-	if req.FormValue("action") == "plan" {
+	if err := checkFormNumbers(req); err != nil {
+		return nil, err
+	}
+	o.Merge = req.FormValue("merge") != "" && req.FormValue("replace") == "" && o.Action == ""
+	switch {
+	case req.FormValue("action") == "plan":
 		o.Plan = req.FormValue("plan")
 		o.StartsOn, err = formBillingDay(req)
-	} else if o.Action == "" {
+	case o.Merge:
+		return mergeOverride(req, policy, o)
+	case o.Action == "":
 		o.Limits, err = formLimits(req, policy)
+	case formChanges(req) != nil:
+		err = api.NewProblem(api.InvalidRequest,
+			"new numbers have no effect if all takes are allowed or denied; "+
+				"choose \"are limited\", or leave the numbers alone")
 	}
 	if err != nil {
 		return nil, err
 	}
-	return putOverride(req, policy, o)
+	stored, err := putOverride(req, policy, o)
+	return stored.Replaced, err
+}
+
+// checkFormNumbers refuses what [pageRequest.formInt] would take for an empty field.
+func checkFormNumbers(req *pageRequest) error {
+	for name := range req.Form {
+		field, _, _ := strings.Cut(name, ".")
+		text := req.FormValue(name)
+		_, err := strconv.ParseInt(text, 10, 64)
+		if err != nil && text != "" && slices.Contains([]string{"rate", "burst", "max", "starts_on"}, field) {
+			return api.NewProblem(api.InvalidRequest,
+				"%.40q is not a whole number; write %s with digits only", text, field)
+		}
+	}
+	return nil
+}
+
+// formChanges returns the numbers that the visitor has changed in the override form, as the limits of a merge. So a
+// page that is out of date doesn't undo what someone else has changed since.
+func formChanges(req *pageRequest) (changes []map[string]any) {
+	var shown []api.Limit
+	_ = json.Unmarshal([]byte(req.FormValue("shown")), &shown) // without it, nothing has changed
+	for _, l := range shown {
+		change := map[string]any{"name": l.Name}
+		note := func(field string, old, ifEmpty int64) {
+			if n := cmp.Or(req.formInt(field+"."+l.Name), ifEmpty); n != cmp.Or(old, ifEmpty) {
+				change[field] = n
+			}
+		}
+		note("rate", l.Rate, 0)
+		note("max", l.Max, 0)
+		note("starts_on", l.StartsOn, 1)
+		if l.Burst == l.Rate { // the field was empty
+			l.Burst = 0
+		}
+		note("burst", l.Burst, req.formInt("rate."+l.Name))
+		if len(change) > 1 {
+			changes = append(changes, change)
+		}
+	}
+	return changes
+}
+
+// mergeOverride is saveOverride for the numbers that the visitor has changed.
+func mergeOverride(req *pageRequest, policy string, o api.Override) (replaced []api.Override, err error) {
+	if o.LimitFields = formChanges(req); o.LimitFields == nil {
+		x, err := explainKey(req, policy, o.Key)
+		if err != nil {
+			return nil, err
+		}
+		if x.Override == nil || isShared(*x.Override) || x.Override.Limits == nil {
+			return nil, api.NewProblem(api.InvalidRequest, "nothing was saved, because you have changed no number")
+		}
+		first := x.Override.Limits[0] // the last day or the reason has changed, but a merge needs a field
+		o.LimitFields = []map[string]any{{"name": first.Name, "algorithm": first.Algorithm}}
+	}
+	stored, err := putOverride(req, policy, o)
+	return stored.Replaced, err
+}
+
+func explainKey(req *pageRequest, policy, key string) (x api.Explanation, err error) {
+	err = req.sendJSON(http.MethodPost, "/v1/explain", api.ExplainRequest{Policy: policy, Key: key}, &x)
+	return x, err
 }
 
 // formBillingDay returns the day that the plan form asks for. 0 keeps the key's day, but only from format 5 on. Before that,
@@ -117,19 +200,25 @@ func checkNoneClosed(req *pageRequest, policyName string, limits []api.Limit) er
 	return nil
 }
 
-// putOverride sets an override or a ban of one key. It returns what that has replaced.
-func putOverride(req *pageRequest, policy string, o api.Override) (replaced []api.Override, err error) {
+// putOverride sets an override or a ban of one key.
+func putOverride(req *pageRequest, policy string, o api.Override) (stored api.Override, err error) {
 	if isShared(o) {
-		return nil, api.NewProblem(api.InvalidRequest,
+		return stored, api.NewProblem(api.InvalidRequest,
 			"an override or a ban for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
 	}
 	path, err := overridesPath(policy)
 	if err != nil {
-		return nil, err
+		return stored, err
 	}
-	var stored api.Override
-	err = req.sendJSON(http.MethodPut, path, o, &stored)
-	return stored.Replaced, err
+	var body any = o
+	if o.Merge {
+		body = struct {
+			api.Override
+			Limits []map[string]any `json:"limits"`
+		}{o, o.LimitFields}
+	}
+	err = req.sendJSON(http.MethodPut, path, body, &stored)
+	return stored, err
 }
 
 func overridesPath(policy string) (string, error) {
