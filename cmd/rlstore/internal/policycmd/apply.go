@@ -114,12 +114,16 @@ func carryOut(ctx context.Context, a *cli.App, c *client.Client, p *plan, edit *
 // confirmPlan is like confirmEdits, but also asks before deleting policies or replacing temporary overrides.
 func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan) error {
 	question, mayUndo := p.warn(a.Stderr)
+	for i, d := range p.docs {
+		noteRemovals(a.Stderr, d.Policy.Name, p.overrides[i])
+	}
 	if len(p.doomed) > 0 {
 		question = strings.TrimSpace(question + "\n" + pruneWarning(p.doomed))
 	}
 	if question == "" && !(mayUndo && a.CanAsk()) {
-		return nil
+		return confirmLosses(a, confirmation, p.losses()...)
 	}
+	printWarnings(a.Stderr, p.losses()) // one question is enough
 	return a.Confirm(confirmation, cmp.Or(question, "To see what would change, run 'rlstore policy diff'."))
 }
 

@@ -88,6 +88,7 @@ func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
 	if resetWarning, _ := p.warn(a.Stderr); resetWarning != "" {
 		fmt.Fprintln(a.Stderr, resetWarning)
 	}
+	printWarnings(a.Stderr, p.losses())
 	err = a.Print(result, func(w io.Writer) {
 		for _, d := range result.Policies {
 			writeDiff(w, d)

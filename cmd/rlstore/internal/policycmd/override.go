@@ -2,6 +2,7 @@ package policycmd
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 func newOverrideList(a *cli.App) *cobra.Command {
@@ -30,6 +32,7 @@ func newOverrideList(a *cli.App) *cobra.Command {
 			}
 			if plan != "" {
 				all = withPlan(all, plan)
+				warnAboutUnknownPlan(ctx, a, c, name, plan)
 			}
 			overrides, bans := splitBans(all)
 			answer := map[string]any{"policy": name, "overrides": overrides, "bans": bans}
@@ -38,6 +41,13 @@ func newOverrideList(a *cli.App) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&plan, "plan", "", "list only the keys of this `plan`")
 	return cmd
+}
+
+func warnAboutUnknownPlan(ctx context.Context, a *cli.App, c *client.Client, name, plan string) {
+	p, err := c.Policy(ctx, name)
+	if problem := policy.CheckOverrideFits(&p, &api.Override{Plan: plan}); err == nil && problem != nil {
+		fmt.Fprintln(a.Stderr, "warning:", problem.Detail)
+	}
 }
 
 // withPlan returns the overrides that have a plan in any layer, and the bans that cover them.

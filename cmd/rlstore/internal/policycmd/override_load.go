@@ -36,7 +36,8 @@ type overrideLoad struct {
 
 func (l *overrideLoad) run(ctx context.Context) error {
 	l.reported = time.Now()
-	if len(l.list) <= maxSinglePuts {
+	hasMerge := slices.ContainsFunc(l.list, func(o api.Override) bool { return o.Merge }) // a batch can't have one
+	if len(l.list) <= maxSinglePuts || hasMerge {
 		return l.putEach(ctx)
 	}
 	err := l.putBatches(ctx)

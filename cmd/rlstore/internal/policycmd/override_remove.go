@@ -20,6 +20,7 @@ import (
 
 type overrideRemoveOptions struct {
 	cli.EditOptions
+	confirmation          cli.Confirmation
 	network, action, file string
 
 	// From the arguments.
@@ -56,6 +57,7 @@ With -f, it lifts the ban of each network in a block list.`,
 		}),
 	}
 	o.Register(cmd)
+	o.confirmation.Register(cmd)
 	cmd.Flags().StringVar(&o.network, "network", "", "the override's `network`, instead of KEY")
 	cmd.Flags().StringVar(&o.action, "action", "", "with the `action` ban, lift the ban and keep the override")
 	cmd.Flags().StringVarP(&o.file, "file", "f", "", "with --action ban: a `file` with networks; - is standard input")
@@ -92,6 +94,9 @@ func (o *overrideRemoveOptions) remove(ctx context.Context, a *cli.App, c *clien
 	if o.network != "" {
 		remove = c.DeleteNetworkOverride
 	}
+	if err := o.confirmRemoval(ctx, a, c); err != nil {
+		return err
+	}
 	if err := remove(ctx, o.policy, o.target(), o.Options()...); err != nil {
 		return err
 	}
@@ -103,6 +108,17 @@ func (o *overrideRemoveOptions) remove(ctx context.Context, a *cli.App, c *clien
 		}
 		o.writeRemainingBans(w, x.Bans)
 	})
+}
+
+// confirmRemoval says what the key is about to lose, because the history doesn't keep an override's limits.
+func (o *overrideRemoveOptions) confirmRemoval(ctx context.Context, a *cli.App, c *client.Client) error {
+	x, _ := c.Explain(ctx, o.policy, o.target(), 1) // the removal itself will say what is wrong
+	if x.Override == nil || x.Override.ID() != o.id {
+		return nil
+	}
+	fmt.Fprintln(a.Stderr, "note: this removes", describe.Layer(x.Override))
+	p, _ := c.Policy(ctx, o.policy)
+	return confirmLosses(a, &o.confirmation, droppedWarning(&p, []overrideChange{{id: o.id, old: x.Override}}))
 }
 
 func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *client.Client) error {
@@ -120,6 +136,9 @@ func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *clie
 	}
 	if i >= 0 && before.Bans[i].FromFile {
 		fmt.Fprintln(a.Stderr, "warning: this ban came from a policy file; remove it there, or the next 'rlstore policy apply' sets it again")
+	}
+	if hadNone && a.WantsJSON() {
+		fmt.Fprintf(a.Stderr, "warning: there is no ban of %s in policy %s\n", o.id, o.policy)
 	}
 	return a.Print(map[string]any{"policy": o.policy, "lifted": o.target()}, func(w io.Writer) {
 		if hadNone {
@@ -146,8 +165,12 @@ func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *cli
 		policyfiles.PrintErrors(a, o.file, errs)
 		return errFileHasErrors
 	}
+	networks, narrow := widenToCallers(networks)
+	if narrow != nil {
+		fmt.Fprintln(a.Stderr, widenedNote(narrow))
+	}
 	var bans []api.OverrideID
-	for _, network := range networks {
+	for _, network := range slices.Concat(networks, narrow) { // earlier versions banned the narrow ones
 		bans = append(bans, api.OverrideID{Network: network, Action: api.ActionBan})
 	}
 	done, lifted := 0, 0
@@ -158,8 +181,12 @@ func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *cli
 		}
 		done, lifted = done+len(edit.Delete), lifted+res.Deleted
 	}
+	if lifted == 0 {
+		fmt.Fprintln(a.Stderr, "warning: nothing was changed, because no network of the list has a ban of its own")
+	}
+	total := max(lifted, len(networks))
 	return a.Print(map[string]any{"policy": o.policy, "deleted": lifted}, func(w io.Writer) {
-		fmt.Fprintf(w, "lifted the bans of %d of %d networks in policy %s\n", lifted, len(bans), o.policy)
+		fmt.Fprintf(w, "lifted the bans of %d of %d networks in policy %s\n", lifted, total, o.policy)
 	})
 }
 

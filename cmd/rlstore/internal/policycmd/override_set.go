@@ -26,12 +26,15 @@ import (
 
 type overrideSetOptions struct {
 	cli.EditOptions
+	confirmation cli.Confirmation
+
 	file    string
 	network string
 	limits  []string
 	action  string
 	ttl     string
 	until   string
+	merge   bool
 
 	plan, startsOn, then string
 
@@ -45,6 +48,9 @@ func newOverrideSet(a *cli.App) *cobra.Command {
 		Short: "Give keys or a network a plan or their own limits, or allow, deny or ban them",
 		Long: `Give a key its own limits, which replace all of the policy's limits. A limit looks like this:
 --limit name=burst,rate=100,per=1s,burst=200
+
+With --merge, only the named fields of the named limits change, and the key keeps all else that it
+has now, such as its plan's overage. Add --ttl, or the key leaves its plan for good.
 
 --plan gives it one of the policy's plans instead. Without --starts-on, the key keeps its
 billing day. After an override with --ttl or --until, a key returns to its plan, or moves to that
@@ -63,8 +69,12 @@ longest pattern. A ban wins over all of them.
 
 With -f, the overrides come from a YAML file with the fields key or network, limits or action
 or plan, starts_on, reason, ttl or until, and then. Separate several overrides with "---".
-With -f and --action, the file has an address or a network on each line, and comments after # or ;.`,
-		Example: `  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
+With -f and --action, the file is a block list: an address or a network on each line, also in a
+column of a table or in JSON Lines, and comments after # or ;. It bans an IPv6 address's whole /64.
+
+On a terminal, the command asks before it drops a billed limit or shuts out exempt callers.`,
+		Example: `  rlstore policy override set api acme --merge --limit name=burst,rate=500 --ttl 7d
+  rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
   rlstore policy override set api acme --plan pro --until renewal --then free
   rlstore policy override set api acme --action ban --ttl 30d
@@ -76,6 +86,8 @@ With -f and --action, the file has an address or a network on each line, and com
 		RunE:        func(cmd *cobra.Command, args []string) error { return runOverrideSet(cmd, a, &o, args) },
 	}
 	o.Register(cmd)
+	o.confirmation.Register(cmd)
+	cmd.Flags().BoolVar(&o.merge, "merge", false, "change only the fields that --limit names, and keep all else")
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
 	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow, deny or ban")
 	cmd.Flags().StringVar(&o.plan, "plan", "", "a `plan` of the policy, instead of --limit")
@@ -97,6 +109,9 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 	}
 	if o.plan != "" || o.startsOn != "" || o.then != "" {
 		return nil, cli.Usagef("-f can't be combined with --plan, --starts-on or --then; put them in the file")
+	}
+	if o.merge {
+		return nil, cli.Usagef("-f can't be combined with --merge; give the overrides in the file merge: true")
 	}
 	namesTarget := len(args) > 1 || o.network != ""
 	if namesTarget || len(o.limits) > 0 || o.isTemporary() && o.action == "" {
@@ -133,6 +148,12 @@ func (o *overrideSetOptions) fromNetworks(a *cli.App, text []byte, parser policy
 		}
 		policyfiles.PrintErrors(a, o.file, errs)
 		return nil, errFileHasErrors
+	}
+	if o.action != api.ActionAllow { // exempting an address's neighbors needs a decision
+		var narrow []string
+		if networks, narrow = widenToCallers(networks); narrow != nil {
+			fmt.Fprintln(a.Stderr, widenedNote(narrow))
+		}
 	}
 	o.network = networks[0]
 	list, err := o.fromFlags(nil, parser)
@@ -175,6 +196,9 @@ func (o *overrideSetOptions) fromFlags(args []string, parser policydoc.Overrides
 	}
 	if len(limits) > 0 {
 		doc["limits"] = limits
+	}
+	if o.merge {
+		doc["merge"] = true
 	}
 	if o.then != "" {
 		doc["then"] = map[string]string{"plan": o.then}
@@ -259,14 +283,25 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	}
 	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: list}
 	changes := lookUpChanges(cmd.Context(), c, args[0], list)
-	loadErr := load.run(cmd.Context())             // the overrides stored before it are still printed
 	current, _ := c.Policy(cmd.Context(), args[0]) // the warnings that need its limits can be left out
 	current.Name = args[0]
+	neighbors := lookUpNeighbors(cmd.Context(), c, args[0], list, changes)
+	exemptions := exemptionWarning(args[0], list, neighbors)
+	err = confirmLosses(a, &o.confirmation, droppedWarning(&current, changes), exemptions)
+	if err != nil {
+		return err
+	}
+	loadErr := load.run(cmd.Context()) // the overrides stored before it are still printed
 	changes = changes[:load.done]
 	for i := range load.stored {
 		changes[i].stored = &load.stored[i]
 	}
-	lookUpNeighbors(cmd.Context(), c, args[0], changes)
+	if len(changes) > maxSinglePuts || slices.ContainsFunc(changes, overrideChange.deniesMany) {
+		noteNeighbors(changes, afterWrites(neighbors, list[:load.done]))
+	}
+	if len(load.stored) > 0 && o.Author != "" && load.stored[0].Author != o.Author {
+		fmt.Fprintln(a.Stderr, "note: --author has no effect, because the history names the access token")
+	}
 	warnAboutZeroRates(a.Stderr, o.zeroed)
 	warnAboutOverrides(a.Stderr, &current, changes)
 	load.warnAboutBatches()
@@ -286,6 +321,7 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []
 		}
 		x, err := c.Explain(ctx, policy, cmp.Or(o.Key, o.Network), 1)
 		lookUp, changes[i].ban, changes[i].day = err == nil, x.Ban, billingDay(cmp.Or(x.LimitsFrom, x.Override))
+		changes[i].applies = x.Override
 		if x.Override != nil && x.Override.ID() == o.ID() {
 			changes[i].old = x.Override
 		}
@@ -293,13 +329,24 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []
 	return changes
 }
 
-// lookUpNeighbors calls [noteNeighbors]. A policy may have millions of overrides, so it reads them only if lookUpChanges
-// can't tell enough.
-func lookUpNeighbors(ctx context.Context, c *client.Client, policy string, changes []overrideChange) {
-	if len(changes) <= maxSinglePuts && !slices.ContainsFunc(changes, overrideChange.deniesMany) {
-		return
+// lookUpNeighbors returns the stored overrides and bans, and tells changes which of them they replace. A policy may
+// have millions, so it returns nil if lookUpChanges can tell enough.
+func lookUpNeighbors(ctx context.Context, c *client.Client, policy string, list []api.Override,
+	changes []overrideChange) []api.Override {
+	if len(list) <= maxSinglePuts && !slices.ContainsFunc(list, shutsOutMany) {
+		return nil
 	}
-	if stored, err := overridesAndBans(ctx, c, policy); err == nil {
-		noteNeighbors(changes, stored)
+	stored, _ := overridesAndBans(ctx, c, policy) // it is only for warnings
+	index := byID(stored)
+	for i := range changes {
+		changes[i].applies = cmp.Or(changes[i].applies, index[changes[i].id])
 	}
+	return stored
+}
+
+// afterWrites returns the overrides and bans of a policy after some have been written.
+func afterWrites(stored, written []api.Override) []api.Override {
+	index := byID(written)
+	isReplaced := func(o api.Override) bool { return index[o.ID()] != nil }
+	return append(slices.DeleteFunc(slices.Clone(stored), isReplaced), written...)
 }

@@ -37,6 +37,7 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 			continue
 		}
 		warnAboutLostLayers(&all, c)
+		warnAboutSharedPlan(&all, c)
 		warnAboutBillingDay(&all, c)
 		warnAboutNeighbors(&all, p.Name, c)
 		if len(p.Limits) > 0 && len(c.new.Limits) > 0 {
@@ -116,6 +117,15 @@ func warnAboutLostLayers(w io.Writer, c overrideChange) {
 	}
 }
 
+// warnAboutSharedPlan warns if a merge takes a key out of the plan that it has from a pattern or a network.
+func warnAboutSharedPlan(w io.Writer, c overrideChange) {
+	hasSharedPlan := c.old == nil && c.applies != nil && c.applies.Plan != ""
+	if hasSharedPlan && c.new.Merge && !c.new.IsTemporary() {
+		fmt.Fprintf(w, "warning: %s leaves the plan %s of %s; with a ttl, it would return to it\n",
+			c.id, c.applies.Plan, c.applies.ID())
+	}
+}
+
 func warnAboutReplaced(w io.Writer, lost *api.Override) {
 	if isBan(lost) && lost.FromFile {
 		fmt.Fprintf(w, "warning: this replaces a policy file's ban of %s, so removing it from the file now lifts nothing; "+
@@ -164,8 +174,7 @@ func (c overrideChange) keepsLongerBan() bool {
 
 // deniesMany reports whether a change denies a pattern or a network.
 func (c overrideChange) deniesMany() bool {
-	_, isPattern := api.CutPattern(c.id.Key)
-	return c.new != nil && c.new.Action == api.ActionDeny && (isPattern || c.id.Network != "")
+	return c.new != nil && !isBan(c.new) && shutsOutMany(*c.new)
 }
 
 // noteNeighbors sets the fields ban and served of changes. stored has the overrides and bans that stay.

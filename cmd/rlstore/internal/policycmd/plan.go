@@ -23,7 +23,8 @@ type plan struct {
 	overrides [][]overrideChange
 	stored    [][]api.Override // with the bans; nil if the file has no list of overrides
 
-	doomed []api.Policy // --prune deletes them
+	doomed           []api.Policy // --prune deletes them
+	unusedNamespaces []string     // of --prune
 }
 
 // overrideChange is an override or a ban that is created (old is nil), removed (new is nil) or replaced.
@@ -32,10 +33,11 @@ type overrideChange struct {
 	old, new *api.Override
 
 	// These are only for warnings, and may be unknown.
-	stored *api.Override // the response to a single write
-	day    int64         // on which the key's months have started so far; 0 for the policy's day
-	ban    *api.Override // that covers new
-	served []string      // the overrides that undercut new, if it is a deny
+	applies *api.Override // to its keys so far; it may be that of a wider pattern or network
+	stored  *api.Override // the response to a single write
+	day     int64         // on which the key's months have started so far; 0 for the policy's day
+	ban     *api.Override // that covers new
+	served  []string      // the overrides that undercut new, if it is a deny
 }
 
 // newPlan compares docs with the cluster. It reads a policy before its overrides, so if they change in between, the
@@ -60,6 +62,7 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 		if err != nil {
 			return nil, err
 		}
+		p.unusedNamespaces = prune.unusedNamespaces(list.Policies, docs)
 		for _, stray := range notInFiles(list.Policies, docs) {
 			if prune.covers(stray.Name) {
 				p.doomed = append(p.doomed, stray)
@@ -136,7 +139,42 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 		mayUndo = warnAboutTemporary(w, d.Policy.Name, p.overrides[i]) || mayUndo
 		noteWhatStays(w, &d, p.stored[i])
 	}
+	for _, ns := range p.unusedNamespaces {
+		fmt.Fprintf(w, "note: namespace %s has no policies, so there is nothing to prune in it\n", ns)
+	}
 	return mustConfirm, mayUndo
+}
+
+// losses returns the warnings for [confirmLosses].
+func (p *plan) losses() (warnings []string) {
+	for i, d := range p.docs {
+		if p.before[i].Revision != 0 {
+			warnings = append(warnings, droppedByEdit(&p.before[i], &d.Policy))
+			warnings = append(warnings, droppedWarning(&d.Policy, p.overrides[i]))
+		}
+		var written []api.Override
+		for _, c := range p.overrides[i] {
+			if c.new != nil {
+				written = append(written, *c.new)
+			}
+		}
+		remaining := slices.Concat(d.Overrides, leftAlone(p.stored[i], d.Overrides))
+		warnings = append(warnings, exemptionWarning(d.Policy.Name, written, remaining))
+	}
+	return slices.DeleteFunc(warnings, func(w string) bool { return w == "" })
+}
+
+// noteRemovals names the overrides and bans that changes remove. The history only counts them.
+func noteRemovals(w io.Writer, policy string, changes []overrideChange) {
+	var removed []string
+	for _, c := range changes {
+		if c.new == nil {
+			removed = append(removed, subjectOf(c.id))
+		}
+	}
+	if removed != nil {
+		fmt.Fprintf(w, "note: policy %s: this removes what the file doesn't list: %s\n", policy, someNames(removed))
+	}
 }
 
 // warnAboutTemporary warns if changes replace temporary overrides, and reports whether they do. A temporary ban stays beneath the

@@ -2,6 +2,7 @@ package policycmd
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -62,6 +63,18 @@ func (o *pruneOptions) checkSkipped(skipped []policyfiles.Skip) error {
 func (o *pruneOptions) covers(name string) bool {
 	namespace, _, ok := strings.Cut(name, "/")
 	return o.all || ok && slices.Contains(o.namespaces, namespace)
+}
+
+// unusedNamespaces returns those in which neither the cluster nor the files have a policy. They may be misspelled.
+func (o *pruneOptions) unusedNamespaces(policies []api.Policy, docs []policydoc.Doc) []string {
+	used := map[string]bool{}
+	for _, p := range policies {
+		used[path.Dir(p.Name)] = true
+	}
+	for _, d := range docs {
+		used[path.Dir(d.Policy.Name)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(o.namespaces), func(ns string) bool { return used[ns] })
 }
 
 // notInFiles returns the policies that docs don't have.

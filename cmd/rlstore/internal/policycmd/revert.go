@@ -71,6 +71,9 @@ func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmati
 	for _, r := range history.Revisions {
 		found = found || r.Revision == revision
 		if found && r.Document != nil { // an override change has no document, so use the previous one
+			if err := confirmLosses(a, confirmation, droppedByEdit(&current, r.Document)); err != nil {
+				return err
+			}
 			return confirmEdits(a, confirmation, []api.Policy{current}, []policydoc.Doc{{Policy: *r.Document}})
 		}
 	}
