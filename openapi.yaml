@@ -2165,6 +2165,8 @@ components:
         age_ms: {type: integer, description: "of last"}
         problem: {type: string, description: "why the last attempt has failed, or that two intervals have passed without a backup"}
         of_other_cluster: {$ref: "#/components/schemas/Backup"}
+        of_other_clusters: {type: array, items: {$ref: "#/components/schemas/Backup"}, description: "set together with of_other_cluster: the newest backup of each other cluster, the newest first; at most 20"}
+        awaits_restore: {type: boolean, description: "takes with an unknown policy or access token get 503, until a restore or the first policy"}
         restore_needs_force: {type: boolean, description: "this cluster has policies or buckets, which restoring of_other_cluster would replace"}
     Repair:
       description: "What auto-repair does about a member that no other node hears from"
@@ -2197,6 +2199,8 @@ components:
           type: object
           additionalProperties: {type: string, enum: [revoked, expired, name_in_use]}
         revoked_tokens: {type: array, items: {type: string}, description: "access tokens that the restore has removed: an earlier restore had added them, and the snapshot lists them as revoked"}
+        previous_backup: {type: string, description: "the backup that the node has saved before a forced restore"}
+        backup_error: {type: string, description: "why it could not save that backup"}
         skipped_settings: {type: array, items: {$ref: "#/components/schemas/SkippedSetting"}, description: "settings that differ after a restore from those of the cluster that saved the snapshot"}
     SkippedSetting:
       description: "A setting that a restore has left as it was. For webhook-url, the values are only set or off"

@@ -85,6 +85,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	c.dir.Policies.OnOff = c.watchUnenforced
 	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
 	c.senders.Format, c.senders.Freezes = c.dir.Format, &c.freezes
+	c.senders.ProbePolicy = c.dir.Policies.AnyName
 	if c.maxInFlight != nil {
 		c.senders.MaxInFlight = *c.maxInFlight
 	} else {

@@ -38,6 +38,7 @@ type batch struct {
 	cancel  context.CancelFunc // stops the worker's retries
 
 	shard          uint32 // where its next attempt goes; only its worker uses it
+	probedPolicy   string // see [Senders.ProbePolicy]
 	state          batchState
 	stalled        bool // an attempt has failed or all callers have left, so the next batch doesn't wait
 	slow           bool // the next batch has waited long enough for this one
@@ -108,6 +109,9 @@ func (b *batch) encode(session wire.Session) {
 		for _, item := range p.items {
 			out.Add(&item.Request)
 		}
+	}
+	if b.probedPolicy != "" {
+		out.AddPolicy(b.probedPolicy)
 	}
 	b.session, b.ops, b.traces = session, out.N, tracesOf(b.parts)
 	b.body = wire.AppendBatch(make([]byte, 0, len(out.Ops)+64+32*len(out.Policies)), &out.Batch)

@@ -26,15 +26,33 @@ func ProbeOp(c Cluster, shard uint32) wire.Op {
 // probe returns an error if the shard doesn't answer. It bypasses the queue, because the batches there may be stuck for
 // reasons of their own.
 func (s *Sender) probe() error {
+	err := s.probeOnce()
+	if err == errMoved { // perhaps to a new cluster, which may not serve either
+		err = s.probeOnce()
+	}
+	if err == errMoved { // the shard is gone
+		return nil
+	}
+	return err
+}
+
+func (s *Sender) probeOnce() error {
 	item := &Item{Request: whole.Request{Op: ProbeOp(s.senders.Cluster, s.shard)}}
 	p := &part{call: &Call{Receive: func(*Item, whole.Response) {}}, items: []*Item{item}, ops: 1}
 	ctx, cancel := context.WithTimeout(s.senders.Tasks.Context(), backgroundTimeout)
 	defer cancel()
 	b := &batch{cancel: cancel}
+	if s.senders.ProbePolicy != nil {
+		b.probedPolicy = s.senders.ProbePolicy()
+	}
 	b.add(p, item.Size())
 	s.encode(b, wire.Session{})
-	if refusal, stopErr := s.send(ctx, b); item.answered || refusal != nil || errors.Is(stopErr, errMoved) {
+	refusal, stopErr := s.send(ctx, b)
+	if item.answered || refusal != nil {
 		return nil
+	}
+	if errors.Is(stopErr, errMoved) {
+		return errMoved
 	}
 	return cmp.Or(p.failure.LastErr, context.DeadlineExceeded)
 }

@@ -50,6 +50,10 @@ type Senders struct {
 	// Format returns the format of the cluster, or 0 if that is unknown.
 	Format func() uint8
 
+	// ProbePolicy, if set, returns a policy for probes to name, or "". A cluster that has lost its policies refuses such
+	// a probe as it refuses takes, so the outage goes on.
+	ProbePolicy func() string
+
 	// Freezes is the one that the breakers have.
 	Freezes *breaker.Freezes
 

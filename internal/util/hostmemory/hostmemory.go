@@ -19,16 +19,20 @@ func Limit(root fs.FS) (least int64) {
 		line, _, _ := strings.Cut(strings.TrimSpace(rest), "\n")
 		return strings.TrimSuffix(line, " kB")
 	}
-	ownCgroup := valueIn("proc/self/cgroup", "0::")
-	for _, f := range []struct {
+	type source struct {
 		file, prefix string
 		unit         int64
-	}{
+	}
+	sources := []source{
 		{"proc/meminfo", "MemTotal:", 1 << 10},
 		{"sys/fs/cgroup/memory.max", "", 1},
-		{path.Join("sys/fs/cgroup", ownCgroup, "memory.max"), "", 1},
 		{"sys/fs/cgroup/memory/memory.limit_in_bytes", "", 1},
-	} {
+	}
+	// The limit of a parent, such as a systemd slice, applies too.
+	for cgroup := path.Join("/", valueIn("proc/self/cgroup", "0::")); cgroup != "/"; cgroup = path.Dir(cgroup) {
+		sources = append(sources, source{path.Join("sys/fs/cgroup", cgroup, "memory.max"), "", 1})
+	}
+	for _, f := range sources {
 		// Accept only 50 bits, because cgroup v1 reports "no limit" as a huge number.
 		if n, err := strconv.ParseInt(valueIn(f.file, f.prefix), 10, 50); err == nil && n > 0 {
 			least = min(cmp.Or(least, n*f.unit), n*f.unit)

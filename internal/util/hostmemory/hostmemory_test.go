@@ -20,6 +20,7 @@ func TestTheSmallestMemoryLimitCounts(t *testing.T) {
 		{"sys/fs/cgroup/memory.max", "4096\n", 4096},
 		{"sys/fs/cgroup/system.slice/rlstore.service/memory.max", "2048\n", 4096},
 		{"proc/self/cgroup", "0::/system.slice/rlstore.service\n", 2048},
+		{"sys/fs/cgroup/system.slice/memory.max", "1024\n", 1024},
 	} {
 		root[added.file] = &fstest.MapFile{Data: []byte(added.text)}
 		testutil.Equal(t, "with "+added.file, Limit(root), added.want)

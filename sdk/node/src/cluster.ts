@@ -1,6 +1,6 @@
 import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
-import { isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
+import { awaitsRestore, isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
 import { Leaders, type Target } from "./leaders.js";
 import { Outage } from "./outage.js";
 import { performance, sleep } from "./timers.js";
@@ -118,6 +118,10 @@ export class Cluster {
           unknown ||= error.outcome === "unknown" && repeat !== "read-only";
           if (unknown) sendBy = Math.min(sendBy, start + idLifeMs);
           if (error.code === "too-many-requests") overQuota = error;
+          if (awaitsRestore(error)) {
+            this.outage.awaitRestore();
+            throw withOutcome(error, unknown);
+          }
           const hasOtherNode = isUnanswered(error) && failures < this.#endpoints.length;
           const pauseMs = hasOtherNode ? 0 : Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
           const timedOut = deadline - this.clock.now() - pauseMs < MIN_ATTEMPT_MS;

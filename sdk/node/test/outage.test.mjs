@@ -204,3 +204,15 @@ for (const [library, setUp] of Object.entries(fakeTimers)) {
     });
   }
 }
+
+test("a cluster that waits for a restore is an outage, although its nodes are ready", async (t) => {
+  const { relay, client } = await connect(t, { onUnavailable: "policy" });
+  await decided(client, "open", "k");
+  await decided(client, "brief", "k");
+  relay.mode = "empty";
+  const calls = relay.calls;
+  assert.equal((await client.take("brief", "k")).source, "open");
+  assert.equal(relay.calls, calls + 1);
+  await eventually(() => assert.rejects(client.take("brief", "k"), { code: "no-leader" }));
+  assert.equal((await client.take("open", "k")).source, "open");
+});

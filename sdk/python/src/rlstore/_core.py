@@ -22,7 +22,7 @@ from ._http import Exchange, Problem
 from ._leaders import Leaders
 from ._lookup import Lookups
 from ._nodes import Config, Node, Nodes, chance
-from ._outage import FRESH, PROBE_INTERVAL, Outage
+from ._outage import AWAITS_RESTORE, FRESH, PROBE_INTERVAL, Outage
 from ._pace import Pace
 from ._watch import Watch
 from ._wire import Json
@@ -323,6 +323,7 @@ class Lane:
         # An attempt with hardly any time left could only turn "not applied" into "unknown".
         late = call.deadline - now < pause + min(0.2, self._core.config.timeout / 10)
         is_futile = problem.code in UNAVAILABLE and self._core.outage.is_on and not tries_another_node
+        is_futile |= AWAITS_RESTORE in problem.detail
         if problem.code in UNAVAILABLE and call.deadline - now < FRESH:
             self._core.watch.probe_all()  # so that the next call needn't wait if this one times out
         may_repeat = problem.retryable and (call.repeatable or not call.unknown)
@@ -344,7 +345,10 @@ class Lane:
         if error.unavailable and timed_out:
             outage.timed_out(error)
             self._core.keep_probing()
-        may_pass = error.unavailable and (timed_out or outage.is_on)
+        awaits_restore = AWAITS_RESTORE in error.detail
+        if awaits_restore:
+            outage.await_restore()
+        may_pass = error.unavailable and (timed_out or outage.is_on or awaits_restore)
         result = call.fail_open(error) if call.fail_open and may_pass else None
         if result is not None:
             outage.passed(error)
