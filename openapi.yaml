@@ -2018,7 +2018,7 @@ components:
         limits:
           description: "a limit with rate 0 is the same as action deny, unless it inherits credits"
           type: array
-          items: {anyOf: [{$ref: "#/components/schemas/LimitDocument"}, {type: object, required: [rate], properties: {rate: {const: 0}}}]}
+          items: {anyOf: [{$ref: "#/components/schemas/LimitDocument"}, {type: object, required: [rate], properties: {rate: {const: 0}}}, {type: object, description: "with merge: a limit's name, and the fields that change"}]}
           minItems: 1
           maxItems: 16
         action: {type: string, enum: [allow, deny, ban], description: "a ban denies like deny, but stays above all overrides until its ttl ends or it is lifted"}
@@ -2033,6 +2033,8 @@ components:
         from_file: {type: boolean, description: "with plan or a ban: rlstore policy apply has set it, and may remove it"}
         then: {anyOf: [{$ref: "#/components/schemas/NextPlan"}, {$ref: "#/components/schemas/Override", description: "ignored, because it has a revision"}]}
         replaced: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "ignored"}
+        dropped: {type: array, items: {type: string}, description: "ignored"}
+        merge: {type: boolean, description: "only for PUT, with limits: change only the named fields of the named limits, and copy all else from what the key has now"}
     NextPlan:
       description: "With plan, and ttl or until: the plan that the key gets afterwards"
       type: object
@@ -2064,6 +2066,7 @@ components:
         from_file: {type: boolean, description: "with plan or a ban: rlstore policy apply has set it, and may remove it"}
         then: {$ref: "#/components/schemas/Override", description: "what the key returns to after this temporary override; it may be temporary, too"}
         replaced: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "only in the response to a write: the trials, actions, limits or longer ban that it has ended. A change of permanent plans is not listed"}
+        dropped: {type: array, items: {type: string}, description: "only in the response to a PUT: the limits with keep or credits that the key has lost, or whose overage it has lost"}
     OverrideID:
       description: "Identifies an override or a ban by its key or its network"
       type: object
