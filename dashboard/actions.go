@@ -32,9 +32,9 @@ func changeKey(req *pageRequest) (any, error) {
 	case "override", "plan":
 		replaced, err = saveOverride(req, name, key)
 	case "ban":
-		replaced, err = banKey(req, name, key)
+		action, replaced, err = banKey(req, name, key)
 	case "lift":
-		err = liftBan(req, name, key)
+		action, err = liftBan(req, name, key)
 	default:
 		err = api.NewProblem(api.InvalidRequest, "the form has no action; reload the page")
 	}

@@ -1,10 +1,13 @@
 package dashboard
 
 import (
+	"cmp"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/human"
@@ -12,19 +15,24 @@ import (
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
-// banKey bans a key. It returns the earlier ban, if that was a policy file's.
-func banKey(req *pageRequest, policy, key string) (replaced []api.Override, err error) {
+// banKey bans a key. It returns what the page should report, and the earlier ban if that was a policy file's.
+func banKey(req *pageRequest, policy, key string) (done string, replaced []api.Override, err error) {
 	ban := api.Override{Key: key, Action: api.ActionBan, Reason: req.FormValue("reason")}
 	if text := strings.TrimSpace(req.FormValue("duration")); text != "" {
 		d, err := human.Duration(text)
 		if err != nil || d <= 0 { // a ttl of 0 would never end
-			return nil, api.NewProblem(api.InvalidRequest,
+			return "", nil, api.NewProblem(api.InvalidRequest,
 				"%.40q is not a duration; use one such as 12h or 30d, or leave it empty to ban the key until you lift the ban", text)
 		}
 		ban.TTL = api.Duration(d)
 	}
 	stored, err := putOverride(req, policy, ban)
-	return stored.Replaced, err
+	kept := cmp.Or(stored.Then, &stored)                                                            // beneath a file's ban
+	isLonger := kept.ExpiresInMS == 0 || kept.ExpiresInMS > time.Duration(ban.TTL).Milliseconds()+1 // it is rounded up
+	if err == nil && ban.TTL != 0 && isLonger {
+		return "longer-ban", stored.Replaced, nil
+	}
+	return "ban", stored.Replaced, err
 }
 
 // MissedCallers returns the network that the visitor probably means, if the key is no caller's: an IPv6 address, or a
@@ -40,7 +48,7 @@ func (b *bucket) MissedCallers() string {
 
 // liftBan lifts the ban that the form names, so that a page that is out of date can't lift a wider one than it shows. Without a
 // name, that is the key's own.
-func liftBan(req *pageRequest, policy, key string) error {
+func liftBan(req *pageRequest, policy, key string) (done string, err error) {
 	query := url.Values{"action": {api.ActionBan}, "reason": {req.FormValue("reason")}}
 	switch network, pattern := req.FormValue("network"), req.FormValue("pattern"); {
 	case network != "":
@@ -50,9 +58,14 @@ func liftBan(req *pageRequest, policy, key string) error {
 	default:
 		query.Set("key", key)
 	}
+	id := api.OverrideID{Key: query.Get("key"), Network: query.Get("network"), Action: api.ActionBan}
+	x, err := explainKey(req, policy, cmp.Or(id.Key, id.Network))
+	if err == nil && !slices.ContainsFunc(x.Bans, func(ban api.Override) bool { return ban.ID() == id }) {
+		return "not-banned", nil
+	}
 	path, err := overridesPath(policy)
 	if err == nil {
 		_, err = req.send(http.MethodDelete, path+"?"+query.Encode(), nil)
 	}
-	return err
+	return "lift", err
 }
