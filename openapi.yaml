@@ -1313,6 +1313,7 @@ components:
         costs: {$ref: "#/components/schemas/Costs"}
         request_id: {$ref: "#/components/schemas/RequestID"}
         max_wait_ms: {type: integer, minimum: 0, maximum: 86400000, description: "also allow the take if its tokens will be available within this time"}
+        repeated_denials: {type: integer, minimum: 0, maximum: 4294967295, description: "how often the sender has denied this key by itself since its last take"}
         overdraw: {type: boolean, description: "charge the take even if it is denied"}
         also: {$ref: "#/components/schemas/Also"}
         priority: {$ref: "#/components/schemas/Priority"}
@@ -1408,7 +1409,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {type: string, enum: [strict, leased, soft]}
-        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1423,6 +1424,7 @@ components:
         receipt: {$ref: "#/components/schemas/Receipt"}
         headers: {type: object, additionalProperties: {type: string}, description: "only with X-Rlstore-Headers: the headers that middleware should send"}
         tightest: {$ref: "#/components/schemas/TightestLimit"}
+        remember_denial_ms: {type: integer, minimum: 1, description: "only in a denial of a policy with remember_denials: for how long a client may repeat it"}
         refills: {type: array, items: {$ref: "#/components/schemas/Refill"}, description: "only with a wait: the limits of the take's own budget that only time can refill"}
     Refill:
       description: "How fast a limit refills, so that a client can tell how long its backlog will take"
@@ -1494,7 +1496,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {type: string, enum: [strict, leased, soft]}
-        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1526,7 +1528,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {type: string, enum: [strict, leased, soft]}
-        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1617,7 +1619,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {type: string, enum: [strict, leased, soft]}
-        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1699,7 +1701,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {type: string, enum: [strict, leased, soft]}
-        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1723,7 +1725,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {type: string, enum: [strict, leased, soft]}
-        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1747,7 +1749,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {type: string, enum: [strict, leased, soft]}
-        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1809,7 +1811,7 @@ components:
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         mode: {type: string, enum: [strict, leased, soft]}
-        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override], description: "what made the decision"}
+        source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
         limits: {type: array, items: {$ref: "#/components/schemas/LimitState"}, description: "all limits, if there are several"}
         credits: {$ref: "#/components/schemas/CreditBalance"}
@@ -1957,6 +1959,7 @@ components:
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
         headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix]}, maxItems: 2, description: "additional response headers"}
         check: {$ref: "#/components/schemas/Check"}
+        remember_denials: {$ref: "#/components/schemas/Duration", description: "for how long a process may repeat a frequent denial by itself: 10ms to 10s"}
         block_for:
           description: "how long a key is denied after a denial; a list escalates"
           oneOf: [{$ref: "#/components/schemas/Duration"}, {$ref: "#/components/schemas/Blocks"}]
@@ -1991,6 +1994,7 @@ components:
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
         headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix]}, maxItems: 2, description: "additional response headers"}
         check: {$ref: "#/components/schemas/Check"}
+        remember_denials: {$ref: "#/components/schemas/Duration"}
         block_for: {$ref: "#/components/schemas/Blocks"}
         pool: {$ref: "#/components/schemas/Pool"}
         max_keys: {$ref: "#/components/schemas/MaxKeys"}

@@ -40,6 +40,9 @@ type Policy struct {
 	// a day of a block's end uses the next one.
 	BlockFor []Duration `json:"block_for,omitempty"`
 
+	// RememberDenials lets a process repeat a frequent denial by itself, for at most this long. 0 means never.
+	RememberDenials Duration `json:"remember_denials,omitempty"`
+
 	// Plans are named variants of Limits, for [Override.Plan]. Each limit has only its name and what differs: Rate,
 	// Burst or Max.
 	Plans map[string][]Limit `json:"plans,omitempty"`

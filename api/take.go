@@ -13,6 +13,9 @@ type TakeRequest struct {
 	Overdraw  bool             `json:"overdraw,omitempty"` // charge the take even if it is denied
 	Also      []Budget         `json:"also,omitempty"`     // further budgets; all are charged, or none
 	Priority  bool             `json:"priority,omitempty"` // it may use [Limit.Headroom]
+
+	// RepeatedDenials reports how often the sender has denied this key by itself; see [Decision.RememberDenialMS].
+	RepeatedDenials int64 `json:"repeated_denials,omitempty"`
 }
 
 // Budget names a further policy and key that a request must fit. All keys of a request need the same [Tag].
@@ -112,6 +115,8 @@ const (
 
 	SourceOverride = "override" // an override with an action
 
+	SourceRemembered = "remembered" // a process has repeated the store's denial; see [Policy.RememberDenials]
+
 	SourceOverflow = "overflow" // the store, using a shared bucket because it had no room for a new one
 )
 
@@ -164,6 +169,9 @@ type Decision struct {
 	// Receipt says what the take has charged and recorded, for [RefundRequest]. Only policies with keep or credits have
 	// receipts.
 	Receipt string `json:"receipt,omitempty"`
+
+	// RememberDenialMS is for how long at most a client may repeat this denial; see [Policy.RememberDenials].
+	RememberDenialMS int64 `json:"remember_denial_ms,omitempty"`
 
 	// Refills lets a client with a backlog tell how long that will take. Only a take with a wait has them.
 	Refills []Refill `json:"refills,omitempty"`

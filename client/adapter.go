@@ -30,7 +30,7 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 			RetryAfter: wire.SpanOf(r.RetryAfter), ResetAfter: wire.SpanOf(r.ResetAfter),
 			Window: r.Window, Wait: r.Wait, Err: r.Err, Receipt: receipt,
 			Credits: r.HasCredits && !api.IsStandIn(r.LimitName),
-			Overage: r.Overage, Unenforced: r.Unenforced,
+			Overage: r.Overage, Unenforced: r.Unenforced, RememberFor: r.rememberFor,
 		}
 		for _, l := range r.Limits {
 			if r.Allowed && r.Overage && !l.Overage && !l.Shadow {

@@ -17,6 +17,7 @@ type storeCall struct {
 	batcher.Call
 	client    *Client
 	start     time.Time           // the client's timeout counts from here
+	sent      time.Time           // no later than the request; it doesn't change while senders have the call
 	results   []BatchResult       // by Item.Index
 	encodable []encodableResponse // like results; only for a door
 	operation string              // for the tracer
@@ -75,6 +76,7 @@ func (call *storeCall) run(ctx context.Context) {
 	if call.fitToFormat(ctx); len(call.Items) == 0 {
 		return
 	}
+	call.sent = call.start
 	call.client.senders.Start(&call.Call, call.start)
 	call.wait(ctx)
 	if call.abandoned != nil {
@@ -167,6 +169,7 @@ func (call *storeCall) receive(item *batcher.Item, resp whole.Response) {
 			c.learn(item.BudgetAt(i).Policy, &op, &resp[i])
 		}
 	}
+	call.rememberDenial(item, resp)
 	call.setResponse(item, resp)
 }
 

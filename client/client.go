@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/util/background"
 )
 
@@ -25,6 +26,7 @@ type Client struct {
 	dir       *directory.Directory
 	senders   *batcher.Senders
 	memory    *membucket.Table // leases, soft buckets and local buckets
+	repeater  steps.Repeater
 	actions   recentActions
 	freezes   breaker.Freezes
 	lines     *line.Lines[Decision]
@@ -68,6 +70,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	} else {
 		outageClock = c.clock.Now
 	}
+	c.repeater.Clock = c.clock
 	if c.logger == nil {
 		c.logger = slog.New(slog.DiscardHandler)
 	}

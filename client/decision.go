@@ -35,6 +35,7 @@ type State struct {
 	// Source says what made the decision: the store ("store", or "overflow" for a shared overflow bucket), this
 	// client ("lease" or "soft"), or the failure rule ("open" or "local") if the store did not respond. "off" means
 	// that the policy is not enforced, and "override" that an override allows or denies all takes of the key.
+	// "remembered" is a denial of the store that this client repeats; see [api.Policy.RememberDenials].
 	Source string
 	// PolicyRevision is the revision of the policy that was applied.
 	PolicyRevision uint64
@@ -92,10 +93,11 @@ type Decision struct {
 	Receipt string
 
 	// For Refund.
-	reserved bool
-	inline   string // JSON of inline limits
-	costs    wire.Costs
-	lapsed   [wire.MaxBudgets]bool // the budgets that get nothing; see After
+	reserved    bool
+	inline      string // JSON of inline limits
+	costs       wire.Costs
+	rememberFor time.Duration         // for the adapter
+	lapsed      [wire.MaxBudgets]bool // the budgets that get nothing; see After
 }
 
 // BatchResult is the result of one request of a batch. If Err is not nil, ignore the Decision.

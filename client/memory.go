@@ -35,6 +35,9 @@ func (call *storeCall) decideFromMemory() []steps.Wait {
 	left := 0
 	for i := range items {
 		item := &items[i]
+		if !call.Atomic && call.repeatDenial(item) {
+			continue
+		}
 		// This comes before the check, which takes longer than a take from memory.
 		if mayUseMemory(item) && memory.BeforeStore(item.Index, &item.Op, buffer.namesOf(item), &mem) {
 			call.setFromBucket(item, &mem)

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"time"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
@@ -56,7 +58,7 @@ func (d *Decision) setFromResponse(item *batcher.Item, resp whole.Response, summ
 	d.Cost, d.inline, d.costs = item.Cost, item.Inline, item.Costs
 	d.Duplicate, d.Receipt = own.Duplicate, resp.Receipt()
 	d.Wait, d.Shadowed, d.ShadowedBy = wire.FromMicros(summary.WaitUS), summary.Shadowed, summary.ShadowedBy
-	d.Allowed = isAllowed(own, item.Kind)
+	d.Allowed, d.rememberFor = isAllowed(own, item.Kind), time.Duration(own.RememberMS)*time.Millisecond
 	if len(resp) == 1 {
 		d.State.fill(item.BudgetAt(0), own, item.Kind)
 		return

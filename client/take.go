@@ -53,7 +53,12 @@ func (c *Client) finishTake(ctx context.Context, item *batcher.Item, mem *membuc
 	if mem.Verdict == membucket.Pending {
 		waits = []steps.Wait{{Decision: *mem}}
 	}
-	res, err := c.finishSingle(ctx, c.newSingleCall(item), waits)
+	call := c.newSingleCall(item)
+	if call.repeatDenial(&call.Items[0]) {
+		defer c.freeCall(call)
+		return call.results[0].Decision, nil
+	}
+	res, err := c.finishSingle(ctx, call, waits)
 	return res.Decision, err
 }
 

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/json"
+	"math"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -131,10 +132,15 @@ type takeBody struct {
 	costBody
 	MaxWaitMS int64 `json:"max_wait_ms"`
 	Overdraw  bool  `json:"overdraw"`
+
+	RepeatedDenials int64 `json:"repeated_denials"`
 }
 
 func (b *takeBody) fill(op *whole.Request) error {
-	op.MaxWaitMS, op.Overdraw = b.MaxWaitMS, b.Overdraw
+	if b.RepeatedDenials < 0 || b.RepeatedDenials > math.MaxUint32 {
+		return api.NewProblem(api.InvalidRequest, "repeated_denials must be 0 to %d", math.MaxUint32)
+	}
+	op.MaxWaitMS, op.Overdraw, op.RepeatedDenials = b.MaxWaitMS, b.Overdraw, uint32(b.RepeatedDenials)
 	return b.costBody.fill(op)
 }
 

@@ -155,7 +155,7 @@ func (h *Handler) decidedState(res budgetResult) api.State {
 	s := res.state(false)
 	s.Source = res.set.SourceName()
 	rule := res.set
-	if s.Source == api.SourceOverride && h.edge == nil { // the set of an action is always closed
+	if res.set.IsFromAction() && h.edge == nil { // the set of an action is always closed
 		if set, ok := h.Catalog.CatalogView().LimitSet(rule.Policy); ok {
 			rule = &set.LimitSet
 		}
@@ -171,6 +171,9 @@ func (h *Handler) decision(r *request, res *result) api.Decision {
 		Allowed: res.Allowed(res.set), State: res.describe(h.decidedState), Duplicate: res.Duplicate,
 		WaitMS: ceilDiv(res.summary.WaitUS, 1e3), Shadowed: res.summary.Shadowed, ShadowedBy: res.summary.ShadowedBy,
 		Receipt: res.budgets.Receipt(),
+	}
+	if res.op.Kind == wire.Take {
+		d.RememberDenialMS = int64(res.RememberMS)
 	}
 	if d.WaitMS > 0 {
 		own := res.budget(0)

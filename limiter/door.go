@@ -82,10 +82,13 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 		return l.stalePeek(ctx, b, opts)
 	}
 	l.lanes.noteCaller(b.CallerID)
-	if reply, err = l.planAndSend(ctx, b, opts); err != nil && opts.Hints {
-		err = l.attachPolicies(b, opts.forbidden, err)
+	switch reply, err = l.planAndSend(ctx, b, opts); {
+	case err == nil:
+		return l.withRemembering(b, reply), nil
+	case opts.Hints:
+		return nil, l.attachPolicies(b, opts.forbidden, err)
 	}
-	return reply, err
+	return nil, err
 }
 
 // asProblem logs the result of recover and returns its problem, or nil if there was no panic.

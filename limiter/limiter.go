@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/quota"
@@ -52,10 +53,11 @@ type Limiter struct {
 	load     loadMonitor
 
 	// For decisions without a shard.
-	memory  *membucket.Table // leases and buckets for callers without a session; the Go client has its own
-	hot     hotKeys
-	senders *batcher.Senders // for lease requests and syncs; they also own the breakers
-	tasks   *background.Group
+	memory   *membucket.Table // leases and buckets for callers without a session; the Go client has its own
+	hot      hotKeys
+	repeater steps.Repeater
+	senders  *batcher.Senders // for lease requests and syncs; they also own the breakers
+	tasks    *background.Group
 
 	handOverOnPeers func(context.Context, []Key) // can be nil
 	checkDataLoss   func() error                 // can be nil
@@ -73,6 +75,7 @@ func New(c Config) *Limiter {
 		metrics: newMetrics(c.Registerer), recorder: c.Recorder, handOverOnPeers: c.HandOverOnPeers,
 		checkDataLoss: c.CheckDataLoss,
 	}
+	l.repeater.Clock = l.clock
 	l.inFlight = cmp.Or(c.Memory, quota.NewBudget(quota.TotalBytes))
 	l.lanes.size = int64(runtime.GOMAXPROCS(0)) * turnsPerCPU
 	l.load.leastCommitTime = c.LeastCommitTime
@@ -177,5 +180,6 @@ func (l *Limiter) tryPlan(ctx context.Context, b *wire.Batch, opts Options) ([]b
 	if b.Atomic {
 		l.noteAtomic(pl)
 	}
+	l.rememberDenials(pl, reply)
 	return pl.attachPolicyLimits(reply), nil
 }

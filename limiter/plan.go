@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -25,7 +26,7 @@ type plan struct {
 	overridden []*policy.Set // the sets that an override replaces for at least one budget
 
 	hasMoved   map[int]bool           // by index in sets; see [Catalog.HasMoved]. Usually nil, like delegated
-	delegated  map[int]whole.Response // by request: what another plan has answered; see delegate.go
+	delegated  map[int]whole.Response // by request: the answer of another plan, or a remembered denial
 	isReplayed bool                   // that is the stored reply to the session's number
 
 	slotMapVersion uint64       // by which the requests were routed
@@ -39,6 +40,9 @@ type plan struct {
 	oneKind      bool // all requests are of the same kind
 	usesMemory   bool // package membucket sees the replies
 	needsRewrite bool // the batch can't be sent as it is: some limits or operations have changed
+
+	began   time.Time // zero unless a policy has remember_denials; see repeat.go
+	repeats bool      // this node may repeat denials for the caller
 
 	// These save allocations if the batch has one operation.
 	onlyRequest [1]plannedRequest
@@ -91,16 +95,19 @@ type budgetBuffer [wire.MaxBudgets]steps.Budget
 // encoded in the batch.
 func (pl *plan) rulesOf(r *plannedRequest, buffer *budgetBuffer) []steps.Budget {
 	for i, b := range pl.budgetsOf(r) {
-		switch {
-		case b.set == nil:
-			buffer[i] = steps.Budget{}
-		case b.set.Action != wire.NoAction:
-			buffer[i] = steps.Budget{Policy: b.set.Policy, Set: &b.policySet.LimitSet, Action: &b.set.LimitSet}
-		default:
-			buffer[i] = steps.Budget{Policy: b.set.Policy, Set: &b.set.LimitSet}
-		}
+		buffer[i] = b.rules()
 	}
 	return buffer[:r.to-r.from]
+}
+
+func (b *plannedBudget) rules() steps.Budget {
+	switch {
+	case b.set == nil:
+		return steps.Budget{}
+	case b.set.Action != wire.NoAction:
+		return steps.Budget{Policy: b.set.Policy, Set: &b.policySet.LimitSet, Action: &b.set.LimitSet}
+	}
+	return steps.Budget{Policy: b.set.Policy, Set: &b.set.LimitSet}
 }
 
 // known is like rulesOf, but adds the keys from the request's operations.
@@ -139,6 +146,7 @@ func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*p
 	}
 	pl.allowUnenforced()
 	l.leaseHotKeys(pl)
+	l.repeatDenials(pl, opts)
 	isCaller := opts.origin.isCaller()
 	pl.usesMemory = isCaller && b.Session.Seq == 0 && slices.ContainsFunc(pl.sets, l.usesMemory)
 	pl.smallEntries = isCaller && !pl.mustStayWhole() && b.N > smallEntryOps && l.lanes.hasSeveralCallers()

@@ -12,11 +12,12 @@ import (
 // descriptor tracks one descriptor of a request while the request is decided.
 type descriptor struct {
 	rules.Match
-	hits      int64
-	refund    bool // the hits are given back instead of charged
-	quota     bool // it denies the request only if all other quotas do
-	unlimited bool
-	binding   *check // nil if no limit applies
+	hits       int64
+	refund     bool // the hits are given back instead of charged
+	quota      bool // it denies the request only if all other quotas do
+	unlimited  bool
+	isRepeated bool   // its denial is from memory, so it charges nothing
+	binding    *check // nil if no limit applies
 }
 
 // isOver reports whether the descriptor's code is OVER_LIMIT.
@@ -27,6 +28,7 @@ type check struct {
 	descriptor     *descriptor
 	limit          *rules.Limit // nil for a policy
 	policy, key    string       // the bucket in the store
+	unreported     uint32       // see [wire.Op.RepeatedDenials]
 	adapter.Result              // Remaining is negative if a counter is over its limit
 }
 

@@ -31,6 +31,8 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 		s.stats.Add(callStats, "service_error", 1)
 		return nil, fmt.Errorf("the request matches %d limits; the maximum is %d", len(checks), api.MaxBatch)
 	}
+	sent := s.now()
+	checks = s.repeatDenials(checks)
 	if s.chargeOnlyIfAllowed {
 		err = s.chargeIfAllowed(ctx, descriptors, checks)
 	} else {
@@ -42,6 +44,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 		s.takeBackUsage(ctx, checks)
 		return nil, err
 	}
+	s.rememberDenials(checks, sent)
 	for i := range descriptors {
 		s.addRuleStats(&descriptors[i])
 	}

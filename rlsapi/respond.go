@@ -4,6 +4,7 @@ import (
 	"maps"
 	"math"
 	"strconv"
+	"strings"
 
 	core "github.com/envoyproxy/go-control-plane/envoy/config/core/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
@@ -36,7 +37,10 @@ func (s *service) respond(
 			shown, shownIsFull = status, d.isShownFull()
 		}
 	}
-	resp.ResponseHeadersToAdd = s.responseHeaders.describe(shown)
+	if s.sendUnitHeaders {
+		resp.ResponseHeadersToAdd = unitHeaders(resp.Statuses)
+	}
+	resp.ResponseHeadersToAdd = append(resp.ResponseHeadersToAdd, s.responseHeaders.describe(shown)...)
 	resp.RequestHeadersToAdd = s.requestHeaders.describe(shown)
 	var err error
 	if s.sendMetadata {
@@ -61,6 +65,33 @@ func (h limitHeaders) describe(status *rls.RateLimitResponse_DescriptorStatus) [
 		header(h.remaining, int64(status.LimitRemaining)),
 		header(h.reset, status.DurationUntilReset.Seconds),
 	}
+}
+
+// unitHeaders describes, for each unit, the status with the fewest hits left, as in RateLimit-Remaining-Minutes.
+func unitHeaders(statuses []*rls.RateLimitResponse_DescriptorStatus) (headers []*core.HeaderValue) {
+	var units []string
+	tightest := map[string]*rls.RateLimitResponse_DescriptorStatus{}
+	for _, status := range statuses {
+		l := status.CurrentLimit
+		if l.GetUnit() == rls.RateLimitResponse_RateLimit_UNKNOWN {
+			continue
+		}
+		unit := l.Unit.String()[:1] + strings.ToLower(l.Unit.String()[1:]) + "s"
+		if n := l.UnitMultiplier.GetValue(); n > 1 {
+			unit = strconv.Itoa(int(n)) + unit
+		}
+		if tightest[unit] == nil {
+			units = append(units, unit)
+		}
+		if other := tightest[unit]; other == nil || status.LimitRemaining < other.LimitRemaining {
+			tightest[unit] = status
+		}
+	}
+	for _, unit := range units {
+		headers = append(headers, header("RateLimit-Limit-"+unit, int64(tightest[unit].CurrentLimit.RequestsPerUnit)),
+			header("RateLimit-Remaining-"+unit, int64(tightest[unit].LimitRemaining)))
+	}
+	return headers
 }
 
 func header(name string, n int64) *core.HeaderValue {

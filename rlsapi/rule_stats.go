@@ -24,7 +24,7 @@ func (s *service) addRuleStats(d *descriptor) {
 	}
 	within := c.Allowed && !c.Shadowed
 	used := c.Limit - c.Remaining
-	if !within && c.Remaining >= 0 { // only counters say how far they are over
+	if d.isRepeated || !within && c.Remaining >= 0 { // only counters say how far they are over
 		used = c.Limit + d.hits
 	}
 	hitsAbove := func(level int64) int64 { return min(d.hits, max(0, used-level)) }
@@ -39,6 +39,9 @@ func (s *service) addRuleStats(d *descriptor) {
 	add("total_hits", d.hits)
 	add("near_limit", hitsAbove(nearLimit)-over)
 	add("over_limit", over)
+	if d.isRepeated {
+		add("over_limit_with_local_cache", over)
+	}
 	if within {
 		add("within_limit", d.hits)
 	} else if !d.isOver() {

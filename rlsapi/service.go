@@ -24,6 +24,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -58,6 +59,8 @@ type service struct {
 	configChanged chan struct{}                // signals that checkPolicies has not seen config yet
 	stats         *stats.Stats
 	health        *health.Server
+	started       time.Time
+	denials       steps.Denials[adapter.Result]
 	healthMu      sync.Mutex            // held in updateHealth
 	refusal       atomic.Pointer[error] // why a remote cluster refuses the service; nil if it doesn't
 	tracer        trace.TracerProvider  // may be nil
@@ -75,8 +78,12 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	s := &service{
 		Settings: settings, store: store, stats: stats.New(settings.sink), health: health.NewServer(), tracer: tracer,
 		configChanged: make(chan struct{}, 1), logThrottle: rate.Sometimes{Interval: 10 * time.Second},
+		started: time.Now(),
 	}
 	s.updateHealth()
+	for _, warning := range s.Warnings {
+		s.Log.Warn(warning)
+	}
 	if s.ignoredBackend != "" {
 		s.Log.Warn(s.ignoredBackend + " is ignored, so services with the same domain share their counts if they use " +
 			"the same cluster. To keep them apart, give each its own CACHE_KEY_PREFIX")

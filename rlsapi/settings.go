@@ -29,6 +29,9 @@ import (
 type Settings struct {
 	Log *slog.Logger
 
+	// Warnings names the variables that are set, but have no effect.
+	Warnings []string
+
 	// Ports.
 	httpAddr, grpcAddr, debugAddr string
 	grpcSocket                    string // a Unix socket that replaces grpcAddr
@@ -49,7 +52,9 @@ type Settings struct {
 	shadowMode                      bool // count hits, but allow every request
 	quotaMode                       bool // deny a request only if all its descriptors are over their limits
 	chargeOnlyIfAllowed             bool // don't charge denied requests
+	hasLocalCache                   bool // see repeat.go
 	sendMetadata                    bool
+	sendUnitHeaders                 bool
 	responseHeaders, requestHeaders limitHeaders
 
 	// Stats.
@@ -64,6 +69,9 @@ type Settings struct {
 	traceAttributes map[string]string
 	traceSampleRate float64
 }
+
+// ignoredVariables are those of envoyproxy/ratelimit that rlstore doesn't read, except those for Redis and Memcache.
+var ignoredVariables = []string{"EXPIRATION_JITTER_MAX_SECONDS"}
 
 // ReadSettings reads the environment variables of envoyproxy/ratelimit, and reports all their errors.
 func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, error) {
@@ -83,12 +91,15 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 		options: rules.Options{
 			MergeDomains:   e.bool("MERGE_DOMAIN_CONFIG", false),
 			CalendarMonths: e.bool("USE_CALENDAR_MONTH_RATE_LIMIT", false),
+			WeekStart:      parseVar(e, "WEEK_RATE_LIMIT_RESET_DAY", "Thursday", "a day such as Monday", rules.ParseWeekStart),
 			SanitizeDots:   e.bool("SANITIZE_DESCRIPTOR_METRIC_DOTS", false),
 		},
 		healthNeedsDomain:   e.bool("HEALTHY_WITH_AT_LEAST_ONE_CONFIG_LOADED", false),
 		shadowMode:          e.bool("SHADOW_MODE", false),
 		quotaMode:           e.bool("QUOTA_MODE", false),
 		chargeOnlyIfAllowed: e.bool("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT", false),
+		hasLocalCache:       e.int("LOCAL_CACHE_SIZE_IN_BYTES", "0") > 0,
+		sendUnitHeaders:     e.bool("LIMIT_PER_UNIT_HEADERS_ENABLED", false),
 		sendMetadata:        e.bool("RESPONSE_DYNAMIC_METADATA", false),
 		responseHeaders: readLimitHeaders(e, "LIMIT_RESPONSE_HEADERS_ENABLED",
 			"LIMIT_LIMIT_HEADER", "LIMIT_REMAINING_HEADER", "LIMIT_RESET_HEADER"),
@@ -118,6 +129,11 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 		s.source, s.startWithoutConfig = readXDSSource(e), force
 	default:
 		e.failf("CONFIG_TYPE: %q is not FILE or GRPC_XDS_SOTW", kind)
+	}
+	for _, name := range ignoredVariables {
+		if e.get(name) != "" {
+			s.Warnings = append(s.Warnings, name+" is set, but has no effect in rlstore")
+		}
 	}
 	s.readKeyPrefix(e)
 	s.readSink(e, stderr)

@@ -16,6 +16,7 @@ import (
 // takeFor returns the take that charges a check.
 func (s *service) takeFor(c *check) adapter.Request {
 	take := c.request(wire.Take)
+	take.RepeatedDenials = c.unreported
 	switch {
 	case c.descriptor.CountDenied:
 		take.Overdraw = true

@@ -14,6 +14,7 @@
 //	failures  what callers notice when a node fails, beside the last release, etcd, and Redis with Sentinel
 //	release   rlstore's loads, beside the last release
 //	distance  latency between zones and with slow disks, beside the last release and Redis with replicas and fsync
+//	flood     what honest callers notice of a flood from denied keys, with and without remember_denials
 //
 // The default is the first two, or the one whose flags are set:
 //
@@ -186,7 +187,7 @@ type measurement struct {
 
 var measurements = []measurement{
 	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures}, {"release", (*run).measureBesideRelease},
-	{"distance", (*run).measureDistance},
+	{"distance", (*run).measureDistance}, {"flood", (*run).measureFlood},
 }
 
 func (r *run) measureByDefault() string {

@@ -94,7 +94,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if ctx.Err() != nil && d.Commit == (api.Commit{}) { // no shard has had a part in it
 		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown)
 	}
-	if !d.Allowed && d.Source == api.SourceOverride {
+	if !d.Allowed && (d.Source == api.SourceOverride || d.LimitName == api.DenyLimit) {
 		return fmt.Errorf("rlstore: an override of policy %s denies all takes of %s", d.Policy, d.Key)
 	}
 	if !d.Allowed {

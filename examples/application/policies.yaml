@@ -5,6 +5,7 @@ name: notes/site
 limits: [{algorithm: sliding_window, rate: 300, per: 5m}]
 headers: [x-ratelimit-unix]
 on_unavailable: open
+remember_denials: 1s # an address that hammers costs no writes, but may be denied for a second longer
 ---
 name: notes/signup
 limits: [{algorithm: sliding_window, rate: 3, per: 1h}]

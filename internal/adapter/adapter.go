@@ -50,6 +50,7 @@ type Result struct {
 
 	RetryAfter, ResetAfter wire.Span
 	Window, Wait           time.Duration
+	RememberFor            time.Duration // see [wire.Result.RememberMS]
 
 	Receipt wire.Receipt // see [wire.Op.WantsReceipt]
 

@@ -3,6 +3,7 @@ package adapter
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -66,6 +67,7 @@ func resultOf(res *wire.Result, set *wire.LimitSet) Result {
 		Window: limit.Window(), Wait: wire.FromMicros(res.WaitUS), Receipt: res.Receipt,
 		Credits: res.HasCredits(set) && !set.HasBlockLimit(),
 		Overage: limit.ReportsOverage, Unenforced: set.Enforcement != wire.EnforceFully,
+		RememberFor: time.Duration(res.RememberMS) * time.Millisecond,
 	}
 	for i, v := range res.Limits {
 		if l := &set.Limits[i]; r.Allowed && limit.ReportsOverage && !l.ReportsOverage && !l.Shadow {

@@ -160,6 +160,8 @@ const (
 	CommitsInNewRows Rule = 7
 	// ChargesAmongTurns: while takes wait, a refund returns what no turn needs, and the turns don't count as debt.
 	ChargesAmongTurns Rule = 7
+	// RememberedDenials: a policy can have remember_denials, and a take can report the denials that its sender has repeated.
+	RememberedDenials Rule = 7
 )
 
 // In reports whether a format has the rule.

@@ -1,6 +1,8 @@
 package policy
 
 import (
+	"time"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -26,11 +28,20 @@ func ParseExternal(external string) (*Set, error) {
 		return nil, api.NewProblem(api.InvalidRequest,
 			"the rate and the burst must be 1 to %d, and the period 1 ms to 366 days", api.MaxCost)
 	}
-	l.Name = "limit"
+	shift := ExternalShift(l)
+	l.Name, l.StartsOn = "limit", 0
 	set := wire.LimitSet{Policy: name, Limits: []wire.Limit{l}}
-	if l.Algorithm.Traits().Calendar && l.PerNS > int64(day) {
-		// Envoy counts windows from 1970-01-01, four days before the Monday on which our calendar starts.
-		set.Zone = []api.ZoneShift{{0, 4 * 24 * 3600}}
+	if shift != 0 {
+		set.Zone = []api.ZoneShift{{0, int64(shift / time.Second)}}
 	}
 	return NewSet(set), nil
+}
+
+// ExternalShift returns how much earlier than a Monday the windows of an external limit begin.
+func ExternalShift(l wire.Limit) time.Duration {
+	if !l.Algorithm.Traits().Calendar || l.PerNS <= int64(day) {
+		return 0
+	}
+	// Without a day, Envoy counts from 1970-01-01, a Thursday. A shift is at most four days.
+	return time.Duration([...]int{4, 0, -1, -2, 4, 3, 2, 1}[l.StartsOn%8]) * time.Duration(day)
 }

@@ -31,7 +31,16 @@ type Set struct {
 	// listed in the policy. Otherwise, both are nil.
 	Hot     *Set
 	HotKeys map[string]bool
+
+	// RememberDenials is the policy's field. Only its own set is sure to have it. It is not encoded.
+	RememberDenials time.Duration
 }
+
+// The range of [api.Policy.RememberDenials].
+const (
+	MinRemember = api.Duration(10 * time.Millisecond)
+	MaxRemember = api.Duration(10 * time.Second)
+)
 
 // Overrides holds the overrides of one policy.
 type Overrides interface {
@@ -88,6 +97,7 @@ func resolve(p *api.Policy, inherited inheritance) *Set {
 	}
 	set.HasPlansDay = inherited.hasPlansDay
 	s := NewSet(set)
+	s.RememberDenials = time.Duration(p.RememberDenials)
 	if p.Mode == api.ModeAuto {
 		q := *p
 		q.Mode = api.ModeLeased

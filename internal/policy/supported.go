@@ -43,6 +43,9 @@ func CheckSupported(p *api.Policy) error {
 	if len(p.BlockFor) > wire.MaxBlocks || slices.ContainsFunc(p.BlockFor, outOfRange) {
 		return fmt.Errorf("policy %q: invalid block_for %v", p.Name, p.BlockFor)
 	}
+	if p.RememberDenials != 0 && (p.RememberDenials < MinRemember || p.RememberDenials > MaxRemember) {
+		return fmt.Errorf("policy %q: invalid remember_denials %v", p.Name, p.RememberDenials)
+	}
 	if slices.ContainsFunc(p.Pool, hasOverage) {
 		return fmt.Errorf("policy %q: a pool can't have overage", p.Name)
 	}
@@ -178,6 +181,9 @@ func CheckFormat(s *Set, active uint8) *api.Problem {
 func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 	if slices.Contains(p.Headers, limitheader.XRateLimitUnix) && !formats.UnixReset.In(active) {
 		return checkFormat(limitheader.XRateLimitUnix+" needs", formats.UnixReset.Since(), active)
+	}
+	if p.RememberDenials != 0 && !formats.RememberedDenials.In(active) {
+		return checkFormat("remember_denials needs", formats.RememberedDenials.Since(), active)
 	}
 	if HasOverage(p) && !formats.Overage.In(active) {
 		return checkFormat("overage needs", formats.Overage.Since(), active)

@@ -30,7 +30,7 @@ var (
 	policyFields = []string{
 		"name", "limits", "mode", "lease_ttl", "sync_interval", "hot_keys", "on_unavailable", "on_unavailable_for",
 		"enforcement", "time_zone", "headers", "check", "block_for", "pool", "max_keys", "anonymous", "revision",
-		"time_zone_rules", "plans",
+		"time_zone_rules", "plans", "remember_denials",
 	}
 	fileFields      = slices.Concat(policyFields, []string{"overrides"})
 	anonymousFields = []string{"limits", "pool", "max_keys"}
@@ -147,6 +147,9 @@ func (c *checker) readPolicy(n *yaml.Node, name string, known []string) Doc {
 	}
 	if v := fields["block_for"]; v != nil {
 		p.BlockFor = c.readBlockFor(v)
+	}
+	if v := fields["remember_denials"]; v != nil && v.Value != "off" {
+		p.RememberDenials = c.readMillis(v, "remember_denials", policy.MinRemember, policy.MaxRemember)
 	}
 	c.readMode(fields, &p)
 	c.readOnUnavailable(fields, &p)

@@ -3,6 +3,7 @@
 //
 //	CheckTogether   can its budgets be in one request?                                  budget.go
 //	Unenforced      does it pass without being counted?                                 budget.go
+//	Repeater        has the store just denied it again and again?                       repeat.go
 //	BeforeStore     can memory decide it? If not, the store learns what memory holds    memory.go
 //	HasFailureRule  would it get an answer in an outage? Then it needn't wait long      outage.go
 //	InOutage        that answer, if the store has given none                            outage.go

@@ -87,6 +87,7 @@ type Batch struct {
 
 	kinds   uint32 // a bit for each kind of operation
 	budgets bool   // an operation has a [Budget]
+	repeats bool   // one has RepeatedDenials
 }
 
 // CallerID returns the number that identifies a caller in quotas and in the log.
@@ -97,6 +98,7 @@ func (b *Batch) Add(op Op) {
 	b.Ops = AppendOp(b.Ops, op)
 	b.N++
 	b.budgets = b.budgets || op.Budget.Count != 0
+	b.repeats = b.repeats || op.RepeatedDenials != 0
 	b.kinds |= 1 << op.Kind
 }
 
@@ -105,6 +107,9 @@ func (b *Batch) Has(kind Kind) bool { return b.kinds&(1<<kind) != 0 }
 
 // HasBudgets is like [Batch.Has] for requests with several budgets.
 func (b *Batch) HasBudgets() bool { return b.budgets }
+
+// HasRepeatedDenials is like [Batch.Has] for [Op.RepeatedDenials].
+func (b *Batch) HasRepeatedDenials() bool { return b.repeats }
 
 // Kinds iterates over the kinds for which [Batch.Has] is true.
 func (b *Batch) Kinds() iter.Seq[Kind] {
@@ -275,6 +280,7 @@ func decodeBatch(body []byte, isNode bool) (*Batch, error) {
 		}
 		previous, previousKind = op.Budget, op.Kind
 		b.budgets = b.budgets || op.Budget.Count != 0
+		b.repeats = b.repeats || op.RepeatedDenials != 0
 		b.kinds |= 1 << op.Kind
 	}
 	if len(rest) != 0 {

@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/formats"
@@ -31,14 +32,16 @@ const (
 	extHighKind  // add 16 to the kind
 	extSpentOver // uvarint
 	extSkipped
+	extRepeatedDenials // uvarint
 )
 
 // The flags of a result's extension.
 const (
-	extResultReceipt = 1 << iota // uvarint length, receipt
-	extResultWindows             // uvarint now, end minus now, step
-	extResultRestore             // uvarint
-	extResultCredits             // uvarint
+	extResultReceipt  = 1 << iota // uvarint length, receipt
+	extResultWindows              // uvarint now, end minus now, step
+	extResultRestore              // uvarint
+	extResultCredits              // uvarint
+	extResultRemember             // uvarint; never sent to another process
 )
 
 // ReceiptPrefix comes before an operation whose only extension is WantsReceipt.
@@ -49,13 +52,16 @@ func (op *Op) extensionFlags() uint64 {
 		codec.FlagIf(op.KeepUsage, extKeepUsage) | codec.FlagIf(op.Rejects, extRejects) |
 		codec.FlagIf(op.SpentAt != 0, extSpentAt) | codec.FlagIf(op.Priority, extPriority) |
 		codec.FlagIf(op.Budget.Count != 0, extBudget) | codec.FlagIf(op.Kind > extensionMark, extHighKind)
-	high := codec.FlagIf(op.SpentOverNS != 0, extSpentOver>>8) | codec.FlagIf(op.Skipped, extSkipped>>8)
+	high := codec.FlagIf(op.SpentOverNS != 0, extSpentOver>>8) | codec.FlagIf(op.Skipped, extSkipped>>8) |
+		codec.FlagIf(op.RepeatedDenials != 0, extRepeatedDenials>>8)
 	return uint64(high)<<8 | uint64(low)
 }
 
 // Format returns the oldest format whose nodes understand op.
 func (op *Op) Format() uint8 {
 	switch {
+	case op.RepeatedDenials != 0:
+		return formats.RememberedDenials.Since()
 	case op.Kind == Pause:
 		return formats.Pauses.Since()
 	case op.Kind == Unblock || op.extensionFlags() != 0:
@@ -84,12 +90,15 @@ func appendOpExtension(dst []byte, op *Op) []byte {
 	if op.SpentOverNS != 0 {
 		dst = binary.AppendUvarint(dst, uint64(op.SpentOverNS))
 	}
+	if op.RepeatedDenials != 0 {
+		dst = binary.AppendUvarint(dst, uint64(op.RepeatedDenials))
+	}
 	return dst
 }
 
 // readOpExtension decodes what follows the mark.
 func readOpExtension(r *codec.Reader, op *Op) {
-	flags := r.Number(1, 2*extSkipped-1)
+	flags := r.Number(1, 2*extRepeatedDenials-1)
 	op.Skipped = flags&extSkipped != 0
 	op.WantsReceipt, op.KeepUsage, op.Rejects = flags&extWantsReceipt != 0, flags&extKeepUsage != 0, flags&extRejects != 0
 	if flags&extReceipt != 0 {
@@ -110,6 +119,9 @@ func readOpExtension(r *codec.Reader, op *Op) {
 	if flags&extSpentOver != 0 {
 		op.SpentOverNS = r.Number(1, maxNumber)
 	}
+	if flags&extRepeatedDenials != 0 {
+		op.RepeatedDenials = uint32(r.Number(1, math.MaxUint32))
+	}
 }
 
 // checkExtension returns a problem if op's kind has no use for its extension.
@@ -121,6 +133,8 @@ func (op *Op) checkExtension() error {
 		return invalidf("a %s can't have also or priority", op.Kind)
 	case op.Rejects && op.Kind != Take, op.SpentAt != 0 && op.Kind != Sync, op.Receipt != "" && op.Kind != Refund && op.Kind != Sync:
 		return invalidf("a %s can't have this extension", op.Kind)
+	case op.RepeatedDenials != 0 && op.Kind != Take:
+		return invalidf("only a take can report repeated denials")
 	case op.SpentOverNS < 0 || op.SpentOverNS > op.SpentAt:
 		return invalidf("the first token of a sync must be spent between 1970 and its last")
 	case op.Receipt != "":
@@ -134,7 +148,8 @@ func appendResultExtension(dst []byte, r *Result) []byte {
 	w := &r.Windows
 	dst = append(dst, extensionMark,
 		codec.FlagIf(r.Receipt != "", extResultReceipt)|codec.FlagIf(w.Step != 0, extResultWindows)|
-			codec.FlagIf(w.Restore != 0, extResultRestore)|codec.FlagIf(r.Credits != 0, extResultCredits))
+			codec.FlagIf(w.Restore != 0, extResultRestore)|codec.FlagIf(r.Credits != 0, extResultCredits)|
+			codec.FlagIf(r.RememberMS != 0, extResultRemember))
 	if r.Receipt != "" {
 		dst = codec.AppendString(dst, string(r.Receipt))
 	}
@@ -148,13 +163,16 @@ func appendResultExtension(dst []byte, r *Result) []byte {
 	if r.Credits != 0 {
 		dst = binary.AppendUvarint(dst, uint64(r.Credits))
 	}
+	if r.RememberMS != 0 {
+		dst = binary.AppendUvarint(dst, uint64(r.RememberMS))
+	}
 	return dst
 }
 
 // readResultExtension decodes what follows the mark.
-func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows, credits int64) {
+func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows, credits int64, rememberMS uint16) {
 	flags := r.Uvarint()
-	if flags == 0 || flags >= 2*extResultCredits {
+	if flags == 0 || flags >= 2*extResultRemember {
 		r.Fail(fmt.Errorf("unknown extension %#x", flags))
 	}
 	if flags&extResultReceipt != 0 {
@@ -170,5 +188,8 @@ func readResultExtension(r *codec.Reader) (receipt Receipt, w Windows, credits i
 	if flags&extResultCredits != 0 {
 		credits = r.Number(1, maxNumber)
 	}
-	return receipt, w, credits
+	if flags&extResultRemember != 0 {
+		rememberMS = uint16(r.Number(1, math.MaxUint16))
+	}
+	return receipt, w, credits, rememberMS
 }

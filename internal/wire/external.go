@@ -22,11 +22,15 @@ const (
 // like the name of a policy, and the node reads the limit from it. A key keeps the same bucket whatever l is, so
 // changing the limit doesn't reset its usage.
 //
-// The name is the policy, followed by the algorithm, rate, period and burst: "inline:redis 0 3 1000000000 3".
+// The name is the policy, followed by the algorithm, rate, period and burst: "inline:redis 0 3 1000000000 3". A last
+// number is the day on which a week begins, with 1 for Monday. Nodes up to 0.6.0 ignore it.
 func ExternalName(policy string, l Limit) string {
 	name := append(make([]byte, 0, 80), policy...)
 	for _, n := range [...]int64{int64(l.Algorithm), l.Rate, l.PerNS, l.Burst} {
 		name = strconv.AppendInt(append(name, ' '), n, 10)
+	}
+	if l.StartsOn != 0 {
+		name = strconv.AppendInt(append(name, ' '), int64(l.StartsOn), 10)
 	}
 	return string(name)
 }
@@ -47,6 +51,6 @@ func CheckNotExternal(name string) error {
 
 // ParseExternal is the inverse of [ExternalName]. It doesn't check the values.
 func ParseExternal(name string) (policy string, l Limit, err error) {
-	_, err = fmt.Sscan(name, &policy, &l.Algorithm, &l.Rate, &l.PerNS, &l.Burst)
+	_, err = fmt.Sscan(name+" 0", &policy, &l.Algorithm, &l.Rate, &l.PerNS, &l.Burst, &l.StartsOn)
 	return policy, l, err
 }

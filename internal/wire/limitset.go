@@ -54,6 +54,10 @@ const (
 
 	FromOverflow Source = 5 // the store, from a bucket that many keys share
 
+	// FromRemembered is a denial of the store that a process repeats. Older clients would reject it, so it is never sent
+	// in the binary form.
+	FromRemembered Source = 6
+
 	// fromAllow marks a set with EnforceOff that comes from an override with the action allow. Such a set has no
 	// leases, and older clients would reject a new number.
 	fromAllow = FromLease
@@ -73,6 +77,7 @@ var (
 	modeNames   = [...]string{api.ModeStrict, api.ModeLeased, api.ModeSoft}
 	sourceNames = [...]string{
 		api.SourceStore, api.SourceLease, api.SourceSoft, api.SourceOpen, api.SourceLocal, api.SourceOverflow,
+		api.SourceRemembered,
 	}
 )
 
@@ -340,6 +345,8 @@ func (s *LimitSet) StoreSourceName() string {
 // SourceName returns the name of s.Source, "override" if an action has decided, or "off" if the policy is not enforced.
 func (s *LimitSet) SourceName() string {
 	switch {
+	case s.Source == FromRemembered:
+		return api.SourceRemembered
 	case s.IsFromAction():
 		return api.SourceOverride
 	case s.Enforcement == EnforceOff:

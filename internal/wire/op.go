@@ -141,6 +141,10 @@ type Op struct {
 	Skipped bool
 	Budget  Budget
 	Grant   *Grant // if ChangesCredits
+
+	// RepeatedDenials is how often the sender of a Take has denied its key by itself since the last one. Only the node's
+	// records use it. It needs format 7.
+	RepeatedDenials uint32
 }
 
 // Flags in the first byte of an operation.

@@ -27,7 +27,8 @@ import (
 //	16  u64  index   } result i has offset "base offset + i"
 //	24  u64  time_ns }
 //	32  u32  base offset
-//	36  u32  0
+//	36  u16  milliseconds for which denials may be repeated; see [WithRemembering]
+//	38  u16  a bit for each of the first sets whose denials those are
 //	40  results, one per operation, in order; each may begin with an extension (see extension.go), and has
 //	      u8       bits 0-3 status: 0 denied, 1 allowed, 2 state, 3 refunded,
 //	               4 reset, 5 error, 6 held, 7 settled, 8 released,
@@ -122,6 +123,7 @@ type Result struct {
 	Shadowed     bool       // allowed only because enforcement is shadow
 	HasUsed      bool       // it answers a peek with Op.WantsUsed
 	Overridden   bool       // its limits are an override's; only decoded, and only after [WithOverrides]
+	RememberMS   uint16     // for a denial or a peek: how long a process may repeat it; see [WithRemembering]
 	OwnCommit    bool       // encode Commit with this result
 	Commit       api.Commit // always set after decoding
 	SetIndex     int        // index into Reply.Sets
@@ -218,6 +220,8 @@ type Reply struct {
 	results       codec.Reader // the rest, still encoded
 	next          int          // index of the first result in results
 	firstOverride int          // index in Sets; 0 if no result is marked
+
+	rememberMS, rememberedSets uint16 // see [WithRemembering]
 }
 
 // BeginReply appends the header of a reply with n results to dst. Then call [AppendResult] for each
@@ -240,7 +244,7 @@ func AppendResult(dst []byte, r *Result) []byte {
 	if r.HasUsed {
 		head = head&^statusMask | statusStateWithUsed
 	}
-	if r.Receipt != "" || r.Windows.Step != 0 || r.Credits != 0 {
+	if r.Receipt != "" || r.Windows.Step != 0 || r.Credits != 0 || r.RememberMS != 0 {
 		dst = appendResultExtension(dst, r)
 	}
 	dst = append(dst, head)
@@ -394,6 +398,7 @@ func decodeReply(b []byte) (*Reply, error) {
 		results:       *codec.NewReader(b[replyHeaderSize : replyHeaderSize+size]),
 		firstOverride: int(binary.LittleEndian.Uint16(b[2:])),
 	}
+	r.rememberMS, r.rememberedSets = binary.LittleEndian.Uint16(b[36:]), binary.LittleEndian.Uint16(b[38:])
 	if r.N > api.MaxBatch {
 		return nil, fmt.Errorf("too many results: %d", r.N)
 	}
@@ -461,8 +466,9 @@ func (r *Reply) decodeResult(res *Result) error {
 	var receipt Receipt
 	var windows Windows
 	var credits int64
+	var rememberMS uint16
 	if head == extensionMark {
-		receipt, windows, credits = readResultExtension(in)
+		receipt, windows, credits, rememberMS = readResultExtension(in)
 		head = in.Byte()
 	}
 	status := Status(head & statusMask)
@@ -478,7 +484,7 @@ func (r *Reply) decodeResult(res *Result) error {
 	*res = Result{
 		Status: status, Commit: r.Commit, Limits: res.Limits[:0], HasUsed: hasUsed, Receipt: receipt, Windows: windows,
 		Duplicate: head&resultDuplicate != 0, Shadowed: head&resultShadow != 0, OwnCommit: head&resultCommit != 0,
-		Credits: credits,
+		Credits: credits, RememberMS: rememberMS,
 	}
 	res.Commit.Offset += uint32(r.next)
 	if res.OwnCommit {
@@ -494,6 +500,9 @@ func (r *Reply) decodeResult(res *Result) error {
 		}
 		res.SetIndex, res.BindingIndex = int(set), int(binding)
 		res.Overridden = r.firstOverride != 0 && res.SetIndex >= r.firstOverride
+		if r.rememberedSets>>set&1 != 0 && (status == StatusDenied || status == StatusState) {
+			res.RememberMS = cmp.Or(res.RememberMS, r.rememberMS)
+		}
 		for range r.Sets[set].Limits {
 			res.Limits = append(res.Limits, LimitValues{
 				Remaining: in.Number(0, maxNumber), RetryAfterUS: in.Uvarint(), ResetAfterUS: in.Uvarint(),

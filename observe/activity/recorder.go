@@ -2,6 +2,7 @@ package activity
 
 import (
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -142,6 +143,11 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 		if !r.onlyMetrics {
 			r.Traffic.add(now, name, sum)
 		}
+	}
+	if b.HasRepeatedDenials() || slices.ContainsFunc(reply.Sets, isRemembered) {
+		reported := r.addRepeated(now, b, encoded)
+		total[taken] += reported
+		total[denied] += reported
 	}
 	if r.onlyMetrics {
 		return

@@ -56,6 +56,14 @@ func (t *top) addKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]
 	}
 }
 
+// addDenials counts denials of a key. They come in large numbers, so it samples nothing.
+func (t *top) addDenials(now time.Duration, policy, key string, count uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.advance(now)
+	t.current.buckets.add(policy, key, counts{denied: count})
+}
+
 // addCaller adds a request to its caller's counts.
 func (t *top) addCaller(now time.Duration, c api.Caller, n counts) {
 	if c == (api.Caller{}) || n == (counts{}) {

@@ -40,6 +40,20 @@ func UnitOf(window time.Duration) Unit {
 	return rls.RateLimitResponse_RateLimit_UNKNOWN
 }
 
+// ParseWeekStart returns 1 for Monday, up to 7 for Sunday. For Thursday, on which weeks begin by default, it returns 0.
+func ParseWeekStart(name string) (uint8, error) {
+	for n := range uint8(7) {
+		switch weekday := time.Weekday((n + 1) % 7); {
+		case !strings.EqualFold(strings.TrimSpace(name), weekday.String()):
+		case weekday == time.Thursday:
+			return 0, nil
+		default:
+			return n + 1, nil
+		}
+	}
+	return 0, errors.New("no such day")
+}
+
 // Limit is the rate_limit block of a rule.
 type Limit struct {
 	Name, Unit, Algorithm string
@@ -52,6 +66,7 @@ type Limit struct {
 
 	// prepare sets these.
 	window    time.Duration                    // 0 for a calendar month
+	shift     time.Duration                    // see [policy.ExternalShift]
 	Reported  *rls.RateLimitResponse_RateLimit `yaml:"-"` // the limit as responses report it
 	Encoded   string                           `yaml:"-"` // the result of [wire.ExternalName]
 	KeySuffix string                           `yaml:"-"` // appended to keys, so that each limit gets its own bucket
@@ -103,7 +118,11 @@ func (l *Limit) prepare(options Options) error {
 		stored.PerNS = 0
 		l.KeySuffix += " calendar"
 	}
-	l.window = time.Duration(stored.PerNS)
+	if options.WeekStart != 0 && unit == rls.RateLimitResponse_RateLimit_WEEK && l.IsCounter() {
+		stored.StartsOn = options.WeekStart
+		l.KeySuffix += fmt.Sprint(" from day ", options.WeekStart)
+	}
+	l.window, l.shift = time.Duration(stored.PerNS), policy.ExternalShift(stored)
 	l.Encoded = wire.ExternalName(wire.EnvoyPolicy, stored)
 	l.Reported = &rls.RateLimitResponse_RateLimit{Name: l.Name, RequestsPerUnit: l.Requests, Unit: unit}
 	if l.multiplier > 0 {
@@ -118,10 +137,7 @@ func (l *Limit) UntilReset(now time.Time) time.Duration {
 		year, month, _ := now.UTC().Date()
 		return time.Date(year, month+1, 1, 0, 0, 0, 0, time.UTC).Sub(now)
 	}
-	elapsed := time.Duration(now.UnixNano())
-	if l.window <= day {
-		elapsed -= 4 * day // the store counts these from the first Monday of 1970
-	}
+	elapsed := time.Duration(now.UnixNano()) + l.shift - 4*day // the store counts from the first Monday of 1970
 	return l.window - elapsed%l.window
 }
 

@@ -59,9 +59,10 @@ type entry struct{ key, value string }
 
 // Options change the meaning of all rules.
 type Options struct {
-	MergeDomains   bool // several documents may define the same domain
-	CalendarMonths bool // a month is a calendar month in UTC instead of 30 days
-	SanitizeDots   bool // in the names of stats, the dots in keys and values become underscores
+	MergeDomains   bool  // several documents may define the same domain
+	CalendarMonths bool  // a month is a calendar month in UTC instead of 30 days
+	WeekStart      uint8 // see [ParseWeekStart]
+	SanitizeDots   bool  // in the names of stats, the dots in keys and values become underscores
 }
 
 // statPart returns the part of a stat's name that stands for one entry.

@@ -80,11 +80,22 @@ func (l *Log) Add(now time.Time, denials iter.Seq[*api.Denial]) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for d := range denials {
-		if l.pending[subjectOf(d)] == nil && !l.recordShares.Take(api.Hash(d.Policy), 1) {
-			d = &api.Denial{Policy: d.Policy}
-		}
-		l.addPending(d, 1, now, now)
+		l.add(now, d, 1)
 	}
+}
+
+// AddRepeated is like [Log.Add] for a denial that a caller has repeated some times.
+func (l *Log) AddRepeated(now time.Time, d *api.Denial, count uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.add(now.UTC().Truncate(time.Millisecond), d, count)
+}
+
+func (l *Log) add(now time.Time, d *api.Denial, count uint64) {
+	if l.pending[subjectOf(d)] == nil && !l.recordShares.Take(api.Hash(d.Policy), 1) {
+		d = &api.Denial{Policy: d.Policy}
+	}
+	l.addPending(d, count, now, now)
 }
 
 // AddUnrecorded counts denials of a policy without recording their keys.

@@ -5,6 +5,7 @@ import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } fr
 import type { CreditChange, CreditList, CreditOptions } from "./credits.js";
 import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./decision.js";
+import { Denials } from "./denials.js";
 import type { ConnectionOptions } from "./endpoint.js";
 import { closedError, DeniedError, isOutage, isUndecided, RlstoreError, throttledWarning } from "./errors.js";
 import { type ClusterEvent, type EventsOptions, EventStream } from "./events.js";
@@ -13,7 +14,7 @@ import { optionChecker } from "./options.js";
 import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./overrides.js";
 import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
 import { refundsOf } from "./refunds.js";
-import type { BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
+import type { Budget, BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
 import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText } from "./request.js";
 import { toMillis, withField } from "./request.js";
 import { Retries } from "./retries.js";
@@ -135,6 +136,7 @@ export class Client {
   readonly #retries: Retries;
   readonly #batchers: Batcher[] = [];
   readonly #waiting: Waiting;
+  readonly #denials = new Denials();
   readonly #failOpen: boolean;
   readonly #rules?: Rules; // only for `onUnavailable: "policy"`
   readonly #streams = new Set<AbortController>();
@@ -170,15 +172,20 @@ export class Client {
   }
 
   #take(policy: string, key: string, options: TakeOptions, maxWaitMs?: number): Promise<Decision> {
-    const json = withField(encodeTake(policy, key, options), "max_wait_ms", maxWaitMs);
+    const remembered = this.#denials.repeat(policy, key, options);
+    if (remembered) return remembered;
+    const take = withField(encodeTake(policy, key, options), "max_wait_ms", maxWaitMs);
+    const [json, sent] = [withField(take, "repeated_denials", this.#denials.report(policy, key)), performance.now()];
     const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
     const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));
     const attempt = (deadline: number, sendBy: number, tries: number) =>
       batcher.take({ policy, key }, json, options.headers ?? false, deadline, sendBy, tries);
-    const decision = this.#cluster.retry(repeat, attempt);
-    if (!this.#failOpen && !this.#rules) return decision;
-    const take = { policy, key, ...options };
-    return decision.then((answer) => this.#learn(take, answer), (error) => this.#decideInOutage(error, [take]));
+    const learn = (decision: Decision) => {
+      this.#denials.learn(policy, key, options, decision, sent);
+      return this.#rules ? this.#learn({ policy, key, ...options }, decision) : decision;
+    };
+    const fail = (error: unknown) => this.#decideInOutage(error, [{ policy, key, ...options }]);
+    return this.#cluster.retry(repeat, attempt).then(learn, fail);
   }
 
   #takeInTurn(policy: string, key: string, options: TakeOptions, keep: () => void): Promise<Decision> {
@@ -274,7 +281,8 @@ export class Client {
     check(receipt === undefined || (typeof receipt === "string" && receipt !== ""), "receipt must be that of a take");
     const json = withField(encode(policy, key, options), "receipt", receipt);
     if (receipt === OPEN_RECEIPT) return openRefund();
-    const wire = await this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), { withinMs });
+    const call = this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), { withinMs });
+    const wire = await this.#forgetAfter(call, { policy, key }, ...(options.also ?? []));
     return { ...toState(wire), refunded: wire.refunded };
   }
 
@@ -284,7 +292,7 @@ export class Client {
     const { anonymous, keepUsage } = options;
     return this.#track(async () => {
       const json = withField(encode(policy, key, { anonymous, requestId: false }), "keep_usage", keepUsage);
-      await this.#cluster.call("/v1/reset", json, "unsafe");
+      await this.#forgetAfter(this.#cluster.call("/v1/reset", json, "unsafe"), { policy, key });
     });
   }
 
@@ -293,7 +301,8 @@ export class Client {
     warnUnknown.unblock(options);
     return this.#track(async () => {
       const json = encode(policy, key, { anonymous: options.anonymous, requestId: false });
-      await this.#cluster.call("/v1/unblock", json, "unsafe"); // a second attempt could end a new block
+      const call = this.#cluster.call("/v1/unblock", json, "unsafe"); // a second attempt could end a new block
+      await this.#forgetAfter(call, { policy, key });
     });
   }
 
@@ -360,7 +369,9 @@ export class Client {
   addCredits(policy: string, key: string, options: CreditOptions): Promise<CreditChange> {
     warnUnknown.addCredits(options);
     return this.#track(async () => {
-      return toCreditChange(await this.#cluster.call("/v1/credits", encodeCredit(policy, key, options), "idempotent"));
+      const json = encodeCredit(policy, key, options);
+      const call = this.#cluster.call<Parameters<typeof toCreditChange>[0]>("/v1/credits", json, "idempotent");
+      return toCreditChange(await this.#forgetAfter(call, { policy, key }));
     });
   }
 
@@ -536,6 +547,11 @@ export class Client {
   #list<T>(path: string): Promise<T> {
     const attempt = { method: "GET", path, body: "", timeoutMs: USAGE_ATTEMPT_MS };
     return this.#cluster.retry("read-only", () => this.#cluster.post<T>(attempt));
+  }
+
+  /** Forgets the denials of some keys once a call may have given them tokens. */
+  #forgetAfter<T>(call: Promise<T>, ...budgets: Budget[]): Promise<T> {
+    return call.finally(() => budgets.forEach(({ policy, key }) => this.#denials.forget(policy, key)));
   }
 
   #learn(take: TakeRequest, decision: Decision): Decision {

@@ -14,7 +14,7 @@ export interface LimitState {
 /** The state of a key. If its policy has several limits, the fields describe the one that is closest to denying. */
 export interface State extends LimitState {
   /** What decided. With `open` and `off`, nothing was counted, and `limit` may be 0. */
-  source: "store" | "overflow" | "lease" | "soft" | "local" | "open" | "off" | "override";
+  source: "store" | "overflow" | "lease" | "soft" | "local" | "open" | "off" | "override" | "remembered";
   /** Each limit, if the policy has several. A peek also lists a single one. */
   limits: (LimitState & { name: string })[];
   /** The key's balance, if a limit has credits. That limit's `remaining` includes them. */
@@ -97,6 +97,7 @@ export interface WireDecision extends WireState {
   headers?: Record<string, string>;
   tightest?: Tightest;
   wait_ms?: number;
+  remember_denial_ms?: number;
   refills?: { name: string; limit: number; window_ms: number }[];
   commit?: { shard: number; time_ns: number };
 }

@@ -35,6 +35,7 @@ export class Rules {
 
   learn(take: Take, decision: Decision): void {
     const wire = wireOf(decision)!;
+    if (wire.source === "remembered") return; // it doesn't say whether an override has denied the key
     const states: WireState[] = wire.budgets ?? [wire];
     if (states[0]!.policy?.endsWith(ANONYMOUS)) this.#withoutAnonymousPart.delete(take.policy);
     else if (take.anonymous) this.#withoutAnonymousPart.set(take.policy, true);

@@ -10,9 +10,9 @@ const AWAITS_RESTORE = JSON.stringify({
 });
 
 /**
- * Passes requests on to a node while its `mode` is "working". Otherwise it is "silent", "dropping", "leaderless", "empty", or
- * "only ready", in which it answers only probes. `calls` counts all requests but probes. If you set `hold`, each answer
- * waits for what that function returns.
+ * Passes requests on to a node while its `mode` is "working". Otherwise it is "silent", "dropping",
+ * "leaderless", "empty", or "only ready", in which it answers only probes. `calls` counts all requests but probes.
+ * If you set `hold`, each answer waits for what that function returns.
  */
 export async function startRelay(t, node) {
   const relay = { mode: "working", calls: 0, hold: undefined };

@@ -220,6 +220,9 @@ func policyText(p *api.Policy) string {
 	if len(p.BlockFor) > 0 {
 		text += "; block_for " + describe.Blocks(p.BlockFor)
 	}
+	if p.RememberDenials > 0 {
+		text += fmt.Sprint("; remember_denials ", p.RememberDenials)
+	}
 	if p.MaxKeys > 0 {
 		text += fmt.Sprint("; max_keys ", p.MaxKeys)
 	}

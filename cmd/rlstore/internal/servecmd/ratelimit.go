@@ -56,6 +56,9 @@ func checkRules(a *cli.App) error {
 	if err != nil {
 		return cli.InvalidUsage(err)
 	}
+	for _, warning := range s.Warnings {
+		fmt.Fprintln(a.Stderr, "warning:", warning)
+	}
 	files, options := s.RuleFiles()
 	if files == nil {
 		return cli.Usagef("--check only reads files, but CONFIG_TYPE says that the rules come over xDS")

@@ -2,6 +2,7 @@
 
 import os
 import ssl
+import time
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Sequence
@@ -13,6 +14,7 @@ from urllib.parse import urlencode
 from . import _wire
 from ._charge import Charge
 from ._core import BATCH, Call, Core, Flow, abandon
+from ._denials import Denials
 from ._errors import NotAppliedError, RlstoreError
 from ._nodes import Config, Node
 from ._outage import LACKS_POLICIES, Outage, Rules
@@ -70,6 +72,7 @@ class BaseClient(ABC, Generic[C]):
         me = weakref.ref(self)  # the probes must end with a client that nobody closes, too
         self._outage = Outage(nodes, lambda: (client := me()) is not None and not client._closed)
         self._rules = Rules(self._outage) if on_unavailable == "policy" else None
+        self._denials = Denials()
         self._transports: dict[object, C] = {}  # by process or event loop
         self._closed = False
 
@@ -124,7 +127,17 @@ class BaseClient(ABC, Generic[C]):
         return Call(None, body, learn, decide, headers)
 
     def _take_call(self, take: Take, headers: bool = False, charge: Charge | None = None) -> Call[Decision]:
-        call = self._decision_call(self._charge(take, DISPOSABLE), headers, _wire.decision, lambda decision: decision)
+        """The call is finished already if the client repeats a denial."""
+        body, sent = self._charge(take, DISPOSABLE), time.monotonic()
+        if answer := self._denials.repeat(take, headers):
+            self._check_open()
+            return Call.done(_wire.decision(answer))
+
+        def decode(answer: _wire.Json) -> Decision:
+            self._denials.learn(take, answer, sent)
+            return _wire.decision(answer)
+
+        call = self._decision_call(body | self._denials.report(take), headers, decode, lambda decision: decision)
         call.undo = (charge or Charge(self, take)).refund
         return call
 
@@ -164,10 +177,23 @@ class BaseClient(ABC, Generic[C]):
     def _refund_call(self, take: Take, cost: int | None, receipt: str | None) -> Call[Refund] | None:
         """Return None if there is nothing to give back."""
         body = self._charge(take if cost is None else replace(take, cost=cost)) | _wire.undo(receipt, cost)
-        return None if receipt == _wire.OPEN_RECEIPT else Call("/v1/refund", body, _wire.refund)
+        return None if receipt == _wire.OPEN_RECEIPT else self._forgetting(Call("/v1/refund", body, _wire.refund))
+
+    def _forgetting(self, call: Call[T]) -> Call[T]:
+        """Let a call that gives its keys tokens end their remembered denials."""
+        decode = call.decode
+
+        def forget(answer: _wire.Json) -> T:
+            for budget in (call.body, *call.body.get("also", ())):
+                self._denials.forget(budget["policy"], budget["key"])
+            return decode(answer)
+
+        call.decode = forget
+        return call
 
     def _unblock_call(self, policy: str, key: str, anonymous: bool) -> Call[None]:
-        return Call("/v1/unblock", _wire.bucket(policy, key, anonymous), _wire.nothing, repeatable=False)
+        body = _wire.bucket(policy, key, anonymous)
+        return self._forgetting(Call("/v1/unblock", body, _wire.nothing, repeatable=False))
 
     def _cluster_call(self) -> Call[_wire.Json]:
         return Call("/v1/cluster", {}, dict, method="GET")

@@ -315,7 +315,7 @@ class Client(BaseClient[BlockingTransport]):
         reason: str | None = None,
     ) -> CreditChange:
         """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
-        return self._call(_credits.add_call(policy, key, amount, id, expires_at, reason))
+        return self._call(self._forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
 
     def void_credits(self, policy: str, key: str, id: str) -> CreditChange:
         """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
@@ -393,7 +393,7 @@ class Client(BaseClient[BlockingTransport]):
 
     def _wait(self, *calls: Call[Any]) -> None:
         try:
-            self._run(*calls)
+            self._run(*(call for call in calls if not call.finished))
         except BaseException:  # such as KeyboardInterrupt or gevent.Timeout
             self._abandon(*calls)
             raise
@@ -638,7 +638,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         reason: str | None = None,
     ) -> CreditChange:
         """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
-        return await self._call(_credits.add_call(policy, key, amount, id, expires_at, reason))
+        return await self._call(self._forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
 
     async def void_credits(self, policy: str, key: str, id: str) -> CreditChange:
         """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
@@ -698,8 +698,9 @@ class AsyncClient(BaseClient[AsyncTransport]):
         return self._transport().start(calls)
 
     async def _wait(self, *calls: Call[Any]) -> None:
+        unfinished = [call for call in calls if not call.finished]
         try:
-            await self._start(*calls)
+            await (self._start(*unfinished) if unfinished else asyncio.sleep(0))  # so a loop of takes blocks nothing
         except asyncio.CancelledError:
             self._abandon(*calls)
             raise

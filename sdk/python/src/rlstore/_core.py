@@ -81,6 +81,13 @@ class Call(Generic[T]):
     value: T = field(init=False)
     error: RlstoreError | None = None
 
+    @classmethod
+    def done(cls, value: T) -> "Call[T]":
+        """Return a call that needs no request."""
+        call = cls(None, {}, lambda _: value, finished=True)
+        call.value = value
+        return call
+
     def result(self) -> T:
         if self.error is not None:
             raise self.error

@@ -113,7 +113,7 @@ class RlstoreStorage(Storage):
     def clear(self, key: str) -> None:
         """Fill a bucket, and set the usage of its current window to 0. This needs a token with the role write."""
         body = _wire.bucket(*self._bucket(key), False) | self._reset_fields
-        self.client._call(Call("/v1/reset", body, _wire.nothing, repeatable=False))
+        self.client._call(self.client._forgetting(Call("/v1/reset", body, _wire.nothing, repeatable=False)))
 
     def reset(self) -> int | None:
         raise NotImplementedError("rlstore cannot reset all keys at once; clear them one by one")

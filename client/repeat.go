@@ -1,0 +1,42 @@
+package client
+
+import (
+	"time"
+
+	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/whole"
+)
+
+// repeatDenial answers an item with a remembered denial, and reports whether it has. Otherwise, it lets the item report
+// the earlier ones.
+func (call *storeCall) repeatDenial(item *batcher.Item) bool {
+	r := &call.client.repeater
+	if !r.IsUsed() || item.Inline != "" || item.CheckAlso() != nil {
+		return false
+	}
+	var resp [1]whole.Result
+	for i := range item.Len() {
+		b, op := item.BudgetAt(i), item.OpAt(i)
+		unreported, isRepeated := r.BeforeStore(&steps.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[0])
+		if isRepeated {
+			call.setResponse(item, resp[:])
+			return true
+		}
+		item.RepeatedDenials = max(item.RepeatedDenials, unreported)
+	}
+	return false
+}
+
+// rememberDenial learns from the store's response to an item.
+func (call *storeCall) rememberDenial(item *batcher.Item, resp whole.Response) {
+	r := &call.client.repeater
+	if resp[0].RememberMS == 0 && !r.IsUsed() || call.Atomic {
+		return
+	}
+	for i := range resp {
+		b, op := item.BudgetAt(i), item.OpAt(i)
+		rememberFor := time.Duration(resp[i].RememberMS) * time.Millisecond
+		r.AfterStore(&steps.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[i], rememberFor, time.Since(call.sent))
+	}
+}

@@ -1,0 +1,64 @@
+package steps_test
+
+import (
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func TestEachWayRepeatsAFrequentDenialWithoutTheStore(t *testing.T) {
+	eachWay(t, append(peekingWays[:len(peekingWays):len(peekingWays)], ways...),
+		func(t *testing.T, _ way, c *cluster, send func(call) answer) {
+			admin := c.client(t)
+			const doc = "{remember_denials: 10s, limits: [{rate: 1, per: 24h}]}"
+			_, err := admin.PutPolicyYAML(t.Context(), "closed", []byte(doc))
+			testutil.Must(t, err)
+			index := func() uint64 {
+				s, err := admin.Peek(t.Context(), "closed", "other")
+				testutil.Must(t, err)
+				return s.Commit.Index
+			}
+			for _, key := range []string{"{k}empty", "{k}banned"} {
+				take := call{route: "take", cost: 1, budgets: []api.Budget{{Policy: "closed", Key: key}}}
+				for range 6 {
+					send(take)
+				}
+				before := index()
+				for range 20 {
+					want(t, key, send(take), "denied by remembered")
+				}
+				testutil.Equal(t, key+": the log entries since", index()-before, 1)
+			}
+		})
+}
+
+func TestAFloodOfKeysNeedsBoundedMemoryAndKeepsNoFrequentOneOut(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	var denials steps.Denials[int]
+	before, repeated := heap(), 0
+	for i := range 1_000_000 {
+		now, take := time.Duration(i)*10*time.Microsecond, steps.Take{Policy: "p", Key: fmt.Sprint(i), Cost: 1}
+		if i > 500_000 && i%1000 == 0 {
+			take.Key = "frequent"
+		}
+		if _, _, ok := denials.Repeat(take, now, 1, func(*int) bool { return true }); ok {
+			testutil.Equal(t, "the key of a repeated denial", take.Key, "frequent")
+			repeated++
+			continue
+		}
+		denials.Add(take, steps.Denial[int]{Sent: now, Received: now, Wait: time.Hour, RememberFor: 10 * time.Second})
+	}
+	testutil.Between(t, "the repeated denials", repeated, 400, 500)
+	testutil.Between(t, "the bytes", heap()-before, -20<<20, 20<<20)
+	runtime.KeepAlive(&denials)
+}

@@ -1,0 +1,63 @@
+package rlsapi
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/rlsapi/rules"
+)
+
+func TestTheLocalCacheRepeatsDenialsAndChargesNothing(t *testing.T) {
+	f := start(t, "{key: a, "+hourly(1)+"}", vars{"LOCAL_CACHE_SIZE_IN_BYTES": "1000", "USE_PROMETHEUS": "1"})
+	f.wantResponse("a=1", "OK 0/1")
+	testutil.Eventually(t, "a denial is repeated", func() bool {
+		f.wantResponse("a=1", "OVER_LIMIT !0/1")
+		return strings.Contains(f.fetcher(f.metrics+"/metrics")(), `_over_limit_with_local_cache{domain="shop",key1="a"}`)
+	})
+	f.wantResponse("a=2", "OK 0/1")
+}
+
+func TestWeeksCanBeginOnAnyDay(t *testing.T) {
+	for day := time.Sunday; day <= time.Saturday; day++ {
+		const rule = "{key: a, rate_limit: {requests_per_unit: 1, unit: week}}"
+		f := start(t, rule, vars{"WEEK_RATE_LIMIT_RESET_DAY": strings.ToUpper(day.String())})
+		resp, err := f.ask("a=1")
+		testutil.Must(t, err)
+		left := resp.Statuses[0].DurationUntilReset.AsDuration()
+		testutil.Equal(t, "the reset", f.Now().Add(left).UTC().Format("Monday 15:04"), day.String()+" 00:00")
+
+		start, err := rules.ParseWeekStart(day.String())
+		testutil.Must(t, err)
+		doc, err := rules.Parse("shop.yaml", []byte("{domain: shop, descriptors: ["+rule+"]}"))
+		testutil.Must(t, err)
+		config, err := rules.Build([]rules.Document{doc}, rules.Options{WeekStart: start})
+		testutil.Must(t, err)
+		unused, err := config["shop"].Match(parseRequest("a=2").Descriptors[0])
+		testutil.Must(t, err)
+		testutil.Equal(t, "the reset of an unused counter", unused.Limits[0].UntilReset(f.Now()).Round(time.Second), left)
+	}
+}
+
+func TestEachUnitCanHaveItsOwnHeaders(t *testing.T) {
+	f := start(t, "{key: a, "+hourly(5)+"}", vars{"LIMIT_PER_UNIT_HEADERS_ENABLED": "true"})
+	resp, err := f.ask("a=1 y=1,3/HOUR z=1,9/DAY unknown=1")
+	testutil.Must(t, err)
+	var headers []string
+	for _, h := range resp.ResponseHeadersToAdd {
+		headers = append(headers, h.Key+": "+h.Value)
+	}
+	testutil.Equal(t, "the headers", strings.Join(headers, ", "),
+		"RateLimit-Limit-Hours: 3, RateLimit-Remaining-Hours: 2, RateLimit-Limit-Days: 9, RateLimit-Remaining-Days: 8")
+}
+
+func TestAVariableWithoutAnEffectGetsAWarning(t *testing.T) {
+	env := vars{"EXPIRATION_JITTER_MAX_SECONDS": "0", "REDIS_POOL_SIZE": "4", "BACKEND_TYPE": "redis"}
+	s, err := ReadSettings(func(name string) string { return env[name] }, io.Discard)
+	testutil.Must(t, err)
+	testutil.Equal(t, "the warnings", fmt.Sprint(s.Warnings),
+		"[EXPIRATION_JITTER_MAX_SECONDS is set, but has no effect in rlstore]")
+}

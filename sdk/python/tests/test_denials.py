@@ -1,0 +1,38 @@
+import asyncio
+import math
+
+from conftest import eventually
+
+import rlstore
+
+HOURLY = {"rate": 1, "per": "1h"}
+
+
+def test_a_flood_is_denied_from_memory_and_its_next_take_reports_it(client, policy, monkeypatch):
+    name, bodies = policy(HOURLY, remember_denials="10s"), []
+    submit = client._submit
+    monkeypatch.setattr(client, "_submit", lambda *calls: (bodies.extend(c.body for c in calls), submit(*calls)))
+    flood = [client.take(name, "k", headers=True) for _ in range(106)]
+    assert [decision.source for decision in flood] == ["store"] * 6 + ["remembered"] * 100
+    assert len(bodies) == 6
+    assert client.take(name, "k", priority=True).source == "store"
+    assert bodies[-1]["repeated_denials"] == 100
+
+    eventually(lambda: client.take(name, "k", headers=True).retry_after < 3598)
+    later = client.take(name, "k", headers=True)
+    assert later.headers["Retry-After"] == str(math.ceil(later.retry_after))
+    assert later.headers["RateLimit"].endswith(";t={0};a=0;w={0}".format(later.headers["Retry-After"]))
+
+
+def test_the_client_forgets_a_key_that_it_refunds(endpoints, policy):
+    name = policy(HOURLY, remember_denials="10s")
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=30) as client:
+            for _ in range(2):
+                batch = await client.take_batch([rlstore.Take(name, "k")] * 10)
+            assert {decision.source for decision in batch} == {"remembered"}
+            await client.refund(name, "k")
+            assert await client.take(name, "k")
+
+    asyncio.run(main())
