@@ -1,0 +1,34 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    # .ci/run installs Debian's packages as root, and some tests need mount and network namespaces.
+    container:
+      image: golang:1.26
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the compatibility tests build old releases
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+          micromamba-binary-path: /usr/local/bin/micromamba
+      # The checkout belongs to the runner's user, so git would refuse it.
+      - run: git config --system --add safe.directory '*'
+      - run: .ci/run
