@@ -6,11 +6,12 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -ldflags=-s -o /out/rlstore ./cmd/rlstore && mkdir /out/data && \
-    cp /etc/ssl/certs/ca-certificates.crt /out
+    cp /etc/ssl/certs/ca-certificates.crt /out && deploy/package/licenses.sh /out/rlstore >/out/LICENSES.txt
 
 FROM scratch AS rlstore-ratelimit
 COPY --from=build /out/rlstore /bin/ratelimit
 COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /out/LICENSES.txt /
 COPY --from=build --chown=65532:65532 /out/data /rlstore-data
 USER 65532:65532
 EXPOSE 8080 8081 6070
@@ -19,6 +20,7 @@ CMD ["/bin/ratelimit"]
 FROM scratch
 COPY --from=build /out/rlstore /rlstore
 COPY --from=build /out/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /out/LICENSES.txt /
 COPY --from=build --chown=65532:65532 /out/data /data
 USER 65532:65532
 VOLUME /data

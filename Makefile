@@ -98,16 +98,23 @@ dev: build ## build bin/rlstore, and run three nodes until Ctrl-C
 binary = GOOS=$(1) GOARCH=$(2) $(GO) build -trimpath -ldflags=-s -o dist/rlstore-$(1)-$(2) ./cmd/rlstore
 
 .PHONY: release
-release: ## build reproducible binaries for Linux and macOS in dist/
+release: ## build reproducible binaries and archives for Linux and macOS in dist/
+	@[[ -z "$$RELEASE_TAG" || $$RELEASE_TAG == v$(VERSION) ]] || \
+		{ echo "$$RELEASE_TAG would report its version as $(VERSION); change server/version.go, and tag again"; exit 1; }
 	GOOS=windows $(GO) build ./client/... # nodes don't run there, but clients do
 	rm -rf dist
 	for os in linux darwin; do for arch in amd64 arm64; do $(call binary,$$os,$$arch) || exit; done; done
+	for binary in dist/*; do deploy/package/archive.sh $$binary || exit; done
 	cd dist && sha256sum rlstore-* >SHA256SUMS
 
 .PHONY: packages
 packages: release ## also build packages for Debian, Red Hat, Node.js and Python in dist/
 	$(MAKE) deb rpm sdkdist
 	cd dist && sha256sum rlstore* >SHA256SUMS
+
+.PHONY: vulncheck
+vulncheck: ## look for known vulnerabilities; this asks Go's database on the internet
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
 
 ARCHS = amd64 arm64
 .PHONY: deb rpm

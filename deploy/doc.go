@@ -1,2 +1,2 @@
-// Package deploy tests the Helm chart and the packages.
+// Package deploy tests the Helm chart, the packages and the workflows.
 package deploy

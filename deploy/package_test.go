@@ -66,12 +66,15 @@ func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
 			t.Fatalf("after building the %s, there are the files %v: %v", kind, files, err)
 		}
 	}
+	run(t, "sh", "-ec", `dpkg-deb --extract "$1"/*.deb "$1"/deb`, "sh", dir)
+	wantLicenses(t, run(t, "cat", dir+"/deb/usr/share/doc/rlstore/copyright"))
 	for install, remove := range map[string]string{
 		"dpkg --install /mnt/*.deb":         "dpkg --purge rlstore",
 		"rpm --install --nodeps /mnt/*.rpm": "rpm --erase rlstore",
 	} {
 		run(t, "unshare", "--mount", "sh", "-ec", inOverlay, "sh", dir, install+`
 unit=/usr/lib/systemd/system/rlstore.service
+cmp /usr/share/doc/rlstore/copyright /mnt/deb/usr/share/doc/rlstore/copyright
 systemd-analyze verify $unit
 systemd-analyze security --offline=true --threshold=20 $unit
 sed -i 's/^#\([a-z]\)/\1/' /etc/rlstore/rlstore.yaml

@@ -15,7 +15,9 @@ install -D -m 755 "$binary" "$root/usr/bin/rlstore"
 install -D -m 644 -t "$root/usr/lib/systemd/system" "$here/rlstore.service"
 install -D -m 644 -t "$root/etc/rlstore" "$here/rlstore.yaml"
 install -D -m 644 "$here/logrotate" "$root/etc/logrotate.d/rlstore"
-install -D -m 644 "$here/../../LICENSE" "$root/usr/share/doc/rlstore/copyright"
+# All licenses are in this file, because minimal systems install no other one from /usr/share/doc.
+(cd "$here/../.." && deploy/package/licenses.sh "$root/usr/bin/rlstore") >"$work/licenses"
+install -D -m 644 "$work/licenses" "$root/usr/share/doc/rlstore/copyright"
 
 build_rpm() {
 	cat >"$work/rlstore.spec" <<END

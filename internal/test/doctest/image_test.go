@@ -50,6 +50,10 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 	bin, err := process.Build("cmd/rlstore")
 	testutil.Must(t, err)
 	must(exec.Command("cp", bin, stage+"/out/rlstore"))
+	list := exec.Command("deploy/package/licenses.sh", stage+"/out/rlstore")
+	list.Dir = "../../.."
+	licenses := must(list)
+	testutil.Must(t, os.WriteFile(stage+"/out/LICENSES.txt", licenses, 0o644))
 	_, last, ok := strings.Cut(testutil.ReadFile(t, "../../../Dockerfile"), "\nFROM scratch")
 	if !ok {
 		t.Fatal("the Dockerfile's last stage is not FROM scratch")
@@ -65,6 +69,12 @@ func TestTheImageRunsAHealthyNode(t *testing.T) {
 		t.Errorf("/bin/ratelimit is not the ratelimit command:\n%s", help)
 	}
 	must(buildah("from", "--name=node", "rlstore"))
+	for _, container := range []string{"service", "node"} {
+		root := strings.TrimSpace(string(must(buildah("mount", container))))
+		if testutil.ReadFile(t, root+"/LICENSES.txt") != string(licenses) {
+			t.Errorf("the %s's image lacks the licenses", container)
+		}
+	}
 	var image struct {
 		Docker struct {
 			Config struct {
