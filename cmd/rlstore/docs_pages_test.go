@@ -21,28 +21,28 @@ import (
 )
 
 // TestPagesShowWhatHappens runs the commands on the pages for users, each page from top
-// to bottom in one shell and an empty directory, as a reader would:
+// to bottom in one shell and an empty directory, as a reader would. Pages that are joined by "+" continue each other,
+// so they share the shell and its nodes.
 //
 //   - A block of sh is run. "rlstore dev" runs in the background, until the page starts
 //     nodes of its own. If the page starts no nodes at all, or shows "make dev", it runs from the beginning.
-//   - A page that sends its reader to the README for three nodes gets those.
 //   - A block right after it, marked as json or not at all, is its output.
 //   - A block that begins with a comment like "# api.yaml" is saved as that file.
 //
 // All other blocks are ignored.
 func TestPagesShowWhatHappens(t *testing.T) {
 	t.Parallel()
-	for _, page := range []string{
-		"README.md", "docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
+	for _, pages := range []string{
+		"README.md+docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/overrides.md", "docs/edits.md", "docs/modes.md", "docs/sell-an-api.md",
 		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
 		"docs/budgets.md", "docs/call-a-provider.md",
 		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md", "docs/upgrade.md",
 		"docs/usage.md", "docs/git.md", "docs/regions.md", "docs/grow.md", "docs/limits.md",
 	} {
-		t.Run(filepath.Base(page), func(t *testing.T) {
+		t.Run(strings.ReplaceAll(pages, "docs/", ""), func(t *testing.T) {
 			t.Parallel()
-			testPage(t, "../../"+page, 2)
+			testPages(t, strings.Split(pages, "+"), 2)
 		})
 	}
 }
@@ -59,10 +59,17 @@ var (
 	briefDenial = regexp.MustCompile(`(?m)^denied .*retry in (\d+ms|\d(\.\d+)?s)`)
 )
 
-// testPage starts over, at most retries times, if a command was too slow for its briefDenial.
-func testPage(t *testing.T, file string, retries int) {
+// pageBreak separates the pages of a sequence, which are run as one text.
+const pageBreak = "\f\n"
+
+// testPages starts over, at most retries times, if a command was too slow for its briefDenial.
+func testPages(t *testing.T, files []string, retries int) {
 	testutil.NeedProgram(t, "bash")
-	page := testutil.ReadFile(t, file)
+	var texts []string
+	for _, file := range files {
+		texts = append(texts, testutil.ReadFile(t, "../../"+file))
+	}
+	page := strings.Join(texts, pageBreak)
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)
 	script := fmt.Sprintf(`
@@ -111,7 +118,7 @@ start_dev() {
 		case retries > 0 && briefDenial.MatchString(page[c.start:c.end]) && status == "0" &&
 			timeOf("end", i).Sub(timeOf("start", i)) >= time.Second:
 			t.Logf("starting over, because\n%s\nprints\n%s", c.text, got)
-			testPage(t, file, retries-1)
+			testPages(t, files, retries-1)
 			return
 		case *doctest.Rewrite:
 			var lines []string
@@ -129,7 +136,9 @@ start_dev() {
 		}
 	}
 	if *doctest.Rewrite {
-		testutil.Must(t, os.WriteFile(file, []byte(page), 0o644))
+		for i, text := range strings.Split(page, pageBreak) {
+			testutil.Must(t, os.WriteFile("../../"+files[i], []byte(text), 0o644))
+		}
 	}
 }
 
@@ -144,10 +153,6 @@ const exitCodeMark = "\x01"
 
 // pageScript turns the code blocks of a page into a shell script.
 func pageScript(t *testing.T, page string) (script string, commands []pageCommand) {
-	if strings.Contains(page, "[start three nodes](../README.md#a-cluster)") {
-		_, section, _ := strings.Cut(testutil.ReadFile(t, "../../README.md"), "\n## A cluster\n")
-		script = "{\n" + fence.FindStringSubmatch(section)[2] + "} >/dev/null\n"
-	}
 	blocks := fence.FindAllStringSubmatchIndex(page, -1)
 	for i, b := range blocks {
 		lang, text := page[b[2]:b[3]], page[b[4]:b[5]]
