@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
-var figures = flag.Bool("figures", false, "measure the figures of docs/regions.md, which takes up to a minute")
+var figures = flag.Bool("figures", false, "measure the figures of bench/README.md, which takes up to a minute")
 
 const (
 	sharedRate  = 100 // per second, for all regions together
