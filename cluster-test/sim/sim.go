@@ -58,7 +58,7 @@ func Run(t *testing.T, seed uint64) (s Summary, log []byte) {
 
 // ignoreRaftLeaks recovers from synctest's panic about goroutines that are still running, if
 // all of them wait for the Raft library, which sometimes never answers ("lost answers" in
-// docs/raft.md).
+// raftnode/README.md).
 func ignoreRaftLeaks() {
 	p := recover()
 	if p == nil {

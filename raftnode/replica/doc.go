@@ -16,5 +16,5 @@
 //   - snapshots.go: when it takes a snapshot.
 //   - pacing.go: slows down traffic to followers that no commit waits for.
 //   - fsm.go: connects the state machine to the library.
-//   - transport.go, incoming.go: workarounds for the library (docs/raft.md).
+//   - transport.go, incoming.go: workarounds for the library (raftnode/README.md).
 package replica

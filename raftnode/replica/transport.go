@@ -15,7 +15,7 @@ import (
 )
 
 // transport is a group's connection to the other nodes: the Raft library's own transport, with
-// workarounds for problems in the library. docs/raft.md lists them by name.
+// workarounds for problems in the library. raftnode/README.md lists them by name.
 type transport struct {
 	*raft.NetworkTransport
 	transportConfig
