@@ -11,10 +11,17 @@ import (
 
 // The maps in this file are persistent: an edit copies a few small nodes, and shares the rest with the old map. Their
 // zero values are empty maps.
+//
+// Their fields and methods must not name the library's types. Every package that uses a [View] would compile those again.
 
 // sortedMap is a persistent map that keeps its keys in order.
 type sortedMap[V any] struct {
-	tree *immutable.SortedMap[string, *V] // nil if nothing was ever added
+	tree interface { // a sortedTree, or nil if nothing was ever added
+		Len() int
+		Get(key string) (*V, bool)
+		without(key string) sortedMap[V]
+		walk(first string, yield func(string, *V) bool)
+	}
 }
 
 func (m sortedMap[V]) len() int {
@@ -31,72 +38,87 @@ func (m sortedMap[V]) get(key string) (value *V) {
 	return value
 }
 
-// with returns a copy of m with these values, each under the key that keyOf returns.
-func (m sortedMap[V]) with(keyOf func(*V) string, values ...*V) sortedMap[V] {
-	if m.len() == 0 && len(values) > 0 { // a builder copies nothing, which matters when a snapshot is loaded
-		b := immutable.NewSortedMapBuilder[string, *V](textKeys{})
-		for _, v := range values {
-			b.Set(keyOf(v), v)
-		}
-		return sortedMap[V]{b.Map()}
-	}
-	for _, v := range values {
-		m.tree = m.tree.Set(keyOf(v), v)
-	}
-	return m
-}
-
 func (m sortedMap[V]) without(key string) sortedMap[V] {
-	if m.tree != nil {
-		m.tree = m.tree.Delete(key)
+	if m.tree == nil {
+		return m
 	}
-	return m
+	return m.tree.without(key)
 }
 
 // from returns the entries whose keys are first or come after it.
 func (m sortedMap[V]) from(first string) iter.Seq2[string, *V] {
 	return func(yield func(string, *V) bool) {
-		if m.tree == nil {
-			return
-		}
-		it := m.tree.Iterator()
-		for it.Seek(first); !it.Done(); {
-			if key, value, _ := it.Next(); !yield(key, value) {
-				return
-			}
+		if m.tree != nil {
+			m.tree.walk(first, yield)
 		}
 	}
 }
 
-// hashMap is like sortedMap, but has no order. Its lookups are several times as fast.
-type hashMap[V any] struct {
-	trie *immutable.Map[string, *V] // nil if nothing was ever added
-}
-
-func (m hashMap[V]) get(key string) (value *V) {
-	if m.trie != nil {
-		value, _ = m.trie.Get(key)
+// sortedWith returns a copy of m with these values, each under the key that keyOf returns.
+func sortedWith[V any](m sortedMap[V], keyOf func(*V) string, values ...*V) sortedMap[V] {
+	if len(values) == 0 {
+		return m
 	}
-	return value
-}
-
-func (m hashMap[V]) with(keyOf func(*V) string, values ...*V) hashMap[V] {
-	if m.trie == nil && len(values) > 0 {
-		b := immutable.NewMapBuilder[string, *V](textKeys{})
+	if m.len() == 0 { // a builder copies nothing, which matters when a snapshot is loaded
+		b := immutable.NewSortedMapBuilder[string, *V](textKeys{})
 		for _, v := range values {
 			b.Set(keyOf(v), v)
 		}
-		return hashMap[V]{b.Map()}
+		return sortedMap[V]{sortedTree[V]{b.Map()}}
 	}
+	t := m.tree.(sortedTree[V])
 	for _, v := range values {
-		m.trie = m.trie.Set(keyOf(v), v)
+		t.SortedMap = t.Set(keyOf(v), v)
+	}
+	return sortedMap[V]{t}
+}
+
+type sortedTree[V any] struct {
+	*immutable.SortedMap[string, *V]
+}
+
+func (t sortedTree[V]) without(key string) sortedMap[V] {
+	return sortedMap[V]{sortedTree[V]{t.Delete(key)}}
+}
+
+func (t sortedTree[V]) walk(first string, yield func(string, *V) bool) {
+	it := t.Iterator()
+	for it.Seek(first); !it.Done(); {
+		if key, value, _ := it.Next(); !yield(key, value) {
+			return
+		}
+	}
+}
+
+// overrideMap has no order, and its lookups are several times as fast as those of a sortedMap.
+type overrideMap struct{ trie any } // an *overrideTrie, or nil if nothing was ever added
+
+type overrideTrie = immutable.Map[string, *override]
+
+func (m overrideMap) get(key string) (o *override) {
+	if trie, ok := m.trie.(*overrideTrie); ok {
+		o, _ = trie.Get(key)
+	}
+	return o
+}
+
+func (m overrideMap) with(keyOf func(*override) string, list ...*override) overrideMap {
+	if m.trie == nil && len(list) > 0 {
+		b := immutable.NewMapBuilder[string, *override](textKeys{})
+		for _, o := range list {
+			b.Set(keyOf(o), o)
+		}
+		return overrideMap{b.Map()}
+	}
+	for _, o := range list {
+		m.trie = m.trie.(*overrideTrie).Set(keyOf(o), o)
 	}
 	return m
 }
 
-func (m hashMap[V]) without(key string) hashMap[V] {
-	if m.trie != nil {
-		m.trie = m.trie.Delete(key)
+func (m overrideMap) without(key string) overrideMap {
+	if trie, ok := m.trie.(*overrideTrie); ok {
+		m.trie = trie.Delete(key)
 	}
 	return m
 }

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gaissmai/bart"
-
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -34,10 +32,10 @@ type overrideTable struct {
 	planKeys map[string]int      // how many overrides have each plan; never 0
 
 	// Takes use these.
-	keys          hashMap[override]
-	patterns      hashMap[override]      // by prefix
-	prefixLengths []prefixLength         // of the patterns, the longest first
-	networks      *bart.Table[*override] // nil without networks
+	keys          overrideMap
+	patterns      overrideMap    // by prefix
+	prefixLengths []prefixLength // of the patterns, the longest first
+	networks      networkMap
 }
 
 // prefixLength counts the patterns whose prefix has a given length.
@@ -75,13 +73,13 @@ func (t *overrideTable) matchIf(key string, accepts func(*override) bool) *overr
 // matchNetwork returns the override with the smallest network that contains all of key's addresses, or nil. accepts is as for
 // matchIf.
 func (t *overrideTable) matchNetwork(key string, accepts func(*override) bool) *override {
-	if t.networks == nil {
+	if t.networks.isEmpty() {
 		return nil
 	}
 	addresses, ok := policy.NetworkOfKey(policy.CallerOf(key))
 	for ok {
-		network, o, found := t.networks.LookupPrefixLPM(addresses)
-		if !found || accepts == nil || accepts(o) {
+		network, o := t.networks.smallest(addresses)
+		if o == nil || accepts == nil || accepts(o) {
 			return o
 		}
 		addresses, ok = netip.PrefixFrom(network.Addr(), network.Bits()-1).Masked(), network.Bits() > 0
@@ -95,8 +93,7 @@ func (t *overrideTable) get(id api.OverrideID) *override { return t.all.get(sort
 // with returns a copy of t with these overrides, which replace any with the same ids. Their own ids must differ.
 func (t *overrideTable) with(list ...*override) *overrideTable {
 	next := t.clone()
-	var keys, patterns, expiring []*override
-	networks := new(bart.Table[*override]) // one union copies far less than many persistent inserts
+	var keys, patterns, networks, expiring []*override
 	for _, o := range list {
 		old := t.all.get(o.sortKey)
 		next.countPlans(old, -1)
@@ -115,19 +112,14 @@ func (t *overrideTable) with(list ...*override) *overrideTable {
 				next.countLength(len(o.prefix()), 1)
 			}
 		case keyNetwork:
-			networks.Insert(o.network(), o)
+			networks = append(networks, o)
 		}
 	}
 	sortKey := func(o *override) string { return o.sortKey }
-	next.all, next.expiring = next.all.with(sortKey, list...), next.expiring.with((*override).expiryKey, expiring...)
+	next.all = sortedWith(next.all, sortKey, list...)
+	next.expiring = sortedWith(next.expiring, (*override).expiryKey, expiring...)
 	next.keys, next.patterns = next.keys.with(sortKey, keys...), next.patterns.with((*override).prefix, patterns...)
-	switch {
-	case networks.Size() == 0:
-	case next.networks == nil:
-		next.networks = networks
-	default:
-		next.networks = next.networks.UnionPersist(networks)
-	}
+	next.networks = next.networks.with(networks...)
 	return next
 }
 
@@ -147,11 +139,8 @@ func (t *overrideTable) without(list ...*override) *overrideTable {
 			next.patterns = next.patterns.without(o.prefix())
 			next.countLength(len(o.prefix()), -1)
 		case keyNetwork:
-			next.networks = next.networks.DeletePersist(o.network())
+			next.networks = next.networks.without(o.network())
 		}
-	}
-	if next.networks != nil && next.networks.Size() == 0 {
-		next.networks = nil
 	}
 	return next
 }

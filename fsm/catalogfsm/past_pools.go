@@ -64,5 +64,5 @@ func (v *View) notePastPools(doc *api.Policy, now uint64) {
 }
 
 func (v *View) setPastPools(past *pastPools) {
-	v.pastPools = v.pastPools.with(func(p *pastPools) string { return p.Policy }, past)
+	v.pastPools = sortedWith(v.pastPools, func(p *pastPools) string { return p.Policy }, past)
 }

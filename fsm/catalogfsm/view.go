@@ -115,10 +115,10 @@ func (v *View) storePolicy(doc api.Policy, e exceptions, h history) {
 // setPolicy adds or replaces a policy as it is.
 func (v *View) setPolicy(p *Policy) {
 	v.uncount(cmp.Or(v.Policy(p.Doc.Name), noPolicy))
-	v.policies = v.policies.with(func(p *Policy) string { return p.Doc.Name }, p)
+	v.policies = sortedWith(v.policies, func(p *Policy) string { return p.Doc.Name }, p)
 	v.overrideCount += p.count()
 	if p.nextExpiry() != 0 {
-		v.expiring = v.expiring.with((*Policy).expiryKey, p)
+		v.expiring = sortedWith(v.expiring, (*Policy).expiryKey, p)
 	}
 }
 
