@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/settings"
 )
 
 // Cluster returns the nodes, shards, leaders and slot map of the cluster, as seen by one node.
@@ -86,13 +87,6 @@ func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
 // After a new replication factor, [api.Cluster.Moving] says whether replicas are still on their way.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/settings")
-	req.JSON, req.err = s, toClientError(s.Check())
-	if s.BucketMemory == 0 {
-		req.JSON = struct {
-			Factor string `json:"replication_factor,omitempty"`
-			URL    string `json:"webhook_url,omitempty"`
-			Repair string `json:"auto_repair,omitempty"`
-		}{s.ReplicationFactor, s.WebhookURL, s.AutoRepair}
-	}
+	req.JSON, req.err = settings.Change(s), toClientError(s.Check())
 	return sendAndDecode[api.Settings](ctx, c, req)
 }

@@ -101,8 +101,6 @@ func describeJSONError(err error, body []byte) string {
 		return fmt.Sprintf("unknown field %s; use %s", field, describe.Or(fieldNames(e.GoType)))
 	case field == "ttl" && e.JSONKind == '0' && e.GoType.Kind() == reflect.String:
 		return `ttl must be a string with a unit, such as "30s"`
-	case e.GoType == reflect.TypeFor[api.Bytes]() && e.JSONKind != '"':
-		return field + ` must be a string with a unit, such as "512MiB"`
 	case e.Err != nil && e.GoType.PkgPath() != "": // a type that parses itself, such as a duration
 		return fmt.Sprintf("%s: %v", field, e.Err)
 	}

@@ -3,11 +3,16 @@ package httpapi
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
+	"strconv"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/settings"
 	"github.com/rlstore/rlstore/observe/audit"
 )
 
@@ -18,72 +23,57 @@ func (h *Handler) getSettings(w http.ResponseWriter, r *request) error {
 	}
 	s := view.Settings
 	if !r.HasRole(api.RoleAdmin) {
-		s.WebhookURL = api.RedactWebhookURL(s.WebhookURL)
+		s = settings.Redacted(s)
 	}
 	return respondSettings(w, s)
 }
 
-func respondSettings(w http.ResponseWriter, s api.Settings) error {
-	s.ReplicationFactor = cmp.Or(s.ReplicationFactor, api.ReplicateToAll)
-	s.AutoRepair = cmp.Or(s.AutoRepair, api.AutoRepairOff)
-	if s.WebhookURL == api.WebhookOff {
-		s.WebhookURL = ""
+func respondSettings(w http.ResponseWriter, stored api.Settings) error {
+	var shown api.Settings
+	for _, s := range settings.All {
+		s.Set(&shown, s.Value(stored))
 	}
-	return respondOK(w, s)
+	shown.WebhookURL = stored.WebhookURL // the response has none if it is off
+	return respondOK(w, shown)
 }
 
-type settingsBody struct {
-	BucketMemory      *api.Bytes `json:"bucket_memory"`
-	ReplicationFactor any        `json:"replication_factor"` // a string or a number
-	WebhookURL        *string    `json:"webhook_url"`
-	AutoRepair        *string    `json:"auto_repair"`
-}
-
-func (b *settingsBody) parse() (s api.Settings, err error) {
-	if b.ReplicationFactor == nil && *b == (settingsBody{}) {
-		return s, api.NewProblem(api.InvalidRequest,
-			"auto_repair, webhook_url, replication_factor or bucket_memory is required; "+
-				"use a size such as 1GiB, a factor of all, 3 or 5, or a URL")
-	}
-	if b.BucketMemory != nil {
-		s.BucketMemory = *b.BucketMemory
-		if err := s.Check(); err != nil { // next to a factor, 0 would pass
-			return s, err
+// parseSettings reads the fields of a change. Each is a string, or a number such as a replication factor.
+func parseSettings(body map[string]any) (change api.Settings, _ error) {
+	var fields []string
+	for _, s := range settings.All {
+		fields = append(fields, s.Field())
+		if written, ok := body[s.Field()]; ok {
+			if number, ok := written.(float64); ok {
+				written = strconv.FormatFloat(number, 'f', -1, 64)
+			}
+			value, err := s.Parse(fmt.Sprint(written))
+			if err != nil {
+				return change, err
+			}
+			s.Set(&change, value)
 		}
 	}
-	if b.ReplicationFactor == "" {
-		return s, api.NewProblem(api.InvalidRequest, "replication_factor is empty; use all, 3 or 5")
-	} else if b.ReplicationFactor != nil {
-		s.ReplicationFactor = fmt.Sprint(b.ReplicationFactor)
-	}
-	if b.WebhookURL != nil {
-		if s.WebhookURL = *b.WebhookURL; s.WebhookURL == "" {
-			return s, api.CheckWebhookURL("")
+	for _, name := range slices.Sorted(maps.Keys(body)) {
+		if !slices.Contains(fields, name) {
+			return change, api.NewProblem(api.InvalidRequest, "unknown field %.40q; use %s", name, describe.Or(fields))
 		}
 	}
-	if b.AutoRepair != nil {
-		if s.AutoRepair, err = api.ParseAutoRepair(*b.AutoRepair); err != nil {
-			return s, err
-		}
+	if len(body) == 0 {
+		return change, api.NewProblem(api.InvalidRequest, "%s is required", describe.Or(fields))
 	}
-	return s, s.Check()
+	return change, change.Check()
 }
 
 func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
-	var req settingsBody
-	if err := readJSON(r, &req); err != nil {
+	var body map[string]any
+	if err := readJSON(r, &body); err != nil {
 		return err
 	}
-	change, err := req.parse()
+	change, err := parseSettings(body)
 	if err != nil {
 		return err
 	}
-	what := audit.Change{
-		ReplicationFactor: change.ReplicationFactor, WebhookURL: api.RedactWebhookURL(change.WebhookURL), AutoRepair: change.AutoRepair,
-	}
-	if change.BucketMemory != 0 {
-		what.BucketMemory = change.BucketMemory.String()
-	}
+	what := audit.Change{Change: settings.Change(settings.Redacted(change))}
 	if withoutDefaults(change, formats.First) != change {
 		view, err := h.freshCatalog(r)
 		if err != nil {
@@ -99,27 +89,17 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	known := h.Catalog.CatalogView().Settings
-	return respondSettings(w, api.Settings{
-		BucketMemory:      cmp.Or(change.BucketMemory, known.BucketMemory),
-		ReplicationFactor: cmp.Or(change.ReplicationFactor, known.ReplicationFactor),
-		WebhookURL:        cmp.Or(change.WebhookURL, known.WebhookURL),
-		AutoRepair:        cmp.Or(change.AutoRepair, known.AutoRepair),
-	})
+	return respondSettings(w, settings.After(h.Catalog.CatalogView().Settings, change))
 }
 
 // withoutDefaults removes the values that an old format always has, and has no fields for.
-func withoutDefaults(s api.Settings, format uint8) api.Settings {
-	if s.ReplicationFactor == api.ReplicateToAll && !formats.Splits.In(format) {
-		s.ReplicationFactor = ""
+func withoutDefaults(change api.Settings, format uint8) api.Settings {
+	for _, s := range settings.All {
+		if s.Get(&change) == s.Default && !s.Since.In(format) {
+			s.Set(&change, "")
+		}
 	}
-	if s.WebhookURL == api.WebhookOff && !formats.Webhooks.In(format) {
-		s.WebhookURL = ""
-	}
-	if s.AutoRepair == api.AutoRepairOff && !formats.AutoRepair.In(format) {
-		s.AutoRepair = ""
-	}
-	return s
+	return change
 }
 
 func (h *Handler) getEnforcement(w http.ResponseWriter, r *request) error {

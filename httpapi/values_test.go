@@ -26,7 +26,7 @@ func TestDaysAndUnitsAreReadOrExplained(t *testing.T) {
 		wantFields(t, node.put("/v1/policies/p/overrides", body), 201, `{"starts_on":8}`)
 	}
 	wantProblem(t, node.post("/v1/reservations", `{"policy":"p","key":"k","ttl":30}`), api.InvalidRequest, `such as "30s"`)
-	wantProblem(t, node.put("/v1/cluster/settings", `{"bucket_memory":1073741824}`), api.InvalidRequest, `such as "512MiB"`)
+	wantProblem(t, node.put("/v1/cluster/settings", `{"bucket_memory":1073741824}`), api.InvalidRequest, `"1073741824"; use a value such as 512MiB`)
 }
 
 func TestExpiriesAreReadAsPaymentProvidersWriteThem(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/settings"
 )
 
 // Init is the first command of a cluster. It changes nothing if the catalog already has a slot
@@ -138,18 +139,17 @@ func (cmd *SetSettings) check() error {
 }
 
 func (cmd *SetSettings) apply(v *View, _ uint64) *Result {
-	old, s := v.Settings, &v.Settings
-	s.BucketMemory = cmp.Or(cmd.BucketMemory, old.BucketMemory)
-	s.ReplicationFactor = afterChange(cmd.ReplicationFactor, old.ReplicationFactor, api.ReplicateToAll)
-	s.WebhookURL = afterChange(cmd.WebhookURL, old.WebhookURL, api.WebhookOff)
-	s.AutoRepair = afterChange(cmd.AutoRepair, old.AutoRepair, api.AutoRepairOff)
-	return &Result{Unchanged: *s == old}
+	old := v.Settings
+	v.Settings = settings.After(old, cmd.Settings)
+	return &Result{Unchanged: v.Settings == old}
 }
 
-// afterChange returns the value of a setting. The catalog stores its default as "", like the formats that lack the setting.
-func afterChange(change, old, byDefault string) string {
-	if change == byDefault {
-		return ""
+// checkFormat names the newest setting that the active format lacks.
+func (cmd *SetSettings) checkFormat(active uint8) *api.Problem {
+	for _, s := range slices.Backward(settings.All) {
+		if s.Get(&cmd.Settings) != "" && !s.Since.In(max(formats.First, active)) {
+			return require(s.Feature, s.Since, active)
+		}
 	}
-	return cmp.Or(change, old)
+	return nil
 }

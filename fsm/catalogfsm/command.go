@@ -92,15 +92,15 @@ func (c *Command) CheckFormat(active uint8) *api.Problem {
 		return problem
 	case c.FinishRestore != nil && c.FinishRestore.Tokens != nil:
 		return CheckTokenBackups(active)
-	case c.SetRepair != nil, c.SetSettings != nil && c.SetSettings.AutoRepair != "":
+	case c.SetSettings != nil:
+		return c.SetSettings.checkFormat(active)
+	case c.SetRepair != nil:
 		return require("auto-repair", formats.AutoRepair, active)
-	case c.SetSettings != nil && c.SetSettings.WebhookURL != "":
-		return require("a webhook URL", formats.Webhooks, active)
 	case c.Cancel != nil, c.CommitSplit != nil, c.RemoveMember != nil && c.RemoveMember.IfLeaving:
 		return require("canceling a split or a restore", formats.Cancels, active)
 	case c.BeginSplit != nil:
 		return require("a split", formats.Splits, active)
-	case c.SetPlacement != nil, c.Vacate != nil, c.SetSettings != nil && c.SetSettings.ReplicationFactor != "":
+	case c.SetPlacement != nil, c.Vacate != nil:
 		return require("a replication factor", formats.Splits, active)
 	}
 	return policy.CheckPolicyFormat(&p, active)

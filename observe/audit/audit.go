@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/settings"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -41,17 +42,15 @@ type Change struct {
 	Bans           int          `json:"bans,omitempty"`            // how many of Put are bans
 	Lifts          int          `json:"lifts,omitempty"`           // and of Delete
 
-	KeepUsage    bool   `json:"keep_usage,omitempty"` // of a reset
-	BucketMemory string `json:"bucket_memory,omitempty"`
-	Snapshot     string `json:"snapshot,omitempty"` // restored or saved, maybe "with tokens"
-	Backup       string `json:"backup,omitempty"`   // the name of the one that is restored
-	AutoRepair   string `json:"auto_repair,omitempty"`
-	Upgrade      string `json:"upgrade,omitempty"` // finalized
+	KeepUsage bool   `json:"keep_usage,omitempty"` // of a reset
+	Snapshot  string `json:"snapshot,omitempty"`   // restored or saved, maybe "with tokens"
+	Backup    string `json:"backup,omitempty"`     // the name of the one that is restored
+	Upgrade   string `json:"upgrade,omitempty"`    // finalized
 
-	ReplicationFactor string `json:"replication_factor,omitempty"`
-	Shards            int    `json:"shards,omitempty"`      // the goal of a split
-	Work              string `json:"work,omitempty"`        // that is canceled: split, restore or removal
-	WebhookURL        string `json:"webhook_url,omitempty"` // without credentials
+	Shards int    `json:"shards,omitempty"` // the goal of a split
+	Work   string `json:"work,omitempty"`   // that is canceled: split, restore or removal
+
+	settings.Change // without credentials
 
 	Grant     string     `json:"grant,omitempty"`  // its id
 	Amount    int64      `json:"amount,omitempty"` // that is added or voided

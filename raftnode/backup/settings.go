@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/settings"
 )
 
 // skippedSettings compares the backup's settings with those of the cluster that restores it.
@@ -16,17 +17,15 @@ func skippedSettings(saved, cluster *catalogfsm.View, hadWebhook bool) (list []a
 			list = append(list, api.SkippedSetting{Name: name, Saved: saved, Current: current})
 		}
 	}
-	if saved.Settings.BucketMemory != 0 { // "no limit" can't be set
-		compare("bucket-memory", saved.Settings.BucketMemory.String(), cluster.Settings.BucketMemory.String())
+	was, is := saved.Settings, cluster.Settings
+	webhook := map[bool]string{true: "set"} // a backup has no URL
+	was.WebhookURL, is.WebhookURL = webhook[hadWebhook], webhook[is.WebhookURL != ""]
+	for _, s := range settings.All {
+		if s.Since.In(max(formats.First, saved.Format)) && s.Value(was) != "" { // "no limit" can't be set
+			compare(s.Name, s.Value(was), cmp.Or(s.Value(is), "no limit"))
+		}
 	}
 	compare("shards", strconv.Itoa(saved.Shards()), strconv.Itoa(cluster.Shards()))
-	compare("replication-factor", cmp.Or(saved.Settings.ReplicationFactor, api.ReplicateToAll),
-		cmp.Or(cluster.Settings.ReplicationFactor, api.ReplicateToAll))
-	if formats.AutoRepair.In(saved.Format) {
-		compare("auto-repair", cmp.Or(saved.Settings.AutoRepair, api.AutoRepairOff), cmp.Or(cluster.Settings.AutoRepair, api.AutoRepairOff))
-	}
-	webhook := map[bool]string{true: "set", false: api.WebhookOff}
-	compare("webhook-url", webhook[hadWebhook], webhook[cluster.Settings.WebhookURL != ""])
 	compare("enforcement", saved.Enforcement.Enforcement, cluster.Enforcement.Enforcement)
 	if saved.AuthEnabled && !cluster.AuthEnabled { // an old backup is no reason to open a cluster to everyone
 		compare("auth", "enabled", "disabled")

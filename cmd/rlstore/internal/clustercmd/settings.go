@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/settings"
 	"github.com/rlstore/rlstore/observe/health"
 )
 
@@ -84,48 +86,13 @@ func newSet(a *cli.App) *cobra.Command {
 		Use:        "set [NAME VALUE]",
 		Short:      "Show or change cluster settings",
 		SuggestFor: []string{"config", "get", "settings"},
-		Long: `Show the cluster settings, or change one:
-
-  auto-repair         how long a node must be silent until the cluster replaces it with an empty one
-                      that has its id, or moves its replicas away: 5m (default in new clusters), or off
-  bucket-memory       limits the memory for buckets on each node, such as 1GiB. Beyond that, new
-                      keys share overflow buckets. A node needs four times this much memory
-  replication-factor  how many nodes hold each shard: all (default), 3 or 5. With a number, more
-                      nodes carry more takes. With 3, the cluster can lose one node; with 5, two
-  webhook-url         the URL that gets each warning of warn_at, or off (default), which also
-                      discards those that are waiting. Nodes need --webhook-secret-file`,
+		Long:       "Show the cluster settings, or change one:\n" + describeSettings(),
 		Example: `  rlstore cluster set bucket-memory 1GiB
   rlstore cluster set replication-factor 3
   rlstore cluster set webhook-url https://billing.example.com/hooks/rlstore`,
 		Annotations: cli.Traits(cli.ShowsOrSets),
 		Args:        cli.ArgsBetween(0, 2),
-		PreRunE: func(_ *cobra.Command, args []string) error {
-			switch {
-			case len(args) == 0:
-				return nil
-			case len(args) == 2 && args[0] == "bucket-memory":
-				return cli.InvalidUsage(s.BucketMemory.UnmarshalText([]byte(args[1])))
-			case len(args) == 2 && args[0] == "auto-repair":
-				var err error
-				if s.AutoRepair, err = api.ParseAutoRepair(args[1]); err != nil {
-					return cli.Usagef("%s", api.AsProblem(err).Detail)
-				}
-				return nil
-			case len(args) == 2 && args[0] == "webhook-url":
-				s.WebhookURL = args[1]
-				if err := api.CheckWebhookURL(args[1]); err != nil {
-					return cli.Usagef("%s", api.AsProblem(err).Detail)
-				}
-				return nil
-			case len(args) == 2 && args[0] == "replication-factor":
-				if s.ReplicationFactor = args[1]; s.Check() != nil {
-					return cli.Usagef("invalid replication factor %q; use all, 3 or 5", args[1])
-				}
-				return nil
-			}
-			return cli.Usagef("write 'rlstore cluster set auto-repair DURATION|off', 'rlstore cluster set bucket-memory SIZE', " +
-				"'rlstore cluster set replication-factor all|3|5' or 'rlstore cluster set webhook-url URL|off'")
-		},
+		PreRunE:     func(_ *cobra.Command, args []string) error { return parseSetting(&s, args) },
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			var err error
 			var before api.Cluster
@@ -155,28 +122,43 @@ func newSet(a *cli.App) *cobra.Command {
 				}
 			}
 			return a.Print(s, func(w io.Writer) {
-				memory := s.BucketMemory.String()
-				if s.BucketMemory == 0 {
-					memory = "no limit"
-				}
-				shows := func(name string) bool { return len(args) == 0 || args[0] == name }
-				if shows("bucket-memory") {
-					fmt.Fprintf(w, "bucket-memory  %s\n", memory)
-				}
-				if s.ReplicationFactor != "" && shows("replication-factor") { // older nodes have none
-					fmt.Fprintf(w, "replication-factor  %s\n", s.ReplicationFactor)
-				}
-				if shows("webhook-url") {
-					fmt.Fprintf(w, "webhook-url  %s\n", cmp.Or(api.RedactWebhookURL(s.WebhookURL), api.WebhookOff))
-				}
-				if s.AutoRepair != "" && shows("auto-repair") {
-					fmt.Fprintf(w, "auto-repair  %s\n", s.AutoRepair)
+				for _, setting := range settings.All {
+					if len(args) == 0 || args[0] == setting.Name {
+						fmt.Fprintf(w, "%s  %s\n", setting.Name, cmp.Or(setting.Value(settings.Redacted(s)), "no limit"))
+					}
 				}
 			})
 		}),
 	}
 	o.Register(cmd)
 	return cmd
+}
+
+func describeSettings() (help string) {
+	for _, s := range settings.All {
+		help += fmt.Sprintf("\n  %-20s%s", s.Name, strings.ReplaceAll(s.Help, "\n", "\n"+strings.Repeat(" ", 22)))
+	}
+	return help
+}
+
+// parseSetting reads a name and a value, if there are arguments.
+func parseSetting(change *api.Settings, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	var forms []string
+	for _, s := range settings.All {
+		if len(args) == 2 && args[0] == s.Name {
+			value, err := s.Parse(args[1])
+			if err != nil {
+				return cli.Usagef("%s", api.AsProblem(err).Detail)
+			}
+			s.Set(change, value)
+			return nil
+		}
+		forms = append(forms, fmt.Sprintf("'rlstore cluster set %s %s'", s.Name, s.Values))
+	}
+	return cli.Usagef("write %s", describe.Or(forms))
 }
 
 // explainFactor says what follows from a new replication factor.
