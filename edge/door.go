@@ -33,7 +33,7 @@ func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, _ li
 
 // decide is an [adapter.DoFunc].
 func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) (reply []byte, err error) {
-	if b.Has(wire.Reset) || b.Has(wire.Unblock) {
+	if b.HasAny(func(kind wire.Kind) bool { return !kind.Traits().AtEdge }) {
 		err = errEdit
 	} else {
 		reply, err = d.home.Do(ctx, b)

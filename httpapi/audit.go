@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -31,13 +30,13 @@ func (h *Handler) writeAudit(r *request, err error) {
 	h.Audit.Write(line)
 }
 
-// keyEdits are the operations that get a line each.
-var keyEdits = []wire.Kind{wire.Reset, wire.Unblock, wire.AddCredits, wire.VoidCredits}
+func isKeyEdit(kind wire.Kind) bool { return kind.Traits().Audit == wire.AuditEach }
+func isImport(kind wire.Kind) bool  { return kind.Traits().Audit == wire.AuditPerPolicy }
 
-// auditKeyEdits writes the lines for the keyEdits in a batch. The Go client sends some in batches, so the route
+// auditKeyEdits writes a line for each edit of a key in a batch. The Go client sends some in batches, so the route
 // doesn't tell. encoded and err are the limiter's answer.
 func (h *Handler) auditKeyEdits(r *request, b *wire.Batch, encoded []byte, err error) {
-	if h.Audit == nil || !slices.ContainsFunc(keyEdits, b.Has) || !r.HasRole(api.RoleWrite) {
+	if h.Audit == nil || !b.HasAny(isKeyEdit) || !r.HasRole(api.RoleWrite) {
 		return
 	}
 	var reply *wire.Reply
@@ -50,7 +49,7 @@ func (h *Handler) auditKeyEdits(r *request, b *wire.Batch, encoded []byte, err e
 		if err == nil {
 			_, err = reply.Next(&res)
 		}
-		if !slices.Contains(keyEdits, op.Kind) {
+		if !isKeyEdit(op.Kind) {
 			continue
 		}
 		result := err
@@ -67,17 +66,17 @@ func (h *Handler) auditKeyEdits(r *request, b *wire.Batch, encoded []byte, err e
 
 // auditImports writes a line for each policy into which a batch imports usage.
 func (h *Handler) auditImports(r *request, b *wire.Batch, reply []byte, err error) {
-	if h.Audit == nil || !b.Has(wire.SetUsed) || !r.HasRole(api.RoleWrite) {
+	if h.Audit == nil || !b.HasAny(isImport) || !r.HasRole(api.RoleWrite) {
 		return
 	}
 	rows := make([]int, len(b.Policies))
 	for _, op := range b.All() {
-		if op.Kind == wire.SetUsed {
+		if isImport(op.Kind) {
 			rows[op.PolicyIndex]++
 		}
 	}
 	for res := range b.Results(reply) {
-		if err == nil && res.Op.Kind == wire.SetUsed && res.Status == wire.StatusError {
+		if err == nil && isImport(res.Op.Kind) && res.Status == wire.StatusError {
 			err = res.Problem()
 		}
 	}

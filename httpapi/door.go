@@ -16,13 +16,6 @@ type Door interface {
 	Release(caller api.Caller, bytes int)
 }
 
-// edgeRoutes names the routes that need nothing but an [EdgeConfig].
-var edgeRoutes = []string{
-	"take", "check", "take-batch", "peek", "refund", "pause", "reserve", "reservation-commit", "reservation-cancel",
-	"reservation-renew", "acquire", "permit-renew", "permit-release", "livez", "readyz", "metrics",
-	"credit-list",
-}
-
 // PolicyHTTP is what a policy says about HTTP requests and responses.
 type PolicyHTTP struct {
 	Check   *api.Check

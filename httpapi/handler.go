@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/gorilla/mux"
@@ -45,7 +44,7 @@ func newHandler(c Config, edge *EdgeConfig) *Handler {
 }
 
 func (h *Handler) addRoute(r *Route, f routeFunc) {
-	if h.edge != nil && !slices.Contains(edgeRoutes, r.Name) {
+	if h.edge != nil && !r.atEdge {
 		h.exact[[2]string{r.Method, r.Path}] = h.wrap(noRoute, (*Handler).notFound) // its path may have another method
 		return
 	}

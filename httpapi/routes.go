@@ -19,6 +19,7 @@ type Route struct {
 	Role   api.Role // the role that an access token needs
 	Scope  access.Scope
 	serve  routeFunc
+	atEdge bool // it needs nothing but an [EdgeConfig]
 }
 
 // forProxies reports whether end users control the route's requests and see its responses.
@@ -31,6 +32,18 @@ type routeFunc func(h *Handler, w http.ResponseWriter, r *request) error
 func route(name, pattern string, role api.Role, scope access.Scope, f routeFunc) Route {
 	words := strings.FieldsFunc(pattern, func(c rune) bool { return c == ' ' || c == '?' || c == '&' })
 	return Route{Name: name, Method: words[0], Path: words[1], Query: words[2:], Role: role, Scope: scope, serve: f}
+}
+
+// opRoute returns the route for a single operation.
+func opRoute(name, pattern string, kind wire.Kind) Route {
+	r := route(name, pattern, kind.Traits().Role, namespaced, serveOp(kind))
+	r.atEdge = kind.Traits().AtEdge
+	return r
+}
+
+func (r Route) alsoAtEdge() Route {
+	r.atEdge = true
+	return r
 }
 
 // Short names for the tables below.
@@ -46,22 +59,22 @@ var Routes = slices.Concat(boundedRoutes, unboundedRoutes)
 // boundedRoutes are the routes whose requests have a deadline and count against the caller's memory quota.
 // The router tries them in order, so the busiest come first.
 var boundedRoutes = []Route{
-	route("take", "POST /v1/take?deny_status", take, namespaced, serveOp(wire.Take)),
-	route("check", "GET "+checkPath+"{policy}?deny_status", take, namespaced, (*Handler).check), // any method
-	route("take-batch", "POST /v1/take/batch", take, namespaced, (*Handler).takeBatch),
-	route("peek", "POST /v1/peek?consistency", takeOrRead, namespaced, serveOp(wire.Peek)),
-	route("refund", "POST /v1/refund", take, namespaced, serveOp(wire.Refund)),
-	route("reset", "POST /v1/reset", write, namespaced, serveOp(wire.Reset)),
-	route("unblock", "POST /v1/unblock", write, namespaced, serveOp(wire.Unblock)),
-	route("pause", "POST /v1/pause", take, namespaced, serveOp(wire.Pause)),
+	opRoute("take", "POST /v1/take?deny_status", wire.Take),
+	route("check", "GET "+checkPath+"{policy}?deny_status", take, namespaced, (*Handler).check).alsoAtEdge(), // any method
+	route("take-batch", "POST /v1/take/batch", take, namespaced, (*Handler).takeBatch).alsoAtEdge(),
+	opRoute("peek", "POST /v1/peek?consistency", wire.Peek),
+	opRoute("refund", "POST /v1/refund", wire.Refund),
+	opRoute("reset", "POST /v1/reset", wire.Reset),
+	opRoute("unblock", "POST /v1/unblock", wire.Unblock),
+	opRoute("pause", "POST /v1/pause", wire.Pause),
 	route("explain", "POST /v1/explain", takeOrRead, namespaced, (*Handler).explain),
-	route("reserve", "POST /v1/reservations?deny_status", take, namespaced, serveOp(wire.Reserve)),
-	route("reservation-commit", "POST /v1/reservations/{id}/commit", take, namespaced, serveOp(wire.CommitHold)),
-	route("reservation-cancel", "POST /v1/reservations/{id}/cancel", take, namespaced, serveOp(wire.CancelReservation)),
-	route("reservation-renew", "POST /v1/reservations/{id}/renew", take, namespaced, serveOp(wire.RenewReservation)),
-	route("acquire", "POST /v1/permits?deny_status", take, namespaced, serveOp(wire.Acquire)),
-	route("permit-renew", "POST /v1/permits/{id}/renew", take, namespaced, serveOp(wire.RenewPermit)),
-	route("permit-release", "POST /v1/permits/{id}/release", take, namespaced, serveOp(wire.ReleasePermit)),
+	opRoute("reserve", "POST /v1/reservations?deny_status", wire.Reserve),
+	opRoute("reservation-commit", "POST /v1/reservations/{id}/commit", wire.CommitHold),
+	opRoute("reservation-cancel", "POST /v1/reservations/{id}/cancel", wire.CancelReservation),
+	opRoute("reservation-renew", "POST /v1/reservations/{id}/renew", wire.RenewReservation),
+	opRoute("acquire", "POST /v1/permits?deny_status", wire.Acquire),
+	opRoute("permit-renew", "POST /v1/permits/{id}/renew", wire.RenewPermit),
+	opRoute("permit-release", "POST /v1/permits/{id}/release", wire.ReleasePermit),
 
 	route("policy-list", "GET /v1/policies?contains&after&limit&consistency", read, namespaced, (*Handler).listPolicies),
 	route("policy-post", "POST /v1/policies?reason", write, namespaced, (*Handler).putPolicy),
@@ -99,8 +112,8 @@ var boundedRoutes = []Route{
 	route("auth-get", "GET /v1/auth", read, clusterWide, (*Handler).getAuth),
 	route("auth-put", "PUT /v1/auth", admin, clusterWide, (*Handler).putAuth),
 
-	route("credit-add", "POST /v1/credits", write, namespaced, serveOp(wire.AddCredits)),
-	route("credit-void", "POST /v1/credits/void", write, namespaced, serveOp(wire.VoidCredits)),
+	opRoute("credit-add", "POST /v1/credits", wire.AddCredits),
+	opRoute("credit-void", "POST /v1/credits/void", wire.VoidCredits),
 	route("usage-import", "POST /v1/usage", write, namespaced, (*Handler).importUsage),
 	route("top", "GET /v1/top?by&n&node&policy", read, namespaced, (*Handler).getTop),
 	route("traffic", "GET /v1/traffic?policy", read, namespaced, (*Handler).getTraffic),
@@ -116,11 +129,11 @@ var unboundedRoutes = []Route{
 	route("backup-restore", "POST /v1/snapshot/backups/{id}/restore?force&reason", admin, clusterWide, (*Handler).restoreFromArchive),
 	route("usage-list", "GET /v1/usage?policy&limit_name&prefix&key&tag&search&above&window&ended_after&ended_by&limit&wide", read, namespaced,
 		(*Handler).listUsage),
-	route("credit-list", "GET /v1/credits?policy&key&tag", takeOrRead, namespaced, (*Handler).listCredits),
+	route("credit-list", "GET /v1/credits?policy&key&tag", takeOrRead, namespaced, (*Handler).listCredits).alsoAtEdge(),
 	route("events", "GET /v1/events?follow&past", read, namespaced, (*Handler).streamEvents),
-	route("livez", "GET /livez?verbose", public, clusterWide, (*Handler).livez),
-	route("readyz", "GET /readyz?verbose&outage", public, clusterWide, (*Handler).readyz),
-	route("metrics", "GET /metrics", api.RoleMetrics, namespaced, (*Handler).serveMetrics),
+	route("livez", "GET /livez?verbose", public, clusterWide, (*Handler).livez).alsoAtEdge(),
+	route("readyz", "GET /readyz?verbose&outage", public, clusterWide, (*Handler).readyz).alsoAtEdge(),
+	route("metrics", "GET /metrics", api.RoleMetrics, namespaced, (*Handler).serveMetrics).alsoAtEdge(),
 	route("version", "GET /v1/version", public, clusterWide, (*Handler).getVersion),
 	route("openapi", "GET /openapi.yaml", takeOrRead, namespaced, (*Handler).getOpenAPI),
 }

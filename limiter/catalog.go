@@ -61,7 +61,7 @@ func (l *Limiter) awaitPolicies(ctx context.Context, b *wire.Batch, opts Options
 // onlyEdits reports whether b has nothing but an operator's changes. Clients refresh their failure rules with peeks.
 func onlyEdits(b *wire.Batch) bool {
 	for kind := range b.Kinds() {
-		if roleFor(kind) != api.RoleWrite {
+		if kind.Traits().Role != api.RoleWrite {
 			return false
 		}
 	}

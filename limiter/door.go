@@ -109,7 +109,7 @@ type forbidden struct {
 // forbiddenIn returns what who may not do in b. It fails if who's token has ended or can't be checked.
 func forbiddenIn(b *wire.Batch, who adapter.Identity) (f forbidden, _ error) {
 	for kind := range b.Kinds() {
-		if p := who.AdmitRole(roleFor(kind)); p != nil && p.Code != api.Forbidden {
+		if p := who.AdmitRole(kind.Traits().Role); p != nil && p.Code != api.Forbidden {
 			return f, p
 		} else if p != nil {
 			f.kinds = with(f.kinds, kind, p)
@@ -121,16 +121,6 @@ func forbiddenIn(b *wire.Batch, who adapter.Identity) (f forbidden, _ error) {
 		}
 	}
 	return f, nil
-}
-
-func roleFor(kind wire.Kind) api.Role {
-	switch {
-	case kind == wire.Peek:
-		return api.RoleTakeOrRead
-	case kind.Overwrites(), kind == wire.Unblock, kind.ChangesCredits():
-		return api.RoleWrite
-	}
-	return api.RoleTake
 }
 
 // with sets m[key], and creates m if it is nil. Most batches need no map.

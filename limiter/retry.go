@@ -72,18 +72,12 @@ func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, opts Options) boo
 
 // isRepeatable reports whether b can be sent again after an unknown outcome: either the shard
 // recognizes the retry, or applying it twice is harmless.
-//
-// Resets are not repeatable: a second one would also undo the takes after the first.
-// Neither are leases: a shard recognizes a lease only until it ends, and then a retry would
-// create another one that nobody uses.
 func isRepeatable(b *wire.Batch) bool {
 	if b.Session.Seq != 0 || b.Recall {
 		return true
 	}
 	for _, op := range b.All() {
-		knownByHoldID := op.Kind.ActsOnHold() || op.Kind.MakesHold() && op.Kind != wire.Lease
-		isHarmless := op.Kind == wire.Peek || op.Kind == wire.Pause
-		if !isHarmless && op.RequestID == "" && !knownByHoldID && !op.Kind.ChangesCredits() {
+		if op.Kind.Traits().Retry != wire.RetryAlways && op.RequestID == "" {
 			return false
 		}
 	}

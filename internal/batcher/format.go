@@ -36,12 +36,8 @@ func Downgrade(op *wire.Op, active uint8) *api.Problem {
 	}
 	what := "importing usage"
 	switch {
-	case op.Kind == wire.Pause:
-		what = "pausing a key"
-	case op.Kind == wire.Unblock:
-		what = "unblocking a key"
-	case op.Kind.ChangesCredits():
-		what = "changing credits"
+	case !op.Kind.Traits().Since.In(max(formats.First, active)):
+		what = op.Kind.Traits().Feature
 	case op.KeepUsage:
 		what = "a reset that keeps usage"
 	case op.HasAlso():

@@ -105,6 +105,16 @@ func (b *Batch) Add(op Op) {
 // Has reports whether [Batch.Add] or [DecodeBatch] has put an operation of this kind into the batch.
 func (b *Batch) Has(kind Kind) bool { return b.kinds&(1<<kind) != 0 }
 
+// HasAny reports whether the batch has an operation of a kind that matches.
+func (b *Batch) HasAny(matches func(Kind) bool) bool {
+	for kind := range b.Kinds() {
+		if matches(kind) {
+			return true
+		}
+	}
+	return false
+}
+
 // HasBudgets is like [Batch.Has] for requests with several budgets.
 func (b *Batch) HasBudgets() bool { return b.budgets }
 

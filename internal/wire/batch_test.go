@@ -26,7 +26,7 @@ func randomBatch(r *rand.Rand) (*Batch, []Op) {
 	}
 	var ops []Op
 	for range 1 + r.IntN(20) {
-		op := Op{Kind: Kind(r.IntN(len(kindNames)))}
+		op := Op{Kind: Kind(r.IntN(len(traits)))}
 		if op.Kind == extensionMark {
 			op.Kind = Take
 		}

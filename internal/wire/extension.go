@@ -59,17 +59,16 @@ func (op *Op) extensionFlags() uint64 {
 
 // Format returns the oldest format whose nodes understand op.
 func (op *Op) Format() uint8 {
+	needed := op.Kind.Traits().Since
 	switch {
 	case op.RepeatedDenials != 0:
-		return formats.RememberedDenials.Since()
-	case op.Kind == Pause:
-		return formats.Pauses.Since()
-	case op.Kind == Unblock || op.extensionFlags() != 0:
-		return formats.ExtendedOps.Since()
-	case op.Kind == SetUsed || op.WantsUsed:
-		return formats.Usage.Since()
+		needed = max(needed, formats.RememberedDenials)
+	case op.extensionFlags() != 0:
+		needed = max(needed, formats.ExtendedOps)
+	case op.WantsUsed:
+		needed = max(needed, formats.Usage)
 	}
-	return formats.First
+	return needed.Since()
 }
 
 func appendOpExtension(dst []byte, op *Op) []byte {

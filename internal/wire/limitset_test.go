@@ -78,7 +78,7 @@ func TestMalformedSetsAreRejected(t *testing.T) {
 		{1, 'p', 0, 0x80, 8, 0x30, 1},              // an unknown on_unavailable
 		{1, 'p', 0, 0x80, 8, 1, 0},                 // a lease TTL of 0
 		{1, 'p', 0, 0x80, 16, 0},                   // the source store, which is not encoded
-		{1, 'p', 0, 0x80, 16, 6},                   // an unknown source
+		{1, 'p', 0, 0x80, 16, 7},                   // an unknown source
 		{1, 'p', 0, 0x80, 32, 0},                   // at most 0 keys, which is not encoded
 		{1, 'p', 0, 0x80, 4, 0},                    // a zone without clock changes
 		{1, 'p', 0, 0x80, 4, 1, 1, 0},              // a first clock change that is not at 0

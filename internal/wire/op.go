@@ -12,93 +12,6 @@ import (
 // maxNumber is the largest number that is decoded into an int64.
 const maxNumber = 1 << 62
 
-// Kind is what an operation does.
-type Kind uint8
-
-// The kinds of operations.
-const (
-	Take   Kind = 0
-	Peek   Kind = 1
-	Refund Kind = 2
-	Reset  Kind = 3
-
-	// Reservations charge an estimate first, and commit the actual cost later. CommitHold also settles leases.
-	Reserve           Kind = 4
-	CommitHold        Kind = 5
-	CancelReservation Kind = 6
-	RenewReservation  Kind = 12
-
-	// Permits count towards each concurrency limit for a limited time.
-	Acquire       Kind = 7
-	RenewPermit   Kind = 8
-	ReleasePermit Kind = 9
-
-	// Clients and nodes that spend tokens from memory use these, only in binary batches.
-	// A Lease charges tokens before they are spent; CommitHold returns the rest. A Sync charges
-	// tokens that were spent already, even if the bucket goes into debt.
-	Lease Kind = 10
-	Sync  Kind = 11
-
-	// SetUsed sets how many tokens the limits in its Costs have used. It needs format 3.
-	SetUsed Kind = 13
-	// Unblock ends a key's pause, its block and its escalation. Its result has [StatusReset]. It needs format 4.
-	Unblock Kind = 14
-
-	// These add and void Op.Grant. Its id makes them safe to repeat. They need format 4.
-	AddCredits  Kind = 16
-	VoidCredits Kind = 17
-
-	// Pause holds a key back for Op.PauseMS. Its result is like that of a peek, with the pause as its last limit. It needs format 6.
-	Pause Kind = 18
-)
-
-var kindNames = [...]string{
-	"take", "peek", "refund", "reset", "reserve", "commit", "cancel",
-	"acquire", "renew", "release", "lease", "sync", "extend", "import", "unblock", "kind 15", "credit", "void", "pause",
-}
-
-// String returns the kind's name in metrics and messages. Replies store such messages, so the names are part of the
-// format.
-func (k Kind) String() string {
-	if int(k) < len(kindNames) {
-		return kindNames[k]
-	}
-	return fmt.Sprintf("kind %d", uint8(k))
-}
-
-// hasCost reports whether operations of this kind always have a cost.
-func (k Kind) hasCost() bool {
-	return k == CommitHold || k.MovesTokensOfKey()
-}
-
-// MovesTokensOfKey reports whether operations of this kind take tokens from a key's bucket or return
-// tokens to it. They have a cost, and all but a Lease can have a request id.
-func (k Kind) MovesTokensOfKey() bool { return k == Take || k == Refund || k == Sync || k.MakesHold() }
-
-// MakesHold reports whether operations of this kind create a hold. Like a take, they have a
-// policy and a key.
-func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lease }
-
-// ActsOnHold reports whether operations of this kind act on an existing hold. They have its id instead
-// of a policy and a key.
-func (k Kind) ActsOnHold() bool {
-	return k == CommitHold || k == CancelReservation || k == RenewReservation ||
-		k == RenewPermit || k == ReleasePermit
-}
-
-func (k Kind) setsTTL() bool { return k.MakesHold() || k == RenewPermit || k == RenewReservation }
-
-// allowsCosts reports whether operations of this kind can have [Costs].
-func (k Kind) allowsCosts() bool {
-	return k == Take || k == Refund || k == Reserve || k == Acquire || k == CommitHold || k == SetUsed
-}
-
-// Overwrites reports whether operations of this kind replace what a key has used. They need the role write.
-func (k Kind) Overwrites() bool { return k == Reset || k == SetUsed }
-
-// ChangesCredits reports whether operations of this kind have a [Grant]. They need the role write.
-func (k Kind) ChangesCredits() bool { return k == AddCredits || k == VoidCredits }
-
 // Op is one operation of a batch.
 type Op struct {
 	Kind        Kind
@@ -252,8 +165,7 @@ func CutOp(b []byte) (op Op, rest []byte, err error) {
 	}
 	onlyForTake := head&(opHasMaxWait|opOverdraw) != 0
 	onlyForPeek := head&opHasCost != 0
-	isUnknown := op.Kind == extensionMark || op.Kind > Pause
-	if isUnknown || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
+	if !op.Kind.IsKnown() || onlyForTake && op.Kind != Take || onlyForPeek && op.Kind != Peek {
 		return op, nil, fmt.Errorf("unknown operation %#02x", head)
 	}
 	actsOnHold := op.Kind.ActsOnHold()
