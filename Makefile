@@ -9,6 +9,7 @@ SOAK_LENGTH ?= 1h
 TEST_FLAGS  ?=
 PKG         ?= $(NODES)
 RUN         ?= .
+TAGS        ?=
 TIMES       ?= 10
 AT_ONCE     ?= 4
 BUSY        ?= 0
@@ -18,16 +19,12 @@ PYTHON      ?= python3
 SDK_DIST    ?= dist
 VERSION      = $(shell sed -n 's/^const release = "\(.*\)"/\1/p' server/version.go)
 
-# make test needs only Go, and make check runs the rest. Both find new packages and tests by themselves.
+# Build tags divide the tests. make test has those without one, like go test ./..., and make check those with the tag check.
+# The tag soak marks the tests of the checkers, which make long runs.
 #
-# make check has all tests of these packages, and those in files with the build tag check.
-CLUSTER = ./cluster-test/proxies ./cluster-test/regions ./cluster-test/faults ./cluster-test/compat ./cluster-test/sim/...
-DOCS    = ./internal/test/doctest ./internal/test/lint
-SDK     = ./sdk
-TAGGED_FILES = $(shell grep -rlE --exclude-dir=node_modules --include='*_test.go' '^//go:build check' .)
-TAGGED_TESTS = $$(sed -nE 's/^func (Test[[:alnum:]]+)\(.*/\1/p' $(TAGGED_FILES) | paste -sd '|' -)
-# Of ./cluster-test, make test has the tests that the README names, and make check the others.
-GUARANTEES = $$(grep -oE 'Test[A-Z][[:alnum:]]+' README.md | paste -sd '|' -)
+# $(call tagged_files,DIRS) lists the files with the tag check, and $(call only,FILES) selects their tests.
+tagged_files = $(shell grep -rlE --exclude-dir=node_modules --include='*_test.go' '^//go:build check' $(1))
+only = -tags check -run "^($$(sed -nE 's/^func ((Test|Fuzz|Example)[[:alnum:]_]*)\(.*/\1/p' $(1) | paste -sd '|' -))$$" $(sort $(dir $(1)))
 # Their tests mostly wait for elections.
 NODES = ./cmd/rlstore ./raftnode ./server ./edge
 # In these packages, goroutines share memory. The tests of ./server also run the ports and the recorders of a whole node.
@@ -38,12 +35,10 @@ RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./l
        ./client/rlhttp ./internal/batcher ./internal/certs ./raftnode/archive
 # These differ from their neighbors only in size, so the race detector leaves them to make test.
 BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes
-# Their tests show that the other tests can find faults.
-CHECKERS = ./cluster-test/check ./cluster-test/oracle ./cluster-test/workload
 # $(call except,A,B) lists the packages of A that have tests and are not in B.
 except = $$($(GO) list -find -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1) | grep -vxFf <($(GO) list -find $(2)))
 # The packages with tests that do more, or run only, in make soak.
-SOAK_PACKAGES = $$(grep -rlF --exclude-dir=node_modules --include='*_test.go' testutil.Soak . | xargs dirname | sort -u)
+SOAK_PACKAGES = $$(grep -rlE --exclude-dir=node_modules --include='*_test.go' 'testutil\.Soak|^//go:build soak' . | xargs dirname | sort -u)
 # Some npm packages contain Go files.
 GO_FILES = $$(find . -name node_modules -prune -o -name '*.go' -print)
 
@@ -158,36 +153,36 @@ soak: overlay long soakrace ## run the tests that make test and make check leave
 
 .PHONY: long
 long: ## test the checkers, and run the random searches at their full length with fixed seeds
-	TEST_SOAK=1 $(TEST) -tags check -timeout 30m $(CHECKERS) $(SOAK_PACKAGES)
+	TEST_SOAK=1 $(TEST) -tags check,soak -timeout 30m $(SOAK_PACKAGES)
 
 # These share too little memory to be in RACE. Of the state machine's tests, only two write snapshots or peek while entries
 # are applied.
 .PHONY: soakrace
 soakrace:
-	$(RACE_TEST) ./dashboard ./internal/steps ./respapi
+	$(RACE_TEST) ./dashboard ./internal/test/ways ./respapi
 	$(RACE_TEST) -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: lint
 lint: ## check the formatting, and run go vet and staticcheck
 	@test -z "$$(gofmt -l $(GO_FILES))" || { echo "run make fmt to format these files:"; gofmt -l $(GO_FILES); exit 1; }
-	$(NICE) $(GO) vet -tags check ./...
-	$(STATICCHECK) -tags check ./...
+	$(NICE) $(GO) vet -tags check,soak ./...
+	$(STATICCHECK) -tags check,soak ./...
 
 .PHONY: unit
 unit: ## test the packages that no other target tests
-	$(NICE) $(TEST) -timeout 20m $(call except,./...,./cluster-test $(NODES) $(CLUSTER) $(DOCS) $(SDK) $(CHECKERS))
+	$(NICE) $(TEST) -timeout 20m $(call except,./...,./cluster-test $(NODES))
 
 .PHONY: nodes
 nodes: ## test the commands, and the packages whose tests start many nodes
 	$(TEST) -timeout 20m $(NODES)
 
 .PHONY: repeat
-repeat: build ## run each test of make nodes ten times, each in a process of its own; set PKG, RUN, TIMES, AT_ONCE or BUSY
-	$(GO) run ./internal/test/repeat -run '$(RUN)' -times $(TIMES) -at-once $(AT_ONCE) -busy $(BUSY) $(PKG)
+repeat: build ## run each test of make nodes ten times, each in a process of its own; set PKG, RUN, TAGS, TIMES, AT_ONCE or BUSY
+	GOFLAGS="$$GOFLAGS -tags=$(TAGS)" $(GO) run ./internal/test/repeat -run '$(RUN)' -times $(TIMES) -at-once $(AT_ONCE) -busy $(BUSY) $(PKG)
 
 .PHONY: guarantees
 guarantees: ## test the README's guarantees on real processes
-	$(TEST) -run "^($(GUARANTEES))$$" ./cluster-test
+	$(TEST) ./cluster-test
 
 .PHONY: race
 race: ## test the concurrent packages with the race detector; RACE=./httpapi tests another one
@@ -196,25 +191,25 @@ race: ## test the concurrent packages with the race detector; RACE=./httpapi tes
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults, proxies and old releases
 	@# One package per processor, as by default. Each runs several clusters, and more would starve each other.
-	$(TEST) -timeout 20m -skip "^($(GUARANTEES))$$" ./cluster-test $(CLUSTER)
+	$(TEST) -timeout 20m $(call only,$(call tagged_files,./cluster-test))
 
 .PHONY: docs
-docs: ## check the docs against the program, and the code against its architecture
-	$(NICE) $(TEST) $(DOCS)
+docs: ## check the docs against the program
+	$(NICE) $(TEST) -tags check ./internal/test/doctest
 
 .PHONY: tagged
-tagged: ## run the tests with the build tag check, which need a browser, Redis or other programs
-	$(NICE) $(TEST) -tags check -run "^($(TAGGED_TESTS))$$" $(sort $(dir $(TAGGED_FILES)))
+tagged: ## run the remaining tests with the build tag check, which need a browser, Redis or other programs
+	$(NICE) $(TEST) $(call only,$(filter-out ./cluster-test/% ./sdk/% ./internal/test/doctest/%,$(call tagged_files,.)))
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
-	$(TEST) -count 1 -timeout 20m -skip '^$(PROVIDER_TEST)$$' $(SDK)
+	$(TEST) -tags check -count 1 -timeout 20m -skip '^$(PROVIDER_TEST)$$' ./sdk
 
 # Its calls must be on time, so nothing else may run.
 PROVIDER_TEST = TestWorkersShareA(Provider|Model)
 .PHONY: provider
 provider: ## let workers in three languages share a strict provider
-	$(TEST) -count 1 -run '^$(PROVIDER_TEST)$$' $(SDK)
+	$(TEST) -tags check -count 1 -run '^$(PROVIDER_TEST)$$' ./sdk
 
 .PHONY: deployment
 deployment: build ## test the Helm chart and the packages
@@ -226,19 +221,19 @@ overlay:
 
 .PHONY: sim
 sim: overlay ## simulate clusters with random faults; SIM_SEEDS=1-1000 sets how many
-	RLSTORE_SIM_SEEDS=$(SIM_SEEDS) $(GO) test -overlay "$$PWD/bin/_overlay/overlay.json" -count 1 -timeout 0 -v -run TestSeeds ./cluster-test/sim
+	RLSTORE_SIM_SEEDS=$(SIM_SEEDS) $(GO) test -tags check -overlay "$$PWD/bin/_overlay/overlay.json" -count 1 -timeout 0 -v -run TestSeeds ./cluster-test/sim
 
 .PHONY: faults
 faults: ## run real clusters with random faults; set FAULTS_RUNS, FAULTS_LENGTH or FAULTS_SEED
-	TEST_SEED=$(or $(FAULTS_SEED),$$RANDOM$$RANDOM) $(GO) test -count 1 -timeout 0 -v ./cluster-test/faults -length $(FAULTS_LENGTH) -runs $(FAULTS_RUNS)
+	TEST_SEED=$(or $(FAULTS_SEED),$$RANDOM$$RANDOM) $(GO) test -tags check -count 1 -timeout 0 -v ./cluster-test/faults -length $(FAULTS_LENGTH) -runs $(FAULTS_RUNS)
 
 .PHONY: regions
 regions: ## measure edges that are 80 ms away from their cluster
-	$(GO) test -count 1 -v -run TestFigures ./cluster-test/regions -figures
+	$(GO) test -tags check -count 1 -v -run TestFigures ./cluster-test/regions -figures
 
 .PHONY: bench
 bench: ## run benchmarks; BENCH=REGEXP selects some
-	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./...
+	$(GO) test -tags check -run '^$$' -bench '$(BENCH)' -benchmem ./...
 
 .PHONY: compare
 compare: ## compare with Redis 8.8, etcd and the last release; COMPARE sets flags, such as "-measure distance"
@@ -259,7 +254,7 @@ fuzz: ## run each fuzz test for 10s; FUZZTIME=1m or 1000000x changes that
 	while IFS=: read -r file func; do \
 		pkg=$$(dirname "$$file"); name=$${func#func }; bin=$$dir/$${pkg//\//_}.test; log=$$dir/log; \
 		printf '%-18s %-20s ' "$$pkg" "$$name"; \
-		if { [ -x "$$bin" ] || $(GO) test -c -gcflags="$$module/...=-d=libfuzzer" -o "$$bin" "./$$pkg"; } >"$$log" 2>&1 && \
+		if { [ -x "$$bin" ] || $(GO) test -tags check,soak -c -gcflags="$$module/...=-d=libfuzzer" -o "$$bin" "./$$pkg"; } >"$$log" 2>&1 && \
 			(cd "$$pkg" && "$$bin" -test.run '^$$' -test.fuzz "^$$name\$$" -test.fuzztime $(FUZZTIME) -test.fuzzcachedir "$$cache/$$module/$$pkg") >"$$log" 2>&1; then \
 			sed -n 's/^fuzz: elapsed: \([^,]*\), execs: \([0-9]*\) .*new interesting: \([0-9]*\).*/\2 executions in \1, \3 new inputs/p' "$$log" | tail -n 1; \
 		else \

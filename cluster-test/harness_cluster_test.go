@@ -299,3 +299,22 @@ func (c *cluster) allVote() error {
 	}
 	return nil
 }
+
+// moveLeader keeps requesting a transfer until all nodes agree that the node `to` leads the shard.
+func (c *cluster) moveLeader(t *testing.T, shard uint32, through, to *node) {
+	t.Helper()
+	path := fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard)
+	testutil.EventuallyOK(t, fmt.Sprintf("%s moves shard %d to %s", through.ID, shard, to.ID), func() error {
+		var done api.TransferResponse
+		err := through.callWithRetry("POST", path, api.TransferRequest{To: to.ID}, &done)
+		if err != nil && api.AsProblem(err).Code == api.Conflict {
+			return err // on a slow machine, a transfer can time out, and then the shard backs off
+		}
+		testutil.Must(t, err)
+		testutil.Equal(t, "the response", done, api.TransferResponse{Shard: shard, Leader: to.ID})
+		if leader := c.leader(t, shard); leader != to {
+			return fmt.Errorf("%s leads it", leader.ID)
+		}
+		return nil
+	})
+}

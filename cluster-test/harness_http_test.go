@@ -226,3 +226,29 @@ func retry(f func() error) error {
 		time.Sleep(10 * time.Millisecond)
 	}
 }
+
+// putMonthly stores a new policy that keeps its usage. In soft mode, it doesn't sync by itself during a test.
+func (n *node) putMonthly(t *testing.T, mode string) string {
+	p := api.Policy{
+		Name: unique(mode), Mode: mode,
+		Limits: []api.Limit{{Algorithm: "fixed_window", Rate: 1e9, Per: api.Month, Keep: 2}},
+	}
+	switch mode {
+	case api.ModeLeased:
+		p.LeaseTTL = api.Duration(time.Minute)
+	case api.ModeSoft:
+		p.SyncInterval = api.Duration(time.Minute)
+	}
+	return n.putPolicy(t, p).Name
+}
+
+// billed returns the sums of all windows of a policy.
+func (n *node) billed(t *testing.T, policy string) (used, unconfirmed int64) {
+	t.Helper()
+	var list api.UsageList
+	testutil.Must(t, n.callWithRetry("GET", "/v1/usage?window=all&policy="+policy, nil, &list))
+	for _, row := range list.Usage {
+		used, unconfirmed = used+row.Used, unconfirmed+row.Unconfirmed
+	}
+	return used, unconfirmed
+}

@@ -1,3 +1,5 @@
+//go:build check
+
 package clustertest
 
 import (
@@ -68,11 +70,6 @@ func (c *collector) waitFor(t *testing.T, parent string, names ...string) {
 	what := fmt.Sprintf("span %s has the descendants %q", parent, names)
 	testutil.Eventually(t, what, func() bool { return c.has(parent, names...) })
 }
-
-const (
-	someTrace = "4bf92f3577b34da6a3ce929d0e0e4736"
-	someSpan  = "00f067aa0ba902b7"
-)
 
 func TestEachTakeIsOneTrace(t *testing.T) {
 	t.Parallel()

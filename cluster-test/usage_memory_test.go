@@ -1,3 +1,5 @@
+//go:build check
+
 package clustertest
 
 import (
@@ -5,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -13,21 +14,6 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode/backup"
 )
-
-// putMonthly stores a new policy that keeps its usage. In soft mode, it doesn't sync by itself during a test.
-func (n *node) putMonthly(t *testing.T, mode string) string {
-	p := api.Policy{
-		Name: unique(mode), Mode: mode,
-		Limits: []api.Limit{{Algorithm: "fixed_window", Rate: 1e9, Per: api.Month, Keep: 2}},
-	}
-	switch mode {
-	case api.ModeLeased:
-		p.LeaseTTL = api.Duration(time.Minute)
-	case api.ModeSoft:
-		p.SyncInterval = api.Duration(time.Minute)
-	}
-	return n.putPolicy(t, p).Name
-}
 
 // mustServe sends takes of the key "k" to a node or an edge. The last one must come from memory.
 func (n *node) mustServe(t *testing.T, policy string, takes int) (last api.Decision) {
@@ -43,17 +29,6 @@ func (n *node) mustServe(t *testing.T, policy string, takes int) (last api.Decis
 		t.Fatalf("the last take has the source %s, so this test shows nothing", last.Source)
 	}
 	return last
-}
-
-// billed returns the sums of all windows of a policy.
-func (n *node) billed(t *testing.T, policy string) (used, unconfirmed int64) {
-	t.Helper()
-	var list api.UsageList
-	testutil.Must(t, n.callWithRetry("GET", "/v1/usage?window=all&policy="+policy, nil, &list))
-	for _, row := range list.Usage {
-		used, unconfirmed = used+row.Used, unconfirmed+row.Unconfirmed
-	}
-	return used, unconfirmed
 }
 
 func (n *node) wantBilled(t *testing.T, policy string, want int64) {

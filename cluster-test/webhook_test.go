@@ -1,3 +1,5 @@
+//go:build check
+
 package clustertest
 
 import (
@@ -104,7 +106,7 @@ func TestWarningsArriveAsWebhooks(t *testing.T) {
 // BenchmarkTakesDuringWebhooks reports the speed of batched takes with 100,000 waiting warnings, as a share of their
 // speed before and after. It takes two minutes:
 //
-//	go test ./cluster-test -run '^$' -bench TakesDuringWebhooks -benchtime 1x
+//	go test -tags check ./cluster-test -run '^$' -bench TakesDuringWebhooks -benchtime 1x
 func BenchmarkTakesDuringWebhooks(b *testing.B) {
 	const customers, batch = 100_000, 1000
 	var status atomic.Int64 // 0 doesn't respond

@@ -1,3 +1,5 @@
+//go:build check
+
 package compat
 
 import (
@@ -37,7 +39,7 @@ func TestRandomLogsHaveTheSameEffectAsInEachRelease(t *testing.T) {
 			}
 			steps := withSnapshots(log.Steps)
 			t.Fatalf("seed %d (%s) differs from %s. To repeat it, and to see all earlier steps:\n"+
-				"go test ./cluster-test/compat -run RandomLogs -logs %[1]d -transcript\n\n%[4]s",
+				"go test -tags check ./cluster-test/compat -run RandomLogs -logs %[1]d -transcript\n\n%[4]s",
 				seed, log.Summary, old.name, describeDifference(steps, script.PlayAll(steps), playOld(steps)))
 		}
 		t.Logf("the seeds %d to %d show no difference", first, last)

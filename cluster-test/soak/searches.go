@@ -61,7 +61,7 @@ func compileSearches(ctx context.Context) ([]*search, error) {
 			const tests = "WhatStatusPromises|MembersAreFinal"
 			env := fmt.Sprint("TEST_SEED=", 3*seed) // each run uses three seeds
 			return run{
-				name: fmt.Sprint("seed ", 3*seed), repeat: fmt.Sprintf("%s go test ./%s -run '%s'", env, sim.pkg, tests),
+				name: fmt.Sprint("seed ", 3*seed), repeat: fmt.Sprintf("%s go test -tags check ./%s -run '%s'", env, sim.pkg, tests),
 				program: sim, args: []string{"-test.run=" + tests}, env: []string{env},
 			}
 		}},
@@ -69,7 +69,7 @@ func compileSearches(ctx context.Context) ([]*search, error) {
 			const tests = "BillsAreRight"
 			env := fmt.Sprint("TEST_SEED=", seed)
 			return run{
-				name: fmt.Sprint("seed ", seed), repeat: fmt.Sprintf("%s go test ./%s -run %s", env, sim.pkg, tests),
+				name: fmt.Sprint("seed ", seed), repeat: fmt.Sprintf("%s go test -tags check ./%s -run %s", env, sim.pkg, tests),
 				program: sim, args: []string{"-test.run=" + tests}, env: []string{env},
 			}
 		}},
@@ -83,14 +83,14 @@ func compileSearches(ctx context.Context) ([]*search, error) {
 			const count = 200
 			seeds := fmt.Sprintf("%d-%d", seed*count, (seed+1)*count-1)
 			return run{
-				name: "seeds " + seeds, repeat: "go test ./cluster-test/compat -run RandomLogs -logs " + seeds,
+				name: "seeds " + seeds, repeat: "go test -tags check ./cluster-test/compat -run RandomLogs -logs " + seeds,
 				program: compat, args: []string{"-test.run=RandomLogs", "-logs=" + seeds},
 			}
 		}},
 		{name: "properties", share: 2, usual: 10 * time.Second, run: func(seed uint64, number int) run {
 			p, env := others[number%len(others)], fmt.Sprint("TEST_SEED=", seed)
 			return run{
-				name: fmt.Sprintf("%s, seed %d", p.pkg, seed), repeat: fmt.Sprintf("%s %s go test ./%s", fullLength, env, p.pkg),
+				name: fmt.Sprintf("%s, seed %d", p.pkg, seed), repeat: fmt.Sprintf("%s %s go test -tags check ./%s", fullLength, env, p.pkg),
 				program: p, env: []string{fullLength, env},
 			}
 		}},
@@ -102,7 +102,7 @@ type program struct{ pkg, path string }
 
 func compile(ctx context.Context, pkg string, flags ...string) (program, error) {
 	p := program{pkg, filepath.Join(*dir, strings.ReplaceAll(pkg, "/", "_")+".test")}
-	args := slices.Concat([]string{"test", "-c", "-vet=off", "-o", p.path}, flags, []string{"./" + pkg})
+	args := slices.Concat([]string{"test", "-tags=check", "-c", "-vet=off", "-o", p.path}, flags, []string{"./" + pkg})
 	if out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput(); err != nil {
 		return p, fmt.Errorf("compiling the tests of %s: %w\n%s", pkg, err, out)
 	}

@@ -4,7 +4,7 @@
 // gives the same run about four times out of five.
 //
 //	go run ./cluster-test/sim/overlay -o bin/_overlay
-//	go test -overlay bin/_overlay/overlay.json ./cluster-test/sim
+//	go test -tags check -overlay bin/_overlay/overlay.json ./cluster-test/sim
 //
 // If the installed version of Go has different lines, it fails.
 package main
