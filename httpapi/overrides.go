@@ -88,7 +88,7 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 // storeOverride completes a put from this node's copy of the catalog, and applies it.
 func (h *Handler) storeOverride(r *request, put catalogfsm.PutOverride) (res catalogfsm.Result, err error) {
 	lookup, o := policyLookup{h: h, r: r, name: put.Policy}, &put.Override
-	ttl := o.TTL
+	ttl, isMerge := o.TTL, o.Merge
 	if err := lookup.resolveMerge(&put); err != nil {
 		return res, err
 	}
@@ -106,6 +106,9 @@ func (h *Handler) storeOverride(r *request, put catalogfsm.PutOverride) (res cat
 	res, err = h.changeCatalog(r, what, catalogfsm.Command{PutOverride: &put})
 	if err == nil {
 		res.Override.Dropped = h.dropped(before.Policy(put.Policy), res.Override)
+	}
+	if p := before.Policy(put.Policy); err == nil && isMerge && p != nil {
+		res.Override.Replaced = append(res.Override.Replaced, h.leftPlan(p, o)...)
 	}
 	return res, err
 }

@@ -2,6 +2,10 @@ package httpapi
 
 import (
 	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -44,35 +48,63 @@ func (l *policyLookup) resolveMerge(put *catalogfsm.PutOverride) (err error) {
 		c.OnlyTarget, c.IgnoreOthers = false, true
 	}
 	current := l.h.overrideOf(p, o)
-	if err := checkMergeEndsNothing(current, o); err != nil {
-		return err
+	if current != nil && current.Action != "" {
+		return mergeConflict(current, "no limits apply while that lasts; merge when it has ended")
 	}
 	if current != nil && current.ExpiresInMS > 0 { // its months may start on the day of the plan beneath it
 		current.Limits = p.WithBillingDay(o.ID(), current.Limits)
 	}
 	o.Limits, err = policydoc.Merge(&p.Doc, current, o.LimitFields)
 	o.Merge, o.LimitFields = false, nil
-	return err
+	if err != nil || current == nil {
+		return err
+	}
+	return l.checkMergeEndsNothing(current, *o)
 }
 
-// checkMergeEndsNothing returns a problem if storing o would take more from its keys than the numbers that it names.
-// current applies to them now, and may be nil.
-func checkMergeEndsNothing(current, o *api.Override) error {
-	if current == nil {
-		return nil
+// checkMergeEndsNothing returns a problem if storing o would change more for its keys than the numbers that it names.
+// current applies to them now. The catalog keeps only a permanent plan beneath temporary limits.
+func (l *policyLookup) checkMergeEndsNothing(current *api.Override, o api.Override) error {
+	if err := l.resolveUntil(&o); err != nil { // for its TTL
+		return err
 	}
-	isTemporary := current.ExpiresInMS > 0
-	var advice string
+	left := (time.Duration(current.ExpiresInMS) * time.Millisecond).Round(time.Second)
+	isTemporary, isOwn := current.ExpiresInMS > 0, current.ID() == o.ID()
 	switch {
-	case current.Action != "", isTemporary && current.Plan != "":
-		advice = "a merge would end that; remove it first, or write all limits without merge"
-	case isTemporary && !o.IsTemporary():
-		advice = "this merge would make those limits permanent; give it a ttl, or write all limits without merge"
-	case !isTemporary && o.IsTemporary() && current.Plan == "" && current.ID() == o.ID():
-		advice = "only a plan comes back after a temporary override; merge without a ttl, and change it back later"
-	default:
+	case isTemporary && !isOwn && (o.TTL == 0 || time.Duration(o.TTL) > left+time.Minute):
+		return mergeConflict(current, fmt.Sprintf("this merge would outlast that; give it a ttl of at most %s", left))
+	case isTemporary && isOwn && current.Plan != "":
+		same := api.Override{Key: o.Key, Network: o.Network, Limits: o.Limits, Reason: o.Reason, Until: current.Until}
+		if same.Until == "" {
+			same.TTL = api.Duration(left)
+		}
+		doc, _ := json.Marshal(same) // only strings and numbers
+		return mergeConflict(current, fmt.Sprintf("a merge would end that. To replace it with the merged limits, which "+
+			"end at the same time and keep what follows, run: printf %%s '%s' | rlstore policy override set %s -f -",
+			strings.ReplaceAll(string(doc), "'", `'\''`), l.name))
+	case isTemporary && o.TTL == 0:
+		return mergeConflict(current, fmt.Sprintf("this merge would make that permanent; give it the ttl %s", left))
+	case !isTemporary && isOwn && o.TTL != 0 && current.Plan == "":
+		return mergeConflict(current,
+			"only a plan comes back after a temporary override; merge without a ttl, and merge these numbers back later")
+	}
+	return nil
+}
+
+func mergeConflict(current *api.Override, advice string) error {
+	has := describe.Layer(current)
+	if current.Then != nil {
+		has += ", then " + describe.Layer(current.Then)
+	}
+	return api.NewProblem(api.Conflict, "nothing was changed: %.140q has %s, and %s", current.ID(), has, advice)
+}
+
+// leftPlan returns the plan of a pattern or a network that the keys of a merge leave for good, as if it had been their
+// own. The catalog doesn't report it, because it stays for the other keys.
+func (h *Handler) leftPlan(before *catalogfsm.Policy, o *api.Override) []api.Override {
+	shared := h.overrideOf(before, o)
+	if o.IsTemporary() || shared == nil || shared.Plan == "" || shared.ID() == o.ID() {
 		return nil
 	}
-	return api.NewProblem(api.Conflict, "nothing was changed: %.140q has %s, and %s",
-		current.ID(), describe.Override(current), advice)
+	return []api.Override{{Key: o.Key, Network: o.Network, Plan: shared.Plan, StartsOn: shared.StartsOn}}
 }

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
@@ -30,7 +31,8 @@ func TestAMergeKeepsThePlansOverageAndBillingDay(t *testing.T) {
 		`{"limits":[{"burst":900},{"rate":500,"starts_on":17}],"dropped":["month"]}`)
 
 	put(`{"key":"vip:*","plan":"metered"}`)
-	wantFields(t, put(`{"key":"vip:1",`+raiseBurst+`}`), 201, `{"limits":[{"burst":900},{"overage":true}]}`)
+	wantFields(t, put(`{"key":"vip:1",`+raiseBurst+`}`), 201,
+		`{"limits":[{"burst":900},{"overage":true}],"replaced":[{"key":"vip:1","plan":"metered"}]}`)
 	wantFields(t, put(`{"key":"vip:*",`+raiseBurst+`}`), 200, `{"replaced":[{"plan":"metered"}]}`)
 }
 
@@ -96,4 +98,25 @@ func TestConcurrentMergesAllTakeEffect(t *testing.T) {
 		writers.Wait()
 		wantFields(t, merge(`{"name":"burst","burst":21}`), 200, `{"limits":[{"rate":11,"burst":21},{"rate":101}]}`)
 	}
+}
+
+func TestAMergeMayNotOutlastAPatternsTrial(t *testing.T) {
+	put := newMeteredNode(t)
+	put(`{"key":"trial:*","plan":"metered","ttl":"14d"}`)
+	for _, end := range []string{``, `"ttl":"15d",`} {
+		wantProblem(t, put(`{"key":"trial:1",`+end+raiseBurst+`}`), api.Conflict, "a ttl of at most")
+	}
+	wantFields(t, put(`{"key":"trial:1","ttl":"1d",`+raiseBurst+`}`), 201, `{"limits":[{"burst":900},{"rate":500}]}`)
+}
+
+func TestTheAdviceForAPendingDowngradeKeepsItsEndAndWhatFollows(t *testing.T) {
+	put := newMeteredNode(t)
+	put(`{"key":"k","plan":"metered"}`)
+	old := decodeInto[api.Override](t,
+		put(`{"key":"k","plan":"metered","starts_on":17,"until":"renewal","then":{"plan":"free"}}`))
+	refusal := wantProblem(t, put(`{"key":"k","ttl":"1h",`+raiseBurst+`}`), api.Conflict, "would end that")
+	_, doc, _ := strings.Cut(refusal.Detail, "printf %s '")
+	doc, _, _ = strings.Cut(doc, "' |")
+	wantFields(t, put(doc), 200, `{"limits":[{"burst":900},{"rate":500,"overage":true,"starts_on":17}],
+		"until":"`+old.Until+`","then":{"plan":"free"}}`)
 }

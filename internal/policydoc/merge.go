@@ -104,7 +104,8 @@ func Merge(p *api.Policy, base *api.Override, changes []map[string]any) ([]api.L
 	}
 	if merged.Action == api.ActionDeny {
 		return nil, api.NewProblem(api.InvalidPolicy, "a limit of the key would have the rate 0, which in an override "+
-			"denies all takes, because only a plan can close one limit; give that limit a rate, or use another plan")
+			"denies all takes, because only a plan can close one limit; to keep it closed, add a plan with the new "+
+			"numbers to the policy, and give the key that plan with a ttl")
 	}
 	return merged.Limits, nil
 }

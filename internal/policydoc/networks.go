@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -21,13 +22,15 @@ func ParseNetworks(file []byte) (networks []string, errs []api.FieldError) {
 	if problem != nil {
 		return nil, []api.FieldError{*problem}
 	}
-	seen := map[string]bool{}
+	seen, masks := map[string]bool{}, maskFinder{}
 	for i, line := range strings.Split(string(text), "\n") {
 		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")) // lists that were joined keep their marks
 		entry, err := entryOf(line, networks == nil && errs == nil)
 		if err == nil && entry == "" {
+			masks.noteTitles(line)
 			continue
 		}
+		masks.noteEntry(line, entry)
 		network, invalid := policy.ParseNetwork(entry)
 		if err = cmp.Or(err, invalid); err != nil {
 			if errs = append(errs, api.FieldError{Line: i + 1, Message: api.AsProblem(err).Detail}); len(errs) == maxErrors {
@@ -40,6 +43,8 @@ func ParseNetworks(file []byte) (networks []string, errs []api.FieldError) {
 	switch {
 	case errs != nil:
 		return nil, errs
+	case masks.found():
+		return nil, []api.FieldError{{Message: masksApart + ", or remove the numbers if they are counts"}}
 	case networks == nil:
 		return nil, []api.FieldError{{Message: "the list has no network; write one on each line, such as 192.0.2.0/24"}}
 	}
@@ -53,6 +58,46 @@ var (
 	addressTitle = regexp.MustCompile(`(?i)^[a-z_ -]*(ip|addr|cidr|net)[\w -]*$`)
 	maskTitle    = regexp.MustCompile(`(?i)mask|prefix.?len`)
 )
+
+const masksApart = "the masks have a column of their own; write 192.0.2.0/24 in one"
+
+var (
+	lengthTitle = regexp.MustCompile(`(?i)^(prefix|bits|len|length|cidr)$`)
+	nextNumber  = regexp.MustCompile(`^["' \t,;]+/?(\d{1,3})($|["' \t,;#])`)
+)
+
+// maskFinder tells a column of prefix lengths from one of counts. Only the whole list can show that.
+type maskFinder struct {
+	titles                      []string
+	isTitled, isLike, isCounted bool
+}
+
+func (f *maskFinder) found() bool { return f.isTitled || f.isLike && !f.isCounted }
+
+func (f *maskFinder) noteTitles(line string) {
+	if columns := columnsOf(line); f.titles == nil && len(columns) > 1 {
+		f.titles = columns
+	}
+}
+
+func (f *maskFinder) noteEntry(line, entry string) {
+	if f.titles != nil && !strings.Contains(entry, "/") {
+		for i, column := range columnsOf(line) {
+			_, err := strconv.Atoi(strings.TrimPrefix(column, "/"))
+			f.isTitled = f.isTitled || err == nil && i < len(f.titles) && lengthTitle.MatchString(f.titles[i])
+		}
+	}
+	_, rest, _ := strings.Cut(line, entry)
+	bits := -1
+	if m := nextNumber.FindStringSubmatch(rest); m != nil {
+		bits, _ = strconv.Atoi(m[1])
+	}
+	if strings.HasSuffix(entry, ".0") && 0 <= bits && bits <= 32 || strings.HasSuffix(entry, "::") && bits >= 0 {
+		f.isLike = true
+	} else if bits != 32 && bits != 128 { // a single address says nothing
+		f.isCounted = true
+	}
+}
 
 // entryOf returns the part of a line that should be a network, or "" if the line isn't meant to have one.
 func entryOf(line string, mayBeHeader bool) (string, error) {
@@ -79,7 +124,7 @@ func entryOf(line string, mayBeHeader bool) (string, error) {
 	case !mayBeHeader || !isHeader(columns):
 		return plain, nil
 	case maskTitle.MatchString(line):
-		return "", api.NewProblem(api.InvalidRequest, "the masks have a column of their own; write 192.0.2.0/24 in one")
+		return "", api.NewProblem(api.InvalidRequest, masksApart)
 	}
 	return "", nil
 }

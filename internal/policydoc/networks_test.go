@@ -50,3 +50,19 @@ func TestAnUnclearLineOfABlockListIsAnError(t *testing.T) {
 		testutil.Contains(t, line, fmt.Sprint(errs), want)
 	}
 }
+
+func TestPrefixLengthsInAColumnOfTheirOwnAreRefused(t *testing.T) {
+	for file, isRefused := range map[string]bool{
+		"network,prefix\n192.0.2.128,25":      true,
+		"ip,note,bits\n192.0.2.128,scans,25":  true,
+		"prefix,length\n192.0.2.128,25":       true,
+		"192.0.2.0\t24\n198.51.100.7\t32":     true,
+		"2001:db8:: 48":                       true,
+		"prefix,description\n192.0.2.7,scans": false,
+		"prefix,bits\n192.0.2.0/24,24":        false,
+		"192.0.2.0\t24\n198.51.100.7\t3":      false,
+	} {
+		_, errs := ParseNetworks([]byte(file))
+		testutil.Equal(t, file, strings.Contains(fmt.Sprint(errs), "masks"), isRefused)
+	}
+}

@@ -50,6 +50,17 @@ func (a *App) ConfirmOrWarn(c *Confirmation, what string) error {
 	return a.Confirm(c, what)
 }
 
+// AskDespiteInput lets a command that has read all of its standard input take answers from the terminal, if there is one.
+func (a *App) AskDespiteInput() {
+	if !IsTerminal(a.Stderr) {
+		return
+	}
+	tty, err := os.Open("/dev/tty") // it stays open until the command exits
+	if err == nil {
+		a.Stdin = tty
+	}
+}
+
 // CanAsk reports whether a user can see a question and answer it.
 func (a *App) CanAsk() bool { return IsTerminal(a.Stdin) && IsTerminal(a.Stderr) }
 

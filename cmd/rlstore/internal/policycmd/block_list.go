@@ -5,11 +5,47 @@ import (
 	"net/netip"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
+
+// readList reads the file of -f. A list from a pipe must not keep the command from asking.
+func readList(a *cli.App, file string) ([]byte, error) {
+	text, err := policyfiles.Read(a, file)
+	if file == "-" {
+		a.AskDespiteInput()
+	}
+	return text, err
+}
+
+// strangersWarning names the bans or denies that a list doesn't seem to have set, or returns "". Nothing records
+// that, but those of one list have the same reason, and all or none of them end.
+func strangersWarning(found []*api.Override) string {
+	originOf := func(o *api.Override) string { return fmt.Sprint(isTemporary(o), o.FromFile, o.Reason) }
+	counts, usual := map[string]int{}, ""
+	for _, o := range found {
+		origin := originOf(o)
+		counts[origin]++
+		if counts[origin] > counts[usual] || counts[origin] == counts[usual] && isTemporary(o) {
+			usual = origin
+		}
+	}
+	var names []string
+	for _, o := range found {
+		if originOf(o) != usual {
+			names = append(names, fmt.Sprintf("%s of %s with the reason %q", describe.Layer(o), o.Network, o.Reason))
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return "this also removes what differs from the rest of the list in its reason or its end, " +
+		"so someone else may have set it: " + safetext.Line(someNames(names))
+}
 
 // widenToCallers replaces each network of a block list that is smaller than a caller's key with that key, which it
 // would otherwise never match. It also returns the networks that it has replaced.

@@ -5,9 +5,11 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/safetext"
@@ -60,6 +62,57 @@ func droppedWarning(p *api.Policy, changes []overrideChange) string {
 		}
 	}
 	return billingWarning(lost, advice)
+}
+
+// isTerms reports whether a layer is a trial, a pending change of plan or limits, which are hard to bring back.
+func isTerms(o *api.Override) bool { return o.Action == "" && !isPermanentPlan(o) }
+
+// endedTerms returns the layers with terms that a write is about to end. The node keeps a merge from ending any.
+func (c overrideChange) endedTerms() []*api.Override {
+	coversAll := isBan(c.new) || c.new.Action != "" && c.new.IsTemporary()
+	if coversAll || c.new.Merge || c.applies == nil || c.applies.ID() != c.id {
+		return nil
+	}
+	return slices.DeleteFunc(layers(c.applies), func(old *api.Override) bool {
+		lasts := c.new.Until != "" && c.new.Until == old.Until || !c.new.IsTemporary() && old.Plan == "" ||
+			isTemporary(old) && time.Duration(c.new.TTL).Milliseconds() >= old.ExpiresInMS
+		return !isTerms(old) || hasSameEffect(old, c.new) && lasts
+	})
+}
+
+// endedWarning names the terms that writes are about to end, or returns "".
+func endedWarning(changes []overrideChange) string {
+	var lost []string
+	for _, c := range changes {
+		for _, old := range c.endedTerms() {
+			lost = append(lost, fmt.Sprintf("what %s had: %s", c.id, describe.Layer(old)))
+		}
+	}
+	if lost == nil {
+		return ""
+	}
+	return "this replaces " + safetext.Line(someNames(lost))
+}
+
+// movedEndWarning names the temporary limits whose end a merge would move along with its own, or returns "".
+func movedEndWarning(p *api.Policy, changes []overrideChange) string {
+	var moved []string
+	for _, c := range changes {
+		if !c.new.Merge || !c.new.IsTemporary() || c.old == nil || c.old.Limits == nil || !isTemporary(c.old) {
+			continue
+		}
+		left := (time.Duration(c.old.ExpiresInMS) * time.Millisecond).Round(time.Second)
+		endsAlike := c.new.Until == "" && (time.Duration(c.new.TTL)-left).Abs() <= time.Minute
+		merged, err := policydoc.Merge(p, c.old, c.new.LimitFields)
+		alone, _ := policydoc.Merge(p, c.old.Then, c.new.LimitFields)
+		if err == nil && !endsAlike && !slices.Equal(merged, alone) {
+			moved = append(moved, fmt.Sprintf("%s: %s (--ttl %s keeps that)", c.id, describe.Layer(c.old), left))
+		}
+	}
+	if moved == nil {
+		return ""
+	}
+	return "a key's limits end together, so this also moves the end of " + safetext.Line(someNames(moved))
 }
 
 // droppedByEdit is like droppedWarning for an edit of a policy's own limits and its plans.

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 type overrideRemoveOptions struct {
@@ -37,7 +38,8 @@ func newOverrideRemove(a *cli.App) *cobra.Command {
 to what lies beneath it. A ban stays.
 
 --action ban lifts the ban instead, and changes nothing else. It also succeeds if there is none.
-With -f, it lifts the ban of each network in a block list.`,
+With -f, it lifts the ban of each network in a block list. -f with --action deny removes
+the overrides of those networks that are denies.`,
 		Aliases:    []string{"delete", "remove"},
 		SuggestFor: []string{"lift", "unban", "unset", "rlstore unban"},
 		Example: `  rlstore policy override rm api 'vip:*'
@@ -60,19 +62,19 @@ With -f, it lifts the ban of each network in a block list.`,
 	o.confirmation.Register(cmd)
 	cmd.Flags().StringVar(&o.network, "network", "", "the override's `network`, instead of KEY")
 	cmd.Flags().StringVar(&o.action, "action", "", "with the `action` ban, lift the ban and keep the override")
-	cmd.Flags().StringVarP(&o.file, "file", "f", "", "with --action ban: a `file` with networks; - is standard input")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "", "with --action ban or deny: a `file` with networks; - is standard input")
 	return a.AcceptSecret(cmd)
 }
 
 func (o *overrideRemoveOptions) parseArgs(cmd *cobra.Command, args []string) error {
 	o.policy, o.id.Action = args[0], o.action
 	switch {
-	case cmd.Flags().Changed("action") && o.action != api.ActionBan: // also a variable that isn't set
-		return cli.Usagef("invalid --action %q; use ban to lift a ban, or leave it out to remove any other override", o.action)
-	case o.file != "" && (len(args) > 1 || o.network != "" || o.action == ""):
-		return cli.Usagef("-f needs --action ban, and can't be combined with KEY or --network")
+	case o.file != "" && (len(args) > 1 || o.network != "" || o.action != api.ActionBan && o.action != api.ActionDeny):
+		return cli.Usagef("-f needs --action ban or --action deny, and can't be combined with KEY or --network")
 	case o.file != "":
 		return nil
+	case cmd.Flags().Changed("action") && o.action != api.ActionBan: // also a variable that isn't set
+		return cli.Usagef("invalid --action %q; use ban to lift a ban, or leave it out to remove any other override", o.action)
 	case len(args) < 2 && o.network == "":
 		return cli.Usagef("missing KEY or --network")
 	case len(args) > 1 && o.network != "":
@@ -116,9 +118,16 @@ func (o *overrideRemoveOptions) confirmRemoval(ctx context.Context, a *cli.App, 
 	if x.Override == nil || x.Override.ID() != o.id {
 		return nil
 	}
-	fmt.Fprintln(a.Stderr, "note: this removes", describe.Layer(x.Override))
+	what := "this removes " + safetext.Line(describe.Layer(x.Override))
+	if then := x.Override.Then; then != nil {
+		what += ", so " + safetext.Line(describe.Layer(then)) + " applies at once"
+	}
+	if !isTerms(x.Override) {
+		fmt.Fprintln(a.Stderr, "note:", what)
+		what = ""
+	}
 	p, _ := c.Policy(ctx, o.policy)
-	return confirmLosses(a, &o.confirmation, droppedWarning(&p, []overrideChange{{id: o.id, old: x.Override}}))
+	return confirmLosses(a, &o.confirmation, what, droppedWarning(&p, []overrideChange{{id: o.id, old: x.Override}}))
 }
 
 func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *client.Client) error {
@@ -154,9 +163,9 @@ func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *clie
 	})
 }
 
-// liftList lifts the bans of a block list.
+// liftList lifts the bans of a block list, or removes its denies.
 func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *client.Client) error {
-	text, err := policyfiles.Read(a, o.file)
+	text, err := readList(a, o.file)
 	if err != nil {
 		return err
 	}
@@ -169,24 +178,45 @@ func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *cli
 	if narrow != nil {
 		fmt.Fprintln(a.Stderr, widenedNote(narrow))
 	}
-	var bans []api.OverrideID
+	list, result := c.Bans, "lifted the bans"
+	if o.action == api.ActionDeny {
+		list, result = c.Overrides, "removed the denies"
+	}
+	stored, err := list(ctx, o.policy)
+	if err != nil {
+		return err
+	}
+	var ids []api.OverrideID
+	var found []*api.Override
+	index := byID(stored)
 	for _, network := range slices.Concat(networks, narrow) { // earlier versions banned the narrow ones
-		bans = append(bans, api.OverrideID{Network: network, Action: api.ActionBan})
+		id := api.Override{Network: network, Action: o.action}.ID()
+		isFound := index[id] != nil && index[id].Action == o.action
+		if isFound {
+			found = append(found, index[id])
+		}
+		if isFound || o.action == api.ActionBan { // lifting a ban can hit nothing else
+			ids = append(ids, id)
+		}
+	}
+	if err := confirmLosses(a, &o.confirmation, strangersWarning(found)); err != nil {
+		return err
 	}
 	done, lifted := 0, 0
-	for _, edit := range policydoc.SplitEdit(nil, bans) {
+	for _, edit := range policydoc.SplitEdit(nil, ids) {
 		res, err := c.EditOverrides(ctx, o.policy, edit, o.Options()...)
 		if err != nil {
-			return cli.StoppedAtBatch(done, len(edit.Delete), len(bans), err)
+			return cli.StoppedAtBatch(done, len(edit.Delete), len(ids), err)
 		}
 		done, lifted = done+len(edit.Delete), lifted+res.Deleted
 	}
 	if lifted == 0 {
-		fmt.Fprintln(a.Stderr, "warning: nothing was changed, because no network of the list has a ban of its own")
+		fmt.Fprintf(a.Stderr, "warning: nothing was changed, because no network of the list has a %s of its own\n",
+			o.action)
 	}
 	total := max(lifted, len(networks))
 	return a.Print(map[string]any{"policy": o.policy, "deleted": lifted}, func(w io.Writer) {
-		fmt.Fprintf(w, "lifted the bans of %d of %d networks in policy %s\n", lifted, total, o.policy)
+		fmt.Fprintf(w, "%s of %d of %d networks in policy %s\n", result, lifted, total, o.policy)
 	})
 }
 

@@ -72,7 +72,8 @@ or plan, starts_on, reason, ttl or until, and then. Separate several overrides w
 With -f and --action, the file is a block list: an address or a network on each line, also in a
 column of a table or in JSON Lines, and comments after # or ;. It bans an IPv6 address's whole /64.
 
-On a terminal, the command asks before it drops a billed limit or shuts out exempt callers.`,
+On a terminal, the command asks before it drops a billed limit, ends a trial, a pending change of
+plan or a key's own limits, moves the end of an earlier merge, or shuts out exempt callers.`,
 		Example: `  rlstore policy override set api acme --merge --limit name=burst,rate=500 --ttl 7d
   rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
@@ -97,7 +98,7 @@ On a terminal, the command asks before it drops a billed limit or shuts out exem
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
 	cmd.Flags().StringVar(&o.until, "until", "", "instead of --ttl: a date and `time`, or renewal for the end of the key's billing period")
 	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides, or with --action, with networks; - is standard input")
-	return a.AcceptSecret(cmd)
+	return a.AcceptAddress(cmd)
 }
 
 func (o *overrideSetOptions) isTemporary() bool { return o.ttl != "" || o.until != "" }
@@ -117,7 +118,7 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 	if namesTarget || len(o.limits) > 0 || o.isTemporary() && o.action == "" {
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --ttl or --until; put them in the file")
 	}
-	text, err := policyfiles.Read(a, o.file)
+	text, err := readList(a, o.file)
 	if err != nil {
 		return nil, err
 	}
@@ -281,13 +282,17 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	if len(args) > 1 {
 		a.WarnIfSecret(cmd.Context(), c, args[0], args[1])
 	}
+	if o.merge && len(args) > 1 {
+		list[0].Key = a.ChooseKey(list[0].Key, cli.InPolicy(cmd.Context(), c, args[0]))
+	}
 	load := overrideLoad{app: a, client: c, policy: args[0], options: o.EditOptions, list: list}
 	changes := lookUpChanges(cmd.Context(), c, args[0], list)
 	current, _ := c.Policy(cmd.Context(), args[0]) // the warnings that need its limits can be left out
 	current.Name = args[0]
 	neighbors := lookUpNeighbors(cmd.Context(), c, args[0], list, changes)
 	exemptions := exemptionWarning(args[0], list, neighbors)
-	err = confirmLosses(a, &o.confirmation, droppedWarning(&current, changes), exemptions)
+	err = confirmLosses(a, &o.confirmation, droppedWarning(&current, changes), exemptions,
+		endedWarning(changes), movedEndWarning(&current, changes))
 	if err != nil {
 		return err
 	}

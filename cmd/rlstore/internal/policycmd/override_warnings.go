@@ -37,7 +37,6 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 			continue
 		}
 		warnAboutLostLayers(&all, c)
-		warnAboutSharedPlan(&all, c)
 		warnAboutBillingDay(&all, c)
 		warnAboutNeighbors(&all, p.Name, c)
 		if len(p.Limits) > 0 && len(c.new.Limits) > 0 {
@@ -108,21 +107,14 @@ func warnAboutLostLayers(w io.Writer, c overrideChange) {
 		case isPermanentPlan(lost):
 			fmt.Fprintf(w, "warning: %s loses its %s; only a ban or an override with a ttl keeps it\n", c.id, describe.Effect(lost))
 		case isBan(lost) && !lost.FromFile: // the key is banned for at least as long
+		case slices.ContainsFunc(c.endedTerms(), func(o *api.Override) bool { return hasSameEffect(o, lost) }):
+			// endedWarning has said so
 		case c.stored != nil:
 			warnAboutReplaced(w, lost)
 		}
 	}
 	if old := permanentLayer(c.old); old != nil && old.Plan != "" && c.new.FromFile && !old.FromFile {
 		fmt.Fprintf(w, "warning: the file replaces the plan %s that someone else gave %s\n", old.Plan, c.id)
-	}
-}
-
-// warnAboutSharedPlan warns if a merge takes a key out of the plan that it has from a pattern or a network.
-func warnAboutSharedPlan(w io.Writer, c overrideChange) {
-	hasSharedPlan := c.old == nil && c.applies != nil && c.applies.Plan != ""
-	if hasSharedPlan && c.new.Merge && !c.new.IsTemporary() {
-		fmt.Fprintf(w, "warning: %s leaves the plan %s of %s; with a ttl, it would return to it\n",
-			c.id, c.applies.Plan, c.applies.ID())
 	}
 }
 
