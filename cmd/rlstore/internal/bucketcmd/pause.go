@@ -39,7 +39,7 @@ A longer pause of the key stays. 'rlstore unblock' ends it.`,
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			a.WarnIfSecret(ctx, c, o.policy, o.key)
-			o.chooseKey(ctx, a, c)
+			a.MentionNetwork(o.key)
 			if err := c.Pause(ctx, o.policy, o.key, time.Duration(length), o.options()...); err != nil {
 				return err
 			}

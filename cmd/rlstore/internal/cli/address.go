@@ -11,21 +11,23 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 )
 
-// AcceptAddress is like [App.AcceptSecret], for a command that also calls [App.ChooseKey]. It adds the flag --exact.
+// AcceptAddress is like [App.AcceptSecret], for a command that also calls [App.ChooseKey] or
+// [App.MentionNetwork]. It adds the flag --exact.
 func (a *App) AcceptAddress(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().BoolVar(&a.keyIsExact, "exact", false, "if the key is an IPv6 address, never use its /64 instead")
+	cmd.Flags().BoolVar(&a.keyIsExact, "exact", false, "if the key is an IPv6 address, use it as it is, without a warning")
 	return a.AcceptSecret(cmd)
 }
 
 // ChooseKey returns the key that a user means. Logs have an IPv6 caller's address, but its requests usually count under
 // its /64. Some applications do use whole addresses, so the /64 is chosen only if it is known and the address isn't.
+// A script that asks for JSON or CSV would miss the note, so its key stays.
 func (a *App) ChooseKey(key string, isKnown func(key string) bool) string {
 	network := describe.CallerKey(key)
 	if network == "" || a.keyIsExact {
 		return key
 	}
 	switch hasOwn, hasNetwork := isKnown(key), isKnown(network); {
-	case hasNetwork && !hasOwn:
+	case hasNetwork && !hasOwn && !a.WantsJSON() && !a.WantsCSV():
 		fmt.Fprintf(a.Stderr, "note: this address counts under the key %s, so the command uses that; "+
 			"for the address itself, add --exact\n", network)
 		return network
@@ -37,7 +39,7 @@ func (a *App) ChooseKey(key string, isKnown func(key string) bool) string {
 
 // MentionNetwork warns if key is an IPv6 address.
 func (a *App) MentionNetwork(key string) {
-	if network := describe.CallerKey(key); network != "" {
+	if network := describe.CallerKey(key); network != "" && !a.keyIsExact {
 		fmt.Fprintf(a.Stderr, "warning: the command uses the address itself, "+
 			"but the middlewares and /v1/check count this caller under the key %s\n", network)
 	}

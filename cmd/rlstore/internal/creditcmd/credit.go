@@ -49,7 +49,7 @@ A key gets each id only once, so the command is safe to repeat.`,
 		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
 			a.WarnIfSecret(ctx, c, grant.Policy, grant.Key)
-			grant.Key = a.ChooseKey(grant.Key, hasGrantsOrRecord(ctx, c, grant.Policy))
+			a.MentionNetwork(grant.Key)
 			res, err := c.AddCredits(ctx, grant)
 			if err != nil {
 				return err
