@@ -19,7 +19,8 @@ func (c *Client) refreshPolicies(ctx context.Context, names []string) {
 	call := c.newCall(len(names))
 	defer c.freeCall(call)
 	for i, name := range names {
-		call.Items[i] = newItem(name, wire.Op{Kind: wire.Peek, Key: name}, nil) // any key will do
+		// Any key will do but the policy's name, which a node would report as a failed take if the policy is deleted.
+		call.Items[i] = newItem(name, wire.Op{Kind: wire.Peek, Key: name + "?"}, nil)
 	}
 	call.operation, call.onlyStore = untraced, true
 	_, _ = c.decideEach(ctx, call)

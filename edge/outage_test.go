@@ -117,6 +117,9 @@ func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
 	h.mustPut(t, "edited", five)
 	testutil.Must(t, h.admin.DeletePolicy(t.Context(), "deleted"))
 	e.home.Door().RefreshRules(t.Context()) // as the edge does every few seconds
+	// That is no failed take, but the look-up for a check is.
+	e.want(t, "GET /v1/check/missing", http.StatusNotFound)
+	h.await(t, "GET /v1/cluster", `the unknown policy \"missing\";`)
 
 	l.down.Store(true)
 	other := func(policy string) string { return strings.Replace(take(policy), `"k"`, `"other"`, 1) }
