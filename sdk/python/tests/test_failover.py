@@ -320,6 +320,23 @@ def test_nodes_without_a_majority_are_asked_once_and_their_answer_wins(nodes, co
     assert len(node.calls) == 3
 
 
+def test_a_cluster_that_awaits_a_restore_is_an_outage_although_its_nodes_are_ready(nodes, connect):
+    node = nodes[0]
+    node.decision = {**DECISION, "on_unavailable": "open", "on_unavailable_for_ms": 500}
+    start = connect(node.url, on_unavailable="policy")
+    detail = "this node does not have all the policies and tokens: the cluster is waiting for a restore"
+    node.refusal = {**REFUSAL, "detail": detail}
+    for _ in range(2):  # a decision starts on_unavailable_for anew
+        node.refusals = 0
+        assert start("take").result().source == "store"
+        node.refusals = 1_000_000
+        node.calls.clear()
+        assert start("take").result().source == "open"
+        assert len(node.calls) == 1
+        eventually(lambda: start("take").exception())
+        assert start("take").exception().code == "no-leader"
+
+
 @pytest.mark.parametrize(("code", "ready"), [("too-many-requests", False), ("overloaded", True)])
 def test_a_flood_is_no_outage(nodes, connect, caplog, code, ready):
     node = nodes[0]
