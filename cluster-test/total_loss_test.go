@@ -47,7 +47,8 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 			const limits = "limits: [{name: l, rate: 100, per: 8760h}]\n"
 			text := "name: open\non_unavailable: open\n" + limits + "---\nname: closed\n" + limits
 			testutil.Must(t, os.WriteFile(policies, []byte(text), 0o600))
-			run("policy", "apply", "-f", policies)
+			warns := func() bool { return strings.Contains(run("policy", "apply", "-f", policies), api.AwaitsRestore) }
+			testutil.Equal(t, "apply warns in a new cluster", warns(), false)
 			c, err := client.New([]string{n.URL()}, client.WithToken(token), client.WithTimeout(500*time.Millisecond))
 			testutil.Must(t, err)
 			defer c.Close()
@@ -75,7 +76,7 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 				return strings.Contains(source("closed"), api.AwaitsRestore)
 			})
 			testutil.Equal(t, "the source of an open take", source("open"), api.SourceOpen)
-			testutil.Contains(t, "the status", run("status"), "--backup "+name, "--backup "+drill)
+			testutil.Contains(t, "the status", run("status"), "but takes fail", "--backup "+name, "--backup "+drill)
 			run("snapshot", "restore", "--backup", name)
 			testutil.Eventually(t, "the store decides again", func() bool { return source("closed") == api.SourceStore })
 			testutil.Contains(t, "a typo", source("typo"), "no policy")
@@ -85,6 +86,14 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 			testutil.Contains(t, "after the wrong restore", run("peek", "closed", "mine"), "100 of 100")
 			run(append(strings.Fields(undo), "--yes")...)
 			testutil.Contains(t, "after its undoing", run("peek", "closed", "mine"), "70 of 100")
+
+			n.kill()
+			testutil.Must(t, os.RemoveAll(n.Dir))
+			n.startAndWait(t)
+			testutil.Eventually(t, "the cluster awaits a restore again", func() bool {
+				return strings.Contains(source("closed"), api.AwaitsRestore)
+			})
+			testutil.Equal(t, "apply warns that it ends the wait", warns(), true)
 
 			run("snapshot", "save", dir+"/file.snap")
 			testutil.Must(t, os.Rename(backups, backups+".gone"))

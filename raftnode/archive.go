@@ -41,10 +41,10 @@ func (n *Node) clusterForArchive() (c archive.Cluster, ok bool) {
 
 var (
 	errAwaitsRestore = api.NewProblem(api.NoLeader, api.LacksPolicies+" and tokens: "+api.AwaitsRestore+
-		", because it is empty and has found another cluster's backups. Restore one, or apply a policy to start anew; "+
-		"'rlstore status' shows the backups, with the root token if there is one")
+		", because it is empty and has found another cluster's backups. Restore one; "+
+		"'rlstore status' shows how, with the root token if there is one")
 	errLooksForBackups = api.NewProblem(api.NoLeader,
-		api.LacksPolicies+" and tokens yet, because it is starting and looking for backups")
+		api.LacksPolicies+" and tokens yet, because it is looking for backups; if this lasts, 'rlstore status' says why")
 )
 
 // CheckDataLoss returns a problem if the cluster may have lost its policies and tokens. It must not call one unknown

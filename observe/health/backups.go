@@ -78,8 +78,14 @@ func (r *Report) PossibleLoss() *Loss {
 			"a stale copy from a drill; 'rlstore snapshot list' shows each cluster's history. "+
 			"If all nodes have lost their data, run one of these:", newest.Destination, len(seen))
 	}
-	if slices.ContainsFunc(found, func(s *api.BackupStatus) bool { return s.AwaitsRestore }) {
-		loss.Warning = "Takes fail as in an outage until a restore or the first policy. " + loss.Warning
+	if r.AwaitsRestore() {
+		loss.Warning = "Takes fail as in an outage until you restore a backup. Apply a policy only to start anew, " +
+			"without the old access tokens, overrides and usage. " + loss.Warning
 	}
 	return loss
+}
+
+// AwaitsRestore reports whether takes fail because the cluster is empty, and has found the backups of another.
+func (r *Report) AwaitsRestore() bool {
+	return slices.ContainsFunc(r.backupStatuses(), func(s *api.BackupStatus) bool { return s.AwaitsRestore })
 }

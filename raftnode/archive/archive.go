@@ -22,6 +22,8 @@ const (
 	minRate     = 256 << 10
 	// newFor is how long a new cluster warns about the backups of another.
 	newFor = 24 * time.Hour
+	// maxLooking is how long an empty node waits for a destination that it can't list.
+	maxLooking = 5 * time.Minute
 	// maxOthers bounds the other clusters in a node's status.
 	maxOthers = 20
 )
@@ -66,7 +68,7 @@ type Archive struct {
 	failure     error        // of the last round
 	neededSince time.Time    // since when this process has known that the cluster has policies
 	hadPolicies bool         // at any time that this process knows of
-	hasLooked   bool         // the first listing has ended
+	looksUntil  time.Time    // zero once a listing has succeeded
 	// Neither keeps backups from being saved.
 	readFailure, deleteFailure error
 }
@@ -74,6 +76,7 @@ type Archive struct {
 // New returns an archive. It doesn't touch the destination.
 func New(cfg Config) *Archive {
 	a := &Archive{cfg: cfg, dest: newDestination(cfg.To, cfg.Node), isReadOnly: cfg.Interval == Off}
+	a.looksUntil = time.Now().Add(maxLooking)
 	if a.isReadOnly {
 		a.cfg.Interval = time.Hour
 	}
@@ -213,11 +216,11 @@ func (a *Archive) isUnused(c Cluster) bool {
 	return !c.HasPolicies && !a.hadPolicies && c.LastRestore == 0 && a.ownAmong(a.backups, c) == nil
 }
 
-// IsLooking reports whether the first listing has yet to end.
+// IsLooking reports whether the node has yet to find out if its cluster awaits a restore.
 func (a *Archive) IsLooking() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return !a.hasLooked
+	return !a.hadPolicies && time.Now().Before(a.looksUntil)
 }
 
 // Warnings says what is wrong with a destination that takes backups.

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -188,6 +189,30 @@ func TestOnlyANewClusterWarnsAboutTheBackupsOfAnotherAndOnlyForADay(t *testing.T
 		testutil.Equal(t, "after a restore", restored.Status().OfOtherCluster, nil)
 		time.Sleep(2 * time.Minute)
 		testutil.Equal(t, "after a day", young.Status().OfOtherCluster, nil)
+	})
+}
+
+func TestAnEmptyNodeKeepsLookingUntilAListingSucceedsOrForAFewMinutes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		late, broken := newShelf(nameOf(theirs, time.Now())), newShelf()
+		late.hangs, broken.hangs = true, true
+		var log strings.Builder
+		lost, stop := run(t, late, time.Hour, Cluster{}, func(c *Config) {
+			c.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		})
+		empty, _ := run(t, broken, time.Hour, Cluster{})
+		used, _ := run(t, broken, time.Hour, Cluster{HasPolicies: true})
+		time.Sleep(4 * time.Minute)
+		testutil.Equal(t, "an empty node is looking", lost.IsLooking(), true)
+		testutil.Equal(t, "one with a policy is looking", used.IsLooking(), false)
+		late.do(func() { late.hangs = false })
+		time.Sleep(callTimeout + lookingRetry + time.Second)
+		testutil.Equal(t, "it is looking after a listing", lost.IsLooking(), false)
+		testutil.Equal(t, "it awaits a restore", lost.Status().AwaitsRestore, true)
+		time.Sleep(3 * time.Minute)
+		testutil.Equal(t, "a node without any listing is still looking", empty.IsLooking(), false)
+		stop()
+		testutil.Equal(t, "warnings in the log", strings.Count(log.String(), api.AwaitsRestore), 1)
 	})
 }
 

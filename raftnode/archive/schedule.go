@@ -18,6 +18,8 @@ const (
 	listEvery = time.Minute
 	// After a failure, it waits for firstRetry, then twice as long each time, up to lastRetry or the interval.
 	firstRetry, lastRetry = time.Second, 5 * time.Minute
+	// lookingRetry replaces lastRetry while takes wait for a listing.
+	lookingRetry = 10 * time.Second
 	// maxStagger is how long a node gives the one before it, if all find at once that a backup is missing.
 	maxStagger = 10 * time.Second
 	// afterChange is how long it waits with the backup after a restore or a step of the setup. The next step may come
@@ -35,6 +37,7 @@ type schedule struct {
 	saved string // the name of the last backup that this process has saved
 	read  string // and that it has read back
 
+	hasWarned   bool    // that the cluster awaits a restore
 	lastRestore *uint64 // nil before the first round
 	revision    uint64
 	changedAt   time.Time // when this process last saw a restore or a step of the setup; earlier backups lack that
@@ -44,8 +47,10 @@ type schedule struct {
 func (a *Archive) Run(ctx context.Context) {
 	s := schedule{Archive: a}
 	// Takes wait for the first listing, so it runs while the nodes elect their leaders.
-	backups, _ := a.list(ctx) // the first round reports errors
-	s.publish(backups)
+	backups, err := a.list(ctx)
+	if err == nil { // the first round reports errors
+		s.publish(backups)
+	}
 	var lastRound time.Time
 	var retryAfter time.Duration // 0 unless the last round has failed
 	poll.Every(ctx, tick, func(ctx context.Context) {
@@ -63,7 +68,11 @@ func (a *Archive) Run(ctx context.Context) {
 			retryAfter = 0
 		} else if ctx.Err() == nil {
 			retryAfter = min(max(2*retryAfter, firstRetry), lastRetry, a.cfg.Interval)
-			a.cfg.Logger.Warn("backups are failing; takes are not affected", "error", err)
+			effect := "takes are not affected"
+			if !c.HasPolicies && a.IsLooking() {
+				retryAfter, effect = min(retryAfter, lookingRetry), "takes fail as in an outage for a few minutes"
+			}
+			a.cfg.Logger.Warn("backups are failing; "+effect, "error", err)
 		}
 		a.mu.Lock()
 		defer a.mu.Unlock()
@@ -120,6 +129,10 @@ func (s *schedule) round(ctx context.Context, c Cluster) error {
 		return err
 	}
 	s.publish(backups)
+	if !s.hasWarned && s.Status().AwaitsRestore {
+		s.hasWarned = true
+		s.cfg.Logger.Warn("takes fail: " + api.AwaitsRestore + "; 'rlstore status' shows the command")
+	}
 	if s.isReadOnly {
 		return nil
 	}
@@ -139,7 +152,7 @@ func (s *schedule) round(ctx context.Context, c Cluster) error {
 func (s *schedule) publish(backups []api.Backup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.backups, s.hasLooked = backups, true
+	s.backups, s.looksUntil = backups, time.Time{}
 }
 
 // checkRights tries to read the newest backup and to delete old ones, and warns of what fails.

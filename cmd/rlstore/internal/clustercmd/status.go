@@ -76,9 +76,12 @@ func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) 
 }
 
 func writeStatus(w io.Writer, h *health.Report) {
-	if h.Healthy {
+	switch {
+	case h.Healthy && h.AwaitsRestore():
+		fmt.Fprintf(w, "healthy: %s; but takes fail, because %s\n", h.Summary(), api.AwaitsRestore)
+	case h.Healthy:
 		fmt.Fprintln(w, "healthy:", h.Summary())
-	} else {
+	default:
 		fmt.Fprintf(w, "%s: %s\n", h.Status, strings.Join(h.Problems, "\n"))
 	}
 	if text := h.Tolerance(); text != "" {

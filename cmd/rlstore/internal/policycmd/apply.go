@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/observe/health"
 )
 
 type applyOptions struct {
@@ -75,7 +77,7 @@ func runApply(ctx context.Context, a *cli.App, o *applyOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := confirmPlan(a, &o.confirmation, p); err != nil {
+	if err := confirmPlan(a, &o.confirmation, p, restoreWarnings(ctx, c, p)); err != nil {
 		return err
 	}
 	result, applyErr := carryOut(ctx, a, c, p, &o.edit) // what was applied before an error is still printed
@@ -111,9 +113,28 @@ func carryOut(ctx context.Context, a *cli.App, c *client.Client, p *plan, edit *
 	return run.result, err
 }
 
+// restoreWarnings warns if p would end the cluster's wait for a restore. A failure to find out doesn't stop the command.
+func restoreWarnings(ctx context.Context, c *client.Client, p *plan) []string {
+	if slices.ContainsFunc(p.before, func(old api.Policy) bool { return old.Revision != 0 }) {
+		return nil
+	}
+	cluster, err := c.Cluster(ctx)
+	if err != nil || !health.Assess(&cluster).AwaitsRestore() {
+		return nil
+	}
+	list, _ := c.Policies(ctx)
+	if len(list.Policies) > 0 { // the other nodes' statuses lag
+		return nil
+	}
+	return []string{api.AwaitsRestore + ", and this write ends that. The old access tokens, overrides and usage " +
+		"stay lost, and takes with those tokens fail even with on_unavailable: open. " +
+		"To get them back, run the restore that 'rlstore status' shows"}
+}
+
 // confirmPlan is like confirmEdits, but also asks before deleting policies or replacing temporary overrides.
-func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan) error {
+func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan, warnings []string) error {
 	question, mayUndo := p.warn(a.Stderr)
+	warnings = append(warnings, p.losses()...)
 	for i, d := range p.docs {
 		noteRemovals(a.Stderr, d.Policy.Name, p.overrides[i])
 	}
@@ -121,9 +142,9 @@ func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan) error {
 		question = strings.TrimSpace(question + "\n" + pruneWarning(p.doomed))
 	}
 	if question == "" && !(mayUndo && a.CanAsk()) {
-		return confirmLosses(a, confirmation, p.losses()...)
+		return confirmLosses(a, confirmation, warnings...)
 	}
-	printWarnings(a.Stderr, p.losses()) // one question is enough
+	printWarnings(a.Stderr, warnings) // one question is enough
 	return a.Confirm(confirmation, cmp.Or(question, "To see what would change, run 'rlstore policy diff'."))
 }
 
