@@ -73,6 +73,9 @@ func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err err
 	} else {
 		err = c.retryOnNodes(ctx, req)
 	}
+	if req.policyPath != "" && !req.ChangesNothing() {
+		c.repeater.ForgetAll(c.clock.Now())
+	}
 	return unknownIfMaybeApplied(req.maybeApplied, err)
 }
 

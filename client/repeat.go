@@ -36,7 +36,6 @@ func (call *storeCall) rememberDenial(item *batcher.Item, resp whole.Response) {
 	}
 	for i := range resp {
 		b, op := item.BudgetAt(i), item.OpAt(i)
-		rememberFor := time.Duration(resp[i].RememberMS) * time.Millisecond
-		r.AfterStore(&steps.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[i], rememberFor, time.Since(call.sent))
+		r.AfterStore(&steps.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[i], time.Since(call.sent))
 	}
 }

@@ -52,7 +52,10 @@ func (l *Limiter) rememberDenials(pl *plan, reply []byte) {
 		b := planned.rules()
 		b.Policy, b.Key = pl.batch.Policies[res.Op.PolicyIndex].Name, res.Op.Key
 		result := whole.Result{Result: res.Result, Set: res.LimitSet}
-		l.repeater.AfterStore(&b, &res.Op, &result, planned.policySet.RememberDenials, took)
+		if res.LimitSet != nil {
+			result.RememberMS = res.CapRemembering(res.LimitSet, uint16(planned.policySet.RememberDenials.Milliseconds()))
+		}
+		l.repeater.AfterStore(&b, &res.Op, &result, took)
 	}
 }
 

@@ -46,7 +46,7 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 	}
 	c.Result = a
 	c.Charged = a.Charged && kind == wire.Take
-	if c.limit != nil && c.limit.IsCounter() {
+	if c.isCounter() {
 		// The store counts down from a huge limit, so only the difference matters. For example, with a rule of 10
 		// and 8 used, 2 remain. A peek for 3 hits makes that -1, just as a take would, so the peek is denied.
 		used := a.Limit - a.Remaining
@@ -84,3 +84,5 @@ func (c *check) tighterThan(other *check) bool {
 	}
 	return c.ResetAfter > other.ResetAfter
 }
+
+func (c *check) isCounter() bool { return c.limit != nil && c.limit.IsCounter() }

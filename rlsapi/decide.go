@@ -229,8 +229,11 @@ func (s *service) takeDenied(ctx context.Context, checks []*check) {
 	var takes []adapter.Request
 	for _, c := range checks {
 		// The limit is 0 if the key is blocked already, or if its hits can never fit.
-		if c.limit == nil && c.descriptor.isOver() && c.descriptor.hits > 0 && (c.Limit > 0 || c.Credits) {
-			denied, takes = append(denied, c), append(takes, c.request(wire.Take))
+		hasNews := c.Limit > 0 || c.Credits || c.unreported > 0
+		if c.limit == nil && c.descriptor.isOver() && c.descriptor.hits > 0 && hasNews {
+			take := c.request(wire.Take)
+			take.RepeatedDenials = c.unreported
+			denied, takes = append(denied, c), append(takes, take)
 		}
 	}
 	if len(takes) == 0 {

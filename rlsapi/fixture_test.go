@@ -53,6 +53,8 @@ const policies = `
 ---
 {name: trial, enforcement: shadow, limits: [{rate: 1, per: 1h}]}
 ---
+{name: flood, remember_denials: 1s, limits: [{rate: 1, per: 1h}]}
+---
 {name: login, block_for: 2h, limits: [{rate: 1, per: 1m}]}
 ---
 {name: mixed, limits: [{name: real, rate: 5, per: 1h}, {name: new, rate: 1, per: 1h, enforcement: shadow}]}

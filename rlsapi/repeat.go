@@ -38,7 +38,9 @@ func (s *service) repeatDenials(checks []*check) []*check {
 		if !s.mayRepeat(c) || c.descriptor.isRepeated {
 			continue
 		}
-		d, unreported, ok := s.denials.Repeat(c.take(), now, 1, func(*adapter.Result) bool { return true })
+		// A counter's limit is no part of its name.
+		isValid := func(r *adapter.Result) bool { return !c.isCounter() || r.Limit == int64(c.limit.Requests) }
+		d, unreported, ok := s.denials.Repeat(c.take(), now, 1, isValid)
 		c.unreported = unreported
 		if ok {
 			c.Result = d.Answer

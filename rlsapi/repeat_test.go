@@ -21,6 +21,36 @@ func TestTheLocalCacheRepeatsDenialsAndChargesNothing(t *testing.T) {
 	f.wantResponse("a=2", "OK 0/1")
 }
 
+func TestAHigherLimitEndsARememberedDenial(t *testing.T) {
+	f := start(t, "{key: a, "+hourly(1)+"}", vars{"LOCAL_CACHE_SIZE_IN_BYTES": "1000"})
+	for range 8 {
+		_, err := f.ask("z=1,2/HOUR")
+		testutil.Must(t, err)
+	}
+	resp, err := f.ask("z=1,100/HOUR")
+	testutil.Must(t, err)
+	testutil.Equal(t, "the code", resp.OverallCode.String(), "OK")
+}
+
+func TestTheStoreLearnsOfRepeatedDenials(t *testing.T) {
+	for _, setting := range []string{"false", "true"} {
+		f := start(t, "{key: user, policy: flood}", vars{chargeOnlyIfAllowed: setting})
+		admin, denied := f.Client(), uint64(0)
+		f.wantResponse("user=ann", "OK 0/1")
+		testutil.Eventually(t, "top has nearly all denials", func() bool {
+			for range 20 {
+				_, err := f.ask("user=ann")
+				testutil.Must(t, err)
+			}
+			denied += 20
+			f.Advance(20 * time.Millisecond) // the service's client has a memory, too
+			top, err := admin.Top(t.Context(), "denied", 1)
+			testutil.Must(t, err)
+			return denied > 100 && len(top.Keys) == 1 && top.Keys[0].Denied > denied*2/3
+		})
+	}
+}
+
 func TestWeeksCanBeginOnAnyDay(t *testing.T) {
 	for day := time.Sunday; day <= time.Saturday; day++ {
 		const rule = "{key: a, rate_limit: {requests_per_unit: 1, unit: week}}"

@@ -20,6 +20,8 @@ const (
 	maxTakesOfKey = 4
 	// sweepEvery is how often a full table looks for keys that are over, which takes about a millisecond.
 	sweepEvery = 250 * time.Millisecond
+	// reportWithin is how late repetitions may be reported. The node dates them by their report.
+	reportWithin = 30 * time.Second
 )
 
 // Denials remembers the takes that the store denies again and again, so that a flood needn't reach it. V is the answer.
@@ -61,6 +63,7 @@ type deniedKey[V any] struct {
 	takes       []deniedTake[V]
 	forgottenAt time.Duration // answers to earlier requests are outdated
 	unreported  int64
+	repeatedAt  time.Duration
 }
 
 type deniedTake[V any] struct {
@@ -88,9 +91,12 @@ func (ds *Denials[V]) Repeat(t Take, now time.Duration, count int64,
 	if k == nil {
 		return Denial[V]{}, 0, false
 	}
+	if now-k.repeatedAt > reportWithin {
+		k.unreported = 0
+	}
 	for i := range k.takes {
 		if d := &k.takes[i]; d.Take == t && d.isRemembered && now < d.latest.Until() && isValid(&d.latest.Answer) {
-			k.unreported += count
+			k.unreported, k.repeatedAt = k.unreported+count, now
 			return d.latest, 0, true
 		}
 	}
@@ -156,6 +162,15 @@ func (ds *Denials[V]) Forget(policy, key string, now time.Duration) {
 	ds.mu.Lock()
 	defer ds.mu.Unlock()
 	if k := ds.keys[(&Take{Policy: policy, Key: key}).budget()]; k != nil {
+		k.takes, k.forgottenAt = nil, now
+	}
+}
+
+// ForgetAll is [Denials.Forget] for all keys, because a policy or its overrides have changed.
+func (ds *Denials[V]) ForgetAll(now time.Duration) {
+	ds.mu.Lock()
+	defer ds.mu.Unlock()
+	for _, k := range ds.keys {
 		k.takes, k.forgottenAt = nil, now
 	}
 }

@@ -53,7 +53,7 @@ func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *whole.Result) (unrep
 		return uint32(min(uint64(unreported)+uint64(op.RepeatedDenials), math.MaxUint32)), false
 	}
 	*res = d.Answer.Result
-	res.RememberMS = uint16((d.Until() - now).Milliseconds()) // so that no further process adds its own time
+	res.RememberMS = uint16(max(1, (d.Until() - now).Milliseconds())) // so that no further process adds its own time
 	res.Limits = slices.Clone(res.Limits)
 	ageUS := uint64((now - d.Received).Microseconds())
 	for i := range res.Limits {
@@ -64,11 +64,11 @@ func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *whole.Result) (unrep
 }
 
 // AfterStore learns from the store's answer to an operation on b, which took some time. It retains none of its memory.
-func (r *Repeater) AfterStore(b *Budget, op *wire.Op, res *whole.Result, rememberFor, took time.Duration) {
+func (r *Repeater) AfterStore(b *Budget, op *wire.Op, res *whole.Result, took time.Duration) {
 	if r.IsUsed() && givesTokens(op.Kind) { // a denial may have overtaken it
 		r.Forget(b.Policy, b.Key, r.Clock.Now())
 	}
-	if rememberFor == 0 || res.Status != wire.StatusDenied || res.Duplicate || !isPlainTake(op) {
+	if res.RememberMS == 0 || res.Status != wire.StatusDenied || res.Duplicate || !isPlainTake(op) {
 		return
 	}
 	if source := res.Set.Source; source != wire.FromStore && source != wire.FromOverflow {
@@ -80,6 +80,7 @@ func (r *Repeater) AfterStore(b *Budget, op *wire.Op, res *whole.Result, remembe
 	now, waitUS := r.Clock.Now(), res.Limits[res.BindingIndex].RetryAfterUS
 	r.Add(Take{b.Policy, b.Key, op.Cost}, Denial[storeDenial]{
 		Answer: storeDenial{kept, b.limits()}, Sent: now - took, Received: now,
-		Wait: wire.FromMicros(max(waitUS, 1) - 1), RememberFor: rememberFor, // the store rounds the wait up
+		Wait:        wire.FromMicros(max(waitUS, 1) - 1), // the store rounds the wait up
+		RememberFor: time.Duration(res.RememberMS) * time.Millisecond,
 	})
 }

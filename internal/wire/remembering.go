@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"math"
 	"time"
+
+	"github.com/rlstore/rlstore/api"
 )
 
 // WithRemembering returns a copy of a reply that says for how long its denials may be repeated. durationOf returns the
@@ -28,4 +30,13 @@ func WithRemembering(reply []byte, durationOf func(policy string) time.Duration)
 	binary.LittleEndian.PutUint16(reply[36:], uint16(shortest.Milliseconds()))
 	binary.LittleEndian.PutUint16(reply[38:], sets)
 	return reply
+}
+
+// CapRemembering shortens a policy's duration to the rest of the key's block, because a denial after that starts the next.
+func (r *Result) CapRemembering(set *LimitSet, ms uint16) uint16 {
+	last := len(set.Limits) - 1
+	if last < 0 || set.Limits[last].Name != api.BlockLimit {
+		return ms
+	}
+	return uint16(min(uint64(ms), r.Limits[last].ResetAfterUS/1000))
 }

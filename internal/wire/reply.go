@@ -500,9 +500,6 @@ func (r *Reply) decodeResult(res *Result) error {
 		}
 		res.SetIndex, res.BindingIndex = int(set), int(binding)
 		res.Overridden = r.firstOverride != 0 && res.SetIndex >= r.firstOverride
-		if r.rememberedSets>>set&1 != 0 && (status == StatusDenied || status == StatusState) {
-			res.RememberMS = cmp.Or(res.RememberMS, r.rememberMS)
-		}
 		for range r.Sets[set].Limits {
 			res.Limits = append(res.Limits, LimitValues{
 				Remaining: in.Number(0, maxNumber), RetryAfterUS: in.Uvarint(), ResetAfterUS: in.Uvarint(),
@@ -510,6 +507,9 @@ func (r *Reply) decodeResult(res *Result) error {
 			if hasUsed {
 				res.Limits[len(res.Limits)-1].Used = in.Number(0, maxNumber)
 			}
+		}
+		if r.rememberedSets>>set&1 != 0 && (status == StatusDenied || status == StatusState) {
+			res.RememberMS = cmp.Or(res.RememberMS, res.CapRemembering(&r.Sets[set], r.rememberMS))
 		}
 	}
 	switch status {

@@ -40,8 +40,9 @@ func (r *Recorder) addReported(now time.Time, policy string, res *wire.OpResult,
 		return
 	}
 	r.Traffic.add(now, policy, api.Counts{Takes: count, Denied: count})
-	if r.denials != nil {
-		limit := &res.LimitSet.Limits[res.BindingIndex]
+	limit := &res.LimitSet.Limits[res.BindingIndex]
+	isCounter := res.LimitSet.Policy == wire.EnvoyPolicy && limit.Burst == api.MaxCost // only Envoy's service knows its limit
+	if r.denials != nil && !isCounter {
 		r.denials.AddRepeated(now, &api.Denial{
 			Policy: policy, Key: res.Op.Key, LimitName: limit.Name, Limit: limit.Burst, Cost: res.Op.Cost, Commit: res.Commit,
 		}, count)

@@ -103,3 +103,25 @@ func TestRareDenialsAreNotRemembered(t *testing.T) {
 		testutil.Equal(t, "the source", w.take("k", 1).Source, api.SourceStore)
 	}
 }
+
+func TestMemoryEndsWithABlockSoThatTheNextBegins(t *testing.T) {
+	w := newWorld(t)
+	doc := remembering(10*time.Second, limit(bucket, 1, 5*time.Second))
+	doc.BlockFor = []api.Duration{api.Duration(time.Second), api.Duration(time.Hour)}
+	w.setPolicy(doc)
+	w.mustPass("k", 1)
+	for range 100 {
+		w.hammer("k", 10)
+		w.Advance(100 * time.Millisecond)
+	}
+}
+
+func TestTheProcessThatLiftsABanForgetsIt(t *testing.T) {
+	w := newWorld(t)
+	w.setPolicy(remembering(10*time.Second, limit(bucket, 1, time.Hour)))
+	_, err := w.c.Ban(t.Context(), "p", "k")
+	testutil.Must(t, err)
+	testutil.Equal(t, "a flood", fmt.Sprint(w.hammer("k", 10)), "map[override:5 remembered:5]")
+	testutil.Must(t, w.c.LiftBan(t.Context(), "p", "k"))
+	w.mustPass("k", 1)
+}

@@ -29,10 +29,11 @@ func TestEachWayRepeatsAFrequentDenialWithoutTheStore(t *testing.T) {
 					send(take)
 				}
 				before := index()
-				for range 20 {
+				for range 100 {
 					want(t, key, send(take), "denied by remembered")
 				}
-				testutil.Equal(t, key+": the log entries since", index()-before, 1)
+				// A remote service also peeks by itself, to check its store and its policies.
+				testutil.Between(t, key+": the log entries since", index()-before, 1, 20)
 			}
 		})
 }
@@ -61,4 +62,17 @@ func TestAFloodOfKeysNeedsBoundedMemoryAndKeepsNoFrequentOneOut(t *testing.T) {
 	testutil.Between(t, "the repeated denials", repeated, 400, 500)
 	testutil.Between(t, "the bytes", heap()-before, -20<<20, 20<<20)
 	runtime.KeepAlive(&denials)
+}
+
+func TestOldRepetitionsAreNotReportedAsNew(t *testing.T) {
+	for after, want := range map[time.Duration]uint32{20 * time.Second: 7, time.Minute: 0} {
+		var denials steps.Denials[int]
+		take, always := steps.Take{Policy: "p", Key: "k", Cost: 1}, func(*int) bool { return true }
+		for range 5 {
+			denials.Add(take, steps.Denial[int]{Wait: time.Hour, RememberFor: time.Second})
+		}
+		denials.Repeat(take, 0, 7, always)
+		_, unreported, _ := denials.Repeat(take, after, 1, always)
+		testutil.Equal(t, fmt.Sprint("the report after ", after), unreported, want)
+	}
 }

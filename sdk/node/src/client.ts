@@ -313,7 +313,8 @@ export class Client {
       const [path, json] = [overridesPath(policy, options), encodeOverride(options)];
       if (options.then) checkThenWorks(await this.#cluster.call("/v1/cluster", "", "read-only", { method: "GET" }));
       // A second attempt could undo a change that someone else has made in between.
-      return toOverride(await this.#cluster.call<WireOverride>(path, json, "unsafe", { method: "PUT" }));
+      const call = this.#cluster.call<WireOverride>(path, json, "unsafe", { method: "PUT" });
+      return toOverride(await call.finally(() => this.#denials.forgetAll()));
     });
   }
 
@@ -347,7 +348,8 @@ export class Client {
       const query = new URLSearchParams(id.key === undefined ? { network: id.network! } : { key: id.key });
       // A stored override, which may allow or deny, is a valid id. The node rejects a misspelled action.
       if (id.action && !["allow", "deny"].includes(id.action)) query.set("action", id.action);
-      await this.#cluster.call(`${path}?${query.toString()}`, "", "unsafe", { method: "DELETE" });
+      const call = this.#cluster.call(`${path}?${query.toString()}`, "", "unsafe", { method: "DELETE" });
+      await call.finally(() => this.#denials.forgetAll());
     });
   }
 

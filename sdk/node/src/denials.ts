@@ -8,6 +8,7 @@ const DENIALS_TO_REMEMBER = 5;
 const MAX_KEYS = 16_384;
 const MAX_TAKES_OF_KEY = 4;
 const SWEEP_EVERY_MS = 250;
+const REPORT_WITHIN_MS = 30_000;
 
 /** Its times are those of `performance.now()`. */
 interface DeniedTake {
@@ -22,6 +23,7 @@ interface DeniedKey {
   takes: Map<string, DeniedTake>; // by anonymity and cost
   forgottenAt: number; // answers to earlier requests are outdated
   unreported: number;
+  repeatedAt: number;
 }
 
 /** Reports whether only a shortage of tokens can deny a take, and whether its denial changes nothing. */
@@ -29,6 +31,11 @@ function isPlain(options: TakeOptions): boolean {
   const { also, costs, priority, maxWaitMs, overdraw, requestId } = options;
   const hasOwnId = typeof requestId === "string" && !isDisposable(options);
   return !also?.length && !costs && !priority && !maxWaitMs && !overdraw && !hasOwnId;
+}
+
+function forgetKey(entry: DeniedKey): void {
+  entry.takes.clear();
+  entry.forgottenAt = performance.now();
 }
 
 const nameOf = ({ anonymous, cost = 1 }: TakeOptions): string => `${anonymous === true} ${cost}`;
@@ -46,7 +53,7 @@ export class Denials {
     if (!entry || !take || take.times.length < DENIALS_TO_REMEMBER) return undefined;
     const now = performance.now();
     if (now >= take.until || (options.headers && !take.wire.headers)) return undefined;
-    entry.unreported++;
+    [entry.unreported, entry.repeatedAt] = [entry.unreported + 1, now];
     this.#nextTurn ??= new Promise((resolve) => afterThisTurn(() => resolve((this.#nextTurn = undefined))));
     return this.#nextTurn.then(() => toDecision(countDown(take.wire, Math.floor(now - take.received))));
   }
@@ -54,8 +61,9 @@ export class Denials {
   /** Returns how often it has repeated a denial of a key since the last call. */
   report(policy: string, key: string): number {
     const entry = this.#find(policy, key);
-    const unreported = entry?.unreported ?? 0;
-    if (entry) entry.unreported = 0;
+    if (!entry?.unreported) return 0;
+    const unreported = performance.now() - entry.repeatedAt > REPORT_WITHIN_MS ? 0 : entry.unreported;
+    entry.unreported = 0;
     return unreported;
   }
 
@@ -78,8 +86,12 @@ export class Denials {
   /** Drops the denials of a key, because it gets tokens back. */
   forget(policy: string, key: string): void {
     const entry = this.#find(policy, key);
-    entry?.takes.clear();
-    if (entry) entry.forgottenAt = performance.now();
+    if (entry) forgetKey(entry);
+  }
+
+  /** Drops all denials, because an override has changed. */
+  forgetAll(): void {
+    this.#keys.forEach(forgetKey);
   }
 
   #find(policy: string, key: string): DeniedKey | undefined {
@@ -94,7 +106,7 @@ export class Denials {
       for (const [name, { takes }] of this.#keys) if (![...takes.values()].some(isKept)) this.#keys.delete(name);
     }
     if (this.#keys.size >= MAX_KEYS) return undefined;
-    const entry = { takes: new Map<string, DeniedTake>(), forgottenAt: 0, unreported: 0 };
+    const entry = { takes: new Map<string, DeniedTake>(), forgottenAt: 0, unreported: 0, repeatedAt: 0 };
     this.#keys.set(`${policy} ${key}`, entry);
     return entry;
   }

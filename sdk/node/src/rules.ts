@@ -35,8 +35,8 @@ export class Rules {
 
   learn(take: Take, decision: Decision): void {
     const wire = wireOf(decision)!;
-    if (wire.source === "remembered") return; // it doesn't say whether an override has denied the key
-    const states: WireState[] = wire.budgets ?? [wire];
+    const repeatsOverride = wire.source === "remembered" && wire.limits?.at(-1)?.name === "(deny)";
+    const states: WireState[] = wire.budgets ?? [repeatsOverride ? { ...wire, source: "override" } : wire];
     if (states[0]!.policy?.endsWith(ANONYMOUS)) this.#withoutAnonymousPart.delete(take.policy);
     else if (take.anonymous) this.#withoutAnonymousPart.set(take.policy, true);
     for (const [i, budget] of this.#budgets(take).entries()) {

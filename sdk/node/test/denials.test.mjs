@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { Client } from "../dist/index.js";
 import { eventually, startNode } from "./node.mjs";
+import { startRelay } from "./relay.mjs";
 
 const node = await startNode();
 const { client } = node;
@@ -30,4 +32,21 @@ test("the client forgets a key that it refunds or resets", async () => {
     await giveTokens.call(client, "ip", key);
     assert.ok((await client.take("ip", key)).allowed);
   }
+});
+
+test("a ban that a node repeats holds in an outage, and ends at once for the client that lifts it", async (t) => {
+  const doc = { remember_denials: "10s", on_unavailable: "open", limits: [{ rate: 9, per: "1h" }] };
+  await node.send("PUT", "/v1/policies/open", doc);
+  await client.ban("open", "k");
+  for (let i = 0; i < 10; i++) await client.take("open", "k");
+
+  const relay = await startRelay(t, node);
+  const other = new Client({ endpoints: [relay.url], onUnavailable: "policy", timeoutMs: 1000, onError() {} });
+  assert.equal((await other.take("open", "k")).source, "remembered");
+  relay.mode = "dropping";
+  assert.equal((await other.take("open", "k")).allowed, false);
+  await other.close();
+
+  await client.liftBan("open", "k");
+  assert.ok((await client.take("open", "k")).allowed);
 });

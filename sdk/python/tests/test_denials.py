@@ -36,3 +36,15 @@ def test_the_client_forgets_a_key_that_it_refunds(endpoints, policy):
             assert await client.take(name, "k")
 
     asyncio.run(main())
+
+
+def test_a_ban_that_a_node_repeats_holds_in_an_outage_and_ends_for_the_client_that_lifts_it(endpoints, policy):
+    name = policy(HOURLY, remember_denials="10s", on_unavailable="open")
+    with rlstore.Client(endpoints[:1], timeout=30) as first:
+        first.ban(name, "k")
+        assert [first.take(name, "k").source for _ in range(10)][-1] == "remembered"
+        with rlstore.Client(endpoints[:1], timeout=30, on_unavailable="policy") as other:
+            assert other.take(name, "k").source == "remembered"
+            assert (name, "k") in other._rules._denied
+        first.lift_ban(name, "k")
+        assert first.take(name, "k")

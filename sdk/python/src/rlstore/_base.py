@@ -180,12 +180,15 @@ class BaseClient(ABC, Generic[C]):
         return None if receipt == _wire.OPEN_RECEIPT else self._forgetting(Call("/v1/refund", body, _wire.refund))
 
     def _forgetting(self, call: Call[T]) -> Call[T]:
-        """Let a call that gives its keys tokens end their remembered denials."""
+        """Let a call that gives its keys tokens end their remembered denials. An override may concern any key."""
         decode = call.decode
 
         def forget(answer: _wire.Json) -> T:
-            for budget in (call.body, *call.body.get("also", ())):
-                self._denials.forget(budget["policy"], budget["key"])
+            if "policy" in call.body:
+                for budget in (call.body, *call.body.get("also", ())):
+                    self._denials.forget(budget["policy"], budget["key"])
+            else:
+                self._denials.forget_all()
             return decode(answer)
 
         call.decode = forget
@@ -200,13 +203,14 @@ class BaseClient(ABC, Generic[C]):
 
     def _set_override_call(self, policy: str, body: _wire.Json) -> Call[Override]:
         # A late repetition could undo someone else's edit.
-        return Call(_wire.overrides_path(policy), body, _wire.override, method="PUT", repeatable=False)
+        call = Call(_wire.overrides_path(policy), body, _wire.override, method="PUT", repeatable=False)
+        return self._forgetting(call)
 
     def _remove_override_call(self, policy: str, query: _wire.Json, action: str | None) -> Call[None]:
         if action is not None:
             query["action"] = _wire.string("action", action)
         path = f"{_wire.overrides_path(policy)}?{urlencode(query)}"
-        return Call(path, {}, _wire.nothing, method="DELETE", repeatable=False)
+        return self._forgetting(Call(path, {}, _wire.nothing, method="DELETE", repeatable=False))
 
 
 def _tls(ca: str | os.PathLike[str] | ssl.SSLContext | None) -> Callable[[], ssl.SSLContext]:

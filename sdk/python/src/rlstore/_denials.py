@@ -13,6 +13,7 @@ DENIALS_TO_REMEMBER = 5
 MAX_KEYS = 16_384
 MAX_TAKES_OF_KEY = 4
 SWEEP_EVERY = 0.25  # seconds
+REPORT_WITHIN = 30.0
 
 
 class DeniedTake(NamedTuple):
@@ -30,6 +31,7 @@ class DeniedKey:
     takes: dict[tuple[bool, int], DeniedTake] = field(default_factory=dict)  # by anonymity and cost
     forgotten_at: float = 0.0  # answers to earlier requests are outdated
     unreported: int = 0
+    repeated_at: float = 0.0
 
 
 def is_plain(take: Take) -> bool:
@@ -54,7 +56,7 @@ class Denials:
         now = time.monotonic()
         if now >= denied.until or (headers and "headers" not in denied.answer):
             return None
-        entry.unreported += 1
+        entry.unreported, entry.repeated_at = entry.unreported + 1, now
         return _count_down(denied.answer, int((now - denied.received) * 1000))
 
     def report(self, take: Take) -> Json:
@@ -63,7 +65,7 @@ class Denials:
         if not entry or not entry.unreported:
             return {}
         unreported, entry.unreported = entry.unreported, 0
-        return {"repeated_denials": unreported}
+        return {} if time.monotonic() - entry.repeated_at > REPORT_WITHIN else {"repeated_denials": unreported}
 
     def learn(self, take: Take, answer: Json, sent: float) -> None:
         duration = answer.get("remember_denial_ms", 0) / 1000
@@ -86,6 +88,11 @@ class Denials:
         """Drop the denials of a key, because it gets tokens back."""
         if entry := self._keys.get((policy, key)):
             entry.takes, entry.forgotten_at = {}, time.monotonic()
+
+    def forget_all(self) -> None:
+        """Drop all denials, because an override has changed."""
+        for policy, key in self._keys.copy():
+            self.forget(policy, key)
 
     def _add(self, take: Take, now: float) -> DeniedKey | None:
         """A sweep also drops the keys with a single denial, so that a flood of keys keeps no frequent one out."""

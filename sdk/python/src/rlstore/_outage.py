@@ -113,9 +113,10 @@ class Rules:
         self._denied: OrderedDict[tuple[str, str], bool] = OrderedDict()  # by an override
 
     def learn(self, request: _wire.Json, answer: _wire.Json) -> None:
-        if answer["source"] == "remembered":  # it doesn't say whether an override has denied the key
-            return
-        self._outage.decided()
+        if answer["source"] != "remembered":
+            self._outage.decided()
+        elif answer["limits"][-1]["name"] == "(deny)":
+            answer = answer | {"source": "override"}
         for budget, state in zip(_budgets(request), answer.get("budgets") or [answer], strict=False):
             if budget.get("anonymous"):
                 part = ":anonymous" if state["policy"].endswith(":anonymous") else ""
