@@ -1495,6 +1495,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
+        remember_denial_ms: {type: integer, description: "never present; only takes have it"}
+        refills: {type: array, items: {$ref: "#/components/schemas/Refill"}, description: "only with a wait, as for a take"}
         mode: {type: string, enum: [strict, leased, soft]}
         source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1527,6 +1529,8 @@ components:
         reset_after_ms: {type: integer, minimum: 0, description: "time until the bucket is full"}
         unit: {type: string, description: "what a token of that limit stands for, if the policy says so"}
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
+        remember_denial_ms: {type: integer, description: "never present; only takes have it"}
+        refills: {type: array, items: {$ref: "#/components/schemas/Refill"}, description: "only with a wait, as for a take"}
         mode: {type: string, enum: [strict, leased, soft]}
         source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}

@@ -217,6 +217,7 @@ var volatileFields = []string{
 	"index", "offset", "time_ns", "first", "last", "end", "disk_free_bytes", "disk_size_bytes",
 	"at", "retry_after_ms", "reset_after_ms", "expires_in_ms", "age_ms", "wait_ms", "ttl_ms",
 	"cluster_id", "http", "raft", "version", "go_version", "request_id", "term", "commit_index", "applied_index", "lag",
+	"previous_backup",
 	"destination", "size_bytes", "token", "created_at", "saved_at", "rejected", "reservation_id", "permit_id", "instance", "detail",
 	"takes_per_second", "other_buckets", // a full bucket stays for a second
 }
@@ -258,6 +259,9 @@ func withoutVolatile(v any) any {
 	case map[string]any:
 		if v["raft"] != nil {
 			delete(v, "backups") // of a node, which may not have saved the first one yet
+		}
+		if list, _ := v["backups"].([]any); len(list) > 1 {
+			v["backups"] = list[:1] // their number depends on the time that the examples take
 		}
 		for name, field := range v {
 			v[name] = withoutVolatile(field)
