@@ -23,7 +23,7 @@ type flood struct {
 
 func (f flood) policy() string { return "flood-" + f.remember }
 
-var floods = []flood{{0, "0s"}, {0, "1s"}, {20_000, "0s"}, {20_000, "1s"}, {60_000, "0s"}, {60_000, "1s"}}
+var floods = []flood{{0, "off"}, {0, "1s"}, {20_000, "off"}, {20_000, "1s"}, {60_000, "off"}, {60_000, "1s"}}
 
 // measureFlood prints what honest takes wait, and what the nodes work, while their process also sends denied takes.
 func (r *run) measureFlood(ctx context.Context, out io.Writer) error {
@@ -61,7 +61,10 @@ func (r *run) measureFlood(ctx context.Context, out io.Writer) error {
 // sendFlood returns the median wait of an honest take in ms, and the ms of processor time per second of load.
 func (r *run) sendFlood(ctx context.Context, urls []string, f flood) (wait, processor float64, _ error) {
 	file := filepath.Join(r.lab.dir, "policy.yaml")
-	doc := fmt.Appendf(nil, "{name: %s, remember_denials: %s, limits: [{rate: 1, per: 1h}]}", f.policy(), f.remember)
+	doc := fmt.Appendf(nil, "name: %s\nlimits: [{rate: 1, per: 1h}]\n", f.policy())
+	if f.remember != "off" {
+		doc = fmt.Appendf(doc, "remember_denials: %s\n", f.remember)
+	}
 	if err := os.WriteFile(file, doc, 0o600); err != nil {
 		return 0, 0, err
 	}
@@ -75,7 +78,7 @@ func (r *run) sendFlood(ctx context.Context, urls []string, f flood) (wait, proc
 	if err := errors.Join(errBefore, errSend, errAfter); err != nil {
 		return 0, 0, err
 	}
-	wait, err := strconv.ParseFloat(printed, 64)
+	wait, err := strconv.ParseFloat(strings.TrimSpace(printed), 64)
 	return wait, ms(after-before) / r.duration.Seconds(), err
 }
 
