@@ -92,11 +92,6 @@ func (b *Bucket) LastWindow(i int) (ahead, used int64) {
 	return whole + 1, debt - whole*burst
 }
 
-// IsOfLaterWindow reports whether a time of day is beyond the current window of limit i, which must have windows.
-func (b *Bucket) IsOfLaterWindow(i int, wall int64) bool {
-	return b.Set.Limits[i].Calendar().Count(b.At.Wall, max(wall, b.At.Wall)) > 0
-}
-
 // ChargesAtOnce reports whether a take that waits is charged to the current window of limit i all the same. Such a limit
 // never lends.
 func (s *Set) ChargesAtOnce(i int) bool {
