@@ -30,7 +30,8 @@ type BackupStatus struct {
 	// loss: for a day or while AwaitsRestore is true, and until a restore.
 	OfOtherCluster *Backup `json:"of_other_cluster,omitempty"`
 	// OfOtherClusters is set at the same times. It has the newest backup of each other cluster, the newest first.
-	OfOtherClusters []Backup `json:"of_other_clusters,omitempty"`
+	// It is a pointer so that programs can compare a BackupStatus.
+	OfOtherClusters *[]Backup `json:"of_other_clusters,omitempty"`
 	// AwaitsRestore is true if takes fail as in an outage, until a restore or the first policy.
 	AwaitsRestore bool `json:"awaits_restore,omitempty"`
 	// RestoreNeedsForce is true if this cluster has policies or buckets, which restoring OfOtherCluster would replace.

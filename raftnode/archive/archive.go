@@ -206,7 +206,7 @@ func (a *Archive) Status() *api.BackupStatus {
 	others := newestOfOthers(a.backups, c)
 	s.AwaitsRestore = others != nil && a.isUnused(c)
 	if s.AwaitsRestore || others != nil && c.Now.Sub(c.NewSince) < newFor {
-		s.OfOtherCluster, s.OfOtherClusters, s.RestoreNeedsForce = &others[0], others, c.HasPolicies || c.HasBuckets
+		s.OfOtherCluster, s.OfOtherClusters, s.RestoreNeedsForce = &others[0], &others, c.HasPolicies || c.HasBuckets
 	}
 	return s
 }
