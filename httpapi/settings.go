@@ -73,7 +73,7 @@ func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	what := audit.Change{Change: settings.Change(settings.Redacted(change))}
+	what := audit.OfSettings(change)
 	if withoutDefaults(change, formats.First) != change {
 		view, err := h.freshCatalog(r)
 		if err != nil {

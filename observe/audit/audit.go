@@ -50,7 +50,11 @@ type Change struct {
 	Shards int    `json:"shards,omitempty"` // the goal of a split
 	Work   string `json:"work,omitempty"`   // that is canceled: split, restore or removal
 
-	settings.Change // without credentials
+	// The settings of the cluster; see [OfSettings].
+	BucketMemory      string `json:"bucket_memory,omitempty"`
+	ReplicationFactor string `json:"replication_factor,omitempty"`
+	WebhookURL        string `json:"webhook_url,omitempty"` // without credentials
+	AutoRepair        string `json:"auto_repair,omitempty"`
 
 	Grant     string     `json:"grant,omitempty"`  // its id
 	Amount    int64      `json:"amount,omitempty"` // that is added or voided
@@ -118,4 +122,11 @@ func (l *Log) Event(e api.Event) {
 	if e.Type == api.EventMember || e.Type == api.EventRepair {
 		l.Write(Line{Time: e.At, Action: e.Type + "-" + e.Change, Change: Change{Member: e.Node}, Result: "done"})
 	}
+}
+
+// OfSettings describes a change of the cluster's settings. Its fields have the same names as in the request.
+func OfSettings(change api.Settings) (c Change) {
+	text, _ := json.Marshal(settings.Change(settings.Redacted(change))) // it has only strings
+	_ = json.Unmarshal(text, &c)
+	return c
 }
