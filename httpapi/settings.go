@@ -51,6 +51,9 @@ func parseSettings(body map[string]any) (change api.Settings, _ error) {
 				return change, err
 			}
 			s.Set(&change, value)
+			if err := change.Check(); err != nil { // now, because beside another setting a size of 0 would pass
+				return change, err
+			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(body)) {
@@ -61,7 +64,7 @@ func parseSettings(body map[string]any) (change api.Settings, _ error) {
 	if len(body) == 0 {
 		return change, api.NewProblem(api.InvalidRequest, "%s is required", describe.Or(fields))
 	}
-	return change, change.Check()
+	return change, nil
 }
 
 func (h *Handler) putSettings(w http.ResponseWriter, r *request) error {

@@ -66,6 +66,7 @@ Homepage: $url
 Section: net
 Priority: optional
 Depends: passwd
+Recommends: ca-certificates
 Description: $summary
 END
 	dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$out"

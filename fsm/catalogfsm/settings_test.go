@@ -21,6 +21,9 @@ func TestEachSettingHasARowAndSurvivesARestart(t *testing.T) {
 	for i, s := range settings.All {
 		name, _, _ := strings.Cut(fields.Field(i).Tag.Get("json"), ",")
 		testutil.Equal(t, "the field of "+s.Name, s.Field(), name)
+		if s.Get(&all) == "" {
+			t.Fatalf("give %s a value in the first line of this test", s.Name)
+		}
 		value, err := s.Parse(s.Get(&all))
 		testutil.Must(t, err)
 		change := new(SetSettings)

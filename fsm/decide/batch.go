@@ -193,8 +193,10 @@ func (d *Decider) applyOutsideRequest(op *bucket.Op, res *bucket.Result) *api.Pr
 		d.Books.EndPause(op)
 	case op.Kind == wire.Pause:
 		return d.pause(op, res)
-	default:
+	case op.Kind == wire.Reset:
 		d.reset(op)
+	default:
+		return api.NewProblem(api.Internal, "a shard can't decide an operation of the kind %s", op.Kind)
 	}
 	res.Status = wire.StatusReset
 	return nil

@@ -40,8 +40,6 @@ keys share overflow buckets. A node needs four times this much memory`,
 		var size api.Bytes
 		if err := size.UnmarshalText([]byte(text)); err != nil {
 			return "", api.NewProblem(api.InvalidRequest, "bucket_memory: %v", err)
-		} else if size == 0 { // beside another setting, it would pass as no change
-			return "", (&api.Settings{}).Check()
 		}
 		return size.String(), nil
 	},

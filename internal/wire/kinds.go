@@ -10,7 +10,7 @@ import (
 // Kind is what an operation does.
 type Kind uint8
 
-// The kinds of operations. Each needs a row in the table below.
+// The kinds of operations. Each needs a row in the table below. The number 15 is extensionMark.
 const (
 	Take   Kind = 0
 	Peek   Kind = 1
