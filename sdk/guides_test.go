@@ -279,6 +279,11 @@ password_is_correct = lambda _, password: opener.open("`+checker.URL+`").close()
 		testutil.Equal(t, name+": the next login", try("right", "known=1"), 200)
 
 		testutil.Must(t, c.Reset(t.Context(), "login/address", caller))
+		testutil.Eventually(t, "the pool has refilled after the guesses at the other servers", func() bool {
+			s, err := c.Peek(t.Context(), "login/account", "nobody", client.Anonymous())
+			testutil.Must(t, err)
+			return len(s.Limits) == 2 && s.Limits[1].Remaining == s.Limits[1].Limit
+		})
 		var guesses []int
 		for range 11 {
 			guesses = append(guesses, try("wrong", ""))
