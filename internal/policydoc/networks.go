@@ -92,7 +92,8 @@ func (f *maskFinder) noteEntry(line, entry string) {
 	if m := nextNumber.FindStringSubmatch(rest); m != nil {
 		bits, _ = strconv.Atoi(m[1])
 	}
-	if strings.HasSuffix(entry, ".0") && 0 <= bits && bits <= 32 || strings.HasSuffix(entry, "::") && bits >= 0 {
+	fitsIPv4 := strings.HasSuffix(entry, ".0") && bits <= 32
+	if bits >= 0 && (fitsIPv4 || strings.HasSuffix(entry, "::")) {
 		f.isLike = true
 	} else if bits != 32 && bits != 128 { // a single address says nothing
 		f.isCounted = true

@@ -41,7 +41,8 @@ func (r *Recorder) addReported(now time.Time, policy string, res *wire.OpResult,
 	}
 	r.Traffic.add(now, policy, api.Counts{Takes: count, Denied: count})
 	limit := &res.LimitSet.Limits[res.BindingIndex]
-	isCounter := res.LimitSet.Policy == wire.EnvoyPolicy && limit.Burst == api.MaxCost // only Envoy's service knows its limit
+	// Only Envoy's service knows the limit of a counter.
+	isCounter := res.LimitSet.Policy == wire.EnvoyPolicy && limit.Burst == api.MaxCost
 	if r.denials != nil && !isCounter {
 		r.denials.AddRepeated(now, &api.Denial{
 			Policy: policy, Key: res.Op.Key, LimitName: limit.Name, Limit: limit.Burst, Cost: res.Op.Cost, Commit: res.Commit,

@@ -74,8 +74,10 @@ func (c overrideChange) endedTerms() []*api.Override {
 		return nil
 	}
 	return slices.DeleteFunc(layers(c.applies), func(old *api.Override) bool {
-		lasts := c.new.Until != "" && c.new.Until == old.Until || !c.new.IsTemporary() && old.Plan == "" ||
-			isTemporary(old) && time.Duration(c.new.TTL).Milliseconds() >= old.ExpiresInMS
+		hasSameEnd := c.new.Until != "" && c.new.Until == old.Until
+		staysForGood := !c.new.IsTemporary() && old.Plan == ""
+		endsLater := isTemporary(old) && time.Duration(c.new.TTL).Milliseconds() >= old.ExpiresInMS
+		lasts := hasSameEnd || staysForGood || endsLater
 		return !isTerms(old) || hasSameEffect(old, c.new) && lasts
 	})
 }
@@ -98,7 +100,8 @@ func endedWarning(changes []overrideChange) string {
 func movedEndWarning(p *api.Policy, changes []overrideChange) string {
 	var moved []string
 	for _, c := range changes {
-		if !c.new.Merge || !c.new.IsTemporary() || c.old == nil || c.old.Limits == nil || !isTemporary(c.old) {
+		hasTemporaryLimits := c.old != nil && c.old.Limits != nil && isTemporary(c.old)
+		if !c.new.Merge || !c.new.IsTemporary() || !hasTemporaryLimits {
 			continue
 		}
 		left := (time.Duration(c.old.ExpiresInMS) * time.Millisecond).Round(time.Second)

@@ -62,7 +62,8 @@ the overrides of those networks that are denies.`,
 	o.confirmation.Register(cmd)
 	cmd.Flags().StringVar(&o.network, "network", "", "the override's `network`, instead of KEY")
 	cmd.Flags().StringVar(&o.action, "action", "", "with the `action` ban, lift the ban and keep the override")
-	cmd.Flags().StringVarP(&o.file, "file", "f", "", "with --action ban or deny: a `file` with networks; - is standard input")
+	cmd.Flags().StringVarP(&o.file, "file", "f", "",
+		"with --action ban or deny: a `file` with networks; - is standard input")
 	return a.AcceptSecret(cmd)
 }
 
