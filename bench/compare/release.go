@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-const releaseCommit = "d390ab0994ef04324a2b752db2885d942819e68d"
+const releaseCommit = "d5b7623d8056f23bac34b25daccca3549badbe54"
 
 // findRelease returns the program of the last release. It shares its cache with the compatibility tests.
 func (r *run) findRelease(ctx context.Context) (string, error) {

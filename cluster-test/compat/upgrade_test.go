@@ -94,8 +94,9 @@ func TestEachReleaseUpgradesAndRollsBackUnderLoadWithExactCounts(t *testing.T) {
 	})
 }
 
-func TestAPipelinedLogIsExactBesideNodesOfTheLastRelease(t *testing.T) {
-	forEach(t, releases[len(releases)-1:], func(t *testing.T, old *version) {
+// 0.6.0 is the last release that sends one call at a time.
+func TestAPipelinedLogIsExactBesideNodesOfRecentReleases(t *testing.T) {
+	forEach(t, releasesFrom("0.6.0"), func(t *testing.T, old *version) {
 		program := old.program(t)
 		current.binary(t)
 		nodes, link := process.NewCluster(old.binary(t), t.TempDir(), 3), &process.Link{RoundTrip: 8 * time.Millisecond}

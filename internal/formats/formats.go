@@ -152,7 +152,7 @@ const (
 	Until Rule = 6
 )
 
-// Format 7, not released yet.
+// Format 7, released with 0.7.0.
 const (
 	// UnixReset: a policy's headers can have x-ratelimit-unix.
 	UnixReset Rule = 7

@@ -84,6 +84,7 @@ var (
 	brokenBudgets = sometimes(2, 4)
 	priority      = sometimes(25, 4)
 	rejects       = sometimes(20, 4)
+	repeats       = sometimes(10, 7) // of denials, from memory
 	extensions    = sometimes(90, 4) // receipts, and other fields without a feature of their own. No log leaves them out
 )
 

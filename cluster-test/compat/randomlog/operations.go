@@ -96,6 +96,9 @@ func (g *generator) fill(op *operation) {
 
 func (g *generator) fillTake(op *operation) {
 	op.Costs, op.Rejects = g.perhapsCosts(op.set), g.uses(rejects)
+	if g.uses(repeats) {
+		op.RepeatedDenials = uint32(g.between(1, 1000))
+	}
 	switch {
 	case g.uses(waits):
 		op.MaxWaitMS = g.lifetimeMS()

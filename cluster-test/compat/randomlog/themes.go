@@ -58,7 +58,7 @@ var themes = []struct {
 		often: []*feature{simplePolicies, budgets, brokenBudgets, edits, overrides, leases, longBatches},
 		never: []*feature{
 			severalLimits, fixedWindows, slidingWindows, concurrency, credits, pools,
-			costs, requestIDs, priority, waits, overdraws, rejects, atomicBatches,
+			costs, requestIDs, priority, waits, overdraws, rejects, repeats, atomicBatches,
 		},
 	},
 }

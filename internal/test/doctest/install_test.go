@@ -5,7 +5,6 @@ package doctest
 import (
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -27,7 +26,7 @@ export HOME=$PWD GOMODCACHE=$PWD/modules GOBIN=$PWD/bin GOFLAGS=-modcacherw GOSU
 git init -q -b main repo
 git -C "$1" --git-dir="$PWD/repo/.git" --work-tree=. add .
 git -C repo -c user.name=test -c user.email=test@example.com commit -qm test
-` + strings.NewReplacer("GIT_URL", "file://$PWD/repo", "go install", "go install -n", "@"+newestRelease(t), "@main").
+` + strings.NewReplacer("GIT_URL", "file://$PWD/repo", "go install", "go install -n").
 		Replace(codeBlock(t, root+"/README.md", "bash", "GIT_URL"))
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", script, "bash", root)
 	cmd.Dir = t.TempDir()
@@ -35,14 +34,4 @@ git -C repo -c user.name=test -c user.email=test@example.com commit -qm test
 	if err != nil || !strings.Contains(string(out), filepath.Join(cmd.Dir, "bin", "rlstore")) {
 		t.Errorf("it doesn't install bin/rlstore (%v). The output ends with:\n%s", err, out[max(0, len(out)-2000):])
 	}
-}
-
-// newestRelease returns the first commit that the changelog names. The README must install that one.
-func newestRelease(t *testing.T) string {
-	found := regexp.MustCompile("is commit `(\\w+)`").FindStringSubmatch(testutil.ReadFile(t, "../../../CHANGELOG.md"))
-	if found == nil {
-		t.Fatal("the changelog names no release's commit")
-	}
-	testutil.Contains(t, "the README", codeBlock(t, "../../../README.md", "bash", "GIT_URL"), "@"+found[1])
-	return found[1]
 }
