@@ -59,11 +59,13 @@ func OpenWAL(c WALConfig) (_ *WAL, err error) {
 	list := segmentList{files: c.FS, dir: c.Dir, unsynced: marked, holes: unsure}
 	w := &WAL{files: &deferredFiles{FS: c.FS, segmentList: list}, boot: cmp.Or(c.BootID, noBoot)}
 	w.unsure.Store(unsure)
-	w.wal, err = wal.Open(c.Dir, wal.WithMetaStore(w.files), wal.WithSegmentFiler(segment.NewFiler(c.Dir, w.files)),
+	reads := &shortReads{VFS: w.files}
+	w.wal, err = wal.Open(c.Dir, wal.WithMetaStore(w.files), wal.WithSegmentFiler(segment.NewFiler(c.Dir, reads)),
 		wal.WithSegmentSize(c.SegmentSize), wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
 		return nil, asDamage(err)
 	}
+	reads.on.Store(true)
 	if marked && !unsure {
 		if err := w.updateMark(false); err != nil {
 			return nil, errors.Join(err, w.wal.Close())
