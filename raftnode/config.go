@@ -73,7 +73,7 @@ type Config struct {
 	// ElectionTimeout is how long a follower waits for its leader. It must be the same on all
 	// nodes. The default is 1 s, which suits a LAN.
 	ElectionTimeout time.Duration
-	// SnapshotBytes is how much log a group writes between two snapshots. The default is
+	// SnapshotBytes is how much log a group writes at most between two snapshots. The default is
 	// 64 MiB.
 	SnapshotBytes uint64
 	// TrailingBytes is how much log a group keeps behind a snapshot, for followers that were briefly

@@ -157,6 +157,16 @@ func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
+// MayBeCommand reports whether the log has a command at index, or can't tell. It ignores pending entries, and may be
+// called after Close.
+func (s *LogStore) MayBeCommand(index uint64) bool {
+	var l raft.Log
+	if err := s.Log.GetLog(index, &l); err != nil {
+		return !errors.Is(err, raft.ErrLogNotFound)
+	}
+	return l.Type == raft.LogCommand
+}
+
 func (s *LogStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs waits for the write, unless a leader appends commands and the write includes a sync.

@@ -56,9 +56,9 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 	report("leader", oneIf(g.Serving()), leaderHelp)
 	report("term", float64(r.Term), "Raft term.")
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
-	report("applied_index", float64(r.Dispatched), "Index of the last entry given to the state machine.")
+	report("applied_index", float64(r.Applied), "Index of the last entry that this node has applied.")
 	report("applied_lag_entries", float64(g.lag()),
-		"Entries that the leader has committed, and this node has not yet given to the state machine.")
+		"Entries that the leader has committed, and this node has not yet applied.")
 	report("behind", oneIf(g.isBehind() && g.Replica.IsVoter(g.self)),
 		"1 if this voter has fallen 3 s behind the leader, until it has caught up. Investigate if it lasts for minutes.")
 	report("log_appended_bytes_total", float64(g.Replica.AppendedBytes()),

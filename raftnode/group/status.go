@@ -19,7 +19,7 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 	commit := g.Replica.Committed()
 	r := peers.ReplicaStatus{
 		Group: g.ID, Term: g.Replica.Term(), Leader: g.Replica.Leader(),
-		Commit: commit, Dispatched: min(g.Replica.Dispatched(), commit),
+		Commit: commit, Applied: min(g.Replica.Applied(), commit), Replaying: g.Replica.Replaying(),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
 		Unsure: g.Replica.Unsure(), Incomplete: g.repairState() != nil,
@@ -92,7 +92,7 @@ func (gs *Groups) shardStatus(id uint32, known peers.ReplicaStatus, goal []membe
 		}
 		m := api.MemberStatus{ID: node.Name(), Voter: slices.Contains(known.Voters, node)}
 		if ok {
-			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Dispatched, reported.Repairing
+			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Applied, reported.Repairing
 			m.MayHaveLostEntries, m.Behind = reported.Unsure, isBehind
 			commit = max(commit, reported.Commit)
 		}
@@ -160,13 +160,15 @@ func (g *Group) whyNotReady() string {
 }
 
 // isBehind is [peers.Observation.IsBehind] for this node's replica.
-func (g *Group) isBehind() bool { return g.peers.IsSelfBehind(g.ID, g.Replica.Dispatched()) }
+func (g *Group) isBehind() bool {
+	return g.peers.IsSelfBehind(g.ID, g.Replica.Applied()) || g.Replica.Replaying()
+}
 
-// lag returns how many committed entries this replica has yet to dispatch, as of the leader's last status.
+// lag returns how many committed entries this replica has yet to apply, as of the leader's last status.
 func (g *Group) lag() uint64 {
 	commit, _ := g.peers.LeaderCommit(g.ID)
 	commit = max(commit, g.Replica.Committed())
-	return commit - min(commit, g.Replica.Dispatched())
+	return commit - min(commit, g.Replica.Applied())
 }
 
 // manyBuckets is how many buckets and rows of usage a split divides in about half a second.

@@ -97,19 +97,19 @@ func (ls *lags) record(s *Status) {
 // lag is the verdict on a replica. Both fields are false if it is in between, or if no leader has been heard.
 type lag struct{ caughtUp, behind bool }
 
-// judge is the one rule for a replica that had dispatched an index at some time.
-func (ls *lags) judge(id member.ID, group uint32, dispatched uint64, at time.Time) lag {
+// judge is the one rule for a replica that had applied an index at some time.
+func (ls *lags) judge(id member.ID, group uint32, applied uint64, at time.Time) lag {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	c := ls.byGroup[group]
 	if c == nil {
 		return lag{}
 	}
-	if due, _ := c.due(at, caughtUpLag); dispatched+fewEntries >= due {
+	if due, _ := c.due(at, caughtUpLag); applied+fewEntries >= due {
 		delete(c.behind, id)
 		return lag{caughtUp: true}
 	}
-	if due, known := c.due(at, behindLag); known && dispatched+fewEntries < due {
+	if due, known := c.due(at, behindLag); known && applied+fewEntries < due {
 		c.behind[id] = true
 	}
 	return lag{behind: c.behind[id]}
@@ -118,12 +118,12 @@ func (ls *lags) judge(id member.ID, group uint32, dispatched uint64, at time.Tim
 // observe judges the replicas in a peer's answer. own is the status that this node sent with its request.
 func (ls *lags) observe(s, own *Status) {
 	for _, r := range s.Replicas {
-		verdict := ls.judge(s.ID, r.Group, r.Dispatched, s.AskedAt)
-		if verdict.behind {
+		verdict := ls.judge(s.ID, r.Group, r.Applied, s.AskedAt)
+		if verdict.behind || r.Replaying {
 			s.behind = append(s.behind, r.Group)
 		}
 		ours, isShared := own.Replica(r.Group)
-		isLevel := r.Dispatched+fewEntries >= ours.Commit // for a leader that isn't serving yet, and so has no marks
+		isLevel := r.Applied+fewEntries >= ours.Commit // for a leader that isn't serving yet, and so has no marks
 		if isShared && s.CanStore(r.Group) && (verdict.caughtUp || isLevel) {
 			s.caughtUp = append(s.caughtUp, r.Group)
 		}
@@ -141,7 +141,7 @@ func (t *Tracker) LeaderCommit(group uint32) (index uint64, ok bool) {
 	return 0, false
 }
 
-// IsSelfBehind is like [Observation.IsBehind] for this node's replica, which has dispatched the given index.
-func (t *Tracker) IsSelfBehind(group uint32, dispatched uint64) bool {
-	return t.lags.judge(t.cfg.Self.ID, group, dispatched, time.Now()).behind
+// IsSelfBehind is like [Observation.IsBehind] for this node's replica, which has applied the given index.
+func (t *Tracker) IsSelfBehind(group uint32, applied uint64) bool {
+	return t.lags.judge(t.cfg.Self.ID, group, applied, time.Now()).behind
 }

@@ -82,8 +82,8 @@ type Observation struct {
 	behind     []uint32 // see IsBehind
 }
 
-// IsBehind reports whether the node's replica has lagged by seconds, and has yet to catch up. A majority that needs it
-// would stall.
+// IsBehind reports whether the node's replica has lagged by seconds or has restarted, and has yet to catch up. A
+// majority that needs it would stall.
 func (o *Observation) IsBehind(group uint32) bool { return slices.Contains(o.behind, group) }
 
 // isAnswer reports whether this node asked for the status. If not, the status came with the peer's own request.
@@ -91,11 +91,13 @@ func (s *Status) isAnswer() bool { return !s.AskedAt.IsZero() }
 
 // ReplicaStatus is the state of a node's replica of a group.
 type ReplicaStatus struct {
-	Group      uint32    `json:"id"`
-	Term       uint64    `json:"term"`
-	Leader     member.ID `json:"leader,omitempty"` // as far as this replica knows
-	Commit     uint64    `json:"commit"`
-	Dispatched uint64    `json:"applied"` // handed to the state machine, which may still be applying it
+	Group   uint32    `json:"id"`
+	Term    uint64    `json:"term"`
+	Leader  member.ID `json:"leader,omitempty"` // as far as this replica knows
+	Commit  uint64    `json:"commit"`
+	Applied uint64    `json:"applied"` // up to 0.7.0, this includes entries that wait for the state machine
+	// Replaying says that the replica is still applying committed entries from before its start.
+	Replaying bool `json:"replaying,omitempty"`
 	// LastCommand is the index of the last command that the state machine has applied.
 	LastCommand uint64 `json:"command"`
 	Serving     bool   `json:"serving,omitempty"` // it is the leader and is serving

@@ -118,7 +118,7 @@ func TestAStatusIsDatedByItsRequest(t *testing.T) {
 	var answered time.Time
 	b := startTracker(t, "b", "c1", listen(t), Config{Status: func() Status {
 		answered = time.Now()
-		replicas := []ReplicaStatus{{Group: 0, Dispatched: 9}, {Group: 1, Dispatched: 990}, {Group: 2, Dispatched: 900}}
+		replicas := []ReplicaStatus{{Group: 0, Applied: 9}, {Group: 1, Applied: 990}, {Group: 2, Applied: 900}}
 		return Status{ClusterID: "c1", Replicas: replicas}
 	}})
 	a := startTracker(t, "a", "c1", listen(t), Config{Members: []member.Member{b.cfg.Self}, Status: func() Status {

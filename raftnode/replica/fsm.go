@@ -52,7 +52,12 @@ type raftFSM struct {
 	// aheadUntil is the last command that [Replica.resume] or [Replica.Borrow] has applied, until Raft has come that far.
 	// Then it is 0.
 	aheadUntil atomic.Uint64
+	// replayTime is about how many nanoseconds it would take to read and apply all commands again.
+	replayTime atomic.Int64
 }
+
+// readPerEntry is about how long a start needs to read a small entry. It does that three times.
+const readPerEntry = 6 * time.Microsecond
 
 func newRaftFSM(r *Replica) *raftFSM {
 	return &raftFSM{StateMachine: r.cfg.Machine, replica: r, waitStored: r.log.WaitFor, lock: semaphore.NewWeighted(1)}
@@ -96,10 +101,21 @@ func (m *raftFSM) applyOnce(l *raft.Log) (any, error) {
 		return errAppliedAhead, nil
 	}
 	m.aheadUntil.Store(0)
-	start := time.Now()
-	defer func() { m.replica.metrics.apply.Observe(time.Since(start).Seconds()) }()
-	return m.StateMachine.Apply(l.Index, l.Data)
+	return m.applyTimed(l)
 }
+
+func (m *raftFSM) applyTimed(l *raft.Log) (any, error) {
+	start := time.Now()
+	result, err := m.StateMachine.Apply(l.Index, l.Data)
+	took := time.Since(start)
+	m.replica.metrics.apply.Observe(took.Seconds())
+	m.replayTime.Add(int64(readPerEntry + took))
+	return result, err
+}
+
+// StoreConfiguration makes the library count a change of members as applied. Otherwise, it would refuse to take a
+// snapshot until the next command.
+func (m *raftFSM) StoreConfiguration(uint64, raft.Configuration) {}
 
 var errKeepsLog = errors.New("the shard is being split")
 

@@ -102,6 +102,22 @@ func (r *Replica) Committed() uint64 { return r.log.CapAtDurable(r.raft.CommitIn
 // Dispatched returns the index of the last entry handed to the state machine, which may still be applying it.
 func (r *Replica) Dispatched() uint64 { return r.raft.AppliedIndex() }
 
+// Applied returns the index up to which the state machine has nothing left to do. That may be 2,000 entries before
+// [Replica.Dispatched].
+func (r *Replica) Applied() uint64 {
+	dispatched := r.log.CapAtDurable(r.Dispatched())
+	_, command := r.LastCommand()
+	applied := min(max(command, r.applied.Load()), dispatched)
+	for applied < dispatched && !r.log.MayBeCommand(applied+1) { // the machine never sees other entries
+		applied++
+	}
+	r.applied.Store(applied)
+	return applied
+}
+
+// Replaying reports whether the replica has yet to apply entries from before its start that it knows to be committed.
+func (r *Replica) Replaying() bool { return min(r.Committed(), r.lastAtOpen) > r.Applied() }
+
 // LastCommand returns the stamp and index of the last command that the state machine has applied.
 func (r *Replica) LastCommand() (stamp, index uint64) { return r.cfg.Machine.Last() }
 

@@ -126,9 +126,10 @@ func (r *Replica) openTransport(hlog hclog.Logger) *transport {
 }
 
 // startRaft writes the initial members of a new group, and starts the group's Raft.
-func (r *Replica) startRaft(hlog hclog.Logger) error {
+func (r *Replica) startRaft(hlog hclog.Logger) (err error) {
+	var covered uint64
 	if r.cfg.Seed == nil {
-		if err := alignLogWithSnapshot(r.log, r.snapshots); err != nil {
+		if covered, err = startFromSnapshot(r.log, r.snapshots, r.cfg.Machine); err != nil {
 			return err
 		}
 	}
@@ -143,17 +144,15 @@ func (r *Replica) startRaft(hlog hclog.Logger) error {
 		}
 	}
 	r.machine = newRaftFSM(r)
-	config := r.raftConfig(hlog)
-	loaded, err := r.resume(r.machine)
-	if err != nil {
+	if err := r.resume(r.machine, covered); err != nil {
 		return err
 	}
-	config.NoSnapshotRestoreOnStart = loaded || r.cfg.Seed != nil
 	snapshots := r.visibleSnapshots()
-	r.raft, err = raft.NewRaft(config, r.machine, libraryLog{r.log, snapshots}, r.log, snapshots, r.transport)
+	r.raft, err = raft.NewRaft(r.raftConfig(hlog), r.machine, libraryLog{r.log, snapshots}, r.log, snapshots, r.transport)
 	if err != nil {
 		return err
 	}
+	r.lastAtOpen = r.raft.LastIndex()
 	r.started.Store(r.raft)
 	r.trackLeaderless()
 	return nil
@@ -174,38 +173,33 @@ func undoPartialBootstrap(store *disk.LogStore, snaps disk.Snapshots) error {
 	return store.SetUint64(disk.KeyTerm, 0)
 }
 
-// alignLogWithSnapshot makes the log and the newest snapshot fit together, as the library expects.
+// startFromSnapshot loads the newest snapshot and returns its index, or 0 if there is none. It makes the log fit, as the
+// library expects.
 //
 // It fails with [disk.ErrDamaged] if the snapshot is damaged, or if the log does not continue from there. It
 // empties a log that ends before the snapshot, because later entries would leave a gap. Such a log can result from a
 // crash after the node has stored a leader's snapshot.
-func alignLogWithSnapshot(store *disk.LogStore, snaps disk.Snapshots) error {
+func startFromSnapshot(store *disk.LogStore, snaps disk.Snapshots, m StateMachine) (covered uint64, _ error) {
 	first, errFirst := store.FirstIndex()
 	last, errLast := store.LastIndex()
-	covered, errSnapshot := checkNewestSnapshot(snaps)
-	switch err := errors.Join(errFirst, errLast, errSnapshot); {
-	case err != nil:
-		return err
-	case first > covered+1:
-		return fmt.Errorf("%w: neither the log nor a snapshot has entries %d to %d",
+	list, errList := snaps.List()
+	if err := errors.Join(errFirst, errLast, errList); err != nil {
+		return 0, err
+	}
+	if len(list) > 0 {
+		covered = list[0].Index
+	}
+	if first > covered+1 { // before the machine has a state, because a repair needs it empty
+		return 0, fmt.Errorf("%w: neither the log nor a snapshot has entries %d to %d",
 			disk.ErrDamaged, covered+1, first-1)
-	case last > 0 && last < covered:
-		return store.DeleteRange(1, last)
 	}
-	return nil
-}
-
-// checkNewestSnapshot verifies the newest snapshot and returns its index, or 0 if there is none.
-func checkNewestSnapshot(snaps disk.Snapshots) (index uint64, err error) {
-	list, err := snaps.List()
-	if err != nil || len(list) == 0 {
-		return 0, err
+	if _, err := loadNewestSnapshot(snaps, m); err != nil {
+		return 0, fmt.Errorf("load a snapshot: %w", err)
 	}
-	_, state, err := snaps.Open(list[0].ID)
-	if err != nil {
-		return 0, err
+	if last > 0 && last < covered {
+		return covered, store.DeleteRange(1, last)
 	}
-	return list[0].Index, state.Close()
+	return covered, nil
 }
 
 // raftConfig returns the library's settings. Two defaults matter as well: pre-vote stays on, so that a node that comes back
@@ -226,6 +220,7 @@ func (r *Replica) raftConfig(hlog hclog.Logger) *raft.Config {
 	c.CommitTimeout = 200 * time.Millisecond
 	c.MaxAppendEntries = libraryCallEntries
 	c.SnapshotThreshold, c.SnapshotInterval = math.MaxUint64, time.Hour // see SnapshotIfDue
+	c.NoSnapshotRestoreOnStart = true                                   // see startFromSnapshot
 	c.TrailingLogs = trailingMax
 	c.ShutdownOnRemove = false // a removed node stays up to say that it was removed
 	c.NoLegacyTelemetry = true

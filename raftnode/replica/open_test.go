@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"io"
 	"log/slog"
 	"strings"
 	"testing"
@@ -45,7 +46,8 @@ func TestALogMustContinueFromTheSnapshot(t *testing.T) {
 			if tc.last > 0 {
 				testutil.Must(t, store.StoreLogs(commands(tc.first, tc.last)))
 			}
-			if err := alignLogWithSnapshot(store, snaps); !errors.Is(err, tc.err) {
+			m := StateMachine{LoadSnapshot: func(io.Reader) error { return nil }}
+			if _, err := startFromSnapshot(store, snaps, m); !errors.Is(err, tc.err) {
 				t.Errorf("got %v, want %v", err, tc.err)
 			}
 			if last, err := store.LastIndex(); err != nil || last != tc.kept {

@@ -86,6 +86,9 @@ type Replica struct {
 	reloadMu        sync.Mutex                // see reload
 	closed          atomic.Bool
 	atLastSnapshot  snapshotCounters
+	atLastCheck     snapshotCounters // for a snapshot that is due
+	lastAtOpen      uint64           // the last index of the log when it was opened
+	applied         atomic.Uint64    // an earlier result of Applied
 
 	detector     *detector
 	favorite     favorite

@@ -75,27 +75,23 @@ func (r *Replica) saveProgress(index uint64) (saves bool, _ error) {
 	return true, nil
 }
 
-// resume brings a new state machine to the saved index. It reports whether it has, which includes loading the snapshot.
-func (r *Replica) resume(m *raftFSM) (bool, error) {
+// resume brings a state machine from its snapshot, which ends at covered, to the saved index.
+func (r *Replica) resume(m *raftFSM, covered uint64) error {
 	saved, _ := r.log.GetUint64(disk.KeyCommitted) // 0 if there is none
 	if saved == 0 {
-		return false, nil
-	}
-	covered, err := loadNewestSnapshot(r.snapshots, m.StateMachine)
-	if err != nil {
-		return false, fmt.Errorf("load a snapshot: %w", err)
+		return nil
 	}
 	var entry raft.Log
 	for i := covered + 1; i <= saved; i++ {
 		err := r.log.GetLog(i, &entry)
 		if errors.Is(err, raft.ErrLogNotFound) { // the disk has lost it, so the state is older than it was
-			return true, r.log.SaveCommitted(0)
+			return r.log.SaveCommitted(0)
 		}
 		if entry.Type != raft.LogCommand {
 			continue
 		}
-		if _, err := m.StateMachine.Apply(i, entry.Data); err != nil {
-			return false, fmt.Errorf("apply entry %d: %w", i, err)
+		if _, err := m.applyTimed(&entry); err != nil {
+			return fmt.Errorf("apply entry %d: %w", i, err)
 		}
 		m.aheadUntil.Store(i)
 	}
@@ -104,5 +100,5 @@ func (r *Replica) resume(m *raftFSM) (bool, error) {
 	if r.log.GetLog(last, &entry) == nil {
 		r.progress.resumed.AppendedAt = entry.AppendedAt
 	}
-	return true, nil
+	return nil
 }

@@ -16,23 +16,68 @@ const (
 	trailingMax = 65_536
 )
 
-// snapshotCounters is the state of a group's counters at its last snapshot.
+const (
+	// freeReplay is how long a start may replay the logs of all shards, however small their state is. At most
+	// freeReplayShares shards share it, or each of many would write a snapshot after a few ticks.
+	freeReplay       = 1500 * time.Millisecond
+	freeReplayShares = 6
+	// loadPerByte is about how long it takes to load a snapshot, or to write one.
+	loadPerByte = 10 * time.Nanosecond
+	// busyRatio limits early snapshots under load. They come at most so many times as often as by bytes alone, and each
+	// replaces at least so many times its size in entries.
+	busyRatio = 4
+)
+
+// snapshotCounters are the totals of a group that make a snapshot due.
 type snapshotCounters struct {
-	appended uint64 // LogStore.AppendedBytes
-	damaged  uint64 // Snapshots.DamagedCount
+	appended uint64        // LogStore.AppendedBytes
+	replay   time.Duration // raftFSM.replayTime
+	damaged  uint64        // Snapshots.DamagedCount
 }
 
-// SnapshotIfDue takes a snapshot if the group has written `every` bytes of log since the last one, or
-// if a damaged snapshot has been found since then. It keeps `trailing` bytes of log, and does nothing while
-// the disk is full. We count bytes instead of entries, because entries differ in size by a factor of 2,000.
-func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
-	if r.transport.copying() {
-		every *= 8 // postpone the snapshot, but keep the log bounded
+// backlog describes the log since a group's last snapshot.
+type backlog struct {
+	bytes         uint64
+	replay        time.Duration // how long a start would need for it
+	isGrowing     bool
+	snapshotBytes func() uint64 // the size of that snapshot; it reads the disk
+}
+
+// needsSnapshot is the one rule for when a snapshot is due; decision 0008 has its reasons.
+func (b backlog) needsSnapshot(maxBytes uint64, shards int) bool {
+	if b.bytes >= maxBytes {
+		return true
 	}
-	appended := r.log.AppendedBytes()
-	damaged := r.DamagedSnapshots()
-	due := appended-r.atLastSnapshot.appended >= every || damaged != r.atLastSnapshot.damaged
-	if !due || r.cfg.KeepsLog != nil && r.cfg.KeepsLog() || r.cfg.DiskFull() || ctx.Err() != nil {
+	free := freeReplay / time.Duration(min(max(shards, 1), freeReplayShares))
+	if b.replay < free {
+		return false
+	}
+	size := b.snapshotBytes()
+	paysOff := b.replay-free >= time.Duration(size)*loadPerByte
+	isCheap := b.bytes >= max(maxBytes/busyRatio, size*busyRatio)
+	return paysOff && (isCheap || !b.isGrowing)
+}
+
+// SnapshotIfDue takes a snapshot if the log since the last one has `every` bytes or would slow down a start, or if a
+// damaged snapshot has been found since then. It keeps `trailing` bytes of log, and does nothing while the disk is full.
+// Call it about once a second.
+func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
+	if r.Committed() == 0 || r.Replaying() {
+		return
+	}
+	isFirstCheck := r.atLastCheck == snapshotCounters{} // a start that was slow must not repeat, whatever the load
+	now := snapshotCounters{r.log.AppendedBytes(), time.Duration(r.machine.replayTime.Load()), r.DamagedSnapshots()}
+	since := backlog{
+		bytes: now.appended - r.atLastSnapshot.appended, replay: now.replay - r.atLastSnapshot.replay,
+		isGrowing: now != r.atLastCheck && !isFirstCheck, snapshotBytes: r.snapshotBytes,
+	}
+	r.atLastCheck = now
+	due := since.needsSnapshot(every, r.cfg.Shards())
+	if r.transport.copying() {
+		due = since.bytes >= 8*every // postpone the snapshot, but keep the log bounded
+	}
+	wasDamaged := now.damaged != r.atLastSnapshot.damaged
+	if !due && !wasDamaged || !r.canSnapshot() || ctx.Err() != nil {
 		return
 	}
 	start := time.Now()
@@ -42,12 +87,24 @@ func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 		}
 		return
 	}
-	if damaged != r.atLastSnapshot.damaged {
+	if wasDamaged {
 		r.cfg.Logger.Warn("a snapshot was damaged, so this node has replaced it; check the disk")
 	}
-	r.cfg.Logger.Info("snapshot taken",
-		"log_bytes", appended-r.atLastSnapshot.appended, "took", time.Since(start).Round(time.Millisecond))
-	r.atLastSnapshot = snapshotCounters{appended, damaged}
+	r.cfg.Logger.Info("snapshot taken", "log_bytes", since.bytes, "took", time.Since(start).Round(time.Millisecond))
+	r.atLastSnapshot = now
+}
+
+func (r *Replica) canSnapshot() bool {
+	keepsLog := r.cfg.KeepsLog != nil && r.cfg.KeepsLog()
+	return !keepsLog && !r.cfg.DiskFull() && r.machine.aheadUntil.Load() == 0
+}
+
+// snapshotBytes returns the size of the newest snapshot, or 0 if there is no intact one.
+func (r *Replica) snapshotBytes() uint64 {
+	if list, _ := r.snapshots.List(); len(list) > 0 {
+		return uint64(list[0].Size)
+	}
+	return 0
 }
 
 // DamagedSnapshots returns how many damaged snapshots were found while the replica was running.
