@@ -84,6 +84,7 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 			return err
 		}
 	}
+	sr.finish()
 	st := &sr.state
 	st.store.Facts, st.webhook, st.restore = facts, m.webhook, pendingRestore{}
 	sr.keepOutbox(m.outbox)

@@ -67,7 +67,7 @@ type backupHeirs struct {
 	send   func(shard uint32, chunk []byte) error
 }
 
-// chunk collects what a shard gets next.
+// chunk collects what a shard gets next. It is only written out, so its records stay staged.
 type chunk struct {
 	*Machine
 	setBytes int // the size of its encoded sets
@@ -134,7 +134,7 @@ func (to *backupHeirs) put(shard uint32, shelf store.Shelf, b *bucket.Bucket) er
 	c := &to.chunks[shard]
 	copied := *b
 	copied.Set, copied.Place = c.adopt(b.Set), table.Place{Hash: b.Set.BucketHashOf(b.Key)}
-	c.store.PutRecord(shelf, &copied)
+	c.store.StageRecord(shelf, &copied)
 	return to.flushIfFull(shard)
 }
 

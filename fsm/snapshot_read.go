@@ -41,6 +41,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	if err := in.Each(sr.readRecord); err != nil {
 		return err
 	}
+	sr.finish()
 	st.Sets.Upgrade(st.Format)
 	st.Sets.RemoveUnused()
 	m.mu.Lock()
@@ -62,6 +63,14 @@ type snapshotReader struct {
 	bucket    bucket.Bucket    // memory for readBucket
 
 	droppedMessages int // the outboxes of a backup may not fit into one
+}
+
+// finish makes the state usable after the last record. Until then, lookups only find the records that may need merging.
+func (sr *snapshotReader) finish() {
+	for _, shelf := range store.Shelves {
+		sr.state.store.Table(shelf).Flush()
+	}
+	sr.state.ledger.Flush()
 }
 
 var errUnknownType = errors.New("the type is unknown")
@@ -167,6 +176,8 @@ func (sr *snapshotReader) readBucket(r *codec.Reader, shelf store.Shelf) {
 	}
 	switch {
 	case !store.IsOverflowKey(b.Key):
+		st.StageRecord(shelf, b)
+		return
 	case b.Set.IsTally:
 		legacy.MergeOverflowTally(st, b)
 	default:

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/calendar"
@@ -96,11 +97,17 @@ func (c *Capture) Write(now uint64, write func(item []byte)) error {
 	}
 	numbers := c.writeLabels(write)
 	type entry struct {
-		hash     uint64
-		key      string
-		number   int
-		hasParts bool
-		values
+		hash   uint64
+		number int
+		label  *label
+		table.Record
+	}
+	valuesToWrite := func(e entry) values {
+		v := valuesOf(e.Record)
+		if e.label.usesClusterTime() {
+			v[0] -= int64(now)
+		}
+		return v
 	}
 	var entries []entry
 	for i, s := range c.shelves {
@@ -109,22 +116,23 @@ func (c *Capture) Write(now uint64, write func(item []byte)) error {
 			entries = entries[:0]
 			for r := range stripe.Records {
 				if lab := c.labels.get(r.SetID()); lab != nil {
-					e := entry{lab.Key(r.Key()).Hash, r.Key(), numbers[r.SetID()], lab.hasParts, valuesOf(r)}
-					if lab.usesClusterTime() {
-						e.values[0] -= int64(now)
-					}
-					entries = append(entries, e)
+					entries = append(entries, entry{lab.Key(r.Key()).Hash, numbers[r.SetID()], lab, r})
 				}
 			}
 			slices.SortFunc(entries, func(a, b entry) int {
 				if a.hash != b.hash {
 					return cmp.Compare(a.hash, b.hash)
 				}
-				return cmp.Or(cmp.Compare(a.key, b.key), a.number-b.number, slices.Compare(a.values[:], b.values[:]))
+				if order := cmp.Or(strings.Compare(a.Key(), b.Key()), a.number-b.number); order != 0 {
+					return order
+				}
+				x, y := valuesToWrite(a), valuesToWrite(b)
+				return slices.Compare(x[:], y[:])
 			})
 			for _, e := range entries {
 				item = binary.AppendUvarint(append(item[:0], byte(itemLatest+i)), uint64(e.number))
-				item = e.appendTo(codec.AppendString(item, e.key), e.hasParts)
+				v := valuesToWrite(e)
+				item = v.appendTo(codec.AppendString(item, e.Key()), e.label.hasParts)
 				write(item)
 			}
 			written += len(entries)
@@ -181,14 +189,22 @@ func appendVarints(dst []byte, numbers ...int64) []byte {
 	return dst
 }
 
-// Reader adds the items of one snapshot, or of one chunk of a backup, to a ledger.
+// Reader adds the items of one snapshot, or of one chunk of a backup, to a ledger. Call [Ledger.Flush] after the last one.
 type Reader struct {
 	Ledger *Ledger
 	Format uint8  // of the file
 	Now    uint64 // the cluster time that stands for the snapshot's stamp
 	Merge  bool   // it reads a chunk, so the ledger may have the same keys' rows already
 
-	labels []label
+	labels []loadedLabel
+}
+
+// loadedLabel is a label with what would be slow to find again for each of its records.
+type loadedLabel struct {
+	label
+	policyHash uint64
+	id         uint32
+	isUsed     bool // a staged record has it, so id stays valid
 }
 
 // ReadItem reads one item. A backup can be forged, so it rejects what could stop a replica.
@@ -229,7 +245,7 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 		if lab.kind == kindRow && (lab.Start > lab.End || lab.End > calendar.MaxTime+1 || lab.Until <= 0) {
 			r.Fail(codec.ErrMalformed)
 		}
-		lr.labels = append(lr.labels, lab)
+		lr.labels = append(lr.labels, loadedLabel{label: lab, policyHash: table.HashOfPolicy(lab.Policy)})
 	case itemLatest, itemArchived:
 		number, key := r.Uvarint(), r.Text()
 		v := values{r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint(), r.Varint()}
@@ -244,26 +260,45 @@ func (lr *Reader) ReadItem(r *codec.Reader) {
 		if lab.usesClusterTime() {
 			v[0] = max(0, v[0]+int64(lr.Now))
 		}
-		l.load(typ == itemArchived, lab, key, v, lr.Merge)
+		lr.load(typ == itemArchived, lab, key, &v)
 	default:
 		r.Fail(codec.ErrMalformed)
 	}
 }
 
-// load adds a record from a snapshot or from another ledger.
-func (l *Ledger) load(archived bool, lab *label, key string, v values, merge bool) {
-	k, s := lab.Key(key), &l.latest
+// load adds a record.
+func (lr *Reader) load(archived bool, lab *loadedLabel, key string, v *values) {
+	l := lr.Ledger
 	switch {
-	case merge && lab.kind == kindRow && isSharedName(key):
+	case lr.Merge && lab.kind == kindRow && isSharedName(key):
 		if !lab.hasParts {
 			v[rowOldFromCredits] = 0
 		}
-		l.addRow(*lab, "", v)
+		l.addRow(lab.label, "", *v)
 		return
-	case archived:
+	case lab.isUsed:
+		l.labels.refs[lab.id]++
+	default:
+		lab.id, lab.isUsed = l.ref(lab.label), true
+	}
+	l.stage(archived, table.Hash(lab.policyHash, api.Hash(key)), key, lab.id, v)
+}
+
+// stage adds a record with [table.Table.Stage]. The caller has counted its use of the label.
+func (l *Ledger) stage(archived bool, hash uint64, key string, labelID uint32, v *values) {
+	s := &l.latest
+	if archived {
 		s = &l.archive
 	}
-	l.insert(s, &k, *lab, v)
+	stored := s.Stage(hash, key, v.words())
+	v.store(stored, labelID)
+	l.countRecord(l.labels.byID[labelID], stored, 1)
+}
+
+// Flush lets lookups find the records that a [Reader] or [Ledger.CopyTo] has added.
+func (l *Ledger) Flush() {
+	l.latest.Flush()
+	l.archive.Flush()
 }
 
 // CopyTo copies each record to the ledger that choose returns for it, and then calls copied. The key of the rows that
@@ -277,7 +312,7 @@ func (l *Ledger) CopyTo(choose func(a Account, key string) *Ledger, copied func(
 					continue
 				}
 				to := choose(lab.Account, keyOf(r.Key()))
-				to.load(s == &l.archive, lab, r.Key(), valuesOf(r), false)
+				to.stage(s == &l.archive, lab.Key(r.Key()).Hash, r.Key(), to.ref(*lab), new(valuesOf(r)))
 				if err := copied(); err != nil {
 					return err
 				}

@@ -288,6 +288,7 @@ func (ids *IDs) forgetOldest(q *savedResults, release func(Limits)) {
 	release(saved.Limits)
 	ids.memory.Add(saved.caller, -saved.bytes())
 	q.index.Remove(indexTag(saved.caller, saved.requestID()), low31(q.Head()))
+	q.index.Shrink()
 	q.Pop()
 }
 

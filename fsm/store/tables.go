@@ -44,8 +44,17 @@ func (st *Store) PutRecord(shelf Shelf, b *bucket.Bucket) {
 		st.deleteAt(shelf, b.Place)
 		b.Place.Found = false
 	}
+	st.fill(shelf, b, t.Insert(b.Place.Hash, b.Key, words))
+}
+
+// StageRecord adds b's record with [table.Table.Stage].
+func (st *Store) StageRecord(shelf Shelf, b *bucket.Bucket) {
+	st.fill(shelf, b, st.tables[shelf].Stage(b.Place.Hash, b.Key, wordsOf(b)))
+}
+
+// fill writes b to a new record, and counts it.
+func (st *Store) fill(shelf Shelf, b *bucket.Bucket, rec table.Record) {
 	st.Sets.Ref(b.Set)
-	rec := t.Insert(b.Place.Hash, b.Key, words)
 	pack(b, rec, rec.Words())
 	st.count(shelf, b.Set, b.Key, RecordBytes(b.Set, rec), 1)
 }

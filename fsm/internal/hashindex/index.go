@@ -6,10 +6,17 @@ import "math/bits"
 
 // Index uses open addressing and linear probing. Several entries may have the same tag. The high bits of a
 // tag are its home cell, so the entries are nearly sorted by tag. The zero value is an empty index.
+//
+// The size only suits entries whose tags are spread evenly. While entries come or go in the order of their tags, it must
+// not follow their number: they would crowd into one run of cells, and each step would read all of it. See
+// [Index.Stage] and [Index.Shrink].
 type Index struct {
 	cells []Entry // 0 is empty
 	shift uint8   // home = tag >> shift
 	n     int     // cells in use, at most 80%
+
+	staged []Entry
+	probes int // occupied cells that changes have stepped over; tests count them instead of timing
 }
 
 const minCells = 8 // all sizes are powers of two
@@ -40,43 +47,68 @@ func (x *Index) Find(tag uint32, matches func(value uint32) bool) Entry {
 
 // Add adds an entry. value must be below 2^32-1.
 func (x *Index) Add(tag, value uint32) {
-	if (x.n+1)*5 > len(x.cells)*4 {
-		x.resize(max(minCells, 2*len(x.cells)))
-	}
-	x.place(makeEntry(tag, value))
-	x.n++
+	x.addAll([]Entry{makeEntry(tag, value)})
 }
 
-func (x *Index) place(e Entry) {
-	mask := len(x.cells) - 1
-	i := x.firstCell(e.Tag())
-	for x.cells[i] != 0 {
-		i = (i + 1) & mask
+// Stage is like Add for many entries in any order. Until [Index.Flush], only UpdateAll sees the entry.
+func (x *Index) Stage(tag, value uint32) { x.staged = append(x.staged, makeEntry(tag, value)) }
+
+// Flush adds the staged entries.
+func (x *Index) Flush() {
+	x.addAll(x.staged)
+	x.staged = nil
+}
+
+func (x *Index) addAll(entries []Entry) {
+	x.n += len(entries)
+	size := len(x.cells)
+	for x.n*5 > size*4 {
+		size = max(minCells, 2*size)
 	}
-	x.cells[i] = e
+	x.resize(size)
+	x.place(entries)
+}
+
+// place puts each entry into the first empty cell from its home on. It skips the run that it has just filled, because a
+// thousand entries in a row may have the same tag.
+func (x *Index) place(entries []Entry) {
+	mask := len(x.cells) - 1
+	start, end := 0, 0 // the cells from start to before end are occupied
+	for _, e := range entries {
+		if e == 0 {
+			continue
+		}
+		if home := x.firstCell(e.Tag()); home < start || home > end {
+			start, end = home, home
+		}
+		for ; x.cells[end&mask] != 0; end++ {
+			x.probes++
+		}
+		x.cells[end&mask] = e
+		end++
+	}
 }
 
 func (x *Index) resize(size int) {
-	old := x.cells
-	x.cells = make([]Entry, size)
-	x.shift = uint8(32 - bits.TrailingZeros(uint(size)))
-	for _, e := range old {
-		if e != 0 {
-			x.place(e)
-		}
+	if old := x.cells; size != len(old) {
+		x.cells = make([]Entry, size)
+		x.shift = uint8(32 - bits.TrailingZeros(uint(size)))
+		x.place(old)
 	}
 }
 
 // UpdateAll replaces each value with update(value).
 func (x *Index) UpdateAll(update func(value uint32) uint32) {
-	for i, e := range x.cells {
-		if e != 0 {
-			x.cells[i] = makeEntry(e.Tag(), update(e.Value()))
+	for _, entries := range [...][]Entry{x.cells, x.staged} {
+		for i, e := range entries {
+			if e != 0 {
+				entries[i] = makeEntry(e.Tag(), update(e.Value()))
+			}
 		}
 	}
 }
 
-// Remove removes an entry, which must exist.
+// Remove removes an entry, which must exist. The index keeps its size.
 func (x *Index) Remove(tag, value uint32) {
 	gap, mask := x.firstCell(tag), len(x.cells)-1
 	for ; x.cells[gap] != makeEntry(tag, value); gap = (gap + 1) & mask {
@@ -85,6 +117,7 @@ func (x *Index) Remove(tag, value uint32) {
 		}
 	}
 	for i := (gap + 1) & mask; x.cells[i] != 0; i = (i + 1) & mask {
+		x.probes++
 		home := x.firstCell(x.cells[i].Tag())
 		if (i-home)&mask >= (i-gap)&mask { // it may move to the gap
 			x.cells[gap] = x.cells[i]
@@ -93,9 +126,15 @@ func (x *Index) Remove(tag, value uint32) {
 	}
 	x.cells[gap] = 0
 	x.n--
-	if len(x.cells) > minCells && x.n*8 < len(x.cells) {
-		x.resize(len(x.cells) / 2)
+}
+
+// Shrink frees memory if most cells are empty. A caller that removes entries in the order of their tags must finish first.
+func (x *Index) Shrink() {
+	size := len(x.cells)
+	for size > minCells && x.n*8 < size {
+		size /= 2
 	}
+	x.resize(size)
 }
 
 // AppendRange appends the entries with tags from lo to hi, in no particular order.
@@ -125,17 +164,6 @@ func (x *Index) Prefetch(tag uint32) Entry {
 		return 0
 	}
 	return x.cells[x.firstCell(tag)]
-}
-
-// Reserve makes room for n more entries. If they came in the order of their tags, they would otherwise crowd together.
-func (x *Index) Reserve(n int) {
-	size := len(x.cells)
-	for (x.n+n)*5 > size*4 {
-		size = max(minCells, 2*size)
-	}
-	if size > len(x.cells) {
-		x.resize(size)
-	}
 }
 
 // Drain removes all entries, and appends them to dst, roughly in the order of their tags. The index keeps its size.

@@ -26,6 +26,7 @@ func TestTheIndexBehavesLikeAMap(t *testing.T) {
 				have[k] = true
 			case have[k] && (!grow || rnd.IntN(3) == 0):
 				x.Remove(tag, value)
+				x.Shrink()
 				delete(have, k)
 			}
 			if found := x.Find(tag, func(v uint32) bool { return v == value }); (found == k) != have[k] {

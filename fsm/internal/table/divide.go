@@ -24,28 +24,28 @@ func (t *Table) Divide(to *Table, decide func(Record) (setID uint32, _ Fate)) {
 	}
 	var leavers []leaver
 	for i := range t.stripes {
-		from, into := &t.stripes[i], &to.stripes[i]
+		from := &t.stripes[i]
 		from.prefetch()
 		t.swept, leavers = from.index.Drain(t.swept[:0]), leavers[:0]
 		for _, e := range t.swept {
 			setID, fate := decide(from.record(e.Value()))
 			if fate != Moves {
-				from.index.Add(e.Tag(), e.Value())
+				from.index.Stage(e.Tag(), e.Value())
 			}
 			if fate != Stays {
 				leavers = append(leavers, leaver{e, setID, fate})
 			}
 		}
+		from.index.Flush()
 		// They are almost in order. With the rest done by insertion, a snapshot has nothing to sort.
 		for n := range leavers {
 			for ; n > 0 && leavers[n].Entry < leavers[n-1].Entry; n-- {
 				leavers[n], leavers[n-1] = leavers[n-1], leavers[n]
 			}
 		}
-		into.index.Reserve(len(leavers))
 		for _, l := range leavers {
-			r := from.record(l.Value())
-			added := to.add(into, l.Tag(), min(r.size(), len(r))) // its size may be corrupt
+			r, hash := from.record(l.Value()), uint64(i)<<32|uint64(l.Tag())
+			added := to.add(hash, min(r.size(), len(r)), (*hashindex.Index).Stage) // its size may be corrupt
 			copy(added, r)
 			added.PutHeader(l.setID, r.Stamp())
 			if l.fate == Moves {
@@ -53,6 +53,7 @@ func (t *Table) Divide(to *Table, decide func(Record) (setID uint32, _ Fate)) {
 			}
 		}
 	}
+	to.Flush()
 	t.untidy = stripes
 }
 

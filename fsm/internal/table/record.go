@@ -47,9 +47,11 @@ func (r Record) size() int {
 	return RecordSize(r.keyLen(), int(words))
 }
 
-func (r Record) putLengths(keyLen, words int) {
-	binary.LittleEndian.PutUint16(r[offLengths:], uint16(keyLen|words<<12))
+func (r Record) withKey(key string, words int) Record {
+	binary.LittleEndian.PutUint16(r[offLengths:], uint16(len(key)|words<<12))
 	r[offLengths+2] = uint8(words >> 4)
+	copy(r[offKey:], key)
+	return r
 }
 
 // SetID returns the id of the bucket's limits.

@@ -98,16 +98,27 @@ func (t *Table) Edit(at Place) Record {
 
 // Insert adds a record, and returns it so that the caller can fill in its header and its words.
 func (t *Table) Insert(hash uint64, key string, words int) Record {
-	r := t.add(t.stripeOf(hash), tagOf(hash), RecordSize(len(key), words))
-	r.putLengths(len(key), words)
-	copy(r[offKey:], key)
-	return r
+	return t.add(hash, RecordSize(len(key), words), (*hashindex.Index).Add).withKey(key, words)
+}
+
+// Stage is like Insert for the records of a snapshot or of another table, which come in the order of their hashes. Insert
+// would need quadratic time for those. Find, Sweep and Divide miss the record until [Table.Flush].
+func (t *Table) Stage(hash uint64, key string, words int) Record {
+	return t.add(hash, RecordSize(len(key), words), (*hashindex.Index).Stage).withKey(key, words)
+}
+
+// Flush adds the staged records to the index.
+func (t *Table) Flush() {
+	for i := range t.stripes {
+		t.stripes[i].index.Flush()
+	}
 }
 
 // add returns the memory for a new record.
-func (t *Table) add(s *stripe, tag uint32, size int) Record {
+func (t *Table) add(hash uint64, size int, index func(x *hashindex.Index, tag, addr uint32)) Record {
+	s := t.stripeOf(hash)
 	r, addr := t.allocate(s, size)
-	s.index.Add(tag, addr)
+	index(&s.index, tagOf(hash), addr)
 	s.bytes += len(r)
 	t.bytes += len(r)
 	t.records++
@@ -239,6 +250,9 @@ func (t *Table) sweepStripe(cursor, window uint64, budget int, drop func(Record)
 			s.index.Remove(e.Tag(), e.Value())
 			t.markDead(s, e.Value())
 		}
+	}
+	if isDone := last == 1<<32-1 || t.records == 0; isDone {
+		s.index.Shrink()
 	}
 	t.compact(s)
 	return visited, uint64(last-first) + 1

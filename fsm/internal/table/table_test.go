@@ -54,6 +54,24 @@ func TestTheTableAndItsCapturesAgreeWithAMap(t *testing.T) {
 	}
 }
 
+// A restore merges some records while it stages others, which can compact their stripe.
+func TestStagedRecordsSurviveACompaction(t *testing.T) {
+	const records = 1000
+	var tab Table
+	hashOf := func(i uint64) uint64 { return 1<<32 - 1 - i/10<<20 } // their runs wrap around the end of the index
+	for i := range uint64(records) {
+		tab.Stage(hashOf(i), fmt.Sprint(i), 1).PutHeader(0, i)
+		tab.Insert(0, "merged", 9)
+		tab.Delete(tab.Find(0, "merged", anySet))
+	}
+	tab.Flush()
+	for i := range uint64(records) {
+		if at := tab.Find(hashOf(i), fmt.Sprint(i), anySet); !at.Found || tab.Get(at).Stamp() != i {
+			t.Fatalf("record %d is lost", i)
+		}
+	}
+}
+
 // Replicas have different layouts, depending on when they loaded a snapshot.
 func TestASweepDoesNotDependOnTheLayout(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
