@@ -83,7 +83,7 @@ func TestACallerCannotReserveEverything(t *testing.T) {
 	if res := reserve(greedy, 1); res.Code != api.TooManyRequests {
 		t.Errorf("after %d reservations, the caller gets %+v, want %s", made, res, api.TooManyRequests)
 	}
-	n.waitForWarning(t, "")
+	n.waitForWarning(t, "has used half of its memory")
 	if res := reserve(other, api.MaxBatch); res.Status != wire.StatusHeld {
 		t.Errorf("another caller gets %+v, want a reservation", res)
 	}

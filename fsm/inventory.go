@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"strings"
+
 	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/legacy"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -66,10 +69,41 @@ func (m *Machine) PolicyMemory() map[string]int {
 	for keyspace, size := range m.store.Sizes() { // order-free: sums
 		add(keyspace, size.Bytes)
 	}
-	for policy, bytes := range m.ledger.BytesByPolicy() {
-		add(policy, bytes)
+	for policy, memory := range m.ledger.BytesByPolicy() {
+		add(policy, memory.Bytes)
 	}
 	return sums
+}
+
+// PolicySize is what counts against a policy's shares of bucket-memory and max_keys in one shard.
+type PolicySize struct {
+	ledger.Memory        // its Bytes include the buckets and their limits
+	Keys, PooledKeys int // a policy has both for a while after it gets or loses a pool
+}
+
+// PolicySizes returns the size of each policy, named as in [Footprint]. It reads counters, and no records.
+func (m *Machine) PolicySizes() map[string]PolicySize {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	sizes := map[string]PolicySize{}
+	for policy, memory := range m.ledger.BytesByPolicy() {
+		sizes[policy] = PolicySize{Memory: memory}
+	}
+	for keyspace, stored := range m.store.Sizes() { // order-free: sums
+		if legacy.HasWarnings(keyspace) {
+			continue
+		}
+		policy, isPooled := strings.CutSuffix(keyspace, bucket.PoolMark)
+		size := sizes[policy]
+		size.Bytes += stored.Bytes + stored.SetBytes
+		if isPooled {
+			size.PooledKeys = stored.Keys
+		} else {
+			size.Keys = stored.Keys
+		}
+		sizes[policy] = size
+	}
+	return sizes
 }
 
 // UnconfirmedLeases returns how many leases have tokens that count as usage only once their holders report them.

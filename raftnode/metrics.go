@@ -19,6 +19,8 @@ var (
 		"1 if the peer has lost its data or has been silent for too long, and auto-repair won't act. It should be 0.", []string{"peer"}, nil)
 	descSlow = prometheus.NewDesc("rlstore_slower_than_peers",
 		"1 while this node counts as much slower than its peers, so that they lead. It should be 0.", nil, nil)
+	descUsed = prometheus.NewDesc("rlstore_capacity_used_ratio",
+		"How much of a limited resource is used, where it is scarcest. Act at 0.8.", []string{"resource"}, nil)
 	descJumps = prometheus.NewDesc("rlstore_clock_jumps_total",
 		"Clock jumps on this machine that were ignored. If it keeps rising, check the clock.", nil, nil)
 )
@@ -36,7 +38,8 @@ func (n *Node) Collectors() []prometheus.Collector {
 type collector struct{ node *Node }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descRepair, descSlow, descJumps} {
+	all := []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descRepair, descSlow, descUsed, descJumps}
+	for _, d := range all {
 		ch <- d
 	}
 }
@@ -51,6 +54,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	if space := c.node.space.Load(); space.size > 0 {
 		ch <- prometheus.MustNewConstMetric(descDiskFree, prometheus.GaugeValue, float64(space.free))
 		ch <- prometheus.MustNewConstMetric(descDiskSize, prometheus.GaugeValue, float64(space.size))
+	}
+	if report := c.node.capacity.Load(); report != nil {
+		for resource, fill := range report.Fills {
+			ch <- prometheus.MustNewConstMetric(descUsed, prometheus.GaugeValue, fill, resource)
+		}
 	}
 	reachable := map[string]float64{} // by name, which a replaced node briefly shares with its successor
 	for _, p := range c.node.peers.Others() {

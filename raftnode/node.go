@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/archive"
 	"github.com/rlstore/rlstore/raftnode/backup"
 	"github.com/rlstore/rlstore/raftnode/bootstrap"
+	"github.com/rlstore/rlstore/raftnode/capacity"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/group"
@@ -55,6 +56,8 @@ type Node struct {
 	failedRepair        atomic.Pointer[api.Repair] // see peers.Status.FailedRepair
 	leadershipBlocks    atomic.Int32               // counts drains and shutdowns; if above 0, this node must not lead
 	space               atomic.Pointer[diskSpace]  // never nil
+
+	capacity atomic.Pointer[capacity.Report] // nil while the catalog is not usable
 
 	failOnce sync.Once
 	ctx      context.Context // ends with Close
@@ -203,6 +206,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
 	n.tasks.Go(func() { n.peers.WatchLinks(ctx) })
 	n.tasks.Go(func() { n.watchSpeed(ctx) })
+	n.tasks.Go(func() { n.watchCapacity(ctx) })
 	n.placing.Go(func() { catalog.Resume(ctx) }) // it writes to the log
 
 	every := func(interval time.Duration, f func(context.Context)) {

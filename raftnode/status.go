@@ -28,6 +28,7 @@ func (n *Node) ownStatus() peers.Status {
 	if n.Archive != nil {
 		backups = n.Archive.Status()
 	}
+	warnings := slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings(), n.capacityWarnings())
 	return peers.Status{
 		Backups:              backups,
 		FailedRepair:         n.failedRepair.Load(),
@@ -45,7 +46,7 @@ func (n *Node) ownStatus() peers.Status {
 		Memory:               n.cfg.Memory,
 		Doubt:                n.bootstrap.Doubt(),
 		Replicas:             replicas,
-		Warnings:             slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings()),
+		Warnings:             warnings,
 		Problem:              cmp.Or(space.warning(), process.Problem, n.catalogProblem()),
 		RootTokenFingerprint: n.cfg.RootTokenFingerprint,
 		WebhookFingerprint:   n.cfg.WebhookSecrets.Fingerprint(),

@@ -144,6 +144,15 @@ groups:
           summary: "{{ $labels.instance }} found damaged data."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoredatadamaged
 
+      - alert: RlstoreMemoryFillingUp
+        expr: >-
+          max by (job, namespace) (rlstore_capacity_used_ratio{resource="bucket_memory"}) >= 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A policy has used 80% of its share of bucket-memory. 'rlstore status' names it."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorememoryfillingup
+
       - alert: RlstoreTooManyKeys
         expr: >-
           sum by (job, namespace, policy) (rate(rlstore_decisions_total{source="overflow"}[5m])) > 0

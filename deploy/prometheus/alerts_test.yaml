@@ -165,6 +165,23 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'rlstore_capacity_used_ratio{job="rlstore",instance="n1",resource="bucket_memory"}'
+        values: 0.79x30 0.8x30 0.4x30
+      - {series: 'rlstore_capacity_used_ratio{job="rlstore",instance="n2",resource="bucket_memory"}', values: 0.5x90}
+      - {series: 'rlstore_capacity_used_ratio{job="rlstore",instance="n1",resource="max_keys"}', values: 1x90}
+    alert_rule_test:
+      - {alertname: RlstoreMemoryFillingUp, eval_time: 30m}
+      - alertname: RlstoreMemoryFillingUp
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore}
+            exp_annotations:
+              summary: A policy has used 80% of its share of bucket-memory. 'rlstore status' names it.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorememoryfillingup
+      - {alertname: RlstoreMemoryFillingUp, eval_time: 65m}
+
+  - interval: 1m
+    input_series:
       - {series: 'rlstore_http_requests_rejected_total{job="rlstore",instance="n1"}', values: 0x30 1+1x60}
       - {series: 'rlstore_http_connections_refused_total{job="rlstore",instance="n1"}', values: 0x90}
     alert_rule_test:

@@ -111,3 +111,18 @@ func (v *View) memoryWeights(slots []int) []int {
 	}
 	return weights
 }
+
+// Count says how many things of one kind the catalog has, and how many it accepts.
+type Count struct {
+	Kind      string // in the plural
+	Used, Max int
+}
+
+// Counts returns the counts of all that users can add to the catalog.
+func (v *View) Counts() []Count {
+	return []Count{
+		{"policies", v.PolicyCount(), maxPolicies},
+		{"overrides", v.overrideCount, maxOverrides(v.Format)},
+		{"tokens", len(v.tokens), maxTokens},
+	}
+}

@@ -27,6 +27,7 @@ type filed[T any] interface {
 	head() *folder
 	clone() *T
 	isEmpty() bool
+	purpose() purpose
 	size() int               // the memory that it counts for
 	isBehind(now int64) bool // advance would change something
 	advance(now int64)       // forgets what is over at a time of day
@@ -79,7 +80,7 @@ func (c *cabinet[T, P]) close(l *Ledger, p P) {
 	if p.isEmpty() {
 		c.remove(l, p)
 	} else if f, bytes := p.head(), p.size(); bytes != f.bytes {
-		l.count(f.key.Account, bytes-f.bytes)
+		l.count(f.key.Account, p.purpose(), bytes-f.bytes)
 		f.bytes = bytes
 	}
 }
@@ -91,7 +92,7 @@ func (c *cabinet[T, P]) add(l *Ledger, p P) {
 		c.places = map[Key]int{}
 	}
 	c.places[f.key], *stripe = len(*stripe), append(*stripe, p)
-	l.count(f.key.Account, f.bytes)
+	l.count(f.key.Account, p.purpose(), f.bytes)
 }
 
 // remove gives p's place to the last object of its stripe.
@@ -102,7 +103,7 @@ func (c *cabinet[T, P]) remove(l *Ledger, p P) {
 	(*stripe)[i], c.places[(*stripe)[last].head().key] = (*stripe)[last], i
 	*stripe = slices.Delete(*stripe, last, last+1)
 	delete(c.places, f.key)
-	l.count(f.key.Account, -f.bytes)
+	l.count(f.key.Account, p.purpose(), -f.bytes)
 }
 
 // removeIf removes the objects for which drop returns true.

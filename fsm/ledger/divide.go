@@ -54,8 +54,8 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 	for id, t := range moved {
 		if lab := l.labels.byID[id]; t.records > 0 {
 			to.labels.refs[t.id] += t.records - 1
-			to.count(lab.Account, t.bytes)
-			l.count(lab.Account, -t.bytes)
+			to.count(lab.Account, lab.purpose(), t.bytes)
+			l.count(lab.Account, lab.purpose(), -t.bytes)
 			l.unref(uint32(id), t.records)
 		}
 	}

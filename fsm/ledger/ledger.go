@@ -35,8 +35,15 @@ type Ledger struct {
 	queues  cabinet[Queue, *Queue] // it goes by cluster time
 	labels  labels
 	bytes   int
-	shared  int            // rows for the keys that found no room
-	bytesBy map[string]int // by Account.owner
+	shared  int               // rows for the keys that found no room
+	bytesBy map[string]Memory // by Account.owner
+}
+
+// Memory is what the records of a policy count for, in bytes.
+type Memory struct {
+	Bytes   int
+	Usage   int // the part of Bytes for rows and wallets
+	Refunds int // the part for logs of refunds
 }
 
 // shelf is a table with the position of its sweep.
@@ -76,10 +83,10 @@ func (l *Ledger) Bytes() int { return l.bytes }
 func (l *Ledger) TableBytes() int { return l.latest.Bytes() + l.archive.Bytes() }
 
 // BytesOf returns a policy's part of [Ledger.Bytes]. All ad hoc limits count as one policy.
-func (l *Ledger) BytesOf(a Account) int { return l.bytesBy[a.owner()] }
+func (l *Ledger) BytesOf(a Account) int { return l.bytesBy[a.owner()].Bytes }
 
 // BytesByPolicy iterates over the policies that have records, in any order.
-func (l *Ledger) BytesByPolicy() iter.Seq2[string, int] {
+func (l *Ledger) BytesByPolicy() iter.Seq2[string, Memory] {
 	return maps.All(l.bytesBy) // order-free: only for statistics
 }
 
@@ -101,7 +108,7 @@ func (l *Ledger) Sweep(now algorithm.Moment, budget int, isReserved func(a Accou
 
 // Purge deletes all records of a policy.
 func (l *Ledger) Purge(policy string) {
-	if l.bytesBy[policy] > 0 {
+	if l.bytesBy[policy].Bytes > 0 {
 		l.deleteIf(l.Len()+1, func(lab *label, _ table.Record) bool { return lab.Policy == policy })
 		l.wallets.purge(l, policy)
 		l.refunds.purge(l, policy)

@@ -152,7 +152,7 @@ func (l *Ledger) unref(id uint32, records int) {
 
 // countLabel updates the counters when a label is added (delta 1) or removed (delta -1).
 func (l *Ledger) countLabel(lab *label, delta int) {
-	l.count(lab.Account, delta*(labelBytes+len(lab.Policy)+len(lab.name)))
+	l.count(lab.Account, lab.purpose(), delta*(labelBytes+len(lab.Policy)+len(lab.name)))
 	if lab.kind == kindPause {
 		l.labels.pauses += delta
 	}
@@ -160,19 +160,48 @@ func (l *Ledger) countLabel(lab *label, delta int) {
 
 // countRecord updates the counters when a record is added (delta 1) or removed (delta -1).
 func (l *Ledger) countRecord(lab *label, r table.Record, delta int) {
-	l.count(lab.Account, delta*bytesOf(r))
+	l.count(lab.Account, lab.purpose(), delta*bytesOf(r))
 	if isSharedName(r.Key()) {
 		l.shared += delta
 	}
 }
 
-func (l *Ledger) count(a Account, bytes int) {
+// purpose says in which part of [Memory] something counts. No decision depends on it.
+type purpose uint8
+
+const (
+	forLimits purpose = iota
+	forUsage
+	forRefunds
+)
+
+func (*Queue) purpose() purpose     { return forLimits }
+func (*Wallet) purpose() purpose    { return forUsage }
+func (*refundLog) purpose() purpose { return forRefunds }
+
+func (lab *label) purpose() purpose {
+	if lab.kind == kindRow {
+		return forUsage
+	}
+	return forLimits
+}
+
+func (l *Ledger) count(a Account, p purpose, bytes int) {
 	if l.bytesBy == nil {
-		l.bytesBy = map[string]int{}
+		l.bytesBy = map[string]Memory{}
 	}
 	owner := a.owner()
+	m := l.bytesBy[owner]
 	l.bytes += bytes
-	if l.bytesBy[owner] += bytes; l.bytesBy[owner] == 0 {
+	m.Bytes += bytes
+	switch p {
+	case forUsage:
+		m.Usage += bytes
+	case forRefunds:
+		m.Refunds += bytes
+	}
+	l.bytesBy[owner] = m
+	if m.Bytes == 0 {
 		delete(l.bytesBy, owner)
 	}
 }

@@ -162,16 +162,17 @@ func (st *Store) AdHocIsFull(b *bucket.Bucket) bool {
 
 // Size is what a keyspace has in a store.
 type Size struct {
-	Keys  int // buckets, excluding parked levels, overflow and pool buckets
-	Bytes int // of all buckets and parked levels
-	Sets  int
+	Keys     int // buckets, excluding parked levels, overflow and pool buckets
+	Bytes    int // of all buckets and parked levels
+	Sets     int
+	SetBytes int
 }
 
 // Sizes returns the size of each keyspace. All ad hoc limits count under [wire.AdHocPrefix].
 func (st *Store) Sizes() map[string]Size {
 	sizes := make(map[string]Size, len(st.Sets.memory))
 	for keyspace, m := range st.Sets.memory { // order-free: entries are independent
-		sizes[keyspace] = Size{m.keys, m.bytes, m.sets}
+		sizes[keyspace] = Size{m.keys, m.bytes, m.sets, m.setBytes}
 	}
 	return sizes
 }

@@ -13,7 +13,7 @@ import (
 // of each is proportional to the number of slots it owns. If there is no room for a new key's bucket, the key shares an
 // overflow bucket with others.
 //
-//   - A policy stops growing once it uses as much memory as remains free, so there is always room for
+//   - A policy gets no new keys once it uses as much memory as remains free, which leaves room for
 //     other policies. Existing buckets stay, even if a limit is lowered.
 //   - If a policy has a pool, all its keys are in one shard, which gets all of MaxKeys. So does the shard of a slot
 //     that was set apart, because its tag may have any number of keys.
@@ -21,7 +21,8 @@ import (
 //     must not change the limits of other keys. The hash of a key decides which one it uses.
 //   - Overflow buckets are ordinary buckets with a reserved key. They count toward memory but not toward
 //     MaxKeys, and are created even when there is no room. A reset never changes one.
-//   - The ledger counts toward the memory, too. A key that it knows keeps its own rows.
+//   - The ledger counts toward the memory, too. A key that it knows keeps its own rows and refunds, so those can
+//     use up the room of all policies.
 //
 // All inline and external limits count as one policy. Callers can invent any number of them, and each needs memory
 // for its set and its overflow buckets. So two more rules apply, and operations that break them fail:

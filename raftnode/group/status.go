@@ -1,7 +1,6 @@
 package group
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -183,29 +182,16 @@ func splitAdvice(shard uint32, slots, buckets int, view *catalogfsm.View) string
 		"unless most belong to one pool or {tag}, run 'rlstore cluster split --to %d' soon", shard, min(2*view.Shards(), api.MaxShards))
 }
 
-// Warnings describes the sizes and memory limits that shards led by this node have reached.
+// Warnings says which of the shards that this node leads should be split.
 func (gs *Groups) Warnings() (list []string) {
-	const largeAnswer = 1 << 10 // in bytes; a caller is refused if its next saved answer would exceed its quota
 	for _, shard := range gs.Shards() {
 		if !shard.Serving() {
 			continue
 		}
 		stats := shard.Machine.Stats()
-		// A caller reaches its quota when it uses as much memory as remains free, so at least half is in use by then.
-		if stats.CallerMemory > stats.MaxCallerMemory/2-largeAnswer {
-			list = append(list, fmt.Sprintf("shard %d has used half of its memory for sessions, "+
-				"reservations and request ids, and rejects new ones from any caller that has too many; "+
-				"see \"Greedy callers\" in docs/limits.md", shard.ID))
-		}
 		if advice := splitAdvice(shard.ID, stats.Slots, stats.Buckets, shard.catalogView()); advice != "" {
 			list = append(list, advice)
 		}
-		if stats.OverflowBuckets > 0 {
-			list = append(list, fmt.Sprintf("%s has reached its max_keys or its share of bucket-memory, "+
-				"so new keys share overflow buckets; see \"Memory\" in docs/limits.md",
-				cmp.Or(stats.OverflowPolicy, "a policy")))
-		}
 	}
-	slices.Sort(list)
-	return slices.Compact(list)
+	return list
 }

@@ -25,7 +25,7 @@ var layers = []string{
 	"raftnode/group",
 	"raftnode/coalescer observe/webhook",
 	"raftnode/replica raftnode/peers limiter/guard limiter/usage observe/events",
-	"raftnode/rpc raftnode/layout2",
+	"raftnode/rpc raftnode/layout2 raftnode/capacity",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm limiter client",
 	"internal/batcher internal/steps observe/health observe/activity observe/audit internal/policydoc",
 	"raftnode/member raftnode/fitness raftnode/placement internal/access internal/adapter internal/membucket internal/policy internal/whole observe/tracing",

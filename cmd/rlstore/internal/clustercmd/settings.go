@@ -115,7 +115,12 @@ func newSet(a *cli.App) *cobra.Command {
 			}
 			if cluster, err := c.Cluster(ctx); err == nil { // the nodes warn if the limit is too high or too low
 				for _, warning := range health.Assess(&cluster).Warnings() {
-					fmt.Fprintln(a.Stderr, warning)
+					// The nodes need a second to compare their keys with a new limit.
+					isOutdated := slices.Contains(args, "bucket-memory") &&
+						strings.Contains(warning, "of bucket-memory")
+					if !isOutdated {
+						fmt.Fprintln(a.Stderr, warning)
+					}
 				}
 				if slices.Contains(args, "replication-factor") {
 					explainFactor(a.Stderr, &before, &cluster, s)

@@ -1,0 +1,147 @@
+package capacity
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
+	"github.com/rlstore/rlstore/fsm/store"
+	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+const (
+	advisedFill  = 0.6 // the most that an advised setting leaves, if the nodes can afford that
+	memoryFactor = 4   // a node needs this many times bucket-memory
+	maxCrowded   = 5   // how many crowded policies a warning names
+)
+
+// policyFill follows [store.Store.HasMemory]: a policy's share is half of what the others leave. It is at most 2.
+func (s *Shard) policyFill(bytes, limit int) float64 {
+	return ratio(2*bytes, bytes+max(0, limit-s.BucketMemory))
+}
+
+// fill is that of the largest policy, or that of the whole shard if it is higher. Fifty equal policies would otherwise
+// get their first warning when only 3% are left.
+func (s *Shard) fill(limit int) float64 {
+	return max(s.policyFill(s.largest(), limit), ratio(s.BucketMemory, limit))
+}
+
+func (s *Shard) largest() (bytes int) {
+	for _, size := range s.Policies {
+		bytes = max(bytes, size.Bytes)
+	}
+	return bytes
+}
+
+// limitOf asks the catalog, because a shard learns of a new setting a second later.
+func (f *Facts) limitOf(s *Shard) int { return store.ShareOf(f.View.MemoryLimit(s.ID), s.Slots) }
+
+// checkMemory warns of the policies that hold the memory. Small ones run short with them, but are not the cause.
+func (r *Report) checkMemory(f *Facts, s *Shard, advice func() string) {
+	const resource = "bucket_memory"
+	limit := f.limitOf(s)
+	if limit == 0 || !r.note(resource, s.fill(limit)) {
+		return
+	}
+	var holders, crowded []string
+	largest := s.largest()
+	for name, size := range s.Policies {
+		isShort, isLarge := s.policyFill(size.Bytes, limit) >= warnAt, size.Bytes >= s.BucketMemory/5
+		if size.Bytes == largest || isShort && isLarge {
+			holders = append(holders, name)
+		} else if isShort {
+			crowded = append(crowded, describePolicy(name))
+		}
+	}
+	for _, name := range holders {
+		size, todo := s.Policies[name], advice()
+		if _, exists := f.View.LimitSet(name); !exists && name != wire.AdHocPrefix {
+			policy, _ := api.CutAnonymous(name)
+			todo = fmt.Sprintf("it was deleted, so free that with 'rlstore policy delete %s --purge', or %s",
+				policy, todo)
+		}
+		fill := s.policyFill(size.Bytes, limit)
+		r.warn(Warning{describeFill(name, size, fill), describeCrowded(crowded) + todo, resource, name, fill})
+	}
+}
+
+func describePolicy(name string) string {
+	if name == wire.AdHocPrefix {
+		return "the policy for inline limits"
+	}
+	return "policy " + name
+}
+
+func describeFill(name string, size fsm.PolicySize, fill float64) string {
+	cause := "buckets"
+	switch max(size.Bytes-size.Usage-size.Refunds, size.Usage, size.Refunds) {
+	case size.Usage:
+		cause = "usage"
+	case size.Refunds:
+		cause = "refunds"
+	}
+	format := "over 80%% of bucket-memory is in use in a shard, and %s has the largest part, mostly for %s"
+	switch {
+	case fill >= fullAt:
+		format = "%s has used up its share of bucket-memory, mostly for %s, " +
+			"so new keys share overflow buckets and new credits are refused"
+	case fill >= warnAt:
+		format = "%s has used over 80%% of its share of bucket-memory, mostly for %s"
+	}
+	return fmt.Sprintf(format, describePolicy(name), cause)
+}
+
+func describeCrowded(policies []string) string {
+	if len(policies) == 0 {
+		return ""
+	}
+	policies = slices.Sorted(slices.Values(policies))
+	if len(policies) > maxCrowded {
+		policies = append(policies[:maxCrowded], "others")
+	}
+	return "that leaves too little for " + describe.And(policies) + "; "
+}
+
+// adviseOnMemory names a setting that ends the warnings. A command never has a value that could exhaust a node.
+func (f *Facts) adviseOnMemory() string {
+	setting := f.View.Settings.BucketMemory
+	wanted := 2 * setting
+	for wanted < api.MaxBucketMemory && f.fillWith(wanted) > advisedFill {
+		wanted *= 2
+	}
+	value := min(wanted, f.affordable())
+	command := fmt.Sprintf("run 'rlstore cluster set bucket-memory %s'", value)
+	enlarge := fmt.Sprintf("give each node %s of memory, so that it can afford a bucket-memory of %s; "+
+		"see RlstoreMemoryFillingUp in docs/runbooks.md", memoryFactor*wanted, wanted)
+	switch {
+	case value <= setting:
+		return enlarge
+	case f.fillWith(value) >= warnAt:
+		return command + " for now, and " + enlarge
+	}
+	return command
+}
+
+// fillWith returns the highest fill of any shard with another value of bucket-memory.
+func (f *Facts) fillWith(setting api.Bytes) (fill float64) {
+	growth := float64(setting) / float64(f.View.Settings.BucketMemory)
+	for i := range f.Shards {
+		s := &f.Shards[i]
+		fill = max(fill, s.fill(int(growth*float64(f.limitOf(s)))))
+	}
+	return fill
+}
+
+// affordable returns the highest bucket-memory for which all nodes have enough memory, in whole MiB.
+func (f *Facts) affordable() api.Bytes {
+	most := api.MaxBucketMemory
+	for id, memory := range f.NodeMemory {
+		if memory > 0 {
+			load := float64(f.View.BucketMemoryOf(id)) / float64(f.View.Settings.BucketMemory) // above 1 after a repair
+			most = min(most, api.Bytes(float64(memory)/memoryFactor/load))
+		}
+	}
+	return most >> 20 << 20
+}
