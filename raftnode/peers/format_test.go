@@ -8,7 +8,7 @@ import (
 
 // During an upgrade, nodes of two versions exchange these messages.
 func TestMessagesBetweenNodesNeverChange(t *testing.T) {
-	const replica = `{"id": 1, "term": 2, "leader": "n2#5123421f", "commit": 9, "applied": 8, "command": 7, "replaying": true,
+	const replica = `{"id": 1, "term": 2, "leader": "n2#5123421f", "commit": 9, "applied": 8, "replaying": true, "command": 7,
 		"serving": true, "stamp": 6, "stamp_age": 5, "lost": true, "repairing": true, "unsure": true,
 		"incomplete": true, "slow_disk": true, "unconfirmed_ns": 4, "voters": ["n2#5123421f"], "nonvoters": ["n1#c3122380"]}`
 	testutil.KeepsJSON[ReplicaStatus](t, replica)
