@@ -2368,6 +2368,7 @@ components:
         split_waits_for: {type: string, description: "what holds up the next split"}
         repairs: {type: array, items: {$ref: "#/components/schemas/Repair"}}
         pending_restore: {type: boolean, description: "a restore is loading its data, or was interrupted; it has changed nothing yet"}
+        restore_progress: {type: string, description: "how far a running restore is, in words; it can be a few seconds old"}
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         no_cluster: {type: string, description: "why this node is not in a cluster yet"}
         removed: {type: boolean, description: "the cluster has removed this node; ask another one"}
@@ -2642,6 +2643,7 @@ components:
         split_waits_for: {type: string}
         repairs: {type: array, items: {$ref: "#/components/schemas/Repair"}}
         pending_restore: {type: boolean}
+        restore_progress: {type: string}
         webhook: {$ref: "#/components/schemas/WebhookStatus"}
         no_cluster: {type: string}
         removed: {type: boolean}

@@ -31,6 +31,8 @@ type Cluster struct {
 	SplitWaitsFor string `json:"split_waits_for,omitempty"`
 	// PendingRestore is true while a restore is loading its data, or was interrupted. It has changed nothing yet.
 	PendingRestore bool `json:"pending_restore,omitempty"`
+	// RestoreProgress says in words how far a running restore is. It can be a few seconds old.
+	RestoreProgress string `json:"restore_progress,omitempty"`
 
 	// Repairs says what auto-repair does about the members that are silent.
 	Repairs []Repair `json:"repairs,omitempty"`

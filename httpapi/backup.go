@@ -51,9 +51,8 @@ func (h *Handler) saveBackup(w http.ResponseWriter, r *request) error {
 	if withTokens {
 		r.change = &audit.Change{Snapshot: "saved with tokens"}
 	}
-	rc := http.NewResponseController(w)
-	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
-	return h.Backups.Save(r.Context(), stallWriter{w, rc}, withTokens)
+	liftDeadlines(w)
+	return h.Backups.Save(r.Context(), stallWriter{w, http.NewResponseController(w)}, withTokens)
 }
 
 // stallWriter gives each write its own deadline.

@@ -314,3 +314,17 @@ func TestARestartedFollowerDatesABackupByTheLeadersTime(t *testing.T) {
 		t.Errorf("the backup is dated %v after the last entry, but 2s had passed before the restart", time.Duration(got-stamp))
 	}
 }
+
+func TestEachNodeShowsTheProgressOfARestore(t *testing.T) {
+	file, c := makeBackup(t, 1), startCluster(t, 2, func(cfg *Config) { cfg.Shards = 1 })
+	awaitProgress := func(want string) {
+		testutil.Eventually(t, "the progress is "+want, func() bool {
+			return c.nodes[0].Cluster().RestoreProgress == want && c.nodes[1].Cluster().RestoreProgress == want
+		})
+	}
+	c.nodes[0].Backups.CollectSpent = func(context.Context) { // holds the restore in its last step
+		awaitProgress("step 4 of 4, the shards are loading the data")
+	}
+	mustSucceed(t, func() error { return c.restore(t.Context(), file, true) })
+	awaitProgress("")
+}

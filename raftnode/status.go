@@ -31,6 +31,7 @@ func (n *Node) ownStatus() peers.Status {
 	warnings := slices.Concat(process.Warnings, n.groups.Warnings(), n.ownWarnings(), n.capacityWarnings())
 	return peers.Status{
 		Backups:              backups,
+		RestoreProgress:      n.Backups.Progress(),
 		FailedRepair:         n.failedRepair.Load(),
 		Silences:             n.peers.Silences(),
 		EventEntries:         n.events.Count(),
@@ -115,7 +116,7 @@ func (n *Node) Cluster() api.Cluster {
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
 		Removed: n.removalBegun(n.self.ID), ReplicationFactor: view.Settings.ReplicationFactor, PendingSplits: len(view.Splits),
 		CancelableSplits: view.CancelableSplits(), SplitWaitsFor: n.groups.SplitWaitsFor(view),
-		PendingRestore: view.PendingRestoreID() != 0,
+		PendingRestore: view.PendingRestoreID() != 0, RestoreProgress: n.Backups.Progress(),
 	}
 	if usable {
 		cluster.Enforcement = view.Enforcement.Enforcement
@@ -149,6 +150,7 @@ func (n *Node) Cluster() api.Cluster {
 		cluster.Nodes = append(cluster.Nodes, n.describeMember(m))
 		if s, ok := n.peers.Status(m.ID); ok { // this node's catalog may be behind
 			cluster.Format.Active = max(cluster.Format.Active, s.Format)
+			cluster.RestoreProgress = cmp.Or(cluster.RestoreProgress, s.RestoreProgress)
 		}
 	}
 	if catalog, err := n.groups.Catalog(); err == nil {

@@ -32,8 +32,11 @@ import (
 // If the restore fails before step 4, or its caller leaves, the coordinator cancels it. If the coordinator dies, the chunks
 // stay until the next restore, split or cancel, or for an hour.
 
-// stepTimeout is how long a restore retries one step, and how long it waits for the shards at the end.
+// stepTimeout is how long a restore retries one step, and how long it waits for a leader at the end.
 const stepTimeout = time.Minute
+
+// loadTimeout ends the wait for a shard that has a leader but never loads its chunks, for example on a full disk.
+const loadTimeout = time.Hour
 
 // Restore replaces all policies and buckets with those in a backup, or changes nothing. by is the
 // requester, or nil. Without finish.Replace, it fails if the cluster has policies or buckets. Its errors
@@ -45,12 +48,14 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	if err != nil {
 		return none, err
 	}
-	upload, err := s.storeUpload(r)
+	defer s.progress.Store("")
+	upload, err := s.storeUpload(io.TeeReader(r, s.beginStep("step 1 of 4, receiving the snapshot")))
 	if err != nil {
 		return none, err
 	}
 	defer upload.file.Close()
-	saved, err := check(upload.content(), s.CatalogMachine.View().ClusterID)
+	file := io.TeeReader(upload.content(), s.beginStep("step 2 of 4, checking the snapshot"))
+	saved, err := check(file, s.CatalogMachine.View().ClusterID)
 	if err != nil {
 		return none, api.NewProblem(api.InvalidRequest,
 			"this snapshot can't be restored, so nothing was changed: %v", err)
@@ -83,6 +88,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	if err := s.sendChunks(ctx, id, upload.content(), &saved, now, by); err != nil {
 		return none, notRestored(err)
 	}
+	s.progress.Store("step 4 of 4, the shards are loading the data")
 	finish.ID = id
 	s.handOver(ctx)
 	restored.RevokedTokens = s.CatalogMachine.View().TokensRevokedBy(asSaved)
@@ -91,7 +97,7 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.savedAt).UTC())
 	defer s.handOver(ctx)
-	if !poll.Within(ctx, stepTimeout, 10*time.Millisecond, func() bool { return s.isRestored(ctx, id) }) {
+	if !awaitLoad(ctx, func() bool { return s.isRestored(ctx, id) }, s.hasLeaders) {
 		return restored, api.NewProblem(api.OutcomeUnknown,
 			"the policies are restored, but not all shards have replaced their buckets yet; "+
 				"they will do so as soon as they have a leader")
@@ -111,6 +117,30 @@ func (s *Service) cancel(ctx context.Context, id uint64) {
 	if _, err := s.ChangeCatalog(ctx, catalogfsm.Command{Cancel: &catalogfsm.Cancel{Restore: id}}); err != nil {
 		s.Logger.Warn("could not cancel a restore that has failed; run 'rlstore cluster cancel restore'", "error", err)
 	}
+}
+
+// awaitLoad waits until isLoaded, and reports whether that happened. A shard loads all its chunks in one entry, which
+// can take minutes, and needs nothing but leaders for that.
+func awaitLoad(ctx context.Context, isLoaded, hasLeaders func() bool) (loaded bool) {
+	hadLeaders := time.Now()
+	poll.Within(ctx, loadTimeout, 10*time.Millisecond, func() bool {
+		loaded = isLoaded()
+		if hasLeaders() {
+			hadLeaders = time.Now()
+		}
+		return loaded || time.Since(hadLeaders) >= stepTimeout
+	})
+	return loaded
+}
+
+// hasLeaders reports whether the catalog and all shards have a leader.
+func (s *Service) hasLeaders() bool {
+	for id := range s.Groups.Count() {
+		if !s.Groups.HasLeader(id) {
+			return false
+		}
+	}
+	return true
 }
 
 // isRestored reports whether all shards have switched to a restore, and so have this node's replicas.
@@ -181,10 +211,12 @@ func (s *Service) sendChunks(ctx context.Context, id uint64, file io.Reader, sav
 	if err != nil {
 		return err
 	}
+	copied := s.beginStep("step 3 of 4, copying the data to the shards")
 	next := map[uint32]int{} // number of the next chunk, by group
 	send := func(to uint32, data []byte) error {
 		number := next[to]
 		next[to]++
+		copied.Write(data)
 		if to == group.CatalogID {
 			chunk := &catalogfsm.AddRestoreChunk{ID: id, Number: number, Data: data}
 			return s.retryChange(ctx, catalogfsm.Command{By: by, AddRestoreChunk: chunk})

@@ -6,6 +6,8 @@ import (
 	"os"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -48,5 +50,21 @@ func TestABrokenUploadIsAnInvalidRequest(t *testing.T) {
 	s := &Service{TempDir: t.TempDir(), DiskLow: func() bool { return false }}
 	if _, err := s.storeUpload(iotest.ErrReader(io.ErrUnexpectedEOF)); api.AsProblem(err).Code != api.InvalidRequest {
 		t.Errorf("got %v, want invalid-request", err)
+	}
+}
+
+func TestARestoreWaitsForShardsThatAreLoading(t *testing.T) {
+	const never = 24 * time.Hour
+	for _, tt := range []struct{ loadTakes, leadersLast, wantWait time.Duration }{
+		{5 * time.Minute, never, 5 * time.Minute},
+		{never, 2 * time.Minute, 3 * time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			isLoaded := func() bool { return time.Since(began) >= tt.loadTakes }
+			hasLeaders := func() bool { return time.Since(began) <= tt.leadersLast }
+			testutil.Equal(t, "loaded", awaitLoad(t.Context(), isLoaded, hasLeaders), tt.loadTakes != never)
+			testutil.Equal(t, "the wait", time.Since(began), tt.wantWait)
+		})
 	}
 }

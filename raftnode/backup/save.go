@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -29,6 +30,8 @@ type Service struct {
 
 	// CollectSpent makes all nodes report the takes that they have decided from memory. It can be nil.
 	CollectSpent func(ctx context.Context)
+
+	progress atomic.Value // a string; see Progress
 }
 
 var errRestoring = api.NewProblem(api.NoLeader, "a restore interrupted the save; save again")

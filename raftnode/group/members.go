@@ -219,7 +219,7 @@ func (g *Group) StandOnlyIfNeeded() {
 	voters := g.Replica.Voters()
 	responds := func(id member.ID) bool { _, ok := g.peers.Status(id); return ok }
 	mayStand := slices.Contains(voters, g.self) && g.repairState() == nil
-	if mayStand && slices.ContainsFunc(voters, responds) && !g.othersHaveLeader() {
+	if mayStand && slices.ContainsFunc(voters, responds) && !othersHaveLeader(g.peers, g.ID) {
 		g.Replica.AllowElections()
 	} else {
 		g.Replica.StopElections()

@@ -14,12 +14,20 @@ import (
 // This file lets a node go on while some groups have no leader; see docs/decisions/0040.
 
 // hasLeader reports whether this replica knows of a leader, or one on a node that responds.
-func (g *Group) hasLeader() bool { return g.Replica.Leader() != "" || g.othersHaveLeader() }
+func (g *Group) hasLeader() bool { return g.Replica.Leader() != "" || othersHaveLeader(g.peers, g.ID) }
 
-func (g *Group) othersHaveLeader() bool {
-	return slices.ContainsFunc(g.peers.Others(), func(m member.Member) bool {
-		status, _ := g.peers.Status(m.ID)
-		r, _ := status.Replica(g.ID)
+// HasLeader reports whether a group has a leader, even one that is not serving yet. This node need not have the group.
+func (gs *Groups) HasLeader(id uint32) bool {
+	if g, err := gs.Group(id); err == nil {
+		return g.hasLeader()
+	}
+	return othersHaveLeader(gs.cfg.Peers, id)
+}
+
+func othersHaveLeader(others *peers.Tracker, group uint32) bool {
+	return slices.ContainsFunc(others.Others(), func(m member.Member) bool {
+		status, _ := others.Status(m.ID)
+		r, _ := status.Replica(group)
 		return r.Leader != "" && !r.Incomplete // a replica under repair never gives up on its last leader
 	})
 }

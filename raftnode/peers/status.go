@@ -37,6 +37,8 @@ type Status struct {
 	Webhook api.WebhookStatus `json:"webhook,omitzero"`
 	// Backups is nil if the node saves none.
 	Backups *api.BackupStatus `json:"backups,omitempty"`
+	// RestoreProgress is set while the node coordinates a restore. Nodes up to 0.7.0 don't send it.
+	RestoreProgress string `json:"restore_progress,omitempty"`
 	// FailedRepair is what auto-repair has just tried in vain, if the node leads the catalog.
 	FailedRepair *api.Repair `json:"failed_repair,omitempty"`
 	// Silences is the node's [Tracker.Silences]. Nodes up to 0.5.0 don't send it.

@@ -37,7 +37,11 @@ func (r *Reader) PolicyMemory(ctx context.Context) map[string]int {
 // policyMemoryOf returns nil if no holder of the shard answers.
 func (r *Reader) policyMemoryOf(ctx context.Context, id uint32) (memory map[string]int) {
 	local := func(s Shard) error {
-		memory = s.Machine.PolicyMemory()
+		// A status must not wait for a replica that is loading a restore.
+		pending := s.Machine.Stats().PendingRestoreID
+		if pending == 0 || pending != r.CatalogView().LastRestoreID {
+			memory = s.Machine.PolicyMemory()
+		}
 		return nil
 	}
 	remote := func(m member.Member) error {

@@ -68,7 +68,9 @@ func restoreFile(ctx context.Context, a *cli.App, o *restoreOptions, file string
 		return err
 	}
 	defer f.Close()
+	stop := showProgress(ctx, a.Stderr, func(context.Context) string { return "checking " + file })
 	s, err := inspectSnapshot(f)
+	stop()
 	if err != nil {
 		return err
 	}
@@ -97,14 +99,14 @@ func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content stri
 	defer a.ExplainInterrupt("the cluster has either all of the snapshot, or its own data. " +
 		"'rlstore status' shows a restore that is unfinished; it is safe to restore again with --force")()
 	r.Force, r.NeedsBackup = o.force, !o.Yes && a.CanAsk()
-	s, err := c.Restore(ctx, r)
+	s, err := restoreWithProgress(ctx, a.Stderr, c, r)
 	if errors.Is(err, client.ErrConflict) && strings.Contains(err.Error(), api.NoBackupFirst) {
 		what := strings.TrimPrefix(err.Error(), "rlstore: ") + "\nIf you restore anyway, " + lostSinceBackup
 		if err := a.Confirm(&o.Confirmation, what); err != nil {
 			return err
 		}
 		r.NeedsBackup = false
-		s, err = c.Restore(ctx, r)
+		s, err = restoreWithProgress(ctx, a.Stderr, c, r)
 	}
 	if err != nil {
 		return err
