@@ -227,7 +227,7 @@ func TestThePlanFormRepeatsTheBillingDayInFormat4(t *testing.T) {
 		io.WriteString(w, `{"format": {"active": 4}}`)
 	})
 	form := httptest.NewRequest("POST", "/ui/key?policy=api&key=acme&action=plan&plan=pro&starts_on=&billing_day=17", nil)
-	dashboard.Wrap(cluster, guard.New(withoutAuth{}, nil), 0).ServeHTTP(httptest.NewRecorder(), form)
+	dashboard.Wrap(cluster, nil, guard.New(withoutAuth{}, nil), 0).ServeHTTP(httptest.NewRecorder(), form)
 	testutil.Contains(t, "the override", string(put), `"starts_on":17`)
 }
 

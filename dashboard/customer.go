@@ -52,7 +52,7 @@ func customerPage(req *pageRequest) (any, error) {
 
 // findCustomer looks for the keys with a tag in some policies.
 func findCustomer(req *pageRequest, tag string, list api.PolicyList, timeout time.Duration) (*customer, error) {
-	c := &customer{Tag: tag, search: &search{Text: "{" + tag + "}", tag: tag}}
+	c := &customer{Tag: tag, search: &search{Text: "{" + tag + "}", tag: tag, limit: api.MaxUsageRows}}
 	ids, err := c.run(req, "", list, timeout)
 	if err != nil {
 		return nil, err

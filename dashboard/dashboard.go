@@ -1,7 +1,8 @@
 // Package dashboard serves the web pages at /ui/.
 //
 // The pages are clients of the HTTP API. They call its handler with the token from the visitor's cookie, so
-// they can show and change only what that token allows, and changes appear in the audit log.
+// they can show and change only what that token allows, and changes appear in the audit log. Only the search reads
+// usage directly, in the policies that the API has listed for that token.
 package dashboard
 
 import (
@@ -21,6 +22,7 @@ var files embed.FS
 
 type dashboard struct {
 	api          http.Handler
+	searchUsage  SearchUsage
 	guard        *guard.Guard
 	templates    *template.Template
 	shortensKeys bool
@@ -30,9 +32,9 @@ const maxFormBytes = 16 << 10
 
 // Wrap returns a handler that serves the dashboard alongside the API. If keyLength is not 0, pages show only
 // that many characters of a key.
-func Wrap(next http.Handler, g *guard.Guard, keyLength int) http.Handler {
+func Wrap(next http.Handler, search SearchUsage, g *guard.Guard, keyLength int) http.Handler {
 	templates := template.Must(template.New("").Funcs(templateFuncs(keyLength)).ParseFS(files, "templates/*"))
-	d := &dashboard{api: next, guard: g, templates: templates, shortensKeys: keyLength > 0}
+	d := &dashboard{api: next, searchUsage: search, guard: g, templates: templates, shortensKeys: keyLength > 0}
 	routes := http.NewServeMux()
 	routes.Handle("GET /{$}", http.RedirectHandler("/ui/", http.StatusFound))
 	routes.Handle("GET /ui/static/", http.StripPrefix("/ui", http.FileServerFS(files)))
@@ -78,7 +80,7 @@ type redirect string
 // page serves a template with the data from load.
 func (d *dashboard) page(name string, load func(*pageRequest) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		req := &pageRequest{Request: r, Page: name, api: d.api, response: w}
+		req := &pageRequest{Request: r, Page: name, api: d.api, searchUsage: d.searchUsage, response: w}
 		if c, err := r.Cookie(cookieName); err == nil {
 			req.secret, _ = url.QueryUnescape(c.Value)
 		}

@@ -163,7 +163,7 @@ func TestAPageTriesAgainWhileTheNodeIsUnavailable(t *testing.T) {
 		io.WriteString(w, `{"status": 503, "code": "unavailable"}`)
 	})
 	w := httptest.NewRecorder()
-	dashboard.Wrap(unavailable, guard.New(withoutAuth{}, nil), 0).ServeHTTP(w, httptest.NewRequest("GET", "/ui/policies", nil))
+	dashboard.Wrap(unavailable, nil, guard.New(withoutAuth{}, nil), 0).ServeHTTP(w, httptest.NewRequest("GET", "/ui/policies", nil))
 	testutil.Equal(t, "the status", w.Code, http.StatusServiceUnavailable)
 	testutil.Equal(t, "the seconds until it reloads", w.Header().Get("Refresh"), "5")
 }

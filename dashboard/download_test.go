@@ -31,7 +31,7 @@ func TestADownloadIsStreamedAndFailsIfTheListingBreaksOff(t *testing.T) {
 		}
 		panic(http.ErrAbortHandler)
 	})
-	node := httptest.NewServer(dashboard.Wrap(failingAPI, guard.New(withoutAuth{}, nil), 0))
+	node := httptest.NewServer(dashboard.Wrap(failingAPI, nil, guard.New(withoutAuth{}, nil), 0))
 	defer node.Close()
 
 	resp, err := (&http.Client{Timeout: time.Minute}).Get(node.URL + "/ui/usage.csv?policy=api")

@@ -26,9 +26,10 @@ type pageRequest struct {
 
 	PoliciesMayBeOld bool // the page lists policies that the catalog's leader hasn't confirmed
 
-	api      http.Handler
-	secret   string
-	response http.ResponseWriter
+	api         http.Handler
+	searchUsage SearchUsage
+	secret      string
+	response    http.ResponseWriter
 }
 
 // CanWrite reports whether the visitor may reset buckets and add overrides.

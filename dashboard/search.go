@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"net/url"
@@ -13,11 +14,14 @@ import (
 )
 
 const (
-	// searchTime bounds a search, because listing a policy's usage reads every bucket. It is well below the time that
+	// searchTime bounds a search, because it reads every bucket. It is well below the time that
 	// the server allows for a response.
 	searchTime = 10 * time.Second
 	maxMatches = 50 // that a page shows
 )
+
+// SearchUsage is usage.Reporter.Search.
+type SearchUsage func(ctx context.Context, policies []string, text, tag string, visit func(key, policy string)) error
 
 // match is a key that a search has found in a policy.
 type match struct {
@@ -35,6 +39,8 @@ type search struct {
 
 	tag   string                 // if set, a key must have it
 	found map[[2]string][]string // by key and policy
+	limit int                    // of found
+	cut   [2]string              // if HasMore, the first that was dropped from found
 }
 
 // searchPage searches the chosen policy, or else the first maxPolicies.
@@ -74,10 +80,9 @@ func findKeysOrHash(req *pageRequest, text, only string, list api.PolicyList) (a
 
 // findKeys searches the policies in list. If only isn't "", it also ignores the takes and denials of other policies.
 func findKeys(req *pageRequest, text, only string, list api.PolicyList) (*search, error) {
-	s := &search{Text: text}
+	s := &search{Text: text, limit: maxMatches}
 	ids, err := s.run(req, only, list, searchTime)
-	s.HasMore = s.HasMore || len(ids) > maxMatches
-	for _, id := range ids[:min(maxMatches, len(ids))] {
+	for _, id := range ids {
 		s.Matches = append(s.Matches, match{id[0], id[1], s.found[id]})
 	}
 	return s, err
@@ -91,8 +96,15 @@ func (s *search) run(req *pageRequest, only string, list api.PolicyList, timeout
 	}
 	req, cancel := req.within(timeout)
 	defer cancel()
+	hasUsage := len(list.Policies) == 0 || s.readUsage(req, fullNames(list.Policies...)...) == nil
 	for _, p := range list.Policies {
-		if req.Context().Err() != nil || cmp.Or(s.readCredits(req, &p), s.readUsage(req, &p)) != nil {
+		err := s.readCredits(req, &p)
+		if !hasUsage { // each policy alone may still work
+			for _, name := range fullNames(p) {
+				err = cmp.Or(err, s.readUsage(req, name))
+			}
+		}
+		if err != nil {
 			s.Unfinished = append(s.Unfinished, p.Name)
 		}
 	}
@@ -101,19 +113,39 @@ func (s *search) run(req *pageRequest, only string, list api.PolicyList, timeout
 			s.Unfinished = append(s.Unfinished, p.Name)
 		}
 	}
-	return slices.SortedFunc(maps.Keys(s.found), func(a, b [2]string) int {
-		return cmp.Or(cmp.Compare(len(a[0]), len(b[0])), slices.Compare(a[:], b[:]))
-	}), nil
+	return s.trim(), nil
+}
+
+func shortestFirst(a, b [2]string) int {
+	return cmp.Or(cmp.Compare(len(a[0]), len(b[0])), slices.Compare(a[:], b[:]))
+}
+
+// trim cuts s.found down to its limit, and returns its keys in order.
+func (s *search) trim() [][2]string {
+	ids := slices.SortedFunc(maps.Keys(s.found), shortestFirst)
+	if len(ids) <= s.limit {
+		return ids
+	}
+	s.HasMore, s.cut = true, ids[s.limit]
+	for _, id := range ids[s.limit:] {
+		delete(s.found, id)
+	}
+	return ids[:s.limit]
 }
 
 // add notes a key, if it matches.
 func (s *search) add(key, policy, source string) {
 	id := [2]string{key, policyOf(policy)}
-	if s.tag != "" && api.Tag(key) != s.tag {
+	isCut := s.HasMore && shortestFirst(id, s.cut) >= 0
+	if isCut || s.tag != "" && api.Tag(key) != s.tag {
 		return
 	}
 	if strings.Contains(strings.ToLower(key), strings.ToLower(s.Text)) && !slices.Contains(s.found[id], source) {
+		id[0] = strings.Clone(key)
 		s.found[id] = append(s.found[id], source)
+	}
+	if len(s.found) > 2*s.limit {
+		s.trim()
 	}
 }
 
@@ -132,29 +164,20 @@ func (s *search) readActivity(req *pageRequest, policy string) error {
 	return err
 }
 
-func (s *search) readUsage(req *pageRequest, p *api.Policy) error {
-	names := []string{p.Name}
-	if p.Anonymous != nil {
-		names = append(names, api.Anonymous(p.Name))
+func (s *search) readUsage(req *pageRequest, policies ...string) error {
+	if err := req.Context().Err(); err != nil {
+		return err
 	}
-	for _, name := range names {
-		var list api.UsageList
-		query := url.Values{"policy": {name}, "search": {s.Text}, "window": {api.WindowAll}}
-		if s.tag != "" {
-			query.Set("tag", s.tag)
-			query.Set("limit", fmt.Sprint(api.MaxUsageRows))
-		}
-		if err := req.get("/v1/usage?"+query.Encode(), &list); err != nil {
-			return err
-		}
-		s.HasMore = s.HasMore || list.Total > len(list.Usage)
-		for _, u := range list.Usage {
-			if !u.Overflow {
-				s.add(u.Key, name, "usage")
-			}
-		}
+	add := func(key, policy string) { s.add(key, policy, "usage") }
+	return req.searchUsage(req.Context(), policies, s.Text, s.tag, add)
+}
+
+// fullNames returns the names of some policies and of their anonymous parts.
+func fullNames(policies ...api.Policy) (names []string) {
+	for _, b := range bucketsIn(api.PolicyList{Policies: policies}) {
+		names = append(names, b.fullName())
 	}
-	return nil
+	return names
 }
 
 func (s *search) readOverrides(req *pageRequest, policy string) error {

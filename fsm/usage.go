@@ -34,6 +34,8 @@ type Usage struct {
 	// See [api.Usage]. What the others leave of Used is included, unless HasParts is false.
 	FromCredits, Owed, Overage int64
 	HasParts                   bool
+
+	OtherPolicy string // set if the row is from one of [UsageQuery.Others]
 }
 
 // TimeOfDay returns the shard's time of day at a cluster time, in nanoseconds since 1970.
@@ -43,13 +45,12 @@ func (m *Machine) TimeOfDay(stamp uint64) int64 {
 
 // UsageReader reads all usage of a policy, in any order. It changes nothing, and may run in any goroutine.
 type UsageReader struct {
-	// Parts asks for rows that must be added up with stray ones. Their Used may be 0 or negative.
-	Parts bool
-
 	m        *Machine
-	policy   *policy.Set
+	query    UsageQuery
+	others   map[string]*policy.Set // those of the query, by name
+	policy   *policy.Set            // of the record that is being read
 	now      uint64
-	stripes  []int                          // that remain
+	stripes  []table.Selection              // that remain
 	decoded  map[*policy.Set]bucket.Edition // the catalog's limits
 	b        bucket.Bucket
 	rows     []Usage
@@ -60,18 +61,7 @@ type UsageReader struct {
 // ReadUsage returns a reader of the usage as of the cluster time now, or later. p is the policy in the catalog. If key
 // isn't "", the reader may skip other keys.
 func (m *Machine) ReadUsage(p *policy.Set, key string, now uint64) *UsageReader {
-	r := &UsageReader{m: m, policy: p, now: now, decoded: map[*policy.Set]bucket.Edition{}}
-	named := bucket.Probe(p.Policy, false)
-	own, overflow := table.StripeOf(named.BucketHashOf(key)), table.StripeOf(named.BucketHashOf(legacy.OverflowTally))
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	readsAll := key == "" || m.store.OverflowBuckets() > 0 || m.ledger.HasSharedRows()
-	for stripe := range table.Stripes {
-		if readsAll || stripe == own || stripe == overflow {
-			r.stripes = append(r.stripes, stripe)
-		}
-	}
-	return r
+	return m.ReadUsageFrom(UsageQuery{Set: p, Key: key}, now, 0)
 }
 
 // HasRows reports whether the ledger has usage of a policy from while it had a pool, or from while it had none.
@@ -90,34 +80,53 @@ func (r *UsageReader) Next() (rows []Usage, ok bool) {
 	return rows, true
 }
 
-func (r *UsageReader) readStripe(stripe int) []Usage {
+func (r *UsageReader) readStripe(stripe table.Selection) []Usage {
 	r.m.mu.RLock()
 	defer r.m.mu.RUnlock()
 	st := r.m.store
 	r.rows = r.rows[:0]
 	clear(r.current)
-	wall, pooled := store.MomentAt(r.now, st.WallOffset).Wall, r.policy.PoolLimits > 0
-	r.m.ledger.Rows(r.policy.Policy, stripe, wall, func(row *ledger.Row) {
+	wall := store.MomentAt(r.now, st.WallOffset).Wall
+	r.m.ledger.Rows(stripe, wall, r.turnTo, func(row *ledger.Row) {
 		if u := r.usageOf(row, wall); !row.IsBrief || row.Contains(wall) {
 			r.add(u)
 		}
 	})
 	r.recorded = len(r.rows)
-	isOfPolicy := func(s *bucket.Set) bool { return s.Policy == r.policy.Policy && s.Pooled == pooled }
-	for s, rec := range st.InStripe(store.Buckets, stripe) {
+	turnTo := func(s *bucket.Set, rec table.Record) bool {
+		return r.turnTo(s.Policy, rec.Key()) && s.Pooled == (r.policy.PoolLimits > 0)
+	}
+	for s, rec := range st.Select(store.Buckets, stripe) {
 		switch {
 		case s.IsTally:
 			r.readTally(rec.Key(), legacy.ReadTally(s, rec), wall)
-		case isOfPolicy(s) && len(r.policy.Limits) > 0:
+		case turnTo(s, rec) && len(r.policy.Limits) > 0:
 			r.readBucket(rec, s.AsRecorded())
 		}
 	}
-	for s, rec := range st.InStripe(store.Parked, stripe) {
-		if isOfPolicy(s) {
+	for s, rec := range st.Select(store.Parked, stripe) {
+		if turnTo(s, rec) {
 			r.readParked(rec.Key(), s)
 		}
 	}
 	return r.rows
+}
+
+// turnTo sets r.policy for a record, and reports whether the query asks for that record.
+func (r *UsageReader) turnTo(policy, key string) bool {
+	r.policy = r.query.Set
+	if policy != r.policy.Policy {
+		r.policy = r.others[policy]
+	}
+	return r.policy != nil && ContainsFold(key, r.query.Search)
+}
+
+// otherPolicy returns [Usage.OtherPolicy] for the record that is being read.
+func (r *UsageReader) otherPolicy() string {
+	if r.policy == r.query.Set {
+		return ""
+	}
+	return r.policy.Policy
 }
 
 func (r *UsageReader) usageOf(row *ledger.Row, wall int64) Usage {
@@ -153,7 +162,7 @@ func (r *UsageReader) owedInWallet(row *ledger.Row) int64 {
 }
 
 func (r *UsageReader) readTally(key string, t legacy.Tally, wall int64) {
-	if t.Policy == r.policy.Policy && wall < t.Until {
+	if r.turnTo(t.Policy, key) && wall < t.Until {
 		r.add(Usage{Key: key, LimitName: t.LimitName, Used: t.Used, Limit: t.Limit, Start: t.Start, End: t.End, NextEnd: t.NextEnd})
 	}
 }
@@ -260,7 +269,7 @@ func isAllRecorded(s, stored *bucket.Set) bool {
 	return s != nil
 }
 
-type rowName struct{ key, limit string }
+type rowName struct{ otherPolicy, key, limit string }
 
 // mergeLevel handles a level whose key also has a current row of that name, because the limit had keep earlier in this
 // window. Both count the same tokens, so the row gets the higher number. It reports whether there is such a row.
@@ -270,11 +279,11 @@ func (r *UsageReader) mergeLevel(u *Usage, wall int64) bool {
 		for i, row := range r.rows[:r.recorded] {
 			isCurrent := row.Start <= wall && wall < row.End
 			if isCurrent && row.Key != "" && !row.Stray {
-				r.current[rowName{row.Key, row.LimitName}] = i
+				r.current[rowName{row.OtherPolicy, row.Key, row.LimitName}] = i
 			}
 		}
 	}
-	i, found := r.current[rowName{u.Key, u.LimitName}]
+	i, found := r.current[rowName{r.otherPolicy(), u.Key, u.LimitName}]
 	if found {
 		r.rows[i].Used, r.rows[i].Limit = max(r.rows[i].Used, min(u.Used, algorithm.MaxBurst)), u.Limit
 	}
@@ -293,16 +302,17 @@ func (r *UsageReader) limitsOf(key string) bucket.Edition {
 }
 
 func (r *UsageReader) add(u Usage) {
+	u.OtherPolicy = r.otherPolicy()
 	if store.IsBaseline(u.Key) {
 		u.Used = -u.Used
 	}
 	if store.IsOverflowKey(u.Key) {
 		u.Key, u.Limit = "", 0
 	}
-	if !r.Parts && u.Key != "" {
+	if !r.query.Parts && u.Key != "" {
 		u.Used = max(0, u.Used)
 	}
-	if u.Used != 0 || u.Unconfirmed > 0 || r.Parts && u.Origin.WasSet() {
+	if u.Used != 0 || u.Unconfirmed > 0 || r.query.Parts && u.Origin.WasSet() {
 		u.Used = min(u.Used, algorithm.MaxBurst)
 		r.rows = append(r.rows, u)
 	}

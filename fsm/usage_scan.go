@@ -2,10 +2,13 @@ package fsm
 
 import (
 	"context"
-	"slices"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
+	"github.com/rlstore/rlstore/fsm/legacy"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 )
 
@@ -44,18 +47,75 @@ func (m *Machine) SummarizeUsage(policy string, now uint64) UsageSummary {
 	return UsageSummary{m.TimeOfDay(now), m.HasRows(policy, true), m.HasRows(policy, false)}
 }
 
-// UsageQuery selects rows; see [Machine.ReadUsage] and [UsageReader.Parts].
+// UsageQuery selects rows; see [Machine.ReadUsage]. Key, OnlyKey and Search only save work: callers must filter.
 type UsageQuery struct {
-	Set   *policy.Set
-	Key   string
+	Set *policy.Set
+	Key string
+	// OnlyKey looks up Key and overflow in the index. Otherwise, rows of other keys show which windows are kept.
+	OnlyKey bool
+	// Parts asks for rows that must be added up with stray ones. Their Used may be 0 or negative.
 	Parts bool
+
+	Search string        // a part of the key; see [ContainsFold]. The rows of overflow are then incomplete
+	Others []*policy.Set // further policies to read in the same pass; not with Key
+}
+
+// ContainsFold reports whether a key contains a text, in upper or lower case.
+func ContainsFold(key, text string) bool {
+	return text == "" || strings.Contains(strings.ToLower(key), strings.ToLower(text))
 }
 
 // ReadUsageFrom is like [Machine.ReadUsage], but skips the stripes before first.
 func (m *Machine) ReadUsageFrom(q UsageQuery, now uint64, first int) *UsageReader {
-	r := m.ReadUsage(q.Set, q.Key, now)
-	r.Parts, r.stripes = q.Parts, slices.DeleteFunc(r.stripes, func(stripe int) bool { return stripe < first })
+	r := &UsageReader{
+		m: m, query: q, now: now, stripes: m.stripesFor(q, first),
+		others: map[string]*policy.Set{}, decoded: map[*policy.Set]bucket.Edition{},
+	}
+	for _, p := range q.Others {
+		r.others[p.Policy] = p
+	}
 	return r
+}
+
+// stripesFor returns what a query must read, from the stripe first on.
+func (m *Machine) stripesFor(q UsageQuery, first int) (stripes []table.Selection) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	named := bucket.Probe(q.Set.Policy, q.Set.PoolLimits > 0)
+	usesIndex := q.OnlyKey && formats.Ledger.In(m.store.Format) // the hash of a tally also depends on its window
+	hasOverflow := m.store.OverflowBuckets() > 0 || m.ledger.HasSharedRows()
+	readsAll := q.Key == "" || hasOverflow && !usesIndex
+
+	var keys [table.Stripes]map[string]uint64
+	if !readsAll {
+		own := map[string]int{q.Key: 1, legacy.OverflowTally: 1}
+		keys = byStripe(named, own, m.store.OverflowKeys(named), m.ledger.SharedNames(q.Set.Policy))
+	}
+	for stripe, some := range keys {
+		switch {
+		case stripe < first:
+		case some != nil && usesIndex:
+			stripes = append(stripes, table.Selection{Stripe: stripe, Keys: some})
+		case some != nil || readsAll:
+			stripes = append(stripes, table.Selection{Stripe: stripe})
+		}
+	}
+	return stripes
+}
+
+// byStripe returns the [table.Selection.Keys] of each stripe for some keys of the policy of s.
+func byStripe(s *bucket.Set, groups ...map[string]int) (keys [table.Stripes]map[string]uint64) {
+	for _, group := range groups {
+		for key := range group { // order-free: fills other maps
+			hash := s.BucketHashOf(key)
+			stripe := table.StripeOf(hash)
+			if keys[stripe] == nil {
+				keys[stripe] = map[string]uint64{}
+			}
+			keys[stripe][key] = hash
+		}
+	}
+	return keys
 }
 
 // Stripe returns the stripe that Next will read, or [UsageStripes] at the end.
@@ -63,5 +123,5 @@ func (r *UsageReader) Stripe() int {
 	if len(r.stripes) == 0 {
 		return UsageStripes
 	}
-	return r.stripes[0]
+	return r.stripes[0].Stripe
 }

@@ -250,7 +250,7 @@ func (b *builder) addAPI() {
 		return limit(l)
 	}
 	b.listener = forClients(b.httpListener)
-	b.http = httpapi.NewServer(dashboard.Wrap(handler, g, b.cfg.UIKeyLength), b.log)
+	b.http = httpapi.NewServer(dashboard.Wrap(handler, handler.Usage.Search, g, b.cfg.UIKeyLength), b.log)
 	b.http.IdleTimeout, b.http.CanServe = b.cfg.HTTPIdleTimeout, b.canServe
 	b.registry.MustRegister(b.refusals)
 	if b.redisListener != nil {

@@ -43,7 +43,8 @@ func (l *Ledger) Divide(to *Ledger, moves func(a Account, key string) bool) {
 			}
 			t.records, t.bytes = t.records+1, t.bytes+bytesOf(r)
 			if isSharedName(key) {
-				l.shared, to.shared = l.shared-1, to.shared+1
+				l.shared.Add(lab.owner(), key, -1)
+				to.shared.Add(lab.owner(), key, 1)
 			}
 			return t.id, table.Moves
 		})

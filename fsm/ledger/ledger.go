@@ -35,7 +35,7 @@ type Ledger struct {
 	queues  cabinet[Queue, *Queue] // it goes by cluster time
 	labels  labels
 	bytes   int
-	shared  int               // rows for the keys that found no room
+	shared  table.KeyCounts   // rows for the keys that found no room, by Account.owner
 	bytesBy map[string]Memory // by Account.owner
 }
 

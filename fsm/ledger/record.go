@@ -162,7 +162,7 @@ func (l *Ledger) countLabel(lab *label, delta int) {
 func (l *Ledger) countRecord(lab *label, r table.Record, delta int) {
 	l.count(lab.Account, lab.purpose(), delta*bytesOf(r))
 	if isSharedName(r.Key()) {
-		l.shared += delta
+		l.shared.Add(lab.owner(), r.Key(), delta)
 	}
 }
 

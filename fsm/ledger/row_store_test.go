@@ -15,7 +15,8 @@ func TestThePartsOfAnOverflowRowAddUpInAnyOrder(t *testing.T) {
 			l.AddRow(Row{Account: Account{Policy: "p"}, Window: meter.Window{End: 50, NextEnd: 100, Until: 100}, Used: used[i], Origin: origins[i]})
 		}
 		for stripe := range table.Stripes {
-			l.Rows("p", stripe, 0, func(r *Row) { sum += r.Used })
+			isOfP := func(policy, _ string) bool { return policy == "p" }
+			l.Rows(table.Selection{Stripe: stripe}, 0, isOfP, func(r *Row) { sum += r.Used })
 		}
 		if sum != 7 {
 			t.Errorf("in the order %v, the sum is %d, want 7", order, sum)

@@ -284,15 +284,22 @@ func (l *Ledger) HasRows(a Account) bool {
 }
 
 // HasSharedRows reports whether there is any row for keys that found no room.
-func (l *Ledger) HasSharedRows() bool { return l.shared > 0 }
+func (l *Ledger) HasSharedRows() bool { return len(l.shared) > 0 }
 
-// Rows calls visit for a policy's rows that are still kept, in one of the stripes of package table. All records of a key
+// SharedNames returns the names under which a policy may have such rows. Don't change it.
+func (l *Ledger) SharedNames(policy string) map[string]int {
+	return l.shared[Account{Policy: policy}.owner()]
+}
+
+// Rows calls visit for each selected row that is still kept, right after wants has accepted it. All records of a key
 // are in the same stripe. The rows share the ledger's memory.
-func (l *Ledger) Rows(policy string, stripe int, now int64, visit func(*Row)) {
+func (l *Ledger) Rows(in table.Selection, now int64, wants func(policy, name string) bool, visit func(*Row)) {
 	var row Row
 	for _, s := range [...]*shelf{&l.latest, &l.archive} {
-		for r := range s.Stripe(stripe).Records {
-			if lab := l.labels.get(r.SetID()); lab != nil && lab.kind == kindRow && lab.Policy == policy && now < lab.Until {
+		for r := range s.Select(in) {
+			lab := l.labels.get(r.SetID())
+			isKept := lab != nil && lab.kind == kindRow && now < lab.Until
+			if isKept && wants(lab.Policy, r.Key()) {
 				row = rowOf(lab, r.Key(), valuesOf(r), now)
 				visit(&row)
 			}

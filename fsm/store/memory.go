@@ -77,6 +77,7 @@ func (st *Store) count(shelf Shelf, s *bucket.Set, key string, size, delta int) 
 		memory.keys += delta
 	case s.Owner == "" && shelf == Buckets && IsOverflowKey(key):
 		st.overflowBuckets += delta
+		st.overflowKeys.Add(memoryKey(s), key, delta)
 	}
 }
 

@@ -109,3 +109,6 @@ func (st *Store) MergeOverflow(b *bucket.Bucket) {
 		}
 	}
 }
+
+// OverflowKeys returns the keys under which the policy of s may have overflow buckets or baselines. Don't change it.
+func (st *Store) OverflowKeys(s *bucket.Set) map[string]int { return st.overflowKeys[memoryKey(s)] }

@@ -45,7 +45,8 @@ type Store struct {
 	holdSums        holdSums
 	bucketMemory    int // the sum of RecordBytes over all buckets and parked levels
 	overflowBuckets int
-	swept           bucket.Bucket // memory for Sweep
+	overflowKeys    table.KeyCounts // of those buckets, by memoryKey
+	swept           bucket.Bucket   // memory for Sweep
 }
 
 // Config connects a store to the other parts of its shard.

@@ -134,8 +134,13 @@ func (st *Store) All(shelf Shelf) iter.Seq2[*bucket.Set, table.Record] {
 
 // InStripe is like All, for one of the [table.Stripes].
 func (st *Store) InStripe(shelf Shelf, stripe int) iter.Seq2[*bucket.Set, table.Record] {
+	return st.Select(shelf, table.Selection{Stripe: stripe})
+}
+
+// Select is like All, for some records.
+func (st *Store) Select(shelf Shelf, in table.Selection) iter.Seq2[*bucket.Set, table.Record] {
 	return func(yield func(*bucket.Set, table.Record) bool) {
-		for rec := range st.tables[shelf].Stripe(stripe).Records {
+		for rec := range st.tables[shelf].Select(in) {
 			s := st.Sets.Get(rec.SetID())
 			if s != nil && !yield(s, rec) {
 				return

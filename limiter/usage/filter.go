@@ -50,7 +50,6 @@ func newFilter(catalog *catalogfsm.View, q api.UsageQuery, scan *fsm.UsageScan) 
 	if p == nil && !hasRows {
 		return nil, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
 	}
-	q.Search = strings.ToLower(q.Search)
 	f = &filter{UsageQuery: q, now: now, set: policy.Unknown(q.Policy), zone: time.UTC}
 	if p != nil {
 		f.set, _ = catalog.LimitSet(q.Policy)
@@ -134,7 +133,7 @@ func (f *filter) selectsKey(key string) bool {
 	switch {
 	case f.Key != "" && key != f.Key, f.Tag != "" && api.Tag(key) != f.Tag:
 		return false
-	case f.Search != "" && !strings.Contains(strings.ToLower(key), f.Search):
+	case !fsm.ContainsFold(key, f.Search):
 		return false
 	}
 	return strings.HasPrefix(key, f.Prefix)

@@ -62,8 +62,15 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, begin func(api.Us
 		passes = []func(*fsm.Usage) error{l.holdStray, l.visitOrHold}
 	}
 	l.straysAreHeld = len(passes) > 1
+	rows := fsm.UsageQuery{Set: f.set, Key: q.Key, OnlyKey: q.Key != "", Parts: l.straysAreHeld}
 	for _, pass := range passes {
-		if err := l.read(ctx, scan, pass); err != nil {
+		if err := l.read(ctx, scan, rows, pass); err != nil {
+			return err
+		}
+	}
+	if rows.OnlyKey && f.checkFound() != nil { // the query is still right if other keys have such rows
+		rows.OnlyKey = false
+		if err := l.read(ctx, scan, rows, func(*fsm.Usage) error { return nil }); err != nil {
 			return err
 		}
 	}
@@ -126,8 +133,7 @@ type listing struct {
 	start, end time.Time
 }
 
-func (l *listing) read(ctx context.Context, scan fsm.UsageScan, each func(*fsm.Usage) error) error {
-	q := fsm.UsageQuery{Set: l.filter.set, Key: l.filter.Key, Parts: l.straysAreHeld}
+func (l *listing) read(ctx context.Context, scan fsm.UsageScan, q fsm.UsageQuery, each func(*fsm.Usage) error) error {
 	return scan.Read(ctx, q, func(rows []fsm.Usage) error {
 		for i := range rows {
 			if u := &rows[i]; l.filter.matches(u) {

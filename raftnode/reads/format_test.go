@@ -14,7 +14,8 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	testutil.KeepsJSON[ShardSummary](t, `{`+expected+`, "time": 9, "buckets": 1, "restore": 4, "restoring": 5,
 		"usage": {"now": 8, "pooled": true, "other": true}}`)
 	testutil.KeepsJSON[usageRequest](t, `{`+step+`,
-		"policy": "p", "revision": 6, "deleted": true, "pooled": true, "key": "aw==", "parts": true}`)
+		"policy": "p", "revision": 6, "deleted": true, "pooled": true, "key": "aw==", "parts": true,
+		"only_key": true, "search": "aw==", "others": ["q"]}`)
 	testutil.KeepsJSON[creditRequest](t, `{`+step+`, "query": {"policy": "p", "key": "k", "tag": "t"}, "revision": 6}`)
 	testutil.KeepsJSON[creditPage](t, `{"balance": 5, "debt": 1, "grants": [], "next": 4}`)
 	testutil.KeepsJSON[peekRequest](t, `{"op": "AQI=", "set": "AwQ=", "slot": 5}`)

@@ -27,12 +27,18 @@ type usageRequest struct {
 	Pooled   bool   `json:"pooled"`
 	Key      []byte `json:"key"`
 	Parts    bool   `json:"parts"`
+
+	// Nodes up to 0.7.0 ignore these.
+	OnlyKey bool     `json:"only_key,omitempty"`
+	Search  []byte   `json:"search,omitempty"`
+	Others  []string `json:"others,omitempty"`
 }
 
 // usageRows is the result of one step. Between nodes, it is encoded with gob, so its fields must keep their names.
 type usageRows struct {
-	Rows []fsm.Usage
-	Next int // stripe
+	Rows   []fsm.Usage
+	Next   int // stripe
+	Others int // how many of the request's other policies a holder has read
 }
 
 // ScanUsage gives access to a policy's usage, with all that was confirmed before the call. With a key or a tag, it needs
@@ -82,7 +88,10 @@ func (sc *Scan) listUsage(ctx context.Context, q fsm.UsageQuery, visit func([]fs
 	r := sc.reader
 	req := usageRequest{
 		Policy: q.Set.Policy, Revision: r.CatalogView().Revision, Deleted: len(q.Set.Limits) == 0,
-		Pooled: q.Set.PoolLimits > 0, Key: []byte(q.Key), Parts: q.Parts,
+		Pooled: q.Set.PoolLimits > 0, Key: []byte(q.Key), Parts: q.Parts, OnlyKey: q.OnlyKey, Search: []byte(q.Search),
+	}
+	for _, set := range q.Others {
+		req.Others = append(req.Others, set.Policy)
 	}
 	var got usageRows
 	var last *fsm.Machine        // of the replica that was read last
@@ -105,7 +114,11 @@ func (sc *Scan) listUsage(ctx context.Context, q fsm.UsageQuery, visit func([]fs
 				return err
 			}
 			got = usageRows{}
-			return gob.NewDecoder(b).Decode(&got)
+			err = gob.NewDecoder(b).Decode(&got)
+			if err == nil && got.Others != len(q.Others) {
+				return api.NewProblem(api.Conflict, "node %s is too old to read several policies at once", m.ID.Name())
+			}
+			return err
 		}
 		err := r.tryHolders(id, leaderLast, local, remote)
 		return got.Next, err
@@ -144,7 +157,7 @@ func (r *Reader) readUsageAsHolder(ctx context.Context, s Shard, req usageReques
 	if err != nil {
 		return nil, err
 	}
-	var got usageRows
+	got := usageRows{Others: len(q.Others)}
 	stripes := s.Machine.ReadUsageFrom(q, req.Time, req.From)
 	if err := r.readUsage(ctx, s, stripes, req.expectation, &got); err != nil {
 		return nil, err
@@ -159,7 +172,10 @@ func (r *Reader) readUsageAsHolder(ctx context.Context, s Shard, req usageReques
 
 // query rebuilds the caller's query from a holder's catalog. It fails if the policy now keeps its rows elsewhere.
 func (req usageRequest) query(view *catalogfsm.View) (fsm.UsageQuery, error) {
-	q := fsm.UsageQuery{Key: string(req.Key), Parts: req.Parts}
+	q := fsm.UsageQuery{Key: string(req.Key), Parts: req.Parts, OnlyKey: req.OnlyKey, Search: string(req.Search)}
+	for _, name := range req.Others {
+		q.Others = append(q.Others, view.OwnLimitSet(name))
+	}
 	if req.Deleted {
 		q.Set = policy.Unknown(req.Policy)
 		return q, nil
