@@ -185,21 +185,25 @@ func (g *growth) measureCost(ctx context.Context) error {
 func (g *growth) printShares(ctx context.Context) error {
 	var shares []string
 	for _, n := range g.nodes {
-		page, err := n.Get(ctx, "/metrics")
+		held, err := bucketsOf(ctx, n)
 		if err != nil {
 			return err
-		}
-		held := 0.0
-		for line := range strings.Lines(string(page)) {
-			if strings.HasPrefix(line, "rlstore_shard_buckets{") {
-				count, _ := strconv.ParseFloat(strings.Fields(line)[1], 64)
-				held += count
-			}
 		}
 		shares = append(shares, fmt.Sprintf("%.2f", held/float64(*spreadKeys)))
 	}
 	fmt.Println("  each node's share of the keys:", strings.Join(shares, " "))
 	return nil
+}
+
+func bucketsOf(ctx context.Context, n *process.Node) (held float64, _ error) {
+	page, err := n.Get(ctx, "/metrics")
+	for line := range strings.Lines(string(page)) {
+		if strings.HasPrefix(line, "rlstore_shard_buckets{") {
+			count, _ := strconv.ParseFloat(strings.Fields(line)[1], 64)
+			held += count
+		}
+	}
+	return held, err
 }
 
 func (g *growth) measureCapped(ctx context.Context) error {

@@ -4,11 +4,13 @@
 //	capped   their takes per second, if each node gets the same small share of a processor
 //	split    how long takes wait while a shard with a million keys is split
 //	buckets  memory, snapshots and restarts of three nodes with millions of buckets
+//	aged     starts, backups, restores and memory after 90 days of usage, beside the start of Redis
 //
-// The default is the first three, or the last one if any of its flags is set:
+// The default is the first three, or buckets if any of its flags is set:
 //
 //	make scale
 //	make scale SCALE="-parts split -split-keys 3000000"
+//	make scale SCALE="-parts aged -sizes 1"
 //	make scale SCALE="-buckets 2000000 -load 30s"
 //	make scale SCALE="-buckets 3000000 -usage"
 //	make scale SCALE="-buckets 1000000 -overrides 1000000 -load 30s"
@@ -42,7 +44,7 @@ import (
 var (
 	bin    = flag.String("bin", "bin/rlstore", "the rlstore `program`")
 	parent = flag.String("dir", os.TempDir(), "`directory` for the nodes' temporary data")
-	parts  = flag.String("parts", "", "comma-separated `list` of what to measure: nodes, capped, split or buckets")
+	parts  = flag.String("parts", "", "comma-separated `list` of what to measure: nodes, capped, split, buckets or aged")
 
 	buckets  = flag.Int("buckets", 10_000_000, "`number` of buckets")
 	shards   = flag.Int("shards", 3, "`number` of shards")
@@ -82,8 +84,8 @@ func run(ctx context.Context) error {
 	})
 	selected := map[string]bool{}
 	for part := range strings.SplitSeq(cmp.Or(*parts, byDefault), ",") {
-		if !slices.Contains([]string{"nodes", "capped", "split", "buckets"}, part) {
-			return fmt.Errorf("-parts has %q; use nodes, capped, split or buckets", part)
+		if !slices.Contains([]string{"nodes", "capped", "split", "buckets", "aged"}, part) {
+			return fmt.Errorf("-parts has %q; use nodes, capped, split, buckets or aged", part)
 		}
 		selected[part] = true
 	}
@@ -100,6 +102,9 @@ func run(ctx context.Context) error {
 	measure(g.uncapped || g.capped, spreadShards, g.measure)
 	measure(selected["split"], 1, split{"without keep", policy.Limits}.measure)
 	measure(selected["split"], 1, split{"with keep", keptLimits}.measure)
+	if selected["aged"] && err == nil {
+		err = measureAged(ctx)
+	}
 	measure(selected["buckets"], *shards, measureBuckets)
 	return err
 }
@@ -214,9 +219,9 @@ func restart(ctx context.Context, n *process.Node) error {
 	return n.WaitReady(ctx)
 }
 
-// memoryOf returns the sizes in a node's /proc/PID/status.
-func memoryOf(n *process.Node) (mib map[string]int, _ error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.Proc.PID()))
+// memoryOf returns the sizes in a process's /proc/PID/status.
+func memoryOf(p *process.Process) (mib map[string]int, _ error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
 	mib = map[string]int{}
 	for line := range strings.Lines(string(status)) {
 		if f := strings.Fields(line); len(f) == 3 {
@@ -229,7 +234,7 @@ func memoryOf(n *process.Node) (mib map[string]int, _ error) {
 
 // printUsage prints a node's resident memory, and how many snapshots it has written so far.
 func printUsage(n *process.Node) error {
-	mib, err := memoryOf(n)
+	mib, err := memoryOf(n.Proc)
 	if err != nil {
 		return err
 	}

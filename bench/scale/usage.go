@@ -105,6 +105,6 @@ func (n *lineCounter) Write(p []byte) (int, error) {
 
 // heapMiB returns a node's resident memory without mapped files, or 0 if it has ended.
 func heapMiB(n *process.Node) int {
-	mib, _ := memoryOf(n)
+	mib, _ := memoryOf(n.Proc)
 	return mib["RssAnon:"]
 }
