@@ -248,6 +248,25 @@ func TestTheTurnOfACanceledJobGoesToTheNextInLine(t *testing.T) {
 	})
 }
 
+func TestNoCanceledTurnIsLost(t *testing.T) {
+	for name, gap := range map[string]time.Duration{
+		"the first of many": 100 * time.Millisecond,
+		"the only one":      2 * time.Second,
+	} {
+		inWorkshop(t, fmt.Sprintf("{name: p, limits: [{rate: 1, per: %v}]}", gap), func(w *workshop) {
+			ctx, cancel := context.WithCancel(w.Context())
+			w.add(w.Context(), 0, time.Hour)
+			w.add(ctx, 1, time.Hour)
+			for job := 2; job < 15; job++ {
+				w.add(w.Context(), job, time.Hour)
+			}
+			cancel()
+			w.wantAllInOrder(14)
+			testutil.Equal(w, name+": the last start", w.starts[13].Round(time.Millisecond), 13*gap)
+		})
+	}
+}
+
 func TestAFastLineAsksForSeveralTurnsAtOnce(t *testing.T) {
 	for _, burst := range []int{1, 500} {
 		inWorkshop(t, fmt.Sprintf("{name: p, limits: [{rate: 500, per: 1s, burst: %d}]}", burst), func(w *workshop) {

@@ -43,7 +43,7 @@ type Call[D any] struct {
 	place      *list.Element // in the queue, or nil
 	sent       time.Time     // its latest request
 	turn       turn[D]
-	mustReturn bool // see [line.restart]
+	mustReturn bool // see [line.restart] and [line.abandon]
 	wasLate    bool // for a turn
 	isPaused   bool // as of its latest peek
 }
@@ -88,6 +88,7 @@ func (c *Call[D]) AwaitAsk(ctx context.Context) (left time.Duration, _ error) {
 		default:
 			l.detach(c)
 			l.asking, l.hasNews, c.sent = append(l.asking, c), false, now
+			l.vacancies = max(l.vacancies-1, 0)
 			if c.wish.IsHold { // so that no take asks meanwhile
 				l.forecast = forecast{}
 			}

@@ -149,7 +149,8 @@ type line[D any] struct {
 	backlog   tokens     // of the queue
 	asking    []*Call[D] // in the order in which they have begun
 	holders   []*Call[D] // in the order of their turns
-	returning int        // the calls in the queue that have yet to give a turn back
+	returning int        // the calls that have yet to give a turn back
+	vacancies int        // turns of calls that have left. Each allows an ask at once, or it might pass unused
 
 	forecast    forecast
 	hasUnjudged bool      // a call has joined while the forecast could say nothing
@@ -184,6 +185,17 @@ func (l *line[D]) detach(c *Call[D]) {
 	l.wakeFirst()
 }
 
+// abandon takes out a call that will give its turn back and leave. No other call exchanges turns with it, or asks
+// before that turn is free.
+func (l *line[D]) abandon(c *Call[D]) {
+	if !c.mustReturn { // after a restart, the line asks for all its turns anyway
+		l.vacancies++
+	}
+	l.detach(c)
+	c.mustReturn = true
+	l.returning++
+}
+
 // wakeFirst wakes the two calls that watch the clock for all.
 func (l *line[D]) wakeFirst() {
 	if first := l.queue.Front(); first != nil {
@@ -209,7 +221,7 @@ func (l *line[D]) askAt(c *Call[D]) (at time.Time, ok bool) {
 	if !l.hasNews {
 		at = l.pollAt
 	}
-	if n := len(l.holders); n > 0 {
+	if n := len(l.holders); n > 0 && l.vacancies == 0 {
 		at = later(at, l.holders[n-1].turn.at.Add(-lookahead))
 	}
 	return at, true

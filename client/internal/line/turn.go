@@ -24,7 +24,7 @@ func (c *Call[D]) AwaitTurn(ctx context.Context, peek func() Outlook) (_ D, goes
 	l := c.line
 	for {
 		if err := c.checkWanted(ctx); err != nil {
-			l.detach(c) // so that no other call exchanges turns with it
+			l.abandon(c)
 			return c.turn.decision, false, err
 		}
 		if c.mustReturn {
