@@ -11,6 +11,7 @@ PKG         ?= $(NODES)
 RUN         ?= .
 TAGS        ?=
 TIMES       ?= 10
+COUNT       ?= 1
 AT_ONCE     ?= 4
 BUSY        ?= 0
 BENCH       ?= .
@@ -177,8 +178,8 @@ nodes: ## test the commands, and the packages whose tests start many nodes
 	$(TEST) -timeout 20m $(NODES)
 
 .PHONY: repeat
-repeat: build ## run each test of make nodes ten times, each in a process of its own; set PKG, RUN, TAGS, TIMES, AT_ONCE or BUSY
-	GOFLAGS="$$GOFLAGS -tags=$(TAGS)" $(GO) run ./internal/test/repeat -run '$(RUN)' -times $(TIMES) -at-once $(AT_ONCE) -busy $(BUSY) $(PKG)
+repeat: build ## run each test of make nodes ten times, each in a process of its own; set PKG, RUN, TAGS, TIMES, COUNT, AT_ONCE or BUSY
+	GOFLAGS="$$GOFLAGS -tags=$(TAGS)" $(GO) run ./internal/test/repeat -run '$(RUN)' -times $(TIMES) -count $(COUNT) -at-once $(AT_ONCE) -busy $(BUSY) $(PKG)
 
 .PHONY: guarantees
 guarantees: ## test the README's guarantees on real processes

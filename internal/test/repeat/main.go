@@ -21,19 +21,20 @@ import (
 
 func main() {
 	pattern := flag.String("run", ".", "repeat only the tests that match this `regexp`")
-	times := flag.Int("times", 10, "how often to run each test")
+	times := flag.Int("times", 10, "how many processes to start for each test")
+	count := flag.Int("count", 1, "how often each of those processes runs its test")
 	atOnce := flag.Int("at-once", 4, "how many tests run at the same time")
 	busy := flag.Int("busy", 0, "how many busy loops run beside the tests")
 	flag.Parse()
-	if err := run(*pattern, *times, *atOnce, *busy); err != nil {
+	if err := run(*pattern, *times, *count, *atOnce, *busy); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func run(pattern string, times, atOnce, busy int) error {
-	if times < 1 || atOnce < 1 {
-		return errors.New("-times and -at-once must be at least 1")
+func run(pattern string, times, count, atOnce, busy int) error {
+	if times < 1 || count < 1 || atOnce < 1 {
+		return errors.New("-times, -count and -at-once must be at least 1")
 	}
 	dir, err := os.MkdirTemp("", "rlstore-repeat-")
 	if err != nil {
@@ -48,7 +49,7 @@ func run(pattern string, times, atOnce, busy int) error {
 		return fmt.Errorf("no test in %s matches %q", strings.Join(flag.Args(), " "), pattern)
 	}
 	keepBusy(busy)
-	return repeat(os.Stdout, tests, times, atOnce)
+	return repeat(os.Stdout, tests, times, count, atOnce)
 }
 
 // test is a test function in a compiled package.
@@ -101,8 +102,8 @@ func keepBusy(loops int) {
 	}
 }
 
-// repeat runs all tests once in each round. Its error has a line for each test that has failed.
-func repeat(out io.Writer, tests []test, rounds, atOnce int) error {
+// repeat runs each test count times in each round. Its error has a line for each test that has failed.
+func repeat(out io.Writer, tests []test, rounds, count, atOnce int) error {
 	var mu sync.Mutex // guards out and failures
 	failures := map[test]int{}
 	var runs errgroup.Group
@@ -113,7 +114,8 @@ func repeat(out io.Writer, tests []test, rounds, atOnce int) error {
 		mu.Unlock()
 		for _, t := range tests {
 			runs.Go(func() error {
-				cmd := exec.Command(t.program, "-test.run", "^"+t.name+"$", "-test.timeout", "10m")
+				cmd := exec.Command(t.program, "-test.run", "^"+t.name+"$", "-test.timeout", "10m",
+					fmt.Sprint("-test.count=", count))
 				cmd.Dir = t.dir
 				if text, err := cmd.CombinedOutput(); err != nil {
 					mu.Lock()
@@ -126,7 +128,7 @@ func repeat(out io.Writer, tests []test, rounds, atOnce int) error {
 		}
 	}
 	_ = runs.Wait() // they return no errors
-	fmt.Fprintf(out, "\nran      %d tests, %d times each\n", len(tests), rounds)
+	fmt.Fprintf(out, "\nran      %d tests, %d times each\n", len(tests), rounds*count)
 	var failed []error
 	for _, t := range tests {
 		if failures[t] > 0 {
