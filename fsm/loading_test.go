@@ -45,7 +45,8 @@ func TestLoadingIsLinear(t *testing.T) {
 			testutil.Between(t, "probes for a chunk", probesOf(first.Machine), 0, 0)
 
 			child := newRig(t).m
-			m.store.Divide(store.Buckets, child.store, func(*bucket.Set, table.Record) table.Fate { return table.Moves })
+			moves := func(*bucket.Set, table.Record) table.Fate { return table.Moves }
+			m.store.Divide(store.Buckets, child.store, moves)
 			m.ledger.Divide(child.ledger, func(ledger.Account, string) bool { return true })
 			wantLinear("a split", child)
 		})

@@ -35,8 +35,8 @@ func addressKey(i int) string {
 	return netip.AddrFrom4([4]byte{10 + byte(i>>24), byte(i >> 16), byte(i >> 8), byte(i)}).String()
 }
 
-// makeBackup returns the backup that an empty cluster would have if it had served for agedDays. Nodes would need that long
-// to get there, so a state machine in this process applies the takes.
+// makeBackup returns the backup that an empty cluster would have if it had served for agedDays. Nodes would need that
+// long to get there, so a state machine in this process applies the takes.
 func (a aged) makeBackup(ctx context.Context, c *client.Client) ([]byte, error) {
 	catalog, err := a.makeCatalog(ctx, c)
 	if err != nil {

@@ -7,8 +7,8 @@ import "math/bits"
 // Index uses open addressing and linear probing. Several entries may have the same tag. The high bits of a
 // tag are its home cell, so the entries are nearly sorted by tag. The zero value is an empty index.
 //
-// The size only suits entries whose tags are spread evenly. While entries come or go in the order of their tags, it must
-// not follow their number: they would crowd into one run of cells, and each step would read all of it. See
+// The size only suits entries whose tags are spread evenly. While entries come or go in the order of their tags, it
+// must not follow their number: they would crowd into one run of cells, and each step would read all of it. See
 // [Index.Stage] and [Index.Shrink].
 type Index struct {
 	cells []Entry // 0 is empty
@@ -128,7 +128,8 @@ func (x *Index) Remove(tag, value uint32) {
 	x.n--
 }
 
-// Shrink frees memory if most cells are empty. A caller that removes entries in the order of their tags must finish first.
+// Shrink frees memory if most cells are empty. A caller that removes entries in the order of their tags must finish
+// first.
 func (x *Index) Shrink() {
 	size := len(x.cells)
 	for size > minCells && x.n*8 < size {
