@@ -86,6 +86,7 @@ type Replica struct {
 	reloadMu        sync.Mutex                // see reload
 	closed          atomic.Bool
 	atLastSnapshot  snapshotCounters
+	snapshotAt      time.Time        // zero after a start, so that a slow one leads to a snapshot under any load
 	atLastCheck     snapshotCounters // for a snapshot that is due
 	lastAtOpen      uint64           // the last index of the log when it was opened
 	applied         atomic.Uint64    // an earlier result of Applied

@@ -26,6 +26,8 @@ const (
 	// busyRatio limits early snapshots under load. They come at most so many times as often as by bytes alone, and each
 	// replaces at least so many times its size in entries.
 	busyRatio = 4
+	// lightAfter is the time since the last snapshot after which a load that hasn't filled the log counts as none.
+	lightAfter = time.Hour
 )
 
 // snapshotCounters are the totals of a group that make a snapshot due.
@@ -39,7 +41,7 @@ type snapshotCounters struct {
 type backlog struct {
 	bytes         uint64
 	replay        time.Duration // how long a start would need for it
-	isGrowing     bool
+	underLoad     bool
 	snapshotBytes func() uint64 // the size of that snapshot; it reads the disk
 }
 
@@ -55,7 +57,7 @@ func (b backlog) needsSnapshot(maxBytes uint64, shards int) bool {
 	size := b.snapshotBytes()
 	paysOff := b.replay-free >= time.Duration(size)*loadPerByte
 	isCheap := b.bytes >= max(maxBytes/busyRatio, size*busyRatio)
-	return paysOff && (isCheap || !b.isGrowing)
+	return paysOff && (isCheap || !b.underLoad)
 }
 
 // SnapshotIfDue takes a snapshot if the log since the last one has `every` bytes or would slow down a start, or if a
@@ -65,11 +67,10 @@ func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 	if r.Committed() == 0 || r.Replaying() {
 		return
 	}
-	isFirstCheck := r.atLastCheck == snapshotCounters{} // a start that was slow must not repeat, whatever the load
 	now := snapshotCounters{r.log.AppendedBytes(), time.Duration(r.machine.replayTime.Load()), r.DamagedSnapshots()}
 	since := backlog{
 		bytes: now.appended - r.atLastSnapshot.appended, replay: now.replay - r.atLastSnapshot.replay,
-		isGrowing: now != r.atLastCheck && !isFirstCheck, snapshotBytes: r.snapshotBytes,
+		underLoad: now != r.atLastCheck && time.Since(r.snapshotAt) < lightAfter, snapshotBytes: r.snapshotBytes,
 	}
 	r.atLastCheck = now
 	due := since.needsSnapshot(every, r.cfg.Shards())
@@ -91,7 +92,7 @@ func (r *Replica) SnapshotIfDue(ctx context.Context, every, trailing uint64) {
 		r.cfg.Logger.Warn("a snapshot was damaged, so this node has replaced it; check the disk")
 	}
 	r.cfg.Logger.Info("snapshot taken", "log_bytes", since.bytes, "took", time.Since(start).Round(time.Millisecond))
-	r.atLastSnapshot = now
+	r.atLastSnapshot, r.snapshotAt = now, time.Now()
 }
 
 func (r *Replica) canSnapshot() bool {

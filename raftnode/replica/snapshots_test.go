@@ -13,7 +13,7 @@ func TestASnapshotIsDueWhenItSavesMoreThanItCosts(t *testing.T) {
 		name       string
 		state, log uint64
 		replay     time.Duration
-		isGrowing  bool
+		underLoad  bool
 		shards     int
 		due        bool
 	}{
@@ -28,7 +28,7 @@ func TestASnapshotIsDueWhenItSavesMoreThanItCosts(t *testing.T) {
 		{"a large state after the load", 16 * mib, 63 * mib, time.Minute, false, 1, true},
 		{"a full log", 500 * mib, 64 * mib, 0, true, 1, true},
 	} {
-		b := backlog{tc.log, tc.replay, tc.isGrowing, func() uint64 { return tc.state }}
+		b := backlog{tc.log, tc.replay, tc.underLoad, func() uint64 { return tc.state }}
 		testutil.Equal(t, tc.name, b.needsSnapshot(64*mib, tc.shards), tc.due)
 	}
 }
