@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -17,11 +18,13 @@ func (r *Reporter) Search(ctx context.Context, policies []string, text, tag stri
 	visit func(key, policy string)) error {
 	catalog := r.node.CatalogView()
 	var sets []*policy.Set
+	var collecting sync.WaitGroup // at once, because each may wait for a node that hangs
 	for _, name := range policies {
 		set := catalog.OwnLimitSet(name)
-		r.collectSpent(ctx, spentUnder(catalog, set), "", tag)
+		collecting.Go(func() { r.collectSpent(ctx, spentUnder(catalog, set), "", tag) })
 		sets = append(sets, set)
 	}
+	collecting.Wait()
 	scan, err := r.node.ScanUsage(ctx, policies[0], tag)
 	if err != nil {
 		return err

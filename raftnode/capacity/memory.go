@@ -59,8 +59,8 @@ func (r *Report) checkMemory(f *Facts, s *Shard, advice func() string) {
 		size, todo := s.Policies[name], advice()
 		if _, exists := f.View.LimitSet(name); !exists && name != wire.AdHocPrefix {
 			policy, _ := api.CutAnonymous(name)
-			todo = fmt.Sprintf("it was deleted, so free that with 'rlstore policy delete %s --purge', or %s",
-				policy, todo)
+			todo = fmt.Sprintf("%s. It was deleted, so if you no longer need its usage and credits, "+
+				"'rlstore policy delete %s --purge' frees that memory", todo, policy)
 		}
 		fill := s.policyFill(size.Bytes, limit)
 		r.warn(Warning{describeFill(name, size, fill), describeCrowded(crowded) + todo, resource, name, fill})

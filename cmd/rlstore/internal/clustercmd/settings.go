@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/settings"
+	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/observe/health"
 )
 
@@ -113,14 +115,12 @@ func newSet(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if slices.Contains(args, "bucket-memory") {
+				awaitEndOfShortage(ctx, c)
+			}
 			if cluster, err := c.Cluster(ctx); err == nil { // the nodes warn if the limit is too high or too low
 				for _, warning := range health.Assess(&cluster).Warnings() {
-					// The nodes need a second to compare their keys with a new limit.
-					isOutdated := slices.Contains(args, "bucket-memory") &&
-						strings.Contains(warning, "of bucket-memory")
-					if !isOutdated {
-						fmt.Fprintln(a.Stderr, warning)
-					}
+					fmt.Fprintln(a.Stderr, warning)
 				}
 				if slices.Contains(args, "replication-factor") {
 					explainFactor(a.Stderr, &before, &cluster, s)
@@ -223,5 +223,14 @@ func runFinalize(ctx context.Context, a *cli.App, c *client.Client, o *cli.Confi
 		} else {
 			fmt.Fprintf(w, "switched from format %d to %d\n", before.Format.Active, after.Format.Active)
 		}
+	})
+}
+
+// awaitEndOfShortage gives the nodes time to compare their keys with a new bucket-memory, and to tell each other.
+func awaitEndOfShortage(ctx context.Context, c *client.Client) {
+	isShortage := func(warning string) bool { return strings.Contains(warning, "of bucket-memory") }
+	poll.Within(ctx, 3*time.Second, 200*time.Millisecond, func() bool {
+		cluster, err := c.Cluster(ctx)
+		return err != nil || !slices.ContainsFunc(health.Assess(&cluster).Warnings(), isShortage)
 	})
 }
