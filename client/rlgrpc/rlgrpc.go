@@ -51,6 +51,7 @@ type Interceptor struct {
 	refundIf  func(ctx context.Context, method string, err error) bool     // can be nil
 	failOpen  bool
 	onError   func(ctx context.Context, method string, err error)
+	outage    *middleware.Outage
 }
 
 // Option configures an interceptor.
@@ -88,7 +89,7 @@ func RefundIf(f func(ctx context.Context, method string, err error) bool) Option
 func FailOpen() Option { return func(i *Interceptor) { i.failOpen = true } }
 
 // OnError calls f for each call whose take failed, for example to count them. By default, one error
-// every 10 seconds is logged with [log/slog].
+// every 10 seconds is logged with [log/slog]. Once for each outage, f also learns that the client fails open.
 func OnError(f func(ctx context.Context, method string, err error)) Option {
 	return func(i *Interceptor) { i.onError = f }
 }
@@ -98,7 +99,7 @@ func OnError(f func(ctx context.Context, method string, err error)) Option {
 func New(t Taker, policy string, opts ...Option) *Interceptor {
 	var log middleware.ErrorLog
 	i := &Interceptor{
-		taker: t, policy: policy, key: ByPeer,
+		taker: t, policy: policy, key: ByPeer, outage: new(middleware.Outage),
 		anonymous: func(context.Context, string) string { return "" },
 		cost:      defaultCost,
 		onError:   func(_ context.Context, _ string, err error) { log.Print(err) },
@@ -181,6 +182,7 @@ func (i *Interceptor) take(ctx context.Context, method string, m *limitMetadata)
 	if i.options != nil {
 		take.Options = append(take.Options, i.options(ctx, method)...)
 	}
+	take.Outage = i.outage
 	take.OnError = func(err error) { i.onError(ctx, method, err) }
 	charge, err := take.Decide(ctx)
 	if i.failOpen && middleware.MayFailOpen(err) {

@@ -2,6 +2,7 @@ package rlgrpc_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -37,7 +38,8 @@ const retryPolicy = `{"methodConfig": [{"name": [{}], "retryPolicy": {"maxAttemp
 // serveShop serves the health service, and shop.Shop with the methods Unary and Stream. Both call work, and answer if it
 // succeeds. The connection has a retry policy.
 func serveShop(t *testing.T, work func(context.Context) error, limits ...*rlgrpc.Interceptor) *grpc.ClientConn {
-	var options []grpc.ServerOption
+	pass := func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) { return h(ctx, r) }
+	options := []grpc.ServerOption{grpc.ChainUnaryInterceptor(pass)}
 	for _, i := range limits {
 		options = append(options, grpc.ChainUnaryInterceptor(i.Unary), grpc.ChainStreamInterceptor(i.Stream))
 	}
@@ -175,4 +177,28 @@ func TestByIPBelievesOnlyTrustedProxies(t *testing.T) {
 	} {
 		testutil.Equal(t, "the key of "+from.String(), byIP(peer.NewContext(forwarded, &peer.Peer{Addr: from}), ""), want)
 	}
+}
+
+func TestUnderALimitThatDeniesNothingAServiceBehavesAsWithoutIt(t *testing.T) {
+	own, failure := metadata.Pairs("own", "value"), status.Error(codes.NotFound, "no such thing")
+	awkward := map[string]func(context.Context) error{
+		"fails":             func(context.Context) error { return io.ErrUnexpectedEOF },
+		"sets a header":     func(ctx context.Context) error { return grpc.SetHeader(ctx, own) },
+		"sends it, fails":   func(ctx context.Context) error { grpc.SendHeader(ctx, own); return failure },
+		"sets a trailer":    func(ctx context.Context) error { grpc.SetTrailer(ctx, own); return failure },
+		"reads its context": func(ctx context.Context) error { return errors.New(fmt.Sprint(grpc.Method(ctx))) },
+	}
+	forEachMethod(t, func(t *testing.T, method string) {
+		observe := func(conn *grpc.ClientConn) string {
+			var header, trailer metadata.MD
+			err := conn.Invoke(t.Context(), "/shop.Shop/"+method, &emptypb.Empty{}, &emptypb.Empty{},
+				grpc.Header(&header), grpc.Trailer(&trailer))
+			return fmt.Sprint(err, header == nil, header["own"], trailer["own"])
+		}
+		key := rlgrpc.WithKey(func(context.Context, string) string { return "ann" })
+		limit := rlgrpc.New(rltest.New(t, shop).Client(), "quota", key)
+		for name, work := range awkward {
+			testutil.Equal(t, name, observe(serveShop(t, work, limit, limit)), observe(serveShop(t, work)))
+		}
+	})
 }

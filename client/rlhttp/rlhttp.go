@@ -49,6 +49,7 @@ type config struct {
 	permit    bool
 
 	headers headerCache
+	outage  middleware.Outage
 }
 
 // Option configures the middleware.
@@ -101,7 +102,8 @@ func RefundIf(f func(r *http.Request, status int) bool) Option {
 func FailOpen() Option { return func(c *config) { c.failOpen = true } }
 
 // OnError calls f for each request whose take, refund or permit failed, for example to count them. It ignores requests
-// whose sender has disconnected. By default, one error every 10 seconds is logged with [log/slog].
+// whose sender has disconnected. By default, one error every 10 seconds is logged with [log/slog]. Once for each outage,
+// f also learns that the client fails open.
 func OnError(f func(*http.Request, error)) Option { return func(c *config) { c.onError = f } }
 
 // OnDenied sets the handler that responds to denied requests, instead of status 429 with a problem

@@ -1,10 +1,11 @@
 package rlhttp
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"reflect"
+	"time"
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
@@ -14,10 +15,7 @@ var errNoKey = errors.New("the request has no key")
 
 // decide reports whether a request may pass, and returns its charge if it has one. Otherwise, it answers the request.
 func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.Charge, passes bool) {
-	ctx, own := r.Context(), exchangeOf(w, r)
-	if earlier := middleware.From(ctx); earlier != nil && !own.continues(earlier.Exchange) {
-		ctx = (*middleware.Charge)(nil).In(ctx)
-	}
+	ctx := c.earlierCharge(w, r).In(r.Context())
 	defer func() {
 		if !passes { // also after a panic in one of the application's functions
 			middleware.From(ctx).Abort(ctx)
@@ -39,7 +37,6 @@ func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.C
 		respondFailed(w, r, &take, err)
 		return nil, false
 	}
-	charge.Exchange = own
 	d := &charge.Decision
 	earlier := charge.Describe(c.headers.styleOf(ctx, c.taker, take.Policy, d))
 	charge.Report.SetIn(w.Header(), earlier)
@@ -54,20 +51,6 @@ func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.C
 		respondDenied(w, r, charge.Report.Limits.Violated())
 	}
 	return nil, false
-}
-
-// exchange identifies a request and its response by the addresses of their headers.
-type exchange struct{ request, response uintptr }
-
-func exchangeOf(w http.ResponseWriter, r *http.Request) exchange {
-	return exchange{reflect.ValueOf(r.Header).Pointer(), reflect.ValueOf(w.Header()).Pointer()}
-}
-
-// continues reports whether an earlier charge is for the same request. Middleware may copy the request or buffer the
-// response. If both are new, a handler has made a request of its own, as for a batch. Its denial must not refund the batch.
-func (e exchange) continues(earlier any) bool {
-	before, ok := earlier.(exchange)
-	return ok && (e.request == before.request || e.response == before.response)
 }
 
 // takeFor asks the application's functions what to charge. A free request has no cost.
@@ -87,7 +70,7 @@ func (c *config) takeFor(r *http.Request) (take middleware.Request, _ error) {
 	if c.options != nil {
 		take.Options = append(take.Options, c.options(r)...)
 	}
-	take.Taker, take.Policy = c.taker, c.policy(r)
+	take.Taker, take.Policy, take.Outage = c.taker, c.policy(r), &c.outage
 	take.WantsPermit, take.Refundable = c.permit, c.refundIf != nil
 	take.OnError = func(err error) {
 		if errors.Is(err, client.ErrPermitRequired) {
@@ -100,32 +83,50 @@ func (c *config) takeFor(r *http.Request) (take middleware.Request, _ error) {
 
 // serve runs the rest of an allowed request, and settles its charge.
 func (c *config) serve(next http.Handler, w http.ResponseWriter, r *http.Request, charge *middleware.Charge) {
-	ctx := r.Context()
-	defer charge.Release(ctx)
-	inner := r.WithContext(charge.In(ctx))
-	defer func() {
-		if hasChanged(r, inner) {
-			*r = *inner.WithContext(ctx)
-		}
-	}()
-	if c.refundIf == nil {
-		next.ServeHTTP(w, inner)
+	defer c.listCharge(w.Header(), charge)()
+	defer c.listCharge(r.Header, charge)()
+	if c.refundIf == nil && !charge.HasPermit() {
+		next.ServeHTTP(w, r)
 		return
 	}
-	recorder := &statusRecorder{ResponseWriter: w, request: r}
+	ctx, refund := r.Context(), false
+	recorder := &statusRecorder{ResponseWriter: w, ctx: ctx}
+	holder := &lastByteHolder{statusRecorder: recorder}
+	defer holder.finish(func() { settle(ctx, charge, refund) })
 	fallback := http.StatusInternalServerError // unless the handler returns
-	defer func() {
-		if status, counts := recorder.outcome(fallback); counts && c.refundIf(inner, status) {
-			charge.Refund(ctx)
-		}
-	}()
-	next.ServeHTTP(recorder, inner)
+	if c.refundIf != nil {
+		w = recorder
+		defer func() {
+			status, counts := recorder.outcome(fallback)
+			refund = counts && c.refundIf(r, status)
+		}()
+	}
+	if charge.HasPermit() && r.ProtoMajor == 1 { // in later versions, only the server ends a response
+		w = holder
+	}
+	next.ServeHTTP(w, r)
 	fallback = http.StatusOK
 }
 
-// hasChanged reports whether inner handlers have written to their copy of a request what outer code reads from the original:
-// metrics the route, logs the form and the address, and the server the uploads that it must delete.
-func hasChanged(r, inner *http.Request) bool {
-	hasParsed := len(inner.Form) != len(r.Form) || inner.MultipartForm != r.MultipartForm
-	return hasParsed || inner.Pattern != r.Pattern || inner.RemoteAddr != r.RemoteAddr
+// releaseWait is how long a response waits at most for the release of its permit. That outlasts an election.
+const releaseWait = time.Second
+
+func settle(ctx context.Context, charge *middleware.Charge, refund bool) {
+	done := make(chan struct{})
+	giveBack := func() {
+		defer close(done)
+		if refund {
+			charge.Refund(ctx)
+		}
+		charge.Release(ctx)
+	}
+	if !charge.HasPermit() {
+		giveBack()
+		return
+	}
+	go giveBack()
+	select {
+	case <-done:
+	case <-time.After(releaseWait):
+	}
 }

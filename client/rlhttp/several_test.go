@@ -337,3 +337,35 @@ func TestACallerWhoIsStillThereGets503DuringAShutdown(t *testing.T) {
 		ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
 	wantStatus(t, w.Result(), 503)
 }
+
+func TestFailingOpenIsReportedOnceForEachOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := rltest.New(t, application, rltest.Running())
+		var warnings []string
+		onError := rlhttp.OnError(func(_ *http.Request, err error) { warnings = append(warnings, err.Error()) })
+		h := rlhttp.New(s.Client(client.WithUnavailable(client.Open)), "fast", onError)(hello)
+		for i, outage := range []rltest.Outage{rltest.NoAnswer, rltest.Healthy, rltest.NoLeader, rltest.Healthy} {
+			s.SetOutage(outage)
+			for range 20 {
+				wantStatus(t, get(h), 200)
+				time.Sleep(time.Second)
+			}
+			testutil.Equal(t, "the warnings", len(warnings), i/2+1)
+		}
+		testutil.Contains(t, "the warning", warnings[0], "fast", "without a limit")
+	})
+}
+
+func TestParallelTestsCanShareARequest(t *testing.T) {
+	c := rltest.New(t, application).Client()
+	r, begun, end := httptest.NewRequest("GET", "/", nil), make(chan bool), make(chan bool)
+	wait := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { begun <- true; <-end })
+	h := rlhttp.New(c, "quota")(rlhttp.New(c, "search")(wait))
+	defer close(end)
+	for range 3 {
+		go h.ServeHTTP(httptest.NewRecorder(), r)
+		<-begun
+	}
+	h.ServeHTTP(httptest.NewRecorder(), r) // its denial refunds only its own take
+	wantLeft(t, c, "quota", 97)
+}

@@ -10,15 +10,15 @@ import (
 // statusRecorder notes the status of a response for [RefundIf]. Streams and WebSockets work through it.
 type statusRecorder struct {
 	http.ResponseWriter
-	request *http.Request
-	status  int  // 0 until it is set
-	tooLate bool // the sender had hung up by then, and may have caused it
+	ctx     context.Context // the request's, before a handler can replace it
+	status  int             // 0 until it is set
+	tooLate bool            // the sender had hung up by then, and may have caused it
 }
 
 func (s *statusRecorder) note(status int) {
 	isFinal := status >= http.StatusOK || status == http.StatusSwitchingProtocols
 	if s.status == 0 && isFinal {
-		s.status, s.tooLate = status, s.request.Context().Err() == context.Canceled
+		s.status, s.tooLate = status, s.ctx.Err() == context.Canceled
 	}
 }
 
@@ -50,7 +50,7 @@ func (s *statusRecorder) Write(b []byte) (int, error) {
 // CloseNotify is deprecated, but gin's streams panic without it.
 func (s *statusRecorder) CloseNotify() <-chan bool {
 	closed := make(chan bool, 1)
-	context.AfterFunc(s.request.Context(), func() { closed <- true })
+	context.AfterFunc(s.ctx, func() { closed <- true })
 	return closed
 }
 

@@ -53,6 +53,19 @@ func withChi(site, failures middleware) http.Handler {
 	return router
 }
 
+func inGin(limit func(http.Handler) http.Handler) gin.HandlerFunc {
+	return func(c *gin.Context) {
+		passed := false
+		limit(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			passed, c.Request = true, r
+			c.Next()
+		})).ServeHTTP(c.Writer, c.Request)
+		if !passed {
+			c.Abort()
+		}
+	}
+}
+
 func withGin(site, failures middleware) http.Handler {
 	login := func(c *gin.Context) {
 		if !passwordIsCorrect(c.Request) {
@@ -60,22 +73,22 @@ func withGin(site, failures middleware) http.Handler {
 		}
 	}
 
-	inGin := func(limit func(http.Handler) http.Handler) gin.HandlerFunc {
-		return func(c *gin.Context) {
-			passed := false
-			limit(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				passed, c.Request = true, r
-				c.Next()
-			})).ServeHTTP(c.Writer, c.Request)
-			if !passed {
-				c.Abort()
-			}
-		}
-	}
 	router := gin.New()
 	router.Use(inGin(site))
 	router.POST("/login", inGin(failures), login)
 	return router
+}
+
+func inEcho(limit func(http.Handler) http.Handler) echo.MiddlewareFunc {
+	return func(next echo.HandlerFunc) echo.HandlerFunc {
+		return echo.WrapMiddleware(limit)(func(c echo.Context) error {
+			err := next(c)
+			if err != nil {
+				c.Error(err) // sets its status now, for RefundIf
+			}
+			return err
+		})
+	}
 }
 
 func withEcho(site, failures middleware) http.Handler {
@@ -86,17 +99,6 @@ func withEcho(site, failures middleware) http.Handler {
 		return c.NoContent(http.StatusOK)
 	}
 
-	inEcho := func(limit func(http.Handler) http.Handler) echo.MiddlewareFunc {
-		return func(next echo.HandlerFunc) echo.HandlerFunc {
-			return echo.WrapMiddleware(limit)(func(c echo.Context) error {
-				err := next(c)
-				if err != nil {
-					c.Error(err) // sets its status now, for RefundIf
-				}
-				return err
-			})
-		}
-	}
 	router := echo.New()
 	router.Use(inEcho(site))
 	router.POST("/login", login, inEcho(failures))

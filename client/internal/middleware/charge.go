@@ -11,14 +11,12 @@ import (
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
-// Charge is one middleware's decision about a request. The next middleware finds it in the request's context, so that
+// Charge is one middleware's decision about a request. The next middleware decides with it in its context, so that
 // all act as one. Those before it form a list.
 type Charge struct {
 	Decision client.Decision
 	// Report describes this decision and the earlier ones, once [Charge.Describe] has been called.
 	Report limitheader.Report
-	// Exchange is for the middleware's use. It identifies the request.
-	Exchange any
 
 	earlier  *Charge
 	request  Request
@@ -95,6 +93,9 @@ func (c *Charge) hold(ctx context.Context, permit *client.Permit) {
 		stop()
 	}
 }
+
+// HasPermit reports whether the charge needs a [Charge.Release].
+func (c *Charge) HasPermit() bool { return c.permit != nil }
 
 // Release returns the charge's permit, if it has one. It goes on if ctx ends.
 func (c *Charge) Release(ctx context.Context) {

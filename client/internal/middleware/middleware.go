@@ -23,6 +23,10 @@ type ErrorLog struct {
 
 // Print logs err with [slog.Default], unless err is nil.
 func (l *ErrorLog) Print(err error) {
+	if errors.Is(err, errUnlimited) { // it comes only once
+		slog.Warn("rlstore: failing open", "error", err)
+		return
+	}
 	last := l.last.Load()
 	due := err != nil && (last == nil || time.Since(*last) >= 10*time.Second)
 	if due && l.last.CompareAndSwap(last, new(time.Now())) {

@@ -43,6 +43,7 @@ type Request struct {
 
 	// OnError gets the client's errors, unless the sender has disconnected.
 	OnError func(error)
+	Outage  *Outage // the same for all requests of a middleware
 }
 
 // Decide asks the store about a request, whose context is ctx. The charge may be a denial.
@@ -54,6 +55,7 @@ func (r *Request) Decide(ctx context.Context) (*Charge, error) {
 	err := c.ask(hiddenDeadline{ctx})
 	switch ended := ctx.Err(); {
 	case ended == nil && err == nil:
+		r.Outage.note(r, c.Decision.Source)
 		return c, nil
 	case ended == nil:
 		r.OnError(err)
