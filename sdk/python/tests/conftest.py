@@ -70,13 +70,20 @@ def endpoints():
             process.terminate()
 
 
+@pytest.fixture(autouse=True)
+def patient_middleware(monkeypatch):
+    """A slow machine must not look like an outage, in which a response overtakes its refund or release."""
+    for module in ("asgi", "wsgi"):
+        monkeypatch.setattr(f"rlstore.{module}.MAX_DELAY", 120)
+
+
 @pytest.fixture
 def client(endpoints):
     with rlstore.Client(endpoints) as client:
         yield client
 
 
-@pytest.fixture
+@pytest.fixture(scope="session")
 def policy(endpoints):
     """Return a function that creates a policy: with its limits, or with a size that doesn't refill during a test."""
 

@@ -20,7 +20,7 @@ from starlette.responses import PlainTextResponse, StreamingResponse
 from starlette.routing import Route
 
 import rlstore
-from rlstore import asgi, wsgi
+from rlstore import _outbox, asgi, wsgi
 from rlstore._http import Exchange
 
 BILLED = {"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1}
@@ -194,7 +194,7 @@ def test_ids_are_keys_and_a_function_chooses_the_policy(site, client, policy):
 
 MISTAKES = {
     "not object": {"key": lambda _: object()},
-    "ZeroDivisionError": {"key": lambda _: 1 / 0},
+    "also must be a list": {"also": lambda _: 5},
     "policy must be a string": {"policy": lambda _: None},
     "a b": {"policy": lambda _: "a b"},
     "a cost must be an integer": {"cost": lambda _: "1"},
@@ -318,7 +318,7 @@ def test_a_permit_lasts_for_the_whole_stream(site, client, policy, hangs_up):
 
 
 def test_the_next_request_finds_the_permit_released(site, policy, monkeypatch, caplog):
-    monkeypatch.setattr(asgi, "LINGER", 120)
+    monkeypatch.setattr(_outbox, "GRACE", 120)
     site.go.set()
     body = b"x" * 1_000_000
     with site({"policy": policy(ONE_AT_A_TIME), "permit": True, "refund_if": lambda *_: True}) as user:

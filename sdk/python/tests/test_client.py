@@ -80,7 +80,7 @@ def test_threads_admit_exactly_the_limit(client, policy):
 
 def test_bad_takes_do_not_fail_their_neighbours(client, policy):
     p = policy(100)
-    bad = [Take(p, key) for key in ("", 7, None, "x" * 5_000_000, "\ud800", "a\nb")]
+    bad = [Take(p, key) for key in ("", 7.5, None, "x" * 5_000_000, "\ud800", "a\nb")]
     bad += [Take(p, "k", cost=cost) for cost in (0, -1, 1.5, float("nan"), "1", True, 2**64, 101)]
     bad += [Take("none", "k"), Take("a b", "k"), Take(p, "k", request_id=""), Take(p, "k", costs={"x": None})]
     bad += [Take(p, "k", costs={f"{n:0500}": 1 for n in range(9000)})]  # above a node's limit for a body
@@ -336,3 +336,42 @@ def test_an_alarm_interrupts_a_call(kind):
 def test_a_shadow_limit_is_named(client, policy):
     name = policy(5, {"name": "new", "rate": 1, "per": "24h", "enforcement": "shadow"})
     assert [client.take(name, "k").shadowed_by for _ in range(2)] == [None, "new"]
+
+
+def test_entering_a_client_again_reopens_it(endpoints, policy):
+    p, client, async_client = policy(9), rlstore.Client(endpoints), rlstore.AsyncClient(endpoints)
+
+    async def twice():
+        for _ in range(2):
+            async with async_client:
+                assert await async_client.take(p, "k")
+
+    for remaining in (6, 3):
+        asyncio.run(twice())
+        with client:
+            assert client.take(p, "k").remaining == remaining
+        with pytest.raises(rlstore.NotAppliedError, match="closed"):
+            client.take(p, "k")
+
+
+def test_an_integer_is_the_same_key_as_its_digits(client, policy):
+    month = {"name": "month", "algorithm": "fixed_window", "rate": 10, "per": "month", "keep": 1, "credits": True}
+    p, team = policy(month, plans={"pro": [{"name": "month", "rate": 20}]}), policy(9)
+    running = policy({"algorithm": "concurrency", "max": 1})
+    assert client.refund(p, 0, receipt=client.take(p, 0).receipt).refunded == 1
+    client.take(p, 0, also=[(team, 0)], max_wait=1)
+    client.take_batch([rlstore.Take(p, 0)], atomic=True)
+    with client.reserve(p, 0), client.acquire(running, 0, max_wait=1):
+        assert client.peek(running, "0").remaining == 0
+    assert client.peek(p, "0").used == client.peek(p, 0).used == client.usage(p, key=0).usage[0].used == 3
+    assert client.add_credits(p, 0, 5, id="pack").balance == client.credits(p, 0).balance == 5
+    assert client.void_credits(p, 0, "pack").key == "0"
+    assert client.set_plan(p, 0, "pro").key == client.get_plan(p, 0).key == client.ban(p, 0).key == "0"
+    client.lift_ban(p, 0)
+    client.remove_override(p, 0)
+    client.pause(team, 0, 600)
+    assert not any(client.take(team, 0) for _ in range(10))  # so the client remembers the denial
+    client.unblock(team, 0)
+    assert client.take(team, 0).remaining == 7
+    with pytest.raises(rlstore.NotAppliedError, match="key must be"):
+        client.take(p, True)

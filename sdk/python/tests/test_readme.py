@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from typing import Annotated
 
 import fastapi
+import flask
 import httpx
 import pytest
 from conftest import BINARY, serve_asgi
@@ -17,6 +18,7 @@ from fastapi.testclient import TestClient
 
 import rlstore
 from rlstore.fastapi import install, rate_limit
+from rlstore.wsgi import RateLimitMiddleware
 
 README = (Path(__file__).parents[1] / "README.md").read_text()
 BILLED = {"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1}
@@ -84,6 +86,49 @@ def test_a_route_says_that_install_is_missing(endpoints):
     app.get("/", dependencies=[rate_limit(rlstore.AsyncClient(endpoints), "demo")])(lambda: "hello")
     with pytest.raises(RuntimeError, match="install"):
         TestClient(app).get("/")
+
+
+def test_each_test_may_have_its_own_test_client(endpoints, policy):
+    names = {"rlstore": rlstore, "endpoints": endpoints}
+    exec(block("FastAPI(lifespan").replace('"api"', repr(policy(2))), names)
+    names["app"].get("/")(lambda: "hello")
+    for status in (200, 200, 429):
+        with TestClient(names["app"]) as user:
+            assert user.get("/").status_code == status
+
+
+def test_a_route_of_flask_is_limited_by_its_user(client, policy):
+    app, api = flask.Flask(__name__), policy(BILLED)
+    app.wsgi_app = RateLimitMiddleware(app.wsgi_app, client, api, key=lambda _: "k")
+    app.before_request(lambda: setattr(flask.g, "user", SimpleNamespace(id=int(flask.request.args["user"]))))
+    names = {"app": app, "client": client, "login_required": lambda view: view}
+    exec(block("flask.g.user").replace('"search"', repr(policy(2))), names)
+    responses = [app.test_client().get(f"/search?user={user}") for user in "1112"]
+    assert [response.status_code for response in responses] == [200, 200, 429, 200]
+    assert responses[0].json == {"results": []} and "Retry-After" in responses[2].headers
+    assert client.peek(api, "k").used == 3
+
+
+DJANGO_SITE = """
+import django, django.conf, django.test, rlstore, sys
+apps = ["django.contrib.auth", "django.contrib.contenttypes"]
+django.conf.settings.configure(INSTALLED_APPS=apps, ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
+django.setup()
+from django.contrib.auth.models import AnonymousUser, User
+client, urlpatterns = rlstore.Client(sys.argv[2:], timeout=30), []
+exec(sys.argv[1])
+for user in [AnonymousUser(), User(pk=1), User(pk=1), User(pk=2)]:
+    request = django.test.RequestFactory().get("/search")
+    request.user = user
+    response = search(request)
+    print(response.status_code, *(name for name in ("RateLimit", "Retry-After") if name in response))
+"""
+
+
+def test_a_route_of_django_is_limited_by_its_user(endpoints, policy):
+    code = block("request.user.pk").replace('"search"', repr(policy(1)))
+    output = subprocess.check_output([sys.executable, "-c", DJANGO_SITE, code, *endpoints], text=True, timeout=120)
+    assert output.splitlines() == ["302", "200 RateLimit", "429 RateLimit Retry-After", "200 RateLimit"]
 
 
 TESTS_OF_A_TEAM = """

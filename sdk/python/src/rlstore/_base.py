@@ -18,7 +18,7 @@ from ._denials import Denials
 from ._errors import NotAppliedError, RlstoreError
 from ._nodes import Config, Node
 from ._outage import LACKS_POLICIES, Outage, Rules
-from ._types import Decision, Override, Refund, Take, UsageList
+from ._types import Decision, Key, Override, Refund, Take, UsageList
 from ._waiting import Waiting
 
 T = TypeVar("T")
@@ -90,9 +90,13 @@ class BaseClient(ABC, Generic[C]):
         if sent := [call for call in calls if call.undo and call.was_sent]:
             self._spawn(abandon(sent))
 
+    def _reopen(self) -> None:
+        if self._closed:
+            self._transports, self._closed = {}, False
+
     def _check_open(self) -> None:
         if self._closed:
-            raise NotAppliedError("closed", "the client is closed; create a new one")
+            raise NotAppliedError("closed", "the client is closed; create a new one, or enter it again")
 
     def _submit(self, *calls: Call[Any]) -> None:
         for call in calls:
@@ -145,7 +149,7 @@ class BaseClient(ABC, Generic[C]):
         body = self._charge(take, DISPOSABLE) | {"max_wait_ms": max_wait_ms}
         return self._decision_call(body, headers, _wire.turn, _wire.Turn)
 
-    def _pause_call(self, policy: str, key: str, seconds: float, anonymous: bool) -> Call[None]:
+    def _pause_call(self, policy: str, key: Key, seconds: float, anonymous: bool) -> Call[None]:
         duration = {"duration": f"{_wire.millis('a pause', seconds, 1)}ms"}
         return Call("/v1/pause", _wire.bucket(policy, key, anonymous) | duration, _wire.nothing)
 
@@ -194,7 +198,7 @@ class BaseClient(ABC, Generic[C]):
         call.decode = forget
         return call
 
-    def _unblock_call(self, policy: str, key: str, anonymous: bool) -> Call[None]:
+    def _unblock_call(self, policy: str, key: Key, anonymous: bool) -> Call[None]:
         body = _wire.bucket(policy, key, anonymous)
         return self._forgetting(Call("/v1/unblock", body, _wire.nothing, repeatable=False))
 

@@ -155,7 +155,7 @@ class BlockingTransport(Core):
                 lane.settle(attempt, answer)
                 lane.wake_next(me)
 
-    def spawn(self, work: Callable[[], None]) -> None:
+    def spawn(self, work: Callable[[], None]) -> threading.Thread:
         """Start a thread that `close` and the end of the process wait for."""
 
         def run() -> None:
@@ -170,6 +170,7 @@ class BlockingTransport(Core):
             thread.start()
         except RuntimeError:  # as at the end of the process
             run()
+        return thread
 
     def send_probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
         start_thread(lambda: self._probe(probe, ended))

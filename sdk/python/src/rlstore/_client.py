@@ -20,7 +20,7 @@ from ._events import Follower
 from ._http import Problem
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
 from ._turns import WaitingTake
-from ._types import Also, Decision, Event, Override, Refund, State, Take, UsageList
+from ._types import Also, Decision, Event, Key, Override, Refund, State, Take, UsageList
 from ._waiting import Waiting
 
 T = TypeVar("T")
@@ -33,7 +33,7 @@ class Client(BaseClient[BlockingTransport]):
     def take(
         self,
         policy: str,
-        key: str,
+        key: Key,
         *,
         cost: int = 1,
         costs: Costs = None,
@@ -87,14 +87,14 @@ class Client(BaseClient[BlockingTransport]):
             raise
         return waiting.result()
 
-    def pause(self, policy: str, key: str, seconds: float, *, anonymous: bool = False) -> None:
+    def pause(self, policy: str, key: Key, seconds: float, *, anonymous: bool = False) -> None:
         """Deny a key's takes, reservations and permits for a while, in all processes. A longer pause stays.
 
         Use it when a provider says to try again later. Sleeping takes stop at once in this client, and within two
         seconds in others.
         """
         self._call(self._pause_call(policy, key, seconds, anonymous))
-        self._waiting().paused((policy, key, bool(anonymous)))
+        self._waiting().paused((policy, _wire.key_text(key), bool(anonymous)))
 
     def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
         """Return a decision or an error for each take, in order.
@@ -108,7 +108,7 @@ class Client(BaseClient[BlockingTransport]):
         return [_outcome(call) for call in calls]
 
     def peek(
-        self, policy: str, key: str, *, anonymous: bool = False, also: Also = None, priority: bool = False
+        self, policy: str, key: Key, *, anonymous: bool = False, also: Also = None, priority: bool = False
     ) -> State:
         """Return the state of a bucket without changing it."""
         return self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous, also, priority), _wire.state))
@@ -119,7 +119,7 @@ class Client(BaseClient[BlockingTransport]):
         *,
         limit_name: str | None = None,
         prefix: str | None = None,
-        key: str | None = None,
+        key: Key | None = None,
         search: str | None = None,
         above: str | None = None,
         window: _wire.Moment | date | None = None,
@@ -155,7 +155,7 @@ class Client(BaseClient[BlockingTransport]):
     def refund(
         self,
         policy: str,
-        key: str,
+        key: Key,
         *,
         cost: int | None = None,
         costs: Costs = None,
@@ -179,7 +179,7 @@ class Client(BaseClient[BlockingTransport]):
     def reserve(
         self,
         policy: str,
-        key: str,
+        key: Key,
         *,
         cost: int = 1,
         costs: Costs = None,
@@ -206,7 +206,7 @@ class Client(BaseClient[BlockingTransport]):
     def acquire(
         self,
         policy: str,
-        key: str,
+        key: Key,
         *,
         cost: int = 1,
         anonymous: bool = False,
@@ -223,14 +223,14 @@ class Client(BaseClient[BlockingTransport]):
         take = Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority)
         return Permit(self, take, ttl, max_wait=max_wait)
 
-    def unblock(self, policy: str, key: str, *, anonymous: bool = False) -> None:
+    def unblock(self, policy: str, key: Key, *, anonymous: bool = False) -> None:
         """End a key's pause, its block and its escalation, and change nothing else. It needs the role write."""
         self._call(self._unblock_call(policy, key, anonymous))
 
     def set_override(
         self,
         policy: str,
-        key: str | None = None,
+        key: Key | None = None,
         *,
         network: str | None = None,
         limits: _wire.Limits = None,
@@ -261,7 +261,7 @@ class Client(BaseClient[BlockingTransport]):
         return self._call(self._set_override_call(policy, body))
 
     def remove_override(
-        self, policy: str, key: str | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
+        self, policy: str, key: Key | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
     ) -> None:
         """Remove an override, or fail with the code "not-found". With the action "ban", lift a ban instead."""
         self._call(self._remove_override_call(policy, _wire.override_id(key, network), action))
@@ -269,7 +269,7 @@ class Client(BaseClient[BlockingTransport]):
     def set_plan(
         self,
         policy: str,
-        key: str,
+        key: Key,
         plan: str,
         *,
         starts_on: int | str | None = None,
@@ -289,25 +289,25 @@ class Client(BaseClient[BlockingTransport]):
         )
 
     def ban(
-        self, policy: str, key: str, *, ttl: _wire.Lifetime = None, until: _wire.Until = None, reason: str | None = None
+        self, policy: str, key: Key, *, ttl: _wire.Lifetime = None, until: _wire.Until = None, reason: str | None = None
     ) -> Override:
         """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
         _wire.check_one_key(key)
         return self.set_override(policy, key, action="ban", ttl=ttl, until=until, reason=reason)
 
-    def lift_ban(self, policy: str, key: str) -> None:
+    def lift_ban(self, policy: str, key: Key) -> None:
         """End the ban of one key, if there is one. For a pattern, use `remove_override`. It needs the role write."""
         _wire.check_one_key(key, 'remove_override with action="ban"')
         self.remove_override(policy, key, action="ban")
 
-    def get_plan(self, policy: str, key: str) -> Override | None:
+    def get_plan(self, policy: str, key: Key) -> Override | None:
         """Return the override that has the key's `plan`, if any, also beneath a ban or another temporary override."""
         return self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_plan))
 
     def add_credits(
         self,
         policy: str,
-        key: str,
+        key: Key,
         amount: int,
         *,
         id: str,
@@ -317,11 +317,11 @@ class Client(BaseClient[BlockingTransport]):
         """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
         return self._call(self._forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
 
-    def void_credits(self, policy: str, key: str, id: str) -> CreditChange:
+    def void_credits(self, policy: str, key: Key, id: str) -> CreditChange:
         """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
         return self._call(_credits.void_call(policy, key, id))
 
-    def credits(self, policy: str, key: str) -> CreditList:
+    def credits(self, policy: str, key: Key) -> CreditList:
         """Return a key's balance and grants."""
         return self._call(_credits.list_call(policy, key))
 
@@ -356,12 +356,13 @@ class Client(BaseClient[BlockingTransport]):
         """Wait for the calls in flight. Later calls raise `NotAppliedError`, but open `with` blocks end as usual.
 
         Calls that wait for a turn or a permit raise that error, too. It gives up the commits and cancels that are
-        retried in the background, with a warning for each.
+        retried in the background, with a warning for each. Entering the client again reopens it.
         """
         self._closed = True
         self._transport().close()
 
     def __enter__(self) -> "Client":
+        self._reopen()
         return self
 
     def __exit__(self, *exc_info: object) -> None:
@@ -402,8 +403,8 @@ class Client(BaseClient[BlockingTransport]):
         self._wait(call)
         return call.result()
 
-    def _spawn(self, flow: Flow) -> None:
-        self._transport().spawn(lambda: self._follow(flow))
+    def _spawn(self, flow: Flow) -> threading.Thread:
+        return self._transport().spawn(lambda: self._follow(flow))
 
     def _waiting(self) -> Waiting:
         return self._transport().waiting
@@ -425,7 +426,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
     async def take(
         self,
         policy: str,
-        key: str,
+        key: Key,
         *,
         cost: int = 1,
         costs: Costs = None,
@@ -459,10 +460,10 @@ class AsyncClient(BaseClient[AsyncTransport]):
             raise
         return waiting.result()
 
-    async def pause(self, policy: str, key: str, seconds: float, *, anonymous: bool = False) -> None:
+    async def pause(self, policy: str, key: Key, seconds: float, *, anonymous: bool = False) -> None:
         """Deny a key's takes, reservations and permits for a while, like `Client.pause`."""
         await self._call(self._pause_call(policy, key, seconds, anonymous))
-        self._waiting().paused((policy, key, bool(anonymous)))
+        self._waiting().paused((policy, _wire.key_text(key), bool(anonymous)))
 
     async def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
         """Return a decision or an error for each take, like `Client.take_batch`."""
@@ -474,7 +475,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         return [_outcome(call) for call in calls]
 
     async def peek(
-        self, policy: str, key: str, *, anonymous: bool = False, also: Also = None, priority: bool = False
+        self, policy: str, key: Key, *, anonymous: bool = False, also: Also = None, priority: bool = False
     ) -> State:
         """Return the state of a bucket without changing it."""
         return await self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous, also, priority), _wire.state))
@@ -485,7 +486,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         *,
         limit_name: str | None = None,
         prefix: str | None = None,
-        key: str | None = None,
+        key: Key | None = None,
         search: str | None = None,
         above: str | None = None,
         window: _wire.Moment | date | None = None,
@@ -509,7 +510,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
     async def refund(
         self,
         policy: str,
-        key: str,
+        key: Key,
         *,
         cost: int | None = None,
         costs: Costs = None,
@@ -527,7 +528,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
     def reserve(
         self,
         policy: str,
-        key: str,
+        key: Key,
         *,
         cost: int = 1,
         costs: Costs = None,
@@ -546,7 +547,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
     def acquire(
         self,
         policy: str,
-        key: str,
+        key: Key,
         *,
         cost: int = 1,
         anonymous: bool = False,
@@ -559,14 +560,14 @@ class AsyncClient(BaseClient[AsyncTransport]):
         take = Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority)
         return AsyncPermit(self, take, ttl, max_wait=max_wait)
 
-    async def unblock(self, policy: str, key: str, *, anonymous: bool = False) -> None:
+    async def unblock(self, policy: str, key: Key, *, anonymous: bool = False) -> None:
         """End a key's pause, its block and its escalation, and change nothing else. It needs the role write."""
         await self._call(self._unblock_call(policy, key, anonymous))
 
     async def set_override(
         self,
         policy: str,
-        key: str | None = None,
+        key: Key | None = None,
         *,
         network: str | None = None,
         limits: _wire.Limits = None,
@@ -587,7 +588,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         return await self._call(self._set_override_call(policy, body))
 
     async def remove_override(
-        self, policy: str, key: str | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
+        self, policy: str, key: Key | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
     ) -> None:
         """Remove an override, or fail with the code "not-found". With the action "ban", lift a ban instead."""
         await self._call(self._remove_override_call(policy, _wire.override_id(key, network), action))
@@ -595,7 +596,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
     async def set_plan(
         self,
         policy: str,
-        key: str,
+        key: Key,
         plan: str,
         *,
         starts_on: int | str | None = None,
@@ -612,25 +613,25 @@ class AsyncClient(BaseClient[AsyncTransport]):
         )
 
     async def ban(
-        self, policy: str, key: str, *, ttl: _wire.Lifetime = None, until: _wire.Until = None, reason: str | None = None
+        self, policy: str, key: Key, *, ttl: _wire.Lifetime = None, until: _wire.Until = None, reason: str | None = None
     ) -> Override:
         """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
         _wire.check_one_key(key)
         return await self.set_override(policy, key, action="ban", ttl=ttl, until=until, reason=reason)
 
-    async def lift_ban(self, policy: str, key: str) -> None:
+    async def lift_ban(self, policy: str, key: Key) -> None:
         """End the ban of one key, if there is one. For a pattern, use `remove_override`. It needs the role write."""
         _wire.check_one_key(key, 'remove_override with action="ban"')
         await self.remove_override(policy, key, action="ban")
 
-    async def get_plan(self, policy: str, key: str) -> Override | None:
+    async def get_plan(self, policy: str, key: Key) -> Override | None:
         """Return the override that has the key's `plan`, if any, also beneath a ban or another temporary override."""
         return await self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_plan))
 
     async def add_credits(
         self,
         policy: str,
-        key: str,
+        key: Key,
         amount: int,
         *,
         id: str,
@@ -640,11 +641,11 @@ class AsyncClient(BaseClient[AsyncTransport]):
         """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
         return await self._call(self._forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
 
-    async def void_credits(self, policy: str, key: str, id: str) -> CreditChange:
+    async def void_credits(self, policy: str, key: Key, id: str) -> CreditChange:
         """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
         return await self._call(_credits.void_call(policy, key, id))
 
-    async def credits(self, policy: str, key: str) -> CreditList:
+    async def credits(self, policy: str, key: Key) -> CreditList:
         """Return a key's balance and grants."""
         return await self._call(_credits.list_call(policy, key))
 
@@ -679,6 +680,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
     aclose = close  # for contextlib.aclosing
 
     async def __aenter__(self) -> "AsyncClient":
+        self._reopen()
         return self
 
     async def __aexit__(self, *exc_info: object) -> None:

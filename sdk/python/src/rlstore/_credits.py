@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 
 from . import _wire
 from ._core import Call
+from ._types import Key
 
 MAX_ID, MAX_REASON = 255, 256  # bytes
 
@@ -49,7 +50,7 @@ class CreditList:
 
 
 def add_call(
-    policy: str, key: str, amount: int, id: str, expires_at: _wire.Moment | None, reason: str | None
+    policy: str, key: Key, amount: int, id: str, expires_at: _wire.Moment | None, reason: str | None
 ) -> Call[CreditChange]:
     body = _name(policy, key, id) | {"amount": _wire.tokens(amount, 1, "amount")}
     if expires_at is not None:
@@ -59,11 +60,11 @@ def add_call(
     return Call("/v1/credits", body, _change)
 
 
-def void_call(policy: str, key: str, id: str) -> Call[CreditChange]:
+def void_call(policy: str, key: Key, id: str) -> Call[CreditChange]:
     return Call("/v1/credits/void", _name(policy, key, id), _change)
 
 
-def list_call(policy: str, key: str) -> Call[CreditList]:
+def list_call(policy: str, key: Key) -> Call[CreditList]:
     return Call(f"/v1/credits?{urlencode(_wire.bucket(policy, key))}", {}, _list, method="GET")
 
 
@@ -72,7 +73,7 @@ def list_all_call(policy: str) -> Call[CreditList]:
     return Call(f"/v1/credits?{query}", {}, _list, method="GET", slow=True)
 
 
-def _name(policy: str, key: str, id: str) -> _wire.Json:
+def _name(policy: str, key: Key, id: str) -> _wire.Json:
     return _wire.bucket(policy, key) | {"id": _wire.string("id", id, MAX_ID)}
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from ._types import Take
-from ._wire import Json
+from ._wire import Json, key_text
 
 DENIALS_TO_REMEMBER = 5
 MAX_KEYS = 16_384
@@ -49,7 +49,7 @@ class Denials:
 
     def repeat(self, take: Take, headers: bool) -> Json | None:
         """Return a remembered denial, if there is one. The take must be valid."""
-        entry = self._keys.get((take.policy, take.key))
+        entry = self._keys.get(_bucket(take))
         denied = entry and is_plain(take) and entry.takes.get((bool(take.anonymous), take.cost))
         if not entry or not denied or len(denied.times) < DENIALS_TO_REMEMBER:
             return None
@@ -61,7 +61,7 @@ class Denials:
 
     def report(self, take: Take) -> Json:
         """Return the field that says how often it has repeated a denial of the key since the last call."""
-        entry = self._keys.get((take.policy, take.key))
+        entry = self._keys.get(_bucket(take))
         if not entry or not entry.unreported:
             return {}
         unreported, entry.unreported = entry.unreported, 0
@@ -72,7 +72,7 @@ class Denials:
         if not duration or answer["duplicate"] or answer["source"] in ("open", "local") or not is_plain(take):
             return
         name, now = (bool(take.anonymous), take.cost), time.monotonic()
-        entry = self._keys.get((take.policy, take.key)) or self._add(take, now)
+        entry = self._keys.get(_bucket(take)) or self._add(take, now)
         if entry is None or sent < entry.forgotten_at:
             return
         takes = {other: denied for other, denied in entry.takes.items() if now <= denied.over_at}
@@ -101,7 +101,11 @@ class Denials:
             for name, entry in self._keys.copy().items():
                 if not any(len(denied.times) > 1 and now <= denied.over_at for denied in entry.takes.values()):
                     self._keys.pop(name, None)
-        return self._keys.setdefault((take.policy, take.key), DeniedKey()) if len(self._keys) < MAX_KEYS else None
+        return self._keys.setdefault(_bucket(take), DeniedKey()) if len(self._keys) < MAX_KEYS else None
+
+
+def _bucket(take: Take) -> tuple[str, str]:
+    return take.policy, key_text(take.key)
 
 
 def _count_down(answer: Json, age_ms: int) -> Json:

@@ -48,7 +48,8 @@ def _items_of(decision: Decision, header: str) -> list[list[str]]:
 def _x_ratelimit(decisions: Sequence[Decision]) -> dict[str, str]:
     shown, is_wanted, is_unix = None, False, False
     for decision in decisions:
-        if (limit := decision._tightest or _from_old_node(decision.headers)) is None:
+        tightest = decision._tightest if isinstance(decision, Decision) else None  # a stub may return its own type
+        if (limit := tightest or _from_old_node(decision.headers)) is None:
             continue
         is_wanted |= RESET in decision.headers
         is_unix |= decision.headers.get(RESET) == str(limit["reset_at"])

@@ -11,39 +11,53 @@ Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 
 READ_AHEAD = 4  # messages; an upload that nobody reads must not fill the memory
+TURNS = 20  # of the event loop; a server needs five to notice a hang-up, and each middleware a few to pass it on
 
 
 class Inbox:
-    """Reads a request's messages ahead of the application, and keeps them for it."""
+    """Reads ahead of the application only when it is asked about the caller, and keeps the messages for it."""
 
     def __init__(self, receive: Receive) -> None:
-        self.has_left = False
+        self.received = 0  # messages
+        self._has_left = False
         self._receive = receive
-        self._reads: deque[asyncio.Task[Message]] = deque()  # all but the last are done
-        self._closed = False
+        self._readers = 0
+        self._ahead: deque[asyncio.Task[Message]] = deque()  # all but the last are done
 
-    def read_ahead(self) -> None:
-        is_reading = self._reads and not self._reads[-1].done()
-        if not (is_reading or self.has_left or self._closed) and len(self._reads) < READ_AHEAD:
-            self._reads.append(asyncio.create_task(self._read()))
+    async def starts_with_disconnect(self) -> bool:
+        """A later disconnect proves nothing: many middlewares send one after they have replayed a body."""
+        return await self._look(1) and self.received == 1
+
+    async def has_disconnect(self) -> bool:
+        return await self._look(self.received + READ_AHEAD)
+
+    async def _look(self, last: int) -> bool:
+        """Read what has arrived, up to the message with the number `last`. Return whether there was a disconnect."""
+        for _ in range(TURNS):
+            if self._has_left or self.received >= last:
+                break
+            if not self._readers:
+                self._ahead.append(asyncio.create_task(self._read()))
+            await asyncio.sleep(0)
+            if self._ahead and self._ahead[-1].done() and self._ahead[-1].exception():
+                break  # the application gets the error when it reads
+        return self._has_left
 
     async def receive(self) -> Message:
-        self.read_ahead()
-        while self._reads and not self._reads[0].done():
-            await asyncio.wait([self._reads[0]])  # unlike a plain await, it loses no message if it is canceled
-        if not self._reads:
-            return {"type": "http.disconnect"}
-        read = self._reads.popleft()
-        self.read_ahead()
-        return read.result()
+        while self._ahead and not self._ahead[0].done():
+            await asyncio.wait([self._ahead[0]])  # unlike a plain await, it loses no message if it is canceled
+        return self._ahead.popleft().result() if self._ahead else await self._read()
 
     async def _read(self) -> Message:
-        message = await self._receive()
-        self.has_left = message["type"] == "http.disconnect"
-        asyncio.get_running_loop().call_soon(self.read_ahead)
+        self._readers += 1
+        try:
+            message = await self._receive()
+        finally:
+            self._readers -= 1
+        self.received += 1
+        self._has_left |= message["type"] == "http.disconnect"
         return message
 
     def close(self) -> None:
-        self._closed = True
-        while self._reads:
-            discard(self._reads.pop())
+        while self._ahead:
+            discard(self._ahead.pop())

@@ -5,7 +5,7 @@ import logging
 import math
 import re
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 from uuid import UUID
@@ -16,6 +16,7 @@ from ._client import AsyncClient, Client
 from ._core import Flow
 from ._errors import NotAppliedError, RlstoreError
 from ._keys import address_key
+from ._nodes import Config
 from ._scopes import AsyncPermit, Permit
 from ._types import Decision, Take
 
@@ -26,6 +27,7 @@ R = TypeVar("R")  # a request
 CHAIN = "rlstore.chain"  # the key of the Chain in a scope or an environment
 UNKNOWN_SENDER = "unknown"  # the key of all requests that have neither a key nor an address
 PERMIT_TTL = 30.0  # seconds
+MAX_DELAY = 1.0  # seconds for which a response waits for refunds or releases; they then go on in the background
 BAD_INPUT = "The request has an invalid rate limit key or cost"
 
 _NOT_IN_KEYS = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
@@ -47,6 +49,10 @@ class Refusal(Exception):
         }
 
 
+class WrongType(TypeError):
+    """One of the application's functions has returned something that the middleware can't use."""
+
+
 def quota_exceeded() -> Refusal:
     return Refusal(429, "Quota exceeded", type="https://iana.org/assignments/http-problem-types#quota-exceeded")
 
@@ -65,6 +71,13 @@ class Link(Generic[C]):
     decision: Decision
     permit: Permit | AsyncPermit | None
     refund_if: Callable[[int], Any] | None
+
+    def can_go_back(self) -> bool:
+        if not isinstance(getattr(self.client, "_config", None), Config):  # a stub or a wrapper may have only `take`
+            return False
+        if self.permit and self.permit._may_hold:
+            return True
+        return isinstance(self.decision, Decision) and self.charge.is_refundable(self.decision)
 
     def refund(self) -> Flow:
         return self.charge.refund(self.decision)
@@ -85,7 +98,7 @@ class Chain(Generic[C]):
     def __init__(self, method: str | None, path: str) -> None:
         self._method, self._path = method, path
         self._decided: list[tuple[str, Decision]] = []
-        self.links: list[Link[C]] = []  # that have not been given back
+        self.links: list[Link[C]] = []  # only those that hold something that could go back
         self.unsent = math.inf  # bytes; the caller has the whole response after that many more
 
     def is_for(self, method: str | None, path: str) -> bool:
@@ -95,7 +108,8 @@ class Chain(Generic[C]):
 
     def add(self, link: Link[C]) -> None:
         self._decided.append((link.charge.take.policy, link.decision))
-        self.links.append(link)
+        if link.can_go_back():
+            self.links.append(link)
 
     def pop_links(self) -> list[Link[C]]:
         links, self.links = self.links, []
@@ -120,7 +134,7 @@ class Chain(Generic[C]):
 
     def start_response(self, status: int, own: Mapping[str, str]) -> list[tuple[str, str]]:
         """Return the headers to add to `own`, whose names are in lower case. Only lists may be repeated."""
-        length = "0" if self._method == "HEAD" or status in (204, 304) else own.get("content-length", "")
+        length = "0" if self._method == "HEAD" or status in (204, 304) else str(own.get("content-length"))
         self.unsent = int(length) if length.isdecimal() else math.inf
         ours = _headers.merged(self._decided).items()
         return [(name, value) for name, value in ours if name.startswith("RateLimit") or name.lower() not in own]
@@ -169,7 +183,9 @@ class Middleware(Generic[A, C, R]):
         if _wire.is_number(cost) and not 0 <= cost <= _wire.MAX_COST:
             raise Refusal(400, BAD_INPUT)
         policy, key = values.get("policy", self._policy), _key(values.get("key"))
-        also = [_budget(each) for each in values.get("also") or ()]
+        also = values.get("also")
+        if isinstance(also, Iterable):
+            also = [_budget(each) for each in also]
         take = Take(policy, key, cost=cost, also=also, priority=values.get("priority", False))
         if not key:
             take.key, take.anonymous = self._sender(address, policy), True
@@ -188,6 +204,14 @@ class Middleware(Generic[A, C, R]):
             )
         return key or UNKNOWN_SENDER
 
+    def _take(self, charge: Charge) -> Any:
+        """Return the decision, or with ASGI, an awaitable."""
+        take = charge.take
+        if self._refund_if:  # an interrupted `take` would refund only what has a receipt
+            return self._client._call(self._client._take_call(take, headers=True, charge=charge))
+        options = {name: getattr(take, name) for name in ("cost", "anonymous", "also", "priority")}
+        return self._client.take(take.policy, take.key, headers=True, **options)
+
     def _link(self, charge: Charge, decision: Decision, permit: Permit | AsyncPermit | None, request: R) -> Link[C]:
         charge.needs_receipt &= permit is None  # a permit never has one, but may be billed
         refund_if = self._refund_if
@@ -198,11 +222,9 @@ class Middleware(Generic[A, C, R]):
         """Return whether to make a take after a permit has failed, because the key may have no concurrency limit."""
         return error.code == "invalid-request" or (error.unavailable and self._client._rules is not None)
 
-    def _refusal_for(self, error: Exception) -> Refusal:
+    def _refusal_for(self, error: Refusal | WrongType | RlstoreError) -> Refusal:
         if isinstance(error, Refusal):
             return error
-        if hasattr(error, "status_code"):  # an HTTPException, with which a function has chosen the response
-            raise error
         refusal, cause = Refusal(500, "Rate limiting is misconfigured"), str(error)
         if not isinstance(error, RlstoreError):
             cause = repr(error)
@@ -226,7 +248,7 @@ def checked_response(response: Any) -> Any:
         refusal.body, refusal.headers = response.content, dict(response.items())
         raise refusal
     if not callable(response):
-        raise TypeError(
+        raise WrongType(
             f"on_denied must return an application, or a framework's response, not {type(response).__name__}"
         )
     return response
@@ -245,7 +267,7 @@ def _key(value: object) -> str:
     elif isinstance(value, UUID) or is_object_id:
         value = str(value)
     if not isinstance(value, str):
-        raise TypeError(f"a key must be text, bytes, an integer, a UUID or an ObjectId, not {type(value).__name__}")
+        raise WrongType(f"a key must be text, bytes, an integer, a UUID or an ObjectId, not {type(value).__name__}")
     if _NOT_IN_KEYS.search(value) or len(value.encode()) > _wire.MAX_KEY:
         raise Refusal(400, BAD_INPUT)
     return value

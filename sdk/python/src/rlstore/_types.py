@@ -5,15 +5,17 @@ from dataclasses import KW_ONLY, dataclass, field
 from datetime import datetime
 from typing import Any, NamedTuple
 
+Key = str | int  # 42 is the same key as "42"
+
 
 class Budget(NamedTuple):
     """A further policy and key that a request must fit. A plain pair works too."""
 
     policy: str
-    key: str
+    key: Key
 
 
-Also = Sequence[tuple[str, str]] | None
+Also = Sequence[tuple[str, Key]] | None
 
 
 @dataclass(slots=True)
@@ -21,7 +23,7 @@ class Take:
     """One take of a batch. The fields are the arguments of `Client.take`."""
 
     policy: str
-    key: str
+    key: Key
     _: KW_ONLY
     cost: int = 1
     costs: Mapping[str, int] | None = None

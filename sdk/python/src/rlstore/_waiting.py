@@ -16,8 +16,9 @@ Bucket = tuple[str, str, bool]  # a policy, a key, and whether it is anonymous
 
 
 def buckets_of(take: Take) -> tuple[Bucket, ...]:
-    also = _wire.bucket(take.policy, take.key, also=take.also).get("also", ())
-    return (take.policy, take.key, bool(take.anonymous)), *((each["policy"], each["key"], False) for each in also)
+    body = _wire.bucket(take.policy, take.key, also=take.also)
+    also = ((each["policy"], each["key"], False) for each in body.get("also", ()))
+    return (take.policy, body["key"], bool(take.anonymous)), *also
 
 
 class Waiting:

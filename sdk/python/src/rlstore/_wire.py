@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeGuard, TypeVar
 from urllib.parse import quote
 
 from ._errors import NotAppliedError
-from ._types import Also, Decision, LimitState, Override, Refund, Settlement, State, Take, Usage, UsageList
+from ._types import Also, Decision, Key, LimitState, Override, Refund, Settlement, State, Take, Usage, UsageList
 
 S = TypeVar("S", bound=State)
 Json = dict[str, Any]
@@ -43,6 +43,11 @@ def string(name: str, value: object, max_bytes: int = MAX_KEY) -> str:
     except UnicodeEncodeError:
         pass
     raise invalid(f"{name} must be a string with 1 to {max_bytes} bytes of UTF-8")
+
+
+def key_text(key: object, name: str = "key") -> str:
+    is_integer = isinstance(key, int) and not isinstance(key, bool)
+    return string(name, f"{key:d}" if is_integer else key)
 
 
 def is_number(value: object) -> TypeGuard[float]:
@@ -81,7 +86,7 @@ def _costs(costs: object) -> dict[str, int]:
 def _budget(name: str, budget: object) -> Json:
     match budget:
         case (policy, key) | {"policy": policy, "key": key}:
-            return {"policy": string(f"the policy of {name}", policy), "key": string(f"the key of {name}", key)}
+            return {"policy": string(f"the policy of {name}", policy), "key": key_text(key, f"the key of {name}")}
     raise invalid(f'{name} must be a pair of a policy and a key, as in also=[("team", "{{acme}}red")]')
 
 
@@ -91,8 +96,8 @@ def _budgets(also: object) -> list[Json]:
     return [_budget(f"also[{i}]", budget) for i, budget in enumerate(also)]
 
 
-def bucket(policy: str, key: str, anonymous: bool = False, also: Also = None, priority: bool = False) -> Json:
-    body: Json = {"policy": string("policy", policy), "key": string("key", key)}
+def bucket(policy: str, key: Key, anonymous: bool = False, also: Also = None, priority: bool = False) -> Json:
+    body: Json = {"policy": string("policy", policy), "key": key_text(key)}
     if anonymous:
         body["anonymous"] = True
     if also:
@@ -157,15 +162,15 @@ def overrides_path(policy: str) -> str:
     return f"/v1/policies/{quote(string('policy', policy), safe='')}/overrides"
 
 
-def override_id(key: str | None, network: str | None) -> Json:
+def override_id(key: Key | None, network: str | None) -> Json:
     if (key is None) == (network is None):
         raise invalid("an override needs either a key or a network")
-    return {"key": string("key", key)} if network is None else {"network": string("network", network)}
+    return {"key": key_text(key)} if network is None else {"network": string("network", network)}
 
 
-def check_one_key(key: str, instead: str = "set_override") -> None:
+def check_one_key(key: Key, instead: str = "set_override") -> None:
     """Keep a customer who chooses a name such as "a*" from changing the plans or bans of others."""
-    if string("key", key).endswith("*"):
+    if key_text(key).endswith("*"):
         raise invalid(f"a key that ends with * would match other keys, too; use {instead}")
 
 

@@ -14,30 +14,29 @@ from ._errors import DeniedError, NotAppliedError, RlstoreError
 from ._inbox import Inbox, Message, Receive
 from ._middleware import (
     CHAIN,
+    MAX_DELAY,
     PERMIT_TTL,
     Chain,
     Link,
     Middleware,
     Refusal,
+    WrongType,
     caller_left,
     checked_response,
     log,
     quota_exceeded,
 )
+from ._outbox import Outbox, Send
 from ._scopes import AsyncPermit
-from ._types import Decision, Take
+from ._types import Decision
 
 __all__ = ["RateLimitMiddleware", "header"]
 
 Scope = MutableMapping[str, Any]
-Send = Callable[[Message], Awaitable[None]]
 App = Callable[[Scope, Receive, Send], Awaitable[None]]
 
 _LIMITED = ("http", "websocket")
-LINGER = 0.5  # seconds after a response in which the next request waits for its handler to end and release its permit
-
-# The requests that have sent their whole response and still hold permits, with their policies and keys.
-_lingering: dict[asyncio.Future[None], set[tuple[str, str]]] = {}
+_FILE_EXTENSIONS = ("http.response.pathsend", "http.response.zerocopysend")
 
 
 def header(scope: Scope, name: str) -> bytes | None:
@@ -64,18 +63,26 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
         `request` goes to on_denied and refund_if, and `subject` to the other functions.
         """
         chain: _Chain = scope[CHAIN]
+        address, _ = scope.get("client") or (None, None)
         try:
             cost = await _resolved(self._cost(subject)) if self._cost else 1
             if cost == 0:
                 return None
             values = {name: await _resolved(function(subject)) for name, function in self._functions.items()}
-            address, _ = scope.get("client") or (None, None)
-            charge = self._charge_for(address, cost, values)
-            decision, permit = await self._decide(charge)
-            chain.add(self._link(charge, decision, permit, request))
-            if chain.inbox.has_left:
+            if not values.get("key") and _has_lost_address(scope) and await chain.inbox.starts_with_disconnect():
                 raise caller_left()
+            charge = self._charge_for(address, cost, values)
+            try:
+                decision, permit = await self._decide(charge)
+            except RlstoreError as error:
+                raise (caller_left() if await chain.is_abandoned() else self._refusal_for(error)) from error
+            chain.add(self._link(charge, decision, permit, request))
+            if permit:
+                _hide_file_extensions(scope)
             if decision.allowed:
+                is_last = not isinstance(self._app, RateLimitMiddleware)  # a request gets only one look
+                if is_last and await chain.is_abandoned():
+                    raise caller_left()
                 return None
             await chain.give_back()
             if self._on_denied is None or scope["type"] == "websocket":
@@ -84,15 +91,15 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
             return response
         except Exception as error:
             await chain.give_back()
-            is_moot = isinstance(error, RlstoreError) and chain.inbox.has_left
-            return functools.partial(_refuse, caller_left() if is_moot else self._refusal_for(error))
+            if not isinstance(error, Refusal | WrongType):
+                raise
+            return functools.partial(_refuse, self._refusal_for(error))
         except BaseException:  # such as CancelledError
             chain.abandon()
             raise
 
     async def _decide(self, charge: Charge) -> tuple[Decision, AsyncPermit | None]:
         if self._permit:
-            await _wait_for_lingering(charge.take)
             permit = AsyncPermit(self._client, charge.take, PERMIT_TTL, headers=True)
             try:
                 return (await permit.__aenter__()).decision, permit
@@ -101,7 +108,7 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
             except NotAppliedError as error:
                 if not self._takes_instead(error):
                     raise
-        return await self._client._call(self._client._take_call(charge.take, headers=True, charge=charge)), None
+        return await self._take(charge), None
 
 
 async def _serve(app: App, scope: Scope, receive: Receive, send: Send) -> None:
@@ -113,25 +120,32 @@ async def _serve(app: App, scope: Scope, receive: Receive, send: Send) -> None:
         async with chain.in_use():
             return await app(scope, receive, send)
     chain = scope[CHAIN] = _Chain(scope, receive, send)
-    async with chain.in_use():
-        try:
-            await app(scope, chain.receive, chain.send)
-        except Exception:
-            await chain.count(500)
-            raise
+    try:
+        async with chain.in_use():
+            try:
+                await app(scope, chain.receive, chain.send)
+            except Exception:
+                await chain.count(500)
+                raise
+    finally:
+        await chain.outbox.flush()
 
 
 class _Chain(Chain[AsyncClient]):
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
         super().__init__(scope.get("method"), scope.get("path", ""))
         self.users = 0
-        self._send, self.inbox = send, Inbox(receive)
-        self._released: asyncio.Future[None] | None = None
-        self._linger: asyncio.TimerHandle | None = None
+        self.inbox, self.outbox = Inbox(receive), Outbox(send)
         self.receive = self.inbox.receive if scope["type"] == "http" else receive
         # Reading would tell a caller with "Expect: 100-continue" to send its body.
-        if scope["type"] == "http" and not any(name == b"expect" for name, _ in scope.get("headers", ())):
-            self.inbox.read_ahead()
+        self._may_read = scope["type"] == "http" and not any(name == b"expect" for name, _ in scope.get("headers", ()))
+        # An outer @app.middleware("http") can read the body after the handler, but only if nobody else has begun to.
+        self._shares_body = getattr(receive, "__module__", None) == "starlette.middleware.base"
+
+    async def is_abandoned(self) -> bool:
+        """Return whether the caller has left before the handler, and something can go back."""
+        should_look = bool(self.links) and self._may_read and not self._shares_body
+        return should_look and await self.inbox.starts_with_disconnect()
 
     @contextlib.asynccontextmanager
     async def in_use(self) -> AsyncIterator[None]:
@@ -142,7 +156,9 @@ class _Chain(Chain[AsyncClient]):
         finally:
             self.users -= 1
             if not self.users:
-                await self._end()
+                self.inbox.close()
+                self.outbox.stop_timer()
+                await _run(Link.release, self.holders())
 
     async def send(self, message: Message) -> None:
         kind = message["type"]
@@ -153,13 +169,9 @@ class _Chain(Chain[AsyncClient]):
             message = {**message, "headers": [*own, *_encode(self.start_response(status, named))]}
         elif kind == "websocket.close":  # before the handshake, the server answers with 403
             await self.count(403)
-        elif kind.startswith("http.response."):
+        elif kind == "http.response.body":
             self.unsent = self.unsent - len(message.get("body", b"")) if message.get("more_body") else 0
-        if self.unsent <= 0 and not self._released and (holders := self.holders()):
-            self._released = asyncio.get_running_loop().create_future()
-            self._linger = asyncio.get_running_loop().call_later(LINGER, self._stop_lingering)
-            _lingering[self._released] = {bucket for link in holders for bucket in _buckets(link.charge.take)}
-        await self._send(message)
+        await self.outbox.send(message, hold=self.unsent <= 0 and bool(self.holders()))
 
     async def count(self, status: int) -> None:
         """Make the refunds that the response's status earns."""
@@ -174,42 +186,29 @@ class _Chain(Chain[AsyncClient]):
             await _run(Link.refund, links)
 
     async def _is_connected(self) -> bool:
-        for _ in range(5):  # if the handler has blocked the loop, the server needs that many turns to tell
-            await asyncio.sleep(0)
-        return not self.inbox.has_left
+        may_look = self._may_read or self.inbox.received > 0
+        return not (may_look and await self.inbox.has_disconnect())
 
     async def give_back(self) -> None:
         await _run(Link.give_back, self.pop_links())
 
-    async def _end(self) -> None:
-        self.inbox.close()
-        if self._linger:
-            self._linger.cancel()
-        try:
-            await _run(Link.release, self.holders())
-        finally:
-            self._stop_lingering()
 
-    def _stop_lingering(self) -> None:
-        if self._released and _lingering.pop(self._released, None):
-            self._released.set_result(None)
+def _has_lost_address(scope: Scope) -> bool:
+    """A TCP connection has no peer if the caller resets it at once. A Unix socket never has one, and has no port."""
+    _, port = scope.get("server") or (None, None)
+    return scope["type"] == "http" and port is not None and not scope.get("client")
 
 
-async def _wait_for_lingering(take: Take) -> None:
-    loop, buckets = asyncio.get_running_loop(), _buckets(take)
-    earlier = [each for each, held in list(_lingering.items()) if each.get_loop() is loop and held & buckets]
-    if earlier:
-        await asyncio.wait(earlier)
-
-
-def _buckets(take: Take) -> set[tuple[str, str]]:
-    return {(take.policy, take.key), *(take.also or ())}
+def _hide_file_extensions(scope: Scope) -> None:
+    """A message that only names a file can't wait in the Outbox, because a background task may delete the file."""
+    if extensions := scope.get("extensions"):
+        scope["extensions"] = {name: value for name, value in extensions.items() if name not in _FILE_EXTENSIONS}
 
 
 async def _run(flow: Callable[[Link[AsyncClient]], Flow], links: list[Link[AsyncClient]]) -> None:
     """The flows go on even if the task is canceled."""
     if links:
-        await asyncio.wait([link.client._spawn(flow(link)) for link in links])
+        await asyncio.wait([link.client._spawn(flow(link)) for link in links], timeout=MAX_DELAY)
 
 
 async def _resolved(value: Any) -> Any:

@@ -4,19 +4,24 @@ import functools
 import inspect
 import socket
 import sys
+import time
 from collections.abc import Callable, Iterable, Iterator
 from http.client import responses
 from typing import Any
 
 from ._charge import Charge
 from ._client import Client
+from ._core import Flow
 from ._errors import DeniedError, NotAppliedError, RlstoreError
 from ._middleware import (
     CHAIN,
+    MAX_DELAY,
     PERMIT_TTL,
     Chain,
+    Link,
     Middleware,
     Refusal,
+    WrongType,
     caller_left,
     checked_response,
     log,
@@ -56,17 +61,21 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
     def _admit(self, environ: Environ) -> App | None:
         """Return what answers instead of the application, if anything."""
         chain: _Chain = environ[CHAIN]
+        address = environ.get("REMOTE_ADDR")
         try:
             cost = _plain(self._cost(environ)) if self._cost else 1
             if cost == 0:
                 return None
             values = {name: _plain(function(environ)) for name, function in self._functions.items()}
-            charge = self._charge_for(environ.get("REMOTE_ADDR"), cost, values)
-            decision, permit = self._decide(charge)
+            charge = self._charge_for(address, cost, values)
+            try:
+                decision, permit = self._decide(charge)
+            except RlstoreError as error:
+                raise (caller_left() if chain.is_abandoned() else self._refusal_for(error)) from error
             chain.add(self._link(charge, decision, permit, environ))
-            if _has_left(environ):
-                raise caller_left()
             if decision.allowed:
+                if chain.is_abandoned():
+                    raise caller_left()
                 return None
             chain.give_back()
             if self._on_denied is None:
@@ -75,8 +84,9 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             return response
         except Exception as error:
             chain.give_back()
-            is_moot = isinstance(error, RlstoreError) and _has_left(environ)
-            return functools.partial(_refuse, caller_left() if is_moot else self._refusal_for(error))
+            if not isinstance(error, Refusal | WrongType):
+                raise
+            return functools.partial(_refuse, self._refusal_for(error))
         except BaseException:  # such as gevent.Timeout
             chain.abandon()
             raise
@@ -91,7 +101,7 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             except NotAppliedError as error:
                 if not self._takes_instead(error):
                     raise
-        return self._client._call(self._client._take_call(charge.take, headers=True, charge=charge)), None
+        return self._take(charge), None
 
 
 class _Chain(Chain[Client]):
@@ -102,6 +112,10 @@ class _Chain(Chain[Client]):
         self._environ, self._start_response = environ, start_response
         self._status = 0
         self._body: Iterable[bytes] = ()
+
+    def is_abandoned(self) -> bool:
+        """Return whether the caller has left before the handler, and something can go back."""
+        return bool(self.links) and _has_left(self._environ)
 
     def serve(self, app: App) -> Iterable[bytes]:
         self._environ[CHAIN] = self
@@ -147,6 +161,9 @@ class _Chain(Chain[Client]):
                     yield rest[:-TAIL]
         except Exception:
             self._count(500)
+            self._release()
+            if tail:
+                yield tail
             raise
         self._count(self._status or 500)
         self._release()
@@ -162,23 +179,29 @@ class _Chain(Chain[Client]):
 
     def _count(self, status: int) -> None:
         """Make the refunds that the response's status earns."""
+        links = []
         for link, refund_if in self.pop_conditions():
             try:
-                is_earned = _plain(refund_if(status))
+                if _plain(refund_if(status)):
+                    links.append(link)
             except Exception:
                 log.exception("refund_if failed, so a take of policy %r stays charged", link.charge.take.policy)
-                continue
-            if is_earned and not _has_left(self._environ):
-                link.client._follow(link.refund())
+        if links and not _has_left(self._environ):
+            _run(Link.refund, links)
 
     def _release(self) -> None:
-        for link in self.holders():
-            link.client._follow(link.release())
+        _run(Link.release, self.holders())
 
     def give_back(self) -> None:
-        while self.links:  # one at a time, so that `close` finds the others if this is interrupted
-            link = self.links.pop()
-            link.client._follow(link.give_back())
+        _run(Link.give_back, self.pop_links())
+
+
+def _run(flow: Callable[[Link[Client]], Flow], links: list[Link[Client]]) -> None:
+    """The flows go on even if the thread is interrupted."""
+    deadline = time.monotonic() + MAX_DELAY
+    for thread in [link.client._spawn(flow(link)) for link in links]:
+        if thread.is_alive():
+            thread.join(max(deadline - time.monotonic(), 0))
 
 
 def _has_left(environ: Environ) -> bool:
@@ -205,7 +228,7 @@ def _is_closed(connection: socket.socket) -> bool:
 def _plain(value: Any) -> Any:
     if inspect.iscoroutine(value):
         value.close()
-        raise TypeError(f"{value.__qualname__} is async, but WSGI can't await it; use a plain function")
+        raise WrongType(f"{value.__qualname__} is async, but WSGI can't await it; use a plain function")
     return value
 
 

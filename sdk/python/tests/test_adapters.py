@@ -1,0 +1,156 @@
+"""The middleware without a socket, as in test clients and the adapters of serverless functions."""
+
+import asyncio
+import threading
+from types import SimpleNamespace
+from unittest import mock
+
+import fastapi
+import flask
+import pytest
+import werkzeug.test
+from conftest import eventually
+from fastapi.responses import FileResponse, Response
+from fastapi.testclient import TestClient
+from starlette.background import BackgroundTask
+from test_chains import BILLED, ONE_AT_A_TIME, left
+
+import rlstore
+from rlstore import asgi, wsgi
+from rlstore._middleware import Link
+from rlstore.fastapi import install, rate_limit
+
+REQUEST, DISCONNECT = {"type": "http.request"}, {"type": "http.disconnect"}
+
+
+def key(_):
+    return "k"
+
+
+async def invoke(app, *messages, **scope):
+    """Like an adapter, queue the request, and report a disconnect after the response. Return the sent messages."""
+    inbox, sent = asyncio.Queue(), []
+    for message in messages:
+        inbox.put_nowait(message)
+
+    async def send(message):
+        sent.append(message)
+        if message["type"] == "http.response.body" and not message.get("more_body"):
+            inbox.put_nowait(DISCONNECT)
+
+    scope = {"type": "http", "method": "GET", "path": "/", "headers": [], "asgi": {"spec_version": "2.4"}, **scope}
+    await asyncio.wait_for(app(scope, inbox.get, send), 60)
+    return sent
+
+
+def invoke_limited(endpoints, app, limit, *messages, **scope):
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=30) as client:
+            return await invoke(asgi.RateLimitMiddleware(app, client, **limit), *messages, **scope)
+
+    return asyncio.run(main())
+
+
+@pytest.mark.parametrize("messages", [[REQUEST], [], [REQUEST, DISCONNECT]], ids=["whole", "late", "replayed"])
+def test_an_adapter_gets_the_response_and_frees_the_permit(endpoints, client, policy, messages):
+    async def app(scope, receive, send):
+        await Response("hello")(scope, receive, send)
+        while await receive() != DISCONNECT:
+            pass
+
+    p = policy(ONE_AT_A_TIME)
+    sent = invoke_limited(endpoints, app, {"policy": p, "key": key, "permit": True}, *messages)
+    assert (sent[-1]["body"], left(client, p)) == (b"hello", [1])
+
+
+def test_a_background_task_may_delete_the_file_that_was_sent(endpoints, policy, tmp_path):
+    file = tmp_path / "export"
+    file.write_text("rows")
+    app = FileResponse(file, background=BackgroundTask(file.unlink))
+    limit = {"policy": policy(ONE_AT_A_TIME), "permit": True}
+    sent = invoke_limited(endpoints, app, limit, REQUEST, extensions={"http.response.pathsend": {}})
+    assert sent[-1]["body"] == b"rows"
+
+
+@pytest.mark.parametrize(("server", "status"), [(("127.0.0.1", 80), 499), (("site.sock", None), 200)])
+def test_a_hang_up_that_erases_the_address_evades_no_limit(endpoints, policy, server, status):
+    sent = invoke_limited(endpoints, Response(), {"policy": policy(5)}, DISCONNECT, server=server, client=None)
+    assert sent[0]["status"] == status
+
+
+def test_a_websocket_works_and_holds_its_permit(endpoints, client, policy):
+    app, p = fastapi.FastAPI(), policy(ONE_AT_A_TIME)
+    app.add_middleware(asgi.RateLimitMiddleware, rlstore.AsyncClient(endpoints, timeout=30), p, key=key, permit=True)
+
+    @app.websocket("/")
+    async def echo(socket: fastapi.WebSocket):
+        await socket.accept("chat")
+        async for text in socket.iter_text():
+            await socket.send_text(text)
+
+    with TestClient(app) as user:
+        with user.websocket_connect("/", ["chat"]) as socket:
+            socket.send_text("hello")
+            assert (socket.receive_text(), socket.accepted_subprotocol) == ("hello", "chat")
+            with pytest.raises(fastapi.WebSocketDisconnect), user.websocket_connect("/"):
+                pass
+        eventually(lambda: left(client, p) == [1])
+
+
+def test_a_release_that_gets_no_answer_does_not_hold_the_response_back(endpoints, client, policy, monkeypatch):
+    answered, release = threading.Event(), Link.release
+    first, second = policy(ONE_AT_A_TIME), policy(ONE_AT_A_TIME)
+
+    def stuck(link):
+        flow = release(link)
+        call = next(flow)
+        while not answered.is_set():
+            yield 0.01
+        yield call
+        yield from flow
+
+    async def main():
+        async with rlstore.AsyncClient(endpoints, timeout=30) as limiter:
+            try:
+                app = wsgi.RateLimitMiddleware(flask.Response("hello"), client, first, key=key, permit=True)
+                response = await asyncio.wait_for(asyncio.to_thread(werkzeug.test.Client(app).get, buffered=True), 60)
+                sent = await invoke(asgi.RateLimitMiddleware(Response("hello"), limiter, second, key=key, permit=True))
+                assert response.data == sent[-1]["body"] == b"hello"
+            finally:
+                answered.set()
+
+    monkeypatch.undo()  # restores MAX_DELAY
+    monkeypatch.setattr(Link, "release", stuck)
+    asyncio.run(main())
+    eventually(lambda: left(client, first, second) == [1, 1])
+
+
+@pytest.mark.parametrize("error", [TypeError("mine"), rlstore.NotAppliedError("unavailable", "mine")], ids=repr)
+@pytest.mark.parametrize("function", ["key", "cost", "also", "priority", "policy", "on_denied"])
+def test_an_exception_reaches_the_framework_after_the_refunds(endpoints, client, policy, function, error):
+    billed, spent = policy(BILLED), policy(1)
+    client.take(spent, "k")
+    failing = {"policy": spent, "key": key, function: mock.Mock(side_effect=error)}
+
+    site = wsgi.RateLimitMiddleware(wsgi.RateLimitMiddleware(None, client, **failing), client, billed, key=key)
+    with pytest.raises(type(error)) as raised:
+        werkzeug.test.Client(site).get()
+    assert (raised.value, left(client, billed)) == (error, [100])
+
+    app, limiter = fastapi.FastAPI(), rlstore.AsyncClient(endpoints, timeout=30)
+    install(app)
+    app.get("/", dependencies=[rate_limit(limiter, billed, key=key), rate_limit(limiter, **failing)])(lambda: "")
+    app.add_exception_handler(type(error), lambda *_: Response(str(left(client, billed)), 401))
+    response = TestClient(app).get("/")
+    assert (response.status_code, response.text) == (401, "[100]")
+
+
+@pytest.mark.parametrize(("allowed", "status"), [(True, 200), (False, 429)])
+def test_a_stub_needs_only_take(allowed, status):
+    def limited(module, app, stub):
+        billed = rlstore.Decision(1, 0, 0, 0, "store", allowed=True, receipt="r")
+        stub.take.side_effect = [billed, SimpleNamespace(allowed=allowed, headers={}, retry_after=1)]
+        return module.RateLimitMiddleware(module.RateLimitMiddleware(app, stub, "inner"), stub, "outer")
+
+    assert werkzeug.test.Client(limited(wsgi, flask.Response(), mock.Mock())).get().status_code == status
+    assert TestClient(limited(asgi, Response(), mock.AsyncMock())).get("/").status_code == status
