@@ -2,12 +2,12 @@ import { onAbort } from "./abort.js";
 import type { Client } from "./client.js";
 import { NotAppliedError, reworded, RlstoreError } from "./errors.js";
 import type { Hold } from "./hold.js";
-import { refundsOf, type Take } from "./refunds.js";
+import { refundsOf, type Take, wasCharged } from "./refunds.js";
 import type { Budget, BudgetOptions } from "./request.js";
 import { after } from "./timers.js";
 import { bucketName } from "./waiting.js";
 
-const MAX_WAIT_MS = 1000; // for the returns of earlier requests, which include the application's `refundIf`
+const MAX_WAIT_MS = 1000; // how long a request or response waits for refunds and releases, as in an outage
 
 const returns = new Map<string, Set<Promise<void>>>(); // the refunds and releases on their way, by bucket
 
@@ -18,11 +18,20 @@ function bucketsOf(own: Budget, { anonymous, also }: BudgetOptions): string[] {
 /** Waits for what is on its way back to a request's buckets, because its caller may have sent the last request, too. */
 export async function waitForReturns(own: Budget, options: BudgetOptions): Promise<void> {
   const pending = returns.size > 0 ? bucketsOf(own, options).flatMap((name) => [...(returns.get(name) ?? [])]) : [];
-  if (pending.length === 0) return;
-  await new Promise<void>((resolve) => {
-    const cancel = after(MAX_WAIT_MS, resolve);
-    void Promise.allSettled(pending).then(() => resolve(cancel()));
+  if (pending.length > 0) await waitAtMost(pending);
+}
+
+/** Waits until all of `work` has ended or the time is up. The work goes on either way. */
+export function waitAtMost(work: Promise<unknown>[], ms: number = MAX_WAIT_MS): Promise<void> {
+  return new Promise((resolve) => {
+    const cancel = after(ms, resolve);
+    void Promise.allSettled(work).then(() => resolve(cancel()));
   });
+}
+
+/** Makes `close` wait for `work`. In place of a client, an application may pass an object that has only `take`. */
+export function keepOpen<T>(client: Partial<Client>, work: () => Promise<T>): Promise<T> {
+  return client.internal ? client.internal.keepOpen(work) : work();
 }
 
 /** What one middleware has got for a request: a take, or a permit. Its methods report errors instead of throwing. */
@@ -52,12 +61,16 @@ export class Charge {
     return this.#refundIf !== undefined;
   }
 
-  /**
-   * The handler won't run. A take without a receipt or `refundIf` stays charged, because it counts attempts. A permit
-   * never has a receipt, but may be billed.
-   */
+  /** A take without a receipt or `refundIf` stays charged, because it counts attempts. */
+  get canGoBack(): boolean {
+    const { decision } = this.#take;
+    const wanted = this.wantsStatus || decision.receipt !== undefined;
+    return this.hasPermit || (wanted && wasCharged(decision) && this.#client.refund !== undefined);
+  }
+
+  /** The handler won't run. A permit never has a receipt, but may be billed. */
   async giveBack(): Promise<void> {
-    const wanted = this.wantsStatus || this.hasPermit || this.#take.decision.receipt !== undefined;
+    const wanted = this.canGoBack;
     this.#refundIf = undefined;
     await Promise.all([wanted && this.#return("refund", () => this.#refund()), this.release()]);
   }
@@ -84,14 +97,15 @@ export class Charge {
   async #refund(): Promise<void> {
     if (!this.#refundable) return;
     this.#refundable = false;
-    await Promise.all(refundsOf(this.#take).map((refund) => this.#client.internal.refund(...refund)));
+    const client = this.#client.internal ?? this.#client;
+    await Promise.all(refundsOf(this.#take).map((refund) => client.refund(...refund)));
   }
 
   /** Sends a refund or release, for which `close` and the next requests of its buckets wait. */
   async #return(action: string, send: () => Promise<unknown>): Promise<void> {
     const buckets = bucketsOf(this.#take, this.#take.options);
     const failed = (error: unknown) => this.#report(`could not ${action} a request`, error);
-    const done = this.#client.internal.keepOpen(send).then(() => {}, failed);
+    const done = keepOpen(this.#client, send).then(() => {}, failed);
     for (const name of buckets) returns.set(name, (returns.get(name) ?? new Set()).add(done));
     await done;
     for (const name of buckets) {
@@ -103,6 +117,6 @@ export class Charge {
   #report(what: string, cause: unknown): void {
     const message = `policy ${JSON.stringify(this.#take.policy)}: ${what}: ${String(cause)}`;
     const isOurs = cause instanceof RlstoreError;
-    this.#client.onError(isOurs ? reworded(cause, message) : new NotAppliedError("refund-if", message, { cause }));
+    this.#client.onError?.(isOurs ? reworded(cause, message) : new NotAppliedError("refund-if", message, { cause }));
   }
 }

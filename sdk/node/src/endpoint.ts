@@ -173,7 +173,9 @@ export class Endpoint {
         else request.end(body);
       };
       request.on("socket", (socket) => {
-        if (!socket.connecting) send();
+        // nock and MSW substitute a socket that connects only once it has the whole request.
+        const isOurs = () => Object.values(this.#agent.sockets).flat().includes(socket);
+        if (!socket.connecting || !isOurs()) send();
         else if (!this.#secure) socket.once("connect", send);
         else socket.once("connect", () => (phase = "handshake")).once("secureConnect", send);
       });

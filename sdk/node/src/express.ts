@@ -1,21 +1,26 @@
-import type { NextFunction, Request, RequestHandler, Response } from "express";
+import type { NextFunction, Request, Response } from "express";
 import type { Client } from "./client.js";
 import type { Decision } from "./decision.js";
 import { Limiter, type MiddlewareOptions } from "./middleware.js";
 import { admit, setResponseHeaders } from "./node-http.js";
 
-type Args = [request: Request, response: Response];
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- with unknown, a RequestHandler is no Middleware
+type AnyRequest = Request<any, any, any, any>;
 
-export interface RateLimitOptions extends MiddlewareOptions<Args> {
+/** It is generic, so that Express infers a route's types from its path and its other handlers. */
+type Middleware = <In extends AnyRequest, Out extends Response>(request: In, response: Out, next: NextFunction) => void;
+
+export interface RateLimitOptions<Req = Request> extends MiddlewareOptions<[request: Req, response: Response]> {
   /** Answers a denied request. The response already has the status 429, `Retry-After` and the `RateLimit` headers. */
-  onDenied?: (decision: Decision, request: Request, response: Response, next: NextFunction) => unknown;
+  onDenied?: (decision: Decision, request: Req, response: Response, next: NextFunction) => unknown;
 }
 
 /** Returns middleware for Express. A request's address is `request.ip`, which follows the setting `trust proxy`. */
-export function rateLimit(client: Client, options: RateLimitOptions): RequestHandler {
-  const limiter = new Limiter<Args>(client, options, (request) => request.ip);
+export function rateLimit<R extends AnyRequest = Request>(client: Client, options: RateLimitOptions<R>): Middleware {
+  const limiter = new Limiter<[R, Response]>(client, options, (request) => request.ip);
   const { onDenied } = options;
-  return (request, response, next) => {
+  return (routed: AnyRequest, response: Response, next) => {
+    const request = routed as R;
     admit(limiter, request, response)
       .then((refusal) => {
         if (!refusal) return next();

@@ -8,7 +8,9 @@ export type RateLimitOptions = WebOptions<[context: Context]>;
 export function rateLimit(client: Client, options: RateLimitOptions): MiddlewareHandler {
   const wrapper = new Wrapper(client, options);
   return async (context, next) => {
-    const response = await wrapper.serve(context.req.raw, [context], () => next().then(() => context.res));
+    const handler = () => next().then(() => (context.finalized ? context.res : undefined));
+    const response = await wrapper.serve(context.req.raw, [context], handler);
+    if (!response) return;
     // Hono copies the old response's headers over the new one's. Only a refusal needs that, for those of CORS.
     context.res = context.finalized ? undefined : context.res;
     context.res = response;

@@ -7,7 +7,7 @@ export { DeniedError, NotAppliedError, type Outcome, OutcomeUnknownError, Rlstor
 export { WebhookError } from "./errors.js";
 export type { ClusterEvent, EventsOptions } from "./events.js";
 export type { Permit, Reservation, Settlement } from "./hold.js";
-export { addressKey, hashed, type Id } from "./keys.js";
+export { addressKey, clientAddress, hashed, type Id } from "./keys.js";
 export type { BanOptions, Limit, Override, OverrideId, OverrideOptions, PlanOptions } from "./overrides.js";
 export type { Budget, BudgetOptions, ChargeOptions, Costs, KeyOptions, Moment } from "./request.js";
 export type { Usage, UsageList, UsageOptions } from "./usage.js";

@@ -1,6 +1,6 @@
 import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
-import { isIPv4, isIPv6 } from "node:net";
+import { BlockList, isIP, isIPv4, isIPv6 } from "node:net";
 import { inspect } from "node:util";
 
 /**
@@ -18,7 +18,7 @@ export function hashed(secret: string | null | undefined): string | null | undef
  * network, such as `2001:db8:0:1::/64`, because a caller usually owns all addresses in it.
  */
 export function addressKey(address: string | null | undefined): string | undefined {
-  const ip = (address ?? "").replace(/^\[(.*)\](?::\d+)?$|^([\d.]+):\d+$/, "$1$2").replace(/%.*/, "");
+  const ip = bareAddress(address);
   if (isIPv4(ip)) return ip;
   if (!isIPv6(ip)) return undefined;
   const [head = [], tail = []] = shortest(ip).split("::").map((part) => (part ? part.split(":") : []));
@@ -27,6 +27,43 @@ export function addressKey(address: string | null | undefined): string | undefin
     return groups.slice(6).map((hex) => parseInt(hex, 16)).flatMap((n) => [n >> 8, n & 255]).join(".");
   }
   return `${shortest(`${groups.slice(0, 4).join(":")}::`)}/64`;
+}
+
+/**
+ * Returns the {@link addressKey} of a caller who may be behind proxies. It reads `X-Forwarded-For` from right to left,
+ * and stops at the first address that is not a trusted proxy, because callers can forge the rest.
+ *
+ * @param peer The connection's address. If it is no IP address, the peer counts as a trusted proxy.
+ * @param trusted The networks of your proxies, such as `["10.0.0.0/8"]`. Without a peer, the header counts only if you
+ * pass this; `[]` then stands for a single proxy.
+ */
+export function clientAddress(
+  peer: string | null | undefined,
+  forwardedFor: string | readonly string[] | null | undefined,
+  trusted?: string | readonly string[],
+): string | undefined {
+  if (typeof peer !== "string" && !trusted) return undefined;
+  const proxies = new BlockList();
+  for (const network of [trusted ?? []].flat()) {
+    const [, ip = "", bits = isIPv4(ip) ? 32 : 128] = /^([^/]+)(?:\/(\d+))?$/.exec(network) ?? [];
+    if (!isIP(ip)) throw new TypeError(`a trusted proxy must be a network such as 10.0.0.0/8, not "${network}"`);
+    proxies.addSubnet(ip, Number(bits), familyOf(ip));
+  }
+  let address = bareAddress(peer);
+  for (const entry of String(forwardedFor ?? "").split(",").reverse()) {
+    const hop = bareAddress(entry.trim());
+    const isProxy = !isIP(address) || proxies.check(address, familyOf(address));
+    if (!isProxy || !isIP(hop)) break;
+    address = hop;
+  }
+  return addressKey(address);
+}
+
+const familyOf = (ip: string) => (isIPv4(ip) ? "ipv4" : "ipv6");
+
+/** Removes brackets, a port and a zone. */
+function bareAddress(address: string | null | undefined): string {
+  return (address ?? "").replace(/^\[(.*)\](?::\d+)?$|^([\d.]+):\d+$/, "$1$2").replace(/%.*/, "");
 }
 
 /** What frameworks and databases use as an id. An object, such as a UUID or an ObjectId, needs a `toString`. */

@@ -1,12 +1,12 @@
 import { inspect } from "node:util";
-import { Charge, waitForReturns } from "./charge.js";
+import { Charge, keepOpen, waitForReturns } from "./charge.js";
 import type { Client } from "./client.js";
 import type { Decision } from "./decision.js";
 import { NotAppliedError, reworded, RlstoreError } from "./errors.js";
 import { HeaderReport, type HeaderValues } from "./headers.js";
 import type { Hold } from "./hold.js";
 import { addressKey, type Id, idToKey, isValidKey } from "./keys.js";
-import { optionChecker } from "./options.js";
+import { optionChecker, warnOnce } from "./options.js";
 import type { Take } from "./refunds.js";
 import { check, checkPolicy, isCount } from "./request.js";
 import { performance } from "./timers.js";
@@ -67,6 +67,11 @@ export class Stack {
     this.hasLeft = hasLeft;
   }
 
+  /** Whether the caller has hung up, and something can go back. Otherwise the request is served, as without us. */
+  get isAbandoned(): boolean {
+    return this.hasLeft() && [...this.running, ...this.charges].some((charge) => charge.canGoBack);
+  }
+
   async giveBack(): Promise<void> {
     const charges = this.hasLeft() ? [...this.running, ...this.charges] : this.charges;
     await Promise.all(charges.map((charge) => charge.giveBack()));
@@ -77,7 +82,7 @@ export class Stack {
 export const STACK: symbol = Symbol.for("rlstore.stack");
 
 /** Nobody reads this response, but a log may show nginx's status for a caller who has hung up. */
-export const LEFT: Refusal = refusal(499, "The caller has hung up");
+const LEFT: Refusal = refusal(499, "The caller has hung up");
 
 const INVALID = refusal(400, "The request has an invalid rate limit key or cost");
 const UNIDENTIFIED = refusal(400, "The request does not identify its sender");
@@ -107,7 +112,7 @@ export class Limiter<Args extends unknown[]> {
   readonly #client: Client;
   readonly #options: MiddlewareOptions<Args>;
   readonly #address?: Getter<Args, string | null | undefined>;
-  #warned = false;
+  readonly #warn = warnOnce("unknown-sender");
 
   /** Without `address`, a request needs a key. */
   constructor(client: Client, options: MiddlewareOptions<Args>, address?: Getter<Args, string | null | undefined>) {
@@ -120,31 +125,33 @@ export class Limiter<Args extends unknown[]> {
 
   /** Unless the request passes, this gives back its earlier charges. It throws if a function of the options does. */
   decide(stack: Stack, args: Args): Promise<Verdict> {
-    return this.#client.internal.keepOpen(async () => {
+    return keepOpen(this.#client, async () => {
       try {
-        if (await this.#options.skip?.(...args)) return {};
         const verdict = await this.#decide(stack, args);
-        if (!verdict.refusal && !stack.hasLeft()) return verdict;
-        await stack.giveBack();
-        return stack.hasLeft() ? { refusal: LEFT } : verdict;
+        if (verdict.refusal) await stack.giveBack();
+        return verdict;
       } catch (error) {
         await stack.giveBack();
-        if (stack.hasLeft()) return { refusal: LEFT };
         throw error;
       }
     });
   }
 
   async #decide(stack: Stack, args: Args): Promise<Verdict> {
-    const { policy, key, cost = 1, also, priority, refundIf } = this.#options;
+    const { policy, key, cost = 1, also, priority, skip, refundIf } = this.#options;
+    const address = (async () => this.#address?.(...args))(); // first, because a hang-up erases it
+    address.catch(() => {}); // it matters only to a request without a key
+    if (await skip?.(...args)) return {};
     const tokens = typeof cost === "function" ? await cost(...args) : cost;
     if (tokens === 0) return {};
     const identity = await key?.(...args);
-    if (stack.hasLeft()) return { refusal: LEFT }; // and its address is gone
     const anonymous = isMissing(identity);
     if (anonymous && !this.#address) return { refusal: UNIDENTIFIED };
+    const lacksAddress = anonymous && !(await address);
+    const evadesLimit = () => lacksAddress && stack.hasLeft(); // a reset erases the address before Node.js reports it
+    if (evadesLimit()) return { refusal: LEFT };
     const wish = {
-      id: anonymous ? (addressKey(await this.#address?.(...args)) ?? this.#unknownSender()) : identity,
+      id: anonymous ? this.#senderAt(await address) : identity,
       anonymous,
       cost: tokens,
       policy: typeof policy === "function" ? await policy(...args) : policy,
@@ -157,11 +164,11 @@ export class Limiter<Args extends unknown[]> {
       if (!take.decision.allowed) return { refusal: { ...DENIED, denial: take.decision } };
       const charge = new Charge(this.#client, take, hold, refundIf && ((status) => refundIf(status, args[0])));
       stack.charges.push(charge);
-      return { charge };
+      return stack.isAbandoned || evadesLimit() ? { refusal: LEFT } : { charge };
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
       const advice = `policy ${JSON.stringify(wish.policy)} has a concurrency limit; give its middleware permit: true`;
-      this.#client.onError(error.code === "permit-required" ? reworded(error, advice) : error);
+      this.#client.onError?.(error.code === "permit-required" ? reworded(error, advice) : error);
       return { refusal: refusalFor(error) };
     }
   }
@@ -181,11 +188,13 @@ export class Limiter<Args extends unknown[]> {
     return { take: { policy, key, options, decision, since }, hold: permit?.hold };
   }
 
-  #unknownSender(): string {
-    const message = `a request has no key and no IP address, so all such requests share the key "${UNKNOWN_SENDER}"; ` +
-      "behind a proxy, let the framework trust it";
-    if (!this.#warned) process.emitWarning(message, { type: "RlstoreWarning", code: "unknown-sender" });
-    this.#warned = true;
+  #senderAt(address: string | null | undefined): string {
+    const key = addressKey(address?.replace(/::\/64$/, "::")); // `clientAddress` returns a network for IPv6
+    if (key) return key;
+    const [problem, advice] = address
+      ? ["its address is not one IP address", "read X-Forwarded-For with clientAddress"]
+      : ["no IP address", "behind a proxy, let the framework trust it, or give clientAddress your proxies"];
+    this.#warn(`a request has no key and ${problem}, so such requests share the key "${UNKNOWN_SENDER}"; ${advice}`);
     return UNKNOWN_SENDER;
   }
 }

@@ -1,4 +1,4 @@
-import { type CanActivate, HttpException } from "@nestjs/common";
+import { type CanActivate, type ExecutionContext, HttpException } from "@nestjs/common";
 import type { Client } from "./client.js";
 import type { Decision } from "./decision.js";
 import { Limiter, type MiddlewareOptions } from "./middleware.js";
@@ -18,10 +18,13 @@ export interface RateLimitOptions extends MiddlewareOptions<Args> {
  */
 export function rateLimit(client: Client, options: RateLimitOptions): CanActivate {
   const limiter = new Limiter<Args>(client, options, (request: { ip?: string }) => request.ip);
-  const { onDenied } = options;
+  const { onDenied, skip } = options;
   return {
     async canActivate(context) {
-      if (context.getType() !== "http") throw new TypeError("this guard needs an HTTP route; use client.take here");
+      if (context.getType() !== "http") {
+        if (await skip?.(...argsOutsideRoutes(context))) return true;
+        throw new TypeError("this guard needs an HTTP route; let skip return true here, and use client.take");
+      }
       const [request, response] = context.getArgs<[unknown, AnyResponse]>();
       const refusal = await admit(limiter, request, response);
       if (!refusal) return true;
@@ -31,4 +34,10 @@ export function rateLimit(client: Client, options: RateLimitOptions): CanActivat
       throw new HttpException(JSON.parse(refusal.body) as object, refusal.status);
     },
   };
+}
+
+/** A GraphQL resolver has the HTTP request in its third argument. Gateways and microservices have none. */
+function argsOutsideRoutes(context: ExecutionContext): Args {
+  const [first, second, graphql] = context.getArgs<[unknown, unknown, { req?: { res?: unknown }; reply?: unknown }?]>();
+  return graphql?.req ? [graphql.req, graphql.reply ?? graphql.req.res] : [first, second];
 }

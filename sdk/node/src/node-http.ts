@@ -3,6 +3,7 @@ import type { ServerResponse } from "node:http";
 import type { Charge } from "./charge.js";
 import { type HeaderValues, setHeaders } from "./headers.js";
 import { type Limiter, type Refusal, Stack, STACK } from "./middleware.js";
+import { releaseAtEnd } from "./node-permits.js";
 
 /** Express extends the response of node:http, and Fastify wraps it. */
 export type AnyResponse = ServerResponse | Reply;
@@ -26,7 +27,7 @@ export async function admit<Args extends [request: unknown, response: AnyRespons
   if (response.headersSent) stack.charges.length = 0; // a handler has served the request, and then called next()
   const { charge, refusal } = await limiter.decide(stack, args);
   if (charge?.wantsStatus) followStatus(charge, response);
-  if (charge?.hasPermit) followEnd(charge, response);
+  if (charge?.hasPermit) releaseAtEnd(charge, response);
   setResponseHeaders(args[1], stack.headers.flush());
   return refusal;
 }
@@ -49,26 +50,5 @@ function followStatus(charge: Charge, response: ServerResponse): void {
     const result = writeHead(...args);
     if (!hasHungUp(response)) void charge.answered(response.statusCode);
     return result;
-  };
-}
-
-/** The handler's end can't be seen, so `end()` stands for it. After a hang-up, no event tells of that call. */
-function followEnd(charge: Charge, response: ServerResponse): void {
-  let closed = false;
-  const connection = response.socket ? response : response.req.socket; // a pipelined response waits for its socket
-  const onClose = () => {
-    closed = true;
-    if (response.writableEnded) void charge.release();
-    else charge.linger();
-  };
-  connection.once("close", onClose);
-  response.once("finish", () => {
-    connection.off("close", onClose);
-    onClose(); // with HTTP/2, a hang-up also causes this event
-  });
-  const end = response.end.bind(response) as (...args: unknown[]) => ServerResponse;
-  response.end = (...args: unknown[]) => {
-    if (closed) void charge.release();
-    return end(...args);
   };
 }

@@ -13,3 +13,12 @@ export function optionChecker(owner: string, names: readonly string[]): (options
     }
   };
 }
+
+/** Returns a function that emits each message once, as a process warning. */
+export function warnOnce(code: string): (message: string) => void {
+  const seen = new Set<string>();
+  return (message) => {
+    if (!seen.has(message)) process.emitWarning(message, { type: "RlstoreWarning", code });
+    seen.add(message);
+  };
+}

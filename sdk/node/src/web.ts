@@ -1,11 +1,12 @@
 // The part of the middleware that all frameworks with `Request` and `Response` share.
-import { onAbort, unlessAborted } from "./abort.js";
-import type { Charge } from "./charge.js";
+import { onAbort } from "./abort.js";
+import { type Charge, waitAtMost } from "./charge.js";
 import type { Client } from "./client.js";
 import type { Decision } from "./decision.js";
 import { setHeaders } from "./headers.js";
 import { DEFAULT_TTL_MS } from "./hold.js";
-import { type Getter, LEFT, Limiter, type MiddlewareOptions, type Refusal, Stack, STACK } from "./middleware.js";
+import { type Getter, Limiter, type MiddlewareOptions, type Refusal, Stack, STACK } from "./middleware.js";
+import { warnOnce } from "./options.js";
 import { after } from "./timers.js";
 
 export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Args> {
@@ -15,13 +16,19 @@ export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Ar
   onDenied?: Getter<[decision: Decision, ...Args], Response>;
 }
 
-type Handler = () => Response | Promise<Response>;
+type Answer = Response | undefined; // a handler returns nothing after an upgrade in Bun, or to go on in Next.js
+type Handler = () => Answer | Promise<Answer>;
+
+// After a hang-up, a body gets this much time and this many reads to end by itself. The reads empty its buffers.
+const GRACE_MS = 250;
+const GRACE_READS = 8;
 
 /** Wraps handlers. Nested calls act as one if their first arguments are the same object. */
 export class Wrapper<Args extends [object, ...unknown[]]> {
   readonly #limiter: Limiter<Args>;
   readonly #onDenied: WebOptions<Args>["onDenied"];
   readonly #serving = new WeakSet<Stack>();
+  readonly #warn = warnOnce("websocket-permit");
 
   constructor(client: Client, { address, ...options }: WebOptions<Args>) {
     if (!options.key && !address) throw new TypeError("the middleware needs the option key or address");
@@ -29,32 +36,33 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
     this.#onDenied = options.onDenied;
   }
 
-  async serve(request: Request, args: Args, handler: Handler): Promise<Response> {
+  async serve(request: Request, args: Args, handler: Handler): Promise<Answer> {
     const outer = Reflect.get(args[0], STACK) as Stack | undefined;
     // A wrapper isn't nested in itself. It meets its own stack if a test sends one `Request` twice.
     if (outer && !this.#serving.has(outer)) return this.#serve(outer, request, args, handler);
-    const stack = new Stack(() => request.signal?.aborted);
+    const { signal } = request; // Hono's server reports only the hang-ups that follow the first use of this
+    const stack = new Stack(() => signal?.aborted);
     const original = await this.#serve(stack, request, args, handler).finally(() => Reflect.set(args[0], STACK, null));
-    if (original.status < 200) return original; // an upgrade or a network error, which can't be copied
-    const response = new Response(original.body, original); // the headers of fetch() and redirect() are immutable
+    if (!canCopy(original)) return original;
+    const response = copyOf(original); // the headers of fetch() and redirect() are immutable
     const { headers } = response;
     setHeaders(stack.headers.flush(), (name) => headers.get(name), (name, value) => headers.set(name, value));
     return response;
   }
 
-  async #serve(stack: Stack, request: Request, args: Args, handler: Handler): Promise<Response> {
-    const deciding = unlessAborted(request.signal, () => this.#limiter.decide(stack, args));
-    const { charge, refusal } = await deciding.catch((error: unknown) => {
+  async #serve(stack: Stack, request: Request, args: Args, handler: Handler): Promise<Answer> {
+    const { charge, refusal } = await this.#limiter.decide(stack, args).catch((error: unknown) => {
       stack.refusedWith = 500;
-      if (!stack.hasLeft()) throw error;
-      void stack.giveBack();
-      return { charge: undefined, refusal: LEFT };
+      throw error;
     });
     if (refusal) {
       stack.refusedWith = refusal.status;
       const response = await this.#refuse(refusal, args);
       stack.refusedWith = response.status;
       return response;
+    }
+    if (charge?.hasPermit && request.headers.get("Upgrade")?.toLowerCase() === "websocket") {
+      this.#warn("a permit covers only the handshake of a WebSocket; to limit open ones, use client.withPermit");
     }
     this.#serving.add(stack);
     Reflect.set(args[0], STACK, stack);
@@ -68,48 +76,92 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
 }
 
 /** Runs the handler of a request that has been charged. */
-async function run(charge: Charge, stack: Stack, request: Request, handler: Handler): Promise<Response> {
-  let response: Response | undefined;
+async function run(charge: Charge, stack: Stack, request: Request, handler: Handler): Promise<Answer> {
+  let status = 500;
   let streams = false;
   try {
-    response = await handler();
-    streams = charge.hasPermit && Boolean(response.body) && request.method !== "HEAD"; // nobody reads that body
-    return streams ? new Response(withPermit(response.body!, charge, request.signal), response) : response;
+    const response = await handler();
+    status = response?.status ?? status;
+    const isRead = request.method !== "HEAD";
+    if (!charge.hasPermit || !isRead || !canCopy(response)) return response;
+    const copy = copyOf(response, (body, length) => withPermit(body, length, charge, request.signal));
+    streams = Boolean(copy.body);
+    return copy;
+  } catch (error) {
+    status = statusOf(error);
+    throw error;
   } finally {
-    const status = response?.status ?? 500;
-    const isRefusal = stack.refusedWith !== undefined && (status >= 400 || status === stack.refusedWith);
+    const lowest = stack.refusedWith === 500 ? 300 : 400; // an inner error may become a redirect, as to a login page
+    const isRefusal = stack.refusedWith !== undefined && (status >= lowest || status === stack.refusedWith);
     if (isRefusal) await charge.giveBack();
     const answered = !request.signal?.aborted && charge.answered(status);
-    await Promise.all([answered, !streams && charge.release()]);
+    await waitAtMost([Promise.all([answered, !streams && charge.release()])]);
   }
 }
 
-/** Returns a copy of a body that releases the permit when it ends or fails. After a hang-up, the permit expires. */
-function withPermit(body: ReadableStream, charge: Charge, signal?: AbortSignal): ReadableStream {
-  const source: ReadableStreamDefaultReader<unknown> = body.getReader();
-  let canceling: Promise<unknown> | undefined; // the handler's code may still be producing the body until this ends
-  const cancel = (reason?: unknown) => (canceling ??= source.cancel(reason).catch(() => {})).then(end);
+/** Returns the status that a caller gets for an exception. In Next.js, `redirect()` and `notFound()` throw. */
+function statusOf(thrown: unknown): number {
+  if (thrown instanceof Response) return thrown.status; // as in React Router
+  const digest = String((thrown as { digest?: unknown } | null)?.digest);
+  if (digest === "NEXT_NOT_FOUND") return 404; // before Next.js 15.1
+  return Number(/^NEXT_(?:REDIRECT;.*|HTTP_ERROR_FALLBACK);(\d{3});?$/s.exec(digest)?.[1] ?? 500);
+}
+
+/** An upgrade or a network error can't be copied. */
+const canCopy = (answer: Answer): answer is Response => (answer?.status ?? 0) >= 200;
+
+function copyOf(response: Response, wrap?: (body: ReadableStream, length: number) => ReadableStream): Response {
+  // The `Response` of Hono's server forgets changes to its headers when its body is first used, so the order matters.
+  const { headers, status, statusText, body } = response;
+  const length = Number(headers.get("Content-Length") ?? Infinity);
+  const copy = new Response(body && wrap ? wrap(body, length) : body, { headers, status, statusText });
+  void copy.body; // and it gives a short body a Content-Length only after that
+  return copy;
+}
+
+/** Returns a copy of a body that releases the permit just before it ends or fails. `length` is in bytes. */
+function withPermit(body: ReadableStream, length: number, charge: Charge, signal?: AbortSignal): ReadableStream {
+  const source = body.getReader() as ReadableStreamDefaultReader<Uint8Array>;
+  let canceling: Promise<void> | undefined;
+  const cancel = (reason?: unknown) => (canceling ??= stop(reason));
   // A server may drop a body without canceling it, because its caller has left or other middleware has replaced it.
   // One that is already complete ends in the meantime.
   const stopListening = onAbort(signal, () => void after(0, () => void cancel(signal?.reason)));
   const stopWaiting = after(DEFAULT_TTL_MS, () => void (copy.locked || charge.release()), { keepsAlive: false });
-  function end(): Promise<void> {
+  async function stop(reason: unknown): Promise<void> {
+    // A handler may write on after its body was canceled, as with Hono's streams. Nothing then tells when it ends.
+    const mayGoOn = signal?.aborted && !(await endsSoon(source));
+    const canceled = source.cancel(reason).catch(() => {});
+    if (!mayGoOn) await canceled;
+    await end(mayGoOn);
+  }
+  async function end(mayGoOn = false): Promise<void> {
     stopListening();
     stopWaiting();
-    // A handler may write on after its body was canceled, as with Hono's streams. Nothing tells when it ends.
-    return canceling && signal?.aborted ? Promise.resolve(charge.linger()) : charge.release();
+    if (mayGoOn) charge.linger();
+    else await waitAtMost([charge.release()]);
   }
+  let received = 0;
   const pull = async (controller: ReadableStreamDefaultController) => {
-    const { done, value } = await source.read().catch((error: unknown) => {
-      void end();
+    const { done, value } = await source.read().catch(async (error: unknown) => {
+      await end();
       throw error;
     });
-    if (!done) return controller.enqueue(value);
-    await canceling;
-    await end();
-    controller.close();
+    if (canceling) return canceling.then(() => controller.close());
+    received += value?.length ?? 0;
+    if (done || received >= length) await end();
+    if (done) controller.close();
+    else controller.enqueue(value);
   };
   // It reads ahead, so that a body of one chunk has ended even if nobody reads it.
   const copy = new ReadableStream({ pull, cancel }, { highWaterMark: 2 });
   return copy;
+}
+
+/** Reports whether a body ends or fails by itself, as it does if its producer follows the request's signal. */
+async function endsSoon(source: ReadableStreamDefaultReader): Promise<boolean> {
+  let hasEnded = false;
+  for (let i = 0; i < GRACE_READS; i++) source.read().catch(() => {});
+  await waitAtMost([source.closed.finally(() => (hasEnded = true))], GRACE_MS);
+  return hasEnded;
 }

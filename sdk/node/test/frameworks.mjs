@@ -2,7 +2,7 @@
 import "reflect-metadata";
 import { Readable } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
-import { Controller, Get, Module, Req, Res, UseGuards } from "@nestjs/common";
+import { All, Controller, Module, Req, Res, UseGuards } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
 import { FastifyAdapter } from "@nestjs/platform-fastify";
 import express from "express";
@@ -19,25 +19,28 @@ export const header = (name) => (request) =>
   request.req?.header(name) ?? request.headers?.get?.(name) ?? request.headers?.[name];
 
 function sendWithExpress(response, { status, body }) {
+  if (!status) return;
   if (body instanceof Readable) body.pipe(response.status(status));
   else response.status(status).send(body);
 }
 
-const toResponse = ({ status, body }) =>
-  new Response(body instanceof Readable ? ReadableStream.from(body.map(Buffer.from)) : body, { status });
+function toResponse({ status, body, own }) {
+  if (!status) return own;
+  return new Response(body instanceof Readable ? ReadableStream.from(body.map(Buffer.from)) : body, { status });
+}
 
 async function nest(client, limits, handle, adapter) {
   class Routes {
     async get(request, response) {
-      const answer = await handle(request);
-      if (adapter) await response.code(answer.status).send(answer.body);
+      const answer = await handle(request, response);
+      if (adapter && answer.status) await response.code(answer.status).send(answer.body);
       else sendWithExpress(response, answer);
     }
   }
   class App {}
   Req()(Routes.prototype, "get", 0);
   Res()(Routes.prototype, "get", 1);
-  Reflect.decorate([Get()], Routes.prototype, "get", Object.getOwnPropertyDescriptor(Routes.prototype, "get"));
+  Reflect.decorate([All()], Routes.prototype, "get", Object.getOwnPropertyDescriptor(Routes.prototype, "get"));
   Reflect.decorate([Controller(), UseGuards(...limits.map((options) => forNest(client, options)))], Routes);
   Reflect.decorate([Module({ controllers: [Routes] })], App);
   const app = await NestFactory.create(App, ...(adapter ? [adapter] : []), { logger: false });
@@ -49,21 +52,23 @@ const address = () => "127.0.0.1";
 
 /**
  * `build` returns a listener for node:http, with a middleware for each of `limits`. `handle` returns a status and a
- * body. `own429` is an `onDenied` whose response contains "slow down".
+ * body, or answers in the framework's way, and returns the handler's result as `own`.
+ * `own429` is an `onDenied` whose response contains "slow down".
  */
 export const frameworks = {
   express: {
     build: (client, limits, handle) => express().set("env", "test")
-      .use(limits.map((options) => forExpress(client, options)))
-      .use(async (request, response) => sendWithExpress(response, await handle(request))),
+      .use(...limits.map((options) => forExpress(client, options)), async (request, response) => {
+        sendWithExpress(response, await handle(request, response));
+      }),
     own429: (decision, request, response) => response.send(`slow down to ${decision.limit}`),
   },
   fastify: {
     async build(client, limits, handle) {
       const app = Fastify().addHook("onSend", () => new Promise((resolve) => setImmediate(resolve)));
-      app.get("/", { onRequest: limits.map((options) => forFastify(client, options)) }, async (request, reply) => {
-        const { status, body } = await handle(request);
-        return reply.code(status).send(body);
+      app.all("/", { onRequest: limits.map((options) => forFastify(client, options)) }, async (request, reply) => {
+        const { status, body, own } = await handle(request, reply);
+        return status ? reply.code(status).send(body) : own;
       });
       return (await app.ready()).routing;
     },
@@ -81,7 +86,7 @@ export const frameworks = {
     build(client, limits, handle) {
       const app = new Hono().onError((error, c) => c.text("failed", 500));
       for (const options of limits) app.use(forHono(client, { address, ...options }));
-      app.get("/", async (c) => toResponse(await handle(c)));
+      app.all("/", async (c) => toResponse(await handle(c)));
       return getRequestListener(app.fetch, { overrideGlobalObjects: false });
     },
     own429: (decision, c) => c.text(`slow down to ${decision.limit}`, 429),

@@ -94,13 +94,14 @@ for (const [name, framework] of Object.entries(frameworks)) describe(name, () =>
   }
 });
 
-test("a fetch handler answers an aborted request at once", async (t) => {
-  const { client, key, decided, finish } = await connect(t, "billed");
-  const caller = new AbortController();
-  const request = new Request("http://localhost", { signal: caller.signal });
-  const response = forFetch(client, { policy: "billed", key: () => key }, assert.fail)(request);
-  await decided;
-  caller.abort();
-  assert.equal((await response).status, 499);
-  await finish();
+test("a hang-up evades no limit by address", async () => {
+  for (const [erasedAtOnce, status] of [[false, 200], [true, 499]]) {
+    const caller = new AbortController();
+    if (erasedAtOnce) caller.abort();
+    const address = () => (caller.signal.aborted ? undefined : "192.0.2.1");
+    const options = { policy: "attempts", address, skip: () => caller.abort() };
+    const handler = forFetch(node.client, options, () => new Response());
+    assert.equal((await handler(new Request("http://localhost", { signal: caller.signal }))).status, status);
+  }
+  assert.equal((await node.client.peek("attempts", "192.0.2.1", { anonymous: true })).remaining, 8);
 });

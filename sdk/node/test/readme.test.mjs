@@ -1,7 +1,7 @@
 // Runs the README's code in the real frameworks.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, test } from "node:test";
@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import ts from "typescript";
 import { binary, startNode } from "./node.mjs";
+import { blockWith } from "./readme.mjs";
 import { serve } from "./serve.mjs";
 
 const node = await startNode();
@@ -23,11 +24,6 @@ for (const name of ["@nestjs", "@hono", "hono"]) {
   symlinkSync(join(root, "node_modules", name), join(project, "node_modules", name));
 }
 after(() => node.stop().then(() => rmSync(project, { recursive: true })));
-
-function blockWith(text) {
-  const blocks = readFileSync(join(root, "README.md"), "utf8").matchAll(/```\w+\n(.*?)```/gs);
-  return Array.from(blocks, (match) => match[1]).find((code) => code.includes(text));
-}
 
 function write(name, text) {
   writeFileSync(join(project, name), text);
@@ -106,4 +102,29 @@ test("the fixture gives each test fresh counts, and fails if the policies are in
   };
   assert.match((await run({ name: "api", ...policy })).stdout, /pass 2/);
   await assert.rejects(run({ name: "api", limits: "none" }), { stdout: /rlstore dev has exited/, stderr: /limits/ });
+});
+
+// Next.js is too large to install for each run. This has the parts that the route uses, as they are in version 16.
+const nextJs = `${withClient}
+  declare class NextRequest extends Request { nextUrl: URL }
+  function redirect(url: string): never {
+    throw Object.assign(new Error("NEXT_REDIRECT"), { digest: "NEXT_REDIRECT;replace;" + url + ";307;" });
+  }
+  const userOf = (request: NextRequest) => request.headers.get("user");
+  ${blockWith("next/server").replace(/^import .* "(next|@)\/.*$/gm, "")}`;
+
+test("a Next.js route bills a redirect to the caller behind the proxies", async () => {
+  const { GET } = await import(write("next.mjs", ts.transpile(nextJs, { target: "es2022", module: "es2022" })));
+  const nextUrl = new URL("http://localhost/download?a;500;");
+  const get = (hops) => GET(Object.assign(new Request(nextUrl, { headers: { "X-Forwarded-For": hops } }), { nextUrl }));
+  await assert.rejects(get("2001:db8::1, 10.0.0.1"), /NEXT_REDIRECT/);
+  await assert.rejects(get("2001:db8:1:2::1, 10.0.0.1"), /NEXT_REDIRECT/);
+  assert.equal((await get("192.0.2.1, 2001:db8::2, 10.0.0.2")).status, 429);
+});
+
+test("routes of Next.js and Express keep their types", () => {
+  const files = [write("route.ts", nextJs), join(root, "test/routes.ts")];
+  const options = { strict: true, skipLibCheck: true, module: ts.ModuleKind.NodeNext, types: [] };
+  const problems = ts.getPreEmitDiagnostics(ts.createProgram(files, options));
+  assert.equal(ts.formatDiagnostics(problems, ts.createCompilerHost({})), "");
 });

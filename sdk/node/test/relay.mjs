@@ -1,5 +1,6 @@
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
 import { listen } from "./node.mjs";
 
 const NO_LEADER = JSON.stringify({ code: "no-leader", title: "no leader", outcome: "not_applied", retryable: true });
@@ -12,7 +13,7 @@ const AWAITS_RESTORE = JSON.stringify({
 /**
  * Passes requests on to a node while its `mode` is "working". Otherwise it is "silent", "dropping",
  * "leaderless", "empty", or "only ready", in which it answers only probes. `calls` counts all requests but probes.
- * If you set `hold`, each answer waits for what that function returns.
+ * If you set `hold`, each answer waits for what that function returns. `delayMs` delays each request.
  */
 export async function startRelay(t, node) {
   const relay = { mode: "working", calls: 0, hold: undefined };
@@ -26,6 +27,7 @@ export async function startRelay(t, node) {
     if (relay.mode === "empty") return response.writeHead(503).end(AWAITS_RESTORE);
     const headers = { "Content-Type": "application/json", "X-Rlstore-Headers": "true" };
     try {
+      if (relay.delayMs) await sleep(relay.delayMs);
       const answer = await fetch(node.url + request.url, { method: "POST", headers, body: await text(request) });
       const body = await answer.text();
       await relay.hold?.(body);

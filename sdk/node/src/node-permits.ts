@@ -1,0 +1,83 @@
+// Ends the permits of a node:http response. The handler's end can't be seen, so the response's end stands for it.
+import type { ServerResponse } from "node:http";
+import { Socket } from "node:net";
+import type { Readable } from "node:stream";
+import { type Charge, waitAtMost } from "./charge.js";
+
+type Method = (...args: unknown[]) => unknown;
+
+const PERMITS = Symbol.for("rlstore.permits"); // of a response; they end together, so it is held back only once
+
+export function releaseAtEnd(charge: Charge, response: ServerResponse): void {
+  const earlier = Reflect.get(response, PERMITS) as Charge[] | undefined;
+  if (earlier) return void earlier.push(charge);
+  const permits = [charge];
+  Reflect.set(response, PERMITS, permits);
+  const release = () => permits.splice(0).map((each) => each.release());
+  let source: Readable | undefined;
+  let isClosed = false;
+  beforeLastBytes(response, () => {
+    const sourceIsStopping = source?.destroyed && source.closed === false;
+    if (isClosed && sourceIsStopping) return; // an error handler ends the response, but the producer still runs
+    if (permits.length > 0) holdBack(response, waitAtMost(release()));
+  });
+  response.on("pipe", (piped: Readable) => {
+    source = piped.once("close", () => isClosed && source === piped && release());
+  });
+  const onClose = () => {
+    isClosed = true;
+    const sourceHasFailed = source?.closed && !source.readableEnded;
+    if (response.writableEnded || sourceHasFailed || serverHasClosed(response)) void release();
+    for (const each of permits) each.linger();
+  };
+  const isPipelined = !response.socket && response.req?.socket instanceof Socket; // it still waits for its socket
+  const connection = isPipelined ? response.req.socket : response;
+  connection.once("close", onClose);
+  response.once("finish", () => {
+    connection.off("close", onClose);
+    onClose(); // with HTTP/2, a hang-up also causes this event
+  });
+}
+
+/** A caller's hang-up shows as the end of the socket's input, or as an error with a code, such as ECONNRESET. */
+function serverHasClosed({ req }: ServerResponse): boolean {
+  if (req?.httpVersionMajor !== 1 || !req.socket?.destroyed) return false;
+  return !req.socket.readableEnded && !("code" in Object(req.socket.errored));
+}
+
+/** With a `Content-Length`, the caller has the whole response after the last `write`, even before `end`. */
+function beforeLastBytes(response: ServerResponse, callback: () => void): void {
+  let written = 0;
+  intercept(response, ["end", "destroy", "write"], (proceed, name, [chunk, encoding]) => {
+    if (name === "write") written += Buffer.byteLength(chunk as string, encoding as BufferEncoding);
+    if (name !== "write" || written >= Number(response.getHeader("Content-Length"))) callback();
+    return proceed();
+  });
+}
+
+/**
+ * Keeps the rest of a response from its caller, whose next request may reach another process. That happens beneath the
+ * response, because frameworks rely on `end()` taking effect at once. Adapters without a socket wait for its events.
+ */
+function holdBack(response: ServerResponse & { stream?: object }, until: Promise<void>): void {
+  const socket = response.socket instanceof Socket ? response.socket : undefined;
+  const wire = response.req?.httpVersionMajor === 2 ? response.stream : socket;
+  const calls: Method[] = [];
+  const restore = intercept(wire ?? response, wire ? ["_write", "_writev", "_final", "destroy"] : ["emit"], (call) => {
+    calls.push(call);
+    return wire ?? true;
+  });
+  void until.then(() => {
+    restore();
+    for (const call of calls) call();
+  });
+}
+
+/** Sends the calls of some methods through `handle`. It returns a function that undoes that. */
+function intercept(target: object, names: string[], handle: (call: Method, name: string, args: unknown[]) => unknown) {
+  const originals = Object.fromEntries(names.map((name) => [name, Reflect.get(target, name) as Method]));
+  for (const [name, method] of Object.entries(originals)) {
+    if (method) Reflect.set(target, name, (...args: unknown[]) => handle(() => method.apply(target, args), name, args));
+  }
+  return () => Object.assign(target, originals);
+}
