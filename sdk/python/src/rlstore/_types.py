@@ -6,13 +6,14 @@ from datetime import datetime
 from typing import Any, NamedTuple
 
 Key = str | int  # 42 is the same key as "42"
+KeyField = str | Any  # accepts a Key, yet a program that reads the field as text still passes its type check
 
 
 class Budget(NamedTuple):
     """A further policy and key that a request must fit. A plain pair works too."""
 
     policy: str
-    key: Key
+    key: KeyField
 
 
 Also = Sequence[tuple[str, Key]] | None
@@ -23,7 +24,7 @@ class Take:
     """One take of a batch. The fields are the arguments of `Client.take`."""
 
     policy: str
-    key: Key
+    key: KeyField
     _: KW_ONLY
     cost: int = 1
     costs: Mapping[str, int] | None = None
