@@ -119,6 +119,15 @@ for (const [name, framework] of Object.entries(frameworks)) describe(name, () =>
   });
 });
 
+test("the recipe for Express doesn't reject after a hang-up, which would crash Express 4", async (t) => {
+  const chat = t.mock.fn(recipe("express", model((signal) => once(signal, "abort"))));
+  t.mock.method(console, "error", () => {});
+  const app = await start(t, frameworks.express, chat);
+  await (await fetch(app.url)).body.cancel();
+  await assert.doesNotReject(chat.mock.calls[0].result);
+  await app.waitUntilFree();
+});
+
 test("a permit ends if Express closes the socket after an error", async (t) => {
   const app = await start(t, frameworks.express, (request, response) => (response.write("a"), assert.fail()));
   await assert.rejects(app.get());
