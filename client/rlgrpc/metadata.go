@@ -73,8 +73,13 @@ func (m *limitMetadata) in(ctx context.Context) context.Context { return handler
 
 // handlerContext carries the metadata, and adds it to a header that the handler sends with [grpc.SendHeader].
 //
-// That function finds the call's transport in the context. To put a wrapper there would be simpler, but
-// [grpc.SetSendCompressor] fails unless it finds the original.
+// That function finds the call's transport in the context, and only the call stack tells it from others that do. Each
+// plainer way changes a result:
+//
+//   - With a wrapper in the context, [grpc.SetSendCompressor] fails. A test says when gRPC no longer does that.
+//   - If the header is set in advance, or whenever the transport is looked up, as by [grpc.SetTrailer], a failed call
+//     has a header, and its caller doesn't retry.
+//   - Without the hook, the metadata of such a handler moves from the header to the trailer.
 type handlerContext struct {
 	context.Context
 	metadata *limitMetadata

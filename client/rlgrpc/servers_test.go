@@ -38,7 +38,9 @@ const retryPolicy = `{"methodConfig": [{"name": [{}], "retryPolicy": {"maxAttemp
 // serveShop serves the health service, and shop.Shop with the methods Unary and Stream. Both call work, and answer if it
 // succeeds. The connection has a retry policy.
 func serveShop(t *testing.T, work func(context.Context) error, limits ...*rlgrpc.Interceptor) *grpc.ClientConn {
-	pass := func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) { return h(ctx, r) }
+	pass := func(ctx context.Context, r any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
+		return h(ctx, r)
+	}
 	options := []grpc.ServerOption{grpc.ChainUnaryInterceptor(pass)}
 	for _, i := range limits {
 		options = append(options, grpc.ChainUnaryInterceptor(i.Unary), grpc.ChainStreamInterceptor(i.Stream))
@@ -201,4 +203,16 @@ func TestUnderALimitThatDeniesNothingAServiceBehavesAsWithoutIt(t *testing.T) {
 			testutil.Equal(t, name, observe(serveShop(t, work, limit, limit)), observe(serveShop(t, work)))
 		}
 	})
+}
+
+func TestGRPCStillRefusesAWrappedTransport(t *testing.T) {
+	type wrapper struct{ grpc.ServerTransportStream }
+	conn := serveShop(t, func(ctx context.Context) error {
+		wrapped := grpc.NewContextWithServerTransportStream(ctx, wrapper{grpc.ServerTransportStreamFromContext(ctx)})
+		if grpc.SetSendCompressor(wrapped, gzip.Name) == nil {
+			t.Error("gRPC accepts a wrapper now, so let one replace isCalledBy in metadata.go")
+		}
+		return nil
+	})
+	testutil.Equal(t, "the call", callShop(t, conn, "Unary"), "OK [] []")
 }
