@@ -1426,6 +1426,23 @@ components:
         tightest: {$ref: "#/components/schemas/TightestLimit"}
         remember_denial_ms: {type: integer, minimum: 1, description: "only in a denial of a policy with remember_denials: for how long a client may repeat it"}
         refills: {type: array, items: {$ref: "#/components/schemas/Refill"}, description: "only with a wait: the limits of the take's own budget that only time can refill"}
+        gates: {$ref: "#/components/schemas/Gates"}
+    Gates: {type: array, items: {$ref: "#/components/schemas/Gate"}, description: "only for a take that may wait, a reservation or a permit: the limits that can deny it, in all its budgets"}
+    Gate:
+      description: "A limit that can deny a request, for a client that has a backlog"
+      type: object
+      additionalProperties: false
+      required: [name, algorithm, limit, remaining, window_us, retry_after_ms, reset_after_ms]
+      properties:
+        name: {type: string}
+        budget: {type: integer, minimum: 1, description: "its place in budgets; missing for the request's own"}
+        algorithm: {type: string}
+        closed: {type: boolean, description: "it denies every cost above 0"}
+        limit: {type: integer, minimum: 0}
+        remaining: {type: integer, minimum: 0}
+        window_us: {type: integer, minimum: 0, description: "the microseconds in which it gains limit tokens; 0 for permits, and while credits are left"}
+        retry_after_ms: {type: integer, minimum: 0}
+        reset_after_ms: {type: integer, minimum: 0}
     Refill:
       description: "How fast a limit refills, so that a client can tell how long its backlog will take"
       type: object
@@ -1497,6 +1514,7 @@ components:
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         remember_denial_ms: {type: integer, description: "never present; only takes have it"}
         refills: {type: array, items: {$ref: "#/components/schemas/Refill"}, description: "only with a wait, as for a take"}
+        gates: {$ref: "#/components/schemas/Gates"}
         mode: {type: string, enum: [strict, leased, soft]}
         source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1531,6 +1549,7 @@ components:
         used: {type: integer, minimum: 0, description: "only in a peek or an explanation: the tokens used, which may exceed the limit"}
         remember_denial_ms: {type: integer, description: "never present; only takes have it"}
         refills: {type: array, items: {$ref: "#/components/schemas/Refill"}, description: "only with a wait, as for a take"}
+        gates: {$ref: "#/components/schemas/Gates"}
         mode: {type: string, enum: [strict, leased, soft]}
         source: {type: string, enum: [store, overflow, lease, soft, open, local, "off", override, remembered], description: "what made the decision"}
         policy_revision: {type: integer, minimum: 0}
@@ -1647,6 +1666,7 @@ components:
         request_id: {type: string}
         trace_id: {type: string, description: "if the request is part of a trace"}
         errors: {type: array, items: {$ref: "#/components/schemas/FieldError"}, description: "for invalid-policy: all errors"}
+        undecided: {type: string, enum: [lacks-policies, awaits-restore], description: "for no-leader: why the node can't apply on_unavailable either, so that a client has to"}
         leader: {type: string, description: "for not-leader: base URL of the leader"}
         shard: {type: integer, minimum: 0}
         slot_map_version: {type: integer, minimum: 0}
@@ -2815,6 +2835,7 @@ components:
         request_id: {type: string}
         trace_id: {type: string, description: "if the request is part of a trace"}
         errors: {type: array, items: {$ref: "#/components/schemas/FieldError"}, description: "for invalid-policy: all errors"}
+        undecided: {type: string, enum: [lacks-policies, awaits-restore], description: "for no-leader: why the node can't apply on_unavailable either, so that a client has to"}
         leader: {type: string, description: "for not-leader: base URL of the leader"}
         shard: {type: integer, minimum: 0}
         slot_map_version: {type: integer, minimum: 0}

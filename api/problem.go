@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -138,6 +139,9 @@ type Problem struct {
 	RequestID string  `json:"request_id,omitempty"`
 	TraceID   string  `json:"trace_id,omitempty"`
 
+	// For no-leader: why the node can't apply on_unavailable either, so that a client has to.
+	Undecided string `json:"undecided,omitempty"`
+
 	// For invalid-policy: all errors in the document.
 	Errors []FieldError `json:"errors,omitempty"`
 
@@ -156,8 +160,25 @@ type Problem struct {
 	RetryAfter time.Duration `json:"-"`
 }
 
+// Values of [Problem.Undecided].
+const (
+	UndecidedLacksPolicies = "lacks-policies"
+	UndecidedAwaitsRestore = "awaits-restore" // a retry won't help before a restore
+)
+
+// undecided goes by the detail, because the binary form of a problem has nothing else, and must not change.
+func undecided(c Code, detail string) string {
+	switch {
+	case c != NoLeader || !strings.Contains(detail, LacksPolicies):
+		return ""
+	case strings.Contains(detail, AwaitsRestore):
+		return UndecidedAwaitsRestore
+	}
+	return UndecidedLacksPolicies
+}
+
 // LacksPolicies begins the detail of [NoLeader] from a node that can't apply on_unavailable either, as while it starts.
-// The packages for Node.js and Python look for this text, so it must not change.
+// Up to 0.7.0, the packages for Node.js and Python look for this text, so it must not change.
 const LacksPolicies = "this node does not have all the policies"
 
 // FieldError is one error in a document.
@@ -172,11 +193,11 @@ const ProblemType = "urn:rlstore:problem:"
 
 // NewProblem returns a problem with this code and a formatted detail.
 func NewProblem(c Code, format string, args ...any) *Problem {
-	i := c.Info()
+	i, detail := c.Info(), fmt.Sprintf(format, args...)
 	return &Problem{
 		Type: ProblemType + string(c), Title: i.Title, Status: i.Status,
-		Detail: fmt.Sprintf(format, args...),
-		Code:   c, Retryable: i.Retryable, Outcome: i.Outcome,
+		Detail: detail, Undecided: undecided(c, detail),
+		Code: c, Retryable: i.Retryable, Outcome: i.Outcome,
 	}
 }
 

@@ -175,6 +175,9 @@ type Decision struct {
 
 	// Refills lets a client with a backlog tell how long that will take. Only a take with a wait has them.
 	Refills []Refill `json:"refills,omitempty"`
+	// Gates are the limits that can deny the request, in all its budgets. Only a take that may wait, a reservation and a
+	// permit have them. If the list is empty but not nil, no limit can deny.
+	Gates []Gate `json:"gates,omitzero"`
 
 	// Headers are what middleware should send to its own caller. Only a request with [HeaderHeaders] gets them.
 	Headers map[string]string `json:"headers,omitempty"`
@@ -187,6 +190,19 @@ type Refill struct {
 	Name     string `json:"name"`
 	Limit    int64  `json:"limit"`
 	WindowMS int64  `json:"window_ms"` // the time in which it gains Limit tokens, rounded down
+}
+
+// Gate describes a limit that can deny a request, for a client that has a backlog.
+type Gate struct {
+	Name         string `json:"name"`
+	Budget       int    `json:"budget,omitempty"` // 0 is the request's own
+	Algorithm    string `json:"algorithm"`
+	Closed       bool   `json:"closed,omitempty"` // it denies every cost above 0
+	Limit        int64  `json:"limit"`
+	Remaining    int64  `json:"remaining"`
+	WindowUS     int64  `json:"window_us"` // the time in which it gains Limit tokens; 0 for permits, and with credits left
+	RetryAfterMS int64  `json:"retry_after_ms"`
+	ResetAfterMS int64  `json:"reset_after_ms"`
 }
 
 // TightestLimit is what the X-RateLimit headers say about a decision, or would say if its policy asked for them.

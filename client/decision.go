@@ -92,6 +92,8 @@ type Decision struct {
 	// See [Client.Refund] and [Client.RefundReceipt].
 	Receipt string
 
+	gates []api.Gate // for a line
+
 	// For Refund.
 	reserved    bool
 	inline      string // JSON of inline limits

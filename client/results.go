@@ -59,6 +59,7 @@ func (d *Decision) setFromResponse(item *batcher.Item, resp whole.Response, summ
 	d.Duplicate, d.Receipt = own.Duplicate, resp.Receipt()
 	d.Wait, d.Shadowed, d.ShadowedBy = wire.FromMicros(summary.WaitUS), summary.Shadowed, summary.ShadowedBy
 	d.Allowed, d.rememberFor = isAllowed(own, item.Kind), time.Duration(own.RememberMS)*time.Millisecond
+	d.gates = resp.Gates(&item.Op)
 	if len(resp) == 1 {
 		d.State.fill(item.BudgetAt(0), own, item.Kind)
 		return

@@ -59,18 +59,24 @@ func (t *waitingTake) wait(ctx context.Context, call *line.Call[Decision]) (Deci
 			return Decision{}, err
 		}
 		if left == 0 {
-			_, tooFarBy := call.Expired()
-			return t.giveUp(ctx, tooFarBy)
+			return t.giveUp(ctx, call)
 		}
 		d, err := t.ask(ctx, left)
 		switch {
 		case isPassingOutage(ctx, err) && call.SitOutOutage():
 			continue
 		case err == nil && t.polls && d.mayPassIn(left):
-			call.Poll(d, d.RetryAfter)
+			call.Poll(d, d.RetryAfter, false)
 			continue
 		case err != nil || !d.Allowed:
 			return d, err
+		case d.hasFailedOpen() && call.KeepsPace():
+			return d, nil
+		case d.hasFailedOpen():
+			continue
+		}
+		if d.gates != nil && len(d.gates) == 0 { // in shadow mode, the store still names a wait
+			d.Wait = 0
 		}
 		call.Allowed(d, d.answerForLine())
 		if d.Wait == 0 {
@@ -109,8 +115,12 @@ func (t *waitingTake) ask(ctx context.Context, left time.Duration) (Decision, er
 }
 
 // giveUp asks once more, because only the store can describe a denial.
-func (t *waitingTake) giveUp(ctx context.Context, tooFarBy time.Duration) (Decision, error) {
+func (t *waitingTake) giveUp(ctx context.Context, call *line.Call[Decision]) (Decision, error) {
+	_, tooFarBy := call.Expired()
 	d, err := t.send(ctx, time.Millisecond)
+	if err == nil && d.hasFailedOpen() && !call.KeepsPace() {
+		d.Allowed, d.RetryAfter = false, time.Second
+	}
 	if err == nil && !d.Allowed {
 		d.RetryAfter = max(d.RetryAfter, tooFarBy)
 	}
@@ -155,7 +165,8 @@ func (c *Client) outlookOf(ctx context.Context, item *batcher.Item) line.Outlook
 	peek := newItem(item.Policy, wire.Op{Kind: wire.Peek, Key: item.Key, WantsReceipt: true}, nil)
 	peek.Inline, peek.Also = item.Inline, item.Also
 	res, err := c.submit(ctx, &peek)
-	return line.Outlook{IsKnown: err == nil, PausedFor: res.restOf(api.PauseLimit), RetryAfter: res.RetryAfter}
+	isKnown := err == nil && res.Source != api.SourceOpen
+	return line.Outlook{IsKnown: isKnown, PausedFor: res.restOf(api.PauseLimit), RetryAfter: res.RetryAfter}
 }
 
 // Pause denies a key's takes, reservations and permits for d, in all processes. Use it when a provider says to try again

@@ -41,11 +41,14 @@ func (c *Client) awaitHold(ctx context.Context, item batcher.Item,
 		item.Hold = new(*item.Hold)
 		item.Hold.ID = wire.RandomHoldID(item.Key)
 		d, err := ask(item)
-		isHopeless := item.Kind == wire.Reserve && d.restOf(api.PauseLimit, api.BlockLimit, api.DenyLimit) > left
+		isHopeless := item.Kind == wire.Reserve && d.isHopeless(left)
 		switch {
 		case left > 0 && isPassingOutage(ctx, err) && call.SitOutOutage():
 		case left > 0 && err == nil && !d.Allowed && !isHopeless:
-			call.Poll(d, d.RetryAfter)
+			call.Poll(d, d.RetryAfter, d.refillAfter() > left)
+		case err == nil && d.Allowed:
+			call.Allowed(d, d.answerForLine())
+			return d, nil
 		default:
 			return d, err
 		}

@@ -37,29 +37,42 @@ func (s *State) allLimits() (all []LimitState) {
 	case s.Limits != nil:
 		return s.Limits
 	}
-	return []LimitState{{
-		Name: s.LimitName, Limit: s.Limit, Remaining: s.Remaining, ResetAfter: s.ResetAfter, Window: s.Window,
-		Overage: s.Overage, IsFixed: s.IsFixed,
-	}}
+	return []LimitState{{Name: s.LimitName, ResetAfter: s.ResetAfter}}
+}
+
+// refillAfter returns when time alone brings the tokens of a denied call.
+func (d *Decision) refillAfter() (wait time.Duration) {
+	for _, g := range d.gates {
+		if g.Algorithm != api.AlgorithmConcurrency {
+			wait = max(wait, time.Duration(g.RetryAfterMS)*time.Millisecond)
+		}
+	}
+	return wait
+}
+
+// isHopeless reports whether a denied reservation couldn't go in time, even if all others were canceled. An answer
+// doesn't say what they hold, so we assume that it is at most an hour's tokens.
+func (d *Decision) isHopeless(left time.Duration) bool {
+	isClosed := slices.ContainsFunc(d.gates, func(g api.Gate) bool { return g.Closed && g.RetryAfterMS > 0 })
+	isRefused := d.restOf(api.PauseLimit, api.BlockLimit, api.DenyLimit) > left
+	return isClosed || isRefused || d.refillAfter() > left+time.Hour
+}
+
+func (d *Decision) hasFailedOpen() bool {
+	isOpen := func(s State) bool { return s.Source == api.SourceOpen }
+	return d.Allowed && (isOpen(d.State) || slices.ContainsFunc(d.Budgets, isOpen))
 }
 
 func (d *Decision) answerForLine() line.Answer {
-	a, own := line.Answer{Commit: d.Commit, Wait: d.Wait}, &d.State
-	for _, l := range d.allLimits() {
-		if !l.Shadow && !l.Overage {
-			limit := line.Limit{Name: l.Name, Size: l.Limit, Remaining: l.Remaining, ResetAfter: l.ResetAfter}
-			a.Limits = append(a.Limits, limit)
-		}
-	}
+	a := line.Answer{Commit: d.Commit, Revision: d.PolicyRevision, Wait: d.Wait, Gates: d.gates}
 	if len(d.Budgets) > 0 {
-		own = &d.Budgets[0]
+		a.Revision = d.Budgets[0].PolicyRevision
 	}
-	a.Revision = own.PolicyRevision
-	for _, l := range own.allLimits() {
-		mayHaveCredits := own.Credits > 0 && l.IsFixed
-		if l.Limit > 0 && !l.Shadow && !l.Overage && !mayHaveCredits {
-			a.Refills = append(a.Refills, api.Refill{Name: l.Name, Limit: l.Limit, WindowMS: l.Window.Milliseconds()})
-		}
+	if a.Gates == nil { // from memory
+		a.Gates = []api.Gate{{
+			Name: d.LimitName, Limit: d.Limit, Remaining: d.Remaining,
+			WindowUS: d.Window.Microseconds(), ResetAfterMS: d.ResetAfter.Milliseconds(),
+		}}
 	}
 	return a
 }

@@ -170,7 +170,7 @@ func (h *Handler) decision(r *request, res *result) api.Decision {
 	d := api.Decision{
 		Allowed: res.Allowed(res.set), State: res.describe(h.decidedState), Duplicate: res.Duplicate,
 		WaitMS: ceilDiv(res.summary.WaitUS, 1e3), Shadowed: res.summary.Shadowed, ShadowedBy: res.summary.ShadowedBy,
-		Receipt: res.budgets.Receipt(),
+		Receipt: res.budgets.Receipt(), Gates: res.budgets.Gates(&res.op.Op),
 	}
 	if res.op.Kind == wire.Take {
 		d.RememberDenialMS = int64(res.RememberMS)

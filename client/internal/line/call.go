@@ -22,26 +22,27 @@ type Wish struct {
 	RequestID string
 }
 
-// Answer describes an allowed take.
+// Answer describes an allowed call.
 type Answer struct {
 	Commit   api.Commit
 	Revision uint64 // of its policy
 	Wait     time.Duration
-	Limits   []Limit
-	Refills  []api.Refill
+	Gates    []api.Gate // nil if they are unknown
 }
 
 // Call is a place in a line. Only one goroutine may use it.
 type Call[D any] struct {
-	lines *Lines[D]
-	line  *line[D]
-	wish  Wish
-	alarm chan struct{} // capacity 1
+	lines  *Lines[D]
+	line   *line[D]
+	wish   Wish
+	number int           // rises in the order of the line
+	alarm  chan struct{} // capacity 1
 
 	end        time.Time     // when its time is up
 	tooFarBy   time.Duration // by how much its turn would have been after that
 	place      *list.Element // in the queue, or nil
 	sent       time.Time     // its latest request
+	polls      int
 	turn       turn[D]
 	mustReturn bool // see [line.restart] and [line.abandon]
 	wasLate    bool // for a turn
@@ -89,7 +90,7 @@ func (c *Call[D]) AwaitAsk(ctx context.Context) (left time.Duration, _ error) {
 			l.detach(c)
 			l.asking, l.hasNews, c.sent = append(l.asking, c), false, now
 			l.vacancies = max(l.vacancies-1, 0)
-			if c.wish.IsHold { // so that no take asks meanwhile
+			if c.wish.IsHold && len(l.forecast.Gates) > 0 { // so that no take asks meanwhile
 				l.forecast = forecast{}
 			}
 			return c.end.Sub(now), nil
@@ -105,13 +106,18 @@ func (c *Call[D]) Expired() (denial *D, tooFarBy time.Duration) {
 	return c.line.denial, c.tooFarBy
 }
 
-// Poll returns a denied call to the front of the queue.
-func (c *Call[D]) Poll(denial D, retryAfter time.Duration) {
+// Poll returns a denied call to its place in the queue. If only the cancel of another process can help it, it asks ever
+// more rarely.
+func (c *Call[D]) Poll(denial D, retryAfter time.Duration, needsCancel bool) {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
+	c.polls++
 	wait := min(max(retryAfter, time.Millisecond), pollEvery)
+	if needsCancel {
+		wait = min(wait*time.Duration(c.polls*c.polls), rarestPoll)
+	}
 	wait += rand.N(wait / 8) // or the fastest process would win each time
-	c.line.denial, c.line.hasWaited = &denial, true
+	c.line.denial, c.line.hasWaited, c.line.forecast.Gates = &denial, true, nil
 	c.putBack(c.sent.Add(wait))
 }
 
@@ -121,19 +127,54 @@ func (c *Call[D]) SitOutOutage() bool {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
 	if c.line.hasWaited {
-		c.line.denial, c.line.forecast = nil, forecast{}
-		c.putBack(time.Now().Add(lookahead / 4))
+		c.line.noteOutage()
+		c.putBack(time.Now().Add(outagePoll))
 	}
 	return c.line.hasWaited
 }
 
-func (c *Call[D]) putBack(askAt time.Time) {
-	c.line.detach(c)
-	c.line.enqueue(c, c.line.queue.PushFront)
-	c.line.pollAt = askAt
+// KeepsPace reports whether a take that has failed open may go ahead. If a limit has been holding its line back, it must
+// wait for the line's pace, and returns to the queue until then.
+func (c *Call[D]) KeepsPace() bool {
+	c.lines.mu.Lock()
+	defer c.lines.mu.Unlock()
+	l, now := c.line, time.Now()
+	if !l.hasWaited {
+		return true
+	}
+	l.noteOutage()
+	c.putBack(now.Add(outagePoll))
+	at, hasPace := l.pace.next(&c.wish)
+	isFirst := l.queue.Front() == c.place && len(l.asking)+len(l.holders) == 0
+	if !hasPace || !isFirst {
+		return false
+	}
+	if at.Before(l.pollAt) {
+		l.pollAt = at
+	}
+	if at.After(now) {
+		return false
+	}
+	if now.Sub(at) > lateness {
+		at = now
+	}
+	l.pace.record(&c.wish, at)
+	l.detach(c)
+	return true
 }
 
-// Allowed records that the store has allowed a take. If that has a wait, call [Call.AwaitTurn] next.
+// putBack returns a call that has asked to its place in the queue.
+func (c *Call[D]) putBack(askAt time.Time) {
+	l := c.line
+	l.detach(c)
+	l.enqueue(c, l.queue.PushFront)
+	for next := c.place.Next(); next != nil && next.Value.(*Call[D]).number < c.number; next = c.place.Next() {
+		l.queue.MoveAfter(c.place, next)
+	}
+	l.pollAt = askAt
+}
+
+// Allowed records that the store has allowed a call. If that has a wait, call [Call.AwaitTurn] next.
 func (c *Call[D]) Allowed(decision D, a Answer) {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
@@ -146,6 +187,7 @@ func (c *Call[D]) Allowed(decision D, a Answer) {
 		return
 	}
 	l.detach(c)
+	l.pace.learn(&c.wish, c.turn.at, &a)
 	if !c.sent.Before(l.forecast.sent) {
 		l.forecast = forecast{a, c.sent, c.turn.at, now.Sub(c.sent)}
 	}
@@ -162,11 +204,21 @@ func (c *Call[D]) Allowed(decision D, a Answer) {
 // dismissIfTooFar ends the time of a take if its turn can't come before that, and reports whether it has. ahead has the
 // tokens of the queue up to and including the take.
 func (c *Call[D]) dismissIfTooFar(ahead *tokens) bool {
-	if over := c.line.forecast.earliest(ahead).Sub(c.end); over > rounding && !c.wish.IsHold && c.tooFarBy == 0 {
-		c.end, c.tooFarBy = time.Now(), over
-		c.wake()
+	l := c.line
+	earliest, isExact := l.forecast.earliest(ahead)
+	if !isExact && c.end.Sub(l.firstEnd) > lateness { // it may inherit the place of a call whose time ends sooner
+		earliest = l.forecast.turn
 	}
-	return c.tooFarBy > 0
+	if over := earliest.Sub(c.end); over > rounding && !c.wish.IsHold {
+		c.end, c.tooFarBy = time.Now(), over
+		l.detach(c)
+		c.wake()
+		return true
+	}
+	if c.end.Before(l.firstEnd) {
+		l.firstEnd = c.end
+	}
+	return false
 }
 
 func (c *Call[D]) checkWanted(ctx context.Context) error {

@@ -1,18 +1,12 @@
 package line
 
 import (
+	"math"
 	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 )
-
-// Limit is the state of a limit after a take.
-type Limit struct {
-	Name            string
-	Size, Remaining int64
-	ResetAfter      time.Duration
-}
 
 // forecast is what a line's latest turn says about the next ones.
 type forecast struct {
@@ -21,36 +15,63 @@ type forecast struct {
 	roundTrip  time.Duration
 }
 
-// hasRoom reports whether so many takes like w may ask at once. A fast line needs that, but their turns must not lie far
+func windowOf(g *api.Gate) time.Duration { return time.Duration(g.WindowUS) * time.Microsecond }
+
+// fullAfter returns how long after the latest turn a limit is full again.
+func (f *forecast) fullAfter(g *api.Gate) time.Duration {
+	return time.Duration(g.ResetAfterMS)*time.Millisecond - f.Wait
+}
+
+// hasRoom reports whether so many calls like w may ask at once. A fast line needs that, but their turns must not lie far
 // ahead. So they may ask for half of what remains, since other processes ask too, and for the refill of two round trips.
-func (f *forecast) hasRoom(w *Wish, takes int) bool {
-	for _, l := range f.Limits {
-		refill := max(l.ResetAfter-f.Wait, time.Millisecond)
+// A hold that is denied would be overtaken, so holds ask together only if nothing can deny them.
+func (f *forecast) hasRoom(w *Wish, calls int) bool {
+	for _, g := range f.Gates {
+		refill := max(f.fullAfter(&g), time.Millisecond)
 		share := 2 * min(f.roundTrip, lookahead/10).Seconds() / refill.Seconds()
-		room := float64(l.Remaining)/2 + float64(l.Size-min(l.Size, l.Remaining))*share
-		if float64(takes)*float64(w.Costs.Of(l.Name, w.Cost)) > room {
+		room := float64(g.Remaining)/2 + float64(g.Limit-min(g.Limit, g.Remaining))*share
+		if w.IsHold || float64(calls)*float64(w.Costs.Of(g.Name, w.Cost)) > room {
 			return false
 		}
 	}
-	return f.Limits != nil
+	return f.Gates != nil
 }
 
 // isOutdatedBy reports whether the limits have been edited since.
 func (f *forecast) isOutdatedBy(a *Answer) bool {
-	return f.Wait > 0 && a.Revision > f.Revision && !slices.Equal(a.Refills, f.Refills)
+	isSame := func(a, b api.Gate) bool { return a.Limit == b.Limit && a.WindowUS == b.WindowUS }
+	return f.Wait > 0 && a.Revision > f.Revision && !slices.EqualFunc(a.Gates, f.Gates, isSame)
 }
 
 // isStalled reports whether the latest turn is so far off that the store would deny a take that doesn't wait.
 func (f *forecast) isStalled() bool { return time.Until(f.turn) > lookahead/2 }
 
-// earliest returns a time before which some more tokens can't be there. Other processes can only make that later.
-func (f *forecast) earliest(more *tokens) time.Time {
-	var ms float64
-	for _, r := range f.Refills {
-		windows := more.of(r.Name)/float64(r.Limit) - 1 // it may be full at the latest turn
-		ms = max(ms, windows*float64(r.WindowMS))
+// earliest returns a time before which some more tokens can't be there. Other processes can only make that later. Without
+// them, it is exact if only token buckets lack tokens, or only one fixed window.
+func (f *forecast) earliest(more *tokens) (_ time.Time, isExact bool) {
+	var wait float64
+	var lacking []string // their algorithms
+	for _, g := range f.Gates {
+		needed, window := more.of(g.Name), float64(windowOf(&g))
+		if needed <= float64(g.Remaining) || g.Limit == 0 {
+			continue
+		}
+		lacking = append(lacking, g.Algorithm)
+		windows, fullAfter := needed/float64(g.Limit), float64(f.fullAfter(&g))
+		switch {
+		case window == 0 || g.Budget > 0:
+			lacking = append(lacking, "unknown")
+		case g.Algorithm == api.AlgorithmTokenBucket:
+			wait = max(wait, fullAfter+(windows-1)*window)
+		case g.Algorithm == api.AlgorithmFixedWindow: // the window of the latest turn may have room for a whole limit
+			wait = max(wait, min(fullAfter, window)+(math.Ceil(windows)-2)*window)
+		default:
+			wait = max(wait, (windows-1)*window)
+		}
 	}
-	return f.turn.Add(time.Duration(min(ms, 366*api.MaxWait)) * time.Millisecond)
+	isNoBucket := func(algorithm string) bool { return algorithm != api.AlgorithmTokenBucket }
+	isExact = !slices.ContainsFunc(lacking, isNoBucket) || slices.Equal(lacking, []string{api.AlgorithmFixedWindow})
+	return f.turn.Add(time.Duration(min(wait, 366*api.MaxWait*float64(time.Millisecond)))), isExact
 }
 
 // tokens adds up the costs of some calls.

@@ -7,6 +7,7 @@
 //  2. A take that gets a turn holds it until it comes; see [Call.AwaitTurn]. A line holds turns only for about the next
 //     second, and at least one. So a pause or an edit takes effect soon, and a process that is killed wastes little.
 //  3. The store keeps no queue for reservations and permits. The first one polls; see [Call.Poll].
+//  4. In an outage that fails open, a line that a limit has held back keeps its pace; see [Call.KeepsPace].
 //
 // If the turns of a line are no longer good, it restarts: its calls give them back, and ask again in the same order.
 package line
@@ -36,7 +37,9 @@ const (
 	// rounding is how far apart two answers can put the same moment.
 	rounding = 2 * time.Millisecond
 	// pollEvery is how often a call without a turn asks, unless this client frees something first.
-	pollEvery = 50 * time.Millisecond
+	pollEvery  = 50 * time.Millisecond
+	rarestPoll = 5 * time.Second // see [Call.Poll]
+	outagePoll = lookahead / 4
 )
 
 // Name says which calls wait for the same thing.
@@ -79,8 +82,13 @@ func (ls *Lines[D]) Join(name Name, wish Wish, maxWait time.Duration) (*Call[D],
 	ls.Calls.Add(1)
 	l.calls++
 	c := &Call[D]{lines: ls, line: l, wish: wish, end: time.Now().Add(maxWait), alarm: make(chan struct{}, 1)}
+	l.joined++
+	c.number = l.joined
+	if l.queue.Len() == 0 {
+		l.firstEnd = c.end
+	}
 	l.enqueue(c, l.queue.PushBack)
-	if l.forecast.isStalled() {
+	if l.forecast.isStalled() && !l.hasUnjudged {
 		c.dismissIfTooFar(&l.backlog)
 	} else {
 		l.hasUnjudged = true
@@ -142,8 +150,9 @@ func (ls *Lines[D]) timeOf(c api.Commit, sent, received time.Time) time.Time {
 
 // line has each of its calls in at most one of queue, asking and holders.
 type line[D any] struct {
-	name  Name
-	calls int
+	name   Name
+	calls  int
+	joined int
 
 	queue     list.List  // of *Call
 	backlog   tokens     // of the queue
@@ -152,7 +161,9 @@ type line[D any] struct {
 	returning int        // the calls that have yet to give a turn back
 	vacancies int        // turns of calls that have left. Each allows an ask at once, or it might pass unused
 
+	pace        pace
 	forecast    forecast
+	firstEnd    time.Time // no judged call in the queue runs out of time before it
 	hasUnjudged bool      // a call has joined while the forecast could say nothing
 	hasWaited   bool      // the store has made a call wait
 	checkedAt   time.Time // for a pause
@@ -213,7 +224,7 @@ func (l *line[D]) askAt(c *Call[D]) (at time.Time, ok bool) {
 		return at, false
 	case len(l.holders) > 0 && time.Since(l.holders[0].turn.at) > lateness: // it would overtake a call that has overslept
 		return at, false
-	case c.wish.IsHold && len(l.asking)+len(l.holders) > 0:
+	case c.wish.IsHold && len(l.holders) > 0:
 		return at, false
 	case len(l.asking) > 0 && !l.forecast.hasRoom(&c.wish, len(l.asking)+1):
 		return at, false
@@ -254,13 +265,20 @@ func (l *line[D]) restart() {
 		c.wake()
 	}
 	l.holders, l.asking, l.forecast = nil, nil, forecast{}
+	l.pace.isUnbroken = false
 }
+
+func (l *line[D]) noteOutage() { l.denial, l.forecast, l.pace.isUnbroken = nil, forecast{}, false }
 
 // judgeQueue dismisses the calls whose turns are too far off.
 func (l *line[D]) judgeQueue() {
 	var ahead tokens
-	for e := l.queue.Front(); e != nil; e = e.Next() {
+	for e := l.queue.Front(); e != nil; {
 		c := e.Value.(*Call[D])
+		if e == l.queue.Front() {
+			l.firstEnd = c.end
+		}
+		e = e.Next()
 		ahead.add(&c.wish, 1)
 		if c.dismissIfTooFar(&ahead) {
 			ahead.add(&c.wish, -1)

@@ -90,6 +90,7 @@ func (c *Call[D]) SitOutPause(ctx context.Context, peek func() Outlook) {
 		sent, o := c.look(peek)
 		c.isPaused = o.PausedFor > 2*lookahead && sent.Add(o.PausedFor).Before(c.end)
 		c.line.forecast = forecast{turn: sent.Add(o.PausedFor)}
+		c.line.pace.paid = later(c.line.pace.paid, c.line.forecast.turn)
 		for next := sent.Add(lookahead); c.isPaused && time.Now().Before(next) && c.checkWanted(ctx) == nil; {
 			c.nap(ctx, next)
 		}

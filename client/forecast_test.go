@@ -1,0 +1,129 @@
+package client_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func randomLimits(rng *rand.Rand) string {
+	var limits []string
+	for i := range 1 + rng.IntN(3) {
+		kind := []string{fmt.Sprint("burst: ", 3+rng.IntN(8)), "algorithm: fixed_window", "algorithm: sliding_window"}
+		limits = append(limits, fmt.Sprintf("{name: l%d, rate: %d, per: %ds, %s}",
+			i, 3+rng.IntN(8), 1+rng.IntN(6), kind[rng.IntN(len(kind))]))
+	}
+	return "{name: p, limits: [" + strings.Join(limits, ", ") + "]}"
+}
+
+// The same calls stand in a line for one key, and get their turns straight from the store for another.
+func TestALineGivesEachCallTheTurnThatTheStoreWould(t *testing.T) {
+	seed := testutil.Seed(t)
+	for round := range testutil.SoakRounds(100, 2000) {
+		rng := rand.New(rand.NewPCG(seed, round))
+		policy, cost := randomLimits(rng), 1+rng.Int64N(3)
+		upTo := func(seconds int) time.Duration { return time.Duration(1+rng.IntN(10*seconds)) * 101 * time.Millisecond }
+		inWorkshop(t, policy, func(w *workshop) {
+			defer w.jobs.Wait()
+			for wave := range 1 + rng.IntN(3) {
+				w.sleep(upTo(5))
+				maxWait := upTo(20)
+				for job := range 1 + rng.IntN(20) {
+					want, err := w.c.Take(w.Context(), "p", "store", cost, client.MaxWait(maxWait))
+					testutil.Must(w, err)
+					if !want.Allowed && want.RetryAfter < time.Millisecond {
+						return // a line rounds its time up to milliseconds, so it may get that turn
+					}
+					w.jobs.Go(func() {
+						start := time.Now()
+						got, err := w.c.TakeAndWait(w.Context(), "p", "line", cost, maxWait)
+						late := time.Since(start) - want.Wait
+						if err != nil || got.Allowed != want.Allowed || got.Allowed && late.Abs() > 2*time.Millisecond {
+							w.Errorf("round %d, %s, cost %d: job %d.%d with %v got %t after %v, want %t after %v: %v", round,
+								policy, cost, wave, job, maxWait, got.Allowed, time.Since(start), want.Allowed, want.Wait, err)
+						}
+					})
+					synctest.Wait()
+				}
+			}
+		})
+	}
+}
+
+func TestBacklogsKeepTheirPaceInAnOutageThatFailsOpen(t *testing.T) {
+	for _, limit := range []string{"burst: 1", "algorithm: fixed_window", "algorithm: sliding_window"} {
+		policy := "{name: p, on_unavailable: open, limits: [{name: day, rate: 9000, per: 24h}, {rate: 10, per: 1s, name: s, "
+		for processes := 1; processes <= 2; processes++ {
+			inWorkshop(t, policy+limit+"}]}", func(w *workshop) {
+				all := []*workshop{w, w.rival()}[:processes]
+				for _, p := range all {
+					p.addAll(300/processes, 31*time.Second)
+				}
+				w.sleep(6 * time.Second)
+				w.link.store.SetOutage(rltest.NoLeader)
+				var starts []time.Duration
+				for _, p := range all {
+					p.jobs.Wait()
+					p.wantAllInOrder(300/processes - len(p.denied))
+					starts = append(starts, p.starts...)
+				}
+				slices.Sort(starts)
+				what := fmt.Sprintf("%s, %d processes: ", limit, processes)
+				testutil.Between(w, what+"the jobs that have started", len(starts), 220, 299)
+				inASecond := 10 + 2*(processes-1) // processes can't coordinate
+				for i := inASecond; i < len(starts); i++ {
+					testutil.Between(w, what+"a second's jobs", starts[i]-starts[i-inASecond], 998*time.Millisecond, time.Minute)
+				}
+			})
+		}
+	}
+}
+
+func TestALimitThatCannotDenyHoldsNobodyBack(t *testing.T) {
+	for _, policy := range []string{
+		"limits: [{algorithm: fixed_window, rate: 1, per: month, keep: 1, overage: true}]",
+		"limits: [{rate: 1, per: 1h}], enforcement: shadow",
+		`limits: [{rate: 1, per: 1h}], enforcement: "off"`,
+	} {
+		inWorkshop(t, "{name: p, "+policy+"}", func(w *workshop) {
+			w.link.delay.Store(int64(100 * time.Millisecond))
+			w.addAll(200, 2*time.Hour)
+			for range 200 {
+				w.jobs.Go(func() {
+					r, err := w.c.Reserve(w.Context(), "p", "other", 1, client.MaxWait(time.Hour))
+					testutil.Equal(w, "a reservation is allowed", err == nil && r.Allowed, true)
+				})
+			}
+			w.jobs.Wait()
+			testutil.Equal(w, "the jobs that have started", len(w.starts), 200)
+			testutil.Between(w, policy, time.Since(w.began), 0, time.Second)
+		})
+	}
+}
+
+func TestAHopelessReservationIsDeniedAtOnce(t *testing.T) {
+	const policy = `{name: p, limits: [{name: text, rate: 100, per: 1s}, {name: images, rate: 1, per: 24h}],
+		plans: {closed: [{name: images, rate: 0}], hourly: [{name: images, rate: 24, burst: 1}]}}`
+	for plan, want := range map[string]time.Duration{"": 0, "closed": 0, "hourly": 10 * time.Minute} {
+		inWorkshop(t, policy, func(w *workshop) {
+			if plan != "" {
+				testutil.Must(w, w.c.SetPlan(w.Context(), "p", "k", plan, 0))
+			}
+			_, err := w.c.Take(w.Context(), "p", "k", 1)
+			testutil.Must(w, err)
+			requests := w.requestsDuring(func() {
+				r, err := w.c.Reserve(w.Context(), "p", "k", 1, client.MaxWait(10*time.Minute))
+				testutil.Equal(w, plan, fmt.Sprint(r.Allowed, time.Since(w.began), err), fmt.Sprint(false, want, nil))
+			})
+			testutil.Between(w, "its requests", requests, 1, 200)
+		})
+	}
+}
