@@ -1,28 +1,28 @@
 import { onAbort, unlessAborted } from "./abort.js";
-import { ASK_FOR_HEADERS, Batcher } from "./batcher.js";
-import { Cluster, MAX_TIMEOUT_MS, type Repeat } from "./cluster.js";
-import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } from "./credits.js";
-import type { CreditChange, CreditList, CreditOptions } from "./credits.js";
-import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./decision.js";
-import type { Decision, Refund, State, WireDecision, WireState } from "./decision.js";
-import { Denials } from "./denials.js";
-import type { ConnectionOptions } from "./endpoint.js";
+import { ASK_FOR_HEADERS, Batcher } from "./transport/batcher.js";
+import { Cluster, MAX_TIMEOUT_MS, type Repeat } from "./transport/cluster.js";
+import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } from "./types/credits.js";
+import type { CreditChange, CreditList, CreditOptions } from "./types/credits.js";
+import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./types/decision.js";
+import type { Decision, Refund, State, WireDecision, WireState } from "./types/decision.js";
+import { Denials } from "./outage/denials.js";
+import type { ConnectionOptions } from "./transport/endpoint.js";
 import { closedError, DeniedError, isOutage, isUndecided, RlstoreError, throttledWarning } from "./errors.js";
-import { type ClusterEvent, type EventsOptions, EventStream } from "./events.js";
-import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./hold.js";
-import { optionChecker } from "./options.js";
-import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./overrides.js";
-import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions, WireOverride } from "./overrides.js";
-import { refundsOf } from "./refunds.js";
-import type { Budget, BudgetOptions, ChargeOptions, CostOptions, KeyOptions, OverdrawOptions } from "./request.js";
-import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText } from "./request.js";
-import { toMillis, withField } from "./request.js";
-import { Retries } from "./retries.js";
-import { Rules } from "./rules.js";
+import { type ClusterEvent, type EventsOptions, EventStream } from "./transport/events.js";
+import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./transport/hold.js";
+import { optionChecker } from "./types/options.js";
+import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./types/overrides.js";
+import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions } from "./types/overrides.js";
+import { refundsOf } from "./types/refunds.js";
+import type { Budget, BudgetOptions, ChargeOptions, CostOptions, KeyOptions, RefundOptions } from "./types/request.js";
+import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText } from "./types/request.js";
+import { bucketName, type TakeOptions, toMillis, type WaitOptions, withField } from "./types/request.js";
+import { Retries } from "./transport/retries.js";
+import { Rules } from "./outage/rules.js";
 import { findRealTimers, performance } from "./timers.js";
-import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./usage.js";
-import type { UsageList, UsageOptions } from "./usage.js";
-import { bucketName, Waiting, type WaitOptions } from "./waiting.js";
+import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./types/usage.js";
+import type { UsageList, UsageOptions } from "./types/usage.js";
+import { Waiting } from "./waiting/turns.js";
 
 const WAIT = ["maxWaitMs", "signal"];
 const BUDGET = ["anonymous", "also", "priority"];
@@ -65,11 +65,6 @@ export interface ClientOptions extends ConnectionOptions {
   onError?: (error: RlstoreError) => void;
 }
 
-export interface TakeOptions extends OverdrawOptions, WaitOptions {
-  /** Ask for the `RateLimit` headers in {@link Decision.headers}. */
-  headers?: boolean;
-}
-
 export interface TakeRequest extends Omit<TakeOptions, keyof WaitOptions> {
   policy: string;
   key: string;
@@ -83,13 +78,6 @@ export interface PauseOptions extends KeyOptions {
 export interface ResetOptions extends KeyOptions {
   /** Only fill the limits, and leave the key's usage as it is. */
   keepUsage?: boolean;
-}
-
-export interface RefundOptions extends ChargeOptions {
-  /** {@link Decision.receipt}. The refund then undoes only that take, and all of it unless you set a cost. */
-  receipt?: string;
-  /** Give up after this time, if that is before the client's `timeoutMs`; for example, when a window ends. */
-  withinMs?: number;
 }
 
 export interface HoldOptions extends CostOptions {
@@ -313,7 +301,7 @@ export class Client {
       const [path, json] = [overridesPath(policy, options), encodeOverride(options)];
       if (options.then) checkThenWorks(await this.#cluster.call("/v1/cluster", "", "read-only", { method: "GET" }));
       // A second attempt could undo a change that someone else has made in between.
-      const call = this.#cluster.call<WireOverride>(path, json, "unsafe", { method: "PUT" });
+      const call = this.#cluster.call<Parameters<typeof toOverride>[0]>(path, json, "unsafe", { method: "PUT" });
       return toOverride(await call.finally(() => this.#denials.forgetAll()));
     });
   }
@@ -566,7 +554,7 @@ export class Client {
     if (!(error instanceof RlstoreError && isOutage(error))) throw error;
     let decision: Decision | undefined;
     if (this.#failOpen && !takes.some((take) => take.also?.length)) decision = openDecision();
-    else if (isUndecided(error)) decision = this.#rules?.decide(takes, this.#cluster.outage.durationMs);
+    else if (isUndecided(error)) decision = this.#rules?.decide(takes, this.#cluster.health.durationMs);
     if (!decision) throw error;
     this.onError(error);
     return decision;

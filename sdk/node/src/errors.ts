@@ -1,4 +1,4 @@
-import type { Decision } from "./decision.js";
+import type { Decision } from "./types/decision.js";
 import { performance } from "./timers.js";
 
 /** Whether a failed call had an effect: `not_applied` means no, and `unknown` means maybe. */

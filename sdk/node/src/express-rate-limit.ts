@@ -3,11 +3,11 @@ import { finished } from "node:stream";
 import type { Request, Response } from "express";
 import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 import type { Client, ResetOptions } from "./client.js";
-import type { Decision, LimitState, State } from "./decision.js";
-import { setHeaders } from "./headers.js";
-import { addressKey, toKey } from "./keys.js";
-import { refundsOf, type Take, wasCharged } from "./refunds.js";
-import type { KeyOptions } from "./request.js";
+import type { Decision, LimitState, State } from "./types/decision.js";
+import { setHeaders } from "./middleware/headers.js";
+import { addressKey, toKey } from "./middleware/keys.js";
+import { refundsOf, type Take, wasCharged } from "./types/refunds.js";
+import type { KeyOptions } from "./types/request.js";
 import { performance } from "./timers.js";
 
 /**

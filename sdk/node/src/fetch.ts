@@ -1,5 +1,5 @@
 import type { Client } from "./client.js";
-import { type WebOptions, Wrapper } from "./web.js";
+import { type WebOptions, Wrapper } from "./middleware/web.js";
 
 export type RateLimitOptions<Rest extends unknown[] = [], Req extends Request = Request> =
   WebOptions<[request: Req, ...rest: Rest]>;

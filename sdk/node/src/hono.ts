@@ -1,6 +1,6 @@
 import type { Context, MiddlewareHandler } from "hono";
 import type { Client } from "./client.js";
-import { type WebOptions, Wrapper } from "./web.js";
+import { type WebOptions, Wrapper } from "./middleware/web.js";
 
 export type RateLimitOptions = WebOptions<[context: Context]>;
 

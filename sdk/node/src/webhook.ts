@@ -1,5 +1,5 @@
 import { createHmac, timingSafeEqual } from "node:crypto";
-import { parseObject } from "./endpoint.js";
+import { parseObject } from "./transport/endpoint.js";
 import { WebhookError } from "./errors.js";
 
 /** Says that a key has reached a share in its limit's `warn_at`. */

@@ -9,7 +9,7 @@ import { text } from "node:stream/consumers";
 import { after, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { addressKey, Client, DeniedError, hashed, NotAppliedError, RlstoreError } from "../dist/index.js";
-import { slotOf } from "../dist/slot.js";
+import { slotOf } from "../dist/transport/slot.js";
 import { binary, eventually, freeAddress, listen, startNode } from "./node.mjs";
 
 const node = await startNode();

@@ -9,7 +9,7 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../dist/index.js";
-import { slotOf } from "../dist/slot.js";
+import { slotOf } from "../dist/transport/slot.js";
 import { eventually, freeAddress, listen } from "./node.mjs";
 
 const DECISION = { allowed: true, limit: 9, remaining: 8, retry_after_ms: 0, reset_after_ms: 0, source: "store" };

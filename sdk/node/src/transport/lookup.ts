@@ -1,7 +1,7 @@
 import dns, { type LookupAddress } from "node:dns";
 import { setMaxListeners } from "node:events";
 import type { LookupFunction } from "node:net";
-import { after, type Cancel, performance } from "./timers.js";
+import { after, type Cancel, performance } from "../timers.js";
 
 type Result = [error: NodeJS.ErrnoException | null, addresses: LookupAddress[]];
 

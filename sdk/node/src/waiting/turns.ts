@@ -1,19 +1,12 @@
-import { onAbort } from "./abort.js";
-import { type Decision, type State, type Turn, turns } from "./decision.js";
-import { closedError, DeniedError, isOutage, RlstoreError } from "./errors.js";
+import { onAbort } from "../abort.js";
+import { type Decision, type State, type Turn, turns } from "../types/decision.js";
+import { closedError, DeniedError, isOutage, RlstoreError } from "../errors.js";
 import { restMsOf } from "./forecast.js";
 import { Line, Waiter } from "./line.js";
-import type { Budget, CostOptions } from "./request.js";
-import { performance } from "./timers.js";
+import { bucketName, type Budget, type CostOptions, type WaitOptions } from "../types/request.js";
+import { performance } from "../timers.js";
 
 const MAX_REFUNDS = 32; // in flight; each needs a connection, and the sleepers of many keys may wake at once
-
-export interface WaitOptions {
-  /** Wait up to this long, at most a day. The wait doesn't count toward the client's `timeoutMs`. */
-  maxWaitMs?: number;
-  /** The call throws the signal's reason at once, and gives back a turn, a permit or a take with a receipt. */
-  signal?: AbortSignal;
-}
 
 /** A call that may wait, with options that have been checked. */
 export interface Wait extends Budget, CostOptions, WaitOptions {
@@ -30,11 +23,6 @@ export interface TakeSteps {
   peek(): Promise<State>;
   /** Is called once the take no longer heeds its signal. */
   keep(): void;
-}
-
-/** Names a key's bucket. `key` comes last, because it may contain anything. */
-export function bucketName({ policy, key }: Budget, anonymous: boolean = false): string {
-  return `${policy}${anonymous ? ":anonymous" : ""} ${key}`;
 }
 
 function bucketsOf(call: Budget & CostOptions): string[] {

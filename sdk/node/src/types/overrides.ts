@@ -1,4 +1,4 @@
-import { NotAppliedError } from "./errors.js";
+import { NotAppliedError } from "../errors.js";
 import { check, checkCount, checkKey, checkPolicy, encodeMoment, isText, type Moment } from "./request.js";
 
 /** A limit as a policy document has it, such as `{ rate: 100, per: "1m" }`. */

@@ -1,11 +1,10 @@
-import { onAbort } from "./abort.js";
-import type { Client } from "./client.js";
-import { NotAppliedError, reworded, RlstoreError } from "./errors.js";
-import type { Hold } from "./hold.js";
-import { refundsOf, type Take, wasCharged } from "./refunds.js";
-import type { Budget, BudgetOptions } from "./request.js";
-import { after } from "./timers.js";
-import { bucketName } from "./waiting.js";
+import { onAbort } from "../abort.js";
+import type { Client } from "../client.js";
+import { NotAppliedError, reworded, RlstoreError } from "../errors.js";
+import type { Hold } from "../transport/hold.js";
+import { refundsOf, type Take, wasCharged } from "../types/refunds.js";
+import { bucketName, type Budget, type BudgetOptions } from "../types/request.js";
+import { after } from "../timers.js";
 
 const MAX_WAIT_MS = 1000; // how long a request or response waits for refunds and releases, as in an outage
 
@@ -29,21 +28,24 @@ export function waitAtMost(work: Promise<unknown>[], ms: number = MAX_WAIT_MS): 
   });
 }
 
+/** What middleware needs of a client. */
+export type Store = Pick<Client, "take" | "refund" | "onError" | "internal">;
+
 /** Makes `close` wait for `work`. In place of a client, an application may pass an object that has only `take`. */
-export function keepOpen<T>(client: Partial<Client>, work: () => Promise<T>): Promise<T> {
+export function keepOpen<T>(client: Partial<Store>, work: () => Promise<T>): Promise<T> {
   return client.internal ? client.internal.keepOpen(work) : work();
 }
 
 /** What one middleware has got for a request: a take, or a permit. Its methods report errors instead of throwing. */
 export class Charge {
-  readonly #client: Client;
+  readonly #client: Store;
   readonly #take: Take;
   #hold?: Hold; // until it is released
   #refundIf?: (status: number) => boolean | Promise<boolean>; // until the status is known
   #refundable = true;
   #letClose = () => {};
 
-  constructor(client: Client, take: Take, hold?: Hold, refundIf?: (status: number) => boolean | Promise<boolean>) {
+  constructor(client: Store, take: Take, hold?: Hold, refundIf?: (status: number) => boolean | Promise<boolean>) {
     this.#client = client;
     this.#take = take;
     this.#hold = hold;

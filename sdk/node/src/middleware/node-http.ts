@@ -2,7 +2,7 @@
 import type { ServerResponse } from "node:http";
 import type { Charge } from "./charge.js";
 import { type HeaderValues, setHeaders } from "./headers.js";
-import { type Limiter, type Refusal, Stack, STACK } from "./middleware.js";
+import { type Limiter, type Refusal, Stack, STACK } from "./chain.js";
 import { releaseAtEnd } from "./node-permits.js";
 
 /** Express extends the response of node:http, and Fastify wraps it. */

@@ -1,6 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { inspect } from "node:util";
-import { NotAppliedError } from "./errors.js";
+import { NotAppliedError } from "../errors.js";
 
 /** A cost for each limit of a policy, such as `{ tokens: 1200, requests: 1 }`. */
 export type Costs = Record<string, number>;
@@ -44,6 +44,30 @@ export interface ChargeOptions extends CostOptions {
 export interface OverdrawOptions extends ChargeOptions {
   /** Charge the take even if it is denied, for work that is already done. Not in an atomic batch. */
   overdraw?: boolean;
+}
+
+export interface WaitOptions {
+  /** Wait up to this long, at most a day. The wait doesn't count toward the client's `timeoutMs`. */
+  maxWaitMs?: number;
+  /** The call throws the signal's reason at once, and gives back a turn, a permit or a take with a receipt. */
+  signal?: AbortSignal;
+}
+
+export interface TakeOptions extends OverdrawOptions, WaitOptions {
+  /** Ask for the `RateLimit` headers in {@link Decision.headers}. */
+  headers?: boolean;
+}
+
+export interface RefundOptions extends ChargeOptions {
+  /** {@link Decision.receipt}. The refund then undoes only that take, and all of it unless you set a cost. */
+  receipt?: string;
+  /** Give up after this time, if that is before the client's `timeoutMs`; for example, when a window ends. */
+  withinMs?: number;
+}
+
+/** Names a key's bucket. `key` comes last, because it may contain anything. */
+export function bucketName({ policy, key }: Budget, anonymous: boolean = false): string {
+  return `${policy}${anonymous ? ":anonymous" : ""} ${key}`;
 }
 
 /** No valid request is longer. */

@@ -1,9 +1,9 @@
 import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
-import { awaitsRestore, isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "./errors.js";
+import { awaitsRestore, isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "../errors.js";
 import { Leaders, type Target } from "./leaders.js";
-import { Outage } from "./outage.js";
-import { performance, sleep } from "./timers.js";
+import { Health } from "./health.js";
+import { performance, sleep } from "../timers.js";
 import { Watch } from "./watch.js";
 
 export const ATTEMPT_MS = 1000; // then another node gets a chance, even if this one says that it is ready
@@ -38,7 +38,7 @@ interface CallOptions {
 /** Sends requests to the endpoint that its {@link Watch} chooses, and retries. */
 export class Cluster {
   readonly clock: Clock;
-  readonly outage: Outage;
+  readonly health: Health;
   readonly timeoutMs: number;
   readonly #endpoints: Endpoint[];
   readonly #watch: Watch;
@@ -49,7 +49,7 @@ export class Cluster {
     this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock));
     this.#watch = new Watch(this.#endpoints, this.clock);
     this.leaders = new Leaders(this.#endpoints);
-    this.outage = new Outage(this.#endpoints, this.clock);
+    this.health = new Health(this.#endpoints, this.clock);
     this.timeoutMs = timeoutMs;
   }
 
@@ -76,7 +76,7 @@ export class Cluster {
     try {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
       watch.answered(endpoint, start);
-      this.outage.answered();
+      this.health.answered();
       return answer;
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
@@ -119,15 +119,15 @@ export class Cluster {
           if (unknown) sendBy = Math.min(sendBy, start + idLifeMs);
           if (error.code === "too-many-requests") overQuota = error;
           if (awaitsRestore(error)) {
-            this.outage.awaitRestore();
+            this.health.awaitRestore();
             throw withOutcome(error, unknown);
           }
           const hasOtherNode = isUnanswered(error) && failures < this.#endpoints.length;
           const pauseMs = hasOtherNode ? 0 : Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
           const timedOut = deadline - this.clock.now() - pauseMs < MIN_ATTEMPT_MS;
           const hadFullTime = withinMs >= this.timeoutMs;
-          if (timedOut && hadFullTime && isOutage(overQuota ?? error)) this.outage.timedOut();
-          const late = timedOut || sendBy - performance.now() - pauseMs < MIN_ATTEMPT_MS || this.outage.isOn;
+          if (timedOut && hadFullTime && isOutage(overQuota ?? error)) this.health.timedOut();
+          const late = timedOut || sendBy - performance.now() - pauseMs < MIN_ATTEMPT_MS || this.health.isOut;
           const wrongCa = error.code === "tls" && failures >= this.#endpoints.length;
           if (!error.retryable || wrongCa || late || (unknown && repeat === "unsafe")) {
             throw withOutcome(overQuota && isOutage(error) ? overQuota : error, unknown);
@@ -141,7 +141,7 @@ export class Cluster {
   }
 
   close(): void {
-    this.outage.close();
+    this.health.close();
     for (const endpoint of this.#endpoints) endpoint.close();
   }
 
@@ -150,16 +150,16 @@ export class Cluster {
    * answers probes is worth asking.
    */
   choose(target?: Target): Endpoint {
-    if (!this.outage.isOn) return (target && this.leaders.find(target)) || this.#watch.current;
-    const endpoint = this.startingWith().find((each) => this.outage.answering.has(each));
+    if (!this.health.isOut) return (target && this.leaders.find(target)) || this.#watch.current;
+    const endpoint = this.startingWith().find((each) => this.health.answering.has(each));
     if (endpoint) return endpoint;
     const message = "no node answers, so the call was not sent; the client keeps looking for one";
     throw new NotAppliedError("unavailable", message, { retryable: true });
   }
 
   #shouldLeave(endpoint: Endpoint, start: number, tries: number): boolean {
-    if (this.outage.isOn) return !this.outage.answering.has(endpoint);
-    if (this.clock.now() - start > SLOW_MS) this.outage.suspect();
+    if (this.health.isOut) return !this.health.answering.has(endpoint);
+    if (this.clock.now() - start > SLOW_MS) this.health.suspect();
     return this.#watch.shouldLeave(endpoint, start, tries);
   }
 }

@@ -1,4 +1,4 @@
-import { type Decision, type Tightest, wireOf } from "./decision.js";
+import { type Decision, type Tightest, wireOf } from "../types/decision.js";
 
 export type HeaderValues = Record<string, string>;
 

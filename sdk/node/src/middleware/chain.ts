@@ -1,15 +1,14 @@
 import { inspect } from "node:util";
-import { Charge, keepOpen, waitForReturns } from "./charge.js";
-import type { Client } from "./client.js";
-import type { Decision } from "./decision.js";
-import { NotAppliedError, reworded, RlstoreError } from "./errors.js";
+import { Charge, keepOpen, waitForReturns, type Store } from "./charge.js";
+import type { Decision } from "../types/decision.js";
+import { NotAppliedError, reworded, RlstoreError } from "../errors.js";
 import { HeaderReport, type HeaderValues } from "./headers.js";
-import type { Hold } from "./hold.js";
+import type { Hold } from "../transport/hold.js";
 import { addressKey, type Id, idToKey, isValidKey } from "./keys.js";
-import { optionChecker, warnOnce } from "./options.js";
-import type { Take } from "./refunds.js";
-import { check, checkPolicy, isCount } from "./request.js";
-import { performance } from "./timers.js";
+import { optionChecker, warnOnce } from "../types/options.js";
+import type { Take } from "../types/refunds.js";
+import { check, checkPolicy, isCount } from "../types/request.js";
+import { performance } from "../timers.js";
 
 export type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
 
@@ -109,13 +108,13 @@ interface Wish {
 
 /** Decides requests, the same way in every framework. */
 export class Limiter<Args extends unknown[]> {
-  readonly #client: Client;
+  readonly #client: Store;
   readonly #options: MiddlewareOptions<Args>;
   readonly #address?: Getter<Args, string | null | undefined>;
   readonly #warn = warnOnce("unknown-sender");
 
   /** Without `address`, a request needs a key. */
-  constructor(client: Client, options: MiddlewareOptions<Args>, address?: Getter<Args, string | null | undefined>) {
+  constructor(client: Store, options: MiddlewareOptions<Args>, address?: Getter<Args, string | null | undefined>) {
     warnUnknown(options);
     if (!options.policy) throw new TypeError("the middleware needs a policy");
     this.#client = client;

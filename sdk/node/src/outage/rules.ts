@@ -1,6 +1,5 @@
-import { type Decision, openDecision, overrideDenial, wireOf, type WireState } from "./decision.js";
-import type { Budget, BudgetOptions } from "./request.js";
-import { bucketName } from "./waiting.js";
+import { type Decision, openDecision, overrideDenial, wireOf, type WireState } from "../types/decision.js";
+import { bucketName, type Budget, type BudgetOptions } from "../types/request.js";
 
 const MAX_POLICIES = 20_000; // a cluster has at most 10,000, and each may have an anonymous part
 const MAX_DENIED_KEYS = 32_768;

@@ -3,9 +3,9 @@ import type { IncomingMessage, OutgoingHttpHeaders } from "node:http";
 import https from "node:https";
 import { urlToHttpOptions } from "node:url";
 import type { Clock } from "./clock.js";
-import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type RlstoreError } from "./errors.js";
+import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type RlstoreError } from "../errors.js";
 import { Lookup } from "./lookup.js";
-import { after, performance } from "./timers.js";
+import { after, performance } from "../timers.js";
 
 export interface ConnectionOptions {
   /** An access token. */

@@ -1,13 +1,12 @@
 // The part of the middleware that all frameworks with `Request` and `Response` share.
-import { onAbort } from "./abort.js";
-import { type Charge, waitAtMost } from "./charge.js";
-import type { Client } from "./client.js";
-import type { Decision } from "./decision.js";
+import { onAbort } from "../abort.js";
+import { type Charge, waitAtMost, type Store } from "./charge.js";
+import type { Decision } from "../types/decision.js";
 import { setHeaders } from "./headers.js";
-import { DEFAULT_TTL_MS } from "./hold.js";
-import { type Getter, Limiter, type MiddlewareOptions, type Refusal, Stack, STACK } from "./middleware.js";
-import { warnOnce } from "./options.js";
-import { after } from "./timers.js";
+import { DEFAULT_TTL_MS } from "../transport/hold.js";
+import { type Getter, Limiter, type MiddlewareOptions, type Refusal, Stack, STACK } from "./chain.js";
+import { warnOnce } from "../types/options.js";
+import { after } from "../timers.js";
 
 export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Args> {
   /** Returns the caller's IP address, for requests without a key. A `Request` has none, so ask your server. */
@@ -30,7 +29,7 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
   readonly #serving = new WeakSet<Stack>();
   readonly #warn = warnOnce("websocket-permit");
 
-  constructor(client: Client, { address, ...options }: WebOptions<Args>) {
+  constructor(client: Store, { address, ...options }: WebOptions<Args>) {
     if (!options.key && !address) throw new TypeError("the middleware needs the option key or address");
     this.#limiter = new Limiter(client, options, address);
     this.#onDenied = options.onDenied;

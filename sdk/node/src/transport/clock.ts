@@ -1,4 +1,4 @@
-import { after, afterThisTurn, performance } from "./timers.js";
+import { after, afterThisTurn, performance } from "../timers.js";
 
 // A call gets at least this many turns of the event loop, however long they take. Connecting with TLS needs about six.
 const MIN_TURNS = 20;

@@ -1,8 +1,7 @@
 // A policy's `remember_denials`. internal/steps/denials.go in the Go client explains the rule.
-import { type Decision, toDecision, type WireDecision, wireOf } from "./decision.js";
-import type { TakeOptions } from "./client.js";
-import { isDisposable } from "./request.js";
-import { afterThisTurn, performance } from "./timers.js";
+import { type Decision, toDecision, type WireDecision, wireOf } from "../types/decision.js";
+import { isDisposable, type TakeOptions } from "../types/request.js";
+import { afterThisTurn, performance } from "../timers.js";
 
 const DENIALS_TO_REMEMBER = 5;
 const MAX_KEYS = 16_384;

@@ -1,7 +1,7 @@
 import type { Clock } from "./clock.js";
 import type { Endpoint } from "./endpoint.js";
-import type { RlstoreError } from "./errors.js";
-import { performance, sleep } from "./timers.js";
+import type { RlstoreError } from "../errors.js";
+import { performance, sleep } from "../timers.js";
 
 const PROBE_TIMEOUT_MS = 1000;
 const VERDICT_MS = 500; // a node that is silent for this long isn't ready, but its answer still counts if it comes
@@ -21,7 +21,7 @@ interface Trouble {
  * Knows whether the cluster is out: a call has timed out, and no node is ready. Calls then don't wait for it. Only
  * probes decide that, because an end user might cause a timeout, but can't stop a node from being ready.
  */
-export class Outage {
+export class Health {
   readonly #endpoints: readonly Endpoint[];
   readonly #clock: Clock;
   readonly #answering = new Set<Endpoint>();
@@ -37,7 +37,7 @@ export class Outage {
     this.#clock = clock;
   }
 
-  get isOn(): boolean {
+  get isOut(): boolean {
     const trouble = this.#trouble;
     return trouble !== undefined && trouble.timedOut && performance.now() - trouble.unreadyAt < EVIDENCE_MS;
   }
@@ -123,7 +123,7 @@ export class Outage {
   }
 
   #reportStart(): void {
-    if (!this.#trouble || this.#trouble.reported || !this.isOn) return;
+    if (!this.#trouble || this.#trouble.reported || !this.isOut) return;
     this.#trouble.reported = true;
     warn("outage", "no node of rlstore is ready; until one is, calls don't wait for the cluster");
   }
