@@ -39,8 +39,8 @@ func TestALineGivesEachCallTheTurnThatTheStoreWould(t *testing.T) {
 				for job := range 1 + rng.IntN(20) {
 					want, err := w.c.Take(w.Context(), "p", "store", cost, client.MaxWait(maxWait))
 					testutil.Must(w, err)
-					if !want.Allowed && want.RetryAfter < time.Millisecond {
-						return // a line rounds its time up to milliseconds, so it may get that turn
+					if !want.Allowed && want.RetryAfter <= 2*time.Millisecond {
+						return // a line knows times only to the millisecond, so it can't tell
 					}
 					w.jobs.Go(func() {
 						start := time.Now()
