@@ -1,15 +1,18 @@
 import { onAbort, unlessAborted } from "./abort.js";
+import { closedError, DeniedError, RlstoreError, throttledWarning } from "./errors.js";
+import { Denials } from "./outage/denials.js";
+import { Outage } from "./outage/outage.js";
+import { findRealTimers, performance } from "./timers.js";
 import { ASK_FOR_HEADERS, Batcher } from "./transport/batcher.js";
 import { Cluster, MAX_TIMEOUT_MS, type Repeat } from "./transport/cluster.js";
+import type { ConnectionOptions } from "./transport/endpoint.js";
+import { type ClusterEvent, type EventsOptions, EventStream } from "./transport/events.js";
+import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./transport/hold.js";
+import { Retries } from "./transport/retries.js";
 import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } from "./types/credits.js";
 import type { CreditChange, CreditList, CreditOptions } from "./types/credits.js";
 import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./types/decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./types/decision.js";
-import { Denials } from "./outage/denials.js";
-import type { ConnectionOptions } from "./transport/endpoint.js";
-import { closedError, DeniedError, isOutage, isUndecided, RlstoreError, throttledWarning } from "./errors.js";
-import { type ClusterEvent, type EventsOptions, EventStream } from "./transport/events.js";
-import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./transport/hold.js";
 import { optionChecker } from "./types/options.js";
 import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./types/overrides.js";
 import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions } from "./types/overrides.js";
@@ -17,9 +20,6 @@ import { refundsOf } from "./types/refunds.js";
 import type { Budget, BudgetOptions, ChargeOptions, CostOptions, KeyOptions, RefundOptions } from "./types/request.js";
 import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText } from "./types/request.js";
 import { bucketName, type TakeOptions, toMillis, type WaitOptions, withField } from "./types/request.js";
-import { Retries } from "./transport/retries.js";
-import { Rules } from "./outage/rules.js";
-import { findRealTimers, performance } from "./timers.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./types/usage.js";
 import type { UsageList, UsageOptions } from "./types/usage.js";
 import { Waiting } from "./waiting/turns.js";
@@ -58,7 +58,7 @@ export interface ClientOptions extends ConnectionOptions {
   timeoutMs?: number;
   /**
    * What a take does if the cluster is unavailable: `closed` (default) throws, and `open` allows it unless it has
-   * `also`. With `policy`, it passes if no node answers and each of its policies was last `off` or `open`.
+   * `also`. With `policy`, it passes if no node answers and each of its budgets was last `open`, `off` or exempt.
    */
   onUnavailable?: "closed" | "open" | "policy";
   /** Gets the errors that no caller sees, such as those of takes that fail open. By default, they become warnings. */
@@ -125,8 +125,7 @@ export class Client {
   readonly #batchers: Batcher[] = [];
   readonly #waiting: Waiting;
   readonly #denials = new Denials();
-  readonly #failOpen: boolean;
-  readonly #rules?: Rules; // only for `onUnavailable: "policy"`
+  readonly #outage: Outage;
   readonly #streams = new Set<AbortController>();
   #inFlight = 0;
   #closing?: Promise<void>;
@@ -142,8 +141,7 @@ export class Client {
       throw new TypeError('onUnavailable must be "closed", "open" or "policy"');
     }
     this.#cluster = new Cluster(endpoints, timeoutMs, options);
-    this.#failOpen = onUnavailable === "open";
-    if (onUnavailable === "policy") this.#rules = new Rules();
+    this.#outage = new Outage(onUnavailable, this.#cluster.health, onError);
     this.onError = onError;
     this.#waiting = new Waiting(onError);
     this.#retries = new Retries(this.#cluster, onError);
@@ -163,16 +161,18 @@ export class Client {
     const remembered = this.#denials.repeat(policy, key, options);
     if (remembered) return remembered;
     const take = withField(encodeTake(policy, key, options), "max_wait_ms", maxWaitMs);
-    const [json, sent] = [withField(take, "repeated_denials", this.#denials.report(policy, key)), performance.now()];
+    const json = withField(take, "repeated_denials", this.#denials.report(policy, key, options));
+    const sent = performance.now();
     const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
     const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));
     const attempt = (deadline: number, sendBy: number, tries: number) =>
       batcher.take({ policy, key }, json, options.headers ?? false, deadline, sendBy, tries);
     const learn = (decision: Decision) => {
       this.#denials.learn(policy, key, options, decision, sent);
-      return this.#rules ? this.#learn({ policy, key, ...options }, decision) : decision;
+      this.#outage.rules?.learn({ policy, key, ...options }, decision);
+      return decision;
     };
-    const fail = (error: unknown) => this.#decideInOutage(error, [{ policy, key, ...options }]);
+    const fail = (error: unknown) => this.#outage.decide(error, { policy, key, ...options });
     return this.#cluster.retry(repeat, attempt).then(learn, fail);
   }
 
@@ -225,12 +225,13 @@ export class Client {
       const requests = takes.map((take) => encode(take.policy, take.key, take));
       const headers = takes.some((take) => take.headers);
       const repeat = repeatOf(...takes);
+      const learn = (answers: Decision[]) => {
+        answers.forEach((answer, i) => this.#outage.rules?.learn(takes[i]!, answer));
+        return answers;
+      };
       return this.#cluster
         .retry(repeat, (...times) => this.#batcherFor(repeat, false).takeAtomically(requests, headers, ...times))
-        .then(
-          (answers) => answers.map((answer, i) => this.#learn(takes[i]!, answer)),
-          (error) => takes.map(() => this.#decideInOutage(error, takes)),
-        );
+        .then(learn, (error) => takes.map((take) => this.#outage.decide(error, take, takes)));
     });
     return decisions.catch((error) => takes.map(() => asResult(error)));
   }
@@ -270,7 +271,7 @@ export class Client {
     const json = withField(encode(policy, key, options), "receipt", receipt);
     if (receipt === OPEN_RECEIPT) return openRefund();
     const call = this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), { withinMs });
-    const wire = await this.#forgetAfter(call, { policy, key }, ...(options.also ?? []));
+    const wire = await this.#forgetAround(call, { policy, key }, ...(options.also ?? []));
     return { ...toState(wire), refunded: wire.refunded };
   }
 
@@ -280,7 +281,7 @@ export class Client {
     const { anonymous, keepUsage } = options;
     return this.#track(async () => {
       const json = withField(encode(policy, key, { anonymous, requestId: false }), "keep_usage", keepUsage);
-      await this.#forgetAfter(this.#cluster.call("/v1/reset", json, "unsafe"), { policy, key });
+      await this.#forgetAround(this.#cluster.call("/v1/reset", json, "unsafe"), { policy, key });
     });
   }
 
@@ -290,7 +291,7 @@ export class Client {
     return this.#track(async () => {
       const json = encode(policy, key, { anonymous: options.anonymous, requestId: false });
       const call = this.#cluster.call("/v1/unblock", json, "unsafe"); // a second attempt could end a new block
-      await this.#forgetAfter(call, { policy, key });
+      await this.#forgetAround(call, { policy, key });
     });
   }
 
@@ -361,7 +362,7 @@ export class Client {
     return this.#track(async () => {
       const json = encodeCredit(policy, key, options);
       const call = this.#cluster.call<Parameters<typeof toCreditChange>[0]>("/v1/credits", json, "idempotent");
-      return toCreditChange(await this.#forgetAfter(call, { policy, key }));
+      return toCreditChange(await this.#forgetAround(call, { policy, key }));
     });
   }
 
@@ -539,25 +540,11 @@ export class Client {
     return this.#cluster.retry("read-only", () => this.#cluster.post<T>(attempt));
   }
 
-  /** Forgets the denials of some keys once a call may have given them tokens. */
-  #forgetAfter<T>(call: Promise<T>, ...budgets: Budget[]): Promise<T> {
-    return call.finally(() => budgets.forEach(({ policy, key }) => this.#denials.forget(policy, key)));
-  }
-
-  #learn(take: TakeRequest, decision: Decision): Decision {
-    this.#rules?.learn(take, decision);
-    return decision;
-  }
-
-  /** Decides takes that have failed together, as `onUnavailable` says, or throws their error. */
-  #decideInOutage(error: unknown, takes: readonly TakeRequest[]): Decision {
-    if (!(error instanceof RlstoreError && isOutage(error))) throw error;
-    let decision: Decision | undefined;
-    if (this.#failOpen && !takes.some((take) => take.also?.length)) decision = openDecision();
-    else if (isUndecided(error)) decision = this.#rules?.decide(takes, this.#cluster.health.durationMs);
-    if (!decision) throw error;
-    this.onError(error);
-    return decision;
+  /** Forgets the denials of some keys now, and once a call may have given them tokens. */
+  #forgetAround<T>(call: Promise<T>, ...budgets: Budget[]): Promise<T> {
+    const forget = () => budgets.forEach(({ policy, key }) => this.#denials.forget(policy, key));
+    forget();
+    return call.finally(forget);
   }
 
   async #acquire(policy: string, key: string, options: CostOptions): ReturnType<Internal["acquire"]> {
@@ -566,7 +553,7 @@ export class Client {
     } catch (error) {
       if (error instanceof DeniedError) return { decision: error.decision };
       if (error instanceof RlstoreError && error.code === "invalid-request") return undefined;
-      return { decision: this.#decideInOutage(error, [{ policy, key, ...options }]) };
+      return { decision: this.#outage.decide(error, { policy, key, ...options }) };
     }
   }
 
@@ -584,7 +571,8 @@ export class Client {
     const request = encode(policy, key, { cost, costs, anonymous, also, priority }, ttlMs);
     const json = withField(request, "on_expiry", extras.onExpiry === "cancel" && "cancel");
     const wire = await this.#cluster.call<Answer>(path, json, "idempotent", { headers: extras.headers });
-    const decision = this.#learn({ policy, key, anonymous, also }, toDecision(wire));
+    const decision = toDecision(wire);
+    this.#outage.rules?.learn({ policy, key, anonymous, also }, decision);
     if (!decision.allowed) throw new DeniedError(decision, decision.policy ?? policy);
     const id = wire.reservation_id ?? wire.permit_id;
     const owner = `key ${JSON.stringify(key)} of policy ${JSON.stringify(policy)}`;

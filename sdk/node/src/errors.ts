@@ -1,5 +1,5 @@
-import type { Decision } from "./types/decision.js";
 import { performance } from "./timers.js";
+import type { Decision } from "./types/decision.js";
 
 /** Whether a failed call had an effect: `not_applied` means no, and `unknown` means maybe. */
 export type Outcome = "not_applied" | "unknown";
@@ -85,11 +85,16 @@ export interface Problem {
   detail?: string;
   outcome: Outcome;
   retryable: boolean;
+  undecided?: string;
 }
 
-export function fromProblem({ code, title, detail, outcome, retryable }: Problem): RlstoreError {
+const undecidedReasons = new WeakMap<Error, string>();
+
+export function fromProblem({ code, title, detail, outcome, retryable, undecided }: Problem): RlstoreError {
   const Kind = outcome === "not_applied" ? NotAppliedError : OutcomeUnknownError;
-  return new Kind(code, detail ?? title, { retryable });
+  const error = new Kind(code, detail ?? title, { retryable });
+  if (undecided) undecidedReasons.set(error, undecided);
+  return error;
 }
 
 /** Returns the same kind of error with another message. */
@@ -103,9 +108,11 @@ export function isOutage(error: RlstoreError): boolean {
   return error.retryable && error.code !== "too-many-requests" && error.code !== "tls";
 }
 
-/** Reports whether no node has applied the policies' rules. One that is starting answers, but can't. */
-export function isUndecided(error: RlstoreError): boolean {
-  return error.code === "unavailable" || error.message.includes("this node does not have all the policies");
+/** Returns why a node has answered, but couldn't apply `on_unavailable`. Up to 0.7.0, only the text says so. */
+export function whyUndecided(error: RlstoreError): string | undefined {
+  const reason = undecidedReasons.get(error) ?? undecidedReasons.get(error.cause as Error);
+  if (reason || !error.message.includes("this node does not have all the policies")) return reason;
+  return error.message.includes("the cluster is waiting for a restore") ? "awaits-restore" : "lacks-policies";
 }
 
 /** Returns a function that emits one warning per code in 10 seconds, because in an outage every call has an error. */
@@ -116,9 +123,4 @@ export function throttledWarning(): (error: RlstoreError) => void {
     next.set(error.code, performance.now() + 10_000);
     process.emitWarning(error.message, { type: "RlstoreWarning", code: error.code });
   };
-}
-
-/** Reports whether the cluster has lost its data. Its nodes are ready, but a retry won't help before a restore. */
-export function awaitsRestore(error: RlstoreError): boolean {
-  return error.message.includes("the cluster is waiting for a restore");
 }

@@ -3,12 +3,12 @@ import { finished } from "node:stream";
 import type { Request, Response } from "express";
 import type { ClientRateLimitInfo, Options, Store } from "express-rate-limit";
 import type { Client, ResetOptions } from "./client.js";
-import type { Decision, LimitState, State } from "./types/decision.js";
 import { setHeaders } from "./middleware/headers.js";
 import { addressKey, toKey } from "./middleware/keys.js";
+import { performance } from "./timers.js";
+import type { Decision, LimitState, State } from "./types/decision.js";
 import { refundsOf, type Take, wasCharged } from "./types/refunds.js";
 import type { KeyOptions } from "./types/request.js";
-import { performance } from "./timers.js";
 
 /**
  * Returns options for express-rate-limit that make rlstore its store: `rateLimit(withPolicy(client, "api"))`. The limit

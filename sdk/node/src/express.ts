@@ -1,8 +1,8 @@
 import type { NextFunction, Request, Response } from "express";
 import type { Client } from "./client.js";
-import type { Decision } from "./types/decision.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit, setResponseHeaders } from "./middleware/node-http.js";
+import type { Decision } from "./types/decision.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- with unknown, a RequestHandler is no Middleware
 type AnyRequest = Request<any, any, any, any>;

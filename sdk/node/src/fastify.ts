@@ -1,8 +1,8 @@
 import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Client } from "./client.js";
-import type { Decision } from "./types/decision.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit } from "./middleware/node-http.js";
+import type { Decision } from "./types/decision.js";
 
 type Args = [request: FastifyRequest, reply: FastifyReply];
 

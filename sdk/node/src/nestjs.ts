@@ -1,8 +1,8 @@
 import { type CanActivate, type ExecutionContext, HttpException } from "@nestjs/common";
 import type { Client } from "./client.js";
-import type { Decision } from "./types/decision.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit, type AnyResponse, setResponseHeaders } from "./middleware/node-http.js";
+import type { Decision } from "./types/decision.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- as in NestJS, they depend on the platform
 type Args = [request: any, response: any];

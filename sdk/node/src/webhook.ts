@@ -1,6 +1,6 @@
 import { createHmac, timingSafeEqual } from "node:crypto";
-import { parseObject } from "./transport/endpoint.js";
 import { WebhookError } from "./errors.js";
+import { parseObject } from "./transport/endpoint.js";
 
 /** Says that a key has reached a share in its limit's `warn_at`. */
 export interface LimitWarning {

@@ -95,13 +95,13 @@ test("with policy, each take follows what its policies last said", async (t) => 
     ["open", "open", "{t}forgiven"],
     ["open", "open", "{t}k", { anonymous: true }],
     ["open", "open", "{t}k", also("off")],
-    ["open", "off", "{t}banned"],
+    ["off", "off", "{t}banned"],
     ["open", "parts", "{t}k", { anonymous: true }],
     ["error", "closed", "{t}k"],
     ["error", "local", "{t}k"],
     ["error", "open", "{t}k", also("closed")],
     ["denied by override", "open", "{t}banned"],
-    ["denied by override", "open", "{t}k", also("closed", "{t}banned")],
+    ["error", "open", "{t}k", also("closed", "{t}banned")],
   ];
   for (const [, ...take] of [...cases, ["", "brief", "k"]]) await decided(client, ...take);
   relay.mode = "dropping";
@@ -110,7 +110,7 @@ test("with policy, each take follows what its policies last said", async (t) => 
   cases.push(["open", "open", "a new key"], ["error", "parts", "k"], ["error", "unseen", "k"]);
   for (const [want, ...take] of cases) assert.equal(await outcome(client.take(...take)), want, JSON.stringify(take));
   const batch = ["{t}k", "{t}banned"].map((key) => ({ policy: "open", key }));
-  assert.deepEqual((await client.takeBatch(batch, { atomic: true })).map(({ allowed }) => allowed), [false, false]);
+  assert.deepEqual((await client.takeBatch(batch, { atomic: true })).map((each) => each instanceof Error), [true, true]);
   await eventually(() => assert.rejects(client.take("brief", "k")));
 });
 

@@ -1,14 +1,14 @@
 import { inspect } from "node:util";
-import { Charge, keepOpen, waitForReturns, type Store } from "./charge.js";
-import type { Decision } from "../types/decision.js";
 import { NotAppliedError, reworded, RlstoreError } from "../errors.js";
-import { HeaderReport, type HeaderValues } from "./headers.js";
+import { performance } from "../timers.js";
 import type { Hold } from "../transport/hold.js";
-import { addressKey, type Id, idToKey, isValidKey } from "./keys.js";
+import type { Decision } from "../types/decision.js";
 import { optionChecker, warnOnce } from "../types/options.js";
 import type { Take } from "../types/refunds.js";
 import { check, checkPolicy, isCount } from "../types/request.js";
-import { performance } from "../timers.js";
+import { Charge, keepOpen, waitForReturns, type Store } from "./charge.js";
+import { HeaderReport, type HeaderValues } from "./headers.js";
+import { addressKey, type Id, idToKey, isValidKey } from "./keys.js";
 
 export type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
 

@@ -1,10 +1,10 @@
 import { onAbort } from "../abort.js";
 import type { Client } from "../client.js";
 import { NotAppliedError, reworded, RlstoreError } from "../errors.js";
+import { after } from "../timers.js";
 import type { Hold } from "../transport/hold.js";
 import { refundsOf, type Take, wasCharged } from "../types/refunds.js";
 import { bucketName, type Budget, type BudgetOptions } from "../types/request.js";
-import { after } from "../timers.js";
 
 const MAX_WAIT_MS = 1000; // how long a request or response waits for refunds and releases, as in an outage
 

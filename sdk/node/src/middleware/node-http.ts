@@ -1,8 +1,8 @@
 // The part of the middleware that all frameworks on top of node:http share.
 import type { ServerResponse } from "node:http";
+import { type Limiter, type Refusal, Stack, STACK } from "./chain.js";
 import type { Charge } from "./charge.js";
 import { type HeaderValues, setHeaders } from "./headers.js";
-import { type Limiter, type Refusal, Stack, STACK } from "./chain.js";
 import { releaseAtEnd } from "./node-permits.js";
 
 /** Express extends the response of node:http, and Fastify wraps it. */

@@ -1,12 +1,12 @@
 // The part of the middleware that all frameworks with `Request` and `Response` share.
 import { onAbort } from "../abort.js";
-import { type Charge, waitAtMost, type Store } from "./charge.js";
-import type { Decision } from "../types/decision.js";
-import { setHeaders } from "./headers.js";
-import { DEFAULT_TTL_MS } from "../transport/hold.js";
-import { type Getter, Limiter, type MiddlewareOptions, type Refusal, Stack, STACK } from "./chain.js";
-import { warnOnce } from "../types/options.js";
 import { after } from "../timers.js";
+import { DEFAULT_TTL_MS } from "../transport/hold.js";
+import type { Decision } from "../types/decision.js";
+import { warnOnce } from "../types/options.js";
+import { type Getter, Limiter, type MiddlewareOptions, type Refusal, Stack, STACK } from "./chain.js";
+import { type Charge, waitAtMost, type Store } from "./charge.js";
+import { setHeaders } from "./headers.js";
 
 export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Args> {
   /** Returns the caller's IP address, for requests without a key. A `Request` has none, so ask your server. */

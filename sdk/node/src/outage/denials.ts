@@ -1,7 +1,7 @@
 // A policy's `remember_denials`. internal/steps/denials.go in the Go client explains the rule.
+import { afterThisTurn, performance } from "../timers.js";
 import { type Decision, toDecision, type WireDecision, wireOf } from "../types/decision.js";
 import { isDisposable, type TakeOptions } from "../types/request.js";
-import { afterThisTurn, performance } from "../timers.js";
 
 const DENIALS_TO_REMEMBER = 5;
 const MAX_KEYS = 16_384;
@@ -58,9 +58,9 @@ export class Denials {
   }
 
   /** Returns how often it has repeated a denial of a key since the last call. */
-  report(policy: string, key: string): number {
+  report(policy: string, key: string, options: TakeOptions): number {
     const entry = this.#find(policy, key);
-    if (!entry?.unreported) return 0;
+    if (!entry?.unreported || !isPlain(options)) return 0;
     const unreported = performance.now() - entry.repeatedAt > REPORT_WITHIN_MS ? 0 : entry.unreported;
     entry.unreported = 0;
     return unreported;

@@ -1,8 +1,8 @@
-import { attemptMs, type Cluster, MIN_ATTEMPT_MS } from "./cluster.js";
-import { type Decision, toDecision, type WireDecision } from "../types/decision.js";
 import { fromProblem, isOutage, NotAppliedError, OutcomeUnknownError, type Problem, RlstoreError } from "../errors.js";
-import type { Target } from "./leaders.js";
 import { afterThisTurn } from "../timers.js";
+import { type Decision, toDecision, type WireDecision } from "../types/decision.js";
+import { attemptMs, type Cluster, MIN_ATTEMPT_MS } from "./cluster.js";
+import type { Target } from "./leaders.js";
 
 // Batches are small, so that a node works on one while this process handles another. They also fit into a node's limit
 // of 4 MiB, even if each take has MAX_REQUEST_BYTES.

@@ -1,9 +1,9 @@
+import { isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError, whyUndecided } from "../errors.js";
+import { performance, sleep } from "../timers.js";
 import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
-import { awaitsRestore, isOutage, NotAppliedError, OutcomeUnknownError, RlstoreError } from "../errors.js";
-import { Leaders, type Target } from "./leaders.js";
 import { Health } from "./health.js";
-import { performance, sleep } from "../timers.js";
+import { Leaders, type Target } from "./leaders.js";
 import { Watch } from "./watch.js";
 
 export const ATTEMPT_MS = 1000; // then another node gets a chance, even if this one says that it is ready
@@ -118,7 +118,7 @@ export class Cluster {
           unknown ||= error.outcome === "unknown" && repeat !== "read-only";
           if (unknown) sendBy = Math.min(sendBy, start + idLifeMs);
           if (error.code === "too-many-requests") overQuota = error;
-          if (awaitsRestore(error)) {
+          if (whyUndecided(error) === "awaits-restore") { // the nodes are ready, but a retry won't help
             this.health.awaitRestore();
             throw withOutcome(error, unknown);
           }

@@ -2,10 +2,10 @@ import http from "node:http";
 import type { IncomingMessage, OutgoingHttpHeaders } from "node:http";
 import https from "node:https";
 import { urlToHttpOptions } from "node:url";
-import type { Clock } from "./clock.js";
 import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type RlstoreError } from "../errors.js";
-import { Lookup } from "./lookup.js";
 import { after, performance } from "../timers.js";
+import type { Clock } from "./clock.js";
+import { Lookup } from "./lookup.js";
 
 export interface ConnectionOptions {
   /** An access token. */

@@ -1,9 +1,9 @@
 import type { IncomingMessage } from "node:http";
 import { unlessAborted } from "../abort.js";
-import { ATTEMPT_MS, type Cluster } from "./cluster.js";
-import type { Endpoint } from "./endpoint.js";
 import { RlstoreError } from "../errors.js";
 import { performance, sleep } from "../timers.js";
+import { ATTEMPT_MS, type Cluster } from "./cluster.js";
+import type { Endpoint } from "./endpoint.js";
 
 export interface EventsOptions {
   /** Start with the events that a node remembers, which are the last 1024. */

@@ -1,7 +1,7 @@
-import type { Clock } from "./clock.js";
-import type { Endpoint } from "./endpoint.js";
 import type { RlstoreError } from "../errors.js";
 import { performance, sleep } from "../timers.js";
+import type { Clock } from "./clock.js";
+import type { Endpoint } from "./endpoint.js";
 
 const PROBE_TIMEOUT_MS = 1000;
 const VERDICT_MS = 500; // a node that is silent for this long isn't ready, but its answer still counts if it comes

@@ -1,9 +1,9 @@
-import type { Cluster } from "./cluster.js";
-import type { Decision } from "../types/decision.js";
 import { OutcomeUnknownError, type RlstoreError } from "../errors.js";
-import type { Costs } from "../types/request.js";
-import { type Ending, finalError, type Retries } from "./retries.js";
 import { after, afterThisTurn, type Cancel, performance } from "../timers.js";
+import type { Decision } from "../types/decision.js";
+import type { Costs } from "../types/request.js";
+import type { Cluster } from "./cluster.js";
+import { type Ending, finalError, type Retries } from "./retries.js";
 
 export const DEFAULT_TTL_MS = 30_000;
 

@@ -1,6 +1,6 @@
+import { performance } from "../timers.js";
 import type { Endpoint } from "./endpoint.js";
 import { slotOf } from "./slot.js";
-import { performance } from "../timers.js";
 
 // A survey asks each endpoint which slots it leads. It needs both, so that it adds little to the load of the takes.
 const SURVEY_TAKES = 100; // since the last survey

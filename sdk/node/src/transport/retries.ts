@@ -1,6 +1,6 @@
-import type { Cluster } from "./cluster.js";
 import { NotAppliedError, OutcomeUnknownError, type RlstoreError } from "../errors.js";
 import { after, type Cancel, performance } from "../timers.js";
+import type { Cluster } from "./cluster.js";
 
 const PAUSE_MS = 500; // between rounds
 const ROUND_MS = 1000; // a round keeps the process alive, so it is short

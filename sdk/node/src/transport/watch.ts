@@ -1,6 +1,6 @@
+import { performance } from "../timers.js";
 import type { Clock } from "./clock.js";
 import type { Endpoint } from "./endpoint.js";
-import { performance } from "../timers.js";
 
 const PATIENCE_MS = 150; // at least; twice this is about the time after which a cluster replaces a silent leader
 const PROBE_TIMEOUT_MS = 1000;

@@ -72,6 +72,7 @@ export interface WireState extends WireLimit {
   budgets?: (WireState & { policy: string; key: string })[];
   policy?: string;
   key?: string;
+  mode?: string;
   policy_revision?: number;
   on_unavailable?: "open" | "local";
   on_unavailable_for_ms?: number;
@@ -88,7 +89,6 @@ export interface Tightest {
 }
 
 export interface WireDecision extends WireState {
-  mode?: string;
   allowed: boolean;
   shadowed: boolean;
   shadowed_by?: string;
@@ -153,8 +153,8 @@ export const OPEN_RECEIPT = "rct_Aw";
 const openState: WireState = { limit: 0, remaining: 0, retry_after_ms: 0, reset_after_ms: 0, source: "open" };
 
 /** Returns the decision of a client that fails open. */
-export function openDecision(): Decision {
-  return toDecision({ ...openState, allowed: true, shadowed: false, duplicate: false, receipt: OPEN_RECEIPT });
+export function openDecision(source: State["source"] = "open"): Decision {
+  return toDecision({ ...openState, source, allowed: true, shadowed: false, duplicate: false, receipt: OPEN_RECEIPT });
 }
 
 /** Returns the decision for a banned or denied key in an outage. Nodes, too, give it a wait of a minute. */

@@ -1,6 +1,6 @@
+import { performance } from "../timers.js";
 import type { Decision, LimitState, State } from "./decision.js";
 import type { Budget, CostOptions, Costs, RefundOptions } from "./request.js";
-import { performance } from "../timers.js";
 
 // A refund needs time to reach its shard, so none is sent this close to the end of a window.
 const MARGIN_MS = 100;

@@ -1,6 +1,6 @@
+import { performance } from "../timers.js";
 import { type Decision, type LimitState, type State, turns, wireOf } from "../types/decision.js";
 import type { Costs } from "../types/request.js";
-import { performance } from "../timers.js";
 
 export interface Price {
   cost: number;

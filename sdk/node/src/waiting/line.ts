@@ -1,8 +1,8 @@
 // A backlog waits in its own process. client/internal/line in the Go client explains the rules and the numbers.
-import type { Decision, State } from "../types/decision.js";
 import type { DeniedError } from "../errors.js";
-import { Forecast, type Price, restMsOf, Tokens } from "./forecast.js";
 import { after, performance } from "../timers.js";
+import type { Decision, State } from "../types/decision.js";
+import { Forecast, type Price, restMsOf, Tokens } from "./forecast.js";
 
 const LOOKAHEAD_MS = 1000; // how long before its last turn a line asks for another
 const LONG_HOLD_MS = 1500; // after which a call checks for a pause before it uses its turn

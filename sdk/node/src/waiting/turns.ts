@@ -1,10 +1,10 @@
 import { onAbort } from "../abort.js";
-import { type Decision, type State, type Turn, turns } from "../types/decision.js";
 import { closedError, DeniedError, isOutage, RlstoreError } from "../errors.js";
+import { performance } from "../timers.js";
+import { type Decision, type State, type Turn, turns } from "../types/decision.js";
+import { bucketName, type Budget, type CostOptions, type WaitOptions } from "../types/request.js";
 import { restMsOf } from "./forecast.js";
 import { Line, Waiter } from "./line.js";
-import { bucketName, type Budget, type CostOptions, type WaitOptions } from "../types/request.js";
-import { performance } from "../timers.js";
 
 const MAX_REFUNDS = 32; // in flight; each needs a connection, and the sleepers of many keys may wake at once
 
