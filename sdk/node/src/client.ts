@@ -11,7 +11,7 @@ import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./transport
 import { Retries } from "./transport/retries.js";
 import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } from "./types/credits.js";
 import type { CreditChange, CreditList, CreditOptions } from "./types/credits.js";
-import { OPEN_RECEIPT, openDecision, openRefund, toDecision, toState } from "./types/decision.js";
+import { OPEN_RECEIPT, openRefund, toDecision, toState } from "./types/decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./types/decision.js";
 import { optionChecker } from "./types/options.js";
 import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./types/overrides.js";
@@ -161,7 +161,7 @@ export class Client {
     const remembered = this.#denials.repeat(policy, key, options);
     if (remembered) return remembered;
     const take = withField(encodeTake(policy, key, options), "max_wait_ms", maxWaitMs);
-    const json = withField(take, "repeated_denials", this.#denials.report(policy, key, options));
+    const json = withField(take, "repeated_denials", this.#denials.report(policy, key));
     const sent = performance.now();
     const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
     const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));

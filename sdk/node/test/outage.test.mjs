@@ -110,7 +110,7 @@ test("with policy, each take follows what its policies last said", async (t) => 
   cases.push(["open", "open", "a new key"], ["error", "parts", "k"], ["error", "unseen", "k"]);
   for (const [want, ...take] of cases) assert.equal(await outcome(client.take(...take)), want, JSON.stringify(take));
   const batch = ["{t}k", "{t}banned"].map((key) => ({ policy: "open", key }));
-  assert.deepEqual((await client.takeBatch(batch, { atomic: true })).map((each) => each instanceof Error), [true, true]);
+  assert.deepEqual((await client.takeBatch(batch, { atomic: true })).map((one) => one instanceof Error), [true, true]);
   await eventually(() => assert.rejects(client.take("brief", "k")));
 });
 

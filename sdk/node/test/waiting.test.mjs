@@ -87,7 +87,7 @@ test("the end of a backlog is denied at once if its turns are too far off", asyn
   const [stop, denials] = [new AbortController(), []];
   const take = () => client.take("slow", "g", { cost: 10, maxWaitMs: 3_300_000, signal: stop.signal });
   const takes = Promise.allSettled(Array.from({ length: 20 }, () => take().then((d) => d.allowed || denials.push(d))));
-  await eventually(() => assert.equal(denials.length, 13)); // five more get a turn, and one might
+  await eventually(() => assert.equal(denials.length, 14)); // five more get a turn
   assert.ok(denials.every((denial) => denial.retryAfterMs > 290_000));
   stop.abort();
   await takes;

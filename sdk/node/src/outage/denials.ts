@@ -58,9 +58,9 @@ export class Denials {
   }
 
   /** Returns how often it has repeated a denial of a key since the last call. */
-  report(policy: string, key: string, options: TakeOptions): number {
+  report(policy: string, key: string): number {
     const entry = this.#find(policy, key);
-    if (!entry?.unreported || !isPlain(options)) return 0;
+    if (!entry?.unreported) return 0;
     const unreported = performance.now() - entry.repeatedAt > REPORT_WITHIN_MS ? 0 : entry.unreported;
     entry.unreported = 0;
     return unreported;

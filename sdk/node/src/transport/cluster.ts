@@ -35,6 +35,8 @@ interface CallOptions {
   headers?: Attempt["headers"];
 }
 
+export type Caller = Pick<Cluster, "call">;
+
 /** Sends requests to the endpoint that its {@link Watch} chooses, and retries. */
 export class Cluster {
   readonly clock: Clock;

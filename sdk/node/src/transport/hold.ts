@@ -2,7 +2,7 @@ import { OutcomeUnknownError, type RlstoreError } from "../errors.js";
 import { after, afterThisTurn, type Cancel, performance } from "../timers.js";
 import type { Decision } from "../types/decision.js";
 import type { Costs } from "../types/request.js";
-import type { Cluster } from "./cluster.js";
+import type { Caller } from "./cluster.js";
 import { type Ending, finalError, type Retries } from "./retries.js";
 
 export const DEFAULT_TTL_MS = 30_000;
@@ -42,7 +42,7 @@ export interface Reservation extends Permit {
 
 /** A reservation or permit in the cluster, which is renewed until it ends. */
 export class Hold {
-  readonly #cluster: Pick<Cluster, "call">;
+  readonly #cluster: Caller;
   readonly #retries: Retries;
   readonly #owner: string; // the key and the policy, for errors
   readonly #path: string | undefined; // undefined if the cluster holds nothing, because enforcement is off
@@ -54,7 +54,7 @@ export class Hold {
   #ended = false;
   #ending?: Ending; // the latest commit or cancel
 
-  constructor(cluster: Pick<Cluster, "call">, retries: Retries, owner: string, path: string | undefined, ttlMs: number) {
+  constructor(cluster: Caller, retries: Retries, owner: string, path: string | undefined, ttlMs: number) {
     this.#cluster = cluster;
     this.#retries = retries;
     this.#owner = owner;

@@ -1,6 +1,6 @@
 import { NotAppliedError, OutcomeUnknownError, type RlstoreError } from "../errors.js";
 import { after, type Cancel, performance } from "../timers.js";
-import type { Cluster } from "./cluster.js";
+import type { Caller } from "./cluster.js";
 
 const PAUSE_MS = 500; // between rounds
 const ROUND_MS = 1000; // a round keeps the process alive, so it is short
@@ -30,14 +30,14 @@ export function finalError({ what, unknown }: Ending, cause: RlstoreError): Rlst
  * All share one pause, in which the process may exit.
  */
 export class Retries {
-  readonly #cluster: Pick<Cluster, "call">;
+  readonly #cluster: Caller;
   readonly #onError: (error: RlstoreError) => void;
   readonly #pending = new Map<Ending, RlstoreError>(); // with the latest error
   #cancelPause?: Cancel; // set until its round has ended
   #round?: Promise<unknown>;
   #closed = false;
 
-  constructor(cluster: Pick<Cluster, "call">, onError: (error: RlstoreError) => void) {
+  constructor(cluster: Caller, onError: (error: RlstoreError) => void) {
     this.#cluster = cluster;
     this.#onError = onError;
   }

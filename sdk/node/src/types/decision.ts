@@ -99,18 +99,18 @@ export interface WireDecision extends WireState {
   wait_ms?: number;
   remember_denial_ms?: number;
   refills?: { name: string; limit: number; window_ms: number }[];
+  gates?: Gate[];
   commit?: { shard: number; time_ns: number };
 }
 
-/** An allowed take goes ahead `waitMs` after the cluster time `timeMs` of its shard, which is 0 if none has decided. */
-export interface Turn {
-  waitMs: number;
-  shard: number;
-  timeMs: number;
+/** A limit that can deny a request. */
+export interface Gate extends WireLimit {
+  name?: string;
+  budget?: number;
+  algorithm?: string;
+  closed?: boolean;
+  window_us: number; // in which it gains `limit` tokens; 0 if that is unknown
 }
-
-/** The turns of the decisions that have to wait. Callers only see a decision when its turn has come. */
-export const turns: WeakMap<Decision, Turn> = new WeakMap();
 
 function toLimit(wire: WireLimit): LimitState {
   const { limit, remaining } = wire;
@@ -134,9 +134,6 @@ export function toDecision(wire: WireDecision): Decision {
   const decision: Decision = Object.assign(toState(wire), { allowed, shadowed, duplicate, headers });
   if (wire.shadowed_by) decision.shadowedBy = wire.shadowed_by;
   if (wire.receipt) decision.receipt = wire.receipt;
-  if (wire.wait_ms && wire.commit) {
-    turns.set(decision, { waitMs: wire.wait_ms, shard: wire.commit.shard, timeMs: wire.commit.time_ns / 1e6 });
-  }
   return Object.defineProperty(decision, WIRE, { value: wire });
 }
 

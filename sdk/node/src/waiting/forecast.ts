@@ -1,83 +1,80 @@
 import { performance } from "../timers.js";
-import { type Decision, type LimitState, type State, turns, wireOf } from "../types/decision.js";
-import type { Costs } from "../types/request.js";
-
-export interface Price {
-  cost: number;
-  costs?: Costs;
-}
+import type { Gate, WireDecision } from "../types/decision.js";
+import { costAt, gatesOf, type Price, waitMsOf } from "./gates.js";
 
 /** Adds up the costs of some calls. */
 export class Tokens {
   #cost = 0;
   readonly #named = new Map<string, number>(); // what each limit gets in addition
 
-  add({ cost, costs = {} }: Price, times: number): void {
+  add({ cost, costs }: Price, times: number): void {
     this.#cost += times * cost;
     for (const [name, own] of Object.entries(costs)) {
       this.#named.set(name, (this.#named.get(name) ?? 0) + times * (own - cost));
     }
   }
 
-  of(limit: string): number {
+  of(limit: string = ""): number {
     return this.#cost + (this.#named.get(limit) ?? 0);
   }
-}
-
-/** Returns the limits of all budgets. An answer doesn't name a single one. */
-export function limitsOf(state: State): (LimitState & { name?: string })[] {
-  return (state.budgets ?? [state]).flatMap((budget): LimitState[] => budget.limits.length ? budget.limits : [budget]);
-}
-
-/** Returns how long the longest of some stand-ins, such as "(pause)", holds the key back. */
-export function restMsOf(state: State, ...standIns: string[]): number {
-  const limits = limitsOf(state).filter(({ name = "" }) => standIns.includes(name));
-  return Math.max(0, ...limits.flatMap((limit) => [limit.retryAfterMs, limit.resetAfterMs]));
 }
 
 /** What a line's latest turn says about the next ones. Its times are those of `performance.now()`. */
 export class Forecast {
   readonly sent: number;
-  readonly #decision: Decision;
-  readonly #turn: number;
+  readonly turn: number;
+  readonly waitMs: number;
+  gates?: Gate[]; // undefined if they are unknown
+  readonly #revision: number;
   readonly #roundTripMs: number;
 
-  constructor(decision: Decision, sent: number, turn: number) {
+  constructor(sent: number = 0, turn: number = 0, wire?: WireDecision) {
     this.sent = sent;
-    this.#decision = decision;
-    this.#turn = turn;
+    this.turn = turn;
+    this.waitMs = wire ? waitMsOf(wire) : 0;
+    this.gates = wire && gatesOf(wire);
+    this.#revision = (wire?.budgets?.[0] ?? wire)?.policy_revision ?? 0;
     this.#roundTripMs = Math.min(performance.now() - sent, 100);
   }
 
   /** Whether the turn is so far off that the store would deny a take that doesn't wait. */
   get isStalled(): boolean {
-    return this.#turn - performance.now() > 500;
+    return this.turn - performance.now() > 500;
   }
 
   /**
    * Reports whether so many takes may ask at once. A fast line needs that, but their turns must not lie far ahead. So
    * they may ask for half of what remains, since other processes ask too, and for the refill of two round trips.
    */
-  hasRoom({ cost, costs = {} }: Price, takes: number): boolean {
-    const waitMs = turns.get(this.#decision)?.waitMs ?? 0;
-    return limitsOf(this.#decision).every(({ name, limit, remaining, resetAfterMs }) => {
-      const refill = Math.max(limit - remaining, 0) * 2 * this.#roundTripMs / Math.max(resetAfterMs - waitMs, 1);
-      const each = name === undefined ? Math.max(cost, ...Object.values(costs)) : costs[name] ?? cost;
-      return takes * each <= remaining / 2 + refill;
+  hasRoom(price: Price, takes: number): boolean {
+    return this.gates !== undefined && this.gates.every((gate) => {
+      const share = 2 * this.#roundTripMs / Math.max(gate.reset_after_ms - this.waitMs, 1);
+      return takes * costAt(gate, price) <= gate.remaining / 2 + Math.max(gate.limit - gate.remaining, 0) * share;
     });
   }
 
   /** Reports whether the limits have been edited since. */
-  isOutdatedBy(decision: Decision): boolean {
-    const [before, now] = [wireOf(this.#decision), wireOf(decision)];
-    const isEdited = (now?.budgets?.[0] ?? now)?.policy_revision !== (before?.budgets?.[0] ?? before)?.policy_revision;
-    return isEdited && Boolean(before?.refills) && JSON.stringify(now?.refills) !== JSON.stringify(before?.refills);
+  isOutdatedBy(next: Forecast): boolean {
+    const rates = ({ gates }: Forecast) => gates?.map((gate) => `${gate.limit}/${gate.window_us}`).join();
+    return this.waitMs > 0 && next.#revision > this.#revision && rates(next) !== rates(this);
   }
 
-  /** Returns a time before which some more tokens can't be there. Other processes can only make that later. */
-  earliest(more: Tokens): number {
-    const refills = wireOf(this.#decision)?.refills ?? [];
-    const waits = refills.map((each) => (more.of(each.name) / each.limit - 1) * each.window_ms); // it may be full then
-    return this.#turn + Math.max(0, ...waits);
+  /**
+   * Returns a time before which some more tokens can't be there. Other processes can only make that later. Without
+   * them, it is exact if only token buckets lack tokens, or only one fixed window.
+   */
+  earliest(more: Tokens): { at: number; isExact: boolean } {
+    const lacking = this.gates?.filter((gate) => gate.limit > 0 && more.of(gate.name) > gate.remaining) ?? [];
+    const known = lacking.filter((gate) => gate.window_us > 0 && !gate.budget);
+    const waits = known.map(({ name, algorithm, limit, window_us, reset_after_ms }) => {
+      const [windows, windowMs, fullAfterMs] = [more.of(name) / limit, window_us / 1000, reset_after_ms - this.waitMs];
+      if (algorithm === "token_bucket") return fullAfterMs + (windows - 1) * windowMs;
+      // The window of the latest turn may have room for a whole limit.
+      if (algorithm === "fixed_window") return Math.min(fullAfterMs, windowMs) + (Math.ceil(windows) - 2) * windowMs;
+      return (windows - 1) * windowMs;
+    });
+    const areAll = (kind: string) => known.filter((gate) => gate.algorithm === kind).length === lacking.length;
+    const isExact = areAll("token_bucket") || (lacking.length === 1 && areAll("fixed_window"));
+    return { at: this.turn + Math.max(0, ...waits), isExact };
   }
 }

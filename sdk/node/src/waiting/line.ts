@@ -1,8 +1,10 @@
 // A backlog waits in its own process. client/internal/line in the Go client explains the rules and the numbers.
 import type { DeniedError } from "../errors.js";
 import { after, performance } from "../timers.js";
-import type { Decision, State } from "../types/decision.js";
-import { Forecast, type Price, restMsOf, Tokens } from "./forecast.js";
+import { type Decision, type State, wireOf } from "../types/decision.js";
+import { Forecast, Tokens } from "./forecast.js";
+import { type Price, restMsOf } from "./gates.js";
+import { Pace } from "./pace.js";
 
 const LOOKAHEAD_MS = 1000; // how long before its last turn a line asks for another
 const LONG_HOLD_MS = 1500; // after which a call checks for a pause before it uses its turn
@@ -12,6 +14,8 @@ const RAREST_CHECK_MS = 30_000;
 const LATENESS_MS = 25; // how late a call may always start
 const ROUNDING_MS = 2; // how far apart two answers can put the same moment
 const POLL_MS = 50; // how often a call without a turn asks
+const RAREST_POLL_MS = 5000;
+const OUTAGE_POLL_MS = LOOKAHEAD_MS / 4;
 
 /** What a call asks for. Takes with the same `terms` can exchange their turns. A reservation or permit has none. */
 export interface Wish extends Price {
@@ -44,7 +48,9 @@ export class Waiter extends Link {
   end: number;
   /** By how much its turn would have been after its end. */
   tooFarByMs = 0;
+  number = 0; // rises in the order of the line
   sent = 0;
+  polls = 0;
   turn!: { decision: Decision; asked: number; at: number };
   mustReturn = false;
   wasLate = false;
@@ -77,8 +83,12 @@ export class Line {
   readonly #backlog = new Tokens(); // of the queue
   readonly #asking = new Set<Waiter>();
   #holders: Waiter[] = []; // in the order of their turns
-  #returning = 0; // the calls in the queue that have yet to give a turn back
-  #forecast?: Forecast;
+  #returning = 0; // the calls that have yet to give a turn back
+  #vacancies = 0; // turns of calls that have left. Each allows an ask at once, or it might pass unused
+  #joined = 0;
+  readonly #pace = new Pace();
+  #forecast = new Forecast();
+  #firstEnd = 0; // no judged call in the queue runs out of time before it
   #hasUnjudged = false; // a call has joined while the forecast could say nothing
   #hasWaited = false; // the store has made a call wait
   #hasNews = false; // something has come back since the last ask
@@ -91,8 +101,10 @@ export class Line {
 
   join(me: Waiter): void {
     this.calls.add(me);
+    me.number = ++this.#joined;
+    if (this.#queue.next === this.#queue) this.#firstEnd = me.end;
     this.#enqueue(me, this.#queue.previous);
-    if (this.#forecast?.isStalled) this.#dismissIfTooFar(me, this.#backlog);
+    if (this.#forecast.isStalled && !this.#hasUnjudged) this.#dismissIfTooFar(me, this.#backlog);
     else this.#hasUnjudged = true;
   }
 
@@ -114,38 +126,58 @@ export class Line {
       if (now >= me.end) return 0;
       this.#asking.add(me);
       [this.#hasNews, me.sent] = [false, now];
-      if (!me.wish.terms) this.#forecast = undefined; // so that no take asks meanwhile
+      this.#vacancies = Math.max(this.#vacancies - 1, 0);
+      if (!me.wish.terms && this.#forecast.gates?.length) this.#forecast = new Forecast(); // no take may ask meanwhile
       return Math.ceil(me.end - now);
     }
     return 0;
   }
 
-  /** Returns a denied call to the front of the queue. Without the random part, the fastest process would always win. */
-  poll(me: Waiter, retryAfterMs: number): void {
+  /** Returns a denied call to the queue. If only another process's cancel can help it, it asks ever more rarely. */
+  poll(me: Waiter, retryAfterMs: number, needsCancel: boolean): void {
+    me.polls++;
+    const usualMs = Math.min(Math.max(retryAfterMs, 1), POLL_MS);
+    const waitMs = needsCancel ? Math.min(usualMs * me.polls ** 2, RAREST_POLL_MS) : usualMs;
     this.#hasWaited = true;
-    this.#putBack(me, me.sent + Math.min(Math.max(retryAfterMs, 1), POLL_MS) * (1 + Math.random() / 8));
+    this.#forecast.gates = undefined;
+    this.#putBack(me, me.sent + waitMs * (1 + Math.random() / 8)); // or the fastest process would always win
   }
 
   /** Does the same after a request that was not applied, if the line has had to wait. It reports whether it has. */
   sitOutOutage(me: Waiter): boolean {
     if (!this.#hasWaited) return false;
-    this.denial = this.#forecast = undefined;
-    this.#putBack(me, performance.now() + LOOKAHEAD_MS / 4);
+    this.denial = undefined;
+    this.#interrupt();
+    this.#putBack(me, performance.now() + OUTAGE_POLL_MS);
     return true;
   }
 
-  /** Records an allowed take. If it has a wait, call `awaitTurn` next. */
-  allowed(me: Waiter, decision: Decision, decided: number, waitMs: number): void {
-    me.turn = { decision, asked: me.sent, at: decided + waitMs };
+  /** Reports whether a take that has failed open may go ahead. If not, it waits in the queue for the line's pace. */
+  keepsPace(me: Waiter): boolean {
+    if (!this.sitOutOutage(me)) return true;
+    if (this.#queue.next !== me || this.#asking.size + this.#holders.length > 0) return false;
+    const [now, at] = [performance.now(), this.#pace.next(me.wish)];
+    this.#pollAt = Math.min(this.#pollAt, at);
+    if (at > now) return false;
+    this.#pace.record(me.wish, now - at > LATENESS_MS ? now : at);
+    this.#detach(me);
+    return true;
+  }
+
+  /** Records an allowed call, whose turn is `at`. If it has a wait, call `awaitTurn` next. */
+  allowed(me: Waiter, decision: Decision, at: number): void {
+    const forecast = new Forecast(me.sent, at, wireOf(decision));
+    me.turn = { decision, asked: me.sent, at };
     // After an edit, more new turns would fall between the old ones.
-    if (this.#forecast?.isOutdatedBy(decision)) this.#pollAt = this.#holders.at(-1)?.turn.at ?? 0;
+    if (this.#forecast.isOutdatedBy(forecast)) this.#pollAt = this.#holders.at(-1)?.turn.at ?? 0;
     if (me.mustReturn) return;
     this.#detach(me);
-    if (me.sent >= (this.#forecast?.sent ?? 0)) this.#forecast = new Forecast(decision, me.sent, me.turn.at);
-    if (waitMs === 0) return;
+    this.#pace.learn(me.wish, forecast);
+    if (me.sent >= this.#forecast.sent) this.#forecast = forecast;
+    if (forecast.waitMs === 0) return;
     this.#hasWaited = true;
     this.#addHolder(me);
-    if (this.#forecast?.isStalled && (this.#hasUnjudged || waitMs > LONG_HOLD_MS)) this.#judgeQueue();
+    if (this.#forecast.isStalled && (this.#hasUnjudged || forecast.waitMs > LONG_HOLD_MS)) this.#judgeQueue();
   }
 
   /** Waits until a call's turn has come. Unless it reports true, the call must give that back. */
@@ -158,7 +190,11 @@ export class Line {
       else if (checkAt !== undefined) await this.#checkTurn(me, peek);
       else if (this.#start(me, now - at)) return true;
     }
-    if (!me.isWanted()) this.#detach(me); // so that no other call exchanges turns with it
+    if (me.isWanted()) return false;
+    // No other call may exchange turns with it, or ask before its turn is free.
+    if (!me.mustReturn) this.#vacancies++; // after a restart, the line asks for all its turns anyway
+    this.#detach(me);
+    this.#demandReturn(me);
     return false;
   }
 
@@ -168,22 +204,21 @@ export class Line {
       const [sent, state] = [performance.now(), await peek()];
       const restMs = state ? restMsOf(state, "(pause)") : 0;
       me.isPaused = restMs > 2 * LOOKAHEAD_MS && sent + restMs < me.end;
-      this.#forecast = new Forecast(me.turn.decision, sent, sent + restMs);
+      this.#forecast = new Forecast(0, sent + restMs);
+      this.#pace.paidAt = Math.max(this.#pace.paidAt, sent + restMs);
       const next = sent + LOOKAHEAD_MS;
       while (me.isPaused && me.isWanted() && performance.now() < next) await me.nap(next);
     }
-    this.#forecast = undefined;
   }
 
   /** Makes the calls that have a turn, or are asking for one, give it back and return to the front of the queue. */
   restart(): void {
     for (const call of [...this.#holders, ...this.#asking].reverse()) {
       this.#enqueue(call, this.#queue);
-      call.mustReturn = true;
-      this.#returning++;
-      call.wake();
+      this.#demandReturn(call);
     }
-    [this.#holders, this.#forecast] = [[], undefined];
+    this.#holders = [];
+    this.#interrupt();
     this.#asking.clear();
   }
 
@@ -195,7 +230,8 @@ export class Line {
 
   /** Reports whether the first holder starts. If it has overslept, it only does the second time, and alone. */
   #start(me: Waiter, lateMs: number): boolean {
-    const next = this.#holders[1]?.turn.at ?? (this.calls.size > 1 ? me.turn.at : Infinity);
+    const hasFollower = this.#asking.size > 0 || this.#queue.next instanceof Waiter;
+    const next = this.#holders[1]?.turn.at ?? (hasFollower ? me.turn.at : Infinity);
     const hasOverslept = lateMs > Math.max(LATENESS_MS, (next - me.turn.at) / 2);
     const starts = !hasOverslept || me.wasLate;
     me.wasLate = hasOverslept;
@@ -228,9 +264,12 @@ export class Line {
     const asking = this.#asking.size;
     if (this.#queue.next !== me || this.#returning > 0) return Infinity;
     if (performance.now() - (this.#holders[0]?.turn.at ?? Infinity) > LATENESS_MS) return Infinity; // it has overslept
-    if (!me.wish.terms && asking + this.#holders.length > 0) return Infinity;
-    if (asking > 0 && !this.#forecast?.hasRoom(me.wish, asking + 1)) return Infinity;
-    return Math.max(this.#hasNews ? 0 : this.#pollAt, (this.#holders.at(-1)?.turn.at ?? 0) - LOOKAHEAD_MS);
+    if (!me.wish.terms && this.#holders.length > 0) return Infinity;
+    // A hold that is denied would be overtaken, so holds ask together only if nothing can deny them.
+    const hasRoom = me.wish.terms ? this.#forecast.hasRoom(me.wish, asking + 1) : this.#forecast.gates?.length === 0;
+    if (asking > 0 && !hasRoom) return Infinity;
+    const lastTurn = this.#vacancies > 0 ? 0 : this.#holders.at(-1)?.turn.at ?? 0;
+    return Math.max(this.#hasNews ? 0 : this.#pollAt, lastTurn - LOOKAHEAD_MS);
   }
 
   /** A turn is early if another call has abandoned it. Then it goes to those that have waited longer for the same. */
@@ -238,17 +277,20 @@ export class Line {
     const holders = this.#holders;
     for (let i = holders.push(me) - 1; i > 0; i--) {
       const [ahead, behind] = [holders[i - 1]!, holders[i]!];
-      if (ahead.turn.at - behind.turn.at <= ROUNDING_MS) break;
-      const canExchange = ahead.wish.terms === behind.wish.terms && ahead.turn.at <= behind.end;
-      if (canExchange) [ahead.turn, behind.turn] = [behind.turn, ahead.turn];
-      else holders.splice(i - 1, 2, behind, ahead);
+      const [older, newer] = ahead.number < behind.number ? [ahead, behind] : [behind, ahead]; // answers may cross
+      const isEarly = () => older.turn.at - newer.turn.at > ROUNDING_MS;
+      if (older === ahead && !isEarly()) break;
+      const canExchange = older.wish.terms === newer.wish.terms && older.turn.at <= newer.end;
+      if (isEarly() && canExchange) [older.turn, newer.turn] = [newer.turn, older.turn];
+      [holders[i - 1], holders[i]] = isEarly() ? [newer, older] : [older, newer];
     }
     this.#wakeFirst();
   }
 
   #judgeQueue(): void {
     const ahead = new Tokens();
-    for (let call = this.#queue.next; call instanceof Waiter; call = call.next) {
+    for (let call = this.#queue.next, next = call.next; call instanceof Waiter; call = next, next = call.next) {
+      if (call === this.#queue.next) this.#firstEnd = call.end;
       ahead.add(call.wish, 1);
       if (this.#dismissIfTooFar(call, ahead)) ahead.add(call.wish, -1);
     }
@@ -257,21 +299,28 @@ export class Line {
 
   /** Ends the time of a take if its turn can't come before that. `ahead` includes the take's own tokens. */
   #dismissIfTooFar(call: Waiter, ahead: Tokens): boolean {
-    const overMs = (this.#forecast?.earliest(ahead) ?? 0) - call.end;
-    if (overMs > ROUNDING_MS && call.wish.terms && !call.tooFarByMs) {
-      [call.end, call.tooFarByMs] = [0, overMs];
-      call.wake();
+    const { at, isExact } = this.#forecast.earliest(ahead);
+    const mayInherit = !isExact && call.end - this.#firstEnd > LATENESS_MS; // the place of one whose time ends sooner
+    const overMs = (mayInherit ? this.#forecast.turn : at) - call.end;
+    if (overMs <= ROUNDING_MS || !call.wish.terms) {
+      this.#firstEnd = Math.min(this.#firstEnd, call.end);
+      return false;
     }
-    return call.tooFarByMs > 0;
+    [call.end, call.tooFarByMs] = [0, overMs];
+    this.#detach(call);
+    call.wake();
+    return true;
   }
 
   #putBack(me: Waiter, askAt: number): void {
     this.#detach(me);
     this.#enqueue(me, this.#queue);
-    this.#pollAt = askAt;
+    if (this.#queue.next === me) this.#pollAt = askAt; // later calls must not keep putting off the first
   }
 
+  /** Puts a call in its place, which is somewhere after `previous`. */
   #enqueue(call: Waiter, previous: Link): void {
+    while (previous.next instanceof Waiter && previous.next.number < call.number) previous = previous.next;
     call.linkAfter(previous);
     this.#backlog.add(call.wish, 1);
   }
@@ -285,6 +334,17 @@ export class Line {
       this.#holders.splice(this.#holders.indexOf(call), 1);
     }
     this.#noteReturn(call);
+  }
+
+  #interrupt(): void {
+    this.#forecast = new Forecast();
+    this.#pace.isUnbroken = false;
+  }
+
+  #demandReturn(call: Waiter): void {
+    call.mustReturn = true;
+    this.#returning++;
+    call.wake();
   }
 
   #noteReturn(call: Waiter): void {

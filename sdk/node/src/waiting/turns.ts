@@ -1,9 +1,9 @@
 import { onAbort } from "../abort.js";
 import { closedError, DeniedError, isOutage, RlstoreError } from "../errors.js";
 import { performance } from "../timers.js";
-import { type Decision, type State, type Turn, turns } from "../types/decision.js";
+import { type Decision, type State, toDecision, type WireDecision, wireOf } from "../types/decision.js";
 import { bucketName, type Budget, type CostOptions, type WaitOptions } from "../types/request.js";
-import { restMsOf } from "./forecast.js";
+import { hasFailedOpen, isHopeless, mayPassIn, refillMsOf, waitMsOf } from "./gates.js";
 import { Line, Waiter } from "./line.js";
 
 const MAX_REFUNDS = 32; // in flight; each needs a connection, and the sleepers of many keys may wake at once
@@ -33,12 +33,6 @@ const lineName = (buckets: string[], priority: boolean = false): string => JSON.
 
 function isPassingOutage(error: unknown): boolean {
   return error instanceof RlstoreError && isOutage(error) && error.outcome === "not_applied";
-}
-
-/** Reports whether a take is denied, but could be repeated within some time. */
-function mayPassIn(decision: Decision, leftMs: number): boolean {
-  if (decision.allowed || restMsOf(decision, "(block)", "(deny)") > 0) return false;
-  return Math.max(decision.retryAfterMs, restMsOf(decision, "(pause)")) <= leftMs;
 }
 
 /** The calls of a client that wait for turns, reservations and permits. */
@@ -90,6 +84,12 @@ export class Waiting {
         if (leftMs > 0 && isPassingOutage(error) && line.sitOutOutage(me)) continue;
         throw error;
       }
+      const wire = wireOf(decision)!;
+      if (hasFailedOpen(decision)) {
+        if (line.keepsPace(me)) return decision;
+        if (leftMs > 0) continue;
+        decision = toDecision({ ...wire, allowed: false, retry_after_ms: 1000, receipt: undefined });
+      }
       if (!decision.allowed && me.tooFarByMs > decision.retryAfterMs) {
         decision.retryAfterMs = Math.ceil(me.tooFarByMs);
         decision.headers["Retry-After"] = String(Math.ceil(me.tooFarByMs / 1000));
@@ -97,12 +97,12 @@ export class Waiting {
       if (leftMs === 0) return decision;
       if (!decision.allowed) {
         if (!polls || !mayPassIn(decision, leftMs)) return decision;
-        line.poll(me, decision.retryAfterMs);
+        line.poll(me, decision.retryAfterMs, false);
         continue;
       }
-      const turn = turns.get(decision);
-      line.allowed(me, decision, turn ? this.#timeOf(turn, me.sent) : me.sent, turn?.waitMs ?? 0);
-      if (!turn || await line.awaitTurn(me, peek)) return me.turn.decision;
+      const waitMs = waitMsOf(wire);
+      line.allowed(me, decision, this.#timeOf(wire, me.sent) + waitMs);
+      if (waitMs === 0 || await line.awaitTurn(me, peek)) return me.turn.decision;
       await this.#refund(() => steps.giveBack(me.turn.decision));
       await line.sitOutPause(me, peek);
       again = true;
@@ -110,7 +110,7 @@ export class Waiting {
   }
 
   /** Calls `ask` for a reservation or a permit until it no longer throws a `DeniedError`, or the time is up. */
-  hold<T>(call: Wait, isPermit: boolean, ask: () => Promise<T>): Promise<T> {
+  hold<T extends { decision: Decision }>(call: Wait, isPermit: boolean, ask: () => Promise<T>): Promise<T> {
     if (call.maxWaitMs === 0) return ask();
     return this.#inLine(call, undefined, async (line, me) => {
       for (;;) {
@@ -118,12 +118,14 @@ export class Waiting {
         this.#checkWanted(call.signal);
         if (leftMs === 0 && line.denial && isPermit) throw line.denial; // a smaller reservation may still pass
         try {
-          return await ask();
+          const granted = await ask();
+          line.allowed(me, granted.decision, performance.now());
+          return granted;
         } catch (error) {
           if (leftMs > 0 && error instanceof DeniedError) {
-            if (!isPermit && restMsOf(error.decision, "(pause)", "(block)", "(deny)") > leftMs) throw error;
+            if (!isPermit && isHopeless(error.decision, leftMs)) throw error;
             line.denial = error;
-            line.poll(me, error.decision.retryAfterMs);
+            line.poll(me, error.decision.retryAfterMs, refillMsOf(error.decision) > leftMs);
           } else if (leftMs === 0 || !isPassingOutage(error) || !line.sitOutOutage(me)) throw error;
         }
       }
@@ -189,9 +191,10 @@ export class Waiting {
    * Returns when the store has decided. A wait counts from then: if its answer was slow, say because the leader has
    * failed, the take would otherwise go ahead together with later ones.
    */
-  #timeOf({ shard, timeMs }: Turn, sent: number): number {
+  #timeOf({ commit }: WireDecision, sent: number): number {
     const received = performance.now();
-    if (shard === 0) return received;
+    if (!commit?.shard) return received;
+    const [shard, timeMs] = [commit.shard, commit.time_ns / 1e6];
     const decided = Math.min(Math.max((this.#epochs.get(shard) ?? Infinity) + timeMs, sent), received);
     this.#epochs.set(shard, decided - timeMs);
     return decided;
