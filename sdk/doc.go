@@ -1,2 +1,3 @@
-// Package sdk tests the packages for Node.js and Python against real nodes. See TESTING.md.
+// Package sdk tests the packages for Node.js and Python against real nodes, and compares them with the Go client.
+// See TESTING.md.
 package sdk

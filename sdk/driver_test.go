@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"maps"
@@ -31,7 +32,8 @@ func driverPrograms(t *testing.T) (programs []program) {
 	// A subtest reports what is missing, but doesn't run if -run selects a scenario.
 	t.Run("needs Node.js", func(t *testing.T) { needNodeModules(t) })
 	t.Run("needs Python", func(t *testing.T) { needPython(t, "h11") })
-	if _, err := exec.LookPath("npm"); err == nil && installNodeModules() == nil {
+	wantsNode := strings.HasPrefix("node", *onlyDriver)
+	if _, err := exec.LookPath("npm"); wantsNode && err == nil && installNodeModules() == nil {
 		testutil.Must(t, buildNodePackage())
 		programs = append(programs, program{"node", []string{"node", "node/test/driver.mjs"}})
 	}
@@ -40,10 +42,33 @@ func driverPrograms(t *testing.T) (programs []program) {
 			programs = append(programs, program{"python-" + kind, []string{python, "python/tests/driver.py", kind}})
 		}
 	}
-	if len(programs) == 0 {
-		testutil.SkipOrFail(t, "this needs Node.js or Python")
+	programs = append(programs, program{"go", []string{os.Args[0], goDriverArg}})
+	return slices.DeleteFunc(programs, func(p program) bool { return !strings.HasPrefix(p.name, *onlyDriver) })
+}
+
+var onlyDriver = flag.String("driver", "", "run the scenarios only with go, node, python, python-sync or python-async")
+
+// A mark is a deliberate difference between the clients.
+type mark struct {
+	Only    string // languages, with spaces; empty for all
+	Because string
+}
+
+func (m mark) includes(t *testing.T, driver string) bool {
+	if m.Only == "" {
+		return true
 	}
-	return programs
+	if m.Because == "" {
+		t.Fatalf(`the difference of %q needs a reason in "because"`, m.Only)
+	}
+	languages := strings.Fields(m.Only)
+	for _, language := range languages {
+		if !slices.Contains([]string{"go", "node", "python", "edge"}, language) {
+			t.Fatalf("unknown language %q", language)
+		}
+	}
+	language, _, _ := strings.Cut(driver, "-")
+	return slices.Contains(languages, language)
 }
 
 type config struct {
@@ -52,6 +77,7 @@ type config struct {
 	CAFile        string   `json:"ca_file,omitempty"`
 	TimeoutMS     int      `json:"timeout_ms"`
 	OnUnavailable string   `json:"on_unavailable"`
+	IsIndirect    bool     `json:"indirect"` // the client must not go around its endpoints
 
 	warns []string // what the driver must write to standard error
 }
@@ -74,7 +100,7 @@ type details struct {
 	Budgets   [2]int // what each has left
 }
 
-// A driver is a running program that makes calls with one of the packages.
+// A driver is a running program that makes calls with one of the clients.
 type driver struct {
 	name    string
 	policy  string
@@ -111,7 +137,7 @@ func startDriver(t *testing.T, p program, cfg config) *driver {
 	}()
 	t.Cleanup(func() {
 		<-d.ended
-		if cfg.warns != nil {
+		if cfg.warns != nil && d.name != "go" { // the Go client is silent by default
 			testutil.Contains(t, "the warnings of "+d.name, stderr.String(), cfg.warns...)
 			return
 		}
@@ -162,8 +188,15 @@ func (d *driver) send(t *testing.T, c call, s step) (ids []int) {
 }
 
 // answered reports whether all these calls have an answer.
-func (d *driver) answered(ids []int) bool {
-	return !slices.ContainsFunc(ids, func(id int) bool { _, ok := d.answers.Load(id); return !ok })
+func (d *driver) answered(ids []int) bool { return d.countAnswers(ids) == len(ids) }
+
+func (d *driver) countAnswers(ids []int) (n int) {
+	for _, id := range ids {
+		if _, ok := d.answers.Load(id); ok {
+			n++
+		}
+	}
+	return n
 }
 
 // await waits for the answers to these calls.

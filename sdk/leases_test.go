@@ -31,6 +31,9 @@ func testLeases(t *testing.T, c *cluster, programs []program) {
 		json.RawMessage(`{"mode": "leased", "limits": [{"rate": 100000, "per": "1s"}]}`), nil)
 	for name, url := range map[string]string{"a node": c.nodes[0].URL(), "an edge": c.startEdge(t)} {
 		for _, p := range programs {
+			if p.name == "go" { // it holds its own leases
+				continue
+			}
 			d := startDriver(t, p, config{Endpoints: []string{url}, Token: rootToken, TimeoutMS: 30_000,
 				OnUnavailable: "closed"})
 			d.policy = "leased"

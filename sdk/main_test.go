@@ -5,9 +5,11 @@ package sdk
 import (
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -18,6 +20,12 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if slices.Contains(os.Args, goDriverArg) {
+		if err := runGoDriver(); err != nil {
+			log.Fatal(err)
+		}
+		return
+	}
 	// The tests mostly wait, so run more of them than a small machine has cores.
 	flag.Set("test.parallel", "8")
 	m.Run()

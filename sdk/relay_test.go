@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -24,7 +25,10 @@ type relay struct {
 	inUse   atomic.Pointer[url.URL] // the node that got the latest call
 	silent  atomic.Pointer[url.URL] // this node gets requests, but none of its answers pass
 	cut     atomic.Bool             // no request passes, and its connection is closed
+	slow    atomic.Bool             // each answer to a call takes relayDelay longer
 }
+
+const relayDelay = 250 * time.Millisecond
 
 // A hold is a period in which no answer passes.
 type hold struct {
@@ -47,6 +51,7 @@ func startRelay(t *testing.T, targets []string) (r *relay, urls []string) {
 					panic(http.ErrAbortHandler)
 				}
 				req.SetURL(u)
+				req.Out.Header.Del("Upgrade") // no fault would reach a stream of the Go client
 				if req.In.Method == http.MethodPost {
 					r.inUse.Store(u)
 				}
@@ -68,6 +73,9 @@ func (r *relay) pass(node *url.URL, resp *http.Response) error {
 	if node == r.silent.Load() {
 		<-resp.Request.Context().Done()
 		return net.ErrClosed
+	}
+	if r.slow.Load() && resp.Request.Method == http.MethodPost {
+		time.Sleep(relayDelay)
 	}
 	h := r.hold.Load()
 	if h == nil {
@@ -101,6 +109,8 @@ func (r *relay) do(t *testing.T, action string) {
 		close(h.ended)
 	case "silence the node in use":
 		r.silent.Store(r.inUse.Load())
+	case "delay answers":
+		r.slow.Store(true)
 	case "cut off the nodes":
 		r.cut.Store(true)
 	case "reconnect the nodes":

@@ -25,6 +25,7 @@ const key = "user:42"
 
 // A scenario is a row of scenarios.json. TESTING.md describes the fields.
 type scenario struct {
+	mark
 	Name          string
 	Limit         json.RawMessage
 	OrgLimit      json.RawMessage `json:"org_limit"`
@@ -37,12 +38,18 @@ type scenario struct {
 	TimeoutMS     int    `json:"timeout_ms"`
 	OnUnavailable string `json:"on_unavailable"`
 	Warns         []string
+	Policies      map[string]map[string]any
+	Actions       map[string]string
+	Rows          []row
+	Once          bool
 	Steps         []step
 
 	isBalanced bool
 }
 
 type step struct {
+	mark
+	Rows    string
 	Do      string
 	PauseMS int `json:"pause_ms"`
 
@@ -59,6 +66,7 @@ type step struct {
 	LeftSoon     *int `json:"left_soon"`
 	AtLeastMS    int  `json:"at_least_ms"`
 	AtMostMS     int  `json:"at_most_ms"`
+	Answered     int
 	Until        *answer
 }
 
@@ -77,7 +85,7 @@ func TestScenarios(t *testing.T) {
 	})
 	for _, s := range scenarios { // the range ends before the copies
 		isRefused := s.Endpoints == "none" || slices.ContainsFunc(s.Steps, func(s step) bool { return s.Do == "refuse connections" })
-		if !isRefused { // a balancer would accept those connections
+		if !isRefused && !s.Once { // a balancer would accept those connections
 			s.Name, s.isBalanced = s.Name+", behind one address", true
 			scenarios = append(scenarios, s)
 		}
@@ -87,11 +95,12 @@ func TestScenarios(t *testing.T) {
 			if !slices.ContainsFunc(s.Steps, func(s step) bool { return strings.HasSuffix(s.Do, "the leader") }) {
 				t.Parallel()
 			}
-			r := &run{cluster: plain, name: fmt.Sprint("scenario", i)}
+			r := &run{cluster: plain, name: fmt.Sprint("scenario", i), rows: s.Rows}
 			if strings.HasPrefix(s.Endpoints, "tls") {
 				r.cluster = secure
 			}
-			r.prepare(t, s, programs)
+			isLeftOut := func(p program) bool { return !s.includes(t, p.name) }
+			r.prepare(t, s, slices.DeleteFunc(slices.Clone(programs), isLeftOut))
 			for i, step := range s.Steps {
 				r.step(t, fmt.Sprint("step ", i+1), step)
 			}
@@ -107,11 +116,13 @@ func TestScenarios(t *testing.T) {
 
 // A run takes all drivers through a scenario, one step at a time.
 type run struct {
-	cluster *cluster
-	name    string // of the token, and the start of the policies' names
-	token   string
-	frozen  *process.Node // the leader that was frozen, if any
-	drivers []*driver
+	cluster   *cluster
+	name      string // of the token, and the start of the policies' names
+	token     string
+	frozen    *process.Node // the leader that was frozen, if any
+	drivers   []*driver
+	rows      []row
+	startedAt time.Time // of the latest step with "start"
 }
 
 func (r *run) prepare(t *testing.T, s scenario, programs []program) {
@@ -131,6 +142,14 @@ func (r *run) prepare(t *testing.T, s scenario, programs []program) {
 			org := map[string]any{"limits": []any{s.OrgLimit}}
 			maps.Copy(org, s.OrgPolicy)
 			c.must(t, "PUT", "/v1/policies/"+r.name+p.name+"-org", org, nil)
+		}
+		for name, fields := range s.Policies {
+			path, policy := "/v1/policies/"+r.name+p.name+"-"+name, map[string]any{"limits": []any{s.Limit}}
+			maps.Copy(policy, fields)
+			c.must(t, "PUT", path, policy, nil)
+			for name, action := range s.Actions {
+				c.must(t, "PUT", path+"/overrides", api.Override{Key: tagged(name), Action: action}, nil)
+			}
 		}
 	}
 	var created struct{ Token string }
@@ -159,6 +178,7 @@ func (r *run) prepare(t *testing.T, s scenario, programs []program) {
 		if s.isBalanced {
 			cfg.Endpoints = []string{startBalancer(t, cfg.Endpoints)}
 		}
+		cfg.IsIndirect = s.isBalanced || rel != nil
 		d := startDriver(t, p, cfg)
 		d.policy, d.relay = r.name+p.name, rel
 		r.drivers = append(r.drivers, d)
@@ -185,15 +205,41 @@ func (r *run) step(t *testing.T, name string, s step) {
 	}
 	time.Sleep(time.Duration(s.PauseMS) * time.Millisecond)
 
-	if s.Until != nil {
-		r.repeat(t, name, s)
-		return
+	drivers := slices.DeleteFunc(slices.Clone(r.drivers), func(d *driver) bool { return !s.includes(t, d.name) })
+	switch {
+	case len(drivers) == 0:
+	case s.Rows != "":
+		r.checkRows(t, name, s.Rows)
+	case s.Until != nil:
+		s.repeat(t, name, drivers)
+	case s.Answered > 0:
+		r.awaitSome(t, name, s, drivers)
+	default:
+		r.callAndCheck(t, name, s, drivers)
 	}
+}
 
+// awaitSome waits until each driver has answered some of the calls that it has started.
+func (r *run) awaitSome(t *testing.T, name string, s step, drivers []*driver) {
+	testutil.EventuallyOK(t, fmt.Sprintf("%s: %d answers", name, s.Answered), func() (err error) {
+		for _, d := range drivers {
+			n, took := d.countAnswers(d.started), time.Since(r.startedAt)
+			if n < s.Answered {
+				err = fmt.Errorf("%s has %d", d.name, n)
+			} else if took < millis(s.AtLeastMS) {
+				t.Fatalf("%s, %s: %d answers after only %v", d.name, name, n, took)
+			}
+		}
+		return err
+	})
+}
+
+func (r *run) callAndCheck(t *testing.T, name string, s step, drivers []*driver) {
 	calls, start := map[*driver][]int{}, time.Now()
-	for _, d := range r.drivers {
+	for _, d := range drivers {
 		switch {
 		case s.Start != nil:
+			r.startedAt = start
 			d.started = append(d.started, d.send(t, s.Start, s)...)
 		case s.Call != nil:
 			calls[d] = d.send(t, s.Call, s)
@@ -203,21 +249,21 @@ func (r *run) step(t *testing.T, name string, s step) {
 	}
 	if s.AtLeastMS > 0 {
 		testutil.Eventually(t, name+": a driver has all answers", func() bool {
-			return slices.ContainsFunc(r.drivers, func(d *driver) bool { return d.answered(calls[d]) })
+			return slices.ContainsFunc(drivers, func(d *driver) bool { return d.answered(calls[d]) })
 		})
 		if took := time.Since(start); took < time.Duration(s.AtLeastMS)*time.Millisecond {
 			t.Errorf("%s: a driver has all answers after only %v", name, took)
 		}
 	}
 	if s.AtMostMS > 0 {
-		for _, d := range r.drivers {
+		for _, d := range drivers {
 			d.await(t, calls[d])
 			if took := time.Since(start); took > time.Duration(s.AtMostMS)*time.Millisecond {
 				t.Errorf("%s, %s: the answers took %v", d.name, name, took)
 			}
 		}
 	}
-	for _, d := range r.drivers {
+	for _, d := range drivers {
 		what := d.name + ", " + name
 		if answers := d.await(t, calls[d]); s.Want != nil {
 			s.wantAnswers(t, what, answers)
@@ -243,8 +289,8 @@ func (r *run) step(t *testing.T, name string, s step) {
 }
 
 // repeat makes a step's call until each driver has given the answer that the step waits for.
-func (r *run) repeat(t *testing.T, name string, s step) {
-	for _, d := range r.drivers {
+func (s step) repeat(t *testing.T, name string, drivers []*driver) {
+	for _, d := range drivers {
 		testutil.Eventually(t, fmt.Sprintf("%s, %s: an answer is %+v", d.name, name, *s.Until), func() bool {
 			a := d.await(t, d.send(t, s.Call, s))[0]
 			return a.Result == s.Until.Result && a.Source == s.Until.Source

@@ -1,6 +1,7 @@
 package ways
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -11,49 +12,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
-
-// policies have 1,000 tokens, which don't come back during a test. Memory rarely reports in the background.
-var policies = map[string]string{
-	"closed":       "",
-	"open":         "on_unavailable: open",
-	"open2":        "on_unavailable: open",
-	"unseen":       "on_unavailable: open", // no case uses any key of it but the exempt one
-	"local":        "on_unavailable: local",
-	"off":          "enforcement: off",
-	"off-open":     "enforcement: off\non_unavailable: open",
-	"shadow":       "enforcement: shadow",
-	"shadow-open":  "enforcement: shadow\non_unavailable: open",
-	"shadow-local": "enforcement: shadow\non_unavailable: local",
-	"soft":         "mode: soft\nsync_interval: 1m",
-	"soft-open":    "mode: soft\nsync_interval: 1m\non_unavailable: open",
-	"leased":       "mode: leased\nlease_ttl: 1m",
-	"auto":         "mode: auto\nlease_ttl: 1m", // the keys of memoryCases are hot
-	"jobs":         "limits: [{algorithm: concurrency, max: 9}]",
-}
-
-// The policies have overrides for these keys.
-var actions = map[string]string{"{k}exempt": api.ActionAllow, "{k}banned": api.ActionDeny}
-
-func (c *cluster) putPolicies(t *testing.T) {
-	admin := c.client(t)
-	for name, doc := range policies {
-		if name != "jobs" {
-			doc += "\nlimits: [{rate: 1, per: 24h, burst: 1000}]"
-		}
-		if name == "auto" {
-			doc += "\nhot_keys:"
-			for i := range memoryCases {
-				doc += fmt.Sprintf("\n- auto%d", i)
-			}
-		}
-		_, err := admin.PutPolicyYAML(t.Context(), name, []byte(doc))
-		testutil.Must(t, err)
-		for key, action := range actions {
-			_, err := admin.PutOverride(t.Context(), name, api.Override{Key: key, Action: action})
-			testutil.Must(t, err)
-		}
-	}
-}
 
 // eachWay runs test for each way at the same time, each with a cluster of its own.
 func eachWay(t *testing.T, ways []way, test func(*testing.T, way, *cluster, func(call) answer)) {
@@ -77,61 +35,6 @@ func want(t *testing.T, what string, got answer, text string) {
 	if got.verdict != verdict || got.source != "" && source != "" && got.source != source {
 		t.Errorf("%s: got %v, want %s", what, got, text)
 	}
-}
-
-// ruleCases are takes. A budget is a policy, or "policy/key" for a key with an action. Each budget gets the first place
-// once, which must not change the answer.
-var ruleCases = []struct{ budgets, healthy, inOutage string }{
-	{"closed", "allowed by store", "failed"},
-	{"open", "allowed by store", "allowed by open"},
-	{"local", "allowed by store", "allowed by local"},
-	{"soft", "allowed", "allowed by soft"},
-	{"leased", "allowed", "failed"},
-
-	{"off", "allowed by off", "allowed by off"},
-	{"off-open", "allowed by off", "allowed by off"},
-	{"shadow", "allowed by store", "failed"},
-	{"shadow-open", "allowed by store", "allowed by open"},
-	{"shadow-local", "allowed by store", "allowed by open"},
-
-	{"closed/exempt", "allowed by override", "allowed by override"},
-	{"open/exempt", "allowed by override", "allowed by override"},
-	{"local/exempt", "allowed by override", "allowed by override"},
-	{"unseen/exempt", "allowed by override", "allowed by override"},
-
-	{"closed/banned", "denied by override", "failed"},
-	{"open/banned", "denied by override", "denied by override"},
-	{"local/banned", "denied by override", "denied by override"},
-	{"soft/banned", "denied by override", "denied by override"},
-	{"off/banned", "allowed by off", "allowed by off"},
-	{"shadow-open/banned", "allowed by override", "allowed by open"},
-
-	{"open open2", "allowed by store", "allowed by open"},
-	{"open closed", "allowed by store", "failed"},
-	{"open local", "allowed by store", "failed"},
-	{"open soft", "allowed by store", "failed"},
-	{"open soft-open", "allowed by store", "allowed by open"},
-
-	{"off off-open", "allowed by off", "allowed by off"},
-	{"off closed/exempt", "allowed", "allowed"},
-	{"open off", "allowed by store", "allowed"},
-	{"open off-open", "allowed by store", "allowed by open"},
-	{"open shadow", "allowed by store", "failed"},
-	{"open shadow-open", "allowed by store", "allowed by open"},
-	{"open shadow-local", "allowed by store", "failed"},
-
-	{"open open2/exempt", "allowed by store", "allowed by open"},
-	{"open unseen/exempt", "allowed by store", "allowed by open"},
-	{"open closed/exempt", "allowed by store", "allowed by open"},
-	{"closed open/exempt", "allowed by store", "failed"},
-	{"local open/exempt", "allowed by store", "failed"},
-
-	{"open open2/banned", "denied by override", "denied by override"},
-	{"open open2/banned closed/exempt", "denied by override", "denied by override"},
-	{"open shadow-open/banned", "allowed by store", "allowed by open"},
-	{"open closed/banned", "denied by override", "failed"},
-	{"closed open/banned", "denied by override", "denied by override"},
-	{"open local/banned", "denied by override", "denied by override"},
 }
 
 // takesOf returns the takes of a case that a way in can send.
@@ -160,16 +63,13 @@ func TestAllWaysInFollowTheSameRules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			eachWay(t, ways, func(t *testing.T, w way, c *cluster, send func(call) answer) {
-				for _, tc := range ruleCases {
-					for _, take := range takesOf(tc.budgets, w) {
-						want(t, fmt.Sprint(take.budgets), send(take), tc.healthy)
-					}
+				rows := readTable(t).Rows
+				for _, row := range rows {
+					row.check(t, w, send, "before the outage", row.Healthy)
 				}
 				begin(c)
-				for _, tc := range ruleCases {
-					for _, take := range takesOf(tc.budgets, w) {
-						want(t, fmt.Sprint(take.budgets, " in the outage"), send(take), tc.inOutage)
-					}
+				for _, row := range rows {
+					row.check(t, w, send, "in the outage", cmp.Or(row.Except[w.name], row.Outage))
 				}
 			})
 		})
@@ -202,17 +102,6 @@ func TestAPeekInAnOutagePredictsItsTake(t *testing.T) {
 		for budget, verdict := range cases {
 			want(t, budget, send(takesOf(budget, w)[0]), verdict)
 		}
-	})
-}
-
-func TestAnAtomicBatchThatIsOffPassesInAnOutage(t *testing.T) {
-	t.Parallel()
-	eachWay(t, waysWithAlso, func(t *testing.T, w way, c *cluster, send func(call) answer) {
-		batch := takesOf("off off-open", w)[0]
-		batch.route = "atomic"
-		want(t, "before", send(batch), "allowed")
-		outages["cut off"](c)
-		want(t, "in the outage", send(batch), "allowed")
 	})
 }
 

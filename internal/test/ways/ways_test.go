@@ -271,7 +271,7 @@ func viaClient(t *testing.T, cluster *cluster) func(call) answer {
 // viaEnvoy starts a service with a rule for each policy.
 func viaEnvoy(t *testing.T, store adapter.Store, peeksFirst bool) func(call) answer {
 	root, rules := t.TempDir(), "domain: d\ndescriptors:\n"
-	for name := range policies {
+	for name := range readTable(t).Policies {
 		rules += fmt.Sprintf("- {key: %s, policy: %[1]s}\n", name)
 	}
 	testutil.Must(t, os.Mkdir(filepath.Join(root, "config"), 0o700))

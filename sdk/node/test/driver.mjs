@@ -40,6 +40,12 @@ async function run(client, call) {
       const decision = await client.take(policy, key, { cost, also, priority, maxWaitMs, signal });
       return answer(decision.allowed ? "allowed" : "denied", decision);
     }
+    case "atomic": {
+      const takes = [{ policy, key }, ...(call.with ?? [])].map((budget) => ({ ...budget, cost }));
+      const [first] = await client.takeBatch(takes, { atomic: true });
+      if (first instanceof Error) throw first;
+      return answer(first.allowed ? "allowed" : "denied", first);
+    }
     case "peek":
       return answer("ok", await client.peek(policy, key, { also, priority }));
     case "refund":

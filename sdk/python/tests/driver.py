@@ -44,6 +44,10 @@ def invoke(client, call):
         return client.close()
     if call["op"] == "leave":
         return asyncio.sleep(0) if isinstance(client, rlstore.AsyncClient) else None
+    if call["op"] == "atomic":
+        budgets = [call, *(call.get("with") or ())]
+        takes = [rlstore.Take(each["policy"], each["key"], cost=call.get("cost", 1)) for each in budgets]
+        return client.take_batch(takes, atomic=True)
     names = ("cost", "receipt", "also", "priority", "plan", "then", "action", "amount", "on_expiry")
     options = {name: call[name] for name in names if name in call}
     if "grant" in call:
@@ -58,6 +62,8 @@ def invoke(client, call):
 def describe(result):
     if result is None:
         return {"result": "ok"}
+    if isinstance(result, list):
+        return describe(result[0])
     if isinstance(result, rlstore.Override):
         replaced = ",".join(each.plan or each.action for each in result.replaced)
         return {"result": "ok", "plan": result.plan, "replaced": replaced}
