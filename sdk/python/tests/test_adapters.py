@@ -17,7 +17,7 @@ from test_chains import BILLED, ONE_AT_A_TIME, left
 
 import rlstore
 from rlstore import asgi, wsgi
-from rlstore._middleware import Link
+from rlstore._middleware.chain import Link
 from rlstore.fastapi import install, rate_limit
 
 REQUEST, DISCONNECT = {"type": "http.request"}, {"type": "http.disconnect"}

@@ -20,8 +20,9 @@ from starlette.responses import PlainTextResponse, StreamingResponse
 from starlette.routing import Route
 
 import rlstore
-from rlstore import _outbox, asgi, wsgi
-from rlstore._http import Exchange
+from rlstore import asgi, wsgi
+from rlstore._middleware import outbox
+from rlstore._transport.http import Exchange
 
 BILLED = {"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1}
 DAILY = {"rate": 1, "per": "24h", "burst": 100}
@@ -318,7 +319,7 @@ def test_a_permit_lasts_for_the_whole_stream(site, client, policy, hangs_up):
 
 
 def test_the_next_request_finds_the_permit_released(site, policy, monkeypatch, caplog):
-    monkeypatch.setattr(_outbox, "GRACE", 120)
+    monkeypatch.setattr(outbox, "GRACE", 120)
     site.go.set()
     body = b"x" * 1_000_000
     with site({"policy": policy(ONE_AT_A_TIME), "permit": True, "refund_if": lambda *_: True}) as user:

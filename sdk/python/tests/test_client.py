@@ -13,8 +13,8 @@ from conftest import free_ports
 
 import rlstore
 from rlstore import Take
-from rlstore._http import Exchange
-from rlstore._slot import slot
+from rlstore._transport.http import Exchange
+from rlstore._transport.slot import slot
 
 
 def test_take_peek_refund(client, policy):

@@ -45,6 +45,6 @@ def test_a_ban_that_a_node_repeats_holds_in_an_outage_and_ends_for_the_client_th
         assert [first.take(name, "k").source for _ in range(10)][-1] == "remembered"
         with rlstore.Client(endpoints[:1], timeout=30, on_unavailable="policy") as other:
             assert other.take(name, "k").source == "remembered"
-            assert (name, "k") in other._rules._denied
+            assert other._calls.rules._verdict(name, "k") == "banned"
         first.lift_ban(name, "k")
         assert first.take(name, "k")

@@ -21,10 +21,10 @@ import pytest
 from conftest import eventually
 
 import rlstore.limits
-from rlstore._core import BATCHES_IN_FLIGHT, Lane
-from rlstore._nodes import chance
-from rlstore._pace import Pace
-from rlstore._slot import slot
+from rlstore._transport.batching import BATCHES_IN_FLIGHT, Lane
+from rlstore._transport.nodes import chance
+from rlstore._transport.pace import Pace
+from rlstore._transport.slot import slot
 
 STATE = {"limit": 9, "remaining": 8, "retry_after_ms": 0, "reset_after_ms": 0, "source": "store", "policy": "p"}
 DECISION = {**STATE, "allowed": True, "shadowed": False, "duplicate": False, "mode": "strict"}
@@ -87,7 +87,7 @@ class Handler(BaseHTTPRequestHandler):
 def nodes(monkeypatch):
     """Return three nodes. A client starts with the first, and its attempts don't time out."""
     monkeypatch.setattr(chance, "sample", lambda nodes, _: list(nodes))
-    monkeypatch.setattr("rlstore._core.ATTEMPT", 1000)
+    monkeypatch.setattr("rlstore._transport.batching.ATTEMPT", 1000)
     nodes = [FakeNode() for _ in range(3)]
     for node in nodes:
         threading.Thread(target=node.serve_forever, args=(0.01,)).start()
@@ -167,7 +167,7 @@ def test_a_call_stays_if_no_node_does_better(nodes, connect, monkeypatch, troubl
     for node in others:  # or a starved machine could let them win
         node.answers_probes &= trouble != "an election"
     if trouble == "no node is ready":
-        monkeypatch.setattr("rlstore._watch.PATIENCE", 0.5)
+        monkeypatch.setattr("rlstore._transport.watch.PATIENCE", 0.5)
     take = connect(urls(nodes))("take")
     eventually(lambda: first.probes >= 3)
     first.answers_calls = True
@@ -208,7 +208,7 @@ def test_the_next_node_is_tried_without_a_pause(nodes, connect, nowhere, monkeyp
 
 
 def test_takes_wait_for_no_earlier_answer_until_the_connections_are_used_up(nodes, connect, monkeypatch):
-    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)
+    monkeypatch.setattr("rlstore._transport.watch.PATIENCE", 1000)
     node, takes = nodes[0], []
     node.answers_calls = False
     start = connect(node.url, timeout=200)
@@ -225,10 +225,10 @@ def test_takes_wait_for_no_earlier_answer_until_the_connections_are_used_up(node
 
 @pytest.mark.parametrize(("reason", "alone"), [("a high rate", 2), ("a burst", 9)])
 def test_many_takes_share_requests(nodes, connect, monkeypatch, reason, alone):
-    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)
-    monkeypatch.setattr("rlstore._pace.MANY_TAKES", 10)
-    monkeypatch.setattr("rlstore._pace.RECENTLY", 1000 if reason == "a high rate" else 0)
-    monkeypatch.setattr("rlstore._pace.SLOW", 1e9)
+    monkeypatch.setattr("rlstore._transport.watch.PATIENCE", 1000)
+    monkeypatch.setattr("rlstore._transport.pace.MANY_TAKES", 10)
+    monkeypatch.setattr("rlstore._transport.pace.RECENTLY", 1000 if reason == "a high rate" else 0)
+    monkeypatch.setattr("rlstore._transport.pace.SLOW", 1e9)
     node, takes = nodes[0], []
     start = connect(node.url, timeout=200)
     for _ in range(10):
@@ -261,10 +261,10 @@ def count_calls(monkeypatch):
 
 
 def test_a_take_goes_to_its_leader_until_that_fails(nodes, connect, monkeypatch):
-    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)
-    monkeypatch.setattr("rlstore._leaders.SURVEY_TAKES", 1)
-    monkeypatch.setattr("rlstore._leaders.PROBE_TIMEOUT", 1000)
-    monkeypatch.setattr("rlstore._leaders.SURVEY_INTERVAL", 1000)
+    monkeypatch.setattr("rlstore._transport.watch.PATIENCE", 1000)
+    monkeypatch.setattr("rlstore._transport.leaders.SURVEY_TAKES", 1)
+    monkeypatch.setattr("rlstore._transport.leaders.PROBE_TIMEOUT", 1000)
+    monkeypatch.setattr("rlstore._transport.leaders.SURVEY_INTERVAL", 1000)
     _, follower, leader = nodes
     shards = [{"id": 1, "leader": "n2"}, {"id": 2, "leader": "n3"}]
     ranges = [{"from": 0, "to": slot("k") - 1, "shard": 1}, {"from": slot("k"), "to": slot("k"), "shard": 2}]
@@ -278,9 +278,9 @@ def test_a_take_goes_to_its_leader_until_that_fails(nodes, connect, monkeypatch)
 
 
 def test_takes_stay_with_one_node_once_it_may_decide_them_from_memory(nodes, connect, monkeypatch):
-    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)
-    monkeypatch.setattr("rlstore._leaders.SURVEY_TAKES", 1)
-    monkeypatch.setattr("rlstore._leaders.SURVEY_INTERVAL", 0)
+    monkeypatch.setattr("rlstore._transport.watch.PATIENCE", 1000)
+    monkeypatch.setattr("rlstore._transport.leaders.SURVEY_TAKES", 1)
+    monkeypatch.setattr("rlstore._transport.leaders.SURVEY_INTERVAL", 0)
     _, _, leader = nodes
     ranges = [{"from": 0, "to": 4095, "shard": 1}]
     leader.cluster = {"node_id": "n3", "shards": [{"id": 1, "leader": "n3"}], "slot_map": {"ranges": ranges}}
@@ -308,7 +308,7 @@ def test_the_start_and_the_end_of_an_outage_are_logged(nodes, connect, caplog):
 
 
 def test_nodes_without_a_majority_are_asked_once_and_their_answer_wins(nodes, connect, caplog, monkeypatch):
-    monkeypatch.setattr("rlstore._outage.FRESH", 1000)
+    monkeypatch.setattr("rlstore._outage.outage.FRESH", 1000)
     node = nodes[0]
     node.decision = {**DECISION, "on_unavailable": "open"}
     start = connect(node.url, timeout=1, on_unavailable="policy")
@@ -365,7 +365,7 @@ def test_a_forked_child_finds_the_end_of_an_outage(nodes, caplog):
 
 FREEZES = """
 import sys, rlstore
-rlstore._core.ATTEMPT = rlstore._watch.PATIENCE = 1000
+rlstore._transport.batching.ATTEMPT = rlstore._transport.watch.PATIENCE = 1000
 rlstore._base.DISPOSABLE_TIMEOUT = 3
 client = rlstore.Client(sys.argv[1], on_unavailable="open")
 for line in sys.stdin:
@@ -448,12 +448,12 @@ def test_a_new_client_gets_past_dead_addresses_and_remembers_them(nodes, connect
     node = nodes[0]
     node.knows_pings = knows_pings
     resolve_to(monkeypatch, *dead.addresses, node.server_address)
-    monkeypatch.setattr("rlstore._watch.PATIENCE", 1000)  # no probes
+    monkeypatch.setattr("rlstore._transport.watch.PATIENCE", 1000)  # no probes
     start = connect("http://node.invalid")
     start("unblock").result()  # it could not be repeated if the frozen address had got it
     assert [request[:9] for request in dead.received()] == [b"OPTIONS *"]
 
-    monkeypatch.setattr("rlstore._lookup.Lookups.failed", lambda *_: 1 / 0)  # no other address may be tried
+    monkeypatch.setattr("rlstore._transport.lookup.Lookups.failed", lambda *_: 1 / 0)  # no other address may be tried
     node.answers_calls = False
     takes = [start("take")]
     eventually(lambda: len(node.calls) == 2)

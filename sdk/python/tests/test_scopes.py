@@ -7,7 +7,7 @@ import pytest
 from conftest import eventually
 
 import rlstore
-from rlstore._http import Exchange
+from rlstore._transport.http import Exchange
 
 ONE_AT_A_TIME = {"algorithm": "concurrency", "max": 1}
 

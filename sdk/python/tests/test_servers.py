@@ -98,7 +98,7 @@ def block():
 """,
     "a signal handler": """
 import signal
-from rlstore._core import Lane
+from rlstore._transport.batching import Lane
 def add(*args, add=Lane.add):
     Lane.add = add
     signal.raise_signal(signal.SIGALRM)  # while this thread holds the lock

@@ -3,7 +3,7 @@
 from ._client import AsyncClient, Client
 from ._credits import CreditChange, CreditList, Grant
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError, RlstoreError
-from ._keys import address_key, client_address, hashed
+from ._middleware.keys import address_key, client_address, hashed
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
 from ._types import Budget, Decision, Event, LimitState, Override, Refund, Settlement, State, Take, Usage, UsageList
 from ._webhook import LimitWarning, WebhookError, verify_webhook

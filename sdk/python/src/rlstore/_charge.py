@@ -1,19 +1,15 @@
 """Gives back what a take or a permit has charged, as flows without I/O."""
 
-from __future__ import annotations
-
 import logging
 import math
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
 
-from ._core import Flow
-from ._types import Decision, LimitState, State, Take
+from ._core import Call, Flow
+from ._types import Decision, LimitState, Refund, State, Take
 
-if TYPE_CHECKING:
-    from ._base import BaseClient
+RefundCall = Callable[[Take, None, str | None], Call[Refund] | None]  # see Calls.refund
 
 UNCOUNTED = ("off", "override", "open", "local")  # the sources that charge nothing in the cluster
 
@@ -23,8 +19,8 @@ log = logging.getLogger("rlstore")
 class Charge:
     """Create it just before its take is sent. With `needs_receipt`, a take without a receipt stays charged."""
 
-    def __init__(self, client: BaseClient[Any], take: Take, needs_receipt: bool = True, sent: float = 0) -> None:
-        self.take, self._client, self.needs_receipt = take, client, needs_receipt
+    def __init__(self, take: Take, needs_receipt: bool = True, sent: float = 0) -> None:
+        self.take, self.needs_receipt = take, needs_receipt
         self._sent = sent or time.monotonic()
 
     def is_refundable(self, decision: Decision) -> bool:
@@ -36,11 +32,11 @@ class Charge:
             return True
         return not self.needs_receipt and not (decision.shadowed and not decision.shadowed_by)
 
-    def refund(self, decision: Decision) -> Flow:
+    def refund(self, refund_call: RefundCall, decision: Decision) -> Flow:
         if not self.is_refundable(decision):
             return
         for take, until in [(self.take, math.inf)] if decision.receipt else self._still_counted(decision):
-            if call := self._client._refund_call(take, None, decision.receipt):
+            if call := refund_call(take, None, decision.receipt):
                 call.follow_up, call.until = True, until
                 yield call
                 if call.error:

@@ -2,32 +2,34 @@
 
 import asyncio
 import contextlib
+import functools
 import os
 import threading
 import time
-from collections.abc import AsyncGenerator, Generator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Generator, Iterable, Mapping, Sequence
 from datetime import date
 from typing import Any, Literal, TypeVar, cast
 
 from . import _credits, _wire
-from ._asyncio import AsyncTransport
 from ._base import BaseClient
-from ._blocking import Bell, BlockingTransport
-from ._core import Call, Flow, Nap
+from ._calls import Host
+from ._core import Call, Flow, Nap, Problem
 from ._credits import CreditChange, CreditList
 from ._errors import RlstoreError
-from ._events import Follower
-from ._http import Problem
+from ._retry import Retry
 from ._scopes import AsyncPermit, AsyncReservation, Permit, Reservation
-from ._turns import WaitingTake
+from ._transport.asyncio import AsyncTransport
+from ._transport.blocking import Bell, BlockingTransport
+from ._transport.events import Follower
 from ._types import Also, Decision, Event, Key, Override, Refund, State, Take, UsageList
-from ._waiting import Waiting
+from ._waiting.lines import Waiting
+from ._waiting.turns import WaitingTake
 
 T = TypeVar("T")
 Costs = Mapping[str, int] | None
 
 
-class Client(BaseClient[BlockingTransport]):
+class Client(BaseClient[BlockingTransport[Waiting]]):
     """A client for synchronous code. Share one between all threads: it combines their takes into batches."""
 
     def take(
@@ -76,8 +78,8 @@ class Client(BaseClient[BlockingTransport]):
             overdraw=overdraw,
         )
         if max_wait is None:
-            return self._call(self._take_call(take, headers))
-        waiting = WaitingTake(self, take, headers, max_wait)
+            return self._call(self._calls.take(take, headers))
+        waiting = WaitingTake(self._calls, self._waiting(), take, headers, max_wait)
         try:
             self._follow(waiting.flow())
         except RlstoreError:
@@ -93,7 +95,7 @@ class Client(BaseClient[BlockingTransport]):
         Use it when a provider says to try again later. Sleeping takes stop at once in this client, and within two
         seconds in others.
         """
-        self._call(self._pause_call(policy, key, seconds, anonymous))
+        self._call(self._calls.pause(policy, key, seconds, anonymous))
         self._waiting().paused((policy, _wire.key_text(key), bool(anonymous)))
 
     def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
@@ -102,8 +104,8 @@ class Client(BaseClient[BlockingTransport]):
         If `atomic`, one denial denies all takes, and errors are raised. All keys must have the same `{tag}`.
         """
         if atomic:
-            return self._call(self._atomic_call(takes))
-        calls = self._take_calls(takes)
+            return self._call(self._calls.atomic(takes))
+        calls = self._calls.takes(takes)
         self._wait(*(call for call in calls if isinstance(call, Call)))
         return [_outcome(call) for call in calls]
 
@@ -140,7 +142,7 @@ class Client(BaseClient[BlockingTransport]):
             ended_by: Instead of `window`, only finished rows whose end is not after this; now by default.
             limit: How many rows; 1000 by default.
         """
-        call = self._usage_call(
+        call = self._calls.usage(
             {"window": window, "ended_after": ended_after, "ended_by": ended_by},
             policy=policy,
             limit_name=limit_name,
@@ -173,7 +175,7 @@ class Client(BaseClient[BlockingTransport]):
             also: Like `policy` and `key`, the same as in the take.
         """
         take = Take(policy, key, costs=costs, anonymous=anonymous, also=also, priority=priority, request_id=request_id)
-        call = self._refund_call(take, cost, receipt)
+        call = self._calls.refund(take, cost, receipt)
         return self._call(call) if call else _wire.open_refund()
 
     def reserve(
@@ -225,7 +227,7 @@ class Client(BaseClient[BlockingTransport]):
 
     def unblock(self, policy: str, key: Key, *, anonymous: bool = False) -> None:
         """End a key's pause, its block and its escalation, and change nothing else. It needs the role write."""
-        self._call(self._unblock_call(policy, key, anonymous))
+        self._call(self._calls.unblock(policy, key, anonymous))
 
     def set_override(
         self,
@@ -257,14 +259,14 @@ class Client(BaseClient[BlockingTransport]):
         terms = _wire.override_terms(limits, ttl, until, then, starts_on, plan=plan, action=action, reason=reason)
         body = _wire.override_id(key, network) | terms | _wire.merge_field(merge)
         if then is not None:
-            _wire.check_then_works(self._call(self._cluster_call()))
-        return self._call(self._set_override_call(policy, body))
+            _wire.check_then_works(self._call(self._calls.cluster()))
+        return self._call(self._calls.set_override(policy, body))
 
     def remove_override(
         self, policy: str, key: Key | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
     ) -> None:
         """Remove an override, or fail with the code "not-found". With the action "ban", lift a ban instead."""
-        self._call(self._remove_override_call(policy, _wire.override_id(key, network), action))
+        self._call(self._calls.remove_override(policy, _wire.override_id(key, network), action))
 
     def set_plan(
         self,
@@ -315,7 +317,7 @@ class Client(BaseClient[BlockingTransport]):
         reason: str | None = None,
     ) -> CreditChange:
         """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
-        return self._call(self._forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
+        return self._call(self._calls.forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
 
     def void_credits(self, policy: str, key: Key, id: str) -> CreditChange:
         """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
@@ -337,7 +339,7 @@ class Client(BaseClient[BlockingTransport]):
         Args:
             past: Start with the events that the node remembers.
         """
-        self._check_open()
+        self._calls.check_open()
         follower = Follower(transport := self._transport(), past)
         while not self._closed:
             exchange, problem = follower.next_exchange(), None
@@ -358,7 +360,7 @@ class Client(BaseClient[BlockingTransport]):
         Calls that wait for a turn or a permit raise that error, too. It gives up the commits and cancels that are
         retried in the background, with a warning for each. Entering the client again reopens it.
         """
-        self._closed = True
+        self._calls.is_closed = True
         self._transport().close()
 
     def __enter__(self) -> "Client":
@@ -368,11 +370,15 @@ class Client(BaseClient[BlockingTransport]):
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def _transport(self) -> BlockingTransport:
-        """A forked child needs its own connections and request ids. uWSGI forks without calling Python's hooks."""
+    @property
+    def _host(self) -> Host[None, threading.Thread]:
+        return Host(self._calls, self._waiting, self._call, self._run, self._follow, self._spawn, self._retry)
+
+    def _transport(self) -> BlockingTransport[Waiting]:
+        """A forked child needs its own connections. uWSGI forks without calling Python's hooks."""
         pid = os.getpid()
         if (transport := self._transports.get(pid)) is None:
-            transport = self._transports.setdefault(pid, BlockingTransport(self._config, self._outage))
+            transport = self._transports.setdefault(pid, BlockingTransport(self._config, self._outage, Waiting(Bell)))
             for parent in list(self._transports):
                 if parent != pid and (inherited := self._transports.pop(parent, None)):
                     inherited.disconnect()
@@ -409,6 +415,20 @@ class Client(BaseClient[BlockingTransport]):
     def _waiting(self) -> Waiting:
         return self._transport().waiting
 
+    def _retry(self, retry: Retry) -> None:
+        on_close = self._transport().on_close
+
+        def run() -> None:
+            self._follow(retry.flow())
+            retry.end()
+            on_close.discard(retry.end)
+
+        on_close.add(retry.end)
+        try:
+            threading.Thread(target=run, name="rlstore", daemon=True).start()
+        except RuntimeError:  # as at the end of the process
+            retry.end()
+
     def _follow(self, flow: Flow) -> None:
         with contextlib.closing(flow):
             for step in flow:
@@ -420,7 +440,7 @@ class Client(BaseClient[BlockingTransport]):
                     time.sleep(step)
 
 
-class AsyncClient(BaseClient[AsyncTransport]):
+class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
     """A client for asyncio. Share one between all tasks: it combines their takes into batches."""
 
     async def take(
@@ -451,8 +471,8 @@ class AsyncClient(BaseClient[AsyncTransport]):
             overdraw=overdraw,
         )
         if max_wait is None:
-            return await self._call(self._take_call(take, headers))
-        waiting = WaitingTake(self, take, headers, max_wait)
+            return await self._call(self._calls.take(take, headers))
+        waiting = WaitingTake(self._calls, self._waiting(), take, headers, max_wait)
         try:
             await self._follow(waiting.flow())
         except asyncio.CancelledError:
@@ -462,14 +482,14 @@ class AsyncClient(BaseClient[AsyncTransport]):
 
     async def pause(self, policy: str, key: Key, seconds: float, *, anonymous: bool = False) -> None:
         """Deny a key's takes, reservations and permits for a while, like `Client.pause`."""
-        await self._call(self._pause_call(policy, key, seconds, anonymous))
+        await self._call(self._calls.pause(policy, key, seconds, anonymous))
         self._waiting().paused((policy, _wire.key_text(key), bool(anonymous)))
 
     async def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
         """Return a decision or an error for each take, like `Client.take_batch`."""
         if atomic:
-            return await self._call(self._atomic_call(takes))
-        calls = self._take_calls(takes)
+            return await self._call(self._calls.atomic(takes))
+        calls = self._calls.takes(takes)
         if valid := [call for call in calls if isinstance(call, Call)]:
             await self._wait(*valid)
         return [_outcome(call) for call in calls]
@@ -495,7 +515,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         limit: int | None = None,
     ) -> UsageList:
         """List how much each key has used, like `Client.usage`."""
-        call = self._usage_call(
+        call = self._calls.usage(
             {"window": window, "ended_after": ended_after, "ended_by": ended_by},
             policy=policy,
             limit_name=limit_name,
@@ -522,7 +542,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
     ) -> Refund:
         """Give tokens back, like `Client.refund`."""
         take = Take(policy, key, costs=costs, anonymous=anonymous, also=also, priority=priority, request_id=request_id)
-        call = self._refund_call(take, cost, receipt)
+        call = self._calls.refund(take, cost, receipt)
         return await self._call(call) if call else _wire.open_refund()
 
     def reserve(
@@ -562,7 +582,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
 
     async def unblock(self, policy: str, key: Key, *, anonymous: bool = False) -> None:
         """End a key's pause, its block and its escalation, and change nothing else. It needs the role write."""
-        await self._call(self._unblock_call(policy, key, anonymous))
+        await self._call(self._calls.unblock(policy, key, anonymous))
 
     async def set_override(
         self,
@@ -584,14 +604,14 @@ class AsyncClient(BaseClient[AsyncTransport]):
         terms = _wire.override_terms(limits, ttl, until, then, starts_on, plan=plan, action=action, reason=reason)
         body = _wire.override_id(key, network) | terms | _wire.merge_field(merge)
         if then is not None:
-            _wire.check_then_works(await self._call(self._cluster_call()))
-        return await self._call(self._set_override_call(policy, body))
+            _wire.check_then_works(await self._call(self._calls.cluster()))
+        return await self._call(self._calls.set_override(policy, body))
 
     async def remove_override(
         self, policy: str, key: Key | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
     ) -> None:
         """Remove an override, or fail with the code "not-found". With the action "ban", lift a ban instead."""
-        await self._call(self._remove_override_call(policy, _wire.override_id(key, network), action))
+        await self._call(self._calls.remove_override(policy, _wire.override_id(key, network), action))
 
     async def set_plan(
         self,
@@ -639,7 +659,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
         reason: str | None = None,
     ) -> CreditChange:
         """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
-        return await self._call(self._forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
+        return await self._call(self._calls.forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
 
     async def void_credits(self, policy: str, key: Key, id: str) -> CreditChange:
         """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
@@ -655,7 +675,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
 
     async def events(self, *, past: bool = False) -> AsyncGenerator[Event, None]:
         """Yield the cluster's events, like `Client.events`."""
-        self._check_open()
+        self._calls.check_open()
         follower = Follower(transport := self._transport(), past)
         while not self._closed:
             exchange, problem = follower.next_exchange(), None
@@ -674,7 +694,7 @@ class AsyncClient(BaseClient[AsyncTransport]):
 
     async def close(self) -> None:
         """Wait for the calls in flight, like `Client.close`."""
-        self._closed = True
+        self._calls.is_closed = True
         await self._transport().close()
 
     aclose = close  # for contextlib.aclosing
@@ -686,13 +706,20 @@ class AsyncClient(BaseClient[AsyncTransport]):
     async def __aexit__(self, *exc_info: object) -> None:
         await self.close()
 
-    def _transport(self) -> AsyncTransport:
+    @property
+    def _host(self) -> Host[Awaitable[None], asyncio.Task[None]]:
+        follow = functools.partial(self._follow, shield=True)
+        return Host(self._calls, self._waiting, self._call, self._start, follow, self._spawn, self._retry)
+
+    def _transport(self) -> AsyncTransport[Waiting]:
         loop = asyncio.get_running_loop()
         if (transport := self._transports.get(loop)) is None:
             for old in list(self._transports):
                 if isinstance(old, asyncio.AbstractEventLoop) and old.is_closed():
                     self._transports.pop(old, None)
-            transport = self._transports[loop] = AsyncTransport(self._config, self._outage, loop)
+            transport = self._transports[loop] = AsyncTransport(
+                self._config, self._outage, Waiting(asyncio.Event), loop
+            )
         return transport
 
     def _start(self, *calls: Call[Any]) -> asyncio.Future[None]:
@@ -715,7 +742,11 @@ class AsyncClient(BaseClient[AsyncTransport]):
         return self._transport().waiting
 
     def _spawn(self, flow: Flow) -> asyncio.Task[None]:
-        return self._transport().spawn(self._follow(flow))
+        return self._transport().spawn(self._follow(flow, shield=True))
+
+    def _retry(self, retry: Retry) -> None:
+        task = self._transport().background(self._follow(retry.flow(), shield=True))
+        task.add_done_callback(lambda _: retry.end())
 
     async def _follow(self, flow: Flow, shield: bool = False) -> None:
         """With `shield`, the calls go on even if the task is canceled."""

@@ -7,24 +7,21 @@ import json
 import logging
 import threading
 import time
-from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 from . import _wire
+from ._calls import Host
 from ._charge import Charge
 from ._core import Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError
-from ._forecast import rest_of
 from ._retry import Retry
 from ._types import Decision, Settlement, Take
+from ._waiting.forecast import rest_of
 
-if TYPE_CHECKING:
-    from ._client import AsyncClient, Client
-
-C = TypeVar("C", "Client", "AsyncClient")
+H = TypeVar("H", bound=Host[Any, Any], covariant=True)
 S = TypeVar("S", bound="_SyncScope")
 A = TypeVar("A", bound="_AsyncScope")
-Grant = tuple[Decision, str | None]
 
 RESERVATIONS, PERMITS = "/v1/reservations", "/v1/permits"
 GONE = ("not-found", "already-settled")  # the cluster no longer holds the reservation or permit
@@ -32,7 +29,12 @@ GONE = ("not-found", "already-settled")  # the cluster no longer holds the reser
 log = logging.getLogger("rlstore")
 
 
-class _Scope(Generic[C]):
+class HasHost(Protocol[H]):
+    @property
+    def _host(self) -> H: ...
+
+
+class _Scope(Generic[H]):
     """The rules of a scope, as flows without I/O."""
 
     _route: ClassVar[str]
@@ -42,7 +44,7 @@ class _Scope(Generic[C]):
 
     def __init__(
         self,
-        client: C,
+        client: HasHost[H],
         take: Take,
         ttl: float,
         on_expiry: str = "commit",
@@ -50,11 +52,11 @@ class _Scope(Generic[C]):
         max_wait: float | None = None,
         headers: bool = False,
     ) -> None:
-        self._client: C = client
+        self._host = client._host
         self._max_wait, self._headers = max_wait, headers
         self._entered = False
         self._take, self._ttl, self._on_expiry, self._on_failure = take, ttl, on_expiry, on_failure
-        self._begun: Call[Grant] | None = None  # the latest request for it
+        self._begun: Call[_wire.Turn] | None = None  # the latest request for it
         self._begun_at = 0.0  # in time.monotonic
         self._worked = False  # the block has called commit, so an exception must not give the estimate back
         self._end: Call[Any] | None = None  # the latest commit, cancel or release
@@ -71,7 +73,7 @@ class _Scope(Generic[C]):
     def _id(self) -> str | None:
         """None if the cluster holds nothing, for example after failing open."""
         begun = self._begun
-        return begun.value[1] if begun and begun.finished and not begun.error else None
+        return begun.value.hold_id if begun and begun.finished and not begun.error else None
 
     @property
     def _may_hold(self) -> bool:
@@ -89,28 +91,27 @@ class _Scope(Generic[C]):
             raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
         self._entered = True
 
-    def _request(self) -> Call[Grant]:
+    def _request(self) -> Call[_wire.Turn]:
         _wire.check_ending("on_failure", self._on_failure)
-        body = self._client._charge(self._take) | _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
+        terms = _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
         self._begun_at = time.monotonic()
         self._expires = self._begun_at + self._ttl
-        fail_open = self._client._if_open(lambda: (_wire.open_decision(), None), body)
-        self._begun = Call(self._route, body, _wire.grant, fail_open, limit_headers=self._headers)
+        self._begun = self._host.calls.hold(self._route, self._take, terms, self._headers)
         return self._begun
 
     def _ask(self) -> Flow:
         yield (call := self._request())
-        self.decision, _ = call.result()
+        self.decision = call.result().decision
 
     def _ask_in_line(self, max_wait_ms: int) -> Flow:
         """Ask until it is granted or the time is up, but only while no earlier call of this client waits."""
         self._request()  # checks it
-        with self._client._waiting().in_line(self._take, max_wait_ms) as (line, me):
-            while left_ms := (yield from line.await_ask(me, self._client._check_open)):
+        with self._host.waiting().in_line(self._take, max_wait_ms) as (line, me):
+            while left_ms := (yield from line.await_ask(me, self._host.calls.check_open)):
                 yield (call := self._request())
                 if line.sit_out_outage(me, call):
                     continue
-                self.decision, _ = call.result()
+                self.decision = call.result().decision
                 held_back_ms = rest_of(self.decision, "(pause)", "(block)", "(deny)") * 1000
                 if self.decision.allowed or (self._route == RESERVATIONS and held_back_ms > left_ms):
                     return
@@ -133,8 +134,9 @@ class _Scope(Generic[C]):
         error = renewal.error
         if self.lost:
             error = error or OutcomeUnknownError("unavailable", "the renewal took longer than the ttl")
-        if error and error.unavailable and self._begun and self._begun.fail_open:
-            self.decision = _wire.open_decision()
+        fail_open = self._begun.fail_open if self._begun and error and error.unavailable else None
+        if fail_open and (passed := fail_open(renewal.problem)):
+            self.decision = passed.decision
         elif error:
             detail = f"it was granted late and may stay charged, but can't be renewed: {error.detail}"
             raise OutcomeUnknownError(error.code, detail) from error
@@ -179,10 +181,6 @@ class _Scope(Generic[C]):
         self._worked = True  # even if the cost is invalid
         return self._end_call("commit", _wire.settlement(cost, costs))
 
-    def _in_background(self, retry: Retry) -> None:
-        """Run the retry's flow and then end it, without keeping the process alive. `close` ends it early."""
-        raise NotImplementedError
-
     def _keep_trying(self) -> bool:
         """Retry a commit or cancel that has failed in an outage. Return whether this has begun to."""
         call = self._end
@@ -193,11 +191,11 @@ class _Scope(Generic[C]):
         action = f"commit {json.dumps(call.body)}" if call.body else "cancel"
         what = f"the {action} of a reservation for key {self._take.key!r} of policy {self._take.policy!r}"
         self._retry = Retry(call, what, self._end_by, self._retry)
-        if self._client._closed or not self._retry.worthwhile:
+        if self._host.calls.is_closed or not self._retry.worthwhile:
             return False
         detail = f"{what} is not confirmed, and the client keeps trying: {call.error.detail}"
         call.error = OutcomeUnknownError(call.error.code, detail)  # it may yet be applied
-        self._in_background(self._retry)
+        self._host.retry(self._retry)
         return True
 
     def _cancels(self, raised: type[BaseException] | None) -> bool:
@@ -213,8 +211,8 @@ class _Scope(Generic[C]):
         """Give back what was granted for a block that never runs. A permit may be billed, but has no receipt."""
         yield from self._leave(cancel=True)
         if self._route == PERMITS and self._begun and self._id:
-            charge = Charge(self._client, self._take, needs_receipt=False, sent=self._begun_at)
-            yield from charge.refund(self._begun.value[0])
+            charge = Charge(self._take, needs_receipt=False, sent=self._begun_at)
+            yield from charge.refund(self._host.calls.refund, self._begun.value.decision)
 
     def _exit(self) -> Flow:
         """End a permit that has no block."""
@@ -238,7 +236,7 @@ class _Scope(Generic[C]):
         if call is None:
             return
         yield call
-        self._client._waiting().freed(self._take)
+        self._host.waiting().freed(self._take)
         if not call.error or self._keep_trying():
             return
         # Raising would hide the block's own result or exception, and the ttl ends the scope anyway.
@@ -248,20 +246,20 @@ class _Scope(Generic[C]):
             log.warning("a permit of policy %r is left to expire: %s", self._take.policy, call.error)
 
 
-class _SyncScope(_Scope["Client"]):
+class _SyncScope(_Scope[Host[None, threading.Thread]]):
     _left: threading.Event
 
     def __enter__(self: S) -> S:
         self._check_new()
         self._left = threading.Event()
         try:
-            self._client._follow(self._begin())
+            self._host.follow(self._begin())
             if self._id is not None:
                 self._start_renewing()
         except BaseException:  # including KeyboardInterrupt and gevent.Timeout
             self._left.set()
             if self._may_hold:
-                self._client._spawn(self._abandon())
+                self._host.spawn(self._abandon())
             raise
         return self
 
@@ -275,23 +273,9 @@ class _SyncScope(_Scope["Client"]):
     def _run(self, flow: Flow) -> None:
         for step in flow:
             if isinstance(step, Call):
-                self._client._run(step)
+                self._host.run(step)
             elif isinstance(step, float | int) and self._left.wait(step):
                 return
-
-    def _in_background(self, retry: Retry) -> None:
-        on_close = self._client._transport().on_close
-
-        def run() -> None:
-            self._client._follow(retry.flow())
-            retry.end()
-            on_close.discard(retry.end)
-
-        on_close.add(retry.end)
-        try:
-            threading.Thread(target=run, name="rlstore", daemon=True).start()
-        except RuntimeError:  # as at the end of the process
-            retry.end()
 
     def _start_renewing(self) -> None:
         try:
@@ -300,36 +284,28 @@ class _SyncScope(_Scope["Client"]):
             log.warning("a reservation or permit of policy %r lasts only for its ttl: %s", self._take.policy, error)
 
 
-class _AsyncScope(_Scope["AsyncClient"]):
+class _AsyncScope(_Scope[Host[Awaitable[None], asyncio.Task[None]]]):
     _renewer: asyncio.Task[None] | None = None
 
     async def __aenter__(self: A) -> A:
         self._check_new()
         try:
-            await self._run(self._begin())
+            await self._host.follow(self._begin())
         except BaseException:  # including CancelledError
             if self._may_hold:
-                self._client._spawn(self._abandon())
+                self._host.spawn(self._abandon())
             raise
         if self._id is not None:
-            self._renewer = asyncio.create_task(self._run(self._keep_renewing()))
+            self._renewer = asyncio.ensure_future(self._host.follow(self._keep_renewing()))
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self._stop_renewing()
-        await asyncio.shield(self._client._transport().spawn(self._run(self._leave(self._cancels(kind)))))
+        await asyncio.shield(self._host.spawn(self._leave(self._cancels(kind))))
 
     def _stop_renewing(self) -> None:
         if self._renewer is not None:
             self._renewer.cancel()
-
-    def _in_background(self, retry: Retry) -> None:
-        task = self._client._transport().background(self._run(retry.flow()))
-        task.add_done_callback(lambda _: retry.end())
-
-    async def _run(self, flow: Flow) -> None:
-        """The calls go on even if the task is canceled."""
-        await self._client._follow(flow, shield=True)
 
 
 class Permit(_SyncScope):
@@ -360,8 +336,8 @@ class Reservation(_SyncScope):
     def _settle(self, call: Call[Settlement] | None) -> Settlement:
         if call is None:
             return Settlement()
-        self._client._run(call)
-        self._client._waiting().freed(self._take)
+        self._host.run(call)
+        self._host.waiting().freed(self._take)
         self._keep_trying()
         return call.result()
 
@@ -382,7 +358,7 @@ class AsyncReservation(_AsyncScope):
     async def _settle(self, call: Call[Settlement] | None) -> Settlement:
         if call is None:
             return Settlement()
-        await asyncio.shield(self._client._start(call))
-        self._client._waiting().freed(self._take)
+        await asyncio.shield(self._host.run(call))
+        self._host.waiting().freed(self._take)
         self._keep_trying()
         return call.result()

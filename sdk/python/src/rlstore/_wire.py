@@ -305,6 +305,7 @@ class Turn(NamedTuple):
     time: float = 0.0
     refills: Sequence[Json] = ()
     revision: int = 0  # of its policy
+    hold_id: str | None = None  # of a reservation or permit, if the cluster holds one
 
 
 def turn(r: Json) -> Turn:
@@ -317,13 +318,12 @@ def decisions(r: Json) -> list[Decision]:
     return [decision(result) for result in r["results"]]
 
 
-def grant(r: Json) -> tuple[Decision, str | None]:
-    """Return the decision on a reservation or permit, and its id if the cluster holds one."""
-    return decision(r), r.get("reservation_id") or r.get("permit_id")
+def grant(r: Json) -> Turn:
+    return Turn(decision(r), hold_id=r.get("reservation_id") or r.get("permit_id"))
 
 
-def open_decision() -> Decision:
-    return Decision(0, 0, 0.0, 0.0, "open", allowed=True, receipt=OPEN_RECEIPT)
+def open_decision(source: str = "open") -> Decision:
+    return Decision(0, 0, 0.0, 0.0, source, allowed=True, receipt=OPEN_RECEIPT)
 
 
 def open_refund() -> Refund:

@@ -11,8 +11,7 @@ from ._charge import Charge
 from ._client import AsyncClient
 from ._core import Flow
 from ._errors import DeniedError, NotAppliedError, RlstoreError
-from ._inbox import Inbox, Message, Receive
-from ._middleware import (
+from ._middleware.chain import (
     CHAIN,
     MAX_DELAY,
     PERMIT_TTL,
@@ -26,7 +25,8 @@ from ._middleware import (
     log,
     quota_exceeded,
 )
-from ._outbox import Outbox, Send
+from ._middleware.inbox import Inbox, Message, Receive
+from ._middleware.outbox import Outbox, Send
 from ._scopes import AsyncPermit
 from ._types import Decision
 
@@ -208,7 +208,7 @@ def _hide_file_extensions(scope: Scope) -> None:
 async def _run(flow: Callable[[Link[AsyncClient]], Flow], links: list[Link[AsyncClient]]) -> None:
     """The flows go on even if the task is canceled."""
     if links:
-        await asyncio.wait([link.client._spawn(flow(link)) for link in links], timeout=MAX_DELAY)
+        await asyncio.wait([link.client._host.spawn(flow(link)) for link in links], timeout=MAX_DELAY)
 
 
 async def _resolved(value: Any) -> Any:

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Callable
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
 from ._client import AsyncClient
-from ._middleware import CHAIN
+from ._middleware.chain import CHAIN
 from .asgi import App, RateLimitMiddleware, _serve
 
 if TYPE_CHECKING:

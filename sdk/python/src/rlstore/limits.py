@@ -17,7 +17,7 @@ from . import _wire
 from ._client import Client
 from ._core import Call
 from ._errors import RlstoreError
-from ._keys import hashed
+from ._middleware.keys import hashed
 from ._types import State
 
 __all__ = ["RlstoreStorage"]
@@ -113,7 +113,8 @@ class RlstoreStorage(Storage):
     def clear(self, key: str) -> None:
         """Fill a bucket, and set the usage of its current window to 0. This needs a token with the role write."""
         body = _wire.bucket(*self._bucket(key), False) | self._reset_fields
-        self.client._call(self.client._forgetting(Call("/v1/reset", body, _wire.nothing, repeatable=False)))
+        host = self.client._host
+        host.call(host.calls.forgetting(Call("/v1/reset", body, _wire.nothing, repeatable=False)))
 
     def reset(self) -> int | None:
         raise NotImplementedError("rlstore cannot reset all keys at once; clear them one by one")
@@ -125,16 +126,10 @@ class RlstoreStorage(Storage):
 
     def _explain(self, key: str, cost: int) -> tuple[State, bool]:
         """Return the state of a bucket for a take of this cost, and whether the take can be denied at all."""
-        body, rules = _wire.bucket(*self._bucket(key), False) | {"cost": cost}, self.client._rules
-
-        def by_policy(_: RlstoreError) -> tuple[State, bool] | None:
-            """Unlike a take, this also applies after a node's error, because nodes explain nothing in an outage."""
-            decision = rules.decide(body) if rules else None
-            return None if decision is None else (decision, not decision.allowed)
-
-        fail_open = self.client._if_open(lambda: (_wire.open_decision(), False)) or by_policy
-        call: Call[tuple[State, bool]] = Call("/v1/explain", body, _explained, fail_open)
-        return self.client._call(call)
+        host = self.client._host
+        call = Call("/v1/explain", _wire.bucket(*self._bucket(key), False) | {"cost": cost}, _explained)
+        host.run(host.calls.rules.cover("explain", call, lambda decision: (decision, not decision.allowed)))
+        return call.result()
 
 
 def _explained(r: _wire.Json) -> tuple[State, bool]:

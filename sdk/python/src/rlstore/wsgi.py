@@ -13,7 +13,7 @@ from ._charge import Charge
 from ._client import Client
 from ._core import Flow
 from ._errors import DeniedError, NotAppliedError, RlstoreError
-from ._middleware import (
+from ._middleware.chain import (
     CHAIN,
     MAX_DELAY,
     PERMIT_TTL,
@@ -199,7 +199,7 @@ class _Chain(Chain[Client]):
 def _run(flow: Callable[[Link[Client]], Flow], links: list[Link[Client]]) -> None:
     """The flows go on even if the thread is interrupted."""
     deadline = time.monotonic() + MAX_DELAY
-    for thread in [link.client._spawn(flow(link)) for link in links]:
+    for thread in [link.client._host.spawn(flow(link)) for link in links]:
         if thread.is_alive():
             thread.join(max(deadline - time.monotonic(), 0))
 

@@ -34,8 +34,8 @@ METHODS = ["GET", "HEAD", "POST"]
 STATUS = {"empty": 204, "redirect": 302}
 
 asgi.MAX_DELAY = wsgi.MAX_DELAY = 120  # as in conftest.py
-if hasattr(rlstore, "_outbox"):  # the table also runs against releases
-    rlstore._outbox.GRACE = 120
+if hasattr(rlstore._middleware, "outbox"):  # the table also runs against releases
+    rlstore._middleware.outbox.GRACE = 120
 client = rlstore.Client(os.environ["ENDPOINTS"], timeout=30)
 async_client = rlstore.AsyncClient(os.environ["ENDPOINTS"], timeout=30)
 

@@ -8,11 +8,11 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from ._core import Alarm, Call, Nap
-from ._forecast import Forecast, Tokens, rest_of
-from ._nodes import chance
-from ._types import Decision, State, Take
-from ._wire import Turn
+from .._core import Alarm, Call, Nap
+from .._transport.nodes import chance
+from .._types import Decision, State, Take
+from .._wire import Turn
+from .forecast import Forecast, Tokens, rest_of
 
 # All are seconds.
 LOOKAHEAD = 1.0  # how long before its last turn a line asks for another

@@ -10,15 +10,16 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 from uuid import UUID
 
-from . import _headers, _wire
-from ._charge import Charge
-from ._client import AsyncClient, Client
-from ._core import Flow
-from ._errors import NotAppliedError, RlstoreError
-from ._keys import address_key
-from ._nodes import Config
-from ._scopes import AsyncPermit, Permit
-from ._types import Decision, Take
+from .. import _wire
+from .._calls import Host
+from .._charge import Charge
+from .._client import AsyncClient, Client
+from .._core import Flow
+from .._errors import NotAppliedError, RlstoreError
+from .._scopes import AsyncPermit, Permit
+from .._types import Decision, Take
+from .headers import merged
+from .keys import address_key
 
 A = TypeVar("A")  # the application
 C = TypeVar("C", Client, AsyncClient)
@@ -73,14 +74,14 @@ class Link(Generic[C]):
     refund_if: Callable[[int], Any] | None
 
     def can_go_back(self) -> bool:
-        if not isinstance(getattr(self.client, "_config", None), Config):  # a stub or a wrapper may have only `take`
+        if not isinstance(getattr(self.client, "_host", None), Host):  # a stub or a wrapper may have only `take`
             return False
         if self.permit and self.permit._may_hold:
             return True
         return isinstance(self.decision, Decision) and self.charge.is_refundable(self.decision)
 
     def refund(self) -> Flow:
-        return self.charge.refund(self.decision)
+        return self.charge.refund(self.client._host.calls.refund, self.decision)
 
     def release(self) -> Flow:
         permit, self.permit = self.permit, None
@@ -127,7 +128,7 @@ class Chain(Generic[C]):
     def abandon(self) -> None:
         """Give everything back in the background, because the request was interrupted before its handler."""
         for link in self.pop_links():
-            link.client._spawn(link.give_back())
+            link.client._host.spawn(link.give_back())
 
     def holders(self) -> list[Link[C]]:
         return [link for link in self.links if link.permit]
@@ -136,7 +137,7 @@ class Chain(Generic[C]):
         """Return the headers to add to `own`, whose names are in lower case. Only lists may be repeated."""
         length = "0" if self._method == "HEAD" or status in (204, 304) else str(own.get("content-length"))
         self.unsent = int(length) if length.isdecimal() else math.inf
-        ours = _headers.merged(self._decided).items()
+        ours = merged(self._decided).items()
         return [(name, value) for name, value in ours if name.startswith("RateLimit") or name.lower() not in own]
 
 
@@ -189,7 +190,7 @@ class Middleware(Generic[A, C, R]):
         take = Take(policy, key, cost=cost, also=also, priority=values.get("priority", False))
         if not key:
             take.key, take.anonymous = self._sender(address, policy), True
-        return Charge(self._client, take, needs_receipt=self._refund_if is None)
+        return Charge(take, needs_receipt=self._refund_if is None)
 
     def _sender(self, address: str | None, policy: str) -> str:
         key = address_key(address)
@@ -208,7 +209,8 @@ class Middleware(Generic[A, C, R]):
         """Return the decision, or with ASGI, an awaitable."""
         take = charge.take
         if self._refund_if:  # an interrupted `take` would refund only what has a receipt
-            return self._client._call(self._client._take_call(take, headers=True, charge=charge))
+            host = self._client._host
+            return host.call(host.calls.take(take, headers=True, charge=charge))
         options = {name: getattr(take, name) for name in ("cost", "anonymous", "also", "priority")}
         return self._client.take(take.policy, take.key, headers=True, **options)
 
@@ -220,7 +222,9 @@ class Middleware(Generic[A, C, R]):
 
     def _takes_instead(self, error: NotAppliedError) -> bool:
         """Return whether to make a take after a permit has failed, because the key may have no concurrency limit."""
-        return error.code == "invalid-request" or (error.unavailable and self._client._rules is not None)
+        return error.code == "invalid-request" or (
+            error.unavailable and self._client._host.calls.rules.follows_policies
+        )
 
     def _refusal_for(self, error: Refusal | WrongType | RlstoreError) -> Refusal:
         if isinstance(error, Refusal):

@@ -12,13 +12,16 @@ import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from typing import Any, Protocol
 
-from ._clock import Clock
-from ._http import Exchange
-from ._nodes import Config, Node, Nodes
-from ._outage import Outage
+from .._clock import Clock
+from .._core import Call
+from .._errors import RlstoreError
+from .http import Exchange
+from .nodes import Config, Node, Nodes
 
 PATIENCE = 0.15  # seconds, at least; twice this is about the time after which a cluster replaces a silent leader
+FRESH = 3.0  # seconds from its start in which a failed probe counts, so that one from before a freeze doesn't
 PROBE_TIMEOUT = 1.0  # seconds
 SLOW_MEMORY = 10.0  # seconds
 
@@ -39,8 +42,24 @@ class _Record:
     slow: float = 0.0  # how long that took
 
 
+class Health(Protocol):
+    """What a transport asks and tells the client's `Outage`."""
+
+    since: float | None
+
+    @property
+    def is_on(self) -> bool: ...
+    @property
+    def is_total(self) -> bool: ...
+    @property
+    def needs_probes(self) -> bool: ...
+    def ended(self, exchange: Exchange) -> None: ...
+    def probed(self, probe: Exchange) -> None: ...
+    def gave_up(self, call: Call[Any], error: RlstoreError, timed_out: bool) -> object: ...
+
+
 class Watch:
-    def __init__(self, config: Config, nodes: Nodes, clock: Clock, outage: Outage, send: SendProbe) -> None:
+    def __init__(self, config: Config, nodes: Nodes, clock: Clock, outage: Health, send: SendProbe) -> None:
         self._config, self._nodes, self._clock, self._outage, self._send = config, nodes, clock, outage, send
         self._records = {node: _Record() for node in config.nodes}
         self.stale_until = -math.inf  # in time.monotonic; a connection without a later answer gets no more requests

@@ -6,8 +6,8 @@ import time
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ._types import Take
-from ._wire import Json, key_text
+from .._types import Take
+from .._wire import Json, key_text
 
 DENIALS_TO_REMEMBER = 5
 MAX_KEYS = 16_384
@@ -84,15 +84,13 @@ class Denials:
             takes[name] = DeniedTake(_count_down(answer, 0), now, until, max(now, until) + duration, times)
         entry.takes = takes
 
-    def forget(self, policy: str, key: str) -> None:
-        """Drop the denials of a key, because it gets tokens back."""
-        if entry := self._keys.get((policy, key)):
-            entry.takes, entry.forgotten_at = {}, time.monotonic()
-
-    def forget_all(self) -> None:
-        """Drop all denials, because an override has changed."""
-        for policy, key in self._keys.copy():
-            self.forget(policy, key)
+    def forget(self, request: Json) -> None:
+        """Drop the denials of the keys that a request gives tokens. One for an override may concern any key."""
+        budgets = (request, *request.get("also", ()))
+        names = [(each["policy"], each["key"]) for each in budgets] if "policy" in request else list(self._keys)
+        for name in names:
+            if entry := self._keys.get(name):
+                entry.takes, entry.forgotten_at = {}, time.monotonic()
 
     def _add(self, take: Take, now: float) -> DeniedKey | None:
         """A sweep also drops the keys with a single denial, so that a flood of keys keeps no frequent one out."""

@@ -16,17 +16,17 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Generator, Sequence
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 import h11
 
-from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
-from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
-from ._lookup import POLL, Address, Trial, start_thread
-from ._nodes import Config, Node
-from ._outage import Outage
-from ._waiting import Waiting
-from ._wire import Json
+from .._core import Call, Problem
+from .._wire import Json
+from .batching import BATCHES_IN_FLIGHT, Attempt, Core, Lane, S
+from .http import FAILURES, MAX_IDLE, Exchange, reuse
+from .lookup import POLL, Address, Trial, start_thread
+from .nodes import Config, Node
+from .watch import Health
 
 T = TypeVar("T")
 
@@ -88,15 +88,15 @@ class _Lane(Lane):
         return call is not None and call.waiter is me
 
 
-class BlockingTransport(Core):
+class BlockingTransport(Core, Generic[S]):
     """Belongs to one process. Any thread may use it."""
 
-    def __init__(self, config: Config, outage: Outage) -> None:
+    def __init__(self, config: Config, outage: Health, waiting: S) -> None:
         super().__init__(config, outage)
         self.callers: set[int] = set()  # the threads that are in a call
         self.on_close: set[Callable[[], None]] = set()  # each ends some work in the background
         self._workers: set[threading.Thread] = set()
-        self.waiting = Waiting(Bell)
+        self.waiting = waiting
         self._takes = _Lane(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None

@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 
-from ._asyncio import discard
+from .._transport.asyncio import discard
 
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]

@@ -5,13 +5,14 @@ import logging
 import time
 from dataclasses import fields
 
-from ._clock import Clock
-from ._core import ATTEMPT, Core
-from ._errors import NotAppliedError
-from ._http import Exchange, Problem
-from ._nodes import Node, Nodes
-from ._types import Event
-from ._wire import Json, parse_time
+from .._clock import Clock
+from .._core import Problem
+from .._errors import NotAppliedError
+from .._types import Event
+from .._wire import Json, parse_time
+from .batching import ATTEMPT, Core
+from .http import Exchange
+from .nodes import Node, Nodes
 
 SILENCE = 45.0  # seconds for which a stream may be silent; nodes send a comment every 15
 MAX_EVENT = 64 << 10  # bytes; real ones are much shorter

@@ -4,8 +4,8 @@ import time
 from collections import defaultdict
 from collections.abc import Sequence
 
-from ._types import LimitState, State, Take
-from ._wire import Turn
+from .._types import LimitState, State, Take
+from .._wire import Turn
 
 
 class Tokens:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from ._inbox import Message
+from .inbox import Message
 
 Send = Callable[[Message], Awaitable[None]]
 

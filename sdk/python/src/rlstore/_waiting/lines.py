@@ -7,10 +7,10 @@ import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from . import _wire
-from ._core import Alarm
-from ._line import Line, Waiter
-from ._types import Take
+from .. import _wire
+from .._core import Alarm
+from .._types import Take
+from .line import Line, Waiter
 
 Bucket = tuple[str, str, bool]  # a policy, a key, and whether it is anonymous
 

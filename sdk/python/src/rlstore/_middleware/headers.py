@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from fractions import Fraction
 from typing import Any
 
-from ._types import Decision
+from .._types import Decision
 
 Decided = Sequence[tuple[str, Decision]]  # each with its policy, in order; only the last one can be a denial
 Tightest = Mapping[str, Any]  # as in a node's answer

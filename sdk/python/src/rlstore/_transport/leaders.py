@@ -8,12 +8,13 @@ import contextlib
 import math
 import time
 
-from ._clock import Clock
-from ._http import Exchange, Problem
-from ._nodes import Config, Node
-from ._slot import slot
-from ._watch import PROBE_TIMEOUT, SendProbe
-from ._wire import Json
+from .._clock import Clock
+from .._core import Problem
+from .._wire import Json
+from .http import Exchange
+from .nodes import Config, Node
+from .slot import slot
+from .watch import PROBE_TIMEOUT, SendProbe
 
 # A survey asks each endpoint which slots it leads. It needs both, so that it adds little to the load of the takes.
 SURVEY_TAKES = 100  # since the last survey

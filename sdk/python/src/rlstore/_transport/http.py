@@ -8,25 +8,14 @@ from dataclasses import dataclass, field
 
 import h11
 
-from ._clock import Clock
-from ._nodes import Config, Node
-from ._wire import Json
+from .._clock import Clock
+from .._core import Problem
+from .._wire import Json
+from .nodes import Config, Node
 
 MAX_BODY = 4 << 20  # bytes; a node refuses more, and may close the connection before it can be heard
 MAX_IDLE = 30.0  # seconds; then a node or a NAT may have dropped the connection
 GATEWAY_ERRORS = (502, 503, 504)
-
-
-class Problem(Exception):
-    """An attempt failed. A later one may still succeed."""
-
-    def __init__(self, code: str, detail: str, *, retryable: bool, unknown: bool) -> None:
-        self.code, self.detail, self.retryable, self.unknown = code, detail, retryable, unknown
-
-    @classmethod
-    def parse(cls, doc: Json) -> "Problem":
-        detail = doc.get("detail") or doc["title"]
-        return cls(doc["code"], detail, retryable=doc["retryable"], unknown=doc["outcome"] != "not_applied")
 
 
 @dataclass(slots=True, eq=False)

@@ -20,8 +20,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from ._http import MAX_IDLE, Exchange
-from ._nodes import Node
+from .http import MAX_IDLE, Exchange
+from .nodes import Node
 
 POLL = 0.002  # seconds between two looks at a lookup; polling works alike for threads, greenlets and tasks
 PATIENCE = 0.25  # seconds, at least, in which an address must answer; then the next one gets its turn

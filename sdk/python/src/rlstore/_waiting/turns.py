@@ -5,23 +5,31 @@ import math
 import time
 from collections.abc import Generator
 from dataclasses import replace
-from typing import Any
+from typing import Any, Protocol
 
-from . import _wire
-from ._base import BaseClient
-from ._core import Call, Flow
-from ._forecast import rest_of
-from ._line import Line, Waiter
-from ._types import Decision, State, Take
+from .. import _wire
+from .._core import Call, Flow
+from .._types import Decision, State, Take
+from .forecast import rest_of
+from .line import Line, Waiter
+from .lines import Waiting
 
 log = logging.getLogger("rlstore")
+
+
+class TurnCalls(Protocol):
+    is_closed: bool
+
+    def check_open(self) -> None: ...
+    def turn(self, take: Take, headers: bool, max_wait_ms: int) -> Call[_wire.Turn]: ...
+    def refund(self, take: Take, cost: None, receipt: str | None) -> Call[Any] | None: ...
 
 
 class WaitingTake:
     """A take with `max_wait`. Run `flow`, and if that is interrupted, `give_back`."""
 
-    def __init__(self, client: BaseClient[Any], take: Take, headers: bool, max_wait: float) -> None:
-        self._client, self._take, self._headers = client, take, headers
+    def __init__(self, calls: TurnCalls, waiting: Waiting, take: Take, headers: bool, max_wait: float) -> None:
+        self._calls, self._waiting, self._take, self._headers = calls, waiting, take, headers
         self._max_wait_ms = _wire.millis("max_wait", max_wait, 0)
         if self._max_wait_ms and take.overdraw:
             raise _wire.invalid("overdraw is only for takes that don't wait")
@@ -35,7 +43,7 @@ class WaitingTake:
         return self._holder.turn.decision if self._holder else self._call.result().decision
 
     def _ask(self, max_wait_ms: int) -> Call[_wire.Turn]:
-        self._call = self._client._turn_call(self._take, self._headers, max_wait_ms)
+        self._call = self._calls.turn(self._take, self._headers, max_wait_ms)
         return self._call
 
     def _peek(self) -> Call[State]:
@@ -48,8 +56,8 @@ class WaitingTake:
             return
         take = self._take
         terms = (take.cost, take.costs, take.request_id, self._headers)
-        with self._client._waiting().in_line(take, self._max_wait_ms, terms) as (line, me):
-            while left_ms := (yield from line.await_ask(me, self._client._check_open)):
+        with self._waiting.in_line(take, self._max_wait_ms, terms) as (line, me):
+            while left_ms := (yield from line.await_ask(me, self._calls.check_open)):
                 call = yield from self._ask_for_turn(left_ms)
                 if line.sit_out_outage(me, call):
                     continue
@@ -82,15 +90,14 @@ class WaitingTake:
 
     def _sleep(self, line: Line, me: Waiter, turn: _wire.Turn) -> Flow:
         """Sleep until the turn has come, or give it back."""
-        client = self._client
-        line.allowed(me, turn, client._waiting().time_of(turn, me.sent))
+        line.allowed(me, turn, self._waiting.time_of(turn, me.sent))
         self._holder = me
-        if not turn.wait or (yield from line.await_turn(me, lambda: client._closed, self._peek)):
+        if not turn.wait or (yield from line.await_turn(me, lambda: self._calls.is_closed, self._peek)):
             return
         yield from self.give_back()
         self._take = replace(self._take, request_id=None)  # it would bring the old turn back
         self._call = self._holder = self._refund = None
-        yield from line.sit_out_pause(me, lambda: client._closed, self._peek)
+        yield from line.sit_out_pause(me, lambda: self._calls.is_closed, self._peek)
 
     def give_back(self) -> Flow:
         if not (call := self._call):
@@ -104,9 +111,9 @@ class WaitingTake:
         else:
             decision = self._holder.turn.decision if self._holder else call.value.decision
             take = replace(self._take, request_id=None, overdraw=False)
-            self._refund = self._client._refund_call(take, None, decision.receipt)
+            self._refund = self._calls.refund(take, None, decision.receipt)
         if refund := self._refund:
-            refund.follow_up, waiting = True, self._client._waiting()
+            refund.follow_up, waiting = True, self._waiting
             while True:  # among thousands, it may time out in the client's own queue
                 before = waiting.refunds
                 yield refund

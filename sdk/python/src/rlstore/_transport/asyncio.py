@@ -10,17 +10,17 @@ import ssl
 import time
 from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 import h11
 
-from ._core import BATCHES_IN_FLIGHT, Attempt, Call, Core, Lane
-from ._http import FAILURES, MAX_IDLE, Exchange, Problem, reuse
-from ._lookup import POLL, Trial
-from ._nodes import Config, Node
-from ._outage import Outage
-from ._waiting import Waiting
-from ._wire import Json
+from .._core import Call, Problem
+from .._wire import Json
+from .batching import BATCHES_IN_FLIGHT, Attempt, Core, Lane, S
+from .http import FAILURES, MAX_IDLE, Exchange, reuse
+from .lookup import POLL, Trial
+from .nodes import Config, Node
+from .watch import Health
 
 T = TypeVar("T")
 
@@ -57,12 +57,12 @@ class _Connection:
         self.writer.transport.abort()  # a polite end of TLS would wait for a frozen node
 
 
-class AsyncTransport(Core):
+class AsyncTransport(Core, Generic[S]):
     """Belongs to one event loop."""
 
-    def __init__(self, config: Config, outage: Outage, loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, config: Config, outage: Health, waiting: S, loop: asyncio.AbstractEventLoop) -> None:
         super().__init__(config, outage)
-        self.waiting = Waiting(asyncio.Event)
+        self.waiting = waiting
         self._loop = loop
         self._takes, self._others = Lane(self, BATCHES_IN_FLIGHT), Lane(self, OTHERS_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}

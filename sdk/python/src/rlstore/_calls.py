@@ -1,0 +1,144 @@
+"""The call behind each method of a client, without I/O."""
+
+import functools
+import itertools
+import os
+import secrets
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from datetime import date
+from typing import Any, Generic, TypeVar
+from urllib.parse import urlencode
+
+from . import _wire
+from ._charge import Charge
+from ._core import BATCH, Call, Flow
+from ._errors import NotAppliedError, RlstoreError
+from ._outage.denials import Denials
+from ._outage.rules import Rules
+from ._retry import Retry
+from ._types import Decision, Key, Override, Refund, Take, UsageList
+from ._waiting.lines import Waiting
+
+T = TypeVar("T")
+D = TypeVar("D")
+W = TypeVar("W")
+
+DISPOSABLE = "disposable:"  # a take with such an id may be decided by a lease or a soft bucket
+
+
+class Calls:
+    def __init__(self, rules: Rules) -> None:
+        self.rules, self.is_closed = rules, False
+        self._denials = Denials()
+        self._pid, self._id_prefix, self._ids = 0, "", itertools.count()
+
+    def check_open(self) -> None:
+        if self.is_closed:
+            raise NotAppliedError("closed", "the client is closed; create a new one, or enter it again")
+
+    def _charge(self, take: Take, id_prefix: str = "") -> _wire.Json:
+        if (pid := os.getpid()) != self._pid:  # a forked child needs its own request ids
+            self._id_prefix, self._pid = secrets.token_urlsafe(15), pid
+        return _wire.charge(take, f"{id_prefix}{self._id_prefix}{next(self._ids):x}")
+
+    def take(self, take: Take, headers: bool = False, charge: Charge | None = None) -> Call[Decision]:
+        """The call is finished already if the client repeats a denial."""
+        body, sent = self._charge(take, DISPOSABLE), time.monotonic()
+        if answer := self._denials.repeat(take, headers):
+            self.check_open()
+            return Call.done(_wire.decision(answer))
+
+        def decode(answer: _wire.Json) -> Decision:
+            self._denials.learn(take, answer, sent)
+            return _wire.decision(answer)
+
+        call = Call(None, body | self._denials.report(take), decode, limit_headers=headers)
+        call.undo = functools.partial((charge or Charge(take)).refund, self.refund)
+        return self.rules.cover("take", call, lambda decision: decision)
+
+    def turn(self, take: Take, headers: bool, max_wait_ms: int) -> Call[_wire.Turn]:
+        body = self._charge(take, DISPOSABLE) | {"max_wait_ms": max_wait_ms}
+        return self.rules.cover("take", Call(None, body, _wire.turn, limit_headers=headers), _wire.Turn)
+
+    def hold(self, route: str, take: Take, terms: _wire.Json, headers: bool) -> Call[_wire.Turn]:
+        call = Call(route, self._charge(take) | terms, _wire.grant, limit_headers=headers)
+        return self.rules.cover("hold", call, _wire.Turn)
+
+    def pause(self, policy: str, key: Key, seconds: float, anonymous: bool) -> Call[None]:
+        duration = {"duration": f"{_wire.millis('a pause', seconds, 1)}ms"}
+        return Call("/v1/pause", _wire.bucket(policy, key, anonymous) | duration, _wire.nothing)
+
+    def takes(self, takes: Iterable[Take]) -> list[Call[Decision] | RlstoreError]:
+        calls: list[Call[Decision] | RlstoreError] = []
+        for take in takes:
+            try:
+                calls.append(self.take(take))
+            except RlstoreError as error:
+                calls.append(error)
+        return calls
+
+    def atomic(self, takes: Iterable[Take]) -> Call[list[Decision]]:
+        charges = [Charge(take) for take in takes]
+        requests = [self._charge(charge.take) for charge in charges]
+
+        def undo(decisions: list[Decision]) -> Flow:
+            for charge, decision in zip(charges, decisions, strict=True):
+                yield from charge.refund(self.refund, decision)
+
+        call = Call(BATCH, {"atomic": True, "requests": requests}, _wire.decisions, undo=undo)
+        return self.rules.cover("atomic", call, lambda *decisions: list(decisions))
+
+    def usage(self, times: dict[str, _wire.Moment | date | None], **filters: str | int | None) -> Call[UsageList]:
+        filters.update({name: _wire.local_moment(name, value) for name, value in times.items() if value is not None})
+        query = urlencode({name: value for name, value in filters.items() if value is not None})
+        return Call(f"/v1/usage?{query}", {}, _wire.usage_list, method="GET", slow=True)
+
+    def refund(self, take: Take, cost: int | None, receipt: str | None) -> Call[Refund] | None:
+        """Return None if there is nothing to give back."""
+        body = self._charge(take if cost is None else replace(take, cost=cost)) | _wire.undo(receipt, cost)
+        return None if receipt == _wire.OPEN_RECEIPT else self.forgetting(Call("/v1/refund", body, _wire.refund))
+
+    def forgetting(self, call: Call[T]) -> Call[T]:
+        """Let a call that gives its keys tokens end their remembered denials."""
+        decode = call.decode
+
+        def forget_again(answer: _wire.Json) -> T:  # a denial may have overtaken it
+            self._denials.forget(call.body)
+            return decode(answer)
+
+        self._denials.forget(call.body)  # its answer may get lost
+        call.decode = forget_again
+        return call
+
+    def unblock(self, policy: str, key: Key, anonymous: bool) -> Call[None]:
+        body = _wire.bucket(policy, key, anonymous)
+        return self.forgetting(Call("/v1/unblock", body, _wire.nothing, repeatable=False))
+
+    def cluster(self) -> Call[_wire.Json]:
+        return Call("/v1/cluster", {}, dict, method="GET")
+
+    def set_override(self, policy: str, body: _wire.Json) -> Call[Override]:
+        # A late repetition could undo someone else's edit.
+        call = Call(_wire.overrides_path(policy), body, _wire.override, method="PUT", repeatable=False)
+        return self.forgetting(call)
+
+    def remove_override(self, policy: str, query: _wire.Json, action: str | None) -> Call[None]:
+        if action is not None:
+            query["action"] = _wire.string("action", action)
+        path = f"{_wire.overrides_path(policy)}?{urlencode(query)}"
+        return self.forgetting(Call(path, {}, _wire.nothing, method="DELETE", repeatable=False))
+
+
+@dataclass(slots=True)
+class Host(Generic[D, W]):
+    """All that scopes and middleware may use of a client. With asyncio, D is awaitable. W is a thread or a task."""
+
+    calls: Calls
+    waiting: Callable[[], Waiting]
+    call: Callable[[Call[Any]], Any]  # gives the result, and undoes it if the caller leaves
+    run: Callable[[Call[Any]], D]  # only waits for the call's end
+    follow: Callable[[Flow], D]  # its calls go on even if a task is canceled
+    spawn: Callable[[Flow], W]  # `close` waits for it
+    retry: Callable[[Retry], None]  # runs and ends it, without keeping the process alive; `close` ends it early

@@ -1,0 +1,1 @@
+"""Gets calls to a node, and their answers back."""

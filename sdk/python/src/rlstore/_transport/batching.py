@@ -1,0 +1,295 @@
+"""Batches, retries and deadlines, without I/O and without locks. Both clients run it.
+
+A transport adds calls to a `Lane`, sends each `Attempt` that the lane hands out, and settles it. While a call is
+pausing, it advances the clock and asks for the next attempt once per tick.
+"""
+
+import heapq
+import itertools
+import time
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, Protocol, TypeVar
+
+from .._clock import Clock
+from .._core import AWAITS_RESTORE, BATCH, Call, Problem, Waiter
+from .._errors import UNAVAILABLE, NotAppliedError, OutcomeUnknownError, RlstoreError
+from .._wire import Json
+from .http import Exchange
+from .leaders import Leaders
+from .lookup import Lookups
+from .nodes import Config, Node, Nodes, chance
+from .pace import Pace
+from .watch import FRESH, Health, Watch
+
+T = TypeVar("T")
+
+ATTEMPT = 1.0  # seconds, even if the node says that it is ready
+LISTING_ATTEMPT = 60.0  # seconds; millions of keys take several
+PROBE_INTERVAL = 0.5  # seconds
+GRACE = 0.1  # seconds by which a call may overrun its deadline, so that it doesn't rush the others in its batch
+BATCHES_IN_FLIGHT = 32  # each needs a connection; with 300 takes a second that last 35 ms, about ten are in flight
+BUSY_BATCHES_IN_FLIGHT = 2  # if processors are short; takes that arrive meanwhile form the next batch
+
+# A single take can make a node refuse its whole batch with these codes.
+_CONTAGIOUS = frozenset({"invalid-request", "forbidden", "payload-too-large"})
+
+
+class Sleepers(Protocol):
+    """The calls that wait outside a transport. Its `close` wakes them, and waits for the takes to end."""
+
+    takes: set[Any]  # each has a `thread`
+
+    def wake_all(self) -> None: ...
+
+
+S = TypeVar("S", bound=Sleepers)
+
+
+@dataclass(slots=True, eq=False)
+class Attempt:
+    calls: list[Call[Any]]
+    exchange: Exchange
+
+
+class Core(ABC):
+    """What the lanes of one process or event loop share."""
+
+    def __init__(self, config: Config, outage: Health) -> None:
+        self.config, self.outage = config, outage
+        self.nodes = Nodes(config.nodes)
+        # A request on a new connection needs a dozen turns of an event loop, and each may cost a step.
+        self.clock = Clock(min(max(config.timeout / 25, 0.01), 0.05))
+        self.watch = Watch(config, self.nodes, self.clock, outage, self.send_probe)
+        self.leaders = Leaders(config, self.clock, self.send_probe)
+        self.lookups = Lookups()
+        self.jitter = chance.uniform(0.5, 1)  # keeps processes from retrying in step
+        self._is_probing = False
+
+    @abstractmethod
+    def send_probe(self, probe: Exchange, ended: Callable[[Exchange], None]) -> None:
+        """Send a request in the background."""
+
+    @abstractmethod
+    def call_later(self, seconds: float, work: Callable[[], None]) -> None:
+        """It must not keep the process alive."""
+
+    def keep_probing(self) -> None:
+        """Probe in the background until a node is ready."""
+        if not self._is_probing and self.outage.needs_probes:
+            self._is_probing = True
+            self.watch.probe_all(force=True)
+            self.call_later(PROBE_INTERVAL, self._probe_again)
+
+    def _probe_again(self) -> None:
+        self._is_probing = False
+        self.keep_probing()
+
+
+class Lane:
+    """Calls that share up to `width` requests in flight. Only takes can share a request."""
+
+    def __init__(self, core: Core, width: int) -> None:
+        self._core, self._width = core, width
+        self._queue: deque[Call[Any]] = deque()
+        self._pausing: list[tuple[float, int, Call[Any]]] = []  # a heap, by the time of the retry
+        self._numbers = itertools.count()
+        self._in_flight: list[Attempt] = []
+        self._pace = Pace()
+
+    @property
+    def busy(self) -> bool:
+        return bool(self._queue or self._pausing or self._in_flight)
+
+    def add(self, call: Call[Any], waiter: Waiter) -> None:
+        call.lane, call.waiter, call.queued = self, waiter, True
+        call.deadline = self._core.clock.now + min(self._core.config.timeout, call.id_lifetime)
+        self._pace.note_take()
+        if call.follow_up:
+            self._queue.appendleft(call)
+        else:
+            self._queue.append(call)
+        self._core.keep_probing()  # the outage may have begun before a fork, or in another event loop
+
+    def advance(self) -> None:
+        """Act on the time that has passed."""
+        now = self._core.clock.now
+        for attempt in [a for a in self._in_flight if a.exchange.end + ATTEMPT < now]:  # its sender is stuck or dead
+            self.settle(attempt, attempt.exchange.unanswered(TimeoutError("timed out")))
+        due = []
+        while self._pausing and (self._pausing[0][0] <= now or self._pausing[0][2].is_unwanted):
+            due.append(heapq.heappop(self._pausing)[2])
+        self._put_back(due)
+        while self._queue and (_is_over(self._queue[0], now) or self._core.outage.is_total):
+            call = self._queue.popleft()
+            self._give_up(call, timed_out=call.deadline <= now)
+
+    def next_up(self) -> Call[Any] | None:
+        """Return a call that can be sent now, or else the next one to end its pause."""
+        if self._queue and self._has_room():
+            return self._queue[0]
+        return self._pausing[0][2] if self._pausing else None
+
+    def next_attempt(self) -> Attempt | None:
+        if not self._queue or not self._has_room():
+            return None
+        now, real, calls = self._core.clock.now, time.monotonic(), list[Call[Any]]()
+        while self._queue and not (calls and (calls[0].path or len(calls) >= calls[0].batch_limit)):
+            call = self._queue.popleft()
+            call.queued = False
+            if _is_over(call, now) or call.until <= real:
+                self._give_up(call, timed_out=call.deadline <= now)
+            elif call.unknown and call.id_expiry <= real:  # if that comes early, the process was frozen
+                allowed = min(self._core.config.timeout, call.id_lifetime)
+                self._give_up(call, timed_out=call.deadline - now < allowed / 2)
+            else:
+                if not call.unknown:  # no shard knows the id yet
+                    call.id_expiry = real + call.id_lifetime
+                calls.append(call)
+        if not calls:
+            return None
+        attempt = Attempt(calls, self._exchange(calls, now))
+        self._in_flight.append(attempt)
+        return attempt
+
+    def _has_room(self) -> bool:
+        """Return whether the first call in the queue may be sent now."""
+        if len(self._in_flight) >= self._width:
+            return False
+        is_for_takes = self._queue[0].path is None  # other calls can't share a request
+        if len(self._in_flight) < BUSY_BATCHES_IN_FLIGHT or not is_for_takes:
+            return True
+        unanswered = len(self._queue) + sum(len(attempt.calls) for attempt in self._in_flight)
+        return not self._pace.should_wait(unanswered)
+
+    def _choose_node(self, calls: list[Call[Any]]) -> Node:
+        """Only a single take goes to its leader, because the takes of a batch belong to several shards."""
+        first = calls[0]
+        is_new_take = first.path is None and not first.attempts
+        if not is_new_take or len(calls) > 1:
+            return self._core.nodes.pick()
+        return self._core.leaders.find(first.body.get("policy", ""), first.body["key"]) or self._core.nodes.pick()
+
+    def _exchange(self, calls: list[Call[Any]], now: float) -> Exchange:
+        core, first, deadlines = self._core, calls[0], [call.deadline for call in calls]
+        end = min(max(deadlines), min(deadlines) + GRACE)
+        if first.slow:
+            end = now + LISTING_ATTEMPT
+        elif first.repeatable:  # otherwise, this attempt is its only chance
+            end = min(end, now + ATTEMPT)
+        headers = {"X-Rlstore-Timeout": f"{max(1, int((end - now) * 1000))}ms"}
+        if any(call.limit_headers for call in calls):
+            headers["X-Rlstore-Headers"] = "true"
+        body = first.body if first.path else {"requests": [call.body for call in calls]}
+        node, path = self._choose_node(calls), first.path or BATCH
+        # Behind one address, a long listing looks like a silent node.
+        leave = None if first.slow and len(core.config.nodes) == 1 else core.watch.should_leave
+        exchange = Exchange(core.config, node, first.method, path, body, headers, core.clock, end, leave)
+        exchange.repeatable, exchange.tries = first.repeatable, max(call.attempts for call in calls)
+        return exchange
+
+    def settle(self, attempt: Attempt, answer: Json | Problem) -> None:
+        """Finish or retry the calls of an attempt. Only the first answer to an attempt counts."""
+        if attempt not in self._in_flight:
+            return
+        calls, node = attempt.calls, attempt.exchange.node
+        self._core.watch.ended(attempt.exchange)
+        if isinstance(answer, Problem) and answer.code in _CONTAGIOUS and len(calls) > 1:
+            for call in calls:  # send each half by itself, until only the takes at fault fail
+                call.batch_limit = (len(calls) + 1) // 2
+            self._put_back(calls)
+        else:
+            now, results = self._core.clock.now, _results(attempt, answer)
+            if any(isinstance(result, Problem) and result.retryable for result in results):
+                self._core.nodes.demote(node)
+                self._core.leaders.forget(node)
+                if attempt.exchange.done:
+                    self._core.watch.move_on()
+            elif not isinstance(results[0], Problem):
+                self._pace.note_answer(attempt.exchange.began, time.monotonic())
+            if calls[0].path is None and not isinstance(answer, Problem):
+                self._core.leaders.note_modes(answer)
+            for call, result in zip(calls, results, strict=True):
+                if isinstance(result, Problem):
+                    self._failed(call, result, now)
+                else:
+                    _finish(call, result)
+        self._in_flight.remove(attempt)
+
+    def _put_back(self, calls: list[Call[Any]]) -> None:
+        for call in reversed(calls):
+            call.queued = True
+            self._queue.appendleft(call)
+
+    def _failed(self, call: Call[Any], problem: Problem, now: float) -> None:
+        call.unknown |= problem.unknown and call.method != "GET"
+        call.attempts += 1
+        # A node's answer says more than another node's silence, and a throttled caller must not fail open.
+        if call.problem is None or problem.code != "unavailable":
+            call.problem = problem
+        # The pause is the same for all calls of a batch, so that they stay together.
+        pause = min(0.005 * 2 ** min(call.attempts, 6), 0.2) * self._core.jitter
+        tries_another_node = problem.code == "unavailable" and call.attempts < len(self._core.config.nodes)
+        if tries_another_node:
+            pause = 0.0
+        # An attempt with hardly any time left could only turn "not applied" into "unknown".
+        late = call.deadline - now < pause + min(0.2, self._core.config.timeout / 10)
+        is_futile = problem.code in UNAVAILABLE and self._core.outage.is_on and not tries_another_node
+        is_futile |= problem.undecided == AWAITS_RESTORE
+        if problem.code in UNAVAILABLE and call.deadline - now < FRESH:
+            self._core.watch.probe_all()  # so that the next call needn't wait if this one times out
+        may_repeat = problem.retryable and (call.repeatable or not call.unknown)
+        if not may_repeat or late or is_futile:
+            self._give_up(call, timed_out=late)
+        else:
+            heapq.heappush(self._pausing, (now + pause, next(self._numbers), call))
+
+    def _give_up(self, call: Call[Any], timed_out: bool) -> None:
+        if call.finished:
+            return
+        outage, kind = self._core.outage, OutcomeUnknownError if call.unknown else NotAppliedError
+        if call.problem is not None:
+            error = kind(call.problem.code, call.problem.detail)
+        elif timed_out:
+            error = kind("unavailable", f"no node answered within {self._core.config.timeout:g} s")
+        else:
+            error = kind("unavailable", "no node answers, so the call was not sent")
+        result = outage.gave_up(call, error, timed_out)
+        self._core.keep_probing()
+        _finish(call, error if result is None else result)
+
+
+def _is_over(call: Call[Any], now: float) -> bool:
+    return call.finished or call.deadline <= now or call.is_unwanted
+
+
+def _finish(call: Call[T], result: T | RlstoreError) -> None:
+    if call.finished:
+        return
+    if isinstance(result, RlstoreError):
+        call.error = result
+    else:
+        call.value = result
+    call.queued, call.finished = False, True
+    call.waiter.wake()
+
+
+def _results(attempt: Attempt, answer: Json | Problem) -> list[Any]:
+    """Return a value or a Problem for each call."""
+    calls = attempt.calls
+    if not isinstance(answer, Problem):
+        try:
+            pairs = zip(calls, [answer] if calls[0].path else answer["results"], strict=True)
+            return [Problem.parse(error) if (error := _error_in(r)) else call.decode(r) for call, r in pairs]
+        except (ValueError, LookupError, AttributeError, TypeError):
+            answer = attempt.exchange.foreign()
+    return [answer] * len(calls)
+
+
+def _error_in(result: Json) -> Json | None:
+    """Return the problem of a take, or the first problem of an atomic batch."""
+    if "results" in result:
+        return next((r["error"] for r in result["results"] if "error" in r), None)
+    return result.get("error")
