@@ -120,9 +120,9 @@ def test_the_end_of_a_backlog_is_denied_at_once_if_its_turns_are_too_far_off(end
     async def main():
         async with rlstore.AsyncClient(endpoints, timeout=30) as waiting:
             tasks = [asyncio.create_task(waiting.take(name, "k", cost=10, max_wait=3300)) for _ in range(20)]
-            denials = await asyncio.gather(*tasks[7:])  # five more get a turn, and one might
+            denials = await asyncio.gather(*tasks[6:])  # five more get a turn
             assert all(not denial and denial.retry_after > 290 for denial in denials)
-            assert not any(task.done() for task in tasks[1:7])
+            assert not any(task.done() for task in tasks[1:6])
             for task in tasks:
                 task.cancel()
 

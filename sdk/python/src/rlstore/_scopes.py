@@ -17,7 +17,7 @@ from ._core import Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError
 from ._retry import Retry
 from ._types import Decision, Settlement, Take
-from ._waiting.forecast import rest_of
+from ._waiting.forecast import is_hopeless, refill_after
 
 H = TypeVar("H", bound=Host[Any, Any], covariant=True)
 S = TypeVar("S", bound="_SyncScope")
@@ -112,12 +112,15 @@ class _Scope(Generic[H]):
                 if line.sit_out_outage(me, call):
                     continue
                 self.decision = call.result().decision
-                held_back_ms = rest_of(self.decision, "(pause)", "(block)", "(deny)") * 1000
-                if self.decision.allowed or (self._route == RESERVATIONS and held_back_ms > left_ms):
+                if self.decision.allowed:
+                    line.allowed(me, call, time.monotonic())
                     return
-                line.poll(me, self.decision)
+                if self._route == RESERVATIONS and is_hopeless(call.value, left_ms / 1000):
+                    return
+                line.poll(me, self.decision, needs_cancel=refill_after(call.value) > left_ms / 1000)
             if (denial := line.denial) is None or self._route == RESERVATIONS:  # a smaller one may still pass
-                yield from self._ask()
+                yield (call := self._request())
+                self.decision = line.last_answer(me, call)
             else:
                 self.decision = denial
 

@@ -6,7 +6,7 @@ A node rejects a whole batch if one value has the wrong type, so requests are ch
 import json
 import math
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import date, datetime, timedelta, timezone
 from typing import Any, NamedTuple, TypeGuard, TypeVar
@@ -296,6 +296,43 @@ def decision(r: Json) -> Decision:
     return _complete(Decision(*_state(r), *verdict, *optional, _tightest=r.get("tightest")), r)
 
 
+class Gate(NamedTuple):
+    """A limit that can deny a request. Its times are seconds."""
+
+    name: str  # older nodes don't always name a single limit
+    limit: int
+    remaining: int
+    window: float  # in which it gains `limit` tokens; 0 if that is unknown
+    reset_after: float
+    retry_after: float = 0.0
+    algorithm: str = ""
+    budget: int = 0
+    is_closed: bool = False
+
+    def cost_of(self, take: Take) -> int:
+        costs = take.costs or {}
+        return costs.get(self.name, take.cost) if self.name else max([take.cost, *costs.values()])
+
+
+def _gate(r: Json) -> Gate:
+    times = r["window_us"] / 1e6, r["reset_after_ms"] / 1000, r["retry_after_ms"] / 1000
+    kind = r["algorithm"], r.get("budget", 0), r.get("closed", False)
+    return Gate(r["name"], r["limit"], r["remaining"], *times, *kind)
+
+
+def _guess_gates(r: Json) -> Iterator[Gate]:
+    """Nodes up to 0.7.0 send no gates. Any limit may then deny, and only a take with a wait learns its own windows."""
+    for budget, state in enumerate(r.get("budgets", [r])):
+        windows = {each["name"]: each["window_ms"] / 1000 for each in r.get("refills", ()) if budget == 0}
+        for each in state.get("limits", [state]):
+            name = each.get("name") or next(iter(windows), "")
+            yield Gate(name, each["limit"], each["remaining"], windows.get(name, 0), each["reset_after_ms"] / 1000)
+
+
+def _gates(r: Json) -> list[Gate]:
+    return list(map(_gate, r["gates"]) if "gates" in r else _guess_gates(r))
+
+
 class Turn(NamedTuple):
     """A take goes ahead `wait` seconds after the cluster time `time` of its shard, which is 0 if none has decided."""
 
@@ -303,15 +340,17 @@ class Turn(NamedTuple):
     wait: float = 0.0
     shard: int = 0
     time: float = 0.0
-    refills: Sequence[Json] = ()
+    gates: Sequence[Gate] = ()  # if it is empty, no limit can deny
     revision: int = 0  # of its policy
     hold_id: str | None = None  # of a reservation or permit, if the cluster holds one
 
 
 def turn(r: Json) -> Turn:
-    times = r["wait_ms"] / 1000, r["commit"]["shard"], r["commit"]["time_ns"] / 1e9
+    gates = _gates(r)
+    wait = r["wait_ms"] / 1000 if gates else 0.0  # in shadow mode, the store still names one
+    times = wait, r["commit"]["shard"], r["commit"]["time_ns"] / 1e9
     revision = r.get("budgets", [r])[0].get("policy_revision", 0)
-    return Turn(decision(r), *times, r.get("refills", ()), revision)
+    return Turn(decision(r), *times, gates, revision)
 
 
 def decisions(r: Json) -> list[Decision]:
@@ -319,7 +358,7 @@ def decisions(r: Json) -> list[Decision]:
 
 
 def grant(r: Json) -> Turn:
-    return Turn(decision(r), hold_id=r.get("reservation_id") or r.get("permit_id"))
+    return Turn(decision(r), gates=_gates(r), hold_id=r.get("reservation_id") or r.get("permit_id"))
 
 
 def open_decision(source: str = "open") -> Decision:

@@ -1,11 +1,13 @@
 """What a line's latest turn says about the next ones."""
 
+import math
 import time
 from collections import defaultdict
-from collections.abc import Sequence
 
-from .._types import LimitState, State, Take
+from .._types import State, Take
 from .._wire import Turn
+
+HELD_AT_MOST = 3600.0  # seconds of refill that open reservations are assumed to hold; no answer tells
 
 
 class Tokens:
@@ -24,30 +26,37 @@ class Tokens:
         return self._cost + self._named[limit]
 
 
-def limits_of(state: State) -> Sequence[LimitState]:
-    """Return the limits of all budgets. An answer doesn't name a single one."""
-    if state.budgets:
-        return [limit for budget in state.budgets for limit in limits_of(budget)]
-    return state.limits or [LimitState("", state.limit, state.remaining, state.retry_after, state.reset_after)]
-
-
 def rest_of(state: State, *stand_ins: str) -> float:
     """Return how long the longest of some stand-ins, such as "(pause)", holds the key back."""
-    limits = [limit for limit in limits_of(state) if limit.name in stand_ins]
+    limits = [limit for budget in state.budgets or [state] for limit in budget.limits if limit.name in stand_ins]
     return max((max(limit.retry_after, limit.reset_after) for limit in limits), default=0.0)
 
 
-class Forecast:
-    """Its times are those of time.monotonic."""
+def refill_after(denial: Turn) -> float:
+    """Return when time alone brings the tokens."""
+    return max((gate.retry_after for gate in denial.gates if gate.algorithm != "concurrency"), default=0.0)
 
-    def __init__(self, turn: Turn, sent: float, at: float) -> None:
-        self.sent, self._turn, self._at = sent, turn, at
+
+def is_hopeless(denial: Turn, left: float) -> bool:
+    """Return whether a reservation couldn't go in time, even if all others were canceled."""
+    is_closed = any(gate.is_closed and gate.retry_after for gate in denial.gates)
+    is_refused = rest_of(denial.decision, "(pause)", "(block)", "(deny)") > left
+    return is_closed or is_refused or refill_after(denial) > left + HELD_AT_MOST
+
+
+class Forecast:
+    """Its times are those of time.monotonic. Without a turn, the gates are unknown."""
+
+    def __init__(self, at: float = 0.0, sent: float = 0.0, turn: Turn | None = None) -> None:
+        self.at, self.sent = at, sent
+        self.gates = turn.gates if turn else None
+        self._wait, self._revision = (turn.wait, turn.revision) if turn else (0.0, 0)
         self._round_trip = min(time.monotonic() - sent, 0.1)
 
     @property
     def is_stalled(self) -> bool:
         """Whether the turn is so far off that the store would deny a take that doesn't wait."""
-        return self._at - time.monotonic() > 0.5
+        return self.at - time.monotonic() > 0.5
 
     def has_room(self, take: Take, takes: int) -> bool:
         """Return whether so many takes may ask at once.
@@ -55,21 +64,34 @@ class Forecast:
         A fast line needs that, but their turns must not lie far ahead. So they may ask for half of what remains, since
         other processes ask too, and for the refill of two round trips.
         """
-        costs = take.costs or {}
-        for limit in limits_of(self._turn.decision):
-            share = 2 * self._round_trip / max(limit.reset_after - self._turn.wait, 0.001)
-            each = costs.get(limit.name, take.cost) if limit.name else max([take.cost, *costs.values()])
-            if takes * each > limit.remaining / 2 + max(limit.limit - limit.remaining, 0) * share:
+        for gate in self.gates or ():
+            share = 2 * self._round_trip / max(gate.reset_after - self._wait, 0.001)
+            if takes * gate.cost_of(take) > gate.remaining / 2 + max(gate.limit - gate.remaining, 0) * share:
                 return False
-        return True
+        return self.gates is not None
 
     def is_outdated_by(self, turn: Turn) -> bool:
         """Return whether the limits have been edited since."""
-        return bool(self._turn.refills) and turn.revision > self._turn.revision and turn.refills != self._turn.refills
+        old, new = ([(gate.limit, gate.window) for gate in gates] for gates in (self.gates or (), turn.gates))
+        return self._wait > 0 and turn.revision > self._revision and old != new
 
-    def earliest(self, more: Tokens) -> float:
-        """Return a time before which some more tokens can't be there. Other processes can only make that later."""
-        wait = 0.0
-        for each in self._turn.refills:  # it may be full at the turn
-            wait = max(wait, (more.of(each["name"]) / each["limit"] - 1) * each["window_ms"] / 1000)
-        return self._at + wait
+    def earliest(self, more: Tokens) -> tuple[float, bool]:
+        """Return a time before which some more tokens can't be there, and whether it is exact.
+
+        It is if only token buckets lack tokens, or only one fixed window. Other processes can only make it later.
+        """
+        wait, lacking = 0.0, []
+        for gate in self.gates or ():
+            if more.of(gate.name) <= gate.remaining or not gate.limit:
+                continue
+            lacking.append(gate.algorithm)
+            windows, full_after = more.of(gate.name) / gate.limit, gate.reset_after - self._wait
+            if not gate.window or gate.budget:
+                lacking.append("unknown")
+            elif gate.algorithm == "token_bucket":
+                wait = max(wait, full_after + (windows - 1) * gate.window)
+            elif gate.algorithm == "fixed_window":  # the window of the latest turn may have room for a whole limit
+                wait = max(wait, min(full_after, gate.window) + (math.ceil(windows) - 2) * gate.window)
+            else:
+                wait = max(wait, (windows - 1) * gate.window)
+        return self.at + wait, set(lacking) <= {"token_bucket"} or lacking == ["fixed_window"]

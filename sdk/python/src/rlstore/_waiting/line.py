@@ -1,5 +1,6 @@
 """A backlog waits in its own process. client/internal/line in the Go client explains the rules and the numbers."""
 
+import itertools
 import math
 import threading
 import time
@@ -13,6 +14,7 @@ from .._transport.nodes import chance
 from .._types import Decision, State, Take
 from .._wire import Turn
 from .forecast import Forecast, Tokens, rest_of
+from .pace import Pace
 
 # All are seconds.
 LOOKAHEAD = 1.0  # how long before its last turn a line asks for another
@@ -23,6 +25,8 @@ RAREST_CHECK = 30.0
 LATENESS = 0.025  # how late a call may always start
 ROUNDING = 0.002  # how far apart two answers can put the same moment
 POLL = 0.05  # how often a call without a turn asks
+RAREST_POLL = 5.0
+OUTAGE_POLL = LOOKAHEAD / 4
 
 
 class Held(NamedTuple):
@@ -41,6 +45,8 @@ class Waiter:
     alarm: Alarm
     thread: int = field(default_factory=lambda: threading.get_ident())  # gevent may patch that late
     too_far_by: float = 0.0  # by how much its turn would have been after its end
+    number: int = 0  # rises in the order of the line
+    polls: int = 0
     sent: float = 0.0
     turn: Held = field(init=False)
     must_return: bool = False
@@ -64,7 +70,11 @@ class Line:
         self._asking: dict[Waiter, None] = {}
         self._holders: list[Waiter] = []  # in the order of their turns
         self._returning = 0  # the calls in the queue that have yet to give a turn back
-        self._forecast: Forecast | None = None
+        self._leaving: set[Waiter] = set()  # likewise, those that were interrupted
+        self._vacancies = 0  # their turns; each allows an ask at once, or it might pass unused
+        self._numbers = itertools.count()
+        self._forecast, self._pace = Forecast(), Pace()
+        self._first_end = 0.0  # no judged call in the queue runs out of time before it
         self._has_unjudged = False  # a call has joined while the forecast could say nothing
         self._has_waited = False  # the store has made a call wait
         self._has_news = False  # something has come back since the last ask
@@ -74,16 +84,28 @@ class Line:
     def join(self, me: Waiter) -> None:
         with self._lock:
             self.calls.add(me)
+            me.number = next(self._numbers)
+            if not self._queue:
+                self._first_end = me.end
             self._enqueue(me, last=True)
-            if self._forecast and self._forecast.is_stalled:
-                self._dismiss_if_too_far(me, self._forecast.earliest(self._backlog))
+            if self._forecast.is_stalled and not self._has_unjudged:
+                self._dismiss_if_too_far(me, self._backlog)
             else:
                 self._has_unjudged = True
 
     def leave(self, me: Waiter) -> None:
         with self._lock:
             self.calls.discard(me)
+            if me in self._holders:
+                self._leaving.add(me)
+                self._vacancies += 1
             self._detach(me)
+
+    def gave_back(self, me: Waiter) -> None:
+        """After a call has left with a turn, no other one asks until that turn is free."""
+        with self._lock:
+            self._leaving.discard(me)
+            self._wake_first()
 
     def await_ask(self, me: Waiter, check_open: Callable[[], None]) -> Generator[Nap, None, int]:
         """Wait until a call may ask, and return the milliseconds that it has left. It must have given back any turn."""
@@ -97,39 +119,64 @@ class Line:
                     return self._begin_ask(me, now)
             yield from me.nap(at)
 
-    def poll(self, me: Waiter, denial: Decision) -> None:
-        """Return a denied call to the front of the queue."""
-        wait = min(max(denial.retry_after, 0.001), POLL) * chance.uniform(1, 1.125)  # or the fastest would always win
+    def poll(self, me: Waiter, denial: Decision, needs_cancel: bool = False) -> None:
+        """Return a denied call to its place. If only another process's cancel can help it, it asks ever more rarely."""
+        me.polls += 1
+        wait = min(max(denial.retry_after, 0.001), POLL)
+        if needs_cancel:
+            wait = min(wait * me.polls**2, RAREST_POLL)
         with self._lock:
-            self.denial, self._has_waited = denial, True
-            self._put_back(me, me.sent + wait)
+            self.denial, self._has_waited, self._forecast.gates = denial, True, None
+            self._put_back(me, me.sent + wait * chance.uniform(1, 1.125))  # or the fastest would always win
 
-    def sit_out_outage(self, me: Waiter, call: Call[Any]) -> bool:
-        """Do the same if a request was not applied, and the line has had to wait. Return whether that is so."""
-        if not (self._has_waited and call.error and call.error.unavailable and call.error.outcome == "not_applied"):
+    def sit_out_outage(self, me: Waiter, call: Call[Turn]) -> bool:
+        """Return whether an outage has put a call back in its place. That needs a line that a limit has held back.
+
+        A call that was not applied waits for the store. One that has failed open waits for the line's pace.
+        """
+        was_not_applied = call.error and call.error.unavailable and call.error.outcome == "not_applied"
+        if not (self._has_waited and (was_not_applied or _has_failed_open(call))):
             return False
         with self._lock:
-            self.denial = self._forecast = None
-            self._put_back(me, time.monotonic() + LOOKAHEAD / 4)
-        return True
+            now, at = time.monotonic(), self._pace.next(me.take)
+            self.denial, self._forecast, self._pace.is_unbroken = None, Forecast(), False
+            self._put_back(me, now + OUTAGE_POLL)
+            is_first = next(iter(self._queue)) is me and not (self._asking or self._holders)
+            if was_not_applied or not is_first:
+                return True
+            self._poll_at = min(self._poll_at, at)
+            if at > now:
+                return True
+            self._pace.record(me.take, now if now - at > LATENESS else at)
+            self._detach(me)
+            return False
 
-    def allowed(self, me: Waiter, turn: Turn, decided: float) -> None:
-        """Record an allowed take. If it has a wait, call `await_turn` next."""
+    def last_answer(self, me: Waiter, call: Call[Turn]) -> Decision:
+        """Return the decision for a call whose time is up. It can't wait for the pace, so it may be denied instead."""
+        decision = call.result().decision
+        if self.sit_out_outage(me, call):
+            decision.allowed, decision.retry_after, decision.receipt = False, 1.0, None
+        return decision
+
+    def allowed(self, me: Waiter, call: Call[Turn], decided: float) -> None:
+        """Record an allowed call. If it has a wait, call `await_turn` next."""
+        turn = call.value
         with self._lock:
             me.turn = Held(turn.decision, me.sent, decided + turn.wait)
-            if self._holders and self._forecast and self._forecast.is_outdated_by(turn):
+            if self._holders and self._forecast.is_outdated_by(turn):
                 self._poll_at = self._holders[-1].turn.at  # more new turns would fall between the old ones
-            if me.must_return:
+            if me.must_return or _has_failed_open(call):
                 return
             self._detach(me)
-            if self._forecast is None or me.sent >= self._forecast.sent:
-                self._forecast = Forecast(turn, me.sent, me.turn.at)
+            self._pace.learn(me.take, me.turn.at, turn)
+            if me.sent >= self._forecast.sent:
+                self._forecast = Forecast(me.turn.at, me.sent, turn)
             if not turn.wait:
                 return
             self._has_waited = True
             self._add_holder(me)
             if self._forecast.is_stalled and (self._has_unjudged or turn.wait > LONG_HOLD):
-                self._judge_queue(self._forecast)
+                self._judge_queue()
 
     def await_turn(
         self, me: Waiter, is_closed: Callable[[], bool], peek: Callable[[], Call[State]]
@@ -162,7 +209,7 @@ class Line:
             yield (call := peek())
             rest = 0.0 if call.error else rest_of(call.value, "(pause)")
             me.is_paused = rest > 2 * LOOKAHEAD and sent + rest < me.end
-            self._forecast = Forecast(Turn(me.turn.decision), sent, sent + rest) if me.is_paused else None
+            self._forecast, self._pace.paid = Forecast(sent + rest), max(self._pace.paid, sent + rest)
             while me.is_paused and not is_closed() and time.monotonic() < sent + LOOKAHEAD:
                 yield from me.nap(sent + LOOKAHEAD)
 
@@ -174,7 +221,8 @@ class Line:
                 call.must_return = True
                 self._returning += 1
                 call.alarm.set()
-            self._holders, self._asking, self._forecast = [], {}, None
+            self._holders, self._asking, self._forecast = [], {}, Forecast()
+            self._pace.is_unbroken = False
 
     def freed(self) -> None:
         """Let the first call ask at once."""
@@ -217,15 +265,16 @@ class Line:
         return starts
 
     def _ask_at(self, me: Waiter) -> float:
-        if next(iter(self._queue)) is not me or self._returning:
+        if next(iter(self._queue), None) is not me or self._returning or self._leaving:
             return math.inf
         if self._holders and time.monotonic() - self._holders[0].turn.at > LATENESS:  # it has overslept
             return math.inf
-        if me.terms is None and (self._asking or self._holders):
+        could_overtake = self._holders or (self._asking and self._forecast.gates)  # a call that may yet be denied
+        if me.terms is None and could_overtake:
             return math.inf
-        if self._asking and not (self._forecast and self._forecast.has_room(me.take, len(self._asking) + 1)):
+        if self._asking and not self._forecast.has_room(me.take, len(self._asking) + 1):
             return math.inf
-        after_turns = self._holders[-1].turn.at - LOOKAHEAD if self._holders else 0.0
+        after_turns = self._holders[-1].turn.at - LOOKAHEAD if self._holders and not self._vacancies else 0.0
         return max(after_turns, 0.0 if self._has_news else self._poll_at)
 
     def _begin_ask(self, me: Waiter, now: float) -> int:
@@ -233,8 +282,9 @@ class Line:
         if now >= me.end:
             return 0
         self._asking[me], self._has_news, me.sent = None, False, now
-        if me.terms is None:  # so that no take asks meanwhile
-            self._forecast = None
+        self._vacancies = max(self._vacancies - 1, 0)
+        if me.terms is None and self._forecast.gates:  # so that no take asks meanwhile
+            self._forecast = Forecast()
         return math.ceil((me.end - now) * 1000)
 
     def _add_holder(self, me: Waiter) -> None:
@@ -251,23 +301,32 @@ class Line:
                 holders[i - 1], holders[i] = behind, ahead
         self._wake_first()
 
-    def _judge_queue(self, forecast: Forecast) -> None:
-        ahead = Tokens()
+    def _judge_queue(self) -> None:
+        ahead, self._first_end = Tokens(), math.inf
         for call in list(self._queue):
             ahead.add(call.take, 1)
-            if self._dismiss_if_too_far(call, forecast.earliest(ahead)):
+            if self._dismiss_if_too_far(call, ahead):
                 ahead.add(call.take, -1)
         self._has_unjudged = False
 
-    def _dismiss_if_too_far(self, call: Waiter, earliest: float) -> bool:
-        if earliest - call.end > ROUNDING and call.terms is not None and not call.too_far_by:
-            call.end, call.too_far_by = 0.0, earliest - call.end
-            call.alarm.set()
-        return call.too_far_by > 0
+    def _dismiss_if_too_far(self, call: Waiter, ahead: Tokens) -> bool:
+        earliest, is_exact = self._forecast.earliest(ahead)
+        if not is_exact and call.end - self._first_end > LATENESS:  # it may inherit the place of one that ends sooner
+            earliest = self._forecast.at
+        if earliest - call.end <= ROUNDING or call.terms is None:
+            self._first_end = min(self._first_end, call.end)
+            return False
+        call.end, call.too_far_by = 0.0, earliest - call.end
+        self._detach(call)
+        call.alarm.set()
+        return True
 
     def _put_back(self, me: Waiter, ask_at: float) -> None:
         self._detach(me)
+        older = list(itertools.takewhile(lambda call: call.number < me.number, self._queue))
         self._enqueue(me, last=False)
+        for call in reversed(older):
+            self._queue.move_to_end(call, last=False)
         self._poll_at = ask_at
 
     def _enqueue(self, call: Waiter, last: bool) -> None:
@@ -297,3 +356,9 @@ class Line:
             next(iter(self._queue)).alarm.set()
         if self._holders:
             self._holders[0].alarm.set()
+
+
+def _has_failed_open(call: Call[Turn]) -> bool:
+    if call.error or not (decision := call.value.decision).allowed:
+        return False
+    return any(state.source == "open" for state in (decision, *decision.budgets))

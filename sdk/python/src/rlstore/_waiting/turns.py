@@ -35,6 +35,7 @@ class WaitingTake:
             raise _wire.invalid("overdraw is only for takes that don't wait")
         self._call: Call[_wire.Turn] | None = None  # the latest request for a turn, until that is given back
         self._holder: Waiter | None = None  # while it has a turn, which may have been another call's
+        self._line: Line | None = None  # of that holder
         self._refund: Call[Any] | None = None
         self._polls = False  # the store gives it no turn, as for a limit with headroom
 
@@ -63,7 +64,7 @@ class WaitingTake:
                     continue
                 turn = call.result()
                 if turn.decision.allowed:
-                    yield from self._sleep(line, me, turn)
+                    yield from self._sleep(line, me, call)
                     if self._holder:
                         return
                 elif self._polls and _may_pass_in(call, left_ms):
@@ -71,7 +72,7 @@ class WaitingTake:
                 else:
                     return
             yield (call := self._ask(1))  # only the store can describe the denial
-            _postpone(call.result().decision, me.too_far_by)
+            _postpone(line.last_answer(me, call), me.too_far_by)
 
     def _ask_for_turn(self, left_ms: int) -> Generator[Call[Any], None, Call[_wire.Turn]]:
         """Return the finished request.
@@ -88,10 +89,11 @@ class WaitingTake:
         self._call = whole if self._polls or whole.error or whole.value.decision else first
         return self._call
 
-    def _sleep(self, line: Line, me: Waiter, turn: _wire.Turn) -> Flow:
+    def _sleep(self, line: Line, me: Waiter, call: Call[_wire.Turn]) -> Flow:
         """Sleep until the turn has come, or give it back."""
-        line.allowed(me, turn, self._waiting.time_of(turn, me.sent))
-        self._holder = me
+        turn = call.value
+        line.allowed(me, call, self._waiting.time_of(turn, me.sent))
+        self._line, self._holder = line, me
         if not turn.wait or (yield from line.await_turn(me, lambda: self._calls.is_closed, self._peek)):
             return
         yield from self.give_back()
@@ -100,6 +102,13 @@ class WaitingTake:
         yield from line.sit_out_pause(me, lambda: self._calls.is_closed, self._peek)
 
     def give_back(self) -> Flow:
+        try:
+            yield from self._refund_turn()
+        finally:
+            if self._line and self._holder:
+                self._line.gave_back(self._holder)
+
+    def _refund_turn(self) -> Flow:
         if not (call := self._call):
             return
         if call.was_sent and (not call.finished or (call.error and call.waiter.gone())):
