@@ -164,20 +164,24 @@ export class Line {
     return true;
   }
 
-  /** Records an allowed call, whose turn is `at`. If it has a wait, call `awaitTurn` next. */
-  allowed(me: Waiter, decision: Decision, at: number): void {
+  /** Records an allowed call, whose turn is `at`. It reports whether that must call `awaitTurn` next. */
+  allowed(me: Waiter, decision: Decision, at: number): boolean {
     const forecast = new Forecast(me.sent, at, wireOf(decision));
     me.turn = { decision, asked: me.sent, at };
     // After an edit, more new turns would fall between the old ones.
     if (this.#forecast.isOutdatedBy(forecast)) this.#pollAt = this.#holders.at(-1)?.turn.at ?? 0;
-    if (me.mustReturn) return;
+    // A slow request may get no wait, although earlier calls have yet to start.
+    const wouldOvertake = me.mustReturn || this.#holders.length > 0 || (this.#hasWaited && this.#isBehindAsk(me));
+    const holdsTurn = forecast.waitMs > 0 || (wouldOvertake && Boolean(me.wish.terms && forecast.gates?.length));
+    if (me.mustReturn) return holdsTurn;
     this.#detach(me);
     this.#pace.learn(me.wish, forecast);
     if (me.sent >= this.#forecast.sent) this.#forecast = forecast;
-    if (forecast.waitMs === 0) return;
+    if (!holdsTurn) return false;
     this.#hasWaited = true;
     this.#addHolder(me);
     if (this.#forecast.isStalled && (this.#hasUnjudged || forecast.waitMs > LONG_HOLD_MS)) this.#judgeQueue();
+    return true;
   }
 
   /** Waits until a call's turn has come. Unless it reports true, the call must give that back. */
@@ -185,7 +189,7 @@ export class Line {
     while (!me.mustReturn && me.isWanted()) {
       const [now, { at }] = [performance.now(), me.turn];
       const checkAt = this.#nextCheck(me, now);
-      if (this.#holders[0] !== me) await me.nap(Math.max(at, now + LOOKAHEAD_MS));
+      if (this.#holders[0] !== me || this.#isBehindAsk(me)) await me.nap(Math.max(at, now + LOOKAHEAD_MS));
       else if (now < (checkAt ?? at)) await me.nap(checkAt ?? at);
       else if (checkAt !== undefined) await this.#checkTurn(me, peek);
       else if (this.#start(me, now - at)) return true;
@@ -258,6 +262,11 @@ export class Line {
     const hasRoomBefore = state.retryAfterMs < me.turn.at - this.#checkedAt - LOOKAHEAD_MS;
     me.isPaused = restMs > FAR_OFF_MS;
     if (isInPause || me.isPaused || hasRoomBefore) this.restart();
+  }
+
+  #isBehindAsk(me: Waiter): boolean {
+    const [first] = this.#asking;
+    return first !== undefined && first.number < me.number;
   }
 
   #askAt(me: Waiter): number {

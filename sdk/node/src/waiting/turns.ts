@@ -100,9 +100,8 @@ export class Waiting {
         line.poll(me, decision.retryAfterMs, false);
         continue;
       }
-      const waitMs = waitMsOf(wire);
-      line.allowed(me, decision, this.#timeOf(wire, me.sent) + waitMs);
-      if (waitMs === 0 || await line.awaitTurn(me, peek)) return me.turn.decision;
+      const holdsTurn = line.allowed(me, decision, this.#timeOf(wire, me.sent) + waitMsOf(wire));
+      if (!holdsTurn || await line.awaitTurn(me, peek)) return me.turn.decision;
       await this.#refund(() => steps.giveBack(me.turn.decision));
       await line.sitOutPause(me, peek);
       again = true;
