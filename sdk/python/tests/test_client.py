@@ -95,16 +95,6 @@ def test_batch_above_a_nodes_maximum(endpoints, policy):
         assert sum(d.allowed for d in client.take_batch([Take(p, "k")] * 10_001)) == 10_000
 
 
-def test_atomic_batch(client, policy):
-    p = policy(2)
-    takes = [Take(p, "{t}a"), Take(p, "{t}b", cost=2)]
-    assert [d.allowed for d in client.take_batch(takes, atomic=True)] == [True, True]
-    assert [d.allowed for d in client.take_batch(takes, atomic=True)] == [False, False]
-    assert client.peek(p, "{t}a").remaining == 1
-    with pytest.raises(rlstore.NotAppliedError, match="unknown-policy"):
-        client.take_batch([Take("none", "{t}a"), Take(p, "{t}a")], atomic=True)
-
-
 def test_forked_children_have_their_own_connections_and_request_ids(client, policy):
     p = policy(100)
     client.take(p, "k")

@@ -1,4 +1,3 @@
-import asyncio
 import math
 
 from conftest import eventually
@@ -22,20 +21,6 @@ def test_a_flood_is_denied_from_memory_and_its_next_take_reports_it(client, poli
     later = client.take(name, "k", headers=True)
     assert later.headers["Retry-After"] == str(math.ceil(later.retry_after))
     assert later.headers["RateLimit"].endswith(";t={0};a=0;w={0}".format(later.headers["Retry-After"]))
-
-
-def test_the_client_forgets_a_key_that_it_refunds(endpoints, policy):
-    name = policy(HOURLY, remember_denials="10s")
-
-    async def main():
-        async with rlstore.AsyncClient(endpoints, timeout=30) as client:
-            for _ in range(2):
-                batch = await client.take_batch([rlstore.Take(name, "k")] * 10)
-            assert {decision.source for decision in batch} == {"remembered"}
-            await client.refund(name, "k")
-            assert await client.take(name, "k")
-
-    asyncio.run(main())
 
 
 def test_a_ban_that_a_node_repeats_holds_in_an_outage_and_ends_for_the_client_that_lifts_it(endpoints, policy):

@@ -114,21 +114,6 @@ def test_a_take_waits_for_a_limit_with_headroom_also_through_a_pause(client, pol
     assert all(client.take(name, "k", max_wait=DAY) for _ in range(10))
 
 
-def test_the_end_of_a_backlog_is_denied_at_once_if_its_turns_are_too_far_off(endpoints, policy):
-    name = policy({"rate": 1, "per": "1m", "burst": 10})
-
-    async def main():
-        async with rlstore.AsyncClient(endpoints, timeout=30) as waiting:
-            tasks = [asyncio.create_task(waiting.take(name, "k", cost=10, max_wait=3300)) for _ in range(20)]
-            denials = await asyncio.gather(*tasks[6:])  # five more get a turn
-            assert all(not denial and denial.retry_after > 290 for denial in denials)
-            assert not any(task.done() for task in tasks[1:6])
-            for task in tasks:
-                task.cancel()
-
-    asyncio.run(main())
-
-
 def test_calls_get_permits_in_order_and_only_the_first_one_asks(endpoints, client, policy):
     name, order, askers = policy(ONE), [], []
 

@@ -16,7 +16,9 @@ from .._wire import Turn
 from .forecast import Forecast, Tokens, rest_of
 from .pace import Pace
 
-# All are seconds.
+HOLDS_AT_ONCE = 30  # each needs a connection, so a whole backlog would time out
+
+# These are seconds.
 LOOKAHEAD = 1.0  # how long before its last turn a line asks for another
 LONG_HOLD = 1.5  # after which a call checks for a pause before it uses its turn
 CHECK_AHEAD = 0.2  # how long before the turn it does so
@@ -270,7 +272,7 @@ class Line:
         if self._holders and time.monotonic() - self._holders[0].turn.at > LATENESS:  # it has overslept
             return math.inf
         could_overtake = self._holders or (self._asking and self._forecast.gates)  # a call that may yet be denied
-        if me.terms is None and could_overtake:
+        if me.terms is None and (could_overtake or len(self._asking) >= HOLDS_AT_ONCE):
             return math.inf
         if self._asking and not self._forecast.has_room(me.take, len(self._asking) + 1):
             return math.inf
