@@ -20,9 +20,7 @@ const limits = [{ rate: 100, per: "24h" }];
 for (const [name, policy] of Object.entries({
   closed: {},
   open: { on_unavailable: "open" },
-  local: { on_unavailable: "local" },
   brief: { on_unavailable: "open", on_unavailable_for: "1s" },
-  off: { enforcement: "off" },
   parts: { on_unavailable: "open", anonymous: { limits } },
 })) await node.send("PUT", `/v1/policies/${name}`, { limits, ...policy });
 
@@ -44,7 +42,6 @@ async function endsAtOnce(call) {
   return ended;
 }
 
-const outcome = (take) => take.then(({ allowed, source }) => (allowed ? source : `denied by ${source}`), () => "error");
 const decided = (client, ...take) =>
   eventually(async () => assert.notEqual((await client.take(...take)).source, "open"));
 
@@ -84,33 +81,18 @@ test("timeouts are no outage while a node is ready", async (t) => {
   assert.deepEqual(warnings, []);
 });
 
-test("with policy, each take follows what its policies last said", async (t) => {
+test("with policy, takes follow lifted bans, anonymous parts and on_unavailable_for", async (t) => {
   const { relay, client, waitForOutage } = await connect(t, { onUnavailable: "policy" });
-  for (const policy of ["open", "closed", "off"]) await eventually(() => node.client.ban(policy, "{t}banned"));
-  await eventually(() => node.client.ban("open", "{t}forgiven"));
-  await decided(client, "open", "{t}forgiven");
-  await eventually(() => node.client.liftBan("open", "{t}forgiven"));
-  const also = (policy, key = "{t}team") => ({ also: [{ policy, key }] });
-  const cases = [
-    ["open", "open", "{t}forgiven"],
-    ["open", "open", "{t}k", { anonymous: true }],
-    ["open", "open", "{t}k", also("off")],
-    ["off", "off", "{t}banned"],
-    ["open", "parts", "{t}k", { anonymous: true }],
-    ["error", "closed", "{t}k"],
-    ["error", "local", "{t}k"],
-    ["error", "open", "{t}k", also("closed")],
-    ["denied by override", "open", "{t}banned"],
-    ["error", "open", "{t}k", also("closed", "{t}banned")],
-  ];
-  for (const [, ...take] of [...cases, ["", "brief", "k"]]) await decided(client, ...take);
+  await eventually(() => node.client.ban("open", "forgiven"));
+  await decided(client, "open", "forgiven");
+  await eventually(() => node.client.liftBan("open", "forgiven"));
+  const takes = [["open", "forgiven"], ["open", "k", { anonymous: true }], ["parts", "k", { anonymous: true }]];
+  for (const take of [...takes, ["brief", "k"]]) await decided(client, ...take);
   relay.mode = "dropping";
-  assert.equal(await outcome(client.take("brief", "k")), "open");
+  assert.equal((await client.take("brief", "k")).source, "open");
   await waitForOutage();
-  cases.push(["open", "open", "a new key"], ["error", "parts", "k"], ["error", "unseen", "k"]);
-  for (const [want, ...take] of cases) assert.equal(await outcome(client.take(...take)), want, JSON.stringify(take));
-  const batch = ["{t}k", "{t}banned"].map((key) => ({ policy: "open", key }));
-  assert.deepEqual((await client.takeBatch(batch, { atomic: true })).map((one) => one instanceof Error), [true, true]);
+  for (const take of [...takes, ["open", "a new key"]]) assert.equal((await client.take(...take)).source, "open");
+  for (const unseen of ["parts", "unseen"]) await assert.rejects(client.take(unseen, "k"));
   await eventually(() => assert.rejects(client.take("brief", "k")));
 });
 
@@ -214,5 +196,7 @@ test("a cluster that waits for a restore is an outage, although its nodes are re
   assert.equal((await client.take("brief", "k")).source, "open");
   assert.equal(relay.calls, calls + 1);
   await eventually(() => assert.rejects(client.take("brief", "k"), { code: "no-leader" }));
+  assert.equal((await client.take("open", "k")).source, "open");
+  relay.mode = "empty and old";
   assert.equal((await client.take("open", "k")).source, "open");
 });

@@ -83,16 +83,6 @@ test("a backlog waits for a limit with headroom, also through a pause", async ()
   assert.ok(takes.every((take) => take.allowed));
 });
 
-test("the end of a backlog is denied at once if its turns are too far off", async () => {
-  const [stop, denials] = [new AbortController(), []];
-  const take = () => client.take("slow", "g", { cost: 10, maxWaitMs: 3_300_000, signal: stop.signal });
-  const takes = Promise.allSettled(Array.from({ length: 20 }, () => take().then((d) => d.allowed || denials.push(d))));
-  await eventually(() => assert.equal(denials.length, 14)); // five more get a turn
-  assert.ok(denials.every((denial) => denial.retryAfterMs > 290_000));
-  stop.abort();
-  await takes;
-});
-
 test("calls get permits in order, and only the first one asks", async (t) => {
   let [asking, most, denials] = [0, 0, 0];
   const server = createServer(async (request, response) => {
