@@ -1,6 +1,5 @@
 """The call behind each method of a client, without I/O."""
 
-import functools
 import itertools
 import os
 import secrets
@@ -55,7 +54,7 @@ class Calls:
             return _wire.decision(answer)
 
         call = Call(None, body | self._denials.report(take), decode, limit_headers=headers)
-        call.undo = functools.partial((charge or Charge(take)).refund, self.refund)
+        call.undo = lambda decision: (charge or Charge(take, sent=sent)).refund(self.refund, decision)
         return self.rules.cover("take", call, lambda decision: decision)
 
     def turn(self, take: Take, headers: bool, max_wait_ms: int) -> Call[_wire.Turn]:

@@ -49,7 +49,7 @@ class Denials:
 
     def repeat(self, take: Take, headers: bool) -> Json | None:
         """Return a remembered denial, if there is one. The take must be valid."""
-        entry = self._keys.get(_bucket(take))
+        entry = self._keys.get(_bucket(take)) if self._keys else None
         denied = entry and is_plain(take) and entry.takes.get((bool(take.anonymous), take.cost))
         if not entry or not denied or len(denied.times) < DENIALS_TO_REMEMBER:
             return None
@@ -61,7 +61,7 @@ class Denials:
 
     def report(self, take: Take) -> Json:
         """Return the field that says how often it has repeated a denial of the key since the last call."""
-        entry = self._keys.get(_bucket(take))
+        entry = self._keys.get(_bucket(take)) if self._keys else None
         if not entry or not entry.unreported:
             return {}
         unreported, entry.unreported = entry.unreported, 0

@@ -160,25 +160,30 @@ class Line:
             decision.allowed, decision.retry_after, decision.receipt = False, 1.0, None
         return decision
 
-    def allowed(self, me: Waiter, call: Call[Turn], decided: float) -> None:
-        """Record an allowed call. If it has a wait, call `await_turn` next."""
+    def allowed(self, me: Waiter, call: Call[Turn], decided: float) -> bool:
+        """Record an allowed call, and return whether it must call `await_turn` next."""
         turn = call.value
+        can_hold = me.terms is not None and bool(turn.gates) and not _has_failed_open(call)
         with self._lock:
             me.turn = Held(turn.decision, me.sent, decided + turn.wait)
             if self._holders and self._forecast.is_outdated_by(turn):
                 self._poll_at = self._holders[-1].turn.at  # more new turns would fall between the old ones
+            # A slow request may get no wait, although earlier calls have yet to start.
+            would_overtake = me.must_return or bool(self._holders) or (self._has_waited and self._is_behind_ask(me))
+            holds_turn = turn.wait > 0 or (can_hold and would_overtake)
             if me.must_return or _has_failed_open(call):
-                return
+                return holds_turn
             self._detach(me)
             self._pace.learn(me.take, me.turn.at, turn)
             if me.sent >= self._forecast.sent:
                 self._forecast = Forecast(me.turn.at, me.sent, turn)
-            if not turn.wait:
-                return
+            if not holds_turn:
+                return False
             self._has_waited = True
             self._add_holder(me)
             if self._forecast.is_stalled and (self._has_unjudged or turn.wait > LONG_HOLD):
                 self._judge_queue()
+            return True
 
     def await_turn(
         self, me: Waiter, is_closed: Callable[[], bool], peek: Callable[[], Call[State]]
@@ -190,7 +195,8 @@ class Line:
                     self._detach(me)  # so that no other call exchanges turns with it
                 if is_closed() or me.must_return:
                     return False
-                now, at, is_first = time.monotonic(), me.turn.at, self._holders[0] is me
+                now, at = time.monotonic(), me.turn.at
+                is_first = self._holders[0] is me and not self._is_behind_ask(me)
                 check_at = self._next_check(me.turn, now)
                 if is_first and check_at is None and now >= at and self._start(me, now - at):
                     return True
@@ -218,7 +224,7 @@ class Line:
     def restart(self) -> None:
         """Make the calls that have a turn, or are asking for one, give it back and return to the front of the queue."""
         with self._lock:
-            for call in reversed([*self._holders, *self._asking]):
+            for call in sorted([*self._holders, *self._asking], key=lambda call: -call.number):
                 self._enqueue(call, last=False)
                 call.must_return = True
                 self._returning += 1
@@ -266,6 +272,9 @@ class Line:
             self.restart()
         return starts
 
+    def _is_behind_ask(self, me: Waiter) -> bool:
+        return next(iter(self._asking), me).number < me.number
+
     def _ask_at(self, me: Waiter) -> float:
         if next(iter(self._queue), None) is not me or self._returning or self._leaving:
             return math.inf
@@ -290,17 +299,20 @@ class Line:
         return math.ceil((me.end - now) * 1000)
 
     def _add_holder(self, me: Waiter) -> None:
-        """A turn is early if another call has abandoned it. It goes to those that have waited longer for the same."""
+        """A turn is early if it was abandoned, or requests have crossed. It goes to older calls with the same terms."""
         holders = self._holders
         holders.append(me)
         for i in range(len(holders) - 1, 0, -1):
             ahead, behind = holders[i - 1], holders[i]
-            if ahead.turn.at - behind.turn.at <= ROUNDING:
-                break
-            if ahead.terms == behind.terms and ahead.turn.at <= behind.end:
+            if ahead.turn.at - behind.turn.at > ROUNDING:
+                ahead, behind = behind, ahead
+            may_exchange = ahead.terms == behind.terms and behind.turn.at <= ahead.end
+            if may_exchange and behind.number < ahead.number:
                 ahead.turn, behind.turn = behind.turn, ahead.turn
-            else:
-                holders[i - 1], holders[i] = behind, ahead
+                ahead, behind = behind, ahead
+            elif ahead is holders[i - 1]:
+                break
+            holders[i - 1], holders[i] = ahead, behind
         self._wake_first()
 
     def _judge_queue(self) -> None:

@@ -91,10 +91,9 @@ class WaitingTake:
 
     def _sleep(self, line: Line, me: Waiter, call: Call[_wire.Turn]) -> Flow:
         """Sleep until the turn has come, or give it back."""
-        turn = call.value
-        line.allowed(me, call, self._waiting.time_of(turn, me.sent))
+        holds_turn = line.allowed(me, call, self._waiting.time_of(call.value, me.sent))
         self._line, self._holder = line, me
-        if not turn.wait or (yield from line.await_turn(me, lambda: self._calls.is_closed, self._peek)):
+        if not holds_turn or (yield from line.await_turn(me, lambda: self._calls.is_closed, self._peek)):
             return
         yield from self.give_back()
         self._take = replace(self._take, request_id=None)  # it would bring the old turn back
