@@ -78,8 +78,8 @@ func (t *waitingTake) wait(ctx context.Context, call *line.Call[Decision]) (Deci
 		if d.gates != nil && len(d.gates) == 0 { // in shadow mode, the store still names a wait
 			d.Wait = 0
 		}
-		call.Allowed(d, d.answerForLine())
-		if d.Wait == 0 {
+		holdsTurn := call.Allowed(d, d.answerForLine())
+		if !holdsTurn {
 			return d, nil
 		}
 		d, goes, err := call.AwaitTurn(ctx, peek)

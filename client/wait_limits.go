@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/line"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file reads from a decision what a line needs to know.
@@ -43,7 +44,7 @@ func (s *State) allLimits() (all []LimitState) {
 // refillAfter returns when time alone brings the tokens of a denied call.
 func (d *Decision) refillAfter() (wait time.Duration) {
 	for _, g := range d.gates {
-		if g.Algorithm != api.AlgorithmConcurrency {
+		if !wire.AlgorithmNamed(g.Algorithm).CountsPermits() {
 			wait = max(wait, time.Duration(g.RetryAfterMS)*time.Millisecond)
 		}
 	}

@@ -93,8 +93,9 @@ func nodeCaller(ctx context.Context, store distantStore) ([]string, error) {
 // isCompiled reports whether each source file of the Node.js package is older than its compiled form.
 func isCompiled(pkg string) bool {
 	sources, _ := filepath.Glob(filepath.Join(pkg, "src", "*.ts"))
-	for _, file := range sources {
-		module := strings.TrimSuffix(filepath.Base(file), ".ts")
+	inFolders, _ := filepath.Glob(filepath.Join(pkg, "src", "*", "*.ts"))
+	for _, file := range append(sources, inFolders...) {
+		module := strings.TrimSuffix(strings.TrimPrefix(file, filepath.Join(pkg, "src")), ".ts")
 		source, errSource := os.Stat(file)
 		compiled, errCompiled := os.Stat(filepath.Join(pkg, "dist", module+".js"))
 		if errSource != nil || errCompiled != nil {

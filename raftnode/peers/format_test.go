@@ -19,7 +19,8 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"warnings": ["w"], "problem": "p", "expect": 3, "shards": 4, "memory": 4096, "groups": [`+replica+`],
 		"cramped": true, "lacks_catalog": true, "root_token": "ab12", "webhook_fingerprint": "ef56",
 		"webhook": {"url": "http://h/w", "pending": 3, "oldest_ms": 2, "dropped": 1, "last_error": "e"},
-		"backups": {"destination": "/b"}, "failed_repair": {"node": "n2", "action": "replace"}, "silences_ns": {"n2#5123421f": 5},
+		"backups": {"destination": "/b"}, "restore_progress": "step 1",
+		"failed_repair": {"node": "n2", "action": "replace"}, "silences_ns": {"n2#5123421f": 5},
 		"speed": {"write_ns": 5, "late": {"n2#5123421f": 9}, "slow": "disk"}, "format": 4, "newest_format": 1,
 		"new_nodes": [{"id": "n3#045b0226", "raft": "n3:9101", "http": "http://n3:8101"}],
 		"doubt": "d", "events": 2, "process": "cd34", "serial": 7, "you_are_removed": true, "other_at": "n4:9101"}`)

@@ -167,15 +167,14 @@ func (c *Call[D]) KeepsPace() bool {
 func (c *Call[D]) putBack(askAt time.Time) {
 	l := c.line
 	l.detach(c)
-	l.enqueue(c, l.queue.PushFront)
-	for next := c.place.Next(); next != nil && next.Value.(*Call[D]).number < c.number; next = c.place.Next() {
-		l.queue.MoveAfter(c.place, next)
+	l.requeue(c)
+	if l.queue.Front() == c.place { // later calls must not keep putting off the first
+		l.pollAt = askAt
 	}
-	l.pollAt = askAt
 }
 
-// Allowed records that the store has allowed a call. If that has a wait, call [Call.AwaitTurn] next.
-func (c *Call[D]) Allowed(decision D, a Answer) {
+// Allowed records that the store has allowed a call. If it reports true, call [Call.AwaitTurn] next.
+func (c *Call[D]) Allowed(decision D, a Answer) (holdsTurn bool) {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
 	l, now := c.line, time.Now()
@@ -183,22 +182,27 @@ func (c *Call[D]) Allowed(decision D, a Answer) {
 	if n := len(l.holders); n > 0 && l.forecast.isOutdatedBy(&a) { // more new turns would fall between the old ones
 		l.pollAt = l.holders[n-1].turn.at
 	}
+	// A slow request may get no wait, although earlier calls have yet to start.
+	wouldOvertake := c.mustReturn || len(l.holders) > 0 || l.hasWaited && l.isBehindAsk(c)
+	isLimitedTake := !c.wish.IsHold && len(a.Gates) > 0
+	holdsTurn = a.Wait > 0 || wouldOvertake && isLimitedTake
 	if c.mustReturn {
-		return
+		return holdsTurn
 	}
 	l.detach(c)
 	l.pace.learn(&c.wish, c.turn.at, &a)
 	if !c.sent.Before(l.forecast.sent) {
 		l.forecast = forecast{a, c.sent, c.turn.at, now.Sub(c.sent)}
 	}
-	if a.Wait == 0 {
-		return
+	if !holdsTurn {
+		return false
 	}
 	l.hasWaited = true
 	l.addHolder(c)
 	if l.forecast.isStalled() && (l.hasUnjudged || a.Wait > longHold) {
 		l.judgeQueue()
 	}
+	return true
 }
 
 // dismissIfTooFar ends the time of a take if its turn can't come before that, and reports whether it has. ahead has the

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // forecast is what a line's latest turn says about the next ones.
@@ -50,27 +51,27 @@ func (f *forecast) isStalled() bool { return time.Until(f.turn) > lookahead/2 }
 // them, it is exact if only token buckets lack tokens, or only one fixed window.
 func (f *forecast) earliest(more *tokens) (_ time.Time, isExact bool) {
 	var wait float64
-	var lacking []string // their algorithms
+	var lacking, buckets, fixed int // limits
 	for _, g := range f.Gates {
 		needed, window := more.of(g.Name), float64(windowOf(&g))
 		if needed <= float64(g.Remaining) || g.Limit == 0 {
 			continue
 		}
-		lacking = append(lacking, g.Algorithm)
+		lacking++
 		windows, fullAfter := needed/float64(g.Limit), float64(f.fullAfter(&g))
-		switch {
-		case window == 0 || g.Budget > 0:
-			lacking = append(lacking, "unknown")
-		case g.Algorithm == api.AlgorithmTokenBucket:
+		switch traits := wire.AlgorithmNamed(g.Algorithm).Traits(); {
+		case window == 0 || g.Budget > 0: // it says nothing about time
+		case traits.Refills && g.Algorithm != "":
+			buckets++
 			wait = max(wait, fullAfter+(windows-1)*window)
-		case g.Algorithm == api.AlgorithmFixedWindow: // the window of the latest turn may have room for a whole limit
+		case traits.Calendar: // the window of the latest turn may have room for a whole limit
+			fixed++
 			wait = max(wait, min(fullAfter, window)+(math.Ceil(windows)-2)*window)
 		default:
 			wait = max(wait, (windows-1)*window)
 		}
 	}
-	isNoBucket := func(algorithm string) bool { return algorithm != api.AlgorithmTokenBucket }
-	isExact = !slices.ContainsFunc(lacking, isNoBucket) || slices.Equal(lacking, []string{api.AlgorithmFixedWindow})
+	isExact = buckets == lacking || lacking == 1 && fixed == 1
 	return f.turn.Add(time.Duration(min(wait, 366*api.MaxWait*float64(time.Millisecond)))), isExact
 }
 

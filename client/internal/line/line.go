@@ -178,6 +178,19 @@ func (l *line[D]) enqueue(c *Call[D], push func(any) *list.Element) {
 	l.backlog.add(&c.wish, 1)
 }
 
+// requeue returns a call to its place, which is near the front.
+func (l *line[D]) requeue(c *Call[D]) {
+	l.enqueue(c, l.queue.PushFront)
+	for next := c.place.Next(); next != nil && next.Value.(*Call[D]).number < c.number; next = c.place.Next() {
+		l.queue.MoveAfter(c.place, next)
+	}
+}
+
+// isBehindAsk reports whether an older call still waits for the store's answer.
+func (l *line[D]) isBehindAsk(c *Call[D]) bool {
+	return len(l.asking) > 0 && l.asking[0].number < c.number
+}
+
 // detach takes a call from wherever it stands.
 func (l *line[D]) detach(c *Call[D]) {
 	if c.place != nil {
@@ -243,14 +256,20 @@ func (l *line[D]) askAt(c *Call[D]) (at time.Time, ok bool) {
 func (l *line[D]) addHolder(c *Call[D]) {
 	l.holders = append(l.holders, c)
 	for i := len(l.holders) - 1; i > 0; i-- {
-		ahead, behind := l.holders[i-1], l.holders[i]
-		if ahead.turn.at.Sub(behind.turn.at) <= rounding {
+		older, newer := l.holders[i-1], l.holders[i]
+		haveCrossed := older.number > newer.number
+		if haveCrossed {
+			older, newer = newer, older
+		}
+		isEarly := older.turn.at.Sub(newer.turn.at) > rounding
+		if !haveCrossed && !isEarly {
 			break
 		}
-		if ahead.wish == behind.wish && !ahead.turn.at.After(behind.end) {
-			ahead.turn, behind.turn = behind.turn, ahead.turn
-		} else {
-			l.holders[i-1], l.holders[i] = behind, ahead
+		l.holders[i-1], l.holders[i] = older, newer
+		if isEarly && older.wish == newer.wish && !older.turn.at.After(newer.end) {
+			older.turn, newer.turn = newer.turn, older.turn
+		} else if isEarly {
+			l.holders[i-1], l.holders[i] = newer, older
 		}
 	}
 	l.wakeFirst()
@@ -259,7 +278,7 @@ func (l *line[D]) addHolder(c *Call[D]) {
 // restart makes the calls that have a turn, or are asking for one, give it back and return to the front of the queue.
 func (l *line[D]) restart() {
 	for _, c := range slices.Backward(slices.Concat(l.holders, l.asking)) {
-		l.enqueue(c, l.queue.PushFront)
+		l.requeue(c)
 		c.mustReturn = true
 		l.returning++
 		c.wake()

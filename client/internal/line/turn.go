@@ -33,7 +33,7 @@ func (c *Call[D]) AwaitTurn(ctx context.Context, peek func() Outlook) (_ D, goes
 		now := time.Now()
 		checkAt, mustCheck := c.nextCheck(now)
 		switch {
-		case l.holders[0] != c:
+		case l.holders[0] != c || l.isBehindAsk(c):
 			c.nap(ctx, time.Time{})
 		case mustCheck && now.Before(checkAt):
 			c.nap(ctx, checkAt)
