@@ -7,6 +7,7 @@ import pytest
 from conftest import eventually
 
 import rlstore
+from rlstore._waiting.line import Line, Waiter
 
 DAY = 86_400
 SLOW = {"rate": 1, "per": "10m", "burst": 10}
@@ -139,3 +140,15 @@ def test_calls_get_permits_in_order_and_only_the_first_one_asks(endpoints, clien
     asyncio.run(main())
     assert order == [1, 3, 5, 7]
     assert client.peek(name, "k").remaining == 1
+
+
+def test_a_reservation_does_not_inherit_the_rare_polls_of_one_that_has_left():
+    line = Line()
+    first, second = (Waiter(rlstore.Take("p", "k"), None, time.monotonic() + DAY, threading.Event()) for _ in range(2))
+    line.join(first)
+    line.join(second)
+    assert not list(line.await_ask(first, lambda: None))
+    for _ in range(10):
+        line.poll(first, rlstore.Decision(0, 0, DAY, DAY, "strict", allowed=False), needs_cancel=True)
+    line.leave(first)
+    assert all(nap.seconds < 0.1 for nap in line.await_ask(second, lambda: None))

@@ -98,6 +98,8 @@ class Line:
     def leave(self, me: Waiter) -> None:
         with self._lock:
             self.calls.discard(me)
+            if me.polls:  # the next call may need no cancel
+                self._poll_at = min(self._poll_at, me.sent + POLL)
             if me in self._holders:
                 self._leaving.add(me)
                 self._vacancies += 1
@@ -224,8 +226,8 @@ class Line:
     def restart(self) -> None:
         """Make the calls that have a turn, or are asking for one, give it back and return to the front of the queue."""
         with self._lock:
-            for call in sorted([*self._holders, *self._asking], key=lambda call: -call.number):
-                self._enqueue(call, last=False)
+            for call in reversed([*self._holders, *self._asking]):
+                self._requeue(call)
                 call.must_return = True
                 self._returning += 1
                 call.alarm.set()
@@ -250,7 +252,7 @@ class Line:
         """Restart the line if a turn is in a pause or behind a long one, or if a reset or an edit has made room."""
         with self._lock:
             self._checked_at = time.monotonic()
-            if peek.error or me.must_return:
+            if peek.error or peek.value.source == "open" or me.must_return:
                 return
             rest = rest_of(peek.value, "(pause)")
             is_in_pause = rest > max(me.turn.at - sent, 0) + LATENESS
@@ -337,11 +339,15 @@ class Line:
 
     def _put_back(self, me: Waiter, ask_at: float) -> None:
         self._detach(me)
+        self._requeue(me)
+        if next(iter(self._queue)) is me:  # later calls must not keep putting off the first
+            self._poll_at = ask_at
+
+    def _requeue(self, me: Waiter) -> None:
         older = list(itertools.takewhile(lambda call: call.number < me.number, self._queue))
         self._enqueue(me, last=False)
         for call in reversed(older):
             self._queue.move_to_end(call, last=False)
-        self._poll_at = ask_at
 
     def _enqueue(self, call: Waiter, last: bool) -> None:
         self._queue[call] = None
