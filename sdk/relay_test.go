@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,9 +27,26 @@ type relay struct {
 	silent  atomic.Pointer[url.URL] // this node gets requests, but none of its answers pass
 	cut     atomic.Bool             // no request passes, and its connection is closed
 	slow    atomic.Bool             // each answer to a call takes relayDelay longer
+	trips   trips
 }
 
 const relayDelay = 250 * time.Millisecond
+
+// trips counts delayed answers, but those that overlap only once. Unlike a clock, it stops while the machine stalls.
+type trips struct {
+	count atomic.Int64
+	mu    sync.Mutex
+	began time.Time // when the latest one did
+}
+
+func (t *trips) add() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.began) >= relayDelay {
+		t.began = time.Now()
+		t.count.Add(1)
+	}
+}
 
 // A hold is a period in which no answer passes.
 type hold struct {
@@ -75,6 +93,7 @@ func (r *relay) pass(node *url.URL, resp *http.Response) error {
 		return net.ErrClosed
 	}
 	if r.slow.Load() && resp.Request.Method == http.MethodPost {
+		r.trips.add()
 		time.Sleep(relayDelay)
 	}
 	h := r.hold.Load()

@@ -63,9 +63,10 @@ type step struct {
 	Remaining    *int
 	Details      *details
 	Left, Used   *int
-	LeftSoon     *int `json:"left_soon"`
-	AtLeastMS    int  `json:"at_least_ms"`
-	AtMostMS     int  `json:"at_most_ms"`
+	LeftSoon     *int  `json:"left_soon"`
+	AtLeastMS    int   `json:"at_least_ms"`
+	AtMostMS     int   `json:"at_most_ms"`
+	AtMostTrips  int64 `json:"at_most_trips"`
 	Answered     int
 	Until        *answer
 }
@@ -267,6 +268,11 @@ func (r *run) callAndCheck(t *testing.T, name string, s step, drivers []*driver)
 		what := d.name + ", " + name
 		if answers := d.await(t, calls[d]); s.Want != nil {
 			s.wantAnswers(t, what, answers)
+		}
+		if s.AtMostTrips > 0 {
+			trips := d.relay.trips.count.Swap(0)
+			t.Logf("%s: %d round trips", what, trips)
+			testutil.Between(t, what+": the round trips", trips, 1, s.AtMostTrips)
 		}
 		if s.Left != nil {
 			testutil.Equal(t, what+": left in the bucket", r.left(t, d), *s.Left)
