@@ -4,6 +4,7 @@ import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { Client } from "../dist/index.js";
+import { Line, Waiter } from "../dist/waiting/line.js";
 import { eventually, listen, startNode } from "./node.mjs";
 
 const node = await startNode();
@@ -121,4 +122,15 @@ test("the work's signal follows that of the call", async () => {
     return once(signal, "abort");
   });
   assert.equal((await client.peek("one", "d")).remaining, 1);
+});
+
+test("a reservation doesn't inherit the rare polls of one that has left", async () => {
+  const line = new Line([]);
+  const [first, next] = [1, 2].map(() => new Waiter({ cost: 1, costs: {} }, DAY, () => true));
+  for (const call of [first, next]) line.join(call);
+  await line.awaitAsk(first);
+  for (let i = 0; i < 10; i++) line.poll(first, DAY, true);
+  line.leave(first);
+  next.nap = async (until) => assert.ok(until - first.sent < 100);
+  assert.ok(await line.awaitAsk(next) > 0);
 });

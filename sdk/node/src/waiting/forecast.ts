@@ -74,7 +74,8 @@ export class Forecast {
       return (windows - 1) * windowMs;
     });
     const areAll = (kind: string) => known.filter((gate) => gate.algorithm === kind).length === lacking.length;
-    const isExact = areAll("token_bucket") || (lacking.length === 1 && areAll("fixed_window"));
+    const isFromOldNode = lacking.some((gate) => !gate.algorithm); // then this estimate has to do
+    const isExact = isFromOldNode || areAll("token_bucket") || (lacking.length === 1 && areAll("fixed_window"));
     return { at: this.turn + Math.max(0, ...waits), isExact };
   }
 }

@@ -16,6 +16,7 @@ const ROUNDING_MS = 2; // how far apart two answers can put the same moment
 const POLL_MS = 50; // how often a call without a turn asks
 const RAREST_POLL_MS = 5000;
 const OUTAGE_POLL_MS = LOOKAHEAD_MS / 4;
+const HOLDS_AT_ONCE = 30; // each needs a connection, so a whole backlog would time out
 
 /** What a call asks for. Takes with the same `terms` can exchange their turns. A reservation or permit has none. */
 export interface Wish extends Price {
@@ -110,6 +111,7 @@ export class Line {
 
   leave(me: Waiter): void {
     this.calls.delete(me);
+    if (me.polls > 0) this.#pollAt = Math.min(this.#pollAt, me.sent + POLL_MS); // the next call may need no cancel
     this.#detach(me);
   }
 
@@ -256,7 +258,7 @@ export class Line {
   async #checkTurn(me: Waiter, peek: Peek): Promise<void> {
     const [sent, state] = [performance.now(), await peek()];
     this.#checkedAt = performance.now();
-    if (!state || me.mustReturn) return;
+    if (!state || state.source === "open" || me.mustReturn) return;
     const restMs = restMsOf(state, "(pause)");
     const isInPause = restMs > Math.max(me.turn.at - sent, 0) + LATENESS_MS;
     const hasRoomBefore = state.retryAfterMs < me.turn.at - this.#checkedAt - LOOKAHEAD_MS;
@@ -273,7 +275,7 @@ export class Line {
     const asking = this.#asking.size;
     if (this.#queue.next !== me || this.#returning > 0) return Infinity;
     if (performance.now() - (this.#holders[0]?.turn.at ?? Infinity) > LATENESS_MS) return Infinity; // it has overslept
-    if (!me.wish.terms && this.#holders.length > 0) return Infinity;
+    if (!me.wish.terms && (this.#holders.length > 0 || asking >= HOLDS_AT_ONCE)) return Infinity;
     // A hold that is denied would be overtaken, so holds ask together only if nothing can deny them.
     const hasRoom = me.wish.terms ? this.#forecast.hasRoom(me.wish, asking + 1) : this.#forecast.gates?.length === 0;
     if (asking > 0 && !hasRoom) return Infinity;
