@@ -112,9 +112,12 @@ func TestALimitThatCannotDenyHoldsNobodyBack(t *testing.T) {
 func TestAHopelessReservationIsDeniedAtOnce(t *testing.T) {
 	const policy = `{name: p, limits: [{name: text, rate: 100, per: 1s}, {name: images, rate: 1, per: 24h}],
 		plans: {closed: [{name: images, rate: 0}], hourly: [{name: images, rate: 24, burst: 1}]}}`
-	for plan, want := range map[string]time.Duration{"": 0, "closed": 0, "hourly": 10 * time.Minute} {
+	for plan, want := range map[string]time.Duration{"": 0, "closed": 0, "ban": 0, "hourly": 10 * time.Minute} {
 		inWorkshop(t, policy, func(w *workshop) {
-			if plan != "" {
+			if plan == "ban" {
+				_, err := w.c.Ban(w.Context(), "p", "k")
+				testutil.Must(w, err)
+			} else if plan != "" {
 				testutil.Must(w, w.c.SetPlan(w.Context(), "p", "k", plan, 0))
 			}
 			_, err := w.c.Take(w.Context(), "p", "k", 1)

@@ -18,11 +18,12 @@ func (resp Response) Gates(op *wire.Op) []api.Gate {
 		}
 		for i, v := range r.Limits {
 			l := &r.Set.Limits[i]
-			if l.Shadow || l.ReportsOverage || api.IsStandIn(l.Name) {
+			isDeny := l.Name == api.DenyLimit // an override with a rate of 0 is one, too
+			if l.Shadow || l.ReportsOverage || api.IsStandIn(l.Name) && !isDeny {
 				continue
 			}
 			g := api.Gate{
-				Name: l.Name, Budget: budget, Algorithm: l.Algorithm.Traits().Name, Closed: l.IsClosed(),
+				Name: l.Name, Budget: budget, Algorithm: l.Algorithm.Traits().Name, Closed: isDeny || l.IsClosed(),
 				Limit: l.Burst, Remaining: v.Remaining,
 				RetryAfterMS: api.Millis(wire.FromMicros(v.RetryAfterUS)),
 				ResetAfterMS: api.Millis(wire.FromMicros(v.ResetAfterUS)),
