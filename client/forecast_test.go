@@ -130,3 +130,14 @@ func TestAHopelessReservationIsDeniedAtOnce(t *testing.T) {
 		})
 	}
 }
+
+func TestAReservationDoesNotInheritRarePolls(t *testing.T) {
+	inWorkshop(t, "{name: p, limits: [{rate: 5, per: 1h}]}", func(w *workshop) {
+		w.c.Take(w.Context(), "p", "k", 3)
+		w.jobs.Go(func() { w.c.Reserve(w.Context(), "p", "k", 4, client.MaxWait(12*time.Second)) })
+		synctest.Wait()
+		r, err := w.c.Reserve(w.Context(), "p", "k", 1, client.MaxWait(time.Minute))
+		testutil.Equal(w, "it is allowed", err == nil && r.Allowed, true)
+		testutil.Between(w, "its wait", time.Since(w.began), 12*time.Second, 12100*time.Millisecond)
+	})
+}

@@ -53,6 +53,9 @@ type Call[D any] struct {
 func (c *Call[D]) Leave() {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
+	if soon := c.sent.Add(pollEvery); c.polls > 0 && soon.Before(c.line.pollAt) { // the next call may need less
+		c.line.pollAt = soon
+	}
 	c.line.detach(c)
 	c.line.calls--
 	if c.line.calls == 0 {
