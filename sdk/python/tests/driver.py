@@ -168,10 +168,23 @@ async def run_async(client, call):
             report(await invoke(client, call))
 
 
+def read_lines():
+    """One thread reads ahead, because handing each read to a thread takes long on a busy machine."""
+    loop, lines = asyncio.get_running_loop(), asyncio.Queue()
+
+    def read():
+        for line in sys.stdin:
+            loop.call_soon_threadsafe(lines.put_nowait, line)
+        loop.call_soon_threadsafe(lines.put_nowait, None)
+
+    threading.Thread(target=read, daemon=True).start()
+    return lines
+
+
 async def main_async():
     async with configure(rlstore.AsyncClient) as client:
-        tasks = []
-        while line := await asyncio.to_thread(sys.stdin.readline):
+        tasks, lines = [], read_lines()
+        while line := await lines.get():
             call = json.loads(line)
             if call["op"] == "leave":
                 await asyncio.sleep(0)  # so that each task has begun
