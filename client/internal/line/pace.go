@@ -50,7 +50,8 @@ func (p *pace) learn(w *Wish, turn time.Time, a *Answer) {
 		p.last, p.paid = turn, turn
 	} else {
 		gap, window := p.refill(w)
-		p.span, p.earned = p.span+max(turn.Sub(p.last), 0), p.earned+gap
+		held := min(max(turn.Sub(p.last), 0), a.Wait) // a stall of this process is nobody's share
+		p.span, p.earned = p.span+held, p.earned+gap
 		if p.span > max(paceMemory, 4*window) {
 			p.span, p.earned = p.span/2, p.earned/2
 		}

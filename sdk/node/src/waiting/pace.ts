@@ -27,7 +27,8 @@ export class Pace {
     if (waitMs > 0) this.#gates = gates.map((gate) => ({ ...gate }));
     if (this.isUnbroken) {
       const { gapMs, windowMs } = this.#refill(price);
-      const spanMs = this.#spanMs + Math.max(turn - this.#lastTurn, 0);
+      const heldMs = Math.min(Math.max(turn - this.#lastTurn, 0), waitMs); // a stall of this process is nobody's share
+      const spanMs = this.#spanMs + heldMs;
       const kept = spanMs > Math.max(MEMORY_MS, 4 * windowMs) ? 0.5 : 1;
       this.#spanMs = spanMs * kept;
       this.#earnedMs = (this.#earnedMs + gapMs) * kept;

@@ -30,7 +30,8 @@ class Pace:
             self._gates = turn.gates
         if self.is_unbroken:
             gap, window = self._refill(take)
-            self._span, self._earned = self._span + max(at - self._last, 0), self._earned + gap
+            held = min(max(at - self._last, 0), turn.wait)  # a stall of this process is nobody's share
+            self._span, self._earned = self._span + held, self._earned + gap
             if self._span > max(MEMORY, 4 * window):
                 self._span, self._earned = self._span / 2, self._earned / 2
         else:
