@@ -11,7 +11,7 @@ import (
 
 // FS is the file system of a [WAL]. Tests use one that can lose power.
 type FS interface {
-	types.VFS
+	types.VFS // its Delete may be undone by a crash, until the directory is synced
 	ReadFile(path string) ([]byte, error)
 	// ReplaceFile replaces a file atomically, and returns when it is on disk.
 	ReplaceFile(path string, b []byte) error

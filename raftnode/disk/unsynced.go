@@ -32,10 +32,10 @@ func (w *WAL) updateMark(deferred bool) error {
 	case deferred:
 		return w.files.ReplaceFile(filepath.Join(w.files.dir, markFile), fmt.Appendln(nil, w.boot))
 	}
-	if err := w.files.FS.Delete(w.files.dir, markFile); !errors.Is(err, os.ErrNotExist) {
+	if err := w.files.FS.Delete(w.files.dir, markFile); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	return nil
+	return w.files.FS.Sync(w.files.dir)
 }
 
 // DeferSyncs implements [Entries].

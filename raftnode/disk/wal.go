@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -67,9 +68,12 @@ func OpenWAL(c WALConfig) (_ *WAL, err error) {
 	}
 	reads.on.Store(true)
 	if marked && !unsure {
-		if err := w.updateMark(false); err != nil {
-			return nil, errors.Join(err, w.wal.Close())
-		}
+		err = w.updateMark(false)
+	} else if unsure { // raft-wal may have deleted files whose names it will use again
+		err = c.FS.Sync(c.Dir)
+	}
+	if err != nil {
+		return nil, errors.Join(err, w.wal.Close())
 	}
 	return w, nil
 }
@@ -100,7 +104,7 @@ func (w *WAL) GetLog(index uint64, l *raft.Log) (err error) {
 	if err == nil {
 		err = w.wal.GetLog(index, l)
 	}
-	if errors.Is(err, raft.ErrLogNotFound) {
+	if errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, os.ErrClosed) { // its file was deleted during the read
 		return raft.ErrLogNotFound
 	}
 	if err != nil {
