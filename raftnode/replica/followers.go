@@ -28,6 +28,7 @@ type progress struct {
 	sent         uint64        // the last index in the newest call with entries
 	writingSince time.Time     // since when it has had entries to confirm, and confirmed none; zero if it has none
 	lastWrite    time.Duration // how long it took to confirm the last entries
+	callBytes    int           // see nextCallBytes
 
 	heartbeats, writes pace.Floor // how long it needs at least to answer a heartbeat, and a call with entries
 }
@@ -79,7 +80,7 @@ func (f *followers) recordAnswer(id raft.ServerID, args *raft.AppendEntriesReque
 	resp *raft.AppendEntriesResponse, err error) {
 	f.update(args.Term, id, func(p *progress) {
 		if err != nil {
-			p.failing = p.failing || !isHeartbeat(args)
+			p.failing, p.callBytes = p.failing || !isHeartbeat(args), 0
 			return
 		}
 		if resp.Term > args.Term { // it follows another leader
@@ -99,7 +100,7 @@ func (f *followers) recordAnswer(id raft.ServerID, args *raft.AppendEntriesReque
 		if len(args.Entries) == 0 {
 			return
 		}
-		p.writingSince, p.lastWrite = time.Time{}, took
+		p.writingSince, p.lastWrite, p.callBytes = time.Time{}, took, nextCallBytes(args, took)
 		p.writes.Add(took)
 		if resp.Success && p.stored < p.sent { // it goes on with the next call in a pipeline
 			p.writingSince = time.Now()

@@ -45,7 +45,12 @@ func (r *Replica) applyPrerequisite(ctx context.Context, format uint8) error {
 }
 
 // IsPipelined reports whether this node leads, and has a follower so far away that calls to it overlap.
-func (r *Replica) IsPipelined() bool { return r.transport.pipelines.Load() > 0 }
+//
+// That ends well before a write counts as stuck. With new entries on their way, the follower that [Replica.abdicate]
+// chooses could have a shorter log than another, and lose the election.
+func (r *Replica) IsPipelined() bool {
+	return r.transport.pipelines.Load() > 0 && !r.writeHasLasted(r.stuckAfter()/2)
+}
 
 // notProposed is the future of an entry that Raft never got.
 type notProposed struct{}

@@ -27,6 +27,9 @@ const (
 	// maxCallEntries is how many [transport.fill] makes of them. Nodes up to 0.6.0 need a sync for each 16, and answer
 	// no heartbeat meanwhile.
 	maxCallEntries = 512
+	// minCallBytes is the size at which a call is full, until the follower has shown that its link carries more. At
+	// 1 MB/s, such calls of three shards still meet transportTimeout.
+	minCallBytes = 512 << 10
 )
 
 // AppendEntries sends entries or a heartbeat to a follower, and waits for the answer.
@@ -60,7 +63,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 // That happens only after this node has stepped down, so a node that still leads has read its own entries.
 // They may go out later, as the last call to a removed member does.
 func (t *transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (isFull bool, err error) {
-	isFull = t.fill(args)
+	isFull = t.fill(args, max(minCallBytes, t.followers.in(args.Term, id).callBytes))
 	if !isHeartbeat(args) && !t.leadsIn(args.Term) {
 		return false, raft.ErrLeadershipLost
 	}
@@ -77,20 +80,24 @@ func (t *transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (
 	return isFull, nil
 }
 
-// fill adds entries to a call that has reached the library's limit, and reports whether still more are waiting.
+// fill adds or removes entries until a call reaches maxBytes, and reports whether still more are waiting.
 //
 // Workaround "short calls": the library counts entries, whatever their size. A follower that is slow or far away would
-// fall behind small ones for ever.
-func (t *transport) fill(args *raft.AppendEntriesRequest) (isFull bool) {
+// fall behind small ones for ever, and large ones would never cross a slow link in time.
+func (t *transport) fill(args *raft.AppendEntriesRequest, maxBytes int) (isFull bool) {
+	bytes := 0
+	for i, e := range args.Entries {
+		if bytes >= maxBytes {
+			args.Entries = args.Entries[:i]
+			return true
+		}
+		bytes += len(e.Data)
+	}
 	if len(args.Entries) < libraryCallEntries {
 		return false
 	}
-	bytes := 0
-	for _, e := range args.Entries {
-		bytes += len(e.Data)
-	}
 	for last := t.lastIndex(); lastIndexOf(args) < last; {
-		if bytes >= disk.MaxWriteBytes || len(args.Entries) >= maxCallEntries {
+		if bytes >= maxBytes || len(args.Entries) >= maxCallEntries {
 			return true
 		}
 		var e raft.Log
@@ -101,6 +108,17 @@ func (t *transport) fill(args *raft.AppendEntriesRequest) (isFull bool) {
 		bytes += len(e.Data)
 	}
 	return false
+}
+
+// nextCallBytes returns how large a call may be after one that took some time. At the same speed, it needs a sixth of
+// its timeout. It grows slowly, because a link may let a short burst through at once.
+func nextCallBytes(args *raft.AppendEntriesRequest, took time.Duration) int {
+	bytes := 0
+	for _, e := range args.Entries {
+		bytes += len(e.Data)
+	}
+	growth := min(4, float64(transportTimeout/6)/float64(max(took, 1)))
+	return min(int(growth*float64(bytes)), disk.MaxWriteBytes)
 }
 
 // holdBackLossOfVote waits until the entries that leave a follower without a vote are committed. That doesn't need the

@@ -46,20 +46,18 @@ func (t *transport) copying() bool {
 }
 
 const (
-	// sparePause is the longest that pauseIfSpare waits. If another follower stalls, a take waits at most
+	// sparePause is how long pauseIfSpare waits. If another follower stalls, a take waits at most
 	// this much longer.
 	sparePause = 10 * time.Millisecond
-	// spareLag is the lag, in entries, at which a pause ends early. By then, a call saves most of what it can.
+	// spareLag is the lag, in entries, from which a follower doesn't pause. Its next call already saves most of what it can.
 	spareLag = 8
 )
 
-// pauseIfSpare waits up to sparePause if a follower is spare, meaning that a majority has committed the entries
+// pauseIfSpare waits for sparePause if a follower is spare, meaning that a majority has committed the entries
 // without it. The next call to it then carries more entries, which saves calls and disk syncs. Heartbeats don't wait.
 // stored is the last index that the follower has. See docs/decisions/0022.
 func pauseIfSpare(stored uint64, committed func() uint64) {
-	for end := time.Now().Add(sparePause); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		if index := committed(); index < stored || index >= stored+spareLag {
-			return
-		}
+	if index := committed(); index >= stored && index < stored+spareLag {
+		time.Sleep(sparePause)
 	}
 }

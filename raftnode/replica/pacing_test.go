@@ -39,7 +39,7 @@ func TestOnlyASpareFollowerPausesAndItStaysCaughtUp(t *testing.T) {
 		{"the commit needs this follower", stored - 1, 0, 0},
 		{"it is catching up", stored + spareLag, 0, 0},
 		{"the shard is idle, or the other follower has stalled", stored, 0, sparePause},
-		{"entries come quickly", stored, spareLag / 2, 2 * time.Millisecond},
+		{"entries come quickly", stored, spareLag / 2, sparePause},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()

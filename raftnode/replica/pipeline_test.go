@@ -91,8 +91,8 @@ func TestAPipelineEndsAtTheFirstFailure(t *testing.T) {
 
 func TestABacklogLeavesInLargeCallsAndEndsThePipeline(t *testing.T) {
 	const large = 128 << 10
-	for size, want := range map[int]int{1: maxCallEntries, large: disk.MaxWriteBytes / large} {
-		log, entries := emptyLog(t), commands(1, uint64(2*want))
+	for size, want := range map[int]int{1: maxCallEntries, large: minCallBytes / large} {
+		log, entries := emptyLog(t), commands(1, uint64(want+libraryCallEntries))
 		for _, e := range entries {
 			e.Data = make([]byte, size)
 		}
@@ -110,5 +110,16 @@ func TestABacklogLeavesInLargeCallsAndEndsThePipeline(t *testing.T) {
 		rpc.Respond(success, nil)
 		testutil.Equal(t, "entries that are credited", len((<-p.Consumer()).Request().Entries), want)
 		testutil.ErrorIs(t, "the call", <-sent, errPipelineEnds)
+	}
+}
+
+func TestCallsGrowOnlyOnAFastLink(t *testing.T) {
+	for bytesPerSecond, want := range map[int64]int{1 << 20: minCallBytes, 100 << 20: disk.MaxWriteBytes} {
+		size := minCallBytes
+		for range 3 {
+			args := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Data: make([]byte, size)}}}
+			size = nextCallBytes(args, copyTime(int64(size), bytesPerSecond))
+		}
+		testutil.Equal(t, "the size of the fourth call", size, want)
 	}
 }

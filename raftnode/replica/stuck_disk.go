@@ -19,9 +19,11 @@ import (
 func (r *Replica) stuckAfter() time.Duration { return r.cfg.ElectionTimeout * 3 / 10 }
 
 // DiskStuck reports whether a write of entries is taking too long. The replica can't follow its leader meanwhile.
-func (r *Replica) DiskStuck() bool {
+func (r *Replica) DiskStuck() bool { return r.writeHasLasted(r.stuckAfter()) }
+
+func (r *Replica) writeHasLasted(d time.Duration) bool {
 	since := r.log.AppendingSince()
-	return !since.IsZero() && time.Since(since) >= r.stuckAfter()
+	return !since.IsZero() && time.Since(since) >= d
 }
 
 // LastWrites returns when the last write of entries ended that was stuck, and the last one that wasn't. Either may be zero.
