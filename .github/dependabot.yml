@@ -1,7 +1,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: [/, /deploy, /examples/frameworks]
+    directories: [/, /deploy, /examples/frameworks, /bench/volume]
     schedule:
       interval: monthly
     groups:

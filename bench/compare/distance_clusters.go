@@ -75,7 +75,7 @@ func (r *run) startClusters(
 		if l.store.isRedis() {
 			clusters[l.cluster()] = &distantRedis{servers: newNodes(l.store.program, dir)}
 		} else {
-			clusters[l.cluster()] = newDistantRlstore(l.store.program, dir, l.envoy)
+			clusters[l.cluster()] = newDistantRlstore(l.store.program, dir, l.envoy, "--shards=1")
 		}
 	}
 	var starts errgroup.Group
@@ -102,17 +102,17 @@ func launchWith(n *process.Node, launcher []string) {
 	n.Bin, n.Args = command[0], command[1:]
 }
 
-// distantRlstore has one shard, and otherwise default settings.
+// distantRlstore is three nodes of rlstore.
 type distantRlstore struct {
 	rlstoreTrio
 	envoy  bool // the nodes run rlstore ratelimit, so that they serve Envoy themselves
 	relays []doors
 }
 
-func newDistantRlstore(program, root string, envoy bool) *distantRlstore {
+func newDistantRlstore(program, root string, envoy bool, flags ...string) *distantRlstore {
 	s := &distantRlstore{envoy: envoy}
 	for i := range 3 {
-		s.cluster = append(s.cluster, process.NewNode(program, root, fmt.Sprint("n", i+1), "--shards=1"))
+		s.cluster = append(s.cluster, process.NewNode(program, root, fmt.Sprint("n", i+1), flags...))
 	}
 	return s
 }

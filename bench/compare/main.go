@@ -15,6 +15,8 @@
 //	release   rlstore's loads, beside the last release
 //	distance  latency between zones and with slow disks, beside the last release and Redis with replicas and fsync
 //	flood     what honest callers notice of a flood from denied keys, with and without remember_denials
+//	volume    loads on a model of a cloud volume, beside the last release and Redis with replicas and fsync; needs root
+//	powercut  whether a copy of such a volume has each confirmed entry; needs root
 //
 // The default is the first two, or the one whose flags are set:
 //
@@ -57,7 +59,7 @@ func main() {
 	flag.StringVar(&r.ratelimit, "ratelimit", "",
 		"the `program` of envoyproxy/ratelimit; without it, that is not measured")
 	flag.StringVar(&r.only, "only", "", "measure only the loads whose name matches this `regexp`;\n"+
-		"distance: comma-separated list of ways in, out of "+names(ways))
+		"distance: comma-separated list of ways in, out of "+names(ways)+";\nvolume: out of "+names(volumeLoads))
 	flag.StringVar(&r.profiles, "profiles", "",
 		"write a processor profile of one node for each of rlstore's loads to this `directory`")
 	flag.IntVar(&r.keys, "keys", 100_000, "`number` of keys")
@@ -67,8 +69,10 @@ func main() {
 	flag.StringVar(&r.release, "release", "", "the `program` of the last release (default: built from the git history)")
 	flag.StringVar(&r.faults, "faults", "", "failures: comma-separated `list` of rows, out of "+names(faults))
 	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders)+
-		";\ndistance: out of "+names(distantStores))
+		";\ndistance, volume: out of "+names(distantStores))
 	flag.StringVar(&r.scenarios, "scenarios", "", "distance: comma-separated `list` of tables, out of "+names(scenarios))
+	flag.StringVar(&r.fileSystem, "fs", "ext4", "volume, powercut: the file `system`, ext4 or xfs")
+	flag.DurationVar(&r.roundTrip, "round-trip", 0, "volume: add this `duration` to every hop")
 	flag.IntVar(&r.storedKeys, "stored-keys", 2_000_000, "failures: `number` of keys for the snapshot and the split")
 	flag.DurationVar(&r.after, "after", 3*time.Second, "failures: `duration` for which the calls go on after a fault")
 	flag.IntVar(&r.rounds, "rounds", 1, "`number` of rounds; the tables have the medians")
@@ -135,6 +139,8 @@ type run struct {
 	faults     string
 	stores     string
 	scenarios  string
+	fileSystem string
+	roundTrip  time.Duration
 	storedKeys int
 	after      time.Duration
 
@@ -188,6 +194,7 @@ type measurement struct {
 var measurements = []measurement{
 	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures}, {"release", (*run).measureBesideRelease},
 	{"distance", (*run).measureDistance}, {"flood", (*run).measureFlood},
+	{"volume", (*run).measureOnVolumes}, {"powercut", (*run).measurePowerCuts},
 }
 
 func (r *run) measureByDefault() string {

@@ -15,6 +15,9 @@ import (
 
 // relay returns an address that leads to target, as if it were a round trip away. It listens until ctx ends.
 func relay(ctx context.Context, target string, roundTrip time.Duration) (addr string, _ error) {
+	if roundTrip == noRelay {
+		return target, nil
+	}
 	link := &process.Link{RoundTrip: roundTrip, NewTimer: newExactTimer}
 	return link.Forward(ctx, target)
 }
@@ -107,3 +110,6 @@ func relayOverhead(ctx context.Context) (time.Duration, error) {
 	}
 	return overhead, nil
 }
+
+// noRelay is the round trip for which [relay] returns its target.
+const noRelay = -time.Hour

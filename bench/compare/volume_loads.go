@@ -1,0 +1,195 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// volumeLoad is a value of -only for the measurement on volumes. Redis gets each through its Lua script.
+type volumeLoad struct {
+	name
+	title          string
+	protocol       string // "" for the Go client
+	callers, batch int
+	rate           int64  // 0 for as many as possible
+	figure         string // the suffix of the figure that is compared; "" is takes a second, where more is better
+}
+
+var volumeLoads = []volumeLoad{
+	{"one", "one caller, Go: median wait in ms", "", 1, 1, 0, " p50"},
+	{"json", "600 a second, JSON: median wait in ms", "json", callers, 1, 600, " p50"},
+	{"go", "64 callers, Go: takes a second", "", callers, 1, 0, ""},
+	{"resp", "64 callers, Redis port: takes a second", "resp", callers, 1, 0, ""},
+	{"batches", "batches of 1,000: takes a second", "", hotCallers, batch, 0, ""},
+	{"light", "200 a second, Go: the nodes' processor ms/s", "", callers, 1, 200, " processor"},
+}
+
+// storeOnVolumes is a store whose three nodes each have a volume.
+type storeOnVolumes struct {
+	distantStore
+	distantCluster
+	volumes []*volume
+}
+
+// measureOnVolumes lets the stores take turns on the same three volumes.
+func (r *run) measureOnVolumes(ctx context.Context, out io.Writer) error {
+	loads, errLoads := choose("-only", r.only, volumeLoads)
+	kinds, errStores := choose("-stores", r.stores, distantStores)
+	if err := errors.Join(errLoads, errStores); err != nil {
+		return err
+	}
+	var volumes []*volume
+	for range 3 {
+		v, err := r.mountVolume(ctx)
+		if err != nil {
+			return err
+		}
+		defer v.unmount()
+		volumes = append(volumes, v)
+	}
+	var stores []*storeOnVolumes
+	for _, kind := range kinds {
+		s, err := r.startOnVolumes(ctx, kind, volumes)
+		if err != nil {
+			return fmt.Errorf("%s: %w", kind, err)
+		}
+		defer s.close()
+		stores = append(stores, s)
+	}
+	r.figures = figures{}
+	steal := startSteal()
+	for _, l := range loads {
+		for round := range r.rounds {
+			for _, s := range alternate(round, stores) {
+				if err := r.measureVolumeLoad(ctx, l, s); err != nil {
+					return fmt.Errorf("%s, %s: %w", l, s, err)
+				}
+			}
+		}
+	}
+	r.steal = steal()
+	return r.printVolumeTable(ctx, out, loads, stores)
+}
+
+func (r *run) startOnVolumes(ctx context.Context, kind distantStore, volumes []*volume) (*storeOnVolumes, error) {
+	program, errProgram := kind.find(r, ctx)
+	dir, err := r.newDir(kind.String())
+	if err := errors.Join(errProgram, err); err != nil {
+		return nil, err
+	}
+	kind.program = program
+	s := &storeOnVolumes{kind, newDistantRlstore(program, dir, false), volumes}
+	if kind.isRedis() {
+		s.distantCluster = &distantRedis{servers: newNodes(program, dir)}
+	}
+	for i, n := range s.nodes() {
+		if err := volumes[i].host(n); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.start(ctx, cmp.Or(r.roundTrip, noRelay), nil); err != nil {
+		s.close()
+		return nil, withLogs(err, s.nodes())
+	}
+	return s, nil
+}
+
+func (r *run) measureVolumeLoad(ctx context.Context, l volumeLoad, s *storeOnVolumes) error {
+	name := fmt.Sprint(s, " ", l)
+	before, errBefore := s.count(ctx)
+	errLoad := r.driveVolumeLoad(ctx, name, l, s)
+	after, errAfter := s.count(ctx)
+	r.figures.add(name+" processor", ms(after.processor-before.processor)/after.at.Sub(before.at).Seconds())
+	r.figures.add(name+" writes", (after.writes-before.writes)/(after.entries-before.entries))
+	return errors.Join(errBefore, errLoad, errAfter)
+}
+
+func (r *run) driveVolumeLoad(ctx context.Context, name string, l volumeLoad, s *storeOnVolumes) error {
+	load, door := r.load(l.callers, l.batch), s.doors()[0]
+	load.Rate = l.rate
+	switch {
+	case s.isRedis():
+		lua, err := dialRedis(door.redis)
+		if err != nil {
+			return err
+		}
+		defer lua.Close()
+		lua.replicated = true
+		return r.drive(ctx, name, lua, load)
+	case l.protocol == "resp":
+		port := &redisStore{addr: door.redis}
+		defer port.Close()
+		return r.drive(ctx, name, port, load)
+	case l.protocol == "json":
+		take, err := dialProtocol(l.protocol, door.http, mainPolicy)
+		if err != nil {
+			return err
+		}
+		return r.drive(ctx, name, single(take), load)
+	}
+	withOwnClient := *r
+	withOwnClient.rlstore = s.program
+	return withOwnClient.bench(ctx, []string{"http://" + door.http}, name, load)
+}
+
+// totals are sums over three nodes.
+type totals struct {
+	at              time.Time
+	processor       time.Duration
+	writes, entries float64
+}
+
+var commitIndex = regexp.MustCompile(`(?m)^rlstore_shard_commit_index\S* (\S+)$`)
+
+func (s *storeOnVolumes) count(ctx context.Context) (t totals, errs error) {
+	t.at = time.Now()
+	t.processor, errs = processorTime(s.nodes())
+	if s.isRedis() {
+		return t, errs
+	}
+	for i, n := range s.nodes() {
+		writes, errWrites := s.volumes[i].writes()
+		metrics, errMetrics := n.Get(ctx, "/metrics")
+		t.writes, errs = t.writes+writes, errors.Join(errs, errWrites, errMetrics)
+		for _, match := range commitIndex.FindAllStringSubmatch(string(metrics), -1) {
+			index, err := strconv.ParseFloat(match[1], 64)
+			t.entries, errs = t.entries+index, errors.Join(errs, err)
+		}
+	}
+	return t, errs
+}
+
+func (r *run) printVolumeTable(ctx context.Context, out io.Writer, loads []volumeLoad, stores []*storeOnVolumes) error {
+	last := stores[len(stores)-1]
+	w := newTable(out)
+	w.header("load", "store", "median of the rounds", "times better than "+last.String(), "range of the rounds",
+		"a device's writes for each entry")
+	for _, l := range loads {
+		theirs := r.figures[fmt.Sprint(last, " ", l)+l.figure]
+		for _, s := range stores {
+			name, writes := fmt.Sprint(s, " ", l), "–"
+			var ratios []float64
+			for round, ours := range r.figures[name+l.figure] {
+				ratio := ours / theirs[round]
+				if l.figure != "" {
+					ratio = 1 / ratio
+				}
+				ratios = append(ratios, ratio)
+			}
+			if !s.isRedis() {
+				writes = fmt.Sprintf("%.2f", r.figures.median(name+" writes"))
+			}
+			w.line(l.title, s.String(), amount(r.figures.median(name+l.figure)), fmt.Sprintf("%.2f", median(ratios)),
+				fmt.Sprintf("%.2f to %.2f", slices.Min(ratios), slices.Max(ratios)), writes)
+		}
+	}
+	fmt.Fprintf(w, "\nEach node has %s on a model of a cloud volume.\n%s\n", r.fileSystem, r.machine(ctx))
+	return w.Flush()
+}
