@@ -2,6 +2,7 @@
 //
 // Like a kernel, it remembers what was written and what is on disk. When the power fails, each unsynced sector keeps
 // any of the contents that it has had since its last sync, and each unsynced new file may be missing or too short.
+// A deleted file may come back, unless the directory was synced since.
 package powerfs
 
 import (
@@ -25,8 +26,14 @@ const sector = 512
 
 // Dir is the directory. The zero value is empty. It is safe for concurrent use.
 type Dir struct {
-	mu    sync.Mutex // guards everything, also in files and mounts
-	files map[string]*file
+	mu      sync.Mutex // guards everything, also in files and mounts
+	files   map[string]*file
+	deleted []deletion // since the last sync of the directory, oldest first
+}
+
+type deletion struct {
+	name string
+	file *file
 }
 
 type file struct {
@@ -41,6 +48,12 @@ func (d *Dir) CutPower(rng *rand.Rand) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	share := []float64{0.02, 0.3, 1}[rng.IntN(3)] // of the unsynced things that are lost
+	for _, gone := range slices.Backward(d.deleted) {
+		if rng.Float64() < share {
+			d.files[gone.name] = gone.file // also in place of a newer file with its name
+		}
+	}
+	d.deleted = nil
 	for _, name := range slices.Sorted(maps.Keys(d.files)) {
 		f := d.files[name]
 		if !f.named && rng.Float64() < share {
@@ -117,7 +130,7 @@ func (m *Mount) ListDir(string) ([]string, error) {
 
 func (m *Mount) Create(_, name string, size uint64) (types.WritableFile, error) {
 	f := &file{data: make([]byte, size)}
-	return handle{m, f}, m.change(0, func(files map[string]*file) error {
+	return &handle{mount: m, file: f}, m.change(0, func(files map[string]*file) error {
 		if files[name] != nil {
 			return fs.ErrExist
 		}
@@ -127,10 +140,11 @@ func (m *Mount) Create(_, name string, size uint64) (types.WritableFile, error) 
 }
 
 func (m *Mount) Delete(_, name string) error {
-	return m.change(1, func(files map[string]*file) error {
+	return m.change(0, func(files map[string]*file) error {
 		if files[name] == nil {
 			return fs.ErrNotExist
 		}
+		m.dir.deleted = append(m.dir.deleted, deletion{name, files[name]})
 		delete(files, name)
 		return nil
 	})
@@ -142,13 +156,13 @@ func (m *Mount) OpenReader(dir, name string) (types.ReadableFile, error) {
 
 func (m *Mount) OpenWriter(_, name string) (types.WritableFile, error) { return m.open(name) }
 
-func (m *Mount) open(name string) (handle, error) {
+func (m *Mount) open(name string) (*handle, error) {
 	m.dir.mu.Lock()
 	defer m.dir.mu.Unlock()
 	if f := m.dir.files[name]; f != nil {
-		return handle{m, f}, nil
+		return &handle{mount: m, file: f}, nil
 	}
-	return handle{}, fs.ErrNotExist
+	return nil, fs.ErrNotExist
 }
 
 func (m *Mount) ReadFile(path string) ([]byte, error) {
@@ -164,6 +178,7 @@ func (m *Mount) ReadFile(path string) ([]byte, error) {
 func (m *Mount) ReplaceFile(path string, b []byte) error {
 	return m.change(2, func(files map[string]*file) error {
 		files[filepath.Base(path)] = &file{data: bytes.Clone(b), named: true, diskSize: len(b)}
+		m.dir.deleted = nil
 		return nil
 	})
 }
@@ -172,6 +187,7 @@ func (m *Mount) ReplaceFile(path string, b []byte) error {
 func (m *Mount) Sync(path string) error {
 	return m.change(1, func(files map[string]*file) error {
 		if path == Path {
+			m.dir.deleted = nil
 			for _, f := range files {
 				f.named = true
 			}
@@ -187,9 +203,10 @@ func (m *Mount) Sync(path string) error {
 type handle struct {
 	mount *Mount
 	*file
+	wasSynced bool
 }
 
-func (h handle) ReadAt(b []byte, at int64) (int, error) {
+func (h *handle) ReadAt(b []byte, at int64) (int, error) {
 	h.mount.dir.mu.Lock()
 	defer h.mount.dir.mu.Unlock()
 	if n := copy(b, h.data[min(int(at), len(h.data)):]); n < len(b) {
@@ -198,7 +215,7 @@ func (h handle) ReadAt(b []byte, at int64) (int, error) {
 	return len(b), nil
 }
 
-func (h handle) WriteAt(b []byte, at int64) (int, error) {
+func (h *handle) WriteAt(b []byte, at int64) (int, error) {
 	return len(b), h.mount.change(0, func(map[string]*file) error {
 		end := int(at) + len(b)
 		h.data = append(h.data, make([]byte, max(0, end-len(h.data)))...)
@@ -215,13 +232,15 @@ func (h handle) WriteAt(b []byte, at int64) (int, error) {
 	})
 }
 
-// Sync also puts a new file's name on disk, as raft-wal's own files do.
-func (h handle) Sync() error {
+// Sync also puts the file's name and all deletions on disk the first time, as real log files do.
+func (h *handle) Sync() error {
 	return h.mount.change(1, func(map[string]*file) error {
-		h.named = true
+		if !h.wasSynced {
+			h.wasSynced, h.named, h.mount.dir.deleted = true, true, nil
+		}
 		h.sync()
 		return nil
 	})
 }
 
-func (h handle) Close() error { return nil }
+func (h *handle) Close() error { return nil }
