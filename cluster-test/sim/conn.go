@@ -52,7 +52,7 @@ func (h *half) signal() {
 }
 
 func (h *half) send(data []byte) {
-	at := time.Now().Add(h.n.randomLatency(h.from, h.to))
+	at := h.n.link(h.from, h.to).transmit(len(data)).Add(h.n.randomLatency(h.from, h.to))
 	if at.Before(h.last) {
 		at = h.last
 	}

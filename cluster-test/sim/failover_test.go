@@ -35,6 +35,8 @@ type failure struct {
 const (
 	failureTime = 5 * time.Second
 	noWait      = 30 * time.Millisecond
+	// failoverTrips is how many round trips it takes to connect, elect a leader, find it, and repeat a take.
+	failoverTrips = 15
 )
 
 var (
@@ -49,6 +51,9 @@ var (
 // withDefaultSnapshots undoes the simulation's tiny snapshots.
 func withDefaultSnapshots(c *raftnode.Config) { c.SnapshotBytes, c.TrailingBytes = 0, 0 }
 
+// inZones has nodes so far apart that calls overlap.
+var inZones = setup{nodes: 3, zones: 3, distance: time.Millisecond, configure: withDefaultSnapshots}
+
 func TestCallersHardlyNoticeThatALeaderFails(t *testing.T) {
 	for _, tc := range []struct {
 		name string
@@ -56,6 +61,7 @@ func TestCallersHardlyNoticeThatALeaderFails(t *testing.T) {
 		failures, inSoak []failure
 	}{
 		{"three voters", setup{nodes: 3}, []failure{killed, silent, hung}, nil},
+		{"in zones", inZones, []failure{killed, silent, hung}, nil},
 		{"five voters", setup{nodes: 5}, []failure{silent}, []failure{killed, hung}},
 		{"a node without a replica", setup{nodes: 4, factor: "3"}, []failure{killed}, []failure{silent, hung}},
 		{"deferred syncs", setup{nodes: 3, fsyncInterval: 100 * time.Millisecond}, []failure{hung}, nil},
@@ -65,10 +71,32 @@ func TestCallersHardlyNoticeThatALeaderFails(t *testing.T) {
 			tc.failures = append(tc.failures, tc.inSoak...)
 		}
 		for _, f := range tc.failures {
+			f.longestWait += failoverTrips * 2 * tc.distance
 			t.Run(tc.name+"/the leader "+f.name, func(t *testing.T) {
 				tc.run(t, func(_ *testing.T, c scene) { c.failUnderLoad(c.leaderOf(1), f) })
 			})
 		}
+	}
+}
+
+// Under a light load, entries could still flow when the leader hands over. Its successor would lose to a longer log.
+func TestALeaderInZonesWhoseDiskHangsIsReplacedInOneElection(t *testing.T) {
+	for seed := range uint64(6) { // that depends on when the takes arrive
+		s := inZones
+		s.seed = seed << 32
+		s.run(t, func(t *testing.T, c scene) {
+			leader := c.leaderOf(1)
+			tk := c.withClient("client", c.nodes)
+			defer tk.close()
+			c.medianWait(tk, 40, time.Second)
+			testutil.Equal(t, "calls may overlap", leader.group(1).Replica.IsPipelined(), true)
+			before := leader.group(1).Replica.Term()
+			leader.disk.hang(failureTime)
+			defer leader.disk.mend()
+			c.medianWait(tk, 40, time.Second)
+			testutil.Equal(t, "new terms", c.leaderOf(1).group(1).Replica.Term()-before, 1)
+			c.checkTakes(tk, hung.longestWait)
+		})
 	}
 }
 

@@ -59,6 +59,61 @@ func TestARestartedFollowerIsReadyOnlyWhenItHasCaughtUp(t *testing.T) {
 	})
 }
 
+const bulkBytes = 200_000
+
+// growLog adds about so many bytes to the log of shard 1, in entries of bulkBytes.
+func (c scene) growLog(bytes int) {
+	var batch api.BatchRequest
+	for i := range bulkBytes / 500 {
+		batch.Requests = append(batch.Requests, api.TakeRequest{Policy: "api", Key: fmt.Sprintf("%0500d", i)})
+	}
+	leader := c.op.node(c.leaderOf(1).http(), failureTime)
+	for sent := 0; sent < bytes; sent += bulkBytes {
+		testutil.Must(c.t, leader.Call(c.t.Context(), "POST", "/v1/take/batch", batch, nil))
+	}
+}
+
+func TestAFollowerCatchesUpOverASlowLink(t *testing.T) {
+	setup{nodes: 3, configure: withDefaultSnapshots}.run(t, func(t *testing.T, c scene) {
+		leader := c.leaderOf(1)
+		late := without(c.nodes, leader, c.leaderOf(0))[0]
+		restart := c.down(late, false)
+		c.growLog(6e6)
+		missed := leader.group(1).Replica.Committed()
+		eachLink(ids(c.nodes), []string{late.id}, func(from, to string) { c.net.limit(from, to, 1e6) })
+		start := time.Now()
+		restart()
+		c.await("the follower has caught up", func() bool {
+			return late.group(1) != nil && late.group(1).Replica.LastIndex() >= missed
+		})
+		testutil.Between(t, "the time for 6 MB at 1 MB/s", time.Since(start), 6*time.Second, 10*time.Second)
+	})
+}
+
+func TestTakesDoNotWaitForEachFileThatASnapshotDeletes(t *testing.T) {
+	const syncTime = 25 * time.Millisecond
+	setup{nodes: 3, configure: withDefaultSnapshots, syncTime: syncTime}.run(t, func(t *testing.T, c scene) {
+		c.growLog(12 * bulkBytes) // each fills a file
+		leader := c.leaderOf(1)
+		countFiles := func() int {
+			var names []string
+			leader.disk.change(func(d *drive) { names, _ = d.logs[1].entries.Mount().ListDir("") })
+			return len(names)
+		}
+		tk := c.overHTTP("HTTP", leader)
+		l := c.startLoad(tk)
+		defer l.stop()
+		time.Sleep(4 * time.Second) // a snapshot keeps the newest 64 entries
+		files, terms := countFiles(), c.terms()
+		testutil.Must(t, leader.group(1).Replica.Snapshot(t.Context(), 0))
+		l.busyFor(500 * time.Millisecond)
+		l.stop()
+		testutil.Between(t, "deleted files", files-countFiles(), 10, files)
+		testutil.Equal(t, "the terms", c.terms(), terms)
+		c.checkTakes(tk, 5*syncTime) // two for the list of files, one for the takes before it, and its own
+	})
+}
+
 func TestAFollowerThatCannotKeepUpIsNoSpare(t *testing.T) {
 	setup{nodes: 3, configure: withDefaultSnapshots}.run(t, func(t *testing.T, c scene) {
 		leader := c.leaderOf(1)

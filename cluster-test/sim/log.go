@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"os"
 	"strconv"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -57,7 +59,7 @@ func (m *mount) OpenLog(group uint32, create bool) (disk.Log, error) {
 		return nil, err
 	}
 	m.wals[group] = w
-	return &openLog{WAL: w, StableStore: m.logs[group].votes, m: m, group: group, files: m.logs[group]}, nil
+	return &openLog{WAL: w, StableStore: m.logs[group].votes, m: m, fs: fs, group: group, files: m.logs[group]}, nil
 }
 
 // Close implements disk.Disk.
@@ -72,6 +74,9 @@ type openLog struct {
 	group    uint32
 	deferred bool
 	files    *logFiles
+	fs       *powerfs.Mount
+
+	lockedUntil atomic.Pointer[time.Time] // see DeleteRange
 }
 
 // change runs f, which changes the log. It takes time only if f syncs, or the disk is stuck, as a frozen file system is.
@@ -88,6 +93,9 @@ func (l *openLog) change(syncs bool, f func() error) (err error) {
 
 // StoreLogs implements raft.LogStore.
 func (l *openLog) StoreLogs(logs []*raft.Log) error {
+	if until := l.lockedUntil.Load(); until != nil {
+		time.Sleep(time.Until(*until))
+	}
 	var reached []step
 	err := l.change(!l.deferred, func() error {
 		for i, e := range logs {
@@ -147,9 +155,14 @@ func (l *openLog) termBefore(logs []*raft.Log, i int) uint64 {
 	return snapshots[len(snapshots)-1].meta.Term
 }
 
-// DeleteRange implements raft.LogStore.
+// DeleteRange implements raft.LogStore. Appends wait for each of its syncs, as they do for raft-wal's lock.
 func (l *openLog) DeleteRange(from, to uint64) error {
-	return l.change(true, func() error { return l.WAL.DeleteRange(from, to) })
+	return l.change(true, func() error {
+		before := l.fs.Syncs()
+		err := l.WAL.DeleteRange(from, to)
+		l.lockedUntil.Store(new(time.Now().Add(time.Duration(l.fs.Syncs()-before) * l.m.node.w.syncTime)))
+		return err
+	})
 }
 
 // DeferSyncs implements disk.Entries.

@@ -41,6 +41,19 @@ type link struct {
 	cut   bool
 	since time.Time
 	delay time.Duration // in addition to the latency
+
+	rate      int       // bytes per second that all its connections share; 0 if there is no limit
+	busyUntil time.Time // with what was sent so far
+}
+
+// transmit returns when the link will have sent some more bytes.
+func (l *link) transmit(bytes int) time.Time {
+	if l.rate == 0 {
+		return time.Now()
+	}
+	queue := max(0, time.Until(l.busyUntil))
+	l.busyUntil = time.Now().Add(queue + time.Duration(bytes)*time.Second/time.Duration(l.rate))
+	return l.busyUntil
 }
 
 const (
@@ -210,6 +223,13 @@ func (n *network) slow(from, to string, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.link(from, to).delay = d
+}
+
+// limit lets a direction carry so many bytes per second.
+func (n *network) limit(from, to string, rate int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.link(from, to).rate = rate
 }
 
 // breakAll resets all connections between two hosts. The end of what was sent is lost.

@@ -24,6 +24,7 @@ func (w *world) planDistance(rng *rand.Rand) {
 	w.syncTime = pick(rng, []time.Duration{0, 0, ms, 4 * ms})
 	if w.net.distance > 0 { // each caller waits for its answers, so only more of them can overlap
 		w.callers += 2
+		w.pipelines.refuseEvery = pick(rng, []int64{10, 100, 1000})
 	}
 }
 
@@ -41,6 +42,32 @@ func (w *world) countOverlaps(p *process) {
 		}
 	}
 }
+
+// backlog holds up a follower until more entries wait than fit into a call. They are empty, so they are cheap to check.
+var backlog = fault{"backlog", func(n *nemesis) func() {
+	n.w.pipelines.spared.Store(true) // a refusal would end the pipeline first
+	defer n.w.pipelines.spared.Store(false)
+	for _, r := range n.w.runningReplicas()[1] {
+		if !r.leads() {
+			continue
+		}
+		follower := pick(n.rng, without(n.w.members(), r.node))
+		n.w.logf("the disk of %s hangs while a backlog grows", follower.id)
+		follower.disk.hang(time.Second)
+		for range 30 { // these use up the calls that may be in flight
+			r.Replica.AnnounceCommit()
+			time.Sleep(10 * time.Millisecond)
+		}
+		var entries sync.WaitGroup
+		for range fullCallEntries + 50 {
+			entries.Go(r.Replica.AnnounceCommit)
+		}
+		entries.Wait()
+		follower.disk.hang(0)
+		time.Sleep(200 * time.Millisecond) // until the full call is answered
+	}
+	return nil
+}}
 
 // copyRecord has the nodes that have ever written each entry. Unless they defer syncs, it was then on their disks.
 type copyRecord struct {

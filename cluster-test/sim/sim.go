@@ -53,6 +53,7 @@ func Run(t *testing.T, seed uint64) (s Summary, log []byte) {
 	w.checkSnapshots()
 	s.Faults, s.Ops, s.Digest = w.counts, in.History.Counts(), digest(in)
 	s.Ops["lost with the power"], s.Ops[overlappingCalls] = lost, int(w.overlaps.Load())
+	s.Ops[fullCalls], s.Ops[refusedCalls] = int(w.pipelines.full.Load()), int(w.pipelines.refused.Load())
 	return s, w.log.buf.Bytes()
 }
 

@@ -89,8 +89,10 @@ func TestSeeds(t *testing.T) {
 			t.Errorf("the fault %s never happened", f.name)
 		}
 	}
-	if total.Ops[overlappingCalls] == 0 {
-		t.Error("no leader ever had several calls to a follower in flight")
+	for _, calls := range []string{overlappingCalls, fullCalls, refusedCalls} {
+		if total.Ops[calls] == 0 {
+			t.Errorf("no pipeline to a follower ever had %s", calls)
+		}
 	}
 	for _, s := range steps {
 		if last-first+1 >= 500 && total.Faults[s.faultName()] == 0 {

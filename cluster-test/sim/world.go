@@ -34,7 +34,8 @@ type world struct {
 	traps   traps
 	elector elector
 
-	overlaps atomic.Int64 // see countOverlaps
+	overlaps  atomic.Int64 // see countOverlaps
+	pipelines pipelineRecord
 
 	load     *workload.Workload
 	retrying sync.WaitGroup // see splitShards
@@ -224,6 +225,9 @@ func (w *world) run() {
 		c := w.caller(w.callers + 2 + i)
 		defer c.close()
 		wg.Go(func() { c.RunGreedy(ctx) })
+	}
+	if w.net.distance > 0 && !withoutVotingRule() { // other faults leave few pipelines that last long enough
+		nemesis.cause(backlog)
 	}
 	nemesis.run(w.faults)
 	if w.rng.IntN(3) == 0 {
