@@ -9,16 +9,21 @@ import (
 
 // A log file is allocated in advance, but a file system still notes the first write to each block in its journal. So
 // small writes are preceded by zeros, and share one commit. Large ones aren't, because that would double their bytes.
-const smallWrite = 32 << 10
+const (
+	smallWrite = 16 << 10
+	zerosAhead = 256 << 10
+)
 
-var zeros [256 << 10]byte
+// zeroPage is the most that one call writes. After a larger write, Linux keeps its pages together, and counts all of
+// them as written at each append.
+var zeroPage [4096]byte
 
 // logFile is a file of raft-wal, for which an append and its sync usually cost one write of the device.
 type logFile struct {
 	*os.File
-	size    int64 // that is allocated; all of it after the last write reads as zeros
-	zeroed  int64 // the end of the zeros that this process has written
-	isNamed bool  // its directory is on disk
+	size      int64 // that is allocated; all of it after the last write reads as zeros
+	zeroed    int64 // the end of the zeros that this process has written
+	wasSynced bool  // and so was its directory
 }
 
 func (o osFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
@@ -52,20 +57,30 @@ func (osFiles) Delete(dir, name string) error { return os.Remove(filepath.Join(d
 
 func (f *logFile) WriteAt(b []byte, offset int64) (int, error) {
 	end := offset + int64(len(b))
-	if len(b) < smallWrite && f.zeroed < end && end < f.size {
-		f.zeroed = min(end+int64(len(zeros)), f.size)
-		if _, err := f.File.WriteAt(zeros[:f.zeroed-end], end); err != nil {
+	if f.wasSynced && len(b) < smallWrite && f.zeroed < end { // deferred syncs would gain nothing
+		if err := f.writeZeros(end, min(end+zerosAhead, f.size)); err != nil {
 			return 0, err
 		}
 	}
 	return f.File.WriteAt(b, offset)
 }
 
+func (f *logFile) writeZeros(from, to int64) error {
+	for f.zeroed = from; f.zeroed < to; {
+		n, err := f.File.WriteAt(zeroPage[:min(int64(len(zeroPage)), to-f.zeroed)], f.zeroed)
+		if err != nil {
+			return err
+		}
+		f.zeroed += int64(n)
+	}
+	return nil
+}
+
 func (f *logFile) Sync() error {
-	if err := syncData(f.File); err != nil || f.isNamed {
+	if err := syncData(f.File); err != nil || f.wasSynced {
 		return err
 	}
 	err := SyncDir(filepath.Dir(f.Name()))
-	f.isNamed = err == nil
+	f.wasSynced = err == nil
 	return err
 }

@@ -114,7 +114,7 @@ func (s segmentList) extend(
 func (s segmentList) repair(info types.SegmentInfo, b []byte, intact intactPrefix) error {
 	name, rest := segment.FileName(info), b[intact.end:]
 	if isZero(rest) && !s.unsynced {
-		return nil
+		return s.files.Sync(filepath.Join(s.dir, name)) // the process may have died between a write and its sync
 	}
 	if !isTorn(rest, intact.end, s.holes) {
 		return damageError{fmt.Errorf("%s: damaged after entry %d",

@@ -35,7 +35,8 @@ const (
 // AppendEntries sends entries or a heartbeat to a follower, and waits for the answer.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if _, err := t.prepare(id, args); err != nil {
+	maxBytes := max(minCallBytes, t.followers.in(args.Term, id).callBytes)
+	if _, err := t.prepare(id, args, maxBytes); err != nil {
 		return err
 	}
 	t.followers.recordCall(id, args)
@@ -62,8 +63,8 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 // Workaround "mixed calls": the entries are read one by one, even if a new leader replaces the log meanwhile.
 // That happens only after this node has stepped down, so a node that still leads has read its own entries.
 // They may go out later, as the last call to a removed member does.
-func (t *transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest) (isFull bool, err error) {
-	isFull = t.fill(args, max(minCallBytes, t.followers.in(args.Term, id).callBytes))
+func (t *transport) prepare(id raft.ServerID, args *raft.AppendEntriesRequest, maxBytes int) (isFull bool, err error) {
+	isFull = t.fill(args, maxBytes)
 	if !isHeartbeat(args) && !t.leadsIn(args.Term) {
 		return false, raft.ErrLeadershipLost
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
 // A leader sends a far follower its next entries before the last ones are confirmed. The follower doesn't know: it
@@ -76,7 +78,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest,
 	if err := context.Cause(p.ctx); err != nil {
 		return nil, err
 	}
-	isFull, err := p.t.prepare(p.id, args)
+	isFull, err := p.t.prepare(p.id, args, disk.MaxWriteBytes) // if that takes too long, smaller calls follow
 	if err != nil {
 		return nil, err
 	}

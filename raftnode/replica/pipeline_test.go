@@ -91,8 +91,8 @@ func TestAPipelineEndsAtTheFirstFailure(t *testing.T) {
 
 func TestABacklogLeavesInLargeCallsAndEndsThePipeline(t *testing.T) {
 	const large = 128 << 10
-	for size, want := range map[int]int{1: maxCallEntries, large: minCallBytes / large} {
-		log, entries := emptyLog(t), commands(1, uint64(want+libraryCallEntries))
+	for size, want := range map[int]int{1: maxCallEntries, large: disk.MaxWriteBytes / large} {
+		log, entries := emptyLog(t), commands(1, uint64(2*want))
 		for _, e := range entries {
 			e.Data = make([]byte, size)
 		}
