@@ -39,7 +39,7 @@ var (
 	tsExport = regexp.MustCompile(`(?m)^export (?:type )?\{([^}]*)\}|^export (?:async |abstract )?\w+ (\w+)`)
 	tsType   = regexp.MustCompile(
 		`(?m)^(?:export )?(?:abstract )?(?:class|interface) (\w+)(.*)\{(?:\}|\n((?:.*\n)*?)\})`)
-	tsAlias  = regexp.MustCompile(`(?m)^export type (\w+)(?:<.*?>)? = (\w+Options)<.*;()$`) // has the groups of tsType
+	tsAlias  = regexp.MustCompile(`(?m)^export type (\w+)(?:<.*?>)? =\s+(\w+Options)<.*;()$`) // has the groups of tsType
 	tsMember = regexp.MustCompile(`(?m)^  (?:(?:override|readonly|async|get|static) )*(\w+)(?:\??[:(<]| =)`)
 	tsWord   = regexp.MustCompile(`\w+`)
 )
@@ -49,6 +49,8 @@ func nodeNames(t *testing.T, v *version) (names []string) {
 	dir := filepath.Join(v.src, "sdk/node")
 	files, err := filepath.Glob(filepath.Join(dir, "src/*.ts"))
 	testutil.Must(t, err)
+	inFolders, err := filepath.Glob(filepath.Join(dir, "src/*/*.ts"))
+	testutil.Must(t, err)
 	types := map[string][]string{} // matches of tsType
 	declare := func(file string) {
 		text := testutil.ReadFile(t, file)
@@ -56,7 +58,7 @@ func nodeNames(t *testing.T, v *version) (names []string) {
 			types[m[1]] = m
 		}
 	}
-	for _, file := range files {
+	for _, file := range append(inFolders, files...) {
 		declare(file)
 	}
 	var addMembers func(path, typeName string)
