@@ -65,14 +65,14 @@ func TestBacklogsKeepTheirPaceInAnOutageThatFailsOpen(t *testing.T) {
 			inWorkshop(t, policy+limit+"}]}", func(w *workshop) {
 				all := []*workshop{w, w.rival()}[:processes]
 				for _, p := range all {
-					p.addAll(300/processes, 31*time.Second)
+					p.addAll(300, 31*time.Second)
 				}
 				w.sleep(6 * time.Second)
 				w.link.store.SetOutage(rltest.NoLeader)
 				var starts []time.Duration
 				for _, p := range all {
 					p.jobs.Wait()
-					p.wantAllInOrder(300/processes - len(p.denied))
+					p.wantAllInOrder(300 - len(p.denied))
 					starts = append(starts, p.starts...)
 				}
 				slices.Sort(starts)
