@@ -3,10 +3,12 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { request as httpRequest } from "node:http";
+import { connect } from "node:net";
 import { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { after, describe, test } from "node:test";
 import { getRequestListener } from "@hono/node-server";
+import express from "express";
 import { frameworks } from "./frameworks.mjs";
 import { eventually, startNode } from "./node.mjs";
 import { gate, serve } from "./serve.mjs";
@@ -159,6 +161,22 @@ for (const [name, framework] of Object.entries(frameworks)) describe(name, () =>
       beacon.on("error", () => {}).destroy();
       await eventually(() => assert.equal(handle.mock.callCount(), 1));
     });
+  });
+
+  test("a beacon keeps its body behind two limits", async (t) => {
+    const bodies = [];
+    const handle = async (request, response) => {
+      if (request instanceof Readable) await new Promise((resolve) => express.text()(request, response, resolve));
+      bodies.push(response ? request.body : await readBody(request));
+      return ok();
+    };
+    for (const limits of [[], [{ policy: "plain" }, { policy: "plain" }]]) {
+      const app = await serve(t, await framework.build(node.client, limits, handle));
+      const socket = connect(new URL(app.url).port, "127.0.0.1");
+      socket.end("POST / HTTP/1.1\r\nHost: a\r\nContent-Type: text/plain\r\nContent-Length: 3\r\n\r\nbye").resume();
+      await eventually(() => assert.deepEqual(bodies, ["bye"]));
+      bodies.pop();
+    }
   });
 
   test("what key throws is answered like what a handler throws", async (t) => {

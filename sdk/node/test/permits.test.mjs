@@ -119,6 +119,43 @@ for (const [name, framework] of Object.entries(frameworks)) describe(name, () =>
   });
 });
 
+for (const name of ["express", "fastify"]) describe(`after a hang-up on a PassThrough in ${name}`, () => {
+  async function hangUpOn(t, feed) {
+    const body = new PassThrough();
+    const closed = new Promise((resolve) => body.on("close", resolve));
+    const app = await start(t, frameworks[name], (request, response) => {
+      feed(body);
+      return { own: response.raw ? body : pipeline(body, response).catch(() => {}) };
+    });
+    await (await fetch(app.url)).body.cancel();
+    await closed;
+    return { ...app, body };
+  }
+
+  test("code that writes on keeps the permit", async (t) => {
+    let writes = 0;
+    const app = await hangUpOn(t, (body) => {
+      const timer = setInterval(() => body.write(String(writes++)), 20);
+      t.after(() => clearInterval(timer));
+    });
+    const later = writes + 40;
+    await eventually(() => assert.ok(writes > later));
+    assert.equal(await app.free(), 0);
+    app.body.end();
+    await app.waitUntilFree();
+  });
+
+  test("code that has stopped writing frees it", async (t) => {
+    await (await hangUpOn(t, (body) => body.write("a"))).waitUntilFree();
+  });
+
+  test("a model that is piped into it keeps the permit", async (t) => {
+    const app = await hangUpOn(t, (body) => pipeline(Readable.from(model(gate)()), body).catch(() => {}));
+    await app.client.close(); // waits for a release or the last renewal
+    assert.equal(await app.free(), 0);
+  });
+});
+
 test("the recipe for Express doesn't reject after a hang-up, which would crash Express 4", async (t) => {
   const chat = t.mock.fn(recipe("express", model((signal) => once(signal, "abort"))));
   t.mock.method(console, "error", () => {});

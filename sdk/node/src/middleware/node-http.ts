@@ -3,6 +3,7 @@ import type { ServerResponse } from "node:http";
 import { type Limiter, type Refusal, Stack, STACK } from "./chain.js";
 import type { Charge } from "./charge.js";
 import { type HeaderValues, setHeaders } from "./headers.js";
+import { delayHangUp, hasHungUp } from "./node-hang-ups.js";
 import { releaseAtEnd } from "./node-permits.js";
 
 /** Express extends the response of node:http, and Fastify wraps it. */
@@ -25,7 +26,7 @@ export async function admit<Args extends [request: unknown, response: AnyRespons
   const stack = (Reflect.get(response, STACK) as Stack | undefined) ?? new Stack(isOver);
   Reflect.set(response, STACK, stack);
   if (response.headersSent) stack.charges.length = 0; // a handler has served the request, and then called next()
-  const { charge, refusal } = await limiter.decide(stack, args);
+  const { charge, refusal } = await delayHangUp(response, limiter.decide(stack, args));
   if (charge?.wantsStatus) followStatus(charge, response);
   if (charge?.hasPermit) releaseAtEnd(charge, response);
   setResponseHeaders(args[1], stack.headers.flush());
@@ -36,11 +37,6 @@ export function setResponseHeaders(response: AnyResponse, headers: HeaderValues)
   if (rawOf(response).headersSent) return;
   const set = "writeHead" in response ? response.setHeader.bind(response) : response.header.bind(response);
   setHeaders(headers, (name) => response.getHeader(name), set);
-}
-
-function hasHungUp(response: ServerResponse): boolean {
-  const socket = response.req?.socket; // adapters for tests and for serverless functions may have none
-  return response.destroyed || socket?.destroyed || socket?.writableEnded;
 }
 
 /** Node.js has no event for the moment at which the status is set, but every response passes through `writeHead`. */

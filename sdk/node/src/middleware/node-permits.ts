@@ -3,8 +3,8 @@ import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
 import type { Readable } from "node:stream";
 import { type Charge, waitAtMost } from "./charge.js";
-
-type Method = (...args: unknown[]) => unknown;
+import { intercept, type Method } from "./intercept.js";
+import { onProducerEnd } from "./node-producers.js";
 
 const PERMITS = Symbol.for("rlstore.permits"); // of a response; they end together, so it is held back only once
 
@@ -15,14 +15,21 @@ export function releaseAtEnd(charge: Charge, response: ServerResponse): void {
   Reflect.set(response, PERMITS, permits);
   const release = () => permits.splice(0).map((each) => each.release());
   let source: Readable | undefined;
+  let isProducing = false;
   let isClosed = false;
   beforeLastBytes(response, () => {
-    const sourceIsStopping = source?.destroyed && source.closed === false;
+    const sourceIsStopping = source?.destroyed && isProducing;
     if (isClosed && sourceIsStopping) return; // an error handler ends the response, but the producer still runs
     if (permits.length > 0) holdBack(response, waitAtMost(release()));
   });
   response.on("pipe", (piped: Readable) => {
-    source = piped.once("close", () => isClosed && source === piped && release());
+    source = piped;
+    isProducing = true;
+    onProducerEnd(piped, () => {
+      if (source !== piped) return;
+      isProducing = false;
+      if (isClosed) void release();
+    });
   });
   const onClose = () => {
     isClosed = true;
@@ -71,13 +78,4 @@ function holdBack(response: ServerResponse & { stream?: object }, until: Promise
     restore();
     for (const call of calls) call();
   });
-}
-
-/** Sends the calls of some methods through `handle`. It returns a function that undoes that. */
-function intercept(target: object, names: string[], handle: (call: Method, name: string, args: unknown[]) => unknown) {
-  const originals = Object.fromEntries(names.map((name) => [name, Reflect.get(target, name) as Method]));
-  for (const [name, method] of Object.entries(originals)) {
-    if (method) Reflect.set(target, name, (...args: unknown[]) => handle(() => method.apply(target, args), name, args));
-  }
-  return () => Object.assign(target, originals);
 }

@@ -1,0 +1,54 @@
+// Node.js drops an unread body when its sender hangs up. Without a limit, a parser would have read it by then.
+import type { ServerResponse } from "node:http";
+import { Socket } from "node:net";
+import { after, afterThisTurn } from "../timers.js";
+import { intercept, type Method } from "./intercept.js";
+
+const INPUT = Symbol.for("rlstore.input");
+const MAX_DELAY_MS = 500; // covers a change of leader; a function such as `key` may itself wait for the hang-up
+
+/** Keeps the end of a socket's input from the server while limits decide. */
+class Input {
+  hasEnded = false;
+  #deciding = 0;
+  #end?: Method;
+
+  constructor(socket: Socket) {
+    intercept(socket, ["push"], (proceed, _name, [chunk]) => {
+      if (chunk !== null || this.#deciding === 0) return proceed();
+      this.hasEnded = true;
+      this.#end = proceed;
+      after(MAX_DELAY_MS, () => this.#tellServer(), { keepsAlive: false });
+      return false;
+    });
+  }
+
+  keepOpen<T>(decision: Promise<T>): Promise<T> {
+    this.#deciding++;
+    return decision.finally(() => {
+      this.#deciding--;
+      // By then, a parser has the body, or the next limit has begun.
+      if (this.hasEnded) afterThisTurn(() => this.#deciding === 0 && this.#tellServer());
+    });
+  }
+
+  #tellServer(): void {
+    this.#end?.();
+    this.#end = undefined;
+  }
+}
+
+type Connection = Socket & { [INPUT]?: Input; server?: { httpAllowHalfOpen?: boolean } };
+
+/** If the caller hangs up during a decision, the application learns of it only afterwards. */
+export function delayHangUp<T>({ req }: ServerResponse, decision: Promise<T>): Promise<T> {
+  const socket: Connection | undefined = req?.socket;
+  const endsWithInput = socket instanceof Socket && req.httpVersionMajor === 1 && !socket.server?.httpAllowHalfOpen;
+  return endsWithInput ? (socket[INPUT] ??= new Input(socket)).keepOpen(decision) : decision;
+}
+
+export function hasHungUp(response: ServerResponse): boolean {
+  const socket: Connection | undefined = response.req?.socket; // adapters for tests and serverless functions lack it
+  const isClosing = socket?.destroyed || socket?.writableEnded || socket?.[INPUT]?.hasEnded;
+  return response.destroyed || Boolean(isClosing);
+}
