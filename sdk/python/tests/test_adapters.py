@@ -72,6 +72,29 @@ def test_a_background_task_may_delete_the_file_that_was_sent(endpoints, policy, 
     assert sent[-1]["body"] == b"rows"
 
 
+def test_a_response_goes_out_before_a_background_task_that_may_block_the_loop(endpoints, policy):
+    app, events = fastapi.FastAPI(), []
+
+    async def export():
+        events.append("task")
+
+    app.add_middleware(asgi.RateLimitMiddleware, rlstore.AsyncClient(endpoints), policy(ONE_AT_A_TIME), permit=True)
+
+    @app.get("/")
+    def start(tasks: fastapi.BackgroundTasks):
+        tasks.add_task(export)
+
+    async def watched(scope, receive, send):
+        async def record(message):
+            events.append(message["type"])
+            await send(message)
+
+        await app(scope, receive, record)
+
+    assert TestClient(watched).get("/").status_code == 200
+    assert events == ["http.response.start", "http.response.body", "task"]
+
+
 @pytest.mark.parametrize(("server", "status"), [(("127.0.0.1", 80), 499), (("site.sock", None), 200)])
 def test_a_hang_up_that_erases_the_address_evades_no_limit(endpoints, policy, server, status):
     sent = invoke_limited(endpoints, Response(), {"policy": policy(5)}, DISCONNECT, server=server, client=None)

@@ -1,13 +1,16 @@
 """Holds back the end of an ASGI response, so that the caller's next request finds the permits released."""
 
 import asyncio
+import inspect
 from collections.abc import Awaitable, Callable
+from typing import Any
 
 from .inbox import Message
 
 Send = Callable[[Message], Awaitable[None]]
 
 GRACE = 0.1  # seconds for a handler to return after its response; one that needs longer is still working
+TASK_GRACE = 0.01  # the same if it is known to have background tasks, which are not meant to delay a response
 
 
 class Outbox:
@@ -17,12 +20,13 @@ class Outbox:
         self._send = send
         self._held: list[Message] = []
         self._timer: asyncio.TimerHandle | None = None
-        self._overdue: asyncio.Task[None] | None = None  # sends the held messages after GRACE
+        self._overdue: asyncio.Task[None] | None = None  # sends the held messages after the grace
 
     async def send(self, message: Message, hold: bool) -> None:
-        if hold and not self._overdue:
+        grace = _grace(message) if hold and not self._overdue else 0
+        if grace:
             self._held.append(dict(message))
-            self._timer = self._timer or asyncio.get_running_loop().call_later(GRACE, self._expire)
+            self._timer = self._timer or asyncio.get_running_loop().call_later(grace, self._expire)
             return
         await self.flush()
         await self._send(message)
@@ -41,3 +45,23 @@ class Outbox:
     async def _send_held(self) -> None:
         while self._held:
             await self._send(self._held.pop(0))
+
+
+def _grace(message: Message) -> float:
+    """An async task may block the loop, and our timer with it. So only the empty end of a stream waits for one."""
+    response = _sending_response()
+    background = getattr(response, "background", None)
+    tasks = getattr(background, "tasks", [background]) if background else []
+    if not tasks:
+        return GRACE
+    may_block = any(getattr(task, "is_async", True) for task in tasks)
+    ends_stream = hasattr(response, "body_iterator") and not message.get("body")
+    return 0 if may_block and not ends_stream else TASK_GRACE
+
+
+def _sending_response() -> Any:
+    """Return the Starlette response among our callers. No ASGI message announces its background tasks."""
+    frame = inspect.currentframe()
+    while frame and frame.f_globals.get("__name__") != "starlette.responses":
+        frame = frame.f_back
+    return frame.f_locals.get("self") if frame else None
