@@ -156,6 +156,17 @@ for (const name of ["express", "fastify"]) describe(`after a hang-up on a PassTh
   });
 });
 
+test("after a hang-up on pipe(), the end of the source frees the permit", async (t) => {
+  const body = new PassThrough();
+  const app = await start(t, frameworks.express, () => ({ status: 200, body }));
+  const hangUp = await app.start();
+  await once(body, "resume");
+  await hangUp();
+  assert.equal(await app.free(), 0);
+  body.end("unread");
+  await app.waitUntilFree();
+});
+
 test("the recipe for Express doesn't reject after a hang-up, which would crash Express 4", async (t) => {
   const chat = t.mock.fn(recipe("express", model((signal) => once(signal, "abort"))));
   t.mock.method(console, "error", () => {});

@@ -17,8 +17,8 @@ export function releaseAtEnd(charge: Charge, response: ServerResponse): void {
   let source: Readable | undefined;
   let isProducing = false;
   let isClosed = false;
-  beforeLastBytes(response, () => {
-    const sourceIsStopping = source?.destroyed && isProducing;
+  beforeLastBytes(response, (method) => {
+    const sourceIsStopping = source?.destroyed && (method === "end" ? source.closed === false : isProducing);
     if (isClosed && sourceIsStopping) return; // an error handler ends the response, but the producer still runs
     if (permits.length > 0) holdBack(response, waitAtMost(release()));
   });
@@ -33,8 +33,8 @@ export function releaseAtEnd(charge: Charge, response: ServerResponse): void {
   });
   const onClose = () => {
     isClosed = true;
-    const sourceHasFailed = source?.closed && !source.readableEnded;
-    if (response.writableEnded || sourceHasFailed || serverHasClosed(response)) void release();
+    const sourceHasStopped = source && !source.readableEnded && (source.closed || !isProducing);
+    if (response.writableEnded || sourceHasStopped || serverHasClosed(response)) void release();
     for (const each of permits) each.linger();
   };
   const isPipelined = !response.socket && response.req?.socket instanceof Socket; // it still waits for its socket
@@ -53,11 +53,11 @@ function serverHasClosed({ req }: ServerResponse): boolean {
 }
 
 /** With a `Content-Length`, the caller has the whole response after the last `write`, even before `end`. */
-function beforeLastBytes(response: ServerResponse, callback: () => void): void {
+function beforeLastBytes(response: ServerResponse, callback: (method: string) => void): void {
   let written = 0;
   intercept(response, ["end", "destroy", "write"], (proceed, name, [chunk, encoding]) => {
     if (name === "write") written += Buffer.byteLength(chunk as string, encoding as BufferEncoding);
-    if (name !== "write" || written >= Number(response.getHeader("Content-Length"))) callback();
+    if (name !== "write" || written >= Number(response.getHeader("Content-Length"))) callback(name);
     return proceed();
   });
 }
