@@ -21,7 +21,7 @@ from starlette.routing import Route
 
 import rlstore
 from rlstore import asgi, wsgi
-from rlstore._middleware import outbox
+from rlstore._middleware import lingering, outbox
 from rlstore._transport.http import Exchange
 
 BILLED = {"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1}
@@ -337,6 +337,28 @@ def test_a_permit_covers_background_tasks(endpoints, client, policy):
         assert [user.get(path).status_code for path in ("/later", "/200")] == [200, 429]
         site.go.set()
         eventually(lambda: left(client, p) == [1])
+
+
+def test_the_next_request_waits_for_a_short_background_task(endpoints, policy, monkeypatch):
+    monkeypatch.setattr(lingering, "LINGER", 120)
+    site = AsgiSite(endpoints)
+    with site({"policy": policy(ONE_AT_A_TIME), "permit": True}) as user:
+        assert user.get("/later").status_code == 200
+        threading.Timer(0.2, site.go.set).start()
+        assert user.get("/200").status_code == 200
+
+
+def test_a_beacon_keeps_its_body(endpoints, policy):
+    bodies, client = [], rlstore.AsyncClient(endpoints, timeout=30)
+
+    async def app(scope, receive, send):
+        bodies.append((await receive()).get("body"))
+
+    with serve_asgi(asgi.RateLimitMiddleware(app, client, policy(50)), client) as port:
+        with socket.create_connection(("127.0.0.1", port)) as sender:
+            sender.sendall(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nbye")
+        eventually(lambda: bodies)
+    assert bodies == [b"bye"]
 
 
 @pytest.mark.parametrize("last", ["take", "permit", "failure"])

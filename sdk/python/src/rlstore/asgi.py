@@ -26,6 +26,7 @@ from ._middleware.chain import (
     quota_exceeded,
 )
 from ._middleware.inbox import Inbox, Message, Receive
+from ._middleware.lingering import linger, wait_for_lingering
 from ._middleware.outbox import Outbox, Send
 from ._scopes import AsyncPermit
 from ._types import Decision
@@ -100,6 +101,7 @@ class RateLimitMiddleware(Middleware[App, AsyncClient, Scope]):
 
     async def _decide(self, charge: Charge) -> tuple[Decision, AsyncPermit | None]:
         if self._permit:
+            await wait_for_lingering(charge.take)
             permit = AsyncPermit(self._client, charge.take, PERMIT_TTL, headers=True)
             try:
                 return (await permit.__aenter__()).decision, permit
@@ -135,7 +137,8 @@ class _Chain(Chain[AsyncClient]):
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
         super().__init__(scope.get("method"), scope.get("path", ""))
         self.users = 0
-        self.inbox, self.outbox = Inbox(receive), Outbox(send)
+        self.inbox, self.outbox = Inbox(receive), Outbox(scope, send)
+        self._lingering: asyncio.Future[None] | None = None
         self.receive = self.inbox.receive if scope["type"] == "http" else receive
         # Reading would tell a caller with "Expect: 100-continue" to send its body.
         self._may_read = scope["type"] == "http" and not any(name == b"expect" for name, _ in scope.get("headers", ()))
@@ -159,6 +162,8 @@ class _Chain(Chain[AsyncClient]):
                 self.inbox.close()
                 self.outbox.stop_timer()
                 await _run(Link.release, self.holders())
+                if self._lingering:
+                    self._lingering.cancel()
 
     async def send(self, message: Message) -> None:
         kind = message["type"]
@@ -171,7 +176,10 @@ class _Chain(Chain[AsyncClient]):
             await self.count(403)
         elif kind == "http.response.body":
             self.unsent = self.unsent - len(message.get("body", b"")) if message.get("more_body") else 0
-        await self.outbox.send(message, hold=self.unsent <= 0 and bool(self.holders()))
+        holders = self.holders() if self.unsent <= 0 else []
+        if holders and not self._lingering:
+            self._lingering = linger(link.charge.take for link in holders)
+        await self.outbox.send(message, hold=bool(holders))
 
     async def count(self, status: int) -> None:
         """Make the refunds that the response's status earns."""

@@ -56,7 +56,15 @@ class Inbox:
             self._readers -= 1
         self.received += 1
         self._has_left |= message["type"] == "http.disconnect"
-        return message
+        is_first_disconnect = self._has_left and self.received == 1
+        return (self._withheld_body() or message) if is_first_disconnect else message
+
+    def _withheld_body(self) -> Message | None:
+        """uvicorn withholds a whole body if its sender has left, as a beacon's does during our take."""
+        cycle = getattr(self._receive, "__self__", None)
+        is_whole = getattr(cycle, "disconnected", False) and not getattr(cycle, "more_body", True)
+        body = getattr(cycle, "body", None) if is_whole else None
+        return {"type": "http.request", "body": bytes(body), "more_body": False} if body else None
 
     def close(self) -> None:
         while self._ahead:

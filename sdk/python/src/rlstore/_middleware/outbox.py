@@ -10,20 +10,20 @@ from .inbox import Message
 Send = Callable[[Message], Awaitable[None]]
 
 GRACE = 0.1  # seconds for a handler to return after its response; one that needs longer is still working
-TASK_GRACE = 0.01  # the same if it is known to have background tasks, which are not meant to delay a response
+TASK_GRACE = 0.03  # the same if it is known to have background tasks, which are not meant to delay a response
 
 
 class Outbox:
     """The application goes on while its messages are held. Only its return shows that it has no background tasks."""
 
-    def __init__(self, send: Send) -> None:
-        self._send = send
+    def __init__(self, scope: Message, send: Send) -> None:
+        self._scope, self._send = scope, send
         self._held: list[Message] = []
         self._timer: asyncio.TimerHandle | None = None
         self._overdue: asyncio.Task[None] | None = None  # sends the held messages after the grace
 
     async def send(self, message: Message, hold: bool) -> None:
-        grace = _grace(message) if hold and not self._overdue else 0
+        grace = _grace(self._scope, message) if hold and not self._overdue else 0
         if grace:
             self._held.append(dict(message))
             self._timer = self._timer or asyncio.get_running_loop().call_later(grace, self._expire)
@@ -47,16 +47,23 @@ class Outbox:
             await self._send(self._held.pop(0))
 
 
-def _grace(message: Message) -> float:
+def _grace(scope: Message, message: Message) -> float:
     """An async task may block the loop, and our timer with it. So only the empty end of a stream waits for one."""
-    response = _sending_response()
-    background = getattr(response, "background", None)
-    tasks = getattr(background, "tasks", [background]) if background else []
+    tasks = _background_tasks(scope)
     if not tasks:
         return GRACE
     may_block = any(getattr(task, "is_async", True) for task in tasks)
-    ends_stream = hasattr(response, "body_iterator") and not message.get("body")
+    ends_stream = message["type"] == "http.response.body" and not message.get("body")
     return 0 if may_block and not ends_stream else TASK_GRACE
+
+
+def _background_tasks(scope: Message) -> list[Any]:
+    """An inner @app.middleware("http") hides the response. Then a FastAPI route that can add tasks stands for them."""
+    if response := _sending_response():
+        background = getattr(response, "background", None)
+        return getattr(background, "tasks", [background]) if background else []
+    route = getattr(scope.get("route"), "dependant", None)
+    return [route] if getattr(route, "background_tasks_param_name", None) else []
 
 
 def _sending_response() -> Any:
