@@ -1852,6 +1852,8 @@ components:
         ban: {$ref: "#/components/schemas/Override", description: "the ban that covers the key, whatever override says"}
         bans: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "all bans that cover the key, with the narrowest first"}
         credit_limit: {type: string, description: "the limit whose remaining includes the credits"}
+        wider: {type: array, items: {$ref: "#/components/schemas/Override"}, description: "the overrides of patterns and networks that override hides, in the order in which they would apply"}
+        billing_day: {type: integer, description: "the day on which the key's overrides start its months"}
         limits_from: {$ref: "#/components/schemas/Override", description: "the override whose limits the key keeps beneath a temporary allow or deny"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         policy_enforcement: {$ref: "#/components/schemas/Enforcements"}

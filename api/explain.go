@@ -29,6 +29,11 @@ type Explanation struct {
 	// LimitsFrom is the override whose limits the key keeps beneath a temporary allow or deny, if there is one.
 	LimitsFrom *Override `json:"limits_from,omitempty"`
 
+	// Wider has the overrides of patterns and networks that Override hides, in the order in which they would apply.
+	Wider []Override `json:"wider,omitempty"`
+	// BillingDay is the day on which the key's overrides start its months, or 0 if they name none.
+	BillingDay int64 `json:"billing_day,omitempty"`
+
 	Plan string `json:"plan,omitempty"` // that of Override
 
 	// Headroom has, by the name of a limit, the tokens that only requests with priority get.

@@ -7,10 +7,10 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
@@ -27,9 +27,7 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 		ban.TTL = api.Duration(d)
 	}
 	stored, err := putOverride(req, policy, ban)
-	kept := cmp.Or(stored.Then, &stored)                                                            // beneath a file's ban
-	isLonger := kept.ExpiresInMS == 0 || kept.ExpiresInMS > time.Duration(ban.TTL).Milliseconds()+1 // it is rounded up
-	if err == nil && ban.TTL != 0 && isLonger {
+	if err == nil && layers.KeptLongerBan(&ban, &stored) {
 		return "longer-ban", stored.Replaced, nil
 	}
 	return "ban", stored.Replaced, err

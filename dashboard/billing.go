@@ -16,12 +16,12 @@ func hasCredits(l api.Limit) bool { return l.Credits }
 
 // SellsCredits reports whether the key can get credits.
 func (b *bucket) SellsCredits() bool {
-	return slices.ContainsFunc(slices.Concat(b.OwnLimits, b.policyLimits), hasCredits)
+	return slices.ContainsFunc(slices.Concat(b.OwnLimits, b.part.Limits), hasCredits)
 }
 
 // CreditUnit returns the unit of the limit with credits.
 func (b *bucket) CreditUnit() string {
-	limits := slices.Concat(b.OwnLimits, b.policyLimits)
+	limits := slices.Concat(b.OwnLimits, b.part.Limits)
 	return limits[max(0, slices.IndexFunc(limits, hasCredits))].Unit
 }
 
@@ -54,7 +54,7 @@ func (b *bucket) Plans() []string {
 
 // IsMonthly reports whether a plan can have a billing day.
 func (b *bucket) IsMonthly() bool {
-	return slices.ContainsFunc(b.policyLimits, func(l api.Limit) bool { return l.Per == api.Month })
+	return slices.ContainsFunc(b.part.Limits, func(l api.Limit) bool { return l.Per == api.Month })
 }
 
 // addCredits adds the grant in a form. It returns what the page should report.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 // bucket is the state of a key in one policy.
@@ -34,27 +36,16 @@ type bucket struct {
 	changes        []api.PolicyRevision // of the policy, newest first
 	ChangesProblem *api.Problem
 
-	wider      *api.Override // see [bucket.loadWider]
-	knowsWider bool          // if wider is nil, there is none
-
-	policy       *api.Policy
-	policyLimits []api.Limit // OwnLimits, before any override
+	policy *api.Policy
+	part   *api.Policy // the policy, or its anonymous part
 }
 
 func newBucket(p *api.Policy, anonymous bool) *bucket {
-	limits := p.Limits
+	part := p
 	if anonymous {
-		limits = p.Anonymous.Limits
+		part = policy.AnonymousPart(p)
 	}
-	return &bucket{Name: p.Name, Anonymous: anonymous, OwnLimits: limits, policy: p, policyLimits: limits}
-}
-
-// fullName returns the name of the policy, or of its anonymous part.
-func (b *bucket) fullName() string {
-	if b.Anonymous {
-		return api.Anonymous(b.Name)
-	}
-	return b.Name
+	return &bucket{Name: p.Name, Anonymous: anonymous, OwnLimits: part.Limits, policy: p, part: part}
 }
 
 // explain asks the API for the key's state. An error goes into b.Problem, so the other buckets are still
@@ -64,7 +55,7 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	if err := req.sendJSON(http.MethodPost, "/v1/explain", body, &b.Explanation); err != nil {
 		b.Problem = api.AsProblem(err)
 	}
-	b.OwnLimits = b.baseLimits()
+	b.OwnLimits = layers.Limits(b.policy, b.part, &b.Explanation)
 	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { // the page says it in words
 		return api.IsStandIn(l.Name)
 	})
@@ -113,5 +104,5 @@ func (b *bucket) HasShadowLimit() bool {
 
 // KeepsUsage reports whether one of the key's limits has keep. An override inherits it.
 func (b *bucket) KeepsUsage() bool {
-	return slices.ContainsFunc(slices.Concat(b.OwnLimits, b.policyLimits), func(l api.Limit) bool { return l.Keep > 0 })
+	return slices.ContainsFunc(slices.Concat(b.OwnLimits, b.part.Limits), func(l api.Limit) bool { return l.Keep > 0 })
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -36,7 +37,7 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"amounts": formatAmounts, "millis": describe.DurationMS, "list": describe.And[string],
 		"blocks": describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
-		"isShared": isShared, "changeTarget": changeTarget, "parseTime": parseTime,
+		"isShared": layers.IsShared, "changeTarget": changeTarget, "parseTime": parseTime,
 		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },
 
 		"planLimits": func(p api.Policy, plan string) []api.Limit { return policy.PlanLimits(&p, plan) },

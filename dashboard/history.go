@@ -29,7 +29,7 @@ func (h history) current() (_ bar, ok bool) {
 
 // loadHistory reads the key's past windows, if any of its limits keeps them.
 func (b *bucket) loadHistory(req *pageRequest, key string) {
-	limits := slices.Concat(b.OwnLimits, b.policyLimits) // an override inherits keep
+	limits := slices.Concat(b.OwnLimits, b.part.Limits) // an override inherits keep
 	var kept int64
 	for _, l := range limits {
 		kept += l.Keep
@@ -39,7 +39,7 @@ func (b *bucket) loadHistory(req *pageRequest, key string) {
 	}
 	// Each window can have the key's row and an overflow row. Don't ask for more, because the API reserves memory.
 	rows := max(api.DefaultUsageRows, 2*(kept+int64(len(limits))))
-	query := url.Values{"policy": {b.fullName()}, "key": {key}, "window": {api.WindowAll}, "limit": {fmt.Sprint(rows)}}
+	query := url.Values{"policy": {b.part.Name}, "key": {key}, "window": {api.WindowAll}, "limit": {fmt.Sprint(rows)}}
 	var list api.UsageList
 	if err := req.get("/v1/usage?"+query.Encode(), &list); err != nil {
 		b.HistoryProblem = api.AsProblem(err)

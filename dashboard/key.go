@@ -30,7 +30,7 @@ func (b *bucket) hasTraces() bool {
 
 // isNamed reports whether an override, a ban or a recent change is for exactly this key.
 func (b *bucket) isNamed(key string) bool {
-	return slices.ContainsFunc(b.Layers(), func(o api.Override) bool { return o.Key == key }) ||
+	return slices.ContainsFunc(b.Layers(), func(o *api.Override) bool { return o.Key == key }) ||
 		slices.ContainsFunc(b.changes, func(r api.PolicyRevision) bool { return r.Override == key })
 }
 
@@ -83,7 +83,6 @@ func keyPage(req *pageRequest) (any, error) {
 	for _, b := range buckets {
 		calls.Go(func() error {
 			b.explain(req, data.Key)
-			b.loadWider(req)
 			b.loadCredits(req, data.Key)
 			b.loadChanges(req)
 			return nil
@@ -116,8 +115,8 @@ func keyPage(req *pageRequest) (any, error) {
 	}
 	known := len(active) > 0
 	for _, b := range buckets {
-		b.Seen = b.hasTraces() || active[b.fullName()]
-		b.RecentDenials = data.Denials.recent(b.fullName())
+		b.Seen = b.hasTraces() || active[b.part.Name]
+		b.RecentDenials = data.Denials.recent(b.part.Name)
 		known = known || b.Seen || b.Problem != nil || b.HistoryProblem != nil ||
 			b.isNamed(data.Key)
 		switch {

@@ -41,13 +41,10 @@ func (b *bucket) Levels() (levels []level) {
 			if b.Source == api.SourceOverride { // then the explanation lacks it
 				l.Headroom = new(wire.Limit{Burst: state.Limit}).Share(policy.ParsePercent(l.Own.Headroom))
 			}
-			if l.Own.Per == api.Month && b.mayHideBillingDay() && state.ResetAfterMS > 0 {
-				l.Own.StartsOn = b.dayAfter(state.ResetAfterMS)
-			}
 			if l.Own.Credits {
 				l.Credits = cmp.Or(b.Credits, new(int64))
 			}
-			l.kept = b.hasOwnKeep(i) || slices.ContainsFunc(b.policyLimits, func(p api.Limit) bool {
+			l.kept = b.hasOwnKeep(i) || slices.ContainsFunc(b.part.Limits, func(p api.Limit) bool {
 				return p.Name == l.Name && p.Keep > 0 && p.Per == l.Own.Per
 			})
 		}
@@ -68,18 +65,6 @@ func (b *bucket) Levels() (levels []level) {
 func (b *bucket) hasOwnKeep(i int) bool {
 	base := b.Base()
 	return base != nil && i < len(base.Limits) && base.Limits[i].Keep > 0
-}
-
-// mayHideBillingDay reports whether the key's override may have kept a billing day. Responses show that only for a plan.
-func (b *bucket) mayHideBillingDay() bool {
-	base := cmp.Or(b.Base(), b.Override)
-	return base != nil && base.Plan == "" && b.BillingDay() == 0
-}
-
-// dayAfter returns the day of the month that begins in about ms milliseconds, in the policy's time zone.
-func (b *bucket) dayAfter(ms int64) int64 {
-	const margin = time.Hour // for the difference between the clocks
-	return int64(time.Now().Add(wire.SpanOfMillis(ms).Duration() + margin).In(zoneOf(b.policy)).Day())
 }
 
 // HasOtherLevels reports whether the store's numbers belong to other limits than the key's. Before format 5, those under a

@@ -11,8 +11,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // OverrideLimits returns the limits that the override form starts from. They leave out what they can inherit, so that they
@@ -28,11 +28,13 @@ func (b *bucket) OverrideLimits() []api.Limit {
 	return limits
 }
 
-// MayRefuseMerge reports whether new limits could end something other than a permanent plan, which a merge never does.
-func (b *bucket) MayRefuseMerge() bool {
-	isTemporary := b.Override != nil && b.Override.ExpiresInMS > 0
-	return isTemporary || b.OverrideAction() != "" || len(b.LostToATrial()) > 0
+// CanMerge is false if the key uses this bucket, but a merge would start from the policy's other part.
+func (b *bucket) CanMerge() bool {
+	return b.Override != nil || !b.Seen || layers.PartOf(b.policy, api.OverrideID{Key: b.Key}).Name == b.part.Name
 }
+
+// MayRefuseMerge reports whether the override form needs a way to replace instead.
+func (b *bucket) MayRefuseMerge() bool { return layers.MayRefuseMerge(b.Override, b.Key) }
 
 // OverrideAction returns the action of the key's override, or "".
 func (b *bucket) OverrideAction() string {
@@ -46,9 +48,8 @@ func (b *bucket) OverrideAction() string {
 // expires, or a week from today if the key has no limits or action of its own.
 func (b *bucket) LastDay() string {
 	left := 7 * 24 * time.Hour
-	hasOwn := b.Override != nil && !isShared(*b.Override)
-	if o := b.Override; hasOwn && (o.Plan == "" || o.ExpiresInMS > 0) { // a permanent override would replace the plan
-		left = wire.SpanOfMillis(b.Override.ExpiresInMS).Duration()
+	if o := b.ownStack(); o != nil && !layers.IsPermanentPlan(o) { // a permanent override would replace the plan
+		left = layers.Left(o)
 	}
 	if left == 0 {
 		return ""
@@ -138,7 +139,7 @@ func mergeOverride(req *pageRequest, policy string, o api.Override) (replaced []
 		if err != nil {
 			return nil, err
 		}
-		if x.Override == nil || isShared(*x.Override) || x.Override.Limits == nil {
+		if x.Override == nil || layers.IsShared(*x.Override) || x.Override.Limits == nil {
 			return nil, api.NewProblem(api.InvalidRequest, "nothing was saved, because you have changed no number")
 		}
 		first := x.Override.Limits[0] // the last day or the reason has changed, but a merge needs a field
@@ -202,7 +203,7 @@ func checkNoneClosed(req *pageRequest, policyName string, limits []api.Limit) er
 
 // putOverride sets an override or a ban of one key.
 func putOverride(req *pageRequest, policy string, o api.Override) (stored api.Override, err error) {
-	if isShared(o) {
+	if layers.IsShared(o) {
 		return stored, api.NewProblem(api.InvalidRequest,
 			"an override or a ban for a key that ends in * would apply to other keys, too; use 'rlstore policy override set'")
 	}

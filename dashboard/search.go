@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/layers"
 )
 
 const (
@@ -175,7 +176,7 @@ func (s *search) readUsage(req *pageRequest, policies ...string) error {
 // fullNames returns the names of some policies and of their anonymous parts.
 func fullNames(policies ...api.Policy) (names []string) {
 	for _, b := range bucketsIn(api.PolicyList{Policies: policies}) {
-		names = append(names, b.fullName())
+		names = append(names, b.part.Name)
 	}
 	return names
 }
@@ -186,10 +187,10 @@ func (s *search) readOverrides(req *pageRequest, policy string) error {
 		if err := req.get("/v1/policies/"+policy+"/overrides?after="+url.QueryEscape(after), &list); err != nil {
 			return err
 		}
-		for _, o := range slices.DeleteFunc(list.Overrides, isShared) {
+		for _, o := range slices.DeleteFunc(list.Overrides, layers.IsShared) {
 			s.add(o.Key, policy, "overrides")
 		}
-		for _, o := range slices.DeleteFunc(list.Bans, isShared) {
+		for _, o := range slices.DeleteFunc(list.Bans, layers.IsShared) {
 			s.add(o.Key, policy, "bans")
 		}
 		if after = list.After; after == "" {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -62,13 +63,13 @@ func (b *bucket) loadChanges(req *pageRequest) {
 // overrideEntries returns the changes that concern a key, and the starts and ends of its layers.
 func (b *bucket) overrideEntries(key string, now time.Time) (entries []entry) {
 	for _, r := range b.changes {
-		if covers(changeTarget(r).ID(), key) {
+		if layers.Matches(changeTarget(r), key) {
 			entries = append(entries, entry{At: parseTime(r.At), Policy: b.Name, Change: &r, revision: r.Revision})
 		}
 	}
 	for _, o := range b.Layers() {
-		start := entry{At: parseTime(o.At), Policy: b.Name, Layer: &o, revision: o.Revision}
-		if i := slices.IndexFunc(entries, func(e entry) bool { return e.Change != nil && hasSet(*e.Change, o) }); i >= 0 {
+		start := entry{At: parseTime(o.At), Policy: b.Name, Layer: o, revision: o.Revision}
+		if i := slices.IndexFunc(entries, func(e entry) bool { return e.Change != nil && hasSet(*e.Change, *o) }); i >= 0 {
 			start.revision = entries[i].revision // that of o rises when it is uncovered
 			entries[i] = start
 		} else {
@@ -76,7 +77,7 @@ func (b *bucket) overrideEntries(key string, now time.Time) (entries []entry) {
 		}
 		if o.ExpiresInMS > 0 {
 			end := now.Add(wire.SpanOfMillis(o.ExpiresInMS).Duration())
-			entries = append(entries, entry{At: end, Policy: b.Name, Layer: &o, IsEnd: true, IsFuture: true})
+			entries = append(entries, entry{At: end, Policy: b.Name, Layer: o, IsEnd: true, IsFuture: true})
 		}
 	}
 	return entries

@@ -8,9 +8,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
-	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/observe/audit"
 )
 
@@ -56,75 +56,11 @@ func (l *policyLookup) get() *api.Policy {
 	return &l.view.Policy(l.name).Doc
 }
 
-func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) error {
-	body, err := readDocument(r)
-	if err != nil {
-		return err
+func (l *policyLookup) resolveUntil(o *api.Override) error {
+	if o.Until == "" || l.get() == nil { // the catalog refuses an unknown policy
+		return l.err
 	}
-	lookup := policyLookup{h: h, r: r, name: e.policy}
-	o, errs := policydoc.OverridesOf(lookup.get).Parse(body)
-	if lookup.err != nil {
-		return lookup.err
-	}
-	if len(errs) > 0 {
-		return policydoc.Problem(errs)
-	}
-	put := catalogfsm.PutOverride{Policy: e.policy, Override: o, Condition: h.overrideCondition(r, e), Note: e.note}
-	var wait backoff.Backoff
-	for attempt := 1; ; attempt++ {
-		// If the caller's own condition fails, another attempt only helps if this node hadn't seen that revision.
-		mayRetry := o.Merge && (put.IfRevision == nil || *put.IfRevision > h.Catalog.CatalogView().Revision)
-		res, err := h.storeOverride(r, put)
-		if err == nil {
-			return respondToEdit(w, r, e.policy, res)
-		}
-		mayRetry = mayRetry && api.AsProblem(err).Code == api.RevisionConflict && attempt < maxMergeAttempts
-		if !mayRetry || backoff.Sleep(r.Context(), wait.Next(0)) != nil {
-			return err
-		}
-	}
-}
-
-// storeOverride completes a put from this node's copy of the catalog, and applies it.
-func (h *Handler) storeOverride(r *request, put catalogfsm.PutOverride) (res catalogfsm.Result, err error) {
-	lookup, o := policyLookup{h: h, r: r, name: put.Policy}, &put.Override
-	ttl, isMerge := o.TTL, o.Merge
-	if err := lookup.resolveMerge(&put); err != nil {
-		return res, err
-	}
-	if err := lookup.resolveUntil(o); err != nil {
-		return res, err
-	}
-	what := audit.Change{
-		Policy: put.Policy, Override: o.Key, Network: o.Network, Plan: o.Plan, StartsOn: o.StartsOn, Reason: o.Reason,
-		OverrideAction: o.Action, TTL: ttl, Until: policy.FormatUntil(policy.UntilOf(o)),
-	}
-	if o.Then != nil {
-		what.Then = o.Then.Plan
-	}
-	before := h.Catalog.CatalogView()
-	res, err = h.changeCatalog(r, what, catalogfsm.Command{PutOverride: &put})
-	if err == nil {
-		res.Override.Dropped = h.dropped(before.Policy(put.Policy), res.Override)
-	}
-	if p := before.Policy(put.Policy); err == nil && isMerge && p != nil {
-		res.Override.Replaced = append(res.Override.Replaced, h.leftPlan(p, o)...)
-	}
-	return res, err
-}
-
-// dropped returns [api.Override.Dropped] for the response to a write. p is from before the write, and may be nil.
-func (h *Handler) dropped(p *catalogfsm.Policy, stored *api.Override) []string {
-	if p == nil {
-		return nil
-	}
-	previous := h.overrideOf(p, stored)
-	if len(stored.Replaced) > 0 && stored.Replaced[0].Action == "" { // unlike p, the response never lags
-		previous = &stored.Replaced[0]
-	} else if previous == nil {
-		previous = stored.Then
-	}
-	return policy.Dropped(&p.Doc, previous, stored)
+	return layers.ResolveUntil(l.get(), o, l.h.Now(), l.view.Policy(l.name).Renewal)
 }
 
 func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {

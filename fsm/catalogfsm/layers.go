@@ -157,17 +157,6 @@ func (t *overrideTable) billingDay(id api.OverrideID) int64 {
 	return 0
 }
 
-// WithBillingDay returns the limits of a temporary override, with the billing day that the keys of id have.
-func (p *Policy) WithBillingDay(id api.OverrideID, limits []api.Limit) []api.Limit {
-	limits = slices.Clone(limits)
-	for i, l := range limits {
-		if l.Per == api.Month {
-			limits[i].StartsOn = cmp.Or(l.StartsOn, p.overrides.billingDay(id))
-		}
-	}
-	return limits
-}
-
 // baseOf returns the layer whose limits a key has. If its own stack has only temporary actions, that is in a wider one.
 func (t *overrideTable) baseOf(key string) *override {
 	return t.matchIf(key, func(o *override) bool { return o.base() != nil }).base()

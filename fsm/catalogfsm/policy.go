@@ -102,7 +102,7 @@ func (p *Policy) documentOf(o *override) *api.Override {
 // Explain fills in what the catalog says about a key. now is its cluster time.
 func (p *Policy) Explain(key string, now uint64, out *api.Explanation) {
 	listed := map[*override]bool{}
-	isNew := func(ban *override) bool { return !listed[ban] }
+	isNew := func(o *override) bool { return !listed[o] }
 	for ban := p.bans.match(key); ban != nil; ban = p.bans.matchIf(key, isNew) {
 		out.Bans, listed[ban] = append(out.Bans, ban.toAPI(now)), true
 		out.Ban = &out.Bans[0]
@@ -112,6 +112,11 @@ func (p *Policy) Explain(key string, now uint64, out *api.Explanation) {
 		return
 	}
 	out.Override, out.Plan = new(o.toAPI(now)), o.assignment().Plan
+	out.BillingDay = p.overrides.billingDay(api.OverrideID{Key: key})
+	listed[o] = true
+	for wider := p.overrides.matchIf(key, isNew); wider != nil; wider = p.overrides.matchIf(key, isNew) {
+		out.Wider, listed[wider] = append(out.Wider, wider.toAPI(now)), true
+	}
 	if base := p.beneathAction(o, key); base != nil && base != o && base.action() == "" {
 		out.LimitsFrom = new(base.toAPI(now))
 	}

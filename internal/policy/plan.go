@@ -54,7 +54,7 @@ func LimitsOf(p *api.Policy, o *api.Override) []api.Limit {
 	if o.Plan == "" || o.Limits != nil {
 		return o.Limits
 	}
-	return startingOn(o.StartsOn, PlanLimits(p, o.Plan))
+	return StartingOn(o.StartsOn, PlanLimits(p, o.Plan))
 }
 
 // BillingDay returns the day on which an override starts the months of its keys, or 0 if it doesn't say.
@@ -83,8 +83,8 @@ func FormatUntil(wall int64) string {
 	return time.Date(1970, 1, 1, int(wall/hour), 0, int(wall%hour/1e9), int(wall%1e9), time.UTC).Format(time.RFC3339Nano)
 }
 
-// startingOn returns limits whose months start on a day. Day 0 changes nothing.
-func startingOn(day int64, limits []api.Limit) []api.Limit {
+// StartingOn returns limits whose months start on a day. Day 0 changes nothing.
+func StartingOn(day int64, limits []api.Limit) []api.Limit {
 	limits = slices.Clone(limits)
 	for i, l := range limits {
 		if day != 0 && isMonthly(l) {

@@ -126,7 +126,7 @@ func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 	if base.Then != nil {
 		day = cmp.Or(day, base.Then.StartsOn)
 	}
-	p.Limits = startingOn(day, p.Limits)
+	p.Limits = StartingOn(day, p.Limits)
 	limits := overrideLimits(&p, LimitsOf(&p, base), format)
 	for i, l := range limits {
 		if isMonthly(l) && l.StartsOn == 0 {

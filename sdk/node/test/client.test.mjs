@@ -184,6 +184,13 @@ describe("client", { concurrency: 3 }, () => {
     assert.deepEqual((await client.setOverride("merged", { key, limits: [daily(7)] })).dropped, ["month"]);
   }));
 
+  test("a key keeps its pattern's plan during a merge", () => untilKnown("team", async (key) => {
+    await node.send("PUT", "/v1/policies/teams", { limits: [daily(1)], plans: { pro: [] } });
+    await client.setOverride("teams", { key: "team*", plan: "pro" });
+    await client.setOverride("teams", { key, merge: true, limits: [{ rate: 9 }], ttlMs: 3_600_000 });
+    assert.equal((await client.getPlan("teams", key)).plan, "pro");
+  }));
+
   test("sets and removes overrides, and ends blocks", () => untilKnown("a+b &", async (key) => {
     await node.send("PUT", "/v1/policies/team/plan", { limits: [daily(1)], block_for: "48h" });
     const stored = await client.setOverride("team/plan", { key, limits: [daily(7)], ttlMs: 600_000, reason: "trial" });

@@ -96,6 +96,9 @@ def test_grants_and_billing_days(connect, endpoints, policy):
     client.set_plan(p, "new", "pro", starts_on=17)
     client.set_override(p, "new", action="deny", ttl=3600)
     assert client.get_plan(p, "new").starts_on == 17
+    client.set_override(p, "team:*", plan="pro")
+    client.set_override(p, "team:1", merge=True, limits=[{"name": "month", "rate": 9}], ttl=3600)
+    assert client.get_plan(p, "team:1").plan == "pro"
     with pytest.raises(rlstore.NotAppliedError, match="a number of seconds from 1 to 31622400, not '14d'"):
         client.set_plan(p, "new", "pro", ttl="14d")
     trial = client.set_plan(p, "new", "pro", ttl=timedelta(hours=1))

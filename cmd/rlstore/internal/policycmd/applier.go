@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
@@ -105,7 +106,7 @@ func withVacatedPlans(p api.Policy, old *api.Policy, changes []overrideChange) a
 	dropped := missingLimits(old.Limits, p.Limits)
 	isDropped := func(l api.Limit) bool { return slices.Contains(dropped, l.Name) }
 	for _, c := range changes {
-		for _, o := range layers(c.old) {
+		for _, o := range layers.Of(c.old) {
 			if limits, ok := old.Plans[o.Plan]; ok {
 				plans[o.Plan] = slices.DeleteFunc(slices.Clone(limits), isDropped)
 			}

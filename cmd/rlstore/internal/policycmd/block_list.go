@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/safetext"
@@ -25,12 +26,12 @@ func readList(a *cli.App, file string) ([]byte, error) {
 // strangersWarning names the bans or denies that a list doesn't seem to have set, or returns "". Nothing records
 // that, but those of one list have the same reason, and all or none of them end.
 func strangersWarning(found []*api.Override) string {
-	originOf := func(o *api.Override) string { return fmt.Sprint(isTemporary(o), o.FromFile, o.Reason) }
+	originOf := func(o *api.Override) string { return fmt.Sprint(layers.IsTemporary(o), o.FromFile, o.Reason) }
 	counts, usual := map[string]int{}, ""
 	for _, o := range found {
 		origin := originOf(o)
 		counts[origin]++
-		if counts[origin] > counts[usual] || counts[origin] == counts[usual] && isTemporary(o) {
+		if counts[origin] > counts[usual] || counts[origin] == counts[usual] && layers.IsTemporary(o) {
 			usual = origin
 		}
 	}
@@ -79,15 +80,15 @@ func exemptionWarning(name string, list, overrides []api.Override) string {
 			lost = append(lost, fmt.Sprintf("%s (by the %s of %s)", exemption.ID(), by.Action, by.ID()))
 		}
 	}
-	exemptions, bans := newCoverIndex(overrides, api.ActionAllow), newCoverIndex(list, api.ActionBan)
+	exemptions, bans := layers.NewIndex(overrides, api.ActionAllow), layers.NewIndex(list, api.ActionBan)
 	for i := range list {
 		if o := &list[i]; shutsOutMany(*o) {
-			note(exemptions.covering(o), o)
+			note(exemptions.Covering(o), o)
 		}
 	}
 	for i := range overrides { // a wider deny leaves them alone, but a wider ban doesn't
 		if o := &overrides[i]; o.Action == api.ActionAllow {
-			note(o, bans.covering(o))
+			note(o, bans.Covering(o))
 		}
 	}
 	if lost == nil {
@@ -99,6 +100,5 @@ func exemptionWarning(name string, list, overrides []api.Override) string {
 
 // shutsOutMany reports whether o bans or denies a network or a pattern.
 func shutsOutMany(o api.Override) bool {
-	_, isPattern := api.CutPattern(o.Key)
-	return (isBan(&o) || o.Action == api.ActionDeny) && (isPattern || o.Network != "")
+	return (layers.IsBan(&o) || o.Action == api.ActionDeny) && layers.IsShared(o)
 }

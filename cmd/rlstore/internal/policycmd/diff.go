@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
 )
 
 type diffOptions struct {
@@ -160,7 +161,7 @@ func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, 
 		}
 		for _, stray := range compareOverrides(stored, nil) {
 			strays := r.StrayOverrides
-			if isBan(stray.old) {
+			if layers.IsBan(stray.old) {
 				strays = r.StrayBans
 			}
 			strays[d.Policy.Name] = append(strays[d.Policy.Name], stray.id.String())

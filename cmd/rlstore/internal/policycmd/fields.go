@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
 )
 
 // fieldChange is a field whose value would change. A missing value is null.
@@ -32,9 +33,9 @@ func changedOverrideFields(c overrideChange) []fieldChange {
 		path = fmt.Sprintf("bans[%s]", c.id)
 	}
 	switch {
-	case c.old == nil, isBan(c.old) && isTemporary(c.old): // that ban stays beneath the file's
+	case c.old == nil, layers.IsBan(c.old) && layers.IsTemporary(c.old): // that ban stays beneath the file's
 		return []fieldChange{{Path: path, New: describe.Override(c.new)}}
-	case c.new == nil && isBan(c.old):
+	case c.new == nil && layers.IsBan(c.old):
 		return []fieldChange{{Path: path, Old: describe.Effect(c.old)}}
 	case c.new == nil:
 		return []fieldChange{{Path: path, Old: describe.Override(c.old)}}
@@ -42,10 +43,10 @@ func changedOverrideFields(c overrideChange) []fieldChange {
 	flat := func(o *api.Override) map[string]any {
 		fields := map[string]any{}
 		flatten(fields, path+".", toMap(asInFile(o)))
-		if isTemporary(o) {
+		if layers.IsTemporary(o) {
 			fields[path+".ttl"] = describe.DurationMS(o.ExpiresInMS)
 		}
-		if o.Then != nil && !isBan(o) {
+		if o.Then != nil && !layers.IsBan(o) {
 			fields[path+".then"] = strings.TrimPrefix(describe.Override(o), describe.Effect(o)+"; then ")
 		}
 		return fields

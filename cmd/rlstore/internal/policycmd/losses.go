@@ -1,17 +1,17 @@
 package policycmd
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -35,51 +35,31 @@ func droppedWarning(p *api.Policy, changes []overrideChange) string {
 	var lost []string
 	advice := ""
 	for _, c := range changes {
-		before, after := c.old, c.new
-		switch {
-		case c.id.Action == api.ActionBan:
+		if c.id.Action == api.ActionBan {
 			continue
-		case c.applies != nil:
-			before = c.applies
 		}
-		switch {
-		case after == nil:
+		after := c.new
+		if after == nil {
 			after = c.old.Then
-		case after.Merge:
-			limits, err := policydoc.Merge(p, before, after.LimitFields)
-			if err != nil { // the node will refuse it
-				continue
-			}
-			after = &api.Override{Limits: limits}
 		}
-		names := policy.Dropped(p, before, after)
+		names := layers.Dropped(p, cmp.Or(c.applies, c.old), after)
 		if names == nil {
 			continue
 		}
 		lost = append(lost, fmt.Sprintf("%s (%s)", c.id, strings.Join(names, ", ")))
 		if c.new != nil && c.new.Limits != nil {
-			advice = "; to change only some numbers, use 'rlstore policy override set --merge'"
+			advice = "; to change only some numbers, use 'rlstore policy override set --merge' with --ttl"
 		}
 	}
 	return billingWarning(lost, advice)
 }
 
-// isTerms reports whether a layer is a trial, a pending change of plan or limits, which are hard to bring back.
-func isTerms(o *api.Override) bool { return o.Action == "" && !isPermanentPlan(o) }
-
-// endedTerms returns the layers with terms that a write is about to end. The node keeps a merge from ending any.
+// endedTerms returns the layers with terms that a write is about to end.
 func (c overrideChange) endedTerms() []*api.Override {
-	coversAll := isBan(c.new) || c.new.Action != "" && c.new.IsTemporary()
-	if coversAll || c.new.Merge || c.applies == nil || c.applies.ID() != c.id {
+	if c.applies == nil || c.applies.ID() != c.id {
 		return nil
 	}
-	return slices.DeleteFunc(layers(c.applies), func(old *api.Override) bool {
-		hasSameEnd := c.new.Until != "" && c.new.Until == old.Until
-		staysForGood := !c.new.IsTemporary() && old.Plan == ""
-		endsLater := isTemporary(old) && time.Duration(c.new.TTL).Milliseconds() >= old.ExpiresInMS
-		lasts := hasSameEnd || staysForGood || endsLater
-		return !isTerms(old) || hasSameEffect(old, c.new) && lasts
-	})
+	return layers.EndedTerms(c.applies, c.new)
 }
 
 // endedWarning names the terms that writes are about to end, or returns "".
@@ -100,16 +80,9 @@ func endedWarning(changes []overrideChange) string {
 func movedEndWarning(p *api.Policy, changes []overrideChange) string {
 	var moved []string
 	for _, c := range changes {
-		hasTemporaryLimits := c.old != nil && c.old.Limits != nil && isTemporary(c.old)
-		if !c.new.Merge || !c.new.IsTemporary() || !hasTemporaryLimits {
-			continue
-		}
-		left := (time.Duration(c.old.ExpiresInMS) * time.Millisecond).Round(time.Second)
-		endsAlike := c.new.Until == "" && (time.Duration(c.new.TTL)-left).Abs() <= time.Minute
-		merged, err := policydoc.Merge(p, c.old, c.new.LimitFields)
-		alone, _ := policydoc.Merge(p, c.old.Then, c.new.LimitFields)
-		if err == nil && !endsAlike && !slices.Equal(merged, alone) {
-			moved = append(moved, fmt.Sprintf("%s: %s (--ttl %s keeps that)", c.id, describe.Layer(c.old), left))
+		if layers.MovesEnd(p, c.old, c.new) {
+			text := fmt.Sprintf("%s: %s (--ttl %s keeps that)", c.id, describe.Layer(c.old), layers.TTL(c.old))
+			moved = append(moved, text)
 		}
 	}
 	if moved == nil {
@@ -122,7 +95,7 @@ func movedEndWarning(p *api.Policy, changes []overrideChange) string {
 func droppedByEdit(old, next *api.Policy) string {
 	var lost []string
 	note := func(subject string, before, after []api.Limit) {
-		if names := policy.DroppedLimits(before, after); names != nil {
+		if names := layers.DroppedLimits(before, after); names != nil {
 			lost = append(lost, fmt.Sprintf("%s (%s)", subject, strings.Join(names, ", ")))
 		}
 	}

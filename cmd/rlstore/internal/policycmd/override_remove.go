@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/safetext"
@@ -119,11 +120,14 @@ func (o *overrideRemoveOptions) confirmRemoval(ctx context.Context, a *cli.App, 
 	if x.Override == nil || x.Override.ID() != o.id {
 		return nil
 	}
+	if x.Override.Then == nil && x.Wider != nil {
+		x.Override.Then = &x.Wider[0]
+	}
 	what := "this removes " + safetext.Line(describe.Layer(x.Override))
 	if then := x.Override.Then; then != nil {
 		what += ", so " + safetext.Line(describe.Layer(then)) + " applies at once"
 	}
-	if !isTerms(x.Override) {
+	if !layers.IsTerms(x.Override) {
 		fmt.Fprintln(a.Stderr, "note:", what)
 		what = ""
 	}

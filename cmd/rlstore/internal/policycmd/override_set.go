@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
@@ -321,14 +322,16 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []
 	for i := range list {
 		o := &list[i]
 		changes[i] = overrideChange{id: o.ID(), new: o}
-		if !lookUp || isBan(o) {
+		if !lookUp || layers.IsBan(o) {
 			continue
 		}
 		x, err := c.Explain(ctx, policy, cmp.Or(o.Key, o.Network), 1)
-		lookUp, changes[i].ban, changes[i].day = err == nil, x.Ban, billingDay(cmp.Or(x.LimitsFrom, x.Override))
-		changes[i].applies = x.Override
-		if x.Override != nil && x.Override.ID() == o.ID() {
-			changes[i].old = x.Override
+		lookUp = err == nil
+		applies := layers.Current(&x, o.ID())
+		changes[i].ban, changes[i].applies = x.Ban, applies
+		changes[i].day = cmp.Or(x.BillingDay, layers.BillingDay(layers.Base(&x))) // older nodes lack the field
+		if applies != nil && applies.ID() == o.ID() {
+			changes[i].old = applies
 		}
 	}
 	return changes

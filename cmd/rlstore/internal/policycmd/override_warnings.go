@@ -6,11 +6,11 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/safetext"
@@ -31,7 +31,7 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 		if human.IsRounded(c.new.Key) {
 			fmt.Fprintf(&all, "warning: the key %s looks like a number that a spreadsheet has rounded\n", c.new.Key)
 		}
-		if c.keepsLongerBan() {
+		if c.stored != nil && layers.KeptLongerBan(c.new, c.stored) {
 			fmt.Fprintf(&all, "warning: %s keeps its longer %s; to shorten that, lift it first\n",
 				safetext.Line(c.id.String()), describe.Layer(c.stored))
 			continue
@@ -104,22 +104,22 @@ func warnAboutMissingLimits(w io.Writer, p *api.Policy, c overrideChange) {
 func warnAboutLostLayers(w io.Writer, c overrideChange) {
 	for _, lost := range c.lostLayers() {
 		switch {
-		case isPermanentPlan(lost):
+		case layers.IsPermanentPlan(lost):
 			fmt.Fprintf(w, "warning: %s loses its %s; only a ban or an override with a ttl keeps it\n", c.id, describe.Effect(lost))
-		case isBan(lost) && !lost.FromFile: // the key is banned for at least as long
-		case slices.ContainsFunc(c.endedTerms(), func(o *api.Override) bool { return hasSameEffect(o, lost) }):
+		case layers.IsBan(lost) && !lost.FromFile: // the key is banned for at least as long
+		case slices.ContainsFunc(c.endedTerms(), func(o *api.Override) bool { return layers.HaveSameEffect(o, lost) }):
 			// endedWarning has said so
 		case c.stored != nil:
 			warnAboutReplaced(w, lost)
 		}
 	}
-	if old := permanentLayer(c.old); old != nil && old.Plan != "" && c.new.FromFile && !old.FromFile {
+	if old := layers.Permanent(c.old); old != nil && old.Plan != "" && c.new.FromFile && !old.FromFile {
 		fmt.Fprintf(w, "warning: the file replaces the plan %s that someone else gave %s\n", old.Plan, c.id)
 	}
 }
 
 func warnAboutReplaced(w io.Writer, lost *api.Override) {
-	if isBan(lost) && lost.FromFile {
+	if layers.IsBan(lost) && lost.FromFile {
 		fmt.Fprintf(w, "warning: this replaces a policy file's ban of %s, so removing it from the file now lifts nothing; "+
 			"to give it back to the file, lift it and run 'rlstore policy apply'\n", safetext.Line(lost.ID().String()))
 		return
@@ -135,17 +135,12 @@ func (c overrideChange) lostLayers() (lost []*api.Override) {
 		}
 		return lost
 	}
-	after := layers(cmp.Or(c.stored, c.new))
-	return slices.DeleteFunc(layers(c.old), func(old *api.Override) bool {
-		return slices.ContainsFunc(after, func(next *api.Override) bool {
-			return hasSameEffect(old, next) || isPermanentPlan(old) && isPermanentPlan(next)
-		})
-	})
+	return layers.Lost(c.old, layers.Of(cmp.Or(c.stored, c.new)))
 }
 
 // warnAboutBillingDay warns if a plan takes away a key's billing day. That happens in a file, and below format 5.
 func warnAboutBillingDay(w io.Writer, c overrideChange) {
-	if after := cmp.Or(c.stored, c.new); c.day == 0 || !isPermanentPlan(after) || after.StartsOn != 0 || c.old == nil {
+	if after := cmp.Or(c.stored, c.new); c.day == 0 || !layers.IsPermanentPlan(after) || after.StartsOn != 0 || c.old == nil {
 		return
 	}
 	remedy := "--starts-on %d, or the field starts_on"
@@ -155,42 +150,33 @@ func warnAboutBillingDay(w io.Writer, c overrideChange) {
 	fmt.Fprintf(w, "warning: the months of %s no longer start on day %d; to keep that day, add "+remedy+"\n", c.id, c.day, c.day)
 }
 
-// keepsLongerBan reports whether a change is a ban that does nothing, because the one that it would replace ends later.
-func (c overrideChange) keepsLongerBan() bool {
-	if c.stored == nil || !isBan(c.new) || c.new.TTL == 0 {
-		return false
-	}
-	kept := cmp.Or(c.stored.Then, c.stored)                                                      // beneath a file's ban
-	return kept.ExpiresInMS == 0 || kept.ExpiresInMS > time.Duration(c.new.TTL).Milliseconds()+1 // it is rounded up
-}
-
 // deniesMany reports whether a change denies a pattern or a network.
 func (c overrideChange) deniesMany() bool {
-	return c.new != nil && !isBan(c.new) && shutsOutMany(*c.new)
+	return c.new != nil && !layers.IsBan(c.new) && shutsOutMany(*c.new)
 }
 
 // noteNeighbors sets the fields ban and served of changes. stored has the overrides and bans that stay.
 func noteNeighbors(changes []overrideChange, stored []api.Override) {
-	bans, changeOf := newCoverIndex(stored, api.ActionBan), map[api.OverrideID]*overrideChange{}
+	bans, changeOf := layers.NewIndex(stored, api.ActionBan), map[api.OverrideID]*overrideChange{}
 	var denials []api.Override
 	for i := range changes {
 		c := &changes[i]
 		changeOf[c.id] = c
-		if c.new != nil && !isBan(c.new) {
-			c.ban = bans.covering(c.new)
+		if c.new != nil && !layers.IsBan(c.new) {
+			c.ban = bans.Covering(c.new)
 		}
 		if c.deniesMany() {
 			denials = append(denials, *c.new)
 		}
 	}
-	denied := newCoverIndex(denials, api.ActionDeny)
+	denied := layers.NewIndex(denials, api.ActionDeny)
 	for i := range stored {
 		o := &stored[i]
 		isMeant := changeOf[o.ID()] != nil // the same command sets it
-		if isMeant || o.Action == api.ActionDeny || bans.covering(o) != nil {
+		if isMeant || o.Action == api.ActionDeny || bans.Covering(o) != nil {
 			continue
 		}
-		if deny := denied.covering(o); deny != nil {
+		if deny := denied.Covering(o); deny != nil {
 			changeOf[deny.ID()].served = append(changeOf[deny.ID()].served, o.ID().String())
 		}
 	}

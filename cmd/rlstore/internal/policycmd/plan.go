@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
 
@@ -83,8 +84,8 @@ func compareOverrides(stored, wanted []api.Override) (changes []overrideChange) 
 		o, id := &wanted[i], wanted[i].ID()
 		old := unlisted[id]
 		delete(unlisted, id)
-		if base := permanentLayer(old); base == nil || !fulfills(base, o) {
-			changes = append(changes, overrideChange{id: id, old: old, new: o, day: billingDay(old)})
+		if base := layers.Permanent(old); base == nil || !fulfills(base, o) {
+			changes = append(changes, overrideChange{id: id, old: old, new: o, day: layers.BillingDay(old)})
 		}
 	}
 	for i := range stored {
@@ -105,16 +106,16 @@ func byID(list []api.Override) map[api.OverrideID]*api.Override {
 
 // fulfills reports whether a permanent layer needs no change to match a file's override.
 func fulfills(base, wanted *api.Override) bool {
-	if isBan(base) && !base.FromFile { // a write would make it the file's, and a later apply could then lift it
+	if layers.IsBan(base) && !base.FromFile { // a write would make it the file's, and a later apply could then lift it
 		return true
 	}
-	return hasSameEffect(base, wanted) && base.StartsOn == wanted.StartsOn && base.Reason == wanted.Reason
+	return layers.HaveSameEffect(base, wanted) && base.StartsOn == wanted.StartsOn && base.Reason == wanted.Reason
 }
 
 // belongsInFile reports whether apply removes an override that the file's list lacks.
 func belongsInFile(o *api.Override) bool {
-	mayBeAnothers := o.Plan != "" || isBan(o)
-	return !isTemporary(o) && (o.FromFile || !mayBeAnothers)
+	mayBeAnothers := o.Plan != "" || layers.IsBan(o)
+	return !layers.IsTemporary(o) && (o.FromFile || !mayBeAnothers)
 }
 
 // leftAlone returns the overrides and bans that stay, although the file doesn't list them.
@@ -182,7 +183,7 @@ func noteRemovals(w io.Writer, policy string, changes []overrideChange) {
 func warnAboutTemporary(w io.Writer, policy string, changes []overrideChange) bool {
 	var overrides []string
 	for _, c := range changes {
-		if c.old != nil && isTemporary(c.old) && !isBan(c.old) {
+		if c.old != nil && layers.IsTemporary(c.old) && !layers.IsBan(c.old) {
 			overrides = append(overrides, c.id.String())
 		}
 	}
@@ -199,13 +200,13 @@ func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
 	var covered, unlisted, bans []string
 	for i := range stored {
 		o := &stored[i]
-		switch base, wanted := permanentLayer(o), listed[o.ID()]; {
+		switch base, wanted := layers.Permanent(o), listed[o.ID()]; {
 		case base == nil:
-		case wanted == nil && isTemporary(o) && belongsInFile(base):
+		case wanted == nil && layers.IsTemporary(o) && belongsInFile(base):
 			unlisted = append(unlisted, o.ID().String())
-		case wanted != nil && isTemporary(o) && fulfills(base, wanted):
+		case wanted != nil && layers.IsTemporary(o) && fulfills(base, wanted):
 			covered = append(covered, o.ID().String())
-		case wanted != nil && isBan(o) && !o.FromFile:
+		case wanted != nil && layers.IsBan(o) && !o.FromFile:
 			bans = append(bans, o.ID().String())
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 )
@@ -45,7 +46,7 @@ func warnAboutUndoneOverrides(w io.Writer, current *api.Policy, d *policydoc.Doc
 		current.Name, d.Revision, current.Revision)
 	var lost []byte
 	for _, c := range changes {
-		if o := permanentLayer(c.old); o != nil {
+		if o := layers.Permanent(c.old); o != nil {
 			line, _ := json.Marshal(asInFile(o)) // only strings and numbers
 			lost = fmt.Appendf(lost, "  %s\n", line)
 		}

@@ -151,11 +151,13 @@ export function toOverride(wire: WireOverride): Override {
 export interface WireExplanation {
   override: WireOverride | null;
   limits_from?: WireOverride;
+  wider?: WireOverride[];
 }
 
 /** Returns the first layer that has a plan. Beneath a temporary action, it may belong to a pattern or a network. */
 export function toPlan(explanation: WireExplanation): Override | undefined {
+  const wider = [...(explanation.wider ?? [])];
   let layer = explanation.limits_from ?? explanation.override ?? undefined;
-  while (layer && !layer.plan) layer = layer.then;
+  while (layer && !layer.plan) layer = layer.then ?? (layer.expires_in_ms ? wider.shift() : undefined);
   return layer && toOverride(layer);
 }

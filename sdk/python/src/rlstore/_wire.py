@@ -279,10 +279,11 @@ def override(r: Json) -> Override:
 
 
 def explained_plan(r: Json) -> Override | None:
-    """Return the first layer that has a plan. Beneath a temporary action, it may belong to a pattern or a network."""
+    """Return the first layer that has a plan. Beneath a temporary one, it may belong to a pattern or a network."""
     layer = r.get("limits_from") or r["override"]
+    wider = iter(r.get("wider", ()))
     while layer and "plan" not in layer:
-        layer = layer.get("then")
+        layer = layer.get("then") or (next(wider, None) if layer.get("expires_in_ms") else None)
     return override(layer) if layer else None
 
 

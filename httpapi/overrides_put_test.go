@@ -1,12 +1,16 @@
 package httpapi
 
 import (
+	"encoding/json"
 	"fmt"
-	"strings"
+	"reflect"
+	"regexp"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 func newMeteredNode(t *testing.T) (put func(body string, headers ...string) response) {
@@ -109,14 +113,59 @@ func TestAMergeMayNotOutlastAPatternsTrial(t *testing.T) {
 	wantFields(t, put(`{"key":"trial:1","ttl":"1d",`+raiseBurst+`}`), 201, `{"limits":[{"burst":900},{"rate":500}]}`)
 }
 
-func TestTheAdviceForAPendingDowngradeKeepsItsEndAndWhatFollows(t *testing.T) {
-	put := newMeteredNode(t)
-	put(`{"key":"k","plan":"metered"}`)
-	old := decodeInto[api.Override](t,
-		put(`{"key":"k","plan":"metered","starts_on":17,"until":"renewal","then":{"plan":"free"}}`))
-	refusal := wantProblem(t, put(`{"key":"k","ttl":"1h",`+raiseBurst+`}`), api.Conflict, "would end that")
-	_, doc, _ := strings.Cut(refusal.Detail, "printf %s '")
-	doc, _, _ = strings.Cut(doc, "' |")
-	wantFields(t, put(doc), 200, `{"limits":[{"burst":900},{"rate":500,"overage":true,"starts_on":17}],
-		"until":"`+old.Until+`","then":{"plan":"free"}}`)
+func TestTheAdviceOfARefusedMergeKeepsThePlansAndTheirEnds(t *testing.T) {
+	const limits = `"limits":[{"name":"burst","rate":5,"per":"1s"}]`
+	advice := regexp.MustCompile(`(a larger plan with|give it) (?:the|a) (ttl|until) (?:of at most )?([^ ,]+)`)
+	for _, has := range []string{
+		`"key":"k","plan":"closed","until":"renewal","then":{"plan":"free"}`,
+		`"key":"k","plan":"closed","ttl":"14d"`,
+		`"key":"k","ttl":"14d",` + limits,
+		`"key":"k","until":"renewal",` + limits,
+		`"key":"k*","plan":"metered","ttl":"14d"`,
+	} {
+		put := newMeteredNode(t)
+		put(`{"key":"k*","plan":"free","starts_on":17}`)
+		store := func(body string) (o api.Override) {
+			res := put(body)
+			wantResponse(t, res, min(res.StatusCode, 201))
+			testutil.Must(t, json.Unmarshal([]byte(res.body), &o))
+			return o
+		}
+		old := store(`{` + has + `}`)
+		refusal := wantProblem(t, put(`{"key":"k",`+raiseBurst+`}`), api.Conflict, "nothing was changed")
+		said := advice.FindStringSubmatch(refusal.Detail)
+		if said == nil {
+			t.Fatalf("no advice in %q", refusal.Detail)
+		}
+		terms, want := raiseBurst, "give it"
+		if old.Key == "k" && old.Plan != "" { // with limits, its plan would read as the one that follows
+			terms, want = `"plan":"metered"`, "a larger plan with"
+		}
+		got := store(fmt.Sprintf(`{"key":"k",%s,%q:%q}`, terms, said[2], said[3]))
+		moved := time.Duration(got.ExpiresInMS-old.ExpiresInMS) * time.Millisecond
+		keepsRest := old.Key != "k" || reflect.DeepEqual(got.Then, old.Then)
+		if said[1] != want || moved.Abs() > time.Minute || got.Until != old.Until || !keepsRest {
+			t.Errorf("%q turns %+v into %+v", refusal.Detail, old, got)
+		}
+	}
+}
+
+func TestAMergeKeepsAnAnonymousCallersOtherLimits(t *testing.T) {
+	node := newTestNode(t)
+	node.do("PUT", "/v1/policies/web", `{"limits":[{"name":"burst","rate":10,"per":"1s"},{"name":"day","rate":99,"per":"24h"}],
+		"anonymous":{"limits":[{"name":"burst","rate":1,"per":"1s"},{"name":"day","rate":50,"per":"24h"}]}}`, jsonType)
+	merge := func(target string) response {
+		return node.do("PUT", "/v1/policies/web/overrides", `{`+target+`,`+raiseBurst+`}`, jsonType)
+	}
+	node.do("POST", "/v1/take", `{"policy":"web","key":"session:1","anonymous":true}`, jsonType)
+	node.do("POST", "/v1/take", `{"policy":"web","key":"192.0.2.9"}`, jsonType)
+	for _, key := range []string{"session:1", "192.0.2.9", "*"} {
+		wantProblem(t, merge(`"key":"`+key+`"`), api.Conflict, "list all limits")
+	}
+	for target, day := range map[string]string{
+		`"key":"192.0.2.1"`: "50", `"key":"2001:db8::/64"`: "50", `"key":"198.51.100.*"`: "50",
+		`"network":"10.0.0.0/8"`: "50", `"key":"acme"`: "99",
+	} {
+		wantFields(t, merge(target), 201, `{"limits":[{"burst":900},{"rate":`+day+`}]}`)
+	}
 }
