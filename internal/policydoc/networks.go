@@ -13,27 +13,32 @@ import (
 	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
-// ParseNetworks reads a block list. Each line has one address or network: alone, in a column of a table, or in a JSON
-// object. Comments begin with # or ;. It returns each network once, in the form of [api.Override.Network], or the first
-// errors.
-func ParseNetworks(file []byte) (networks []string, errs []api.FieldError) {
+// ParseNetworks reads a block list. Each row has one address or network: alone, in a column of a table, or in JSON.
+// Comments begin with # or ;. It returns each network once, in the form of [api.Override.Network], and warnings about
+// what it has skipped, or else the first errors.
+func ParseNetworks(file []byte) (networks []string, warnings, errs []api.FieldError) {
 	const maxErrors = 10 // a failed download is a page of them
-	text, problem := yamltext.ToUTF8(file)
+	decoded, problem := yamltext.ToUTF8(file)
 	if problem != nil {
-		return nil, []api.FieldError{*problem}
+		return nil, nil, []api.FieldError{*problem}
 	}
-	seen, masks := map[string]bool{}, maskFinder{}
-	for i, line := range strings.Split(string(text), "\n") {
-		line = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff")) // lists that were joined keep their marks
-		entry, err := entryOf(line, networks == nil && errs == nil)
+	text := strings.ReplaceAll(string(decoded), "\ufeff", "") // lists that were joined keep their marks
+	var t listTable
+	rows, read := elementsOf(text), entryOfJSON
+	if rows == nil {
+		rows, read = rowsOf(text), t.read
+		t.header = headerOf(rows)
+	}
+	seen := map[string]bool{}
+	for _, row := range rows {
+		entry, err := read(row)
 		if err == nil && entry == "" {
-			masks.noteTitles(line)
 			continue
 		}
-		masks.noteEntry(line, entry)
 		network, invalid := policy.ParseNetwork(entry)
 		if err = cmp.Or(err, invalid); err != nil {
-			if errs = append(errs, api.FieldError{Line: i + 1, Message: api.AsProblem(err).Detail}); len(errs) == maxErrors {
+			errs = append(errs, api.FieldError{Line: row.line, Message: api.AsProblem(err).Detail})
+			if len(errs) == maxErrors {
 				break
 			}
 		} else if name := network.String(); !seen[name] {
@@ -42,13 +47,60 @@ func ParseNetworks(file []byte) (networks []string, errs []api.FieldError) {
 	}
 	switch {
 	case errs != nil:
-		return nil, errs
-	case masks.found():
-		return nil, []api.FieldError{{Message: masksApart + ", or remove the numbers if they are counts"}}
+	case t.masks.found():
+		errs = []api.FieldError{{Message: masksApart + ", or remove the numbers if they are counts"}}
 	case networks == nil:
-		return nil, []api.FieldError{{Message: "the list has no network; write one on each line, such as 192.0.2.0/24"}}
+		errs = []api.FieldError{{Message: "the list has no network; write one on each line, such as 192.0.2.0/24"}}
+	default:
+		return networks, t.warnings, nil
 	}
-	return networks, nil
+	return nil, t.warnings, errs
+}
+
+// listTable reads the rows of a list in order.
+type listTable struct {
+	header     listRow
+	hasEntries bool
+	masks      maskFinder
+	warnings   []api.FieldError
+}
+
+func (t *listTable) warn(row listRow, message string) {
+	t.warnings = append(t.warnings, api.FieldError{Line: row.line, Message: "warning: " + message})
+}
+
+// read is [entryOf] for a row that may also be the header, or a title above it.
+func (t *listTable) read(row listRow) (string, error) {
+	if hidesAddress(row.text) {
+		t.warn(row, "skipped an address inside a cell of several lines; if it is an entry, check the quotes")
+	}
+	if t.header.line > 0 && row.line > t.header.line {
+		var isDoubtful bool
+		if row.text, isDoubtful = asTableRow(row.text, t.header.text); isDoubtful {
+			t.warn(row, "skipped as a comment; if it is a row of the table, put its first cell in quotes")
+		}
+	}
+	entry, err := entryOf(row)
+	mayBeTitles := !t.hasEntries && !likeAddress.MatchString(entry) && isHeader(columnsOf(row.text))
+	switch {
+	case err != nil:
+		return "", err
+	case entry == "":
+		t.masks.noteTitles(row.text)
+	case row.line < t.header.line:
+		t.warn(row, "skipped as a title above the header")
+	case mayBeTitles && maskTitle.MatchString(row.text):
+		return "", api.NewProblem(api.InvalidRequest, masksApart)
+	case row.line == t.header.line:
+		t.masks.titles = columnsOf(row.text)
+	case mayBeTitles:
+		t.warn(row, "skipped as a part of the header, because it has no address")
+	default:
+		t.hasEntries = true
+		t.masks.noteEntry(row.text, entry)
+		return entry, nil
+	}
+	return "", nil
 }
 
 var (
@@ -101,9 +153,10 @@ func (f *maskFinder) noteEntry(line, entry string) {
 }
 
 // entryOf returns the part of a line that should be a network, or "" if the line isn't meant to have one.
-func entryOf(line string, mayBeHeader bool) (string, error) {
+func entryOf(row listRow) (string, error) {
+	line := row.text
 	if strings.HasPrefix(line, "{") {
-		return entryOfObject(line)
+		return entryOfJSON(row)
 	}
 	plain := line
 	if comment := strings.IndexAny(line, "#;"); comment >= 0 {
@@ -122,12 +175,8 @@ func entryOf(line string, mayBeHeader bool) (string, error) {
 	case len(addresses) > 1: // a range, or the attacker and its target
 		return "", api.NewProblem(api.InvalidRequest,
 			"the line has several addresses; keep one column, and write a range as a network such as 192.0.2.0/24")
-	case !mayBeHeader || !isHeader(columns):
-		return plain, nil
-	case maskTitle.MatchString(line):
-		return "", api.NewProblem(api.InvalidRequest, masksApart)
 	}
-	return "", nil
+	return plain, nil
 }
 
 // columnsOf splits a line at commas, semicolons and tabs. It leaves out empty columns, and a count beside an address.
@@ -147,16 +196,27 @@ func columnsOf(line string) (columns []string) {
 // isHeader reports whether these are the titles of columns, rather than an entry with a mistake.
 func isHeader(columns []string) bool {
 	isValue := func(c string) bool { return c == "" || '0' <= c[0] && c[0] <= '9' || strings.Contains(c, ":") }
-	return !slices.ContainsFunc(columns, isValue) && (len(columns) > 1 || addressTitle.MatchString(columns[0]))
+	hasTitles := len(columns) > 1 || slices.ContainsFunc(columns, addressTitle.MatchString)
+	return hasTitles && !slices.ContainsFunc(columns, isValue)
 }
 
-// entryOfObject is [entryOf] for JSON Lines. It doesn't read the field network, because an override has that.
-func entryOfObject(line string) (string, error) {
+// entryOfJSON is [entryOf] for a string or an object. It doesn't read the field network, because an override has that.
+func entryOfJSON(row listRow) (string, error) {
 	var object struct{ Type, CIDR, IP string }
-	err := json.Unmarshal([]byte(line), &object)
-	entry := strings.TrimSpace(cmp.Or(object.CIDR, object.IP))
+	var target any = &object
+	if strings.HasPrefix(row.text, `"`) {
+		target = &object.IP
+	}
+	err := json.Unmarshal([]byte(row.text), target)
+	var other struct {
+		Address, IPAddress string
+		Snake              string `json:"ip_address"`
+	}
+	_ = json.Unmarshal([]byte(row.text), &other) // beside cidr or ip, these may have any type
+	entry := strings.TrimSpace(cmp.Or(object.CIDR, object.IP, other.Snake, other.IPAddress, other.Address))
 	if err != nil || entry == "" && object.Type != "metadata" { // Spamhaus ends its lists with that
-		return "", api.NewProblem(api.InvalidRequest, "the line must be one JSON object with the field cidr or ip")
+		return "", api.NewProblem(api.InvalidRequest,
+			"the entry must be an address, or one JSON object with the field cidr or ip")
 	}
 	return entry, nil
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"unicode/utf16"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -16,7 +17,7 @@ func TestABlockListMayBeSavedLikeAPolicyFile(t *testing.T) {
 		little, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune(text)))
 		big, _ := binary.Append(nil, binary.BigEndian, utf16.Encode([]rune(text)))
 		for _, file := range [][]byte{[]byte(text), []byte(text + lineEnd + text), little, little[2:], big} {
-			networks, errs := ParseNetworks(file)
+			networks, _, errs := ParseNetworks(file)
 			testutil.Equal(t, fmt.Sprintf("%q", file), fmt.Sprint(networks, errs), "[192.0.2.0/24 198.51.100.7/32] []")
 		}
 	}
@@ -31,7 +32,7 @@ func TestBlockListsAreReadAsTheyArePublished(t *testing.T) {
 		"seen;address\n01.02.2026;192.0.2.0/24\n02.02.2026;198.51.100.7",
 		"\"IP address\"\n\"192.0.2.0/24\"\n\"198.51.100.7\"",
 	} {
-		networks, errs := ParseNetworks([]byte(file))
+		networks, _, errs := ParseNetworks([]byte(file))
 		testutil.Equal(t, file, fmt.Sprint(networks, errs), "[192.0.2.0/24 198.51.100.7/32] []")
 	}
 }
@@ -46,7 +47,7 @@ func TestAnUnclearLineOfABlockListIsAnError(t *testing.T) {
 		"network,prefix_length":                     "masks",
 		`{"network":"10.0.0.0/8","action":"allow"}`: "cidr or ip",
 	} {
-		_, errs := ParseNetworks([]byte(line + "\n198.51.100.7"))
+		_, _, errs := ParseNetworks([]byte(line + "\n198.51.100.7"))
 		testutil.Contains(t, line, fmt.Sprint(errs), want)
 	}
 }
@@ -62,7 +63,49 @@ func TestPrefixLengthsInAColumnOfTheirOwnAreRefused(t *testing.T) {
 		"prefix,bits\n192.0.2.0/24,24":        false,
 		"192.0.2.0\t24\n198.51.100.7\t3":      false,
 	} {
-		_, errs := ParseNetworks([]byte(file))
+		_, _, errs := ParseNetworks([]byte(file))
 		testutil.Equal(t, file, strings.Contains(fmt.Sprint(errs), "masks"), isRefused)
 	}
+}
+
+func TestABlockListSkipsNoRowWithoutAWarning(t *testing.T) {
+	for file, wantLines := range map[string][]int{
+		"note;ip\nx;$1\n;$2\n;":                                     nil,
+		"description;ip\n;$1\n#4711;$3\n# end\n;$2":                 {3},
+		"note;ip\n;$1\n; $3 was removed\n;$2":                       {3},
+		"ip;note\n$1;x\n;$3;old\n$2;y":                              {3},
+		"; Spamhaus\n;$3\n#$3\n$1 ; \"a\n$2 ; b\"":                  nil,
+		"a,ticket #,ip\nx,see #1,$1\n,#2,$2":                        nil,
+		"note,ip\nx,bad.example\nx,$1\ny,$2":                        {2},
+		"Masked IPs, May\nAs of: 2026\n\nnote;ip\n;$1\n;$2":         {1, 2},
+		"note,ip\r\n\"a\r\n\r\n# \"\"b\"\"\",$1\r\n#1,$3\r\n,$2":    {5},
+		"ip;note\n$1;\"attacked\n$3\"\n$2;x":                        {2},
+		"ip,note\n\"$1\n$2\",both":                                  nil,
+		"$1,\"open\n$2,\"closed\"":                                  nil,
+		`["$1", "$2"]`:                                              nil,
+		"[\n {\n \"ip\": \"$1\"\n },\n {\"ip_address\": \"$2\"}\n]": nil,
+	} {
+		file = strings.NewReplacer("$1", "192.0.2.1", "$2", "192.0.2.2", "$3", "192.0.2.3").Replace(file)
+		networks, warnings, errs := ParseNetworks([]byte(file))
+		testutil.Equal(t, file, fmt.Sprint(networks, errs), "[192.0.2.1/32 192.0.2.2/32] []")
+		testutil.Equal(t, file, fmt.Sprint(linesOfErrors(warnings)), fmt.Sprint(wantLines))
+	}
+}
+
+func TestErrorsInABlockListNameTheirLines(t *testing.T) {
+	for file, want := range map[string]string{
+		"[\n\"192.0.2.1\",\n{\n},\n\"bad\",\nnull\n]": "[3 5 6]",
+		"[\n\"192.0.2.1\",\n\"192.0.2.2":              "[1]",
+		"note;ip\n\"a\nb\";192.0.2.1\n;192.0.2.300":   "[4]",
+	} {
+		_, _, errs := ParseNetworks([]byte(file))
+		testutil.Equal(t, file, fmt.Sprint(linesOfErrors(errs)), want)
+	}
+}
+
+func linesOfErrors(errs []api.FieldError) (lines []int) {
+	for _, e := range errs {
+		lines = append(lines, e.Line)
+	}
+	return lines
 }

@@ -2,7 +2,7 @@ package policycmd
 
 import (
 	"fmt"
-	"net/netip"
+	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
@@ -21,6 +22,46 @@ func readList(a *cli.App, file string) ([]byte, error) {
 		a.AskDespiteInput()
 	}
 	return text, err
+}
+
+// readNetworks returns each network of some block lists once, and those that [widenToCallers] has replaced.
+// With a parser, a file of overrides gets advice instead of errors.
+func readNetworks(a *cli.App, files []string, action string,
+	parser policydoc.OverridesOf) (networks, narrow []string, _ error) {
+	for _, file := range files {
+		text, err := readList(a, file)
+		if err != nil {
+			return nil, nil, err
+		}
+		found, warnings, errs := policydoc.ParseNetworks(text)
+		if errs != nil && parser != nil {
+			if list, _, _ := parser.ParseFile(text); list != nil {
+				return nil, nil, cli.Usagef(
+					"-f can't be combined with --action for a file of overrides; put it in the file")
+			}
+		}
+		policyfiles.PrintErrors(a, file, append(warnings, errs...))
+		if errs != nil {
+			return nil, nil, errFileHasErrors
+		}
+		networks = append(networks, found...)
+	}
+	if action != api.ActionAllow { // exempting an address's neighbors needs a decision
+		narrow = withoutRepeats(widenToCallers(networks))
+	}
+	if narrow != nil {
+		fmt.Fprintln(a.Stderr, widenedNote(narrow))
+	}
+	return withoutRepeats(networks), narrow, nil
+}
+
+func withoutRepeats(networks []string) []string {
+	seen := map[string]bool{}
+	return slices.DeleteFunc(networks, func(network string) bool {
+		isRepeat := seen[network]
+		seen[network] = true
+		return isRepeat
+	})
 }
 
 // strangersWarning names the bans or denies that a list doesn't seem to have set, or returns "". Nothing records
@@ -49,20 +90,16 @@ func strangersWarning(found []*api.Override) string {
 }
 
 // widenToCallers replaces each network of a block list that is smaller than a caller's key with that key, which it
-// would otherwise never match. It also returns the networks that it has replaced.
-func widenToCallers(networks []string) (widened, narrow []string) {
-	seen := map[netip.Prefix]bool{}
-	for _, text := range networks {
+// would otherwise never match. It returns the networks that it has replaced.
+func widenToCallers(networks []string) (narrow []string) {
+	for i, text := range networks {
 		network, _ := policy.NetworkOfKey(text)
 		caller, _ := policy.NetworkOfKey(clientip.Key(network.Addr()))
 		if network.Bits() > caller.Bits() {
-			network, narrow = caller, append(narrow, text)
-		}
-		if !seen[network] {
-			seen[network], widened = true, append(widened, network.String())
+			networks[i], narrow = caller.String(), append(narrow, text)
 		}
 	}
-	return widened, narrow
+	return narrow
 }
 
 func widenedNote(narrow []string) string {

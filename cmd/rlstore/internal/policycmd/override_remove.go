@@ -22,8 +22,9 @@ import (
 
 type overrideRemoveOptions struct {
 	cli.EditOptions
-	confirmation          cli.Confirmation
-	network, action, file string
+	confirmation    cli.Confirmation
+	network, action string
+	files           []string
 
 	// From the arguments.
 	policy string
@@ -49,7 +50,7 @@ the overrides of those networks that are denies.`,
 		Args:        cli.ArgsBetween(1, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
-			if o.file != "" {
+			if o.files != nil {
 				return o.liftList(ctx, a, c)
 			}
 			a.WarnIfSecret(ctx, c, o.policy, o.id.Key)
@@ -63,17 +64,19 @@ the overrides of those networks that are denies.`,
 	o.confirmation.Register(cmd)
 	cmd.Flags().StringVar(&o.network, "network", "", "the override's `network`, instead of KEY")
 	cmd.Flags().StringVar(&o.action, "action", "", "with the `action` ban, lift the ban and keep the override")
-	cmd.Flags().StringVarP(&o.file, "file", "f", "",
-		"with --action ban or deny: a `file` with networks; - is standard input")
+	cmd.Flags().StringArrayVarP(&o.files, "file", "f", nil,
+		"with --action ban or deny: a `file` with networks; - is standard input; can be repeated")
 	return a.AcceptSecret(cmd)
 }
 
 func (o *overrideRemoveOptions) parseArgs(cmd *cobra.Command, args []string) error {
 	o.policy, o.id.Action = args[0], o.action
+	o.files = policyfiles.Distinct(o.files)
+	shutsOut := o.action == api.ActionBan || o.action == api.ActionDeny
 	switch {
-	case o.file != "" && (len(args) > 1 || o.network != "" || o.action != api.ActionBan && o.action != api.ActionDeny):
+	case o.files != nil && (len(args) > 1 || o.network != "" || !shutsOut):
 		return cli.Usagef("-f needs --action ban or --action deny, and can't be combined with KEY or --network")
-	case o.file != "":
+	case o.files != nil:
 		return nil
 	case cmd.Flags().Changed("action") && o.action != api.ActionBan: // also a variable that isn't set
 		return cli.Usagef("invalid --action %q; use ban to lift a ban, or leave it out to remove any other override", o.action)
@@ -170,18 +173,9 @@ func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *clie
 
 // liftList lifts the bans of a block list, or removes its denies.
 func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *client.Client) error {
-	text, err := readList(a, o.file)
+	networks, narrow, err := readNetworks(a, o.files, o.action, nil)
 	if err != nil {
 		return err
-	}
-	networks, errs := policydoc.ParseNetworks(text)
-	if errs != nil {
-		policyfiles.PrintErrors(a, o.file, errs)
-		return errFileHasErrors
-	}
-	networks, narrow := widenToCallers(networks)
-	if narrow != nil {
-		fmt.Fprintln(a.Stderr, widenedNote(narrow))
 	}
 	list, result := c.Bans, "lifted the bans"
 	if o.action == api.ActionDeny {

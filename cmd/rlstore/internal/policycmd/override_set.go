@@ -29,7 +29,7 @@ type overrideSetOptions struct {
 	cli.EditOptions
 	confirmation cli.Confirmation
 
-	file    string
+	files   []string
 	network string
 	limits  []string
 	action  string
@@ -71,7 +71,7 @@ longest pattern. A ban wins over all of them.
 With -f, the overrides come from a YAML file with the fields key or network, limits or action
 or plan, starts_on, reason, ttl or until, and then. Separate several overrides with "---".
 With -f and --action, the file is a block list: an address or a network on each line, also in a
-column of a table or in JSON Lines, and comments after # or ;. It bans an IPv6 address's whole /64.
+column of a table or in JSON, and comments after # or ;. It bans an IPv6 address's whole /64.
 
 On a terminal, the command asks before it drops a billed limit, ends a trial, a pending change of
 plan or a key's own limits, moves the end of an earlier merge, or shuts out exempt callers.`,
@@ -98,7 +98,8 @@ plan or a key's own limits, moves the end of an earlier merge, or shuts out exem
 	cmd.Flags().StringVar(&o.network, "network", "", "a `network` such as 10.0.0.0/8, instead of KEY")
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
 	cmd.Flags().StringVar(&o.until, "until", "", "instead of --ttl: a date and `time`, or renewal for the end of the key's billing period")
-	cmd.Flags().StringVarP(&o.file, "file", "f", "", "`file` with overrides, or with --action, with networks; - is standard input")
+	cmd.Flags().StringArrayVarP(&o.files, "file", "f", nil,
+		"`file` with overrides, or with --action, with networks; - is standard input; can be repeated")
 	return a.AcceptAddress(cmd)
 }
 
@@ -106,7 +107,7 @@ func (o *overrideSetOptions) isTemporary() bool { return o.ttl != "" || o.until 
 
 // overrides reads the overrides from the file or from the command line.
 func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policydoc.OverridesOf) ([]api.Override, error) {
-	if o.file == "" {
+	if o.files = policyfiles.Distinct(o.files); o.files == nil {
 		return o.fromFlags(args, parser)
 	}
 	if o.plan != "" || o.startsOn != "" || o.then != "" {
@@ -119,43 +120,50 @@ func (o *overrideSetOptions) overrides(a *cli.App, args []string, parser policyd
 	if namesTarget || len(o.limits) > 0 || o.isTemporary() && o.action == "" {
 		return nil, cli.Usagef("-f can't be combined with KEY, --network, --limit, --ttl or --until; put them in the file")
 	}
-	text, err := readList(a, o.file)
-	if err != nil {
-		return nil, err
-	}
 	if o.action != "" {
-		return o.fromNetworks(a, text, parser)
+		return o.fromNetworks(a, parser)
 	}
+	return o.fromFiles(a, parser)
+}
+
+func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf) (all []api.Override, _ error) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // parsing makes much garbage, and keeps little
-	list, zeroed, errs := parser.ParseFile(text)
-	if len(errs) == 0 {
-		o.zeroed = zeroed
-		return list, nil
+	fileOf := map[api.OverrideID]string{}
+	for _, file := range o.files {
+		text, err := readList(a, file)
+		if err != nil {
+			return nil, err
+		}
+		name := policyfiles.Name(file)
+		list, zeroed, errs := parser.ParseFile(text)
+		if len(errs) > 0 {
+			if networks, _, _ := policydoc.ParseNetworks(text); networks != nil {
+				return nil, cli.Usagef("%s is a list of networks; say what to do with them, as in --action ban", name)
+			}
+			policyfiles.PrintErrors(a, file, errs)
+			return nil, errFileHasErrors
+		}
+		for _, override := range list {
+			id := override.ID()
+			if other, ok := fileOf[id]; ok {
+				return nil, fmt.Errorf("nothing was changed, because the %s is in both %s and %s; remove one",
+					subjectOf(id), other, name)
+			}
+			fileOf[id] = name
+		}
+		all = append(all, list...)
+		o.zeroed = append(o.zeroed, zeroed...)
 	}
-	if networks, _ := policydoc.ParseNetworks(text); networks != nil {
-		return nil, cli.Usagef("%s is a list of networks; say what to do with them, as in --action ban", policyfiles.Name(o.file))
-	}
-	policyfiles.PrintErrors(a, o.file, errs)
-	return nil, errFileHasErrors
+	return all, nil
 }
 
 var errFileHasErrors = errors.New("nothing was changed, because the file has errors")
 
 // fromNetworks gives each network of a list the override that the flags describe.
-func (o *overrideSetOptions) fromNetworks(a *cli.App, text []byte, parser policydoc.OverridesOf) ([]api.Override, error) {
-	networks, errs := policydoc.ParseNetworks(text)
-	if errs != nil {
-		if list, _, _ := parser.ParseFile(text); list != nil {
-			return nil, cli.Usagef("-f can't be combined with --action for a file of overrides; put it in the file")
-		}
-		policyfiles.PrintErrors(a, o.file, errs)
-		return nil, errFileHasErrors
-	}
-	if o.action != api.ActionAllow { // exempting an address's neighbors needs a decision
-		var narrow []string
-		if networks, narrow = widenToCallers(networks); narrow != nil {
-			fmt.Fprintln(a.Stderr, widenedNote(narrow))
-		}
+func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.OverridesOf) ([]api.Override, error) {
+	networks, _, err := readNetworks(a, o.files, o.action, parser)
+	if err != nil {
+		return nil, err
 	}
 	o.network = networks[0]
 	list, err := o.fromFlags(nil, parser)

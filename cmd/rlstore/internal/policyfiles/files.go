@@ -126,6 +126,17 @@ func isOtherToolsFile(path string) bool {
 	}, strings.ToLower(filepath.Base(path)))
 }
 
+// Distinct returns the values of -f without repetitions and empty ones.
+func Distinct(paths []string) (distinct []string) {
+	var f finder
+	for _, path := range paths {
+		if path != "" && f.isNew(path) {
+			distinct = append(distinct, path)
+		}
+	}
+	return distinct
+}
+
 // Read reads a file, or standard input for "-". It never reads more than the parser accepts.
 func Read(a *cli.App, path string) ([]byte, error) {
 	errTooLarge := fmt.Errorf("it is larger than the maximum of %d MiB; split it", policydoc.MaxFileBytes>>20)

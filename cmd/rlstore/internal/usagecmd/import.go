@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/usagecsv"
 )
@@ -23,9 +24,15 @@ type importer struct {
 	cli.Confirmation
 	app          *cli.App
 	client       *client.Client
-	policy, file string
-	rows         []usagecsv.Row
+	policy       string
+	files        []string
+	rows         []fileRow
 	lastProgress time.Time
+}
+
+type fileRow struct {
+	usagecsv.Row
+	file string
 }
 
 func newImport(a *cli.App) *cobra.Command {
@@ -51,35 +58,55 @@ so you can run it again. Keys that are not in the file stay as they are.`,
 			return im.run(ctx)
 		}),
 	}
-	cmd.Flags().StringVarP(&im.file, "file", "f", "", "CSV `file`; - is standard input")
+	cmd.Flags().StringArrayVarP(&im.files, "file", "f", nil, "CSV `file`; - is standard input; can be repeated")
 	im.Register(cmd)
 	return cmd
 }
 
-// read reads the file, and checks what it can without a cluster.
-func (im *importer) read() (err error) {
-	var data []byte
-	switch im.file {
-	case "":
+// read reads the files, and checks what it can without a cluster.
+func (im *importer) read() error {
+	if im.files = policyfiles.Distinct(im.files); im.files == nil {
 		return cli.Usagef("missing -f FILE")
-	case "-":
-		im.file = "stdin"
+	}
+	for _, file := range im.files {
+		if err := im.readFile(file); err != nil {
+			return err
+		}
+	}
+	fileOf := map[[2]string]string{}
+	for _, row := range im.rows {
+		id := [2]string{row.Key, row.LimitName}
+		if other, ok := fileOf[id]; ok && other != row.file {
+			text := fmt.Sprintf("key %q is also in %s; keep one row", row.Key, other)
+			return im.reject(row.file, []usagecsv.Remark{{Line: row.Line, Text: text}})
+		}
+		fileOf[id] = row.file
+	}
+	return nil
+}
+
+func (im *importer) readFile(file string) (err error) {
+	var data []byte
+	if file == "-" {
+		file = "stdin"
 		data, err = io.ReadAll(im.app.Stdin)
-	default:
-		data, err = os.ReadFile(im.file)
+	} else {
+		data, err = os.ReadFile(file)
 	}
 	if err != nil {
 		return err
 	}
 	f, err := usagecsv.Read(data, time.Now())
 	if err != nil {
-		return cli.WithSubject(im.file, err)
+		return cli.WithSubject(file, err)
 	}
 	if len(f.Errors) > 0 {
-		return im.reject(f.Errors)
+		return im.reject(file, f.Errors)
 	}
-	im.printRemarks(f.Notes)
-	im.rows = f.Rows
+	im.printRemarks(file, f.Notes)
+	for _, row := range f.Rows {
+		im.rows = append(im.rows, fileRow{row, file})
+	}
 	return nil
 }
 
@@ -118,9 +145,10 @@ func (im *importer) check(ctx context.Context) error {
 		invalid = append(invalid, rowErrors(batch, result)...)
 		done += len(batch)
 		im.showProgress("checked", done)
-	}
-	if len(invalid) > 0 {
-		return im.reject(invalid)
+		endsFile := done == len(im.rows) || im.rows[done].file != batch[0].file
+		if endsFile && len(invalid) > 0 {
+			return im.reject(batch[0].file, invalid)
+		}
 	}
 	return nil
 }
@@ -137,13 +165,13 @@ func (im *importer) apply(ctx context.Context) error {
 		result, err := im.send(ctx, batch, false)
 		switch {
 		case errors.Is(err, client.ErrOutcomeUnknown):
-			fmt.Fprintf(im.app.Stderr, "The rows on lines %d to %d may or may not have been imported.\n",
-				batch[0].Line, batch[len(batch)-1].Line)
+			fmt.Fprintf(im.app.Stderr, "The rows on lines %d to %s may or may not have been imported.\n",
+				batch[0].Line, im.lineOf(batch[len(batch)-1]))
 			return im.stopped(done, done+len(batch), err)
 		case err != nil:
 			return im.stopped(done, done, err)
 		case len(result.Errors) > 0:
-			im.printRemarks(rowErrors(batch, result))
+			im.printRemarks(batch[0].file, rowErrors(batch, result))
 			return im.stopped(done+result.Imported, done+len(batch), batchError(batch, result))
 		}
 		done += len(batch)
@@ -157,7 +185,7 @@ func (im *importer) stopped(imported, next int, err error) error {
 	w := im.app.Stderr
 	fmt.Fprintf(w, "Imported %d of %d rows.", imported, len(im.rows))
 	if next < len(im.rows) {
-		fmt.Fprintf(w, " No row from line %d on was imported.", im.rows[next].Line)
+		fmt.Fprintf(w, " No row from line %s on was imported.", im.lineOf(im.rows[next]))
 	}
 	fmt.Fprintln(w, " To finish, run the command again.")
 	if errors.Is(err, client.ErrOutcomeUnknown) {
@@ -166,8 +194,16 @@ func (im *importer) stopped(imported, next int, err error) error {
 	return cli.StoppedAfter(imported, len(im.rows), err)
 }
 
-// nextBatch returns as many of the first rows as fit into one request.
-func nextBatch(rows []usagecsv.Row) []usagecsv.Row {
+// lineOf returns a row's line, and its file if there are several.
+func (im *importer) lineOf(row fileRow) string {
+	if len(im.files) == 1 {
+		return fmt.Sprint(row.Line)
+	}
+	return fmt.Sprintf("%d of %s", row.Line, row.file)
+}
+
+// nextBatch returns as many of the first rows of one file as fit into one request.
+func nextBatch(rows []fileRow) []fileRow {
 	const (
 		escaped  = len(`\u003c`) // the most that one byte takes in JSON
 		overhead = 64            // of a row: field names and the number
@@ -175,14 +211,14 @@ func nextBatch(rows []usagecsv.Row) []usagecsv.Row {
 	room := api.MaxBody - 1024 // for the other fields
 	for i, row := range rows {
 		room -= escaped*(len(row.Key)+len(row.LimitName)) + overhead
-		if i == api.MaxBatch || room < 0 && i > 0 {
+		if i == api.MaxBatch || room < 0 && i > 0 || row.file != rows[0].file {
 			return rows[:i]
 		}
 	}
 	return rows
 }
 
-func (im *importer) send(ctx context.Context, batch []usagecsv.Row, dryRun bool) (api.UsageImportResult, error) {
+func (im *importer) send(ctx context.Context, batch []fileRow, dryRun bool) (api.UsageImportResult, error) {
 	in := api.UsageImport{Policy: im.policy, DryRun: dryRun}
 	for _, row := range batch {
 		in.Usage = append(in.Usage, row.UsageRow)
@@ -190,7 +226,7 @@ func (im *importer) send(ctx context.Context, batch []usagecsv.Row, dryRun bool)
 	return im.client.ImportUsage(ctx, in)
 }
 
-func rowErrors(batch []usagecsv.Row, result api.UsageImportResult) (list []usagecsv.Remark) {
+func rowErrors(batch []fileRow, result api.UsageImportResult) (list []usagecsv.Remark) {
 	for _, e := range result.Errors {
 		text := cli.ErrorText(e.Error)
 		if e.Error.Outcome == api.Unknown {
@@ -202,7 +238,7 @@ func rowErrors(batch []usagecsv.Row, result api.UsageImportResult) (list []usage
 }
 
 // batchError sums up the rows that have failed in a batch.
-func batchError(batch []usagecsv.Row, result api.UsageImportResult) error {
+func batchError(batch []fileRow, result api.UsageImportResult) error {
 	text := fmt.Sprintf("%d of the %d rows on lines %d to %d failed",
 		len(batch)-result.Imported, len(batch), batch[0].Line, batch[len(batch)-1].Line)
 	outage := true
@@ -224,21 +260,21 @@ type unconfirmedError struct{}
 func (unconfirmedError) Error() string { return "the cluster did not confirm them in time" }
 func (unconfirmedError) Unwrap() error { return client.ErrOutcomeUnknown }
 
-func (im *importer) reject(errs []usagecsv.Remark) error {
-	im.printRemarks(errs)
+func (im *importer) reject(file string, errs []usagecsv.Remark) error {
+	im.printRemarks(file, errs)
 	return fmt.Errorf("nothing was changed, because the file has %s", describe.Count(len(errs), "error", "errors"))
 }
 
 // maxRemarks fits on a screen. A mistake in one column often affects every row.
 const maxRemarks = 20
 
-func (im *importer) printRemarks(list []usagecsv.Remark) {
+func (im *importer) printRemarks(file string, list []usagecsv.Remark) {
 	for _, r := range list[:min(len(list), maxRemarks)] {
-		fmt.Fprintf(im.app.Stderr, "%s: line %d: %s\n", im.file, r.Line, r.Text)
+		fmt.Fprintf(im.app.Stderr, "%s: line %d: %s\n", file, r.Line, r.Text)
 	}
 	if len(list) > maxRemarks {
 		fmt.Fprintf(im.app.Stderr, "%s: and %d more, up to line %d\n",
-			im.file, len(list)-maxRemarks, list[len(list)-1].Line)
+			file, len(list)-maxRemarks, list[len(list)-1].Line)
 	}
 }
 
