@@ -58,7 +58,7 @@ func holdInPath(r *request, kind wire.Kind) (*wire.HoldArgs, error) {
 		return nil, nil
 	}
 	parse := wire.ParseReservation
-	if kind == wire.RenewPermit || kind == wire.ReleasePermit {
+	if kind.ActsOnPermit() {
 		parse = wire.ParsePermit
 	}
 	id, err := parse(mux.Vars(r.Request)["id"])

@@ -40,7 +40,7 @@ func (bk *Books) BlockedFor(op *bucket.Op, s *bucket.Set) uint64 {
 
 func (bk *Books) blockedFor(op *bucket.Op, s *bucket.Set) uint64 {
 	switch {
-	case s.Off, !asksForTokens(op.Kind):
+	case s.Off, !op.Kind.AsksForTokens():
 		return 0
 	case s.Denies:
 		return wire.DenyRetry

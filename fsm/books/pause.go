@@ -4,7 +4,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // During a pause, a key's takes, reservations and permits are denied, but a take that may wait gets a turn after it.
@@ -32,14 +31,10 @@ func (bk *Books) Pause(op *bucket.Op) *api.Problem {
 
 // PausedFor returns how many nanoseconds op must wait for the pause of its key. s is the set of its bucket.
 func (bk *Books) PausedFor(op *bucket.Op, s *bucket.Set) uint64 {
-	if !bk.ledger.HasPauses() || s.Off || !asksForTokens(op.Kind) {
+	if !bk.ledger.HasPauses() || s.Off || !op.Kind.AsksForTokens() {
 		return 0
 	}
 	return bk.ledger.PausedFor(KeyOf(s, op.Key), bk.store.Stamp)
-}
-
-func asksForTokens(kind wire.Kind) bool {
-	return kind == wire.Take || kind == wire.Peek || kind.MakesHold()
 }
 
 // EndPause ends the pause of op's key.

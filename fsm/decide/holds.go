@@ -55,7 +55,7 @@ func (d *Decider) applyToHold(op *bucket.Op, res *bucket.Result) *api.Problem {
 		return d.applyToSettled(op, res)
 	}
 
-	wrongKind := (live.Kind == wire.Acquire) != actsOnPermit(op.Kind)
+	wrongKind := (live.Kind == wire.Acquire) != op.Kind.ActsOnPermit()
 	needsReservation := op.Kind == wire.RenewReservation || op.Costs != ""
 	switch {
 	case wrongKind, live.Kind == wire.Lease && needsReservation:
@@ -98,7 +98,7 @@ func (d *Decider) checkFinalPrice(op *bucket.Op, live *bucket.Hold) *api.Problem
 // that ended the hold.
 func (d *Decider) applyToSettled(op *bucket.Op, res *bucket.Result) *api.Problem {
 	ended := d.Settled.Find(op.Hold.ID, d.Store.Stamp)
-	if ended == nil || ended.IsPermit() != actsOnPermit(op.Kind) {
+	if ended == nil || ended.IsPermit() != op.Kind.ActsOnPermit() {
 		return errUnknownHold(op)
 	}
 	hasOtherPrice := op.Kind == wire.CommitHold && ended.FinalPrice != op.Price().ID()
@@ -109,8 +109,6 @@ func (d *Decider) applyToSettled(op *bucket.Op, res *bucket.Result) *api.Problem
 	res.Duplicate = true
 	return nil
 }
-
-func actsOnPermit(k wire.Kind) bool { return k == wire.RenewPermit || k == wire.ReleasePermit }
 
 func errUnknownHold(op *bucket.Op) *api.Problem {
 	return api.NewProblem(api.NotFound,

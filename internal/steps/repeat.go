@@ -30,10 +30,6 @@ func isPlainTake(op *wire.Op) bool {
 	return op.Kind == wire.Take && !hasOwnID && !hasOptions
 }
 
-func givesTokens(k wire.Kind) bool {
-	return k == wire.Refund || k == wire.Unblock || k == wire.AddCredits || k.Overwrites()
-}
-
 // BeforeStore repeats a denial for an operation on b, and reports whether it has. If not, it returns how many earlier
 // repetitions the operation should report.
 func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *whole.Result) (unreported uint32, isRepeated bool) {
@@ -41,7 +37,7 @@ func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *whole.Result) (unrep
 		return 0, false
 	}
 	now := r.Clock.Now()
-	if givesTokens(op.Kind) {
+	if op.Kind.Traits().GivesTokens {
 		r.Forget(b.Policy, b.Key, now)
 	}
 	if !isPlainTake(op) {
@@ -65,7 +61,7 @@ func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *whole.Result) (unrep
 
 // AfterStore learns from the store's answer to an operation on b, which took some time. It retains none of its memory.
 func (r *Repeater) AfterStore(b *Budget, op *wire.Op, res *whole.Result, took time.Duration) {
-	if r.IsUsed() && givesTokens(op.Kind) { // a denial may have overtaken it
+	if r.IsUsed() && op.Kind.Traits().GivesTokens { // a denial may have overtaken it
 		r.Forget(b.Policy, b.Key, r.Clock.Now())
 	}
 	if res.RememberMS == 0 || res.Status != wire.StatusDenied || res.Duplicate || !isPlainTake(op) {

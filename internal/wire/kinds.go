@@ -50,13 +50,14 @@ const (
 // KindTraits say how the layers above the state machine treat a kind of operation. The zero value is that of an unknown
 // kind, which no node decodes.
 type KindTraits struct {
-	Name    string // in metrics and messages. Replies store such messages, so it is part of the format
-	Role    api.Role
-	Retry   Retry
-	AtEdge  bool // an edge accepts it
-	Audit   Audit
-	Since   formats.Rule
-	Feature string // what a cluster with an older format says that it lacks
+	Name        string // in metrics and messages. Replies store such messages, so it is part of the format
+	Role        api.Role
+	Retry       Retry
+	AtEdge      bool // an edge accepts it
+	Audit       Audit
+	GivesTokens bool // its key may have more tokens afterwards, so remembered denials end
+	Since       formats.Rule
+	Feature     string // what a cluster with an older format says that it lacks
 }
 
 // Retry says when an operation may be sent again after an unknown outcome, outside a numbered batch.
@@ -81,24 +82,29 @@ const (
 // A second reset would also undo the takes after the first. A shard knows a lease only until it ends, and then a retry
 // would create one that nobody uses. Neither can have a request id, so they are never repeated.
 var traits = [...]KindTraits{
-	Take:              {"take", api.RoleTake, RetryWithID, true, AuditNever, formats.First, ""},
-	Peek:              {"peek", api.RoleTakeOrRead, RetryAlways, true, AuditNever, formats.First, ""},
-	Refund:            {"refund", api.RoleTake, RetryWithID, true, AuditNever, formats.First, ""},
-	Reset:             {"reset", api.RoleWrite, RetryWithID, false, AuditEach, formats.First, ""},
-	Reserve:           {"reserve", api.RoleTake, RetryAlways, true, AuditNever, formats.First, ""},
-	CommitHold:        {"commit", api.RoleTake, RetryAlways, true, AuditNever, formats.First, ""},
-	CancelReservation: {"cancel", api.RoleTake, RetryAlways, true, AuditNever, formats.First, ""},
-	RenewReservation:  {"extend", api.RoleTake, RetryAlways, true, AuditNever, formats.First, ""},
-	Acquire:           {"acquire", api.RoleTake, RetryAlways, true, AuditNever, formats.First, ""},
-	RenewPermit:       {"renew", api.RoleTake, RetryAlways, true, AuditNever, formats.First, ""},
-	ReleasePermit:     {"release", api.RoleTake, RetryAlways, true, AuditNever, formats.First, ""},
-	Lease:             {"lease", api.RoleTake, RetryWithID, false, AuditNever, formats.First, ""},
-	Sync:              {"sync", api.RoleTake, RetryWithID, false, AuditNever, formats.First, ""},
-	SetUsed:           {"import", api.RoleWrite, RetryWithID, false, AuditPerPolicy, formats.Usage, "importing usage"},
-	Unblock:           {"unblock", api.RoleWrite, RetryWithID, false, AuditEach, formats.ExtendedOps, "unblocking a key"},
-	AddCredits:        {"credit", api.RoleWrite, RetryAlways, false, AuditEach, formats.ExtendedOps, "changing credits"},
-	VoidCredits:       {"void", api.RoleWrite, RetryAlways, false, AuditEach, formats.ExtendedOps, "changing credits"},
-	Pause:             {"pause", api.RoleTake, RetryAlways, true, AuditNever, formats.Pauses, "pausing a key"},
+	Take:              {"take", api.RoleTake, RetryWithID, true, AuditNever, false, formats.First, ""},
+	Peek:              {"peek", api.RoleTakeOrRead, RetryAlways, true, AuditNever, false, formats.First, ""},
+	Refund:            {"refund", api.RoleTake, RetryWithID, true, AuditNever, true, formats.First, ""},
+	Reset:             {"reset", api.RoleWrite, RetryWithID, false, AuditEach, true, formats.First, ""},
+	Reserve:           {"reserve", api.RoleTake, RetryAlways, true, AuditNever, false, formats.First, ""},
+	CommitHold:        {"commit", api.RoleTake, RetryAlways, true, AuditNever, false, formats.First, ""},
+	CancelReservation: {"cancel", api.RoleTake, RetryAlways, true, AuditNever, false, formats.First, ""},
+	RenewReservation:  {"extend", api.RoleTake, RetryAlways, true, AuditNever, false, formats.First, ""},
+	Acquire:           {"acquire", api.RoleTake, RetryAlways, true, AuditNever, false, formats.First, ""},
+	RenewPermit:       {"renew", api.RoleTake, RetryAlways, true, AuditNever, false, formats.First, ""},
+	ReleasePermit:     {"release", api.RoleTake, RetryAlways, true, AuditNever, false, formats.First, ""},
+	Lease:             {"lease", api.RoleTake, RetryWithID, false, AuditNever, false, formats.First, ""},
+	Sync:              {"sync", api.RoleTake, RetryWithID, false, AuditNever, false, formats.First, ""},
+	SetUsed: {"import", api.RoleWrite, RetryWithID, false, AuditPerPolicy, true,
+		formats.Usage, "importing usage"},
+	Unblock: {"unblock", api.RoleWrite, RetryWithID, false, AuditEach, true,
+		formats.ExtendedOps, "unblocking a key"},
+	AddCredits: {"credit", api.RoleWrite, RetryAlways, false, AuditEach, true,
+		formats.ExtendedOps, "changing credits"},
+	VoidCredits: {"void", api.RoleWrite, RetryAlways, false, AuditEach, false,
+		formats.ExtendedOps, "changing credits"},
+	Pause: {"pause", api.RoleTake, RetryAlways, true, AuditNever, false,
+		formats.Pauses, "pausing a key"},
 }
 
 // Traits returns the kind's row of the table, which must not be changed.
@@ -136,9 +142,14 @@ func (k Kind) MakesHold() bool { return k == Reserve || k == Acquire || k == Lea
 // ActsOnHold reports whether operations of this kind act on an existing hold. They have its id instead
 // of a policy and a key.
 func (k Kind) ActsOnHold() bool {
-	return k == CommitHold || k == CancelReservation || k == RenewReservation ||
-		k == RenewPermit || k == ReleasePermit
+	return k == CommitHold || k == CancelReservation || k == RenewReservation || k.ActsOnPermit()
 }
+
+// ActsOnPermit reports whether operations of this kind act on an existing permit.
+func (k Kind) ActsOnPermit() bool { return k == RenewPermit || k == ReleasePermit }
+
+// AsksForTokens reports whether operations of this kind ask whether a key has tokens.
+func (k Kind) AsksForTokens() bool { return k == Take || k == Peek || k.MakesHold() }
 
 func (k Kind) setsTTL() bool { return k.MakesHold() || k == RenewPermit || k == RenewReservation }
 

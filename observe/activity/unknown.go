@@ -53,7 +53,7 @@ func (r *Recorder) noteUnknownPolicies(caller api.Caller, b *wire.Batch) {
 		return
 	}
 	for _, op := range b.All() {
-		if op.Kind != wire.Take && op.Kind != wire.Peek && !op.Kind.MakesHold() {
+		if !op.Kind.AsksForTokens() {
 			continue
 		}
 		ref := &b.Policies[op.PolicyIndex]
