@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/observe/audit"
+	"github.com/rlstore/rlstore/observe/capacity"
 )
 
 func (h *Handler) split(w http.ResponseWriter, r *request) error {
@@ -84,7 +86,8 @@ func (h *Handler) planSplit(
 		res.KeyShard = after.Route(*begin.Slot)
 	}
 	if len(view.Splits)+len(planned) > 0 {
-		res.Warnings = slices.Concat(batchWarnings(&c), h.memoryWarnings(ctx, view, after, req),
+		measure := func() ([]fsm.Footprint, error) { return h.Catalog.Footprints(ctx, after.SlotMap) }
+		res.Warnings = slices.Concat(batchWarnings(&c), capacity.SplitWarnings(view, after, req, measure),
 			secretWarnings(view, req), restoreWarnings(view, planned))
 	}
 	return cmd, res, nil

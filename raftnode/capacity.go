@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/util/poll"
-	"github.com/rlstore/rlstore/raftnode/capacity"
+	"github.com/rlstore/rlstore/observe/capacity"
 )
 
 // logShortageEvery is how often the log repeats a warning of package capacity, even if it comes and goes.

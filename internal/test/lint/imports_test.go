@@ -25,7 +25,7 @@ var layers = []string{
 	"raftnode/group",
 	"raftnode/coalescer observe/webhook",
 	"raftnode/replica raftnode/peers limiter/guard limiter/usage observe/events",
-	"raftnode/rpc raftnode/layout2 raftnode/capacity",
+	"raftnode/rpc raftnode/layout2 observe/capacity",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm limiter client",
 	"internal/layers",
 	"internal/batcher internal/steps observe/health observe/activity observe/audit internal/policydoc",

@@ -17,9 +17,12 @@ const (
 	maxCrowded   = 5   // how many crowded policies a warning names
 )
 
-// policyFill follows [store.Store.HasMemory]: a policy's share is half of what the others leave. It is at most 2.
+// policyShare follows [store.Store.HasMemory]: a policy may use half of the bytes that the others leave.
+func policyShare(limit, others int) int { return max(1, (limit-others)/2) }
+
+// policyFill is at most about 2, even if the shard is over its limit.
 func (s *Shard) policyFill(bytes, limit int) float64 {
-	return ratio(2*bytes, bytes+max(0, limit-s.BucketMemory))
+	return ratio(bytes, policyShare(max(limit, s.BucketMemory), s.BucketMemory-bytes))
 }
 
 // fill is that of the largest policy, or that of the whole shard if it is higher. Fifty equal policies would otherwise

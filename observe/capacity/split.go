@@ -1,8 +1,7 @@
-package httpapi
+package capacity
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,33 +12,33 @@ import (
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A split shares out bucket-memory and max_keys by slots, but the keys of a tag or a pool stay together. This file warns
 // about what would no longer fit. fsm/store/overflow.go has the rules that it applies.
 
 const (
-	// maxNamedPolicies is how many policies each kind of warning names.
-	maxNamedPolicies = 10
 	// A split mentions the memory for retries if a shard has less than the first, or a node more than the second.
 	littleRetryMemory = retries.MaxMemory / 8
 	muchRetryMemory   = retries.MaxMemory * 16
 
-	mebibyte = 1 << 20
+	spareRoom = 2.5 // the advice leaves room for this many times the keys, so that the warning goes away
+	mebibyte  = 1 << 20
 )
 
-// memoryWarnings says who has less room in after. Only a dry run reads the shards, because that can take seconds.
-func (h *Handler) memoryWarnings(ctx context.Context, before, after *catalogfsm.View, req *api.SplitRequest) (warnings []string) {
+// SplitWarnings says who has less room in after. Only a dry run calls measure, because that can take seconds.
+func SplitWarnings(
+	before, after *catalogfsm.View, req *api.SplitRequest, measure func() ([]fsm.Footprint, error),
+) (warnings []string) {
 	if req.DryRun {
-		footprints, err := h.Catalog.Footprints(ctx, after.SlotMap)
+		footprints, err := measure()
 		warnings = crowdingWarnings(before, after, footprints)
 		if err != nil {
 			warnings = append(warnings, "could not check that all keys will still fit into bucket-memory and max_keys: "+
 				api.AsProblem(err).Detail)
 		}
 	}
-	return slices.Concat(warnings, poolWarnings(before, after), tagWarnings(before, after, req),
+	return slices.Concat(warnings, lossWarnings(before, after, req),
 		maxKeysWarnings(after, req), retryMemoryWarnings(before, after))
 }
 
@@ -47,34 +46,30 @@ func (h *Handler) memoryWarnings(ctx context.Context, before, after *catalogfsm.
 func crowdingWarnings(before, after *catalogfsm.View, footprints []fsm.Footprint) (warnings []string) {
 	had := roomsIn(before, footprints, func(f *fsm.Footprint) uint32 { return f.Parent })
 	gets := roomsIn(after, footprints, func(f *fsm.Footprint) uint32 { return f.Shard })
-	type crowding struct {
-		fill    float64
-		warning string
-	}
-	worst := map[[2]string]crowding{} // by policy and bound
+	var all []Warning
 	for i := range footprints {
 		f := &footprints[i]
 		was, will := had[policyInShard{f.Policy, f.Parent}], gets[policyInShard{f.Policy, f.Shard}]
-		if id := [2]string{f.Policy, "bucket-memory"}; isCrowding(was.memoryFill(), will.memoryFill(), worst[id].fill) {
-			worst[id] = crowding{will.memoryFill(), will.describeMemory(f, after.Settings.BucketMemory)}
+		if isCrowding(was.memoryFill, will.memoryFill) {
+			all = append(all, will.memoryWarning(f, after.Settings.BucketMemory))
 		}
-		if id := [2]string{f.Policy, "max_keys"}; isCrowding(was.keyFill(), will.keyFill(), worst[id].fill) {
-			worst[id] = crowding{will.keyFill(), will.describeKeys(f)}
+		if isCrowding(was.keyFill, will.keyFill) {
+			all = append(all, will.keyWarning(f))
 		}
 	}
-	fullestFirst := func(a, b crowding) int { return cmp.Or(cmp.Compare(b.fill, a.fill), cmp.Compare(a.warning, b.warning)) }
-	for _, c := range slices.SortedFunc(maps.Values(worst), fullestFirst) {
-		warnings = append(warnings, c.warning)
+	fullestFirst := func(a, b Warning) int { return cmp.Or(cmp.Compare(b.fill, a.fill), cmp.Compare(a.Fact, b.Fact)) }
+	for _, w := range slices.SortedFunc(slices.Values(keepFullest(all)), fullestFirst) {
+		warnings = append(warnings, w.String())
 	}
 	return shorten(warnings, "in all, there are %d such warnings")
 }
 
-// isCrowding reports whether a split is to blame for a shortage that is worse than the worst so far. A fill of 1 means that
-// no new key has room. Keys without tags spread a little unevenly, which only matters at the very end.
-func isCrowding(was, will, worst float64) bool {
+// isCrowding reports whether a split is to blame for a shortage. A fill of 1 means that no new key has room.
+// Keys without tags spread a little unevenly, which only matters at the very end.
+func isCrowding(was, will float64) bool {
 	becomesFull := was < 1 && will >= 1
 	comesClose := will >= 0.5 && will >= 1.5*was
-	return will > worst && (becomesFull || comesClose)
+	return becomesFull || comesClose
 }
 
 type policyInShard struct {
@@ -84,8 +79,9 @@ type policyInShard struct {
 
 // room is what a policy has in a shard, and what bounds it there.
 type room struct {
-	bytes, shardBytes, memory int // of the policy, of all policies, and the shard's share of bucket-memory
-	keys, maxKeys, slots      int // maxKeys is the shard's share, or 0
+	bytes, others, memory int     // of the policy, of the other policies, and the shard's share of bucket-memory
+	keys, maxKeys, slots  int     // maxKeys is the shard's share, or 0
+	memoryFill, keyFill   float64 // 0 without such a bound
 }
 
 // roomsIn adds up the footprints of each shard of a view.
@@ -101,52 +97,34 @@ func roomsIn(v *catalogfsm.View, footprints []fsm.Footprint, shardOf func(*fsm.F
 		}
 	}
 	for in, r := range rooms {
-		r.shardBytes, r.memory, r.slots = shardBytes[in.shard], memory[in.shard], slots[in.shard]
-		if set, ok := v.LimitSet(in.policy); ok {
+		r.others, r.memory, r.slots = shardBytes[in.shard]-r.bytes, memory[in.shard], slots[in.shard]
+		if r.memory != 0 {
+			r.memoryFill = ratio(r.bytes, policyShare(r.memory, r.others))
+		}
+		if set, ok := v.LimitSet(in.policy); ok && set.MaxKeys != 0 {
 			r.maxKeys = store.ShareOfMaxKeys(set.MaxKeys, r.slots)
+			r.keyFill = ratio(r.keys, r.maxKeys)
 		}
 		rooms[in] = r
 	}
 	return rooms
 }
 
-// maxBytes is half of what the other policies leave.
-func (r room) maxBytes() int { return max(1, (r.memory-r.shardBytes+r.bytes)/2) }
-
-func (r room) memoryFill() float64 {
-	if r.memory == 0 {
-		return 0
-	}
-	return float64(r.bytes) / float64(r.maxBytes())
+func (r room) memoryWarning(f *fsm.Footprint, setting api.Bytes) Warning {
+	needed := 2*spareRoom*float64(r.bytes) + float64(r.others)
+	value := api.Bytes(float64(setting)*needed/float64(r.memory)/mebibyte+1) * mebibyte
+	fact := describeShortage(f, formatSize(policyShare(r.memory, r.others)), formatSize(r.bytes), r.memoryFill)
+	advice := fmt.Sprintf("first raise bucket-memory, such as to %s", value)
+	return Warning{fact, advice, "bucket_memory", f.Policy, r.memoryFill}
 }
 
-func (r room) keyFill() float64 {
-	if r.maxKeys == 0 {
-		return 0
-	}
-	return float64(r.keys) / float64(r.maxKeys)
-}
-
-// The advice leaves room for 2.5 times as many keys, so that the warning goes away.
-const spareRoom = 2.5
-
-func (r room) describeMemory(f *fsm.Footprint, setting api.Bytes) string {
-	needed := 2*spareRoom*float64(r.bytes) + float64(r.shardBytes-r.bytes)
-	advice := api.Bytes(float64(setting)*needed/float64(r.memory)/mebibyte+1) * mebibyte
-	return describeShortage(f, formatSize(r.maxBytes()), formatSize(r.bytes), r.memoryFill()) +
-		fmt.Sprintf("; first raise bucket-memory, such as to %s", advice)
-}
-
-func (r room) describeKeys(f *fsm.Footprint) string {
-	return describeShortage(f, describe.Count(r.maxKeys, "key", "keys"), fmt.Sprint(r.keys), r.keyFill()) +
-		fmt.Sprintf("; first raise its max_keys, such as to %d", int(spareRoom*float64(r.keys)+1)*api.Slots/r.slots)
+func (r room) keyWarning(f *fsm.Footprint) Warning {
+	fact := describeShortage(f, describe.Count(r.maxKeys, "key", "keys"), fmt.Sprint(r.keys), r.keyFill)
+	advice := fmt.Sprintf("first raise its max_keys, such as to %d", int(spareRoom*float64(r.keys)+1)*api.Slots/r.slots)
+	return Warning{fact, advice, "max_keys", f.Policy, r.keyFill}
 }
 
 func describeShortage(f *fsm.Footprint, allowed, used string, fill float64) string {
-	who := "policy " + f.Policy
-	if f.Policy == wire.AdHocPrefix {
-		who = "the policy for inline limits"
-	}
 	if f.Tag != "" {
 		used += fmt.Sprintf(" because of the tag %+q", "{"+f.Tag+"}")
 	}
@@ -155,41 +133,31 @@ func describeShortage(f *fsm.Footprint, allowed, used string, fill float64) stri
 		when = "New keys"
 	}
 	return fmt.Sprintf("%s will have room for only %s in shard %d, where it already has %s. "+
-		"%s there will share overflow buckets, and be billed to (overflow)", who, allowed, f.Shard, used, when)
+		"%s there will share overflow buckets, and be billed to (overflow)",
+		describePolicy(f.Policy), allowed, f.Shard, used, when)
 }
 
-// poolWarnings names the pools that lose memory, whatever they use now.
-func poolWarnings(before, after *catalogfsm.View) (warnings []string) {
+// lossWarnings names the pools, and the tag that is set apart, if they lose memory, whatever they use now.
+func lossWarnings(before, after *catalogfsm.View, req *api.SplitRequest) (warnings []string) {
 	had, gets := shardMemory(before), shardMemory(after)
-	for name, p := range before.Policies() {
-		if p.Set.PoolLimits == 0 {
-			continue
-		}
-		slot := p.Set.Slot("")
+	check := func(keys string, slot uint16) {
 		if from, to := had[before.Route(slot)], gets[after.Route(slot)]; to < from {
-			warnings = append(warnings, describeLoss(fmt.Sprintf("policy %s has a pool, so its keys", name), from, to))
+			warnings = append(warnings, fmt.Sprintf("%s stay in one shard, whose share of bucket-memory falls "+
+				"from %s to %s; if they need more, raise bucket-memory", keys, formatSize(from), formatSize(to)))
 		}
 	}
-	return shorten(warnings, "in all, %d policies with a pool get less memory")
-}
-
-// tagWarnings does the same for a tag that is set apart.
-func tagWarnings(before, after *catalogfsm.View, req *api.SplitRequest) []string {
+	for name, p := range before.Policies() {
+		if p.Set.PoolLimits > 0 {
+			check(fmt.Sprintf("policy %s has a pool, so its keys", name), p.Set.Slot(""))
+		}
+	}
+	warnings = shorten(warnings, "in all, %d policies with a pool get less memory")
 	set, hasPolicy := before.LimitSet(req.Policy)
-	if api.Tag(req.Key) == req.Key || hasPolicy && set.PoolLimits > 0 {
-		return nil
+	hasPool := hasPolicy && set.PoolLimits > 0
+	if tag := api.Tag(req.Key); tag != req.Key && !hasPool {
+		check(fmt.Sprintf("all keys with the tag %+q", "{"+tag+"}"), api.Slot(req.Key))
 	}
-	slot := api.Slot(req.Key)
-	from, to := shardMemory(before)[before.Route(slot)], shardMemory(after)[after.Route(slot)]
-	if to >= from {
-		return nil
-	}
-	return []string{describeLoss(fmt.Sprintf("all keys with the tag %+q", "{"+api.Tag(req.Key)+"}"), from, to)}
-}
-
-func describeLoss(keys string, from, to int) string {
-	return fmt.Sprintf("%s stay in one shard, whose share of bucket-memory falls from %s to %s; if they need more, raise bucket-memory",
-		keys, formatSize(from), formatSize(to))
+	return warnings
 }
 
 // maxKeysWarnings says if a tag gets room for fewer keys, whatever it has now. A slot that is set apart gets all of max_keys.
@@ -250,12 +218,12 @@ func retryMemory(v *catalogfsm.View) []int {
 	return limits
 }
 
-// shorten replaces the warnings beyond maxNamedPolicies by a summary, which has a verb for their total number.
+// shorten replaces the warnings beyond maxWarnings by a summary, which has a verb for their total number.
 func shorten(warnings []string, summary string) []string {
-	if len(warnings) <= maxNamedPolicies {
+	if len(warnings) <= maxWarnings {
 		return warnings
 	}
-	return append(warnings[:maxNamedPolicies], fmt.Sprintf(summary, len(warnings)))
+	return append(warnings[:maxWarnings], fmt.Sprintf(summary, len(warnings)))
 }
 
 // shardMemory returns each shard's share of bucket-memory in bytes, by id.

@@ -68,18 +68,22 @@ func Assess(f *Facts) *Report {
 		r.checkKeys(f.View, &f.Shards[i])
 		r.checkCallers(&f.Shards[i])
 	}
-	slices.SortFunc(r.Warnings, func(a, b Warning) int {
-		return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.subject, b.subject),
-			cmp.Compare(b.fill, a.fill))
-	})
-	isSame := func(a, b Warning) bool { return a.resource == b.resource && a.subject == b.subject }
-	r.Warnings = slices.CompactFunc(r.Warnings, isSame)
 	listed := map[string]int{}
-	r.Warnings = slices.DeleteFunc(r.Warnings, func(w Warning) bool {
+	r.Warnings = slices.DeleteFunc(keepFullest(r.Warnings), func(w Warning) bool {
 		listed[w.resource]++
 		return listed[w.resource] > maxWarnings
 	})
 	return r
+}
+
+// keepFullest returns one warning for each resource and subject, sorted by those.
+func keepFullest(warnings []Warning) []Warning {
+	slices.SortStableFunc(warnings, func(a, b Warning) int {
+		return cmp.Or(cmp.Compare(a.resource, b.resource), cmp.Compare(a.subject, b.subject),
+			cmp.Compare(b.fill, a.fill))
+	})
+	isSame := func(a, b Warning) bool { return a.resource == b.resource && a.subject == b.subject }
+	return slices.CompactFunc(warnings, isSame)
 }
 
 func ratio(used, limit int) float64 { return float64(used) / float64(max(1, limit)) }
