@@ -43,9 +43,12 @@ func (a *App) Install(root *cobra.Command) {
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
 	a.globals.register(root.PersistentFlags())
-	acceptHumanValues(root)
+	a.wrapFlags(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
 		a.warnAboutTypos(root)
+		if has(cmd, WarnsIfEmpty) {
+			a.warnIfEmpty(cmd)
+		}
 		return a.globals.load(cmd, a.LookupEnv)
 	}
 	root.SilenceErrors, root.SilenceUsage = true, true // Run prints errors

@@ -24,6 +24,8 @@ const (
 	PrintsYAML    Trait = "prints-yaml"    // it also accepts --output yaml
 	PrintsCSV     Trait = "prints-csv"     // it also accepts --output csv
 	PrintsNothing Trait = "prints-nothing" // it ignores --output
+	WarnsIfEmpty  Trait = "warns-if-empty" // it warns about flags that are set to ""
+	WarnsIfTwice  Trait = "warns-if-twice" // it warns if a repeated flag replaces a string
 )
 
 const keyRole = "role"

@@ -30,10 +30,13 @@ func (d *LongDuration) Set(text string) error {
 	return err
 }
 
-// acceptHumanValues lets the flags of cmd and its subcommands take numbers, durations and Booleans in all forms of
-// package human.
-func acceptHumanValues(cmd *cobra.Command) {
+// wrapFlags lets the flags of cmd and its subcommands take numbers, durations and Booleans in all forms of
+// package human. It also implements [WarnsIfTwice].
+func (a *App) wrapFlags(cmd *cobra.Command) {
 	wrap := func(f *pflag.Flag) {
+		if has(cmd, WarnsIfTwice) && f.Value.Type() == "string" && !isNote(f) {
+			f.Value = singleValue{f.Value, a, f.Name}
+		}
 		if _, done := f.Value.(humanValue); done || plainForms[f.Value.Type()] == nil {
 			return
 		}
@@ -45,8 +48,24 @@ func acceptHumanValues(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(wrap)
 	cmd.PersistentFlags().VisitAll(wrap)
 	for _, sub := range cmd.Commands() {
-		acceptHumanValues(sub)
+		a.wrapFlags(sub)
 	}
+}
+
+func isNote(f *pflag.Flag) bool { return f.Name == "author" || f.Name == "reason" }
+
+// singleValue warns when it is replaced. That is no error, because scripts may rely on it.
+type singleValue struct {
+	pflag.Value
+	app  *App
+	name string
+}
+
+func (v singleValue) Set(text string) error {
+	if earlier := v.String(); earlier != "" && earlier != text {
+		fmt.Fprintf(v.app.Stderr, "warning: --%s takes one value, so %q is ignored\n", v.name, earlier)
+	}
+	return v.Value.Set(text)
 }
 
 // plainForms has, by the type of a flag, a function that rewrites a value so that pflag can read it.
@@ -101,10 +120,11 @@ func (a *App) WarnIfSet(cmd *cobra.Command, why string, flags ...string) {
 	}
 }
 
-// WarnIfEmpty warns about the command's flags that are set to "". In a script, that usually means an unset variable.
-func (a *App) WarnIfEmpty(cmd *cobra.Command) {
+// warnIfEmpty warns about the command's flags that are set to "". In a script, that usually means an unset variable.
+func (a *App) warnIfEmpty(cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if value := f.Value.String(); value == "" || value == "[]" {
+		isEmpty := f.Value.String() == "" || f.Value.String() == "[]"
+		if isEmpty && !isNote(f) {
 			a.WarnIfSet(cmd, "because it is empty", f.Name)
 		}
 	})

@@ -28,10 +28,9 @@ decision. Times are in this machine's time zone.`,
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
-		Annotations: cli.NeedsRole(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead, cli.WarnsIfEmpty),
 		Args:        cli.ArgsBetween(0, 0),
-		PreRunE: func(cmd *cobra.Command, _ []string) error {
-			a.WarnIfEmpty(cmd)
+		PreRunE: func(*cobra.Command, []string) error {
 			if err := cmp.Or(parseTime("since", since, &q.Since), parseTime("until", until, &q.Until)); err != nil {
 				return err
 			}

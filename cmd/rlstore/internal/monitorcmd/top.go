@@ -59,10 +59,9 @@ On a terminal, the tables update until you press q. Otherwise, and with -o json,
 printed once.`,
 		Example: `  rlstore top
   rlstore top --policy api --by taken -n 5`,
-		Annotations: cli.NeedsRole(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead, cli.WarnsIfEmpty),
 		Args:        cli.ArgsBetween(0, 0),
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
-			a.WarnIfEmpty(cmd)
 			if !updates(a) {
 				a.WarnIfSet(cmd, "without a terminal, or with -o json", "every")
 			}

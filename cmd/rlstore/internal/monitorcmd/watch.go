@@ -36,10 +36,9 @@ The events come from one node. If it stops, the command continues with another o
 		Example: `  rlstore watch --type leader,member
   rlstore watch --past -o json`,
 		SuggestFor:  []string{"events", "logs", "monitor", "tail"},
-		Annotations: cli.NeedsRole(api.RoleRead),
+		Annotations: cli.NeedsRole(api.RoleRead, cli.WarnsIfEmpty),
 		Args:        cli.ArgsBetween(0, 0),
-		PreRunE: func(cmd *cobra.Command, _ []string) error {
-			a.WarnIfEmpty(cmd)
+		PreRunE: func(*cobra.Command, []string) error {
 			for _, t := range o.types {
 				if !slices.Contains(eventTypes, t) {
 					return cli.Usagef("invalid --type %q; use %s", t, describe.Or(eventTypes))

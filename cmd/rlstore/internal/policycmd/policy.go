@@ -14,6 +14,6 @@ func New(a *cli.App) *cobra.Command {
 		cli.NewGroup("override", "Give keys a plan or their own limits, or ban them",
 			newOverrideSet(a), newOverrideList(a), newOverrideRemove(a)))
 	cmd.SuggestFor = []string{"policies"}
-	warnAboutIgnoredFlags(a, cmd)
+	cmd.Annotations = cli.Traits(cli.WarnsIfEmpty, cli.WarnsIfTwice)
 	return cmd
 }
