@@ -3,6 +3,7 @@ package rlsapi
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -85,9 +86,26 @@ func TestEachUnitCanHaveItsOwnHeaders(t *testing.T) {
 }
 
 func TestAVariableWithoutAnEffectGetsAWarning(t *testing.T) {
-	env := vars{"EXPIRATION_JITTER_MAX_SECONDS": "0", "REDIS_POOL_SIZE": "4", "BACKEND_TYPE": "redis"}
+	env := vars{
+		"REDIS_POOL_SIZE": "4", "BACKEND_TYPE": "redis", "HOUR_RATE_LIMIT_OFFSET": "",
+		"USE_CALENDAR_MONTH_RATE_LIMIT": "true", "WEEK_RATE_LIMIT_RESET_DAY": "Monday",
+		"RATE_LIMIT_SERVICE_HOST": "x", "RATE_LIMIT_SERVICE_PORT_GRPC": "1", "RATE_LIMIT_PORT": "x",
+		"RATELIMIT_PORT_8081_TCP": "x", "MY_RATE_LIMIT_PORT_8081_TCP_ADDR": "x",
+		"DOG_STATSD_MOGRIFIER_RATE_LIMIT_NAME": "x",
+	}
+	var want []string
+	for _, name := range []string{
+		"DAY_RATE_LIMIT_RESET_HOUR", "EXPIRATION_JITTER_MAX_SECONDS",
+		"USE_CALENDAR_YEAR_RATE_LIMIT", "YEAR_RATE_LIMIT_START_MONTH",
+	} {
+		env[name] = "1"
+		want = append(want, name+" is set, but has no effect in rlstore")
+	}
+	for name, value := range env {
+		t.Setenv(name, value)
+	}
 	s, err := ReadSettings(func(name string) string { return env[name] }, io.Discard)
 	testutil.Must(t, err)
-	testutil.Equal(t, "the warnings", fmt.Sprint(s.Warnings),
-		"[EXPIRATION_JITTER_MAX_SECONDS is set, but has no effect in rlstore]")
+	slices.Sort(s.Warnings)
+	testutil.Equal(t, "the warnings", fmt.Sprint(s.Warnings), fmt.Sprint(want))
 }

@@ -70,9 +70,6 @@ type Settings struct {
 	traceSampleRate float64
 }
 
-// ignoredVariables are those of envoyproxy/ratelimit that rlstore doesn't read, except those for Redis and Memcache.
-var ignoredVariables = []string{"EXPIRATION_JITTER_MAX_SECONDS"}
-
 // ReadSettings reads the environment variables of envoyproxy/ratelimit, and reports all their errors.
 func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, error) {
 	e := &env{get: getenv}
@@ -130,13 +127,9 @@ func ReadSettings(getenv func(string) string, stderr io.Writer) (*Settings, erro
 	default:
 		e.failf("CONFIG_TYPE: %q is not FILE or GRPC_XDS_SOTW", kind)
 	}
-	for _, name := range ignoredVariables {
-		if e.get(name) != "" {
-			s.Warnings = append(s.Warnings, name+" is set, but has no effect in rlstore")
-		}
-	}
 	s.readKeyPrefix(e)
 	s.readSink(e, stderr)
+	s.Warnings = ignoredVariables(e)
 	return s, errors.Join(e.errs...)
 }
 
