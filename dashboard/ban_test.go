@@ -26,16 +26,17 @@ const day = api.Duration(24 * time.Hour)
 func TestPagesWithBansAndLayers(t *testing.T) {
 	shared := newFixture(t, 1, config.Config{})
 	for name, check := range map[string]func(*testing.T, *fixture){
-		"ban":       checkSupportBansAKeyAndLiftsTheBan,
-		"shared":    checkASharedBanIsNamedAndLiftedForAll,
-		"numbers":   checkNumbersBelongToTheRealPlan,
-		"anonymous": checkAnAnonymousKeyHasItsPlansLimits,
-		"plan":      checkThePlanFormKeepsTheDayAndSaysWhatItReplaced,
-		"lacking":   checkALimitThatAPlanLacksIsNotUsedUp,
-		"moved":     checkTokensFromBeforeAMoveOfTheDayAreExplained,
-		"file":      checkAFilesBanIsMarked,
-		"timeline":  checkTheTimelineHasPlansBansGrantsAndDenials,
-		"policy":    checkAPolicyListsBansApart,
+		"ban":           checkSupportBansAKeyAndLiftsTheBan,
+		"shared":        checkASharedBanIsNamedAndLiftedForAll,
+		"numbers":       checkNumbersBelongToTheRealPlan,
+		"anonymous":     checkAnAnonymousKeyHasItsPlansLimits,
+		"plan":          checkThePlanFormKeepsTheDayAndSaysWhatItReplaced,
+		"lacking":       checkALimitThatAPlanLacksIsNotUsedUp,
+		"moved":         checkTokensFromBeforeAMoveOfTheDayAreExplained,
+		"file":          checkAFilesBanIsMarked,
+		"timeline":      checkTheTimelineHasPlansBansGrantsAndDenials,
+		"a larger plan": checkALargerPlanKeepsAPendingDowngrade,
+		"policy":        checkAPolicyListsBansApart,
 	} {
 		t.Run(name, func(t *testing.T) { check(t, &fixture{t, shared.Client, shared.nodes}) })
 	}
@@ -216,6 +217,15 @@ func checkThePlanFormKeepsTheDayAndSaysWhatItReplaced(t *testing.T, f *fixture) 
 	wantInOrder(t, f.follow(page, `action=override&rate.deal=777&limits=[{"name":"deal","per":"24h"}]`),
 		"That has replaced plan max (", "left) and plan pro.")
 	wantInOrder(t, f.follow(page, "action=plan&plan=pro"), "That has replaced the override with 777 per day.")
+}
+
+func checkALargerPlanKeepsAPendingDowngrade(t *testing.T, f *fixture) {
+	const page = "/ui/key?policy=leaving&key=leaver"
+	f.put("leaving", withPlans)
+	f.override("leaving", api.Override{Key: "leaver", Plan: "pro", TTL: 1e15, Then: &api.Override{Plan: "free"}})
+	_, until, _ := strings.Cut(f.page(page), `name="until" value="`)
+	until, _, _ = strings.Cut(until, `"`)
+	wantInOrder(t, f.follow(page, "action=plan&plan=max&until="+until), "plan max, for another 11", "Beneath plan free")
 }
 
 func TestThePlanFormRepeatsTheBillingDayInFormat4(t *testing.T) {

@@ -120,7 +120,7 @@ func keyPage(req *pageRequest) (any, error) {
 		known = known || b.Seen || b.Problem != nil || b.HistoryProblem != nil ||
 			b.isNamed(data.Key)
 		switch {
-		case b.needsCard(), b.Name == chosen && !b.Anonymous:
+		case b.needsCard(), b.Name == chosen && (!b.Anonymous || b.mayBeAnonymous()):
 			data.Buckets = append(data.Buckets, b)
 		case !b.Anonymous:
 			data.Unseen = append(data.Unseen, b.Name)

@@ -28,13 +28,29 @@ func (b *bucket) OverrideLimits() []api.Limit {
 	return limits
 }
 
-// CanMerge is false if the key uses this bucket, but a merge would start from the policy's other part.
-func (b *bucket) CanMerge() bool {
-	return b.Override != nil || !b.Seen || layers.PartOf(b.policy, api.OverrideID{Key: b.Key}).Name == b.part.Name
-}
+// CanMerge is false if a merge might not start from the anonymous limits that the override form shows.
+func (b *bucket) CanMerge() bool { return b.Override != nil || !b.Anonymous }
 
 // MayRefuseMerge reports whether the override form needs a way to replace instead.
-func (b *bucket) MayRefuseMerge() bool { return layers.MayRefuseMerge(b.Override, b.Key) }
+func (b *bucket) MayRefuseMerge() bool {
+	if b.Override == nil {
+		return b.CanMerge() && b.mayBeAnonymous()
+	}
+	return layers.MayRefuseMerge(b.Override, b.Key)
+}
+
+func (b *bucket) mayBeAnonymous() bool {
+	return layers.MayBeAnonymous(b.policy, api.OverrideID{Key: b.Key})
+}
+
+// PlanEnd returns when the key's own temporary plan ends, as an until, or "".
+func (b *bucket) PlanEnd() string {
+	o := b.ownStack()
+	if o == nil || o.Plan == "" || !layers.IsTemporary(o) {
+		return ""
+	}
+	return cmp.Or(o.Until, time.Now().Add(layers.Left(o)).UTC().Format(time.RFC3339))
+}
 
 // OverrideAction returns the action of the key's override, or "".
 func (b *bucket) OverrideAction() string {
@@ -74,7 +90,7 @@ func saveOverride(req *pageRequest, policy, key string) (replaced []api.Override
 	o.Merge = req.FormValue("merge") != "" && req.FormValue("replace") == "" && o.Action == ""
 	switch {
 	case req.FormValue("action") == "plan":
-		o.Plan = req.FormValue("plan")
+		o.Plan, o.Until = req.FormValue("plan"), req.FormValue("until")
 		o.StartsOn, err = formBillingDay(req)
 	case o.Merge:
 		return mergeOverride(req, policy, o)

@@ -102,8 +102,10 @@ func (l *policyLookup) resolveMerge(put *catalogfsm.PutOverride) (err error) {
 		c.OnlyTarget, c.IgnoreOthers = false, true
 	}
 	current, day := l.h.overrideOf(l.view.Policy(l.name), o)
-	if err := layers.CheckPart(p, current, o.ID(), l.hasSpent); err != nil {
-		return err
+	if current == nil {
+		if p, err = layers.PartOf(p, o.ID(), l.hasSpent); err != nil {
+			return err
+		}
 	}
 	o.Limits, err = layers.Merge(p, current, day, o)
 	o.Merge, o.LimitFields = false, nil

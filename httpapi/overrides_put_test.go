@@ -157,15 +157,18 @@ func TestAMergeKeepsAnAnonymousCallersOtherLimits(t *testing.T) {
 	merge := func(target string) response {
 		return node.do("PUT", "/v1/policies/web/overrides", `{`+target+`,`+raiseBurst+`}`, jsonType)
 	}
-	node.do("POST", "/v1/take", `{"policy":"web","key":"session:1","anonymous":true}`, jsonType)
-	node.do("POST", "/v1/take", `{"policy":"web","key":"192.0.2.9"}`, jsonType)
-	for _, key := range []string{"session:1", "192.0.2.9", "*"} {
+	for key, parts := range map[string][]bool{
+		"session:1": {true}, "192.0.2.1": {true}, "192.0.2.2": {false}, "192.0.2.3": {true, false},
+	} {
+		for _, anonymous := range parts {
+			node.do("POST", "/v1/take", fmt.Sprintf(`{"policy":"web","key":%q,"anonymous":%t}`, key, anonymous), jsonType)
+		}
+	}
+	for key, day := range map[string]string{"session:1": "50", "192.0.2.1": "50", "192.0.2.2": "99", "acme": "99"} {
+		wantFields(t, merge(`"key":"`+key+`"`), 201, `{"limits":[{"burst":900},{"rate":`+day+`}]}`)
+	}
+	for _, key := range []string{"192.0.2.3", "192.0.2.4", "2001:db8::/64", "198.51.100.*", "ip:*", "a:10.0.0.1", "*"} {
 		wantProblem(t, merge(`"key":"`+key+`"`), api.Conflict, "list all limits")
 	}
-	for target, day := range map[string]string{
-		`"key":"192.0.2.1"`: "50", `"key":"2001:db8::/64"`: "50", `"key":"198.51.100.*"`: "50",
-		`"network":"10.0.0.0/8"`: "50", `"key":"acme"`: "99",
-	} {
-		wantFields(t, merge(target), 201, `{"limits":[{"burst":900},{"rate":`+day+`}]}`)
-	}
+	wantProblem(t, merge(`"network":"10.0.0.0/8"`), api.Conflict, "list all limits")
 }

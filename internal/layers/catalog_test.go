@@ -128,7 +128,11 @@ func (c *catalog) checkMerge() bool {
 	if key == "10.1.2.3" {
 		part = api.Anonymous(part)
 	}
-	limits, err := layers.Merge(&c.policy().Doc, x.Override, x.BillingDay, &o)
+	p := &c.policy().Doc
+	if x.Override == nil {
+		p, _ = layers.PartOf(p, o.ID(), func(in *api.Policy, _ string) bool { return in.Name == part })
+	}
+	limits, err := layers.Merge(p, x.Override, x.BillingDay, &o)
 	if err != nil {
 		c.agree("a merge may be refused", layers.MayRefuseMerge(x.Override, key), true)
 		return false

@@ -34,9 +34,6 @@ func Dropped(p *api.Policy, before, after *api.Override) []string {
 		if err != nil { // it will be refused
 			return nil
 		}
-		if before == nil {
-			p = PartOf(p, after.ID())
-		}
 		after = &api.Override{Limits: limits}
 	}
 	return DroppedLimits(chargedLimits(p, before), chargedLimits(p, after))

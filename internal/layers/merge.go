@@ -1,7 +1,6 @@
 package layers
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"time"
@@ -15,39 +14,38 @@ import (
 // sameEnd is how far apart two ends may be, because someone has copied a ttl from an error.
 const sameEnd = time.Minute
 
-var addressPattern = regexp.MustCompile(`^(\d{1,3}\.[\d.]*|[0-9a-f]{4}:[0-9a-f]{1,4}:[0-9a-f:]*)\*$`)
+var likeAnonymous = regexp.MustCompile(`^\*$|^(ip|anon|anonymous)[:_/-]|(^|[:/])\d{1,3}\.[\d.]*(\*|$|/)|::/64$`)
 
-// PartOf returns the part of p whose limits a merge starts from, if no override applies. Addresses are anonymous.
-func PartOf(p *api.Policy, id api.OverrideID) *api.Policy {
+// MayBeAnonymous reports whether p has other limits for anonymous callers, and an id looks like theirs.
+func MayBeAnonymous(p *api.Policy, id api.OverrideID) bool {
 	_, isAddress := policy.NetworkOfKey(id.Key + id.Network)
-	if isAddress || addressPattern.MatchString(id.Key) {
-		return cmp.Or(policy.AnonymousPart(p), p)
-	}
-	return p
+	return p.Anonymous != nil && (isAddress || likeAnonymous.MatchString(id.Key))
 }
 
-// CheckPart refuses a merge for keys that use the other part of p than [PartOf] says. An override applies to both.
-func CheckPart(p *api.Policy, current *api.Override, id api.OverrideID, hasSpent func(*api.Policy, string) bool) error {
-	other := policy.AnonymousPart(p)
-	if other == nil || current != nil || slices.Equal(other.Limits, p.Limits) {
-		return nil
+// PartOf returns p or its anonymous part, whichever limits an id that has no override. An override replaces the limits
+// of both, so a wrong guess would change all numbers. In doubt, it returns the problem that refuses a merge.
+func PartOf(p *api.Policy, id api.OverrideID, hasSpent func(part *api.Policy, key string) bool) (*api.Policy, error) {
+	anonymous := policy.AnonymousPart(p)
+	if anonymous == nil || slices.Equal(anonymous.Limits, p.Limits) {
+		return p, nil
 	}
-	start := PartOf(p, id)
-	if start != p {
-		other = p
+	usesOwn, usesAnonymous := hasSpent(p, id.Key+id.Network), hasSpent(anonymous, id.Key+id.Network)
+	switch {
+	case usesAnonymous && !usesOwn:
+		return anonymous, nil
+	case !usesAnonymous && (usesOwn || !MayBeAnonymous(p, id)):
+		return p, nil
 	}
-	if id.Key != "*" && !hasSpent(other, id.Key+id.Network) {
-		return nil
-	}
-	return api.NewProblem(api.Conflict, "nothing was changed: %.140q uses the limits of %s, and a merge would give it "+
-		"those of %s; without merge, list all limits that it should have", id, other.Name, start.Name)
+	return nil, api.NewProblem(api.Conflict, "nothing was changed: %.140q may use the anonymous limits (%s) or the "+
+		"others (%s); without merge, list all limits that it should have",
+		id, describe.Limits(anonymous.Limits), describe.Limits(p.Limits))
 }
 
 // Merge returns the limits of the ordinary override that a merge stands for. current applies to its keys now, and day
 // is their billing day. It returns a problem if that override would change more than the numbers that the merge names.
 func Merge(p *api.Policy, current *api.Override, day int64, merge *api.Override) ([]api.Limit, error) {
 	if current == nil {
-		return policydoc.Merge(PartOf(p, merge.ID()), nil, merge.LimitFields)
+		return policydoc.Merge(p, nil, merge.LimitFields)
 	}
 	if advice := obstacle(current, merge); advice != "" {
 		has := describe.Layer(current)
@@ -65,13 +63,15 @@ func obstacle(current, merge *api.Override) string {
 	isOwn, isTemporary := current.ID() == merge.ID(), IsTemporary(current)
 	endsLater := !IsTemporary(merge) || Left(merge) > Left(current)+sameEnd
 	switch {
+	case current.Action != "" && !isTemporary:
+		return "no limits apply under that; to limit these keys again, remove that override first"
 	case current.Action != "":
 		return "no limits apply while that lasts; merge when it has ended"
 	case isTemporary && !isOwn && endsLater:
 		return "this merge would outlast that; give it a ttl of at most " + TTL(current)
 	case isTemporary && isOwn && current.Plan != "": // no write keeps a temporary plan beneath limits
-		return "a merge would end that plan at once; merge when it has ended, " +
-			"or give the key a larger plan with " + endOf(current) + ", which keeps what follows"
+		return "a merge would end that plan at once; merge when it has ended, or give the key a larger plan with " +
+			endOf(current) + ", which keeps the end and what follows. If there is none, add one to the policy"
 	case isTemporary && !IsTemporary(merge):
 		return "this merge would make that permanent; give it " + endOf(current)
 	case !isTemporary && isOwn && len(Ended(current, merge)) > 0 && IsTemporary(merge):

@@ -20,7 +20,7 @@ func elementsOf(text string) (rows []listRow) {
 	if json.Unmarshal([]byte(text), &elements) != nil {
 		return nil
 	}
-	line := 1
+	rows, line := []listRow{}, 1
 	for _, element := range elements {
 		before, after, _ := strings.Cut(text, string(element))
 		row := listRow{line + strings.Count(before, "\n"), string(element)}
@@ -95,7 +95,8 @@ func asTableRow(row, header string) (_ string, isDoubtful bool) {
 	switch {
 	case hasSemicolons && strings.HasPrefix(row, ";"):
 		isAddressFirst := addressWord.MatchString(firstTitle) && !addressWord.MatchString(otherTitles)
-		if isAddressFirst || !hasAddress(cells) {
+		hasExtraCell := strings.Count(row, ";") > strings.Count(header, ";") && !strings.Contains(row, `"`)
+		if isAddressFirst || hasExtraCell || !hasAddress(cells) {
 			return row, columnsOf(cells) != nil
 		}
 		return `""` + cells, false

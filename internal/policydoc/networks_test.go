@@ -73,6 +73,7 @@ func TestABlockListSkipsNoRowWithoutAWarning(t *testing.T) {
 		"note;ip\nx;$1\n;$2\n;":                                     nil,
 		"description;ip\n;$1\n#4711;$3\n# end\n;$2":                 {3},
 		"note;ip\n;$1\n; $3 was removed\n;$2":                       {3},
+		"note;ip\n;$1\n;old;$3\n;$2":                                {3},
 		"ip;note\n$1;x\n;$3;old\n$2;y":                              {3},
 		"; Spamhaus\n;$3\n#$3\n$1 ; \"a\n$2 ; b\"":                  nil,
 		"a,ticket #,ip\nx,see #1,$1\n,#2,$2":                        nil,

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -124,6 +125,9 @@ func (a *App) WarnIfSet(cmd *cobra.Command, why string, flags ...string) {
 func (a *App) warnIfEmpty(cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		isEmpty := f.Value.String() == "" || f.Value.String() == "[]"
+		if list, ok := f.Value.(pflag.SliceValue); ok && !isEmpty && slices.Contains(list.GetSlice(), "") {
+			fmt.Fprintf(a.Stderr, "warning: one --%s has no effect because it is empty\n", f.Name)
+		}
 		if isEmpty && !isNote(f) {
 			a.WarnIfSet(cmd, "because it is empty", f.Name)
 		}

@@ -48,7 +48,7 @@ func droppedWarning(p *api.Policy, changes []overrideChange) string {
 		}
 		lost = append(lost, fmt.Sprintf("%s (%s)", c.id, strings.Join(names, ", ")))
 		if c.new != nil && c.new.Limits != nil {
-			advice = "; to change only some numbers, use 'rlstore policy override set --merge' with --ttl"
+			advice = "; to change only some numbers, use --merge and --ttl instead, after undoing this write"
 		}
 	}
 	return billingWarning(lost, advice)
