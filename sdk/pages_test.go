@@ -11,11 +11,11 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// runPageExample runs the example of the project's README in the language of file, where its package is installed.
+// runPageExample runs the example of the manual in the language of file, where its package is installed.
 // The node at url must have the policy demo, with a token left for user:42.
 func runPageExample(t *testing.T, url, interpreter, file string) {
 	language := map[string]string{".mjs": "js", ".py": "python"}[filepath.Ext(file)]
-	const page = "../README.md"
+	const page = "../docs/other-languages.md"
 	code := firstMatch(t, page, "(?s)```"+language+"\n(.*?)```")
 	code = regexp.MustCompile(`http://127\.0\.0\.1:810[123]`).ReplaceAllString(code, url)
 	testutil.Must(t, os.WriteFile(file, []byte(code), 0o600))

@@ -13,7 +13,7 @@ import (
 
 // A replace directive in go.mod, or a file whose name no module may have, would break it. With -n, go fetches and loads
 // everything, but doesn't compile it all again.
-func TestTheReadmeInstallsFromAGitURL(t *testing.T) {
+func TestTheManualInstallsFromAGitURL(t *testing.T) {
 	testutil.NeedProgram(t, "git")
 	testutil.NeedProgram(t, "bash")
 	t.Parallel()
@@ -27,7 +27,7 @@ git init -q -b main repo
 git -C "$1" --git-dir="$PWD/repo/.git" --work-tree=. add .
 git -C repo -c user.name=test -c user.email=test@example.com commit -qm test
 ` + strings.NewReplacer("GIT_URL", "file://$PWD/repo", "go install", "go install -n").
-		Replace(codeBlock(t, root+"/README.md", "bash", "GIT_URL"))
+		Replace(codeBlock(t, root+"/docs/install.md", "bash", "GIT_URL"))
 	cmd := exec.CommandContext(t.Context(), "bash", "-ec", script, "bash", root)
 	cmd.Dir = t.TempDir()
 	out, err := cmd.CombinedOutput()

@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-func TestTheCaddyfileInTheReadmeLimitsEachAddress(t *testing.T) {
+func TestTheShortCaddyfileLimitsEachAddress(t *testing.T) {
 	testutil.NeedProgram(t, "caddy")
 	t.Parallel()
 	node, dir, addr := startNode(t), t.TempDir(), process.FreeAddr()
@@ -29,7 +29,7 @@ func TestTheCaddyfileInTheReadmeLimitsEachAddress(t *testing.T) {
 	_, port, _ := net.SplitHostPort(addr)
 	caddyfile := "{\nadmin off\ndefault_bind 127.0.0.1\n}\n" + strings.NewReplacer(
 		":8080", ":"+port, "127.0.0.1:8101", node.HTTPURL(), "127.0.0.1:3000", app.URL, "demo", createPolicy(t, node),
-	).Replace(codeBlock(t, "../../../README.md", "caddyfile", "/v1/check/"))
+	).Replace(codeBlock(t, "../../../docs/other-languages.md", "caddyfile", "/v1/check/"))
 	testutil.Must(t, os.WriteFile(filepath.Join(dir, "Caddyfile"), []byte(caddyfile), 0o600))
 	caddy := exec.CommandContext(t.Context(), "caddy", "run")
 	caddy.Dir, caddy.Env, caddy.Stderr = dir, []string{"HOME=" + dir}, t.Output()
