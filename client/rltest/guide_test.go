@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,11 +18,12 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/client/rlhttp"
 	"github.com/rlstore/rlstore/client/rlrate"
 	"github.com/rlstore/rlstore/client/rltest"
 )
 
-// guide returns a client of a store with the policies of docs/go.md.
+// guide returns a client of a store with the policies of docs/go.md and docs/go-reference.md.
 func guide() (*rltest.Store, *client.Client) {
 	store, err := rltest.Open(`
 name: api
@@ -179,6 +182,68 @@ limits: [{rate: 2, per: 1s}]
 `)
 	c := store.Client() // pass it to the code under test
 
+	take := func(want bool) {
+		t.Helper()
+		d, err := c.Take(t.Context(), "api", "user:42", 1)
+		if err != nil || d.Allowed != want {
+			t.Fatalf("allowed = %v, want %v; error: %v", d.Allowed, want, err)
+		}
+	}
+	take(true)
+	take(true)
+	take(false)
+	store.Advance(time.Second) // the tokens come back
+	take(true)
+}
+
+// statuses sends n requests from one address, and counts the responses by status.
+func statuses(handler http.Handler, n int, apiKey string) map[int]int {
+	counts := map[int]int{}
+	for range n {
+		r := httptest.NewRequest(http.MethodGet, "/", nil)
+		r.Header.Set("X-Api-Key", apiKey)
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, r)
+		counts[w.Code]++
+	}
+	return counts
+}
+
+func Example_limitEachAddress() {
+	store, c := guide()
+	defer store.Close()
+	mux := http.NewServeMux()
+	mux.HandleFunc("/", func(http.ResponseWriter, *http.Request) {})
+
+	limit := rlhttp.New(c, "api")
+	handler := limit(mux)
+
+	fmt.Println(statuses(handler, 201, ""))
+	store.Advance(time.Second)
+	fmt.Println(statuses(handler, 101, ""))
+	// Output:
+	// map[200:200 429:1]
+	// map[200:100 429:1]
+}
+
+func Example_limitEachAPIKey() {
+	store, c := guide()
+	defer store.Close()
+
+	limit := rlhttp.New(c, "api", rlhttp.WithKey(rlhttp.Hashed(rlhttp.ByHeader("X-Api-Key"))))
+	handler := limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+
+	fmt.Println(statuses(handler, 201, "k1"), statuses(handler, 1, "k2"), statuses(handler, 1, ""))
+	// Output: map[200:200 429:1] map[200:1] map[400:1]
+}
+
+func TestALimiterFollowsTheClockOfTheStore(t *testing.T) {
+	store := rltest.New(t, `
+name: api
+limits: [{rate: 2, per: 1s}]
+`)
+	c := store.Client() // pass it to the code under test
+
 	user := rlrate.New(c, "api", "user:42")
 	if !user.AllowN(time.Now(), 2) || user.Allow() {
 		t.Error("a limit of 2 must allow exactly 2 takes")
@@ -294,7 +359,7 @@ func Example_permit() {
 }
 
 // Each block of Go in the guides and in the README is part of an example, and the guide for Go
-// names every option that is not deprecated.
+// or its reference names every option that is not deprecated.
 func TestTheGuideShowsWhatRuns(t *testing.T) {
 	read := func(name string) string {
 		b, err := os.ReadFile(name)
@@ -304,7 +369,7 @@ func TestTheGuideShowsWhatRuns(t *testing.T) {
 		return string(b)
 	}
 	squeeze := func(s string) string { return strings.Join(strings.Fields(s), " ") }
-	text := read("../../docs/go.md")
+	text := read("../../docs/go.md") + read("../../docs/go-reference.md")
 	var examples, sources string
 	for _, pattern := range []string{"../*.go", "../*/*.go", "../../examples/*/main.go"} {
 		files, err := filepath.Glob(pattern)
@@ -337,7 +402,7 @@ func TestTheGuideShowsWhatRuns(t *testing.T) {
 	}
 	for _, o := range options {
 		if !strings.Contains(text, "`"+o[1]) {
-			t.Errorf("the guide does not name the option %s", o[1])
+			t.Errorf("neither go.md nor go-reference.md names the option %s", o[1])
 		}
 	}
 }

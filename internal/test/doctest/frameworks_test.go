@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// go.md shows the code of that module, which ./... leaves out.
+// go-reference.md shows the code of that module, which ./... leaves out.
 func TestTheMiddlewareWorksInChiGinAndEcho(t *testing.T) {
 	p := clientProject{t, "../../../examples/frameworks"}
 	if _, err := p.try("go", "mod", "download", "github.com/gin-gonic/gin"); err != nil {

@@ -49,7 +49,7 @@ func TestAServiceCanHoldAModuleBack(t *testing.T) {
 	service.run("go", "mod", "init", "example")
 	service.run("go", "mod", "edit", "-replace=github.com/rlstore/rlstore="+root)
 
-	service.run("bash", "-ec", codeBlock(t, root+"/docs/go.md", "bash", "-replace=go.opentelemetry.io"))
+	service.run("bash", "-ec", codeBlock(t, root+"/docs/go-reference.md", "bash", "-replace=go.opentelemetry.io"))
 	if got := service.run("go", "run", "."); got != old {
 		t.Errorf("the service runs with OpenTelemetry %s, want %s", got, old)
 	}
