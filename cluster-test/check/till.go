@@ -13,7 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Till adds up what the callers of one policy were told, by the table in docs/usage.md, and compares that with listings.
+// Till adds up what the callers of one policy were told, by the tables in docs/usage-reference.md,
+// and compares that with listings.
 // It knows nothing of levels, so it can't repeat the mistakes of a limit, which may forget.
 //
 // It expects exactly one number for each row, with these exceptions:

@@ -8,7 +8,7 @@ import (
 )
 
 // This file models imports into limits without keep, and the used tokens in the answer to a peek. The rules are in
-// docs/usage.md.
+// docs/usage-reference.md.
 
 // usedBy returns how many tokens or permits limit i has used.
 func (b *bucket) usedBy(i int) int64 {

@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models the windows in which a key's usage is recorded. The rules are in docs/usage.md.
+// This file models the windows in which a key's usage is recorded. The rules are in docs/usage-reference.md.
 
 // Meter says under which name, and in which windows, a key's usage is recorded.
 type Meter struct {
