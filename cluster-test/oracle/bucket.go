@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models a bucket. The rules are in docs/policies.md, and in the comment on Bucket.Adopt in fsm/bucket.
+// This file models a bucket. The rules are in docs/policies-reference.md, and in the comment on Bucket.Adopt in fsm/bucket.
 
 // bucket is the state of a bucket at a time.
 type bucket struct {

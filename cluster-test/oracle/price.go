@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models per-limit costs. The rules are in docs/policies.md.
+// This file models per-limit costs. The rules are in docs/policies-reference.md.
 
 // Price is what an operation costs. The limits named in Costs have their own cost, and the others have Cost. A
 // limit whose cost is 0 is skipped.
