@@ -76,9 +76,22 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 				return strings.Contains(source("closed"), api.AwaitsRestore)
 			})
 			testutil.Equal(t, "the source of an open take", source("open"), api.SourceOpen)
-			testutil.Contains(t, "the status", run("status"), "but takes fail", "--backup "+name, "--backup "+drill)
+			reports := map[string]string{"the status": run("status")}
+			if !withTokens {
+				page, err := n.Get(t.Context(), "/ui/")
+				testutil.Must(t, err)
+				reports["the dashboard"] = string(page)
+			}
+			for what, text := range reports {
+				testutil.Contains(t, what, text, "waiting for a restore", "--backup "+name, "--backup "+drill)
+				testutil.Equal(t, what+" says healthy", strings.Contains(text, "healthy"), false)
+			}
+			testutil.Contains(t, "the status", reports["the status"], "but takes fail")
+			testutil.Contains(t, "the JSON", run("status", "-o", "json"),
+				`"healthy":true,"problems":["Takes fail, because `+api.AwaitsRestore)
 			run("snapshot", "restore", "--backup", name)
 			testutil.Eventually(t, "the store decides again", func() bool { return source("closed") == api.SourceStore })
+			testutil.Contains(t, "the JSON afterwards", run("status", "-o", "json"), `"healthy":true,"problems":[]`)
 			testutil.Contains(t, "a typo", source("typo"), "no policy")
 
 			run("take", "closed", "mine", "30")

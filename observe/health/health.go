@@ -15,7 +15,7 @@ import (
 // Report is a cluster as one of its nodes sees it, and its health.
 type Report struct {
 	api.Cluster
-	Healthy  bool     `json:"healthy"`
+	Healthy  bool     `json:"healthy"`  // whether 'rlstore status' exits with 0
 	Problems []string `json:"problems"` // each says what is wrong and what to do
 	Status   string   `json:"status"`   // healthy, degraded or unhealthy
 
@@ -39,7 +39,18 @@ func Assess(c *api.Cluster) *Report {
 	case !r.Healthy:
 		r.Status = "degraded"
 	}
+	if r.AwaitsRestore() { // Healthy and Status stay, because scripts wait for them before they restore
+		r.Problems = append(r.Problems, "Takes fail, because "+api.AwaitsRestore+". See 'rlstore snapshot list'.")
+	}
 	return r
+}
+
+// Verdict is Status for people, who must not read "healthy" while takes fail.
+func (r *Report) Verdict() string {
+	if r.AwaitsRestore() {
+		return "empty"
+	}
+	return r.Status
 }
 
 // Problems lists what is wrong with the cluster, the worst first.

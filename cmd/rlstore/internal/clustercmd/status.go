@@ -35,7 +35,8 @@ A cluster is degraded if it works but needs attention, for example because a nod
 is unhealthy if it can't decide takes. If a node hangs or loses power, it takes about three
 seconds to show as unreachable.
 
-Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds.`,
+Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds. An empty cluster that
+only waits for a restore also exits with 0, although its takes fail.`,
 		Example: `  rlstore status
   rlstore status -o json`,
 		Annotations: cli.NeedsRole(api.RoleRead),
@@ -78,11 +79,11 @@ func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) 
 func writeStatus(w io.Writer, h *health.Report) {
 	switch {
 	case h.Healthy && h.AwaitsRestore():
-		fmt.Fprintf(w, "healthy: %s; but takes fail, because %s\n", h.Summary(), api.AwaitsRestore)
+		fmt.Fprintf(w, "%s: %s; but takes fail, because %s\n", h.Verdict(), h.Summary(), api.AwaitsRestore)
 	case h.Healthy:
 		fmt.Fprintln(w, "healthy:", h.Summary())
 	default:
-		fmt.Fprintf(w, "%s: %s\n", h.Status, strings.Join(h.Problems, "\n"))
+		fmt.Fprintf(w, "%s: %s\n", h.Verdict(), strings.Join(h.Problems, "\n"))
 	}
 	if text := h.Tolerance(); text != "" {
 		fmt.Fprintln(w, text)
