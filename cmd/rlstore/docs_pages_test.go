@@ -28,17 +28,18 @@ import (
 //     nodes of its own. If the page starts no nodes at all, or shows "make dev", it runs from the beginning.
 //   - A block right after it, marked as json or not at all, is its output.
 //   - A block that begins with a comment like "# api.yaml" is saved as that file.
+//   - The machines of production.md are processes on this one; see [productionFunctions].
 //
 // All other blocks are ignored.
 func TestPagesShowWhatHappens(t *testing.T) {
 	t.Parallel()
 	for _, pages := range []string{
-		"README.md+docs/get-started.md", "docs/choose-a-policy.md", "docs/policies.md",
+		operatorsPages, "docs/concepts.md", "docs/choose-a-policy.md", "docs/policies.md",
 		"docs/overrides.md", "docs/edits.md", "docs/modes.md", "docs/sell-an-api.md",
-		"docs/other-languages.md", "docs/production.md", "docs/security.md", "docs/runbooks.md", "docs/dashboard.md",
+		"docs/other-languages.md", "docs/dashboard.md",
 		"docs/budgets.md", "docs/call-a-provider.md",
-		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md", "docs/practice.md", "docs/upgrade.md",
-		"docs/usage.md", "docs/git.md", "docs/regions.md", "docs/grow.md", "docs/limits.md",
+		"docs/envoy.md", "docs/redis.md", "docs/llm-budgets.md",
+		"docs/usage.md", "docs/git.md", "docs/regions.md", "docs/limits.md",
 	} {
 		t.Run(strings.ReplaceAll(pages, "docs/", ""), func(t *testing.T) {
 			t.Parallel()
@@ -51,6 +52,9 @@ var (
 	fence      = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 	fileName   = regexp.MustCompile(`^(?:#|//) ([\w-]+\.\w+)\n`)
 	devCommand = regexp.MustCompile(`(?m)^rlstore dev\b`)
+	// A page that starts it like this also stops it.
+	backgroundDev = regexp.MustCompile(`(?m)^rlstore dev\b.*&$`)
+	startsNodes   = regexp.MustCompile(`start_dev|dev_ports|rlstore serve`)
 	// Commands that don't wait for a leader, but say that there is none.
 	needsLeaders = regexp.MustCompile(`(?m)^rlstore (node health|explain)\b`)
 	// Programs that a machine may lack.
@@ -74,15 +78,17 @@ func testPages(t *testing.T, files []string, retries int) {
 	http, raft := fmt.Sprint(freePorts(t)/10), fmt.Sprint(freePorts(t)/10)
 	script := fmt.Sprintf(`
 export PORT=%[1]s9 GRPC_PORT=0 DEBUG_PORT=0
+dev_ports="--http-port %[1]s1 --raft-port %[2]s1"
+await_dev() { RLSTORE_ENDPOINTS=127.0.0.1:%[1]s1,127.0.0.1:%[1]s2,127.0.0.1:%[1]s3 await-leaders || exit; }
 start_dev() {
 	: >dev.log # or grep could run before the file exists
-	rlstore dev --http-port %[1]s1 --raft-port %[2]s1 "$@" >dev.log 2>&1 &
+	rlstore dev $dev_ports "$@" >dev.log 2>&1 &
 	dev=$!
 	until grep -q http dev.log; do sleep 0.1; done
 	sleep 0.1
 	cat dev.log
 	if %[3]t; then
-		RLSTORE_ENDPOINTS=127.0.0.1:%[1]s1,127.0.0.1:%[1]s2,127.0.0.1:%[1]s3 await-leaders || exit
+		await_dev
 	fi
 }
 `, http, raft, needsLeaders.MatchString(page))
@@ -96,14 +102,19 @@ start_dev() {
 	}
 
 	body, commands := pageScript(t, page)
+	if strings.Contains(body, productionExports) {
+		body = onLoopback(t, productionFunctions+body+"check_page\n")
+	}
 	if strings.Contains(body, "curl ") { // later commands depend on these requests, so they can't be left out
 		testutil.NeedProgram(t, "curl")
 	}
 	ports := strings.NewReplacer(":810", ":"+http, ":910", ":"+raft, ":8080", ":"+http+"9", ":8090", ":"+http+"8")
 	script = ports.Replace(script + body)
 
-	out := strings.Split(runScript(t, script, "RLSTORE_ENDPOINTS=http://127.0.0.1:"+http+"1"), exitCodeMark)
-	if len(out) != 2*len(commands)+1 {
+	limit := 3*time.Minute + time.Duration(len(files)-1)*40*time.Second
+	printed := runScript(t, script+"printf "+exitCodeMark, "RLSTORE_ENDPOINTS=http://127.0.0.1:"+http+"1", limit)
+	out := strings.Split(printed, exitCodeMark)
+	if len(out) != 2*len(commands)+2 {
 		t.Fatalf("the shell ended early:\n%s", strings.Join(out, "\n"))
 	}
 	for i := len(commands) - 1; i >= 0; i-- { // backwards, so that offsets stay valid
@@ -118,6 +129,9 @@ start_dev() {
 		case retries > 0 && briefDenial.MatchString(page[c.start:c.end]) && status == "0" &&
 			timeOf("end", i).Sub(timeOf("start", i)) >= time.Second:
 			t.Logf("starting over, because\n%s\nprints\n%s", c.text, got)
+			if !*doctest.Rewrite { // the later pages have been checked
+				files = files[:strings.Count(page[:c.start], pageBreak)+1]
+			}
 			testPages(t, files, retries-1)
 			return
 		case *doctest.Rewrite:
@@ -154,8 +168,12 @@ const exitCodeMark = "\x01"
 // pageScript turns the code blocks of a page into a shell script.
 func pageScript(t *testing.T, page string) (script string, commands []pageCommand) {
 	blocks := fence.FindAllStringSubmatchIndex(page, -1)
+	betweenPages := ""
 	for i, b := range blocks {
 		lang, text := page[b[2]:b[3]], page[b[4]:b[5]]
+		if i > 0 && strings.Contains(page[blocks[i-1][1]:b[0]], pageBreak) {
+			script += betweenPages
+		}
 		if name := fileName.FindStringSubmatch(text); name != nil {
 			script += "cat >" + name[1] + " <<'END OF FILE'\n" + text + "END OF FILE\n"
 		}
@@ -180,12 +198,21 @@ func pageScript(t *testing.T, page string) (script string, commands []pageComman
 		if strings.Contains(text, "rlstore serve") {
 			script += "[ -z \"$dev\" ] || { kill $dev; wait $dev; dev=; }\n"
 		}
+		if strings.HasPrefix(text, productionExports) {
+			exports := strings.Join(exportCommand.FindAllString(text, -1), "")
+			script += "start_production\n(\n" + exports + "await-leaders\n) || exit\n"
+			betweenPages = "check_page\n" + exports // the worst case: the reader has just worked on that cluster
+		}
 		script += fmt.Sprintf("note_time start%d\n", len(commands)-1)
-		script += devCommand.ReplaceAllString(text, "start_dev")
+		if backgroundDev.MatchString(text) {
+			script += devCommand.ReplaceAllLiteralString(text, "rlstore dev $dev_ports") + "await_dev\n"
+		} else {
+			script += devCommand.ReplaceAllString(text, "start_dev")
+		}
 		script += "printf '" + exitCodeMark + "%s" + exitCodeMark + "' $?\n"
 		script += fmt.Sprintf("note_time end%d\n", len(commands)-1)
 	}
-	ownNodes := strings.Contains(script, "start_dev") || strings.Contains(script, "rlstore serve")
+	ownNodes := startsNodes.MatchString(script)
 	if !ownNodes || strings.Contains(page, "\nmake dev ") {
 		script = "start_dev >/dev/null\n" + script
 	}
@@ -194,12 +221,12 @@ func pageScript(t *testing.T, page string) (script string, commands []pageComman
 
 // runScript runs script in an empty directory, and returns what it printed. It kills
 // everything that the script has left in the background.
-func runScript(t *testing.T, script, env string) string {
+func runScript(t *testing.T, script, env string, limit time.Duration) string {
 	dir := t.TempDir()
 	out, err := os.Create(filepath.Join(t.TempDir(), "out")) // no pipe: background processes would keep it open
 	testutil.Must(t, err)
 	defer out.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", script)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, out, out
@@ -215,11 +242,14 @@ func runScript(t *testing.T, script, env string) string {
 	}
 	text, err := os.ReadFile(out.Name())
 	testutil.Must(t, err)
-	return killedNotice.ReplaceAllString(string(text), "")
+	return slowNotice.ReplaceAllString(killedNotice.ReplaceAllString(string(text), ""), "")
 }
 
 // killedNotice matches bash's report of a process that a page has killed.
 var killedNotice = regexp.MustCompile(`bash: line \d+: +\d+ Killed .*\n`)
+
+// slowNotice matches what a command adds on a busy machine: that it has turned to another node, or its progress.
+var slowNotice = regexp.MustCompile(`(no response from \S+; using \S+ in the same cluster|\d+s: restoring\b.*)\n`)
 
 // number matches receipts, ids, numbers and durations. "4m 59s" is a single match, because another run may print "5m".
 var number = regexp.MustCompile(`rct_\S+|[0-9a-f]{16,}|\b\d+[dhm] \d+[hms]\b|\b\d[\w.:µ-]*|\d`)
