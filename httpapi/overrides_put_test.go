@@ -167,7 +167,9 @@ func TestAMergeKeepsAnAnonymousCallersOtherLimits(t *testing.T) {
 	for key, day := range map[string]string{"session:1": "50", "192.0.2.1": "50", "192.0.2.2": "99", "acme": "99"} {
 		wantFields(t, merge(`"key":"`+key+`"`), 201, `{"limits":[{"burst":900},{"rate":`+day+`}]}`)
 	}
-	for _, key := range []string{"192.0.2.3", "192.0.2.4", "2001:db8::/64", "198.51.100.*", "ip:*", "a:10.0.0.1", "*"} {
+	for _, key := range []string{
+		"192.0.2.3", "192.0.2.4", "2001:db8::/64", "2001:db8:*", "198.51.100.*", "ip:*", "{a}10.0.0.1", "*",
+	} {
 		wantProblem(t, merge(`"key":"`+key+`"`), api.Conflict, "list all limits")
 	}
 	wantProblem(t, merge(`"network":"10.0.0.0/8"`), api.Conflict, "list all limits")

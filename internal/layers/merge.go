@@ -14,7 +14,9 @@ import (
 // sameEnd is how far apart two ends may be, because someone has copied a ttl from an error.
 const sameEnd = time.Minute
 
-var likeAnonymous = regexp.MustCompile(`^\*$|^(ip|anon|anonymous)[:_/-]|(^|[:/])\d{1,3}\.[\d.]*(\*|$|/)|::/64$`)
+// likeAnonymous matches *, prefixes such as "ip:", and keys or patterns with a part of an address.
+var likeAnonymous = regexp.MustCompile(
+	`^\*$|^(ip|anon|anonymous)[:_/-]|(^|[:/}])\d{1,3}\.[\d.]*(\*|$|/)|::/64$|^[23][\da-f]{3}:[\da-f]+:`)
 
 // MayBeAnonymous reports whether p has other limits for anonymous callers, and an id looks like theirs.
 func MayBeAnonymous(p *api.Policy, id api.OverrideID) bool {
