@@ -200,7 +200,7 @@ docs: ## check the docs against the program
 
 .PHONY: tagged
 tagged: ## run the remaining tests with the build tag check, which need a browser, Redis or other programs
-	$(NICE) $(TEST) $(call only,$(filter-out ./cluster-test/% ./sdk/% ./internal/test/doctest/%,$(call tagged_files,.)))
+	$(NICE) $(TEST) -timeout 20m $(call only,$(filter-out ./cluster-test/% ./sdk/% ./internal/test/doctest/%,$(call tagged_files,.)))
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
