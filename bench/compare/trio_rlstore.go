@@ -3,11 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -173,32 +170,24 @@ func (s *rlstoreTrio) split(ctx context.Context) error {
 	}
 }
 
-// No command starts a snapshot. A node writes one when a shard's log has grown by snapshotBytes. So we fill each log
-// almost that far in advance, and only the last snapshotMargin adds to the load that we measure.
+// No command starts a snapshot. A node writes one at the latest when a shard's log has grown by snapshotBytes. So one
+// more caller sends that much, in small batches that add little to the waits.
 const (
-	snapshotBytes  = 64 << 20
-	snapshotMargin = 128 << 10
+	snapshotBytes = 64 << 20
+	growthBatch   = 100
 )
 
-func (s *rlstoreTrio) prepareSnapshot(ctx context.Context, keys int) error {
-	if err := s.fill(ctx, keys); err != nil {
-		return err
-	}
-	if _, err := s.growLogs(ctx, snapshotBytes-snapshotMargin); err != nil {
-		return err
-	}
-	if slices.Max(s.snapshotsTaken()) > 0 {
-		return errors.New("a node has written a snapshot too early; use fewer -stored-keys")
-	}
-	return s.waitForRest(ctx)
-}
+func (s *rlstoreTrio) prepareSnapshot(ctx context.Context, keys int) error { return s.fill(ctx, keys) }
 
 func (s *rlstoreTrio) snapshot(ctx context.Context) error {
-	shards, err := s.growLogs(ctx, snapshotBytes+snapshotMargin/8) // the nodes' logs differ a little
+	before := s.snapshotsTaken()
+	shards, err := s.growLogs(ctx, snapshotBytes)
 	if err != nil {
 		return err
 	}
-	return eventually(ctx, "a snapshot of each shard", func() bool { return slices.Min(s.snapshotsTaken()) >= shards })
+	return eventually(ctx, "a snapshot of each shard", func() bool {
+		return slices.EqualFunc(before, s.snapshotsTaken(), func(old, now int) bool { return now >= old+shards })
+	})
 }
 
 // snapshotsTaken returns how many snapshots each node has written.
@@ -209,7 +198,7 @@ func (s *rlstoreTrio) snapshotsTaken() (counts []int) {
 	return counts
 }
 
-// growLogs takes from one long key in each shard, until the shard's log has the given size in bytes.
+// growLogs takes from one long key in each shard, until the shard's log has grown by the given size in bytes.
 func (s *rlstoreTrio) growLogs(ctx context.Context, size int) (shards int, _ error) {
 	c, err := s.admin.Cluster(ctx)
 	if err != nil {
@@ -224,36 +213,11 @@ func (s *rlstoreTrio) growLogs(ctx context.Context, size int) (shards int, _ err
 		for i := 0; key == "" || shardOf[api.Slot(key)] != shard.ID; i++ {
 			key = fmt.Sprintf("%0*d", api.MaxKey, i)
 		}
-		if err := s.growLog(ctx, shard.ID, key, size); err != nil {
-			return 0, err
+		for sent := 0; sent < size; sent += growthBatch * len(key) {
+			if err := s.takeBatch(ctx, growthBatch, func(int) string { return key }); err != nil {
+				return 0, err
+			}
 		}
 	}
 	return len(c.Shards) - 1, nil
-}
-
-func (s *rlstoreTrio) growLog(ctx context.Context, shard uint32, key string, size int) error {
-	leaderOf, err := s.leaders(ctx)
-	if err != nil {
-		return err
-	}
-	metric := regexp.MustCompile(fmt.Sprintf(`rlstore_shard_log_appended_bytes_total\{shard="%d"\} (\S+)`, shard))
-	for {
-		page, err := s.cluster[leaderOf(key)].Get(ctx, "/metrics") // a follower's log may lag
-		if err != nil {
-			return err
-		}
-		m := metric.FindSubmatch(page)
-		if m == nil {
-			return fmt.Errorf("no metric matches %s", metric)
-		}
-		appended, err := strconv.ParseFloat(string(m[1]), 64)
-		missing := size - int(appended)
-		if err != nil || missing <= 0 {
-			return err
-		}
-		takes := min(missing/len(key)*9/10+1, api.MaxBatch) // a take has a few more bytes than its key
-		if err := s.takeBatch(ctx, takes, func(int) string { return key }); err != nil {
-			return err
-		}
-	}
 }
