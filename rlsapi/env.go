@@ -70,7 +70,7 @@ func (e *env) pairs(name, separator string) map[string]string {
 
 var (
 	// Newer versions of envoyproxy/ratelimit keep adding settings for windows, with names of this pattern.
-	ignoredSetting = regexp.MustCompile(`(^|_)RATE_LIMIT(_|$)|^USE_CALENDAR_|^EXPIRATION_JITTER_MAX_SECONDS$`)
+	windowPattern  = regexp.MustCompile(`(^|_)RATE_LIMIT(_|$)|^USE_CALENDAR_`)
 	windowSettings = []string{"USE_CALENDAR_MONTH_RATE_LIMIT", "WEEK_RATE_LIMIT_RESET_DAY"} // those that we read
 	// Kubernetes sets variables for each service, and users name their mogrifiers.
 	otherVariable = regexp.MustCompile(`_SERVICE_(HOST|PORT)|_PORT(_\d|$)|^DOG_STATSD_MOGRIFIER_`)
@@ -81,7 +81,8 @@ func ignoredVariables(e *env) (warnings []string) {
 	for _, variable := range os.Environ() {
 		name, _, _ := strings.Cut(variable, "=")
 		isExpected := slices.Contains(windowSettings, name) || otherVariable.MatchString(name)
-		if ignoredSetting.MatchString(name) && !isExpected && e.get(name) != "" {
+		isSetting := windowPattern.MatchString(name) || name == "EXPIRATION_JITTER_MAX_SECONDS"
+		if isSetting && !isExpected && e.get(name) != "" {
 			warnings = append(warnings, name+" is set, but has no effect in rlstore")
 		}
 	}
