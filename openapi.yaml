@@ -126,6 +126,7 @@ paths:
       summary: "Get a bucket's state"
       parameters:
         - {name: held, in: query, schema: {type: boolean}, description: "add held to each limit; the leader then answers as with consistency=stale"}
+        - {name: after_ms, in: query, schema: {type: integer, minimum: 1, maximum: 86400000}, description: "include the tokens that the limits regain in this time; implies held"}
         - {$ref: "#/components/parameters/Consistency"}
         - {$ref: "#/components/parameters/Forward"}
         - {$ref: "#/components/parameters/Timeout"}

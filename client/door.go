@@ -30,8 +30,8 @@ func (d door) Credits(ctx context.Context, policy, key string) (api.CreditList, 
 	return list, nil
 }
 
-func (d door) PeekHeld(ctx context.Context, body any) (api.PeekResponse, error) {
-	peek, err := sendAndDecode[api.PeekResponse](ctx, d.c, heldRequest(body))
+func (d door) PeekHeld(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error) {
+	peek, err := sendAndDecode[api.PeekResponse](ctx, d.c, heldRequest(body, afterMS))
 	if err != nil {
 		return peek, asProblem(err)
 	}

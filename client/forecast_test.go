@@ -155,18 +155,35 @@ func TestAReservationWaitsOnlyForWhatOthersHold(t *testing.T) {
 				other.Take(w.Context(), "p", othersKey, 400)
 				open, err := other.Reserve(w.Context(), "p", othersKey, 500)
 				testutil.Must(w, err)
-				if !strings.Contains(limits, "sliding") {
-					r, err := w.c.Reserve(w.Context(), "p", "k", 610, client.MaxWait(time.Minute))
-					testutil.Equal(w, limits, fmt.Sprint(r.Allowed, time.Since(w.began), err), "false 0s <nil>")
-				}
+				r, err := w.c.Reserve(w.Context(), "p", "k", 610, client.MaxWait(time.Minute))
+				testutil.Equal(w, limits, fmt.Sprint(r.Allowed, time.Since(w.began), err), "false 0s <nil>")
 				time.AfterFunc(10*time.Second, func() { open.Commit(w.Context(), realCost) })
-				r, err := w.c.Reserve(w.Context(), "p", "k", 300, client.MaxWait(time.Minute))
+				r, err = w.c.Reserve(w.Context(), "p", "k", 300, client.MaxWait(time.Minute))
 				testutil.Must(w, err)
 				testutil.Equal(w, limits, r.Allowed, realCost == 20)
 				testutil.Between(w, "the time since the commit", time.Since(w.began)-10*time.Second, 0, within)
 			})
 		}
 	}
+}
+
+func TestAReservationWaitsIfASlidingWindowRegainsTheRestInTime(t *testing.T) {
+	inWorkshop(t, "{name: p, limits: [{rate: 10, per: 10m, algorithm: sliding_window}]}", func(w *workshop) {
+		other := w.newClient()
+		other.Take(w.Context(), "p", "k", 3)
+		w.sleep(590 * time.Second)
+		other.Take(w.Context(), "p", "k", 5)
+		open, err := other.Reserve(w.Context(), "p", "k", 2)
+		testutil.Must(w, err)
+		time.AfterFunc(5*time.Second, func() { open.Cancel(w.Context()) })
+		for _, c := range []struct {
+			cost int64
+			want string
+		}{{6, "false 9m50s <nil>"}, {5, "true 10m0s <nil>"}} {
+			r, err := w.c.Reserve(w.Context(), "p", "k", c.cost, client.MaxWait(20*time.Second))
+			testutil.Equal(w, "the answer", fmt.Sprint(r.Allowed, time.Since(w.began).Round(time.Second), err), c.want)
+		}
+	})
 }
 
 func TestNewCallsDoNotKeepALineWithoutAPaceWaitingInAnOutage(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -78,14 +79,14 @@ func (c *Client) isHopeless(ctx context.Context, item *batcher.Item, d *Decision
 	}
 	ctx, cancel := context.WithTimeout(ctx, heldEvery) // the whole line waits for it
 	defer cancel()
-	peek, err := c.peekHeld(ctx, item)
+	peek, err := c.peekHeld(ctx, item, left)
 	*peekedAt = time.Now()
 	return err == nil && slices.ContainsFunc(late, func(g api.Gate) bool {
-		return staysLate(g, peek, item.Costs.Of(g.Name, item.Cost), api.Millis(left))
+		return staysLate(g, peek, item.Costs.Of(g.Name, item.Cost))
 	})
 }
 
-func (c *Client) peekHeld(ctx context.Context, item *batcher.Item) (api.State, error) {
+func (c *Client) peekHeld(ctx context.Context, item *batcher.Item, after time.Duration) (api.State, error) {
 	body := api.PeekRequest{KeyRequest: api.KeyRequest{Key: item.Key}, Also: item.Also, Priority: item.Priority}
 	body.Policy, body.Anonymous = api.CutAnonymous(item.Policy)
 	if item.Inline != "" {
@@ -93,12 +94,15 @@ func (c *Client) peekHeld(ctx context.Context, item *batcher.Item) (api.State, e
 			return api.State{}, err
 		}
 	}
-	return sendAndDecode[api.State](ctx, c, heldRequest(body))
+	return sendAndDecode[api.State](ctx, c, heldRequest(body, api.Millis(after)))
 }
 
-func heldRequest(body any) *jsonRequest {
+func heldRequest(body any, afterMS int64) *jsonRequest {
 	req := newJSONRequest(http.MethodPost, "/v1/peek")
 	req.Query.Set("held", "true")
+	if afterMS > 0 {
+		req.Query.Set("after_ms", strconv.FormatInt(afterMS, 10))
+	}
 	req.JSON = body
 	req.ReadOnly = true
 	return req

@@ -55,27 +55,14 @@ func (d *Decision) lateGates(left time.Duration) []api.Gate {
 	})
 }
 
-// staysLate reports whether a late gate is certain to be late even if all open reservations are canceled.
-func staysLate(g api.Gate, peek api.State, cost, leftMS int64) bool {
-	if g.Budget < len(peek.Budgets) {
-		peek = peek.Budgets[g.Budget]
+// staysLate reports whether a gate lacks tokens at the deadline, even if all open reservations are canceled.
+func staysLate(g api.Gate, atDeadline api.State, cost int64) bool {
+	if g.Budget < len(atDeadline.Budgets) {
+		atDeadline = atDeadline.Budgets[g.Budget]
 	}
-	i := slices.IndexFunc(peek.Limits, func(l api.LimitState) bool { return l.Name == g.Name })
-	if i < 0 || peek.Limits[i].Held == nil {
-		return false
-	}
-	back := *peek.Limits[i].Held + peek.Limits[i].Remaining - g.Remaining // some may have ended since the denial
-	switch traits := wire.AlgorithmNamed(g.Algorithm).Traits(); {
-	case back <= 0:
-		return true
-	case g.Remaining+back >= cost:
-		return false
-	case traits.Refills && g.WindowUS > 0:
-		savedMS := float64(back) / float64(g.Limit) * float64(g.WindowUS) / 1000
-		return float64(g.RetryAfterMS-leftMS) > savedMS
-	default: // a sliding window may gain the rest at any time
-		return traits.Calendar && g.ResetAfterMS > leftMS
-	}
+	return slices.ContainsFunc(atDeadline.Limits, func(l api.LimitState) bool {
+		return l.Name == g.Name && l.Held != nil && l.Remaining+*l.Held < max(cost, 1) // a debt also stops a cost of 0
+	})
 }
 
 func (d *Decision) hasFailedOpen() bool {

@@ -23,6 +23,7 @@ func TestEachNodeAndAnEdgeSayWhatReservationsHold(t *testing.T) {
 	sites[0].want(t, `POST /v1/reservations {"policy":"p","key":"k","cost":7}`, http.StatusOK)
 	for _, s := range sites {
 		s.await(t, `POST /v1/peek?held=true {"policy":"p","key":"k"}`, `"held":7`)
+		s.await(t, `POST /v1/peek?held=true&after_ms=43200000 {"policy":"p","key":"k"}`, `"remaining":8`)
 	}
 	sites[0].want(t, `POST /v1/peek?held=true {"policy":"missing","key":"k"}`, http.StatusNotFound)
 }

@@ -18,7 +18,8 @@ func serveOp(kind wire.Kind) routeFunc {
 	return func(h *Handler, w http.ResponseWriter, r *request) error {
 		q := &r.query // it has only the parameters of this route
 		denyStatus := q.choice("deny_status", "429", "403")
-		wantsHeld := q.flag("held", false)
+		afterMS := uint32(q.count("after_ms", 0, api.MaxWait))
+		wantsHeld := q.flag("held", false) || afterMS > 0
 		stale := q.choice("consistency", "linearizable", "stale") == "stale" || wantsHeld
 		hold, err := holdInPath(r, kind)
 		if err := cmp.Or(q.err, err); err != nil {
@@ -37,14 +38,14 @@ func serveOp(kind wire.Kind) routeFunc {
 			}
 			return h.serveBinary(w, r, binary)
 		case wantsHeld && h.edge != nil:
-			peek, err := h.edge.PeekHeld(r.Context(), body)
+			peek, err := h.edge.PeekHeld(r.Context(), body, int64(afterMS))
 			if err != nil {
 				return err
 			}
 			return respondOK(w, peek)
 		}
 
-		res, err := h.runOne(r, wire.Op{Kind: kind, Hold: hold, WantsHeld: wantsHeld}, body, stale)
+		res, err := h.runOne(r, wire.Op{Kind: kind, Hold: hold, WantsHeld: wantsHeld, AfterMS: afterMS}, body, stale)
 		if err != nil {
 			return err
 		}
@@ -96,7 +97,7 @@ func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*resu
 	var b whole.Writer
 	b.Add(&res.op)
 
-	opts := limiter.Options{WantsHeld: op.WantsHeld}
+	opts := limiter.Options{WantsHeld: op.WantsHeld, AfterMS: op.AfterMS}
 	if stale {
 		opts.StaleAge = new(time.Duration)
 	}

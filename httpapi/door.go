@@ -28,7 +28,7 @@ type EdgeConfig struct {
 	// PolicyHTTP looks up a policy. revision is the newest one that the caller has seen in a decision, or 0.
 	PolicyHTTP func(ctx context.Context, name string, revision uint64) (PolicyHTTP, error)
 	Credits    func(ctx context.Context, policy, key string) (api.CreditList, error)
-	PeekHeld   func(ctx context.Context, body any) (api.PeekResponse, error)
+	PeekHeld   func(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error)
 }
 
 // NewEdge returns a handler with the routes that decide takes. Of c, it needs only Guard, Ready and Metrics.

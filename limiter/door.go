@@ -29,6 +29,7 @@ type Options struct {
 	StaleAge *time.Duration
 	// WantsHeld makes such a peek report [wire.Result.Held]. Then it does need the leader.
 	WantsHeld bool
+	AfterMS   uint32 // see [wire.Op]
 
 	origin        origin
 	forbidden     forbidden

@@ -30,7 +30,7 @@ func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) ([
 	var replies [][]byte
 	for i, op := range b.All() {
 		op.Budget, op.WantsReceipt = wire.Budget{}, r.wantsReceipt // a replica reads each budget on its own
-		op.WantsHeld = opts.WantsHeld
+		op.WantsHeld, op.AfterMS = opts.WantsHeld, opts.AfterMS
 		reply, age, err := l.shards.StalePeek(ctx, r.shard, op, pl.budgets[i].set)
 		*opts.StaleAge = max(*opts.StaleAge, age)
 		if err != nil || b.N == 1 {

@@ -45,6 +45,9 @@ func (d *Decider) stalePeek(op *bucket.Op, limits []byte, res *bucket.Result) *a
 	b := peekBuckets.Get().(*bucket.Bucket)
 	defer peekBuckets.Put(b)
 	blockedFor, _ := d.chooseBucket(b, op, (*books.Books).View)
+	if op.AfterMS > 0 {
+		b.Advance(b.At.ShiftTo(b.At.Stamp + uint64(op.AfterMS)*bucket.Millisecond))
+	}
 	beginResult(res, wire.StatusState, b)
 	bucket.View{Bucket: b, Priority: op.Priority}.DescribePeek(op, res, 1)
 	bucket.View{BlockedFor: blockedFor, PausedFor: d.Books.PausedFor(op, b.Set)}.DescribeObstacle(res, 0)

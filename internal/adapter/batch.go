@@ -21,7 +21,7 @@ type Remote interface {
 	// Credits lists the credits of a key.
 	Credits(ctx context.Context, policy, key string) (api.CreditList, error)
 	// PeekHeld sends a peek as JSON, so that it reports what reservations hold, which a batch can't.
-	PeekHeld(ctx context.Context, body any) (api.PeekResponse, error)
+	PeekHeld(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error)
 	// Do returns the encoded reply to b, or a problem if nothing was applied. It ignores b's session and caller.
 	Do(ctx context.Context, b *wire.Batch) ([]byte, error)
 }

@@ -18,7 +18,7 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"only_key": true, "search": "aw==", "others": ["q"]}`)
 	testutil.KeepsJSON[creditRequest](t, `{`+step+`, "query": {"policy": "p", "key": "k", "tag": "t"}, "revision": 6}`)
 	testutil.KeepsJSON[creditPage](t, `{"balance": 5, "debt": 1, "grants": [], "next": 4}`)
-	testutil.KeepsJSON[peekRequest](t, `{"op": "AQI=", "set": "AwQ=", "slot": 5, "held": true}`)
+	testutil.KeepsJSON[peekRequest](t, `{"op": "AQI=", "set": "AwQ=", "slot": 5, "held": true, "after_ms": 6}`)
 	testutil.KeepsJSON[peekReply](t, `{"reply": "AQI=", "age": 1000}`)
 	testutil.KeepsJSON[pageRequest](t, `{"id": 5, "cancel": true}`)
 }

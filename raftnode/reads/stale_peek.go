@@ -19,7 +19,10 @@ type peekRequest struct {
 	Op   []byte `json:"op"`  // as in a batch
 	Set  []byte `json:"set"` // encoded
 	Slot uint16 `json:"slot"`
-	Held bool   `json:"held,omitempty"` // nodes up to 0.8.0 ignore it
+
+	// Nodes up to 0.8.0 ignore these.
+	Held    bool   `json:"held,omitempty"`
+	AfterMS uint32 `json:"after_ms,omitempty"`
 }
 
 type peekReply struct {
@@ -43,7 +46,7 @@ func (r *Reader) StalePeek(ctx context.Context, shard uint32, op wire.Op,
 		var b wire.Batch
 		b.Add(op)
 		call := rpc.GroupCall[peekRequest]{Group: shard, Request: peekRequest{Op: b.Ops, Set: set.Encoded, Slot: slot}}
-		call.Request.Held = op.WantsHeld
+		call.Request.Held, call.Request.AfterMS = op.WantsHeld, op.AfterMS
 		sentAt := time.Now()
 		err := rpc.Call(ctx, r.cfg.Port, m, rpc.MethodStalePeek, call, &resp)
 		resp.Age += time.Since(sentAt)
@@ -67,7 +70,7 @@ func (r *Reader) stalePeekAsHolder(s Shard, req peekRequest) (peekReply, error) 
 	if err != nil || req.Slot >= api.Slots {
 		return peekReply{}, api.NewProblem(api.InvalidRequest, "a forwarded peek is malformed")
 	}
-	op.WantsHeld = req.Held
+	op.WantsHeld, op.AfterMS = req.Held, req.AfterMS
 	return r.stalePeek(s, op, &policy.Set{Encoded: req.Set}, req.Slot)
 }
 

@@ -561,10 +561,11 @@ export class Client {
     const maxWaitMs = toMillis("maxWaitMs", options.maxWaitMs ?? 0, 0);
     if (maxWaitMs > 0) encode(policy, key, options, options.ttlMs); // checks them
     const ask = () => this.#hold(path, policy, key, options, extras);
-    const peekHeld = (withinMs: number) => {
+    const peekHeld = (afterMs: number, withinMs: number) => {
       const { anonymous, also, priority } = options;
       const json = encode(policy, key, { anonymous, also, priority, requestId: false });
-      return this.#cluster.call<WireDecision>("/v1/peek?held=true", json, "read-only", { withinMs });
+      const route = `/v1/peek?held=true&after_ms=${Math.ceil(afterMs)}`;
+      return this.#cluster.call<WireDecision>(route, json, "read-only", { withinMs });
     };
     return this.#waiting.hold({ ...options, policy, key, maxWaitMs }, path === "/v1/permits", ask, peekHeld);
   }

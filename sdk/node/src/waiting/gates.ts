@@ -53,17 +53,11 @@ export function lateGatesOf(denial: Decision, leftMs: number): Gate[] {
   return gates.filter((gate) => gate.algorithm !== "concurrency" && gate.retry_after_ms > Math.max(leftMs, TOP_UP_MS));
 }
 
-/** Reports whether a late gate is certain to be late even if all open reservations are canceled. */
-export function staysLate(gate: Gate, peek: WireState, price: Price, leftMs: number): boolean {
-  const limit = (peek.budgets?.[gate.budget ?? 0] ?? peek).limits?.find(({ name }) => name === gate.name);
-  if (limit?.held === undefined) return false;
-  const back = limit.held + limit.remaining - gate.remaining; // some may have ended since the denial
-  if (back <= 0) return true;
-  if (gate.remaining + back >= costAt(gate, price)) return false;
-  if (gate.algorithm === "token_bucket" && gate.window_us > 0) {
-    return gate.retry_after_ms - back / gate.limit * gate.window_us / 1000 > leftMs;
-  }
-  return gate.algorithm === "fixed_window" && gate.reset_after_ms > leftMs; // a sliding one may gain the rest sooner
+/** Reports whether a gate lacks tokens at the deadline, even if all open reservations are canceled. */
+export function staysLate(gate: Gate, atDeadline: WireState, price: Price): boolean {
+  const limit = (atDeadline.budgets?.[gate.budget ?? 0] ?? atDeadline).limits?.find(({ name }) => name === gate.name);
+  const needed = Math.max(costAt(gate, price), 1); // a debt also stops a cost of 0
+  return limit?.held !== undefined && limit.remaining + limit.held < needed;
 }
 
 export function hasFailedOpen(decision: Decision): boolean {

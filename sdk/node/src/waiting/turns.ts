@@ -111,7 +111,8 @@ export class Waiting {
 
   /** Calls `ask` for a reservation or a permit until it no longer throws a `DeniedError`, or the time is up. */
   hold<T extends { decision: Decision }>(
-    call: Wait, isPermit: boolean, ask: () => Promise<T>, peekHeld: (withinMs: number) => Promise<WireState>,
+    call: Wait, isPermit: boolean, ask: () => Promise<T>,
+    peekHeld: (afterMs: number, withinMs: number) => Promise<WireState>,
   ): Promise<T> {
     if (call.maxWaitMs === 0) return ask();
     return this.#inLine(call, undefined, async (line, me) => {
@@ -120,9 +121,9 @@ export class Waiting {
         if (isRefusedFor(denial, leftMs)) return true;
         const late = lateGatesOf(denial, leftMs);
         if (late.length === 0 || leftMs < HELD_EVERY_MS || performance.now() < peekAt) return false;
-        const peek = await peekHeld(HELD_EVERY_MS).catch(() => undefined); // the whole line waits for it
+        const peek = await peekHeld(leftMs, HELD_EVERY_MS).catch(() => undefined); // the whole line waits for it
         peekAt = performance.now() + HELD_EVERY_MS;
-        return peek !== undefined && late.some((gate) => staysLate(gate, peek, me.wish, leftMs));
+        return peek !== undefined && late.some((gate) => staysLate(gate, peek, me.wish));
       };
       for (;;) {
         const leftMs = await line.awaitAsk(me);

@@ -136,11 +136,11 @@ class _Scope(Generic[H]):
             return False
         take = self._take
         body = _wire.bucket(take.policy, take.key, take.anonymous, take.also, take.priority)
-        peek: Call[_wire.Json] = Call("/v1/peek?held=true", body, dict, follow_up=True)
+        peek: Call[_wire.Json] = Call(f"/v1/peek?held=true&after_ms={round(left * 1000)}", body, dict, follow_up=True)
         peek.until = time.monotonic() + HELD_EVERY  # the whole line waits for it
         yield peek
         self._peek_at = time.monotonic() + HELD_EVERY
-        return not peek.error and any(stays_late(gate, peek.value, take, left) for gate in late)
+        return not peek.error and any(stays_late(gate, peek.value, take) for gate in late)
 
     def _begin(self) -> Flow:
         max_wait_ms = 0 if self._max_wait is None else _wire.millis("max_wait", self._max_wait, 0)

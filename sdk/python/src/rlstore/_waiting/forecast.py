@@ -36,20 +36,12 @@ def is_refused_for(denial: Turn, left: float) -> bool:
     return is_closed or rest_of(denial.decision, "(pause)", "(block)", "(deny)") > left
 
 
-def stays_late(gate: Gate, peek: Json, take: Take, left: float) -> bool:
-    """Return whether a gate's tokens are certain to come too late even if all open reservations are canceled."""
-    limits = peek.get("budgets", [peek])[gate.budget].get("limits", ())
+def stays_late(gate: Gate, at_deadline: Json, take: Take) -> bool:
+    """Return whether a gate lacks tokens at the deadline, even if all open reservations are canceled."""
+    limits = at_deadline.get("budgets", [at_deadline])[gate.budget].get("limits", ())
     limit = next((each for each in limits if each["name"] == gate.name and "held" in each), None)
-    if limit is None:
-        return False
-    back: int = limit["held"] + limit["remaining"] - gate.remaining  # some may have ended since the denial
-    if back <= 0:
-        return True
-    if gate.remaining + back >= gate.cost_of(take):
-        return False
-    if gate.algorithm == "token_bucket" and gate.window and gate.limit:
-        return gate.retry_after - back / gate.limit * gate.window > left
-    return gate.algorithm == "fixed_window" and gate.reset_after > left  # a sliding one may gain the rest sooner
+    needed = max(gate.cost_of(take), 1)  # a debt also stops a cost of 0
+    return limit is not None and limit["remaining"] + limit["held"] < needed
 
 
 class Forecast:
