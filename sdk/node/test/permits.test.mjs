@@ -179,12 +179,12 @@ for (const name of ["express", "fastify"]) describe(name, () => {
     assert.deepEqual([(await app.get()).body.length, await app.free()], [2 << 20, 1]);
   });
 
-  test("a proxy that aborts its fetch frees the permit, even if the upstream is silent", async (t) => {
+  for (const from of ["from", "fromWeb"]) test(`a proxy that aborts its fetch frees the permit: ${from}`, async (t) => {
     const upstream = await serve(t, (request, response) => response.write("a"));
     const app = await start(t, frameworks[name], async (request, response) => {
       const left = new AbortController();
       (response.raw ?? response).on("close", () => left.abort());
-      const body = Readable.from((await fetch(upstream.url, { signal: left.signal })).body);
+      const body = Readable[from]((await fetch(upstream.url, { signal: left.signal })).body);
       return { own: response.raw ? body : pipeline(body, response).catch(() => {}) };
     });
     const { body } = await fetch(app.url);

@@ -58,20 +58,28 @@ export function releaseAtEnd(charge: Charge, response: ServerResponse): void {
 function onProducerEnd(source: Readable & { writableEnded?: boolean }, callback: () => void): void {
   const isWritable = source.writableEnded !== undefined;
   const isFed = isWritable || source._destroy === Readable.prototype._destroy;
-  // Files and `Readable.from` close after their producer has stopped. `Readable.fromWeb` only asks it to stop.
-  const stopsProducer = !isFed && (source.readableObjectMode || !Object.hasOwn(source, "_destroy"));
   let upstream: Readable | undefined;
+  let hasEnded = source.readableEnded;
+  source.prependOnceListener("end", () => (hasEnded = !source.destroyed)); // in Node.js 26, a cancel causes it, too
   intercept(source, [isWritable ? "end" : "push"], (proceed, name, [chunk]) => {
     if (name === "end" || (isFed && chunk === null)) callback();
     return proceed();
   });
   const onClose = () => {
-    if (stopsProducer || source.readableEnded || source.writableEnded) callback();
+    if ((!isFed && hasStoppedProducer(source)) || hasEnded || source.writableEnded) callback();
     else if (upstream && !upstream.readableEnded) onProducerEnd(upstream, callback);
   };
   source.on("unpipe", (piped: Readable) => (upstream = piped));
   if (source.closed) onClose();
   else source.once("close", onClose);
+}
+
+/**
+ * Files and `Readable.from` close after their producer has stopped. `Readable.fromWeb` only asks it to stop, which ends
+ * the pending read. If that is still open, the producer had failed by itself, as an aborted `fetch` does.
+ */
+function hasStoppedProducer(closed: Readable & { _readableState?: { reading: boolean } }): boolean {
+  return closed.readableObjectMode || !Object.hasOwn(closed, "_destroy") || closed._readableState?.reading === true;
 }
 
 /** A caller's hang-up shows as the end of the socket's input, or as an error with a code, such as ECONNRESET. */
