@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -184,6 +185,21 @@ func TestAReservationWaitsIfASlidingWindowRegainsTheRestInTime(t *testing.T) {
 			testutil.Equal(w, "the answer", fmt.Sprint(r.Allowed, time.Since(w.began).Round(time.Second), err), c.want)
 		}
 	})
+}
+
+func TestAReservationWaitsForAnOverrideThatEndsInTime(t *testing.T) {
+	const policy = "{name: p, limits: [{name: l, rate: 1000, per: 1h}], plans: {slow: [{name: l, rate: 10}]}}"
+	for ttl, wait := range map[time.Duration]time.Duration{10 * time.Second: 10 * time.Second, time.Hour: 0} {
+		inWorkshop(t, policy, func(w *workshop) {
+			_, err := w.c.PutOverride(w.Context(), "p", api.Override{Key: "k", Plan: "slow", TTL: api.Duration(ttl)})
+			testutil.Must(w, err)
+			w.c.Take(w.Context(), "p", "k", 10)
+			r, err := w.c.Reserve(w.Context(), "p", "k", 4, client.MaxWait(time.Minute))
+			testutil.Must(w, err)
+			testutil.Equal(w, "it is allowed", r.Allowed, wait > 0)
+			testutil.Between(w, "its wait", time.Since(w.began), wait, wait+2*time.Second)
+		})
+	}
 }
 
 func TestNewCallsDoNotKeepALineWithoutAPaceWaitingInAnOutage(t *testing.T) {

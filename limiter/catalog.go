@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"context"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -26,6 +27,8 @@ type Catalog interface {
 	// HasMoved reports whether a policy has gained or lost a pool so lately that its former shards can have answers for
 	// retries. A deleted policy has no pool.
 	HasMoved(policy string) bool
+	// OverrideEndsWithin reports whether a key has an override that expires so soon.
+	OverrideEndsWithin(policy, key string, d time.Duration) bool
 	// Route returns the shard that owns a slot.
 	Route(slot uint16) (shard uint32)
 	// SlotMapVersion returns the version of the map that Route reads.

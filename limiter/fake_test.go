@@ -166,6 +166,8 @@ func (n *fakeNode) LimitSet(name string) (*policy.Set, bool) {
 	return s, ok
 }
 
+func (n *fakeNode) OverrideEndsWithin(string, string, time.Duration) bool { return false }
+
 func (n *fakeNode) HasMoved(name string) bool {
 	n.catalogMu.RLock()
 	defer n.catalogMu.RUnlock()

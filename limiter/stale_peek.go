@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"context"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/whole"
@@ -31,6 +32,10 @@ func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) ([
 	for i, op := range b.All() {
 		op.Budget, op.WantsReceipt = wire.Budget{}, r.wantsReceipt // a replica reads each budget on its own
 		op.WantsHeld, op.AfterMS = opts.WantsHeld, opts.AfterMS
+		after := time.Duration(op.AfterMS) * time.Millisecond
+		if after > 0 && l.resolver.catalog.OverrideEndsWithin(b.Policies[op.PolicyIndex].Name, op.Key, after) {
+			op.WantsHeld = false // other limits will apply, so no client may give up
+		}
 		reply, age, err := l.shards.StalePeek(ctx, r.shard, op, pl.budgets[i].set)
 		*opts.StaleAge = max(*opts.StaleAge, age)
 		if err != nil || b.N == 1 {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"encoding/json"
+	"time"
 
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/limiter"
@@ -58,6 +59,10 @@ func (c catalog) Route(slot uint16) uint32                 { return c.CatalogVie
 func (c catalog) SlotMapVersion() uint64                   { return c.CatalogView().SlotMapVersion() }
 
 func (c catalog) HasMoved(policy string) bool { return c.CatalogView().HasMoved(policy, c.CatalogTime) }
+
+func (c catalog) OverrideEndsWithin(policy, key string, d time.Duration) bool {
+	return c.CatalogView().OverrideEndsBy(policy, key, c.CatalogTime()+uint64(d))
+}
 
 func (s *Server) handOverOnPeers(ctx context.Context, keys []limiter.Key) {
 	s.node.HandOverOnPeers(ctx, keys)

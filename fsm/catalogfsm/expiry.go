@@ -98,3 +98,13 @@ func (cmd *Expire) apply(v *View, now uint64) *Result {
 	}
 	return &Result{Unchanged: !isChanged && len(v.tokens) == tokens}
 }
+
+// OverrideEndsBy reports whether a key's override expires up to a cluster time. The name is as for [View.LimitSet].
+func (v *View) OverrideEndsBy(name, key string, at uint64) bool {
+	p := v.policyOrPart(name)
+	if p == nil {
+		return false
+	}
+	o := p.overrides.match(key)
+	return o != nil && o.expires != 0 && o.expires <= at
+}

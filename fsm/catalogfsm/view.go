@@ -73,14 +73,21 @@ func (v *View) PolicyCount() int { return v.policies.len() }
 
 // LimitSet returns the resolved limits of a policy, or of its anonymous part; see [api.Anonymous].
 func (v *View) LimitSet(name string) (*policy.Set, bool) {
-	if p := v.Policy(name); p != nil {
+	if p := v.policyOrPart(name); p != nil {
 		return p.Set, true
+	}
+	return nil, false
+}
+
+func (v *View) policyOrPart(name string) *Policy {
+	if p := v.Policy(name); p != nil {
+		return p
 	}
 	base, anonymous := api.CutAnonymous(name)
 	if p := v.Policy(base); p != nil && anonymous {
-		return cmp.Or(p.anonymous, p).Set, true
+		return cmp.Or(p.anonymous, p)
 	}
-	return nil, false
+	return nil
 }
 
 // Route returns the shard that owns slot, or 0 if there is no slot map yet.

@@ -18,7 +18,7 @@ type Op struct {
 	Overdraw    bool      // for a Take: charge it even if it is denied
 	WantsUsed   bool      // for a Peek: report LimitValues.Used; needs format 3
 	WantsHeld   bool      // for a Peek outside the log: report Result.Held; not encoded
-	AfterMS     uint32    // with WantsHeld: describe the limits as time alone leaves them that much later; not encoded
+	AfterMS     uint32    // for such a Peek: describe the limits as time alone leaves them that much later; not encoded
 	PolicyIndex int       // index into Batch.Policies; 0 if ActsOnHold
 	Cost        int64     // 1 to MaxCost. A commit or a sync may cost 0. A peek treats 0 as 1
 	Costs       Costs     // overrides Cost for the named limits; a commit keeps the estimate for the rest

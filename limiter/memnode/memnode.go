@@ -272,6 +272,10 @@ func (n *Node) SlotMapVersion() uint64                   { return n.CatalogView(
 
 func (n *Node) HasMoved(policy string) bool { return n.CatalogView().HasMoved(policy, n.CatalogTime) }
 
+func (n *Node) OverrideEndsWithin(policy, key string, d time.Duration) bool {
+	return n.CatalogView().OverrideEndsBy(policy, key, n.CatalogTime()+uint64(d))
+}
+
 // NewStore returns a store with no disk, no other nodes and no policies. It only knows external limits.
 func NewStore() (adapter.Store, error) {
 	node, err := New(Config{Shards: 1, BucketMemory: 256 << 20, Now: time.Now})
