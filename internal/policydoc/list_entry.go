@@ -40,7 +40,9 @@ func (e listEntry) network() (netip.Prefix, error) {
 		text += "/" + subnet
 	}
 	network, err := policy.ParseNetwork(text)
-	if err != nil {
+	if err != nil && text != e.address {
+		return network, api.NewProblem(api.InvalidRequest, "field %q: %s", subnetField, api.AsProblem(err).Detail)
+	} else if err != nil {
 		return network, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.fields)) {

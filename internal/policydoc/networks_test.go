@@ -85,6 +85,8 @@ func TestAnUnclearObjectAroundListsGetsOneError(t *testing.T) {
 		`{"allow":["192.0.2.0/24"],"deny":[]}`:                             `"allow" and "deny"`,
 		`{"allow":["192.0.2.0/24"],"deny":null}`:                           `"allow" and "deny"`,
 		`{"cidrs":[],"except":["192.0.2.9"]}`:                              `"except"`,
+		`[{"ip":"192.0.2.77","subnet":24}]`:                                `"subnet": 192.0.2.77/24 is not the start`,
+		`[{"ip":"192.0.2.0","subnet":33}]`:                                 `"subnet"`,
 		`{"subnet":24,"ips":["192.0.2.0"]}`:                                `"subnet"`,
 		`{"regions":[{"cidrs":["192.0.2.0/24"]},{"cidrs":["192.0.2.1"]}]}`: `"regions"`,
 		"{\n\"prefixes\": [\n\"192.0.2.0/24\",\n":                          "complete",
