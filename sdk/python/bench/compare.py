@@ -1,6 +1,6 @@
 """Compares the decisions per second of this package with those of `limits` on plain Redis.
 
-Create a policy named "bench" that allows all takes, and run:
+It needs version 5.2 or later of the package `redis`. Create a policy named "bench" that allows all takes, and run:
 
     PYTHONPATH=src python3 bench/compare.py --endpoints http://127.0.0.1:8101 --redis redis://127.0.0.1:6379
 """
