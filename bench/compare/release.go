@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-const releaseCommit = "d808529675087ba6ae64560c0ec893ff04130653"
+const releaseCommit = "5a86cd906cb8aa4c5ce31ce15a82f37dc9eb0ac8"
 
 // findRelease returns the program of the last release. It shares its cache with the compatibility tests.
 func (r *run) findRelease(ctx context.Context) (string, error) {
