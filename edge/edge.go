@@ -64,7 +64,7 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	e := &edge{Config: cfg, home: home, tasks: background.NewGroup(), registry: prometheus.NewRegistry()}
 	defer e.tasks.Close()
 	e.registry.MustRegister(logqueue.Collector(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	e.limitConns = quota.LimitConns(e.registry)
+	e.limitConns = quota.LimitConns(e.registry, e.Logger)
 	if err := e.openCertificates(); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/limiter/quota"
 )
 
 const (
@@ -75,6 +76,7 @@ func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 		DisableGeneralOptionsHandler: true,
 		ErrorLog:                     slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
+	quota.TrackIdle(s.http)
 	return s
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/limiter/quota"
 )
 
 // conn is a client's connection. Commands that arrive together are decided in one batch.
@@ -23,6 +24,7 @@ type conn struct {
 	closing bool   // ignore further commands
 	out     []byte // encoded replies that have not been sent yet
 
+	midCommand  bool // a part of the next command has arrived
 	transaction transaction
 	authTimer   *time.Timer // closes the connection unless a valid token stops it first
 
@@ -39,6 +41,7 @@ type pendingReply func(adapter.Result) any
 func (c *conn) serve() {
 	in := bufio.NewReaderSize(c, readBuffer)
 	for !c.closing {
+		c.midCommand = in.Buffered() > 0
 		words, err := readCommand(in)
 		if errors.Is(err, errProtocol) || errors.Is(err, bufio.ErrBufferFull) {
 			c.replies = append(c.replies, errProtocol)
@@ -59,7 +62,10 @@ func (c *conn) Read(p []byte) (int, error) {
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
+	quota.SetIdle(c.socket, !c.midCommand)
 	n, err := c.socket.Read(p)
+	quota.SetIdle(c.socket, false)
+	c.midCommand = true
 	c.identity, c.deadline = nil, time.Now().Add(decideTimeout)
 	return n, err
 }

@@ -42,7 +42,8 @@ func (s *service) serve(ctx context.Context) error {
 	}
 	rpc := s.grpcServer()
 	failed := make(chan error, 1+len(web))
-	limit := quota.LimitConns(nil)
+	limit := quota.LimitConns(nil, s.Log)
+	// A gRPC connection never counts as idle: Envoy keeps only a few, and expects a GOAWAY before one ends.
 	go func() { failed <- rpc.Serve(limit(rpcListener)) }()
 	for i, server := range web {
 		server.ReadTimeout = time.Minute
@@ -50,6 +51,7 @@ func (s *service) serve(ctx context.Context) error {
 		server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr()})
 		}
+		quota.TrackIdle(server)
 		go func() { failed <- server.Serve(limit(listeners[i])) }()
 	}
 	s.Log.Info("serving", "grpc", rpcListener.Addr().String(), "http", s.httpAddr, "debug", s.debugAddr)

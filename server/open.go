@@ -242,7 +242,7 @@ func (b *builder) addAPI() {
 		Activity: b.activity, Usage: usage.NewReporter(b.node.Reads, b.limiter.CollectSpent), Guard: g, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
 	})
-	limit := quota.LimitConns(b.registry)
+	limit := quota.LimitConns(b.registry, b.log)
 	forClients := func(l net.Listener) net.Listener {
 		if conf := b.certs.APITLS(); conf != nil {
 			return certs.Listen(limit(l), conf, b.cfg.TLSMigrate)

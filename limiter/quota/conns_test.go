@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"log/slog"
 	"net"
 	"testing"
 
@@ -28,8 +29,8 @@ func (fakeListener) Close() error                { return nil }
 func TestOneAddressCannotUseUpAllConnections(t *testing.T) {
 	next := make(fakeListener, 10)
 	registry := prometheus.NewRegistry()
-	l := LimitConns(registry)(next).(*limitedListener)
-	l.conns = NewBudget(10)
+	l := LimitConns(registry, slog.New(slog.DiscardHandler))(next).(*limitedListener)
+	l.share.Total = 10
 	accept := func(want string, addresses ...string) net.Conn {
 		t.Helper()
 		for _, a := range addresses {
@@ -51,7 +52,7 @@ func TestOneAddressCannotUseUpAllConnections(t *testing.T) {
 	}
 	first.Close()
 	first.Close() // counts only once
-	if n := l.conns.Used(); n != 5 {
+	if n := l.share.Used(); n != 5 {
 		t.Errorf("%d connections are open, want 5", n)
 	}
 }
