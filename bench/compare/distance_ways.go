@@ -51,23 +51,31 @@ func leaderGRPC(nodes []doors, leader int) string   { return nodes[leader].grpc 
 
 // The sources of the callers that use a client. They are copied into the source of the release.
 const (
-	goCallerPackage = "bench/compare/gocaller"
-	nodeScript      = "sdk/node/bench/distance.mjs"
-	pythonScript    = "sdk/python/bench/distance.py"
+	goCallerPackage  = "bench/compare/gocaller"
+	goClientsPackage = "bench/compare/goclients"
+	nodeScript       = "sdk/node/bench/distance.mjs"
+	pythonScript     = "sdk/python/bench/distance.py"
 )
 
 var callerSources = []string{
-	goCallerPackage + "/main.go", "bench/compare/openloop/openloop.go", nodeScript, pythonScript,
+	goCallerPackage + "/main.go", goClientsPackage + "/main.go", "bench/compare/openloop/openloop.go",
+	nodeScript, pythonScript,
 }
 
 func goCaller(ctx context.Context, store distantStore) ([]string, error) {
+	program, err := buildCaller(ctx, store, goCallerPackage)
+	return []string{program}, err
+}
+
+// buildCaller builds a package with the store's own Go client.
+func buildCaller(ctx context.Context, store distantStore, pkg string) (program string, _ error) {
 	dir, err := store.source(ctx)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
-	program := filepath.Join(dir, "bin", "gocaller")
-	_, err = output(ctx, "go", "build", "-C", dir, "-buildvcs=false", "-o", program, "./"+goCallerPackage)
-	return []string{program}, err
+	program = filepath.Join(dir, "bin", filepath.Base(pkg))
+	_, err = output(ctx, "go", "build", "-C", dir, "-buildvcs=false", "-o", program, "./"+pkg)
+	return program, err
 }
 
 func nodeCaller(ctx context.Context, store distantStore) ([]string, error) {

@@ -12,16 +12,19 @@
 //
 //	loads     throughput and latency, beside Redis
 //	failures  what callers notice when a node fails, beside the last release, etcd, and Redis with Sentinel
+//	clients   a client for each of 64 callers, beside the last release and INCREX with replicas and fsync
+//	crowd     what hundreds of Go clients with TLS and a token notice of a killed leader, beside the last release
 //	release   rlstore's loads, beside the last release
 //	distance  latency between zones and with slow disks, beside the last release and Redis with replicas and fsync
 //	flood     what honest callers notice of a flood from denied keys, with and without remember_denials
 //	volume    loads on a model of a cloud volume, beside the last release and Redis with replicas and fsync; needs root
 //	powercut  whether a copy of such a volume has each confirmed entry; needs root
 //
-// The default is the first two, or the one whose flags are set:
+// The default is the first four, or the one whose flags are set:
 //
 //	make compare COMPARE="-only batches"
 //	make compare COMPARE="-faults kill,pause,disk -stores rlstore,release -rounds 3"
+//	RLSTORE_SHARDS=1 make compare COMPARE="-measure crowd -clients 1000 -after 10s"
 //	make compare COMPARE="-measure release -rounds 4 -duration 2s"
 //	make compare COMPARE="-measure distance -scenarios 8ms,slow-syncs -only go,json -stores rlstore,redis"
 //
@@ -69,12 +72,14 @@ func main() {
 	flag.StringVar(&r.release, "release", "", "the `program` of the last release (default: built from the git history)")
 	flag.StringVar(&r.faults, "faults", "", "failures: comma-separated `list` of rows, out of "+names(faults))
 	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders)+
-		";\ndistance, volume: out of "+names(distantStores))
+		";\nclients, distance, volume: out of "+names(distantStores)+"; crowd: the same without redis")
 	flag.StringVar(&r.scenarios, "scenarios", "", "distance: comma-separated `list` of tables, out of "+names(scenarios))
 	flag.StringVar(&r.fileSystem, "fs", "ext4", "volume, powercut: the file `system`, ext4 or xfs")
-	flag.DurationVar(&r.roundTrip, "round-trip", 0, "volume: add this `duration` to every hop")
+	flag.DurationVar(&r.roundTrip, "round-trip", 0, "clients, volume: add this `duration` to every hop")
 	flag.IntVar(&r.storedKeys, "stored-keys", 2_000_000, "failures: `number` of keys for the snapshot and the split")
-	flag.DurationVar(&r.after, "after", 3*time.Second, "failures: `duration` for which the calls go on after a fault")
+	flag.DurationVar(&r.after, "after", 3*time.Second,
+		"failures, crowd: `duration` for which the calls go on after a fault")
+	flag.IntVar(&r.clients, "clients", 300, "crowd: `number` of Go clients")
 	flag.IntVar(&r.rounds, "rounds", 1, "`number` of rounds; the tables have the medians")
 	dir := flag.String("dir", os.TempDir(), "`directory` for the servers' files; its disk affects the results")
 	bare := flag.String("serve-bare", "", "run only the bare HTTP handler at this `address`")
@@ -141,11 +146,12 @@ type run struct {
 	fileSystem string
 	roundTrip  time.Duration
 	storedKeys int
+	clients    int
 	after      time.Duration
 
 	lab
 	redisAddr string // of the first node of the last cluster
-	pprofAddr string // of the same node
+	pprofAddr string // of the node to profile
 	figures   figures
 	promising map[string][]setting // by figure; see [run.keepBest]
 	steal     float64              // share of the processors that the host took
@@ -192,7 +198,8 @@ type measurement struct {
 }
 
 var measurements = []measurement{
-	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures}, {"release", (*run).measureBesideRelease},
+	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures},
+	{"clients", (*run).measureClients}, {"crowd", (*run).measureCrowd}, {"release", (*run).measureBesideRelease},
 	{"distance", (*run).measureDistance}, {"flood", (*run).measureFlood},
 	{"volume", (*run).measureOnVolumes}, {"powercut", (*run).measurePowerCuts},
 }
@@ -203,12 +210,14 @@ func (r *run) measureByDefault() string {
 	switch {
 	case r.scenarios != "":
 		return "distance"
-	case loads == failures:
+	case loads && failures:
 		return "loads,failures"
 	case loads:
 		return "loads"
+	case failures:
+		return "failures"
 	}
-	return "failures"
+	return "loads,failures,clients,crowd"
 }
 
 func (r *run) durationByDefault() time.Duration {

@@ -72,7 +72,7 @@ func (r *run) putPolicy(ctx context.Context, urls []string, name, mode string, r
 	return err
 }
 
-// profile starts a processor profile of the first node, if the flags ask for one and name is a load of rlstore.
+// profile starts a processor profile at r.pprofAddr, if the flags ask for one and name is a load of rlstore.
 func (r *run) profile(ctx context.Context, name string) (wait func()) {
 	var done sync.WaitGroup
 	if r.profiles != "" && strings.HasPrefix(name, "rlstore") {
@@ -87,27 +87,45 @@ func (r *run) profile(ctx context.Context, name string) (wait func()) {
 	return done.Wait
 }
 
-// secure measures three nodes with certificates and tokens.
-func (r *run) secure(ctx context.Context) error {
+// credentials are the paths of what a cluster with TLS and tokens needs.
+type credentials struct{ ca, certs, token string }
+
+func (c credentials) nodeFlags() []string {
+	return []string{"--certs-dir", c.certs, "--root-token-file", c.token}
+}
+
+func (c credentials) clientFlags() []string {
+	return []string{"--tls-ca", c.ca, "--token-file", c.token}
+}
+
+func (r *run) newCredentials(ctx context.Context) (c credentials, _ error) {
 	dir, err := r.newDir("certs")
 	if err != nil {
-		return err
+		return c, err
 	}
 	if _, err := output(ctx, r.rlstore, "cert", "ca", "--dir", dir); err != nil {
-		return err
+		return c, err
 	}
 	if _, err := output(ctx, r.rlstore, "cert", "node", "n", "--host", "127.0.0.1", "--dir", dir); err != nil {
-		return err
+		return c, err
 	}
-	token := filepath.Join(dir, "token")
-	if err := os.WriteFile(token, []byte(rand.Text()+rand.Text()), 0o600); err != nil {
-		return err
-	}
-	urls, err := r.cluster(ctx, "--certs-dir", filepath.Join(dir, "n"), "--root-token-file", token)
+	c.ca = filepath.Join(dir, "ca", "ca.crt")
+	c.certs = filepath.Join(dir, "n")
+	c.token = filepath.Join(dir, "token")
+	return c, os.WriteFile(c.token, []byte(rand.Text()+rand.Text()), 0o600)
+}
+
+// secure measures three nodes with certificates and tokens.
+func (r *run) secure(ctx context.Context) error {
+	creds, err := r.newCredentials(ctx)
 	if err != nil {
 		return err
 	}
-	flags := []string{"--tls-ca", filepath.Join(dir, "ca", "ca.crt"), "--token-file", token}
+	urls, err := r.cluster(ctx, creds.nodeFlags()...)
+	if err != nil {
+		return err
+	}
+	flags := creds.clientFlags()
 	if err := r.putPolicy(ctx, urls, mainPolicy, "strict", perSecond, flags...); err != nil {
 		return err
 	}

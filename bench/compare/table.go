@@ -20,6 +20,15 @@ func (f figures) last(name string) float64 { return f[name][len(f[name])-1] }
 // median returns the median of all rounds.
 func (f figures) median(name string) float64 { return median(f[name]) }
 
+// ratios divides two figures round by round, and returns the median and the range.
+func (f figures) ratios(dividend, divisor string) string {
+	var all []float64
+	for round, v := range f[dividend] {
+		all = append(all, v/f[divisor][round])
+	}
+	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(all), slices.Min(all), slices.Max(all))
+}
+
 // median returns 0 if there are no values.
 func median(values []float64) float64 {
 	all := slices.Sorted(slices.Values(values))

@@ -31,6 +31,8 @@ var counted = api.Policy{
 type rlstoreTrio struct {
 	cluster process.Cluster
 	admin   *client.Client // for everything but the takes that we measure
+
+	adminOptions []client.Option
 }
 
 func newRlstoreTrio(program, root string) trio {
@@ -43,7 +45,8 @@ func (s *rlstoreTrio) start(ctx context.Context) (err error) {
 	if err := s.cluster.Start(ctx); err != nil {
 		return err
 	}
-	if s.admin, err = client.New(s.cluster.URLs(), client.WithTimeout(time.Minute)); err != nil {
+	options := append([]client.Option{client.WithTimeout(time.Minute)}, s.adminOptions...)
+	if s.admin, err = client.New(s.cluster.URLs(), options...); err != nil {
 		return err
 	}
 	if _, err := s.admin.PutPolicy(ctx, counted); err != nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 	"strconv"
 	"time"
 )
@@ -214,14 +213,10 @@ func (r *run) printVolumeTable(ctx context.Context, out io.Writer, loads []volum
 
 // timesBetter returns the median and the range of the rounds' ratios.
 func (r *run) timesBetter(l volumeLoad, s, other *storeOnVolumes) string {
-	theirs := r.figures[fmt.Sprint(other, " ", l)+l.figure]
-	var ratios []float64
-	for round, ours := range r.figures[fmt.Sprint(s, " ", l)+l.figure] {
-		ratio := ours / theirs[round]
-		if l.figure != "" {
-			ratio = 1 / ratio
-		}
-		ratios = append(ratios, ratio)
+	ours := fmt.Sprint(s, " ", l) + l.figure
+	theirs := fmt.Sprint(other, " ", l) + l.figure
+	if l.figure != "" { // less is better
+		return r.figures.ratios(theirs, ours)
 	}
-	return fmt.Sprintf("%.2f (%.2f to %.2f)", median(ratios), slices.Min(ratios), slices.Max(ratios))
+	return r.figures.ratios(ours, theirs)
 }
