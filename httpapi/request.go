@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/audit"
 	"github.com/rlstore/rlstore/observe/tracing"
 )
@@ -44,9 +45,21 @@ func (r *request) reserve(n int) error {
 // release gives back what the request has reserved.
 func (r *request) release() { r.handler.door().Release(r.Caller(), r.reserved) }
 
+// releaseSurplus gives back what a small request no longer needs once it is decoded to b. Otherwise, the takes that
+// wait in an outage would fill the quota, and later ones would never reach their failure rule.
+func (r *request) releaseSurplus(b *wire.Batch) {
+	// Batches don't qualify, because one stream can carry many at once.
+	if r.reserved != quota.RequestBytes || r.route.Name == "take-batch" {
+		return
+	}
+	r.reserved = limiter.WaitingBytes(b)
+	r.handler.door().Release(r.Caller(), quota.RequestBytes-r.reserved)
+}
+
 // do passes a batch through the limiter's door.
 func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
+	r.releaseSurplus(b)
 	reply, err := r.handler.door().Do(r.Context(), &r.Identity, b, o)
 	r.handler.auditKeyEdits(r, b, reply, err)
 	r.handler.auditImports(r, b, reply, err)

@@ -68,7 +68,7 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 		}
 	}()
 	if !opts.Reserved {
-		bytes := quota.RequestBytes + quota.BodyFactor*len(b.Ops)
+		bytes := WaitingBytes(b) + quota.BodyFactor*len(b.Ops)
 		if !l.inFlight.Acquire(b.CallerID, bytes) {
 			return nil, errNoMemory
 		}
@@ -137,6 +137,17 @@ func with[K comparable, V any](m map[K]V, key K, value V) map[K]V {
 
 var errNoMemory = api.NewProblem(api.TooManyRequests,
 	"your requests have used up your share of this node's memory; wait for some responses, or use another node")
+
+// WaitingBytes returns the memory for a request with a small body, once that is decoded to b. Only takes that
+// share log entries count less. More of the others could keep a healthy shard busy until failure rules apply.
+func WaitingBytes(b *wire.Batch) int {
+	hasOwnEntry := b.Atomic || b.Session.Seq != 0
+	hasOtherKinds := b.HasAny(func(kind wire.Kind) bool { return kind != wire.Take })
+	if hasOwnEntry || hasOtherKinds || b.N > wire.MaxBudgets {
+		return quota.RequestBytes
+	}
+	return quota.TakeBytes
+}
 
 // Reserve charges bytes to a caller's share of the node's memory, until [Limiter.Release]. A way in needs it only
 // if it holds much memory outside of Do, such as a body that it has yet to read.

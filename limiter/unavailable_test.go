@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/identity"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/quota"
 )
 
 const allowedByRule = "allowed 3 by open"
@@ -241,5 +242,21 @@ func TestARefusedSyncDoesNotKeepTheBreakerOpen(t *testing.T) {
 func TestARedirectIsNoOutage(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.n1.askWith(t.Context(), batchOf(take("open", k2)), Options{NoForward: true}).want("failed: not-leader")
+	})
+}
+
+// The node has a hundredth of the usual memory, so 30 takes a second stand for 3,000.
+func TestTakesThatWaitInAnOutageDoNotFillTheQuota(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.n1.inFlight = quota.NewBudget(quota.TotalBytes / 100)
+		c.removeLeaders()
+		answers := make(chan string, 90)
+		for range cap(answers) {
+			go func() { answers <- c.n1.run(take("open", k1)).String() }()
+			time.Sleep(time.Second / 30)
+		}
+		for range cap(answers) {
+			testutil.Equal(t, "the answer", <-answers, allowedByRule)
+		}
 	})
 }

@@ -15,6 +15,9 @@ const (
 	// RequestBytes is the memory for a request with a small body. This limits a node to 4096 requests in
 	// flight, which is more than it can answer in time.
 	RequestBytes = 64 << 10
+	// TakeBytes replaces RequestBytes while a single take waits for its shard. In an outage, that lasts two
+	// seconds. So a caller can have 8192 of them: one on each connection that its address may open.
+	TakeBytes = TotalBytes / maxConns
 	// BodyFactor is the memory per byte of a larger body: the raw body, its decoded form, the log
 	// entry and the response.
 	BodyFactor = 4
