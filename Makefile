@@ -35,7 +35,7 @@ RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./l
        ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \
        ./client/rlhttp ./internal/batcher ./internal/certs ./raftnode/archive
 # These differ from their neighbors only in size, so the race detector leaves them to make test.
-BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes
+BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes|TestConnectionsAndRequestsAreBounded.*
 # $(call except,A,B) lists the packages of A that have tests and are not in B.
 except = $$($(GO) list -find -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1) | grep -vxFf <($(GO) list -find $(2)))
 # The packages with tests that do more, or run only, in make soak.

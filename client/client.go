@@ -75,6 +75,7 @@ func (c *Client) init(endpoints []string) (err error) {
 		c.logger = slog.New(slog.DiscardHandler)
 	}
 	c.transportConfig.Logger = c.logger
+	c.transportConfig.Freezes = &c.freezes
 	if c.transport, err = transport.New(c.transportConfig, c.tasks); err != nil {
 		return err
 	}
@@ -89,6 +90,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
 	c.senders.Format, c.senders.Freezes = c.dir.Format, &c.freezes
 	c.senders.ProbePolicy = c.dir.Policies.AnyName
+	c.senders.ProbesSlowly = true
 	if c.maxInFlight != nil {
 		c.senders.MaxInFlight = *c.maxInFlight
 	} else {

@@ -60,9 +60,7 @@ func WithPlainToken() Option { return func(c *config) { c.transportConfig.PlainT
 //
 // While a shard has no leader, calls end with [ErrOutcomeUnknown] more often, because a node that forwards waits
 // for a leader.
-func WithOnlyEndpoints() Option {
-	return func(c *config) { c.onlyEndpoints, c.transportConfig.Streams = true, transport.MayForward }
-}
+func WithOnlyEndpoints() Option { return func(c *config) { c.onlyEndpoints = true } }
 
 // WithLogger sets the logger for problems with the cluster. By default, nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l } }

@@ -53,7 +53,7 @@ func readTyped(r *request, optional bool, allowed ...string) (media string, body
 	if typeErr != nil && (!optional || r.ContentLength > maxEmptyBody) {
 		return "", nil, typeErr
 	}
-	if body, err = readBody(r); err != nil || optional && isEmpty(body) {
+	if body, err = readBody(r, r.Body, r.ContentLength); err != nil || optional && isEmpty(body) {
 		return "", nil, err
 	}
 	if media != api.MediaBatch {
@@ -80,16 +80,16 @@ func isEmpty(body []byte) bool {
 	return len(body) <= maxEmptyBody && slices.Contains([]string{"", "null", "[]", `""`}, strings.TrimSpace(string(body)))
 }
 
-// readBody reads the whole body, up to [api.MaxBody] bytes. It fails if the caller's requests need too
-// much memory.
-func readBody(r *request) ([]byte, error) {
-	if r.ContentLength > api.MaxBody {
+// readBody reads the whole body, up to [api.MaxBody] bytes. length is -1 if it is unknown. It fails if the caller's
+// requests need too much memory.
+func readBody(r *request, in io.Reader, length int64) ([]byte, error) {
+	if length > api.MaxBody {
 		return nil, tooLargeError()
 	}
 	// Allocate little at first, so that a false Content-Length can't waste memory.
 	initialSize := int64(512)
-	if r.ContentLength >= 0 {
-		initialSize = min(r.ContentLength+1, 4096)
+	if length >= 0 {
+		initialSize = min(length+1, 4096)
 	}
 	body := make([]byte, 0, initialSize)
 	for {
@@ -99,12 +99,12 @@ func readBody(r *request) ([]byte, error) {
 			}
 			body = slices.Grow(body, cap(body))
 		}
-		n, err := r.Body.Read(body[len(body):cap(body)])
+		n, err := in.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 		switch {
 		case len(body) > api.MaxBody:
 			return nil, tooLargeError()
-		case errors.Is(err, io.EOF) && int64(len(body)) >= r.ContentLength: // a stream can end early
+		case errors.Is(err, io.EOF) && int64(len(body)) >= length: // a stream can end early
 			return body, nil
 		case err != nil:
 			return nil, api.NewProblem(api.InvalidRequest, "reading the body failed after %d bytes: %v", len(body), err)

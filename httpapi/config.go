@@ -28,6 +28,8 @@ type Config struct {
 	Usage    *usage.Reporter
 	Cluster  func() api.Cluster
 	Ready    func() []api.ReadinessCheck
+	// ClusterID returns that field of Cluster, without building the rest. Nil means that Cluster is cheap enough.
+	ClusterID func() string
 	// Now returns the time that is recorded with changes. Nil means [time.Now].
 	Now func() time.Time
 
@@ -49,6 +51,9 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, 5*time.Second)
+	if c.ClusterID == nil {
+		c.ClusterID = func() string { return c.Cluster().ClusterID }
+	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}

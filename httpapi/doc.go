@@ -15,9 +15,12 @@
 //  4. A denied take has status 200, unless the caller asks for another one.
 //  5. The size of bodies, the number of requests in flight and their duration are limited.
 //
-// A [Server] manages connections (server.go and stream.go), and passes each request to the [Handler] (handler.go
+// A [Server] manages connections (server.go and upgrade.go), and passes each request to the [Handler] (handler.go
 // and middleware.go). Package guard admits the request, and package quota limits what it may use. The route's function
 // parses the request with query.go, body.go and json.go, and replies with respond.go. Takes and other operations are
 // parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go. The other routes are grouped
 // by resource; routes.go lists them all.
+//
+// The Go client upgrades its connection to a stream. stream.go reads and writes its frames, and call.go answers them.
+// old_stream.go serves the clients up to 0.9.0.
 package httpapi

@@ -7,6 +7,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // Handler routes and answers the requests of the API. A [Server] manages the connections that they arrive on.
@@ -17,13 +18,19 @@ type Handler struct {
 	router      *mux.Router
 	exact       map[[2]string]http.Handler // the routes without variables, by method and path
 	proxies     http.Handler               // everything below checkPath
+	callRoutes  map[wire.CallKind]meteredRoute
+	reports     sharedReports
 }
 
 // noRoute is a placeholder for requests that match no route.
 var noRoute = &Route{Name: "none", Role: api.RoleNone}
 
 // New returns a handler with all routes in [Routes].
-func New(c Config) *Handler { return newHandler(c, nil) }
+func New(c Config) *Handler {
+	h := newHandler(c, nil)
+	h.addCallRoutes()
+	return h
+}
 
 func newHandler(c Config, edge *EdgeConfig) *Handler {
 	h := &Handler{

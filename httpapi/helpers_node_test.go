@@ -100,6 +100,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	}
 	node.handler = New(c)
 	node.server = NewServer(node.handler, logger)
+	node.server.Calls = node.handler
 	node.addr = listen(t, node.server)
 	return node
 }

@@ -23,26 +23,13 @@ import (
 
 // wrap adds what all routes share: tracing, authorization, metrics, logging, auditing and error responses.
 func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
-	observe := h.httpMetrics.addRoute(route.Name)
+	metered := h.meter(route)
 	return http.HandlerFunc(func(rw http.ResponseWriter, raw *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}
-		start := time.Now()
-		ctx, spans := h.startSpans(raw, route)
-		identity, err := h.admit(raw, route)
-		r := &request{Request: raw, ctx: ctx, Identity: identity, handler: h, route: route, id: requestID(raw)}
+		r := &request{Request: raw, ctx: raw.Context(), handler: h, id: requestID(raw)}
+		err := r.begin(metered, traceParents(raw))
 		w.Header()[api.HeaderRequestID] = []string{r.id}
-		defer func() {
-			w.status = cmp.Or(w.status, http.StatusOK) // net/http's default, if the handler wrote nothing
-			if spans != nil {
-				endSpans(spans, route, w.status, err)
-			}
-			took := time.Since(start)
-			observe(w.status, took)
-			if h.Logger.Enabled(r.Context(), slog.LevelDebug) {
-				r.logger().Debug("request", "route", route.Name, "method", r.Method, "status", w.status, "took", took,
-					"remote", r.RemoteAddr)
-			}
-		}()
+		defer func() { r.end(cmp.Or(w.status, http.StatusOK), err) }() // net/http's default, if nothing was written
 		if err == nil {
 			err = h.runRoute(w, r, f)
 		} else if route.Name == "metrics" && api.AsProblem(err).Code == api.NoLeader && !h.Catalog.CatalogUsable() {
@@ -53,6 +40,40 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 			h.respondError(w, r, err)
 		}
 	})
+}
+
+// meteredRoute is a route with its metrics in one handler.
+type meteredRoute struct {
+	*Route
+	observe func(status int, took time.Duration)
+}
+
+func (h *Handler) meter(route *Route) meteredRoute {
+	return meteredRoute{route, h.httpMetrics.addRoute(route.Name)}
+}
+
+// begin starts the spans of a request, and checks its caller. Call [request.end] even if it fails.
+func (r *request) begin(route meteredRoute, traceParents string) (err error) {
+	r.route, r.observe, r.start = route.Route, route.observe, time.Now()
+	isTraced := r.handler.Tracer != nil || traceParents != ""
+	if isTraced && strings.HasPrefix(route.Path, "/v1/") { // probes and scrapes have no spans
+		r.ctx, r.spans = tracing.Serve(r.ctx, r.handler.Tracer, route.Method+" "+route.Path, traceParents)
+	}
+	r.Identity, err = r.handler.admit(r.Request, route.Route)
+	return err
+}
+
+// end records how a request has ended.
+func (r *request) end(status int, err error) {
+	if r.spans != nil {
+		endSpans(r.spans, r.route, status, err)
+	}
+	took := time.Since(r.start)
+	r.observe(status, took)
+	if r.handler.Logger.Enabled(r.Context(), slog.LevelDebug) {
+		r.logger().Debug("request", "route", r.route.Name, "method", r.Method, "status", status, "took", took,
+			"remote", r.RemoteAddr)
+	}
 }
 
 // admit finds out who sent a request. The role that a binary batch needs depends on its operations, which the limiter
@@ -72,20 +93,21 @@ func (h *Handler) admit(r *http.Request, route *Route) (guard.Identity, error) {
 	return identity, err
 }
 
-// runRoute parses the query and calls f. It turns panics into errors, except [http.ErrAbortHandler].
+// recoverTo turns a panic into an error, except [http.ErrAbortHandler]. It must be deferred.
+func (r *request) recoverTo(err *error) {
+	switch p := recover(); p {
+	case nil:
+	case http.ErrAbortHandler:
+		panic(p)
+	default:
+		r.logger().Error("request panicked", "path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
+		*err = api.NewProblem(api.Internal, "the server hit a bug; its log has details for this request_id")
+	}
+}
+
+// runRoute parses the query and calls f.
 func (h *Handler) runRoute(w *statusRecorder, r *request, f routeFunc) (err error) {
-	defer func() {
-		p := recover()
-		switch {
-		case p == nil:
-		case p == http.ErrAbortHandler:
-			panic(p)
-		default:
-			r.logger().Error("request panicked",
-				"path", r.URL.Path, "panic", fmt.Sprint(p), "stack", string(debug.Stack()))
-			err = api.NewProblem(api.Internal, "the server hit a bug; its log has details for this request_id")
-		}
-	}()
+	defer r.recoverTo(&err)
 	if r.URL.RawQuery != "" && r.route != noRoute {
 		if err := r.query.parse(r.URL.RawQuery, r.route.Query); err != nil {
 			return err
@@ -172,16 +194,13 @@ func timeoutOf(r *http.Request, limit time.Duration) (time.Duration, error) {
 	return min(d-min(d/10, 100*time.Millisecond), limit), nil
 }
 
-// startSpans starts the spans of a request. Probes and scrapes have none.
-func (h *Handler) startSpans(r *http.Request, route *Route) (context.Context, tracing.Spans) {
+// traceParents returns the traceparents in the headers, separated by commas.
+func traceParents(r *http.Request) string {
 	parents := r.Header.Get(api.HeaderTrace)
-	if h.Tracer == nil && parents == "" || !strings.HasPrefix(route.Path, "/v1/") {
-		return r.Context(), nil
-	}
 	if more := r.Header.Get(api.HeaderTraces); more != "" {
 		parents += "," + more
 	}
-	return tracing.Serve(r.Context(), h.Tracer, route.Method+" "+route.Path, parents)
+	return parents
 }
 
 func endSpans(spans tracing.Spans, route *Route, status int, err error) {

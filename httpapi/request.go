@@ -15,9 +15,9 @@ import (
 	"github.com/rlstore/rlstore/observe/tracing"
 )
 
-// request is an HTTP request with its caller's identity and the resources that it holds.
+// request is an HTTP request or a call on a stream, with its caller's identity and the resources that it holds.
 type request struct {
-	*http.Request
+	*http.Request // for a call, the one that has opened the stream
 	guard.Identity
 
 	ctx       context.Context
@@ -28,6 +28,10 @@ type request struct {
 	noForward bool          // fail instead of forwarding to a leader
 	change    *audit.Change // for the audit log; nil if the request changes nothing
 	reserved  int           // bytes of the caller's memory quota
+
+	start   time.Time
+	spans   tracing.Spans
+	observe func(status int, took time.Duration)
 }
 
 // Context returns the context with the request's spans and deadline. Putting it into Request would copy that.

@@ -18,6 +18,23 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 		// The response has begun, so closing the connection is the only way to report the error.
 		panic(http.ErrAbortHandler)
 	}
+	p := h.problemFor(r, err)
+	if p.RetryAfter > 0 {
+		w.Header().Set("Retry-After", decimal(retryAfterSeconds(p)))
+	}
+	if r.route.forProxies() {
+		h.respondCheckFailed(w, p)
+		return
+	}
+	if p.Code == api.Unauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
+	discardBody(r)
+	respond(w, p.Status, api.MediaProblem, p)
+}
+
+// problemFor returns the problem document for a request that has failed with err. It also counts and logs the failure.
+func (h *Handler) problemFor(r *request, err error) *api.Problem {
 	p := *api.AsProblem(err)
 	if p.Code == api.TooManyRequests {
 		h.httpMetrics.rejected.Inc()
@@ -26,7 +43,7 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 		r.logger().Error("request failed", "path", r.URL.Path, "error", err)
 	}
 	if p.Code == api.NoLeader && h.edge == nil && h.Catalog.CatalogView().SlotMapVersion() == 0 {
-		if c := h.Cluster(); c.ClusterID == "" {
+		if c := h.reports.get(h.Cluster); c.ClusterID == "" {
 			p.Detail = c.NodeID + " is not in a cluster yet; 'rlstore status' says why"
 		}
 	}
@@ -34,18 +51,11 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 	if (p.Status == http.StatusServiceUnavailable || p.Code == api.TooManyRequests) && p.RetryAfter == 0 {
 		p.RetryAfter = time.Second
 	}
-	if p.RetryAfter > 0 {
-		w.Header().Set("Retry-After", decimal(ceilDiv(uint64(p.RetryAfter), uint64(time.Second))))
-	}
-	if r.route.forProxies() {
-		h.respondCheckFailed(w, &p)
-		return
-	}
-	if p.Code == api.Unauthorized {
-		w.Header().Set("WWW-Authenticate", "Bearer")
-	}
-	discardBody(r)
-	respond(w, p.Status, api.MediaProblem, &p)
+	return &p
+}
+
+func retryAfterSeconds(p *api.Problem) int64 {
+	return ceilDiv(uint64(p.RetryAfter), uint64(time.Second))
 }
 
 // respondOK writes v as JSON with status 200. It returns nil, so that handlers can end with it.
@@ -82,7 +92,7 @@ func encodeTo(b *bytes.Buffer, v any) {
 	}
 }
 
-// respondBytes sends a whole response. It must call Write exactly once, because on a stream, each call is a frame.
+// respondBytes sends a whole response. It must call Write exactly once, because [frameWriter] makes each a frame.
 func respondBytes(w http.ResponseWriter, status int, media string, body []byte) {
 	setMedia(w, media)
 	w.Header()["Content-Length"] = []string{strconv.Itoa(len(body))}

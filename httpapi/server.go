@@ -23,11 +23,11 @@ const (
 	idleTimeout = 2 * time.Minute
 	// reviewEvery is how often a connection in use asks [Server.CanServe]. If no node can, clients don't reconnect for each request.
 	reviewEvery = time.Second
-	// lingerTime is how long a stopping server still answers proxies on their open connections.
+	// lingerTime is how long a stopping server still answers proxies and streams on their open connections.
 	lingerTime = 500 * time.Millisecond
 )
 
-// Server is an HTTP server that also manages streams (see stream.go). [http.Server] stops tracking a connection
+// Server is an HTTP server that also manages streams (see upgrade.go). [http.Server] stops tracking a connection
 // once it is upgraded.
 type Server struct {
 	// Set these before Serve, if at all.
@@ -35,6 +35,8 @@ type Server struct {
 	// CanServe reports whether the node can decide any take. While it can't, the server closes its connections, so that a load balancer
 	// can give their clients another node.
 	CanServe func() bool
+	// Calls answers the calls on streams. If it is nil, the server doesn't offer [wire.CallProtocol].
+	Calls *Handler
 
 	http          *http.Server
 	handler       http.Handler
@@ -124,8 +126,8 @@ func (s *Server) linger(ctx context.Context) {
 	}
 }
 
-// Shutdown answers the requests and batches in progress, and closes all connections. A batch that arrives on a
-// stream at that moment gets no answer, so its client retries it elsewhere. If ctx ends first, Shutdown returns an
+// Shutdown answers the requests and batches in progress, and closes all connections. A batch that arrives on an
+// old stream at that moment gets no answer, so its client retries it elsewhere. If ctx ends first, Shutdown returns an
 // error, and the caller should call Close.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.beginStop()

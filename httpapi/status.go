@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -98,13 +100,18 @@ func (r *request) visibleMetrics(all prometheus.Gatherer) ([]*dto.MetricFamily, 
 }
 
 func (h *Handler) getVersion(w http.ResponseWriter, _ *request) error {
+	return respondOK(w, h.version())
+}
+
+// version is also the answer to a client's ping, so it must be cheap.
+func (h *Handler) version() api.Version {
 	v := h.Version
-	v.ClusterID = h.Cluster().ClusterID
-	return respondOK(w, v)
+	v.ClusterID = h.ClusterID()
+	return v
 }
 
 func (h *Handler) getCluster(w http.ResponseWriter, r *request) error {
-	cluster := h.Cluster()
+	cluster := h.reports.get(h.Cluster)
 	// Encode empty lists as [], not null.
 	if cluster.Nodes == nil {
 		cluster.Nodes = []api.ClusterNode{}
@@ -118,6 +125,26 @@ func (h *Handler) getCluster(w http.ResponseWriter, r *request) error {
 		cluster.DeletedPolicies = h.deletedPolicies()
 	}
 	return respondOK(w, cluster)
+}
+
+// sharedReports lets concurrent requests share the work of describing the cluster. In a failover, all clients ask at
+// once. It is no cache, because a stale leader would delay them: each gets a report that was begun after it arrived.
+type sharedReports struct {
+	begun atomic.Uint64 // counts the reports
+
+	mu   sync.Mutex // held while a report is built
+	last api.Cluster
+}
+
+// get returns a report from build. The caller must not change what its fields point to.
+func (s *sharedReports) get(build func() api.Cluster) api.Cluster {
+	begunBefore := s.begun.Load()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.begun.CompareAndSwap(begunBefore, begunBefore+1) {
+		s.last = build()
+	}
+	return s.last
 }
 
 // routingInfo returns the part of c that clients need to find the leaders.

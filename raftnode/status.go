@@ -39,7 +39,7 @@ func (n *Node) ownStatus() peers.Status {
 		FailedRepair:         n.failedRepair.Load(),
 		Silences:             n.peers.Silences(),
 		EventEntries:         n.events.Count(),
-		ClusterID:            n.nodeFile.Get().ClusterID,
+		ClusterID:            n.ClusterID(),
 		Version:              n.cfg.Version,
 		Zone:                 n.cfg.Zone,
 		WallClock:            n.cfg.WallClock(),
@@ -113,12 +113,15 @@ func (n *Node) statusOf(id member.ID) (s peers.Status, ok bool) {
 	return n.peers.Status(id)
 }
 
+// ClusterID returns "" until this node is in a cluster.
+func (n *Node) ClusterID() string { return n.nodeFile.Get().ClusterID }
+
 // Cluster describes the whole cluster as far as this node knows: the current state of its own
 // replicas, and the last status of its peers.
 func (n *Node) Cluster() api.Cluster {
 	usable, view := n.CatalogUsable(), n.CatalogView()
 	cluster := api.Cluster{
-		ClusterID: n.nodeFile.Get().ClusterID, NodeID: n.self.ID.Name(),
+		ClusterID: n.ClusterID(), NodeID: n.self.ID.Name(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
 		Removed: n.removalBegun(n.self.ID), ReplicationFactor: view.Settings.ReplicationFactor, PendingSplits: len(view.Splits),
 		CancelableSplits: view.CancelableSplits(), SplitWaitsFor: n.groups.SplitWaitsFor(view),

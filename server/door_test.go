@@ -47,6 +47,7 @@ func TestEveryWayInGoesThroughTheSameDoor(t *testing.T) {
 		{name: "JSON", take: h.viaJSON},
 		{name: "binary", take: h.viaBinary},
 		{name: "stream", take: h.viaStream},
+		{name: "old stream", take: h.viaOldStream},
 		{name: "Redis", take: h.viaRedis},
 		{name: "Envoy in the node", take: h.viaEnvoy(h.limiter.Adapter()), noToken: true},
 		{name: "Envoy in front of the node", take: h.viaEnvoy(remoteStore{h})},
@@ -155,9 +156,9 @@ func newHouse(t *testing.T) *house {
 		c.Nodes[0].HTTP = "http://" + h.http
 		return c
 	}
-	web := httpapi.NewServer(httpapi.New(httpapi.Config{
-		Limiter: h.limiter, Catalog: node, Guard: g, Cluster: cluster, Logger: log,
-	}), log)
+	handler := httpapi.New(httpapi.Config{Limiter: h.limiter, Catalog: node, Guard: g, Cluster: cluster, Logger: log})
+	web := httpapi.NewServer(handler, log)
+	web.Calls = handler
 	go web.Serve(listen(&h.http))
 	t.Cleanup(web.Close)
 	port := &respapi.Server{Listener: listen(&h.redis), Guard: g, Store: h.limiter.Adapter(), Logger: log}
@@ -260,19 +261,37 @@ func (h *house) viaBinary(token, policy string) string {
 	return describeReply(body)
 }
 
-func (h *house) viaStream(token, policy string) string {
+func (h *house) upgrade(token, protocol string) (net.Conn, *bufio.Reader) {
 	conn, err := net.Dial("tcp", h.http)
 	testutil.Must(h.t, err)
-	defer conn.Close()
 	upgrade := h.request("http://"+h.http+"/v1/take/batch", token, api.MediaBatch, nil)
-	upgrade.Header.Set("Upgrade", wire.StreamProtocol)
+	upgrade.Header.Set("Upgrade", protocol)
 	testutil.Must(h.t, upgrade.Write(conn))
 	in := bufio.NewReader(conn)
 	resp, err := http.ReadResponse(in, upgrade)
 	testutil.Must(h.t, err)
 	testutil.Equal(h.t, "the status of the upgrade", resp.StatusCode, http.StatusSwitchingProtocols)
+	return conn, in
+}
+
+func (h *house) viaStream(token, policy string) string {
+	conn, in := h.upgrade(token, wire.CallProtocol)
+	defer conn.Close()
 	take := binaryTake(policy)
-	_, err = conn.Write(append(wire.FrameHeader{Length: uint32(len(take))}.Encode(), take...))
+	_, err := conn.Write(append(wire.CallHeader{ID: 1, Length: uint32(len(take)), Kind: wire.CallBatch}.Append(nil), take...))
+	testutil.Must(h.t, err)
+	frame, err := wire.ReadAnswerHeader(in)
+	testutil.Must(h.t, err)
+	body, err := io.ReadAll(io.LimitReader(in, int64(frame.Length)))
+	testutil.Must(h.t, err)
+	return describeReply(body)
+}
+
+func (h *house) viaOldStream(token, policy string) string {
+	conn, in := h.upgrade(token, wire.StreamProtocol)
+	defer conn.Close()
+	take := binaryTake(policy)
+	_, err := conn.Write(append(wire.FrameHeader{Length: uint32(len(take))}.Encode(), take...))
 	testutil.Must(h.t, err)
 	frame, err := wire.ReadFrameHeader(in)
 	testutil.Must(h.t, err)

@@ -240,7 +240,7 @@ func (b *builder) addAPI() {
 		Limiter: b.limiter, Catalog: b.node, Members: members{b.node, b.limiter}, Backups: b.node.Backups, Archive: archive,
 		Cluster: b.node.Cluster, Ready: b.node.ReadinessChecks, Events: b.feed, Version: Version(),
 		Activity: b.activity, Usage: usage.NewReporter(b.node.Reads, b.limiter.CollectSpent), Guard: g, Audit: b.audit,
-		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log,
+		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log, ClusterID: b.node.ClusterID,
 	})
 	limit := quota.LimitConns(b.registry, b.log)
 	forClients := func(l net.Listener) net.Listener {
@@ -252,6 +252,7 @@ func (b *builder) addAPI() {
 	b.listener = forClients(b.httpListener)
 	b.http = httpapi.NewServer(dashboard.Wrap(handler, handler.Usage.Search, g, b.cfg.UIKeyLength), b.log)
 	b.http.IdleTimeout, b.http.CanServe = b.cfg.HTTPIdleTimeout, b.canServe
+	b.http.Calls = handler
 	b.registry.MustRegister(b.refusals)
 	if b.redisListener != nil {
 		scripts, _ := respapi.ParseScripts(b.cfg.RedisScripts) // New has validated them

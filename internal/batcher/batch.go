@@ -39,6 +39,8 @@ type batch struct {
 
 	shard          uint32 // where its next attempt goes; only its worker uses it
 	probedPolicy   string // see [Senders.ProbePolicy]
+	isProbe        bool
+	wasHurried     bool // the probe's last retry came without the usual pause
 	state          batchState
 	stalled        bool // an attempt has failed or all callers have left, so the next batch doesn't wait
 	slow           bool // the next batch has waited long enough for this one

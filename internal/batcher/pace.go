@@ -1,6 +1,11 @@
 package batcher
 
-import "time"
+import (
+	"errors"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+)
 
 // Far is the shortest network round trip that counts as a distance. Batches to a shard that far away always overlap,
 // and its callers get more time.
@@ -23,7 +28,7 @@ func (senders *Senders) roundTrip(shard uint32) time.Duration {
 // trip returns the time that a batch spends waiting for the wire or the disk, or 0 if batches must not overlap. s.mu is
 // held.
 func (s *Sender) trip() time.Duration {
-	if s.senders.RoundTrip == nil {
+	if s.senders.RoundTrip == nil || s.lacksLeader() {
 		return 0
 	}
 	if s.roundTrip > 0 {
@@ -34,6 +39,13 @@ func (s *Sender) trip() time.Duration {
 		return 0
 	}
 	return trip
+}
+
+// lacksLeader reports whether the last attempt has found no leader. More batches would only multiply the retries. s.mu
+// is held.
+func (s *Sender) lacksLeader() bool {
+	p, ok := errors.AsType[*api.Problem](s.lastErr)
+	return ok && p.Code == api.NoLeader
 }
 
 // isFlooded reports whether so many operations are unanswered that they keep the processors busy. The meter can't tell,

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -41,7 +43,7 @@ func (s *Sender) probeOnce() error {
 	p := &part{call: &Call{Receive: func(*Item, whole.Response) {}}, items: []*Item{item}, ops: 1}
 	ctx, cancel := context.WithTimeout(s.senders.Tasks.Context(), backgroundTimeout)
 	defer cancel()
-	b := &batch{cancel: cancel}
+	b := &batch{cancel: cancel, isProbe: true}
 	if s.senders.ProbePolicy != nil {
 		b.probedPolicy = s.senders.ProbePolicy()
 	}
@@ -55,4 +57,20 @@ func (s *Sender) probeOnce() error {
 		return errMoved
 	}
 	return cmp.Or(p.failure.LastErr, context.DeadlineExceeded)
+}
+
+// failoverTime is how long probes are retried as quickly as other batches. By then, there is usually a new leader.
+const failoverTime = time.Second
+
+// probePause returns the least time before a probe that has failed with err is retried.
+func (s *Sender) probePause(b *batch, err error) time.Duration {
+	if !s.senders.ProbesSlowly || s.Breaker.Silence() < failoverTime {
+		return 0
+	}
+	// Another node may answer, so one quick retry follows a redirect or a dead node.
+	b.wasHurried = !b.wasHurried && api.AsProblem(err).Code != api.NoLeader
+	if b.wasHurried {
+		return 0
+	}
+	return breaker.ProbeInterval()
 }

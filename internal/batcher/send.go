@@ -18,6 +18,7 @@ type Request struct {
 	Body   []byte   // the encoded batch; only [wire.Batch.IsFirst] differs between attempts
 	Traces []string // traceparents
 	Tries  int      // earlier attempts
+	Shard  uint32
 
 	// Begin must be called just before the first byte of Body goes out. It may be called several times, and even
 	// after the attempt has ended. If it returns false, nothing may be sent, and the error is [ErrStopped].
@@ -82,7 +83,8 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 		body = wire.AsRetry(body)
 	}
 	start := time.Now()
-	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, Request{Body: body, Traces: b.traces, Tries: tries, Begin: begin})
+	request := Request{Body: body, Traces: b.traces, Tries: tries, Shard: b.shard, Begin: begin}
+	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, request)
 	fromShard := batchErr == nil && isFromShard(reply)
 	// If a policy has gained or lost a pool, a node may pass a retry to a shard that knows nothing of earlier attempts.
 	knowsBatch := batchErr == nil && slices.Contains([]uint32{0, s.shard, b.shard}, reply.Commit.Shard)
@@ -167,8 +169,12 @@ func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backo
 	s.mu.Lock()
 	d := wait.Next(atLeast)
 	s.mu.Unlock()
+	if b.isProbe {
+		d = max(d, s.probePause(b, err))
+	}
 	backoff.Sleep(ctx, d)
-	if !busy {
+	wasCanceled := ctx.Err() != nil && errors.Is(err, context.Canceled) // that says nothing about the leader
+	if !busy && !wasCanceled {
 		s.senders.Cluster.Reroute(ctx, b.shard, err)
 	}
 }

@@ -54,6 +54,9 @@ type Senders struct {
 	// a probe as it refuses takes, so the outage goes on.
 	ProbePolicy func() string
 
+	// ProbesSlowly spaces the probes of a long outage, because there may be thousands of clients.
+	ProbesSlowly bool
+
 	// Freezes is the one that the breakers have.
 	Freezes *breaker.Freezes
 

@@ -8,6 +8,7 @@ package breaker
 
 import (
 	"errors"
+	"math/rand/v2"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,9 @@ func IsOutage(err error) bool {
 	}
 	return p.Code.Info().Status >= http.StatusInternalServerError
 }
+
+// ProbeInterval returns the time between a client's questions in a long outage. It notices the end within half a second.
+func ProbeInterval() time.Duration { return 300*time.Millisecond + rand.N(150*time.Millisecond) }
 
 // Config configures a breaker. All fields but the last are required.
 type Config struct {
@@ -81,6 +85,20 @@ func (b *Breaker) Outage() time.Duration {
 	return b.cfg.Now() - b.failedAt
 }
 
+// Silence returns how long the shard has left calls unanswered, or 0 if none has failed since its last answer.
+func (b *Breaker) Silence() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.silence()
+}
+
+func (b *Breaker) silence() time.Duration {
+	if !b.failing {
+		return 0
+	}
+	return min(b.cfg.Freezes.Since(b.silentSince), b.cfg.Freezes.Since(b.lastSuccess))
+}
+
 // RecordSuccess records that the shard has answered.
 func (b *Breaker) RecordSuccess() {
 	b.mu.Lock()
@@ -103,8 +121,7 @@ func (b *Breaker) RecordFailure(start time.Time, cause error) {
 	} else if start.Before(b.silentSince) {
 		b.silentSince = start
 	}
-	silence := min(b.cfg.Freezes.Since(b.silentSince), b.cfg.Freezes.Since(b.lastSuccess))
-	if silence >= b.cfg.Delay && !b.open.Swap(true) {
+	if b.silence() >= b.cfg.Delay && !b.open.Swap(true) {
 		b.cfg.OnOpen(cause)
 	}
 	if !b.probing {
@@ -116,8 +133,8 @@ func (b *Breaker) RecordFailure(start time.Time, cause error) {
 
 func (b *Breaker) probeWhileFailing() {
 	defer b.cfg.Freezes.Unwatch()
-	for b.awaitNextProbe() {
-		start := time.Now()
+	for start := time.Now(); b.awaitNextProbe(start); {
+		start = time.Now()
 		if err := b.cfg.Probe(); err != nil {
 			b.RecordFailure(start, err)
 		} else {
@@ -128,9 +145,9 @@ func (b *Breaker) probeWhileFailing() {
 
 // awaitNextProbe pauses, and reports whether a probe is still needed. The pause leaves most of Delay for
 // the probe's answer.
-func (b *Breaker) awaitNextProbe() bool {
+func (b *Breaker) awaitNextProbe(lastStart time.Time) bool {
 	select {
-	case <-time.After(b.cfg.Delay / 10):
+	case <-time.After(b.cfg.Delay/10 - time.Since(lastStart)):
 	case <-b.tasks.Context().Done():
 	}
 	b.mu.Lock()

@@ -5,9 +5,9 @@ import (
 	"io"
 )
 
-// StreamProtocol is the value of the Upgrade header for a stream. On a stream, the Go client sends a frame with a
-// binary batch, and the node answers with a frame that has the status and body of an HTTP response. Then the
-// client may send the next one.
+// StreamProtocol is the value of the Upgrade header with which Go clients up to 0.9.0 ask for a stream. They send a
+// frame with a binary batch, and the node answers with a frame that has the status and body of an HTTP response. Then
+// the client may send the next one. Later clients use [CallProtocol].
 const StreamProtocol = "rlstore-batches"
 
 // FrameHeader is the header of a message on a stream. The fields are big-endian, and the body follows them.

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bufio"
 	"fmt"
 	"strings"
 	"testing"
@@ -16,4 +17,18 @@ func TestAFrameHeaderKeepsItsBytes(t *testing.T) {
 	got, err := ReadFrameHeader(strings.NewReader(encoded))
 	testutil.Must(t, err)
 	testutil.Equal(t, "decoded", got, want)
+}
+
+func TestTheHeadersOfCallsKeepTheirBytes(t *testing.T) {
+	const encoded = "\x00\x00\x00\x00\x00\x00\x00\x07\x00\x00\x01\x02\x00\x04\x00\x05"
+	call := CallHeader{ID: 7, Length: 258, Kind: CallRoutes, TraceBytes: 5}
+	answer := AnswerHeader{ID: 7, Length: 258, Status: 4, RetryAfter: 5}
+	testutil.Equal(t, "encoded", fmt.Sprintf("%x", answer.Append(call.Append(nil))), fmt.Sprintf("%x", encoded+encoded))
+	in := bufio.NewReader(strings.NewReader(encoded + encoded))
+	gotCall, err := ReadCallHeader(in)
+	testutil.Must(t, err)
+	testutil.Equal(t, "the call", gotCall, call)
+	gotAnswer, err := ReadAnswerHeader(in)
+	testutil.Must(t, err)
+	testutil.Equal(t, "the answer", gotAnswer, answer)
 }

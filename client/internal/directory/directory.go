@@ -46,6 +46,7 @@ type Directory struct {
 	firstSeed   int                       // see endpointFor
 	lastRefresh atomic.Pointer[time.Time] // set before routes; see watchCluster
 	lastSurvey  atomic.Pointer[time.Time] // see surveyIfDue
+	nextStandby atomic.Pointer[time.Time] // see prepareFailover
 
 	mu         sync.Mutex
 	seedIDs    []string          // with OnlyEndpoints: the node that last answered at each seed

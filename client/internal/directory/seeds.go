@@ -3,10 +3,6 @@ package directory
 import (
 	"context"
 	"log/slog"
-	"net/http"
-
-	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client/internal/transport"
 )
 
 // checkSeeds logs an error for each seed that is in another cluster. Clients use whichever cluster answers first, so
@@ -17,9 +13,8 @@ func (d *Directory) checkSeeds(clusterID string) {
 		return
 	}
 	for _, seed := range d.seeds {
-		var v api.Version
 		attempt, cancel := context.WithTimeout(ctx, refreshTimeout)
-		_, err := seed.Do(attempt, &transport.Request{Method: http.MethodGet, Path: "/v1/version", Result: &v})
+		v, err := seed.Version(attempt)
 		cancel()
 		if err == nil && v.ClusterID != "" && v.ClusterID != clusterID {
 			d.cfg.Logger.Error("rlstore: the endpoints belong to different clusters, which don't share their counts",

@@ -39,7 +39,7 @@ func (n *Node) open(ctx context.Context, r *Request, media string) (*http.Respon
 		return nil, err
 	}
 	req.Header.Set("Accept", media)
-	resp, err := n.transport.roundTrip(req)
+	resp, err := n.transport.roundTrip(n.transport.http, req)
 	if err != nil {
 		return nil, err
 	}

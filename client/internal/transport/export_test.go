@@ -1,12 +1,4 @@
 package transport
 
-// IdleStreams returns how many open streams are waiting for a batch. No batch may be in flight.
-func (n *Node) IdleStreams() (count int) {
-	for range len(n.streams.idle) {
-		if s := <-n.streams.idle; s.usable() {
-			n.streams.idle <- s
-			count++
-		}
-	}
-	return count
-}
+// HasStream reports whether calls use a stream.
+func (n *Node) HasStream() bool { return n.hasStream() }

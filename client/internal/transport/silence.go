@@ -3,7 +3,6 @@ package transport
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -38,15 +37,21 @@ var ErrSilent = errors.New("no response, not even to a ping")
 // pulse tracks whether a node answers.
 type pulse struct {
 	pinging  atomic.Bool
-	deadline atomic.Pointer[time.Time] // for any answer; nil unless a request has been late since the last one
-	heardAt  atomic.Pointer[time.Time] // of the last answer
-	isKnown  atomic.Bool               // the node has answered a batch, so its round trip is known or being measured
+	question atomic.Pointer[question] // nil unless a request has been late since the last answer
+	heardAt  moment                   // of the last byte
+	isKnown  atomic.Bool              // the node has answered a batch, so its round trip is known or being measured
 
 	slow atomic.Pointer[slowReply] // the latest, if [Node.IsOnly]
 
 	mu       sync.Mutex // guards the rest
 	waiting  []*attempt // the oldest first
 	watching bool       // watchAttempts is running
+}
+
+// question is a ping that any answer settles.
+type question struct {
+	at       time.Time
+	patience time.Duration
 }
 
 // slowReply is a reply that took longer than a silent connection is waited for.
@@ -66,13 +71,13 @@ type attempt struct {
 }
 
 func (n *Node) isSilent() bool {
-	deadline := n.pulse.deadline.Load()
-	return deadline != nil && time.Now().After(*deadline)
+	q := n.pulse.question.Load()
+	return q != nil && n.transport.cfg.Freezes.Since(q.at) > q.patience
 }
 
 func (p *pulse) recordAnswer() {
-	p.heardAt.Store(new(time.Now()))
-	p.deadline.Store(nil)
+	p.heardAt.setNow()
+	p.question.Store(nil)
 }
 
 // SendUnlessSilent is like [Node.Send], but gives up if the node is silent, and canLeave says that there is another
@@ -158,13 +163,12 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 		patience = max(patience, 2*slow.took)
 	}
 	overdue := slices.DeleteFunc(waiting, func(a *attempt) bool { return time.Since(a.start) < patience<<min(a.tries, 8) })
-	if len(overdue) == 0 {
+	if len(overdue) == 0 || !n.Reconnect() {
 		return
 	}
-	n.Reconnect()
 	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), pingPatience+ColdTrips*overdue[0].roundTrip)
 	defer cancel()
-	if _, err := n.Do(ctx, &Request{Method: http.MethodGet, Path: "/readyz"}); err != nil {
+	if _, err := n.call(ctx, call{kind: callReady}); err != nil {
 		return
 	}
 	for _, a := range overdue {
@@ -173,21 +177,12 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 	}
 }
 
-// Reconnect closes the idle connections, so that a load balancer, or the name's next address, leads to another node.
-func (n *Node) Reconnect() {
-	n.transport.dialer.moveOn()
-	for s := n.streams.get(); s != nil; s = n.streams.get() {
-		s.conn.Close()
-	}
-	n.transport.Close()
-}
-
 // expectAnswer pings the node until it answers or refuses, unless it has only just answered.
 func (n *Node) expectAnswer(roundTrip time.Duration) {
-	if at := n.pulse.heardAt.Load(); at != nil && time.Since(*at) < LateAfter {
+	if n.pulse.heardAt.age() < LateAfter {
 		return
 	}
-	n.pulse.deadline.CompareAndSwap(nil, new(time.Now().Add(pingPatience+ColdTrips*roundTrip)))
+	n.pulse.question.CompareAndSwap(nil, &question{time.Now(), pingPatience + ColdTrips*roundTrip})
 	if n.pulse.pinging.Swap(true) {
 		return
 	}
@@ -205,6 +200,6 @@ func (n *Node) pingTimesOut(ctx context.Context) bool {
 	// This is shorter than the timeouts for connecting, which would look like an answer.
 	ctx, cancel := context.WithTimeout(ctx, AttemptTimeout*3/4)
 	defer cancel()
-	_, err := n.Do(ctx, &Request{Method: http.MethodGet, Path: "/v1/version"})
-	return err != nil && ctx.Err() != nil
+	err := n.ping(ctx)
+	return err != nil && ctx.Err() != nil || errors.Is(err, errDead)
 }

@@ -2,112 +2,87 @@ package transport
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net/http"
-	"sync/atomic"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/connerr"
-	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// streamRetryTime is how long the client waits before it asks a node for a stream again, if that has failed.
-const streamRetryTime = time.Minute
-
-// stream is a connection to a node that carries one batch at a time, as a frame (see [wire.StreamProtocol]).
-// That needs fewer goroutines and system calls than an HTTP request. See docs/decisions/0023.
+// stream is a connection that carries any number of calls at once (see [wire.CallProtocol]). A caller who leaves closes
+// nothing, because the id of a late answer shows that nobody waits for it.
+//
+//	state     new calls                  it ends when
+//	opening   wait                       the node agrees, or else the stream retires
+//	open      are sent                   the connection breaks, or see [stream.retire]
+//	retired   get errTryAgain, unsent    no caller waits for an answer any more
+//	closed    the same
 type stream struct {
-	conn      io.ReadWriteCloser
-	responses chan response // capacity 1; closed when the connection has ended
-	idleSince time.Time
+	link    *link
+	writer  chan io.Writer // has the connection while it is open, and nobody writes
+	retired chan struct{}
+	ctx     context.Context // its end closes the connection, and its cause is the error of the unanswered calls
+	close   context.CancelCauseFunc
+
+	mu      sync.Mutex
+	lastID  uint64
+	waiting map[uint64]chan answer // by id; each has room for its answer
 }
 
-// response is a frame from the node.
-type response struct {
-	wire.FrameHeader
-	body []byte
-}
-
-// streamPool holds the streams to one node. It grows whenever a batch finds no idle stream.
-type streamPool struct {
-	idle    chan *stream
-	opening atomic.Bool // a stream is being opened, or that has recently failed
-}
-
-// get returns an idle stream, or nil.
-func (p *streamPool) get() *stream {
-	for {
-		select {
-		case s := <-p.idle:
-			if s.usable() {
-				return s
-			}
-			s.conn.Close()
-		default:
-			return nil
-		}
-	}
-}
-
-// put adds an idle stream.
-func (p *streamPool) put(s *stream) {
-	s.idleSince = time.Now()
-	select {
-	case p.idle <- s:
-	default:
-		s.conn.Close()
-	}
-}
-
-// usable reports whether an idle stream is still open, and not about to be closed by the node. A batch on a
-// closed stream would have an unknown outcome.
-func (s *stream) usable() bool {
-	select {
-	case <-s.responses:
+// openStream upgrades a connection in the background, and makes calls wait for that. It fails if there is no need.
+func (l *link) openStream(conn *http.Client) bool {
+	s := &stream{link: l, writer: make(chan io.Writer, 1), retired: make(chan struct{})}
+	s.waiting = map[uint64]chan answer{}
+	s.ctx, s.close = context.WithCancelCause(l.ctx)
+	if l.isSuperseded() || !l.stream.CompareAndSwap(nil, s) {
+		s.close(nil)
 		return false
-	default:
-		return time.Since(s.idleSince) < idleTimeout
 	}
+	l.hadStream.Store(true)
+	l.node.transport.tasks.Go(func() { s.run(conn) })
+	return true
 }
 
-// addStream opens a stream in the background, and reads its responses until it closes.
-func (n *Node) addStream() {
-	if n.streams.opening.Swap(true) {
+// run opens the stream, and reads from it until it ends.
+func (s *stream) run(via *http.Client) {
+	n := s.link.node
+	defer s.retire()
+	conn, err := s.upgrade(via)
+	via.CloseIdleConnections() // if the node has refused
+	if err != nil {
+		if s.ctx.Err() == nil {
+			n.streamFailedAt.setNow()
+			n.transport.cfg.Logger.Debug("rlstore: a node has not opened a stream", "node", n.String(), "error", err)
+		}
 		return
 	}
-	n.transport.tasks.Go(func() {
-		conn, err := n.upgrade()
-		if err != nil {
-			n.transport.cfg.Logger.Debug("rlstore: a node has not opened a stream", "node", n.String(), "error", err)
-			backoff.Sleep(n.transport.tasks.Context(), streamRetryTime)
-			n.streams.opening.Store(false)
-			return
-		}
-		s := &stream{conn: conn, responses: make(chan response, 1)}
-		n.streams.put(s)
-		n.streams.opening.Store(false)
-		defer context.AfterFunc(n.transport.tasks.Context(), func() { conn.Close() })()
-		s.readResponses()
-	})
+	defer conn.Close()
+	context.AfterFunc(s.ctx, func() { conn.Close() })
+	s.writer <- conn
+	err = s.readAnswers(bufio.NewReader(heardReader{conn, &n.pulse}))
+	s.close(err)
+	s.retire() // before conn.Close, which may wait
 }
 
 // upgrade asks the node for a stream.
-func (n *Node) upgrade() (io.ReadWriteCloser, error) {
-	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), AttemptTimeout)
+func (s *stream) upgrade(via *http.Client) (io.ReadWriteCloser, error) {
+	ctx, cancel := context.WithTimeout(s.ctx, requestLife)
 	defer cancel()
-	req, err := n.newBatchRequest(ctx, n.transport.cfg.Streams)
+	req, err := s.link.node.newCallRequest(ctx, call{kind: wire.CallForwardableBatch})
 	if err != nil {
 		return nil, err
 	}
 	req.Header.Set("Connection", "Upgrade")
-	req.Header.Set("Upgrade", wire.StreamProtocol)
-	resp, err := n.transport.roundTrip(req)
+	req.Header.Set("Upgrade", wire.CallProtocol)
+	resp, err := s.link.node.transport.roundTrip(via, req)
 	if err != nil {
 		return nil, err
 	}
@@ -119,53 +94,185 @@ func (n *Node) upgrade() (io.ReadWriteCloser, error) {
 	return conn, nil
 }
 
-// readResponses runs until the connection ends. It also reads while the stream is idle, to notice that.
-func (s *stream) readResponses() {
-	defer s.conn.Close()
-	defer close(s.responses)
-	in := bufio.NewReaderSize(s.conn, 64<<10)
-	for {
-		frame, err := wire.ReadFrameHeader(in)
-		if err != nil || frame.Length > maxResponse || len(s.responses) > 0 { // nobody has asked for another response
-			return
+// call sends a call, and waits for its answer.
+func (s *stream) call(ctx context.Context, c call) answer {
+	id, answered := s.expect()
+	defer s.forget(id)
+	if err := s.send(ctx, id, c); err != nil {
+		return answer{err: err}
+	}
+	select {
+	case a := <-answered:
+		return a
+	case <-ctx.Done():
+		return answer{err: s.link.node.noAnswer(ctx)}
+	case <-s.ctx.Done():
+		if len(answered) > 0 {
+			return <-answered
 		}
-		body := make([]byte, frame.Length)
-		if _, err := io.ReadFull(in, body); err != nil {
-			return
-		}
-		s.responses <- response{frame, body}
+		return answer{err: connerr.Classify(s.link.node.base, context.Cause(s.ctx))}
 	}
 }
 
-// exchange sends a batch and waits for the response. It returns the stream to the pool, or closes it.
-func (n *Node) exchange(ctx context.Context, s *stream, batch batcher.Request) (*wire.Reply, error) {
-	if !batch.Begin() {
-		n.streams.put(s)
-		return nil, batcher.ErrStopped
+func (s *stream) expect() (id uint64, answered chan answer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lastID++
+	s.waiting[s.lastID] = make(chan answer, 1)
+	return s.lastID, s.waiting[s.lastID]
+}
+
+// deliver passes an answer to its caller, unless that has left.
+func (s *stream) deliver(id uint64, a answer) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	select {
+	case s.waiting[id] <- a:
+	default:
 	}
-	stop := context.AfterFunc(ctx, func() { s.conn.Close() })
-	frame := wire.FrameHeader{Length: uint32(len(batch.Body))}.Encode()
-	if _, err := s.conn.Write(append(frame, batch.Body...)); err != nil {
-		s.conn.Close()
+}
+
+func (s *stream) forget(id uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.waiting, id)
+	s.closeIfDone()
+}
+
+// retire sends later calls another way. The stream closes after its last answer, so no outcome becomes unknown.
+func (s *stream) retire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.link.stream.CompareAndSwap(s, nil) {
+		close(s.retired)
 	}
-	r, received := <-s.responses
-	canceled := !stop()
-	var problem *api.Problem
-	if received && r.Status != http.StatusOK {
-		problem = decodeProblem(r.body)
+	s.closeIfDone()
+}
+
+// closeIfDone closes a retired stream that nobody waits for. s.mu is held.
+func (s *stream) closeIfDone() {
+	if len(s.waiting) == 0 && s.link.stream.Load() != s {
+		s.close(nil)
 	}
-	broken := !received || r.Status != http.StatusOK && problem == nil
-	if canceled || broken || problem != nil && tokenRejected(problem) {
-		s.conn.Close()
-	} else {
-		n.streams.put(s)
+}
+
+// smallFrame is a size in bytes that a socket's buffer takes at once.
+const smallFrame = 4 << 10
+
+// send writes a call, or begins to. After an error, nothing was sent.
+func (s *stream) send(ctx context.Context, id uint64, c call) error {
+	frame := c.encode(id)
+	var conn io.Writer
+	select {
+	case conn = <-s.writer:
+	case <-s.retired:
+		return errTryAgain
+	case <-ctx.Done():
+		return s.link.node.noAnswer(ctx)
 	}
 	switch {
-	case broken:
-		return nil, connerr.Classify(n.base, cmp.Or(ctx.Err(), io.ErrUnexpectedEOF))
-	case problem != nil:
-		problem.RetryAfter = time.Duration(r.RetryAfter) * time.Second
-		return nil, problem
+	case s.link.stream.Load() != s: // select may have ignored that
+		s.writer <- conn
+		return errTryAgain
+	case c.Begin != nil && !c.Begin():
+		s.writer <- conn
+		return batcher.ErrStopped
+	case len(frame) <= smallFrame:
+		s.write(conn, frame)
+	default: // a frozen node would block the write, and the caller must be able to leave it
+		s.link.node.transport.tasks.Go(func() { s.write(conn, frame) })
 	}
-	return wire.DecodeReply(r.body)
+	return nil
+}
+
+func (s *stream) write(conn io.Writer, frame []byte) {
+	if _, err := conn.Write(frame); err != nil {
+		s.close(err)
+		return
+	}
+	s.writer <- conn
+}
+
+func (c call) encode(id uint64) []byte {
+	traces := strings.Join(c.Traces, ",")
+	if len(traces) > math.MaxUint16 { // valid ones need a tenth of that
+		traces = ""
+	}
+	header := wire.CallHeader{ID: id, Length: uint32(len(c.Body)), Kind: c.kind, TraceBytes: uint16(len(traces))}
+	frame := header.Append(make([]byte, 0, wire.CallHeaderBytes+len(traces)+len(c.Body)))
+	return append(append(frame, traces...), c.Body...)
+}
+
+var errBadFrame = errors.New("the node has sent a frame that can't be read")
+
+// readAnswers runs until the connection ends. It also reads while no call waits, to notice that.
+func (s *stream) readAnswers(in *bufio.Reader) error {
+	for {
+		header, err := wire.ReadAnswerHeader(in)
+		if err != nil {
+			return err
+		}
+		body, err := readFull(in, int(header.Length))
+		if err != nil {
+			return err
+		}
+		switch {
+		case header.ID == wire.NoticeID:
+			s.heed(header.Status)
+		case header.Status == http.StatusOK:
+			s.deliver(header.ID, answer{body: body})
+		default:
+			p := decodeProblem(body)
+			if p == nil {
+				return errBadFrame
+			}
+			p.RetryAfter = time.Duration(header.RetryAfter) * time.Second
+			s.deliver(header.ID, answer{err: s.refusal(p)})
+		}
+	}
+}
+
+// readFull reads a body. It allocates a large one as it arrives, in case the length is nonsense.
+func readFull(in io.Reader, length int) (body []byte, err error) {
+	if length < 0 || length > maxResponse {
+		return nil, errBadFrame
+	}
+	for len(body) < length && err == nil {
+		read := len(body)
+		body = append(body, make([]byte, min(length-read, api.MaxBody))...)
+		_, err = io.ReadFull(in, body[read:])
+	}
+	return body, err
+}
+
+// refusal returns the error for a call that the node has answered with p.
+func (s *stream) refusal(p *api.Problem) error {
+	if p.Code != api.Unauthorized {
+		return p
+	}
+	s.retire() // a stream keeps the token that it was opened with, but a request can use a newer one
+	return errTryAgain
+}
+
+func (s *stream) heed(notice uint16) {
+	switch n := s.link.node; {
+	case notice == wire.NoticeClosing:
+		s.retire()
+	case notice == wire.NoticeCannotServe && !n.IsMember.Load():
+		n.Reconnect()
+	}
+}
+
+// heardReader records that its node lives, even in the middle of a large answer.
+type heardReader struct {
+	io.Reader
+	pulse *pulse
+}
+
+func (r heardReader) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if n > 0 {
+		r.pulse.recordAnswer()
+	}
+	return n, err
 }

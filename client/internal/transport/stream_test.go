@@ -7,63 +7,53 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
-	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
-	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/limiter/memnode"
 )
 
-// testServer is a node's HTTP server in front of a store in memory. Its policy "api" has 100 tokens per key.
-type testServer struct {
-	*httpapi.Server
-	*rltest.Store
-	addr     string
-	writing  sync.RWMutex // lock it to hold back all responses
-	accepted atomic.Int64 // connections
-}
-
-func startServer(t *testing.T) *testServer {
+// startServer starts a node's HTTP server in front of a store in memory. It counts the batches that reach a shard.
+func startServer(t *testing.T) (server *httpapi.Server, address string, batches *atomic.Int64) {
+	store, err := memnode.New(memnode.Config{Shards: 1, Now: time.Now})
+	testutil.Must(t, err)
+	shards, log := &countingShards{Node: store}, slog.New(slog.DiscardHandler)
+	door := limiter.New(limiter.Config{Catalog: store, Shards: shards, Logger: log})
+	t.Cleanup(door.Close)
+	doc, _ := policydoc.Parse([]byte("limits: [{rate: 100, per: 1h}]"), "api")
+	_, err = store.Change(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
+	testutil.Must(t, err)
+	handler := httpapi.New(httpapi.Config{Limiter: door, Catalog: store, Guard: guard.New(store, nil), Logger: log})
+	server = httpapi.NewServer(handler, log)
+	server.Calls = handler
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
-	store := rltest.New(t, "{name: api, limits: [{rate: 1, per: 1h, burst: 100}]}")
-	s := &testServer{Store: store, addr: l.Addr().String()}
-	s.Server = httpapi.NewServer(s.Store, slog.New(slog.DiscardHandler))
-	go s.Serve(gatedListener{l, s})
-	t.Cleanup(s.Server.Close)
-	return s
+	go server.Serve(l)
+	t.Cleanup(server.Close)
+	return server, l.Addr().String(), &shards.batches
 }
 
-type gatedListener struct {
-	net.Listener
-	server *testServer
+type countingShards struct {
+	*memnode.Node
+	batches atomic.Int64
 }
 
-func (l gatedListener) Accept() (net.Conn, error) {
-	c, err := l.Listener.Accept()
-	l.server.accepted.Add(1)
-	return gatedConn{c, &l.server.writing}, err
-}
-
-type gatedConn struct {
-	net.Conn
-	gate *sync.RWMutex
-}
-
-func (c gatedConn) Write(b []byte) (int, error) {
-	c.gate.RLock()
-	defer c.gate.RUnlock()
-	return c.Conn.Write(b)
+func (s *countingShards) Submit(shard uint32, p *limiter.Proposal) {
+	s.batches.Add(1)
+	s.Node.Submit(shard, p)
 }
 
 func newNode(t *testing.T, address string, cfg transport.Config) *transport.Node {
@@ -92,108 +82,57 @@ func take(ctx context.Context, n *transport.Node, begin bool) (_ *wire.Reply, be
 	return r, asked.Load(), err
 }
 
-// mustTake makes a take, and waits until there is a stream for the next one.
-func mustTake(t *testing.T, n *transport.Node) {
-	t.Helper()
-	_, _, err := take(t.Context(), n, true)
-	testutil.Must(t, err)
-	testutil.Eventually(t, "there is a stream", func() bool { return n.IdleStreams() > 0 })
-}
-
-func wantRemaining(t *testing.T, c *client.Client, want int64) {
-	t.Helper()
-	state, err := c.Peek(t.Context(), "api", "k")
-	testutil.Must(t, err)
-	testutil.Equal(t, "tokens left", state.Remaining, want)
-}
-
-func TestBatchesReuseAStreamAndAreSentOnlyIfTheyMayBegin(t *testing.T) {
-	s := startServer(t)
-	n := newNode(t, s.addr, transport.Config{})
+func TestBatchesAreSentOnlyIfTheyMayBegin(t *testing.T) {
+	server, address, batches := startServer(t)
+	n := newNode(t, address, transport.Config{})
 	for range 5 { // first as a request, then on the stream
 		if _, _, err := take(t.Context(), n, false); !errors.Is(err, batcher.ErrStopped) {
 			t.Errorf("got %v, want ErrStopped", err)
 		}
-		mustTake(t, n)
-	}
-	testutil.Equal(t, "streams", n.IdleStreams(), 1)
-	wantRemaining(t, s.Client(), 95)
-
-	s.Server.Close()
-	testutil.Eventually(t, "the stream has closed", func() bool { return n.IdleStreams() == 0 })
-	testutil.Eventually(t, "a batch fails before it begins", func() bool {
-		_, begun, err := take(t.Context(), n, true)
-		return err != nil && !begun
-	})
-}
-
-// Frames have no ids, so a stream that was interrupted must not be used again.
-func TestALateReplyDoesNotReachTheNextBatch(t *testing.T) {
-	s := startServer(t)
-	n := newNode(t, s.addr, transport.Config{})
-	mustTake(t, n)
-	s.writing.Lock()
-	ctx, cancel := context.WithCancel(t.Context())
-	late := make(chan error)
-	go func() {
-		_, _, err := take(ctx, n, true)
-		late <- err
-	}()
-	c := s.Client()
-	testutil.Eventually(t, "the second take is charged", func() bool {
-		state, _ := c.Peek(t.Context(), "api", "k")
-		return state.Remaining == 98
-	})
-	cancel()
-	if <-late == nil {
-		t.Error("the canceled batch got a reply")
-	}
-	s.writing.Unlock()
-
-	r, _, err := take(t.Context(), n, true)
-	testutil.Must(t, err)
-	var res wire.Result
-	_, err = r.Next(&res)
-	testutil.Must(t, err)
-	testutil.Equal(t, "tokens left after the third take", res.Limits[0].Remaining, 97)
-}
-
-func TestAStreamFollowsTokenChanges(t *testing.T) {
-	s := startServer(t)
-	admin := s.Client(client.WithToken(s.Token(api.RoleAdmin)))
-	createToken := func(name string) string {
-		created, err := admin.CreateToken(t.Context(), api.NewToken{Name: name, Role: api.RoleTake})
+		_, _, err := take(t.Context(), n, true)
 		testutil.Must(t, err)
-		return created.Secret
+		testutil.Equal(t, "there is a stream", n.HasStream(), true)
 	}
-	file := filepath.Join(t.TempDir(), "token")
-	testutil.Must(t, os.WriteFile(file, []byte(createToken("first")), 0o600))
-	n := newNode(t, s.addr, transport.Config{TokenFile: file})
-	mustTake(t, n)
+	testutil.Equal(t, "batches", batches.Load(), 5)
 
-	testutil.Must(t, os.WriteFile(file, []byte(createToken("second")), 0o600))
-	testutil.Must(t, admin.RevokeToken(t.Context(), "first"))
-	mustTake(t, n)
-	testutil.Must(t, admin.RevokeToken(t.Context(), "second"))
-	if _, _, err := take(t.Context(), n, true); api.AsProblem(err).Code != api.Unauthorized {
-		t.Errorf("with a revoked token: got %v, want the problem unauthorized", err)
+	server.Close()
+	testutil.Eventually(t, "the stream has closed", func() bool { return !n.HasStream() })
+	if _, begun, err := take(t.Context(), n, true); err == nil || begun {
+		t.Errorf("got %v (begun: %t), want an error before the batch begins", err, begun)
 	}
-	wantRemaining(t, admin, 98)
 }
 
-// A stream ends when its token is rejected, so each batch would cost the node a new connection.
-func TestARejectedTokenOpensNoStreams(t *testing.T) {
-	s := startServer(t)
-	s.Token(api.RoleAdmin) // enables auth
-	n := newNode(t, s.addr, transport.Config{Token: "wrong"})
-	for range 200 {
-		if _, _, err := take(t.Context(), n, true); api.AsProblem(err).Code != api.Unauthorized {
-			t.Fatalf("got %v, want the problem unauthorized", err)
+func TestAttemptsToConnectBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int64
+		n := newNode(t, "n0", transport.Config{Dial: func(context.Context, string, string) (net.Conn, error) {
+			dials.Add(1)
+			return nil, syscall.ECONNREFUSED
+		}})
+		for range 1000 {
+			_, _, err := take(t.Context(), n, true)
+			testutil.ErrorIs(t, "a batch", err, syscall.ECONNREFUSED)
+			time.Sleep(time.Millisecond)
 		}
-	}
-	if got := s.accepted.Load(); got > 10 {
-		t.Errorf("200 rejected batches opened %d connections", got)
-	}
+		testutil.Between(t, "attempts in a second", dials.Load(), 5, 15)
+	})
+}
+
+func TestImpatientCallersWaitForOneHandshake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int64
+		n := newNode(t, "n0", transport.Config{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			dials.Add(1)
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}})
+		for range 100 {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+			take(ctx, n, true)
+			cancel()
+		}
+		testutil.Equal(t, "handshakes", dials.Load(), 1)
+	})
 }
 
 // Some proxies pass on the node's offer, but not the client's request for a stream.
@@ -203,7 +142,7 @@ func TestARefusedStreamIsNotRequestedForEveryBatch(t *testing.T) {
 		if r.Header.Get("Upgrade") != "" {
 			upgrades.Add(1)
 		}
-		w.Header().Set("Upgrade", wire.StreamProtocol)
+		w.Header().Set("Upgrade", wire.CallProtocol)
 	}))
 	defer proxy.Close()
 	n := newNode(t, proxy.URL, transport.Config{})

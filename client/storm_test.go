@@ -1,0 +1,174 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// crowd is clients that take at random times, with a deadline of a second. The first few are busy.
+type crowd struct {
+	clients                  []*wiredClient
+	allowed, unknown, failed atomic.Int64
+	stop                     func()
+}
+
+var crowdKeys = []string{keyIn(1), keyIn(2), keyIn(3)}
+
+func startCrowd(t *testing.T, seed uint64, newClient func(...client.Option) *wiredClient) *crowd {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	cr := &crowd{stop: func() { cancel(); running.Wait() }}
+	for i := range 100 {
+		c, random, gap := newClient(), rand.New(rand.NewPCG(seed, uint64(i))), 4*time.Second
+		if i < 2 {
+			gap = 10 * time.Millisecond
+		}
+		cr.clients = append(cr.clients, c)
+		running.Go(func() {
+			for ctx.Err() == nil {
+				key := crowdKeys[random.IntN(len(crowdKeys))]
+				running.Go(func() { cr.record(takeWithin(time.Second, c.Client, key)) })
+				time.Sleep(time.Duration(random.Int64N(int64(2 * gap))))
+			}
+		})
+	}
+	return cr
+}
+
+func (cr *crowd) record(err error) {
+	switch {
+	case err == nil:
+		cr.allowed.Add(1)
+	case errors.Is(err, client.ErrOutcomeUnknown):
+		cr.unknown.Add(1)
+	default:
+		cr.failed.Add(1)
+	}
+}
+
+// cost is the most that any client has caused in a period.
+type cost struct {
+	open      int64 // connections at once
+	opened    int64 // new connections
+	perSecond int64 // requests
+}
+
+// watch lets the crowd run for a while. It also returns how many takes have failed.
+func (cr *crowd) watch(d time.Duration) (worst cost, failed int64) {
+	failed = -cr.unknown.Load() - cr.failed.Load()
+	for _, c := range cr.clients {
+		c.opened.Store(0)
+		c.requests.Store(0)
+		c.mostOpen.Store(c.open.Load())
+	}
+	time.Sleep(d)
+	for _, c := range cr.clients {
+		worst.open = max(worst.open, c.mostOpen.Load())
+		worst.opened = max(worst.opened, c.opened.Load())
+		worst.perSecond = max(worst.perSecond, c.requests.Load()/int64(d/time.Second))
+	}
+	return worst, failed + cr.unknown.Load() + cr.failed.Load()
+}
+
+// A failure outlasts its cause if clients answer slowness with more work. The busy clients take 100 times a second.
+func TestConnectionsAndRequestsAreBoundedHoweverLongTheStoreIsSlow(t *testing.T) {
+	const phase = 10 * time.Second
+	seed := testutil.Seed(t)
+	for _, way := range []struct {
+		name                   string
+		hasStreams, isBalanced bool
+		bound                  cost
+	}{
+		{"streams", true, false, cost{open: 3, opened: 0, perSecond: 50}},
+		// A client looks for a better node once a second.
+		{"streams through a balancer", true, true, cost{open: 15, opened: 35, perSecond: 50}},
+		// Each node may get a request for each shard, a spare one, one for routes, and pings. In an outage, it closes
+		// each connection after a second.
+		{"requests", false, false, cost{open: 33, opened: 100, perSecond: 70}},
+	} {
+		t.Run(way.name, func(t *testing.T) {
+			withWired(t, way.hasStreams, func(t *testing.T, w *wired) {
+				newClient := w.client
+				if way.isBalanced {
+					newClient = w.balancedClient
+				}
+				cr := startCrowd(t, seed, newClient)
+				wantBounded := func(what string) {
+					t.Helper()
+					got, _ := cr.watch(phase)
+					t.Logf("%s: %+v", what, got)
+					if got.open > way.bound.open || got.opened > way.bound.opened || got.perSecond > way.bound.perSecond {
+						t.Errorf("%s: a client caused %+v, want at most %+v", what, got, way.bound)
+					}
+				}
+				wantHealthy := func(what string) {
+					t.Helper()
+					_, failed := cr.watch(3 * time.Second)
+					testutil.Equal(t, "failed takes "+what, failed, 0)
+				}
+				wantHealthy("at first")
+				time.Sleep(phase)
+
+				w.delayCommits(func(uint32) time.Duration { return 1200 * time.Millisecond })
+				wantBounded("late answers")
+				w.delayCommits(func(uint32) time.Duration { return 0 })
+				w.delayBytes(func() time.Duration { return rand.N(800 * time.Millisecond) })
+				wantBounded("busy nodes")
+				w.delayBytes(func() time.Duration { return 0 })
+				time.Sleep(3 * time.Second)
+				wantHealthy("afterwards")
+
+				w.leader.Store(-1)
+				w.nodes[0].server.Close()
+				w.balanced.Store(1)
+				time.AfterFunc(200*time.Millisecond, func() { w.leader.Store(1) })
+				wantHealthy("in a failover")
+
+				w.leader.Store(-1)
+				wantBounded("an outage")
+				w.leader.Store(2)
+				time.Sleep(2 * time.Second)
+				wantHealthy("after the outage")
+
+				cr.stop()
+				time.Sleep(10 * time.Second)
+				allowed := cr.allowed.Load()
+				testutil.Between(t, "charged", w.spent(crowdKeys...), allowed, allowed+cr.unknown.Load())
+			})
+		})
+	}
+}
+
+func TestAnIdleClientProbesSlowlyButNoticesTheEndOfAnOutage(t *testing.T) {
+	withBothNodes(t, func(t *testing.T, w *wired) {
+		c := w.client()
+		wantAllowed(t, c.Client, "k")
+		w.leader.Store(-1)
+		w.nodes[0].server.Close()
+		w.nodes[1].server.Close()
+		for _, key := range crowdKeys {
+			go c.Take(t.Context(), "api", key, 1)
+		}
+		time.Sleep(5 * time.Second)
+		c.requests.Store(0)
+		w.nodes[2].reports.Store(0)
+		time.Sleep(time.Minute)
+		testutil.Between(t, "requests in a minute", c.requests.Load(), 3*60_000/450, 600)
+		testutil.Between(t, "of those, for routes", w.nodes[2].reports.Load(), 10, 60)
+
+		time.Sleep(rand.N(5 * time.Second))
+		w.leader.Store(2)
+		time.Sleep(500 * time.Millisecond)
+		for _, key := range crowdKeys {
+			wantAllowed(t, c.Client, key)
+		}
+	})
+}

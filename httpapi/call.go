@@ -1,0 +1,77 @@
+package httpapi
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"slices"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/quota"
+)
+
+// call is a request on a stream. It has the checks, quotas, deadline and metrics of the route that it replaces.
+type call struct {
+	request
+	header wire.CallHeader
+	unread io.LimitedReader // the rest of its body
+	body   []byte
+}
+
+// addCallRoutes finds the route that each kind of call replaces.
+func (h *Handler) addCallRoutes() {
+	named := func(name string) meteredRoute {
+		return h.meter(&Routes[slices.IndexFunc(Routes, func(r Route) bool { return r.Name == name })])
+	}
+	h.callRoutes = map[wire.CallKind]meteredRoute{
+		wire.CallBatch:            named("take-batch"),
+		wire.CallForwardableBatch: named("take-batch"),
+		wire.CallPing:             named("version"),
+		wire.CallRoutes:           named("cluster"),
+	}
+}
+
+// receive checks a call's token, and reads its body. That counts against the caller's quota as it arrives.
+func (h *Handler) receive(ctx context.Context, opener *http.Request, c *call, traceParents string) (err error) {
+	c.request = request{Request: opener, ctx: ctx, handler: h, id: newID(), noForward: c.header.Kind == wire.CallBatch}
+	defer c.recoverTo(&err)
+	route, isKnown := h.callRoutes[c.header.Kind]
+	if !isKnown {
+		_ = c.begin(h.meter(noRoute), "") // the error below says more
+		return api.NewProblem(api.NotFound, "this node knows no call of the kind %d", c.header.Kind)
+	}
+	if err := c.begin(route, traceParents); err != nil || c.header.Kind == wire.CallPing {
+		return err
+	}
+	if err := c.reserve(quota.RequestBytes); err != nil {
+		return err
+	}
+	c.body, err = readBody(&c.request, &c.unread, c.unread.N)
+	return err
+}
+
+// run returns the body of the answer to a call that was received.
+func (c *call) run() (_ []byte, err error) {
+	defer c.recoverTo(&err)
+	h := c.handler
+	switch c.header.Kind {
+	case wire.CallPing:
+		return encode(h.version()), nil
+	case wire.CallRoutes:
+		return encode(routingInfo(new(h.reports.get(h.Cluster)))), nil
+	}
+	var cancel context.CancelFunc
+	c.ctx, cancel = context.WithDeadline(c.ctx, c.start.Add(h.RequestTimeout))
+	defer cancel()
+	var batch *wire.Batch
+	err = h.Limiter.InTurn(c.ctx, c.Caller(), len(c.body), func() (err error) {
+		batch, err = wire.DecodeBatch(c.body)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c.do(batch, limiter.Options{Hints: true})
+}

@@ -1,0 +1,58 @@
+package httpapi
+
+import (
+	"bufio"
+	"context"
+	"net"
+	"net/http"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// The values of the Upgrade header that offer streams. Proxies remove it, so they keep getting requests that they can
+// inspect. Old clients compare only the first value.
+var (
+	offerBoth  = []string{wire.StreamProtocol, wire.CallProtocol}
+	offerOld   = offerBoth[:1:1]
+	offerCalls = offerBoth[1:]
+)
+
+// serveOrUpgrade passes a request to the handler, unless it opens a stream. That takes a binary batch without a body.
+func (s *Server) serveOrUpgrade(w http.ResponseWriter, r *http.Request) {
+	isBatch := r.Method == http.MethodPost && r.URL.Path == "/v1/take/batch" &&
+		r.Header.Get("Content-Type") == api.MediaBatch
+	switch {
+	case r.ProtoMajor != 1:
+	case isBatch && r.ContentLength == 0 && r.Header.Get("Upgrade") == wire.StreamProtocol:
+		s.upgrade(w, r, s.serveOldStream)
+		return
+	case isBatch && s.Calls == nil:
+		w.Header()["Upgrade"] = offerOld
+	case isBatch && r.ContentLength == 0 && r.Header.Get("Upgrade") == wire.CallProtocol:
+		s.upgrade(w, r, s.serveStream)
+		return
+	case isBatch:
+		w.Header()["Upgrade"] = offerBoth
+	case s.Calls != nil && (r.URL.Path == "/v1/version" || r.URL.Path == "/v1/cluster"):
+		w.Header()["Upgrade"] = offerCalls
+	}
+	s.handler.ServeHTTP(w, r)
+}
+
+// upgrade switches to the protocol that r asks for. It closes the connection when serve returns.
+func (s *Server) upgrade(w http.ResponseWriter, r *http.Request, serve func(*http.Request, net.Conn, *bufio.Reader)) {
+	s.upgradedConns.Add(1)
+	defer s.upgradedConns.Add(-1)
+	w.Header().Set("Connection", "Upgrade")
+	w.Header().Set("Upgrade", r.Header.Get("Upgrade"))
+	w.Header().Set(api.HeaderRequestID, requestID(r))
+	w.WriteHeader(http.StatusSwitchingProtocols)
+	conn, buffered, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		return
+	}
+	defer conn.Close()
+	context.AfterFunc(r.Context(), func() { conn.Close() }) // Server.Close ends the stream at once
+	serve(r, conn, buffered.Reader)
+}
