@@ -1,13 +1,17 @@
 package servecmd
 
 import (
+	"context"
 	"io/fs"
 	"os"
 	"runtime/debug"
+	"runtime/metrics"
+	"time"
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/timerslack"
 	"github.com/rlstore/rlstore/internal/util/hostmemory"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // goMemoryPercent is the share of the available memory that Go aims to stay below. The rest is for what Go doesn't
@@ -26,4 +30,27 @@ func limitMemory(a *cli.App, root fs.FS) {
 	if available := hostmemory.Limit(root); available > 0 && a.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(available * goMemoryPercent / 100)
 	}
+}
+
+// paceCollector lets a node with a small heap collect garbage less often, until ctx ends. By default, it would do so
+// many times a second, which costs single takes a tenth of their speed.
+func paceCollector(ctx context.Context, a *cli.App) {
+	if a.Getenv("GOGC") != "" {
+		return
+	}
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	current := 0
+	poll.Every(ctx, time.Second, func(context.Context) {
+		metrics.Read(live)
+		if percent := gcPercent(live[0].Value.Uint64()); percent != current { // a change stops the world
+			current = percent
+			debug.SetGCPercent(percent)
+		}
+	})
+}
+
+// gcPercent allows up to 64 MiB of garbage, and never less than Go's default.
+func gcPercent(liveBytes uint64) int {
+	const garbageBytes = 64 << 20
+	return 100 * int(min(max(garbageBytes/max(liveBytes, 1), 1), 4))
 }

@@ -1,6 +1,7 @@
 package servecmd
 
 import (
+	"fmt"
 	"runtime"
 	"runtime/debug"
 	"testing"
@@ -33,4 +34,10 @@ func TestTheHeapStaysWithinTheContainersLimit(t *testing.T) {
 		t.Errorf("with %d MiB in use, the heap may grow to %d MiB", inUse>>20, stats.NextGC>>20)
 	}
 	runtime.KeepAlive(keys)
+}
+
+func TestOnlyASmallHeapGetsRoomForMoreGarbage(t *testing.T) {
+	for liveMiB, want := range map[uint64]int{0: 400, 16: 400, 20: 300, 32: 200, 33: 100, 4000: 100} {
+		testutil.Equal(t, fmt.Sprint("the percent at ", liveMiB, " MiB"), gcPercent(liveMiB<<20), want)
+	}
 }
