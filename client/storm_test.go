@@ -160,9 +160,9 @@ func TestAnIdleClientProbesSlowlyButNoticesTheEndOfAnOutage(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.requests.Store(0)
 		w.nodes[2].reports.Store(0)
-		time.Sleep(time.Minute)
-		testutil.Between(t, "requests in a minute", c.requests.Load(), 3*60_000/450, 600)
-		testutil.Between(t, "of those, for routes", w.nodes[2].reports.Load(), 10, 60)
+		time.Sleep(20 * time.Second)
+		testutil.Between(t, "requests in 20 s", c.requests.Load(), 3*20_000/450, 200)
+		testutil.Between(t, "of those, for routes", w.nodes[2].reports.Load(), 3, 25)
 
 		time.Sleep(rand.N(5 * time.Second))
 		w.leader.Store(2)

@@ -62,7 +62,7 @@ func (lb loopback) Send(ctx context.Context, shard uint32, r batcher.Request) (*
 }
 
 // Reroute does nothing, because each attempt goes to the current leader.
-func (loopback) Reroute(context.Context, uint32, error) {}
+func (loopback) Reroute(context.Context, uint32, error, bool) {}
 
 func (lb loopback) NewBreaker(shard uint32, probe func() error) *breaker.Breaker {
 	logger := lb.limiter.logger.With("shard", shard)

@@ -69,7 +69,7 @@ func (f *fakeCluster) move(key string, shard uint32) {
 	f.shards[key] = shard
 }
 
-func (f *fakeCluster) Reroute(context.Context, uint32, error) {}
+func (f *fakeCluster) Reroute(context.Context, uint32, error, bool) {}
 
 // NewBreaker returns a breaker that neither opens nor probes during a test.
 func (f *fakeCluster) NewBreaker(_ uint32, probe func() error) *breaker.Breaker {

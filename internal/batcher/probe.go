@@ -62,11 +62,8 @@ func (s *Sender) probeOnce() error {
 // failoverTime is how long probes are retried as quickly as other batches. By then, there is usually a new leader.
 const failoverTime = time.Second
 
-// probePause returns the least time before a probe that has failed with err is retried.
-func (s *Sender) probePause(b *batch, err error) time.Duration {
-	if !s.senders.ProbesSlowly || s.Breaker.Silence() < failoverTime {
-		return 0
-	}
+// probePause returns the time before a probe that has failed with err is retried, in a long outage.
+func (b *batch) probePause(err error) time.Duration {
 	// Another node may answer, so one quick retry follows a redirect or a dead node.
 	b.wasHurried = !b.wasHurried && api.AsProblem(err).Code != api.NoLeader
 	if b.wasHurried {

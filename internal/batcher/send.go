@@ -169,13 +169,14 @@ func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backo
 	s.mu.Lock()
 	d := wait.Next(atLeast)
 	s.mu.Unlock()
-	if b.isProbe {
-		d = max(d, s.probePause(b, err))
+	isLongOutage := b.isProbe && s.senders.ProbesSlowly && s.Breaker.Silence() >= failoverTime
+	if isLongOutage && atLeast == 0 {
+		d = b.probePause(err)
 	}
 	backoff.Sleep(ctx, d)
 	wasCanceled := ctx.Err() != nil && errors.Is(err, context.Canceled) // that says nothing about the leader
 	if !busy && !wasCanceled {
-		s.senders.Cluster.Reroute(ctx, b.shard, err)
+		s.senders.Cluster.Reroute(ctx, b.shard, err, isLongOutage)
 	}
 }
 

@@ -24,8 +24,9 @@ type Cluster interface {
 	Home(policy string, op *wire.Op) Home
 	// Send makes one attempt to send a batch. If a node refuses the batch, the error is an [*api.Problem].
 	Send(ctx context.Context, shard uint32, r Request) (*wire.Reply, error)
-	// Reroute looks for the shard's leader, after an attempt has failed with err.
-	Reroute(ctx context.Context, shard uint32, err error)
+	// Reroute looks for the shard's leader, after an attempt has failed with err. In a long outage, it should
+	// spare the nodes.
+	Reroute(ctx context.Context, shard uint32, err error, isLongOutage bool)
 	// NewBreaker returns the breaker for a shard.
 	NewBreaker(shard uint32, probe func() error) *breaker.Breaker
 }
