@@ -90,11 +90,12 @@ func (c *Client) init(endpoints []string) (err error) {
 	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
 	c.senders.Format, c.senders.Freezes = c.dir.Format, &c.freezes
 	c.senders.ProbePolicy = c.dir.Policies.AnyName
-	c.senders.ProbesSlowly = true
+	c.senders.SlowsDown = true
 	if c.maxInFlight != nil {
 		c.senders.MaxInFlight = *c.maxInFlight
 	} else {
 		c.senders.RoundTrip = c.dir.RoundTrip
+		c.senders.Places = c.dir.Places
 	}
 	c.memory = membucket.NewTable(membucket.Config{
 		Clock: c.clock, Send: c.senders.SendInBackground, Policy: c.dir.Policies.Get, Format: c.dir.Format,

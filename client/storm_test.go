@@ -162,7 +162,7 @@ func TestAnIdleClientProbesSlowlyButNoticesTheEndOfAnOutage(t *testing.T) {
 		w.nodes[2].reports.Store(0)
 		time.Sleep(20 * time.Second)
 		testutil.Between(t, "requests in 20 s", c.requests.Load(), 3*20_000/450, 200)
-		testutil.Between(t, "of those, for routes", w.nodes[2].reports.Load(), 3, 25)
+		testutil.Between(t, "of those, for routes", w.nodes[2].reports.Load(), 3, 45)
 
 		time.Sleep(rand.N(5 * time.Second))
 		w.leader.Store(2)
@@ -170,5 +170,24 @@ func TestAnIdleClientProbesSlowlyButNoticesTheEndOfAnOutage(t *testing.T) {
 		for _, key := range crowdKeys {
 			wantAllowed(t, c.Client, key)
 		}
+	})
+}
+
+func TestAThousandClientsWithOneTokenStayWithinTheirQuotaInAStall(t *testing.T) {
+	withWired(t, true, func(t *testing.T, w *wired) {
+		w.addToken("shared")
+		var clients []*wiredClient
+		for range 1000 {
+			clients = append(clients, w.clientOf(wiredURLs[:1], client.WithToken("shared")))
+			wantAllowed(t, clients[len(clients)-1].Client, "k")
+		}
+		w.delayCommits(func(uint32) time.Duration { return 200 * time.Millisecond })
+		var takes sync.WaitGroup
+		for _, c := range clients {
+			for _, key := range crowdKeys {
+				takes.Go(func() { wantError(t, "a take", takeWithin(time.Second, c.Client, key)) })
+			}
+		}
+		takes.Wait()
 	})
 }

@@ -2,10 +2,12 @@ package client_test
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -206,20 +208,55 @@ func TestAFarNodeGetsWarmConnectionsUnlessItHasAStream(t *testing.T) {
 	})
 }
 
-// Atomic batches can't share a request, so they would use any number of connections.
-func TestAPoolGrowsSlowlyAndOnlyWhileItsNodeAnswersQuickly(t *testing.T) {
-	for delay, want := range map[time.Duration][2]int64{10 * time.Millisecond: {10, 13}, 60 * time.Millisecond: {2, 3}} {
+// takeSteadily takes 100 times a second, and returns how many takes have missed their deadline of a second.
+func takeSteadily(d time.Duration, take func(context.Context) error) (failed int64) {
+	var count atomic.Int64
+	slowest(int(100*d.Seconds()), d, func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		if take(ctx) != nil {
+			count.Add(1)
+		}
+	})
+	return count.Load()
+}
+
+func TestAPoolGrowsOnlyWhileAnswersAreQuickAndOtherwiseBatchesDo(t *testing.T) {
+	for _, tc := range []struct {
+		commit      time.Duration
+		least, most int64 // connections to the leader
+	}{{40 * time.Millisecond, 4, 8}, {60 * time.Millisecond, 2, 4}, {150 * time.Millisecond, 2, 4}} {
 		withWired(t, false, func(t *testing.T, w *wired) {
-			w.delayCommits(func(uint32) time.Duration { return delay })
-			c := w.clientOf(wiredURLs[:1])
-			ctx, cancel := context.WithTimeout(t.Context(), 950*time.Millisecond)
-			defer cancel()
-			slowest(30, 0, func() {
-				for ctx.Err() == nil {
-					c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: "k"}}, client.Atomic())
-				}
+			w.delayCommits(func(uint32) time.Duration { return tc.commit })
+			c := w.balancedClient()
+			failed := takeSteadily(3*time.Second, func(ctx context.Context) error {
+				_, err := c.Take(ctx, "api", "k", 1)
+				return err
 			})
-			testutil.Between(t, "most connections in a second", c.mostOpen.Load(), want[0], want[1])
+			testutil.Equal(t, fmt.Sprint("failed takes at ", tc.commit), failed, 0)
+			testutil.Between(t, fmt.Sprint("connections at ", tc.commit), c.opened.Load(), tc.least, tc.most)
 		})
 	}
+}
+
+func TestAtomicBatchesDoNotWaitForAPool(t *testing.T) {
+	withWired(t, false, func(t *testing.T, w *wired) {
+		w.delayCommits(func(uint32) time.Duration { return 60 * time.Millisecond })
+		c := w.client()
+		testutil.Equal(t, "failed batches", takeSteadily(3*time.Second, func(ctx context.Context) error {
+			_, err := c.TakeBatch(ctx, []client.Request{{Policy: "api", Key: "k"}}, client.Atomic())
+			return err
+		}), 0)
+	})
+}
+
+// Such a balancer chooses a node for each request, so a new connection doesn't help.
+func TestRequestsThatHangBehindAnHTTPBalancerGiveUpTheirPlaces(t *testing.T) {
+	withWired(t, false, func(t *testing.T, w *wired) {
+		c := w.balancedClient()
+		wantAllowed(t, c.Client, "k")
+		var batches atomic.Int64
+		w.delayCommits(func(uint32) time.Duration { return time.Duration(batches.Add(1)%2) * 20 * time.Second })
+		testutil.Between(t, "the longest wait", keepTaking(t, c, 10*time.Second), 300*time.Millisecond, 350*time.Millisecond)
+	})
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/limiter/quota"
 )
 
 // call is a request on a stream. It has the checks, quotas, deadline and metrics of the route that it replaces.
@@ -45,7 +44,7 @@ func (h *Handler) receive(ctx context.Context, opener *http.Request, c *call, tr
 	if err := c.begin(route, traceParents); err != nil || c.header.Kind == wire.CallPing {
 		return err
 	}
-	if err := c.reserve(quota.RequestBytes); err != nil {
+	if err := c.reserve(bytesForBinary(int64(c.header.Length))); err != nil {
 		return err
 	}
 	c.body, err = readBody(&c.request, &c.unread, c.unread.N)

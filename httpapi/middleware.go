@@ -79,7 +79,7 @@ func (r *request) end(status int, err error) {
 // admit finds out who sent a request. The role that a binary batch needs depends on its operations, which the limiter
 // checks.
 func (h *Handler) admit(r *http.Request, route *Route) (guard.Identity, error) {
-	if route.Name == "take-batch" && r.Header.Get("Content-Type") == api.MediaBatch {
+	if isBinaryBatch(r, route) {
 		return h.Guard.AdmitBatch(r)
 	}
 	identity, err := h.Guard.Admit(r, route.Role, route.Scope)
@@ -91,6 +91,10 @@ func (h *Handler) admit(r *http.Request, route *Route) (guard.Identity, error) {
 		return h.Guard.Admit(r, route.Role, route.Scope)
 	}
 	return identity, err
+}
+
+func isBinaryBatch(r *http.Request, route *Route) bool {
+	return route.Name == "take-batch" && r.Header.Get("Content-Type") == api.MediaBatch
 }
 
 // recoverTo turns a panic into an error, except [http.ErrAbortHandler]. It must be deferred.
@@ -120,7 +124,11 @@ func (h *Handler) runRoute(w *statusRecorder, r *request, f routeFunc) (err erro
 // headers that set its deadline and forbid forwarding.
 func bounded(f routeFunc) routeFunc {
 	return func(h *Handler, w http.ResponseWriter, r *request) error {
-		if err := r.reserve(quota.RequestBytes); err != nil {
+		bytes := quota.RequestBytes
+		if isBinaryBatch(r.Request, r.route) {
+			bytes = bytesForBinary(r.ContentLength)
+		}
+		if err := r.reserve(bytes); err != nil {
 			return err
 		}
 		defer r.release()

@@ -124,7 +124,7 @@ func TestAnUnreadReplyCountsAgainstTheMemoryQuota(t *testing.T) {
 	s.send(takeBatch)
 	_, err := wire.ReadFrameHeader(s.in)
 	testutil.Must(t, err)
-	testutil.Equal(t, "the bytes in flight", node.memory.Used(), quota.RequestBytes)
+	testutil.Equal(t, "the bytes in flight", node.memory.Used(), quota.TakeBytes)
 }
 
 // gate makes the node announce each batch on the returned channel, and then wait for a signal on it.

@@ -46,13 +46,22 @@ func (r *request) reserve(n int) error {
 	return err
 }
 
+// bytesForBinary returns what to reserve at first for a call or a binary batch. A small one needs no more than a single
+// take. In a stall, a thousand Go clients with one token have several each, and must still get to their failure rule.
+func bytesForBinary(length int64) int {
+	const small = 512 // bytes
+	if 0 <= length && length <= small {
+		return quota.TakeBytes
+	}
+	return quota.RequestBytes
+}
+
 // release gives back what the request has reserved.
 func (r *request) release() { r.handler.door().Release(r.Caller(), r.reserved) }
 
 // releaseSurplus gives back what a small request no longer needs once it is decoded to b. Otherwise, the takes that
 // wait in an outage would fill the quota, and later ones would never reach their failure rule.
 func (r *request) releaseSurplus(b *wire.Batch) {
-	// Batches don't qualify, because one stream can carry many at once.
 	if r.reserved != quota.RequestBytes || r.route.Name == "take-batch" {
 		return
 	}

@@ -158,11 +158,11 @@ func TestACallCountsAgainstTheQuotaFromItsFirstByteToItsAnswersLast(t *testing.T
 	s.write(callFrame(1, wire.CallBatch, takeBatch))
 	_, err := wire.ReadAnswerHeader(s.in)
 	testutil.Must(t, err)
-	testutil.Equal(t, "the bytes in flight", node.memory.Used(), quota.RequestBytes)
+	testutil.Equal(t, "the bytes in flight", node.memory.Used(), quota.TakeBytes)
 }
 
 func TestOneStreamCannotExceedItsCallersQuota(t *testing.T) {
-	node := newTestNode(t, withMemory(8*quota.RequestBytes))
+	node := newTestNode(t, withMemory(8*quota.TakeBytes))
 	node.onSubmit(func(uint32, *limiter.Proposal) {})
 	s := node.openCalls(t, "Accept: */*")
 	for id := range uint64(5) {

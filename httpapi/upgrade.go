@@ -10,8 +10,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// The values of the Upgrade header that offer streams. Proxies remove it, so they keep getting requests that they can
-// inspect. Old clients compare only the first value.
+// The values of the Upgrade header that offer streams. By default, proxies pass on no upgrades, so they keep getting
+// requests that they can inspect. Old clients compare only the first value.
 var (
 	offerBoth  = []string{wire.StreamProtocol, wire.CallProtocol}
 	offerOld   = offerBoth[:1:1]

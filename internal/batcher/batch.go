@@ -31,11 +31,12 @@ type batch struct {
 	bytes     int     // their size
 
 	// These are set when the batch leaves the queue, and never change afterwards.
-	session wire.Session
-	body    []byte
-	traces  []string
-	home    Home               // of its first item
-	cancel  context.CancelFunc // stops the worker's retries
+	session       wire.Session
+	body          []byte
+	traces        []string
+	needsOwnPlace bool               // see [Request]
+	home          Home               // of its first item
+	cancel        context.CancelFunc // stops the worker's retries
 
 	shard          uint32 // where its next attempt goes; only its worker uses it
 	probedPolicy   string // see [Senders.ProbePolicy]

@@ -25,6 +25,13 @@ func (senders *Senders) roundTrip(shard uint32) time.Duration {
 	return senders.RoundTrip(shard)
 }
 
+func (senders *Senders) places(shard uint32) int {
+	if senders.Places == nil {
+		return maxOverlapping
+	}
+	return max(senders.Places(shard), senders.MaxInFlight)
+}
+
 // trip returns the time that a batch spends waiting for the wire or the disk, or 0 if batches must not overlap. s.mu is
 // held.
 func (s *Sender) trip() time.Duration {
@@ -68,7 +75,13 @@ func (s *Sender) isDue(trip time.Duration) bool {
 	if len(s.inFlight) >= maxOverlapping {
 		return false
 	}
-	if len(s.queue) > 1 || s.queue[0].exclusive {
+	if s.queue[0].exclusive {
+		return true
+	}
+	if len(s.inFlight) >= s.places { // it would wait for a connection, so it may as well grow
+		return false
+	}
+	if len(s.queue) > 1 {
 		return true
 	}
 	return s.gate.IsDue(trip, len(s.inFlight), func() {

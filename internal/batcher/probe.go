@@ -62,6 +62,14 @@ func (s *Sender) probeOnce() error {
 // failoverTime is how long probes are retried as quickly as other batches. By then, there is usually a new leader.
 const failoverTime = time.Second
 
+// silence returns for how long the shard has been failing, if that should slow down retries.
+func (s *Sender) silence() time.Duration {
+	if !s.senders.SlowsDown {
+		return 0
+	}
+	return s.Breaker.Silence()
+}
+
 // probePause returns the time before a probe that has failed with err is retried, in a long outage.
 func (b *batch) probePause(err error) time.Duration {
 	// Another node may answer, so one quick retry follows a redirect or a dead node.

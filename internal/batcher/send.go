@@ -19,6 +19,9 @@ type Request struct {
 	Traces []string // traceparents
 	Tries  int      // earlier attempts
 	Shard  uint32
+	// NeedsOwnPlace says that the batch can't be combined with others, and overlaps with them because the shard is far
+	// away or has a slow disk. It should not wait for one of [Senders.Places].
+	NeedsOwnPlace bool
 
 	// Begin must be called just before the first byte of Body goes out. It may be called several times, and even
 	// after the attempt has ended. If it returns false, nothing may be sent, and the error is [ErrStopped].
@@ -84,6 +87,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	}
 	start := time.Now()
 	request := Request{Body: body, Traces: b.traces, Tries: tries, Shard: b.shard, Begin: begin}
+	request.NeedsOwnPlace = b.needsOwnPlace
 	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, request)
 	fromShard := batchErr == nil && isFromShard(reply)
 	// If a policy has gained or lost a pool, a node may pass a retry to a shard that knows nothing of earlier attempts.
@@ -169,9 +173,12 @@ func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backo
 	s.mu.Lock()
 	d := wait.Next(atLeast)
 	s.mu.Unlock()
-	isLongOutage := b.isProbe && s.senders.ProbesSlowly && s.Breaker.Silence() >= failoverTime
+	silence := s.silence()
+	isLongOutage := b.isProbe && silence >= failoverTime
 	if isLongOutage && atLeast == 0 {
 		d = b.probePause(err)
+	} else if p.Code == api.NoLeader { // each caller who leaves causes a new batch, whose backoff starts over
+		d = max(d, min(silence, failoverTime)/8)
 	}
 	backoff.Sleep(ctx, d)
 	wasCanceled := ctx.Err() != nil && errors.Is(err, context.Canceled) // that says nothing about the leader

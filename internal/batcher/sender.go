@@ -48,6 +48,9 @@ type Senders struct {
 	// MaxInFlight always applies.
 	RoundTrip func(shard uint32) time.Duration
 
+	// Places returns how many batches can be on their way to a shard at once. Nil means any number.
+	Places func(shard uint32) int
+
 	// Format returns the format of the cluster, or 0 if that is unknown.
 	Format func() uint8
 
@@ -55,8 +58,8 @@ type Senders struct {
 	// a probe as it refuses takes, so the outage goes on.
 	ProbePolicy func() string
 
-	// ProbesSlowly spaces the probes of a long outage, because there may be thousands of clients.
-	ProbesSlowly bool
+	// SlowsDown spaces the retries and probes of an outage, because there may be thousands of clients.
+	SlowsDown bool
 
 	// Freezes is the one that the breakers have.
 	Freezes *breaker.Freezes
@@ -106,6 +109,7 @@ type Sender struct {
 	watching        bool // the timer of watchForSlowBatches is running
 
 	roundTrip time.Duration // when the last batch started; 0 unless the shard is far away
+	places    int           // at the same time; see [Senders.Places]
 	meter     pace.Meter
 	gate      pace.Gate
 }
@@ -207,7 +211,9 @@ func (s *Sender) work() {
 		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.retryFor(b))
 		s.encode(b, s.numbers.Next())
 		s.inFlight = append(s.inFlight, b)
+		b.needsOwnPlace = b.exclusive && s.trip() > 0
 		s.roundTrip = s.senders.roundTrip(s.shard)
+		s.places = s.senders.places(s.shard)
 		s.gate.Start()
 		s.startWorker() // for the rest of the queue
 		s.mu.Unlock()

@@ -3,9 +3,11 @@ package transport
 import (
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"net/http/httptrace"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,7 +42,8 @@ type link struct {
 	stream atomic.Pointer[stream] // nil unless one takes calls
 	usedAt moment
 
-	hadStream atomic.Bool
+	hasPooledConn atomic.Bool // as far as the last request has shown
+	requests      sync.Map    // the open ones: a pointer to the caller's context, and the request's context.CancelFunc
 }
 
 // connections returns the node's link.
@@ -82,6 +85,7 @@ func (l *link) retire() {
 		return
 	}
 	l.pool.wake()
+	l.closeUselessConns()
 	if s := l.stream.Load(); s != nil {
 		s.retire()
 	}
@@ -96,10 +100,21 @@ func (n *Node) hasStream() bool {
 	return l != nil && l.stream.Load() != nil
 }
 
+// Places returns how many batches of a shard can be on their way at once.
+func (n *Node) Places() int {
+	if !n.transport.ownsHTTP() || n.hasStream() {
+		return math.MaxInt
+	}
+	if l := n.link.Load(); l != nil {
+		return l.pool.places()
+	}
+	return 1
+}
+
 // KeepConnected pings the node in the background, if it has no connection, or that would soon be closed as idle.
 func (n *Node) KeepConnected() {
 	l := n.link.Load()
-	isConnected := l != nil && (l.stream.Load() != nil || !l.hadStream.Load())
+	isConnected := l != nil && (l.stream.Load() != nil || l.hasPooledConn.Load())
 	if !n.transport.ownsHTTP() || isConnected && l.usedAt.age() < warmInterval {
 		return
 	}
@@ -125,15 +140,21 @@ func (l *link) expectBytes() {
 
 // call sends a call on the stream, or else as a request.
 func (l *link) call(ctx context.Context, c call) answer {
-	if s := l.stream.Load(); s != nil {
-		if c.kind == callReady {
-			c.kind = wire.CallPing
-		}
-		if !c.kind.IsBatch() {
-			l.expectBytes()
-		}
-		return s.call(ctx, c)
+	s := l.stream.Load()
+	if s == nil {
+		return l.callPooled(ctx, c)
 	}
+	if c.kind == callReady {
+		c.kind = wire.CallPing
+	}
+	if !c.kind.IsBatch() {
+		l.expectBytes()
+	}
+	return s.call(ctx, c)
+}
+
+// callPooled sends a call as a request that outlives its caller, because canceling it would close its connection.
+func (l *link) callPooled(ctx context.Context, c call) answer {
 	conn := l.pool.acquire(ctx, c)
 	if conn == nil {
 		return answer{err: errTryAgain}
@@ -147,7 +168,9 @@ func (l *link) call(ctx context.Context, c call) answer {
 		}
 	}})
 	result := make(chan answer, 1)
+	l.requests.Store(&ctx, cancel)
 	l.node.transport.tasks.Go(func() {
+		defer l.requests.Delete(&ctx)
 		defer cancel()
 		result <- l.request(own, conn, c)
 	})
@@ -164,13 +187,30 @@ func (l *link) call(ctx context.Context, c call) answer {
 	}
 }
 
+// cancelAbandoned frees the places of the requests whose callers have left.
+func (l *link) cancelAbandoned() {
+	for caller, cancel := range l.requests.Range {
+		if (*caller.(*context.Context)).Err() != nil {
+			cancel.(context.CancelFunc)()
+		}
+	}
+}
+
 // isSuperseded reports whether calls have a better way than the pool.
 func (l *link) isSuperseded() bool { return l.stream.Load() != nil || l.node.link.Load() != l }
+
+// closeUselessConns closes the free connections of the pool, if a stream is open or the link has retired.
+func (l *link) closeUselessConns() {
+	if s := l.stream.Load(); s != nil && s.isOpen.Load() || l.node.link.Load() != l {
+		l.pool.closeUnusedSince(time.Now())
+	}
+}
 
 // request sends a call over a connection from the pool. If the node offers a stream, it upgrades that connection.
 func (l *link) request(ctx context.Context, conn *http.Client, c call) answer {
 	n, start := l.node, time.Now()
 	body, resp, err := n.request(ctx, conn, c)
+	l.hasPooledConn.Store(resp != nil && !resp.Close && l.stream.Load() == nil)
 	if resp != nil {
 		n.pulse.recordAnswer()
 		l.pool.recordAnswer(c.kind.IsBatch() && err == nil && time.Since(start) < quickAnswer+2*n.RoundTrip())
@@ -185,5 +225,6 @@ func (l *link) request(ctx context.Context, conn *http.Client, c call) answer {
 		err = connerr.Classify(n.base, errDead)
 	}
 	l.pool.release(c, conn)
+	l.closeUselessConns()
 	return answer{body, err}
 }

@@ -24,17 +24,18 @@ const (
 //	this call                         gets a connection
 //	the only open one of its shard    at once, so that a stuck shard holds up no other. Routes count as shard 0
 //	a further batch                   if there is a spare place. Their number grows only while answers are quick
+//	a batch that needs its own place  at once, because waiting can't make it larger
 //	a ping                            at once, because in a queue it would say nothing about the node
 //
 // Until the node has answered, only batches of the first kind may overlap with a call: it may offer a stream for all.
 type pool struct {
 	newClient   func() *http.Client
-	isDismissed func() bool // calls have a better way, so free connections are closed. Call wake when that begins
+	isDismissed func() bool // calls have a better way. Call wake when that begins
 
 	mu       sync.Mutex
 	free     []freeConn // the longest unused first
 	inUse    int
-	open     map[uint32]int // calls by shard, without pings
+	open     map[uint32]int // calls by shard, without those that get a connection anyway
 	spare    int            // 0 until the node has answered
 	spareUse int            // at most spare
 	grownAt  time.Time
@@ -80,7 +81,7 @@ func (p *pool) hasPlace(c call) bool {
 	case wire.CallRoutes:
 		return isOnly && mayOverlap
 	}
-	return isOnly || p.spareUse < p.spare
+	return isOnly || p.spareUse < p.spare || c.NeedsOwnPlace
 }
 
 func (p *pool) take(c call) *http.Client {
@@ -95,7 +96,7 @@ func (p *pool) take(c call) *http.Client {
 
 func (p *pool) count(c call, change int) {
 	p.inUse += change
-	if c.kind != wire.CallPing && c.kind != callReady {
+	if c.kind != wire.CallPing && c.kind != callReady && !c.NeedsOwnPlace {
 		before := p.open[c.Shard]
 		p.open[c.Shard] += change
 		p.spareUse += max(0, before+change-1) - max(0, before-1)
@@ -123,17 +124,21 @@ func (p *pool) recordAnswer(wasQuick bool) {
 	})
 }
 
+// places returns how many batches of a shard fit, if no other shard has several.
+func (p *pool) places() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return 1 + p.spare
+}
+
 // growTo makes room for the batches that overlap on their way to a far node.
 func (p *pool) growTo(spare int) { p.change(func() { p.spare = max(p.spare, spare) }) }
 
-// closeUnusedSince closes the connections that have been free since before t.
+// closeUnusedSince closes the connections that have been free since t, or longer.
 func (p *pool) closeUnusedSince(t time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.closeFirst(sort.Search(len(p.free), func(i int) bool { return p.free[i].since.After(t) }))
-}
-
-func (p *pool) closeFirst(count int) {
+	count := sort.Search(len(p.free), func(i int) bool { return p.free[i].since.After(t) })
 	for _, conn := range p.free[:count] {
 		conn.CloseIdleConnections()
 	}
@@ -147,9 +152,6 @@ func (p *pool) change(f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f()
-	if p.isDismissed() {
-		p.closeFirst(len(p.free))
-	}
 	close(p.changed)
 	p.changed = make(chan struct{})
 }

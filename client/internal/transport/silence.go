@@ -36,10 +36,11 @@ var ErrSilent = errors.New("no response, not even to a ping")
 
 // pulse tracks whether a node answers.
 type pulse struct {
-	pinging  atomic.Bool
-	question atomic.Pointer[question] // nil unless a request has been late since the last answer
-	heardAt  moment                   // of the last byte
-	isKnown  atomic.Bool              // the node has answered a batch, so its round trip is known or being measured
+	pinging   atomic.Bool
+	question  atomic.Pointer[question] // nil unless a request has been late since the last answer
+	heardAt   moment                   // of the last byte
+	unreadyAt moment                   // of the last refusal of callReady
+	isKnown   atomic.Bool              // the node has answered a batch, so its round trip is known or being measured
 
 	slow atomic.Pointer[slowReply] // the latest, if [Node.IsOnly]
 
@@ -163,17 +164,26 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 		patience = max(patience, 2*slow.took)
 	}
 	overdue := slices.DeleteFunc(waiting, func(a *attempt) bool { return time.Since(a.start) < patience<<min(a.tries, 8) })
-	if len(overdue) == 0 || !n.Reconnect() {
+	if len(overdue) == 0 {
+		return
+	}
+	if !n.Reconnect() && (n.hasStream() || n.pulse.unreadyAt.age() < pingPatience) { // a proxy may choose for each request
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), pingPatience+ColdTrips*overdue[0].roundTrip)
 	defer cancel()
 	if _, err := n.call(ctx, call{kind: callReady}); err != nil {
+		if ctx.Err() == nil {
+			n.pulse.unreadyAt.setNow()
+		}
 		return
 	}
 	for _, a := range overdue {
 		a.wasLeft.Store(true)
 		a.cancel()
+	}
+	if l := n.link.Load(); l != nil {
+		l.cancelAbandoned()
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -28,6 +29,7 @@ import (
 type stream struct {
 	link    *link
 	writer  chan io.Writer // has the connection while it is open, and nobody writes
+	isOpen  atomic.Bool    // or it was
 	retired chan struct{}
 	ctx     context.Context // its end closes the connection, and its cause is the error of the unanswered calls
 	close   context.CancelCauseFunc
@@ -46,7 +48,6 @@ func (l *link) openStream(conn *http.Client) bool {
 		s.close(nil)
 		return false
 	}
-	l.hadStream.Store(true)
 	l.node.transport.tasks.Go(func() { s.run(conn) })
 	return true
 }
@@ -66,6 +67,10 @@ func (s *stream) run(via *http.Client) {
 	}
 	defer conn.Close()
 	context.AfterFunc(s.ctx, func() { conn.Close() })
+	s.isOpen.Store(true)
+	s.link.hasPooledConn.Store(false)
+	s.link.closeUselessConns()
+	n.gateway.nodeAnswered(call{kind: wire.CallBatch}.path())
 	s.writer <- conn
 	err = s.readAnswers(bufio.NewReader(heardReader{conn, &n.pulse}))
 	s.close(err)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
@@ -36,7 +37,10 @@ func startServer(t *testing.T) (server *httpapi.Server, address string, batches 
 	doc, _ := policydoc.Parse([]byte("limits: [{rate: 100, per: 1h}]"), "api")
 	_, err = store.Change(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
 	testutil.Must(t, err)
-	handler := httpapi.New(httpapi.Config{Limiter: door, Catalog: store, Guard: guard.New(store, nil), Logger: log})
+	handler := httpapi.New(httpapi.Config{
+		Limiter: door, Catalog: store, Guard: guard.New(store, nil), Logger: log,
+		Cluster: store.Cluster,
+	})
 	server = httpapi.NewServer(handler, log)
 	server.Calls = handler
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -100,6 +104,26 @@ func TestBatchesAreSentOnlyIfTheyMayBegin(t *testing.T) {
 	if _, begun, err := take(t.Context(), n, true); err == nil || begun {
 		t.Errorf("got %v (begun: %t), want an error before the batch begins", err, begun)
 	}
+}
+
+func TestAGatewaysPlain404IsAnOutageEvenIfAllBatchesHaveUsedAStream(t *testing.T) {
+	server, address, _ := startServer(t)
+	gateway := httptest.NewServer(http.NotFoundHandler())
+	defer gateway.Close()
+	var target atomic.Pointer[string]
+	target.Store(&address)
+	n := newNode(t, "127.0.0.1", transport.Config{Dial: func(_ context.Context, network, _ string) (net.Conn, error) {
+		return net.Dial(network, *target.Load())
+	}})
+	_, err := n.Version(t.Context())
+	testutil.Must(t, err)
+	_, _, err = take(t.Context(), n, true)
+	testutil.Must(t, err)
+	target.Store(new(gateway.Listener.Addr().String()))
+	server.Close()
+	testutil.Eventually(t, "the stream has closed", func() bool { return !n.HasStream() })
+	_, _, err = take(t.Context(), n, true)
+	testutil.Equal(t, "the problem", api.AsProblem(err).Code, api.NoLeader)
 }
 
 func TestAttemptsToConnectBackOff(t *testing.T) {
