@@ -66,6 +66,9 @@ func (n *Node) addLink() {
 	t := n.transport
 	l := &link{node: n}
 	l.pool = newPool(func() *http.Client { return t.newConnection(&l.redial) }, l.isSuperseded)
+	if n.lacksStreams.Load() {
+		l.pool.growTo(1)
+	}
 	l.ctx, l.close = context.WithCancelCause(t.tasks.Context())
 	l.usedAt.setNow()
 	if !n.link.CompareAndSwap(nil, l) {
@@ -218,7 +221,9 @@ func (l *link) request(ctx context.Context, conn *http.Client, c call) answer {
 			n.streamFailedAt.setNow()
 		}
 		isOffered := slices.Contains(resp.Header["Upgrade"], wire.CallProtocol) && !resp.Close
-		if isOffered && n.streamFailedAt.age() >= streamRetryTime && l.openStream(conn) {
+		mayStream := isOffered && n.streamFailedAt.age() >= streamRetryTime
+		n.lacksStreams.Store(!mayStream)
+		if mayStream && l.openStream(conn) {
 			conn = nil
 		}
 	} else if context.Cause(l.ctx) == errDead {

@@ -23,7 +23,7 @@ const (
 //
 //	this call                         gets a connection
 //	the only open one of its shard    at once, so that a stuck shard holds up no other. Routes count as shard 0
-//	a further batch                   if there is a spare place. Their number grows only while answers are quick
+//	a further one                     if there is a spare place. Their number grows only while answers are quick
 //	a batch that needs its own place  at once, because waiting can't make it larger
 //	a ping                            at once, because in a queue it would say nothing about the node
 //
@@ -71,7 +71,7 @@ func (p *pool) acquire(ctx context.Context, c call) *http.Client {
 }
 
 func (p *pool) hasPlace(c call) bool {
-	isOnly := p.open[c.Shard] == 0
+	fits := p.open[c.Shard] == 0 || p.spareUse < p.spare
 	mayOverlap := p.spare > 0 || p.inUse == 0
 	switch c.kind {
 	case callReady:
@@ -79,9 +79,9 @@ func (p *pool) hasPlace(c call) bool {
 	case wire.CallPing:
 		return mayOverlap
 	case wire.CallRoutes:
-		return isOnly && mayOverlap
+		return fits && mayOverlap
 	}
-	return isOnly || p.spareUse < p.spare || c.NeedsOwnPlace
+	return fits || c.NeedsOwnPlace
 }
 
 func (p *pool) take(c call) *http.Client {
