@@ -179,31 +179,24 @@ for (const name of ["express", "fastify"]) describe(name, () => {
     assert.deepEqual([(await app.get()).body.length, await app.free()], [2 << 20, 1]);
   });
 
-  for (const from of ["from", "fromWeb"]) test(`a proxy that aborts its fetch frees the permit: ${from}`, async (t) => {
+  const proxies = {
+    "from, with a signal": async (url, signal) => Readable.from((await fetch(url, { signal })).body),
+    "fromWeb, with a signal": async (url, signal) => Readable.fromWeb((await fetch(url, { signal })).body),
+    "fromWeb, without a signal": async (url) => Readable.fromWeb((await fetch(url)).body),
+    "fromWeb, through a transform": async (url, signal) =>
+      Readable.fromWeb((await fetch(url, { signal })).body.pipeThrough(new TransformStream())),
+  };
+  for (const [how, proxy] of Object.entries(proxies)) test(`a proxy's hang-up frees the permit: ${how}`, async (t) => {
     const upstream = await serve(t, (request, response) => response.write("a"));
     const app = await start(t, frameworks[name], async (request, response) => {
       const left = new AbortController();
       (response.raw ?? response).on("close", () => left.abort());
-      const body = Readable[from]((await fetch(upstream.url, { signal: left.signal })).body);
+      const body = await proxy(upstream.url, left.signal);
       return { own: response.raw ? body : pipeline(body, response).catch(() => {}) };
     });
     const { body } = await fetch(app.url);
     assert.equal(await app.free(), 0);
     await body.cancel();
-    await app.waitUntilFree();
-  });
-
-  test("a canceled web stream keeps the permit until the response's end()", async (t) => {
-    const body = Readable.fromWeb(new ReadableStream({ start: (out) => out.enqueue(Buffer.from("a")) }));
-    const closed = gate();
-    const app = await start(t, frameworks[name], (request, response) => {
-      body.on("close", () => closed.open(response.raw ?? response));
-      return { own: response.raw ? body : pipeline(body, response).catch(() => {}) };
-    });
-    await (await fetch(app.url)).body.cancel();
-    const response = await closed;
-    assert.equal((await fetch(app.url, { signal: AbortSignal.timeout(20_000) })).status, 429);
-    response.end();
     await app.waitUntilFree();
   });
 });

@@ -66,20 +66,12 @@ function onProducerEnd(source: Readable & { writableEnded?: boolean }, callback:
     return proceed();
   });
   const onClose = () => {
-    if ((!isFed && hasStoppedProducer(source)) || hasEnded || source.writableEnded) callback();
+    if (!isFed || hasEnded || source.writableEnded) callback();
     else if (upstream && !upstream.readableEnded) onProducerEnd(upstream, callback);
   };
   source.on("unpipe", (piped: Readable) => (upstream = piped));
   if (source.closed) onClose();
   else source.once("close", onClose);
-}
-
-/**
- * Files and `Readable.from` close after their producer has stopped. `Readable.fromWeb` only asks it to stop, which ends
- * the pending read. If that is still open, the producer had failed by itself, as an aborted `fetch` does.
- */
-function hasStoppedProducer(closed: Readable & { _readableState?: { reading: boolean } }): boolean {
-  return closed.readableObjectMode || !Object.hasOwn(closed, "_destroy") || closed._readableState?.reading === true;
 }
 
 /** A caller's hang-up shows as the end of the socket's input, or as an error with a code, such as ECONNRESET. */
