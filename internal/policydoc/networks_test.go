@@ -27,6 +27,9 @@ func TestBlockListsAreReadAsTheyArePublished(t *testing.T) {
 	for _, file := range []string{
 		`{"cidr":"192.0.2.0/24","sblid":"SBL1"}` + "\n" + `{"cidr":"198.51.100.7/32"}` + "\n" + `{"type":"metadata","records":2}`,
 		"# IP\tnumber of lists\n192.0.2.0/24\t9\n198.51.100.7\t3",
+		"# Excluded IPs\n192.0.2.0/24\n198.51.100.7",
+		"# Exceptions, one IP per line\n192.0.2.0/24\n198.51.100.7",
+		"# IP or IP/mask, one address per line\n192.0.2.0/24\n198.51.100.7",
 		"     12 192.0.2.0/24\n198.51.100.7 3",
 		`"seen","dst_ip","note"` + "\n" + `"2026-01-01 10:00:00","192.0.2.0/24","a, #1; ""b"""` + "\n,,\n" + `"", "198.51.100.7", ""`,
 		"seen;address\n01.02.2026;192.0.2.0/24\n02.02.2026;198.51.100.7",
