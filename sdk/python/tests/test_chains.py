@@ -436,6 +436,21 @@ def test_an_outer_http_middleware_hides_no_hang_up_from_a_billed_limit(endpoints
     assert (site.begun, client.peek(p, "k").limits[0].remaining) == (0, 100)
 
 
+def test_an_outer_logger_can_read_the_body_of_a_get_after_the_handler(endpoints, policy):
+    logged, client = [], rlstore.AsyncClient(endpoints)
+
+    async def log(request, call_next):
+        response = await call_next(request)
+        logged.append(await request.body())
+        return response
+
+    app = Starlette(routes=[Route("/", lambda _: PlainTextResponse("hello"))])
+    app.add_middleware(asgi.RateLimitMiddleware, client=client, policy=policy(BILLED))
+    app.add_middleware(BaseHTTPMiddleware, log)
+    with serve_asgi(app, client) as port:
+        assert (httpx.get(f"http://127.0.0.1:{port}", timeout=120).text, logged) == ("hello", [b""])
+
+
 @pytest.mark.parametrize("permit", [False, True])
 @pytest.mark.parametrize("kind", ["asgi", "wsgi"])
 def test_a_request_that_is_interrupted_during_a_take_costs_nothing(

@@ -25,7 +25,7 @@ from ._middleware.chain import (
     log,
     quota_exceeded,
 )
-from ._middleware.inbox import Inbox, Message, Receive
+from ._middleware.inbox import Inbox, Message, Receive, is_from_http_middleware
 from ._middleware.lingering import linger, wait_for_lingering
 from ._middleware.outbox import Outbox, Send
 from ._scopes import AsyncPermit
@@ -148,11 +148,15 @@ class _Chain(Chain[AsyncClient]):
         # Reading would tell a caller with "Expect: 100-continue" to send its body.
         self._may_read = scope["type"] == "http" and not any(name == b"expect" for name, _ in scope.get("headers", ()))
         # An outer @app.middleware("http") can read the body after the handler, but only if nobody else has begun to.
-        self._shares_body = getattr(receive, "__module__", None) == "starlette.middleware.base"
+        self._shares_body = is_from_http_middleware(receive)
+        # These handlers read no body, so such a middleware may rely on that.
+        self._must_not_read = self._shares_body and scope.get("method") in ("GET", "HEAD")
 
     async def is_abandoned(self) -> bool:
         """Return whether the caller has left before the handler, and something can go back."""
         should_look = any(not self._shares_body or _may_be_billed(link) for link in self.links)
+        if self._must_not_read:
+            return should_look and self.inbox.is_known_to_have_left()
         return should_look and self._may_read and await self.inbox.starts_with_disconnect()
 
     @contextlib.asynccontextmanager

@@ -1,6 +1,7 @@
 """Shows whether the caller of an ASGI request has hung up. A server tells that only to someone who reads."""
 
 import asyncio
+import inspect
 from collections import deque
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
@@ -12,6 +13,10 @@ Receive = Callable[[], Awaitable[Message]]
 
 READ_AHEAD = 4  # messages; an upload that nobody reads must not fill the memory
 TURNS = 20  # of the event loop; a server needs five to notice a hang-up, and each middleware a few to pass it on
+
+
+def is_from_http_middleware(receive: object) -> bool:
+    return getattr(receive, "__module__", None) == "starlette.middleware.base"
 
 
 class Inbox:
@@ -27,6 +32,14 @@ class Inbox:
     async def starts_with_disconnect(self) -> bool:
         """A later disconnect proves nothing: many middlewares send one after they have replayed a body."""
         return await self._look(1) and self.received == 1
+
+    def is_known_to_have_left(self) -> bool:
+        """Ask uvicorn through Starlette's middlewares, without reading. With other servers, the answer is no."""
+        receive: Any = self._receive
+        while is_from_http_middleware(receive) and inspect.isfunction(receive):
+            wrapped = inspect.getclosurevars(receive).nonlocals.get("wrapped_receive")
+            receive = getattr(getattr(wrapped, "__self__", None), "receive", None)
+        return getattr(getattr(receive, "__self__", None), "disconnected", False) is True
 
     async def has_disconnect(self) -> bool:
         return await self._look(self.received + READ_AHEAD)
