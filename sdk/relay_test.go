@@ -3,6 +3,7 @@
 package sdk
 
 import (
+	"encoding/json"
 	"io"
 	"log"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -27,10 +29,17 @@ type relay struct {
 	silent  atomic.Pointer[url.URL] // this node gets requests, but none of its answers pass
 	cut     atomic.Bool             // no request passes, and its connection is closed
 	slow    atomic.Bool             // each answer to a call takes relayDelay longer
+	late    atomic.Bool             // each answer to a call takes lateDelay longer
+	refuses atomic.Bool             // each call is refused for a second
 	trips   trips
+
+	calls, conns atomic.Int64 // that have arrived; probes are no calls
 }
 
-const relayDelay = 250 * time.Millisecond
+const (
+	relayDelay = 250 * time.Millisecond
+	lateDelay  = 1200 * time.Millisecond // more than the packages give an attempt at first
+)
 
 // trips counts delayed answers, but those that overlap only once. Unlike a clock, it stops while the machine stalls.
 type trips struct {
@@ -63,7 +72,7 @@ func startRelay(t *testing.T, targets []string) (r *relay, urls []string) {
 		testutil.Must(t, err)
 		listener, err := net.Listen("tcp", process.FreeAddr())
 		testutil.Must(t, err)
-		server := &http.Server{Handler: &httputil.ReverseProxy{
+		proxy := &httputil.ReverseProxy{
 			Rewrite: func(req *httputil.ProxyRequest) {
 				if r.cut.Load() {
 					panic(http.ErrAbortHandler)
@@ -77,6 +86,11 @@ func startRelay(t *testing.T, targets []string) (r *relay, urls []string) {
 			ModifyResponse: func(resp *http.Response) error { return r.pass(u, resp) },
 			ErrorHandler:   func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 			ErrorLog:       log.New(io.Discard, "", 0),
+		}
+		server := &http.Server{Handler: r.countOrRefuse(proxy), ConnState: func(_ net.Conn, state http.ConnState) {
+			if state == http.StateNew {
+				r.conns.Add(1)
+			}
 		}}
 		go server.Serve(listener)
 		t.Cleanup(func() { server.Close() })
@@ -84,6 +98,22 @@ func startRelay(t *testing.T, targets []string) (r *relay, urls []string) {
 		urls = append(urls, "http://"+listener.Addr().String())
 	}
 	return r, urls
+}
+
+func (r *relay) countOrRefuse(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, req *http.Request) {
+		if req.Method == http.MethodPost {
+			r.calls.Add(1)
+		}
+		if req.Method != http.MethodPost || !r.refuses.Load() {
+			next.ServeHTTP(w, req)
+			return
+		}
+		w.Header().Set("Content-Type", api.MediaProblem)
+		w.Header().Set("Retry-After", "1")
+		w.WriteHeader(http.StatusServiceUnavailable)
+		json.NewEncoder(w).Encode(api.NewProblem(api.Overloaded, "the node is busy"))
+	}
 }
 
 // pass waits until an answer may pass. If it returns an error, the driver's connection is closed instead.
@@ -95,6 +125,9 @@ func (r *relay) pass(node *url.URL, resp *http.Response) error {
 	if r.slow.Load() && resp.Request.Method == http.MethodPost {
 		r.trips.add()
 		time.Sleep(relayDelay)
+	}
+	if r.late.Load() && resp.Request.Method == http.MethodPost {
+		time.Sleep(lateDelay)
 	}
 	h := r.hold.Load()
 	if h == nil {
@@ -130,6 +163,13 @@ func (r *relay) do(t *testing.T, action string) {
 		r.silent.Store(r.inUse.Load())
 	case "delay answers":
 		r.slow.Store(true)
+	case "answer late":
+		r.late.Store(true)
+	case "refuse calls":
+		r.refuses.Store(true)
+	case "start counting":
+		r.calls.Store(0)
+		r.conns.Store(0)
 	case "cut off the nodes":
 		r.cut.Store(true)
 	case "reconnect the nodes":

@@ -67,6 +67,8 @@ type step struct {
 	AtLeastMS    int   `json:"at_least_ms"`
 	AtMostMS     int   `json:"at_most_ms"`
 	AtMostTrips  int64 `json:"at_most_trips"`
+	AtMostCalls  int64 `json:"at_most_calls"`
+	AtMostConns  int64 `json:"at_most_connections"`
 	Answered     int
 	Until        *answer
 }
@@ -273,6 +275,12 @@ func (r *run) callAndCheck(t *testing.T, name string, s step, drivers []*driver)
 			trips := d.relay.trips.count.Swap(0)
 			t.Logf("%s: %d round trips", what, trips)
 			testutil.Between(t, what+": the round trips", trips, 1, s.AtMostTrips)
+		}
+		if s.AtMostCalls > 0 {
+			testutil.Between(t, what+": the calls", d.relay.calls.Load(), 1, s.AtMostCalls)
+		}
+		if s.AtMostConns > 0 {
+			testutil.Between(t, what+": the new connections", d.relay.conns.Load(), 0, s.AtMostConns)
 		}
 		if s.Left != nil {
 			testutil.Equal(t, what+": left in the bucket", r.left(t, d), *s.Left)

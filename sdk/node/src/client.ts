@@ -4,7 +4,7 @@ import { Denials } from "./outage/denials.js";
 import { Outage } from "./outage/outage.js";
 import { findRealTimers, performance } from "./timers.js";
 import { ASK_FOR_HEADERS, Batcher } from "./transport/batcher.js";
-import { Cluster, MAX_TIMEOUT_MS, type Repeat } from "./transport/cluster.js";
+import { Cluster, DISPOSABLE_TIMEOUT_MS, MAX_TIMEOUT_MS, type Repeat } from "./transport/cluster.js";
 import type { ConnectionOptions } from "./transport/endpoint.js";
 import { type ClusterEvent, type EventsOptions, EventStream } from "./transport/events.js";
 import { DEFAULT_TTL_MS, Hold, type Permit, type Reservation } from "./transport/hold.js";
@@ -18,7 +18,9 @@ import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride,
 import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions } from "./types/overrides.js";
 import { refundsOf } from "./types/refunds.js";
 import type { Budget, BudgetOptions, ChargeOptions, CostOptions, KeyOptions, RefundOptions } from "./types/request.js";
-import { check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText } from "./types/request.js";
+import {
+  check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText, newDisposableId,
+} from "./types/request.js";
 import { bucketName, type TakeOptions, toMillis, type WaitOptions, withField } from "./types/request.js";
 import { toUsageList, USAGE_ATTEMPT_MS, usagePath } from "./types/usage.js";
 import type { UsageList, UsageOptions } from "./types/usage.js";
@@ -560,7 +562,9 @@ export class Client {
   #holdInLine(path: string, policy: string, key: string, options: PermitOptions, extras?: HoldExtras) {
     const maxWaitMs = toMillis("maxWaitMs", options.maxWaitMs ?? 0, 0);
     if (maxWaitMs > 0) encode(policy, key, options, options.ttlMs); // checks them
-    const ask = () => this.#hold(path, policy, key, options, extras);
+    const canDispose = this.#cluster.timeoutMs <= DISPOSABLE_TIMEOUT_MS; // or such an id would cut the retries short
+    const ask = (isPoll: boolean) =>
+      this.#hold(path, policy, key, options, { ...extras, isDisposable: isPoll && canDispose });
     const peekHeld = (afterMs: number, withinMs: number) => {
       const { anonymous, also, priority } = options;
       const json = encode(policy, key, { anonymous, also, priority, requestId: false });
@@ -574,9 +578,10 @@ export class Client {
     const { cost, costs, anonymous, also, priority, ttlMs = DEFAULT_TTL_MS } = options;
     type Answer = WireDecision & { reservation_id?: string; permit_id?: string };
     const since = performance.now();
-    const request = encode(policy, key, { cost, costs, anonymous, also, priority }, ttlMs);
+    const requestId = extras.isDisposable ? newDisposableId() : undefined;
+    const request = encode(policy, key, { cost, costs, anonymous, also, priority, requestId }, ttlMs);
     const json = withField(request, "on_expiry", extras.onExpiry === "cancel" && "cancel");
-    const wire = await this.#cluster.call<Answer>(path, json, "idempotent", { headers: extras.headers });
+    const wire = await this.#cluster.call<Answer>(path, json, repeatOf({ requestId }), { headers: extras.headers });
     const decision = toDecision(wire);
     this.#outage.rules?.learn({ policy, key, anonymous, also }, decision);
     if (!decision.allowed) throw new DeniedError(decision, decision.policy ?? policy);
@@ -591,6 +596,8 @@ export class Client {
 interface HoldExtras {
   onExpiry?: "commit" | "cancel";
   headers?: Record<string, string>;
+  /** A shard may forget its id soon. Polls would otherwise fill the memory for ids. */
+  isDisposable?: boolean;
 }
 
 function repeatOf(...calls: ChargeOptions[]): Repeat {

@@ -18,7 +18,8 @@ const FROZEN = { answersCalls: false, answersProbes: false };
 const THAWED = { answersCalls: true, answersProbes: true };
 
 async function fakeNode(t, behavior) {
-  const node = { calls: [], probes: 0, refusals: 0, delayMs: 0, ready: true, ...THAWED, ...behavior };
+  const node = { calls: [], probes: 0, connections: 0, refusals: 0, delayMs: 0, ready: true, ...THAWED };
+  Object.assign(node, { decision: DECISION }, behavior);
   const decide = ({ policy }) => ({ ...DECISION, policy, mode: policy === "leased" ? "leased" : "strict" });
   const server = createServer(async (request, response) => {
     if (request.method === "OPTIONS") return response.end();
@@ -32,8 +33,9 @@ async function fakeNode(t, behavior) {
     while (!(isProbe ? node.answersProbes : node.answersCalls) && !response.closed) await sleep(5);
     if (isProbe) response.writeHead(node.ready ? 200 : 503).end();
     else if (node.refusals-- > 0) response.writeHead(503).end(JSON.stringify(REFUSAL));
-    else response.end(JSON.stringify(body.requests ? { results: body.requests.map(decide) } : DECISION));
+    else response.end(JSON.stringify(body.requests ? { results: body.requests.map(decide) } : node.decision));
   });
+  server.on("connection", () => node.connections++);
   node.url = `http://${await listen(server)}`;
   t.after(() => server.close().closeAllConnections());
   return node;
@@ -214,3 +216,48 @@ test("a slow lookup delays no call, is not repeated, and serves a later call", a
   finish(null, all ? [{ address: "127.0.0.1", family: 4 }] : "127.0.0.1", 4);
   await eventually(async () => assert.equal((await client.take("p", "k")).source, "store"));
 });
+
+test("a store that has been slow doesn't delay leaving a frozen node", async (t) => {
+  const nodes = await fakeNodes(t, ...Array(3).fill({ callDelayMs: 1200 }));
+  const client = connect(t, nodes, { timeoutMs: 20_000 });
+  await Promise.all(Array.from({ length: 20 }, () => client.peek("p", "k")));
+  const before = callCounts(nodes);
+  await client.peek("p", "k");
+  const inUse = nodes.find((node, i) => node.calls.length > before[i]);
+  for (const node of nodes) node.callDelayMs = 0;
+  Object.assign(inUse, FROZEN);
+  const start = performance.now();
+  await client.peek("p", "k");
+  assert.ok(performance.now() - start < 2500, "it has waited for several usual answers");
+});
+
+test("behind one address, an outage costs about one connection a second", async (t) => {
+  const [node] = await fakeNodes(t, { refusals: Infinity, ready: false });
+  const client = connect(t, [node], { timeoutMs: 300, onUnavailable: "open" });
+  const start = performance.now();
+  for (let i = 0; i < 100; i++, await sleep(10)) await client.take("p", "k");
+  assert.ok(node.calls.length >= 100);
+  assert.ok(node.connections <= 2 * (5 + (performance.now() - start) / 1000), `${node.connections} connections`);
+});
+
+test("clients that leave the same node spread over the others", async (t) => {
+  const nodes = await fakeNodes(t, { refusals: Infinity }, {}, {});
+  for (const random of [0.1, 0.2]) {
+    t.mock.method(Math, "random", () => random, { times: 1 });
+    const client = new Client({ endpoints: nodes.map((node) => node.url) });
+    await client.take("p", "k").finally(() => client.close());
+  }
+  assert.deepEqual(callCounts(nodes), [2, 1, 1]);
+});
+
+for (const timeoutMs of [20_000, 20_001]) {
+  test(`a poll's id is disposable unless that cuts its retries short: ${timeoutMs} ms`, async (t) => {
+    const [node] = await fakeNodes(t, { decision: { ...DECISION, allowed: false, retry_after_ms: 10 } });
+    const waiting = connect(t, [node], { timeoutMs }).withPermit("p", "k", { maxWaitMs: 60_000 }, () => {});
+    await eventually(() => assert.ok(node.calls.length >= 3));
+    node.decision = DECISION;
+    await waiting;
+    const [first, ...polls] = node.calls.map((call) => call.request_id.startsWith("disposable:"));
+    assert.deepEqual([first, new Set(polls)], [false, new Set([timeoutMs <= 20_000])]);
+  });
+}

@@ -41,6 +41,11 @@ class FakeNode(ThreadingHTTPServer):
         self.answers_calls, self.answers_probes, self.ready = True, True, True
         self.decision, self.refusal = DECISION, REFUSAL
         self.knows_pings, self.cluster = True, {}
+        self.connections, self.answer = 0, DECISION
+
+    def process_request(self, *arguments):
+        self.connections += 1
+        super().process_request(*arguments)
 
     def freeze(self):
         self.answers_calls = self.answers_probes = False
@@ -76,7 +81,8 @@ class Handler(BaseHTTPRequestHandler):
             node.refusals -= 1
             self.answer(503, node.refusal)
         else:
-            self.answer(200, {"results": [node.decision] * len(body["requests"])} if "requests" in body else DECISION)
+            results = {"results": [node.decision] * len(body.get("requests", ()))}
+            self.answer(200, results if "requests" in body else node.answer)
 
     def answer(self, status, doc):
         text = json.dumps(doc)
@@ -500,3 +506,31 @@ def test_lookups_hold_up_neither_a_call_nor_the_exit(name):
     env = {**os.environ, "PYTHONPATH": str(Path(rlstore.__file__).parents[1])}
     script = subprocess.run([sys.executable, "-c", SCRIPTS[name]], env=env, timeout=60, stdout=subprocess.PIPE)
     assert (script.returncode, script.stdout) == (0, b"open\n")
+
+
+def test_behind_one_address_an_outage_costs_about_one_connection_a_second(nodes, connect):
+    node, began = nodes[0], time.monotonic()
+    node.refusals, node.ready = 10**6, False
+    start = connect([node.url], timeout=0.3, on_unavailable="open")
+    for _ in range(100):
+        assert start("take").result().allowed
+    assert len(node.calls) >= 100
+    assert node.connections <= 2 * (5 + time.monotonic() - began)
+
+
+@pytest.mark.parametrize("timeout", [20, 20.1])
+def test_a_polls_id_is_disposable_unless_that_cuts_its_retries_short(nodes, timeout):
+    node = nodes[0]
+    node.answer = {**DECISION, "allowed": False, "retry_after_ms": 10}
+
+    def wait():
+        with rlstore.Client([node.url], timeout=timeout) as client, client.acquire("p", "k", max_wait=60):
+            pass
+
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(wait)
+        eventually(lambda: len(node.calls) >= 3)
+        node.answer = DECISION
+        waiting.result()
+    first, *polls = [call["request_id"].startswith("disposable:") for call in node.calls]
+    assert (first, set(polls)) == (False, {timeout <= 20})

@@ -1,7 +1,7 @@
 import { fromProblem, isOutage, NotAppliedError, OutcomeUnknownError, type Problem, RlstoreError } from "../errors.js";
 import { afterThisTurn } from "../timers.js";
 import { type Decision, toDecision, type WireDecision } from "../types/decision.js";
-import { attemptMs, type Cluster, MIN_ATTEMPT_MS } from "./cluster.js";
+import { ATTEMPT_MS, type Cluster, MIN_ATTEMPT_MS } from "./cluster.js";
 import type { Target } from "./leaders.js";
 
 // Batches are small, so that a node works on one while this process handles another. They also fit into a node's limit
@@ -76,7 +76,7 @@ export class Batcher {
     sendBy: number,
     tries: number,
   ): Promise<Decision[]> {
-    const timeoutMs = attemptMs(deadline, this.#cluster.clock.now());
+    const timeoutMs = this.#cluster.attemptMs(deadline);
     const results = await this.#post(requests, { atomic: true, wantsHeaders: headers, timeoutMs, sendBy, tries });
     const error = results.find((result) => result instanceof RlstoreError);
     if (error) throw error;
@@ -86,8 +86,11 @@ export class Batcher {
   #flush(): void {
     const now = this.#cluster.clock.now();
     while (this.#waiting[0] && this.#hasRoom()) {
-      const timeoutMs = attemptMs(this.#waiting[0].deadline, now);
-      const fits = (take?: Take) => take && Math.abs(attemptMs(take.deadline, now) - timeoutMs) <= TIMEOUT_SLACK_MS;
+      const timeoutOf = (take: Take) => this.#cluster.attemptMs(take.deadline, now);
+      const timeoutMs = timeoutOf(this.#waiting[0]);
+      const slackMs = Math.max(TIMEOUT_SLACK_MS, timeoutMs - ATTEMPT_MS); // a slow store needs large batches most
+      const fits = (take?: Take) => take && timeoutOf(take) >= timeoutMs - TIMEOUT_SLACK_MS &&
+        timeoutOf(take) <= timeoutMs + slackMs;
       let size = 1;
       while (size < MAX_BATCH && fits(this.#waiting[size])) size++;
       const takes = this.#waiting.splice(0, size);

@@ -4,21 +4,20 @@ import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
 import { Health } from "./health.js";
 import { Leaders, type Target } from "./leaders.js";
-import { Watch } from "./watch.js";
+import { SLOW_MEMORY_MS, Watch } from "./watch.js";
 
 export const ATTEMPT_MS = 1000; // then another node gets a chance, even if this one says that it is ready
+const SLOW_ATTEMPT_MS = 5000; // replaces it while the store is slow; a node gives up then, too
+const NEARLY_LATE_MS = 0.7 * ATTEMPT_MS; // a node gives up a little before the attempt does
 export const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not applied" into "unknown"
 const SLOW_MS = 300; // an attempt that waits longer may be the first of an outage
 const MAX_PAUSE_MS = 250; // between attempts; short, so that calls go on soon after an election
+const QUICK_ATTEMPTS = 6; // they outlast a failover. After them, a node that refuses gets its Retry-After of a second
+const REFUSAL_INTERVAL_MS = 1200;
 
 // A shard forgets a request id after five minutes, and maybe a disposable one after 30 seconds. Retries must end first.
 export const MAX_TIMEOUT_MS = 240_000;
-const DISPOSABLE_TIMEOUT_MS = 20_000;
-
-/** Returns how long the next attempt of a call may take. Both arguments are times of the cluster's {@link Clock}. */
-export function attemptMs(deadline: number, now: number): number {
-  return Math.min(Math.max(Math.ceil(deadline - now), 1), ATTEMPT_MS);
-}
+export const DISPOSABLE_TIMEOUT_MS = 20_000;
 
 /**
  * What it means to send a call twice: it has no effect at all, has its effect once, has it once unless the shard has
@@ -45,6 +44,7 @@ export class Cluster {
   readonly #endpoints: Endpoint[];
   readonly #watch: Watch;
   readonly leaders: Leaders;
+  #slowUntil = -Infinity; // a time of `performance.now()`
 
   constructor(urls: readonly string[], timeoutMs: number, options: ConnectionOptions) {
     this.clock = new Clock(Math.min(timeoutMs, ATTEMPT_MS));
@@ -59,8 +59,17 @@ export class Cluster {
   call<T>(path: string, body: string, repeat: Repeat, options: CallOptions = {}): Promise<T> {
     const request = { method: options.method, headers: options.headers, path, body, unsafe: repeat === "unsafe" };
     const attempt: Try<T> = (deadline, sendBy, tries) =>
-      this.post({ ...request, timeoutMs: attemptMs(deadline, this.clock.now()), sendBy, tries });
+      this.post({ ...request, timeoutMs: this.attemptMs(deadline), sendBy, tries });
     return this.retry(repeat, attempt, options.withinMs);
+  }
+
+  /**
+   * Returns how long the next attempt of a call may take. Both arguments are times of the {@link Clock}. If the store
+   * is slow, another node is no faster, so a short attempt would only be charged without getting its answer.
+   */
+  attemptMs(deadline: number, now: number = this.clock.now()): number {
+    const mostMs = performance.now() < this.#slowUntil ? SLOW_ATTEMPT_MS : ATTEMPT_MS;
+    return Math.min(Math.max(Math.ceil(deadline - now), 1), mostMs);
   }
 
   /** Returns all endpoints, with `first` or else the current one in front. */
@@ -73,7 +82,8 @@ export class Cluster {
     const watch = this.#watch;
     const start = this.clock.now();
     // Behind one address, a long listing looks like a silent node.
-    const mustStay = attempt.timeoutMs > ATTEMPT_MS && this.#endpoints.length === 1;
+    const isListing = attempt.timeoutMs > SLOW_ATTEMPT_MS;
+    const mustStay = isListing && this.#endpoints.length === 1;
     const shouldLeave = mustStay ? undefined : () => this.#shouldLeave(endpoint, start, attempt.tries ?? 0);
     try {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
@@ -90,6 +100,8 @@ export class Cluster {
         if (error.retryable && endpoint === watch.current) watch.moveOn();
       }
       throw error;
+    } finally {
+      if (!isListing && this.clock.now() - start > NEARLY_LATE_MS) this.#slowUntil = performance.now() + SLOW_MEMORY_MS;
     }
   }
 
@@ -113,6 +125,7 @@ export class Cluster {
     let overQuota: RlstoreError | undefined; // a later timeout must not hide it, or the take could fail open
     try {
       for (let failures = 1; ; failures++) {
+        const began = this.clock.now();
         try {
           return await attempt(deadline, sendBy, failures - 1);
         } catch (error) {
@@ -120,12 +133,12 @@ export class Cluster {
           unknown ||= error.outcome === "unknown" && repeat !== "read-only";
           if (unknown) sendBy = Math.min(sendBy, start + idLifeMs);
           if (error.code === "too-many-requests") overQuota = error;
+          if (error.code === "no-leader") this.#slowUntil = -Infinity; // that node may be cut off, so try others soon
           if (whyUndecided(error) === "awaits-restore") { // the nodes are ready, but a retry won't help
             this.health.awaitRestore();
             throw withOutcome(error, unknown);
           }
-          const hasOtherNode = isUnanswered(error) && failures < this.#endpoints.length;
-          const pauseMs = hasOtherNode ? 0 : Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
+          const pauseMs = this.#pauseMs(error, failures, began, deadline);
           const timedOut = deadline - this.clock.now() - pauseMs < MIN_ATTEMPT_MS;
           const hadFullTime = withinMs >= this.timeoutMs;
           if (timedOut && hadFullTime && isOutage(overQuota ?? error)) this.health.timedOut();
@@ -157,6 +170,15 @@ export class Cluster {
     if (endpoint) return endpoint;
     const message = "no node answers, so the call was not sent; the client keeps looking for one";
     throw new NotAppliedError("unavailable", message, { retryable: true });
+  }
+
+  /** Returns the pause after an attempt from the time `began`. However long, it leaves time for a last attempt. */
+  #pauseMs(error: RlstoreError, failures: number, began: number, deadline: number): number {
+    const quickMs = Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
+    if (isUnanswered(error)) return failures < this.#endpoints.length ? 0 : quickMs;
+    if (failures < QUICK_ATTEMPTS) return quickMs;
+    const dueAt = Math.min(began + REFUSAL_INTERVAL_MS * (1 + Math.random() / 8), deadline - MAX_PAUSE_MS);
+    return Math.max(quickMs, dueAt - this.clock.now());
   }
 
   #shouldLeave(endpoint: Endpoint, start: number, tries: number): boolean {

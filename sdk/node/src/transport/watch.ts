@@ -4,7 +4,11 @@ import type { Endpoint } from "./endpoint.js";
 
 const PATIENCE_MS = 150; // at least; twice this is about the time after which a cluster replaces a silent leader
 const PROBE_TIMEOUT_MS = 1000;
-const SLOW_MEMORY_MS = 10_000;
+const MAX_PATIENCE_MS = 500; // however slow a node has been, it can answer a probe in this time
+export const SLOW_MEMORY_MS = 10_000;
+// Behind one address: once this many new connections haven't led to a better node, there is one in each interval.
+const RECONNECT_BURST = 4;
+const RECONNECT_INTERVAL_MS = 1000;
 
 /** What the client knows about a node. The times are those of the {@link Clock}. */
 class NodeRecord {
@@ -18,8 +22,8 @@ class NodeRecord {
 }
 
 /**
- * Chooses the endpoint, and tells a silent node from a slow one. It starts with a random endpoint, to spread clients,
- * and stays while that works.
+ * Chooses the endpoint, and tells a silent node from a slow one. It uses the endpoints in a random order, to spread
+ * clients, and stays with one while that works.
  *
  * If a request waits and its node has said nothing for a while, the client asks that node whether it is ready. After
  * the same time again, it asks the other nodes. It leaves only if one of them does better, despite that head start. So
@@ -33,11 +37,13 @@ export class Watch {
   readonly #clock: Clock;
   readonly #records: Map<Endpoint, NodeRecord>;
   #current: Endpoint;
+  #reconnectsPaidAt = -Infinity; // a time of `performance.now()`
 
   constructor(endpoints: readonly Endpoint[], clock: Clock) {
     this.#clock = clock;
-    this.#records = new Map(endpoints.map((endpoint) => [endpoint, new NodeRecord()]));
-    this.#current = endpoints[Math.floor(Math.random() * endpoints.length)]!;
+    const order = shuffled(endpoints);
+    this.#records = new Map(order.map((endpoint) => [endpoint, new NodeRecord()]));
+    this.#current = order[0]!;
   }
 
   get current(): Endpoint {
@@ -75,11 +81,25 @@ export class Watch {
 
   /** Leaves a node that answers but can't help. Probes show whether the avoided ones are back, so no call has to. */
   moveOn(): void {
-    if (this.#records.size === 1) return this.#current.reconnect();
+    if (this.#records.size === 1) {
+      if (!this.#mayReconnect()) return;
+      this.#countReconnect();
+      return this.#current.reconnect();
+    }
     this.#switch();
     for (const [endpoint, { failedAt }] of this.#records) {
       if (failedAt > -Infinity && endpoint !== this.#current) void this.#probe(endpoint);
     }
+  }
+
+  #mayReconnect(): boolean {
+    return this.#reconnectsPaidAt - performance.now() <= (RECONNECT_BURST - 1) * RECONNECT_INTERVAL_MS;
+  }
+
+  #countReconnect(): void {
+    const now = performance.now();
+    const paidAt = Math.max(this.#reconnectsPaidAt, now) + RECONNECT_INTERVAL_MS;
+    this.#reconnectsPaidAt = Math.min(paidAt, now + RECONNECT_BURST * RECONNECT_INTERVAL_MS);
   }
 
   /** Switches to the next endpoint that isn't avoided, or else to the one that failed longest ago. */
@@ -98,10 +118,13 @@ export class Watch {
     const patienceMs = Math.max(PATIENCE_MS, 2 * record.latencyMs, slowMs) * 2 ** tries;
     const overdueAt = start + 2 * patienceMs;
     if (now < overdueAt) return false;
-    if (now >= record.nextProbeAt) {
+    if (now >= record.nextProbeAt && this.#mayReconnect()) {
       record.nextProbeAt = now + PATIENCE_MS / 2; // this one may get the silent node again
       endpoint.reconnect(start + patienceMs);
-      const note = (isReady: boolean) => isReady && (record.servedAt = this.#clock.now());
+      const note = (isReady: boolean) => {
+        this.#countReconnect(); // one that gets a silent node costs the others nothing
+        if (isReady) record.servedAt = this.#clock.now();
+      };
       endpoint.isReady(PROBE_TIMEOUT_MS).then(note, () => {});
     }
     return record.servedAt >= overdueAt;
@@ -110,7 +133,7 @@ export class Watch {
   #findBetter(endpoint: Endpoint, waitingSince: number): Endpoint | undefined {
     const own = this.#recordOf(endpoint);
     const now = this.#clock.now();
-    const patienceMs = Math.max(PATIENCE_MS, 2 * own.latencyMs);
+    const patienceMs = Math.min(Math.max(PATIENCE_MS, 2 * own.latencyMs), MAX_PATIENCE_MS);
     const quietSince = Math.max(waitingSince, own.servedAt);
     if (now >= quietSince + patienceMs) void this.#probe(endpoint);
     const overdueAt = quietSince + 2 * patienceMs;
@@ -139,4 +162,15 @@ export class Watch {
   #recordOf(endpoint: Endpoint): NodeRecord {
     return this.#records.get(endpoint)!;
   }
+}
+
+/** One random number decides the whole order, and 0 keeps it. So a test that mocks `Math.random` once can choose it. */
+function shuffled<T>(items: readonly T[]): T[] {
+  const rest = [...items];
+  let random = Math.random();
+  return items.map(() => {
+    const place = random * rest.length;
+    random = place % 1;
+    return rest.splice(Math.floor(place), 1)[0]!;
+  });
 }

@@ -81,13 +81,15 @@ const newId = () => idPrefix + (idCount++).toString(36);
 
 const DISPOSABLE = "disposable:";
 
+export const newDisposableId = (): string => DISPOSABLE + newId();
+
 export function isDisposable({ requestId = DISPOSABLE }: ChargeOptions): boolean {
   return requestId !== false && requestId.startsWith(DISPOSABLE);
 }
 
 /** Like {@link encode}, for a take. The prefix of its default id lets a lease or a soft bucket decide it. */
 export function encodeTake(policy: string, key: string, options: OverdrawOptions): string {
-  const { cost, costs, anonymous, also, priority, overdraw, requestId = DISPOSABLE + newId() } = options;
+  const { cost, costs, anonymous, also, priority, overdraw, requestId = newDisposableId() } = options;
   check(overdraw === undefined || typeof overdraw === "boolean", "overdraw must be true or false");
   return withField(encode(policy, key, { cost, costs, anonymous, also, priority, requestId }), "overdraw", overdraw);
 }

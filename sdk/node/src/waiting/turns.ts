@@ -111,10 +111,10 @@ export class Waiting {
 
   /** Calls `ask` for a reservation or a permit until it no longer throws a `DeniedError`, or the time is up. */
   hold<T extends { decision: Decision }>(
-    call: Wait, isPermit: boolean, ask: () => Promise<T>,
+    call: Wait, isPermit: boolean, ask: (isPoll: boolean) => Promise<T>,
     peekHeld: (afterMs: number, withinMs: number) => Promise<WireState>,
   ): Promise<T> {
-    if (call.maxWaitMs === 0) return ask();
+    if (call.maxWaitMs === 0) return ask(false);
     return this.#inLine(call, undefined, async (line, me) => {
       let peekAt = 0;
       const isHopeless = async (denial: Decision, leftMs: number) => {
@@ -130,7 +130,7 @@ export class Waiting {
         this.#checkWanted(call.signal);
         if (leftMs === 0 && line.denial && isPermit) throw line.denial; // a smaller reservation may still pass
         try {
-          const granted = await ask();
+          const granted = await ask(line.denial !== undefined);
           line.allowed(me, granted.decision, performance.now());
           return granted;
         } catch (error) {

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Generic, Literal, TypeVar
 
 from . import _wire
-from ._calls import DISPOSABLE, Calls
+from ._calls import DISPOSABLE, DISPOSABLE_TIMEOUT, Calls
 from ._core import Call, Flow, abandon
 from ._outage.outage import Outage
 from ._outage.rules import Rules
@@ -18,7 +18,6 @@ from ._transport.nodes import Config, Node
 C = TypeVar("C", bound=Core)
 
 MAX_TIMEOUT = 240.0  # seconds; a shard forgets a request id after five minutes, and would charge a retry again
-DISPOSABLE_TIMEOUT = 20.0  # seconds; a busy shard forgets such an id after 30
 
 
 class BaseClient(ABC, Generic[C]):
@@ -62,7 +61,7 @@ class BaseClient(ABC, Generic[C]):
         self._config = Config(nodes, headers, _tls(ca), timeout)
         me = weakref.ref(self)  # the probes must end with a client that nobody closes, too
         self._outage = Outage(nodes, lambda: (client := me()) is not None and not client._closed)
-        self._calls = Calls(Rules(on_unavailable, self._outage))
+        self._calls = Calls(Rules(on_unavailable, self._outage), timeout)
         self._transports: dict[object, C] = {}  # by process or event loop
 
     @property

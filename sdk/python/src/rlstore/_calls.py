@@ -25,11 +25,13 @@ D = TypeVar("D")
 W = TypeVar("W")
 
 DISPOSABLE = "disposable:"  # a take with such an id may be decided by a lease or a soft bucket
+DISPOSABLE_TIMEOUT = 20.0  # seconds; a busy shard forgets such an id after 30
 
 
 class Calls:
-    def __init__(self, rules: Rules) -> None:
+    def __init__(self, rules: Rules, timeout: float) -> None:
         self.rules, self.is_closed = rules, False
+        self._timeout = timeout
         self._denials = Denials()
         self._pid, self._id_prefix, self._ids = 0, "", itertools.count()
 
@@ -61,8 +63,10 @@ class Calls:
         body = self._charge(take, DISPOSABLE) | {"max_wait_ms": max_wait_ms}
         return self.rules.cover("take", Call(None, body, _wire.turn, limit_headers=headers), _wire.Turn)
 
-    def hold(self, route: str, take: Take, terms: _wire.Json, headers: bool) -> Call[_wire.Turn]:
-        call = Call(route, self._charge(take) | terms, _wire.grant, limit_headers=headers)
+    def hold(self, route: str, take: Take, terms: _wire.Json, headers: bool, is_poll: bool) -> Call[_wire.Turn]:
+        """A poll's id is disposable if that cuts no retry short. Polls would otherwise fill the memory for ids."""
+        prefix = DISPOSABLE if is_poll and self._timeout <= DISPOSABLE_TIMEOUT else ""
+        call = Call(route, self._charge(take, prefix) | terms, _wire.grant, limit_headers=headers)
         return self.rules.cover("hold", call, _wire.Turn)
 
     def pause(self, policy: str, key: Key, seconds: float, anonymous: bool) -> Call[None]:

@@ -94,12 +94,12 @@ class _Scope(Generic[H]):
             raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
         self._entered = True
 
-    def _request(self) -> Call[_wire.Turn]:
+    def _request(self, is_poll: bool = False) -> Call[_wire.Turn]:
         _wire.check_ending("on_failure", self._on_failure)
         terms = _wire.ttl(self._ttl) | _wire.on_expiry(self._on_expiry)
         self._begun_at = time.monotonic()
         self._expires = self._begun_at + self._ttl
-        self._begun = self._host.calls.hold(self._route, self._take, terms, self._headers)
+        self._begun = self._host.calls.hold(self._route, self._take, terms, self._headers, is_poll)
         return self._begun
 
     def _ask(self) -> Flow:
@@ -111,7 +111,7 @@ class _Scope(Generic[H]):
         self._request()  # checks it
         with self._host.waiting().in_line(self._take, max_wait_ms) as (line, me):
             while left_ms := (yield from line.await_ask(me, self._host.calls.check_open)):
-                yield (call := self._request())
+                yield (call := self._request(is_poll=line.denial is not None))
                 if line.sit_out_outage(me, call):
                     continue
                 self.decision = call.result().decision

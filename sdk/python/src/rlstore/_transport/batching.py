@@ -6,6 +6,7 @@ pausing, it advances the clock and asks for the next attempt once per tick.
 
 import heapq
 import itertools
+import math
 import time
 from abc import ABC, abstractmethod
 from collections import deque
@@ -22,11 +23,16 @@ from .leaders import Leaders
 from .lookup import Lookups
 from .nodes import Config, Node, Nodes, chance
 from .pace import Pace
-from .watch import FRESH, Health, Watch
+from .watch import FRESH, SLOW_MEMORY, Health, Watch
 
 T = TypeVar("T")
 
 ATTEMPT = 1.0  # seconds, even if the node says that it is ready
+SLOW_FACTOR = 5  # lengthens it while the store is slow, because another node is no faster then
+NEARLY_LATE = 0.7 * ATTEMPT  # a node gives up a little before the attempt does
+QUICK_ATTEMPTS = 6  # they outlast a failover. After them, a node that refuses gets its Retry-After of a second
+REFUSAL_INTERVAL = 1.2  # seconds
+LAST_ATTEMPT = 0.25  # seconds before its deadline at which a refused call is sent once more
 LISTING_ATTEMPT = 60.0  # seconds; millions of keys take several
 PROBE_INTERVAL = 0.5  # seconds
 GRACE = 0.1  # seconds by which a call may overrun its deadline, so that it doesn't rush the others in its batch
@@ -66,6 +72,7 @@ class Core(ABC):
         self.leaders = Leaders(config, self.clock, self.send_probe)
         self.lookups = Lookups()
         self.jitter = chance.uniform(0.5, 1)  # keeps processes from retrying in step
+        self.slow_until = -math.inf  # in time.monotonic
         self._is_probing = False
 
     @abstractmethod
@@ -178,7 +185,7 @@ class Lane:
         if first.slow:
             end = now + LISTING_ATTEMPT
         elif first.repeatable:  # otherwise, this attempt is its only chance
-            end = min(end, now + ATTEMPT)
+            end = min(end, now + ATTEMPT * (SLOW_FACTOR if time.monotonic() < core.slow_until else 1))
         headers = {"X-Rlstore-Timeout": f"{max(1, int((end - now) * 1000))}ms"}
         if any(call.limit_headers for call in calls):
             headers["X-Rlstore-Headers"] = "true"
@@ -196,6 +203,8 @@ class Lane:
             return
         calls, node = attempt.calls, attempt.exchange.node
         self._core.watch.ended(attempt.exchange)
+        if not calls[0].slow and self._core.clock.now - attempt.exchange.start > NEARLY_LATE:
+            self._core.slow_until = time.monotonic() + SLOW_MEMORY
         if isinstance(answer, Problem) and answer.code in _CONTAGIOUS and len(calls) > 1:
             for call in calls:  # send each half by itself, until only the takes at fault fail
                 call.batch_limit = (len(calls) + 1) // 2
@@ -213,7 +222,7 @@ class Lane:
                 self._core.leaders.note_modes(answer)
             for call, result in zip(calls, results, strict=True):
                 if isinstance(result, Problem):
-                    self._failed(call, result, now)
+                    self._failed(call, result, attempt.exchange.start, now)
                 else:
                     _finish(call, result)
         self._in_flight.remove(attempt)
@@ -223,17 +232,22 @@ class Lane:
             call.queued = True
             self._queue.appendleft(call)
 
-    def _failed(self, call: Call[Any], problem: Problem, now: float) -> None:
+    def _failed(self, call: Call[Any], problem: Problem, began: float, now: float) -> None:
         call.unknown |= problem.unknown and call.method != "GET"
         call.attempts += 1
         # A node's answer says more than another node's silence, and a throttled caller must not fail open.
         if call.problem is None or problem.code != "unavailable":
             call.problem = problem
+        if problem.code == "no-leader":  # that node may be cut off, so try others soon
+            self._core.slow_until = -math.inf
         # The pause is the same for all calls of a batch, so that they stay together.
         pause = min(0.005 * 2 ** min(call.attempts, 6), 0.2) * self._core.jitter
         tries_another_node = problem.code == "unavailable" and call.attempts < len(self._core.config.nodes)
         if tries_another_node:
             pause = 0.0
+        elif problem.code not in ("unavailable", "tls") and call.attempts >= QUICK_ATTEMPTS:
+            due = began + REFUSAL_INTERVAL + self._core.jitter / 8
+            pause = max(pause, min(due, call.deadline - LAST_ATTEMPT) - now)
         # An attempt with hardly any time left could only turn "not applied" into "unknown".
         late = call.deadline - now < pause + min(0.2, self._core.config.timeout / 10)
         is_futile = problem.code in UNAVAILABLE and self._core.outage.is_on and not tries_another_node

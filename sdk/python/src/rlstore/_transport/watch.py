@@ -21,9 +21,11 @@ from .http import Exchange
 from .nodes import Config, Node, Nodes
 
 PATIENCE = 0.15  # seconds, at least; twice this is about the time after which a cluster replaces a silent leader
+MAX_PATIENCE = 0.5  # seconds; however slow a node has been, it can answer a probe in this time
 FRESH = 3.0  # seconds from its start in which a failed probe counts, so that one from before a freeze doesn't
 PROBE_TIMEOUT = 1.0  # seconds
 SLOW_MEMORY = 10.0  # seconds
+RECONNECT_BURST = 4  # behind one address; if that many new connections haven't led to a better node, one a second
 
 # Sends a request in the background, and passes it to the function when it has ended.
 SendProbe = Callable[[Exchange, Callable[[Exchange], None]], None]
@@ -63,6 +65,7 @@ class Watch:
         self._config, self._nodes, self._clock, self._outage, self._send = config, nodes, clock, outage, send
         self._records = {node: _Record() for node in config.nodes}
         self.stale_until = -math.inf  # in time.monotonic; a connection without a later answer gets no more requests
+        self._reconnects_paid_at = -math.inf  # in time.monotonic
 
     def should_leave(self, exchange: Exchange) -> bool:
         """Return whether to stop waiting for the node. An exchange asks once per tick, which sends the probes."""
@@ -83,15 +86,15 @@ class Watch:
         overdue_at = exchange.start + 2 * patience
         if now < overdue_at:
             return False
-        if now >= record.next_probe_at:
+        if now >= record.next_probe_at and self._may_reconnect():
             self.stale_until = max(self.stale_until, time.monotonic() - (now - exchange.start - patience))
-            self._probe(exchange.node)
+            self._probe(exchange.node, ended=self._probed_new_connection)
             record.next_probe_at = now + PATIENCE / 2  # that one may get the silent node again
         return record.served_at >= overdue_at
 
     def _find_better(self, node: Node, waiting_since: float) -> Node | None:
         own, now = self._records[node], self._clock.now
-        patience = max(PATIENCE, 2 * own.latency)
+        patience = min(max(PATIENCE, 2 * own.latency), MAX_PATIENCE)
         quiet_since = max(waiting_since, own.served_at)
         if now >= quiet_since + patience:
             self._probe(node)
@@ -118,10 +121,18 @@ class Watch:
 
     def move_on(self) -> None:
         """Leave a node that can't help. Probes show whether the avoided ones are back, so no call has to."""
-        if len(self._records) == 1:  # the next connection may get another node
+        if len(self._records) == 1 and self._may_reconnect():  # the next connection may get another node
+            self._count_reconnect()
             self.stale_until = time.monotonic()
         for node in self._nodes.avoided():
             self._probe(node)
+
+    def _may_reconnect(self) -> bool:
+        return self._reconnects_paid_at - time.monotonic() <= RECONNECT_BURST - 1
+
+    def _count_reconnect(self) -> None:
+        now = time.monotonic()
+        self._reconnects_paid_at = min(max(self._reconnects_paid_at, now) + 1, now + RECONNECT_BURST)
 
     def probe_all(self, force: bool = False) -> None:
         """`force` is for probes in the background, because the clock stands still while no call waits."""
@@ -130,11 +141,17 @@ class Watch:
         for node in self._records:
             self._probe(node, force)
 
-    def _probe(self, node: Node, force: bool = False) -> None:
+    def _probe(self, node: Node, force: bool = False, ended: Callable[[Exchange], None] | None = None) -> None:
         record, now = self._records[node], self._clock.now
         if force or now >= record.next_probe_at:
             record.next_probe_at = end = now + PROBE_TIMEOUT
-            self._send(Exchange(self._config, node, "GET", "/readyz", {}, {}, self._clock, end), self._probed)
+            probe = Exchange(self._config, node, "GET", "/readyz", {}, {}, self._clock, end)
+            self._send(probe, ended or self._probed)
+
+    def _probed_new_connection(self, probe: Exchange) -> None:
+        if probe.done:  # one that gets a silent node costs the others nothing
+            self._count_reconnect()
+        self._probed(probe)
 
     def _probed(self, probe: Exchange) -> None:
         record = self._records[probe.node]
