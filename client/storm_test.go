@@ -90,7 +90,7 @@ func TestConnectionsAndRequestsAreBoundedHoweverLongTheStoreIsSlow(t *testing.T)
 		{"streams", true, false, cost{open: 3, opened: 0, perSecond: 50}},
 		// A client looks for a better node once a second.
 		{"streams through a balancer", true, true, cost{open: 15, opened: 35, perSecond: 50}},
-		// Each node may get a request for each shard, a spare one, one for routes, and pings. In an outage, it closes
+		// Each node may get a request for each shard, a question, and a few spare ones. In an outage, it closes
 		// each connection after a second.
 		{"requests", false, false, cost{open: 33, opened: 100, perSecond: 70}},
 	} {

@@ -32,7 +32,7 @@ const callReady wire.CallKind = 0
 // call is what the client asks of a node.
 type call struct {
 	kind            wire.CallKind
-	batcher.Request // only for a batch
+	batcher.Request // other calls use only NeedsOwnPlace
 }
 
 // path returns the call's route in the HTTP API.
@@ -93,8 +93,8 @@ func (n *Node) callForJSON(ctx context.Context, c call, result any) error {
 }
 
 // ping asks for an answer that costs the node nothing.
-func (n *Node) ping(ctx context.Context) error {
-	_, err := n.call(ctx, call{kind: wire.CallPing})
+func (n *Node) ping(ctx context.Context, needsOwnPlace bool) error {
+	_, err := n.call(ctx, call{wire.CallPing, batcher.Request{NeedsOwnPlace: needsOwnPlace}})
 	return err
 }
 

@@ -147,7 +147,7 @@ func (n *Node) pingAtOnce(ctx context.Context, count int) (fastest time.Duration
 	start := time.Now()
 	for range count {
 		pings.Go(func() {
-			if n.ping(ctx) == nil {
+			if n.ping(ctx, count > 1) == nil {
 				first.Do(func() { fastest, ok = time.Since(start), true })
 			}
 		})

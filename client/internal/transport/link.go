@@ -66,7 +66,7 @@ func (n *Node) addLink() {
 	t := n.transport
 	l := &link{node: n}
 	l.pool = newPool(func() *http.Client { return t.newConnection(&l.redial) }, l.isSuperseded)
-	if n.lacksStreams.Load() {
+	if n.IsOnly && n.lacksStreams.Load() { // behind an HTTP balancer, one request may hang while the next would not
 		l.pool.growTo(1)
 	}
 	l.ctx, l.close = context.WithCancelCause(t.tasks.Context())
@@ -223,6 +223,9 @@ func (l *link) request(ctx context.Context, conn *http.Client, c call) answer {
 		isOffered := slices.Contains(resp.Header["Upgrade"], wire.CallProtocol) && !resp.Close
 		mayStream := isOffered && n.streamFailedAt.age() >= streamRetryTime
 		n.lacksStreams.Store(!mayStream)
+		if n.IsOnly && !mayStream {
+			l.pool.growTo(1)
+		}
 		if mayStream && l.openStream(conn) {
 			conn = nil
 		}

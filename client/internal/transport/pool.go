@@ -7,8 +7,6 @@ import (
 	"sort"
 	"sync"
 	"time"
-
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const (
@@ -22,24 +20,26 @@ const (
 // connection. So if a caller leaves during a handshake, the next one waits for that, instead of starting another.
 //
 //	this call                         gets a connection
-//	the only open one of its shard    at once, so that a stuck shard holds up no other. Routes count as shard 0
+//	the only open one of its shard    at once, so that a stuck shard holds up no other
 //	a further one                     if there is a spare place. Their number grows only while answers are quick
-//	a batch that needs its own place  at once, because waiting can't make it larger
-//	a ping                            at once, because in a queue it would say nothing about the node
+//	one that needs its own place      at once, such as a batch that can't grow by waiting
 //
-// Until the node has answered, only batches of the first kind may overlap with a call: it may offer a stream for all.
+// Pings and requests for routes count as shard 0. So they never wait for a batch, only for another question that the
+// node answers at once, and that says as much about it. But a node's first batch goes alone: it may get a stream for all.
 type pool struct {
 	newClient   func() *http.Client
 	isDismissed func() bool // calls have a better way. Call wake when that begins
 
-	mu       sync.Mutex
-	free     []freeConn // the longest unused first
-	inUse    int
-	open     map[uint32]int // calls by shard, without those that get a connection anyway
-	spare    int            // 0 until the node has answered
-	spareUse int            // at most spare
-	grownAt  time.Time
-	changed  chan struct{} // closed and replaced when waiting calls should look again
+	mu        sync.Mutex
+	free      []freeConn // the longest unused first
+	inUse     int
+	waiting   int
+	hasAnswer bool
+	open      map[uint32]int // calls by shard, without those that get a connection anyway
+	spare     int
+	spareUse  int // at most spare
+	grownAt   time.Time
+	changed   chan struct{} // closed and replaced when waiting calls should look again
 }
 
 type freeConn struct {
@@ -60,28 +60,26 @@ func (p *pool) acquire(ctx context.Context, c call) *http.Client {
 			return p.take(c)
 		}
 		changed := p.changed
+		p.waiting++
 		p.mu.Unlock()
 		select {
 		case <-changed:
 		case <-ctx.Done():
 		}
 		p.mu.Lock()
+		p.waiting--
 	}
 	return nil
 }
 
 func (p *pool) hasPlace(c call) bool {
-	fits := p.open[c.Shard] == 0 || p.spareUse < p.spare
-	mayOverlap := p.spare > 0 || p.inUse == 0
-	switch c.kind {
-	case callReady:
+	switch {
+	case c.NeedsOwnPlace:
 		return true
-	case wire.CallPing:
-		return mayOverlap
-	case wire.CallRoutes:
-		return fits && mayOverlap
+	case !c.kind.IsBatch() && !p.hasAnswer && p.spare == 0:
+		return p.inUse == 0
 	}
-	return fits || c.NeedsOwnPlace
+	return p.open[c.Shard] == 0 || p.spareUse < p.spare
 }
 
 func (p *pool) take(c call) *http.Client {
@@ -96,7 +94,7 @@ func (p *pool) take(c call) *http.Client {
 
 func (p *pool) count(c call, change int) {
 	p.inUse += change
-	if c.kind != wire.CallPing && c.kind != callReady && !c.NeedsOwnPlace {
+	if !c.NeedsOwnPlace {
 		before := p.open[c.Shard]
 		p.open[c.Shard] += change
 		p.spareUse += max(0, before+change-1) - max(0, before-1)
@@ -116,8 +114,9 @@ func (p *pool) release(c call, conn *http.Client) {
 // recordAnswer must come before release. wasQuick says that a batch has taken hardly longer than the network.
 func (p *pool) recordAnswer(wasQuick bool) {
 	p.change(func() {
-		isFull := p.spareUse == p.spare
-		if p.spare == 0 || isFull && wasQuick && time.Since(p.grownAt) >= growEvery {
+		p.hasAnswer = true
+		isFull := p.waiting > 0 || p.spare > 0 && p.spareUse == p.spare
+		if isFull && wasQuick && time.Since(p.grownAt) >= growEvery {
 			p.spare++
 			p.grownAt = time.Now()
 		}

@@ -172,7 +172,7 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 	}
 	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), pingPatience+ColdTrips*overdue[0].roundTrip)
 	defer cancel()
-	if _, err := n.call(ctx, call{kind: callReady}); err != nil {
+	if _, err := n.call(ctx, call{callReady, batcher.Request{NeedsOwnPlace: true}}); err != nil {
 		if ctx.Err() == nil {
 			n.pulse.unreadyAt.setNow()
 		}
@@ -210,6 +210,6 @@ func (n *Node) pingTimesOut(ctx context.Context) bool {
 	// This is shorter than the timeouts for connecting, which would look like an answer.
 	ctx, cancel := context.WithTimeout(ctx, AttemptTimeout*3/4)
 	defer cancel()
-	err := n.ping(ctx)
+	err := n.ping(ctx, false)
 	return err != nil && ctx.Err() != nil || errors.Is(err, errDead)
 }
