@@ -3,6 +3,7 @@ package client_test
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -141,4 +142,26 @@ func TestRemovedEndpointLeadsToOtherNodes(t *testing.T) {
 			t.Errorf("got %+v, %v; want the policies", list, err)
 		}
 	})
+}
+
+// With HTTP_PROXY, the endpoints may bypass the proxy, while the names that the nodes advertise don't.
+func TestAProxyInFrontOfTheAdvertisedNamesLeadsBackToTheEndpoints(t *testing.T) {
+	for _, status := range []int{http.StatusForbidden, http.StatusNotFound, http.StatusServiceUnavailable} {
+		runWithFake(t, http.StatusText(status), func(t *testing.T, f *fake) {
+			f.advertised = [3]string{"http://inside0", "http://inside1", "http://inside2"}
+			c := f.client(withTransport(roundTripper(func(r *http.Request) (*http.Response, error) {
+				if !strings.HasPrefix(r.URL.Host, "inside") {
+					return f.RoundTrip(r)
+				}
+				return &http.Response{StatusCode: status, Body: http.NoBody, Request: r}, nil
+			})))
+			for range 10 {
+				wantAllowed(t, c, "k")
+				_, err := c.Version(t.Context())
+				wantError(t, "a request", err)
+				time.Sleep(time.Second)
+			}
+			testutil.Equal(t, "charged", f.spent("k"), 10)
+		})
+	}
 }

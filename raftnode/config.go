@@ -14,6 +14,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/hostmemory"
+	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
@@ -45,6 +46,8 @@ type Config struct {
 
 	// Listener receives all traffic between nodes. The node closes it.
 	Listener net.Listener
+	// Names finds all nodes behind a name in Join. If it is nil, each name stands for one node.
+	Names *lookup.Names
 	// Dial connects to the Listener of another node. The default is TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// WebhookTransport, if set, replaces the network for webhooks.

@@ -87,7 +87,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}()
 	boot := bootstrap.Config{
 		Name: cfg.Name, Self: member.Member{Raft: cfg.RaftAdvertise, HTTP: cfg.HTTPAdvertise}, DataDir: cfg.DataDir,
-		Expect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, Memory: cfg.Memory,
+		Expect: cfg.BootstrapExpect, Join: cfg.Join, Names: cfg.Names, Shards: cfg.Shards, Memory: cfg.Memory,
 	}
 	nodeFile, err := bootstrap.LoadOrCreate(data, boot)
 	if err != nil {

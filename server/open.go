@@ -19,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
+	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/quota"
@@ -139,7 +140,8 @@ func (b *builder) openNode() (err error) {
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, FsyncInterval: cfg.FsyncInterval,
 		ShardsIsDefault: !cfg.IsSet("shards"), WebhookSecrets: b.secrets,
 		BackupTo: cfg.BackupTo, BackupInterval: cfg.BackupInterval, BackupKeep: cfg.BackupKeep,
-		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Logger: b.log,
+		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Names: lookup.System,
+		Logger: b.log,
 
 		OnCatalogChange: b.watcher.CheckCatalog,
 		OnEvents:        b.watcher.ReportEntry,

@@ -111,6 +111,7 @@ func (n *node) start() error {
 		c.Memory = 4 << 30
 		c.Clock, c.WallClock = n.clock.Now, n.wall.Now
 		c.AutoApprove = true
+		c.Names = nil // only the simulated network knows them
 		c.Dial = n.w.pipelines.tap(n.w.net.dialer(n.id, p.alive.Load))
 		c.OpenDisk = func() (disk.Disk, error) { return p.mount, nil }
 		c.SnapshotBytes, c.TrailingBytes = n.w.snapshotBytes, n.w.snapshotBytes/4

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/util/lookup"
 )
 
 // Reasoner is implemented by the errors of the Go client. Reason says what went wrong, but not whether the call was
@@ -59,6 +61,8 @@ func Classify(u *url.URL, err error) error {
 		text = "has rejected the client certificate. Check that --tls-cert has not expired, and is from a CA that it trusts"
 	case errors.Is(err, context.Canceled):
 		return err // the node may be fine
+	case errors.Is(err, context.DeadlineExceeded):
+		return &NoResponseError{[]string{u.Scheme + "://" + u.Host}, lookup.System.Explain(u.Hostname(), err)}
 	default:
 		return &NoResponseError{[]string{u.Scheme + "://" + u.Host}, err}
 	}
@@ -99,10 +103,10 @@ func (e *NoResponseError) Error() string {
 	var errno syscall.Errno
 	var request *url.Error
 	switch {
-	case errors.Is(why, context.DeadlineExceeded):
-		why = errors.New("timed out")
 	case errors.As(why, &dns):
 		why = fmt.Errorf("looking up %s: %s", dns.Name, dns.Err)
+	case errors.Is(why, context.DeadlineExceeded):
+		why = errors.New("timed out")
 	case errors.As(why, &errno):
 		why = errno
 	case errors.As(why, &request):

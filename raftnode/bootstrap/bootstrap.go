@@ -16,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -38,6 +39,7 @@ type Config struct {
 	DataDir string        // for errors
 	Expect  int           // how many nodes start a new cluster; 0 joins one
 	Join    []string      // raft addresses
+	Names   *lookup.Names // of Join; if nil, each stands for one node
 	Shards  int           // how many shards a new cluster gets
 	Memory  int64         // bytes that the node may use; 0 if unknown
 }
@@ -217,15 +219,16 @@ func (b *Bootstrap) discover(ctx context.Context) (answers []peers.Status, failu
 			}
 			asked[addr] = true
 			wg.Go(func() {
-				s, err := b.peers.Ask(ctx, member.Member{Raft: addr})
+				found, err := b.askEach(ctx, addr)
 				mu.Lock()
 				defer mu.Unlock()
 				if err != nil {
 					failures[addr] = err
-					return
 				}
-				answers = append(answers, s)
-				next = append(next, raftAddrs(s.Joiners)...)
+				answers = append(answers, found...)
+				for _, s := range found {
+					next = append(next, raftAddrs(s.Joiners)...)
+				}
 			})
 		}
 		wg.Wait()

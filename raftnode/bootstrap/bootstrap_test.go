@@ -1,6 +1,7 @@
 package bootstrap
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/raftnode/clustertime"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
@@ -82,6 +84,34 @@ func TestANodeThatHasAcceptedAPlanJoinsNoOtherCluster(t *testing.T) {
 	wantNoCluster(t, b, b.join(t.Context(), []peers.Status{stranger}), "has agreed to start a different cluster", true)
 }
 
+func TestANameInJoinStandsForAllItsNodes(t *testing.T) {
+	b := listeningNode(t, Config{Name: "n1", Expect: 1})
+	_, port, _ := net.SplitHostPort(b.cfg.Self.Raft)
+	silent, err := net.Listen("tcp", "127.0.0.4:"+port)
+	if err != nil {
+		testutil.SkipOrFail(t, "this system has only one loopback address: %v", err)
+	}
+	defer silent.Close()
+	for _, i := range "23" {
+		listeningNode(t, Config{Name: "n" + string(i), Expect: 1, Self: member.Member{Raft: "127.0.0." + string(i) + ":" + port}})
+	}
+	b.cfg.Join = []string{"all:" + port}
+	for ips, want := range map[string]string{
+		"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.5": "3 nodes, doubt: false", // the last one refuses
+		"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4": "3 nodes, doubt: true",
+		"127.0.0.4 127.0.0.2":                     "1 nodes, doubt: false", // a machine with two addresses
+	} {
+		b.cfg.Names = lookup.New(func(context.Context, string) ([]string, error) { return strings.Fields(ips), nil })
+		testutil.EventuallyOK(t, ips, func() error { // a status request can time out
+			answers, err := b.askEach(t.Context(), b.cfg.Join[0])
+			if got := fmt.Sprintf("%d nodes, doubt: %t", len(answers), err != nil); got != want {
+				return fmt.Errorf("got %s, want %s", got, want)
+			}
+			return nil
+		})
+	}
+}
+
 func wantNoCluster(t *testing.T, b *Bootstrap, err error, says string, fatal bool) {
 	t.Helper()
 	testutil.Contains(t, "the error", fmt.Sprint(err), says)
@@ -97,7 +127,7 @@ func listeningNode(t *testing.T, cfg Config) *Bootstrap {
 	t.Cleanup(func() { data.Close() })
 	nodeFile, err := LoadOrCreate(data, cfg)
 	testutil.Must(t, err)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", cmp.Or(cfg.Self.Raft, "127.0.0.1:0"))
 	testutil.Must(t, err)
 	cfg.Self = member.Member{ID: nodeFile.Get().MemberID, Raft: l.Addr().String()}
 

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
@@ -18,8 +19,18 @@ func AddrOf(memberID, addr string) string { return memberID + "@" + addr }
 
 // DialTCP connects to a node on the network.
 func DialTCP(ctx context.Context, addr string) (net.Conn, error) {
+	const headStart = 300 * time.Millisecond // as in package net
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return nil, err
+	}
 	d := net.Dialer{KeepAliveConfig: KeepAlive}
-	return d.DialContext(ctx, "tcp", addr)
+	return lookup.System.Connect(ctx, host, func(ctx context.Context, ips []string) (net.Conn, error) {
+		first, err := lookup.Race(ctx, ips, headStart, func(ctx context.Context, ip string) (net.Conn, error) {
+			return d.DialContext(ctx, "tcp", net.JoinHostPort(ip, port))
+		})
+		return first.Conn, err
+	})
 }
 
 // dial connects to a node and does the dialing side of the handshake. addr comes from

@@ -70,6 +70,7 @@ func New(cfg Config, seeds []string) (*Directory, error) {
 		if n.TokenErr != nil {
 			return nil, n.TokenErr
 		}
+		n.IsEndpoint = true
 		d.useTLS = d.useTLS || n.UsesTLS()
 	}
 	d.seeds, d.seedIDs, d.firstSeed = d.nodes, make([]string, len(d.nodes)), rand.IntN(len(d.nodes))

@@ -134,7 +134,8 @@ func (n *Node) request(ctx context.Context, via *http.Client, c call) ([]byte, *
 	case err != nil:
 		return nil, nil, err
 	case resp.StatusCode >= 300, resp.StatusCode != http.StatusOK && c.kind.IsBatch():
-		return nil, resp, n.gateway.problem(c.path(), resp, body)
+		_, err := n.failure(c.path(), resp, body)
+		return nil, resp, err
 	case c.kind != wire.CallRoutes || json.Valid(body):
 		n.gateway.nodeAnswered(c.path())
 	}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -15,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/util/lookup"
 )
 
 // maxUsualTime limits how much one slow connection delays the next one's search for another address.
@@ -25,7 +26,7 @@ const maxUsualTime = 500 * time.Millisecond
 type dialer struct {
 	net.Dialer
 	tls       *tls.Config
-	lookup    func(ctx context.Context, host string) ([]string, error)
+	names     *lookup.Names
 	headStart time.Duration // of an address before the next one is tried too, beyond the time that the winner took
 
 	usesSOCKS atomic.Bool   // such a proxy would not understand a ping
@@ -42,14 +43,11 @@ type winner struct {
 
 type proxyFunc = func(*http.Request) (*url.URL, error)
 
-// openFunc connects to one of a name's addresses.
-type openFunc func(ctx context.Context, ip string) (net.Conn, error)
-
 func newDialer(t *tls.Config) *dialer {
 	return &dialer{
 		Dialer:    net.Dialer{KeepAlive: 15 * time.Second},
 		tls:       cmp.Or(t, new(tls.Config)),
-		lookup:    net.DefaultResolver.LookupHost,
+		names:     lookup.System,
 		headStart: LateAfter,
 	}
 }
@@ -91,68 +89,32 @@ func (d *dialer) connect(ctx context.Context, address string, useTLS bool) (net.
 	if err != nil {
 		return nil, err
 	}
-	ips := []string{""} // a URL without a host means this machine
-	if host != "" {
-		if ips, err = d.lookup(ctx, host); err != nil {
-			return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
-		}
-	}
-	return d.race(ctx, address, ips, func(ctx context.Context, ip string) (net.Conn, error) {
-		target := net.JoinHostPort(ip, port)
-		switch {
-		case useTLS: // the handshake is an answer
-			config := withoutHTTP2(d.tls)
-			config.ServerName = cmp.Or(config.ServerName, host)
-			return (&tls.Dialer{NetDialer: &d.Dialer, Config: config}).DialContext(ctx, "tcp", target)
-		case len(ips) > 1 && !d.usesSOCKS.Load():
-			return d.dialAndPing(ctx, target, address)
-		}
-		return d.DialContext(ctx, "tcp", target)
+	return d.names.Connect(ctx, host, func(ctx context.Context, ips []string) (net.Conn, error) {
+		return d.race(ctx, address, ips, func(ctx context.Context, ip string) (net.Conn, error) {
+			target := net.JoinHostPort(ip, port)
+			switch {
+			case useTLS: // the handshake is an answer
+				config := withoutHTTP2(d.tls)
+				config.ServerName = cmp.Or(config.ServerName, host)
+				return (&tls.Dialer{NetDialer: &d.Dialer, Config: config}).DialContext(ctx, "tcp", target)
+			case len(ips) > 1 && !d.usesSOCKS.Load():
+				return d.dialAndPing(ctx, target, address)
+			}
+			return d.DialContext(ctx, "tcp", target)
+		})
 	})
 }
 
-// race returns the first connection that opens. It tries the next address as soon as one fails or is late.
-func (d *dialer) race(ctx context.Context, address string, ips []string, open openFunc) (net.Conn, error) {
-	type result struct {
-		winner
-		conn net.Conn
-		err  error
-	}
-	results, over := make(chan result), make(chan struct{})
-	defer close(over)
+// race returns the first connection that opens, and remembers its address.
+func (d *dialer) race(ctx context.Context, address string, ips []string, open lookup.OpenFunc) (net.Conn, error) {
 	turn := d.turn.Load()
 	ips, patience := d.plan(address, ips)
-	var firstErr error
-	for waiting := 0; len(ips) > 0 || waiting > 0; {
-		var late <-chan time.Time
-		if len(ips) > 0 {
-			go func(ip string, start time.Time) {
-				conn, err := open(ctx, ip)
-				select {
-				case results <- result{winner{ip, time.Since(start), turn}, conn, err}:
-				case <-over:
-					if err == nil {
-						conn.Close()
-					}
-				}
-			}(ips[0], time.Now())
-			ips, waiting, late = ips[1:], waiting+1, time.After(patience)
-		}
-		select {
-		case <-late:
-		case r := <-results:
-			if r.err == nil {
-				d.winners.Store(address, r.winner)
-				return r.conn, nil
-			}
-			if errors.As(r.err, new(*tls.CertificateVerificationError)) { // a silent address must not hide it
-				return nil, r.err
-			}
-			firstErr = cmp.Or(firstErr, r.err)
-			waiting--
-		}
+	first, err := lookup.Race(ctx, ips, patience, open)
+	if err != nil {
+		return nil, err
 	}
-	return nil, firstErr
+	d.winners.Store(address, winner{first.IP, first.Took, turn})
+	return first.Conn, nil
 }
 
 // plan returns the order in which to try a name's addresses, and how long to wait before each next one.

@@ -19,6 +19,7 @@ import (
 	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/background"
+	"github.com/rlstore/rlstore/internal/util/lookup"
 )
 
 // The addresses of the name in these tests. Only the last one has a server.
@@ -45,9 +46,9 @@ func behindDeadAddresses(t *testing.T, server *httptest.Server, cfg Config) (*No
 	testutil.Must(t, err)
 	t.Cleanup(transport.Close)
 	transport.http.Transport.(*http.Transport).Proxy = nil
-	transport.dialer.lookup = func(context.Context, string) ([]string, error) {
+	transport.dialer.names = lookup.New(func(context.Context, string) ([]string, error) {
 		return []string{refusing, dropping, frozen, alive}, nil
-	}
+	})
 	deadDials := new(atomic.Int32)
 	transport.dialer.ControlContext = func(ctx context.Context, _, address string, _ syscall.RawConn) error {
 		ip, _, _ := net.SplitHostPort(address)
@@ -131,7 +132,7 @@ func TestASOCKSProxyWithTwoAddressesGetsNoPing(t *testing.T) {
 	defer proxy.Close()
 	_, port, _ := net.SplitHostPort(proxy.Addr().String())
 	d := newDialer(nil)
-	d.lookup = func(context.Context, string) ([]string, error) { return []string{alive, alive}, nil }
+	d.names = lookup.New(func(context.Context, string) ([]string, error) { return []string{alive, alive}, nil })
 	d.headStart = time.Hour
 	transport := newHTTPTransport(d, nil)
 	transport.Proxy = d.proxy(http.ProxyURL(&url.URL{Scheme: "socks5", Host: "proxy.invalid:" + port}))

@@ -56,7 +56,8 @@ func (n *Node) open(ctx context.Context, r *Request, media string) (*http.Respon
 	if err != nil {
 		return nil, err
 	}
-	return nil, n.gateway.problem(r.Path, resp, body)
+	_, err = n.failure(r.Path, resp, body)
+	return nil, err
 }
 
 // Download reads the body of a response. Its watchdog cancels the request if a read takes too long.

@@ -1,0 +1,63 @@
+package bootstrap
+
+import (
+	"context"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/peers"
+	"github.com/rlstore/rlstore/raftnode/rpc"
+)
+
+// askEach asks all nodes at an address for their status. A name in --join may stand for the whole cluster.
+//
+// It fails if none answers. It also returns an error if the name has several nodes, and another of its addresses may
+// hide a cluster. The other addresses of a single node don't count, nor does a family in which none answers.
+func (b *Bootstrap) askEach(ctx context.Context, addr string) (answers []peers.Status, _ error) {
+	addrs := b.expand(ctx, addr)
+	statuses, errs := make([]peers.Status, len(addrs)), make([]error, len(addrs))
+	var asking sync.WaitGroup
+	for i := range addrs {
+		asking.Go(func() { statuses[i], errs[i] = b.peers.Ask(ctx, member.Member{Raft: addrs[i]}) })
+	}
+	asking.Wait()
+	isIPv6 := func(i int) bool { return strings.HasPrefix(addrs[i], "[") }
+	families, nodes := map[bool]bool{}, map[member.ID]bool{}
+	for i, s := range statuses {
+		if errs[i] == nil {
+			answers = append(answers, s)
+			families[isIPv6(i)] = true
+			nodes[s.ID] = true
+		}
+	}
+	if answers == nil {
+		return nil, errs[0]
+	}
+	for i, err := range errs {
+		if err != nil && len(nodes) > 1 && families[isIPv6(i)] && !provesNoNode(err) {
+			return answers, err
+		}
+	}
+	return answers, nil
+}
+
+// expand returns an address for each one of a name in --join, or else addr itself.
+func (b *Bootstrap) expand(ctx context.Context, addr string) (addrs []string) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || b.cfg.Names == nil || !slices.Contains(b.cfg.Join, addr) {
+		return []string{addr}
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	defer cancel()
+	ips, err := b.cfg.Names.Host(ctx, host)
+	if err != nil || len(ips) == 1 { // the call will get the same error
+		return []string{addr}
+	}
+	for _, ip := range ips {
+		addrs = append(addrs, net.JoinHostPort(ip, port))
+	}
+	return addrs
+}
