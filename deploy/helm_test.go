@@ -304,3 +304,22 @@ func TestEdgesRunNextToTheNodesOrAlone(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheChartsOwnIssuerSignsLocalhostAndACompanysOnlyItsDomain(t *testing.T) {
+	namesWith := func(values string) []string {
+		return render(t, "tls.certManager=true"+values)["Certificate"][0].(*certmanager.Certificate).Spec.DNSNames
+	}
+	if own, other := namesWith(""), namesWith(",tls.issuerRef.name=ours"); !slices.Equal(own, append(other, "localhost")) {
+		t.Errorf("the chart's issuer signs %q, and another one %q", own, other)
+	}
+	const company = ",tls.issuerRef.name=ours,tls.clusterName=limits.corp.example,clusterDomain=k8s.corp.example"
+	want := []string{
+		"node.limits.corp.example", "*.rlstore-nodes.limits.svc.k8s.corp.example", "rlstore.limits.svc.k8s.corp.example",
+	}
+	if got := namesWith(company); !slices.Equal(got, want) {
+		t.Errorf("got the names %q, want %q", got, want)
+	}
+	if got := flags(render(t, "tls.certManager=true"+company)); !slices.Contains(got, "--cluster-name=limits.corp.example") {
+		t.Errorf("the flags %q lack the cluster's name", got)
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"time"
 )
 
@@ -26,8 +27,20 @@ const (
 
 var dnsLabel = regexp.MustCompile(`^[\w-]+$`)
 
-// CheckClusterName returns an error if a cluster can't have this name.
+// CheckClusterName returns an error if a cluster can't have this name. It may be a domain, because a company's CA may
+// sign no other names.
 func CheckClusterName(name string) error {
+	for label := range strings.SplitSeq(name, ".") {
+		if !dnsLabel.MatchString(label) {
+			return CheckOwnClusterName(name)
+		}
+	}
+	return nil
+}
+
+// CheckOwnClusterName is like [CheckClusterName], for the certificates of [CreateNode]. They could pose as any host of
+// a domain.
+func CheckOwnClusterName(name string) error {
 	if !dnsLabel.MatchString(name) {
 		return fmt.Errorf("%q cannot be part of a DNS name; use letters, digits and hyphens", name)
 	}

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -137,7 +138,10 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, cluster string) ([]
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
 	var invalid x509.CertificateInvalidError
+	isListed := slices.ContainsFunc(chain[0].DNSNames, func(n string) bool { return strings.EqualFold(n, nodeName(cluster)) })
 	switch {
+	case err == nil && !isListed && strings.Contains(cluster, "."): // a web server may have a wildcard for that domain
+		return nil, fmt.Errorf("has only a wildcard for the DNS name %s, and must list that name itself", nodeName(cluster))
 	case err == nil:
 		return chains, nil
 	case errors.As(err, &unknown):

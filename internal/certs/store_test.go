@@ -182,3 +182,19 @@ func TestADirectoryWithoutCertificatesIsExplainedInOneSentence(t *testing.T) {
 	testutil.Equal(t, "the error", fmt.Sprint(err),
 		dir+"/ca.crt is missing; --certs-dir must be the directory of one node, with ca.crt, tls.crt and tls.key")
 }
+
+func TestAWildcardForACompanysDomainAdmitsNoNode(t *testing.T) {
+	const cluster = "limits.corp.example"
+	testutil.Must(t, CheckClusterName(cluster))
+	testutil.Contains(t, "an empty label", fmt.Sprint(CheckClusterName("limits..example")), "cannot be part of a DNS name")
+	dir := newCA(t, cluster, "n1")
+	testutil.Must(t, CreateNode(dir, "web", "other", []string{"*." + cluster}))
+	node, web := open(t, dir+"/n1", cluster), open(t, dir+"/web", "other").NodeTLS()
+	testutil.Must(t, exchange(t, dialTLS(node.NodeTLS()), listenTLS(node.NodeTLS(), false)))
+	web.VerifyConnection = nil // it would talk to anyone
+	if exchange(t, dialTLS(web), listenTLS(node.NodeTLS(), false)) == nil {
+		t.Error("a web server was admitted")
+	}
+	_, err := Open(Files{Dir: dir + "/web", ClusterName: cluster}, nil)
+	testutil.Contains(t, "its own start", fmt.Sprint(err), "only a wildcard", "node."+cluster)
+}

@@ -53,6 +53,8 @@ tls:
   certManager: false # cert-manager creates a CA for this cluster, unless you set issuerRef
   issuerRef: {}      # such as {kind: ClusterIssuer, name: internal}; it must provide ca.crt
   secret: ""         # your own secret with ca.crt, tls.crt and tls.key
+  # The nodes' certificate needs the DNS name node.CLUSTERNAME. Default: STATEFULSET-NAMESPACE. Set it only for a new cluster.
+  clusterName: ""
 
 # No certificates and no tokens. Use this only for experiments.
 insecure: false

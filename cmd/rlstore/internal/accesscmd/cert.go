@@ -71,7 +71,7 @@ and replace the files on the node. A running node picks them up within 10 s.`,
 					return cli.Usagef("invalid --host %q; use a name or an IP address, without a port", h)
 				}
 			}
-			if err := certs.CheckClusterName(cluster); err != nil {
+			if err := certs.CheckOwnClusterName(cluster); err != nil {
 				return cli.Usagef("invalid --cluster-name: %w", err)
 			}
 			if err := certs.CreateNode(dir, name, cluster, hosts); err != nil {

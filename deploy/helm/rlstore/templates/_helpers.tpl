@@ -41,12 +41,15 @@ namespace: {{ quote .Release.Namespace }}
   labels: {{ include "rlstore.labels" . }}
 {{- end }}
 
+{{/* A company's CA may sign only full names in its domain. */}}
+{{- define "rlstore.needsFullNames" }}{{ if contains "." (include "rlstore.text" .Values.tls.clusterName) }}true{{ end }}{{ end }}
+
 {{/* The name of the API, and the domain of the pods. */}}
-{{- define "rlstore.host" }}{{ include "rlstore.name" . }}.{{ .Release.Namespace }}.svc{{ end }}
+{{- define "rlstore.host" }}{{ include "rlstore.name" . }}.{{ .Release.Namespace }}.svc{{ if include "rlstore.needsFullNames" . }}.{{ .Values.clusterDomain }}{{ end }}{{ end }}
 {{- define "rlstore.domain" }}{{ include "rlstore.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}{{ end }}
 
 {{/* It keeps apart clusters that share a CA. */}}
-{{- define "rlstore.cluster" }}{{ include "rlstore.name" . }}-{{ .Release.Namespace }}{{ end }}
+{{- define "rlstore.cluster" }}{{ include "rlstore.text" .Values.tls.clusterName | default (print (include "rlstore.name" .) "-" .Release.Namespace) }}{{ end }}
 
 {{- define "rlstore.tlsSecret" -}}
 {{- if .Values.tls.certManager }}{{ include "rlstore.name" . }}-tls

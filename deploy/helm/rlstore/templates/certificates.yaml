@@ -13,10 +13,15 @@ spec:
   dnsNames:
     - node.{{ include "rlstore.cluster" . }}
     - "*.{{ include "rlstore.domain" . }}"
+    {{- if include "rlstore.needsFullNames" . }}
+    - {{ include "rlstore.host" . }}
+    {{- else }}
     - {{ $name }}
     - {{ include "rlstore.host" . }}
     - {{ include "rlstore.host" . }}.{{ .Values.clusterDomain }}
+    {{- end }}
 {{- if not .Values.tls.issuerRef }}
+    - localhost # for a port-forward. Another issuer may refuse it, or be trusted for more than this cluster
 ---
 apiVersion: cert-manager.io/v1
 kind: Issuer
