@@ -37,6 +37,24 @@ func TestNodesWhoseLogsNobodyReadsReplaceTheirLeader(t *testing.T) {
 	survivor.terminate(t)
 }
 
+func TestANodeOutlivesTheReaderOfItsLog(t *testing.T) {
+	t.Parallel()
+	pipe := filepath.Join(t.TempDir(), "pipe")
+	testutil.Must(t, syscall.Mkfifo(pipe, 0o600))
+	fd, err := syscall.Open(pipe, syscall.O_RDWR|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+	testutil.Must(t, err)
+	c := startCluster(t, func(n *node) {
+		n.Bin, n.Args = "sh", slices.Concat([]string{"-c", `exec "$@" >"$0" 2>&1`, pipe, n.Bin}, n.Args)
+	})
+	policy := c.putTokens(t, 5)
+	testutil.Must(t, syscall.Close(fd))
+	leader := c.leaderOf(t, "k")
+	leader.kill() // the others log that
+	survivor := c.others(leader)[0]
+	testutil.Equal(t, "tokens left", survivor.mustTake(t, api.TakeRequest{Policy: policy.Name, Key: "k"}).Remaining, 4)
+	survivor.terminate(t)
+}
+
 func TestSIGHUPReopensTheAuditLog(t *testing.T) {
 	t.Parallel()
 	dir := newDir(t)

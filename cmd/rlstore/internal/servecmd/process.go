@@ -4,8 +4,10 @@ import (
 	"context"
 	"io/fs"
 	"os"
+	"os/signal"
 	"runtime/debug"
 	"runtime/metrics"
+	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
@@ -21,6 +23,7 @@ const goMemoryPercent = 80
 // prepareProcess sets up this process for a server. Call it first, because it may restart the program.
 func prepareProcess(a *cli.App) {
 	timerslack.RestartWithMoreSlack()
+	signal.Ignore(syscall.SIGPIPE) // or the process would end with the reader of its log
 	limitMemory(a, os.DirFS("/"))
 }
 
