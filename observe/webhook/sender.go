@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -177,7 +178,8 @@ func (s *Sender) try(ctx context.Context, a attempt, tk ticket, err error) {
 		return
 	}
 	a.delay = min(max(2*a.delay, minDelay), maxDelay)
-	a.due = time.Now().Add(refusalIn(err).retryAfter + a.delay) // so that others go first after a rest
+	jittered := a.delay - rand.N(a.delay/4)                      // or the warnings that have failed together would come back together
+	a.due = time.Now().Add(refusalIn(err).retryAfter + jittered) // so that others go first after a rest
 	s.failed = append(s.failed, a)
 }
 

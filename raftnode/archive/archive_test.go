@@ -28,6 +28,7 @@ type shelf struct {
 	puts                       int
 	putErr, openErr, removeErr error
 	hangs                      bool
+	locked                     string // can't be removed
 }
 
 func (s *shelf) do(f func()) {
@@ -62,7 +63,9 @@ func (s *shelf) open(context.Context, string) (_ io.ReadCloser, err error) {
 
 func (s *shelf) remove(_ context.Context, name string) (err error) {
 	s.do(func() {
-		if err = s.removeErr; err == nil {
+		if name == s.locked {
+			err = errors.New("locked")
+		} else if err = s.removeErr; err == nil {
 			delete(s.files, name)
 		}
 	})
@@ -277,4 +280,19 @@ func TestABackupSoonHasAllOfTheFirstPolicies(t *testing.T) {
 			testutil.Equal(t, "policies in the last backup", a.Status().Last.SizeBytes, 50)
 		})
 	}
+}
+
+func TestABackupThatCannotBeDeletedKeepsNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var names []string // the oldest first
+		for hours := 7; hours > 1; hours-- {
+			names = append(names, nameOf(ours, time.Now().Add(-time.Duration(hours)*time.Hour)))
+		}
+		s := newShelf(names...)
+		s.locked = names[0]
+		a, _ := run(t, s, time.Hour, Cluster{HasPolicies: true})
+		time.Sleep(time.Minute)
+		s.do(func() { testutil.Equal(t, "the files", len(s.files), 1+alwaysKept) })
+		testutil.Contains(t, "the warnings", fmt.Sprint(a.Warnings()), "--backup-keep off")
+	})
 }

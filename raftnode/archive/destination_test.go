@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -187,4 +189,27 @@ func TestRequestsGoToTheHostThatTheVariablesName(t *testing.T) {
 		testutil.Must(t, err)
 		testutil.Equal(t, "the host", signed.Host, c.want)
 	}
+}
+
+// hostRecorder sends nothing.
+type hostRecorder struct{ host string }
+
+func (h *hostRecorder) RoundTrip(r *http.Request) (*http.Response, error) {
+	h.host = r.URL.Host
+	return nil, errors.New("no network")
+}
+
+func TestAWebIdentityAsksTheDefaultRegion(t *testing.T) {
+	tokenFile := filepath.Join(t.TempDir(), "token")
+	testutil.Must(t, os.WriteFile(tokenFile, []byte("jwt"), 0o600))
+	for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_REGION", "AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_STS"} {
+		t.Setenv(name, "")
+	}
+	t.Setenv("AWS_WEB_IDENTITY_TOKEN_FILE", tokenFile)
+	t.Setenv("AWS_DEFAULT_REGION", "eu-north-1")
+	creds, err := findCredentials()
+	testutil.Must(t, err)
+	asked := new(hostRecorder)
+	creds.GetWithContext(&credentials.CredContext{Client: &http.Client{Transport: asked}})
+	testutil.Equal(t, "the host", asked.host, "sts.eu-north-1.amazonaws.com")
 }

@@ -73,7 +73,7 @@ func newS3Client() (*minio.Client, error) {
 	}
 	client, err := minio.New(endpoint.Host, &minio.Options{
 		Transport: transport, BucketLookup: lookup,
-		Creds: creds, Secure: endpoint.Scheme == "https", Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		Creds: creds, Secure: endpoint.Scheme == "https", Region: region(),
 		MaxRetries: 3, // the schedule repeats what fails, and status should show why soon
 	})
 	if err != nil {
@@ -103,6 +103,8 @@ func newTransport() (*http.Transport, error) {
 	return transport, nil
 }
 
+func region() string { return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")) }
+
 func endpointOf(service string) string {
 	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_"+service), os.Getenv("AWS_ENDPOINT_URL"))
 }
@@ -113,7 +115,7 @@ func findCredentials() (*credentials.Credentials, error) {
 	case os.Getenv("AWS_ACCESS_KEY_ID") != "" && os.Getenv("AWS_SECRET_ACCESS_KEY") != "":
 		return credentials.NewStaticV4(secret("AWS_ACCESS_KEY_ID"), secret("AWS_SECRET_ACCESS_KEY"), secret("AWS_SESSION_TOKEN")), nil
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		return credentials.NewIAM(endpointOf("STS")), nil
+		return credentials.New(&credentials.IAM{Endpoint: endpointOf("STS"), Region: region()}), nil
 	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "false"): // also for the agents of ECS and EKS
 		return credentials.NewIAM(""), nil
 	}

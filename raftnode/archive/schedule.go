@@ -192,18 +192,19 @@ func (s *schedule) readBack(ctx context.Context, c Cluster) error {
 	return nil
 }
 
-func (s *schedule) prune(ctx context.Context, c Cluster) error {
+func (s *schedule) prune(ctx context.Context, c Cluster) (firstErr error) {
 	own := s.ownAmong(s.backups, c)
 	for _, b := range own[:max(0, len(own)-alwaysKept)] {
 		if s.cfg.Keep == Off || c.Now.Sub(b.SavedAt) <= s.cfg.Keep {
 			break
 		}
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
-		err := s.dest.remove(ctx, b.Name)
+		firstErr = cmp.Or(firstErr, s.dest.remove(ctx, b.Name)) // one that is locked must not keep the others
+		isSilent := ctx.Err() != nil
 		cancel()
-		if err != nil {
-			return err
+		if isSilent {
+			break
 		}
 	}
-	return nil
+	return firstErr
 }
