@@ -162,7 +162,7 @@ func TestAnIdleClientProbesSlowlyButNoticesTheEndOfAnOutage(t *testing.T) {
 		w.nodes[2].reports.Store(0)
 		time.Sleep(20 * time.Second)
 		testutil.Between(t, "requests in 20 s", c.requests.Load(), 3*20_000/450, 200)
-		testutil.Between(t, "of those, for routes", w.nodes[2].reports.Load(), 3, 45)
+		testutil.Between(t, "of those, for routes", w.nodes[2].reports.Load(), 3, 15)
 
 		time.Sleep(rand.N(5 * time.Second))
 		w.leader.Store(2)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -64,15 +65,19 @@ const failoverTime = time.Second
 
 // silence returns for how long the shard has been failing, if that should slow down retries.
 func (s *Sender) silence() time.Duration {
-	if !s.senders.SlowsDown {
+	if s.senders.HasHealthyNode == nil {
 		return 0
 	}
 	return s.Breaker.Silence()
 }
 
 // probePause returns the time before a probe that has failed with err is retried, in a long outage.
-func (b *batch) probePause(err error) time.Duration {
-	// Another node may answer, so one quick retry follows a redirect or a dead node.
+func (s *Sender) probePause(b *batch, err error) time.Duration {
+	// This can't spin, because each node that doesn't respond is unhealthy for a while.
+	if errors.As(err, new(*connerr.NoResponseError)) && s.senders.HasHealthyNode() {
+		return 0
+	}
+	// One quick retry follows a redirect, or may reach another node behind a load balancer.
 	b.wasHurried = !b.wasHurried && api.AsProblem(err).Code != api.NoLeader
 	if b.wasHurried {
 		return 0

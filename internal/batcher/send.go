@@ -176,7 +176,7 @@ func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backo
 	silence := s.silence()
 	isLongOutage := b.isProbe && silence >= failoverTime
 	if isLongOutage && atLeast == 0 {
-		d = b.probePause(err)
+		d = s.probePause(b, err)
 	} else if p.Code == api.NoLeader { // each caller who leaves causes a new batch, whose backoff starts over
 		d = max(d, min(silence, failoverTime)/8)
 	}

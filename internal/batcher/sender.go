@@ -58,8 +58,9 @@ type Senders struct {
 	// a probe as it refuses takes, so the outage goes on.
 	ProbePolicy func() string
 
-	// SlowsDown spaces the retries and probes of an outage, because there may be thousands of clients.
-	SlowsDown bool
+	// HasHealthyNode is set if the shards are across a network. The retries and probes of an outage are then spaced,
+	// because there may be thousands of clients.
+	HasHealthyNode func() bool
 
 	// Freezes is the one that the breakers have.
 	Freezes *breaker.Freezes
