@@ -49,7 +49,6 @@ func (e listEntry) network() (netip.Prefix, error) {
 		var problem string
 		switch value := e.fields[name]; {
 		case unset.MatchString(value):
-		case value == e.address: // its own column, or a word of a comment that was taken for a title
 		case negationField.MatchString(name):
 			problem = "a list can't have exceptions; remove the entry, and any network that contains it"
 		case endField.MatchString(name) && endsBeyond(network, value):

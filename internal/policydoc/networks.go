@@ -3,6 +3,7 @@ package policydoc
 import (
 	"cmp"
 	"encoding/csv"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -109,6 +110,9 @@ func (t *listTable) read(row listRow) (listEntry, error) {
 	default:
 		t.hasEntries = true
 		fields := cellsByTitle(t.titles, row.indent+row.text)
+		if t.header.line == 0 { // the comment above an address may be a sentence, such as "Excluded IPs"
+			maps.DeleteFunc(fields, func(_, value string) bool { return value == entry })
+		}
 		if _, hasSubnet := fields[subnetField]; !hasSubnet {
 			t.masks.noteEntry(row.text, entry)
 		}

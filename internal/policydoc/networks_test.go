@@ -80,6 +80,8 @@ func TestNoFormOfAListIgnoresAMaskARangeOrANegation(t *testing.T) {
 			}
 		}
 	}
+	_, _, errs := ParseNetworks([]byte("network,exclude\n192.0.2.0/24,\n,192.0.2.7"))
+	testutil.Contains(t, "an address in a column of exceptions", fmt.Sprint(errs), "can't have exceptions")
 }
 
 func TestAnUnclearObjectAroundListsGetsOneError(t *testing.T) {
