@@ -436,7 +436,8 @@ def test_an_outer_http_middleware_hides_no_hang_up_from_a_billed_limit(endpoints
     assert (site.begun, client.peek(p, "k").limits[0].remaining) == (0, 100)
 
 
-def test_an_outer_logger_can_read_the_body_of_a_get_after_the_handler(endpoints, policy):
+@pytest.mark.parametrize("method", ["GET", "DELETE"])
+def test_an_outer_logger_can_read_an_empty_body_after_the_handler(endpoints, policy, method):
     logged, client = [], rlstore.AsyncClient(endpoints)
 
     async def log(request, call_next):
@@ -444,11 +445,11 @@ def test_an_outer_logger_can_read_the_body_of_a_get_after_the_handler(endpoints,
         logged.append(await request.body())
         return response
 
-    app = Starlette(routes=[Route("/", lambda _: PlainTextResponse("hello"))])
+    app = Starlette(routes=[Route("/", lambda _: PlainTextResponse("hello"), methods=[method])])
     app.add_middleware(asgi.RateLimitMiddleware, client=client, policy=policy(BILLED))
     app.add_middleware(BaseHTTPMiddleware, log)
     with serve_asgi(app, client) as port:
-        assert (httpx.get(f"http://127.0.0.1:{port}", timeout=120).text, logged) == ("hello", [b""])
+        assert (httpx.request(method, f"http://127.0.0.1:{port}", timeout=120).text, logged) == ("hello", [b""])
 
 
 @pytest.mark.parametrize("permit", [False, True])

@@ -150,7 +150,7 @@ class _Chain(Chain[AsyncClient]):
         # An outer @app.middleware("http") can read the body after the handler, but only if nobody else has begun to.
         self._shares_body = is_from_http_middleware(receive)
         # These handlers read no body, so such a middleware may rely on that.
-        self._must_not_read = self._shares_body and scope.get("method") in ("GET", "HEAD")
+        self._must_not_read = self._shares_body and scope.get("method") in ("GET", "HEAD", "DELETE", "OPTIONS")
 
     async def is_abandoned(self) -> bool:
         """Return whether the caller has left before the handler, and something can go back."""
