@@ -22,6 +22,7 @@ async function fakeNode(t, behavior) {
   Object.assign(node, { decision: DECISION }, behavior);
   const decide = ({ policy }) => ({ ...DECISION, policy, mode: policy === "leased" ? "leased" : "strict" });
   const server = createServer(async (request, response) => {
+    if (request.socket.isForgotten) return;
     if (request.method === "OPTIONS") return response.end();
     if (request.url === "/v1/cluster") return response.end(JSON.stringify(node.cluster ?? {}));
     const isProbe = request.url === "/readyz";
@@ -35,7 +36,9 @@ async function fakeNode(t, behavior) {
     else if (node.refusals-- > 0) response.writeHead(503).end(JSON.stringify(REFUSAL));
     else response.end(JSON.stringify(body.requests ? { results: body.requests.map(decide) } : node.decision));
   });
-  server.on("connection", () => node.connections++);
+  const sockets = [];
+  server.on("connection", (socket) => (node.connections = sockets.push(socket)));
+  node.forgetConnections = () => sockets.forEach((socket) => (socket.isForgotten = true));
   node.url = `http://${await listen(server)}`;
   t.after(() => server.close().closeAllConnections());
   return node;
@@ -261,3 +264,14 @@ for (const timeoutMs of [20_000, 20_001]) {
     assert.deepEqual([first, new Set(polls)], [false, new Set([timeoutMs <= 20_000])]);
   });
 }
+
+test("a call succeeds after a firewall has forgotten the connections to all nodes", async (t) => {
+  const nodes = await fakeNodes(t, {}, {}, {});
+  const client = connect(t, nodes, { timeoutMs: 5000 });
+  for (const serving of nodes) { // the client gets several idle connections to each
+    for (const node of nodes) node.refusals = node === serving ? 0 : Infinity;
+    await Promise.all(Array.from({ length: 8 }, () => client.peek("p", "k")));
+  }
+  for (const node of nodes) Object.assign(node, { refusals: 0 }).forgetConnections();
+  assert.equal((await client.take("p", "k")).allowed, true);
+});

@@ -129,7 +129,7 @@ export class Batcher {
     }
     this.#batchesInFlight--;
     this.#takesInFlight -= takes.length;
-    this.#flush();
+    afterThisTurn(() => this.#flush()); // by then, the cluster knows whether these takes have found no leader
   }
 
   async #post(

@@ -83,6 +83,7 @@ export class Cluster {
     const start = this.clock.now();
     // Behind one address, a long listing looks like a silent node.
     const isListing = attempt.timeoutMs > SLOW_ATTEMPT_MS;
+    const isLate = () => !isListing && this.clock.now() - start > NEARLY_LATE_MS;
     const mustStay = isListing && this.#endpoints.length === 1;
     const shouldLeave = mustStay ? undefined : () => this.#shouldLeave(endpoint, start, attempt.tries ?? 0);
     try {
@@ -95,13 +96,15 @@ export class Cluster {
       if (error.retryable) this.leaders.forget(endpoint);
       if (isUnanswered(error)) {
         watch.failed(endpoint);
+        // The next attempt will be long, and a firewall may have forgotten the other nodes' connections too.
+        if (isLate()) for (const other of this.#endpoints) if (other !== endpoint) other.reconnect(start);
       } else {
         watch.answered(endpoint, start);
         if (error.retryable && endpoint === watch.current) watch.moveOn();
       }
       throw error;
     } finally {
-      if (!isListing && this.clock.now() - start > NEARLY_LATE_MS) this.#slowUntil = performance.now() + SLOW_MEMORY_MS;
+      if (isLate()) this.#slowUntil = performance.now() + SLOW_MEMORY_MS;
     }
   }
 
