@@ -42,10 +42,12 @@ class FakeNode(ThreadingHTTPServer):
         self.decision, self.refusal = DECISION, REFUSAL
         self.knows_pings, self.cluster = True, {}
         self.connections, self.answer = 0, DECISION
+        self.sockets, self.forgotten = [], []
 
-    def process_request(self, *arguments):
+    def process_request(self, request, address):
         self.connections += 1
-        super().process_request(*arguments)
+        self.sockets.append(request)
+        super().process_request(request, address)
 
     def freeze(self):
         self.answers_calls = self.answers_probes = False
@@ -59,6 +61,13 @@ class FakeNode(ThreadingHTTPServer):
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+
+    def parse_request(self):
+        if self.connection in self.server.forgotten:
+            self.rfile.read()  # until the client closes it
+            self.close_connection = True
+            return False
+        return super().parse_request()
 
     def do_GET(self):
         if self.path == "/v1/cluster":
@@ -534,3 +543,20 @@ def test_a_polls_id_is_disposable_unless_that_cuts_its_retries_short(nodes, time
         waiting.result()
     first, *polls = [call["request_id"].startswith("disposable:") for call in node.calls]
     assert (first, set(polls)) == (False, {timeout <= 20})
+
+
+def test_a_call_succeeds_after_a_firewall_has_forgotten_the_connections_to_all_nodes(nodes, connect, monkeypatch):
+    monkeypatch.setattr("rlstore._transport.batching.ATTEMPT", 1)
+    start = connect(urls(nodes), timeout=5)
+    for serving in nodes:  # the client gets several idle connections to each
+        for node in nodes:
+            node.refusals, node.answers_calls = (0, False) if node is serving else (1000, True)
+        serving.calls.clear()
+        calls = [start("peek") for _ in range(6)]
+        eventually(lambda node=serving: len(node.calls) >= 6)
+        serving.thaw()
+        for call in calls:
+            call.result()
+    for node in nodes:
+        node.refusals, node.forgotten = 0, list(node.sockets)
+    assert start("take").result().allowed

@@ -205,6 +205,7 @@ class Lane:
         self._core.watch.ended(attempt.exchange)
         if not calls[0].slow and self._core.clock.now - attempt.exchange.start > NEARLY_LATE:
             self._core.slow_until = time.monotonic() + SLOW_MEMORY
+            self._core.watch.was_late(attempt.exchange)
         if isinstance(answer, Problem) and answer.code in _CONTAGIOUS and len(calls) > 1:
             for call in calls:  # send each half by itself, until only the takes at fault fail
                 call.batch_limit = (len(calls) + 1) // 2

@@ -119,6 +119,11 @@ class Watch:
                 record.slow_at, record.slow = now, now - exchange.start
             record.latency += (min(now - exchange.start, PROBE_TIMEOUT) - record.latency) / 8
 
+    def was_late(self, exchange: Exchange) -> None:
+        """The next attempt will be long, and a firewall may have forgotten the other nodes' connections too."""
+        if not exchange.done and len(self._records) > 1:
+            self.stale_until = max(self.stale_until, exchange.began)
+
     def move_on(self) -> None:
         """Leave a node that can't help. Probes show whether the avoided ones are back, so no call has to."""
         if len(self._records) == 1 and self._may_reconnect():  # the next connection may get another node
