@@ -53,7 +53,7 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		{"--http-tls-cert=a.crt", `--http-tls-cert: it must be used together with http-tls-key`},
 		{"--tls-migrate=true", `--tls-migrate: there are no certificates`},
 		{"--certs-dir=c --http-advertise=http://h:80", `--http-advertise: http://h:80 cannot be used`},
-		{"--cluster-name=a.b", `--cluster-name: "a.b" cannot be part of a DNS name`},
+		{"--cluster-name=a..b", `--cluster-name: "a..b" cannot be part of a DNS name`},
 	} {
 		t.Run(tt.flags, func(t *testing.T) {
 			err := loadFlags(tt.flags)
