@@ -275,3 +275,9 @@ test("a call succeeds after a firewall has forgotten the connections to all node
   for (const node of nodes) Object.assign(node, { refusals: 0 }).forgetConnections();
   assert.equal((await client.take("p", "k")).allowed, true);
 });
+
+test("a silent load balancer gets about one probe a second, after the first few", async (t) => {
+  const node = await fakeNode(t, FROZEN);
+  await assert.rejects(connect(t, [node], { timeoutMs: 4000 }).peek("p", "k"));
+  assert.ok(node.probes <= 20, `${node.probes} probes`);
+});

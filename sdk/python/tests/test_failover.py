@@ -560,3 +560,10 @@ def test_a_call_succeeds_after_a_firewall_has_forgotten_the_connections_to_all_n
     for node in nodes:
         node.refusals, node.forgotten = 0, list(node.sockets)
     assert start("take").result().allowed
+
+
+def test_a_silent_load_balancer_gets_about_one_probe_a_second_after_the_first_few(nodes, connect):
+    nodes[0].freeze()
+    with pytest.raises(rlstore.RlstoreError):
+        connect([nodes[0].url], timeout=4)("peek").result()
+    assert nodes[0].probes <= 20

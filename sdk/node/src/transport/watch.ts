@@ -9,6 +9,7 @@ export const SLOW_MEMORY_MS = 10_000;
 // Behind one address: once this many new connections haven't led to a better node, there is one in each interval.
 const RECONNECT_BURST = 4;
 const RECONNECT_INTERVAL_MS = 1000;
+const SILENT_BURST = 8; // the same for those that get no answer at all, because each may meet the one frozen node
 
 /** What the client knows about a node. The times are those of the {@link Clock}. */
 class NodeRecord {
@@ -17,6 +18,7 @@ class NodeRecord {
   servedAt = -Infinity; // it answered a call, or said that it is ready
   leftAt = -Infinity;
   nextProbeAt = -Infinity;
+  silentProbes = 0; // on new connections, since the last answer
   slow = { at: -Infinity, ms: 0 }; // the latest answer that took longer than a silent connection is waited for
   failedAt = -Infinity; // a time of `performance.now()`; a node that didn't answer is avoided until it does
 }
@@ -69,6 +71,7 @@ export class Watch {
     const now = this.#clock.now();
     record.answeredAt = record.servedAt = now;
     record.failedAt = -Infinity;
+    record.silentProbes = 0;
     if (now - start > 2 * PATIENCE_MS) record.slow = { at: now, ms: now - start };
     record.latencyMs += (Math.min(now - start, PROBE_TIMEOUT_MS) - record.latencyMs) / 8;
   }
@@ -119,10 +122,11 @@ export class Watch {
     const overdueAt = start + 2 * patienceMs;
     if (now < overdueAt) return false;
     if (now >= record.nextProbeAt && this.#mayReconnect()) {
-      record.nextProbeAt = now + PATIENCE_MS / 2; // this one may get the silent node again
+      record.nextProbeAt = now + (++record.silentProbes < SILENT_BURST ? PATIENCE_MS / 2 : RECONNECT_INTERVAL_MS);
       endpoint.reconnect(start + patienceMs);
       const note = (isReady: boolean) => {
-        this.#countReconnect(); // one that gets a silent node costs the others nothing
+        this.#countReconnect();
+        record.silentProbes = 0;
         if (isReady) record.servedAt = this.#clock.now();
       };
       endpoint.isReady(PROBE_TIMEOUT_MS).then(note, () => {});

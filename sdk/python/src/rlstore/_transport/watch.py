@@ -26,6 +26,7 @@ FRESH = 3.0  # seconds from its start in which a failed probe counts, so that on
 PROBE_TIMEOUT = 1.0  # seconds
 SLOW_MEMORY = 10.0  # seconds
 RECONNECT_BURST = 4  # behind one address; if that many new connections haven't led to a better node, one a second
+SILENT_BURST = 8  # the same for those that get no answer at all, because each may meet the one frozen node
 
 # Sends a request in the background, and passes it to the function when it has ended.
 SendProbe = Callable[[Exchange, Callable[[Exchange], None]], None]
@@ -40,6 +41,7 @@ class _Record:
     served_at: float = -math.inf  # it answered a call, or said that it is ready
     left_at: float = -math.inf
     next_probe_at: float = -math.inf
+    silent_probes: int = 0  # on new connections, since the last answer
     slow_at: float = -math.inf  # of the latest answer that took longer than a silent connection is waited for
     slow: float = 0.0  # how long that took
 
@@ -89,7 +91,8 @@ class Watch:
         if now >= record.next_probe_at and self._may_reconnect():
             self.stale_until = max(self.stale_until, time.monotonic() - (now - exchange.start - patience))
             self._probe(exchange.node, ended=self._probed_new_connection)
-            record.next_probe_at = now + PATIENCE / 2  # that one may get the silent node again
+            record.silent_probes += 1
+            record.next_probe_at = now + (PATIENCE / 2 if record.silent_probes < SILENT_BURST else 1)
         return record.served_at >= overdue_at
 
     def _find_better(self, node: Node, waiting_since: float) -> Node | None:
@@ -115,6 +118,7 @@ class Watch:
         if exchange.done:
             record, now = self._records[exchange.node], self._clock.now
             record.answered_at = record.served_at = now
+            record.silent_probes = 0
             if now - exchange.start > 2 * PATIENCE:
                 record.slow_at, record.slow = now, now - exchange.start
             record.latency += (min(now - exchange.start, PROBE_TIMEOUT) - record.latency) / 8
@@ -154,17 +158,18 @@ class Watch:
             self._send(probe, ended or self._probed)
 
     def _probed_new_connection(self, probe: Exchange) -> None:
-        if probe.done:  # one that gets a silent node costs the others nothing
+        if probe.done:
             self._count_reconnect()
         self._probed(probe)
 
     def _probed(self, probe: Exchange) -> None:
         record = self._records[probe.node]
-        record.next_probe_at = probe.start + PATIENCE
         if probe.status == 200:
             record.served_at = self._clock.now
         if probe.done:
-            record.answered_at = self._clock.now
+            record.answered_at, record.silent_probes = self._clock.now, 0
+        if record.silent_probes < SILENT_BURST:
+            record.next_probe_at = probe.start + PATIENCE
         if probe.done or self._outage.since is not None:
             self._nodes.note(probe.node, answered=probe.done)
         self._outage.probed(probe)
