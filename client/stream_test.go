@@ -158,7 +158,11 @@ func TestConnectionsThatAFirewallHasForgottenAreReplacedTogether(t *testing.T) {
 		w.delayCommits(func(uint32) time.Duration { return 14 * time.Millisecond })
 		slowest(1000, 4*time.Second, func() { wantAllowed(t, c.Client, crowdKeys[rand.IntN(3)]) }) // for a large pool
 		w.eachConn(func(conn *wiredConn) { conn.isForgotten.Store(true) })
-		testutil.Between(t, "the first wait", timeOfTake(t, c.Client), 0, 3500*time.Millisecond)
+		start := time.Now()
+		for time.Since(start) < time.Second { // the first take may get through at a node that had no connection yet
+			timeOfTake(t, c.Client)
+		}
+		testutil.Between(t, "the end of the long waits", time.Since(start), 0, 3500*time.Millisecond)
 		testutil.Between(t, "a later wait", keepTaking(t, c, 10*time.Second), 0, 350*time.Millisecond)
 	})
 }
