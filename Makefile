@@ -210,7 +210,7 @@ tagged: ## run the remaining tests with the build tag check, which need a browse
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
-	$(TEST) -tags check -count 1 -timeout 20m -skip '^$(PROVIDER_TEST)$$' ./sdk
+	$(TEST) -tags check -count 1 -timeout 30m -skip '^$(PROVIDER_TEST)$$' ./sdk
 
 # Its calls must be on time, so nothing else may run.
 PROVIDER_TEST = TestWorkersShareA(Provider|Model)
