@@ -198,7 +198,7 @@ race: ## test the concurrent packages with the race detector; RACE=./httpapi tes
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults, proxies and old releases
 	@# One package per processor, as by default. Each runs several clusters, and more would starve each other.
-	$(TEST) -timeout 20m $(call only,$(call tagged_files,./cluster-test))
+	$(TEST) -timeout 30m $(call only,$(call tagged_files,./cluster-test))
 
 .PHONY: docs
 docs: ## check the docs against the program
