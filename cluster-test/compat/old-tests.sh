@@ -29,7 +29,9 @@ run() {
 	"$@" >"$tree/$name.log" 2>&1 && return
 	{ sed -nE "$script" "$tree/$name.log" | grep . || echo "the whole suite for $name"; } >>"$tree/failed"
 }
-(cd sdk/node && node build.mjs && run node 's/^ *not ok [0-9]+ - //p' \
+# A suite that fails only through its tests is not listed, because they are.
+node_failures='/^ *not ok [0-9]+ - /{s///;h;}; /^ *failureType: /{/subtestsFailed/!{g;p;};}'
+(cd sdk/node && node build.mjs && run node "$node_failures" \
 	node --test --test-reporter=tap --test-concurrency=1 --test-timeout=300000 test/*.test.mjs) &
 node=$!
 go_failures='s/^ *--- FAIL: ([^ ]+).*/\1/p; /^panic: |\[(build|setup) failed\]/p'
