@@ -138,7 +138,8 @@ func verify(chain []*x509.Certificate, roots *x509.CertPool, cluster string) ([]
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError
 	var invalid x509.CertificateInvalidError
-	isListed := slices.ContainsFunc(chain[0].DNSNames, func(n string) bool { return strings.EqualFold(n, nodeName(cluster)) })
+	isNodeName := func(name string) bool { return strings.EqualFold(name, nodeName(cluster)) }
+	isListed := slices.ContainsFunc(chain[0].DNSNames, isNodeName)
 	switch {
 	case err == nil && !isListed && strings.Contains(cluster, "."): // a web server may have a wildcard for that domain
 		return nil, fmt.Errorf("has only a wildcard for the DNS name %s, and must list that name itself", nodeName(cluster))

@@ -178,7 +178,8 @@ func (s *Sender) try(ctx context.Context, a attempt, tk ticket, err error) {
 		return
 	}
 	a.delay = min(max(2*a.delay, minDelay), maxDelay)
-	jittered := a.delay - rand.N(a.delay/4)                      // or the warnings that have failed together would come back together
+	// Without jitter, warnings that have failed together would come back together.
+	jittered := a.delay - rand.N(a.delay/4)
 	a.due = time.Now().Add(refusalIn(err).retryAfter + jittered) // so that others go first after a rest
 	s.failed = append(s.failed, a)
 }
