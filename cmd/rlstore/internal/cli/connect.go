@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -60,6 +61,9 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 func (a *App) withAdvice(err error) error {
 	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
 		return err
+	}
+	if dns, ok := errors.AsType[*net.DNSError](err); ok && !dns.IsNotFound {
+		return errors.Join(err, errors.New("check this machine's name servers (DNS); if they are slow, raise --timeout"))
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) {
 		return errors.Join(err, errors.New("check --endpoints, the network, and whether the nodes are running"))
