@@ -151,6 +151,7 @@ func (e *edge) serve(ctx context.Context) error {
 			LimitSet: func(string) (*policy.Set, bool) { return nil, false },
 		}),
 	}
+	d.recorder.ExportZeros()
 	listener, err := e.listen("http", e.HTTPAddr)
 	if err != nil {
 		return err

@@ -225,4 +225,5 @@ func TestOnlyTakesWithoutAnExactIDUseLeases(t *testing.T) {
 	e.want(t, exact, http.StatusOK, `"source":"store"`, `"duplicate":false`)
 	startEdge(t, h.url, edge.Config{}).want(t, exact, http.StatusOK, `"duplicate":true`)
 	e.want(t, "GET /metrics", http.StatusOK, `rlstore_decisions_total{policy="busy",result="allowed",source="lease"}`)
+	e.want(t, "GET /metrics", http.StatusOK, `rlstore_operations_failed_total{code="disk-full"} 0`)
 }

@@ -213,6 +213,7 @@ func (b *builder) addLimiter() {
 	b.recorder = activity.NewRecorder(activity.Config{
 		LimitSet: catalog{b.node}.LimitSet, Registerer: b.registry, Denials: b.denials,
 	})
+	b.recorder.ExportZeros()
 	b.activity = &activity.Cluster{
 		NodeID: b.node.Name(), Recorder: b.recorder, QueryPeers: b.node.QueryPeers, RemovedMembers: b.removedMembers,
 		RestoredAt: b.restoredAt,

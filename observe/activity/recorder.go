@@ -72,6 +72,13 @@ func NewRecorder(c Config) *Recorder {
 	return r
 }
 
+// ExportZeros shows each problem code before its first failure, which Prometheus's increase would miss otherwise.
+func (r *Recorder) ExportZeros() {
+	for _, info := range api.Codes {
+		r.failed.WithLabelValues(string(info.Code))
+	}
+}
+
 // Values of the label "result".
 const (
 	resultDenied = iota
