@@ -100,6 +100,8 @@ func TestANameInJoinStandsForAllItsNodes(t *testing.T) {
 		"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.5": "3 nodes, doubt: false", // the last one refuses
 		"127.0.0.1 127.0.0.2 127.0.0.3 127.0.0.4": "3 nodes, doubt: true",
 		"127.0.0.4 127.0.0.2":                     "1 nodes, doubt: false", // a machine with two addresses
+		"127.0.0.1 127.0.0.4":                     "1 nodes, doubt: true",  // only itself, beside a frozen cluster
+		"127.0.0.1 127.0.0.5":                     "1 nodes, doubt: true",
 	} {
 		b.cfg.Names = lookup.New(func(context.Context, string) ([]string, error) { return strings.Fields(ips), nil })
 		testutil.EventuallyOK(t, ips, func() error { // a status request can time out

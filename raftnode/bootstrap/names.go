@@ -14,8 +14,8 @@ import (
 
 // askEach asks all nodes at an address for their status. A name in --join may stand for the whole cluster.
 //
-// It fails if none answers. It also returns an error if the name has several nodes, and another of its addresses may
-// hide a cluster. The other addresses of a single node don't count, nor does a family in which none answers.
+// It fails if none answers. It also returns an error if another of the name's addresses may hide a cluster. A family
+// in which none answers doesn't count. Nor do the other addresses of a single node, unless this one would start alone.
 func (b *Bootstrap) askEach(ctx context.Context, addr string) (answers []peers.Status, _ error) {
 	addrs := b.expand(ctx, addr)
 	statuses, errs := make([]peers.Status, len(addrs)), make([]error, len(addrs))
@@ -36,8 +36,12 @@ func (b *Bootstrap) askEach(ctx context.Context, addr string) (answers []peers.S
 	if answers == nil {
 		return nil, errs[0]
 	}
+	wouldStartAlone := b.cfg.Expect <= 1 && len(nodes) == 1 && nodes[b.cfg.Self.ID]
 	for i, err := range errs {
-		if err != nil && len(nodes) > 1 && families[isIPv6(i)] && !provesNoNode(err) {
+		if err == nil || !families[isIPv6(i)] {
+			continue
+		}
+		if wouldStartAlone || len(nodes) > 1 && !provesNoNode(err) {
 			return answers, err
 		}
 	}
