@@ -25,7 +25,7 @@ var ours, theirs = strings.Repeat("a", 32), strings.Repeat("b", 32)
 type shelf struct {
 	mu                         sync.Mutex
 	files                      map[string]int64
-	puts                       int
+	puts, removals             int
 	putErr, openErr, removeErr error
 	hangs                      bool
 	locked                     string // can't be removed
@@ -63,6 +63,7 @@ func (s *shelf) open(context.Context, string) (_ io.ReadCloser, err error) {
 
 func (s *shelf) remove(_ context.Context, name string) (err error) {
 	s.do(func() {
+		s.removals++
 		if name == s.locked {
 			err = errors.New("locked")
 		} else if err = s.removeErr; err == nil {
@@ -294,5 +295,23 @@ func TestABackupThatCannotBeDeletedKeepsNoOther(t *testing.T) {
 		time.Sleep(time.Minute)
 		s.do(func() { testutil.Equal(t, "the files", len(s.files), 1+alwaysKept) })
 		testutil.Contains(t, "the warnings", fmt.Sprint(a.Warnings()), "--backup-keep off")
+	})
+}
+
+func TestABucketThatRefusesDeletesGetsFewOfThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var names []string
+		for hours := 2; hours < 1000; hours++ {
+			names = append(names, nameOf(ours, time.Now().Add(-time.Duration(hours)*time.Hour)))
+		}
+		s := newShelf(names...)
+		s.removeErr = errors.New("access denied")
+		run(t, s, time.Hour, Cluster{HasPolicies: true})
+		time.Sleep(5 * time.Minute)
+		s.do(func() {
+			if s.removals == 0 || s.removals > 100 {
+				t.Errorf("%d removals in five minutes", s.removals)
+			}
+		})
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -192,17 +193,24 @@ func (s *schedule) readBack(ctx context.Context, c Cluster) error {
 	return nil
 }
 
+// maxFailedRemovals ends a round of pruning, because a bucket that refuses all of them gathers thousands of backups.
+const maxFailedRemovals = 5
+
 func (s *schedule) prune(ctx context.Context, c Cluster) (firstErr error) {
 	own := s.ownAmong(s.backups, c)
-	for _, b := range own[:max(0, len(own)-alwaysKept)] {
-		if s.cfg.Keep == Off || c.Now.Sub(b.SavedAt) <= s.cfg.Keep {
-			break
+	failures := 0
+	for _, i := range rand.Perm(max(0, len(own)-alwaysKept)) { // so that locked ones don't always come first
+		if s.cfg.Keep == Off || c.Now.Sub(own[i].SavedAt) <= s.cfg.Keep {
+			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
-		firstErr = cmp.Or(firstErr, s.dest.remove(ctx, b.Name)) // one that is locked must not keep the others
+		if err := s.dest.remove(ctx, own[i].Name); err != nil {
+			firstErr = cmp.Or(firstErr, err)
+			failures++
+		}
 		isSilent := ctx.Err() != nil
 		cancel()
-		if isSilent {
+		if isSilent || failures == maxFailedRemovals {
 			break
 		}
 	}
