@@ -140,7 +140,7 @@ func (b *builder) openNode() (err error) {
 		BootstrapExpect: cfg.BootstrapExpect, Join: cfg.Join, Shards: cfg.Shards, FsyncInterval: cfg.FsyncInterval,
 		ShardsIsDefault: !cfg.IsSet("shards"), WebhookSecrets: b.secrets,
 		BackupTo: cfg.BackupTo, BackupInterval: cfg.BackupInterval, BackupKeep: cfg.BackupKeep,
-		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Names: lookup.System,
+		Version: Version().Version, Listener: b.raftListener, Dial: mesh.DialTCP, Names: lookup.Peers,
 		Logger: b.log,
 
 		OnCatalogChange: b.watcher.CheckCatalog,

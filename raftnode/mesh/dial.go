@@ -25,7 +25,7 @@ func DialTCP(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	d := net.Dialer{KeepAliveConfig: KeepAlive}
-	return lookup.System.Connect(ctx, host, func(ctx context.Context, ips []string) (net.Conn, error) {
+	return lookup.Peers.Connect(ctx, host, func(ctx context.Context, ips []string) (net.Conn, error) {
 		first, err := lookup.Race(ctx, ips, headStart, func(ctx context.Context, ip string) (net.Conn, error) {
 			return d.DialContext(ctx, "tcp", net.JoinHostPort(ip, port))
 		})

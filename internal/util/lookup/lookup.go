@@ -13,18 +13,29 @@ import (
 )
 
 const (
-	// patience is how long a caller waits for an answer, if there is an earlier one.
-	patience = 50 * time.Millisecond
+	// These say how long a caller waits for an answer, if there is an earlier one. A node's handshake shows that an
+	// address is outdated. A client would stay with an old load balancer, so it gives a distant name server time.
+	peerPatience   = 50 * time.Millisecond
+	clientPatience = 250 * time.Millisecond
 	// askAgainAfter is how long callers share a look-up. Its packet may be lost, and resolvers wait for five seconds.
 	askAgainAfter = time.Second
 )
 
-// System uses this machine's resolver.
-var System = New(net.DefaultResolver.LookupHost)
+// These use this machine's resolver.
+var (
+	System = New(resolveByDefault).withPatience(clientPatience)
+	Peers  = New(resolveByDefault) // for a node's calls to the others
+)
+
+// resolveByDefault reads the variable each time, because a program's main may replace it.
+func resolveByDefault(ctx context.Context, host string) ([]string, error) {
+	return net.DefaultResolver.LookupHost(ctx, host)
+}
 
 // Names remembers the addresses of names. It is safe for concurrent use.
 type Names struct {
-	resolve func(ctx context.Context, host string) ([]string, error)
+	resolve  func(ctx context.Context, host string) ([]string, error)
+	patience time.Duration
 
 	mu      sync.Mutex
 	last    map[string][]string
@@ -41,7 +52,12 @@ type answer struct {
 
 // New returns names that resolve looks up. That must end by itself.
 func New(resolve func(ctx context.Context, host string) ([]string, error)) *Names {
-	return &Names{resolve: resolve, last: map[string][]string{}, pending: map[string]*answer{}}
+	return &Names{resolve: resolve, patience: peerPatience, last: map[string][]string{}, pending: map[string]*answer{}}
+}
+
+func (n *Names) withPatience(d time.Duration) *Names {
+	n.patience = d
+	return n
 }
 
 // Host returns the addresses of a name. The caller must not change them.
@@ -100,7 +116,7 @@ func (n *Names) await(ctx context.Context, host string) ([]string, *answer, erro
 	last, next := n.ask(host)
 	var late <-chan time.Time
 	if last != nil {
-		late = time.After(patience)
+		late = time.After(n.patience)
 	}
 	select {
 	case <-next.done:

@@ -106,3 +106,21 @@ func TestAnOldAddressDelaysNoConnectionToANewOne(t *testing.T) {
 		testutil.Equal(t, "the wait", time.Since(start), 200*time.Millisecond)
 	})
 }
+
+func TestAClientWaitsForADistantNameServer(t *testing.T) {
+	withNames(t, func(t *testing.T, n *Names, s *server) {
+		n.withPatience(System.patience)
+		s.set(0, "192.0.2.1", nil)
+		lookUp(n, time.Second)
+		s.set(200*time.Millisecond, "192.0.2.2", nil)
+		testutil.Equal(t, "the answer", lookUp(n, time.Second), "[192.0.2.2] after 200ms")
+	})
+}
+
+func TestAProgramCanReplaceTheDefaultResolver(t *testing.T) {
+	defer func(old *net.Resolver) { net.DefaultResolver = old }(net.DefaultResolver)
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		return nil, errors.New("the program's own")
+	}}
+	testutil.Contains(t, "the answer", lookUp(System, time.Minute), "the program's own")
+}
