@@ -4,7 +4,7 @@ image:
   pullSecrets: []
 
 # Three nodes can survive losing one; five can survive losing two, unless replicationFactor is 3. New pods join by
-# themselves. Before you lower this, run 'rlstore cluster remove' for each pod that goes.
+# themselves. Before you lower this, run 'rlstore node drain' and then 'rlstore cluster remove' for each pod that goes.
 replicas: 3
 shards: 3 # only for a new cluster; later, run 'rlstore cluster split'
 

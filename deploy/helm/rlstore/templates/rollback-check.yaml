@@ -28,7 +28,7 @@ metadata:
 type: >-
   no pod was deleted, because replicas would go down to {{ $replicas }}, and {{ $firstGone }} may still be in the cluster.
   Helm refuses upgrades until you run 'kubectl delete secret -n {{ .Release.Namespace }} -l owner=helm,name={{ .Release.Name }},status=pending-rollback'.
-  To shrink, run 'rlstore cluster remove' for each pod from the last down to {{ $firstGone }}, wait until they are no longer ready,
+  To shrink, run 'rlstore node drain' and then 'rlstore cluster remove' for each pod from the last down to {{ $firstGone }}, wait until they are no longer ready,
   and run helm upgrade with --reuse-values --set replicas={{ $replicas }}. Then you can roll back
 
 {{- /* Helm forgets the markers of an upgrade that has failed, and they would refuse harmless rollbacks. This deletes them. */}}

@@ -47,7 +47,7 @@ spec:
       messageExpression: >-
         'no pod was deleted, because replicas would go from %d to %d, and %s is still in the cluster. '.format(
         [variables.before, variables.after, params.metadata.name]) +
-        "To shrink, run 'rlstore cluster remove {{ $name }}-%d', do the same for any others that would go, ".format(
+        "To shrink, drain the last node, run 'rlstore cluster remove {{ $name }}-%d', do the same for any others that would go, ".format(
         [variables.before - 1]) +
         'wait until they are no longer ready, and try again. ' +
         'If this was helm rollback, it may have changed other objects; to undo that, roll back to the revision that you had'

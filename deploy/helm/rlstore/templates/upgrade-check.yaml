@@ -21,7 +21,7 @@ The last pod may be down, because it is replaced first. And if no pod is ready, 
     {{- end }}
   {{- end }}
   {{- if and $members $kept }}
-    {{- fail (printf "nothing was changed, because replicas would go from %d to %d, and these pods are still in the cluster: %s. To keep them, add --reuse-values --set replicas=%[1]d. To shrink, run 'rlstore cluster remove %[4]s', do the same for any others, wait until they are no longer ready, and try again. To delete them anyway, which can make takes fail, add --set forceRevision=%[5]d" (int $current.spec.replicas) $kept (join ", " $members) (first $members) .Release.Revision) }}
+    {{- fail (printf "nothing was changed, because replicas would go from %d to %d, and these pods are still in the cluster: %s. To keep them, add --reuse-values --set replicas=%[1]d. To shrink, drain %[4]s, run 'rlstore cluster remove %[4]s', do the same for any others, wait until they are no longer ready, and try again. To delete them anyway, which can make takes fail, add --set forceRevision=%[5]d" (int $current.spec.replicas) $kept (join ", " $members) (first $members) .Release.Revision) }}
   {{- end }}
   {{- $down := list }}
   {{- $anyReady := false }}
