@@ -43,6 +43,9 @@ func (p *Port) dial(ctx context.Context, addr string, h hello) (net.Conn, error)
 	dialCtx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	c, err := p.cfg.Dial(dialCtx, addr)
+	if dns, ok := errors.AsType[*net.DNSError](err); ok && !dns.IsNotFound && ctx.Err() != context.Canceled {
+		p.warn("could not look up a node's name; check this machine's name servers", "error", dns)
+	}
 	if err != nil {
 		return nil, err
 	}

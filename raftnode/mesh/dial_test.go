@@ -36,3 +36,15 @@ func TestAnOpenPortIsDialedOnlyOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLogNamesASilentNameServer(t *testing.T) {
+	p := newTestPort(t, 1, func(p *Port) {
+		p.cfg.Dial = func(context.Context, string) (net.Conn, error) {
+			return nil, &net.DNSError{Name: "n2.test", Err: "no name server has answered", IsTimeout: true}
+		}
+	})
+	if _, err := p.dial(t.Context(), "n2.test:9101", hello{}); err == nil {
+		t.Fatal("it has connected")
+	}
+	testutil.Contains(t, "the log", p.logged(), "name servers", "n2.test")
+}

@@ -80,7 +80,9 @@ func (w *Writer) drain() {
 	for len(w.lines) > 0 {
 		line := w.lines[0]
 		w.mu.Unlock()
-		w.to.Write(line) // there is nowhere to report an error
+		if _, err := w.to.Write(line); err != nil {
+			dropped.Add(1)
+		}
 		w.mu.Lock()
 		w.lines, w.bytes = w.lines[1:], w.bytes-len(line)
 	}

@@ -29,3 +29,11 @@ func TestEachLineIsPassedOnInOrderOrCounted(t *testing.T) {
 	in.Scan()
 	testutil.Equal(t, "a line after the jam", in.Text(), "later")
 }
+
+func TestALineIsCountedIfItsReaderHasEnded(t *testing.T) {
+	reader, pipe := io.Pipe()
+	reader.Close()
+	before := dropped.Load()
+	fmt.Fprintln(New(pipe), "lost")
+	testutil.Eventually(t, "the line is counted", func() bool { return dropped.Load() == before+1 })
+}
