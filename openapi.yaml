@@ -1438,7 +1438,7 @@ components:
       properties:
         name: {type: string}
         budget: {type: integer, minimum: 1, description: "its place in budgets; missing for the request's own"}
-        algorithm: {type: string}
+        algorithm: {type: string, description: "a first_use_window is reported as a fixed_window"}
         closed: {type: boolean, description: "it denies every cost above 0"}
         limit: {type: integer, minimum: 0}
         remaining: {type: integer, minimum: 0}
@@ -1849,7 +1849,7 @@ components:
         blocked_for_ms: {type: integer, minimum: 1, description: "only for a blocked key: the time until the block ends"}
         paused_for_ms: {type: integer, minimum: 1, description: "only for a paused key that is not blocked: the time until the pause ends"}
         binding: {type: string, description: "name of the limit that denies the take or is closest to doing so"}
-        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix]}, description: "the additional response headers that the policy asks for"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix, none]}, description: "the additional response headers that the policy asks for"}
         check: {$ref: "#/components/schemas/Check"}
         override: {anyOf: [{$ref: "#/components/schemas/Override"}, {type: "null"}]}
         ban: {$ref: "#/components/schemas/Override", description: "the ban that covers the key, whatever override says"}
@@ -1910,7 +1910,7 @@ components:
       additionalProperties: false
       properties:
         name: {type: string, description: "if missing: default for a single limit, otherwise limit-1, limit-2, …"}
-        algorithm: {type: string, enum: [token_bucket, fixed_window, sliding_window, concurrency]}
+        algorithm: {type: string, enum: [token_bucket, fixed_window, first_use_window, sliding_window, concurrency]}
         rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits or overage, or in a plan, where it otherwise denies the takes that cost something of this limit. Responses may omit a 0"}
         per: {$ref: "#/components/schemas/Duration"}
         burst: {type: integer, minimum: 1, maximum: 9007199254740991, description: only for token_bucket; same as rate by default}
@@ -1929,7 +1929,7 @@ components:
       additionalProperties: false
       properties:
         name: {type: string, description: "if missing: default for a single limit, otherwise limit-1, limit-2, …"}
-        algorithm: {type: string, enum: [token_bucket, fixed_window, sliding_window, concurrency]}
+        algorithm: {type: string, enum: [token_bucket, fixed_window, first_use_window, sliding_window, concurrency]}
         rate: {type: integer, minimum: 0, maximum: 9007199254740991, description: "0 only with credits or overage, or in a plan, where it otherwise denies the takes that cost something of this limit. Responses may omit a 0"}
         per: {$ref: "#/components/schemas/Duration"}
         burst: {type: integer, minimum: 1, maximum: 9007199254740991, description: only for token_bucket; same as rate by default}
@@ -1986,7 +1986,7 @@ components:
         on_unavailable_for: {$ref: "#/components/schemas/Duration"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
-        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix]}, maxItems: 2, description: "additional response headers"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix, none]}, maxItems: 2, description: "additional response headers; none stands alone, and hides the standard ones"}
         check: {$ref: "#/components/schemas/Check"}
         remember_denials: {$ref: "#/components/schemas/Duration", description: "for how long a process may repeat a frequent denial by itself: 10ms to 10s"}
         block_for:
@@ -2021,7 +2021,7 @@ components:
         on_unavailable_for: {$ref: "#/components/schemas/Duration"}
         enforcement: {$ref: "#/components/schemas/Enforcements"}
         time_zone: {type: string, description: "for fixed windows; UTC by default"}
-        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix]}, maxItems: 2, description: "additional response headers"}
+        headers: {type: array, items: {type: string, enum: [x-ratelimit, x-ratelimit-unix, none]}, maxItems: 2, description: "additional response headers; none stands alone, and hides the standard ones"}
         check: {$ref: "#/components/schemas/Check"}
         remember_denials: {$ref: "#/components/schemas/Duration"}
         block_for: {$ref: "#/components/schemas/Blocks"}

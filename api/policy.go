@@ -30,7 +30,7 @@ type Policy struct {
 
 	// Headers lists additional headers in responses to JSON takes. "x-ratelimit" adds
 	// X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset. So does "x-ratelimit-unix", whose reset is a
-	// Unix time; it wins if both are listed.
+	// Unix time; it wins if both are listed. "none" stands alone, and hides even the standard RateLimit headers.
 	Headers []string `json:"headers,omitempty"`
 
 	// Check says how /v1/check/{policy} finds the key. If nil, the key is the end user's address.
@@ -104,7 +104,7 @@ func CutAnonymous(name string) (policy string, anonymous bool) {
 // Limit is one rule of a policy.
 type Limit struct {
 	Name      string   `json:"name,omitempty"`
-	Algorithm string   `json:"algorithm,omitempty"` // token_bucket, fixed_window, sliding_window or concurrency
+	Algorithm string   `json:"algorithm,omitempty"` // see [AlgorithmTokenBucket] and the constants beside it
 	Rate      int64    `json:"rate,omitempty"`      // tokens per Per; not for concurrency
 	Per       Duration `json:"per,omitempty"`       // not for concurrency
 	Burst     int64    `json:"burst,omitempty"`     // only for token_bucket; 0 means Rate
@@ -140,10 +140,11 @@ func (l Limit) MarshalJSON() ([]byte, error) {
 
 // Values of [Limit.Algorithm].
 const (
-	AlgorithmTokenBucket   = "token_bucket"
-	AlgorithmFixedWindow   = "fixed_window"
-	AlgorithmSlidingWindow = "sliding_window"
-	AlgorithmConcurrency   = "concurrency"
+	AlgorithmTokenBucket    = "token_bucket"
+	AlgorithmFixedWindow    = "fixed_window"
+	AlgorithmFirstUseWindow = "first_use_window"
+	AlgorithmSlidingWindow  = "sliding_window"
+	AlgorithmConcurrency    = "concurrency"
 )
 
 // Duration is a duration that is written as a string, such as "1s" or "month".

@@ -197,7 +197,7 @@ type Refill struct {
 type Gate struct {
 	Name         string `json:"name"`
 	Budget       int    `json:"budget,omitempty"` // 0 is the request's own
-	Algorithm    string `json:"algorithm"`
+	Algorithm    string `json:"algorithm"`        // a first_use_window is reported as a fixed_window
 	Closed       bool   `json:"closed,omitempty"` // it denies every cost above 0
 	Limit        int64  `json:"limit"`
 	Remaining    int64  `json:"remaining"`

@@ -108,7 +108,7 @@ func (e encodableResponse) copy(resp whole.Response) {
 			e[i].Hold = new(*res.Hold)
 		}
 		if res.Set != nil {
-			e[i].set = wire.AppendLimitSet(nil, res.Set)
+			e[i].set = wire.AppendReplySet(nil, res.Set)
 		}
 	}
 }
@@ -116,7 +116,7 @@ func (e encodableResponse) copy(resp whole.Response) {
 // describe sets the only result of e. It reuses its memory.
 func (e encodableResponse) describe(answer *steps.Answer, kind wire.Kind) {
 	answer.Describe(&e[0].Result, kind)
-	e[0].set = wire.AppendLimitSet(e[0].set[:0], e[0].Set)
+	e[0].set = wire.AppendReplySet(e[0].set[:0], e[0].Set)
 }
 
 // asProblem returns the problem with which a node would report one of the client's errors.

@@ -164,6 +164,8 @@ func describeLimit(l api.Limit) string {
 		return fmt.Sprintf("%s per month, starting on day %d", rate, l.StartsOn)
 	case t.Calendar:
 		return rate + " per calendar " + periodName(l.Per)
+	case t.Resets:
+		return rate + " per " + periodName(l.Per) + " from first use"
 	case t.Window:
 		return rate + " in any " + periodName(l.Per)
 	case l.Burst != l.Rate:

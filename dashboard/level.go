@@ -143,10 +143,10 @@ func (l level) Remark() string {
 		return ""
 	case l.Own.Overage:
 		return "This limit denies nothing. What it doesn't cover is overage."
-	case traits.Calendar && l.outlasts:
+	case traits.Resets && l.outlasts:
 		return fmt.Sprintf("That is %s over the limit, because a reservation cost more than its estimate or a take "+
 			"waits. The key has a debt, so the next window starts with less.", amount(over))
-	case traits.Calendar:
+	case traits.Resets:
 		return fmt.Sprintf("That is %s over the limit, for example because of an overdraw or a lowered limit.",
 			amount(over))
 	case traits.Window || traits.Permits:

@@ -77,6 +77,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 	for round := uint64(0); round < rounds || compared < 1000 && round < 200; round++ { // some seeds leave few buckets
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
 		log.large, log.format5 = round%5 == 4, true
+		log.format8 = round%2 == 1
 		r := newRig(t)
 		for r.index < 2000 {
 			r.apply(log.entry())

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/decide"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/formats"
 )
 
 // opsEntry is a decoded entry of operations.
@@ -34,6 +35,9 @@ func (e *opsEntry) decode(body []byte, sets *store.Sets, format uint8) error {
 		if err != nil {
 			return fmt.Errorf("set %d: %w", len(e.sets), err)
 		}
+		if formats.FirstUseWindows.In(s.Set.Needs) && s.Set.Needs > format { // Intern has checked the earlier formats
+			return fmt.Errorf("set %d: it needs format %d", len(e.sets), s.Set.Needs)
+		}
 		e.sets = append(e.sets, s)
 	}
 	for r.Len() > 0 {
@@ -41,6 +45,7 @@ func (e *opsEntry) decode(body []byte, sets *store.Sets, format uint8) error {
 		if err != nil {
 			return fmt.Errorf("batch %d: %w", len(e.batches), err)
 		}
+		in.Format = format
 		e.batches = append(e.batches, in)
 		e.ops += in.N
 	}

@@ -83,7 +83,7 @@ func TestReplicasAndTheOracleAgreeAcrossForks(t *testing.T) {
 		if log.noBooks = round%3 != 1; round%3 == 0 {
 			format = 4
 		}
-		log.format5 = format >= 5
+		log.format5, log.format8 = format >= 5, format >= 8
 		models := []*oracle.Shard{oracle.NewShard(testShard)}
 		steady := family{newRigInFormat(t, format, Options{Observer: models[0]})}
 		restarting := family{newRigInFormat(t, format, Options{})}

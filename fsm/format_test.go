@@ -63,6 +63,10 @@ var recordedLogs = map[string]struct {
 	"format7.bin":         {7, recordRandomEntries},
 	"format7_turns.bin":   {7, recordTurns},
 	"format7_upgrade.bin": {6, recordUpgrade},
+	"format8.bin":         {8, recordRandomEntries},
+	"format8_restore.bin": {8, recordRestores},
+	"format8_turns.bin":   {8, recordTurns},
+	"format8_upgrade.bin": {7, recordUpgrade},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
@@ -97,6 +101,20 @@ func TestTheRecordedLogsHaveEveryKindOfEntryAndRecord(t *testing.T) {
 	}
 	testutil.Equal(t, "kinds of entries", len(kinds), kindSecret)
 	testutil.Equal(t, "types of snapshot records", len(types), recFormat6Set-1) // only a full memory causes recClosed
+}
+
+func TestAnEntryOfFormat7CannotUseFormat8(t *testing.T) {
+	firstUse := policy.NewSet(wire.LimitSet{Policy: "p", Limits: []wire.Limit{
+		{Name: "a", Algorithm: wire.FirstUseWindow, Rate: 1, PerNS: day, Burst: 1},
+	}})
+	sync := wire.Op{Kind: wire.Sync, Key: "k", Cost: 2, Costs: wire.NewCosts(map[string]int64{"a": 1})}
+	for _, entry := range [][]byte{
+		entryOf(0, batchOf(take("k", 1)), firstUse), entryOf(0, batchOf(sync), testSet("p", 1, 1, day, 5)),
+	} {
+		header.SetFormat(entry, 7)
+		_, err := newRigInFormat(t, 7, Options{}).m.Apply(2, entry)
+		testutil.Contains(t, "the error", fmt.Sprint(err), "needs", "format")
+	}
 }
 
 func replayLog(t *testing.T, path string, format uint8) {
@@ -219,6 +237,7 @@ func recordLog(t *testing.T, path string, format uint8, fill func(*recorder)) {
 func recordRandomEntries(r *recorder) {
 	l := newLogMaker(1, 8)
 	l.format3, l.format5 = r.m.store.Format >= 3, r.m.store.Format >= 5
+	l.format8 = r.m.store.Format >= 8
 	for range 10 { // only edited policies have warnings
 		l.editPolicy()
 	}
@@ -250,7 +269,7 @@ func recordUpgrade(r *recorder) {
 		entry := l.entry()
 		if i >= 100 {
 			header.SetFormat(entry, header.Newest)
-			l.format3, l.format4 = true, true
+			l.format3, l.format4, l.format8 = true, true, true
 		}
 		r.add(entry)
 		if i == 99 || i == 101 || i == 199 {
@@ -276,6 +295,7 @@ func recordRestores(r *recorder) {
 		{Name: "bucket", Rate: 10, PerNS: day, Burst: 10},
 		{Name: "fixed", Algorithm: wire.FixedWindow, Rate: 10, PerNS: day, Burst: 10, Keep: 2},
 		{Name: "sliding", Algorithm: wire.SlidingWindow, Rate: 10, PerNS: day, Burst: 10},
+		{Name: "first", Algorithm: wire.FirstUseWindow, Rate: 10, PerNS: 2 * day, Burst: 10},
 	}})
 	saved := zoneRulesFrom.UnixNano()
 	var chunks [][]byte
@@ -410,6 +430,7 @@ func recordTurns(r *recorder) {
 		{Name: "bucket", Rate: 500, PerNS: second, Burst: 1},
 		{Name: "fixed", Algorithm: wire.FixedWindow, Rate: 200, PerNS: second, Burst: 200},
 		{Name: "sliding", Algorithm: wire.SlidingWindow, Rate: 300, PerNS: 2 * second, Burst: 300},
+		{Name: "first", Algorithm: wire.FirstUseWindow, Rate: 90, PerNS: 7 * second / 10, Burst: 90},
 	}})
 	now := uint64(second)
 	do := func(op wire.Op) wire.Result {

@@ -25,6 +25,7 @@ type logMaker struct {
 	format4  bool // with format3: meters, receipts, late reports, unblocks and purges
 	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies
 	format5  bool // with format4: recalls, skips, and a key's billing day often moves, also by a plan
+	format8  bool // with format5: first-use windows, and syncs with costs
 	seqs     [4]uint64
 	w        EntryWriter
 
@@ -162,6 +163,9 @@ func (l *logMaker) editPolicy() {
 	for k := range info.Limits {
 		n := &info.Limits[k]
 		n.Algorithm = wire.Algorithm(l.IntN(3))
+		if l.format8 && l.IntN(3) == 0 {
+			n.Algorithm = wire.FirstUseWindow
+		}
 		if k < len(old) && old[k].PerNS != 0 && l.IntN(2) == 0 { // most real edits change only the amounts
 			n.Algorithm, n.PerNS = old[k].Algorithm, old[k].PerNS
 		}
@@ -413,6 +417,9 @@ func (l *logMaker) extend(op *wire.Op) {
 	case wire.Sync:
 		op.WantsReceipt, op.SpentAt = true, earlier+l.Int64N(2)*l.Int64N(second)
 		op.SpentOverNS = op.SpentAt - earlier
+		if limits := l.sets[op.PolicyIndex].Limits; l.format8 && len(limits) > 0 && l.IntN(2) == 0 {
+			op.Costs = wire.NewCosts(map[string]int64{limits[l.IntN(len(limits))].Name: l.Int64N(4), "gone": 1})
+		}
 	case wire.Reset:
 		if op.KeepUsage = l.IntN(2) == 0; !op.KeepUsage {
 			op.Kind = wire.Unblock

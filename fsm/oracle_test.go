@@ -15,7 +15,7 @@ import (
 // which shares no code with this package. The machine is sometimes restarted.
 func TestTheOracleAgrees(t *testing.T) {
 	seed := testutil.Seed(t)
-	for round := range testutil.SoakRounds(19, 38) {
+	for round := range testutil.SoakRounds(25, 100) {
 		log := newLogMaker(seed+round, []int{2, 10, 300}[round%3])
 		log.large = round%4 == 3
 		model := oracle.NewShard(testShard)
@@ -23,8 +23,8 @@ func TestTheOracleAgrees(t *testing.T) {
 		// Some logs are upgraded, and some stay as they are.
 		formats := [][2]uint8{
 			{4, 4}, {4, 4}, {4, 4}, {4, 4}, {3, 4}, {2, 4}, {1, 4}, {2, 3}, {3, 3}, {2, 2}, {1, 1}, {5, 5}, {4, 5}, {2, 5},
-			{6, 6}, {6, 6}, {6, 6}, {5, 6}, {2, 6},
-		}[round%19]
+			{6, 6}, {6, 6}, {6, 6}, {5, 6}, {2, 6}, {8, 8}, {8, 8}, {8, 8}, {8, 8}, {7, 8}, {2, 8},
+		}[round%25]
 		log.noBooks = true
 		entry := ownAllSlots(formats[0])
 		for format := formats[0]; r.index < 1000; entry = log.entry() {
@@ -40,6 +40,7 @@ func TestTheOracleAgrees(t *testing.T) {
 				format = formats[1]
 			}
 			log.format3, log.format4, log.format5 = format >= 3, format >= 4, format >= 5
+			log.format8 = format >= 8
 		}
 	}
 }
@@ -58,7 +59,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 	denials := 0
 	for round := range testutil.SoakRounds(8, 20) {
 		log := newLogMaker(seed+round, 3)
-		log.format5 = true
+		log.format5, log.format8 = true, round%2 == 1
 		log.uniqueRevisions = true // otherwise, an expiring reservation could bring back other limits
 		r := newRig(t)
 		for range 400 {

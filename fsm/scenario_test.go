@@ -22,7 +22,7 @@ import (
 // a snapshot after every command. -rewrite updates the results. Commands:
 //
 //	policy NAME REVISION [shadow|off] [max_keys=N] [lease_ttl=DURATION] [zone=NAME] [block_for=DURATION,...] [allow|deny]
-//	    Lines: LIMIT RATE PER BURST [fixed|sliding|concurrency] [warn=PERCENT,...] [shadow]
+//	    Lines: LIMIT RATE PER BURST [fixed|first-use|sliding|concurrency] [warn=PERCENT,...] [shadow]
 //	    [credits] [keep] [headroom=PERCENT].
 //	    The last limit may be named pool.
 //	    PER is 0s for a month. A policy without lines is unknown.
@@ -144,6 +144,7 @@ func parseSet(args []string, limits string) *policy.Set {
 	}
 	algorithms := map[string]wire.Algorithm{
 		"fixed": wire.FixedWindow, "sliding": wire.SlidingWindow, "concurrency": wire.Concurrency,
+		"first-use": wire.FirstUseWindow,
 	}
 	for line := range strings.Lines(limits) {
 		f := strings.Fields(line)

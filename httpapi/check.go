@@ -69,7 +69,7 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 		if err != nil {
 			h.refundBilled(r, passed)
 		}
-		if err == errNoKey { // nginx tells this from a denial by the missing headers
+		if err == errNoKey { // nginx tells this from a denial by the missing Retry-After
 			respondLine(w, http.StatusForbidden, "The request has no key for the rate limit.")
 			return nil
 		} else if err != nil {

@@ -21,10 +21,14 @@ func (h *Handler) setRateLimitHeaders(header http.Header, r *request, res *resul
 // report adds a decision to what the headers say about a request. It uses the memory of buf.
 func (h *Handler) report(r *request, earlier limitheader.Report, res *result,
 	buf []limitheader.Limit) limitheader.Report {
-	own := res.budgets[0].Set
-	name, _ := api.CutAnonymous(own.Policy)
-	p, _ := h.policyHTTP(r.Context(), name, own.Revision)
-	return earlier.With(name, res.budgets.HeaderLimits(buf), limitheader.StyleOf(p.Headers), time.Now())
+	styleOf := func(budget int) limitheader.Style {
+		set := res.budgets[budget].Set
+		name, _ := api.CutAnonymous(set.Policy)
+		p, _ := h.policyHTTP(r.Context(), name, set.Revision)
+		return limitheader.StyleOf(p.Headers)
+	}
+	name, _ := api.CutAnonymous(res.budgets[0].Set.Policy)
+	return earlier.With(name, res.budgets.HeaderLimits(buf), styleOf, time.Now())
 }
 
 // setRetryAfter sets the header of a denial to the longest wait of all budgets.

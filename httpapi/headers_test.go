@@ -101,6 +101,25 @@ limits:
 		`"sliding";r=0;t=60;a=0;w=60, "month";r=990;t=2678307;a=990;w=2678307, "hour";r=90;t=3507;a=90;w=3507`)
 }
 
+func TestNoHeaderDescribesAHiddenPolicy(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`
+{name: site, limits: [{name: all, rate: 100, per: 1h}], headers: [x-ratelimit]}
+---
+{name: login, limits: [{name: tries, rate: 1, per: 1h}], headers: [none]}`)
+	for _, r := range []response{
+		node.get("/v1/check/login,site"), node.get("/v1/check/site,login"),
+		node.post("/v1/take", `{"policy":"site","key":"k","also":[{"policy":"login","key":"k"}]}`),
+	} {
+		wantHeader(t, r, "RateLimit-Policy", `"all";q=100;w=3600`)
+		wantHeader(t, r, "X-RateLimit-Limit", "100")
+	}
+	r := node.post("/v1/take", `{"policy":"login","key":"k"}`, api.HeaderHeaders, "true")
+	wantHeader(t, r, "RateLimit", "")
+	wantResponse(t, r, http.StatusOK, `"remaining":0`, `"headers":{"Retry-After":"3600"}`)
+	wantWithout(t, r, "tightest")
+}
+
 func TestTimesAreRoundedUp(t *testing.T) {
 	for _, tc := range []struct {
 		rate, per, burst, want int64

@@ -27,7 +27,7 @@ func mergeReplies(pl *plan) []byte {
 		size += len(part.reply)
 		replayed = replayed || r.Replayed
 		for i := range r.Sets {
-			renumbered[n] = append(renumbered[n], rb.SetIndex(wire.AppendLimitSet(nil, &r.Sets[i])))
+			renumbered[n] = append(renumbered[n], rb.SetIndex(wire.AppendReplySet(nil, &r.Sets[i])))
 		}
 	}
 	// Each result now has its own commit, which nearly always fits in 24 bytes.
@@ -72,7 +72,7 @@ type replyBuilder struct {
 func (rb *replyBuilder) appendDescribed(dst []byte) []byte {
 	var set []byte
 	if rb.res.Set != nil {
-		set = wire.AppendLimitSet(nil, rb.res.Set)
+		set = wire.AppendReplySet(nil, rb.res.Set)
 	}
 	rb.res.OwnCommit = true
 	return rb.Append(dst, &rb.res.Result, set)
@@ -109,7 +109,7 @@ func (rb *replyBuilder) appendSkipped(dst []byte, r *wire.Reply, recalled *whole
 }
 
 // encodeSet encodes a set for a reply.
-func encodeSet(s *wire.LimitSet) []byte { return wire.AppendLimitSet(nil, s.ForReply()) }
+func encodeSet(s *wire.LimitSet) []byte { return wire.AppendReplySet(nil, s.ForReply()) }
 
 // malformedReply returns the problem for a reply that can't be decoded. The shard may have applied its batch.
 func malformedReply(err error) *api.Problem { return api.NewProblem(api.OutcomeUnknown, "%v", err) }

@@ -190,7 +190,7 @@ func (i *Interceptor) take(ctx context.Context, method string, m *limitMetadata)
 	} else if err != nil {
 		return nil, statusOf(ctx, &take, err)
 	}
-	charge.Describe(limitheader.NoXHeaders)
+	charge.Describe(func(int) limitheader.Style { return limitheader.NoXHeaders })
 	m.describe(charge.Report.Limits.Tightest())
 	if !charge.Decision.Allowed {
 		m.putInHeader()

@@ -21,7 +21,7 @@ type explainer interface {
 	Explain(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (api.Explanation, error)
 }
 
-// headerCache remembers which policies ask for the X-RateLimit headers. A decision doesn't say so, and an access token
+// headerCache remembers which headers each policy asks for. A decision doesn't say so, and an access token
 // with the role take can't read a policy. But it can ask for an explanation.
 type headerCache struct {
 	byPolicy sync.Map // name to *policyHeaders
@@ -36,15 +36,19 @@ type policyHeaders struct {
 	style    limitheader.Style
 }
 
-// styleOf returns which X-RateLimit headers the policy that made d asks for. If the store doesn't
+// styleOf returns which headers a budget of d asks for. policy is that of the first. If the store doesn't
 // answer, the last answer stays valid.
-func (c *headerCache) styleOf(ctx context.Context, t Taker, policy string, d *client.Decision) limitheader.Style {
+func (c *headerCache) styleOf(ctx context.Context, t Taker, policy string, d *client.Decision,
+	budget int) limitheader.Style {
 	e, ok := t.(explainer)
 	if !ok {
 		return limitheader.NoXHeaders
 	}
 	if len(d.Budgets) > 0 { // the top may describe another policy
-		d = &client.Decision{State: d.Budgets[0]}
+		d = &client.Decision{State: d.Budgets[budget]}
+	}
+	if budget > 0 {
+		policy, _ = api.CutAnonymous(d.Policy)
 	}
 	entry, ok := c.byPolicy.Load(policy)
 	if !ok {

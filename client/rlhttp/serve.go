@@ -10,6 +10,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 var errNoKey = errors.New("the request has no key")
@@ -39,7 +40,9 @@ func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.C
 		return nil, false
 	}
 	d := &charge.Decision
-	earlier := charge.Describe(c.headers.styleOf(ctx, c.taker, take.Policy, d))
+	earlier := charge.Describe(func(budget int) limitheader.Style {
+		return c.headers.styleOf(ctx, c.taker, take.Policy, d, budget)
+	})
 	charge.Report.SetIn(w.Header(), earlier)
 	if d.Allowed {
 		return charge, true
@@ -49,7 +52,7 @@ func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.C
 	if c.onDenied != nil {
 		c.onDenied(w, r, *d)
 	} else {
-		respondDenied(w, r, charge.Report.Limits.Violated())
+		respondDenied(w, r, charge.Report.Violated)
 	}
 	return nil, false
 }

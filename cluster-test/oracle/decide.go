@@ -64,7 +64,7 @@ func (b *bucket) overdraw(cost Price) (over bool) {
 	for i := 0; over && i < len(b.levels); i++ {
 		l := &b.set.Limits[i]
 		room := b.creditOf(i)
-		if l.Algorithm == wire.FixedWindow {
+		if l.resets() {
 			room = b.left(i)
 		}
 		if room > 0 && cost.Of(l) > 0 {

@@ -11,7 +11,7 @@ import (
 
 // keepsExcess reports whether the rules of this file apply.
 func (l *Limit) keepsExcess() bool {
-	return !l.old && (l.Algorithm == wire.TokenBucket || l.Algorithm == wire.FixedWindow)
+	return !l.old && (l.Algorithm == wire.TokenBucket || l.resets())
 }
 
 // whole returns the whole tokens of a level.
@@ -28,7 +28,7 @@ func (l *Limit) add(v *level, tokens int64) {
 
 // mostDebt returns how much an edit can make a key owe.
 func (l *Limit) mostDebt() int64 {
-	if l.Algorithm == wire.FixedWindow {
+	if l.resets() {
 		return 0
 	}
 	return min(l.Burst, maxNumber-l.Burst)
@@ -77,7 +77,7 @@ func (l *Limit) allows(nanos uint64) int64 {
 // resize converts a level to a limit with the same algorithm and window.
 func (l *Limit) resize(v *level, to *Limit) *level {
 	tokens, c := l.whole(v), v.clone()
-	if v.waits && l.Algorithm == wire.FixedWindow { // the windows before the last take's stay closed
+	if v.waits && l.resets() { // the windows before the last take's stay closed
 		closed := (v.spent[0] - 1) / l.Rate
 		c.spent[0] = min(min(closed, maxNumber/to.Rate+1)*to.Rate+min(v.spent[0]-closed*l.Rate, to.Rate), maxNumber)
 		return c

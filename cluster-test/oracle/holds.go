@@ -383,7 +383,7 @@ func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 	}
 	had := &h.set.Limits[j]
 	same, age := l.Algorithm == had.Algorithm && l.sameWindow(had, b.at), int64(b.at.now-h.made)
-	counted := had.Algorithm == wire.TokenBucket || had.Algorithm == wire.SlidingWindow && age < had.Per ||
+	counted := had.Algorithm == wire.TokenBucket || (had.Algorithm == wire.SlidingWindow || had.isFirstUse()) && age < had.Per ||
 		had.Algorithm == wire.FixedWindow && had.windowOf(b.at.to(h.made).wall) == had.windowOf(b.at.wall)
 	carried := counted && !l.old
 	switch {
@@ -397,6 +397,8 @@ func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 	case l.Algorithm == wire.TokenBucket:
 		given = l.giveBack(v, b.at, tokens)
 	case l.Algorithm == wire.FixedWindow && (same || carried) && l.windowOf(b.at.to(h.made).wall) == l.last(v, b.at.wall):
+		given = l.giveBack(v, b.at, tokens)
+	case l.isFirstUse() && (same && int64(h.made) >= v.start || !same && carried && age < l.Per):
 		given = l.giveBack(v, b.at, tokens)
 	case l.Algorithm == wire.SlidingWindow && same:
 		if ago := v.start - l.number(h.made); ago == 0 || ago == 1 {

@@ -113,6 +113,8 @@ func (l *Limit) untilIn(v *level, at instant, cost, leased int64) uint64 {
 	switch l.Algorithm {
 	case wire.TokenBucket:
 		return l.wait(v.units, cost)
+	case wire.FirstUseWindow:
+		return l.untilFirstUse(v, at.now, cost, brings)
 	case wire.FixedWindow:
 		n := int64(1)
 		if debt := v.spent[0] - l.Rate; debt > 0 {
@@ -286,7 +288,7 @@ func (m *model) settleLease(h *hold, spent int64) outcome {
 	b.endLease(h, min(spent, h.cost))
 	back, more := max(0, h.cost-spent), min(max(0, spent-h.cost), b.credit())
 	if more > 0 {
-		b.chargeSpent(more, 0)
+		b.chargeSpent(flat(more), 0)
 	}
 	for i, v := range b.levels { // leased tokens count in the current window, so they return to it
 		switch n := &b.set.Limits[i]; {
@@ -312,16 +314,18 @@ func (b *bucket) sync(op *Op) (out outcome, changed bool) {
 	}
 	changed = op.Cost > 0 && !b.set.Off
 	if changed {
-		b.chargeSpent(op.Cost, op.spentAt)
+		b.chargeSpent(op.Price(), op.spentAt)
 	}
 	return outcome{verdict: Synced, answer: b.describe(b.scarcest(), 1)}, changed
 }
 
 // chargeSpent charges all limits, however much they owe, except for a fixed window that began after spentAt. That is a
 // time of day, or 0 for now.
-func (b *bucket) chargeSpent(tokens, spentAt int64) {
+func (b *bucket) chargeSpent(cost Price, spentAt int64) {
 	for i, v := range b.levels {
-		switch l := &b.set.Limits[i]; {
+		l := &b.set.Limits[i]
+		switch tokens := min(cost.Cost, cost.Of(l)); {
+		case tokens == 0:
 		case l.Algorithm == wire.FixedWindow && spentAt != 0 && spentAt < max(l.windowOf(b.at.wall), v.movedAt()):
 			l.chargeEarlier(v, b.at, tokens, spentAt)
 		case l.remembers():

@@ -61,6 +61,8 @@ func (l *Limit) fresh(at instant) *level {
 		return &level{units: new(big.Int).Set(l.full)}
 	case wire.FixedWindow:
 		return &level{start: l.windowOf(at.wall)}
+	case wire.FirstUseWindow:
+		return &level{start: int64(at.now)}
 	case wire.SlidingWindow:
 		return &level{start: l.number(at.now)}
 	}
@@ -88,6 +90,8 @@ func (l *Limit) advance(v *level, from uint64, at instant, leased int64) {
 		}
 	case wire.FixedWindow:
 		l.turnMoved(v, from, at, leased)
+	case wire.FirstUseWindow:
+		l.turnFirstUse(v, at.now, leased)
 	case wire.SlidingWindow:
 		l.slide(v, at.now, leased)
 	}
@@ -122,6 +126,8 @@ func (l *Limit) until(v *level, at instant, cost int64) uint64 {
 			return l.untilMoved(v, at, cost, 0)
 		}
 		return l.untilWindow(v, at.wall, cost)
+	case wire.FirstUseWindow:
+		return l.untilFirstUse(v, at.now, cost, l.Rate)
 	case wire.SlidingWindow:
 		return l.untilSliding(v, at.now, cost, 0)
 	}
@@ -135,7 +141,7 @@ func (l *Limit) untilFresh(v *level, at instant) uint64 {
 		return l.untilFull(v.units)
 	case l.isFresh(v):
 		return 0
-	case l.Algorithm == wire.FixedWindow, l.remembers():
+	case l.resets(), l.remembers():
 		return l.until(v, at, l.Burst)
 	case l.Algorithm == wire.SlidingWindow:
 		last := slices.IndexFunc([]int64{v.spent[2], v.spent[1], v.spent[0]}, func(n int64) bool { return n > 0 })
@@ -161,6 +167,10 @@ func (l *Limit) spend(v *level, at instant, cost int64, wait uint64) bool {
 		if !l.spendWindow(v, at.wall, cost, wait) {
 			return false
 		}
+	case wire.FirstUseWindow:
+		if wait > maxWall || !l.spendAhead(v, cost, l.endsBy(v, at.now+wait)) {
+			return false
+		}
 	case wire.SlidingWindow:
 		return l.spendSliding(v, at.now, cost, wait)
 	default:
@@ -180,6 +190,7 @@ func (l *Limit) giveBack(v *level, at instant, tokens int64) (given int64) {
 			l.cap(v.units)
 		}
 		v.fitCuts()
+		l.endIfUnused(v, at.now)
 		return given
 	}
 	switch l.Algorithm {

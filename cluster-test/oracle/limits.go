@@ -121,7 +121,7 @@ func (l *Limit) valid() bool {
 		return within && l.Rate == 0 && l.Per == 0
 	}
 	month := l.Algorithm == wire.FixedWindow && l.Per == 0
-	return within && l.Algorithm < wire.Concurrency && l.Rate >= 1 && l.Rate <= maxNumber &&
+	return within && l.Algorithm <= wire.FirstUseWindow && l.Rate >= 1 && l.Rate <= maxNumber &&
 		(l.Per >= minPer && l.Per <= maxPer || month) && (l.Algorithm == wire.TokenBucket || l.Burst == l.Rate)
 }
 
@@ -190,6 +190,8 @@ func resolve(p *api.Policy, action string) *LimitSet {
 			}
 		case "sliding_window":
 			n.Algorithm, n.Burst = wire.SlidingWindow, l.Rate
+		case "first_use_window":
+			n.Algorithm, n.Burst = wire.FirstUseWindow, l.Rate
 		case "concurrency":
 			n.Algorithm, n.Burst = wire.Concurrency, l.Max
 		}

@@ -184,7 +184,7 @@ func (m *model) apply(op *Op) (out outcome) {
 	if out, ok := m.recall(op); ok {
 		return out
 	}
-	if op.Budget.Count == 0 && !op.Set.Off && op.Price().misnames(op.Set, Price{}) {
+	if op.Budget.Count == 0 && !op.Set.Off && op.Kind != wire.Sync && op.Price().misnames(op.Set, Price{}) {
 		return fail(api.InvalidRequest)
 	}
 	switch op.Kind {

@@ -30,7 +30,7 @@ func (l *Limit) spendAtTurn(v *level, at instant, cost int64, wait uint64) (skip
 	}
 	before := v.spent[0]
 	ok = l.spend(v, at, cost, wait)
-	if l.Algorithm == wire.FixedWindow {
+	if l.resets() {
 		skipped = v.spent[0] - before - cost
 	}
 	return skipped, ok
@@ -71,7 +71,8 @@ func (b *bucket) dropTurns(cost int64) {
 			case !b.followsTurns(i) || skipped == 0:
 			case l.Algorithm == wire.TokenBucket:
 				l.advance(v, b.at.now-uint64(skipped), b.at, 0)
-			case l.Algorithm == wire.FixedWindow && l.windowOf(b.at.to(last.at).wall) != l.windowOf(b.at.wall):
+			case l.isFirstUse() && l.endsBy(v, last.at) > 0,
+				l.Algorithm == wire.FixedWindow && l.windowOf(b.at.to(last.at).wall) != l.windowOf(b.at.wall):
 				l.giveBack(v, b.at, skipped)
 			}
 		}

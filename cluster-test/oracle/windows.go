@@ -140,14 +140,20 @@ func (l *Limit) turn(v *level, from uint64, at instant, leased int64) {
 	if start <= last {
 		return
 	}
-	if n := l.windowsUntil(last, start); leased > 0 {
+	l.begin(v, l.windowsUntil(last, start), leased)
+	v.start = start
+}
+
+// begin starts n windows.
+func (l *Limit) begin(v *level, n, leased int64) {
+	if leased > 0 {
 		l.turnLeased(v, n, leased)
 	} else if l.Rate == 0 || n > v.spent[0]/l.Rate {
 		v.spent[0] = 0
 	} else {
 		v.spent[0] = max(0, v.spent[0]-n*l.Rate)
 	}
-	v.start, v.excess = start, 0
+	v.excess = 0
 }
 
 func (l *Limit) untilWindow(v *level, wall, cost int64) uint64 {
@@ -171,6 +177,11 @@ func (l *Limit) spendWindow(v *level, wall, cost int64, wait uint64) bool {
 	if wait == 0 {
 		n = 0
 	}
+	return l.spendAhead(v, cost, n)
+}
+
+// spendAhead charges the n-th window from now.
+func (l *Limit) spendAhead(v *level, cost, n int64) bool {
 	if n-1 > maxNumber/l.Rate { // it would owe too much
 		return false
 	}

@@ -37,6 +37,7 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 		})
 	}
 	step("headers", testHeadersReachTheUser)
+	step("hidden headers", testADenialNeedsNoRateLimitHeader)
 	step("tricks", testTricksChangeNothing)
 	step("uploads", testAnUploadCostsOneToken)
 	step("streams", testStreamsAndWebSocketsPass)
@@ -76,6 +77,16 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 func setLimit(t *testing.T, c *cluster, p *proxy, limit int, oldNew ...string) {
 	t.Helper()
 	c.putPolicy(t, p.policy(), append(oldNew, "rate: 100", fmt.Sprint("rate: ", limit))...)
+}
+
+func testADenialNeedsNoRateLimitHeader(t *testing.T, c *cluster, p *proxy) {
+	setLimit(t, c, p, 1, "check:", "headers: [none]\ncheck:")
+	u := newUser(p)
+	allowed, denied := u.send(request{}), u.send(request{})
+	testutil.Equal(t, "the first is admitted", allowed.admitted(), true)
+	wantRefusal(t, denied, http.StatusTooManyRequests)
+	testutil.Equal(t, "RateLimit", allowed.Get("RateLimit")+denied.Get("RateLimit"), "")
+	testutil.Contains(t, "Retry-After, of about a year", denied.Get("Retry-After"), "3153")
 }
 
 func testHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {

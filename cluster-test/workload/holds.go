@@ -112,6 +112,9 @@ func (c *Caller) lease() {
 	default:
 		op.Kind = wire.Sync
 		op.Cost--
+		if op.Cost%2 == 1 {
+			op.Costs = map[string]int64{"only": op.Cost / 2, "a": 0}
+		}
 	}
 	c.viaBinary(op, wire.Session{})
 	if a := op.Answer; a != nil && a.Granted > 0 {

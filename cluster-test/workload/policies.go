@@ -145,6 +145,10 @@ func drawLimit(rng *rand.Rand, name string) api.Limit {
 		if rng.IntN(8) == 0 {
 			l.Per = api.Month
 		}
+	case 2:
+		if l.Burst%3 > 0 {
+			l.Algorithm, l.Burst = "first_use_window", 0
+		}
 	}
 	return l
 }

@@ -3,7 +3,6 @@ package algorithm
 import (
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/internal/tokenmath"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A token bucket or a fixed window can find that a key has used more than it allows, for example after an edit.
@@ -19,7 +18,7 @@ func (l *Limit) floor() int64 {
 	switch {
 	case l.Legacy:
 		return l.Burst - MaxBurst
-	case l.Algorithm == wire.FixedWindow:
+	case l.resets():
 		return 0
 	}
 	return max(-l.Burst, l.Burst-MaxBurst)
@@ -46,6 +45,9 @@ func (l *Limit) credit(v *Level, tokens int64) {
 	absorbed := min(v.Excess, tokens, max(0, v.Tokens-l.floor()))
 	v.Tokens -= absorbed
 	v.Excess -= absorbed
+	if v.Tokens >= l.Burst {
+		v.Age = 0
+	}
 }
 
 // refundTokens credits tokens, stopping at a full level, and returns how many.
@@ -66,7 +68,7 @@ func (l *Limit) resize(v *Level, old *Limit) {
 	case l.Legacy:
 		v.Tokens += l.Burst - old.Burst
 		return
-	case v.Waiting && l.Algorithm == wire.FixedWindow:
+	case v.Waiting && l.resets():
 		// The takes go ahead in the windows that they were promised, and no other take may overtake them.
 		whole := (-v.Tokens - 1) / max(1, old.Burst)
 		inLast := min(-v.Tokens-whole*old.Burst, l.Burst)

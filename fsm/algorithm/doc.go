@@ -1,4 +1,4 @@
-// Package algorithm implements the arithmetic of a single limit: token bucket, fixed window, sliding window or
+// Package algorithm implements the arithmetic of a single limit: token bucket, fixed, first-use or sliding window, or
 // concurrency. It knows nothing about keys, policies or the log, and uses only integers.
 //
 // A [Limit] holds the parameters, and a [Level] holds the state. To decide a take:
@@ -28,6 +28,11 @@
 // may lie in the future. If it is the very next window, it doesn't refill the level a second time. If it is
 // further ahead, refills resume with the next window, because the key could otherwise go without tokens for
 // days.
+//
+// # First-use window
+//
+// A first-use window begins when a full limit is charged, and lasts per nanoseconds of cluster time. It ends early if
+// all its tokens are returned. Debts are as in a fixed window, and one begins the next window at once.
 //
 // # Sliding window
 //

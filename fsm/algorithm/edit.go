@@ -44,7 +44,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	switch l.Algorithm {
 	case wire.TokenBucket:
 		l.convertTokenBucket(&v, to)
-	case wire.FixedWindow:
+	case wire.FixedWindow, wire.FirstUseWindow:
 		to.resize(&v, l)
 	case wire.SlidingWindow:
 		return to.convertSliding(v, at.Stamp)
@@ -71,7 +71,7 @@ func (l *Limit) WithUsed(tokens int64, at Moment) Level {
 		l.record(&v, at.Stamp, 0, tokens)
 	case WeightedWindow:
 		v.Current = uint64(tokens)
-	case wire.TokenBucket, wire.FixedWindow:
+	case wire.TokenBucket, wire.FixedWindow, wire.FirstUseWindow:
 		l.debit(&v, tokens)
 	case wire.Concurrency:
 		v.Tokens -= tokens

@@ -32,8 +32,7 @@ func (l *Limit) lastWindow(v *Level, wall int64) int64 {
 	return v.WindowStart
 }
 
-// advanceFixed refills v once for each window that has begun since cluster time from, according to the
-// current clock. A refill excludes leased tokens, so a debt doesn't shrink while all tokens are leased.
+// advanceFixed refills v once for each window that has begun since cluster time from, according to the current clock.
 func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int64) {
 	before := at.ShiftTo(from).Wall
 	if v.WindowStart == l.known.Start && v.WindowStart <= before && l.known.Contains(at.Wall) { // the usual case
@@ -43,14 +42,19 @@ func (l *Limit) advanceFixed(v *Level, from uint64, at Moment, leasedTokens int6
 	if start <= last {
 		return
 	}
+	l.refillWindows(v, l.Calendar().Count(last, start), leasedTokens)
+	v.WindowStart = start
+}
+
+// refillWindows begins some windows. A refill excludes leased tokens, so a debt doesn't shrink while all are leased.
+func (l *Limit) refillWindows(v *Level, windows, leasedTokens int64) {
 	refill := l.Burst - leasedTokens
 	if refill > 0 {
 		missing := refill - v.Tokens
-		windows := min(l.Calendar().Count(last, start), missing/refill+1) // so that the product can't overflow
-		v.Tokens += windows * refill
+		v.Tokens += min(windows, missing/refill+1) * refill // so that the product can't overflow
 	}
 	v.Tokens = min(v.Tokens, max(refill, l.floor()))
-	v.WindowStart, v.Excess = start, 0
+	v.Excess = 0
 }
 
 // isFreshFixed reports whether v is certain to be full after idle nanoseconds of cluster time, regardless of
@@ -66,19 +70,27 @@ func (l *Limit) waitFixed(v *Level, wall, cost, leasedTokens int64) uint64 {
 	if v.Tokens >= cost {
 		return 0
 	}
-	refill := l.Burst - leasedTokens
-	if cost > refill || refill <= 0 {
+	windows, ok := l.windowsUntil(v, cost, leasedTokens)
+	if !ok {
 		return Never
-	}
-	windows := int64(1)
-	if missing := cost - v.Tokens; missing > refill { // a division is slow, and rarely needed
-		windows = (missing + refill - 1) / refill
 	}
 	start, ok := l.Calendar().NthStart(l.lastWindow(v, wall), windows)
 	if !ok {
 		return Never
 	}
 	return uint64(start - wall)
+}
+
+// windowsUntil returns how many windows must begin until v, which lacks tokens, has cost. ok is false if it never will.
+func (l *Limit) windowsUntil(v *Level, cost, leasedTokens int64) (windows int64, ok bool) {
+	refill := l.Burst - leasedTokens
+	if cost > refill || refill <= 0 {
+		return 0, false
+	}
+	if missing := cost - v.Tokens; missing > refill { // a division is slow, and rarely needed
+		return (missing + refill - 1) / refill, true
+	}
+	return 1, true
 }
 
 // chargeFixed charges cost to the window in which wait ends; see [Limit.Charge].
@@ -89,7 +101,11 @@ func (l *Limit) chargeFixed(v *Level, wall, cost int64, wait uint64) bool {
 	if wait > calendar.MaxTime-uint64(wall) {
 		return false
 	}
-	windows := l.Calendar().Count(l.lastWindow(v, wall), wall+int64(wait))
+	return l.chargeAhead(v, cost, l.Calendar().Count(l.lastWindow(v, wall), wall+int64(wait)))
+}
+
+// chargeAhead charges cost to the window that is so many windows after the current one.
+func (l *Limit) chargeAhead(v *Level, cost, windows int64) bool {
 	if windows > 0 { // the tokens of the skipped windows are forfeited
 		if windows-1 > MaxBurst/max(1, l.Burst) {
 			return false

@@ -36,7 +36,7 @@ func (l *Limit) ReturnLeased(v *Level, tokens int64) {
 		refundSliding(v, tokens)
 	case WeightedWindow:
 		v.Current -= min(v.Current, uint64(tokens))
-	case wire.TokenBucket, wire.FixedWindow:
+	case wire.TokenBucket, wire.FixedWindow, wire.FirstUseWindow:
 		l.credit(v, tokens)
 		l.trimMoves(v)
 	}

@@ -18,6 +18,7 @@ type Level struct {
 
 	Fraction    uint64 // token bucket: part of another token, in units of 1/per
 	WindowStart int64  // fixed window: the time of day at which its window started; may be before 1970
+	Age         uint64 // first-use window: nanoseconds since it began, less than per; 0 while the level is full
 	NextPermit  uint64 // concurrency: if no permit is left, the stamp at which the next one is free
 	groups      groups // sliding window
 	lingering   *group // sliding window: merged tokens that count only for takes that wait; never changed in place
@@ -59,6 +60,8 @@ func (l *Limit) Pack(v *Level, stamp uint64, dst []byte) {
 	switch l.Algorithm {
 	case wire.FixedWindow:
 		second = uint64(v.WindowStart)
+	case wire.FirstUseWindow:
+		second = v.Age
 	case wire.Concurrency:
 		second = v.NextPermit
 	case wire.SlidingWindow:
@@ -81,6 +84,8 @@ func (l *Limit) Unpack(v *Level, stamp uint64, src []byte) {
 		*v = Level{Tokens: int64(first), Fraction: second}
 	case wire.FixedWindow:
 		*v = Level{Tokens: int64(first), WindowStart: int64(second)}
+	case wire.FirstUseWindow:
+		*v = Level{Tokens: int64(first), Age: second}
 	case wire.Concurrency:
 		*v = Level{Tokens: int64(first), NextPermit: second}
 	case wire.SlidingWindow:

@@ -61,6 +61,8 @@ func New(from wire.Limit, zone *calendar.Zone, format uint8) Limit {
 // CountsPermits reports whether l is a concurrency limit, which has no tokens.
 func (l *Limit) CountsPermits() bool { return l.Algorithm.CountsPermits() }
 
+func (l *Limit) resets() bool { return l.Algorithm.Traits().Resets }
+
 // Never is the wait for something that won't happen within 584 years.
 const Never = math.MaxUint64
 
@@ -91,6 +93,8 @@ func (l *Limit) Check(v *Level, now uint64) error {
 		return l.checkTokenBucket(v)
 	case wire.FixedWindow:
 		return l.checkFixed(v)
+	case wire.FirstUseWindow:
+		return l.checkFirstUse(v)
 	case wire.SlidingWindow:
 		return l.checkSliding(v, now)
 	case WeightedWindow:
@@ -114,6 +118,8 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 		} else {
 			l.advanceFixed(v, from, at, leasedTokens)
 		}
+	case wire.FirstUseWindow:
+		l.advanceFirstUse(v, at.Stamp-from, leasedTokens)
 	case wire.SlidingWindow:
 		l.advanceSliding(v, from, at.Stamp, leasedTokens)
 	case WeightedWindow:
@@ -160,6 +166,8 @@ func (l *Limit) Wait(v *Level, at Moment, cost, leasedTokens int64) uint64 {
 			return l.waitMoved(*v, at, cost, leasedTokens)
 		}
 		return l.waitFixed(v, at.Wall, cost, leasedTokens)
+	case wire.FirstUseWindow:
+		return l.waitFirstUse(v, cost, leasedTokens)
 	case wire.SlidingWindow:
 		return l.waitSliding(v, at.Stamp, cost, leasedTokens)
 	case WeightedWindow:
@@ -182,6 +190,8 @@ func (l *Limit) UntilFresh(v *Level, at Moment) uint64 {
 			return l.waitMoved(*v, at, l.Burst, 0)
 		}
 		return l.waitFixed(v, at.Wall, l.Burst, 0)
+	case wire.FirstUseWindow:
+		return l.waitFirstUse(v, l.Burst, 0)
 	case wire.SlidingWindow:
 		return l.untilFreshSliding(v, at.Stamp)
 	case WeightedWindow:
@@ -196,6 +206,8 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	switch l.Algorithm {
 	case wire.FixedWindow:
 		return l.chargeFixed(v, at.Wall, cost, wait)
+	case wire.FirstUseWindow:
+		return wait <= calendar.MaxTime && l.chargeAhead(v, cost, l.windowsAhead(v, wait))
 	case wire.SlidingWindow:
 		return l.chargeSliding(v, at.Stamp, cost, wait)
 	case WeightedWindow:
@@ -212,7 +224,7 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 // starts full. queuedFor is as for [Limit.MaxChargeAfter].
 func (l *Limit) Overdraw(v *Level, at Moment, cost int64, queuedFor uint64) {
 	most := l.MaxChargeAfter(v, at, queuedFor)
-	if l.Algorithm == wire.FixedWindow {
+	if l.resets() {
 		most = max(0, v.Tokens)
 	}
 	l.Charge(v, at, min(cost, most), 0)
@@ -225,7 +237,7 @@ func (l *Limit) ChargeSpent(v *Level, now uint64, cost int64) {
 		l.record(v, now, 0, cost)
 	case l.Algorithm == WeightedWindow:
 		v.Current = min(v.Current+uint64(cost), MaxBurst)
-	case l.Algorithm == wire.FixedWindow && !l.Legacy:
+	case l.resets() && !l.Legacy:
 		l.debit(v, cost)
 	case !l.CountsPermits():
 		v.Tokens = max(v.Tokens-cost, l.Burst-MaxBurst)
@@ -270,6 +282,11 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 		if l.Calendar().Start(at.ShiftTo(chargedAt).Wall) != l.lastWindow(v, at.Wall) {
 			return 0
 		}
+	case wire.FirstUseWindow:
+		isCarriedOver := !l.continues(oldLimit, at) && l.counts(chargedAt, at) // to a window that the edit has begun
+		if at.Stamp-chargedAt > v.Age && !isCarriedOver {
+			return 0
+		}
 	case wire.SlidingWindow:
 		return l.undoChargeSliding(v, at.Stamp, tokens, chargedAt, per)
 	case WeightedWindow:
@@ -283,7 +300,7 @@ func (l *Limit) counts(chargedAt uint64, at Moment) bool {
 	switch l.Algorithm {
 	case wire.FixedWindow:
 		return l.Calendar().Start(at.ShiftTo(chargedAt).Wall) == l.Calendar().Start(at.Wall)
-	case wire.SlidingWindow:
+	case wire.SlidingWindow, wire.FirstUseWindow:
 		return at.Stamp-chargedAt < l.Per
 	}
 	return !l.CountsPermits()

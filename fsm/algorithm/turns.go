@@ -46,7 +46,7 @@ func (l *Limit) ChargeTurn(v *Level, at Moment, cost int64, wait uint64) (skippe
 	}
 	before := v.Tokens
 	ok = l.Charge(v, at, cost, wait)
-	if l.Algorithm == wire.FixedWindow {
+	if l.resets() {
 		skipped = before - cost - v.Tokens
 	}
 	return skipped, ok
@@ -71,12 +71,17 @@ func (l *Limit) ReturnSkipped(v *Level, at Moment, skipped int64, turn uint64) {
 	switch {
 	case l.Algorithm == wire.TokenBucket:
 		l.refill(v, uint64(skipped))
-	case l.Algorithm == wire.FixedWindow && !l.isSameWindow(at, at.Stamp, turn):
+	case l.resets() && !l.IsSameWindow(v, at, at.Stamp, turn):
 		l.Refund(v, skipped)
 	}
 }
 
-func (l *Limit) isSameWindow(at Moment, early, late uint64) bool {
+// IsSameWindow reports whether two cluster times are in one fixed or first-use window. Only early may be in the past.
+func (l *Limit) IsSameWindow(v *Level, at Moment, early, late uint64) bool {
+	if l.Algorithm == wire.FirstUseWindow {
+		start := at.Stamp - v.Age
+		return int64(early-start) >= 0 && (early-start)/l.Per == (late-start)/l.Per
+	}
 	return l.Calendar().Start(at.ShiftTo(early).Wall) == l.Calendar().Start(at.ShiftTo(late).Wall)
 }
 
@@ -102,8 +107,8 @@ func (l *Limit) SpareTokens(v Level, at Moment, tokens int64, turn uint64, later
 	for laterTurn, laterTokens := range later {
 		switch {
 		case laterTokens == 0:
-		case l.Algorithm == wire.FixedWindow: // the level would give them to its last window
-			return allIf(l.isSameWindow(at, turn, laterTurn))
+		case l.resets(): // the level would give them to its last window
+			return allIf(l.IsSameWindow(&v, at, turn, laterTurn))
 		case l.isLong: // always right, but of no use to a new take if they stop counting before it
 			return allIf(int64(turn-at.Stamp) <= 0 || laterTurn-turn < l.Per)
 		default: // with these tokens, the bucket must not be full before a later turn

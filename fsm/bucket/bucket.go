@@ -189,11 +189,16 @@ func (b *Bucket) UndoChargeAt(i int, tokens, wall int64) (given int64) {
 }
 
 // chargeSpent charges every limit for tokens that were already spent, at the given time of day or, if that is 0, just
-// now. A fixed window is not charged for tokens of an earlier one.
-func (b *Bucket) chargeSpent(cost, spentAt int64) {
+// now. A fixed window is not charged for tokens of an earlier one. Named costs can only lower the charge, and not that
+// of a billed limit.
+func (b *Bucket) chargeSpent(p Price, spentAt int64) {
 	for i := range b.Set.Limits {
-		l := &b.Set.Limits[i]
+		l, cost := &b.Set.Limits[i], p.Cost
+		if !b.Set.Billed.Has(i) {
+			cost = min(cost, p.ForLimit(b.Set, i))
+		}
 		switch {
+		case cost == 0:
 		case spentAt != 0 && !b.IsOfCurrentWindow(i, spentAt):
 			l.ChargeBeforeMove(&b.Levels[i], b.At, cost, spentAt)
 		case b.Set.Billed.Has(i) && l.Algorithm.Traits().Calendar:

@@ -286,7 +286,7 @@ func (v View) Sync(op *Op, res *Result, charged *PerLimit) (changed bool, _ *api
 	}
 	changed = op.Cost > 0 && !s.Off
 	if changed {
-		v.MeasureForBooks(charged, func() { v.chargeSpent(op.Cost, op.SpentAt) })
+		v.MeasureForBooks(charged, func() { v.chargeSpent(op.Price(), op.SpentAt) })
 	}
 	res.Status = wire.StatusState
 	v.DescribeForCost(res, 1)

@@ -103,7 +103,7 @@ func (e Edition) EncodeForReply(v Variant) []byte {
 	if v&variantOverflow != 0 {
 		set.Source = wire.FromOverflow
 	}
-	return wire.AppendLimitSet(nil, set)
+	return wire.AppendReplySet(nil, set)
 }
 
 // ReplyForm caches how replies describe a variant of a set.

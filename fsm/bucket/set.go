@@ -25,6 +25,7 @@ type Set struct {
 	// These never change, except for caches that only the goroutine of Apply writes. A capture reads the rest meanwhile.
 	ID          uint32       // local to this replica; never appears in replies or snapshots
 	Format      uint8        // whose rules apply to it; see formats.OfSets
+	Needs       uint8        // the oldest format whose entries may have it; that can be later than Format
 	Encoded     []byte       // with the revision 0 if IsShared
 	OwnRevision uint64       // the revision in Encoded
 	Problem     *api.Problem // why the set is invalid, if it is

@@ -25,11 +25,12 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 	if len(rest) != 0 || !bytes.Equal(wire.AppendLimitSet(nil, &source), own) {
 		return nil, errors.New("it is not encoded in the canonical form")
 	}
-	if needed := source.Format(); formats.Overage.In(needed) && needed > format {
+	if needed := source.Format(); formats.Overage.In(needed) && formats.OfSets(needed) > format {
 		return nil, fmt.Errorf("it needs format %d", needed)
 	}
 	s := &Set{
 		Format:      formats.OfSets(format),
+		Needs:       source.Format(),
 		Encoded:     own,
 		OwnRevision: source.Revision,
 		Problem:     checkSet(&source, format),

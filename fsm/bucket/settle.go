@@ -125,7 +125,7 @@ func (b *Bucket) SettleLease(h *Hold, spent int64, into *Settlement) {
 		b.clampAll()
 	} else if excess := min(spent-h.Cost, b.maxCharge()); excess > 0 {
 		into.Charged = excess
-		b.chargeSpent(excess, 0)
+		b.chargeSpent(Uniform(excess), 0)
 	}
 	into.Committed = h.Cost + into.Charged - into.Refunded
 	for i := range b.Set.Limits {

@@ -106,7 +106,13 @@ func (b *Bucket) countsAlike(first int, shorter, longer int64) bool {
 		if !traits.Window || b.Set.neverDenies(i) {
 			continue
 		}
-		if !traits.Calendar || l.Calendar().Count(early, late) > 0 {
+		isAlike := false
+		if traits.Calendar {
+			isAlike = l.Calendar().Count(early, late) <= 0
+		} else if traits.Resets {
+			isAlike = l.IsSameWindow(&b.Levels[i], b.At, b.At.Stamp+uint64(shorter), b.At.Stamp+uint64(longer))
+		}
+		if !isAlike {
 			return false
 		}
 	}

@@ -21,7 +21,7 @@ func TestFormatsNeverChange(t *testing.T) {
 		replayRecorded(t, "testdata/format4_plans") + replayRecorded(t, "testdata/format5") +
 		replayRecorded(t, "testdata/format5_bans") + replayRecorded(t, "testdata/format5_cancel") +
 		replayRecorded(t, "testdata/format5_pools") + replayRecorded(t, "testdata/format6") +
-		replayRecorded(t, "testdata/format7")
+		replayRecorded(t, "testdata/format7") + replayRecorded(t, "testdata/format8")
 	for field := range reflect.TypeFor[Command]().Fields() {
 		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); !strings.Contains(logs, `"`+name+`":{`) {
 			t.Errorf("no recorded entry has %s; a new command needs a new format", name)
@@ -34,6 +34,24 @@ func TestAUnixResetNeedsFormat7(t *testing.T) {
 	p.Headers = []string{"x-ratelimit-unix"}
 	if cmd := (Command{PutPolicy: &PutPolicy{Policy: p}}); cmd.CheckFormat(6) == nil || cmd.CheckFormat(7) != nil {
 		t.Error("it doesn't need exactly format 7")
+	}
+}
+
+func TestFirstUseWindowsAndHiddenHeadersNeedFormat8(t *testing.T) {
+	old := testPolicy(t, "p", 1).Limits
+	limits := []api.Limit{{Name: "a", Algorithm: api.AlgorithmFirstUseWindow, Rate: 1, Per: 1e9}}
+	for _, tt := range []struct {
+		reason string
+		cmd    Command
+	}{
+		{"[none]", Command{PutPolicy: &PutPolicy{Policy: api.Policy{Limits: old, Headers: []string{"none"}}}}},
+		{"first_use_window", Command{PutPolicy: &PutPolicy{Policy: api.Policy{Limits: limits}}}},
+		{"first_use_window", Command{PutOverride: &PutOverride{Override: api.Override{Limits: limits, Until: "1"}}}},
+	} {
+		if tt.cmd.CheckFormat(7) == nil || tt.cmd.CheckFormat(8) != nil {
+			t.Fatalf("%s doesn't need exactly format 8", encode(t, 0, tt.cmd)[header.Size:])
+		}
+		testutil.Contains(t, "the refusal", tt.cmd.CheckFormat(7).Detail, tt.reason, "finalize-upgrade")
 	}
 }
 

@@ -37,7 +37,8 @@ func (r *request) admit(s *step) *api.Problem {
 	if op.Set.Problem != nil { // checked late, so a retry gets its original answer even if the policy is gone
 		return op.Set.Problem
 	}
-	if op.Costs != "" && !r.isGroup && !op.Set.Off { // for budgets, see checkLimitsOfBudgets
+	mayHaveTypos := op.Costs != "" && op.Kind != wire.Sync // its names may be from before an edit
+	if mayHaveTypos && !r.isGroup && !op.Set.Off {         // for budgets, see checkLimitsOfBudgets
 		if problem := bucket.CheckNames(op.Costs, r.Books.NamesInReceipt(op), op.Set); problem != nil {
 			return problem
 		}

@@ -21,6 +21,7 @@ type Batch struct {
 	wire.Batch                  // without Policies; Ops aliases the entry, and has the operations that are not decoded yet
 	Sets       []bucket.Edition // the interned limits of its policies
 	Offset     uint32           // number of its first operation in the entry
+	Format     uint8            // of the entry
 
 	decoded int          // how many operations have been cut from Ops
 	keys    retries.Keys // of those
@@ -43,6 +44,9 @@ func (in *Batch) decodeNext(op *bucket.Op) (err error) {
 		op.Locate(in.Sets[op.PolicyIndex])
 		if op.Kind == wire.Pause && !formats.Pauses.In(op.Set.Format) {
 			return fmt.Errorf("operation %d: a pause needs a later format", in.decoded)
+		}
+		if op.Kind == wire.Sync && op.Costs != "" && !formats.SyncCosts.In(in.Format) {
+			return fmt.Errorf("operation %d: a sync with costs needs a later format", in.decoded)
 		}
 		in.keys.Add(op.Slot)
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // NewestFormat is the oldest format that has all operations, so [Downgrade] changes nothing.
-const NewestFormat = uint8(formats.RememberedDenials)
+const NewestFormat = uint8(formats.SyncCosts)
 
 // Downgrade is [Downgrade] for all operations of an item.
 func (item *Item) Downgrade(active uint8) *api.Problem {
@@ -21,6 +21,9 @@ func (item *Item) Downgrade(active uint8) *api.Problem {
 // Downgrade removes from op what a cluster with the active format doesn't know, and can do without. If op needs more
 // than that format has, Downgrade returns a problem.
 func Downgrade(op *wire.Op, active uint8) *api.Problem {
+	if op.Kind == wire.Sync && !formats.SyncCosts.In(active) {
+		op.Costs = ""
+	}
 	if !formats.RememberedDenials.In(active) {
 		op.RepeatedDenials = 0
 	}

@@ -164,6 +164,16 @@ const (
 	RememberedDenials Rule = 7
 )
 
+// Format 8, released with 0.10.0.
+const (
+	// FirstUseWindows: a limit can have the algorithm first_use_window.
+	FirstUseWindows Rule = 8
+	// SyncCosts: a sync can charge some limits less than its cost.
+	SyncCosts Rule = 8
+	// HiddenHeaders: a policy's headers can be none.
+	HiddenHeaders Rule = 8
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 

@@ -35,7 +35,7 @@ type Choices []string
 // The allowed values of each field that has a fixed set of choices. A value's index is its number in package wire,
 // except for Headers and mode auto.
 var (
-	Headers      = Choices{limitheader.XRateLimit, limitheader.XRateLimitUnix}
+	Headers      = Choices{limitheader.XRateLimit, limitheader.XRateLimitUnix, limitheader.None}
 	Modes        = Choices{api.ModeStrict, api.ModeLeased, api.ModeSoft, api.ModeAuto}
 	FailureRules = Choices{api.FailClosed, api.FailOpen, api.FailLocal}
 	Enforcements = Choices{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff} // strictest first

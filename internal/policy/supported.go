@@ -174,6 +174,11 @@ func supportedModes(p *api.Policy) error {
 // CheckFormat returns a problem if s must stay out of the logs of a cluster that uses the active format. Nodes
 // of an older version may still be there, and would decide differently.
 func CheckFormat(s *Set, active uint8) *api.Problem {
+	for i := range s.Limits {
+		if t := s.Limits[i].Algorithm.Traits(); t.Format > active {
+			return checkFormat("with "+t.Name+", these limits need", s.Format(), active)
+		}
+	}
 	return checkFormat("these limits need", s.Format(), active)
 }
 
@@ -181,6 +186,9 @@ func CheckFormat(s *Set, active uint8) *api.Problem {
 func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 	if slices.Contains(p.Headers, limitheader.XRateLimitUnix) && !formats.UnixReset.In(active) {
 		return checkFormat(limitheader.XRateLimitUnix+" needs", formats.UnixReset.Since(), active)
+	}
+	if slices.Contains(p.Headers, limitheader.None) && !formats.HiddenHeaders.In(active) {
+		return checkFormat("headers: [none] needs", formats.HiddenHeaders.Since(), active)
 	}
 	if p.RememberDenials != 0 && !formats.RememberedDenials.In(active) {
 		return checkFormat("remember_denials needs", formats.RememberedDenials.Since(), active)
@@ -210,7 +218,7 @@ func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
 
 // CheckOverrideFormat is like [CheckFormat], but for an override.
 func CheckOverrideFormat(o *api.Override, active uint8) *api.Problem {
-	if o.Until != "" {
+	if o.Until != "" && !formats.Until.In(active) {
 		return checkFormat("the field until needs", formats.Until.Since(), active)
 	}
 	if o.Action == api.ActionBan {

@@ -90,6 +90,26 @@ func TestAdviceForUnclearValuesWorks(t *testing.T) {
 	}
 }
 
+func TestARefusalSaysWhatToUseInstead(t *testing.T) {
+	const fixed, firstUse = "limits: [{algorithm: fixed_window, rate: 1, ", "limits: [{algorithm: first_use_window, rate: 1, "
+	for doc, want := range map[string]string{
+		fixed + "per: 5h}]":                                  "algorithm: first_use_window",
+		fixed + "per: year}]":                                "credits that expire",
+		fixed + "per: quarter}]":                             "credits that expire",
+		fixed + "per: 3 months}]":                            "credits that expire",
+		fixed + "per: 365d}]":                                "credits that expire",
+		firstUse + "per: month}]":                            "algorithm: fixed_window",
+		firstUse + "per: 5h, keep: 1}]":                      "algorithm: fixed_window",
+		firstUse + "per: 5h, credits: true}]":                "algorithm: fixed_window",
+		firstUse + "per: 5h, overage: true}]":                "algorithm: fixed_window",
+		firstUse + "per: 5h, starts_on: 2}]":                 "algorithm: fixed_window",
+		firstUse + "per: 5h}]\nheaders: [none, x-ratelimit]": "must stand alone",
+	} {
+		_, errs := ParseAll([]byte("name: a\n" + doc))
+		testutil.Contains(t, doc, formatErrors(errs), want)
+	}
+}
+
 var characterAdvice = regexp.MustCompile(`^column (\d+) has .*; (?:remove it|replace it with (a space|.))$`)
 
 // follow does what an error says to one line.

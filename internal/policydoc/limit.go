@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -189,6 +190,8 @@ func (c *checker) readBilling(path string, fields fieldMap, l *api.Limit) {
 	if v := fields["keep"]; v != nil && !isZero(v) {
 		if calendar {
 			l.Keep, _ = c.readWholeNumber(v, path+".keep", api.MaxKeep)
+		} else if wire.TraitsOf(*l).Resets {
+			c.errorf(v, path+".keep", "keep needs the calendar; move it to a second limit with %s", needsCalendar)
 		} else {
 			c.errorf(v, path+".keep", "keep needs windows that end; add %s, or remove it", needsCalendar)
 		}
@@ -265,6 +268,14 @@ func (c *checker) checkSpeed(n *yaml.Node, path string, rate int64, per api.Dura
 	}
 }
 
+// What to use instead of a fixed window that the calendar doesn't have.
+const (
+	useFirstUse = "With algorithm: first_use_window, a window can have any length"
+	useCredits  = "For an allowance of a year or a quarter, grant credits that expire"
+)
+
+var longPeriod = regexp.MustCompile(`(?i)^(\d* *(y|yr|year|annual|q|quarter)|(3|6|12) *(mo|month))(s|ly)?$`)
+
 // readPer reads a period. ok is false for a month, which has no fixed length.
 func (c *checker) readPer(n *yaml.Node, path string, calendar bool) (per api.Duration, ok bool) {
 	const windows = "use a length that divides a day, such as 1m, 6h or 24h, or 168h for a week, or month"
@@ -286,13 +297,21 @@ func (c *checker) readPer(n *yaml.Node, path string, calendar bool) (per api.Dur
 			d := api.Duration(v)
 			return text == "month" || err == nil && d >= policy.MinPer && d <= policy.MaxPer && isWindow(d)
 		}
+		if longPeriod.MatchString(n.Value) {
+			c.errorf(n, path, "fixed windows can't last %s; %s. %s", quote(n.Value), windows, useCredits)
+			return 0, false
+		}
 		if advice := adviceFor(err, fits, windows); advice != "" {
 			c.errorf(n, path, "invalid duration %s: %s", quote(n.Value), advice)
 			return 0, false
 		}
 	}
 	if per, ok = c.readDuration(n, path, policy.MinPer, policy.MaxPer); ok && calendar && !isWindow(per) {
-		c.errorf(n, path, "fixed windows can't last %s; %s", per, windows)
+		advice := useFirstUse
+		if per >= 90*day {
+			advice += ". " + useCredits
+		}
+		c.errorf(n, path, "fixed windows can't last %s; %s. %s", per, windows, advice)
 	}
 	return per, ok
 }

@@ -23,8 +23,8 @@ func (resp Response) Gates(op *wire.Op) []api.Gate {
 				continue
 			}
 			g := api.Gate{
-				Name: l.Name, Budget: budget, Algorithm: l.Algorithm.Traits().Name, Closed: isDeny || l.IsClosed(),
-				Limit: l.Burst, Remaining: v.Remaining,
+				Name: l.Name, Budget: budget, Algorithm: l.Algorithm.ForClients().Traits().Name,
+				Closed: isDeny || l.IsClosed(), Limit: l.Burst, Remaining: v.Remaining,
 				RetryAfterMS: api.Millis(wire.FromMicros(v.RetryAfterUS)),
 				ResetAfterMS: api.Millis(wire.FromMicros(v.ResetAfterUS)),
 			}

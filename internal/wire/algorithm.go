@@ -12,10 +12,11 @@ type Algorithm uint8
 
 // The values of [Algorithm].
 const (
-	TokenBucket   Algorithm = 0
-	FixedWindow   Algorithm = 1
-	SlidingWindow Algorithm = 2
-	Concurrency   Algorithm = 3
+	TokenBucket    Algorithm = 0
+	FixedWindow    Algorithm = 1
+	SlidingWindow  Algorithm = 2
+	Concurrency    Algorithm = 3
+	FirstUseWindow Algorithm = 4
 )
 
 // Traits are the properties of an algorithm. Code asks for a trait instead of comparing algorithms, so that a new
@@ -29,16 +30,22 @@ type Traits struct {
 	Window  bool // at most rate tokens count at a time, and each stops counting at once
 	Permits bool // it counts permits instead of tokens, so it has a max and no rate
 
+	Resets   bool // all tokens come back when its window ends
 	Calendar bool // its windows follow the policy's time zone, and can be months
 	External bool // Envoy rules and Redis commands can use it
 }
 
 // Algorithms has the traits of each [Algorithm]. Only tests change it.
 var Algorithms = [...]Traits{
-	TokenBucket:   {Name: api.AlgorithmTokenBucket, Format: formats.First, Refills: true, External: true},
-	FixedWindow:   {Name: api.AlgorithmFixedWindow, Format: formats.First, Window: true, Calendar: true, External: true},
+	TokenBucket: {Name: api.AlgorithmTokenBucket, Format: formats.First, Refills: true, External: true},
+	FixedWindow: {
+		Name: api.AlgorithmFixedWindow, Format: formats.First, Window: true, Resets: true, Calendar: true, External: true,
+	},
 	SlidingWindow: {Name: api.AlgorithmSlidingWindow, Format: formats.First, Window: true},
 	Concurrency:   {Name: api.AlgorithmConcurrency, Format: formats.First, Permits: true},
+	FirstUseWindow: {
+		Name: api.AlgorithmFirstUseWindow, Format: formats.FirstUseWindows.Since(), Window: true, Resets: true,
+	},
 }
 
 // Traits returns the properties of a. An unknown algorithm has none.
@@ -51,6 +58,15 @@ func (a Algorithm) Traits() Traits {
 
 // CountsPermits is like a.Traits().Permits, but copies nothing. Every take asks it.
 func (a Algorithm) CountsPermits() bool { return int(a) < len(Algorithms) && Algorithms[a].Permits }
+
+// ForClients returns the nearest algorithm that clients of any version know. They would take an unknown one for a
+// token bucket, and refill it.
+func (a Algorithm) ForClients() Algorithm {
+	if a == FirstUseWindow {
+		return FixedWindow
+	}
+	return a
+}
 
 // AlgorithmNamed returns the algorithm with this name in policies. An unknown name counts as the default.
 func AlgorithmNamed(name string) Algorithm {

@@ -62,6 +62,8 @@ func (op *Op) extensionFlags() uint64 {
 func (op *Op) Format() uint8 {
 	needed := op.Kind.Traits().Since
 	switch {
+	case op.Kind == Sync && op.Costs != "":
+		needed = formats.SyncCosts
 	case op.RepeatedDenials != 0:
 		needed = max(needed, formats.RememberedDenials)
 	case op.extensionFlags() != 0:

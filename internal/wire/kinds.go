@@ -155,7 +155,11 @@ func (k Kind) setsTTL() bool { return k.MakesHold() || k == RenewPermit || k == 
 
 // allowsCosts reports whether operations of this kind can have [Costs].
 func (k Kind) allowsCosts() bool {
-	return k == Take || k == Refund || k == Reserve || k == Acquire || k == CommitHold || k == SetUsed
+	switch k {
+	case Take, Refund, Reserve, Acquire, CommitHold, SetUsed, Sync:
+		return true
+	}
+	return false
 }
 
 // Overwrites reports whether operations of this kind replace what a key has used.

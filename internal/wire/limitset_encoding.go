@@ -18,7 +18,7 @@ import (
 //	        32 has a maximum number of keys, 64 has a pool, 128 has units,
 //	        256 has billing, 512 has blocks, 1024 has meters, 2048 has shares, 4096 has overage
 //	limits: each uvarint length, name; u8 algorithm: 0 token bucket, 1 fixed
-//	        window, 2 sliding window, 3 concurrency; uvarint rate;
+//	        window, 2 sliding window, 3 concurrency, 4 first-use window; uvarint rate;
 //	        uvarint per in nanoseconds, 0 for a month; uvarint burst
 //	zone:   uvarint number of clock changes, 1 to 128; each uvarint seconds since
 //	        the previous one, 0 for the first; varint offset in seconds
@@ -33,7 +33,8 @@ import (
 //	keys:   uvarint maximum number of live buckets, from 1
 //	pool:   u8 how many of the last limits belong to the pool, from 1, but not all
 //	units:  for each limit: uvarint length, unit; u8 warn_at in percent or 127 for a limit with
-//	        credits, plus 128 for a shadow limit. In replies, a limit with overage has 126, or with credits 255
+//	        credits, plus 128 for a shadow limit. In replies, a limit with overage has 126, or with credits 255,
+//	        and a first-use window is a fixed one with 125
 //	billing: for each limit: uvarint keep; u8 starts_on
 //	blocks: u8 action: 0 none, 1 allow, 2 deny; u8 number of durations, at most 16; each
 //	        uvarint milliseconds, 1 to 2^40
@@ -69,6 +70,7 @@ const (
 	limitIsShadow   = 128
 	limitHasCredits = 127
 	limitHasOverage = 126 // only in replies. A limit with credits, which can't be a shadow limit, has that mark instead
+	limitIsFirstUse = 125 // only in replies
 )
 
 // MaxBlocks is how many durations block_for may have.
@@ -188,11 +190,28 @@ func (l *Limit) marks() byte {
 	return l.WarnAt | codec.FlagIf(l.Shadow, limitIsShadow) | codec.FlagIf(l.Credits, limitHasCredits)
 }
 
-// readOverageMarks completes a set that was decoded from a reply.
-func (s *LimitSet) readOverageMarks() {
+// AppendReplySet is like [AppendLimitSet] for a set in a reply; see [LimitSet.ForReply] and [Algorithm.ForClients].
+func AppendReplySet(dst []byte, s *LimitSet) []byte {
+	marked := *s
 	for i := range s.Limits {
-		if l := &s.Limits[i]; l.WarnAt == limitHasOverage || l.Credits && l.Shadow {
+		if a := s.Limits[i].Algorithm; a == FirstUseWindow {
+			marked.Limits = slices.Clone(marked.Limits)
+			marked.Limits[i].Algorithm = a.ForClients()
+			marked.Limits[i].WarnAt = limitIsFirstUse
+		}
+	}
+	return AppendLimitSet(dst, &marked)
+}
+
+// readReplyMarks completes a set that was decoded from a reply.
+func (s *LimitSet) readReplyMarks() {
+	for i := range s.Limits {
+		switch l := &s.Limits[i]; {
+		case l.WarnAt == limitHasOverage, l.Credits && l.Shadow:
 			l.ReportsOverage, l.WarnAt, l.Shadow = true, 0, false
+		case l.WarnAt == limitIsFirstUse:
+			l.Algorithm = FirstUseWindow
+			l.WarnAt = 0
 		}
 	}
 }
@@ -337,7 +356,7 @@ func readModes(r *codec.Reader, s *LimitSet) {
 	}
 }
 
-// ProblemPolicies decodes the policies of a problem, a sequence of sets encoded by [AppendLimitSet]. A set without
+// ProblemPolicies decodes the policies of a problem, a sequence of sets encoded by [AppendReplySet]. A set without
 // limits means that the policy does not exist. ProblemPolicies stops at the first malformed set. The sets share p's
 // memory.
 func ProblemPolicies(p *api.Problem) (sets []LimitSet) {
@@ -346,7 +365,7 @@ func ProblemPolicies(p *api.Problem) (sets []LimitSet) {
 		if err != nil {
 			break
 		}
-		set.readOverageMarks()
+		set.readReplyMarks()
 		sets = append(sets, set)
 		rest = after
 	}

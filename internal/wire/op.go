@@ -85,7 +85,7 @@ const (
 //	 8 renew    hold ttl
 //	 9 release  hold
 //	10 lease    policy cost key hold ttl need
-//	11 sync     policy cost key [request id] instance
+//	11 sync     [costs] policy cost key [request id] instance
 //	12 extend   hold ttl
 //	13 import   costs policy key
 //	14 unblock  policy key

@@ -49,7 +49,7 @@ import (
 //	               if held: 16 bytes id of the hold; if leased: 16 bytes id of
 //	               the hold, uvarint tokens granted; with bit 6: uvarint wait
 //	               (microseconds, rounded up)
-//	    sets: uvarint number; each encoded by [AppendLimitSet], without a zone. If
+//	    sets: uvarint number; each encoded by [AppendReplySet], without a zone. If
 //	    several belong to one policy, clients use the last one for new keys
 //
 // Fixed-size integers are little-endian.
@@ -297,7 +297,7 @@ func AppendPlainResult(dst []byte, s Status, setIndex int, remaining int64, retr
 	return binary.AppendUvarint(dst, resetAfterUS)
 }
 
-// FinishReply completes the reply that begins at dst[start]. sets are encoded by [AppendLimitSet].
+// FinishReply completes the reply that begins at dst[start]. sets are encoded by [AppendReplySet].
 func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 	binary.LittleEndian.PutUint32(dst[start+8:], uint32(len(dst)-start-replyHeaderSize))
 	dst = binary.AppendUvarint(dst, uint64(len(sets)))
@@ -318,7 +318,7 @@ func WithOverrides(reply []byte, overridden func(result int) bool, extra [][]byt
 	}
 	sets := make([][]byte, len(r.Sets), 2*len(r.Sets)+len(extra))
 	for i := range r.Sets {
-		sets[i] = AppendLimitSet(nil, &r.Sets[i])
+		sets[i] = AppendReplySet(nil, &r.Sets[i])
 	}
 	dst := append(make([]byte, 0, 2*len(reply)), reply[:replyHeaderSize]...)
 	binary.LittleEndian.PutUint16(dst[2:], uint16(len(sets)))
@@ -408,7 +408,7 @@ func decodeReply(b []byte) (*Reply, error) {
 	rest := codec.NewReader(b[replyHeaderSize+size:])
 	for range rest.Number(0, api.MaxBatch) {
 		set := readLimitSet(rest)
-		set.readOverageMarks()
+		set.readReplyMarks()
 		r.Sets = append(r.Sets, set)
 		if rest.Err() != nil {
 			break
@@ -458,7 +458,7 @@ func (r *Reply) Cut(n int) ([]byte, error) {
 	binary.LittleEndian.PutUint32(dst[8:], uint32(len(dst)-replyHeaderSize))
 	dst = binary.AppendUvarint(dst, uint64(len(used)))
 	for _, i := range used {
-		dst = AppendLimitSet(dst, &r.Sets[i])
+		dst = AppendReplySet(dst, &r.Sets[i])
 	}
 	return dst, nil
 }

@@ -41,11 +41,11 @@ func (c *Charge) In(ctx context.Context) context.Context {
 }
 
 // Describe sets Report, and returns the report that it replaces.
-func (c *Charge) Describe(style limitheader.Style) (earlier limitheader.Report) {
+func (c *Charge) Describe(styleOf func(budget int) limitheader.Style) (earlier limitheader.Report) {
 	if c.earlier != nil {
 		earlier = c.earlier.Report
 	}
-	c.Report = earlier.With(c.request.Policy, HeaderLimits(&c.Decision), style, time.Now())
+	c.Report = earlier.With(c.request.Policy, HeaderLimits(&c.Decision), styleOf, time.Now())
 	return earlier
 }
 

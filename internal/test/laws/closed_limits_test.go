@@ -26,6 +26,7 @@ func TestAPlanWithRate0DeniesOnlyWhatCostsOfThatLimit(t *testing.T) {
 	for _, policy := range []object{{}, {"mode": "leased"}, {"mode": "soft"}, {"block_for": []string{"1h"}}} {
 		for _, images := range []object{
 			{"algorithm": "fixed_window", "keep": 3, "warn_at": "80%"}, {"algorithm": "sliding_window"}, {"burst": 20}, {},
+			{"algorithm": "first_use_window"},
 		} {
 			cases{asJSON(policy) + asJSON(images): func(a account) {
 				doc := with(policy, "limits", []object{with(images, "name", "images", "rate", 10, "per", "1h"), bill(1000)})

@@ -55,6 +55,7 @@ func (a account) putImages(fields ...any) {
 func TestALimitComesBackAsIfItHadNeverBeenGone(t *testing.T) {
 	for _, fields := range [][]any{
 		{}, {"algorithm", "sliding_window"}, {"algorithm", "fixed_window"}, {"algorithm", "fixed_window", "keep", 9},
+		{"algorithm", "first_use_window"},
 	} {
 		for how, override := range waysToLoseImages {
 			for name, story := range storiesOfLostLimits {

@@ -160,6 +160,9 @@ func (s *seller) edit(p *product) {
 	doc := limits(limit)
 	if p.burst > 0 {
 		doc = limits(limit, burst(p.burst))
+		if p.allowance == 100 && formats.FirstUseWindows.In(s.node.ActiveFormat()) {
+			doc = limits(limit, object{"name": "burst", "algorithm": "first_use_window", "rate": p.burst, "per": "150s"})
+		}
 	}
 	if p.blocks {
 		doc["block_for"] = []string{"2m"}

@@ -217,3 +217,10 @@ func TestASoftSlidingWindowSaysWhenItsTokensComeBack(t *testing.T) {
 		}
 	})
 }
+
+// Headers round the end of a fixed window to the nearest second, which would be too early for this one.
+func TestAClientTellsAFirstUseWindowFromAFixedOne(t *testing.T) {
+	w := newWorld(t)
+	w.setLimits(limit(firstUse, 45, 5*time.Hour))
+	testutil.Equal(t, "it is fixed", w.take("k", 1).IsFixed, false)
+}

@@ -12,19 +12,21 @@ import (
 )
 
 const (
-	bucket  = api.AlgorithmTokenBucket
-	fixed   = api.AlgorithmFixedWindow
-	sliding = api.AlgorithmSlidingWindow
+	bucket   = api.AlgorithmTokenBucket
+	fixed    = api.AlgorithmFixedWindow
+	firstUse = api.AlgorithmFirstUseWindow
+	sliding  = api.AlgorithmSlidingWindow
 
 	day = 24 * time.Hour
 )
 
-var algorithms = []string{bucket, fixed, sliding}
+var algorithms = []string{bucket, fixed, sliding, firstUse}
 
 // world is a store with one policy, named p.
 type world struct {
 	*rltest.Store
-	*rand.Rand // only in properties
+	*rand.Rand          // only in properties
+	algorithms []string // of random limits
 	t          *testing.T
 	c          *client.Client
 }
@@ -38,8 +40,13 @@ func newWorld(t *testing.T, opts ...rltest.Option) *world {
 func forAll(t *testing.T, property func(*world)) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
-	for range testutil.SoakRounds(20, 60) {
+	rounds := testutil.SoakRounds(20, 60)
+	for round := range rounds * 3 / 2 {
 		w := newWorld(t)
+		w.algorithms = []string{bucket, fixed, sliding}
+		if round >= rounds {
+			w.algorithms = append(w.algorithms, firstUse, firstUse, firstUse)
+		}
 		w.Rand = rng
 		w.Advance(w.upTo(day))
 		property(w)
@@ -54,11 +61,13 @@ func limit(algorithm string, rate int64, per time.Duration) api.Limit {
 	return api.Limit{Name: "a", Algorithm: algorithm, Rate: rate, Per: api.Duration(per)}
 }
 
+func (w *world) anyAlgorithm() string { return w.algorithms[w.IntN(len(w.algorithms))] }
+
 // anyLimit returns a limit whose rate is tiny, small or large.
 func (w *world) anyLimit() api.Limit {
 	pers := []time.Duration{time.Second, 10 * time.Second, time.Minute, time.Hour, day}
 	rate := 1 + w.Int64N([]int64{2, 12, 60, 100_000}[w.IntN(4)])
-	l := limit(algorithms[w.IntN(len(algorithms))], rate, pers[w.IntN(len(pers))])
+	l := limit(w.anyAlgorithm(), rate, pers[w.IntN(len(pers))])
 	if l.Algorithm == bucket {
 		l.Burst = 1 + w.Int64N(2*rate)
 	}

@@ -31,6 +31,17 @@ func room(l api.Limit, history []taken, now time.Time) int64 {
 	switch l.Algorithm {
 	case fixed:
 		return l.Rate - since(history, now.Truncate(per).Add(-1))
+	case firstUse:
+		var start time.Time
+		for _, h := range history {
+			if h.at.Sub(start) >= per {
+				start = h.at
+			}
+		}
+		if now.Sub(start) >= per {
+			return l.Rate
+		}
+		return l.Rate - since(history, start.Add(-1))
 	case sliding:
 		return l.Rate - since(history, now.Add(-per))
 	}

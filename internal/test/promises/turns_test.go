@@ -15,7 +15,7 @@ import (
 func (w *world) someLimits() (limits []api.Limit, most int64) {
 	most = 4
 	for i := range 1 + w.IntN(3) {
-		l := limit(algorithms[w.IntN(len(algorithms))], 1+w.Int64N(20), []time.Duration{time.Second, 10 * time.Second, time.Minute}[w.IntN(3)])
+		l := limit(w.anyAlgorithm(), 1+w.Int64N(20), []time.Duration{time.Second, 10 * time.Second, time.Minute}[w.IntN(3)])
 		if l.Name = fmt.Sprint("l", i); l.Algorithm == bucket {
 			l.Burst = 1 + w.Int64N(2*l.Rate)>>(3*w.IntN(2))
 		}
@@ -56,6 +56,9 @@ func (w *world) checkLimits(limits []api.Limit, takes []waiter) {
 	var history []taken
 	for _, take := range takes {
 		for _, l := range limits {
+			if l.Algorithm == firstUse {
+				continue
+			}
 			if most := room(l, history, take.at.Add(2*time.Microsecond)); take.cost > most { // waits are rounded up
 				w.t.Fatalf("%+v: a take of %d goes ahead at %v, but %s allows only %d after %v",
 					limits, take.cost, take.at, l.Name, most, history[max(0, len(history)-30):])
@@ -63,6 +66,33 @@ func (w *world) checkLimits(limits []api.Limit, takes []waiter) {
 		}
 		history = append(history, take.taken)
 	}
+	for _, l := range limits {
+		if l.Algorithm == firstUse && !fitsIntoWindows(l, history) {
+			w.t.Fatalf("%+v: no windows of %s allow %v", limits, l.Name, history)
+		}
+	}
+}
+
+// fitsIntoWindows reports whether some windows that don't overlap allow a history. That doesn't show where they have
+// begun, because a take is charged before its wait.
+func fitsIntoWindows(l api.Limit, history []taken) bool {
+	per := time.Duration(l.Per) - 2*time.Microsecond // waits are rounded up
+	ends := map[int]time.Time{0: {}}                 // the earliest end of windows that have exactly so many takes
+	for i, first := range history {
+		free, ok := ends[i]
+		for j, tokens := i, int64(0); ok && j < len(history); j++ {
+			tokens += history[j].cost
+			end := slices.MaxFunc([]time.Time{free.Add(per), history[j].at.Add(1)}, time.Time.Compare)
+			if tokens > l.Rate || end.Sub(first.at) > per {
+				break
+			}
+			if known, isKnown := ends[j+1]; !isKnown || end.Before(known) {
+				ends[j+1] = end
+			}
+		}
+	}
+	_, fits := ends[len(history)]
+	return fits
 }
 
 func TestTheTimesAtWhichTakesGoAheadObeyEveryLimit(t *testing.T) {

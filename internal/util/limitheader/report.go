@@ -8,21 +8,23 @@ import (
 	"time"
 )
 
-// The values of a policy's field headers. Both add X-RateLimit-Limit, -Remaining and -Reset to responses.
+// The values of a policy's field headers. The first two add X-RateLimit-Limit, -Remaining and -Reset to responses.
 const (
 	XRateLimit     = "x-ratelimit"      // the reset is in seconds from now
 	XRateLimitUnix = "x-ratelimit-unix" // the reset is a Unix time
+	None           = "none"             // the policy adds no headers, except Retry-After
 )
 
 // StatusCallerLeft is the status for a caller who has hung up. It is the one that nginx logs.
 const StatusCallerLeft = 499
 
 // Style says which X-RateLimit headers a response gets. If policies differ, the greatest style wins.
-type Style uint8
+type Style int8
 
 // The styles.
 const (
-	NoXHeaders Style = iota
+	Hidden Style = iota - 1 // not even the standard headers describe the policy
+	NoXHeaders
 	ResetInSeconds
 	ResetAsTime
 )
@@ -30,6 +32,8 @@ const (
 // StyleOf returns the style for a policy's field headers.
 func StyleOf(headers []string) Style {
 	switch {
+	case slices.Contains(headers, None):
+		return Hidden
 	case slices.Contains(headers, XRateLimitUnix):
 		return ResetAsTime
 	case slices.Contains(headers, XRateLimit):
@@ -40,16 +44,18 @@ func StyleOf(headers []string) Style {
 
 // Report is what the response to one request says about all its decisions so far. The zero value has none.
 type Report struct {
-	Limits    Limits // their names are distinct
+	Limits    Limits   // their names are distinct
+	Violated  []string // the names of the limits that have denied the last decision, even hidden ones
 	style     Style
 	decisions int
 }
 
-// With returns the report with one more decision, which was made at now. It reuses the memory of ls.
+// With returns the report with one more decision, which was made at now. It reuses the memory of ls. styleOf
+// returns the style of a budget's policy. Any can hide its limits, but only the first can ask for more headers.
 //
 // If an earlier decision has a limit of the same name, "month" becomes "org/month". If that is taken too, the name
 // includes the number of earlier decisions: "org#2/month".
-func (r Report) With(policy string, ls Limits, style Style, now time.Time) Report {
+func (r Report) With(policy string, ls Limits, styleOf func(budget int) Style, now time.Time) Report {
 	firstBudget := 0
 	if n := len(r.Limits); n > 0 {
 		firstBudget = r.Limits[n-1].Budget + 1
@@ -65,10 +71,12 @@ func (r Report) With(policy string, ls Limits, style Style, now time.Time) Repor
 			}
 		}
 	}
+	violated := ls.Violated()
+	ls = slices.DeleteFunc(ls, func(l Limit) bool { return styleOf(l.Budget-firstBudget) == Hidden })
 	if len(r.Limits) > 0 {
 		ls = slices.Concat(r.Limits, ls)
 	}
-	return Report{ls, max(r.style, style), r.decisions + 1}
+	return Report{ls, violated, max(r.style, styleOf(0)), r.decisions + 1}
 }
 
 func (ls Limits) has(name string) bool {

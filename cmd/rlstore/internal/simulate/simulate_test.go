@@ -49,6 +49,9 @@ name: public
 limits: [{algorithm: sliding_window, rate: 9, per: 1m}]
 anonymous: {limits: [{rate: 5, per: 1m}], pool: [{rate: 8, per: 1m}]}
 ---
+name: first-use
+limits: [{algorithm: first_use_window, rate: 9, per: 70s}]
+---
 name: blocks
 limits: [{rate: 12, per: 1m}]
 block_for: [20s, 2m]

@@ -4,7 +4,7 @@ import { check, checkCount, checkKey, checkPolicy, encodeMoment, isText, type Mo
 /** A limit as a policy document has it, such as `{ rate: 100, per: "1m" }`. */
 export interface Limit {
   name?: string;
-  algorithm?: "token_bucket" | "fixed_window" | "sliding_window" | "concurrency";
+  algorithm?: "token_bucket" | "fixed_window" | "first_use_window" | "sliding_window" | "concurrency";
   rate?: number;
   per?: string;
   burst?: number;
