@@ -11,10 +11,14 @@
 //   - elections.go, leadership.go: standing for election, taking up the leadership, and handing it over.
 //   - detector.go, failover.go, stuck_disk.go: replacing a leader that has failed, sooner than the library would.
 //   - followers.go: what a leader knows about its followers.
+//   - cover.go: when the followers' disks stand in for the leader's.
+//   - diverged.go: noticing that a committed entry has been replaced.
 //   - unsure.go: elections after a power failure with --fsync-interval.
 //   - borrow.go: commands from another replica, while Raft delivers none.
-//   - snapshots.go: when it takes a snapshot.
+//   - snapshots.go, space.go: when it takes a snapshot, and whether that fits on the disk.
+//   - outgoing.go, pipeline.go: the calls with which a leader replicates its log.
 //   - pacing.go: slows down traffic to followers that no commit waits for.
 //   - fsm.go: connects the state machine to the library.
-//   - transport.go, incoming.go: workarounds for the library (raftnode/README.md).
+//   - transport.go, incoming.go, library_log.go: workarounds for the library (raftnode/README.md).
+//   - metrics.go: what it records.
 package replica
