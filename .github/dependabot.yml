@@ -7,6 +7,8 @@ updates:
     groups:
       go:
         patterns: ["*"]
+        # The workarounds in raftnode/README.md depend on these versions, so each update needs its own review.
+        exclude-patterns: ["github.com/hashicorp/raft*", "go.etcd.io/bbolt"]
   - package-ecosystem: npm
     directory: /sdk/node
     schedule:
