@@ -74,7 +74,8 @@ func main() {
 	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders)+
 		";\nclients, distance, volume: out of "+names(distantStores)+"; crowd: the same without redis")
 	flag.StringVar(&r.scenarios, "scenarios", "", "distance: comma-separated `list` of tables, out of "+names(scenarios))
-	flag.StringVar(&r.fileSystem, "fs", "ext4", "volume, powercut: the file `system`, ext4 or xfs")
+	flag.StringVar(&r.fileSystem, "fs", "ext4",
+		"volume, powercut: the file `system`, ext4 or xfs; volume: or "+noVolume+" for the disk of -dir")
 	flag.DurationVar(&r.roundTrip, "round-trip", 0, "clients, volume: add this `duration` to every hop")
 	flag.IntVar(&r.storedKeys, "stored-keys", 2_000_000, "failures: `number` of keys for the snapshot and the split")
 	flag.DurationVar(&r.after, "after", 3*time.Second,

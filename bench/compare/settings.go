@@ -16,10 +16,11 @@ type setting struct {
 
 // The settings for each load. The best one depends on the command, the disk and the replicas, so we try them all.
 var (
-	oneCaller     = []setting{{1, 1, 0}}
-	singleCallers = []setting{{callers, 1, 0}, {callers, 1, 1}, {callers, 1, 4}}
-	readyMade     = []setting{{1, callers, 0}, {2, callers / 2, 0}, {4, callers / 4, 0}} // as many takes on their way
-	largeBatches  = []setting{{4, batch, 0}, {16, batch, 0}}
+	oneCaller      = []setting{{1, 1, 0}}
+	ownConnections = []setting{{callers, 1, 0}}
+	singleCallers  = []setting{{callers, 1, 0}, {callers, 1, 1}, {callers, 1, 4}}
+	readyMade      = []setting{{1, callers, 0}, {2, callers / 2, 0}, {4, callers / 4, 0}} // as many takes on their way
+	largeBatches   = []setting{{4, batch, 0}, {16, batch, 0}}
 )
 
 func (s setting) String() string {

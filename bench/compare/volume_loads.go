@@ -15,7 +15,7 @@ import (
 type volumeLoad struct {
 	name
 	title          string
-	protocol       string // "" for the Go client
+	protocol       string // "" for one Go client, and "clients" for one for each caller
 	callers, batch int
 	rate           int64     // 0 for as many as possible
 	figure         string    // the suffix of the figure that is compared; "" is takes a second, where more is better
@@ -25,6 +25,7 @@ type volumeLoad struct {
 var volumeLoads = []volumeLoad{
 	{"one", "one caller, Go: median wait in ms", "", 1, 1, 0, " p50", oneCaller},
 	{"json", "600 a second, JSON: median wait in ms", "json", callers, 1, 600, " p50", singleCallers},
+	{"clients", "64 callers, a client for each: takes a second", "clients", callers, 1, 0, "", ownConnections},
 	{"go", "64 callers, Go: takes a second", "", callers, 1, 0, "", singleCallers},
 	{"ready", "64 callers, Go, beside ready-made pipelines: takes a second", "", callers, 1, 0, "", readyMade},
 	{"resp", "64 callers, Redis port: takes a second", "resp", callers, 1, 0, "", singleCallers},
@@ -34,20 +35,25 @@ var volumeLoads = []volumeLoad{
 
 // storeOnVolumes is a store whose three nodes each have a volume.
 type storeOnVolumes struct {
-	distantStore
+	storeWithClients
 	distantCluster
 	volumes []*volume
 }
 
+func (s *storeOnVolumes) countsWrites() bool { return !s.isRedis() && s.volumes != nil }
+
+// noVolume is the value of -fs that runs the same loads on the disk of -dir.
+const noVolume = "plain"
+
 // measureOnVolumes lets the stores take turns on the same three volumes.
 func (r *run) measureOnVolumes(ctx context.Context, out io.Writer) error {
 	loads, errLoads := choose("-only", r.only, volumeLoads)
-	kinds, errStores := choose("-stores", r.stores, distantStores)
+	kinds, errStores := r.buildClients(ctx, distantStores)
 	if err := errors.Join(errLoads, errStores); err != nil {
 		return err
 	}
 	var volumes []*volume
-	for range 3 {
+	for len(volumes) < 3 && r.fileSystem != noVolume {
 		v, err := r.mountVolume(ctx)
 		if err != nil {
 			return err
@@ -84,19 +90,17 @@ func (r *run) measureOnVolumes(ctx context.Context, out io.Writer) error {
 	return r.printVolumeTable(ctx, out, loads, stores)
 }
 
-func (r *run) startOnVolumes(ctx context.Context, kind distantStore, volumes []*volume) (*storeOnVolumes, error) {
-	program, errProgram := kind.find(r, ctx)
+func (r *run) startOnVolumes(ctx context.Context, kind storeWithClients, volumes []*volume) (*storeOnVolumes, error) {
 	dir, err := r.newDir(kind.String())
-	if err := errors.Join(errProgram, err); err != nil {
+	if err != nil {
 		return nil, err
 	}
-	kind.program = program
-	s := &storeOnVolumes{kind, newDistantRlstore(program, dir, false), volumes}
+	s := &storeOnVolumes{kind, newDistantRlstore(kind.program, dir, false), volumes}
 	if kind.isRedis() {
-		s.distantCluster = &distantRedis{servers: newNodes(program, dir)}
+		s.distantCluster = &distantRedis{servers: newNodes(kind.program, dir)}
 	}
-	for i, n := range s.nodes() {
-		if err := volumes[i].host(n); err != nil {
+	for i, v := range volumes {
+		if err := v.host(s.nodes()[i]); err != nil {
 			return nil, err
 		}
 	}
@@ -144,6 +148,12 @@ func (r *run) driveVolumeLoad(ctx context.Context, name string, l volumeLoad, s 
 		port := &redisStore{addr: door.redis}
 		defer port.Close()
 		return r.driveWith(ctx, name, port, with, l.rate)
+	case l.protocol == "clients":
+		result, err := s.runClients(ctx, l.callers, load, []string{"http://" + door.http}, nil)
+		if err != nil {
+			return err
+		}
+		return r.keep(name, result)
 	case l.protocol == "json":
 		take, err := dialProtocol(l.protocol, door.http, mainPolicy)
 		if err != nil {
@@ -168,7 +178,7 @@ var commitIndex = regexp.MustCompile(`(?m)^rlstore_shard_commit_index\S* (\S+)$`
 func (s *storeOnVolumes) count(ctx context.Context) (t totals, errs error) {
 	t.at = time.Now()
 	t.processor, errs = processorTime(s.nodes())
-	if s.isRedis() {
+	if !s.countsWrites() {
 		return t, errs
 	}
 	for i, n := range s.nodes() {
@@ -201,13 +211,16 @@ func (r *run) printVolumeTable(ctx context.Context, out io.Writer, loads []volum
 			for _, other := range others {
 				cells = append(cells, r.timesBetter(l, s, other))
 			}
-			if !s.isRedis() {
+			if s.countsWrites() {
 				writes = fmt.Sprintf("%.2f", r.figures.median(name+" writes"))
 			}
 			w.line(append(cells, writes)...)
 		}
 	}
-	fmt.Fprintf(w, "\nEach node has %s on a model of a cloud volume.\n%s\n", r.fileSystem, r.machine(ctx))
+	if r.fileSystem != noVolume {
+		fmt.Fprintf(w, "\nEach node has %s on a model of a cloud volume.", r.fileSystem)
+	}
+	fmt.Fprintf(w, "\nshards: %s\n%s\n", shards(), r.machine(ctx))
 	return w.Flush()
 }
 
