@@ -30,6 +30,7 @@ func TestSupportPages(t *testing.T) {
 		"bars":        checkBarsShowWhatIsUsed,
 		"numbers":     checkNumbersHaveOneFormat,
 		"webhooks":    checkWaitingWebhooksShow,
+		"first use":   checkAFirstUseWindowIsDescribed,
 		"billing":     checkSupportChangesPlansAndAddsCredits,
 		"customer":    checkATagShowsTheWholeCustomer,
 		"debts":       checkDebtsAreExplained,
@@ -250,4 +251,10 @@ func checkUnconfirmedTokensShow(t *testing.T, f *fixture) {
 	})
 	f.page("/ui/usage?policy=leases", " unconfirmed</small>", "Unconfirmed tokens were leased")
 	f.page("/ui/key?key=edge", " unconfirmed, ", "Unconfirmed tokens were leased")
+}
+
+func checkAFirstUseWindowIsDescribed(t *testing.T, f *fixture) {
+	f.put("chat", "{limits: [{algorithm: first_use_window, rate: 45, per: 5h}]}")
+	f.take("chat", "ann", 5)
+	f.page("/ui/key?key=ann&policy=chat", "from first use", "40 left")
 }
