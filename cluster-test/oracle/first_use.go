@@ -15,14 +15,17 @@ func (l *Limit) isFirstUse() bool { return l.Algorithm == wire.FirstUseWindow }
 func (l *Limit) resets() bool { return l.Algorithm == wire.FixedWindow || l.isFirstUse() }
 
 // endsBy returns how many windows have ended by a cluster time, if each follows the last.
-func (l *Limit) endsBy(v *level, t uint64) int64 { return (int64(t) - v.start) / l.Per }
+func (l *Limit) endsBy(v *level, t uint64) int64 { return max(0, int64(t)-v.start) / l.Per }
 
-func (l *Limit) turnFirstUse(v *level, now uint64, leased int64) {
-	if n := l.endsBy(v, now); n > 0 {
+func (l *Limit) turnFirstUse(v *level, at instant, leased int64) {
+	if n := l.endsBy(v, at.now); n > 0 {
 		l.begin(v, n, leased)
 		v.start += n * l.Per
+		v.since = at.wall - (int64(at.now) - v.start)
 	}
-	l.endIfUnused(v, now)
+	if v.spent[0] == 0 {
+		*v = *l.fresh(at)
+	}
 }
 
 func (l *Limit) endIfUnused(v *level, now uint64) {

@@ -398,7 +398,7 @@ func (b *bucket) undoLimit(h *hold, i int, tokens int64) (given int64) {
 		given = l.giveBack(v, b.at, tokens)
 	case l.Algorithm == wire.FixedWindow && (same || carried) && l.windowOf(b.at.to(h.made).wall) == l.last(v, b.at.wall):
 		given = l.giveBack(v, b.at, tokens)
-	case l.isFirstUse() && (same && int64(h.made) >= v.start || !same && carried && age < l.Per):
+	case l.isFirstUse() && (same || carried) && (age == 0 || int64(h.made) >= v.start || b.at.to(h.made).wall >= v.since):
 		given = l.giveBack(v, b.at, tokens)
 	case l.Algorithm == wire.SlidingWindow && same:
 		if ago := v.start - l.number(h.made); ago == 0 || ago == 1 {

@@ -26,6 +26,7 @@ type level struct {
 
 	// start is the time of day when a fixed window began, or the number of a sliding window.
 	start int64
+	since int64 // the time of day from which charges count in a first-use window
 	// spent has tokens. A fixed window uses only the first: what exceeds its rate counts for later windows. A
 	// sliding one has those of the previous, the current and the next window.
 	spent [3]int64
@@ -62,7 +63,7 @@ func (l *Limit) fresh(at instant) *level {
 	case wire.FixedWindow:
 		return &level{start: l.windowOf(at.wall)}
 	case wire.FirstUseWindow:
-		return &level{start: int64(at.now)}
+		return &level{start: int64(at.now), since: at.wall}
 	case wire.SlidingWindow:
 		return &level{start: l.number(at.now)}
 	}
@@ -91,7 +92,7 @@ func (l *Limit) advance(v *level, from uint64, at instant, leased int64) {
 	case wire.FixedWindow:
 		l.turnMoved(v, from, at, leased)
 	case wire.FirstUseWindow:
-		l.turnFirstUse(v, at.now, leased)
+		l.turnFirstUse(v, at, leased)
 	case wire.SlidingWindow:
 		l.slide(v, at.now, leased)
 	}
@@ -228,7 +229,17 @@ func (l *Limit) carry(v *level, at instant, left int64, to *Limit) *level {
 	if l.Algorithm == wire.SlidingWindow {
 		used = l.slidingUsed(v, at.now)
 	}
-	return to.withUsed(min(max(used, 0), maxNumber), at)
+	c := to.withUsed(min(max(used, 0), maxNumber), at)
+	switch {
+	case used <= 0:
+	case l.isFirstUse():
+		c.since = v.since
+	case l.Algorithm == wire.FixedWindow:
+		c.since = v.start
+	default:
+		c.since = at.wall - l.Per
+	}
+	return c
 }
 
 // withUsed returns the level of a limit that has just used its first tokens.

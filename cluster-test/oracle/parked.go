@@ -37,7 +37,8 @@ func (m *model) unpark(b *bucket, old *LimitSet) (changed bool) {
 			parked = parked.clone()
 			parked.advance(b.at)
 			parked.convert(b.set)
-			if parked.usedBy(i) > b.usedBy(i) {
+			hasBegun := l.isFirstUse() && parked.levels[i].start < int64(b.at.now)
+			if more := parked.usedBy(i) - b.usedBy(i); more > 0 || more == 0 && hasBegun {
 				b.levels[i], changed = parked.levels[i], true
 			}
 			b.set.Limits[i].clamp(b.levels[i], b.at, b.leased())

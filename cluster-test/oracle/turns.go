@@ -29,6 +29,7 @@ func (l *Limit) spendAtTurn(v *level, at instant, cost int64, wait uint64) (skip
 		v.units.Sub(l.full, new(big.Int).Mul(new(big.Int).SetUint64(wait), l.bigRate))
 	}
 	before := v.spent[0]
+	l.endIfUnused(v, at.now+wait)
 	ok = l.spend(v, at, cost, wait)
 	if l.resets() {
 		skipped = v.spent[0] - before - cost

@@ -37,7 +37,11 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	case to.cutsShort(l, &v, at):
 		return l.convertMoved(v, at, to)
 	case !to.continues(l, at) || l.CountsPermits():
-		return to.WithUsed(min(max(l.Used(&v, at.Stamp), 0), MaxBurst), at)
+		used := min(max(l.Used(&v, at.Stamp), 0), MaxBurst)
+		if to.Algorithm == wire.FirstUseWindow && used > 0 {
+			return l.convertToFirstUse(&v, used, at, to)
+		}
+		return to.WithUsed(used, at)
 	case l.Equal(to):
 		return v
 	}

@@ -4,25 +4,30 @@ import "github.com/rlstore/rlstore/fsm/calendar"
 
 // A first-use window has the tokens and the debts of a fixed one. Instead of a calendar, it has [Level.Age], which
 // grows only while tokens are missing. So any charge of a full level begins a window.
+//
+// Its WindowStart only serves refunds. A receipt has a time of day, and Age lacks the time that the cluster was down.
 
 func (l *Limit) checkFirstUse(v *Level) error {
 	switch {
 	case v.Tokens > l.Burst || v.Tokens < l.Burst-MaxBurst:
 		return ErrTokensOutOfRange
-	case v.Age >= l.Per || v.Age != 0 && v.Tokens == l.Burst:
+	case v.Age < -calendar.MaxTime, v.Age >= int64(l.Per), v.Age != 0 && v.Tokens == l.Burst:
 		return ErrFieldOutOfRange
 	}
 	return nil
 }
 
-// advanceFirstUse lets dt nanoseconds pass. A debt or a lease begins the next window as soon as the last one ends.
-func (l *Limit) advanceFirstUse(v *Level, dt uint64, leasedTokens int64) {
-	if ended := l.windowsAhead(v, dt); ended > 0 {
+// advanceFirstUse lets dt nanoseconds pass until at. A debt or a lease begins the next window when the last one ends.
+func (l *Limit) advanceFirstUse(v *Level, dt uint64, at Moment, leasedTokens int64) {
+	dt = min(dt, calendar.MaxTime)
+	ended := l.windowsAhead(v, dt)
+	v.Age += int64(dt) - ended*int64(l.Per)
+	if ended > 0 {
 		l.refillWindows(v, ended, leasedTokens)
+		v.WindowStart = at.Wall - v.Age
 	}
-	v.Age = (v.Age + dt) % l.Per
 	if v.Tokens == l.Burst {
-		v.Age = 0
+		*v = l.Fresh(at)
 	}
 }
 
@@ -35,8 +40,25 @@ func (l *Limit) waitFirstUse(v *Level, cost, leasedTokens int64) uint64 {
 	if !ok || uint64(windows) > calendar.MaxTime/l.Per {
 		return Never
 	}
-	return uint64(windows)*l.Per - v.Age
+	return uint64(windows*int64(l.Per) - v.Age)
 }
 
 // windowsAhead returns how many windows end within some nanoseconds, if each follows the last.
-func (l *Limit) windowsAhead(v *Level, nanos uint64) int64 { return int64((v.Age + nanos) / l.Per) }
+func (l *Limit) windowsAhead(v *Level, nanos uint64) int64 {
+	return max(0, v.Age+int64(nanos)) / int64(l.Per)
+}
+
+// isBeforeFirstUse reports whether a charge at a cluster time belongs to an earlier window than that of v.
+func isBeforeFirstUse(v *Level, at Moment, chargedAt uint64) bool {
+	return int64(at.Stamp-chargedAt) > max(0, v.Age) && at.ShiftTo(chargedAt).Wall < v.WindowStart
+}
+
+// convertToFirstUse is [Limit.Convert] for a window that an edit begins. What l has counted can still be refunded.
+func (l *Limit) convertToFirstUse(old *Level, used int64, at Moment, to *Limit) Level {
+	v := to.WithUsed(used, at)
+	v.WindowStart -= int64(l.Per)
+	if l.resets() {
+		v.WindowStart = old.WindowStart
+	}
+	return v
+}

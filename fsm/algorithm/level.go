@@ -17,8 +17,8 @@ type Level struct {
 	Waiting bool
 
 	Fraction    uint64 // token bucket: part of another token, in units of 1/per
-	WindowStart int64  // fixed window: the time of day at which its window started; may be before 1970
-	Age         uint64 // first-use window: nanoseconds since it began, less than per; 0 while the level is full
+	WindowStart int64  // fixed and first-use window: the time of day at which it started; may be before 1970
+	Age         int64  // first-use window: nanoseconds since it began; 0 while it is full, and negative before a turn
 	NextPermit  uint64 // concurrency: if no permit is left, the stamp at which the next one is free
 	groups      groups // sliding window
 	lingering   *group // sliding window: merged tokens that count only for takes that wait; never changed in place
@@ -45,7 +45,7 @@ func (l *Limit) Words() int {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
 		return MaxWords
-	case WeightedWindow:
+	case WeightedWindow, wire.FirstUseWindow:
 		return 3
 	}
 	return 2
@@ -61,7 +61,8 @@ func (l *Limit) Pack(v *Level, stamp uint64, dst []byte) {
 	case wire.FixedWindow:
 		second = uint64(v.WindowStart)
 	case wire.FirstUseWindow:
-		second = v.Age
+		second = uint64(v.Age)
+		binary.LittleEndian.PutUint64(dst[2*wordSize:], uint64(v.WindowStart))
 	case wire.Concurrency:
 		second = v.NextPermit
 	case wire.SlidingWindow:
@@ -85,7 +86,7 @@ func (l *Limit) Unpack(v *Level, stamp uint64, src []byte) {
 	case wire.FixedWindow:
 		*v = Level{Tokens: int64(first), WindowStart: int64(second)}
 	case wire.FirstUseWindow:
-		*v = Level{Tokens: int64(first), Age: second}
+		*v = Level{Tokens: int64(first), Age: int64(second), WindowStart: int64(word(src, 2))}
 	case wire.Concurrency:
 		*v = Level{Tokens: int64(first), NextPermit: second}
 	case wire.SlidingWindow:

@@ -71,6 +71,8 @@ func (l *Limit) Fresh(at Moment) Level {
 	switch l.Algorithm {
 	case wire.FixedWindow:
 		return l.freshFixed(at)
+	case wire.FirstUseWindow:
+		return Level{Tokens: l.Burst, WindowStart: at.Wall}
 	case wire.SlidingWindow, WeightedWindow:
 		return Level{}
 	}
@@ -119,7 +121,7 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 			l.advanceFixed(v, from, at, leasedTokens)
 		}
 	case wire.FirstUseWindow:
-		l.advanceFirstUse(v, at.Stamp-from, leasedTokens)
+		l.advanceFirstUse(v, at.Stamp-from, at, leasedTokens)
 	case wire.SlidingWindow:
 		l.advanceSliding(v, from, at.Stamp, leasedTokens)
 	case WeightedWindow:
@@ -283,8 +285,7 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 			return 0
 		}
 	case wire.FirstUseWindow:
-		isCarriedOver := !l.continues(oldLimit, at) && l.counts(chargedAt, at) // to a window that the edit has begun
-		if at.Stamp-chargedAt > v.Age && !isCarriedOver {
+		if isBeforeFirstUse(v, at, chargedAt) {
 			return 0
 		}
 	case wire.SlidingWindow:

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/internal/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -44,6 +45,9 @@ func (l *Limit) ChargeTurn(v *Level, at Moment, cost int64, wait uint64) (skippe
 	if l.Algorithm == wire.TokenBucket {
 		skipped = l.fillAfter(v, wait)
 	}
+	if l.Algorithm == wire.FirstUseWindow && v.Tokens == l.Burst { // the window begins with the turn
+		v.Age = -int64(min(wait, calendar.MaxTime))
+	}
 	before := v.Tokens
 	ok = l.Charge(v, at, cost, wait)
 	if l.resets() {
@@ -79,8 +83,7 @@ func (l *Limit) ReturnSkipped(v *Level, at Moment, skipped int64, turn uint64) {
 // IsSameWindow reports whether two cluster times are in one fixed or first-use window. Only early may be in the past.
 func (l *Limit) IsSameWindow(v *Level, at Moment, early, late uint64) bool {
 	if l.Algorithm == wire.FirstUseWindow {
-		start := at.Stamp - v.Age
-		return int64(early-start) >= 0 && (early-start)/l.Per == (late-start)/l.Per
+		return !isBeforeFirstUse(v, at, early) && l.windowsAhead(v, early-at.Stamp) == l.windowsAhead(v, late-at.Stamp)
 	}
 	return l.Calendar().Start(at.ShiftTo(early).Wall) == l.Calendar().Start(at.ShiftTo(late).Wall)
 }

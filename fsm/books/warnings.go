@@ -161,7 +161,7 @@ func (lk ledgerKeeper) ClaimWarning(b *bucket.Bucket, w *bucket.Warning, percent
 // windows. The warning then lasts until enough of them have ended to take the level below it.
 func quietAfter(b *bucket.Bucket, i int, percent uint8, now algorithm.Moment) ledger.Quiet {
 	l, level := &b.Set.Limits[i], &b.Levels[i]
-	quiet := ledger.QuietAfter(l, now, l.Per-level.Age)
+	quiet := ledger.QuietAfter(l, now, uint64(int64(l.Per)-level.Age))
 	if !level.HasMoves() {
 		return quiet
 	}

@@ -47,6 +47,7 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 		level, found := st.parkedLevel(b, i)
 		more := l.Used(&level, b.At.Stamp) - l.Used(&b.Levels[i], b.At.Stamp)
 		winsTie := old != nil && old.IsClosed(b.Set.Names[i]) // a closed level has the same tokens, but not their debt
+		winsTie = winsTie || level.Age > 0                    // the edit would begin a first-use window anew
 		if found && (more > 0 || more == 0 && winsTie) {
 			b.Levels[i], changed = level, true
 		}
