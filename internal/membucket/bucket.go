@@ -151,9 +151,8 @@ func (b *bucket) waitIfDenied(now instant, op *wire.Op, d Decision) Decision {
 
 // overdraw decides a take, and charges it even if it is denied.
 func (b *bucket) overdraw(now instant, cost int64) Decision {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	fitting := min(cost, b.state.minBurst)
 	if wait, _ := b.timeUntil(now, fitting); wait == 0 && fitting == cost {
 		b.used = true
@@ -188,6 +187,12 @@ func (b *bucket) describe(now instant, cost int64) Decision {
 	return b.newAllowance(now, 0, 0)
 }
 
+// lockAt locks b.mu, and brings the levels up to date.
+func (b *bucket) lockAt(now instant) {
+	b.mu.Lock()
+	b.advance(now)
+}
+
 // advance closes the allowance, refills the levels, and subtracts what was spent. b.mu is held.
 func (b *bucket) advance(now instant) {
 	now = max(now, b.refilledAt)
@@ -202,8 +207,9 @@ func (b *bucket) advance(now instant) {
 	for i := range b.levels {
 		l, v := &b.state.Set.Limits[i], &b.levels[i]
 		ended := isFixedWindow(l) && v.windowEnd != 0 && now >= v.windowEnd
-		if allEnded = allEnded && ended; ended { // an allowance ends with its window
-			v.charge(l, now, spent)
+		allEnded = allEnded && ended
+		if ended || l.Algorithm == wire.FirstUseWindow { // an allowance ends with its window, and may have begun it
+			v.charge(l, b.refilledAt, spent)
 			v.advance(l, b.refilledAt, now)
 		} else {
 			v.advance(l, b.refilledAt, now)
@@ -224,8 +230,10 @@ func (b *bucket) untilWindowEnds(now instant) time.Duration {
 	defer b.mu.Unlock()
 	left := forever
 	for i, v := range b.levels {
-		if isFixedWindow(&b.state.Set.Limits[i]) && v.windowEnd > now {
+		if l := &b.state.Set.Limits[i]; isFixedWindow(l) && v.windowEnd > now {
 			left = min(left, v.windowEnd.sub(now))
+		} else if l.Algorithm == wire.FirstUseWindow { // it may begin at any moment
+			left = min(left, l.Window())
 		}
 	}
 	return left
@@ -235,7 +243,31 @@ func (b *bucket) untilWindowEnds(now instant) time.Duration {
 func (b *bucket) guessesDenial(now instant, cost int64) bool {
 	for i, v := range b.levels {
 		l := &b.state.Set.Limits[i]
-		if isWindow(l) && !isFixedWindow(l) && v.tokens < cost && (cost > 1 || now >= v.deniedUntil) {
+		if isSliding(l) && v.tokens < cost && (cost > 1 || now >= v.deniedUntil) {
+			return true
+		}
+	}
+	return false
+}
+
+// slide guesses what sliding windows have got back in the elapsed time without the store: enough for their rate.
+func (b *bucket) slide(now instant, elapsed time.Duration, inTransit int64) {
+	b.lockAt(now)
+	defer b.mu.Unlock()
+	for i := range b.levels {
+		if l, v := &b.state.Set.Limits[i], &b.levels[i]; isSliding(l) && now >= v.deniedUntil {
+			returned := min(l.Burst, scale(l.Burst, elapsed, l.Window()))
+			v.tokens = max(v.tokens, returned-inTransit-b.spent.since(0))
+		}
+	}
+}
+
+// beginsWindow reports whether the takes from the current allowance begin a first-use window.
+func (b *bucket) beginsWindow() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, v := range b.levels {
+		if b.state.Set.Limits[i].Algorithm == wire.FirstUseWindow && v.windowEnd == 0 {
 			return true
 		}
 	}
@@ -327,9 +359,8 @@ func (b *bucket) isFull(now instant) bool {
 
 // currentState describes the bucket as the store would.
 func (b *bucket) currentState(now instant) *BucketState {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	state := &BucketState{Set: b.state.Set, Commit: b.state.Commit, minBurst: b.state.minBurst}
 	for i := range b.levels {
 		state.Values = append(state.Values, b.levels[i].values(&b.state.Set.Limits[i], now))
@@ -347,9 +378,8 @@ func (b *bucket) update(now, asked instant, state *BucketState) { b.adopt(now, a
 
 // adopt is like update, but the store's level may lack the refill since an earlier time than asked.
 func (b *bucket) adopt(now, asked, since instant, state *BucketState) {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	edited := !slices.Equal(b.state.Set.Limits, state.Set.Limits)
 	if edited {
 		b.levels = make([]level, len(state.Set.Limits))
@@ -362,8 +392,13 @@ func (b *bucket) adopt(now, asked, since instant, state *BucketState) {
 		if isFixedWindow(l) && reset > 0 && asked.add(reset) <= local.windowStart { // it is about the window before
 			continue
 		}
+		owed := b.spent.since(b.windowStart(now, i))
+		if !edited {
+			owed = min(owed, local.owed(l, now, b.spent.since(0)))
+		}
 		v.setTo(l, now, state.Values[i])
-		v.charge(l, now, b.spent.since(b.windowStart(now, i)))
+		v.charge(l, now, owed)
+		v.forgiven = b.spent.since(0) - owed
 		if isFixedWindow(l) && reset > 0 && asked.add(reset) <= local.windowEnd { // callers may have been told this end
 			v.windowEnd = min(v.windowEnd, local.windowEnd)
 		}
@@ -379,9 +414,8 @@ func (b *bucket) adopt(now, asked, since instant, state *BucketState) {
 // refund returns tokens that were spent here: those of the take with charge c, or of the current window if c is nil.
 // The verdict is Undecided if they were already reported to the store.
 func (b *bucket) refund(now instant, tokens int64, c *wire.Charge) Decision {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	if !b.spent.undo(tokens, c, b.timeOfDay(now), b.step) {
 		return Decision{Verdict: Undecided}
 	}
@@ -398,9 +432,8 @@ func (b *bucket) refund(now instant, tokens int64, c *wire.Charge) Decision {
 
 // keepsHalf reports whether each level would still have half its burst after a take.
 func (b *bucket) keepsHalf(now instant, cost int64) bool {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	for i, v := range b.levels {
 		if v.tokens-cost < b.state.Set.Limits[i].Burst/2 {
 			return false
@@ -411,9 +444,8 @@ func (b *bucket) keepsHalf(now instant, cost int64) bool {
 
 // lower charges tokens that no sync must report.
 func (b *bucket) lower(now instant, tokens int64) {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	for i := range b.levels {
 		b.levels[i].charge(&b.state.Set.Limits[i], now, tokens)
 	}
@@ -428,8 +460,10 @@ func (b *bucket) capAt(now instant, state *BucketState) {
 	}
 	b.advance(now)
 	for i := range b.levels {
-		most := state.Values[i].Remaining - b.spent.since(b.windowStart(now, i))
-		b.levels[i].charge(&state.Set.Limits[i], now, max(0, b.levels[i].tokens-most))
+		l, v := &state.Set.Limits[i], &b.levels[i]
+		owed := min(b.spent.since(b.windowStart(now, i)), v.owed(l, now, b.spent.since(0)))
+		v.charge(l, now, max(0, v.tokens+owed-state.Values[i].Remaining))
+		v.forgiven = b.spent.since(0) - owed
 	}
 }
 
@@ -439,14 +473,30 @@ const maxFlush = 256
 // flushSpent returns the oldest spent tokens, which the caller charges in the store, and whether
 // there was a take since the last call.
 func (b *bucket) flushSpent(now instant) (spent unsynced, used bool) {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	n := min(len(b.spent), maxFlush)
 	spent, used = b.spent[:n:n], b.used
 	b.spent = b.spent[n:]
 	b.used = len(b.spent) > 0
 	return spent, used
+}
+
+// owedOf returns how many of the tokens that were just flushed each limit must still pay. A window that is no longer
+// than the sync may be in transit pays nothing, because the store might charge a later one.
+func (b *bucket) owedOf(now instant, flushed int64, transit time.Duration) map[string]int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	owed, later := map[string]int64{}, b.spent.since(0)
+	for i := range b.levels {
+		l, v := &b.state.Set.Limits[i], &b.levels[i]
+		owed[l.Name] = max(0, v.owed(l, now, flushed+later)-later)
+		if isWindow(l) && l.Window() <= transit {
+			owed[l.Name] = 0
+		}
+		v.forgiven = 0
+	}
+	return owed
 }
 
 // restoreSpent undoes flushSpent for tokens that the store has not charged.
@@ -460,25 +510,4 @@ func (b *bucket) restoreSpent(failed unsynced) {
 		failed.add(s, b.step)
 	}
 	b.spent, b.used = failed, true
-}
-
-// closeFastPath makes the next take use the slow path.
-func (b *bucket) closeFastPath(now instant) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.advance(now)
-}
-
-// hasSpent reports whether flushSpent would return any tokens. The fast path must be closed.
-func (b *bucket) hasSpent() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return len(b.spent) > 0
-}
-
-// spentTokens returns the tokens that no sync has yet. The fast path must be closed.
-func (b *bucket) spentTokens() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.spent.since(0)
 }

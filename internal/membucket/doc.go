@@ -23,6 +23,7 @@
 //   - If a key has meters, each token is reported for the window in which it was spent. A lease ends with its window,
 //     and is reported for up to [wire.LateReports]. A soft bucket keeps its tokens for as long as an outage lasts. It
 //     tells their window from an estimate of the store's clock, which is off by at most the time that a request takes.
+//   - After an outage, a soft bucket charges each limit at most what it still lacks. Usage counts every token.
 //   - A denial is remembered until the store's retry time, but for at most one second. So
 //     callers that were denied may notice a refund, a reset or an edited policy up to a
 //     second late.

@@ -23,6 +23,8 @@ type level struct {
 	windowEnd   instant
 	windowStart instant // 0 unless this level has seen the previous window end
 	deniedUntil instant // the store has said that a window has no token until then, and none was spent since
+	rolledOver  bool    // a window has ended since the store's last answer
+	forgiven    int64   // unsynced tokens that no longer counted at that answer
 }
 
 const (
@@ -32,7 +34,10 @@ const (
 
 func isWindow(l *wire.Limit) bool { return l.Algorithm.Traits().Window }
 
-func isFixedWindow(l *wire.Limit) bool { return l.Algorithm.Traits().Calendar }
+// isFixedWindow is also true for a first-use window, whose end is just as fixed once it has begun.
+func isFixedWindow(l *wire.Limit) bool { return l.Algorithm.Traits().Resets }
+
+func isSliding(l *wire.Limit) bool { return isWindow(l) && !isFixedWindow(l) }
 
 // timePerToken returns the time between two tokens, rounded up. It is 0 for a window,
 // whose tokens all return at once.
@@ -57,6 +62,10 @@ func (v *level) advance(l *wire.Limit, from, to instant) {
 		}
 		v.windowStart = v.windowEnd.add(time.Duration(n-1) * l.Window())
 		v.windowEnd = v.windowStart.add(l.Window())
+		v.rolledOver = true
+	}
+	if l.Algorithm == wire.FirstUseWindow && v.tokens == l.Burst {
+		v.windowEnd = 0
 	}
 }
 
@@ -107,6 +116,16 @@ func (v *level) refund(l *wire.Limit, tokens int64) (given int64) {
 		v.frac = 0
 	}
 	return given
+}
+
+// owed returns how many of some unsynced tokens still count, because neither a refill nor a new window has paid them.
+func (v *level) owed(l *wire.Limit, now instant, unsynced int64) int64 {
+	tokens := max(0, min(unsynced-v.forgiven, l.Burst-v.tokens))
+	if v.rolledOver && !l.Algorithm.Traits().Calendar {
+		// The store will count them for a whole period, so leave out the part of this one that is over.
+		tokens -= scale(tokens, max(0, l.Window()-v.windowEnd.sub(now)), l.Window())
+	}
+	return tokens
 }
 
 // timeUntil returns the time until there are want tokens. want is at most the burst.
@@ -164,6 +183,7 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	}
 	retry, reset := capped(wire.SpanOfMicros(a.RetryAfterUS)), capped(wire.SpanOfMicros(a.ResetAfterUS))
 	v.deniedUntil = now.add(retry)
+	v.rolledOver = false
 	switch {
 	case a.Remaining >= l.Burst:
 		v.tokens = l.Burst // windowEnd stays as it is

@@ -111,9 +111,8 @@ func (l *localBucket) decideBy(set *wire.LimitSet, now instant, op *wire.Op) Dec
 // switchTo gives a bucket the limits of state, which must be new. As in the store, spent tokens stay spent, a limit
 // with a new name starts full, and a lower limit causes a debt of at most one burst.
 func (b *bucket) switchTo(now instant, state *BucketState) {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	levels := make([]level, len(state.Set.Limits))
 	for i := range levels {
 		l, v := &state.Set.Limits[i], &levels[i]

@@ -13,10 +13,11 @@ import (
 // A key has meters if the store records its usage. The answers to its leases and syncs say so. This file has what a
 // table remembers from all answers, so that it can also record a key that first appears in an outage.
 
+// storeKnows reports whether the cluster's format has a rule.
+func (t *Table) storeKnows(r formats.Rule) bool { return t.cfg.Format == nil || r.In(t.cfg.Format()) }
+
 // storeHasMeters reports whether the store understands [wire.Op.WantsReceipt].
-func (t *Table) storeHasMeters() bool {
-	return t.cfg.Format == nil || formats.Ledger.In(t.cfg.Format())
-}
+func (t *Table) storeHasMeters() bool { return t.storeKnows(formats.Ledger) }
 
 // noticeRestore retires all entries if an answer has another [wire.Windows.Restore] than the last one, because the store
 // may no longer know their leases. It never calls [Config.Send].
@@ -130,7 +131,7 @@ func (t *Table) guessStep(policy string, set *wire.LimitSet) int64 {
 // stepOfLimits returns a step that fits all fixed windows of a set, or 0 if it has none.
 func stepOfLimits(set *wire.LimitSet) (step int64) {
 	for i := range set.Limits {
-		if l := &set.Limits[i]; isFixedWindow(l) && l.Burst > 0 { // a block has no burst
+		if l := &set.Limits[i]; l.Algorithm.Traits().Calendar && l.Burst > 0 { // a block has no burst
 			step = gcd(step, wire.WindowStep([]wire.Meter{{PerNS: l.PerNS}}))
 		}
 	}

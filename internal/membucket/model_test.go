@@ -122,7 +122,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 	case wire.Sync:
 		res.Status = wire.StatusState
 		s.synced += cost
-		s.limit.ChargeSpent(&s.level, s.at.Stamp, cost)
+		s.limit.ChargeSpent(&s.level, s.at.Stamp, min(cost, op.Costs.Of(s.set.Limits[0].Name, cost)))
 		cost = 1
 	}
 	s.checkBalance()

@@ -16,6 +16,7 @@ type others struct {
 	last        *BucketState // the answer to the last sync; nil if this process's own part since then is unknown
 	own, theirs float64      // tokens in the recent syncs' time, fading
 	alone       bool         // the last answer has shown no others, nor have the recent ones
+	calm        bool         // by the last answer, tokens won't soon run out
 	shortUntil  instant      // the store has recently been almost out of tokens
 }
 
@@ -48,8 +49,10 @@ func (o *others) observe(now instant, state *BucketState, reported int64, soon t
 	if isFixedWindow(&state.Set.Limits[state.Binding]) {
 		soon = min(soon, capped(wire.SpanOfMicros(state.Values[state.Binding].ResetAfterUS))/2)
 	}
-	if state.available() <= scale(seen, soon, max(elapsed, syncPause/8)) {
-		o.shortUntil = now.add(2 * max(time.Second, min(fillTime(state.Set), time.Minute)))
+	wasCalm := o.calm // one large take is no flood
+	o.calm = state.available() > scale(seen, soon, max(elapsed, syncPause/8))
+	if state.available() == 0 || !o.calm && !wasCalm {
+		o.shortUntil = now.add(2 * max(time.Second, reportInterval(state.Set)))
 	}
 	own, theirs := float64(reported), float64(seen)
 	if seen > 0 && state.available() == 0 && isWindow(&state.Set.Limits[state.Binding]) {
@@ -72,20 +75,19 @@ func (o *others) excludeOwn(op *wire.Op, res *wire.Result) {
 	}
 }
 
-// spentBetween returns how many tokens the store has charged at least between two answers.
-func spentBetween(first, second *BucketState, elapsed time.Duration) (tokens int64) {
+// spentBetween returns how many tokens the store has charged at least between two answers. It goes by the limit with
+// the fewest tokens, because a quota also falls by all that others report after an outage.
+func spentBetween(first, second *BucketState, elapsed time.Duration) int64 {
 	const start, rounding = instant(1), 2 * time.Microsecond
-	elapsed = max(0, elapsed-rounding)
-	for i := range first.Set.Limits {
-		l := &first.Set.Limits[i]
-		var before, after level
-		before.setTo(l, start, first.Values[i])
-		before.advance(l, start, start.add(min(elapsed, l.Window())))
-		after.setTo(l, start, second.Values[i])
-		if isWindow(l) { // its answers don't show the size of a debt
-			after.tokens = max(0, after.tokens)
-		}
-		tokens = max(tokens, before.tokens-after.tokens)
+	hasFewest := func(v wire.LimitValues) bool { return v.Remaining == second.available() }
+	i := max(0, slices.IndexFunc(second.Values, hasFewest))
+	l := &first.Set.Limits[i]
+	var before, after level
+	before.setTo(l, start, first.Values[i])
+	before.advance(l, start, start.add(min(max(0, elapsed-rounding), l.Window())))
+	after.setTo(l, start, second.Values[i])
+	if isWindow(l) { // its answers don't show the size of a debt
+		after.tokens = max(0, after.tokens)
 	}
-	return tokens
+	return before.tokens - after.tokens
 }

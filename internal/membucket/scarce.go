@@ -10,12 +10,11 @@ import (
 //
 //   - A lease that is open when a fixed window ends counts in the next one, too. So it ends just before, and is only
 //     as large as the process is likely to spend until then.
-//   - If other processes keep getting the tokens that a denial has promised, each take would ask the store, for one
+//   - If other processes get the tokens that a denial has promised, each take would ask the store, for one
 //     token at best. So the process lets tokens gather, and asks for several.
 
 const (
-	// lostRaces is how often others must have been faster until tokens gather, at most raceMemory apart.
-	lostRaces  = 2
+	// raceMemory is for how long tokens gather after each denial, once another process has been faster.
 	raceMemory = 5 * time.Second
 	// gatherFor is the longest time that they do, and gatherTakes is for how many takes a process then asks.
 	gatherFor   = 100 * time.Millisecond
@@ -31,8 +30,7 @@ type scarcity struct {
 	closeAhead   time.Duration // how long the report of a lease may need
 
 	lastDenial *denial // nil if a lease has been granted since
-	lost       int     // races for a token
-	lostAt     instant // the last of them
+	racesUntil instant // another process has recently got a token that a denial had promised
 }
 
 // noteScarcity learns from the store's answer to r. l.mu is held.
@@ -49,12 +47,8 @@ func (l *leased) noteScarcity(now instant, r *Request) {
 		l.windowEndsAt = r.createdAt.add(reset % l.window)
 		l.closeAhead = min(l.window/8, trip+5*time.Millisecond)
 	}
-	if now.sub(l.lostAt) > raceMemory {
-		l.lost = 0
-	}
 	if d := l.lastDenial; d != nil && r.granted == 0 && r.cost <= d.minCost && d.retryAt.left(r.createdAt) == 0 {
-		l.lost++
-		l.lostAt = now
+		l.racesUntil = now.add(raceMemory)
 	}
 }
 
@@ -74,8 +68,7 @@ func (l *leased) horizon(now instant) time.Duration {
 
 // gathering returns how long tokens gather after a denial, or 0. l.mu is held.
 func (l *leased) gathering(now instant) time.Duration {
-	keepsLosing := l.lost >= lostRaces && now.sub(l.lostAt) <= raceMemory
-	if !keepsLosing || isWindow(&l.state.Set.Limits[l.state.Binding]) { // a window's unused tokens are lost
+	if now >= l.racesUntil || isWindow(&l.state.Set.Limits[l.state.Binding]) { // a window's unused tokens are lost
 		return 0
 	}
 	return min(gatherFor, fillTime(l.state.Set)/4)

@@ -24,7 +24,7 @@ const (
 	// takesPerSync bounds the early syncs of a process, unless its takes are syncPause apart.
 	takesPerSync = 3
 	syncPause    = 150 * time.Millisecond
-	// guessLasts is the wait after a denial that is only a guess. A take after such a pause gets whatever seems to be left.
+	// guessLasts is the wait after a denial that is only a guess.
 	guessLasts = 100 * time.Millisecond
 	// overdueAfter is how much longer than two round trips a sync may take until the process is on its own.
 	overdueAfter = 200 * time.Millisecond
@@ -35,12 +35,13 @@ type share struct {
 	others
 	takesSinceSync atomic.Int32 // stops at about takesPerSync
 
-	takenAt     instant       // of the last take, within allowanceLifetime
 	syncedAt    instant       // when the last sync was sent
 	answeredFor instant       // the same for the last one that was answered, or when the entry began
-	reported    int64         // its tokens
+	reported    int64         // the tokens of the last sync
+	inTransit   int64         // the same while it is pending, and otherwise 0
 	trip        time.Duration // how long the last one took that was answered
 	failing     bool          // the last one was not
+	wasOverdue  bool          // or its answer was late
 	usual       float64       // the most tokens in a recent sync, fading
 	// luck is drawn from [0, 1) at each sync. If 30 processes see the last 10 tokens, it makes about 10 of them take one.
 	luck float64
@@ -55,26 +56,19 @@ func (s *soft) isInTouch(now instant) bool {
 
 // takeShare decides a take from this process's share of the bucket, and syncs if it is time. s.mu is held.
 func (s *soft) takeShare(now instant, cost int64) (d Decision) {
-	hasPaused := now.sub(s.takenAt) >= guessLasts
-	s.takenAt = now
 	if cost > s.state.minBurst || !s.isInTouch(now) {
 		return s.bucket.take(now, cost)
 	}
 	left, unsynced := s.bucket.standing(now)
+	if s.compete(now) && left-cost < s.unseen(unsynced, cost) {
+		d, guessed := s.bucket.denyFor(now, cost)
+		if guessed {
+			s.syncEarly(now)
+		}
+		return d
+	}
 	step := s.syncStep(left + unsynced)
 	allowance := step - unsynced%step - 1 // so that the take that completes a step comes here
-	if s.compete(now) {
-		mine := s.shareOf(left, unsynced, cost)
-		// Only the store knows how long a sliding window needs for several tokens.
-		if mine < cost && !hasPaused && (left >= cost || cost == 1) {
-			d, guessed := s.bucket.denyFor(now, cost, guessLasts)
-			if unsynced > 0 || guessed {
-				s.syncEarly(now)
-			}
-			return d
-		}
-		allowance = min(allowance, mine)
-	}
 	d = s.bucket.takeAtMost(now, cost, allowance)
 	if d.Verdict == Allowed {
 		unsynced += cost
@@ -92,15 +86,12 @@ func (s *soft) syncStep(left int64) int64 {
 	return int64(math.Ceil(min(surge, tokens/(syncsUntilEmpty*s.ratio()), api.MaxCost)))
 }
 
-// shareOf returns how many of the tokens that seem to be left this process may spend. s.mu is held.
-func (s *soft) shareOf(left, unsynced, cost int64) int64 {
+// unseen returns how many of the tokens that seem to be left the others have probably spent. s.mu is held.
+func (s *soft) unseen(unsynced, cost int64) int64 {
 	// The store's last answer lacked what the others had not synced, which is about one sync's tokens each.
-	unknown := float64(unsynced+s.reported) + s.luck*float64(cost)
-	if s.pending != nil { // and that answer is a sync older
-		unknown += float64(s.reported)
-	}
-	spare := float64(left-cost) - math.Floor(s.ratio()*unknown)
-	return cost + int64(math.Floor(spare/(1+s.ratio())))
+	// During a sync, that answer is a sync older.
+	unknown := float64(unsynced+s.reported+s.inTransit) + s.luck*float64(cost)
+	return int64(min(s.ratio()*unknown, api.MaxCost))
 }
 
 // syncEarly syncs, unless the last sync is too recent. s.mu is held.
@@ -113,24 +104,23 @@ func (s *soft) syncEarly(now instant) {
 
 // noteAnswer follows a sync. s.mu is held.
 func (s *soft) noteAnswer(now instant, r *Request) {
+	s.inTransit = 0
 	if s.failing = r.failed() || r.state == nil; s.failing {
 		s.last, s.alone = nil, false
 		return
 	}
+	s.wasOverdue = now.sub(r.createdAt) > 2*s.trip+overdueAfter
 	s.trip = min(now.sub(r.createdAt), 2*overdueAfter) // a longer one was an outage
 	s.answeredFor = r.createdAt
 	s.observe(now, r.state, s.reported, 2*s.trip+syncPause)
 	s.usual = max(fading*s.usual, float64(s.reported))
-	if s.ratio() > 0 {
-		s.luck = float64(s.table.cfg.Random()>>11) / (1 << 53)
-	}
+	s.luck = float64(s.table.cfg.Random()>>11) / (1 << 53)
 }
 
 // standing returns the tokens that the tightest limit has left, and those that no sync has reported.
 func (b *bucket) standing(now instant) (left, unsynced int64) {
-	b.mu.Lock()
+	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.advance(now)
 	left = api.MaxCost
 	for _, v := range b.levels {
 		left = min(left, v.tokens)
@@ -138,15 +128,15 @@ func (b *bucket) standing(now instant) (left, unsynced int64) {
 	return left, b.spent.since(0)
 }
 
-// denyFor denies a take. If the bucket seems to have its tokens, that is a guess, and the caller may retry after wait.
-func (b *bucket) denyFor(now instant, cost int64, wait time.Duration) (_ Decision, guessed bool) {
+// denyFor denies a take. If the bucket seems to have its tokens, that is a guess.
+func (b *bucket) denyFor(now instant, cost int64) (_ Decision, guessed bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used = true
 	b.advance(now)
 	n, guessed := b.deny(now, cost), b.guessesDenial(now, cost)
 	if n == nil || guessed {
-		n, guessed = b.newDenial(now, cost, b.tightest(), wire.SpanOf(wait)), true
+		n, guessed = b.newDenial(now, cost, b.tightest(), wire.SpanOf(guessLasts)), true
 	}
 	b.fast.denial.Store(n)
 	return n.decision(now, cost), guessed

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -66,6 +67,8 @@ func (s *soft) syncInterval() time.Duration {
 	for i := range s.state.Set.Limits {
 		if l := &s.state.Set.Limits[i]; !isWindow(l) {
 			d = min(d, max(minSyncInterval, timePerToken(l).Times(uint64(l.Burst)).Duration()/2))
+		} else if isSliding(l) { // the store counts tokens for a whole window from their sync on
+			d = min(d, max(minSyncInterval, l.Window()/4))
 		}
 	}
 	return d
@@ -75,9 +78,8 @@ func (s *soft) syncInterval() time.Duration {
 // other processes must learn of the tokens before that.
 func (s *soft) untilSync(now instant) time.Duration {
 	l := &s.state.Set.Limits[s.state.Binding]
-	isSliding := isWindow(l) && !isFixedWindow(l)
 	switch {
-	case isSliding && s.ratio() > 0 && s.state.available() < l.Burst/2: // it counts tokens from their sync on
+	case isSliding(l) && s.ratio() > 0 && s.state.available() < l.Burst/2: // it counts tokens from their sync on
 		return min(s.syncInterval(), max(syncPause/2, l.Window()/10))
 	case s.compete(now): // early syncs see to the end of a window
 		return s.syncInterval()
@@ -103,6 +105,9 @@ func (s *soft) take(now instant, cost int64) (d Decision) {
 		if d = s.takeShare(now, cost); d.guessed { // the store knows better
 			return s.retire(now)
 		}
+		if d.Verdict == Allowed && !s.failing && s.bucket.beginsWindow() { // the store's window begins with the sync
+			s.scheduleMaintenance(now, s.maintain(now))
+		}
 		return d
 	case s.pending == nil:
 		s.sync(now, nil)
@@ -124,6 +129,7 @@ func (s *soft) decideAlone(now instant, op *wire.Op, set *wire.LimitSet) Decisio
 	}
 	s.ready, s.retired = true, false
 	s.failing, s.last = true, nil
+	s.bucket.slide(now, max(0, now.sub(s.answeredFor)), s.inTransit)
 	switch {
 	case !op.Overdraw, s.bucket.hasMeters() && op.Rejects:
 		return s.bucket.decide(now, op)
@@ -190,12 +196,17 @@ func (s *soft) maintain(now instant) instant {
 	return now.add(s.untilSync(now))
 }
 
-// flush is [bucket.flushSpent]. The store charges a sync at once, so after an outage, it would lock out even a key that
-// has stayed within its limit. flush then leaves out what the refill has paid for, unless that is usage. s.mu is held.
+// wasCutOff reports whether the store has missed several syncs. s.mu is held.
+func (s *soft) wasCutOff(now instant) bool {
+	return now.sub(s.answeredFor) > 2*reportInterval(s.state.Set)+time.Second
+}
+
+// flush is [bucket.flushSpent]. For a store that is too old for [soft.capCosts], it leaves out what the refill of all
+// limits has paid for, unless that is usage. s.mu is held.
 func (s *soft) flush(now instant) (spent unsynced, used bool) {
 	spent, used = s.bucket.flushSpent(now)
-	wasCutOff := now.sub(s.answeredFor) > 2*reportInterval(s.state.Set)+time.Second
-	if wasCutOff && len(spent) == 1 && spent[0].last == 0 {
+	hasNoUsage := len(spent) == 1 && spent[0].last == 0
+	if hasNoUsage && s.wasCutOff(now) && !s.table.storeKnows(formats.SyncCosts) {
 		var missing int64
 		state := s.bucket.currentState(now)
 		for i, v := range state.Values {
@@ -211,6 +222,7 @@ func (s *soft) sync(now instant, spent unsynced) {
 	r := s.newRequest(now)
 	s.pending = r
 	s.syncedAt, s.reported = now, spent.since(0)
+	s.inTransit = s.reported
 	s.takesSinceSync.Store(0)
 	op := wire.Op{Kind: wire.Sync, Key: s.key, Instance: s.table.instance, WantsReceipt: s.table.storeHasMeters()}
 	if len(spent) == 0 {
@@ -225,6 +237,29 @@ func (s *soft) sync(now instant, spent unsynced) {
 			op.Cost = min(left, api.MaxCost)
 			r.Ops, r.syncs = append(r.Ops, op), append(r.syncs, spending{op.Cost, part.first, part.last})
 		}
+	}
+	s.capCosts(now, r.Ops)
+}
+
+// capCosts lets a late sync charge each limit only what it still owes. The store charges a sync at once, so it would
+// otherwise lock out even a key that has stayed within its limit. s.mu is held.
+func (s *soft) capCosts(now instant, ops []wire.Op) {
+	var transit time.Duration
+	if s.failing { // the outage may last as long again, and this sync may wait a minute for its end
+		transit = min(now.sub(s.answeredFor), time.Minute)
+	}
+	owed := s.bucket.owedOf(now, s.reported, transit)
+	isLate := s.failing || s.wasOverdue || s.wasCutOff(now)
+	if !isLate || !s.table.storeKnows(formats.SyncCosts) {
+		return
+	}
+	for i := len(ops) - 1; i >= 0; i-- { // it is the newest tokens that are owed
+		costs := map[string]int64{}
+		for name := range owed {
+			costs[name] = min(owed[name], ops[i].Cost)
+			owed[name] -= costs[name]
+		}
+		ops[i].Costs = wire.NewCosts(costs)
 	}
 }
 
@@ -271,14 +306,17 @@ func (s *soft) handleResult(now instant, r *Request) {
 // stop charges what the bucket has spent. If a sync is under way, handleResult charges the rest.
 func (s *soft) stop(now instant) {
 	if s.pending != nil {
-		s.bucket.closeFastPath(now)
+		s.bucket.lower(now, 0) // closes the fast path
 	} else if spent, _ := s.flush(now); len(spent) > 0 {
 		s.sync(now, spent)
 	}
 }
 
-func (s *soft) hasUnreported() bool { return s.bucket.hasSpent() }
+func (s *soft) hasUnreported() bool { return s.unreportedTokens() > 0 }
 
-func (s *soft) unreportedTokens() int64 { return s.bucket.spentTokens() }
+func (s *soft) unreportedTokens() int64 {
+	_, unsynced := s.bucket.standing(s.table.now())
+	return unsynced
+}
 
 func (s *soft) hasMeters() bool { return s.bucket.hasMeters() }
