@@ -15,7 +15,7 @@ func drawModes(seed uint64) []byte {
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	l := mainLoads[0]
 	add(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 760 250" font-family="sans-serif" font-size="13">`)
-	add(`<rect width="760" height="250" rx="6" fill="#fff"/>`)
+	add(`<g fill="#737c87">`) // the colors suit both a light and a dark page
 	add(`<text x="%d" y="22">Allowed takes in each second: %d processes send %g, and a fixed window allows %d</text>`,
 		left, l.processes, l.perSecond, limit)
 	for i, mode := range []string{"strict", "leased", "soft"} {
@@ -29,8 +29,8 @@ func drawModes(seed uint64) []byte {
 		add(`<text x="%d" y="240">0</text><text x="%d" y="240" text-anchor="end">%g s</text>`,
 			x, x+len(o.bySecond())*bar, loadLength.Seconds())
 	}
-	add(`<path d="M%d %dH746" stroke="#c62828" stroke-dasharray="4 3"/>`, left-4, base-limit)
-	add(`<text x="%d" y="%d" text-anchor="end" fill="#c62828">%d</text>`, left-8, base-limit+4, limit)
-	add(`</svg>`)
+	add(`<path d="M%d %dH746" stroke="#e0443e" stroke-dasharray="4 3"/>`, left-4, base-limit)
+	add(`<text x="%d" y="%d" text-anchor="end" fill="#e0443e">%d</text>`, left-8, base-limit+4, limit)
+	add(`</g></svg>`)
 	return b.Bytes()
 }
