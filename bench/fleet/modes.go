@@ -22,11 +22,17 @@ type load struct {
 	maxCost   int64         // costs are random up to this; 0 means 1
 	calmFor   time.Duration // at first, there are only a fifth as many takes
 	overdraws bool
+	steady    bool  // the pauses between takes are equal
+	job       int64 // a further process takes so many tokens at once in each second
 }
 
 const (
 	fixed100   = "algorithm: fixed_window, rate: 100, per: 1s"
 	sliding100 = "algorithm: sliding_window, rate: 100, per: 1s"
+	first100   = "algorithm: first_use_window, rate: 100, per: 1s"
+	fixed1000  = "algorithm: fixed_window, rate: 1000, per: 1s"
+	fixed500   = "algorithm: fixed_window, rate: 500, per: 1s"
+	sliding500 = "algorithm: sliding_window, rate: 500, per: 1s"
 	bucket100  = "rate: 100, per: 1s"
 )
 
@@ -39,6 +45,8 @@ var mainLoads = []load{
 	{limit: "algorithm: fixed_window, rate: 600, per: 1m", processes: 10, perSecond: 2000},
 	{limit: bucket100, processes: 10, perSecond: 500},
 	{limit: bucket100, processes: 30, perSecond: 3000},
+	{limit: first100, processes: 10, perSecond: 500},
+	{limit: first100, processes: 1, perSecond: 500},
 }
 
 var furtherLoads = []load{
@@ -52,8 +60,8 @@ var furtherLoads = []load{
 	{limit: sliding100, processes: 10, perSecond: 80},
 	{limit: fixed100, processes: 3, perSecond: 150},
 	{limit: "rate: 450, per: 1s", processes: 10, perSecond: 500},
-	{limit: "algorithm: fixed_window, rate: 500, per: 1s", processes: 10, perSecond: 500},
-	{limit: "algorithm: sliding_window, rate: 500, per: 1s", processes: 10, perSecond: 500},
+	{limit: fixed500, processes: 10, perSecond: 500},
+	{limit: sliding500, processes: 10, perSecond: 500},
 	{limit: "rate: 1200, per: 1s", processes: 10, perSecond: 500},
 	{limit: "algorithm: fixed_window, rate: 1200, per: 1s", processes: 10, perSecond: 500},
 	{limit: "rate: 500, per: 1s", processes: 10, perSecond: 2000, calmFor: 5 * time.Second},
@@ -68,6 +76,10 @@ var furtherLoads = []load{
 	{limit: fixed100, processes: 1, perSecond: 500},
 	{limit: bucket100, processes: 1, perSecond: 500},
 	{limit: sliding100, processes: 1, perSecond: 500},
+	{limit: first100, processes: 10, perSecond: 500, far: true},
+	{limit: first100, processes: 10, perSecond: 80},
+	{limit: fixed1000, processes: 2, perSecond: 60, job: 800},
+	{limit: fixed1000, processes: 200, perSecond: 5000},
 }
 
 func (l load) String() string {
@@ -82,6 +94,8 @@ func (l load) String() string {
 	note(l.maxCost > 1, "mixed costs")
 	note(l.calmFor > 0, "sudden")
 	note(l.overdraws, "overdraws")
+	note(l.steady, "steady")
+	note(l.job > 0, fmt.Sprint("beside a job that takes ", l.job))
 	return s
 }
 
@@ -95,15 +109,21 @@ const (
 type outcome struct {
 	allowed  []int64 // tokens, by slot
 	requests int64
+	denied   float64 // the share of takes, without those of a job
 	waited   float64 // the share of takes that waited for the store
 }
 
-func (l load) run(mode string, seed uint64) outcome {
-	docs, errs := policydoc.ParseAll(fmt.Appendf(nil, "{name: p, mode: %s, limits: [{%s}]}", mode, l.limit))
+// worldWith returns a world whose policy has one limit.
+func worldWith(mode, limit string, seed uint64) *world {
+	docs, errs := policydoc.ParseAll(fmt.Appendf(nil, "{name: p, mode: %s, limits: [{%s}]}", mode, limit))
 	if errs != nil {
 		panic(policydoc.Problem(errs))
 	}
-	w := newWorld(seed, &docs[0].Policy)
+	return newWorld(seed, &docs[0].Policy)
+}
+
+func (l load) run(mode string, seed uint64) outcome {
+	w := worldWith(mode, l.limit, seed)
 	o := outcome{allowed: make([]int64, loadLength/slot)}
 	w.overdraws = l.overdraws
 	w.onAdmit = func(cost int64) { o.allowed[w.now/slot] += cost }
@@ -115,9 +135,18 @@ func (l load) run(mode string, seed uint64) outcome {
 	for i := range edges {
 		edges[i] = w.newEdge(trip)
 	}
+	if l.job > 0 {
+		job := w.newEdge(trip)
+		for at := time.Second / 2; at < loadLength; at += time.Second {
+			w.after(at, func() { job.take("k", l.job) })
+		}
+	}
 	rng := rand.New(rand.NewPCG(seed, 1)) // not the world's, which depends on the mode
 	for {
 		pause := time.Duration(rng.ExpFloat64() / l.perSecond * float64(time.Second))
+		if l.steady {
+			pause = time.Duration(float64(time.Second) / l.perSecond)
+		}
 		if w.now < l.calmFor {
 			pause *= 5
 		}
@@ -133,6 +162,7 @@ func (l load) run(mode string, seed uint64) outcome {
 	}
 	c := collect(edges)
 	o.requests, o.waited = w.requests, 1-c.share(c.local)
+	o.denied = c.share(c.denied)
 	return o
 }
 
