@@ -256,5 +256,5 @@ func checkUnconfirmedTokensShow(t *testing.T, f *fixture) {
 func checkAFirstUseWindowIsDescribed(t *testing.T, f *fixture) {
 	f.put("chat", "{limits: [{algorithm: first_use_window, rate: 45, per: 5h}]}")
 	f.take("chat", "ann", 5)
-	f.page("/ui/key?key=ann&policy=chat", "from first use", "40 left")
+	f.page("/ui/key?key=ann&policy=chat", "45 per 5h from first use", "40 of 45 left")
 }

@@ -114,7 +114,7 @@ func TestNoHeaderDescribesAHiddenPolicy(t *testing.T) {
 		wantHeader(t, r, "RateLimit-Policy", `"all";q=100;w=3600`)
 		wantHeader(t, r, "X-RateLimit-Limit", "100")
 	}
-	r := node.post("/v1/take", `{"policy":"login","key":"k"}`, api.HeaderHeaders, "true")
+	r := node.post("/v1/take", `{"policy":"login","key":"k"}`, api.HeaderHeaders+": true")
 	wantHeader(t, r, "RateLimit", "")
 	wantResponse(t, r, http.StatusOK, `"remaining":0`, `"headers":{"Retry-After":"3600"}`)
 	wantWithout(t, r, "tightest")

@@ -265,7 +265,7 @@ type machine struct {
 const stamp = 1e9
 
 func newMachine(shard uint32) *machine {
-	m := &machine{Machine: fsm.New(shard, fsm.Options{})}
+	m := &machine{Machine: fsm.New(shard, fsm.Options{}), format: header.Newest}
 	m.entry(fsm.EncodeSlots(stamp, 1, api.EvenSlotMap(3).Ranges))
 	return m
 }
