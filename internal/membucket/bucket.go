@@ -380,7 +380,8 @@ func (b *bucket) update(now, asked instant, state *BucketState) { b.adopt(now, a
 func (b *bucket) adopt(now, asked, since instant, state *BucketState) {
 	b.lockAt(now)
 	defer b.mu.Unlock()
-	edited := !slices.Equal(b.state.Set.Limits, state.Set.Limits)
+	oldLimits, oldLevels := b.state.Set.Limits, b.levels
+	edited := !slices.Equal(oldLimits, state.Set.Limits)
 	if edited {
 		b.levels = make([]level, len(state.Set.Limits))
 	}
@@ -393,8 +394,8 @@ func (b *bucket) adopt(now, asked, since instant, state *BucketState) {
 			continue
 		}
 		owed := b.spent.since(b.windowStart(now, i))
-		if !edited {
-			owed = min(owed, local.owed(l, now, b.spent.since(0)))
+		if j := slices.IndexFunc(oldLimits, func(old wire.Limit) bool { return old.Name == l.Name }); j >= 0 {
+			owed = min(owed, oldLevels[j].owed(&oldLimits[j], now, b.spent.since(0)))
 		}
 		v.setTo(l, now, state.Values[i])
 		v.charge(l, now, owed)

@@ -58,6 +58,14 @@ func TestOnlyAProcessInTouchDeniesOnAGuess(t *testing.T) {
 	}
 }
 
+func TestOnlyTheStoreSaysWhenASlidingWindowHasSeveralTokens(t *testing.T) {
+	set := windowSet(wire.SlidingWindow, 100)
+	_, s := newTestSoft(set)
+	s.bucket.update(second, second, stateAt(second, set, 3))
+	s.others = others{theirs: 10, shortUntil: 2 * second}
+	testutil.Equal(t, "a take of 10", s.take(second, 10).Verdict, Undecided)
+}
+
 func TestASurgeIsSyncedOnceItHasSpentANoticeablePart(t *testing.T) {
 	table, s := newTestSoft(windowSet(wire.FixedWindow, 3200))
 	takes := 0

@@ -15,8 +15,8 @@ import (
 // windowEnd. If that is 0, no window has begun, and the next take begins one. Negative tokens are a
 // debt, which is paid by the refill or by later windows.
 //
-// Between responses from the store, a sliding window is treated as a fixed one. That never allows too much, but only
-// the store knows when its tokens come back.
+// Between responses from the store, a sliding window is treated as a fixed one. Only the store knows when its tokens
+// come back, so in an outage, [bucket.slide] guesses.
 type level struct {
 	tokens      int64
 	frac        uint64

@@ -67,6 +67,27 @@ func TestTheSyncAfterAnOverdueAnswerIsLate(t *testing.T) {
 	testutil.Equal(t, "the cost", table.sent[0].Ops[0].Costs.Of("l", -1), 6)
 }
 
+func TestAStoreThatStaysSlowIsChargedInFull(t *testing.T) {
+	for _, lag := range []instant{second * 6 / 5, 4 * second} {
+		table, s := newTestSoft(withQuota(wire.TokenBucket))
+		now := spendAlone(s)
+		for _, at := range []instant{now - lag, now} {
+			s.noteAnswer(at, &Request{Ops: make([]wire.Op, 1), answered: []bool{true}, state: s.state, createdAt: at - lag})
+		}
+		table.at(now).tick()
+		testutil.Equal(t, "named costs", table.sent[0].Ops[0].Costs, "")
+	}
+}
+
+func TestAnEditDuringAnOutageLocksNobodyOut(t *testing.T) {
+	_, s := newTestSoft(withQuota(wire.FixedWindow))
+	now, raised := spendAlone(s), withQuota(wire.FixedWindow)
+	raised.Limits[1].Rate, raised.Limits[1].Burst = 20_000, 20_000
+	s.bucket.update(now, now, stateAt(now, raised, 15, 19_000))
+	testutil.Equal(t, "tokens of the fast limit", s.bucket.levels[0].tokens, 15-6)
+	testutil.Equal(t, "tokens of the quota", s.bucket.levels[1].tokens, 19_000-106)
+}
+
 func TestBeforeFormat8ALateSyncHasOneCost(t *testing.T) {
 	for want, set := range map[int64]*wire.LimitSet{1: new(softSet(20, 20)), 106: withQuota(wire.TokenBucket)} {
 		table, s := newTestSoft(set)

@@ -28,6 +28,8 @@ const (
 	guessLasts = 100 * time.Millisecond
 	// overdueAfter is how much longer than two round trips a sync may take until the process is on its own.
 	overdueAfter = 200 * time.Millisecond
+	// maxLag is the most that a store may need for each sync, and still count as slow rather than down.
+	maxLag = 5 * time.Second
 )
 
 // share is what a soft entry knows for that.
@@ -40,8 +42,9 @@ type share struct {
 	reported    int64         // the tokens of the last sync
 	inTransit   int64         // the same while it is pending, and otherwise 0
 	trip        time.Duration // how long the last one took that was answered
+	lag         time.Duration // the same, but up to maxLag
 	failing     bool          // the last one was not
-	wasOverdue  bool          // or its answer was late
+	wasOverdue  bool          // or its answer was much later than the one before
 	usual       float64       // the most tokens in a recent sync, fading
 	// luck is drawn from [0, 1) at each sync. If 30 processes see the last 10 tokens, it makes about 10 of them take one.
 	luck float64
@@ -60,7 +63,8 @@ func (s *soft) takeShare(now instant, cost int64) (d Decision) {
 		return s.bucket.take(now, cost)
 	}
 	left, unsynced := s.bucket.standing(now)
-	if s.compete(now) && left-cost < s.unseen(unsynced, cost) {
+	mayGuess := left >= cost || cost == 1 // only the store knows how long a sliding window needs for several tokens
+	if s.compete(now) && mayGuess && left-cost < s.unseen(unsynced, cost) {
 		d, guessed := s.bucket.denyFor(now, cost)
 		if guessed {
 			s.syncEarly(now)
@@ -109,8 +113,9 @@ func (s *soft) noteAnswer(now instant, r *Request) {
 		s.last, s.alone = nil, false
 		return
 	}
-	s.wasOverdue = now.sub(r.createdAt) > 2*s.trip+overdueAfter
-	s.trip = min(now.sub(r.createdAt), 2*overdueAfter) // a longer one was an outage
+	s.wasOverdue = now.sub(r.createdAt) > 2*s.lag+overdueAfter
+	s.lag = min(now.sub(r.createdAt), maxLag)
+	s.trip = min(s.lag, 2*overdueAfter) // a longer one was an outage
 	s.answeredFor = r.createdAt
 	s.observe(now, r.state, s.reported, 2*s.trip+syncPause)
 	s.usual = max(fading*s.usual, float64(s.reported))

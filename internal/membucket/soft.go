@@ -249,7 +249,8 @@ func (s *soft) capCosts(now instant, ops []wire.Op) {
 		transit = min(now.sub(s.answeredFor), time.Minute)
 	}
 	owed := s.bucket.owedOf(now, s.reported, transit)
-	isLate := s.failing || s.wasOverdue || s.wasCutOff(now)
+	// If the store is just slow, each process would claim the whole refill with each sync.
+	isLate := s.failing || s.wasOverdue || s.wasCutOff(now.add(-s.lag))
 	if !isLate || !s.table.storeKnows(formats.SyncCosts) {
 		return
 	}
