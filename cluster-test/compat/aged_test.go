@@ -48,7 +48,7 @@ func TestAnAgedClusterUpgradesAndRollsBackUnderLoadWithEqualBills(t *testing.T) 
 		}
 		bills := agedBills(t, c, since)
 		testutil.Equal(t, "the rows", len(bills), *agedCustomers**agedRows)
-		passIdleTime(t, c, nodes, *agedIdle)
+		passIdleTime(t, c, nodes, old.format, *agedIdle)
 
 		l := startLoad(t, program, c, nodes)
 		l.await(t)
@@ -89,7 +89,7 @@ func agedBills(t *testing.T, c *client.Client, since time.Time) []string {
 }
 
 // passIdleTime restarts the nodes with the ticks that an idle shard writes in some time. Its clock stands still.
-func passIdleTime(t *testing.T, c *client.Client, nodes process.Cluster, idle time.Duration) {
+func passIdleTime(t *testing.T, c *client.Client, nodes process.Cluster, format uint8, idle time.Duration) {
 	d, err := c.Take(t.Context(), "addresses", "last", 1)
 	testutil.Must(t, err)
 	testutil.Eventually(t, "n1 has all takes", func() bool {
@@ -106,7 +106,7 @@ func passIdleTime(t *testing.T, c *client.Client, nodes process.Cluster, idle ti
 	index, err := log.LastIndex()
 	testutil.Must(t, errors.Join(err, log.GetLog(index, &last)))
 	tick := fsm.EncodeTick(0)
-	header.SetFormat(tick, header.Newest)
+	header.SetFormat(tick, format)
 	var ticks []*raft.Log
 	for i := range uint64(idle) / fsm.TickAfter {
 		ticks = append(ticks, &raft.Log{Index: index + 1 + i, Term: last.Term, Data: tick, AppendedAt: last.AppendedAt})
