@@ -134,7 +134,7 @@ func (r *run) print(ctx context.Context, out io.Writer) error {
 		}
 		ratio := ""
 		if ours, theirs := r.figures.median(c.ours), r.figures.median(c.theirs); ours > 0 && theirs > 0 {
-			ratio = fmt.Sprintf("%.2f", ours/theirs)
+			ratio = r.figures.ratios(c.ours, c.theirs)
 		}
 		w.line(c.what, median(c.ours), c.other, median(c.theirs), ratio)
 	}
