@@ -36,6 +36,7 @@ limits: [{name: real, rate: 2, per: 24h}, {name: new, rate: 1, per: 24h, enforce
 	defer resp.Body.Close()
 	metrics, err := io.ReadAll(resp.Body)
 	testutil.Must(t, err)
+	testutil.Contains(t, "a code that has not failed", string(metrics), `rlstore_operations_failed_total{code="disk-full"} 0`)
 	testutil.Contains(t, "the metrics", string(metrics),
 		`{policy="p",result="allowed",source="store"} 1`, `{policy="p",result="shadowed",source="store"} 1`,
 		`{policy="p",result="denied",source="store"} 2`,

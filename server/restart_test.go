@@ -94,7 +94,6 @@ func TestAReplayingNodeDecidesNothingByAnOldCatalog(t *testing.T) {
 			wantAllRefused(t, s, token)
 			_, metrics := send(t, s, "GET", "/metrics", token, "")
 			testutil.Contains(t, "the metrics", metrics, `rlstore_shard_leader{shard="0"}`)
-			testutil.Contains(t, "the metrics", metrics, `rlstore_operations_failed_total{code="disk-full"} 0`)
 			for line := range strings.Lines(metrics) {
 				if !strings.Contains(line, "rlstore_shard_leader") && !strings.Contains(line, "rlstore_shard_repairing") {
 					t.Errorf("a caller whose token can't be checked got %s", line)
