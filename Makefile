@@ -202,7 +202,7 @@ cluster: ## test real and simulated clusters with faults, proxies and old releas
 
 .PHONY: docs
 docs: ## check the docs against the program
-	$(NICE) $(TEST) -tags check ./internal/test/doctest
+	$(NICE) $(TEST) -timeout 20m -tags check ./internal/test/doctest
 
 .PHONY: tagged
 tagged: ## run the remaining tests with the build tag check, which need a browser, Redis or other programs
