@@ -296,6 +296,14 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 	return l.Refund(v, tokens)
 }
 
+// HasOutlived reports whether a sliding or first-use window no longer counts a charge at cluster time chargedAt.
+func (l *Limit) HasOutlived(v *Level, at Moment, chargedAt uint64) bool {
+	if l.Algorithm == wire.FirstUseWindow {
+		return isBeforeFirstUse(v, at, chargedAt)
+	}
+	return l.Algorithm == wire.SlidingWindow && !l.counts(chargedAt, at)
+}
+
 // counts reports whether a charge at cluster time chargedAt can still be undone at a later moment.
 func (l *Limit) counts(chargedAt uint64, at Moment) bool {
 	switch l.Algorithm {

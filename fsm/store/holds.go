@@ -11,9 +11,9 @@ import (
 
 // holdSums adds up the live holds.
 type holdSums struct {
-	leases       int                   // including uncharged leases, but not lapsed ones
-	leasedTokens uint64                // of all leases that were charged
-	estimates    map[estimateKey]int64 // of open reservations, for limits with a warning
+	leases       int    // including uncharged leases, but not lapsed ones
+	leasedTokens uint64 // of all leases that were charged
+	estimates    estimates
 }
 
 // Leases returns the number of live leases, and the tokens that they were charged.
@@ -69,7 +69,7 @@ func (st *Store) EndLease(h *bucket.Hold) {
 func (st *Store) countHold(h *bucket.Hold, delta int) {
 	sums := &st.holdSums
 	st.config.CallerMemory.Add(h.Caller, delta*quotaOf(h))
-	sums.countEstimates(h, int64(delta))
+	sums.estimates.count(h, int64(delta))
 	if h.Kind == wire.Lease && !h.Lapsed {
 		sums.leases += delta
 	}
@@ -99,49 +99,4 @@ func (st *Store) attachPermits(b *bucket.Bucket) {
 func (st *Store) AttachLeases(b *bucket.Bucket) {
 	b.SetLeases(st.Holds.Leases(b.Set.NameOf(b.Key)))
 	b.Clamp()
-}
-
-// estimateKey names a limit of a bucket or of a pool.
-type estimateKey struct {
-	keyspace, key, limit string
-	window               int64 // 1 more than the start of the window that was charged, or 0 for any
-}
-
-func estimateKeyOf(s *bucket.Set, key string, limit int) estimateKey {
-	if limit >= s.KeyLimits {
-		key = bucket.PoolKey
-	}
-	return estimateKey{s.Keyspace, key, s.Names[limit], 0}
-}
-
-// Estimated returns how much of what limit i of b has used belongs to open reservations. The limit must have a warning.
-func (st *Store) Estimated(b *bucket.Bucket, i int) int64 {
-	estimates := st.holdSums.estimates
-	if len(estimates) == 0 {
-		return 0
-	}
-	key := estimateKeyOf(b.Set, b.Key, i)
-	tokens := estimates[key]
-	if l := &b.Set.Limits[i]; l.Algorithm.Traits().Calendar {
-		key.window = l.Calendar().Start(b.At.Wall) + 1
-		tokens += estimates[key]
-	}
-	return tokens
-}
-
-// countEstimates adds a reservation to the estimates (sign 1) or subtracts it (sign -1).
-func (sums *holdSums) countEstimates(h *bucket.Hold, sign int64) {
-	if h.Kind != wire.Reserve || h.Uncharged {
-		return
-	}
-	for _, w := range h.Set.Warnings {
-		key := estimateKeyOf(h.Set, h.Key, w.Limit)
-		if l := &h.Set.Limits[w.Limit]; l.Algorithm.Traits().Calendar && h.CountsByWindow() {
-			key.window = l.Calendar().Start(h.Wall) + 1
-		}
-		sums.estimates[key] += sign * h.Price().ForLimit(h.Set, w.Limit)
-		if sums.estimates[key] == 0 {
-			delete(sums.estimates, key)
-		}
-	}
 }

@@ -89,7 +89,7 @@ func New(c Config) *Store {
 		Facts:    Facts{Format: formats.First},
 		Sets:     newSets(c.Decode),
 		config:   c,
-		holdSums: holdSums{estimates: map[estimateKey]int64{}},
+		holdSums: holdSums{estimates: estimates{}},
 	}
 }
 

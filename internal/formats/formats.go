@@ -172,6 +172,8 @@ const (
 	SyncCosts Rule = 8
 	// HiddenHeaders: a policy's headers can be none.
 	HiddenHeaders Rule = 8
+	// EstimatesInWindows: an open reservation delays no warning once a sliding or first-use window stops counting it.
+	EstimatesInWindows Rule = 8
 )
 
 // In reports whether a format has the rule.
