@@ -19,7 +19,7 @@ import (
 
 // outageLink is a client's clock, and its way to a store that is down for some time.
 type outageLink struct {
-	store       *rltest.Store
+	store       http.RoundTripper
 	start       time.Time
 	from, until time.Duration
 	hangs       bool // otherwise, the store refuses connections
@@ -104,6 +104,40 @@ func TestASoftKeyWithinItsLimitsIsNeverDeniedAroundAnOutage(t *testing.T) {
 				name := fmt.Sprintf("%s/%s/hangs=%v/processes=%d", algorithm, second.name, hangs, processes)
 				t.Run(name, func(t *testing.T) { synctest.Test(t, play) })
 			}
+		}
+	}
+}
+
+// stoppedStore misses the time of an outage, like a cluster whose nodes were all down.
+type stoppedStore struct {
+	*rltest.Store
+	link *outageLink
+
+	mu     sync.Mutex
+	uptime time.Duration
+}
+
+func (s *stoppedStore) RoundTrip(r *http.Request) (*http.Response, error) {
+	s.mu.Lock()
+	uptime := min(s.link.Now(), s.link.from) + max(0, s.link.Now()-s.link.until)
+	s.Advance(uptime - s.uptime)
+	s.uptime = uptime
+	s.mu.Unlock()
+	return s.Store.RoundTrip(r)
+}
+
+func TestASoftKeyWithinItsWindowIsNotDeniedAfterAllNodesWereDown(t *testing.T) {
+	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
+	for _, algorithm := range []string{"sliding_window", "first_use_window"} {
+		for _, hangs := range []bool{false, true} {
+			policy := fmt.Sprintf(`{name: p, mode: soft, limits: [{algorithm: %s, rate: 290, per: 20s}]}`, algorithm)
+			from := 45*time.Second + time.Duration(rng.IntN(10_000))*time.Millisecond
+			play := func(t *testing.T) {
+				link := outageLink{start: time.Now(), from: from, until: from + 10*time.Second, hangs: hangs}
+				link.store = &stoppedStore{Store: rltest.New(t, policy), link: &link}
+				link.takeThroughOutage(t, 1)
+			}
+			t.Run(fmt.Sprintf("%s/hangs=%v", algorithm, hangs), func(t *testing.T) { synctest.Test(t, play) })
 		}
 	}
 }

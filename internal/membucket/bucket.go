@@ -250,18 +250,6 @@ func (b *bucket) guessesDenial(now instant, cost int64) bool {
 	return false
 }
 
-// slide guesses what sliding windows have got back in the elapsed time without the store: enough for their rate.
-func (b *bucket) slide(now instant, elapsed time.Duration, inTransit int64) {
-	b.lockAt(now)
-	defer b.mu.Unlock()
-	for i := range b.levels {
-		if l, v := &b.state.Set.Limits[i], &b.levels[i]; isSliding(l) && now >= v.deniedUntil {
-			returned := min(l.Burst, scale(l.Burst, elapsed, l.Window()))
-			v.tokens = max(v.tokens, returned-inTransit-b.spent.since(0))
-		}
-	}
-}
-
 // beginsWindow reports whether the takes from the current allowance begin a first-use window.
 func (b *bucket) beginsWindow() bool {
 	b.mu.Lock()
@@ -393,10 +381,7 @@ func (b *bucket) adopt(now, asked, since instant, state *BucketState) {
 		if isFixedWindow(l) && reset > 0 && asked.add(reset) <= local.windowStart { // it is about the window before
 			continue
 		}
-		owed := b.spent.since(b.windowStart(now, i))
-		if j := slices.IndexFunc(oldLimits, func(old wire.Limit) bool { return old.Name == l.Name }); j >= 0 {
-			owed = min(owed, oldLevels[j].owed(&oldLimits[j], now, b.spent.since(0)))
-		}
+		owed := min(b.spent.since(b.windowStart(now, i)), owedByName(l.Name, oldLimits, oldLevels, b.spent.since(0)))
 		v.setTo(l, now, state.Values[i])
 		v.charge(l, now, owed)
 		v.forgiven = b.spent.since(0) - owed
@@ -462,7 +447,7 @@ func (b *bucket) capAt(now instant, state *BucketState) {
 	b.advance(now)
 	for i := range b.levels {
 		l, v := &state.Set.Limits[i], &b.levels[i]
-		owed := min(b.spent.since(b.windowStart(now, i)), v.owed(l, now, b.spent.since(0)))
+		owed := min(b.spent.since(b.windowStart(now, i)), v.owed(l, b.spent.since(0)))
 		v.charge(l, now, max(0, v.tokens+owed-state.Values[i].Remaining))
 		v.forgiven = b.spent.since(0) - owed
 	}
@@ -481,23 +466,6 @@ func (b *bucket) flushSpent(now instant) (spent unsynced, used bool) {
 	b.spent = b.spent[n:]
 	b.used = len(b.spent) > 0
 	return spent, used
-}
-
-// owedOf returns how many of the tokens that were just flushed each limit must still pay. A window that is no longer
-// than the sync may be in transit pays nothing, because the store might charge a later one.
-func (b *bucket) owedOf(now instant, flushed int64, transit time.Duration) map[string]int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	owed, later := map[string]int64{}, b.spent.since(0)
-	for i := range b.levels {
-		l, v := &b.state.Set.Limits[i], &b.levels[i]
-		owed[l.Name] = max(0, v.owed(l, now, flushed+later)-later)
-		if isWindow(l) && l.Window() <= transit {
-			owed[l.Name] = 0
-		}
-		v.forgiven = 0
-	}
-	return owed
 }
 
 // restoreSpent undoes flushSpent for tokens that the store has not charged.

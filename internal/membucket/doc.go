@@ -58,7 +58,7 @@
 //	  │ └ denial          a recent denial
 //	  └ spender           fills the fast path, and decides the takes that the fast path can't. It is one of:
 //	    ├ leased          gets its allowances from the store (leased.go), in advance if that is far away (far.go)
-//	    └ soft            gets them from a bucket, which it syncs with the store (soft.go)
+//	    └ soft            gets them from a bucket, which it syncs with the store (soft.go, outage.go)
 //
 // A bucket (bucket.go) has a level for each limit (level.go), and knows what it has spent (unsynced.go). A soft bucket
 // fills its entry's fast path. A local bucket has a fast path of its own, so that its tokens are spent only in an

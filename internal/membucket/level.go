@@ -16,15 +16,16 @@ import (
 // debt, which is paid by the refill or by later windows.
 //
 // Between responses from the store, a sliding window is treated as a fixed one. Only the store knows when its tokens
-// come back, so in an outage, [bucket.slide] guesses.
+// come back, so in an outage, [soft.keepPace] guesses.
 type level struct {
 	tokens      int64
 	frac        uint64
 	windowEnd   instant
 	windowStart instant // 0 unless this level has seen the previous window end
 	deniedUntil instant // the store has said that a window has no token until then, and none was spent since
-	rolledOver  bool    // a window has ended since the store's last answer
-	forgiven    int64   // unsynced tokens that no longer counted at that answer
+	knowsEnd    bool    // windowEnd goes back to an answer of the store
+	forgiven    int64   // unsynced tokens that no longer counted at the store's last answer
+	excused     int64   // unsynced tokens that a window needn't pay; see outage.go
 }
 
 const (
@@ -62,7 +63,6 @@ func (v *level) advance(l *wire.Limit, from, to instant) {
 		}
 		v.windowStart = v.windowEnd.add(time.Duration(n-1) * l.Window())
 		v.windowEnd = v.windowStart.add(l.Window())
-		v.rolledOver = true
 	}
 	if l.Algorithm == wire.FirstUseWindow && v.tokens == l.Burst {
 		v.windowEnd = 0
@@ -116,16 +116,6 @@ func (v *level) refund(l *wire.Limit, tokens int64) (given int64) {
 		v.frac = 0
 	}
 	return given
-}
-
-// owed returns how many of some unsynced tokens still count, because neither a refill nor a new window has paid them.
-func (v *level) owed(l *wire.Limit, now instant, unsynced int64) int64 {
-	tokens := max(0, min(unsynced-v.forgiven, l.Burst-v.tokens))
-	if v.rolledOver && !l.Algorithm.Traits().Calendar {
-		// The store will count them for a whole period, so leave out the part of this one that is over.
-		tokens -= scale(tokens, max(0, l.Window()-v.windowEnd.sub(now)), l.Window())
-	}
-	return tokens
 }
 
 // timeUntil returns the time until there are want tokens. want is at most the burst.
@@ -183,7 +173,8 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	}
 	retry, reset := capped(wire.SpanOfMicros(a.RetryAfterUS)), capped(wire.SpanOfMicros(a.ResetAfterUS))
 	v.deniedUntil = now.add(retry)
-	v.rolledOver = false
+	v.knowsEnd = v.knowsEnd || a.Remaining < l.Burst
+	v.excused = 0
 	switch {
 	case a.Remaining >= l.Burst:
 		v.tokens = l.Burst // windowEnd stays as it is

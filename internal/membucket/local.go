@@ -14,8 +14,9 @@ import (
 type localBucket struct {
 	*bucket
 	entryID
-	usedAt    atomic.Int64 // an instant
-	stopTimer func()       // guarded by Table.mu
+	usedAt      atomic.Int64 // an instant
+	steadySince atomic.Int64 // an instant: when the bucket was added, or the store last had no token
+	stopTimer   func()       // guarded by Table.mu
 
 	stateMu  sync.Mutex // held to change the bucket's state, and from an edit until its decision
 	override bool       // see [Table.hasOverride]
@@ -71,6 +72,9 @@ func (t *Table) remember(policy, key string, state *BucketState) {
 	}
 	if l != nil {
 		l.usedAt.Store(int64(now))
+		if state.available() == 0 {
+			l.steadySince.Store(int64(now))
+		}
 		l.stateMu.Lock()
 		defer l.stateMu.Unlock()
 		l.flushSpent(now)
@@ -138,6 +142,7 @@ func (t *Table) addLocal(now instant, policy, key string, state *BucketState, pr
 	}
 	l := &localBucket{bucket: newBucket(wire.FromLocal, new(fastPath), state, now), entryID: newEntryID(policy, key)}
 	l.usedAt.Store(int64(now))
+	l.steadySince.Store(int64(now))
 	t.nLocals.Add(1)
 	t.locals.Store(l.entryID, l)
 	t.removeWhenIdle(l)

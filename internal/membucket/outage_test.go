@@ -35,8 +35,8 @@ func TestALateSyncChargesEachLimitWhatItStillOwes(t *testing.T) {
 	}{
 		{wire.TokenBucket, false, 1},
 		{wire.FixedWindow, false, 6},
-		{wire.SlidingWindow, false, 3},
-		{wire.FirstUseWindow, false, 3},
+		{wire.SlidingWindow, true, 0},
+		{wire.FirstUseWindow, true, 0},
 		{wire.FixedWindow, true, 0},
 	} {
 		table, s := newTestSoft(withQuota(tc.algorithm))
@@ -98,17 +98,92 @@ func TestBeforeFormat8ALateSyncHasOneCost(t *testing.T) {
 	}
 }
 
-func TestASlidingWindowAllowsItsRateInAnOutage(t *testing.T) {
-	set := windowSet(wire.SlidingWindow, 20)
-	table, s := newTestSoft(set)
-	s.bucket.update(1, 1, stateAt(1, set, 5))
-	allowed := 0
-	for now := instant(1); now < second; now += second / 100 {
-		if table.at(now).AfterOutage("p", takeOp(1), set, 0).Verdict == Allowed {
-			allowed++
+func TestARenameDuringAnOutageLocksNobodyOut(t *testing.T) {
+	table, s := newTestSoft(windowSet(wire.TokenBucket, 20))
+	table.at(spendAlone(s)).tick()
+	testutil.Equal(t, "the cost for an unknown name", table.sent[0].Ops[0].Cost, 1)
+
+	_, s = newTestSoft(windowSet(wire.TokenBucket, 20))
+	now, renamed := spendAlone(s), windowSet(wire.FixedWindow, 20)
+	renamed.Limits[0].Name = "new"
+	s.bucket.update(now, now, stateAt(now, renamed, 15))
+	testutil.Equal(t, "tokens left", s.bucket.levels[0].tokens, 15-1)
+}
+
+func TestInAnOutageASlidingWindowGivesTokensBackOnlyAtASteadyPace(t *testing.T) {
+	for _, tc := range []struct {
+		name            string
+		steadyFor       instant
+		wasEmpty        bool
+		takes, expected int
+	}{
+		{"within the limit", second, false, 16, 16},
+		{"a flood", second, false, 100, 5},
+		{"after a burst", second / 2, false, 16, 5},
+		{"after a flood", second, true, 16, 5},
+	} {
+		set, table := windowSet(wire.SlidingWindow, 20), newTestTable()
+		table.at(1).remember("p", "k", stateAt(1, set, 5))
+		if tc.wasEmpty {
+			table.at(second/2).remember("p", "k", stateAt(second/2, set, 0))
 		}
+		start := 1 + tc.steadyFor
+		table.at(start).remember("p", "k", stateAt(start, set, 5))
+		allowed := 0
+		for i := range tc.takes {
+			now := start + max(second/3, instant(i*second/tc.takes)) // the first takes have waited for the store
+			if table.at(now).AfterOutage("p", takeOp(1), set, 0).Verdict == Allowed {
+				allowed++
+			}
+		}
+		testutil.Between(t, tc.name, allowed, tc.expected, tc.expected+1)
 	}
-	testutil.Between(t, "takes in the first second", allowed, 18, 20)
+}
+
+func TestAWindowPaysNothingForAnOutageOnlyIfItMayBeTheWrongOne(t *testing.T) {
+	for _, tc := range []struct {
+		name                    string
+		algorithm               wire.Algorithm
+		per, knownEnd           int64 // seconds, at one token a second
+		outage, takes, expected int64
+		others                  float64
+	}{
+		{"within the limit", wire.FirstUseWindow, 60, 0, 30, 25, 0, 0},
+		{"twice the pace", wire.FirstUseWindow, 60, 0, 20, 40, 40, 0},
+		{"a flood with denials", wire.FirstUseWindow, 60, 0, 50, 200, 60, 0},
+		{"one of three processes", wire.FirstUseWindow, 60, 0, 30, 25, 25, 2},
+		{"a short outage", wire.FirstUseWindow, 600, 0, 30, 25, 25, 0},
+		{"an unknown end", wire.FixedWindow, 300, 0, 30, 25, 0, 0},
+		{"a near end", wire.FixedWindow, 300, 50, 30, 25, 0, 0},
+		{"a distant end", wire.FixedWindow, 300, 200, 30, 25, 25, 0},
+		{"a quota", wire.FixedWindow, 3600, 0, 600, 500, 500, 0},
+	} {
+		set := asWindow(softSet(tc.per, tc.per), tc.algorithm, tc.per*second)
+		table, s := newTestSoft(&set)
+		s.theirs = tc.others
+		if tc.knownEnd != 0 {
+			state := stateAt(1, &set, tc.per-1)
+			state.Values[0].ResetAfterUS = uint64(tc.knownEnd) * 1e6
+			s.bucket.update(1, 1, state)
+		}
+		for i := range tc.takes {
+			table.at(instant(1+i*tc.outage*second/tc.takes)).AfterOutage("p", takeOp(1), &set, 0)
+		}
+		table.at(instant(1 + tc.outage*second)).tick()
+		testutil.Equal(t, tc.name, table.sent[0].Ops[0].Costs.Of("l", -1), tc.expected)
+	}
+}
+
+func TestASlidingWindowDoesNotWaitForASilentStore(t *testing.T) {
+	set := windowSet(wire.SlidingWindow, 20)
+	_, s := newTestSoft(set)
+	s.bucket.update(1, 1, stateAt(1, set, 1))
+	s.ready = true
+	s.sync(1, nil)
+	for _, now := range []instant{second / 20, second / 8} {
+		testutil.Equal(t, "a take before the sync is overdue", s.take(now, 1).Verdict, Allowed)
+	}
+	testutil.Equal(t, "a large take after that", s.take(second/4, 20).Verdict, Denied)
 }
 
 func TestALocalFirstUseWindowBeginsAnewAfterAPause(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -102,9 +101,10 @@ func (s *soft) take(now instant, cost int64) (d Decision) {
 	case s.fast.take(now, cost, &d): // another take has filled it in the meantime
 		return d
 	case s.ready:
-		if d = s.takeShare(now, cost); d.guessed { // the store knows better
+		if d = s.takeShare(now, cost); d.guessed && !s.isOnItsOwn(now) { // the store knows better
 			return s.retire(now)
 		}
+		s.countRefused(d, cost)
 		if d.Verdict == Allowed && !s.failing && s.bucket.beginsWindow() { // the store's window begins with the sync
 			s.scheduleMaintenance(now, s.maintain(now))
 		}
@@ -118,18 +118,24 @@ func (s *soft) take(now instant, cost int64) (d Decision) {
 
 // decideAlone decides a take or a peek in an outage. A retired entry resumes, because it knows best what was spent.
 // set is as in [Table.AfterOutage].
-func (s *soft) decideAlone(now instant, op *wire.Op, set *wire.LimitSet) Decision {
+func (s *soft) decideAlone(now instant, op *wire.Op, set *wire.LimitSet) (d Decision) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.removed || s.table.stopped.Load() {
 		return Decision{Verdict: Undecided}
 	}
 	if !s.ready {
+		if l := s.table.findLocal(s.policy, s.key); l != nil { // the outage began before its first take gave up
+			s.answeredFor = min(s.answeredFor, max(instant(l.usedAt.Load()), now.add(-maxLag)))
+		}
 		s.bucket.setStep(now, gcd(s.state.windows.Step, s.table.guessStep(s.policy, set)))
 	}
 	s.ready, s.retired = true, false
 	s.failing, s.last = true, nil
-	s.bucket.slide(now, max(0, now.sub(s.answeredFor)), s.inTransit)
+	s.keepPace(now, s.inTransit)
+	if op.Kind == wire.Take {
+		defer func() { s.countRefused(d, op.Cost) }()
+	}
 	switch {
 	case !op.Overdraw, s.bucket.hasMeters() && op.Rejects:
 		return s.bucket.decide(now, op)
@@ -196,27 +202,6 @@ func (s *soft) maintain(now instant) instant {
 	return now.add(s.untilSync(now))
 }
 
-// wasCutOff reports whether the store has missed several syncs. s.mu is held.
-func (s *soft) wasCutOff(now instant) bool {
-	return now.sub(s.answeredFor) > 2*reportInterval(s.state.Set)+time.Second
-}
-
-// flush is [bucket.flushSpent]. For a store that is too old for [soft.capCosts], it leaves out what the refill of all
-// limits has paid for, unless that is usage. s.mu is held.
-func (s *soft) flush(now instant) (spent unsynced, used bool) {
-	spent, used = s.bucket.flushSpent(now)
-	hasNoUsage := len(spent) == 1 && spent[0].last == 0
-	if hasNoUsage && s.wasCutOff(now) && !s.table.storeKnows(formats.SyncCosts) {
-		var missing int64
-		state := s.bucket.currentState(now)
-		for i, v := range state.Values {
-			missing = max(missing, state.Set.Limits[i].Burst-v.Remaining)
-		}
-		spent[0].tokens = min(spent[0].tokens, max(1, missing))
-	}
-	return spent, used
-}
-
 // sync charges spent tokens to the store's bucket. s.mu is held, and s.pending is nil.
 func (s *soft) sync(now instant, spent unsynced) {
 	r := s.newRequest(now)
@@ -239,29 +224,6 @@ func (s *soft) sync(now instant, spent unsynced) {
 		}
 	}
 	s.capCosts(now, r.Ops)
-}
-
-// capCosts lets a late sync charge each limit only what it still owes. The store charges a sync at once, so it would
-// otherwise lock out even a key that has stayed within its limit. s.mu is held.
-func (s *soft) capCosts(now instant, ops []wire.Op) {
-	var transit time.Duration
-	if s.failing { // the outage may last as long again, and this sync may wait a minute for its end
-		transit = min(now.sub(s.answeredFor), time.Minute)
-	}
-	owed := s.bucket.owedOf(now, s.reported, transit)
-	// If the store is just slow, each process would claim the whole refill with each sync.
-	isLate := s.failing || s.wasOverdue || s.wasCutOff(now.add(-s.lag))
-	if !isLate || !s.table.storeKnows(formats.SyncCosts) {
-		return
-	}
-	for i := len(ops) - 1; i >= 0; i-- { // it is the newest tokens that are owed
-		costs := map[string]int64{}
-		for name := range owed {
-			costs[name] = min(owed[name], ops[i].Cost)
-			owed[name] -= costs[name]
-		}
-		ops[i].Costs = wire.NewCosts(costs)
-	}
 }
 
 // handleResult adopts the store's level, and keeps uncharged tokens for the next sync.

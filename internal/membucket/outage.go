@@ -1,0 +1,157 @@
+package membucket
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// This file has what a soft bucket guesses while the store doesn't answer, and what it pays afterward.
+//
+// A token bucket needs no guess. But only the store knows when a sliding window's tokens come back. And the store
+// counts late tokens from their sync on, when they may belong to an earlier window. So a key that keeps to the pace of
+// a window gets the benefit of the doubt.
+//
+// For example, a limit allows 60 a minute, and an outage lasts 30 seconds. A key that has asked for 25 tokens gets
+// them, and the window is charged nothing. One that has asked for 200 gets what was left, and pays for all of that.
+
+const (
+	// shortOutage is the part of a window for which late tokens are always charged, as a divisor. In the wrong window,
+	// they can only hurt a key that uses over 90% of its limit.
+	shortOutage = 10
+	// minQuota is the length from which a fixed window is always charged.
+	minQuota = time.Hour
+	// maxTransit is how long a sync may wait for the end of an outage.
+	maxTransit = time.Minute
+)
+
+// keepPace gives each window the tokens that its rate has earned since the store last answered. inTransit are the
+// tokens of a sync that has its costs already. s.mu is held.
+func (s *soft) keepPace(now instant, inTransit int64) {
+	b := s.bucket
+	b.lockAt(now)
+	defer b.mu.Unlock()
+	ownTime := time.Duration(float64(max(0, now.sub(s.answeredFor))) / (1 + s.ratio()))
+	spent := s.inTransit + b.spent.since(0)
+	for i := range b.levels {
+		l, v := &b.state.Set.Limits[i], &b.levels[i]
+		if !isWindow(l) {
+			continue
+		}
+		earned := scale(l.Burst, ownTime, l.Window())
+		earned -= max(0, spent+s.refused-earned) // at twice the pace, nothing is left
+		if isSliding(l) && now >= v.deniedUntil && s.wasSteadyFor(l.Window()) {
+			v.tokens = max(v.tokens, min(l.Burst, earned)-spent)
+		}
+		if s.mayChargeWrongWindow(now, l, v) {
+			v.excused = max(0, earned-inTransit)
+		}
+	}
+}
+
+// wasSteadyFor reports whether the key has had no large burst for so long before the store's last answer. After one,
+// tokens don't come back evenly. s.mu is held.
+func (s *soft) wasSteadyFor(d time.Duration) bool {
+	l := s.table.findLocal(s.policy, s.key)
+	return l == nil || s.answeredFor.sub(instant(l.steadySince.Load())) >= d
+}
+
+// mayChargeWrongWindow reports whether the next sync is late enough for that, and whether it would matter. s.mu is held.
+func (s *soft) mayChargeWrongWindow(now instant, l *wire.Limit, v *level) bool {
+	switch {
+	case !s.isOnItsOwn(now), now.sub(s.answeredFor) < l.Window()/shortOutage:
+		return false
+	case !l.Algorithm.Traits().Calendar:
+		return true
+	case l.Window() >= minQuota:
+		return false
+	}
+	return !v.knowsEnd || s.failing && v.windowEnd <= now.add(maxTransit)
+}
+
+// wasCutOff reports whether the store has missed several syncs. s.mu is held.
+func (s *soft) wasCutOff(now instant) bool {
+	return now.sub(s.answeredFor) > 2*reportInterval(s.state.Set)+time.Second
+}
+
+// flush is [bucket.flushSpent]. For a store that is too old for [soft.capCosts], it leaves out what the refill of all
+// limits has paid for, unless that is usage. s.mu is held.
+func (s *soft) flush(now instant) (spent unsynced, used bool) {
+	spent, used = s.bucket.flushSpent(now)
+	hasNoUsage := len(spent) == 1 && spent[0].last == 0
+	if hasNoUsage && s.wasCutOff(now) && !s.table.storeKnows(formats.SyncCosts) {
+		var missing int64
+		state := s.bucket.currentState(now)
+		for i, v := range state.Values {
+			missing = max(missing, state.Set.Limits[i].Burst-v.Remaining)
+		}
+		spent[0].tokens = min(spent[0].tokens, max(1, missing))
+	}
+	return spent, used
+}
+
+// capCosts lets a late sync charge each limit only what it still owes. The store charges a sync at once, so it would
+// otherwise lock out even a key that has stayed within its limit. s.mu is held.
+func (s *soft) capCosts(now instant, ops []wire.Op) {
+	if s.failing {
+		s.keepPace(now, 0)
+	}
+	owed := s.bucket.owedOf(s.reported)
+	// If the store is just slow, each process would claim the whole refill with each sync.
+	isLate := s.failing || s.wasOverdue || s.wasCutOff(now.add(-s.lag))
+	if !isLate || !s.table.storeKnows(formats.SyncCosts) {
+		return
+	}
+	for i := len(ops) - 1; i >= 0; i-- { // it is the newest tokens that are owed
+		costs := map[string]int64{}
+		for name := range owed {
+			costs[name] = min(owed[name], ops[i].Cost)
+			owed[name] -= costs[name]
+		}
+		ops[i].Costs = wire.NewCosts(costs)
+		if ops[i].SpentAt == 0 && s.wasCutOff(now) { // without usage, only a limit that was renamed pays this
+			ops[i].Cost = min(ops[i].Cost, max(1, slices.Max(slices.Collect(maps.Values(costs)))))
+		}
+	}
+}
+
+// owedOf returns how many of the tokens that were just flushed each limit must still pay.
+func (b *bucket) owedOf(flushed int64) map[string]int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	owed, later := map[string]int64{}, b.spent.since(0)
+	for i := range b.levels {
+		l, v := &b.state.Set.Limits[i], &b.levels[i]
+		owed[l.Name] = max(0, v.owed(l, flushed+later)-later)
+		v.forgiven = 0
+		v.excused = 0
+	}
+	return owed
+}
+
+// owedByName returns what the limit with a name owes. If an edit has brought that name, it is the most of any limit.
+func owedByName(name string, limits []wire.Limit, levels []level, unsynced int64) (most int64) {
+	for i := range limits {
+		owed := levels[i].owed(&limits[i], unsynced)
+		if limits[i].Name == name {
+			return owed
+		}
+		most = max(most, owed)
+	}
+	return most
+}
+
+// owed returns how many of some unsynced tokens still count, because neither a refill nor a new window has paid them.
+func (v *level) owed(l *wire.Limit, unsynced int64) int64 {
+	return max(0, min(unsynced-max(v.forgiven, v.excused), l.Burst-v.tokens))
+}
+
+func (s *soft) countRefused(d Decision, cost int64) {
+	if d.Verdict == Denied {
+		s.refused = min(s.refused+cost, api.MaxCost)
+	}
+}
