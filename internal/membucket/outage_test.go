@@ -186,6 +186,44 @@ func TestASlidingWindowDoesNotWaitForASilentStore(t *testing.T) {
 	testutil.Equal(t, "a large take after that", s.take(second/4, 20).Verdict, Denied)
 }
 
+func TestASlidingWindowGuessesNoMoreThanItCanHave(t *testing.T) {
+	set := windowSet(wire.SlidingWindow, 20)
+	_, s := newTestSoft(set)
+	paused := stateAt(1, set, 0)
+	paused.Values[0].RetryAfterUS = paused.Values[0].ResetAfterUS
+	s.bucket.update(1, 1, paused)
+	s.failing = true
+	testutil.Equal(t, "before the store's retry time", s.take(second/2, 1).Verdict, Denied)
+	testutil.Equal(t, "tokens left much later", s.take(10*second, 1).Remaining, 19)
+}
+
+func TestTheTimeOfAnOutageExcusesTokensOnlyOnce(t *testing.T) {
+	const now = 30 * second
+	set := asWindow(softSet(60, 60), wire.FirstUseWindow, 60*second)
+	answer := func(s *soft) {
+		s.noteAnswer(now, &Request{Ops: make([]wire.Op, 1), answered: []bool{true}, state: s.state})
+		s.failing = true
+	}
+	for name, tc := range map[string]struct {
+		steps func(*soft)
+		want  int64
+	}{
+		"nothing else":        {func(s *soft) { s.take(now, 1) }, 30},
+		"a sync in transit":   {func(s *soft) { s.inTransit = 10; s.take(now, 1) }, 20},
+		"then a sync":         {func(s *soft) { s.take(now, 1); s.maintain(now) }, 0},
+		"then an answer":      {func(s *soft) { s.take(now, 1); s.bucket.update(now, now, s.state) }, 0},
+		"a denial":            {func(s *soft) { s.take(1, 1); s.take(1, 60); s.take(now, 1) }, 0},
+		"an earlier denial":   {func(s *soft) { s.refused = 60; answer(s); s.take(now, 1) }, 30},
+		"a sync that is calm": {func(s *soft) { s.failing = false; s.sync(now, nil); s.take(now, 1) }, 0},
+	} {
+		_, s := newTestSoft(&set)
+		s.answeredFor = 0
+		s.failing = true
+		tc.steps(s)
+		testutil.Equal(t, name, s.bucket.levels[0].excused, tc.want)
+	}
+}
+
 func TestALocalFirstUseWindowBeginsAnewAfterAPause(t *testing.T) {
 	set := asWindow(softSet(5, 5), wire.FirstUseWindow, 6*second)
 	set.Mode = wire.ModeStrict
