@@ -166,3 +166,13 @@ func TestTokensGatherOnlyForAWhileAfterALostRace(t *testing.T) {
 	testutil.Equal(t, "the tokens to ask of a slow bucket", l.gatheredNeed(second, 1), 1)
 	testutil.Equal(t, "much later", l.gathering(10*second), 0)
 }
+
+func TestProcessesStillCompeteInTheWindowAfterAnEmptyOne(t *testing.T) {
+	set := new(asWindow(softSet(500, 500), wire.FixedWindow, 10*second))
+	var o others
+	for i, left := range []int64{300, 0, 400, 200, 50} {
+		now := instant(1 + i*100*milli)
+		o.observe(now, stateAt(now, set, left), 10, time.Second)
+	}
+	testutil.Equal(t, "they compete", o.compete(10*second), true)
+}

@@ -23,7 +23,6 @@ type level struct {
 	windowEnd   instant
 	windowStart instant // 0 unless this level has seen the previous window end
 	deniedUntil instant // the store has said that a window has no token until then, and none was spent since
-	knowsEnd    bool    // windowEnd goes back to an answer of the store
 	forgiven    int64   // unsynced tokens that no longer counted at the store's last answer
 	excused     int64   // unsynced tokens that a window needn't pay; see outage.go
 }
@@ -173,7 +172,6 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	}
 	retry, reset := capped(wire.SpanOfMicros(a.RetryAfterUS)), capped(wire.SpanOfMicros(a.ResetAfterUS))
 	v.deniedUntil = now.add(retry)
-	v.knowsEnd = v.knowsEnd || a.Remaining < l.Burst
 	v.excused = 0
 	switch {
 	case a.Remaining >= l.Burst:

@@ -14,9 +14,10 @@ import (
 type localBucket struct {
 	*bucket
 	entryID
-	usedAt      atomic.Int64 // an instant
-	steadySince atomic.Int64 // an instant: when the bucket was added, or the store last had no token
-	stopTimer   func()       // guarded by Table.mu
+	usedAt    atomic.Int64 // an instant
+	emptyAt   atomic.Int64 // the same, for the last answer without a token
+	addedAt   instant
+	stopTimer func() // guarded by Table.mu
 
 	stateMu  sync.Mutex // held to change the bucket's state, and from an edit until its decision
 	override bool       // see [Table.hasOverride]
@@ -73,7 +74,7 @@ func (t *Table) remember(policy, key string, state *BucketState) {
 	if l != nil {
 		l.usedAt.Store(int64(now))
 		if state.available() == 0 {
-			l.steadySince.Store(int64(now))
+			l.emptyAt.Store(int64(now))
 		}
 		l.stateMu.Lock()
 		defer l.stateMu.Unlock()
@@ -142,7 +143,8 @@ func (t *Table) addLocal(now instant, policy, key string, state *BucketState, pr
 	}
 	l := &localBucket{bucket: newBucket(wire.FromLocal, new(fastPath), state, now), entryID: newEntryID(policy, key)}
 	l.usedAt.Store(int64(now))
-	l.steadySince.Store(int64(now))
+	l.addedAt = now
+	l.emptyAt.Store(int64(now.add(-forever)))
 	t.nLocals.Add(1)
 	t.locals.Store(l.entryID, l)
 	t.removeWhenIdle(l)

@@ -51,8 +51,10 @@ func (o *others) observe(now instant, state *BucketState, reported int64, soon t
 	}
 	wasCalm := o.calm // one large take is no flood
 	o.calm = state.available() > scale(seen, soon, max(elapsed, syncPause/8))
-	if state.available() == 0 || !o.calm && !wasCalm {
-		o.shortUntil = now.add(2 * max(time.Second, reportInterval(state.Set)))
+	if state.available() == 0 { // a lasting flood will empty the next window, too
+		o.shortUntil = now.add(2 * max(time.Second, min(fillTime(state.Set), time.Minute)))
+	} else if !o.calm && !wasCalm {
+		o.shortUntil = max(o.shortUntil, now.add(2*max(time.Second, reportInterval(state.Set))))
 	}
 	own, theirs := float64(reported), float64(seen)
 	if seen > 0 && state.available() == 0 && isWindow(&state.Set.Limits[state.Binding]) {

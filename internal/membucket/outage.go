@@ -23,8 +23,6 @@ const (
 	// shortOutage is the part of a window for which late tokens are always charged, as a divisor. In the wrong window,
 	// they can only hurt a key that uses over 90% of its limit.
 	shortOutage = 10
-	// minQuota is the length from which a fixed window is always charged.
-	minQuota = time.Hour
 	// maxTransit is how long a sync may wait for the end of an outage.
 	maxTransit = time.Minute
 )
@@ -37,40 +35,42 @@ func (s *soft) keepPace(now instant, inTransit int64) {
 	defer b.mu.Unlock()
 	ownTime := time.Duration(float64(max(0, now.sub(s.answeredFor))) / (1 + s.ratio()))
 	spent := s.inTransit + b.spent.since(0)
+	sinceEmpty, lowFor := s.history()
 	for i := range b.levels {
 		l, v := &b.state.Set.Limits[i], &b.levels[i]
-		if !isWindow(l) {
+		if !isWindow(l) || sinceEmpty < l.Window() { // a flood may be spread over many processes
 			continue
 		}
 		earned := scale(l.Burst, ownTime, l.Window())
 		earned -= max(0, spent+s.refused-earned) // at twice the pace, nothing is left
-		if isSliding(l) && now >= v.deniedUntil && s.wasSteadyFor(l.Window()) {
+
+		isSteady := lowFor >= l.Window() // after a burst, tokens don't come back evenly
+		if isSliding(l) && isSteady && now >= v.deniedUntil {
 			v.tokens = max(v.tokens, min(l.Burst, earned)-spent)
 		}
-		if s.mayChargeWrongWindow(now, l, v) {
+		if s.mayChargeWrongWindow(now, l) {
 			v.excused = max(0, earned-inTransit)
 		}
 	}
 }
 
-// wasSteadyFor reports whether the key has had no large burst for so long before the store's last answer. After one,
-// tokens don't come back evenly. s.mu is held.
-func (s *soft) wasSteadyFor(d time.Duration) bool {
+// history returns how long before its last answer the store had no token, and how long it has had few. Without a
+// local bucket, it had plenty. s.mu is held.
+func (s *soft) history() (sinceEmpty, lowFor time.Duration) {
 	l := s.table.findLocal(s.policy, s.key)
-	return l == nil || s.answeredFor.sub(instant(l.steadySince.Load())) >= d
+	if l == nil {
+		return forever, forever
+	}
+	return s.answeredFor.sub(instant(l.emptyAt.Load())), s.answeredFor.sub(l.addedAt)
 }
 
-// mayChargeWrongWindow reports whether the next sync is late enough for that, and whether it would matter. s.mu is held.
-func (s *soft) mayChargeWrongWindow(now instant, l *wire.Limit, v *level) bool {
-	switch {
-	case !s.isOnItsOwn(now), now.sub(s.answeredFor) < l.Window()/shortOutage:
-		return false
-	case !l.Algorithm.Traits().Calendar:
-		return true
-	case l.Window() >= minQuota:
-		return false
+// mayChargeWrongWindow reports whether the next sync is late enough for that to matter. s.mu is held.
+func (s *soft) mayChargeWrongWindow(now instant, l *wire.Limit) bool {
+	late := now.sub(s.answeredFor)
+	if l.Algorithm.Traits().Calendar { // the bucket follows its windows, but the outage may last as long again
+		return s.failing && l.Window() <= min(late, maxTransit)
 	}
-	return !v.knowsEnd || s.failing && v.windowEnd <= now.add(maxTransit)
+	return s.isOnItsOwn(now) && late >= l.Window()/shortOutage
 }
 
 // wasCutOff reports whether the store has missed several syncs. s.mu is held.

@@ -142,29 +142,28 @@ func TestInAnOutageASlidingWindowGivesTokensBackOnlyAtASteadyPace(t *testing.T) 
 
 func TestAWindowPaysNothingForAnOutageOnlyIfItMayBeTheWrongOne(t *testing.T) {
 	for _, tc := range []struct {
-		name                    string
-		algorithm               wire.Algorithm
-		per, knownEnd           int64 // seconds, at one token a second
-		outage, takes, expected int64
-		others                  float64
+		name            string
+		algorithm       wire.Algorithm
+		per, outage     int64 // seconds, at one token a second
+		takes, expected int64
+		others          float64
+		wasEmpty        bool
 	}{
-		{"within the limit", wire.FirstUseWindow, 60, 0, 30, 25, 0, 0},
-		{"twice the pace", wire.FirstUseWindow, 60, 0, 20, 40, 40, 0},
-		{"a flood with denials", wire.FirstUseWindow, 60, 0, 50, 200, 60, 0},
-		{"one of three processes", wire.FirstUseWindow, 60, 0, 30, 25, 25, 2},
-		{"a short outage", wire.FirstUseWindow, 600, 0, 30, 25, 25, 0},
-		{"an unknown end", wire.FixedWindow, 300, 0, 30, 25, 0, 0},
-		{"a near end", wire.FixedWindow, 300, 50, 30, 25, 0, 0},
-		{"a distant end", wire.FixedWindow, 300, 200, 30, 25, 25, 0},
-		{"a quota", wire.FixedWindow, 3600, 0, 600, 500, 500, 0},
+		{"within the limit", wire.FirstUseWindow, 60, 30, 25, 0, 0, false},
+		{"twice the pace", wire.FirstUseWindow, 60, 20, 40, 40, 0, false},
+		{"a flood with denials", wire.FirstUseWindow, 60, 50, 200, 60, 0, false},
+		{"a flood before the outage", wire.FirstUseWindow, 60, 30, 25, 25, 0, true},
+		{"one of three processes", wire.FirstUseWindow, 60, 30, 25, 25, 2, false},
+		{"a short outage", wire.FirstUseWindow, 600, 30, 25, 25, 0, false},
+		{"within a fixed window", wire.FixedWindow, 60, 30, 25, 25, 0, false},
+		{"beyond a fixed window", wire.FixedWindow, 60, 90, 45, 0, 0, false},
+		{"beyond a quota", wire.FixedWindow, 3600, 4000, 100, 9, 0, false},
 	} {
 		set := asWindow(softSet(tc.per, tc.per), tc.algorithm, tc.per*second)
 		table, s := newTestSoft(&set)
 		s.theirs = tc.others
-		if tc.knownEnd != 0 {
-			state := stateAt(1, &set, tc.per-1)
-			state.Values[0].ResetAfterUS = uint64(tc.knownEnd) * 1e6
-			s.bucket.update(1, 1, state)
+		if tc.wasEmpty {
+			table.remember("p", "k", stateAt(1, &set, 0))
 		}
 		for i := range tc.takes {
 			table.at(instant(1+i*tc.outage*second/tc.takes)).AfterOutage("p", takeOp(1), &set, 0)
