@@ -130,7 +130,7 @@ func (t *Table) HandOverAll(policy, tag string) (pending []Decision) {
 }
 
 // maxWaits is how many requests an operation waits for. If other callers spend the lease each time, a take goes to
-// the store.
+// the store. The return of leases can need more, and ends by itself, because a retired entry asks for no new ones.
 const maxWaits = 3
 
 // Await finishes an operation whose verdict was Pending. It fails only if ctx ends.
@@ -166,7 +166,9 @@ func (d Decision) Poll() Decision {
 	default:
 		d = e.handOver(e.table.now())
 	}
-	if d.waits = waits; d.Verdict == Pending && waits == maxWaits {
+	d.waits = waits
+	returnsLeases := d.cost == 0 && !d.AwaitsSoftTakes()
+	if d.Verdict == Pending && waits == maxWaits && !returnsLeases {
 		return Decision{Verdict: Undecided}
 	}
 	return d

@@ -202,3 +202,35 @@ func TestALateRefundDoesNotRaiseTheDemand(t *testing.T) {
 		t.Errorf("the demand is %d tokens, want 1", got)
 	}
 }
+
+func TestAHandoverWaitsUntilALeaseOnItsWayIsReturned(t *testing.T) {
+	table, set := newTestTable(), softSet(1000, 1000)
+	set.Mode = wire.ModeLeased
+	set.LeaseTTLMS = 5000
+	l := table.addReady(&set).spender.(*leased)
+	askForLease := func() {
+		l.mu.Lock()
+		defer l.unlockAndSend()
+		l.requestLease(1, 10)
+	}
+	answerNewest := func() {
+		r := l.open[len(l.open)-1]
+		res := wire.Result{Status: wire.StatusLeased, Hold: &wire.HoldResult{Granted: 10}}
+		res.Limits = []wire.LimitValues{{Remaining: 100}}
+		for i := range r.Ops {
+			r.SetResult(i, &set, &res)
+		}
+		r.Finish()
+	}
+	askForLease()
+	answerNewest()
+	askForLease()
+
+	d := table.LeaveToStore("p", "k", takeOp(120), nil)
+	for _, request := range []string{"a peek", "the first lease's return", "the second lease", "its return"} {
+		testutil.Equal(t, "the verdict before "+request, d.Verdict, Pending)
+		answerNewest()
+		d = d.Poll()
+	}
+	testutil.Equal(t, "the verdict in the end", d.Verdict, Undecided)
+}
