@@ -35,7 +35,7 @@ func (s *soft) keepPace(now instant, inTransit int64) {
 	defer b.mu.Unlock()
 	ownTime := time.Duration(float64(max(0, now.sub(s.answeredFor))) / (1 + s.ratio()))
 	spent := s.inTransit + b.spent.since(0)
-	sinceEmpty, lowFor := s.history()
+	sinceEmpty, sinceBurst := s.history()
 	for i := range b.levels {
 		l, v := &b.state.Set.Limits[i], &b.levels[i]
 		if !isWindow(l) || sinceEmpty < l.Window() { // a flood may be spread over many processes
@@ -44,7 +44,7 @@ func (s *soft) keepPace(now instant, inTransit int64) {
 		earned := scale(l.Burst, ownTime, l.Window())
 		earned -= max(0, spent+s.refused-earned) // at twice the pace, nothing is left
 
-		isSteady := lowFor >= l.Window() // after a burst, tokens don't come back evenly
+		isSteady := sinceBurst >= l.Window() // after a burst, tokens don't come back evenly
 		if isSliding(l) && isSteady && now >= v.deniedUntil {
 			v.tokens = max(v.tokens, min(l.Burst, earned)-spent)
 		}
@@ -54,14 +54,26 @@ func (s *soft) keepPace(now instant, inTransit int64) {
 	}
 }
 
-// history returns how long before its last answer the store had no token, and how long it has had few. Without a
+// history returns how long before its last answer the store had no token, and has shown a burst. Without a
 // local bucket, it had plenty. s.mu is held.
-func (s *soft) history() (sinceEmpty, lowFor time.Duration) {
+func (s *soft) history() (sinceEmpty, sinceBurst time.Duration) {
 	l := s.table.findLocal(s.policy, s.key)
 	if l == nil {
 		return forever, forever
 	}
-	return s.answeredFor.sub(instant(l.emptyAt.Load())), s.answeredFor.sub(l.addedAt)
+	return s.answeredFor.sub(instant(l.emptyAt.Load())), s.answeredFor.sub(instant(l.burstAt.Load()))
+}
+
+// showsBurst reports whether a sliding window has fallen faster than its rate since it was half full, which is when a
+// soft key gets its local bucket. It allows a tenth for uneven takes.
+func showsBurst(state *BucketState, sinceHalf time.Duration) bool {
+	for i, v := range state.Values {
+		l := &state.Set.Limits[i]
+		if isSliding(l) && l.Burst/2-v.Remaining > scale(l.Burst, max(0, sinceHalf), l.Window())+l.Burst/10 {
+			return true
+		}
+	}
+	return false
 }
 
 // mayChargeWrongWindow reports whether the next sync is late enough for that to matter. s.mu is held.

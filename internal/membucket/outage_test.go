@@ -113,17 +113,19 @@ func TestARenameDuringAnOutageLocksNobodyOut(t *testing.T) {
 func TestInAnOutageASlidingWindowGivesTokensBackOnlyAtASteadyPace(t *testing.T) {
 	for _, tc := range []struct {
 		name            string
+		leftAtFirst     int64
 		steadyFor       instant
 		wasEmpty        bool
 		takes, expected int
 	}{
-		{"within the limit", second, false, 16, 16},
-		{"a flood", second, false, 100, 5},
-		{"after a burst", second / 2, false, 16, 5},
-		{"after a flood", second, true, 16, 5},
+		{"within the limit", 5, second, false, 16, 16},
+		{"a new caller", 9, second / 4, false, 16, 16},
+		{"a flood", 5, second, false, 100, 5},
+		{"after a burst", 5, second / 2, false, 16, 5},
+		{"after a flood", 5, second, true, 16, 5},
 	} {
 		set, table := windowSet(wire.SlidingWindow, 20), newTestTable()
-		table.at(1).remember("p", "k", stateAt(1, set, 5))
+		table.at(1).remember("p", "k", stateAt(1, set, tc.leftAtFirst))
 		if tc.wasEmpty {
 			table.at(second/2).remember("p", "k", stateAt(second/2, set, 0))
 		}
