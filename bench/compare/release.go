@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-const releaseCommit = "5a86cd906cb8aa4c5ce31ce15a82f37dc9eb0ac8"
+const releaseCommit = "9663a10e4d6ac4ab6148a19de860cd9dfc588731"
 
 // findRelease returns the program of the last release. It shares its cache with the compatibility tests.
 func (r *run) findRelease(ctx context.Context) (string, error) {
