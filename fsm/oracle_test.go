@@ -7,6 +7,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
 	"github.com/rlstore/rlstore/fsm/header"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -41,6 +42,33 @@ func TestTheOracleAgrees(t *testing.T) {
 			}
 			log.format3, log.format4, log.format5 = format >= 3, format >= 4, format >= 5
 			log.format8 = format >= 8
+		}
+	}
+}
+
+// Random logs hardly ever make an unused overflow bucket wait for its pool.
+func TestTheOracleAgreesOnTurnsInOverflowBuckets(t *testing.T) {
+	algorithms := []wire.Algorithm{wire.TokenBucket, wire.FixedWindow, wire.SlidingWindow, wire.FirstUseWindow}
+	for _, algorithm := range algorithms {
+		set := policy.NewSet(wire.LimitSet{Policy: "p", Revision: 1, MaxKeys: 1, PoolLimits: 1, Limits: []wire.Limit{
+			{Name: "own", Algorithm: algorithm, Rate: 5, PerNS: second, Burst: 5},
+			{Name: "pool", Rate: 1, PerNS: 10 * second, Burst: 2},
+		}})
+		atomic := batchOf(take("second", 1), take("second", 1))
+		atomic.Atomic = true
+		waiting := take("second", 1)
+		waiting.MaxWaitMS = 60_000
+
+		model := oracle.NewShard(testShard)
+		r := &rig{t: t, m: New(testShard, Options{Observer: model})}
+		for _, entry := range [][]byte{
+			ownAllSlots(header.Newest), entryOf(1, batchOf(take("first", 2)), set), entryOf(2, atomic, set),
+			entryOf(3, batchOf(waiting, waiting, peek("second")), set),
+		} {
+			replies := r.apply(entry)
+			if _, err := model.Apply(r.index, entry, replies); err != nil {
+				t.Fatalf("algorithm %v: %v", algorithm, err)
+			}
 		}
 	}
 }

@@ -17,9 +17,13 @@ type turn struct {
 	skipped map[string]int64 // by limit: a token bucket's nanoseconds, or a fixed window's tokens
 }
 
-// followsTurns reports whether limit i is charged for the time of a turn.
+// followsTurns reports whether limit i is charged for the time of a turn. A token bucket that keys share is not.
 func (b *bucket) followsTurns(i int) bool {
-	return b.set.hasTurns && !b.name.isOverflow() && i < b.set.keyLimits() && b.set.Limits[i].decides()
+	l := &b.set.Limits[i]
+	if b.name.isOverflow() && l.Algorithm == wire.TokenBucket {
+		return false
+	}
+	return b.set.hasTurns && i < b.set.keyLimits() && l.decides()
 }
 
 // spendAtTurn is like [Limit.spend], but a token bucket first becomes one that is full no sooner than at the turn.
