@@ -127,6 +127,19 @@ func TestANodeThatNeverCaughtUpSavesNoProgress(t *testing.T) {
 	testutil.Equal(t, "the state that it resumes", catalog.Replica.Resumed(), nil)
 }
 
+// A stopping node closes its logs before the port on which others ask for entries.
+func TestAClosedReplicaLendsNothingAndReportsNoDamage(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1)
+	c.close(0) // empties the cache of entries
+	n := c.open(0)
+	c.awaitReady()
+	catalog, _ := n.groups.Catalog()
+	testutil.Equal(t, "it lends while it runs", len(catalog.Replica.Lend(0)) > 0, true)
+	c.close(0)
+	testutil.Equal(t, "commands lent afterward", len(catalog.Replica.Lend(0)), 0)
+}
+
 func TestARestartedNodeBorrowsWhatItHasMissedFromAnyNode(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 5)

@@ -149,24 +149,26 @@ func (s *LogStore) LastIndex() (uint64, error) {
 
 // GetLog ends the process if an entry exists but can't be read, because this node may have confirmed it.
 func (s *LogStore) GetLog(index uint64, l *raft.Log) error {
-	if pending := s.pendingAt(index); pending != nil {
-		*l = *pending
-		return nil
-	}
-	err := s.Log.GetLog(index, l)
+	err := s.TryGetLog(index, l)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		return goexitOnError(s.watchdog.fail("read", err))
 	}
 	return err
 }
 
+// TryGetLog is like GetLog, but returns every error. So it may be called after Close.
+func (s *LogStore) TryGetLog(index uint64, l *raft.Log) error {
+	if pending := s.pendingAt(index); pending != nil {
+		*l = *pending
+		return nil
+	}
+	return s.Log.GetLog(index, l)
+}
+
 // MayBeCommand reports whether the log has a command at index, or can't tell. It may be called after Close.
 func (s *LogStore) MayBeCommand(index uint64) bool {
-	if pending := s.pendingAt(index); pending != nil {
-		return pending.Type == raft.LogCommand
-	}
 	var l raft.Log
-	if err := s.Log.GetLog(index, &l); err != nil {
+	if err := s.TryGetLog(index, &l); err != nil {
 		return !errors.Is(err, raft.ErrLogNotFound)
 	}
 	return l.Type == raft.LogCommand

@@ -21,13 +21,14 @@ type Command struct {
 const maxLentBytes = 1 << 20
 
 // Lend returns the next committed commands after an index. There are none if the log no longer begins there.
+// Other nodes may still ask after Close.
 func (r *Replica) Lend(after uint64) (commands []Command) {
 	committed := r.Committed()
 	if resumed := r.Resumed(); resumed != nil {
 		committed = max(committed, resumed.index)
 	}
 	var entry raft.Log
-	for i, size := after+1, 0; i <= committed && size < maxLentBytes && r.log.GetLog(i, &entry) == nil; i++ {
+	for i, size := after+1, 0; i <= committed && size < maxLentBytes && r.log.TryGetLog(i, &entry) == nil; i++ {
 		if entry.Type == raft.LogCommand {
 			commands, size = append(commands, Command{i, entry.Data}), size+len(entry.Data)
 		}
