@@ -17,6 +17,7 @@
 //	release   rlstore's loads, beside the last release
 //	distance  latency between zones and with slow disks, beside the last release and Redis with replicas and fsync
 //	flood     what honest callers notice of a flood from denied keys, with and without remember_denials
+//	overload  what is decided in time if HTTP clients send too much, beside the last release; needs root
 //	volume    loads on a model of a cloud volume, beside the last release and Redis with replicas and fsync; needs root
 //	powercut  whether a copy of such a volume has each confirmed entry; needs root
 //
@@ -72,7 +73,7 @@ func main() {
 	flag.StringVar(&r.release, "release", "", "the `program` of the last release (default: built from the git history)")
 	flag.StringVar(&r.faults, "faults", "", "failures: comma-separated `list` of rows, out of "+names(faults))
 	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders)+
-		";\nclients, distance, volume: out of "+names(distantStores)+"; crowd: the same without redis")
+		";\nclients, distance, volume: out of "+names(distantStores)+"; crowd, overload: the same without redis")
 	flag.StringVar(&r.scenarios, "scenarios", "", "distance: comma-separated `list` of tables, out of "+names(scenarios))
 	flag.StringVar(&r.fileSystem, "fs", "ext4",
 		"volume, powercut: the file `system`, ext4 or xfs; volume: or "+noVolume+" for the disk of -dir")
@@ -201,7 +202,7 @@ type measurement struct {
 var measurements = []measurement{
 	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures},
 	{"clients", (*run).measureClients}, {"crowd", (*run).measureCrowd}, {"release", (*run).measureBesideRelease},
-	{"distance", (*run).measureDistance}, {"flood", (*run).measureFlood},
+	{"distance", (*run).measureDistance}, {"flood", (*run).measureFlood}, {"overload", (*run).measureOverload},
 	{"volume", (*run).measureOnVolumes}, {"powercut", (*run).measurePowerCuts},
 }
 
