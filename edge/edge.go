@@ -29,6 +29,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/util/port"
 	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/limiter/overload"
 	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/respapi"
@@ -50,6 +51,7 @@ type edge struct {
 	home       *client.Client
 	tasks      *background.Group
 	registry   *prometheus.Registry
+	overload   *overload.Monitor
 	limitConns func(net.Listener) net.Listener
 	tls        *tls.Config // nil without certificates
 
@@ -65,6 +67,8 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	defer e.tasks.Close()
 	e.registry.MustRegister(logqueue.Collector(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	e.limitConns = quota.LimitConns(e.registry, e.Logger)
+	e.overload = overload.NewMonitor(e.registry, e.Logger)
+	e.tasks.Go(func() { e.overload.Run(e.tasks.Context()) })
 	if err := e.openCertificates(); err != nil {
 		return err
 	}
@@ -136,7 +140,8 @@ func (e *edge) listen(name, addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l = e.limitConns(l); e.tls != nil {
+	l = e.limitConns(e.overload.Protect(l))
+	if e.tls != nil {
 		l = certs.Listen(l, e.tls, false)
 	}
 	return l, nil
@@ -168,10 +173,11 @@ func (e *edge) serve(ctx context.Context) error {
 		attrs = append(attrs, "redis", redis.Listener.Addr().String())
 		group.Go(func() error { redis.Serve(ctx); return nil })
 	}
-	server := httpapi.NewServer(httpapi.NewEdge(
+	handler := httpapi.NewEdge(
 		httpapi.Config{Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger},
 		httpapi.EdgeConfig{Door: d, PolicyHTTP: d.policies.get, Credits: d.home.Credits, PeekHeld: d.home.PeekHeld},
-	), e.Logger)
+	)
+	server := httpapi.NewServer(e.overload.CountHangUps(handler), e.Logger)
 	e.Logger.Info("serving", attrs...)
 	group.Go(func() error {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {

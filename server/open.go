@@ -22,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/limiter/overload"
 	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/activity"
@@ -67,6 +68,12 @@ func WithNode(change func(*raftnode.Config)) Option {
 // WithOwnProcess says that no other node runs in this process, so all its processor time is that of the node.
 func WithOwnProcess() Option {
 	return WithNode(func(c *raftnode.Config) { c.CPUTime = processCPUTime })
+}
+
+// WithOverloadMonitor makes the node watch for a lack of processor time; see package overload. Tests leave it out if
+// they run in virtual time, or keep the node's process busy themselves.
+func WithOverloadMonitor() Option {
+	return func(b *builder) { b.watchesOverload = true }
 }
 
 func processCPUTime() time.Duration {
@@ -245,15 +252,18 @@ func (b *builder) addAPI() {
 		Activity: b.activity, Usage: usage.NewReporter(b.node.Reads, b.limiter.CollectSpent), Guard: g, Audit: b.audit,
 		Metrics: b.registry, Registerer: b.registry, Tracer: b.tracer, Logger: b.log, ClusterID: b.node.ClusterID,
 	})
+	b.overload = overload.NewMonitor(b.registry, b.log)
 	limit := quota.LimitConns(b.registry, b.log)
 	forClients := func(l net.Listener) net.Listener {
+		l = limit(b.overload.Protect(l))
 		if conf := b.certs.APITLS(); conf != nil {
-			return certs.Listen(limit(l), conf, b.cfg.TLSMigrate)
+			return certs.Listen(l, conf, b.cfg.TLSMigrate)
 		}
-		return limit(l)
+		return l
 	}
 	b.listener = forClients(b.httpListener)
-	b.http = httpapi.NewServer(dashboard.Wrap(handler, handler.Usage.Search, g, b.cfg.UIKeyLength), b.log)
+	withPages := dashboard.Wrap(handler, handler.Usage.Search, g, b.cfg.UIKeyLength)
+	b.http = httpapi.NewServer(b.overload.CountHangUps(withPages), b.log)
 	b.http.IdleTimeout, b.http.CanServe = b.cfg.HTTPIdleTimeout, b.canServe
 	b.http.Calls = handler
 	b.registry.MustRegister(b.refusals)

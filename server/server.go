@@ -22,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/profile"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"
+	"github.com/rlstore/rlstore/limiter/overload"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/observe/activity/denials"
 	"github.com/rlstore/rlstore/observe/audit"
@@ -70,6 +71,9 @@ type Server struct {
 
 	pprofListener net.Listener // nil without --pprof-addr
 
+	overload        *overload.Monitor
+	watchesOverload bool
+
 	watcher   *events.Watcher
 	atStartup api.Cluster // see [events.Watcher.Start]
 	feed      *events.Feed
@@ -92,6 +96,9 @@ func (s *Server) health() raftnode.Health {
 	h.Warnings = append(h.Warnings, s.refusals.Warnings()...)
 	if s.guard != nil {
 		h.Warnings = append(h.Warnings, s.guard.Warnings()...)
+	}
+	if s.overload != nil {
+		h.Warnings = append(h.Warnings, s.overload.Warnings()...)
 	}
 	if s.certs == nil {
 		return h
@@ -170,6 +177,9 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	if s.certs != nil {
 		background.Go(func() { s.certs.Run(running) })
+	}
+	if s.watchesOverload {
+		background.Go(func() { s.overload.Run(running) })
 	}
 	if s.denials != nil {
 		background.Go(func() { s.denials.Run(running, s.node.DiskLow, s.removedMembers, s.log) })

@@ -118,6 +118,16 @@ groups:
           summary: "{{ $labels.instance }} can't keep up with its leaders, so it is no spare."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodebehind
 
+      # A spike of a few seconds stays below this share.
+      - alert: RlstoreOverloaded
+        expr: >-
+          max by (job, namespace, instance) (rate(rlstore_overloaded_seconds_total[3m])) > 0.2
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks processor time, so requests wait or get no decision."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreoverloaded
+
       - alert: RlstoreDiskSlow
         expr: >-
           histogram_quantile(0.99, sum by (job, namespace, instance, le) (rate(rlstore_log_write_seconds_bucket[5m]))) > 0.05

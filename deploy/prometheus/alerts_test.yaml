@@ -64,6 +64,22 @@ tests:
               summary: Takes have been failing for five minutes.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoretakesfail
 
+  # A spike of ten seconds after 10 minutes, and a flood from 30 to 50.
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_overloaded_seconds_total{job="rlstore",instance="n1"}', values: 0x9 10x20 70+60x19 1210x20}
+    alert_rule_test:
+      - {alertname: RlstoreOverloaded, eval_time: 12m}
+      - {alertname: RlstoreOverloaded, eval_time: 30m}
+      - alertname: RlstoreOverloaded
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: n1 lacks processor time, so requests wait or get no decision.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreoverloaded
+      - {alertname: RlstoreOverloaded, eval_time: 55m}
+
   # A typo after 10 minutes, and a service without its policy from 30 to 50.
   - interval: 1m
     input_series:

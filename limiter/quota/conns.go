@@ -162,7 +162,7 @@ func (c *limitedConn) Close() error {
 
 // CloseWrite lets net/http deliver an early response before it closes the connection.
 func (c *limitedConn) CloseWrite() error {
-	if tcp, ok := c.Conn.(*net.TCPConn); ok {
+	if tcp, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return tcp.CloseWrite()
 	}
 	return nil

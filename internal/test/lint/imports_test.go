@@ -32,7 +32,7 @@ var layers = []string{
 	"raftnode/member raftnode/fitness raftnode/placement internal/access internal/adapter internal/membucket internal/policy internal/whole observe/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
 	"internal/describe internal/settings internal/yamltext",
-	"internal/breaker internal/diskspace limiter/quota internal/wire internal/usagecsv internal/test/identity",
+	"internal/breaker internal/diskspace limiter/overload limiter/quota internal/wire internal/usagecsv internal/test/identity",
 	"api snapshot fsm/header",
 	"internal",
 	".",

@@ -122,7 +122,7 @@ func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *r
 				"set RLSTORE_ENDPOINTS to a cluster, or RLSTORE_STANDALONE=true if there is only one replica")
 		}
 	}
-	node, err := server.New(cfg)
+	node, err := server.New(cfg, server.WithOverloadMonitor())
 	if alone && !cfg.IsSet("data-dir") && server.IsDataDirUnusable(err) {
 		s.Log.Warn("keeping counts in memory, so a restart loses them; set RLSTORE_ENDPOINTS or RLSTORE_DATA_DIR",
 			"reason", err)

@@ -116,7 +116,7 @@ To see the result, run 'rlstore config print' with the same flags.`,
 			go paceCollector(ctx, a)
 			hangups := make(chan os.Signal, 1)
 			signal.Notify(hangups, syscall.SIGHUP) // until the process ends, or one could cut the handover short
-			s, err := server.New(cfg, server.WithOwnProcess())
+			s, err := server.New(cfg, server.WithOwnProcess(), server.WithOverloadMonitor())
 			if err != nil {
 				return err
 			}
