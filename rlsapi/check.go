@@ -12,12 +12,13 @@ import (
 // descriptor tracks one descriptor of a request while the request is decided.
 type descriptor struct {
 	rules.Match
-	hits       int64
-	refund     bool // the hits are given back instead of charged
-	quota      bool // it denies the request only if all other quotas do
-	unlimited  bool
-	isRepeated bool   // its denial is from memory, so it charges nothing
-	binding    *check // nil if no limit applies
+	hits         int64
+	hasOwnAddend bool // the hits are its own, not those of the request
+	refund       bool // the hits are given back instead of charged
+	quota        bool // it denies the request only if all other quotas do
+	unlimited    bool
+	isRepeated   bool   // its denial is from memory, so it charges nothing
+	binding      *check // nil if no limit applies
 }
 
 // isOver reports whether the descriptor's code is OVER_LIMIT.

@@ -85,6 +85,7 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 		d.hits, d.refund = int64(max(1, req.HitsAddend)), sent.IsNegativeHits
 		if sent.HitsAddend != nil {
 			d.hits = int64(min(sent.HitsAddend.Value, maxHits))
+			d.hasOwnAddend = true
 		}
 		d.quota = s.quotaMode || d.Rule != nil && d.QuotaMode
 	}
@@ -151,7 +152,7 @@ func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []*check)
 			requests[i] = s.takeFor(c)
 		}
 	}
-	for i, a := range s.store.Decide(ctx, proxy{ctx}, requests) {
+	for i, a := range s.send(ctx, checks, requests) {
 		err = cmp.Or(checks[i].record(requests[i].Kind, a), err)
 	}
 	return err
@@ -184,6 +185,7 @@ const refundTimeout = 100 * time.Millisecond
 func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor, checks []*check) error {
 	// These apply even if the request is denied.
 	always, checks := partition(checks, func(c *check) bool { return c.descriptor.refund || c.descriptor.CountDenied })
+	s.warnOfEndlessBudgets(checks)
 	if err := s.askStore(ctx, wire.Take, always); err != nil {
 		return err
 	}
@@ -210,9 +212,22 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 	return err
 }
 
-// partition returns the checks for which f is true, and the others.
-func partition(checks []*check, f func(*check) bool) (yes, no []*check) {
+// warnOfEndlessBudgets is for checks whose denials are free. An addend of 0 suggests that the charge comes later.
+func (s *service) warnOfEndlessBudgets(checks []*check) {
 	for _, c := range checks {
+		if c.descriptor.hits == 0 {
+			s.budgetLog.Do(func() {
+				s.Log.Warn("STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT drops charges that don't fit, so a budget that "+
+					"Envoy charges after the response may never run out; give the rule count_denied: true, "+
+					"or unset the variable", "rule", c.descriptor.StatPath)
+			})
+		}
+	}
+}
+
+// partition returns the elements for which f is true, and the others.
+func partition[T any](list []T, f func(T) bool) (yes, no []T) {
+	for _, c := range list {
 		if f(c) {
 			yes = append(yes, c)
 		} else {

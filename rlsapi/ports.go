@@ -13,6 +13,7 @@ import (
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/encoding"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
 
@@ -90,6 +91,7 @@ func (s *service) listenGRPC() (net.Listener, error) {
 func (s *service) grpcServer() *grpc.Server {
 	opts := []grpc.ServerOption{
 		grpc.KeepaliveParams(s.keepalive),
+		grpc.ForceServerCodecV2(lenientCodec{encoding.GetCodecV2("proto")}),
 		grpc.NumStreamWorkers(128),         // workers reuse their stacks instead of growing one per call
 		grpc.StaticConnWindowSize(1 << 20), // saves the pings that measure the bandwidth
 	}

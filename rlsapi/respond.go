@@ -146,7 +146,7 @@ func dynamicMetadata(req *rls.RateLimitRequest, descriptors []descriptor) map[st
 	for i, sent := range req.Descriptors {
 		var entries []any
 		for _, e := range sent.Entries {
-			entries = append(entries, e.Key+"="+e.Value)
+			entries = append(entries, e.Key+"="+strings.ToValidUTF8(e.Value, "\uFFFD"))
 		}
 		fields := map[string]any{"entries": entries}
 		if sent.Limit != nil {

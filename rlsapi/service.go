@@ -65,6 +65,10 @@ type service struct {
 	refusal       atomic.Pointer[error] // why a remote cluster refuses the service; nil if it doesn't
 	tracer        trace.TracerProvider  // may be nil
 	logThrottle   rate.Sometimes        // throttles errors that every request would log
+
+	openReports                     atomic.Int64 // see cancel.go
+	cancels                         *rate.Limiter
+	reportLog, cancelLog, budgetLog rate.Sometimes
 }
 
 // Run serves until ctx ends and the calls in progress have finished.
@@ -78,7 +82,10 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	s := &service{
 		Settings: settings, store: store, stats: stats.New(settings.sink), health: health.NewServer(), tracer: tracer,
 		configChanged: make(chan struct{}, 1), logThrottle: rate.Sometimes{Interval: 10 * time.Second},
-		started: time.Now(),
+		started: time.Now(), cancels: rate.NewLimiter(1, usualCancels),
+		reportLog: rate.Sometimes{Interval: time.Minute},
+		cancelLog: rate.Sometimes{Interval: time.Minute},
+		budgetLog: rate.Sometimes{Interval: 10 * time.Minute},
 	}
 	s.updateHealth()
 	for _, warning := range s.Warnings {
@@ -223,6 +230,7 @@ func (s *service) updateHealth() {
 func (s *service) ShouldRateLimit(ctx context.Context, req *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	s.stats.Add(grpcStats, "total_requests", 1)
 	defer s.stats.ObserveSince(time.Now())
+	defer s.adviseIfCanceled(ctx)
 	return s.decideTraced(ctx, req, metadata.ValueFromIncomingContext(ctx, "traceparent"))
 }
 

@@ -35,7 +35,7 @@ type Rule struct {
 	Limit          *Limit   `yaml:"rate_limit"` // [Build] moves it to Limits
 	Limits         []*Limit `yaml:"rate_limits"`
 	Policy         string
-	CountDenied    bool `yaml:"count_denied"` // charge Policy and record usage even if the request is denied
+	CountDenied    bool `yaml:"count_denied"` // charge the hits, and record them as usage, even if the request is denied
 	ShadowMode     bool `yaml:"shadow_mode"`
 	QuotaMode      bool `yaml:"quota_mode"`
 	DetailedMetric bool `yaml:"detailed_metric"`
@@ -127,8 +127,8 @@ func (r *Rule) prepare() (err error) {
 		return fmt.Errorf("'%s' has both a policy and a rate limit; remove one of them", r.Path)
 	case r.Policy != "" && policy.CheckName(strings.TrimSuffix(r.Policy, api.Anonymous(""))) != nil:
 		return fmt.Errorf("invalid policy name '%s'", r.Policy)
-	case r.CountDenied && r.Policy == "":
-		return fmt.Errorf("'%s' has count_denied, but no policy; add one, or remove count_denied", r.Path)
+	case r.CountDenied && r.Policy == "" && len(r.Limits) == 0:
+		return fmt.Errorf("'%s' has count_denied, but no policy or limit; add one, or remove count_denied", r.Path)
 	case strings.Contains(r.Value, "*"):
 		expr := `(?s)^` + strings.ReplaceAll(regexp.QuoteMeta(r.Value), `\*`, `.*`) + `$`
 		if r.pattern, err = regexp.Compile(expr); err != nil {
@@ -172,13 +172,15 @@ func (c Config) Rules() []*Rule {
 func (c Config) Print(w io.Writer) {
 	const format = "%s: %s, shadow_mode: %t, quota_mode: %t\n"
 	for _, r := range c.Rules() {
-		for _, l := range r.Limits {
-			fmt.Fprintf(w, format, r.Path, l, r.ShadowMode, r.QuotaMode)
-		}
+		var counts string
 		if r.CountDenied {
-			fmt.Fprintf(w, format, r.Path, "policy="+r.Policy+", count_denied: true", r.ShadowMode, r.QuotaMode)
-		} else if r.Policy != "" {
-			fmt.Fprintf(w, format, r.Path, "policy="+r.Policy, r.ShadowMode, r.QuotaMode)
+			counts = ", count_denied: true"
+		}
+		for _, l := range r.Limits {
+			fmt.Fprintf(w, format, r.Path, l.String()+counts, r.ShadowMode, r.QuotaMode)
+		}
+		if r.Policy != "" {
+			fmt.Fprintf(w, format, r.Path, "policy="+r.Policy+counts, r.ShadowMode, r.QuotaMode)
 		}
 	}
 }

@@ -82,6 +82,7 @@ var (
 
 // sanitize replaces statsd's separators, and the dots in IPv4 addresses, which would split the name.
 func sanitize(name string) string {
+	name = strings.ToValidUTF8(name, "_") // Prometheus accepts nothing else
 	return ipv4.ReplaceAllString(separators.ReplaceAllString(name, "_"), "${1}_${2}_${3}_${4}")
 }
 

@@ -1,0 +1,106 @@
+package rlsapi
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/rlsapi/rules"
+	"github.com/rlstore/rlstore/rlsapi/stats"
+)
+
+// pausedStore allows everything after a quarter of a second, unless the call is canceled first.
+type pausedStore struct {
+	mu    sync.Mutex
+	costs []int64 // of the takes
+}
+
+func (p *pausedStore) Decide(ctx context.Context, _ adapter.Identity, requests []adapter.Request) []adapter.Result {
+	select {
+	case <-ctx.Done():
+	case <-time.After(250 * time.Millisecond):
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, r := range requests {
+		if r.Kind == wire.Take && ctx.Err() == nil {
+			p.costs = append(p.costs, r.Cost)
+		}
+	}
+	return slices.Repeat([]adapter.Result{{Allowed: true, Err: ctx.Err()}}, len(requests))
+}
+
+// callAndCancel makes calls at once, with Envoy's default timeout.
+func callAndCancel(t *testing.T, calls int, descriptors string, freeDenials bool) (costs []int64, log string) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := func() *rules.Limit { return &rules.Limit{Unit: "hour", Requests: 100} }
+		config, err := rules.Build([]rules.Document{{Domain: "shop", Descriptors: []*rules.Rule{
+			{Key: "plain", Limit: limit()}, {Key: "counted", Limit: limit(), CountDenied: true},
+			{Key: "policy", Policy: "p"}, {Key: "bill", Policy: "b", CountDenied: true},
+		}}}, rules.Options{})
+		testutil.Must(t, err)
+		var store pausedStore
+		var lines strings.Builder
+		s := &service{
+			Settings: &Settings{Log: slog.New(slog.NewTextHandler(&lines, nil)), chargeOnlyIfAllowed: freeDenials},
+			store:    &store, stats: stats.New(nil), cancels: rate.NewLimiter(1, usualCancels),
+		}
+		s.config.Store(&config)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		var open sync.WaitGroup
+		for range calls {
+			open.Go(func() { s.ShouldRateLimit(ctx, parseRequest(descriptors)) })
+		}
+		open.Wait()
+		costs = store.costs
+		log = lines.String()
+	})
+	return costs, log
+}
+
+func TestOnlyReportsOutliveTheirCaller(t *testing.T) {
+	for descriptors, want := range map[string]string{
+		"plain=k": "[]", "plain=k,+7": "[7]", "counted=k": "[1]", "policy=k,+7": "[]", "bill=k,+7": "[7]",
+		"policy=k,+2 bill=k,+7 plain=k": "[7]",
+	} {
+		for _, freeDenials := range []bool{false, true} {
+			costs, log := callAndCancel(t, 1, descriptors, freeDenials)
+			testutil.Equal(t, "the charges of "+descriptors, fmt.Sprint(costs), want)
+			testutil.Equal(t, "advice after one call", strings.Contains(log, "keeps canceling"), false)
+		}
+	}
+}
+
+func TestReportsAreBoundedAndTheLogSaysWhatToDo(t *testing.T) {
+	costs, log := callAndCancel(t, maxReports+100, "bill=k,+7", false)
+	testutil.Equal(t, "charges", len(costs), maxReports)
+	testutil.Contains(t, "the log", log, "too many charges wait", "Envoy keeps canceling calls")
+}
+
+func TestReportsAndOtherHitsKeepTheirOrder(t *testing.T) {
+	f := start(t, "{key: a, "+hourly(10)+"}, {key: b, "+hourly(20)+"}", nil)
+	f.wantResponse("b=k a=k a=k,+3 b=k b=other,+5", "OK 19/20 9/10 6/10 18/20 15/20")
+}
+
+func TestABudgetWithCountDeniedRunsOutAlthoughDenialsAreFree(t *testing.T) {
+	f := start(t, "{key: a, count_denied: true, "+hourly(100)+"}, {key: b, "+hourly(100)+"}",
+		vars{chargeOnlyIfAllowed: "true"})
+	f.wantResponse("a=k,+60", "OK 40/100")
+	f.wantResponse("a=k,+60", "OVER_LIMIT !0/100")
+	f.wantResponse("a=k,+0", "OVER_LIMIT !0/100")
+	testutil.Equal(t, "a warning about that rule", strings.Contains(f.log(), "never run out"), false)
+	f.wantResponse("b=k,+0", "OK 100/100")
+	f.await(f.log, "never run out", "shop.b")
+}
