@@ -140,11 +140,14 @@ func (e *edge) listen(name, addr string) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	l = e.limitConns(e.overload.Protect(l))
-	if e.tls != nil {
-		l = certs.Listen(l, e.tls, false)
+	return e.limitConns(e.overload.Protect(l)), nil
+}
+
+func (e *edge) withTLS(l net.Listener) net.Listener {
+	if e.tls == nil {
+		return l
 	}
-	return l, nil
+	return certs.Listen(l, e.tls, false)
 }
 
 func (e *edge) serve(ctx context.Context) error {
@@ -169,6 +172,7 @@ func (e *edge) serve(ctx context.Context) error {
 		if redis.Listener, err = e.listen("redis", e.RedisAddr); err != nil {
 			return err
 		}
+		redis.Listener = e.withTLS(respapi.ReadAhead(redis.Listener))
 		e.registry.MustRegister(redis.Refusals)
 		attrs = append(attrs, "redis", redis.Listener.Addr().String())
 		group.Go(func() error { redis.Serve(ctx); return nil })
@@ -180,7 +184,7 @@ func (e *edge) serve(ctx context.Context) error {
 	server := httpapi.NewServer(e.overload.CountHangUps(handler), e.Logger)
 	e.Logger.Info("serving", attrs...)
 	group.Go(func() error {
-		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+		if err := server.Serve(e.withTLS(listener)); !errors.Is(err, http.ErrServerClosed) {
 			return fmt.Errorf("the API stopped listening: %w", err)
 		}
 		return nil

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"io"
 	"net"
 	"time"
 
@@ -24,15 +25,18 @@ type conn struct {
 	closing bool   // ignore further commands
 	out     []byte // encoded replies that have not been sent yet
 
+	serving     context.Context // ends when the server stops
+	openedAt    time.Time
 	midCommand  bool // a part of the next command has arrived
 	transaction transaction
 	authTimer   *time.Timer // closes the connection unless a valid token stops it first
 
 	// The current batch.
-	identity *guard.Identity // nil until authorize has checked the secret
-	deadline time.Time
-	requests []adapter.Request
-	replies  []any // in command order, with one pendingReply per request
+	identity  *guard.Identity // nil until authorize has checked the secret
+	deadline  time.Time
+	hasFailed bool // a reply is an error
+	requests  []adapter.Request
+	replies   []any // in command order, with one pendingReply per request
 }
 
 // pendingReply makes a reply from the result of a request.
@@ -62,10 +66,21 @@ func (c *conn) Read(p []byte) (int, error) {
 	if err := c.flush(); err != nil {
 		return 0, err
 	}
+	if c.serving.Err() != nil { // readWaiting may have removed the deadline that says so
+		return 0, io.EOF
+	}
+	if c.shouldDismiss() {
+		c.dismiss()
+		return 0, io.EOF
+	}
 	quota.SetIdle(c.socket, !c.midCommand)
 	n, err := c.socket.Read(p)
 	quota.SetIdle(c.socket, false)
+	if err == nil {
+		n += c.readWaiting(p[n:])
+	}
 	c.midCommand = true
+	c.hasFailed = false
 	c.identity, c.deadline = nil, time.Now().Add(decideTimeout)
 	return n, err
 }
@@ -106,6 +121,9 @@ func (c *conn) finishBatch() {
 				reply = build(results[0])
 			}
 			results = results[1:]
+		}
+		if _, isError := reply.(error); isError {
+			c.hasFailed = true
 		}
 		c.out = appendReply(c.out, reply, c.resp3)
 	}

@@ -34,6 +34,10 @@ type Server struct {
 	Logger   *slog.Logger
 	Refusals *Refusals
 	Scripts  Scripts // in addition to the built-in ones; may be nil
+	// CanServe reports whether the node can decide any take; see dismiss.go. It may be nil.
+	CanServe func() bool
+
+	dismissals *rate.Limiter
 }
 
 // Serve runs until ctx ends. It answers all commands that it has started, so that clients don't repeat them.
@@ -41,6 +45,7 @@ func (s *Server) Serve(ctx context.Context) {
 	var open sync.WaitGroup
 	defer open.Wait()
 	context.AfterFunc(ctx, func() { s.Listener.Close() })
+	s.dismissals = rate.NewLimiter(dismissalsPerSecond, dismissalsPerSecond)
 	warning := rate.Sometimes{Interval: time.Minute}
 	for id := 1; ctx.Err() == nil; id++ {
 		socket, err := s.Listener.Accept()
@@ -56,7 +61,7 @@ func (s *Server) Serve(ctx context.Context) {
 }
 
 func (s *Server) serveConn(ctx context.Context, socket net.Conn, id int) {
-	c := &conn{Server: s, socket: socket, addr: socket.RemoteAddr().String(), id: id}
+	c := &conn{Server: s, socket: socket, addr: socket.RemoteAddr().String(), id: id, serving: ctx, openedAt: time.Now()}
 	defer socket.Close()
 	defer func() {
 		if p := recover(); p != nil {

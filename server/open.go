@@ -254,14 +254,14 @@ func (b *builder) addAPI() {
 	})
 	b.overload = overload.NewMonitor(b.registry, b.log)
 	limit := quota.LimitConns(b.registry, b.log)
-	forClients := func(l net.Listener) net.Listener {
-		l = limit(b.overload.Protect(l))
+	bounded := func(l net.Listener) net.Listener { return limit(b.overload.Protect(l)) }
+	withTLS := func(l net.Listener) net.Listener {
 		if conf := b.certs.APITLS(); conf != nil {
 			return certs.Listen(l, conf, b.cfg.TLSMigrate)
 		}
 		return l
 	}
-	b.listener = forClients(b.httpListener)
+	b.listener = withTLS(bounded(b.httpListener))
 	withPages := dashboard.Wrap(handler, handler.Usage.Search, g, b.cfg.UIKeyLength)
 	b.http = httpapi.NewServer(b.overload.CountHangUps(withPages), b.log)
 	b.http.IdleTimeout, b.http.CanServe = b.cfg.HTTPIdleTimeout, b.canServe
@@ -270,8 +270,9 @@ func (b *builder) addAPI() {
 	if b.redisListener != nil {
 		scripts, _ := respapi.ParseScripts(b.cfg.RedisScripts) // New has validated them
 		b.redis = &respapi.Server{
-			Listener: forClients(b.redisListener), Guard: g, Logger: b.log,
+			Listener: withTLS(respapi.ReadAhead(bounded(b.redisListener))), Guard: g, Logger: b.log,
 			Store: b.audit.WatchResets(b.limiter.Adapter()), Refusals: b.refusals, Scripts: scripts,
+			CanServe: b.canServe,
 		}
 	}
 }
