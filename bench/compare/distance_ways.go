@@ -182,7 +182,7 @@ func dialProtocol(protocol, addr, policy string) (openloop.Take, error) {
 		take, _, err := s.autoPipelined(inFlight)
 		return openloop.Take(take), err
 	case "envoy":
-		conn, err := dialEnvoy(addr)
+		conn, err := security{}.dialEnvoy(addr)
 		return openloop.Take(envoyTake(conn)), err
 	}
 	return nil, fmt.Errorf("-call has the unknown protocol %q", protocol)

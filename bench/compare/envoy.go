@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	common "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
+	grpctls "google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
@@ -27,7 +29,8 @@ func (r *run) envoy(ctx context.Context) error {
 		return err
 	}
 	defer redis.Close()
-	return r.driveEnvoy(ctx, "original envoy", "REDIS_SOCKET_TYPE=tcp", "REDIS_URL="+redis.addr, r.ratelimit)
+	return r.driveEnvoy(ctx, "original envoy", security{},
+		"REDIS_SOCKET_TYPE=tcp", "REDIS_URL="+redis.addr, r.ratelimit)
 }
 
 func (r *run) ourEnvoy(ctx context.Context) error {
@@ -36,7 +39,7 @@ func (r *run) ourEnvoy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := r.driveEnvoy(ctx, name, "RLSTORE_ENDPOINTS="+urls[0], r.rlstore, "ratelimit"); err != nil {
+		if err := r.driveEnvoy(ctx, name, security{}, "RLSTORE_ENDPOINTS="+urls[0], r.rlstore, "ratelimit"); err != nil {
 			return err
 		}
 		r.stop()
@@ -44,7 +47,7 @@ func (r *run) ourEnvoy(ctx context.Context) error {
 	return nil
 }
 
-func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) error {
+func (r *run) driveEnvoy(ctx context.Context, name string, s security, command ...string) error {
 	addr := process.FreeAddr()
 	dir, err := r.newDir("envoy")
 	if err != nil {
@@ -54,10 +57,10 @@ func (r *run) driveEnvoy(ctx context.Context, name string, command ...string) er
 	if err != nil {
 		return err
 	}
-	if err := r.start("env", append(env, command...)...); err != nil {
+	if err := r.start("env", slices.Concat(env, s.envoy, command)...); err != nil {
 		return err
 	}
-	conn, err := dialEnvoy(addr)
+	conn, err := s.dialEnvoy(addr)
 	if err != nil {
 		return err
 	}
@@ -81,9 +84,12 @@ func configureEnvoy(dir, addr string) (env []string, _ error) {
 	return env, errors.Join(os.MkdirAll(dir+"/r/config", 0o700), os.WriteFile(dir+"/r/config/d.yaml", config, 0o600))
 }
 
-func dialEnvoy(addr string) (*grpc.ClientConn, error) {
-	return grpc.NewClient(addr,
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticConnWindowSize(1<<20))
+func (s security) dialEnvoy(addr string) (*grpc.ClientConn, error) {
+	transport := insecure.NewCredentials()
+	if s.tls != nil {
+		transport = grpctls.NewTLS(s.tls)
+	}
+	return grpc.NewClient(addr, grpc.WithTransportCredentials(transport), grpc.WithStaticConnWindowSize(1<<20))
 }
 
 func envoyTake(conn *grpc.ClientConn) single {

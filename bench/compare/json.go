@@ -84,17 +84,21 @@ func listens(addr string) bool {
 
 // Lua expressions for the request of key number i.
 const (
-	jsonTake = `wrk.format("POST", nil, {["Content-Type"] = "application/json"},
+	jsonTake = `wrk.format("POST", nil, with{["Content-Type"] = "application/json"},
       string.format('{"policy":"` + mainPolicy + `","key":"bench:key:%010d"}', i - 1))`
-	busyTake = `wrk.format("POST", nil, {["Content-Type"] = "application/json"},
+	busyTake = `wrk.format("POST", nil, with{["Content-Type"] = "application/json"},
       string.format('{"policy":"busy","key":"bench:key:%010d"}', i % 100))`
 	proxyCheck = `wrk.format("GET", nil,
-      {["X-Forwarded-For"] = string.format("10.%d.%d.%d", i / 65536, i / 256 % 256, i % 256)})`
+      with{["X-Forwarded-For"] = string.format("10.%d.%d.%d", i / 65536, i / 256 % 256, i % 256)})`
 )
 
 // wrkScript prepares all requests in advance, so that wrk needs little processor time.
 const wrkScript = `
 local requests, at = {}, 0
+local function with(headers) -- adds those of the command line
+  for name, value in pairs(wrk.headers) do headers[name] = value end
+  return headers
+end
 function init(args)
   for i = 1, tonumber(args[1]) do
     requests[i] = REQUEST
@@ -112,7 +116,7 @@ var (
 )
 
 // wrk sends one kind of request to a URL.
-func (r *run) wrk(ctx context.Context, name, url, request string) error {
+func (r *run) wrk(ctx context.Context, name, url, request string, flags ...string) error {
 	script := filepath.Join(r.lab.dir, "takes.lua")
 	if err := os.WriteFile(script, []byte(strings.Replace(wrkScript, "REQUEST", request, 1)), 0o600); err != nil {
 		return err
@@ -120,8 +124,8 @@ func (r *run) wrk(ctx context.Context, name, url, request string) error {
 	defer r.profile(ctx, name)()
 	warmUp := max(time.Second, r.duration/5)
 	for i, d := range []time.Duration{warmUp, max(time.Second, r.duration)} { // wrk knows whole seconds
-		out, err := output(ctx, "wrk", "-t", "2", "-c", strconv.Itoa(callers), "-d", fmt.Sprintf("%.0fs", d.Seconds()),
-			"-s", script, url, "--", strconv.Itoa(r.keys))
+		out, err := output(ctx, "wrk", append(flags, "-t", "2", "-c", strconv.Itoa(callers),
+			"-d", fmt.Sprintf("%.0fs", d.Seconds()), "-s", script, url, "--", strconv.Itoa(r.keys))...)
 		if err != nil {
 			return err
 		}

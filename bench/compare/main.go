@@ -14,6 +14,7 @@
 //	failures  what callers notice when a node fails, beside the last release, etcd, and Redis with Sentinel
 //	clients   a client for each of 64 callers, beside the last release and INCREX with replicas and fsync
 //	crowd     what hundreds of Go clients with TLS and a token notice of a killed leader, beside the last release
+//	tls       each way in, with and without TLS and a token
 //	release   rlstore's loads, beside the last release
 //	distance  latency between zones and with slow disks, beside the last release and Redis with replicas and fsync
 //	flood     what honest callers notice of a flood from denied keys, with and without remember_denials
@@ -21,7 +22,7 @@
 //	volume    loads on a model of a cloud volume, beside the last release and Redis with replicas and fsync; needs root
 //	powercut  whether a copy of such a volume has each confirmed entry; needs root
 //
-// The default is the first four, or the one whose flags are set:
+// The default is the first five, or the one whose flags are set:
 //
 //	make compare COMPARE="-only batches"
 //	make compare COMPARE="-faults kill,pause,disk -stores rlstore,release -rounds 3"
@@ -201,7 +202,8 @@ type measurement struct {
 
 var measurements = []measurement{
 	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures},
-	{"clients", (*run).measureClients}, {"crowd", (*run).measureCrowd}, {"release", (*run).measureBesideRelease},
+	{"clients", (*run).measureClients}, {"crowd", (*run).measureCrowd}, {"tls", (*run).measureTLS},
+	{"release", (*run).measureBesideRelease},
 	{"distance", (*run).measureDistance}, {"flood", (*run).measureFlood}, {"overload", (*run).measureOverload},
 	{"volume", (*run).measureOnVolumes}, {"powercut", (*run).measurePowerCuts},
 }
@@ -219,7 +221,7 @@ func (r *run) measureByDefault() string {
 	case failures:
 		return "failures"
 	}
-	return "loads,failures,clients,crowd"
+	return "loads,failures,clients,crowd,tls"
 }
 
 func (r *run) durationByDefault() time.Duration {

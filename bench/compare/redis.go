@@ -146,6 +146,7 @@ type redisStore struct {
 	sha        string // of bucketScript; "" for rlstore, which gets RL.TAKE
 	increx     bool   // takes use INCREX instead of the script
 	replicated bool   // each take or pipeline ends with WAIT 1
+	security   security
 
 	mu   sync.Mutex
 	idle []*redisConn
@@ -179,11 +180,10 @@ func (s *redisStore) conn() (*redisConn, error) {
 		s.idle = s.idle[:n-1]
 		return c, nil
 	}
-	nc, err := net.Dial("tcp", s.addr)
+	c, err := s.security.dialRedis(s.addr)
 	if err != nil {
 		return nil, err
 	}
-	c := &redisConn{Conn: nc, in: bufio.NewReaderSize(nc, 64<<10)}
 	s.all = append(s.all, c)
 	return c, nil
 }
