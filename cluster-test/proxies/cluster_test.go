@@ -22,11 +22,12 @@ import (
 
 // cluster is three nodes with TLS and tokens. It has one shard, so that one leader decides all takes.
 type cluster struct {
-	nodes process.Cluster
-	ca    string // the file's content
-	admin *client.Client
-	redis []string         // the address of each node's Redis port
-	each  []*client.Client // one for each node
+	nodes      process.Cluster
+	ca         string // the file's content
+	bin, certs string // paths
+	admin      *client.Client
+	redis      []string         // the address of each node's Redis port
+	each       []*client.Client // one for each node
 }
 
 func startCluster(t *testing.T) *cluster {
@@ -40,6 +41,7 @@ func startCluster(t *testing.T) *cluster {
 	testutil.Must(t, os.WriteFile(dir+"/root.token", []byte(root), 0o600))
 	testutil.Must(t, certs.CreateCA(dir+"/certs"))
 	c := &cluster{
+		bin: bin, certs: dir + "/certs",
 		nodes: process.NewCluster(bin, dir, 3, "--shards=1", "--root-token-file="+dir+"/root.token"),
 		ca:    testutil.ReadFile(t, dir+"/certs/ca/ca.crt"),
 	}

@@ -54,6 +54,7 @@ func pageFile(t *testing.T, name string) string {
 	t.Helper()
 	block := regexp.MustCompile("(?s)```\\w+\n((?:#|--) " + regexp.QuoteMeta(name) + "\n.*?)```")
 	pages := testutil.ReadFile(t, "../../docs/proxies.md") + testutil.ReadFile(t, "../../docs/redis.md")
+	pages += testutil.ReadFile(t, "../../docs/envoy.md")
 	m := block.FindStringSubmatch(pages)
 	if m == nil {
 		t.Fatalf("the page has no file %s", name)
