@@ -52,9 +52,9 @@ var programs = []program{
 // pageFile returns the code block whose first line is a comment with the file's name.
 func pageFile(t *testing.T, name string) string {
 	t.Helper()
-	block := regexp.MustCompile("(?s)```\\w+\n((?:#|--) " + regexp.QuoteMeta(name) + "\n.*?)```")
+	block := regexp.MustCompile("(?s)```\\w+\n((?:#|--|//) " + regexp.QuoteMeta(name) + "\n.*?)```")
 	pages := testutil.ReadFile(t, "../../docs/proxies.md") + testutil.ReadFile(t, "../../docs/redis.md")
-	pages += testutil.ReadFile(t, "../../docs/envoy.md")
+	pages += testutil.ReadFile(t, "../../docs/envoy.md") + testutil.ReadFile(t, "../../docs/spring.md")
 	m := block.FindStringSubmatch(pages)
 	if m == nil {
 		t.Fatalf("the page has no file %s", name)

@@ -61,14 +61,13 @@ func waitUntilAllPass(t *testing.T, p *proxy) {
 	})
 }
 
-// connectThroughLoadBalancer runs the HAProxy of docs/redis.md. It returns as many connected clients as there are
-// nodes, so each node has one.
-func connectThroughLoadBalancer(t *testing.T, c *cluster) (clients []*redis.Client) {
+// startLoadBalancer runs the HAProxy of docs/redis.md, and returns its address. targets has one address for each node.
+func startLoadBalancer(t *testing.T, c *cluster, targets []string) string {
 	dir, addr := t.TempDir(), process.FreeAddr()
 	edits := []string{"bind :6379", "bind " + addr, "/etc/rlstore", dir}
 	for i, n := range c.nodes {
 		_, port, _ := net.SplitHostPort(n.HTTP)
-		edits = append(edits, "rlstore-"+strings.TrimPrefix(n.ID, "n")+":6379", c.redis[i]+" port "+port)
+		edits = append(edits, "rlstore-"+strings.TrimPrefix(n.ID, "n")+":6379", targets[i]+" port "+port)
 	}
 	config := replace(t, pageFile(t, "haproxy-redis.cfg"), edits...)
 	testutil.Must(t, os.WriteFile(dir+"/haproxy.cfg", []byte(config), 0o600))
@@ -76,7 +75,12 @@ func connectThroughLoadBalancer(t *testing.T, c *cluster) (clients []*redis.Clie
 	running, err := process.Start(exec.Command("haproxy", "-db", "-f", dir+"/haproxy.cfg"), dir+"/log")
 	testutil.Must(t, err)
 	t.Cleanup(running.Kill)
+	return addr
+}
 
+// connectThroughLoadBalancer returns as many connected clients as there are nodes, so each node has one.
+func connectThroughLoadBalancer(t *testing.T, c *cluster) (clients []*redis.Client) {
+	addr := startLoadBalancer(t, c, c.redis)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(c.ca))
 	token := c.createToken(t, "redis", nil)
