@@ -3,6 +3,7 @@
 package doctest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
@@ -99,4 +100,51 @@ func TestOpenAPIIsValidAndAGeneratedTypeScriptClientMakesACall(t *testing.T) {
 	p.run(filepath.Join(bin, "tsc"), "--strict", "--skipDefaultLibCheck", "--module", "nodenext", "--target", "es2022",
 		"client.ts", "example.ts", "call.ts")
 	testutil.Equal(t, "the output", p.run("node", "call.js", startNode(t).HTTPURL()), generatedOutput)
+}
+
+// manualArgs returns the arguments that docs/http-api.md gives a generator.
+func manualArgs(t *testing.T, generator string) []string {
+	page := testutil.ReadFile(t, "../../../docs/http-api.md")
+	command := regexp.MustCompile(generator + " (generate [^`]*)").FindStringSubmatch(page)
+	if command == nil {
+		t.Fatalf("docs/http-api.md has no command for %s", generator)
+	}
+	return strings.Fields(strings.ReplaceAll(command[1], "\\\n", ""))
+}
+
+func TestAGeneratedJavaClientMakesACall(t *testing.T) {
+	testutil.NeedProgram(t, "mvn")
+	testutil.NeedProgram(t, "javac")
+	t.Parallel()
+	const quickStart = "-XX:TieredStopAtLevel=1"
+	p := newClientProject(t, "testdata/java")
+	download := func(goal string, args ...string) {
+		const plugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:"
+		if _, err := p.try("mvn", append(args, "-q", "-B", plugin+goal)...); err != nil {
+			testutil.SkipOrFail(t, "this needs packages from a Maven repository: %v", err)
+		}
+	}
+	download("copy", "-Dartifact=org.openapitools:openapi-generator-cli:7.27.0", "-Dmdep.stripVersion",
+		"-DoutputDirectory="+p.dir)
+	generator := []string{quickStart, "-jar", "openapi-generator-cli.jar"}
+	p.run("java", append(generator, manualArgs(t, "openapi-generator-cli")...)...)
+	download("copy-dependencies", "-DincludeScope=compile", "-DoutputDirectory=lib")
+
+	sources, err := filepath.Glob(filepath.Join(p.dir, "src/main/java/org/openapitools/client/*/*.java"))
+	testutil.Must(t, err)
+	p.run("javac", append(sources, "Main.java", "-J"+quickStart, "-proc:none", "-encoding", "UTF-8", "-cp", "lib/*",
+		"-sourcepath", "src/main/java", "-d", "classes")...)
+	output := p.run("java", quickStart, "-ea", "-cp", "classes:lib/*", "Main", startNode(t).HTTPURL())
+	testutil.Equal(t, "the output", output, generatedOutput)
+}
+
+func TestAGeneratedPythonClientMakesACall(t *testing.T) {
+	t.Parallel()
+	python := cmp.Or(os.Getenv("PYTHON"), "python3")
+	p := newClientProject(t, "testdata/python")
+	if _, err := p.try(python, "-c", "import openapi_python_client"); err != nil {
+		testutil.SkipOrFail(t, "this needs a Python with openapi-python-client; set PYTHON to one: %v", err)
+	}
+	p.run(python, append([]string{"-m", "openapi_python_client"}, manualArgs(t, "openapi-python-client")...)...)
+	testutil.Equal(t, "the output", p.run(python, "call.py", startNode(t).HTTPURL()), generatedOutput)
 }

@@ -125,3 +125,15 @@ func TestOpenAPIHasEveryField(t *testing.T) {
 		}
 	}
 }
+
+// A strict client rejects a response with a field that its schema lacks.
+func TestADenialHasTheFieldsOfADecisionAndAProblem(t *testing.T) {
+	o := readOpenAPI(t)
+	for _, part := range []string{"Decision", "Problem"} {
+		for field := range o.at("components", "schemas", part, "properties") {
+			if o.at("components", "schemas", "Denial", "properties", field) == nil {
+				t.Errorf("Denial lacks the field %s of %s", field, part)
+			}
+		}
+	}
+}
