@@ -12,12 +12,17 @@ import werkzeug.test
 from conftest import eventually
 from fastapi.responses import FileResponse, Response
 from fastapi.testclient import TestClient
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from starlette.background import BackgroundTask
+from starlette.exceptions import HTTPException
 from test_chains import BILLED, ONE_AT_A_TIME, left
 
 import rlstore
 from rlstore import asgi, wsgi
 from rlstore._middleware.chain import Link
+from rlstore._middleware.inbox import Inbox
 from rlstore.fastapi import install, rate_limit
 
 REQUEST, DISCONNECT = {"type": "http.request"}, {"type": "http.disconnect"}
@@ -177,3 +182,39 @@ def test_a_stub_needs_only_take(allowed, status):
 
     assert werkzeug.test.Client(limited(wsgi, flask.Response(), mock.Mock())).get().status_code == status
     assert TestClient(limited(asgi, Response(), mock.AsyncMock())).get("/").status_code == status
+
+
+def test_fastapi_neither_traces_nor_handles_a_denial_as_an_error(endpoints, policy):
+    provider, exporter = TracerProvider(), InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(exporter))
+    handlers = dict.fromkeys([429, HTTPException], lambda *_: Response(status_code=418))
+    app = fastapi.FastAPI(telemetry={"tracer_provider": provider}, exception_handlers=handlers)
+    install(app)
+    limiter = rlstore.AsyncClient(endpoints, timeout=30)
+    app.get("/", dependencies=[rate_limit(limiter, policy(1), key=key)])(lambda: "")
+    with TestClient(app) as user, user.portal.wrap_async_context_manager(limiter):
+        assert [user.get("/").status_code for _ in range(2)] == [200, 429]
+    spans = exporter.get_finished_spans()
+    assert spans and [span.name for span in spans if not span.status.is_ok] == []
+
+
+@pytest.mark.parametrize("wrapped", [False, True], ids=["alone", "in an http middleware"])
+def test_tracing_hides_neither_a_hang_up_nor_the_body_of_a_beacon(wrapped):
+    class Cycle:  # uvicorn's, after the caller has left
+        disconnected, more_body, body = True, False, b"abc"
+
+        async def receive(self):
+            return DISCONNECT
+
+    async def look(scope, receive, send):
+        inbox = Inbox(receive)
+        assert inbox.is_known_to_have_left()
+        assert wrapped or (await inbox.receive())["body"] == b"abc"
+        await Response()(scope, receive, send)
+
+    app = fastapi.FastAPI(telemetry={"tracer_provider": TracerProvider()})
+    app.add_middleware(lambda _: look)
+    if wrapped:
+        app.middleware("http")(lambda request, call_next: call_next(request))
+    scope = {"type": "http", "method": "GET", "path": "/", "headers": [], "query_string": b""}
+    asyncio.run(app(scope, Cycle().receive, mock.AsyncMock()))

@@ -10,8 +10,27 @@ keys: list[str] = [Take("api", "a").key, Budget("team", "b").key.upper()]
 Take("api", 42, also=[Budget("team", 7)])
 """
 
+FRAMEWORKS = """
+from django.core.asgi import get_asgi_application
+from django.core.wsgi import get_wsgi_application
+from starlette.applications import Starlette
+from rlstore import AsyncClient, Client, asgi, wsgi
+def wrap(client: Client, async_client: AsyncClient) -> None:
+    asgi.RateLimitMiddleware(get_asgi_application(), async_client, "api")
+    wsgi.RateLimitMiddleware(get_wsgi_application(), client, "api")
+    Starlette().add_middleware(asgi.RateLimitMiddleware, client=async_client, policy="api")
+"""
+
 
 def test_a_key_field_accepts_an_integer_and_can_be_read_as_text(tmp_path):
-    command = [sys.executable, "-m", "mypy", "--strict", f"--cache-dir={tmp_path}", "-c", PROGRAM]
+    check_types(PROGRAM, tmp_path)
+
+
+def test_the_middleware_fits_django_and_starlette(tmp_path):
+    check_types(FRAMEWORKS, tmp_path)
+
+
+def check_types(program, tmp_path):
+    command = [sys.executable, "-m", "mypy", "--strict", f"--cache-dir={tmp_path}", "-c", program]
     result = subprocess.run(command, cwd=Path(__file__).parents[1] / "src", capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr

@@ -15,8 +15,17 @@ READ_AHEAD = 4  # messages; an upload that nobody reads must not fill the memory
 TURNS = 20  # of the event loop; a server needs five to notice a hang-up, and each middleware a few to pass it on
 
 
+def _untraced(receive: Any) -> Any:
+    """Return what FastAPI's telemetry has wrapped. Its wrapper passes on each message as it is."""
+    if inspect.isfunction(receive) and str(receive.__module__).startswith("fastapi.telemetry"):
+        cells = dict(zip(receive.__code__.co_freevars, receive.__closure__ or (), strict=True))
+        if "receive" in cells:  # inspect.getclosurevars is too slow for every request
+            return cells["receive"].cell_contents
+    return receive
+
+
 def is_from_http_middleware(receive: object) -> bool:
-    return getattr(receive, "__module__", None) == "starlette.middleware.base"
+    return getattr(_untraced(receive), "__module__", None) == "starlette.middleware.base"
 
 
 class Inbox:
@@ -35,10 +44,10 @@ class Inbox:
 
     def is_known_to_have_left(self) -> bool:
         """Ask uvicorn through Starlette's middlewares, without reading. With other servers, the answer is no."""
-        receive: Any = self._receive
+        receive = _untraced(self._receive)
         while is_from_http_middleware(receive) and inspect.isfunction(receive):
             wrapped = inspect.getclosurevars(receive).nonlocals.get("wrapped_receive")
-            receive = getattr(getattr(wrapped, "__self__", None), "receive", None)
+            receive = _untraced(getattr(getattr(wrapped, "__self__", None), "receive", None))
         return getattr(getattr(receive, "__self__", None), "disconnected", False) is True
 
     async def has_disconnect(self) -> bool:
@@ -74,7 +83,7 @@ class Inbox:
 
     def _withheld_body(self) -> Message | None:
         """uvicorn withholds a whole body if its sender has left, as a beacon's does during our take."""
-        cycle = getattr(self._receive, "__self__", None)
+        cycle = getattr(_untraced(self._receive), "__self__", None)
         is_whole = getattr(cycle, "disconnected", False) and not getattr(cycle, "more_body", True)
         body = getattr(cycle, "body", None) if is_whole else None
         return {"type": "http.request", "body": bytes(body), "more_body": False} if body else None
