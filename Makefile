@@ -136,7 +136,7 @@ tarball: sdk/node/node_modules/.package-lock.json ## build only the package for 
 
 wheel: ## build only the package for Python in dist/
 	rm -rf sdk/python/build # or the wheel could get files from an earlier build
-	$(PYTHON) -m build --wheel --no-isolation --outdir $(SDK_DIST) sdk/python
+	$(PYTHON) -m pip wheel --no-deps --wheel-dir $(SDK_DIST) ./sdk/python
 
 # npm writes this file at the end of an installation.
 sdk/node/node_modules/.package-lock.json: sdk/node/package-lock.json

@@ -16,6 +16,13 @@ updates:
     groups:
       npm:
         patterns: ["*"]
+  - package-ecosystem: pip
+    directory: /sdk/python
+    schedule:
+      interval: monthly
+    groups:
+      python:
+        patterns: ["*"]
   - package-ecosystem: docker
     directory: /
     schedule:

@@ -3,6 +3,7 @@
 package sdk
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,7 +17,20 @@ import (
 func TestThePythonPackagePassesItsOwnTests(t *testing.T) {
 	takeTurns(t)
 	python := needPython(t, "pytest", "h11", "httpx", "limits", "flask_limiter", "starlette", "uvicorn",
-		"django", "gevent", "gunicorn", "fastapi")
+		"django", "gevent", "gunicorn", "fastapi", "slowapi", "mypy", "django_stubs_ext", "opentelemetry.sdk")
+	runPytest(t, python)
+}
+
+func TestThePythonPackagePassesItsOwnTestsOnANewPython(t *testing.T) {
+	takeTurns(t)
+	python := os.Getenv("NEW_PYTHON")
+	if _, err := command(".", nil, python, "-c", "import pytest, sys; assert sys.version_info >= (3, 13)"); err != nil {
+		testutil.SkipOrFail(t, "this needs Python 3.13 or newer with the package's tools; set NEW_PYTHON: %v", err)
+	}
+	runPytest(t, python)
+}
+
+func runPytest(t *testing.T, python string) {
 	path, err := exec.LookPath(python)
 	testutil.Must(t, err)
 	testutil.NeedProgram(t, filepath.Join(filepath.Dir(path), "uwsgi")) // it is built for one Python
@@ -34,15 +48,21 @@ func TestThePythonPackagePassesItsLint(t *testing.T) {
 
 func TestThePythonPackageInstalls(t *testing.T) {
 	t.Parallel()
-	python := needPython(t, "pip", "venv", "build", "setuptools", "h11")
-	// The new environment sees the modules of python, so pip needs no registry.
+	python := needPython(t, "pip", "venv")
 	installAndRun := func(t *testing.T, source string) {
 		dir := t.TempDir()
-		mustRun(t, dir, nil, python, "-m", "venv", "--system-site-packages", "--without-pip", "venv")
+		mustRun(t, dir, nil, python, "-m", "venv", "--without-pip", "venv")
 		inVenv := filepath.Join(dir, "venv", "bin", "python")
-		mustRunNicely(t, dir, inVenv, "-m", "pip", "install", "--no-index", "--no-build-isolation", source)
+		mustRunNicely(t, dir, python, "-m", "pip", "--python", inVenv, "install", source)
 		where := mustRun(t, dir, nil, inVenv, "-c", "import rlstore; print(rlstore.__file__)")
 		testutil.Contains(t, "the path of the module", where, dir)
+		const read = "import importlib.metadata as m; print(m.distribution('rlstore').read_text(%q))"
+		for file, want := range map[string]string{
+			"METADATA":         "License-Expression: Apache-2.0",
+			"licenses/LICENSE": testutil.ReadFile(t, "../LICENSE"),
+		} {
+			testutil.Contains(t, file, mustRun(t, dir, nil, inVenv, "-c", fmt.Sprintf(read, file)), want)
+		}
 		runFirstExample(t, "python/README.md", inVenv, filepath.Join(dir, "example.py"))
 	}
 	t.Run("from its wheel", func(t *testing.T) {

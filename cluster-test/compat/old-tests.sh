@@ -4,7 +4,7 @@
 #	old-tests.sh [COMMIT]
 #
 # The default is the last release. A test may fail only if excused.txt names it, with words from the changelog's newest
-# section. PYTHON needs the packages that .ci/run installs.
+# section. PYTHON needs uWSGI, and the group dev of sdk/python/pyproject.toml.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD
