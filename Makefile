@@ -152,7 +152,7 @@ test: ## run the tests that need only Go
 .PHONY: check
 check: ## run the linters, the race detector, and the tests that are slow or need other programs
 	@# With the race detector, elections time out if much else runs on two cores.
-	@$(SUITE) build then race "lint deployment" then "sdk cluster" "docs tagged" then provider
+	@$(SUITE) build then race "lint deployment" then "sdk cluster" "docs tagged" then provider then timeouts
 
 .PHONY: soak
 soak: overlay long soakrace ## run the tests that make test and make check leave out, then try new seeds for an hour, or for SOAK_LENGTH
@@ -198,7 +198,13 @@ race: ## test the concurrent packages with the race detector; RACE=./httpapi tes
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults, proxies and old releases
 	@# One package per processor, as by default. Each runs several clusters, and more would starve each other.
-	$(TEST) -timeout 30m $(call only,$(call tagged_files,./cluster-test))
+	$(TEST) -timeout 30m -skip '^($(TIMEOUT_TESTS))$$' $(call only,$(call tagged_files,./cluster-test))
+
+# No request may exceed the timeouts in the manual's configurations, so nothing else may run.
+TIMEOUT_TESTS = TestAProxyKeepsItsConnectionsAndOutlastsAnOutage|TestEnvoyWorksAsThePageSays
+.PHONY: timeouts
+timeouts: ## send crowds through the proxies and Envoy while nodes pause and die
+	$(TEST) -tags check -run '^($(TIMEOUT_TESTS))$$' ./cluster-test/proxies
 
 .PHONY: docs
 docs: ## check the docs against the program
