@@ -37,6 +37,8 @@ func (g *generator) randomLimit(name string) api.Limit {
 		g.chooseKeep(&l)
 	case g.uses(slidingWindows):
 		l.Algorithm = api.AlgorithmSlidingWindow
+	case g.has(8) && g.oneIn(2):
+		l.Algorithm = api.AlgorithmFirstUseWindow
 	}
 	g.chooseAmounts(&l)
 	g.chooseOptions(&l)
