@@ -180,9 +180,10 @@ func TestAnOverloadedPortClosesOnlySurplusConnections(t *testing.T) {
 		p.serve(5*time.Second, late)
 		testutil.Equal(t, "admitted at its start", len(flooded.open(proxy, 1000)), spareBurst)
 		testutil.Equal(t, "the metric", promtest.ToFloat64(p.shed), 1000-spareBurst)
+		flooded.open(operator, 1) // or the port would forget the address, and give it a new spareBurst
 		for range 100 {
-			few, sideways := flooded.open(operator, manyConns), other.open(proxy, 200)
-			testutil.Equal(t, "admitted from an address with few", len(few), manyConns)
+			few, sideways := flooded.open(operator, manyConns-1), other.open(proxy, 200)
+			testutil.Equal(t, "admitted from an address with few", len(few), manyConns-1)
 			testutil.Equal(t, "admitted at a port without a crowd", len(sideways), 200)
 			closeAll(append(few, sideways...))
 		}
