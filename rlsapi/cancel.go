@@ -2,11 +2,15 @@ package rlsapi
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/breaker"
 )
 
 // Envoy cancels a call after its timeout, and never repeats it. That ends the call's takes, except for reports: hits
@@ -25,16 +29,20 @@ const (
 // isReport reports whether d's hits must count even if Envoy stops waiting. A policy needs count_denied for that, or it
 // could bill a request that Envoy has refused.
 func (d *descriptor) isReport() bool {
-	return d.hits > 0 && (d.CountDenied || d.hasOwnAddend && d.Policy == "")
+	return d.isCharge() && (d.CountDenied || d.hasOwnAddend && d.Policy == "")
 }
+
+func (d *descriptor) isCharge() bool { return d.hits > 0 && !d.refund }
 
 // send lets the store decide one request for each check.
 func (s *service) send(ctx context.Context, checks []*check, requests []adapter.Request) []adapter.Result {
 	type bucket struct{ policy, key string }
 	reported := map[bucket]bool{} // the requests for one bucket stay together, and so in order
+	var insists bool              // it seems to come after the response, so no user waits for the answer
 	for _, c := range checks {
-		if c.descriptor.isReport() {
+		if d := c.descriptor; d.isReport() {
 			reported[bucket{c.policy, c.key}] = true
+			insists = insists || d.CountDenied && d.hasOwnAddend
 		}
 	}
 	if len(reported) == 0 {
@@ -48,7 +56,7 @@ func (s *service) send(ctx context.Context, checks []*check, requests []adapter.
 	if len(others) > 0 {
 		deciding.Go(func() { results = s.store.Decide(ctx, proxy{ctx}, others) })
 	}
-	ofReports := s.sendReports(ctx, reports)
+	ofReports := s.sendReports(ctx, reports, insists)
 	deciding.Wait()
 	for i, r := range requests {
 		if isReport(r) {
@@ -59,7 +67,7 @@ func (s *service) send(ctx context.Context, checks []*check, requests []adapter.
 	return results
 }
 
-func (s *service) sendReports(ctx context.Context, reports []adapter.Request) []adapter.Result {
+func (s *service) sendReports(ctx context.Context, reports []adapter.Request, insists bool) []adapter.Result {
 	defer s.openReports.Add(-1)
 	if s.openReports.Add(1) > maxReports {
 		s.reportLog.Do(func() {
@@ -70,7 +78,34 @@ func (s *service) sendReports(ctx context.Context, reports []adapter.Request) []
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reportTimeout)
 	defer cancel()
-	return s.store.Decide(ctx, proxy{ctx}, reports)
+	results := s.store.Decide(ctx, proxy{ctx}, reports)
+	if insists {
+		s.repeatRefused(ctx, reports, results)
+	}
+	return results
+}
+
+// repeatRefused repeats what an outage has kept from the store, until ctx ends. After a second of silence, the store's
+// breaker refuses requests at once, without sending them.
+func (s *service) repeatRefused(ctx context.Context, requests []adapter.Request, results []adapter.Result) {
+	for i := range results {
+		for wasKeptOut(results[i].Err) {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(breaker.ProbeInterval()):
+			}
+			results[i] = s.store.Decide(ctx, proxy{ctx}, requests[i:i+1])[0]
+		}
+	}
+}
+
+// wasKeptOut reports whether a request has failed because of an outage, and was certainly not applied.
+func wasKeptOut(err error) bool {
+	if p, isFromNode := err.(*api.Problem); isFromNode { // one that the Go client wraps may be about a retry
+		return breaker.IsOutage(p) && p.Outcome == api.NotApplied
+	}
+	return errors.Is(err, batcher.ErrBreakerOpen)
 }
 
 // adviseIfCanceled is for the end of each call.

@@ -13,32 +13,48 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/rlsapi/rules"
 	"github.com/rlstore/rlstore/rlsapi/stats"
 )
 
-// pausedStore allows everything after a quarter of a second, unless the call is canceled first.
+// pausedStore allows everything after a quarter of a second, unless the call is canceled first. The key "down"
+// is refused three times, "unknown" gets no clear answer, and "quick" is billed at once.
 type pausedStore struct {
-	mu    sync.Mutex
-	costs []int64 // of the takes
+	mu      sync.Mutex
+	costs   []int64 // of the takes, and negative for refunds
+	refused int
 }
 
 func (p *pausedStore) Decide(ctx context.Context, _ adapter.Identity, requests []adapter.Request) []adapter.Result {
-	select {
-	case <-ctx.Done():
-	case <-time.After(250 * time.Millisecond):
+	key, res := requests[0].Key, adapter.Result{Allowed: true}
+	if key == "quick" {
+		res.Receipt = new(wire.Charge{At: 1, Cost: 1, Recorded: true}).Receipt("p", key)
+	} else {
+		select {
+		case <-ctx.Done():
+		case <-time.After(250 * time.Millisecond):
+		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if res.Err = ctx.Err(); key == "down" && p.refused < 3 {
+		p.refused++
+		res.Err = batcher.ErrBreakerOpen
+	}
 	for _, r := range requests {
-		if r.Kind == wire.Take && ctx.Err() == nil {
-			p.costs = append(p.costs, r.Cost)
+		if sign := map[wire.Kind]int64{wire.Take: 1, wire.Refund: -1}[r.Kind]; sign != 0 && res.Err == nil {
+			p.costs = append(p.costs, sign*r.Cost)
 		}
 	}
-	return slices.Repeat([]adapter.Result{{Allowed: true, Err: ctx.Err()}}, len(requests))
+	if key == "unknown" {
+		res.Err = api.NewProblem(api.OutcomeUnknown, "the leader has gone")
+	}
+	return slices.Repeat([]adapter.Result{res}, len(requests))
 }
 
 // callAndCancel makes calls at once, with Envoy's default timeout.
@@ -73,7 +89,7 @@ func callAndCancel(t *testing.T, calls int, descriptors string, freeDenials bool
 func TestOnlyReportsOutliveTheirCaller(t *testing.T) {
 	for descriptors, want := range map[string]string{
 		"plain=k": "[]", "plain=k,+7": "[7]", "counted=k": "[1]", "policy=k,+7": "[]", "bill=k,+7": "[7]",
-		"policy=k,+2 bill=k,+7 plain=k": "[7]",
+		"policy=k,+2 bill=k,+7 plain=k": "[7]", "plain=k,-7": "[]", "bill=down,+7": "[7]", "bill=unknown,+7": "[7]",
 	} {
 		for _, freeDenials := range []bool{false, true} {
 			costs, log := callAndCancel(t, 1, descriptors, freeDenials)
@@ -81,6 +97,11 @@ func TestOnlyReportsOutliveTheirCaller(t *testing.T) {
 			testutil.Equal(t, "advice after one call", strings.Contains(log, "keeps canceling"), false)
 		}
 	}
+}
+
+func TestARequestIsNotBilledIfOnlyItsReportWasLate(t *testing.T) {
+	costs, _ := callAndCancel(t, 1, "policy=quick plain=k,+7", false)
+	testutil.Equal(t, "the charges", fmt.Sprint(costs), "[1 7 -1]")
 }
 
 func TestReportsAreBoundedAndTheLogSaysWhatToDo(t *testing.T) {

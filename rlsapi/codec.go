@@ -1,11 +1,16 @@
 package rlsapi
 
 import (
+	"strings"
+	"unicode/utf8"
+
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/rlstore/rlstore/internal/adapter"
 )
 
 // lenientCodec accepts descriptors whose values aren't UTF-8, which protobuf forbids. Envoy copies them from headers
@@ -58,4 +63,14 @@ func fields(message []byte, want protowire.Number) (found [][]byte) {
 		}
 		message = message[size:]
 	}
+}
+
+// fitKey is like [adapter.FitKey], but keeps the start of a text that isn't UTF-8, so that a ban of a prefix matches.
+func fitKey(text string) string {
+	key := adapter.FitKey(text)
+	if key == text || utf8.ValidString(text) {
+		return key
+	}
+	start := text[:strings.IndexRune(text, utf8.RuneError)]
+	return adapter.FitKey(start + string(utf8.RuneError) + key)
 }

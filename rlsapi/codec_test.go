@@ -41,3 +41,7 @@ func FuzzAnyValues(f *testing.F) {
 		}
 	})
 }
+
+func TestAValueThatIsNotUTF8KeepsItsPrefix(t *testing.T) {
+	testutil.Equal(t, "the start of its key", fitKey("bigevil\xe9")[:7], "bigevil")
+}

@@ -53,7 +53,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 		s.stats.Add(serviceStats, "global_shadow_mode", 1)
 		overall = rls.RateLimitResponse_OK
 	}
-	if overall == rls.RateLimitResponse_OVER_LIMIT {
+	if overall == rls.RateLimitResponse_OVER_LIMIT || ctx.Err() != nil { // after a timeout, Envoy may have refused it
 		s.takeBackUsage(ctx, checks)
 	}
 	return s.respond(req, descriptors, overall)
@@ -95,7 +95,7 @@ func (s *service) match(req *rls.RateLimitRequest) (descriptors []descriptor, er
 // planChecks returns one check for each limit that applies.
 func (s *service) planChecks(descriptors []descriptor) (checks []*check) {
 	add := func(d *descriptor, l *rules.Limit, policy, key string) {
-		checks = append(checks, &check{descriptor: d, limit: l, policy: policy, key: adapter.FitKey(key)})
+		checks = append(checks, &check{descriptor: d, limit: l, policy: policy, key: fitKey(key)})
 	}
 	replaced := replacedNames(descriptors)
 	for i := range descriptors {
