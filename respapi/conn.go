@@ -26,15 +26,15 @@ type conn struct {
 	out     []byte // encoded replies that have not been sent yet
 
 	serving     context.Context // ends when the server stops
-	openedAt    time.Time
-	midCommand  bool // a part of the next command has arrived
+	servedAt    time.Time       // of the last decision, or else when it was opened
+	midCommand  bool            // a part of the next command has arrived
 	transaction transaction
 	authTimer   *time.Timer // closes the connection unless a valid token stops it first
 
 	// The current batch.
 	identity  *guard.Identity // nil until authorize has checked the secret
 	deadline  time.Time
-	hasFailed bool // a reply is an error
+	hasFailed bool // an outage has failed a request
 	requests  []adapter.Request
 	replies   []any // in command order, with one pendingReply per request
 }
@@ -122,9 +122,6 @@ func (c *conn) finishBatch() {
 			}
 			results = results[1:]
 		}
-		if _, isError := reply.(error); isError {
-			c.hasFailed = true
-		}
 		c.out = appendReply(c.out, reply, c.resp3)
 	}
 	c.requests, c.replies = nil, nil
@@ -133,5 +130,7 @@ func (c *conn) finishBatch() {
 func (c *conn) decide(requests ...adapter.Request) []adapter.Result {
 	ctx, cancel := context.WithDeadline(context.Background(), c.deadline)
 	defer cancel()
-	return c.Store.Decide(ctx, c.identity, requests)
+	results := c.Store.Decide(ctx, c.identity, requests)
+	c.noteResults(results)
+	return results
 }

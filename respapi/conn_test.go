@@ -86,6 +86,11 @@ func TestANodeThatCannotServeDismissesOnlyClientsWhoseTakesFail(t *testing.T) {
 	testutil.Equal(t, "replies, against takes", int64(strings.Count(string(replies), "\n")), failed.Load())
 	testutil.Between(t, "the age of the connection", time.Since(began), 2*time.Second, time.Minute)
 
+	for _, command := range []string{"NONSENSE", "RL.TAKE api open", "RL.TAKE api closed"} {
+		io.WriteString(staying["open"], command+"\r\n")
+		_, err := bufio.NewReader(staying["open"]).ReadByte()
+		testutil.Equal(t, "the error of "+command, err, nil)
+	}
 	for key, conn := range staying {
 		for range 3 {
 			io.WriteString(conn, "RL.TAKE api "+key+"\r\n")

@@ -4,6 +4,9 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/breaker"
 )
 
 // A Kubernetes Service leaves a connection with its node, even if that node is cut off. So such a node dismisses the
@@ -14,14 +17,25 @@ import (
 
 const (
 	// A node can't tell whether the others work. In case none does, these bound the handshakes.
-	minAgeToDismiss     = 2 * time.Second
+	minUnserved         = 2 * time.Second
 	dismissalsPerSecond = 50
 
 	lingerTime = time.Second
 )
 
+func (c *conn) noteResults(results []adapter.Result) {
+	isServed := false
+	for i := range results {
+		isServed = isServed || results[i].Err == nil
+		c.hasFailed = c.hasFailed || breaker.IsOutage(results[i].Err)
+	}
+	if isServed {
+		c.servedAt = time.Now()
+	}
+}
+
 func (c *conn) shouldDismiss() bool {
-	if !c.hasFailed || c.CanServe == nil || time.Since(c.openedAt) < minAgeToDismiss {
+	if !c.hasFailed || c.CanServe == nil || time.Since(c.servedAt) < minUnserved {
 		return false
 	}
 	return !c.CanServe() && c.dismissals.Allow()

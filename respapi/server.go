@@ -61,7 +61,7 @@ func (s *Server) Serve(ctx context.Context) {
 }
 
 func (s *Server) serveConn(ctx context.Context, socket net.Conn, id int) {
-	c := &conn{Server: s, socket: socket, addr: socket.RemoteAddr().String(), id: id, serving: ctx, openedAt: time.Now()}
+	c := &conn{Server: s, socket: socket, addr: socket.RemoteAddr().String(), id: id, serving: ctx, servedAt: time.Now()}
 	defer socket.Close()
 	defer func() {
 		if p := recover(); p != nil {
