@@ -189,6 +189,20 @@ def test_fastapi_neither_traces_nor_handles_a_denial_as_an_error(endpoints, poli
     provider.add_span_processor(SimpleSpanProcessor(exporter))
     handlers = dict.fromkeys([429, HTTPException], lambda *_: Response(status_code=418))
     app = fastapi.FastAPI(telemetry={"tracer_provider": provider}, exception_handlers=handlers)
+
+    class Catching(fastapi.routing.APIRoute):
+        def get_route_handler(self):
+            handle = super().get_route_handler()
+
+            async def catch(request):
+                try:
+                    return await handle(request)
+                except HTTPException:
+                    return Response(status_code=418)
+
+            return catch
+
+    app.router.route_class = Catching
     install(app)
     limiter = rlstore.AsyncClient(endpoints, timeout=30)
     app.get("/", dependencies=[rate_limit(limiter, policy(1), key=key)])(lambda: "")
