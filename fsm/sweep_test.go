@@ -34,7 +34,7 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 	}
 	ticks := 0
 	for ; r.m.Stats().Buckets > 0; ticks++ {
-		if ticks > 2*keys/sweepPerTick {
+		if ticks > 2*keys/SweepPerTick {
 			t.Fatalf("after %d ticks there are %d buckets", ticks, r.m.Stats().Buckets)
 		}
 		r.apply(EncodeTick(second))
@@ -42,7 +42,7 @@ func TestTicksDeleteAllBucketsOfAnIdleShard(t *testing.T) {
 	if st := r.m.Stats(); st.Swept != keys || st.Sets != 0 || st.TableBytes > 512<<10 {
 		t.Fatalf("got %+v, want %d dropped, no sets and at most 512 KiB", st, keys)
 	}
-	if ticks < keys/sweepPerTick {
+	if ticks < keys/SweepPerTick {
 		t.Fatalf("%d ticks deleted %d buckets, too many for one tick", ticks, keys)
 	}
 }

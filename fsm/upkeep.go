@@ -15,7 +15,7 @@ const (
 	sweepPerEntry     = 4    // buckets checked for an entry of operations
 	sweepPerNewBucket = 4    // and for each bucket that it creates
 	opsPerSweep       = 8    // operations per additional bucket checked
-	sweepPerTick      = 4096 // buckets checked for a tick
+	SweepPerTick      = 4096 // buckets checked for a tick
 
 	expirePerEntry = 4    // expired holds settled for an entry of operations
 	expirePerOp    = 2    // and for each of its operations
@@ -36,7 +36,7 @@ func (st *state) applyTick(body []byte) error {
 		return errors.New("a tick must have no body")
 	}
 	st.decider.Expire(expirePerTick)
-	st.store.Sweep(sweepPerTick)
-	st.ledger.Sweep(st.store.Now(), sweepPerTick, st.books.IsReserved)
+	st.store.Sweep(SweepPerTick)
+	st.ledger.Sweep(st.store.Now(), SweepPerTick, st.books.IsReserved)
 	return nil
 }

@@ -98,6 +98,7 @@ func (s *Shard) Serve(ctx context.Context) {
 	tasks.Go(func() { s.followPlacement(ctx) })
 	tasks.Go(func() { s.followSplits(ctx) })
 	tasks.Go(func() { s.deliverWarnings(ctx) })
+	tasks.Go(func() { s.sweep(ctx) })
 	defer s.coalescer.SetLeading(false)
 	timeOfDay, settings := time.Tick(timeOfDayEvery), time.Tick(settingsEvery)
 	for {
@@ -110,7 +111,6 @@ func (s *Shard) Serve(ctx context.Context) {
 			s.syncMemoryLimit()
 			s.syncWebhook(false)
 			s.proposeRestoreEnd()
-			s.tick()
 		}
 	}
 }
@@ -130,20 +130,6 @@ func (s *Shard) syncMemoryLimit() {
 	if current && !s.isForking() && limit != s.Machine.Stats().ClusterMemoryLimit {
 		s.Replica.Propose(fsm.EncodeMemoryLimit(s.clusterTime.Now(), limit))
 	}
-}
-
-// tick proposes an entry with only the time, if an idle shard needs one.
-func (s *Shard) tick() {
-	if now := s.clusterTime.Now(); needsTick(s.Machine.Stats(), now, s.cfg.activeFormat()) {
-		s.Replica.Propose(fsm.EncodeTick(now))
-	}
-}
-
-// needsTick reports whether a shard needs an entry even though there are no takes. Any entry lets the replicas delete
-// what has expired, and switches them to the cluster's format.
-func needsTick(s fsm.Stats, now uint64, format uint8) bool {
-	mayExpire := s.Buckets > 0 || s.RequestIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.SettledHolds > 0
-	return s.Format < format || mayExpire && now >= s.Stamp+fsm.TickAfter
 }
 
 // correctTimeOfDay proposes an entry that sets a shard's time of day, unless the members'
