@@ -5,8 +5,8 @@ const MaxChecks = 8
 
 // Check says where /v1/check/{policy} finds the key in a request that a proxy passes on.
 type Check struct {
-	// Key lists sources: [KeyAddress], or [KeyHeader] or [KeySecret] followed by a header's name. The first one that
-	// the request has is used. Nil means [KeyAddress].
+	// Key lists sources: [KeyAddress], [KeyNetwork], or [KeyHeader] or [KeySecret] followed by a header's name. The
+	// first one that the request has is used. Nil means [KeyAddress].
 	Key []string `json:"key,omitempty"`
 	// Proxies is how many proxies append to X-Forwarded-For. 0 means 1.
 	Proxies int `json:"proxies,omitempty"`
@@ -15,6 +15,7 @@ type Check struct {
 // Sources in [Check.Key].
 const (
 	KeyAddress = "address" // the end user's IP address; the take is anonymous
+	KeyNetwork = "network" // like KeyAddress, but its /24 or, for IPv6, its /48
 	KeyHeader  = "header:" // a header's value; hashed if it isn't a valid key
 	KeySecret  = "secret:" // the hash of a header's value
 )

@@ -67,6 +67,9 @@ var recordedLogs = map[string]struct {
 	"format8_restore.bin": {8, recordRestores},
 	"format8_turns.bin":   {8, recordTurns},
 	"format8_upgrade.bin": {7, recordUpgrade},
+	"format9.bin":         {9, recordRandomEntries},
+	"format9_ends.bin":    {9, recordWindowEnds},
+	"format9_upgrade.bin": {8, recordUpgrade},
 }
 
 // During an upgrade, two versions apply the same log. They must return the same bytes, and read each other's
@@ -237,7 +240,7 @@ func recordLog(t *testing.T, path string, format uint8, fill func(*recorder)) {
 func recordRandomEntries(r *recorder) {
 	l := newLogMaker(1, 8)
 	l.format3, l.format5 = r.m.store.Format >= 3, r.m.store.Format >= 5
-	l.format8 = r.m.store.Format >= 8
+	l.format8, l.format9 = r.m.store.Format >= 8, r.m.store.Format >= 9
 	for range 10 { // only edited policies have warnings
 		l.editPolicy()
 	}
@@ -454,6 +457,28 @@ func recordTurns(r *recorder) {
 		if i%125 == 124 {
 			r.addSnapshot()
 			now += second
+		}
+	}
+}
+
+// recordWindowEnds moves a key between first-use windows and a token bucket, before and after their ends.
+func recordWindowEnds(r *recorder) {
+	limits := []wire.Limit{
+		{Name: "a", Algorithm: wire.FirstUseWindow, Rate: 9, PerNS: 5 * second, Burst: 9},
+		{Name: "a", Algorithm: wire.FirstUseWindow, Rate: 20, PerNS: 8 * second, Burst: 20},
+		{Name: "a", Rate: 30, PerNS: 60 * second, Burst: 30},
+	}
+	random, now := newLogMaker(1, 1), uint64(second)
+	for revision := range uint64(200) {
+		now += random.Uint64N(2 * second)
+		set := policy.NewSet(wire.LimitSet{Policy: "p", Revision: revision, Limits: limits[random.IntN(3):][:1]})
+		op := take("k", 1+random.Int64N(3))
+		if revision%9 == 0 {
+			op = wire.Op{Kind: wire.SetUsed, Key: "k", Costs: wire.NewCosts(map[string]int64{"a": random.Int64N(12)})}
+		}
+		r.add(entryOf(now, batchOf(op), set))
+		if revision%50 == 49 {
+			r.addSnapshot()
 		}
 	}
 }

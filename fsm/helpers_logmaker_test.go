@@ -26,6 +26,7 @@ type logMaker struct {
 	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies
 	format5  bool // with format4: recalls, skips, and a key's billing day often moves, also by a plan
 	format8  bool // with format5: first-use windows, and syncs with costs
+	format9  bool // with format8: named keys
 	seqs     [4]uint64
 	w        EntryWriter
 
@@ -266,6 +267,7 @@ func (l *logMaker) withCallerRules(s *policy.Set) *policy.Set {
 	case 1, 2:
 		info.Action, info.KeepsLimits = wire.Deny, l.format5 && l.IntN(2) == 0
 	}
+	info.IsNamed = l.format9 && l.IntN(3) == 0
 	enforced := l.IntN(len(info.Limits))
 	for i := range info.Limits {
 		info.Limits[i].Shadow = i != enforced && info.Limits[i].Algorithm != wire.Concurrency && l.IntN(2) == 0

@@ -23,7 +23,7 @@ func TestReplicasAgree(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range uint64(3) {
 		log := newLogMaker(seed+round, []int{5, 300, 5000}[round%3])
-		log.format5, log.format8 = true, true
+		log.format5, log.format8, log.format9 = true, true, true
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) { compareReplicas(t, log) })
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -184,9 +185,12 @@ func denyStatus(query string) int {
 // keyOf returns the key from the first source that r has, or "".
 func keyOf(r *http.Request, rule *api.Check) (key string, anonymous bool) {
 	for _, source := range rule.Key {
-		if source == api.KeyAddress {
-			key = addressOf(r, rule.Proxies)
-		} else {
+		switch source {
+		case api.KeyAddress:
+			key = clientip.Key(addressOf(r, rule.Proxies))
+		case api.KeyNetwork:
+			key = clientip.NetworkKey(addressOf(r, rule.Proxies))
+		default:
 			_, name, _ := strings.Cut(source, ":")
 			if len(r.Header.Values(name)) > 1 {
 				// The application might use either value. The next source would let a key without tokens pass.
@@ -197,7 +201,7 @@ func keyOf(r *http.Request, rule *api.Check) (key string, anonymous bool) {
 			}
 		}
 		if key != "" {
-			return key, source == api.KeyAddress
+			return key, source == api.KeyAddress || source == api.KeyNetwork
 		}
 	}
 	return "", false
@@ -211,19 +215,19 @@ func headerOf(r *http.Request, name string) string {
 	return strings.TrimSpace(r.Header.Get(name))
 }
 
-// addressOf returns the key of the address that the outermost proxy saw, or "". End users can forge all entries to the
+// addressOf returns the address that the outermost proxy saw, if any. End users can forge all entries to the
 // left of it.
-func addressOf(r *http.Request, proxies int) string {
+func addressOf(r *http.Request, proxies int) netip.Addr {
 	values := r.Header["X-Forwarded-For"]
 	if values == nil {
-		return clientip.Key(clientip.Parse(r.RemoteAddr))
+		return clientip.Parse(r.RemoteAddr)
 	}
 	hops, entry := strings.Join(values, ","), ""
 	for range proxies {
 		i := strings.LastIndexByte(hops, ',')
 		hops, entry = hops[:max(i, 0)], hops[i+1:]
 	}
-	return clientip.Key(clientip.Parse(strings.TrimSpace(entry)))
+	return clientip.Parse(strings.TrimSpace(entry))
 }
 
 // respondCheckFailed reports a problem without its detail, which may name policies, tokens or nodes. Proxies pass the

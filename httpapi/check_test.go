@@ -51,6 +51,19 @@ func TestACheckChargesTheFirstSourceThatARequestHas(t *testing.T) {
 	}
 }
 
+func TestTheAddressesOfANetworkShareItsLimit(t *testing.T) {
+	node := newTestNode(t)
+	node.addPolicies(`{name: nets, limits: [{rate: 9, per: 24h}], anonymous: {limits: [{rate: 5, per: 24h}]},
+  check: {key: [network, address]}}`)
+	for _, address := range []string{"192.0.2.1", "::ffff:192.0.2.200", "192.0.3.1", "2001:db8:1:2::7", "2001:db8:1:3::"} {
+		wantResponse(t, node.get("/v1/check/nets", "X-Forwarded-For: "+address), http.StatusOK)
+	}
+	for key, want := range map[string]int64{"192.0.2.0/24": 3, "192.0.3.0/24": 4, "2001:db8:1::/48": 3} {
+		testutil.Equal(t, "the tokens of "+key, node.remaining("nets:anonymous", key), want)
+	}
+	wantResponse(t, node.get("/v1/check/nets", "X-Forwarded-For: unknown"), http.StatusForbidden)
+}
+
 func TestADeniedCheckNamesNeitherKeyNorPolicy(t *testing.T) {
 	node := newTestNode(t)
 	node.addPolicies(`{name: hidden, limits: [{rate: 1, per: 1h}]}`)

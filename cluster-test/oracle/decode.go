@@ -208,7 +208,7 @@ func newSet(info *wire.LimitSet, format byte) *LimitSet {
 		Policy: info.Policy, Revision: info.Revision, Pool: info.PoolLimits, maxKeys: info.MaxKeys,
 		shadow: info.Enforcement == wire.EnforceShadow, Off: info.Enforcement == wire.EnforceOff,
 		Mode: info.Mode, LeaseTTL: info.LeaseTTLMS, Action: info.Action, blockForMS: info.BlockForMS,
-		keepsLimits: info.KeepsLimits,
+		keepsLimits: info.KeepsLimits, isNamed: info.IsNamed,
 	}
 	s.hasTurns = format >= 6 && s.Mode == wire.ModeStrict && !s.Off
 	for i, in := range info.Limits {

@@ -46,3 +46,30 @@ func (l *Limit) untilFirstUse(v *level, now uint64, cost, brings int64) uint64 {
 	}
 	return uint64(v.start+n*l.Per) - now
 }
+
+// continueWindow moves the tokens of v into an open window.
+func (l *Limit) continueWindow(v, open *level, at instant) {
+	if l.isFirstUse() && open.start < int64(at.now) && v.spent[0] > 0 {
+		v.start, v.since = open.start, open.since
+	}
+}
+
+// keepEarlierEnds ends b's windows no later than the longer ones that they replace.
+func (b *bucket) keepEarlierEnds(old *LimitSet, levels []*level) {
+	for i, l := range b.set.Limits {
+		for j, had := range old.Limits {
+			if l.Name == had.Name && l.isFirstUse() && had.isFirstUse() && l.Per < had.Per {
+				b.levels[i].start = min(b.levels[i].start, levels[j].start+had.Per-l.Per)
+			}
+		}
+	}
+}
+
+// justEnded returns the tokens of a parked window that has ended less than a period ago.
+func (m *model) justEnded(parked *bucket) int64 {
+	l, v := &parked.set.Limits[0], parked.levels[0]
+	if m.format < 9 || !l.isFirstUse() || l.endsBy(v, m.now) != 1 {
+		return 0
+	}
+	return min(v.spent[0], l.Rate) + v.excess
+}

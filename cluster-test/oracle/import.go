@@ -38,7 +38,11 @@ func (m *model) setUsed(op *Op) outcome {
 		if i < 0 {
 			return fail(api.InvalidRequest)
 		}
+		before := b.levels[i]
 		b.levels[i] = b.set.Limits[i].withUsed(tokens, b.at)
+		if m.format >= 9 {
+			b.set.Limits[i].continueWindow(b.levels[i], before, b.at)
+		}
 	}
 	if m.bucketFor(op, nil).isOverflow() {
 		return fail(api.Conflict)

@@ -33,6 +33,7 @@ type LimitSet struct {
 	LeaseTTL    int64       // maximum lifetime of a lease in milliseconds, or 0
 	Mode        wire.Mode   // auto is leased here
 	Action      wire.Action // of the key's override
+	isNamed     bool        // the limits are for exactly one key
 	keepsLimits bool        // that is a ban or has a ttl, and covers no permanent action
 	blockForMS  []int64
 	later       map[byte]*LimitSet // the same limits with the rules of later formats

@@ -24,8 +24,11 @@ func (s *LimitSet) has(id limitID) bool {
 
 // adopt is like [bucket.adopt], but limits that come back get their parked levels.
 func (m *model) adopt(b *bucket, s *LimitSet) {
-	old := b.set
+	old, levels := b.set, b.levels
 	b.adopt(s)
+	if m.format >= 9 {
+		b.keepEarlierEnds(old, levels)
+	}
 	m.unpark(b, old)
 }
 
@@ -34,12 +37,18 @@ func (m *model) adopt(b *bucket, s *LimitSet) {
 func (m *model) unpark(b *bucket, old *LimitSet) (changed bool) {
 	for i, l := range b.set.Limits[:b.set.keyLimits()] {
 		if parked := m.parked[b.name][l.id()]; parked != nil && !old.has(l.id()) {
+			if ended := m.justEnded(parked); ended > 0 {
+				l.unuse(b.levels[i], min(ended, b.usedBy(i)))
+				l.endIfUnused(b.levels[i], b.at.now)
+			}
 			parked = parked.clone()
 			parked.advance(b.at)
 			parked.convert(b.set)
 			hasBegun := l.isFirstUse() && parked.levels[i].start < int64(b.at.now)
 			if more := parked.usedBy(i) - b.usedBy(i); more > 0 || more == 0 && hasBegun {
 				b.levels[i], changed = parked.levels[i], true
+			} else if m.format >= 9 {
+				l.continueWindow(b.levels[i], parked.levels[i], b.at)
 			}
 			b.set.Limits[i].clamp(b.levels[i], b.at, b.leased())
 		}
@@ -95,6 +104,9 @@ func (m *model) sweepParked(name BucketName, limit limitID) error {
 	b := m.parked[name][limit]
 	if b == nil {
 		return fmt.Errorf("the sweep has deleted the parked level %q of %q, which should not exist", limit, name)
+	}
+	if m.justEnded(b) > 0 {
+		return fmt.Errorf("the sweep has deleted the parked window %q of %q, which has only just ended", limit, name)
 	}
 	if b.advance(m.instant()); !b.isFresh() {
 		return fmt.Errorf("the sweep has deleted the parked level %q of %q, which has %d left", limit, name, b.left(0))

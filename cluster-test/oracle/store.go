@@ -79,7 +79,7 @@ func (m *model) bucketFor(op *Op, inBatch map[BucketName]*bucket) BucketName {
 			keys++
 		}
 	}
-	if op.Set.maxKeys != 0 && keys >= maxKeys || m.mayLackRoom(len(inBatch)) && op.overflowed {
+	if op.Set.maxKeys != 0 && !op.Set.isNamed && keys >= maxKeys || m.mayLackRoom(len(inBatch)) && op.overflowed {
 		return op.Set.overflowBucket(overflowNumber(op.Key))
 	}
 	return own
@@ -136,7 +136,7 @@ func (m *model) load(name BucketName, s *LimitSet) *bucket {
 	m.adopt(b, s.inFormat(m.format))
 	if b.set.Pool > 0 {
 		pool := m.current(name.Pool(), b.set)
-		pool.adopt(b.set)
+		m.adopt(pool, b.set)
 		b.copyPoolLevels(pool)
 		b.edited, b.renumbered = b.edited || pool.edited, b.renumbered || pool.renumbered
 	}

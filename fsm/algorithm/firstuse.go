@@ -1,6 +1,9 @@
 package algorithm
 
-import "github.com/rlstore/rlstore/fsm/calendar"
+import (
+	"github.com/rlstore/rlstore/fsm/calendar"
+	"github.com/rlstore/rlstore/internal/wire"
+)
 
 // A first-use window has the tokens and the debts of a fixed one. Instead of a calendar, it has [Level.Age], which
 // grows only while tokens are missing. So any charge of a full level begins a window.
@@ -62,3 +65,30 @@ func (l *Limit) convertToFirstUse(old *Level, used int64, at Moment, to *Limit) 
 	}
 	return v
 }
+
+// ContinueWindow gives v the first-use window of another level of l, if both have used tokens.
+func (l *Limit) ContinueWindow(v, open *Level) {
+	if open.Age > 0 && v.Tokens < l.Burst {
+		v.Age, v.WindowStart = open.Age, open.WindowStart
+	}
+}
+
+// EndNoLaterThan ages a first-use window that an edit has just begun, if it replaces a longer one of old with that age.
+func (l *Limit) EndNoLaterThan(v *Level, old *Limit, age int64) {
+	if l.Algorithm == old.Algorithm && l.Per < old.Per {
+		left := int64(old.Per) - age
+		v.Age = max(0, int64(l.Per)-left)
+	}
+}
+
+// UsedInLastWindow returns what a first-use window has used if it has ended after dt nanoseconds, but less than a
+// period before. Otherwise, it returns 0.
+func (l *Limit) UsedInLastWindow(v *Level, dt uint64) int64 {
+	if l.Algorithm != wire.FirstUseWindow || l.windowsAhead(v, min(dt, calendar.MaxTime)) != 1 {
+		return 0
+	}
+	return l.Burst - max(0, v.Tokens) + v.Excess // a debt belongs to the next window
+}
+
+// Forget takes some tokens out of a first-use window's count.
+func (l *Limit) Forget(v *Level, tokens int64) { l.refundTokens(v, tokens) }

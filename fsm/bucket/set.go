@@ -62,6 +62,7 @@ type Set struct {
 	Acts       bool  // its override has an action
 	HidesPlan  bool  // that action has replaced the key's limits by the policy's
 	Denies     bool  // it is deny
+	IsNamed    bool  // see [wire.LimitSet.IsNamed]
 	MaxKeys    int64 // across all shards; 0 means no limit
 	LeaseTTLMS int64 // maximum lifetime of a lease; 0 means no limit
 

@@ -47,6 +47,7 @@ func DecodeSet(encoded string, format uint8) (*Set, error) {
 		Acts:        source.Action != wire.NoAction,
 		HidesPlan:   source.Action != wire.NoAction && !source.KeepsLimits,
 		Denies:      source.Action == wire.Deny,
+		IsNamed:     source.IsNamed,
 		MaxKeys:     source.MaxKeys,
 		LeaseTTLMS:  source.LeaseTTLMS,
 		FromMemory:  source.Mode != wire.ModeStrict,

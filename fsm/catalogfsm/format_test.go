@@ -21,7 +21,8 @@ func TestFormatsNeverChange(t *testing.T) {
 		replayRecorded(t, "testdata/format4_plans") + replayRecorded(t, "testdata/format5") +
 		replayRecorded(t, "testdata/format5_bans") + replayRecorded(t, "testdata/format5_cancel") +
 		replayRecorded(t, "testdata/format5_pools") + replayRecorded(t, "testdata/format6") +
-		replayRecorded(t, "testdata/format7") + replayRecorded(t, "testdata/format8")
+		replayRecorded(t, "testdata/format7") + replayRecorded(t, "testdata/format8") +
+		replayRecorded(t, "testdata/format9")
 	for field := range reflect.TypeFor[Command]().Fields() {
 		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); !strings.Contains(logs, `"`+name+`":{`) {
 			t.Errorf("no recorded entry has %s; a new command needs a new format", name)
@@ -52,6 +53,18 @@ func TestFirstUseWindowsAndHiddenHeadersNeedFormat8(t *testing.T) {
 			t.Fatalf("%s doesn't need exactly format 8", encode(t, 0, tt.cmd)[header.Size:])
 		}
 		testutil.Contains(t, "the refusal", tt.cmd.CheckFormat(7).Detail, tt.reason, "finalize-upgrade")
+	}
+}
+
+func TestOpenPoolsAndTheSourceNetworkNeedFormat9(t *testing.T) {
+	limits := testPolicy(t, "p", 1).Limits
+	for reason, p := range map[string]api.Policy{
+		"open with a pool": {Limits: limits, Pool: limits, OnUnavailable: api.FailOpen},
+		"source network":   {Limits: limits, Check: &api.Check{Key: []string{api.KeyNetwork}}},
+	} {
+		cmd := Command{PutPolicy: &PutPolicy{Policy: p}}
+		testutil.Equal(t, "the problem in format 9", cmd.CheckFormat(9), nil)
+		testutil.Contains(t, "the refusal", cmd.CheckFormat(8).Detail, reason, "finalize-upgrade")
 	}
 }
 

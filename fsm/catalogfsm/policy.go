@@ -32,6 +32,8 @@ type setKey struct {
 	beneath assignment // the plan that those cover
 	until   int64      // when they end, if the shard can switch to next by itself; see [Policy.successorOf]
 	next    terms
+
+	isNamed, isNextNamed bool // see [Policy.names]
 }
 
 // noPolicy stands in for the previous version of a new policy.
@@ -49,13 +51,14 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 	}
 	if o != nil {
 		k.terms, k.isTrial, k.beneath = o.terms, o.expires != 0 && !o.isSubscription, o.then.assignment()
+		k.isNamed = p.names(o)
 	} else if k.action == "" {
 		return nil
 	}
 	next, isKnown := p.successorOf(o, key)
 	if isKnown && k.action == "" {
 		if k.until = o.until; next != nil {
-			k.next = next.terms
+			k.next, k.isNextNamed = next.terms, p.names(next)
 		}
 	}
 	set, ok := p.setByTerms.Load(k)
@@ -63,6 +66,11 @@ func (p *Policy) LimitsFor(key string) *policy.Set {
 		set, _ = p.setByTerms.LoadOrStore(k, p.withEnd(p.resolveOverride(k.action, o), k.until, next))
 	}
 	return set.(*policy.Set)
+}
+
+// names reports whether the set of o differs from that of a pattern or a network with the same terms.
+func (p *Policy) names(o *override) bool {
+	return o.kind() == exactKey && formats.NamedKeys.In(p.format)
 }
 
 // beneathAction returns the layer whose limits a key has under the temporary action o, or nil.

@@ -4,6 +4,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/bucket"
+	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -44,7 +45,11 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 		if s.Meters != nil {
 			tokens = min(tokens+leased, algorithm.MaxBurst)
 		}
+		before := b.Levels[i]
 		b.Levels[i] = s.Limits[i].WithUsed(tokens, b.At)
+		if formats.KeptEnds.In(d.Store.Format) {
+			s.Limits[i].ContinueWindow(&b.Levels[i], &before)
+		}
 	}
 	d.Store.AttachLeases(b)
 	d.Books.AttachAfterImport(b)

@@ -102,7 +102,7 @@ func (st *Store) HasRoom(s *bucket.Set, key string) bool {
 	if s.Off {
 		return true
 	}
-	if s.MaxKeys != 0 && st.Sets.memoryOf(s).keys >= st.maxKeys(s) {
+	if s.MaxKeys != 0 && !s.IsNamed && st.Sets.memoryOf(s).keys >= st.maxKeys(s) {
 		return false
 	}
 	return st.MemoryLimit == 0 || st.HasMemory(s, BucketBytes(s, key))
@@ -129,6 +129,9 @@ func ShareOfMaxKeys(maxKeys int64, slots int) int {
 
 // HasMemory reports whether the policy of s may grow by size bytes.
 func (st *Store) HasMemory(s *bucket.Set, size int) bool {
+	if s.IsNamed {
+		return st.HasFreeMemory(size)
+	}
 	return st.MemoryLimit == 0 || st.bytesOf(s)+size <= st.freeMemory()-size
 }
 

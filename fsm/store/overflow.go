@@ -15,6 +15,7 @@ import (
 //
 //   - A policy gets no new keys once it uses as much memory as remains free, which leaves room for
 //     other policies. Existing buckets stay, even if a limit is lowered.
+//   - A key that an operator has named only needs free memory. It still counts toward both bounds for the others.
 //   - If a policy has a pool, all its keys are in one shard, which gets all of MaxKeys. So does the shard of a slot
 //     that was set apart, because its tag may have any number of keys.
 //   - A policy has 1,024 overflow buckets for each distinct list of limits, because an override

@@ -26,11 +26,15 @@ import (
 
 // Adopt is like [bucket.Bucket.Adopt], but new limits get their parked levels. It changes nothing in st.
 func (st *Store) Adopt(b *bucket.Bucket, e bucket.Edition) {
-	old := b.Set
+	old, ages := b.Set, agesOf(b)
 	b.Adopt(e)
-	if b.Set != old {
-		st.Unpark(b, old)
+	if b.Set == old {
+		return
 	}
+	if st.keepsEnds() {
+		keepEarlierEnds(b, old, &ages)
+	}
+	st.Unpark(b, old)
 }
 
 // Unpark gives the parked levels to those limits of b that old lacks. old is nil for a new bucket. It reports
@@ -44,29 +48,35 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 			continue
 		}
 		l := &b.Set.Limits[i]
-		level, found := st.parkedLevel(b, i)
+		level, ended, found := st.parkedLevel(b, i)
+		if ended > 0 {
+			l.Forget(&b.Levels[i], ended)
+		}
 		more := l.Used(&level, b.At.Stamp) - l.Used(&b.Levels[i], b.At.Stamp)
 		winsTie := old != nil && old.IsClosed(b.Set.Names[i]) // a closed level has the same tokens, but not their debt
 		winsTie = winsTie || level.Age > 0                    // the edit would begin a first-use window anew
 		if found && (more > 0 || more == 0 && winsTie) {
 			b.Levels[i], changed = level, true
+		} else if st.keepsEnds() {
+			l.ContinueWindow(&b.Levels[i], &level)
 		}
 	}
 	b.Clamp()
 	return changed
 }
 
-// parkedLevel returns what limit i of b would get from its parked level.
-func (st *Store) parkedLevel(b *bucket.Bucket, i int) (_ algorithm.Level, found bool) {
+// parkedLevel returns what limit i of b would get from its parked level, and its [Store.endedTokens].
+func (st *Store) parkedLevel(b *bucket.Bucket, i int) (_ algorithm.Level, ended int64, found bool) {
 	place := st.FindParked(b.Set, b.Key, b.Place.Hash, func(s *bucket.Set) bool {
 		return s.Names[0] == b.Set.Names[i] && s.HasLimitOf(b.Set, i)
 	})
 	var parked bucket.Bucket
 	if !place.Found || st.Unpack(&parked, st.tables[Parked].Get(place)) != Intact {
-		return algorithm.Level{}, false
+		return algorithm.Level{}, 0, false
 	}
+	ended = st.endedTokens(&parked, b.At.Stamp)
 	parked.Advance(b.At)
-	return parked.ConvertedLevel(b.Set, i), true
+	return parked.ConvertedLevel(b.Set, i), ended, true
 }
 
 // park prepares to store b. It parks the levels that b's record has and b lacks, and deletes those that b has got back.

@@ -8,6 +8,7 @@
 //
 //	record.go     the bytes of a bucket, and what counts as corrupt
 //	parked.go     levels of limits that a key has lost
+//	first_use.go  how a first-use window keeps its end
 //	memory.go     how memory is counted
 //	overflow.go   what happens when it is full
 //	sweep.go      when buckets are deleted

@@ -93,6 +93,14 @@ func TestAPolicyLeavesRoomForOthers(t *testing.T) {
 	testutil.Equal(t, "a stored key overflows", s.NeedsOverflowBucket(s.Bucket(greedy, "0")), false)
 	other := s.Intern(wire.LimitSet{Policy: "other", Limits: []wire.Limit{shardtest.Tokens("a", 10)}})
 	testutil.Equal(t, "another policy has room", s.HasRoom(other.Set, "k"), true)
+
+	source := greedy.Set.Source()
+	source.IsNamed = true
+	named := s.Intern(source)
+	for i := 0; i < 10_000 && s.HasRoom(named.Set, fmt.Sprint("named", i)); i++ {
+		take(s, named, fmt.Sprint("named", i), 1)
+	}
+	testutil.Between(t, "memory with named keys", s.UsedMemory(), 99_000, 100_000)
 }
 
 func TestDividingMovesTheMemoryWithTheRecords(t *testing.T) {

@@ -81,7 +81,7 @@ func (st *Store) endDebt(s *bucket.Set, key string) bool {
 
 // sweepsParked is like sweepsBucket for a parked level.
 func (st *Store) sweepsParked(b *bucket.Bucket, key string) bool {
-	if !b.Set.Limits[0].IsFresh(b.Levels[0], b.At.Stamp, st.Now()) {
+	if !b.Set.Limits[0].IsFresh(b.Levels[0], b.At.Stamp, st.Now()) || st.endedTokens(b, st.Stamp) > 0 {
 		return false
 	}
 	if o := st.config.Reports.Observer; o != nil {

@@ -176,6 +176,18 @@ const (
 	EstimatesInWindows Rule = 8
 )
 
+// Format 9, released with 0.11.0.
+const (
+	// NamedKeys: a key with limits or a plan of its own ignores max_keys and its policy's share of the memory.
+	NamedKeys Rule = 9
+	// OpenPools: a policy with a pool can have on_unavailable: open.
+	OpenPools Rule = 9
+	// KeptEnds: overrides, imports and shorter periods don't put off the end of a first-use window.
+	KeptEnds Rule = 9
+	// NetworkKeys: check.key can have the source network.
+	NetworkKeys Rule = 9
+)
+
 // In reports whether a format has the rule.
 func (r Rule) In(format uint8) bool { return format >= uint8(r) }
 

@@ -65,6 +65,14 @@ func HasPermits(p *api.Policy) bool {
 	return anyLimit(p, func(l api.Limit) bool { return wire.TraitsOf(l).Permits })
 }
 
+// HasPool reports whether p or its anonymous part has a pool.
+func HasPool(p *api.Policy) bool {
+	return len(p.Pool) > 0 || p.Anonymous != nil && len(p.Anonymous.Pool) > 0
+}
+
+// CountsNetworks reports whether a check has the source network. It may be nil.
+func CountsNetworks(c *api.Check) bool { return c != nil && slices.Contains(c.Key, api.KeyNetwork) }
+
 // HasCalendar reports whether a limit of p needs a time zone, even in its pool or its anonymous part.
 func HasCalendar(p *api.Policy) bool {
 	return anyLimit(p, func(l api.Limit) bool { return wire.TraitsOf(l).Calendar })

@@ -87,6 +87,7 @@ func Resolve(p *api.Policy) *Set { return resolve(p, inheritance{}) }
 type inheritance struct {
 	meters      []wire.Meter // of its policy
 	hasPlansDay bool         // see [wire.LimitSet.HasPlansDay]
+	isNamed     bool         // see [wire.LimitSet.IsNamed]
 }
 
 // resolve is like Resolve for the limits of an override.
@@ -96,6 +97,7 @@ func resolve(p *api.Policy, inherited inheritance) *Set {
 		set.Meters, set.Zone = meters, p.ZoneRules
 	}
 	set.HasPlansDay = inherited.hasPlansDay
+	set.IsNamed = inherited.isNamed
 	s := NewSet(set)
 	s.RememberDenials = time.Duration(p.RememberDenials)
 	if p.Mode == api.ModeAuto {
@@ -142,6 +144,8 @@ func ResolveOverride(p api.Policy, o *api.Override, format uint8) *Set {
 		}
 		isPermanentPlan := base.Plan != "" && base.TTL == 0
 		inherited.hasPlansDay = isPermanentPlan && base.StartsOn != 0 && formats.BillingDays.In(format)
+		_, isPattern := api.CutPattern(base.Key)
+		inherited.isNamed = base.Key != "" && !isPattern && formats.NamedKeys.In(format)
 		p.Limits = limits
 	}
 	if hasLimits && o.Action == "" {

@@ -153,11 +153,12 @@ func supportedModes(p *api.Policy) error {
 		return needed && d >= api.Duration(time.Millisecond) || !needed && d == 0
 	}
 	needsStore := HasPermits(p) || len(p.Pool) > 0
+	usesMemory := p.Mode != api.ModeStrict || p.OnUnavailable == api.FailLocal
 	switch {
-	case needsStore && (p.Mode != api.ModeStrict || p.OnUnavailable != api.FailClosed):
+	case needsStore && usesMemory, HasPermits(p) && p.OnUnavailable != api.FailClosed:
 		return fmt.Errorf("concurrency limits and pools don't work with mode %q and on_unavailable %q",
 			p.Mode, p.OnUnavailable)
-	case len(p.BlockFor) > 0 && (p.Mode != api.ModeStrict || p.OnUnavailable == api.FailLocal):
+	case len(p.BlockFor) > 0 && usesMemory:
 		return fmt.Errorf("block_for doesn't work with mode %q and on_unavailable %q", p.Mode, p.OnUnavailable)
 	case !valid(p.LeaseTTL, p.Mode == api.ModeLeased || p.Mode == api.ModeAuto):
 		return fmt.Errorf("invalid lease_ttl %s for mode %q", p.LeaseTTL, p.Mode)
@@ -184,6 +185,12 @@ func CheckFormat(s *Set, active uint8) *api.Problem {
 
 // CheckPolicyFormat is like [CheckFormat], but for a whole policy.
 func CheckPolicyFormat(p *api.Policy, active uint8) *api.Problem {
+	if HasPool(p) && p.OnUnavailable == api.FailOpen && !formats.OpenPools.In(active) {
+		return checkFormat("on_unavailable: open with a pool needs", formats.OpenPools.Since(), active)
+	}
+	if CountsNetworks(p.Check) && !formats.NetworkKeys.In(active) {
+		return checkFormat("the source network in check.key needs", formats.NetworkKeys.Since(), active)
+	}
 	if slices.Contains(p.Headers, limitheader.XRateLimitUnix) && !formats.UnixReset.In(active) {
 		return checkFormat(limitheader.XRateLimitUnix+" needs", formats.UnixReset.Since(), active)
 	}

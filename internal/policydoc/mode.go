@@ -117,7 +117,7 @@ func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) 
 	case n.Value == api.FailLocal && policy.HasClosedLimit(p):
 		c.errorf(n, path, "%s does not work with a plan that has rate 0, because a local bucket would deny all of its takes; "+
 			"use open or closed", quote(n.Value))
-	case len(p.Pool) > 0 || p.Anonymous != nil && len(p.Anonymous.Pool) > 0:
+	case n.Value != api.FailOpen && policy.HasPool(p):
 		c.errorf(n, path, "%s does not work with a pool, which only the store can charge; remove the field",
 			quote(n.Value))
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
 // Bounds on documents and their values.
@@ -164,12 +163,7 @@ func (c *checker) readPolicy(n *yaml.Node, name string, known []string) Doc {
 		}
 	}
 	if v := fields["headers"]; v != nil {
-		p.Headers = c.readList(v, "headers", policy.Headers[0], func(n *yaml.Node, path string) string {
-			return c.readChoice(n, path, policy.Headers)
-		})
-		if len(p.Headers) > 1 && slices.Contains(p.Headers, limitheader.None) {
-			c.errorf(v, "headers", "none hides all headers, so it must stand alone; remove it or the other values")
-		}
+		p.Headers = c.readHeaders(v)
 	}
 	if v := fields["check"]; v != nil {
 		p.Check = c.readCheck(v)

@@ -168,6 +168,10 @@ type LimitSet struct {
 	// KeepsLimits says that the action is a ban or has a ttl, so the limits are still the key's. It needs format 5, and is not in replies.
 	KeepsLimits bool `json:",omitempty"`
 
+	// IsNamed says that an operator has given exactly this key its limits or its plan, so nobody has invented it. It
+	// needs format 9, and is not in replies.
+	IsNamed bool `json:",omitempty"`
+
 	// From the time of day Until on, the key has the set Next instead: its encoding, with the revision 0. So a plan that ends with a
 	// window gives nothing of the next one. They need format 6, and are not in replies.
 	Until int64  `json:",omitempty"`
@@ -195,6 +199,7 @@ func (s *LimitSet) Format() (format uint8) {
 	needs(formats.BillingDays, s.HasPlansDay)
 	needs(formats.Layers, s.KeepsLimits)
 	needs(formats.Until, s.Until != 0)
+	needs(formats.NamedKeys, s.IsNamed)
 	return format
 }
 
@@ -230,6 +235,7 @@ func (s *LimitSet) ForReply() *LimitSet {
 	c := *s
 	c.Zone, c.MaxKeys, c.BlockForMS, c.Action, c.Meters = nil, 0, nil, NoAction, nil
 	c.HasPlansDay, c.KeepsLimits, c.Until, c.Next = false, false, 0, ""
+	c.IsNamed = false
 	if s.Action == Allow {
 		c.Source = fromAllow
 	}

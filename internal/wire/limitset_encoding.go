@@ -63,6 +63,7 @@ const (
 	setHasPlansDay // it has no section
 	setKeepsLimits // nor has this
 	setHasEnd
+	setIsNamed // it has no section
 )
 
 // These share a byte with warn_at, which clients ignore. So older ones can decode them.
@@ -82,7 +83,8 @@ const (
 	maxSetMillis   = 1 << 40
 
 	setSections = setHasZone | setHasModes | setHasSource | setHasMaxKeys | setHasPool | setHasUnits | setHasBilling |
-		setHasBlocks | setHasMeters | setHasShares | setHasOverage | setHasPlansDay | setKeepsLimits | setHasEnd
+		setHasBlocks | setHasMeters | setHasShares | setHasOverage | setHasPlansDay | setKeepsLimits | setHasEnd |
+		setIsNamed
 )
 
 // AppendLimitSet appends the encoding of s.
@@ -119,6 +121,9 @@ func AppendLimitSet(dst []byte, s *LimitSet) []byte {
 	}
 	if s.Until != 0 {
 		flags |= setHasEnd
+	}
+	if s.IsNamed {
+		flags |= setIsNamed
 	}
 	dst = binary.AppendUvarint(dst, flags<<limitCountBits|uint64(len(s.Limits)))
 	for i := range s.Limits {
@@ -269,6 +274,7 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 	}
 	s.Limits, s.HasPlansDay = make([]Limit, n), flags&setHasPlansDay != 0
 	s.KeepsLimits = flags&setKeepsLimits != 0
+	s.IsNamed = flags&setIsNamed != 0
 	for i := range s.Limits {
 		s.Limits[i] = Limit{
 			Name: r.Text(), Algorithm: Algorithm(r.Byte()),

@@ -31,6 +31,22 @@ func Key(ip netip.Addr) string {
 	return ""
 }
 
+// Network returns the /24 of an address or, for IPv6, its /48. Those are the smallest networks that the internet routes.
+func Network(ip netip.Addr) netip.Prefix {
+	if ip.Is4() {
+		return netip.PrefixFrom(ip, 24).Masked()
+	}
+	return netip.PrefixFrom(ip, 48).Masked()
+}
+
+// NetworkKey is like [Key] for the [Network] of ip.
+func NetworkKey(ip netip.Addr) string {
+	if !ip.IsValid() {
+		return ""
+	}
+	return Network(ip).String()
+}
+
 // Proxies lists the networks of the proxies that a server trusts.
 type Proxies []netip.Prefix
 
