@@ -36,6 +36,7 @@ type Denial struct {
 	Key       string    `json:"key"`
 	LimitName string    `json:"limit_name"`
 	Shadowed  bool      `json:"shadowed,omitempty"` // the takes were allowed, because enforcement was shadow
+	Overflow  bool      `json:"overflow,omitempty"` // the limit was that of a bucket which many keys share
 
 	Cost      int64  `json:"cost"`
 	Limit     int64  `json:"limit"`

@@ -24,6 +24,10 @@ type Top struct {
 	Callers  []TopCaller `json:"callers"`   // busiest first
 	Nodes    []string    `json:"nodes"`     // nodes included in the counts
 	Missing  []string    `json:"missing"`   // nodes that did not respond
+
+	// Networks adds up the keys that are addresses, by their IPv4 /16 or IPv6 /32, busiest first. It is empty if a node
+	// is older than 0.11.0.
+	Networks []TopKey `json:"networks,omitempty"`
 }
 
 // TopKey is one key. The count it is ranked by (Taken or Denied) is off by at most ErrorBound. With a very

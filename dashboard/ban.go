@@ -38,10 +38,18 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 func (b *bucket) MissedCallers() string {
 	network, ok := policy.NetworkOfKey(b.Key)
 	caller, _ := policy.NetworkOfKey(clientip.Key(network.Addr()))
+	if policy.CountsNetworks(b.Check) {
+		caller = clientip.Network(network.Addr())
+	}
 	if !ok || network == caller {
 		return ""
 	}
 	return netip.PrefixFrom(network.Addr(), min(network.Bits(), caller.Bits())).Masked().String()
+}
+
+// MissedRequests says which requests from the key's address a ban would not reach, or returns "".
+func (b *bucket) MissedRequests() string {
+	return layers.MissedRequests(b.Check, &api.Override{Key: b.Key, Action: api.ActionBan})
 }
 
 // liftBan lifts the ban that the form names, so that a page that is out of date can't lift a wider one than it shows. Without a

@@ -22,11 +22,13 @@ func overviewPage(req *pageRequest) (any, error) {
 	var data struct {
 		Health *health.Report
 		Top    api.Top
+		Taken  api.Top
 		Table  policyTable
 	}
 	var c api.Cluster
 	err := cmp.Or(
-		req.get("/v1/cluster", &c), req.get("/v1/traffic", &data.Table.Traffic), req.get("/v1/top", &data.Top))
+		req.get("/v1/cluster", &c), req.get("/v1/traffic", &data.Table.Traffic), req.get("/v1/top", &data.Top),
+		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d", maxRows), &data.Taken))
 	if err != nil {
 		return nil, err
 	}

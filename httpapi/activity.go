@@ -63,6 +63,7 @@ func (h *Handler) getTop(w http.ResponseWriter, r *request) error {
 	}
 	if !r.SeesAll() {
 		top.Keys = top.Keys[:min(n, len(top.Keys))]
+		top.Networks = top.Networks[:min(n, len(top.Networks))]
 		top.Callers = slices.DeleteFunc(top.Callers, func(c api.TopCaller) bool { return c.Caller != r.Caller() })
 	}
 	if policy != "" { // callers are not counted by policy

@@ -15,7 +15,8 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 		"traffic": true, "policy": "api", "namespaces": ["shop"], "accepts_off": true}`)
 	testutil.KeepsJSON[TopPart](t, `{"one_in": 2, "floor": 3,
 		"keys": [{"policy": "api", "key": "k", "taken": 9, "denied": 4, "error_bound": 1, "unit": "tokens"}],
-		"callers": [{"token": "ci", "address": "10.0.0.1", "takes_per_second": 1.5, "denied": 4, "rejected": 5}]}`)
+		"callers": [{"token": "ci", "address": "10.0.0.1", "takes_per_second": 1.5, "denied": 4, "rejected": 5}],
+		"networks": {"one_in": 0, "floor": 1, "keys": [], "callers": null}}`)
 	testutil.KeepsJSON[api.Traffic](t, `{"end": `+at+`, "points": [{"takes": 9, "denied": 4, "shadowed": 1}],
 		"policies": {"api": {"now": {"takes": 9, "denied": 4, "shadowed": 1},
 			"hour_ago": {"takes": 2, "denied": 1, "shadowed": 1}}},

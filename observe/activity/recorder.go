@@ -202,12 +202,17 @@ func (r *Recorder) Committed(b *wire.Batch, sets []*policy.Set, reply []byte) {
 // [api.TopTaken].
 func (r *Recorder) Top(by string, match func(policy string) bool) TopPart {
 	p := r.top.read(r.elapsed(), by, match)
-	for i, k := range p.Keys {
+	r.addUnits(p.Keys)
+	r.addUnits(p.Networks.Keys)
+	return p
+}
+
+func (r *Recorder) addUnits(keys []api.TopKey) {
+	for i, k := range keys {
 		if set, ok := r.policy(k.Policy); ok {
-			p.Keys[i].Unit = set.ForKey(k.Key).UsageLimit().Unit
+			keys[i].Unit = set.ForKey(k.Key).UsageLimit().Unit
 		}
 	}
-	return p
 }
 
 // ForgetPolicy removes the series of a deleted policy. Otherwise, a team could add series without bound.
@@ -259,6 +264,7 @@ func denialsIn(b *wire.Batch, reply []byte, blamed blame) iter.Seq[*api.Denial] 
 			i := denyingLimit(res)
 			limit := &res.LimitSet.Limits[i]
 			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, max(0, res.Limits[i].Remaining-take.earlier)
+			d.Overflow = res.LimitSet.Source == wire.FromOverflow && !res.LimitSet.IsPoolLimit(i)
 			d.Cost = res.Op.Costs.Of(d.LimitName, res.Op.Cost)
 			if !yield(&d) {
 				return

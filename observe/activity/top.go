@@ -3,11 +3,13 @@ package activity
 import (
 	"iter"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 )
 
 const (
@@ -32,8 +34,29 @@ type top struct {
 
 // period holds the counts of one topPeriod.
 type period struct {
-	buckets policySketches
-	callers sketch
+	buckets  policySketches
+	networks policySketches // of the keys that are addresses
+	callers  sketch
+}
+
+func (p *period) addKey(policy, key string, n counts) {
+	p.buckets.add(policy, key, n)
+	if network, ok := providerNetwork(key); ok {
+		p.networks.add(policy, network.String(), n)
+	}
+}
+
+// providerNetwork returns the IPv4 /16 or the IPv6 /32 that contains a key. A provider usually gets at least that.
+func providerNetwork(key string) (_ netip.Prefix, ok bool) {
+	addresses, ok := policy.NetworkOfKey(policy.CallerOf(key))
+	bits := 32
+	if addresses.Addr().Is4() {
+		bits = 16
+	}
+	if !ok || addresses.Bits() < bits {
+		return netip.Prefix{}, false
+	}
+	return netip.PrefixFrom(addresses.Addr(), bits).Masked(), true
 }
 
 // newTop returns an empty top. Its methods take the time since the node started.
@@ -52,7 +75,7 @@ func (t *top) addKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]
 	weight := uint64(t.oneIn)
 	for d := range decisions {
 		n := counts{taken: min(d.Taken, maxCount/weight) * weight, denied: d.Denied * weight}
-		t.current.buckets.add(d.Policy, d.Key, n)
+		t.current.addKey(d.Policy, d.Key, n)
 	}
 }
 
@@ -61,7 +84,7 @@ func (t *top) addDenials(now time.Duration, policy, key string, count uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.advance(now)
-	t.current.buckets.add(policy, key, counts{denied: count})
+	t.current.addKey(policy, key, counts{denied: count})
 }
 
 // addCaller adds a request to its caller's counts.
@@ -98,6 +121,8 @@ type TopPart struct {
 	Floor   uint64          `json:"floor"`   // upper bound for the count of any key that is not in Keys
 	Keys    []api.TopKey    `json:"keys"`    // of the shards that the node leads
 	Callers []api.TopCaller `json:"callers"` // of the requests that the node received
+
+	Networks *TopPart `json:"networks,omitempty"` // has them as its Keys; nil from nodes before 0.11.0
 }
 
 // read returns the counts of the policies that match, and of all callers. by is [api.TopDenied] or [api.TopTaken].
@@ -108,8 +133,19 @@ func (t *top) read(now time.Duration, by string, match func(policy string) bool)
 	previous, current := t.previous.readCallers(covered), t.current.readCallers(covered)
 	current.OneIn = t.oneIn
 	sketches := slices.Concat(t.previous.buckets.all, t.current.buckets.all)
+	networks := slices.Concat(t.previous.networks.all, t.current.networks.all)
 	t.mu.Unlock()
 
+	p := addParts(by, previous, current)
+	p.Callers = p.Callers[:min(len(p.Callers), topKeys)]
+	t.readKeys(&p, sketches, by, match)
+	p.Networks = new(TopPart)
+	t.readKeys(p.Networks, networks, by, match)
+	return p
+}
+
+// readKeys sets the keys and the floor of p from the sketches whose policies match.
+func (t *top) readKeys(p *TopPart, sketches []*policySketch, by string, match func(policy string) bool) {
 	periods := map[string][]TopPart{} // by policy
 	for _, s := range sketches {
 		if match(s.policy) {
@@ -119,7 +155,6 @@ func (t *top) read(now time.Duration, by string, match func(policy string) bool)
 			periods[s.policy] = append(periods[s.policy], part)
 		}
 	}
-	p := addParts(by, previous, current)
 	for _, parts := range periods {
 		sum := addParts(by, parts...)
 		p.Keys, p.Floor = append(p.Keys, sum.Keys...), max(p.Floor, sum.Floor)
@@ -131,8 +166,6 @@ func (t *top) read(now time.Duration, by string, match func(policy string) bool)
 		p.Floor = max(p.Floor, rank(k, by)+k.ErrorBound)
 	}
 	p.Keys = p.Keys[:n]
-	p.Callers = p.Callers[:min(len(p.Callers), topKeys)]
-	return p
 }
 
 // read returns the counts of one policy in one period.

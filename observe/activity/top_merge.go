@@ -17,12 +17,26 @@ func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
 		By: by, WindowMS: api.Millis(api.TopWindow), OneIn: int(sum.OneIn),
 		Keys: sum.Keys[:min(n, len(sum.Keys))], Callers: sum.Callers[:min(n, len(sum.Callers))],
 		Nodes: slices.AppendSeq([]string{}, maps.Keys(parts)), Missing: []string{},
+		Networks: mergeNetworks(by, n, parts),
 	}
 	slices.Sort(top.Nodes)
 	for i := range top.Callers {
 		top.Callers[i].TakesPerSecond = math.Round(top.Callers[i].TakesPerSecond*100) / 100
 	}
 	return top
+}
+
+// mergeNetworks returns the n busiest networks, or nil if a node doesn't count them.
+func mergeNetworks(by string, n int, parts map[string]TopPart) []api.TopKey {
+	var all []TopPart
+	for _, p := range parts {
+		if p.Networks == nil {
+			return nil
+		}
+		all = append(all, *p.Networks)
+	}
+	networks := addParts(by, all...).Keys
+	return networks[:min(n, len(networks))]
 }
 
 // addParts adds up the counts of several nodes or periods. The lists in the result are sorted, and never nil.

@@ -44,10 +44,12 @@ type Log struct {
 // subject is what repeated denials have in common.
 type subject struct {
 	policy, key, limit string
-	shadowed           bool
+	shadowed, overflow bool
 }
 
-func subjectOf(d *api.Denial) subject { return subject{d.Policy, d.Key, d.LimitName, d.Shadowed} }
+func subjectOf(d *api.Denial) subject {
+	return subject{d.Policy, d.Key, d.LimitName, d.Shadowed, d.Overflow}
+}
 
 // NewLog returns a log that uses at most maxBytes in dir. Nothing is written until you call [Log.Open].
 func NewLog(dir string, maxBytes int64) *Log {

@@ -95,6 +95,7 @@ that take, in the take's own window, and all of it unless you give a COST. Repea
 				fmt.Fprintf(a.Stderr, "warning: no tokens went back to %q; "+
 					"its limits are full, or the take was refunded before or belongs to an earlier window\n", o.key)
 			}
+			o.mentionAnonymousBucket(ctx, a, c)
 			answer := api.RefundResponse{State: apiState(r.State), Refunded: r.Refunded, Duplicate: r.Duplicate}
 			o.completeLongWaits(ctx, c, &answer.State)
 			return a.Print(answer, func(w io.Writer) {
@@ -113,6 +114,9 @@ that take, in the take's own window, and all of it unless you give a COST. Repea
 	cmd.Flags().StringVar(&receipt, "receipt", "", "undo only the take with this `receipt`")
 	return a.AcceptAddress(cmd)
 }
+
+const overflowAdvice = "it shares an overflow bucket, which can't be reset. " +
+	"To give the key its own bucket, raise max_keys or bucket-memory"
 
 // NewReset returns the reset command.
 func NewReset(a *cli.App) *cobra.Command {
@@ -157,8 +161,7 @@ on a terminal.`,
 			case x.BlockedForMS > 0:
 				result += ", but " + reasonText(&x) + ". To end that, use 'rlstore unblock'"
 			case x.Source == api.SourceOverflow:
-				result = "but it shares an overflow bucket, which can't be reset. " +
-					"To give the key its own bucket, raise max_keys or bucket-memory"
+				result = "but " + overflowAdvice
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
 			text := fmt.Sprintf("reset %s in policy %s; %s\n%s", o.key, o.policy, result, usage)
@@ -226,16 +229,22 @@ anonymous caller, it does the same for that bucket.`,
 				remark = ", and has all its tokens again"
 			}
 			switch x, err := c.Explain(ctx, o.policy, o.key, 1, o.options()...); {
-			case err != nil || x.Passes: // the block has ended all the same
+			case err != nil: // the block has ended all the same
+			case x.Source == api.SourceOverflow && (refill || !x.Passes):
+				remark = ", but " + overflowAdvice
+			case x.Passes:
 			case x.Source == api.SourceOverride:
 				remark = ", but " + overrideAdvice(&x)
 			case closedLimit(&x) != "":
 				remark = ", but " + closedText(&x)
-			case refill: // a pool, an overflow bucket or a lack of credits
+			case refill: // a pool or a lack of credits
 				remark = ", but " + reasonText(&x)
 			default:
 				remark = ", but it has no tokens for " + describe.DurationMS(x.RetryAfterMS) +
 					", and a denial can block it again. To let it in, use " + refillAdvice(&x)
+			}
+			if deniedAnonymous != nil && deniedAnonymous.Source == api.SourceOverflow && isUnused(before) {
+				remark = ", but as an anonymous caller, " + overflowAdvice
 			}
 			o.mentionAnonymousBucket(ctx, a, c)
 			text := fmt.Sprintf("%s is not blocked in policy %s now%s", o.key, o.policy, remark)
@@ -297,6 +306,10 @@ func (o *bucketOptions) mentionAnonymousBucket(ctx context.Context, a *cli.App, 
 	case s.BlockedForMS > 0:
 		fmt.Fprintf(a.Stderr, "warning: as an anonymous caller, this key is blocked for another %s; add --anonymous to select that bucket\n",
 			describe.DurationMS(s.BlockedForMS))
+	case s.Source == api.SourceOverflow && address != "":
+		fmt.Fprintln(a.Stderr, "note: as an anonymous caller, this key shares an overflow bucket with others; "+
+			"add --anonymous to select it")
+	case s.Source == api.SourceOverflow: // other keys have used it
 	case s.Remaining < s.Limit && s.Source != api.SourceOverride:
 		fmt.Fprintf(a.Stderr,
 			"note: this key also has an anonymous bucket, with %d of %d left; add --anonymous to select it\n",

@@ -113,6 +113,10 @@ func (a *App) WarnIfSecret(ctx context.Context, c *client.Client, policy, key st
 			"This command uses the key itself; to use the hash, add --secret\n", hash)
 		return &x
 	}
+	network := clientip.NetworkKey(clientip.Parse(key))
+	if network != "" && x.Check != nil && slices.Contains(x.Check.Key, api.KeyNetwork) {
+		fmt.Fprintf(a.Stderr, "warning: this policy's check counts that address under the key %s\n", network)
+	}
 	isSecret := func(source string) bool { return strings.HasPrefix(source, api.KeySecret) }
 	hashesKeys := x.Check != nil && slices.ContainsFunc(x.Check.Key, isSecret)
 	if !hashesKeys || hashForm.MatchString(key) || clientip.Key(clientip.Parse(key)) != "" {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -100,6 +101,9 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 			}
 			first, last := d.First.Local().Format(time.RFC3339), d.Last.Local().Format(time.RFC3339)
 			limit, left := d.LimitName, fmt.Sprintf("%d of %d", d.Remaining, d.Limit)
+			if d.Overflow {
+				limit += " (overflow)"
+			}
 			switch d.LimitName {
 			case api.BlockLimit:
 				limit, left = "(blocked)", "-"
@@ -109,6 +113,10 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 				limit, left = "(denied by override)", "-"
 			}
 			cli.WriteRow(w, first, last, d.Count, d.Policy, d.Key, limit, left, d.Cost, d.Commit.Shard, d.Commit.Index)
+		}
+		if slices.ContainsFunc(list.Denials, func(d api.Denial) bool { return d.Overflow }) {
+			fmt.Fprintln(w, "\n(overflow): the policy had no room for this key, so it shared a bucket with others. "+
+				"See docs/crawlers.md#make-room.")
 		}
 		if len(list.Denials) == q.Limit {
 			fmt.Fprintln(w, "\nThere may be more. Raise --limit, or narrow the search.")

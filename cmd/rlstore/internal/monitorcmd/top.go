@@ -26,6 +26,8 @@ type topOptions struct {
 	by     string
 	keys   int
 	every  time.Duration
+
+	networks bool
 }
 
 func (o *topOptions) fetch(ctx context.Context, c *client.Client, n int) (api.Top, error) {
@@ -55,15 +57,22 @@ are rejected if their caller has too many in flight.
 A policy that counts in small units, such as microdollars, can fill the list. Use --policy to rank
 the keys of one policy. Callers are then left out.
 
+A crawler may use so many addresses that none stands out. --networks adds up the keys that are
+addresses, by their IPv4 /16 or IPv6 /32. It sorts by taken, unless you set --by.
+
 On a terminal, the tables update until you press q. Otherwise, and with -o json, they are
 printed once.`,
 		Example: `  rlstore top
-  rlstore top --policy api --by taken -n 5`,
+  rlstore top --policy api --by taken -n 5
+  rlstore top --networks`,
 		Annotations: cli.NeedsRole(api.RoleRead, cli.WarnsIfEmpty),
 		Args:        cli.ArgsBetween(0, 0),
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
 			if !updates(a) {
 				a.WarnIfSet(cmd, "without a terminal, or with -o json", "every")
+			}
+			if o.networks && !cmd.Flags().Changed("by") { // a crawler stays below its limits
+				o.by = api.TopTaken
 			}
 			switch {
 			case o.by != api.TopDenied && o.by != api.TopTaken:
@@ -81,6 +90,7 @@ printed once.`,
 	}
 	cmd.Flags().StringVar(&o.policy, "policy", "", "only the keys of this `policy`")
 	cmd.Flags().StringVar(&o.by, "by", api.TopDenied, "`column` to sort by: denied or taken")
+	cmd.Flags().BoolVar(&o.networks, "networks", false, "show networks instead of keys")
 	cmd.Flags().IntVarP(&o.keys, "keys", "n", 20, "`number` of rows in each table")
 	cmd.Flags().DurationVar(&o.every, "every", 2*time.Second, "`duration` between updates on a terminal")
 	return cmd
@@ -97,7 +107,7 @@ func runTop(ctx context.Context, a *cli.App, c *client.Client, o *topOptions) er
 	if err != nil {
 		return err
 	}
-	return a.Print(top, func(w io.Writer) { writeTop(w, &top) })
+	return a.Print(top, func(w io.Writer) { o.write(w, top) })
 }
 
 // watchTop updates the tables until q or Ctrl-C is pressed, or ctx ends. It shows errors in place
@@ -160,11 +170,24 @@ func drawTop(w io.Writer, o *topOptions, top *api.Top, fetchErr error) error {
 	} else {
 		fmt.Fprintf(&text, "Keys and callers in the last 1-2 minutes, sorted by %s. "+
 			"Updates every %v; press q to quit.\n\n", o.by, o.every)
-		_ = cli.WriteTable(&text, func(w io.Writer) { writeTop(w, top) }) // a Builder can't fail
+		_ = cli.WriteTable(&text, func(w io.Writer) { o.write(w, *top) }) // a Builder can't fail
 	}
 	lines := strings.ReplaceAll(text.String(), "\n", ansiClearLine+"\r\n")
 	_, err := io.WriteString(w, ansiHome+lines+ansiClearBelow)
 	return err
+}
+
+// write writes the tables. A network stands in the place of a key, as it does in the API.
+func (o *topOptions) write(w io.Writer, top api.Top) {
+	if o.networks {
+		top.Keys, top.Callers = top.Networks, nil
+		if len(top.Keys) == 0 && len(top.Missing) == 0 {
+			fmt.Fprintf(w, "Nothing was %s recently under a key that is an address, "+
+				"or a node is older than 0.11.0 and doesn't count networks.\n", top.By)
+			return
+		}
+	}
+	writeTop(w, &top)
 }
 
 func writeTop(w io.Writer, top *api.Top) {

@@ -25,19 +25,20 @@ func readList(a *cli.App, file string) ([]byte, error) {
 }
 
 // readNetworks returns each network of some block lists once, and those that [widenToCallers] has replaced.
-// With a parser, a file of overrides gets advice instead of errors.
+// A file that is no block list goes to other, which reports whether it has read it.
 func readNetworks(a *cli.App, files []string, action string,
-	parser policydoc.OverridesOf) (networks, narrow []string, _ error) {
+	other func(text []byte) (bool, error)) (networks, narrow []string, _ error) {
 	for _, file := range files {
 		text, err := readList(a, file)
 		if err != nil {
 			return nil, nil, err
 		}
 		found, warnings, errs := policydoc.ParseNetworks(text)
-		if errs != nil && parser != nil {
-			if list, _, _ := parser.ParseFile(text); list != nil {
-				return nil, nil, cli.Usagef(
-					"-f can't be combined with --action for a file of overrides; put it in the file")
+		if errs != nil {
+			if isRead, err := other(text); err != nil {
+				return nil, nil, err
+			} else if isRead {
+				continue
 			}
 		}
 		policyfiles.PrintErrors(a, file, append(warnings, errs...))
@@ -55,11 +56,29 @@ func readNetworks(a *cli.App, files []string, action string,
 	return withoutRepeats(networks), narrow, nil
 }
 
-func withoutRepeats(networks []string) []string {
-	seen := map[string]bool{}
-	return slices.DeleteFunc(networks, func(network string) bool {
-		isRepeat := seen[network]
-		seen[network] = true
+// readRemovals returns the bans or denies that some block lists or listings name, and how many entries those are.
+func readRemovals(a *cli.App, files []string, action string) (ids []api.OverrideID, entries int, _ error) {
+	networks, narrow, err := readNetworks(a, files, action, func(text []byte) (bool, error) {
+		list, ok := policydoc.ParseListing(text)
+		for _, o := range list {
+			if o.Action == action {
+				ids = append(ids, o.ID())
+			}
+		}
+		return ok, nil
+	})
+	for _, network := range slices.Concat(networks, narrow) { // earlier versions banned the narrow ones
+		ids = append(ids, api.Override{Network: network, Action: action}.ID())
+	}
+	ids = withoutRepeats(ids)
+	return ids, len(ids) - len(narrow), err
+}
+
+func withoutRepeats[T comparable](list []T) []T {
+	seen := map[T]bool{}
+	return slices.DeleteFunc(list, func(element T) bool {
+		isRepeat := seen[element]
+		seen[element] = true
 		return isRepeat
 	})
 }
@@ -79,7 +98,7 @@ func strangersWarning(found []*api.Override) string {
 	var names []string
 	for _, o := range found {
 		if originOf(o) != usual {
-			names = append(names, fmt.Sprintf("%s of %s with the reason %q", describe.Layer(o), o.Network, o.Reason))
+			names = append(names, fmt.Sprintf("%s of %s with the reason %q", describe.Layer(o), o.Key+o.Network, o.Reason))
 		}
 	}
 	if names == nil {

@@ -42,6 +42,7 @@ func runLint(a *cli.App, input *policyfiles.Input) error {
 		l := lintResult{File: f.Path, Policies: []string{}, Errors: []api.FieldError{}}
 		for _, d := range f.Docs {
 			l.Policies = append(l.Policies, d.Policy.Name)
+			warnAboutSettings(a.Stderr, &d.Policy)
 			warnAboutOverrides(a.Stderr, &d.Policy, asUnchanged(d.Overrides))
 			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
 			if anonymous := policy.AnonymousPart(&d.Policy); anonymous != nil {

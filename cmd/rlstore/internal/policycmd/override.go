@@ -26,7 +26,7 @@ func newOverrideList(a *cli.App) *cobra.Command {
 		Annotations: cli.NeedsRole(api.RoleRead),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
-			name := args[0]
+			name := policyOfOverrides(a, args[0])
 			all, err := overridesAndBans(ctx, c, name)
 			if err != nil {
 				return err
@@ -42,6 +42,15 @@ func newOverrideList(a *cli.App) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&plan, "plan", "", "list only the keys of this `plan`")
 	return cmd
+}
+
+// policyOfOverrides returns the policy that has the overrides for a name which top or denials has printed.
+func policyOfOverrides(a *cli.App, name string) string {
+	whole, isPart := api.CutAnonymous(name)
+	if isPart {
+		fmt.Fprintf(a.Stderr, "note: using policy %q, whose overrides and bans also apply to its anonymous takes\n", whole)
+	}
+	return whole
 }
 
 func warnAboutUnknownPlan(ctx context.Context, a *cli.App, c *client.Client, name, plan string) {

@@ -41,7 +41,7 @@ to what lies beneath it. A ban stays.
 
 --action ban lifts the ban instead, and changes nothing else. It also succeeds if there is none.
 With -f, it lifts the ban of each network in a block list. -f with --action deny removes
-the overrides of those networks that are denies.`,
+the overrides of those networks that are denies. The file may also be the JSON of 'override list'.`,
 		Aliases:    []string{"delete", "remove"},
 		SuggestFor: []string{"lift", "unban", "unset", "rlstore unban"},
 		Example: `  rlstore policy override rm api 'vip:*'
@@ -50,6 +50,7 @@ the overrides of those networks that are denies.`,
 		Args:        cli.ArgsBetween(1, 2),
 		PreRunE:     o.parseArgs,
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
+			o.policy = policyOfOverrides(a, o.policy)
 			if o.files != nil {
 				return o.liftList(ctx, a, c)
 			}
@@ -173,7 +174,7 @@ func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *clie
 
 // liftList lifts the bans of a block list, or removes its denies.
 func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *client.Client) error {
-	networks, narrow, err := readNetworks(a, o.files, o.action, nil)
+	listed, total, err := readRemovals(a, o.files, o.action)
 	if err != nil {
 		return err
 	}
@@ -188,8 +189,7 @@ func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *cli
 	var ids []api.OverrideID
 	var found []*api.Override
 	index := byID(stored)
-	for _, network := range slices.Concat(networks, narrow) { // earlier versions banned the narrow ones
-		id := api.Override{Network: network, Action: o.action}.ID()
+	for _, id := range listed {
 		isFound := index[id] != nil && index[id].Action == o.action
 		if isFound {
 			found = append(found, index[id])
@@ -213,9 +213,13 @@ func (o *overrideRemoveOptions) liftList(ctx context.Context, a *cli.App, c *cli
 		fmt.Fprintf(a.Stderr, "warning: nothing was changed, because no network of the list has a %s of its own\n",
 			o.action)
 	}
-	total := max(lifted, len(networks))
+	total = max(lifted, total)
+	noun := "networks"
+	if slices.ContainsFunc(listed, func(id api.OverrideID) bool { return id.Key != "" }) {
+		noun = "keys and networks"
+	}
 	return a.Print(map[string]any{"policy": o.policy, "deleted": lifted}, func(w io.Writer) {
-		fmt.Fprintf(w, "%s of %d of %d networks in policy %s\n", result, lifted, total, o.policy)
+		fmt.Fprintf(w, "%s of %d of %d %s in policy %s\n", result, lifted, total, noun, o.policy)
 	})
 }
 

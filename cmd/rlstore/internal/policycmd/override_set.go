@@ -161,7 +161,12 @@ var errFileHasErrors = errors.New("nothing was changed, because the file has err
 
 // fromNetworks gives each network of a list the override that the flags describe.
 func (o *overrideSetOptions) fromNetworks(a *cli.App, parser policydoc.OverridesOf) ([]api.Override, error) {
-	networks, _, err := readNetworks(a, o.files, o.action, parser)
+	networks, _, err := readNetworks(a, o.files, o.action, func(text []byte) (bool, error) {
+		if list, _, _ := parser.ParseFile(text); list != nil {
+			return false, cli.Usagef("-f can't be combined with --action for a file of overrides; put it in the file")
+		}
+		return false, nil
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -260,6 +265,7 @@ func parseLimitFlag(text string) (map[string]any, error) {
 }
 
 func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args []string) error {
+	args[0] = policyOfOverrides(a, args[0])
 	connect := sync.OnceValues(func() (*client.Client, error) { return a.Connect(cmd.Context()) })
 	var lookupErr error
 	lookUpPolicy := sync.OnceValue(func() *api.Policy { // most mistakes are reported without a cluster

@@ -23,11 +23,12 @@ const maxOverrideWarnings = 20
 // unknown, p has only its name.
 func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 	var all strings.Builder
+	warnAboutMissedRequests(&all, p, changes)
 	for _, c := range changes {
 		if c.new == nil {
 			continue
 		}
-		warnAboutAddresses(&all, *c.new)
+		warnAboutAddresses(&all, p, *c.new)
 		if human.IsRounded(c.new.Key) {
 			fmt.Fprintf(&all, "warning: the key %s looks like a number that a spreadsheet has rounded\n", c.new.Key)
 		}
@@ -56,6 +57,19 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 	}
 	if count > maxOverrideWarnings {
 		fmt.Fprintf(w, "warning: and %d more\n", count-maxOverrideWarnings)
+	}
+}
+
+// warnAboutMissedRequests warns once if the policy's check gives requests other keys than the addresses in changes.
+func warnAboutMissedRequests(w io.Writer, p *api.Policy, changes []overrideChange) {
+	for _, c := range changes {
+		if c.new == nil {
+			continue
+		}
+		if missed := layers.MissedRequests(p.Check, c.new); missed != "" {
+			fmt.Fprintf(w, "warning: policy %s: %s\n", p.Name, missed)
+			return
+		}
 	}
 }
 
@@ -217,7 +231,7 @@ func warnAboutStartDay(w io.Writer, p *api.Policy, c overrideChange) {
 }
 
 // warnAboutAddresses warns if an override names addresses, but misses the keys that rlstore makes of them.
-func warnAboutAddresses(w io.Writer, o api.Override) {
+func warnAboutAddresses(w io.Writer, p *api.Policy, o api.Override) {
 	network, ok := policy.NetworkOfKey(o.Key + o.Network)
 	if !ok {
 		return
@@ -225,6 +239,8 @@ func warnAboutAddresses(w io.Writer, o api.Override) {
 	clientKey := clientip.Key(network.Addr())
 	client, _ := policy.NetworkOfKey(clientKey)
 	switch {
+	case policy.CountsNetworks(p.Check) && network.Bits() >= clientip.Network(network.Addr()).Bits():
+		// It is one of the policy's keys, or warnAboutMissedRequests has said why not.
 	case network.Bits() > client.Bits():
 		subject := "network " + o.Network
 		if o.Key != "" {

@@ -136,6 +136,7 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 			mayUndo = true
 			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
 		}
+		warnAboutSettings(w, &d.Policy)
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
 		mayUndo = warnAboutTemporary(w, d.Policy.Name, p.overrides[i]) || mayUndo
 		noteWhatStays(w, &d, p.stored[i])

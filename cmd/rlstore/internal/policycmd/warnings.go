@@ -101,6 +101,14 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 		strings.Join(resets, ", ")
 }
 
+// warnAboutSettings warns about settings of a policy that are valid, but may not do what its author expects.
+func warnAboutSettings(w io.Writer, p *api.Policy) {
+	if policy.CountsNetworks(p.Check) && p.Check.Key[len(p.Check.Key)-1] == api.KeyNetwork {
+		fmt.Fprintf(w, "warning: policy %s: edges before 0.11.0 skip the source network, and answer 403 if no other "+
+			"is left; add address after it in check.key\n", p.Name)
+	}
+}
+
 // warnAboutNewBuckets says what else follows if p has just gained or lost its pool.
 func warnAboutNewBuckets(w io.Writer, p *api.Policy) {
 	if p.Pool != nil {

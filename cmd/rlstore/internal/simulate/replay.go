@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/accesslog"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
 const topKeys = 10
@@ -18,6 +19,7 @@ const topKeys = 10
 // replay runs one candidate. Its shards work in parallel, and their number doesn't change the result.
 type replay struct {
 	keys   []accesslog.Key
+	groups []uint32      // for each key of the log, its index in keys; nil if that is the same
 	sets   []*policy.Set // for each key
 	chart  *Chart
 	shards []*shard
@@ -31,8 +33,13 @@ func newReplay(c Candidate, keys []accesslog.Key, chart *Chart) (*replay, error)
 	if err != nil {
 		return nil, err
 	}
+	var groups []uint32
+	if policy.CountsNetworks(c.Policy.Check) {
+		keys, groups = byNetwork(keys)
+	}
 	p := &replay{
-		keys: keys, sets: make([]*policy.Set, len(keys)), chart: chart, deniedByKey: make([]int64, len(keys)),
+		groups: groups,
+		keys:   keys, sets: make([]*policy.Set, len(keys)), chart: chart, deniedByKey: make([]int64, len(keys)),
 		report: PolicyReport{
 			Name: c.Policy.Name, File: c.File, Keys: len(keys), Notes: c.notes(),
 			Top: []KeyReport{}, Limits: []LimitReport{}, Chart: make([]int64, len(chart.Requests)),
@@ -60,6 +67,24 @@ func newReplay(c Candidate, keys []accesslog.Key, chart *Chart) (*replay, error)
 		p.shards = append(p.shards, newShard(p, number))
 	}
 	return p, nil
+}
+
+// byNetwork merges the addresses among keys as the source network does.
+func byNetwork(keys []accesslog.Key) (merged []accesslog.Key, groups []uint32) {
+	indexOf := map[string]uint32{}
+	for _, key := range keys {
+		if addresses, ok := policy.NetworkOfKey(key.Name); ok && key.Address {
+			key.Name = clientip.NetworkKey(addresses.Addr())
+		}
+		if i, isKnown := indexOf[key.Name]; isKnown {
+			merged[i].Requests += key.Requests
+		} else {
+			indexOf[key.Name] = uint32(len(merged))
+			merged = append(merged, key)
+		}
+		groups = append(groups, indexOf[key.Name])
+	}
+	return merged, groups
 }
 
 func (p *replay) notef(format string, args ...any) {

@@ -29,6 +29,9 @@ func newShard(p *replay, number int) *shard {
 // takeAll takes the tokens for the shard's part of a sorted block.
 func (s *shard) takeAll(block []accesslog.Request) error {
 	for _, r := range block {
+		if s.groups != nil {
+			r.Key = s.groups[r.Key]
+		}
 		if int(r.Key)%len(s.shards) != s.number {
 			continue
 		}
