@@ -65,11 +65,21 @@ func (b *bucket) keepEarlierEnds(old *LimitSet, levels []*level) {
 	}
 }
 
-// justEnded returns the tokens of a parked window that has ended less than a period ago.
-func (m *model) justEnded(parked *bucket) int64 {
-	l, v := &parked.set.Limits[0], parked.levels[0]
-	if m.format < 9 || !l.isFirstUse() || l.endsBy(v, m.now) != 1 {
+// endedTokens returns the tokens of a parked window that has ended, if the limits meanwhile may still count them.
+func (m *model) endedTokens(parked *bucket, meanwhile *LimitSet) int64 {
+	l, v, passed := &parked.set.Limits[0], parked.levels[0], m.now-parked.at.now
+	if m.format < 9 || meanwhile == nil || !l.isFirstUse() || l.endsBy(v, m.now) == 0 {
 		return 0
 	}
-	return min(v.spent[0], l.Rate) + v.excess
+	tokens := min(v.spent[0], l.Rate) + v.excess
+	for _, other := range meanwhile.Limits {
+		if other.Name != l.Name || passed >= other.period().Uint64() {
+			continue
+		}
+		if other.Algorithm == wire.TokenBucket {
+			tokens -= other.allows(passed)
+		}
+		return tokens
+	}
+	return 0
 }

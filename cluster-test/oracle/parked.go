@@ -37,7 +37,8 @@ func (m *model) adopt(b *bucket, s *LimitSet) {
 func (m *model) unpark(b *bucket, old *LimitSet) (changed bool) {
 	for i, l := range b.set.Limits[:b.set.keyLimits()] {
 		if parked := m.parked[b.name][l.id()]; parked != nil && !old.has(l.id()) {
-			if ended := m.justEnded(parked); ended > 0 {
+			counts := b.at.to(parked.at.now).wall >= b.levels[i].since || int64(parked.at.now) >= b.levels[i].start
+			if ended := m.endedTokens(parked, old); ended > 0 && counts {
 				l.unuse(b.levels[i], min(ended, b.usedBy(i)))
 				l.endIfUnused(b.levels[i], b.at.now)
 			}
@@ -105,8 +106,8 @@ func (m *model) sweepParked(name BucketName, limit limitID) error {
 	if b == nil {
 		return fmt.Errorf("the sweep has deleted the parked level %q of %q, which should not exist", limit, name)
 	}
-	if m.justEnded(b) > 0 {
-		return fmt.Errorf("the sweep has deleted the parked window %q of %q, which has only just ended", limit, name)
+	if own := m.buckets[name]; own != nil && m.endedTokens(b, own.set) > 0 {
+		return fmt.Errorf("the sweep has deleted the parked window %q of %q, whose tokens still count", limit, name)
 	}
 	if b.advance(m.instant()); !b.isFresh() {
 		return fmt.Errorf("the sweep has deleted the parked level %q of %q, which has %d left", limit, name, b.left(0))

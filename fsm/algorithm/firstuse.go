@@ -81,14 +81,28 @@ func (l *Limit) EndNoLaterThan(v *Level, old *Limit, age int64) {
 	}
 }
 
-// UsedInLastWindow returns what a first-use window has used if it has ended after dt nanoseconds, but less than a
-// period before. Otherwise, it returns 0.
-func (l *Limit) UsedInLastWindow(v *Level, dt uint64) int64 {
-	if l.Algorithm != wire.FirstUseWindow || l.windowsAhead(v, min(dt, calendar.MaxTime)) != 1 {
+// UsedInEndedWindow returns what a first-use window has used if it has ended after dt nanoseconds, and otherwise 0.
+func (l *Limit) UsedInEndedWindow(v *Level, dt uint64) int64 {
+	if l.Algorithm != wire.FirstUseWindow || l.windowsAhead(v, min(dt, calendar.MaxTime)) == 0 {
 		return 0
 	}
 	return l.Burst - max(0, v.Tokens) + v.Excess // a debt belongs to the next window
 }
 
-// Forget takes some tokens out of a first-use window's count.
-func (l *Limit) Forget(v *Level, tokens int64) { l.refundTokens(v, tokens) }
+// MayStillCount returns how many of some tokens l may not have refilled after dt nanoseconds.
+func (l *Limit) MayStillCount(tokens int64, dt uint64) int64 {
+	switch {
+	case dt >= l.Period():
+		return 0
+	case l.Algorithm == wire.TokenBucket:
+		return max(0, tokens-l.inflow(dt))
+	}
+	return tokens
+}
+
+// Forget takes tokens from the cluster time chargedAt out of a first-use window, if that counts them.
+func (l *Limit) Forget(v *Level, tokens int64, at Moment, chargedAt uint64) {
+	if !isBeforeFirstUse(v, at, chargedAt) {
+		l.refundTokens(v, tokens)
+	}
+}

@@ -11,7 +11,7 @@ import (
 //	if                                            then
 //	the new limit is a shorter first-use window   it ends no later than the old one
 //	the limit returns before the window's end     the window goes on, with all that the key has used
-//	it returns within one period after that end   the window's tokens no longer count
+//	it returns after that end                     the window's own tokens no longer count
 
 // keepsEnds reports whether these rules apply.
 func (st *Store) keepsEnds() bool { return formats.KeptEnds.In(st.Format) }
@@ -33,10 +33,15 @@ func keepEarlierEnds(b *bucket.Bucket, old *bucket.Set, ages *bucket.PerLimit) {
 	}
 }
 
-// endedTokens returns the tokens of a parked level to which the last rule applies. It must not be advanced yet.
-func (st *Store) endedTokens(parked *bucket.Bucket, now uint64) int64 {
-	if !st.keepsEnds() {
+// endedTokens returns the tokens of a parked window that has ended, as far as the limits meanwhile may still count
+// them. parked must not be advanced yet, and meanwhile may be nil.
+func (st *Store) endedTokens(parked *bucket.Bucket, meanwhile *bucket.Set, now uint64) int64 {
+	if !st.keepsEnds() || meanwhile == nil {
 		return 0
 	}
-	return parked.Set.Limits[0].UsedInLastWindow(&parked.Levels[0], now-parked.At.Stamp)
+	i, dt := meanwhile.IndexOf(parked.Set.Names[0]), now-parked.At.Stamp
+	if i < 0 {
+		return 0
+	}
+	return meanwhile.Limits[i].MayStillCount(parked.Set.Limits[0].UsedInEndedWindow(&parked.Levels[0], dt), dt)
 }

@@ -3,7 +3,6 @@ package store
 import (
 	"slices"
 
-	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/internal/formats"
@@ -48,14 +47,19 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 			continue
 		}
 		l := &b.Set.Limits[i]
-		level, ended, found := st.parkedLevel(b, i)
-		if ended > 0 {
-			l.Forget(&b.Levels[i], ended)
+		parked := st.parkedFor(b, i)
+		if parked == nil {
+			continue
 		}
+		if ended := st.endedTokens(parked, old, b.At.Stamp); ended > 0 {
+			l.Forget(&b.Levels[i], ended, b.At, parked.At.Stamp)
+		}
+		parked.Advance(b.At)
+		level := parked.ConvertedLevel(b.Set, i)
 		more := l.Used(&level, b.At.Stamp) - l.Used(&b.Levels[i], b.At.Stamp)
 		winsTie := old != nil && old.IsClosed(b.Set.Names[i]) // a closed level has the same tokens, but not their debt
 		winsTie = winsTie || level.Age > 0                    // the edit would begin a first-use window anew
-		if found && (more > 0 || more == 0 && winsTie) {
+		if more > 0 || more == 0 && winsTie {
 			b.Levels[i], changed = level, true
 		} else if st.keepsEnds() {
 			l.ContinueWindow(&b.Levels[i], &level)
@@ -65,18 +69,19 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 	return changed
 }
 
-// parkedLevel returns what limit i of b would get from its parked level, and its [Store.endedTokens].
-func (st *Store) parkedLevel(b *bucket.Bucket, i int) (_ algorithm.Level, ended int64, found bool) {
+// parkedFor returns the parked level for limit i of b as it was stored, or nil.
+func (st *Store) parkedFor(b *bucket.Bucket, i int) *bucket.Bucket {
 	place := st.FindParked(b.Set, b.Key, b.Place.Hash, func(s *bucket.Set) bool {
 		return s.Names[0] == b.Set.Names[i] && s.HasLimitOf(b.Set, i)
 	})
-	var parked bucket.Bucket
-	if !place.Found || st.Unpack(&parked, st.tables[Parked].Get(place)) != Intact {
-		return algorithm.Level{}, 0, false
+	if !place.Found {
+		return nil
 	}
-	ended = st.endedTokens(&parked, b.At.Stamp)
-	parked.Advance(b.At)
-	return parked.ConvertedLevel(b.Set, i), ended, true
+	parked := new(bucket.Bucket)
+	if st.Unpack(parked, st.tables[Parked].Get(place)) != Intact {
+		return nil
+	}
+	return parked
 }
 
 // park prepares to store b. It parks the levels that b's record has and b lacks, and deletes those that b has got back.

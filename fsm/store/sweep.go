@@ -81,7 +81,11 @@ func (st *Store) endDebt(s *bucket.Set, key string) bool {
 
 // sweepsParked is like sweepsBucket for a parked level.
 func (st *Store) sweepsParked(b *bucket.Bucket, key string) bool {
-	if !b.Set.Limits[0].IsFresh(b.Levels[0], b.At.Stamp, st.Now()) || st.endedTokens(b, st.Stamp) > 0 {
+	if !b.Set.Limits[0].IsFresh(b.Levels[0], b.At.Stamp, st.Now()) {
+		return false
+	}
+	meanwhile := st.SetAt(st.Find(b.Set, key, b.Set.BucketHashOf(key)))
+	if st.endedTokens(b, meanwhile, st.Stamp) > 0 {
 		return false
 	}
 	if o := st.config.Reports.Observer; o != nil {

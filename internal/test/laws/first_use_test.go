@@ -46,11 +46,19 @@ func TestNothingPutsOffTheEndOfAFirstUseWindow(t *testing.T) {
 }
 
 func TestAFirstUseWindowAlsoEndsDuringAnOverride(t *testing.T) {
-	a := spentWindow(t, 9)
-	a.override("limits", []object{firstUse(100, "24h")})
-	a.wantLeft(55)
-	a.advance(2 * time.Hour)
-	a.take(2)
-	a.removeOverride()
-	a.wantLeft(43)
+	for _, meanwhile := range []object{
+		firstUse(100, "24h"), firstUse(100, "3h"), {"name": "bill", "rate": 100, "per": "5h"},
+		{"name": "bill", "algorithm": "sliding_window", "rate": 100, "per": "5h"},
+		{"name": "bill", "algorithm": "fixed_window", "rate": 100, "per": "1h"},
+	} {
+		for _, lasts := range []time.Duration{2 * time.Hour, 12 * time.Hour} {
+			a := spentWindow(t, 9)
+			a.override("limits", []object{meanwhile})
+			a.wantLeft(55)
+			a.advance(lasts)
+			a.take(2)
+			a.removeOverride()
+			testutil.Equal(t, "the tokens after "+lasts.String()+" with "+asJSON(meanwhile), a.left(), 43)
+		}
+	}
 }
