@@ -3,6 +3,7 @@ package layers
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
@@ -10,13 +11,21 @@ import (
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
+var addressPattern = regexp.MustCompile(`^(\d{1,3}\.){1,3}\*$`)
+
+// NamesAddresses reports whether o is for an address, a network, or a pattern such as 198.18.*.
+func NamesAddresses(o *api.Override) bool {
+	_, ok := policy.NetworkOfKey(cmp.Or(o.Network, o.Key))
+	return ok || addressPattern.MatchString(o.Key)
+}
+
 // MissedRequests says which checks from the addresses of o get a key that o doesn't match, and what to do. It returns
 // "" if there are none, or if o names no addresses. check may be nil.
 func MissedRequests(check *api.Check, o *api.Override) string {
-	network, ok := policy.NetworkOfKey(cmp.Or(o.Network, o.Key))
-	if !ok || check == nil {
+	if check == nil || !NamesAddresses(o) {
 		return ""
 	}
+	network, _ := policy.NetworkOfKey(cmp.Or(o.Network, o.Key)) // invalid for a pattern
 	const remedy = "set it in a policy with check: {key: [address]}, and check that policy first (docs/crawlers.md)"
 	shutsOut := o.Action == api.ActionBan || o.Action == api.ActionDeny
 	for _, source := range check.Key {

@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
 // ParseListing reads overrides and bans as rlstore lists them in JSON, or what jq has selected from that: arrays of
-// them, or single ones. It checks only that each names a key or a network. ok is false for any other file.
+// them, or single ones. It checks only their names and actions. ok is false for any other file.
 func ParseListing(file []byte) (list []api.Override, ok bool) {
 	text, _ := yamltext.ToUTF8(file)
 	for d := json.NewDecoder(bytes.NewReader(text)); d.More(); ok = true {
@@ -31,5 +32,8 @@ func ParseListing(file []byte) (list []api.Override, ok bool) {
 			return nil, false
 		}
 	}
-	return list, ok && !slices.ContainsFunc(list, func(o api.Override) bool { return o.Key+o.Network == "" })
+	isForeign := func(o api.Override) bool {
+		return o.Key+o.Network == "" || o.Action != "" && !slices.Contains(policy.Actions, o.Action)
+	}
+	return list, ok && !slices.ContainsFunc(list, isForeign)
 }

@@ -61,6 +61,9 @@ func readRemovals(a *cli.App, files []string, action string) (ids []api.Override
 	networks, narrow, err := readNetworks(a, files, action, func(text []byte) (bool, error) {
 		list, ok := policydoc.ParseListing(text)
 		for _, o := range list {
+			if o.Action == "" && o.Plan == "" && o.Limits == nil { // jq has kept only its name
+				o.Action = action
+			}
 			if o.Action == action {
 				ids = append(ids, o.ID())
 			}

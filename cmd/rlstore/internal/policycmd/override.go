@@ -48,7 +48,7 @@ func newOverrideList(a *cli.App) *cobra.Command {
 func policyOfOverrides(a *cli.App, name string) string {
 	whole, isPart := api.CutAnonymous(name)
 	if isPart {
-		fmt.Fprintf(a.Stderr, "note: using policy %q, whose overrides and bans also apply to its anonymous takes\n", whole)
+		fmt.Fprintf(a.Stderr, "note: using policy %q, whose overrides and bans apply to all of its takes\n", whole)
 	}
 	return whole
 }

@@ -265,6 +265,7 @@ func parseLimitFlag(text string) (map[string]any, error) {
 }
 
 func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args []string) error {
+	_, namesAnonymous := api.CutAnonymous(args[0])
 	args[0] = policyOfOverrides(a, args[0])
 	connect := sync.OnceValues(func() (*client.Client, error) { return a.Connect(cmd.Context()) })
 	var lookupErr error
@@ -279,6 +280,10 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	list, err := o.overrides(a, args, lookUpPolicy)
 	if err != nil {
 		return err
+	}
+	if namesAnonymous && slices.ContainsFunc(list, func(o api.Override) bool { return !layers.NamesAddresses(&o) }) {
+		return cli.Usagef("an override can't be for anonymous takes alone; to include the other callers, write %q, "+
+			"or else edit the policy's section anonymous", args[0])
 	}
 	for i := 0; i < len(list) && err == nil; i++ { // don't store half of a file that can't work
 		if list[i].Plan != "" && len(list) > 1 {

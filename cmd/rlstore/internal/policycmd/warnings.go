@@ -80,18 +80,14 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 			continue
 		}
 		warnAboutLostCredits(w, old, &d.Policy)
-		reset := false
 		// Compare the policies, and then their anonymous parts.
 		for a, b := old, &d.Policy; a != nil && b != nil; a, b = policy.AnonymousPart(a), policy.AnonymousPart(b) {
 			warnAboutRenamedLimits(w, "policy "+a.Name, a.Limits, b.Limits)
 			warnAboutRenamedLimits(w, "policy "+a.Name, a.Pool, b.Pool)
 			if (a.Pool == nil) != (b.Pool == nil) {
 				warnAboutNewBuckets(w, b)
-				reset = true
+				resets = append(resets, a.Name)
 			}
-		}
-		if reset {
-			resets = append(resets, old.Name)
 		}
 	}
 	if len(resets) == 0 {
@@ -103,6 +99,10 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 
 // warnAboutSettings warns about settings of a policy that are valid, but may not do what its author expects.
 func warnAboutSettings(w io.Writer, p *api.Policy) {
+	if p.Enforcement == api.EnforcementShadow && p.OnUnavailable == api.FailClosed && !policy.HasPermits(p) {
+		fmt.Fprintf(w, "note: policy %s: with enforcement: shadow, its takes still fail in an outage; "+
+			"to let them pass, add on_unavailable: open\n", p.Name)
+	}
 	if policy.CountsNetworks(p.Check) && p.Check.Key[len(p.Check.Key)-1] == api.KeyNetwork {
 		fmt.Fprintf(w, "warning: policy %s: edges before 0.11.0 skip the source network, and answer 403 if no other "+
 			"is left; add address after it in check.key\n", p.Name)
