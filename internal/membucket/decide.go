@@ -38,9 +38,10 @@ type Decision struct {
 
 	// For Pending.
 	request     *Request
-	cost        int64 // of the take; 0 if the operation goes to the store in any case
-	storeDenies bool  // see [storeDenies]
-	waits       uint8 // requests that it has already waited for
+	overdue     chan struct{} // if not nil, memory decides alone once this is closed, or the request fails
+	cost        int64         // of the take; 0 if the operation goes to the store in any case
+	storeDenies bool          // see [storeDenies]
+	waits       uint8         // requests that it has already waited for
 }
 
 // Decided reports whether the operation was allowed or denied.
@@ -134,11 +135,18 @@ func (t *Table) HandOverAll(policy, tag string) (pending []Decision) {
 const maxWaits = 3
 
 // Await finishes an operation whose verdict was Pending. It fails only if ctx ends.
-func (d Decision) Await(ctx context.Context) (Decision, error) {
+func (d Decision) Await(ctx context.Context) (Decision, error) { return d.AwaitUntil(ctx, nil) }
+
+// AwaitUntil is like Await, but gives up with the verdict Undecided when outage is closed.
+func (d Decision) AwaitUntil(ctx context.Context, outage <-chan struct{}) (Decision, error) {
 	for d.Verdict == Pending {
 		select {
 		case <-d.request.done:
 			d = d.Poll()
+		case <-d.overdue:
+			d = d.Poll()
+		case <-outage:
+			return Decision{Verdict: Undecided}, nil
 		case <-ctx.Done():
 			return Decision{}, ctx.Err()
 		}
@@ -151,11 +159,12 @@ func (d Decision) Poll() Decision {
 	r, cost, waits := d.request, d.cost, d.waits+1
 	select {
 	case <-r.done:
+	case <-d.overdue:
 	default:
 		return d
 	}
 	switch e := r.entry; {
-	case r.failed() && !d.AwaitsSoftTakes():
+	case d.overdue == nil && r.failed() && !d.AwaitsSoftTakes():
 		return Decision{Verdict: Undecided}
 	case cost > 0:
 		d = e.take(e.table.now(), cost, d.storeDenies)

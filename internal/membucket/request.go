@@ -23,6 +23,7 @@ type Request struct {
 	reports   []endedLease // what the first operations report
 	syncs     []spending   // or what they charge
 	done      chan struct{}
+	overdue   chan struct{} // closed when a sync is; nil unless a take waits for that
 
 	// If it requests a lease.
 	cost            int64 // of the take that caused it
