@@ -54,9 +54,10 @@ func loadServerTLS(e *env) (*tls.Config, error) {
 
 func loadXDSCredentials(e *env) (_ credentials.TransportCredentials, err error) {
 	conf := &tls.Config{}
-	if e.get("CONFIG_GRPC_XDS_CLIENT_TLS_CERT") != "" {
-		if conf, err = loadKeyPair(e, "CONFIG_GRPC_XDS_CLIENT_TLS"); err != nil {
-			return nil, err
+	const cert, key = "CONFIG_GRPC_XDS_CLIENT_TLS_CERT", "CONFIG_GRPC_XDS_CLIENT_TLS_KEY"
+	if e.get(cert) != "" {
+		if err := certs.UseClientCertificate(conf, e.get(cert), e.get(key)); err != nil {
+			return nil, fmt.Errorf("%s and %s: %w", cert, key, err)
 		}
 	}
 	conf.ServerName = e.get("CONFIG_GRPC_XDS_SERVER_TLS_SAN")

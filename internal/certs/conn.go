@@ -66,6 +66,9 @@ type sniffingConn struct {
 func (c *sniffingConn) Read(b []byte) (int, error)  { return c.choose().Read(b) }
 func (c *sniffingConn) Write(b []byte) (int, error) { return c.choose().Write(b) }
 
+// NetConn is like [tls.Conn.NetConn]. The limit of connections needs it to find the idle ones.
+func (c *sniffingConn) NetConn() net.Conn { return c.Conn }
+
 // tlsHandshake is the first byte of a TLS connection. Neither HTTP nor the protocol between nodes
 // begins with it.
 const tlsHandshake = 0x16

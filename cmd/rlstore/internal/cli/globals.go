@@ -128,11 +128,9 @@ func (g *globals) TLSConfig() (*tls.Config, error) {
 		conf.RootCAs = pool
 	}
 	if g.tlsCert != "" {
-		cert, err := tls.LoadX509KeyPair(g.tlsCert, g.tlsKey)
-		if err != nil {
+		if err := certs.UseClientCertificate(conf, g.tlsCert, g.tlsKey); err != nil {
 			return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
 		}
-		conf.Certificates = []tls.Certificate{cert}
 	}
 	return conf, nil
 }

@@ -1,0 +1,27 @@
+package certs
+
+import (
+	"crypto/tls"
+	"sync/atomic"
+)
+
+// UseClientCertificate makes conf read a certificate for each handshake, so that it can be renewed. While the files
+// are unusable, as when only one is replaced yet, conf keeps the last good pair.
+func UseClientCertificate(conf *tls.Config, certFile, keyFile string) error {
+	var current atomic.Pointer[tls.Certificate]
+	reload := func() error {
+		cert, err := tls.LoadX509KeyPair(certFile, keyFile)
+		if err == nil {
+			current.Store(&cert)
+		}
+		return err
+	}
+	conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		_ = reload()
+		if cert := current.Load(); request.SupportsCertificate(cert) == nil {
+			return cert, nil
+		}
+		return new(tls.Certificate), nil // as crypto/tls does; the server may not need one
+	}
+	return reload()
+}
