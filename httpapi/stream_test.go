@@ -71,6 +71,14 @@ func TestOldClientsFindTheirOfferFirst(t *testing.T) {
 	}
 }
 
+// nginx would pass the offer on over HTTP/2, which forbids it.
+func TestCurlGetsNoOffer(t *testing.T) {
+	node := newTestNode(t)
+	for _, path := range []string{"/v1/version", "/v1/cluster"} {
+		wantHeader(t, node.get(path, "User-Agent: curl/8.14.1"), "Upgrade", "")
+	}
+}
+
 func TestEachCallsTokenIsChecked(t *testing.T) {
 	node := newAuthNode(t)
 	anonymous, known := node.openCalls(t, "Accept: */*"), node.openCalls(t, node.createToken("gateway", api.RoleTake))

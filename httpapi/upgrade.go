@@ -5,13 +5,14 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// The values of the Upgrade header that offer streams. By default, proxies pass on no upgrades, so they keep getting
-// requests that they can inspect. Old clients compare only the first value.
+// The values of the Upgrade header that offer streams. A proxy that passes on no upgrades keeps getting
+// requests that it can inspect. Old clients compare only the first value.
 var (
 	offerBoth  = []string{wire.StreamProtocol, wire.CallProtocol}
 	offerOld   = offerBoth[:1:1]
@@ -34,11 +35,15 @@ func (s *Server) serveOrUpgrade(w http.ResponseWriter, r *http.Request) {
 		return
 	case isBatch:
 		w.Header()["Upgrade"] = offerBoth
-	case s.Calls != nil && (r.URL.Path == "/v1/version" || r.URL.Path == "/v1/cluster"):
+	case s.Calls != nil && (r.URL.Path == "/v1/version" || r.URL.Path == "/v1/cluster") && mayBeGoClient(r):
 		w.Header()["Upgrade"] = offerCalls
 	}
 	s.handler.ServeHTTP(w, r)
 }
+
+// mayBeGoClient keeps the offer from other callers, because nginx would pass it on over HTTP/2, which forbids it.
+// Clients of 0.10.0 send nothing else that tells them apart.
+func mayBeGoClient(r *http.Request) bool { return strings.HasPrefix(r.UserAgent(), "Go-http-client/1") }
 
 // upgrade switches to the protocol that r asks for. It closes the connection when serve returns.
 func (s *Server) upgrade(w http.ResponseWriter, r *http.Request, serve func(*http.Request, net.Conn, *bufio.Reader)) {
