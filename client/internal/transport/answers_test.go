@@ -3,7 +3,7 @@ package transport
 import (
 	"bufio"
 	"bytes"
-	"context"
+	"io"
 	"net/http"
 	"testing"
 
@@ -33,8 +33,7 @@ func FuzzAnswers(f *testing.F) {
 		testutil.Must(t, err)
 		node, err := transport.NewNode("n0")
 		testutil.Must(t, err)
-		s := &stream{link: &link{node: node}, waiting: map[uint64]chan answer{}}
-		s.ctx, s.close = context.WithCancelCause(t.Context())
+		s := node.connections().endUpgrade(io.Discard)
 		id, answered := s.expect()
 		if s.readAnswers(bufio.NewReader(bytes.NewReader(sent))) == nil {
 			t.Fatal("the stream has ended without an error")

@@ -66,6 +66,7 @@ func (n *Node) send(ctx context.Context, batch batcher.Request, forward Forwardi
 	if err != nil {
 		return nil, err
 	}
+	n.doubtedAt.clear()
 	return wire.DecodeReply(body)
 }
 

@@ -10,6 +10,7 @@ import (
 type moment struct{ at atomic.Pointer[time.Time] }
 
 func (m *moment) setNow() { m.at.Store(new(time.Now())) }
+func (m *moment) clear()  { m.at.Store(nil) }
 
 func (m *moment) age() time.Duration {
 	if at := m.at.Load(); at != nil {

@@ -25,6 +25,19 @@ func (n *Node) Reconnect() bool {
 	return true
 }
 
+// Doubt notes a refusal which suggests that the connections reach another node than the address now does. The right
+// node also refuses like that during a change of leaders, when handshakes would hurt most. So Doubt reconnects only if
+// the refusals last.
+func (n *Node) Doubt() {
+	switch age := n.doubtedAt.age(); {
+	case age > 3*reconnectEvery: // the last one had another cause
+		n.doubtedAt.setNow()
+	case age >= reconnectEvery:
+		n.doubtedAt.setNow()
+		n.Reconnect()
+	}
+}
+
 // reconnects is a token bucket. The client imports no other module, so it can't use golang.org/x/time.
 type reconnects struct {
 	mu     sync.Mutex

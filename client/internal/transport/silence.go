@@ -163,14 +163,14 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 	if slow := n.pulse.slow.Load(); slow != nil && time.Since(slow.at) < slowMemory {
 		patience = max(patience, 2*slow.took)
 	}
-	overdue := slices.DeleteFunc(waiting, func(a *attempt) bool { return time.Since(a.start) < patience<<min(a.tries, 8) })
-	if len(overdue) == 0 {
+	late := slices.DeleteFunc(waiting, func(a *attempt) bool { return time.Since(a.start) < patience<<min(a.tries, 8) })
+	if len(late) == 0 {
 		return
 	}
 	if !n.Reconnect() && (n.hasStream() || n.pulse.unreadyAt.age() < pingPatience) { // a proxy may choose for each request
 		return
 	}
-	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), pingPatience+ColdTrips*overdue[0].roundTrip)
+	ctx, cancel := context.WithTimeout(n.transport.tasks.Context(), pingPatience+ColdTrips*late[0].roundTrip)
 	defer cancel()
 	if _, err := n.call(ctx, call{callReady, batcher.Request{NeedsOwnPlace: true}}); err != nil {
 		if ctx.Err() == nil {
@@ -178,7 +178,7 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 		}
 		return
 	}
-	for _, a := range overdue {
+	for _, a := range late {
 		a.wasLeft.Store(true)
 		a.cancel()
 	}

@@ -8,8 +8,6 @@ import (
 	"math"
 	"net/http"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -18,89 +16,58 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// streamState says what a stream does with calls.
+//
+//	state      new calls                  it ends when
+//	open       are sent                   its link stops streaming, which it also does if the connection breaks
+//	draining   get errTryAgain, unsent    no caller waits for an answer any more, so no outcome becomes unknown
+//	closed     the same
+type streamState uint8
+
+const (
+	open streamState = iota
+	draining
+	closed
+)
+
 // stream is a connection that carries any number of calls at once (see [wire.CallProtocol]). A caller who leaves closes
 // nothing, because the id of a late answer shows that nobody waits for it.
-//
-//	state     new calls                  it ends when
-//	opening   wait                       the node agrees, or else the stream retires
-//	open      are sent                   the connection breaks, or see [stream.retire]
-//	retired   get errTryAgain, unsent    no caller waits for an answer any more
-//	closed    the same
 type stream struct {
-	link    *link
-	writer  chan io.Writer // has the connection while it is open, and nobody writes
-	isOpen  atomic.Bool    // or it was
-	retired chan struct{}
-	ctx     context.Context // its end closes the connection, and its cause is the error of the unanswered calls
-	close   context.CancelCauseFunc
+	link   *link
+	writer chan io.Writer  // has the connection while nobody writes
+	drains chan struct{}   // closed when the stream is no longer open
+	ctx    context.Context // its end closes the connection, and its cause is the error of the unanswered calls
+	close  context.CancelCauseFunc
 
-	mu      sync.Mutex
+	// link.mu guards these.
+	state   streamState
 	lastID  uint64
 	waiting map[uint64]chan answer // by id; each has room for its answer
 }
 
-// openStream upgrades a connection in the background, and makes calls wait for that. It fails if there is no need.
-func (l *link) openStream(conn *http.Client) bool {
-	s := &stream{link: l, writer: make(chan io.Writer, 1), retired: make(chan struct{})}
+func newStream(l *link, conn io.Writer) *stream {
+	s := &stream{link: l, writer: make(chan io.Writer, 1), drains: make(chan struct{})}
 	s.waiting = map[uint64]chan answer{}
 	s.ctx, s.close = context.WithCancelCause(l.ctx)
-	if l.isSuperseded() || !l.stream.CompareAndSwap(nil, s) {
-		s.close(nil)
-		return false
-	}
-	l.node.transport.tasks.Go(func() { s.run(conn) })
-	return true
-}
-
-// run opens the stream, and reads from it until it ends.
-func (s *stream) run(via *http.Client) {
-	n := s.link.node
-	defer s.retire()
-	conn, err := s.upgrade(via)
-	via.CloseIdleConnections() // if the node has refused
-	if err != nil {
-		if s.ctx.Err() == nil {
-			n.streamFailedAt.setNow()
-			n.transport.cfg.Logger.Debug("rlstore: a node has not opened a stream", "node", n.String(), "error", err)
-		}
-		return
-	}
-	defer conn.Close()
-	context.AfterFunc(s.ctx, func() { conn.Close() })
-	s.isOpen.Store(true)
-	s.link.hasPooledConn.Store(false)
-	s.link.closeUselessConns()
-	n.gateway.nodeAnswered(call{kind: wire.CallBatch}.path())
 	s.writer <- conn
-	err = s.readAnswers(bufio.NewReader(heardReader{conn, &n.pulse}))
-	s.close(err)
-	s.retire() // before conn.Close, which may wait
+	return s
 }
 
-// upgrade asks the node for a stream.
-func (s *stream) upgrade(via *http.Client) (io.ReadWriteCloser, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, requestLife)
-	defer cancel()
-	req, err := s.link.node.newCallRequest(ctx, call{kind: wire.CallForwardableBatch})
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Connection", "Upgrade")
-	req.Header.Set("Upgrade", wire.CallProtocol)
-	resp, err := s.link.node.transport.roundTrip(via, req)
-	if err != nil {
-		return nil, err
-	}
-	conn, ok := resp.Body.(io.ReadWriteCloser) // only with status 101
-	if !ok {
-		resp.Body.Close()
-		return nil, errors.New(resp.Status)
-	}
-	return conn, nil
+// serve reads answers until the connection ends.
+func (s *stream) serve(conn io.ReadCloser) {
+	context.AfterFunc(s.ctx, func() { conn.Close() })
+	s.close(s.readAnswers(bufio.NewReader(heardReader{conn, &s.link.node.pulse})))
+	s.retire()
 }
 
 // call sends a call, and waits for its answer.
 func (s *stream) call(ctx context.Context, c call) answer {
+	if c.kind == callReady {
+		c.kind = wire.CallPing
+	}
+	if !c.kind.IsBatch() {
+		s.link.expectBytes()
+	}
 	id, answered := s.expect()
 	defer s.forget(id)
 	if err := s.send(ctx, id, c); err != nil {
@@ -120,8 +87,8 @@ func (s *stream) call(ctx context.Context, c call) answer {
 }
 
 func (s *stream) expect() (id uint64, answered chan answer) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.link.mu.Lock()
+	defer s.link.mu.Unlock()
 	s.lastID++
 	s.waiting[s.lastID] = make(chan answer, 1)
 	return s.lastID, s.waiting[s.lastID]
@@ -129,8 +96,8 @@ func (s *stream) expect() (id uint64, answered chan answer) {
 
 // deliver passes an answer to its caller, unless that has left.
 func (s *stream) deliver(id uint64, a answer) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.link.mu.Lock()
+	defer s.link.mu.Unlock()
 	select {
 	case s.waiting[id] <- a:
 	default:
@@ -138,25 +105,38 @@ func (s *stream) deliver(id uint64, a answer) {
 }
 
 func (s *stream) forget(id uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.link.mu.Lock()
+	defer s.link.mu.Unlock()
 	delete(s.waiting, id)
-	s.closeIfDone()
+	s.closeIfDrained()
 }
 
-// retire sends later calls another way. The stream closes after its last answer, so no outcome becomes unknown.
+func (s *stream) isOpen() bool {
+	s.link.mu.Lock()
+	defer s.link.mu.Unlock()
+	return s.state == open
+}
+
+// retire sends later calls another way.
 func (s *stream) retire() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.link.stream.CompareAndSwap(s, nil) {
-		close(s.retired)
+	s.link.mu.Lock()
+	defer s.link.mu.Unlock()
+	if s.state == open {
+		s.link.become(pooled)
 	}
-	s.closeIfDone()
 }
 
-// closeIfDone closes a retired stream that nobody waits for. s.mu is held.
-func (s *stream) closeIfDone() {
-	if len(s.waiting) == 0 && s.link.stream.Load() != s {
+// drain ends the state open. Only [link.become] calls it.
+func (s *stream) drain() {
+	s.state = draining
+	close(s.drains)
+	s.closeIfDrained()
+}
+
+// closeIfDrained needs link.mu to be held.
+func (s *stream) closeIfDrained() {
+	if s.state == draining && len(s.waiting) == 0 {
+		s.state = closed
 		s.close(nil)
 	}
 }
@@ -170,13 +150,13 @@ func (s *stream) send(ctx context.Context, id uint64, c call) error {
 	var conn io.Writer
 	select {
 	case conn = <-s.writer:
-	case <-s.retired:
+	case <-s.drains:
 		return errTryAgain
 	case <-ctx.Done():
 		return s.link.node.noAnswer(ctx)
 	}
 	switch {
-	case s.link.stream.Load() != s: // select may have ignored that
+	case !s.isOpen(): // select may have ignored that
 		s.writer <- conn
 		return errTryAgain
 	case c.Begin != nil && !c.Begin():
