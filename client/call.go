@@ -102,33 +102,62 @@ func (call *storeCall) connect(ctx context.Context) error {
 	}
 	ctx, cancel := c.untilClosed(c.withTimeoutSince(ctx, call.start, call.hasFailureRule()))
 	defer cancel()
-	if err := c.dir.Connect(ctx); ctx.Err() == nil {
+	connecting, stop := context.WithCancel(ctx)
+	defer stop()
+	if call.hasOnlyFailureRules() {
+		go func() {
+			select {
+			case <-c.dir.Breaker.Opened():
+				stop()
+			case <-connecting.Done():
+			}
+		}()
+	}
+	if err := c.dir.Connect(connecting); connecting.Err() == nil {
 		return toClientError(err)
+	} else if ctx.Err() == nil {
+		return newError(ErrUnavailable, c.dir.RefreshError(), errNoNode)
 	}
 	c.dir.Breaker.RecordFailure(call.start, c.dir.RefreshError())
 	return newError(ErrUnavailable, c.dir.RefreshError(), c.stopErr(ctx))
 }
 
-// recheckInterval is how often wait checks for a failure rule, once the client's timeout has passed.
+// recheckInterval is how often a call that waits looks for an outage, and for its failure rule.
 const recheckInterval = 100 * time.Millisecond
+
+var errKnownOutage = errors.New("the shard is not responding, so the call has stopped waiting")
 
 // wait waits for the call, and stops it when ctx ends or the client's timeout passes. If ctx has a later deadline,
 // the timeout applies only to takes with a failure rule. The client may learn that rule later, from the response to
-// any call, so wait keeps checking.
+// any call, so wait keeps checking. Such takes also stop once the rule decides new ones.
 func (call *storeCall) wait(ctx context.Context) {
 	nextCheck := call.client.timeout - time.Since(call.start)
-	for !call.Wait(ctx, nextCheck) {
+	for !call.Wait(ctx, min(nextCheck, recheckInterval)) {
 		nextCheck = recheckInterval
-		if ctx.Err() != nil {
+		left := call.client.timeout - call.client.freezes.Since(call.start)
+		switch {
+		case ctx.Err() != nil:
 			if goesOn := call.leave(ctx.Err()); goesOn {
 				return
 			}
-		} else if left := call.client.timeout - call.client.freezes.Since(call.start); left > 0 {
-			nextCheck = left // the process was frozen
-		} else if timeoutApplies(ctx, call.hasFailureRule()) {
+		case left <= 0 && timeoutApplies(ctx, call.hasFailureRule()):
 			call.Stop(timeoutError(call.client.timeout))
+		case call.WaitsInOutage() && call.hasOnlyFailureRules():
+			call.Stop(errKnownOutage)
+		case left > 0:
+			nextCheck = left
 		}
 	}
+}
+
+// hasOnlyFailureRules reports whether the caller would get a decision for each item in an outage.
+func (call *storeCall) hasOnlyFailureRules() bool {
+	for i := range call.Items {
+		if !call.client.hasFailureRule(&call.Items[i]) {
+			return false
+		}
+	}
+	return !call.onlyStore && call.abandoned == nil
 }
 
 func (call *storeCall) hasFailureRule() bool {

@@ -132,8 +132,8 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 // endedByFreeze reports whether a call has failed before the store had a chance to answer, because the process was
 // frozen for most of it. The caller's deadline may have passed meanwhile, or the time for safe retries.
 func (c *Client) endedByFreeze(start time.Time, err error) bool {
-	if errors.Is(err, batcher.ErrBreakerOpen) || errors.Is(err, errNoNode) { // other calls have shown the outage
-		return false
+	if errors.Is(err, batcher.ErrBreakerOpen) || errors.Is(err, errNoNode) || errors.Is(err, errKnownOutage) {
+		return false // other calls have shown the outage
 	}
 	waited, frozen := c.freezes.Split(start)
 	return waited < c.timeout && waited < frozen

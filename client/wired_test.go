@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -34,8 +35,9 @@ type wired struct {
 	store *memnode.Node
 	nodes [3]*wiredNode
 
-	leader     atomic.Int64 // of all shards; -1 is none
-	balanced   atomic.Int64 // the node that new connections to the host "balancer" reach
+	leader     atomic.Int64              // of all shards; -1 is none
+	balanced   atomic.Int64              // the node that new connections to the host "balancer" reach
+	impostor   atomic.Pointer[wiredNode] // if not nil, new connections to n0 reach it
 	commitTime atomic.Pointer[func(shard uint32) time.Duration]
 	latency    atomic.Pointer[func() time.Duration] // of each write, in either direction
 
@@ -108,6 +110,8 @@ type wiredNode struct {
 	close    func()
 
 	cannotServe atomic.Bool
+	isRemoved   atomic.Bool
+	refusal     atomic.Pointer[api.Problem] // if not nil, its log answers each batch with it
 	frozenUntil atomic.Pointer[time.Time]
 	reports     atomic.Int64 // of the cluster's state
 }
@@ -116,7 +120,7 @@ func (w *wired) startNode(number int, hasStreams bool) *wiredNode {
 	n := &wiredNode{Node: w.store, cluster: w, number: number, incoming: make(chan net.Conn), closed: make(chan struct{})}
 	n.close = sync.OnceFunc(func() { close(n.closed) })
 	log := slog.New(slog.DiscardHandler)
-	n.limiter = limiter.New(limiter.Config{Catalog: w.store, Shards: n, Logger: log})
+	n.limiter = limiter.New(limiter.Config{Catalog: n, Shards: n, Logger: log})
 	handler := httpapi.New(httpapi.Config{
 		Limiter: n.limiter, Catalog: w.store, Guard: guard.New(w.store, nil), Logger: log,
 		Cluster: n.report, ClusterID: func() string { return "memory" },
@@ -134,6 +138,13 @@ func (w *wired) startNode(number int, hasStreams bool) *wiredNode {
 }
 
 func (n *wiredNode) canServe() bool { return !n.cannotServe.Load() && n.cluster.leader.Load() >= 0 }
+
+func (n *wiredNode) CheckMembership() error {
+	if n.isRemoved.Load() {
+		return catalogfsm.ErrRemoved
+	}
+	return nil
+}
 
 // freeze makes the node take connections, but neither read nor write for a while.
 func (n *wiredNode) freeze(d time.Duration) { n.frozenUntil.Store(new(time.Now().Add(d))) }
@@ -163,6 +174,10 @@ func (n *wiredNode) Submit(shard uint32, p *limiter.Proposal) {
 	go func() {
 		if delay := n.cluster.commitTime.Load(); delay != nil {
 			time.Sleep((*delay)(shard))
+		}
+		if refusal := n.refusal.Load(); refusal != nil {
+			p.Done(nil, new(*refusal))
+			return
 		}
 		n.Node.Submit(shard, p)
 	}()
@@ -213,6 +228,9 @@ func (w *wired) dial(c *wiredClient, address string) (net.Conn, error) {
 	node := w.nodes[w.balanced.Load()]
 	if address != "balancer:80" {
 		node = w.nodes[address[1]-'0']
+	}
+	if address == "n0:80" {
+		node = cmp.Or(w.impostor.Load(), node)
 	}
 	near, nearWire := net.Pipe()
 	far, farWire := net.Pipe()

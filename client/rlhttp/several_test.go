@@ -357,6 +357,21 @@ func TestFailingOpenIsReportedOnceForEachOutage(t *testing.T) {
 	})
 }
 
+func TestLimitingLocallyIsReportedToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := rltest.New(t, "{name: p, limits: [{rate: 9, per: 1s}], on_unavailable: local}", rltest.Running())
+		var warnings []string
+		onError := rlhttp.OnError(func(_ *http.Request, err error) { warnings = append(warnings, err.Error()) })
+		h := rlhttp.New(s.Client(), "p", onError)(hello)
+		for range 5 {
+			wantStatus(t, get(h), 200)
+			s.SetOutage(rltest.NoAnswer)
+		}
+		testutil.Equal(t, "the warnings", len(warnings), 1)
+		testutil.Contains(t, "the warning", fmt.Sprint(warnings), "counts requests by itself")
+	})
+}
+
 func TestParallelTestsCanShareARequest(t *testing.T) {
 	c := rltest.New(t, application).Client()
 	r, begun, end := httptest.NewRequest("GET", "/", nil), make(chan bool), make(chan bool)

@@ -16,13 +16,13 @@ import (
 // the new one, however short the callers' timeouts are.
 const backgroundTimeout = 5 * time.Second
 
-// Await finishes a decision that is pending on a request to this shard. If the shard is down, the verdict is Undecided
-// at once. start is when the caller began to wait. Await fails only if ctx ends.
+// Await finishes a decision that is pending on a request to this shard. Once the shard is down, the verdict is
+// Undecided. start is when the caller began to wait. Await fails only if ctx ends.
 func (s *Sender) Await(ctx context.Context, start time.Time, d membucket.Decision) (membucket.Decision, error) {
 	if s.Breaker.IsOpen() {
 		return membucket.Decision{Verdict: membucket.Undecided}, nil
 	}
-	d, err := d.Await(ctx)
+	d, err := d.AwaitUntil(ctx, s.Breaker.Opened())
 	if errors.Is(err, context.DeadlineExceeded) {
 		s.recordFailure(start, err)
 	}

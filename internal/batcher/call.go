@@ -157,6 +157,11 @@ func (c *Call) Wait(ctx context.Context, d time.Duration) (ended bool) {
 	return true
 }
 
+// WaitsInOutage reports whether all shards that the call waits for are down, so that a new call would fail at once.
+func (c *Call) WaitsInOutage() bool {
+	return !slices.ContainsFunc(c.pending, func(p *part) bool { return !p.sender.Breaker.IsOpen() })
+}
+
 // Stop ends the call at once. Items that have not been sent never will be.
 func (c *Call) Stop(stopErr error) {
 	for _, p := range c.pending {

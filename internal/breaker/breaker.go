@@ -60,6 +60,7 @@ type Breaker struct {
 	open  atomic.Bool
 
 	mu          sync.Mutex
+	opened      chan struct{} // closed while the breaker is open
 	probing     bool
 	lastSuccess time.Time
 	failing     bool          // there was a failure since lastSuccess; if not, ignore the fields below
@@ -69,11 +70,18 @@ type Breaker struct {
 
 // New returns a closed breaker. Its probes run in the tasks group until the group is closed.
 func New(tasks *background.Group, cfg Config) *Breaker {
-	return &Breaker{tasks: tasks, cfg: cfg, lastSuccess: time.Now()}
+	return &Breaker{tasks: tasks, cfg: cfg, lastSuccess: time.Now(), opened: make(chan struct{})}
 }
 
 // IsOpen reports whether calls should fail at once.
 func (b *Breaker) IsOpen() bool { return b.open.Load() }
+
+// Opened returns a channel that is closed once the breaker is open.
+func (b *Breaker) Opened() <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.opened
+}
 
 // Outage returns how long calls have been failing.
 func (b *Breaker) Outage() time.Duration {
@@ -105,6 +113,7 @@ func (b *Breaker) RecordSuccess() {
 	defer b.mu.Unlock()
 	b.lastSuccess, b.failing = time.Now(), false
 	if b.open.Swap(false) {
+		b.opened = make(chan struct{})
 		b.cfg.OnClose()
 	}
 }
@@ -122,6 +131,7 @@ func (b *Breaker) RecordFailure(start time.Time, cause error) {
 		b.silentSince = start
 	}
 	if b.silence() >= b.cfg.Delay && !b.open.Swap(true) {
+		close(b.opened)
 		b.cfg.OnOpen(cause)
 	}
 	if !b.probing {

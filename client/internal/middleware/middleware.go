@@ -27,6 +27,10 @@ func (l *ErrorLog) Print(err error) {
 		slog.Warn("rlstore: failing open", "error", err)
 		return
 	}
+	if errors.Is(err, errLocal) {
+		slog.Warn("rlstore: limiting locally", "error", err)
+		return
+	}
 	last := l.last.Load()
 	due := err != nil && (last == nil || time.Since(*last) >= 10*time.Second)
 	if due && l.last.CompareAndSwap(last, new(time.Now())) {
