@@ -29,6 +29,7 @@ async function fakeNode(t, behavior) {
     const body = JSON.parse((await text(request)) || "{}");
     if (isProbe) node.probes++;
     else node.calls.push(body);
+    if (!isProbe) node.lastSocket = request.socket;
     if (node.delayMs) await sleep(node.delayMs);
     if (node.callDelayMs && !isProbe) await sleep(node.callDelayMs);
     while (!(isProbe ? node.answersProbes : node.answersCalls) && !response.closed) await sleep(5);
@@ -280,4 +281,16 @@ test("a silent load balancer gets about one probe a second, after the first few"
   const node = await fakeNode(t, FROZEN);
   await assert.rejects(connect(t, [node], { timeoutMs: 4000 }).peek("p", "k"));
   assert.ok(node.probes <= 20, `${node.probes} probes`);
+});
+
+test("behind one address, a client leaves a node that gets slower and slower, but only seldom", async (t) => {
+  const node = await fakeNode(t, { answersProbes: false }); // so that no attempt is left before its answer
+  const client = connect(t, [node], { timeoutMs: 5000 });
+  for (node.callDelayMs of [0, 250, 400, 600]) await client.peek("p", "k");
+  const sockets = [];
+  for (node.callDelayMs of [750, 750, 750, 750]) {
+    await client.peek("p", "k");
+    sockets.push(node.lastSocket);
+  }
+  assert.equal(new Set(sockets).size, 2);
 });

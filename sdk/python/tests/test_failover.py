@@ -43,6 +43,7 @@ class FakeNode(ThreadingHTTPServer):
         self.knows_pings, self.cluster = True, {}
         self.connections, self.answer = 0, DECISION
         self.sockets, self.forgotten = [], []
+        self.delay, self.last_socket = 0, None
 
     def process_request(self, request, address):
         self.connections += 1
@@ -85,6 +86,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
         node, body = self.server, json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         node.calls.append(body)
+        node.last_socket = self.connection
+        time.sleep(node.delay)
         eventually(lambda: node.answers_calls)
         if node.refusals:
             node.refusals -= 1
@@ -567,3 +570,14 @@ def test_a_silent_load_balancer_gets_about_one_probe_a_second_after_the_first_fe
     with pytest.raises(rlstore.RlstoreError):
         connect([nodes[0].url], timeout=4)("peek").result()
     assert nodes[0].probes <= 20
+
+
+def test_behind_one_address_a_client_leaves_a_slow_node_but_only_seldom(nodes, connect, monkeypatch):
+    monkeypatch.setattr("rlstore._transport.watch.PATIENCE", 1000)  # as if it had grown with the node's delays
+    node, sockets = nodes[0], set()
+    node.delay = 0.9
+    start = connect([node.url])
+    for _ in range(3):
+        start("take").result()
+        sockets.add(node.last_socket)
+    assert len(sockets) == 2

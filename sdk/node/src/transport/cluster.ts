@@ -90,6 +90,7 @@ export class Cluster {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
       watch.answered(endpoint, start);
       this.health.answered();
+      if (isLate()) watch.answeredLate();
       return answer;
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;

@@ -40,6 +40,7 @@ export class Watch {
   readonly #records: Map<Endpoint, NodeRecord>;
   #current: Endpoint;
   #reconnectsPaidAt = -Infinity; // a time of `performance.now()`
+  #leftSlowNodeAt = -Infinity; // the same
 
   constructor(endpoints: readonly Endpoint[], clock: Clock) {
     this.#clock = clock;
@@ -74,6 +75,16 @@ export class Watch {
     record.silentProbes = 0;
     if (now - start > 2 * PATIENCE_MS) record.slow = { at: now, ms: now - start };
     record.latencyMs += (Math.min(now - start, PROBE_TIMEOUT_MS) - record.latencyMs) / 8;
+  }
+
+  /**
+   * Behind one address, patience grows with a node that gets slower and slower. So this tries another one, but seldom,
+   * because all nodes may be slow.
+   */
+  answeredLate(): void {
+    if (this.#records.size > 1 || performance.now() - this.#leftSlowNodeAt < SLOW_MEMORY_MS) return;
+    this.#leftSlowNodeAt = performance.now();
+    this.moveOn();
   }
 
   /** Avoids an endpoint that didn't answer. */

@@ -71,6 +71,8 @@ class Watch:
 
     def should_leave(self, exchange: Exchange) -> bool:
         """Return whether to stop waiting for the node. An exchange asks once per tick, which sends the probes."""
+        if self._outage.is_total:  # new calls don't wait either
+            return True
         record = self._records[exchange.node]
         if len(self._records) == 1:
             return self._should_leave_connection(exchange, record)
@@ -124,9 +126,14 @@ class Watch:
             record.latency += (min(now - exchange.start, PROBE_TIMEOUT) - record.latency) / 8
 
     def was_late(self, exchange: Exchange) -> None:
-        """The next attempt will be long, and a firewall may have forgotten the other nodes' connections too."""
-        if not exchange.done and len(self._records) > 1:
+        """Take note of an attempt that has used most of its time."""
+        is_one_address = len(self._records) == 1
+        if not exchange.done and not is_one_address:
+            # The next attempt will be long, and a firewall may have forgotten the other nodes' connections too.
             self.stale_until = max(self.stale_until, exchange.began)
+        elif exchange.done and is_one_address and time.monotonic() - self.stale_until > SLOW_MEMORY:
+            # Patience grows with a node that gets slower and slower. Leave it only seldom, because all may be slow.
+            self.move_on()
 
     def move_on(self) -> None:
         """Leave a node that can't help. Probes show whether the avoided ones are back, so no call has to."""
