@@ -67,6 +67,11 @@ type spender interface {
 func (e *entry) take(now instant, cost int64, storeDenies bool) (d Decision) {
 	d = e.spender.take(now, cost)
 	if d.storeDenies = storeDenies; storeDenies && (d.Verdict == Denied || d.Verdict == Undecided) {
+		if s, isSoft := e.spender.(*soft); isSoft {
+			if r := s.overdueSync(now); r != nil { // a handover would make the key's other takes wait for it, too
+				return Decision{Verdict: Pending, request: r, cost: cost, storeDenies: true}
+			}
+		}
 		return e.handOver(now)
 	}
 	return d

@@ -22,6 +22,7 @@ type level struct {
 	frac        uint64
 	windowEnd   instant
 	windowStart instant // 0 unless this level has seen the previous window end
+	ranOutUntil instant // a soft bucket has denied a take because of this window, less than a period before that
 	deniedUntil instant // the store has said that a window has no token until then, and none was spent since
 	forgiven    int64   // unsynced tokens that no longer counted at the store's last answer
 	excused     int64   // unsynced tokens that a window needn't pay; see outage.go
@@ -179,6 +180,9 @@ func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	case a.Remaining > 0 || retry == 0:
 		v.tokens = a.Remaining
 		v.windowEnd = now.add(min(reset, l.Window()))
+		if isSliding(l) { // what the process spends from now on counts for a whole window
+			v.windowEnd = now.add(l.Window())
+		}
 	case retry >= reset: // the next window will be full
 		v.tokens, v.windowEnd = 0, now.add(retry)
 	default: // in debt: the next window will have at least one token
