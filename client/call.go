@@ -104,7 +104,7 @@ func (call *storeCall) connect(ctx context.Context) error {
 	defer cancel()
 	connecting, stop := context.WithCancel(ctx)
 	defer stop()
-	if call.hasOnlyFailureRules() {
+	if call.failsOpen() {
 		go func() {
 			select {
 			case <-c.dir.Breaker.Opened():
@@ -129,7 +129,7 @@ var errKnownOutage = errors.New("the shard is not responding, so the call has st
 
 // wait waits for the call, and stops it when ctx ends or the client's timeout passes. If ctx has a later deadline,
 // the timeout applies only to takes with a failure rule. The client may learn that rule later, from the response to
-// any call, so wait keeps checking. Such takes also stop once the rule decides new ones.
+// any call, so wait keeps checking. Takes that fail open also stop as soon as new ones pass.
 func (call *storeCall) wait(ctx context.Context) {
 	nextCheck := call.client.timeout - time.Since(call.start)
 	for !call.Wait(ctx, min(nextCheck, recheckInterval)) {
@@ -142,7 +142,7 @@ func (call *storeCall) wait(ctx context.Context) {
 			}
 		case left <= 0 && timeoutApplies(ctx, call.hasFailureRule()):
 			call.Stop(timeoutError(call.client.timeout))
-		case call.WaitsInOutage() && call.hasOnlyFailureRules():
+		case call.WaitsInOutage() && call.failsOpen():
 			call.Stop(errKnownOutage)
 		case left > 0:
 			nextCheck = left
@@ -150,10 +150,10 @@ func (call *storeCall) wait(ctx context.Context) {
 	}
 }
 
-// hasOnlyFailureRules reports whether the caller would get a decision for each item in an outage.
-func (call *storeCall) hasOnlyFailureRules() bool {
+// failsOpen reports whether all items fail open, and their caller still waits.
+func (call *storeCall) failsOpen() bool {
 	for i := range call.Items {
-		if !call.client.hasFailureRule(&call.Items[i]) {
+		if !call.client.failsOpen(&call.Items[i]) {
 			return false
 		}
 	}

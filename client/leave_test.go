@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,8 +45,8 @@ func TestAStreamInUseOutlastsIdleTimersAndBriefRefusals(t *testing.T) {
 		c := w.client()
 		wantAllowed(t, c.Client, "k")
 		for range 30 {
-			w.nodes[0].refusal.Store(api.NewProblem(api.NotLeader, "it doesn't serve yet"))
-			time.AfterFunc(300*time.Millisecond, func() { w.nodes[0].refusal.Store(nil) })
+			w.nodes[0].isRemoved.Store(true) // it says "draining"
+			time.AfterFunc(300*time.Millisecond, func() { w.nodes[0].isRemoved.Store(false) })
 			wantAllowed(t, c.Client, "k")
 			time.Sleep(10 * time.Second)
 		}
@@ -117,4 +118,45 @@ func TestABusySoftKeyDoesNotWaitForAFrozenStore(t *testing.T) {
 			takes.Wait()
 		})
 	}
+}
+
+// steadyTakes makes takes of the policy "p" at a rate for a while, and counts those that are allowed.
+func steadyTakes(t *testing.T, c *wiredClient, perSecond, seconds int) int {
+	var allowed atomic.Int64
+	var takes sync.WaitGroup
+	for range perSecond * seconds {
+		takes.Go(func() {
+			if d, _ := c.Take(t.Context(), "p", "k", 1); d.Allowed {
+				allowed.Add(1)
+			}
+		})
+		time.Sleep(time.Second / time.Duration(perSecond))
+	}
+	takes.Wait()
+	return int(allowed.Load())
+}
+
+func TestOneDistantProcessKeepsToASoftSlidingWindow(t *testing.T) {
+	withWired(t, true, func(t *testing.T, w *wired) {
+		w.putPolicy("p", "{mode: soft, limits: [{algorithm: sliding_window, rate: 100, per: 1s}]}")
+		w.delayBytes(func() time.Duration { return 20 * time.Millisecond })
+		c := w.client(client.WithClock(outageLink{start: time.Now()}))
+		testutil.Between(t, "allowed in 20 seconds", steadyTakes(t, c, 3000, 20), 1700, 2050)
+	})
+}
+
+func TestADenialByAnotherLimitDoesNotCostASoftWindowItsPace(t *testing.T) {
+	withWired(t, true, func(t *testing.T, w *wired) {
+		w.putPolicy("p", `{mode: soft, limits: [{name: minute, algorithm: sliding_window, rate: 600, per: 1m},
+  {name: burst, rate: 20, per: 1s}]}`)
+		w.delayBytes(func() time.Duration { return time.Millisecond })
+		c := w.client(client.WithClock(outageLink{start: time.Now()}))
+		steadyTakes(t, c, 8, 70)
+		for mustTake(t, c.Client, "p", "k").Allowed {
+		}
+		time.Sleep(100 * time.Millisecond)
+		steadyTakes(t, c, 8, 5)
+		w.leader.Store(-1)
+		testutil.Equal(t, "allowed in the outage", steadyTakes(t, c, 8, 30), 240)
+	})
 }

@@ -101,7 +101,11 @@ func (call *storeCall) await(ctx context.Context, item *batcher.Item, mem membuc
 	ctx, cancel := c.withTimeoutSince(ctx, call.start, !call.onlyStore && c.hasFailureRule(item))
 	defer cancel()
 	shard := c.senders.ForKey(item.Policy, item.Key)
-	mem, err := shard.Await(ctx, call.start, mem)
+	var outage <-chan struct{}
+	if !call.onlyStore && c.failsOpen(item) {
+		outage = shard.Breaker.Opened()
+	}
+	mem, err := shard.AwaitUntil(ctx, call.start, mem, outage)
 	if err != nil {
 		return mem, c.outageError(ErrUnavailable, shard.LastError(), err)
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/client/internal/transport"
@@ -85,6 +86,16 @@ func (c *Client) hasFailureRule(item *batcher.Item) bool {
 	}
 	var buffer budgetBuffer
 	return steps.HasFailureRule(c.known(item, c.defaultRule, &buffer), membucket.CanDecide(&item.Op))
+}
+
+// failsOpen reports whether a rule decides an item in an outage without a bucket. A bucket would deny honest takes if
+// it got all those of the last seconds at once.
+func (c *Client) failsOpen(item *batcher.Item) bool {
+	var buffer budgetBuffer
+	hasBucket := func(b steps.Budget) bool {
+		return b.Set != nil && (b.Set.OnUnavailable == wire.FailLocal || b.Set.Mode == wire.ModeSoft)
+	}
+	return c.hasFailureRule(item) && !slices.ContainsFunc(c.known(item, c.defaultRule, &buffer), hasBucket)
 }
 
 // areUnenforced reports whether all budgets of some items were last known to be off or exempt.

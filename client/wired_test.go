@@ -111,7 +111,6 @@ type wiredNode struct {
 
 	cannotServe atomic.Bool
 	isRemoved   atomic.Bool
-	refusal     atomic.Pointer[api.Problem] // if not nil, its log answers each batch with it
 	frozenUntil atomic.Pointer[time.Time]
 	reports     atomic.Int64 // of the cluster's state
 }
@@ -174,10 +173,6 @@ func (n *wiredNode) Submit(shard uint32, p *limiter.Proposal) {
 	go func() {
 		if delay := n.cluster.commitTime.Load(); delay != nil {
 			time.Sleep((*delay)(shard))
-		}
-		if refusal := n.refusal.Load(); refusal != nil {
-			p.Done(nil, new(*refusal))
-			return
 		}
 		n.Node.Submit(shard, p)
 	}()

@@ -16,13 +16,19 @@ import (
 // the new one, however short the callers' timeouts are.
 const backgroundTimeout = 5 * time.Second
 
-// Await finishes a decision that is pending on a request to this shard. Once the shard is down, the verdict is
-// Undecided. start is when the caller began to wait. Await fails only if ctx ends.
+// Await finishes a decision that is pending on a request to this shard. If the shard is down, the verdict is Undecided
+// at once. start is when the caller began to wait. Await fails only if ctx ends.
 func (s *Sender) Await(ctx context.Context, start time.Time, d membucket.Decision) (membucket.Decision, error) {
+	return s.AwaitUntil(ctx, start, d, nil)
+}
+
+// AwaitUntil is like Await, but also gives up with the verdict Undecided when outage is closed.
+func (s *Sender) AwaitUntil(ctx context.Context, start time.Time, d membucket.Decision,
+	outage <-chan struct{}) (membucket.Decision, error) {
 	if s.Breaker.IsOpen() {
 		return membucket.Decision{Verdict: membucket.Undecided}, nil
 	}
-	d, err := d.AwaitUntil(ctx, s.Breaker.Opened())
+	d, err := d.AwaitUntil(ctx, outage)
 	if errors.Is(err, context.DeadlineExceeded) {
 		s.recordFailure(start, err)
 	}
