@@ -54,10 +54,10 @@ func loadServerTLS(e *env) (*tls.Config, error) {
 
 func loadXDSCredentials(e *env) (_ credentials.TransportCredentials, err error) {
 	conf := &tls.Config{}
-	const cert, key = "CONFIG_GRPC_XDS_CLIENT_TLS_CERT", "CONFIG_GRPC_XDS_CLIENT_TLS_KEY"
-	if e.get(cert) != "" {
-		if err := certs.UseClientCertificate(conf, e.get(cert), e.get(key)); err != nil {
-			return nil, fmt.Errorf("%s and %s: %w", cert, key, err)
+	if e.get("CONFIG_GRPC_XDS_CLIENT_TLS_CERT") != "" {
+		const prefix = "CONFIG_GRPC_XDS_CLIENT_TLS"
+		if err := certs.UseClientCertificate(conf, e.get(prefix+"_CERT"), e.get(prefix+"_KEY")); err != nil {
+			return nil, fmt.Errorf("%s_CERT and %s_KEY: %w", prefix, prefix, err)
 		}
 	}
 	conf.ServerName = e.get("CONFIG_GRPC_XDS_SERVER_TLS_SAN")
