@@ -13,7 +13,7 @@ import (
 	"strings"
 )
 
-const releaseCommit = "9663a10e4d6ac4ab6148a19de860cd9dfc588731"
+const releaseCommit = "ce2619f6d3a7e44fd563618c3b414fc26e51162e"
 
 // findRelease returns the program of the last release. It shares its cache with the compatibility tests.
 func (r *run) findRelease(ctx context.Context) (string, error) {
