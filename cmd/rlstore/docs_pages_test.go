@@ -182,10 +182,7 @@ func pageScript(t *testing.T, page string) (script string, commands []pageComman
 			continue
 		}
 		if m := interpreter.FindString(text); m != "" {
-			if _, err := exec.LookPath(m); err != nil {
-				t.Logf("not run: %v", err)
-				continue
-			}
+			testutil.NeedProgram(t, m)
 		}
 		c := pageCommand{text: text}
 		if i+1 < len(blocks) {
@@ -214,7 +211,7 @@ func pageScript(t *testing.T, page string) (script string, commands []pageComman
 		script += fmt.Sprintf("note_time end%d\n", len(commands)-1)
 	}
 	ownNodes := startsNodes.MatchString(script)
-	if !ownNodes || strings.Contains(page, "\nmake dev ") {
+	if !ownNodes || strings.Contains(page, "\nmake dev\n") {
 		script = "start_dev >/dev/null\n" + script
 	}
 	return script, commands

@@ -133,3 +133,15 @@ func TestOnlyTheUpgradeGuideNamesFormats(t *testing.T) {
 		}
 	}
 }
+
+// An interactive zsh, as on a Mac, knows no comments: it passes them to the command.
+func TestCommandsForPastingHaveNoComments(t *testing.T) {
+	data := regexp.MustCompile(`(?ms)<<-?'?[A-Z]+\b.*?^\s*[A-Z]+$|'[^']*'|"[^"]*"`) // here-documents and strings
+	for page, text := range readFiles(t, ".md") {
+		for _, block := range findAll("(?ms)^ *```(?:sh|bash|shell|zsh)\n(.*?)^ *```$", text) {
+			for _, comment := range findAll(`(?:^|\s)(#.*)`, data.ReplaceAllString(block, "…")) {
+				t.Errorf("%s has the comment %q among its commands; say that in the text", page, comment)
+			}
+		}
+	}
+}

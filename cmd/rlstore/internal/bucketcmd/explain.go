@@ -25,7 +25,9 @@ func NewExplain(a *cli.App) *cobra.Command {
 		Short: "Show why a take would be allowed or denied, without taking tokens",
 		Example: `  rlstore explain demo user:42
   rlstore explain demo user:42 15
-  rlstore explain api - --secret   # asks for an API key, and looks up its hash`,
+
+  # Asks for an API key, and looks up its hash
+  rlstore explain api - --secret`,
 		Annotations: cli.NeedsRole(api.RoleTakeOrRead),
 		Args:        cli.ArgsBetween(2, 3),
 		PreRunE:     o.parseArgs,

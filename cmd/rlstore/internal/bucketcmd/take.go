@@ -39,7 +39,7 @@ Exit code 11 means that nothing was taken, and 12 that tokens may have been take
   rlstore take demo user:42 5
   rlstore take user '{acme}ann' 40 --also 'org={acme}'
   rlstore take demo user:42 && ./send-mail.sh
-  rlstore take demo user:42 --wait 1m && ./send-mail.sh   # waits for its turn`,
+  rlstore take demo user:42 --wait 1m && ./send-mail.sh`,
 		SuggestFor:  []string{"acquire", "allow", "check", "hit", "limit"},
 		Annotations: cli.NeedsRole(api.RoleTake),
 		Args:        cli.ArgsBetween(2, 3),
