@@ -112,6 +112,9 @@ func (e *NoResponseError) Error() string {
 	case errors.As(why, &request):
 		why = request.Err
 	}
+	if op, ok := errors.AsType[*net.OpError](e.Err); ok && op.Op == "proxyconnect" {
+		why = fmt.Errorf("cannot reach the proxy: %w", op.Err)
+	}
 	return fmt.Sprintf("no response from %s (%v)", strings.Join(slices.Sorted(slices.Values(e.Nodes)), ", "), why)
 }
 

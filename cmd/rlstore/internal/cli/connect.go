@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"net/url"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -62,6 +64,10 @@ func (a *App) withAdvice(err error) error {
 	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
+	if proxy := proxyFor(a.Endpoints[0]); proxy != nil {
+		return errors.Join(err, fmt.Errorf("HTTP_PROXY or HTTPS_PROXY sends the requests through %s; "+
+			"check that proxy, or add the nodes to NO_PROXY", proxy.Host))
+	}
 	if dns, ok := errors.AsType[*net.DNSError](err); ok && !dns.IsNotFound {
 		return errors.Join(err, errors.New("check this machine's name servers (DNS); if they are slow, raise --timeout"))
 	}
@@ -73,6 +79,14 @@ func (a *App) withAdvice(err error) error {
 		advice += "; to try rlstore, run 'rlstore dev'"
 	}
 	return errors.Join(err, errors.New(advice))
+}
+
+// proxyFor returns the proxy that the environment sets for an endpoint, or nil.
+func proxyFor(endpoint string) (proxy *url.URL) {
+	if u, err := url.Parse(endpoint); err == nil {
+		proxy, _ = http.ProxyFromEnvironment(&http.Request{URL: u})
+	}
+	return proxy
 }
 
 // lostMajority says which nodes are missing, if the cluster has no majority right now. Otherwise, it returns "".

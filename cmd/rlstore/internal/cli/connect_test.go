@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,12 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/lookup"
 )
+
+// net/http reads the variables only once, so no test can set this by itself.
+func TestMain(m *testing.M) {
+	os.Setenv("NO_PROXY", "*")
+	m.Run()
+}
 
 func TestASilentNameServerIsNamedAsTheCause(t *testing.T) {
 	defer func(system *lookup.Names) { lookup.System = system }(lookup.System)
