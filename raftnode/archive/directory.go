@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"golang.org/x/sync/semaphore"
-	"golang.org/x/sys/unix"
 
 	"github.com/rlstore/rlstore/internal/diskspace"
+	"github.com/rlstore/rlstore/raftnode/disk"
 )
 
 // directory is a destination in the file system. It may be a network share that several nodes use.
@@ -100,11 +100,11 @@ func (d *directory) write(name string, content *io.SectionReader) error {
 
 // checkRoom keeps backups from filling the disk, which may also hold the node's data.
 func (d *directory) checkRoom(bytes uint64) error {
-	var s unix.Statfs_t
-	if unix.Statfs(d.path, &s) != nil || s.Blocks == 0 {
+	free, size, err := disk.Space(d.path)
+	if err != nil || size == 0 {
 		return nil
 	}
-	free, needed := s.Bavail*uint64(s.Bsize), bytes+2*diskspace.Reserve(s.Blocks*uint64(s.Bsize))
+	needed := bytes + 2*diskspace.Reserve(size)
 	if free < needed {
 		return fmt.Errorf("its disk is almost full; free %d MiB, or lower --backup-keep", (needed-free)>>20+1)
 	}

@@ -152,10 +152,13 @@ func (d *Dir) ReadNodeFile() ([]byte, error) {
 
 func (d *Dir) WriteNodeFile(b []byte) error { return replaceFile(d.files, d.nodeFilePath(), b) }
 
-func (d *Dir) Space() (free, total uint64, err error) {
+func (d *Dir) Space() (free, total uint64, err error) { return Space(d.path) }
+
+// Space returns the bytes of the file system at path.
+func Space(path string) (free, total uint64, err error) {
 	var s unix.Statfs_t
-	err = unix.Statfs(d.path, &s)
-	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), err
+	err = unix.Statfs(path, &s)
+	return s.Bavail * blockSize(&s), s.Blocks * blockSize(&s), err
 }
 
 func (d *Dir) groupDir(id uint32) string {

@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -39,4 +41,9 @@ func TestAFailedSnapshotFreesItsSpace(t *testing.T) {
 	testutil.Equal(t, "the size of the file that is still open", info.Size(), 0)
 	_, err = os.Stat(unfinished)
 	testutil.ErrorIs(t, "its directory", err, os.ErrNotExist)
+}
+
+// These are the sizes in Docker Desktop's shared folders.
+func TestSpaceIsNotCountedInTheSizeOfWrites(t *testing.T) {
+	testutil.Equal(t, "the unit", blockSize(&unix.Statfs_t{Bsize: 1 << 20, Frsize: 4096}), 4096)
 }

@@ -48,3 +48,6 @@ func superblockID(device uint64) string {
 	}
 	return ""
 }
+
+// blockSize returns the unit of the counts in s. Linux's Bsize is the best size for a write, which may be far larger.
+func blockSize(s *unix.Statfs_t) uint64 { return uint64(s.Frsize) }
