@@ -27,7 +27,7 @@ func TestSilentConnectionsDoNotKeepANodeFromBecomingReady(t *testing.T) {
 	elsewhere := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}
 	l, err := net.ListenTCP("tcp", elsewhere)
 	if err != nil {
-		t.Skip("this needs another loopback address: ", err)
+		testutil.SkipOrFail(t, "this needs another loopback address: %v", err)
 	}
 	l.Close()
 	stranger := net.Dialer{LocalAddr: elsewhere}

@@ -24,7 +24,7 @@ const (
 // TestFigures prints what depends on speed. It fails only if a take does.
 func TestFigures(t *testing.T) {
 	if !*figures {
-		t.Skip("run make regions")
+		t.Skip("make regions runs this")
 	}
 	w := startWorld(t, map[string]string{
 		"roomy":  "mode: leased\n" + bucketLimit(10_000),

@@ -89,7 +89,7 @@ func TestANameInJoinStandsForAllItsNodes(t *testing.T) {
 	_, port, _ := net.SplitHostPort(b.cfg.Self.Raft)
 	silent, err := net.Listen("tcp", "127.0.0.4:"+port)
 	if err != nil {
-		testutil.SkipOrFail(t, "this system has only one loopback address: %v", err)
+		testutil.SkipOrFail(t, "this needs another loopback address: %v", err)
 	}
 	defer silent.Close()
 	for _, i := range "23" {

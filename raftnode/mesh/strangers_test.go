@@ -25,7 +25,7 @@ func TestStrangersCannotInterruptAHandshake(t *testing.T) {
 	for range 2 * maxHandshakes {
 		conn, err := elsewhere.Dial("tcp", p.addr)
 		if err != nil {
-			t.Skip("this needs another loopback address: ", err)
+			testutil.SkipOrFail(t, "this needs another loopback address: %v", err)
 		}
 		defer conn.Close()
 	}

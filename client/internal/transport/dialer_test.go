@@ -37,7 +37,7 @@ func behindDeadAddresses(t *testing.T, server *httptest.Server, cfg Config) (*No
 	_, port, _ := net.SplitHostPort(server.Listener.Addr().String())
 	neverAccepts, err := net.Listen("tcp", net.JoinHostPort(frozen, port))
 	if err != nil {
-		t.Skipf("this system has only one loopback address: %v", err)
+		testutil.SkipOrFail(t, "this needs another loopback address: %v", err)
 	}
 	t.Cleanup(func() { neverAccepts.Close() })
 	tasks := background.NewGroup()

@@ -131,14 +131,14 @@ func TestRedisExamplesChargeOnceAndDenyAtTheLimit(t *testing.T) {
 		code := codeBlock(t, languagesPage, "php", "RL.TAKE")
 		check(t, example{"take.php", code, []string{"php"}}, lastAllowed, denied)
 	})
-	// Jedis comes from Maven, which the tests can't rely on. The variable names its jar and those that it needs.
-	if jedis := os.Getenv("TEST_JEDIS_CLASSPATH"); jedis != "" {
-		t.Run("java", func(t *testing.T) {
-			t.Parallel()
-			code := codeBlock(t, languagesPage, "java", "RL.TAKE")
-			check(t, example{"Take.java", code, []string{"java", "-cp", jedis}}, lastAllowed, denied)
-		})
-	}
+	t.Run("java", func(t *testing.T) {
+		t.Parallel()
+		testutil.NeedProgram(t, "javac")
+		jedis := newClientProject(t, "testdata/jedis")
+		jedis.download("copy-dependencies", "-DoutputDirectory=lib")
+		code := codeBlock(t, languagesPage, "java", "RL.TAKE")
+		check(t, example{"Take.java", code, []string{"java", "-cp", jedis.dir + "/lib/*"}}, lastAllowed, denied)
+	})
 }
 
 // loseFirstReply relays connections from the port that it returns to addr. When the node answers the first RL.TAKE,

@@ -112,23 +112,25 @@ func manualArgs(t *testing.T, generator string) []string {
 	return strings.Fields(strings.ReplaceAll(command[1], "\\\n", ""))
 }
 
+// download runs a goal of Maven's plugin for dependencies.
+func (p clientProject) download(goal string, args ...string) {
+	testutil.NeedProgram(p.t, "mvn")
+	const plugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:"
+	if _, err := p.try("mvn", append(args, "-q", "-B", plugin+goal)...); err != nil {
+		testutil.SkipOrFail(p.t, "this needs packages from a Maven repository: %v", err)
+	}
+}
+
 func TestAGeneratedJavaClientMakesACall(t *testing.T) {
-	testutil.NeedProgram(t, "mvn")
 	testutil.NeedProgram(t, "javac")
 	t.Parallel()
 	const quickStart = "-XX:TieredStopAtLevel=1"
 	p := newClientProject(t, "testdata/java")
-	download := func(goal string, args ...string) {
-		const plugin = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:"
-		if _, err := p.try("mvn", append(args, "-q", "-B", plugin+goal)...); err != nil {
-			testutil.SkipOrFail(t, "this needs packages from a Maven repository: %v", err)
-		}
-	}
-	download("copy", "-Dartifact=org.openapitools:openapi-generator-cli:7.27.0", "-Dmdep.stripVersion",
+	p.download("copy", "-Dartifact=org.openapitools:openapi-generator-cli:7.27.0", "-Dmdep.stripVersion",
 		"-DoutputDirectory="+p.dir)
 	generator := []string{quickStart, "-jar", "openapi-generator-cli.jar"}
 	p.run("java", append(generator, manualArgs(t, "openapi-generator-cli")...)...)
-	download("copy-dependencies", "-DincludeScope=compile", "-DoutputDirectory=lib")
+	p.download("copy-dependencies", "-DincludeScope=compile", "-DoutputDirectory=lib")
 
 	sources, err := filepath.Glob(filepath.Join(p.dir, "src/main/java/org/openapitools/client/*/*.java"))
 	testutil.Must(t, err)

@@ -34,7 +34,7 @@ type report struct {
 	passedSteps, failedSteps []string
 	passed                   int                 // tests, without their subtests
 	failed                   []string            // tests, and packages that have failed outside of their tests
-	skipped                  map[string][]string // tests by what they need
+	skipped                  map[string][]string // tests by the reason
 }
 
 func newReport(out io.Writer) *report { return &report{out: out, skipped: map[string][]string{}} }
@@ -79,9 +79,7 @@ func (r *report) handle(e event, running map[testID][]string) {
 	case e.Action == "pass" && !isSubtest:
 		r.passed++
 	case e.Action == "skip" && e.Test != "":
-		if need := needs.FindStringSubmatch(strings.Join(output, "")); need != nil {
-			r.skipped[need[1]] = append(r.skipped[need[1]], id.String())
-		}
+		r.skip(id, strings.Join(output, ""))
 	case e.Action == "fail" && e.Test == "":
 		r.failPackage(id, running)
 		r.print(output...)
@@ -114,8 +112,22 @@ func (r *report) failPackage(pkg testID, running map[testID][]string) {
 	}
 }
 
-// needs finds what a skipped test lacks. Other tests are skipped because they belong to another make target.
-var needs = regexp.MustCompile(`this needs ([^;:\n]+)`)
+var (
+	needs       = regexp.MustCompile(`this needs ([^;:\n]+)`)
+	otherTarget = regexp.MustCompile(`make \w+ runs this`)
+)
+
+// skip notes a skipped test, unless it belongs to another make target.
+func (r *report) skip(test testID, output string) {
+	if otherTarget.MatchString(output) {
+		return
+	}
+	reason := "for a reason that go test -v shows"
+	if need := needs.FindStringSubmatch(output); need != nil {
+		reason = "for lack of " + need[1]
+	}
+	r.skipped[reason] = append(r.skipped[reason], test.String())
+}
 
 func (r *report) print(lines ...string) { fmt.Fprint(r.out, strings.Join(lines, "")) }
 
@@ -155,8 +167,8 @@ func (r *report) summarize(took time.Duration) bool {
 	if len(r.skipped) == 0 {
 		fmt.Fprintln(r.out, "skipped  nothing")
 	}
-	for _, need := range slices.Sorted(maps.Keys(r.skipped)) {
-		fmt.Fprintf(r.out, "skipped  for lack of %s: %s\n", need, list(r.skipped[need], 1))
+	for _, reason := range slices.Sorted(maps.Keys(r.skipped)) {
+		fmt.Fprintf(r.out, "skipped  %s: %s\n", reason, list(r.skipped[reason], 1))
 	}
 	for _, what := range slices.Concat(r.failedSteps, slices.Sorted(slices.Values(r.failed))) {
 		fmt.Fprintln(r.out, "FAILED  ", what)

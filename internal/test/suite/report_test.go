@@ -17,6 +17,9 @@ func TestTheSummarySaysWhatPassedFailedAndWasSkipped(t *testing.T) {
 {"Action":"skip","Package":"a","Test":"TestProxy/one"}
 {"Action":"output","Package":"a","Test":"TestProxy/two","Output":"  a.go:1: this needs nginx; install it\n"}
 {"Action":"skip","Package":"a","Test":"TestProxy/two"}
+{"Action":"skip","Package":"a","Test":"TestSilent"}
+{"Action":"output","Package":"a","Test":"TestLong","Output":"  a.go:1: make soak runs this test\n"}
+{"Action":"skip","Package":"a","Test":"TestLong"}
 {"Action":"output","Package":"a","Output":"PASS\n"}
 {"Action":"output","Package":"a","Output":"ok a 1s\n"}
 {"Action":"pass","Package":"a"}
@@ -45,6 +48,7 @@ panic: timed out
 FAIL b
 
 passed   1 tests in 1m0s; steps: lint
+skipped  for a reason that go test -v shows: a TestSilent
 skipped  for lack of nginx: a TestProxy/one and 1 more
 FAILED   make unit (exit status 2)
 FAILED   b TestBad

@@ -12,7 +12,7 @@ import (
 func OpenTerminal(t testing.TB) (user, terminal *os.File) {
 	user, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
-		t.Skip("this machine has no pseudoterminals:", err)
+		SkipOrFail(t, "this needs pseudoterminals: %v", err)
 	}
 	t.Cleanup(func() { user.Close() })
 	Must(t, unix.IoctlSetPointerInt(int(user.Fd()), unix.TIOCSPTLCK, 0))

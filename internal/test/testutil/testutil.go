@@ -90,7 +90,7 @@ func NeedProgram(t testing.TB, name string) {
 }
 
 // SkipOrFail skips a test that lacks something. If TEST_NEED_PROGRAMS is set, the test fails instead. The summary of
-// make check looks for "this needs" in the message.
+// make check groups the tests by what follows "this needs" in the message.
 func SkipOrFail(t testing.TB, format string, args ...any) {
 	t.Helper()
 	if os.Getenv("TEST_NEED_PROGRAMS") != "" {
