@@ -53,8 +53,10 @@ unit nodes repeat guarantees race cluster tagged docs long soakrace: export GOGC
 # Compiling takes much of the time. It is faster with less garbage collection, and without data for debuggers. Inlining
 # doubles the time for go-redis, which rlstore itself doesn't use.
 FAST_BUILDS = '-toolexec=env GOGC=400' -gcflags=all=-dwarf=false '-gcflags=github.com/redis/go-redis/...=-dwarf=false -l'
+# git refuses a clone of another user, as in a container, and Go would then fail to note the revision in the program.
+NO_REVISION = $(shell git rev-parse HEAD >/dev/null 2>&1 || echo -buildvcs=false)
 ifeq ($(findstring -toolexec,$(GOFLAGS)),)
-PLAIN_GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null)
+PLAIN_GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) $(NO_REVISION)
 export GOFLAGS := $(PLAIN_GOFLAGS) $(FAST_BUILDS)
 compare: export GOFLAGS := $(PLAIN_GOFLAGS)
 endif
@@ -170,9 +172,10 @@ soakrace:
 	$(RACE_TEST) -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: lint
-lint: ## check the formatting, and run go vet and staticcheck
+lint: ## check the formatting, and run go vet, also for macOS, and staticcheck
 	@test -z "$$(gofmt -l $(GO_FILES))" || { echo "run make fmt to format these files:"; gofmt -l $(GO_FILES); exit 1; }
 	$(NICE) $(GO) vet -tags check,soak ./...
+	GOOS=darwin GOARCH=arm64 $(NICE) $(GO) vet -tags check,soak ./...
 	$(STATICCHECK) -tags check,soak ./...
 
 .PHONY: unit

@@ -61,20 +61,40 @@ func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 		left -= 20
 		return before
 	}
-	warned := func() bool {
-		return slices.ContainsFunc(c.nodes, func(n *node) bool {
-			return strings.Contains(n.Log.Since(0), "takes may be lost")
+	warnings := func() (count int) {
+		for _, n := range c.nodes {
+			count += strings.Count(n.Log.Since(0), "takes may be lost")
+		}
+		return count
+	}
+	waitForN3 := func() {
+		t.Helper()
+		c.nodes[0].waitForStatus(t, "advice", func(s api.Cluster) bool {
+			advice := health.Problems(&s)
+			return len(advice) > 0 && strings.Contains(advice[0], "waiting for n3") &&
+				strings.Contains(advice[0], "rlstore recover") && s.Nodes[0].FsyncIntervalMS == 10_000
 		})
 	}
 
 	t.Log("all processes are killed, and two come back")
 	takeTwenty()
 	c.killAll()
+	// Without an id for the mount, as on macOS, a kill counts as a loss of power.
+	mark := testutil.ReadFile(t, filepath.Join(c.nodes[0].Dir, "groups/001/wal/unsynced"))
+	isUnsure := strings.TrimSpace(mark) == "unknown"
 	c.nodes[0].start(t)
-	c.nodes[1].startAndWait(t)
-	c.nodes[1].wantLeft(t, p.Name, key, left)
+	if isUnsure {
+		c.nodes[1].start(t)
+		waitForN3()
+	} else {
+		c.nodes[1].startAndWait(t)
+		c.nodes[1].wantLeft(t, p.Name, key, left)
+	}
 	c.nodes[2].startAndWait(t)
 	c.waitBalanced(t)
+	c.nodes[2].wantLeft(t, p.Name, key, left)
+	afterKill := warnings()
+	testutil.Equal(t, "a node warns of a loss", afterKill > 0, isUnsure)
 
 	t.Log("the leader's machine loses power")
 	before, leader := takeTwenty(), c.leader(t, 1)
@@ -82,7 +102,7 @@ func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 	leader.losePower(t, before[slices.Index(c.nodes, leader)])
 	leader.startAndWait(t)
 	leader.waitForOwnCopy(t, p.Name, key, left)
-	if _, err := os.Stat(filepath.Join(leader.Dir, "damaged")); err == nil || warned() {
+	if _, err := os.Stat(filepath.Join(leader.Dir, "damaged")); err == nil || warnings() > afterKill {
 		t.Errorf("a hole counted as damage, or a node warned about a loss:\n%s", leader.Log.Since(0))
 	}
 	c.waitBalanced(t)
@@ -107,14 +127,10 @@ func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 	}
 	c.nodes[0].start(t)
 	c.nodes[1].start(t)
-	c.nodes[0].waitForStatus(t, "advice", func(s api.Cluster) bool {
-		advice := health.Problems(&s)
-		return len(advice) > 0 && strings.Contains(advice[0], "waiting for n3") &&
-			strings.Contains(advice[0], "rlstore recover") && s.Nodes[0].FsyncIntervalMS == 10_000
-	})
+	waitForN3()
 	c.nodes[2].startAndWait(t)
 	c.nodes[2].wantLeft(t, p.Name, key, left+20)
-	if !warned() {
+	if warnings() == afterKill {
 		t.Error("no node says that takes may be lost")
 	}
 

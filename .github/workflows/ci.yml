@@ -32,3 +32,15 @@ jobs:
       # The checkout belongs to the runner's user, so git would refuse it.
       - run: git config --system --add safe.directory '*'
       - run: .ci/run
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+      - run: make test

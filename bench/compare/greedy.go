@@ -19,6 +19,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cmd/rlstore/loadgen"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -132,13 +133,13 @@ func (r *run) measureGreedy(ctx context.Context, out io.Writer) error {
 			return err
 		}
 		attacker := exec.CommandContext(ctx, "nice", append([]string{"-n", "19", self, "-attack", a.name}, urls...)...)
-		attacker.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
-		if err := attacker.Start(); err != nil {
+		attacker.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+		attack, err := process.Start(attacker, os.DevNull)
+		if err != nil {
 			return err
 		}
 		during, err := r.victim(ctx, urls)
-		_ = attacker.Process.Kill()
-		_ = attacker.Wait()
+		attack.Kill()
 		if err != nil {
 			return err
 		}

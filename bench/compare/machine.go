@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -108,7 +107,7 @@ func (r *run) measureSyncs(n int, length time.Duration) error {
 		for _, f := range files {
 			round.Go(func() error {
 				_, err := f.Write(page)
-				return errors.Join(err, syscall.Fdatasync(int(f.Fd())))
+				return errors.Join(err, syncData(f))
 			})
 		}
 		if err := round.Wait(); err != nil {

@@ -3,12 +3,8 @@ package main
 import (
 	"context"
 	"io"
-	"log"
 	"net"
-	"os"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/rlstore/rlstore/cluster-test/process"
 )
@@ -39,28 +35,6 @@ func serveConns(ctx context.Context, serve func(net.Conn)) (addr string, _ error
 		}
 	}()
 	return listener.Addr().String(), nil
-}
-
-// newExactTimer returns a timerfd. Go's own timers are up to a millisecond late in an idle process, because it waits in
-// epoll, which counts whole milliseconds.
-func newExactTimer() (sleep func(time.Duration), stop func()) {
-	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
-	if err != nil {
-		log.Printf("a relay has no exact timer: %v", err)
-		return time.Sleep, func() {}
-	}
-	file := os.NewFile(uintptr(fd), "timer")
-	sleep = func(d time.Duration) {
-		if d <= 0 {
-			return
-		}
-		err := unix.TimerfdSettime(fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(d.Nanoseconds())}, nil)
-		if err == nil {
-			var expirations [8]byte
-			_, _ = file.Read(expirations[:])
-		}
-	}
-	return sleep, func() { file.Close() }
 }
 
 // dialEcho returns a connection that gets back what it sends, through a relay.

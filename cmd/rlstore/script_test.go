@@ -49,8 +49,8 @@ func TestTranscripts(t *testing.T) {
 		},
 		Setup: func(e *testscript.Env) error {
 			e.Values[devKey{}] = new(exec.Cmd)
-			e.Setenv("XDG_CACHE_HOME", filepath.Join(e.WorkDir, "cache"))
-			e.Setenv("RLSTORE_TIMEOUT", "2m") // so that no script fails on a slow machine
+			e.Setenv("HOME", filepath.Join(e.WorkDir, "home")) // each system has its cache directory below it
+			e.Setenv("RLSTORE_TIMEOUT", "2m")                  // so that no script fails on a slow machine
 			return nil
 		},
 		RequireExplicitExec: true,

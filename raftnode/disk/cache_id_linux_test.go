@@ -50,7 +50,7 @@ func TestALogIsUnsureIfACopyOfItWasPutBack(t *testing.T) {
 		root := t.TempDir()
 		data := filepath.Join(root, "data")
 		if mountID(root) == "" {
-			t.Skip("this file system has no id, so every killed log is unsure")
+			testutil.SkipOrFail(t, "this needs a file system with an id; without one, every killed log is unsure")
 		}
 		restartAndKill(t, data)
 		mustRun(t, root, "cp -a data copy")

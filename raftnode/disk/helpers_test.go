@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -35,11 +36,36 @@ func commands(first uint64, n, size int) (logs []*raft.Log) {
 	return logs
 }
 
+// neverSynced skips the syncs, which take 20 ms each on a Mac. The tests of power cuts have a file system of their own.
+type (
+	neverSynced     struct{ FS }
+	neverSyncedFile struct{ types.WritableFile }
+)
+
+func (neverSynced) Sync(string) error { return nil }
+func (neverSyncedFile) Sync() error   { return nil }
+
+func (n neverSynced) Create(dir, name string, size uint64) (types.WritableFile, error) {
+	f, err := n.FS.Create(dir, name, size)
+	return neverSyncedFile{f}, err
+}
+
+func (n neverSynced) OpenWriter(dir, name string) (types.WritableFile, error) {
+	f, err := n.FS.OpenWriter(dir, name)
+	return neverSyncedFile{f}, err
+}
+
+func (n neverSynced) Overwrite(path string) (types.WritableFile, error) {
+	f, err := n.FS.Overwrite(path)
+	return neverSyncedFile{f}, err
+}
+
 func openLog(t *testing.T, dir string) (*Dir, Log, error) {
 	t.Helper()
 	d, err := Open(dir)
 	testutil.Must(t, err)
 	d.segmentSize = smallSegment
+	d.files = neverSynced{d.files}
 	l, err := d.OpenLog(1, true)
 	if err != nil {
 		d.Close()

@@ -230,17 +230,23 @@ func TestAFlippedBitIsFoundWhenALogIsOpened(t *testing.T) {
 func TestATornWriteIsNotDamage(t *testing.T) {
 	rng := newRand(t)
 	for range 200 {
-		dir, next := t.TempDir(), uint64(1)
-		d, l := mustOpenLog(t, dir)
+		wal, next := t.TempDir(), uint64(1)
+		config := WALConfig{FS: neverSynced{newOSFiles()}, Dir: wal, SegmentSize: smallSegment}
+		open := func() *WAL {
+			l, err := OpenWAL(config)
+			testutil.Must(t, err)
+			return l
+		}
+		testutil.Must(t, CreateWAL(config))
+		l := open()
 		for range 1 + rng.IntN(12) {
 			logs := commands(next, 1+rng.IntN(4), rng.IntN(1000))
 			testutil.Must(t, l.StoreLogs(logs))
 			next += uint64(len(logs))
 		}
 		// raft-wal may still be starting a new file. It is done once the log is open again.
-		testutil.Must(t, errors.Join(l.Close(), d.Close()))
-		d, l = mustOpenLog(t, dir)
-		wal := filepath.Join(dir, "groups", "001", "wal")
+		testutil.Must(t, l.Close())
+		l = open()
 		files, err := filepath.Glob(filepath.Join(wal, "*.wal"))
 		testutil.Must(t, err)
 		file := files[len(files)-1]
@@ -249,7 +255,7 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		list, err := os.ReadFile(filepath.Join(wal, segmentsFile))
 		testutil.Must(t, err)
 		testutil.Must(t, l.StoreLogs(commands(next, 1+rng.IntN(4), 300+rng.IntN(1000))))
-		testutil.Must(t, errors.Join(l.Close(), d.Close()))
+		testutil.Must(t, l.Close())
 		torn, err := os.ReadFile(file)
 		testutil.Must(t, err)
 		if bytes.Equal(torn, before) {
@@ -263,7 +269,7 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		// If the write filled the file, raft-wal may have listed the next one already. It
 		// does that only after the write is on disk.
 		testutil.Must(t, os.WriteFile(filepath.Join(wal, segmentsFile), list, 0o600))
-		d, l = mustOpenLog(t, dir)
+		l = open()
 		if last, err := l.LastIndex(); err != nil || last != next-1 {
 			t.Errorf("it ends with entry %d, want %d: %v", last, next-1, err)
 		}
@@ -274,7 +280,7 @@ func TestATornWriteIsNotDamage(t *testing.T) {
 		if all, err := readAll(l); err != nil || len(all) != int(next-1) {
 			t.Errorf("%d entries, want %d: %v", len(all), next-1, err)
 		}
-		testutil.Must(t, errors.Join(l.Close(), d.Close()))
+		testutil.Must(t, l.Close())
 	}
 }
 
