@@ -35,7 +35,7 @@ RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./l
        ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \
        ./client/rlhttp ./internal/batcher ./internal/certs ./raftnode/archive ./limiter/overload
 # These differ from their neighbors only in size, so the race detector leaves them to make test.
-BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes|TestConnectionsAndRequestsAreBounded.*
+BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes
 # $(call except,A,B) lists the packages of A that have tests and are not in B.
 except = $$($(GO) list -find -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(1) | grep -vxFf <($(GO) list -find $(2)))
 # The packages with tests that do more, or run only, in make soak.
@@ -149,7 +149,12 @@ SUITE = MAKE="$(MAKE)" $(GO) run ./internal/test/suite
 .PHONY: test
 test: ## run the tests that need only Go
 	@echo "The first run compiles everything, which takes a few minutes. Later runs repeat only what a change can affect."
-	@$(SUITE) build then "guarantees nodes" unit
+	@$(SUITE) "build libraries" then "guarantees nodes" unit
+
+# The steps of make test run side by side, and each would otherwise compile these.
+.PHONY: libraries
+libraries:
+	$(GO) build github.com/go-redis/redis_rate/v10 go.uber.org/goleak ./client/rltest ./cluster-test/process
 
 .PHONY: check
 check: ## run the linters, the race detector, and the tests that are slow or need other programs

@@ -138,7 +138,8 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 			l.Name = "l"
 			h := &holders{t: t, r: newRig(t), rand: rand.New(rand.NewPCG(seed, uint64(l.Burst))), s: setOf(l)}
 			most := 0
-			for step := range 12_000 {
+			steps := testutil.SoakRounds(4000, 12_000)
+			for step := range steps {
 				maxStep := []uint64{1, second / 1000, second / 100, second / 5}[h.rand.IntN(4)]
 				h.advanceTo(h.now + h.rand.Uint64N(maxStep))
 				n := h.rand.IntN(100)
@@ -168,7 +169,7 @@ func TestHoldersNeverExceedALimit(t *testing.T) {
 				if n%2 == 0 { // otherwise, the next operation finds expired leases
 					h.checkConservation()
 				}
-				if step == 6000 { // a long idle period, followed by the largest possible burst
+				if step == steps/2 { // a long idle period, followed by the largest possible burst
 					h.advanceTo(h.now + 3600*second)
 					for range 20 {
 						h.requestLease(l.Burst/100, 1, 60_000)

@@ -185,6 +185,8 @@ func (h *house) breakShards() func() {
 
 // useUpMemory lets the callers of this test hold as much as they may.
 func (h *house) useUpMemory() func() {
+	// A request frees its memory only after its answer, which would leave room for the next one.
+	testutil.Eventually(h.t, "the earlier requests have ended", func() bool { return h.memory.Used() == 0 })
 	held := map[api.Caller]int{{Token: "take"}: 0, {Address: "127.0.0.1"}: 0}
 	for caller := range held {
 		for h.limiter.Reserve(caller, quota.RequestBytes) == nil {

@@ -50,6 +50,7 @@ func TestTranscripts(t *testing.T) {
 		Setup: func(e *testscript.Env) error {
 			e.Values[devKey{}] = new(exec.Cmd)
 			e.Setenv("HOME", filepath.Join(e.WorkDir, "home")) // each system has its cache directory below it
+			e.Setenv("GOGC", "800")                            // most commands then end before their first collection
 			e.Setenv("RLSTORE_TIMEOUT", "2m")                  // so that no script fails on a slow machine
 			return nil
 		},
