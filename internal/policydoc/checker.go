@@ -24,6 +24,7 @@ type checker struct {
 
 	policy     OverridesOf // the policy whose overrides are being read; nil if it is unknown
 	creditHeir *yaml.Node  // see [checker.findCreditHeir]
+	rateAdvice string      // ends the error about a missing rate
 
 	errs  []api.FieldError
 	trial bool // the document is a corrected copy; see [yamltext.Check]

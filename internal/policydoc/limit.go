@@ -225,12 +225,13 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 		c.errorf(v, path+".max", "only concurrency limits have max; use rate and per")
 	}
 	traits := wire.TraitsOf(*l)
+	const missing = "missing; add the tokens per period, such as 100"
 	rateOK, perOK := false, false
 	if v := fields["rate"]; l.Credits && (v == nil || isZero(v)) { // JSON omits a rate of 0
 		rateOK = true
 	} else if l.Overage && v != nil && isZero(v) {
 		rateOK = true
-	} else if v := c.require(n, path, fields, "rate", "missing; add the tokens per period, such as 100"); v != nil {
+	} else if v := c.require(n, path, fields, "rate", missing+c.rateAdvice); v != nil {
 		switch _, err := human.Int(v.Value); {
 		case err == human.ErrFraction && strings.ContainsAny(v.Value, "kK"):
 			c.errorf(v, path+".rate", "must be a whole number, not %s; k means 1000, "+

@@ -207,6 +207,8 @@ func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap) (limits []ap
 		return c.readRequiredLimits(n, "", fields), ""
 	}
 	c.creditHeir = c.findCreditHeir(list)
+	c.rateAdvice = ". To allow nothing, use the action deny (in Go: api.ActionDeny, because Go omits a Rate of 0)"
+	defer func() { c.rateAdvice = "" }()
 	deniesAll := func(limit *yaml.Node) bool { return limit != c.creditHeir && hasZeroRate(limit) }
 	if !slices.ContainsFunc(list.Content, deniesAll) {
 		return c.readRequiredLimits(n, "", fields), ""

@@ -59,7 +59,10 @@ func readNetworks(a *cli.App, files []string, action string,
 // readRemovals returns the bans or denies that some block lists or listings name, and how many entries those are.
 func readRemovals(a *cli.App, files []string, action string) (ids []api.OverrideID, entries int, _ error) {
 	networks, narrow, err := readNetworks(a, files, action, func(text []byte) (bool, error) {
-		list, ok := policydoc.ParseListing(text)
+		list, ok, err := policydoc.ParseListing(text)
+		if err != nil {
+			return false, fmt.Errorf("nothing was changed, because a listing has a mistake: %w", err)
+		}
 		for _, o := range list {
 			if o.Action == "" && o.Plan == "" && o.Limits == nil { // jq has kept only its name
 				o.Action = action

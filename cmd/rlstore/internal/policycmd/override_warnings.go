@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/safetext"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // maxOverrideWarnings keeps a large file from flooding the terminal.
@@ -43,6 +44,7 @@ func warnAboutOverrides(w io.Writer, p *api.Policy, changes []overrideChange) {
 		if len(p.Limits) > 0 && len(c.new.Limits) > 0 {
 			warnAboutMissingLimits(&all, p, c)
 			warnAboutStartDay(&all, p, c)
+			warnAboutLostWindow(&all, p, c)
 			if policy.HasCredits(p) && policy.CreditHeir(p, c.new.Limits) < 0 {
 				fmt.Fprintf(&all, "warning: %s no longer spends credits, because the override lacks the fixed_window "+
 					"limit that has them\n", c.id)
@@ -226,6 +228,21 @@ func warnAboutStartDay(w io.Writer, p *api.Policy, c overrideChange) {
 			fmt.Fprintf(w, "warning: override %s: the month of limit %q starts on day 1, but the policy's starts on "+
 				"day %d; to keep that day, set starts_on to %[3]d in the override\n",
 				c.id, l.Name, p.Limits[i].StartsOn)
+		}
+	}
+}
+
+// warnAboutLostWindow warns if an override turns a first-use window into a token bucket, which is the default.
+func warnAboutLostWindow(w io.Writer, p *api.Policy, c overrideChange) {
+	if c.new.Merge || c.new.FromFile {
+		return
+	}
+	for _, l := range c.new.Limits {
+		wasWindow := func(m api.Limit) bool { return m.Name == l.Name && m.Algorithm == api.AlgorithmFirstUseWindow }
+		if wire.TraitsOf(l).Refills && slices.ContainsFunc(p.Limits, wasWindow) {
+			fmt.Fprintf(w, "warning: %s: limit %q becomes a token bucket, so what the key takes now can use up a new "+
+				"window after the override; to keep the first-use window, remove the override and set it with --merge\n",
+				safetext.Line(subjectOf(c.id)), l.Name)
 		}
 	}
 }

@@ -23,6 +23,7 @@ type plan struct {
 	before    []api.Policy // at revision 0 if the policy is new
 	overrides [][]overrideChange
 	stored    [][]api.Override // with the bans; nil if the file has no list of overrides
+	missed    []string         // see [missedByEdit]
 
 	doomed           []api.Policy // --prune deletes them
 	unusedNamespaces []string     // of --prune
@@ -51,12 +52,17 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 		if err == nil && d.HasOverrides {
 			stored, err = overridesAndBans(ctx, c, d.Policy.Name)
 		}
+		var missed string
+		if err == nil {
+			missed, err = missedByEdit(ctx, c, &old, &d.Policy)
+		}
 		if err != nil && !errors.Is(err, client.ErrUnknownPolicy) {
 			return nil, cli.WithSubject("policy "+d.Policy.Name, err)
 		}
 		changes := compareOverrides(stored, d.Overrides)
 		noteNeighbors(changes, leftAlone(stored, d.Overrides))
 		p.before, p.overrides, p.stored = append(p.before, old), append(p.overrides, changes), append(p.stored, stored)
+		p.missed = append(p.missed, missed)
 	}
 	if prune.enabled {
 		list, err := c.Policies(ctx)
@@ -137,6 +143,7 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
 		}
 		warnAboutSettings(w, &d.Policy)
+		fmt.Fprint(w, p.missed[i])
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
 		mayUndo = warnAboutTemporary(w, d.Policy.Name, p.overrides[i]) || mayUndo
 		noteWhatStays(w, &d, p.stored[i])

@@ -74,6 +74,11 @@ func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmati
 			if err := confirmLosses(a, confirmation, droppedByEdit(&current, r.Document)); err != nil {
 				return err
 			}
+			missed, err := missedByEdit(ctx, c, &current, r.Document)
+			if err != nil {
+				return err
+			}
+			fmt.Fprint(a.Stderr, missed)
 			return confirmEdits(a, confirmation, []api.Policy{current}, []policydoc.Doc{{Policy: *r.Document}})
 		}
 	}

@@ -1,13 +1,16 @@
 package policycmd
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -80,6 +83,7 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 			continue
 		}
 		warnAboutLostCredits(w, old, &d.Policy)
+		warnAboutPinnedBursts(w, old, &d.Policy)
 		// Compare the policies, and then their anonymous parts.
 		for a, b := old, &d.Policy; a != nil && b != nil; a, b = policy.AnonymousPart(a), policy.AnonymousPart(b) {
 			warnAboutRenamedLimits(w, "policy "+a.Name, a.Limits, b.Limits)
@@ -103,10 +107,58 @@ func warnAboutSettings(w io.Writer, p *api.Policy) {
 		fmt.Fprintf(w, "note: policy %s: with enforcement: shadow, its takes still fail in an outage; "+
 			"to let them pass, add on_unavailable: open\n", p.Name)
 	}
-	if policy.CountsNetworks(p.Check) && p.Check.Key[len(p.Check.Key)-1] == api.KeyNetwork {
+	if !policy.CountsNetworks(p.Check) {
+		return
+	}
+	sources := p.Check.Key
+	if slices.Contains(sources[:slices.Index(sources, api.KeyNetwork)], api.KeyAddress) {
+		fmt.Fprintf(w, "warning: policy %s: no network is limited, because a check uses only the first source that a "+
+			"request has, and address comes before network; to limit both, use two policies\n", p.Name)
+	} else if sources[len(sources)-1] == api.KeyNetwork {
 		fmt.Fprintf(w, "warning: policy %s: edges before 0.11.0 skip the source network, and answer 403 if no other "+
 			"is left; add address after it in check.key\n", p.Name)
 	}
+}
+
+// warnAboutPinnedBursts warns if a burst stops following the rates of plans. It follows them only while it equals the
+// policy's rate, and 'policy get' prints it even if nobody has set it.
+func warnAboutPinnedBursts(w io.Writer, old, new *api.Policy) {
+	for i, l := range new.Limits {
+		followed := func(o api.Limit) bool { return o.Name == l.Name && o.Burst == o.Rate }
+		if l.Burst == 0 || l.Burst == l.Rate || !slices.ContainsFunc(old.Limits, followed) {
+			continue
+		}
+		for _, plan := range policy.PlanNames(new) {
+			inherits := func(o api.Limit) bool { return o.Name == l.Name && o.Rate != 0 && o.Burst == 0 }
+			rate := policy.PlanLimits(new, plan)[i].Rate
+			if rate != l.Burst && slices.ContainsFunc(new.Plans[plan], inherits) {
+				fmt.Fprintf(w, "warning: policy %s: plan %s gets a burst of %d instead of %d, because the burst of "+
+					"limit %q no longer equals its rate; drop burst, make it %d, or give the plan its own\n",
+					new.Name, plan, l.Burst, rate, l.Name, l.Rate)
+			}
+		}
+	}
+}
+
+// missedByEdit returns a line that warns of the bans and overrides that a new check.key no longer reaches, or "".
+func missedByEdit(ctx context.Context, c *client.Client, old, new *api.Policy) (string, error) {
+	if new.Check == nil || reflect.DeepEqual(old.Check, new.Check) {
+		return "", nil
+	}
+	stored, err := overridesAndBans(ctx, c, old.Name)
+	var names []string
+	var why string
+	for _, o := range stored {
+		missed := layers.MissedRequests(new.Check, &o)
+		if missed != "" && missed != layers.MissedRequests(old.Check, &o) {
+			names = append(names, subjectOf(o.ID()))
+			why = missed
+		}
+	}
+	if names == nil {
+		return "", err
+	}
+	return fmt.Sprintf("warning: policy %s: the new check.key misses %s: %s\n", old.Name, someNames(names), why), nil
 }
 
 // warnAboutNewBuckets says what else follows if p has just gained or lost its pool.
