@@ -34,7 +34,9 @@ func (h *Handler) report(r *request, earlier limitheader.Report, res *result,
 // setRetryAfter sets the header of a denial to the longest wait of all budgets.
 func (res *result) setRetryAfter(header http.Header) {
 	binding := &res.Limits[res.BindingIndex]
-	header.Set("Retry-After", decimal(ceilDiv(cmp.Or(binding.RetryAfterUS, binding.ResetAfterUS), 1e6)))
+	seconds := ceilDiv(cmp.Or(binding.RetryAfterUS, binding.ResetAfterUS), 1e6)
+	var onStack [4]limitheader.Limit
+	header.Set("Retry-After", res.budgets.HeaderLimits(onStack[:]).RetryAfter(seconds))
 }
 
 // addHeadersIfAsked gives a decision the headers that middleware should send to its own caller.

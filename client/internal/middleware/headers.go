@@ -34,3 +34,8 @@ func HeaderLimits(d *client.Decision) limitheader.Limits {
 	}
 	return limitheader.Select(all)
 }
+
+// RetryAfter returns the header for a denial.
+func RetryAfter(d *client.Decision) string {
+	return HeaderLimits(d).RetryAfter(limitheader.Seconds(d.RetryAfter))
+}

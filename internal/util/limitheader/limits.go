@@ -3,6 +3,7 @@ package limitheader
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/tokenmath"
@@ -43,6 +44,7 @@ type Limits []Limit
 //	of a budget that isn't enforced      shown full    likewise, but headers must not vanish when an operator flips a switch
 //	closed, and has denied nothing       left out      the take costs nothing of it, so the next one passes too
 //	with more credits than its size      enlarged      see Quota
+//	out of permits                       free in 1 s   most permits are released long before they expire
 func Select(all []Limit) Limits {
 	qualifyNames(all)
 	isAlone := len(all) == 1
@@ -51,6 +53,9 @@ func Select(all []Limit) Limits {
 		l.Burst = Quota(l.Burst, l.Remaining)
 		if l.Unenforced {
 			l.Remaining, l.ResetSeconds, l.RetrySeconds = l.Burst, 0, 0
+		}
+		if l.lacksPermits() {
+			l.RetrySeconds, l.Excess = 1, 0
 		}
 		isIdle := l.Burst == 0 && l.RetrySeconds == 0
 		if l.DeniesNothing || isIdle && (l.Unenforced || !l.Binding) {
@@ -62,6 +67,17 @@ func Select(all []Limit) Limits {
 		listed = append(listed, l)
 	}
 	return listed
+}
+
+// lacksPermits reports whether a concurrency limit has denied. Blocks and bans have no window either, but no size.
+func (l Limit) lacksPermits() bool { return l.Window == 0 && l.Burst > 0 && l.RetrySeconds > 0 }
+
+// RetryAfter returns the header for a denial, whose wait is this many seconds if no permit is released.
+func (ls Limits) RetryAfter(seconds int64) string {
+	if slices.ContainsFunc(ls, Limit.lacksPermits) {
+		seconds = ls.Tightest().RetrySeconds
+	}
+	return strconv.FormatInt(seconds, 10)
 }
 
 // noRefillSeconds is what a denial says if no refill would help.
@@ -119,11 +135,19 @@ func (ls Limits) Tightest() (tightest *Limit) {
 func (ls Limits) cutBudget() (tightest *Limit, rest Limits) {
 	tightest = &ls[0]
 	for rest = ls[1:]; len(rest) > 0 && rest[0].Budget == tightest.Budget; rest = rest[1:] {
-		if l := &rest[0]; l.Binding || !tightest.Binding && l.hasSmallerShare(tightest) {
+		if l := &rest[0]; l.isTighter(tightest) {
 			tightest = l
 		}
 	}
 	return tightest, rest
+}
+
+// isTighter compares two limits of one budget.
+func (l *Limit) isTighter(other *Limit) bool {
+	if l.RetrySeconds != other.RetrySeconds {
+		return l.RetrySeconds > other.RetrySeconds
+	}
+	return l.Binding || !other.Binding && l.hasSmallerShare(other)
 }
 
 // runsOutBefore compares the tightest limits of two budgets.
