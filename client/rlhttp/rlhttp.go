@@ -88,6 +88,10 @@ func WithPermit() Option { return func(c *config) { c.permit = true } }
 // RefundIf counts only some outcomes, such as failed logins. The take is refunded if f returns true for the handler's
 // status; that is 500 after a panic. A sender who hangs up before the status is set gets no refund. Neither does a limit
 // that has since begun a new window, or would be full again.
+//
+// A handler that writes nothing has answered 200. Behind a framework's own wrapper for middleware, an error can look
+// just like that, and so it does in gRPC. Every wrong password would then be refunded. So use the adapters in
+// docs/go-frameworks.md, or write one with [StatusReporter].
 func RefundIf(f func(r *http.Request, status int) bool) Option {
 	return func(c *config) { c.refundIf = f }
 }

@@ -48,7 +48,7 @@ func (c *config) decide(w http.ResponseWriter, r *http.Request) (_ *middleware.C
 		return charge, true
 	}
 	charge.Abort(ctx)
-	w.Header().Set("Retry-After", middleware.Seconds(d.RetryAfter))
+	w.Header().Set("Retry-After", middleware.RetryAfter(d))
 	if c.onDenied != nil {
 		c.onDenied(w, r, *d)
 	} else {
@@ -98,17 +98,21 @@ func (c *config) serve(next http.Handler, w http.ResponseWriter, r *http.Request
 	}
 	ctx, refund := r.Context(), false
 	defer func() { settle(ctx, charge, refund) }()
-	fallback := http.StatusInternalServerError // unless the handler returns
+	hasPanicked := true // unless the handler returns
 	if c.refundIf != nil {
 		recorder := &statusRecorder{ResponseWriter: w, ctx: ctx}
 		w = recorder
 		defer func() {
-			status, counts := recorder.outcome(fallback)
+			status, counts := recorder.outcome(hasPanicked, func(lateStatus int) {
+				if c.refundIf(r, lateStatus) {
+					charge.Refund(ctx)
+				}
+			})
 			refund = counts && c.refundIf(r, status)
 		}()
 	}
 	next.ServeHTTP(w, r)
-	fallback = http.StatusOK
+	hasPanicked = false
 }
 
 // withChargeInContext is for rlgrpc, which sees only the context. That needs a copy of the request. Others may be

@@ -7,34 +7,97 @@ import (
 	"net/http"
 )
 
+// StatusReporter is for the adapter of a framework that responds without the middleware's writer, or only after the
+// middleware has returned. w is the writer that the middleware has passed on.
+//
+// [RefundIf] then judges the status that the adapter reports. That may happen after the middleware has returned, but
+// not concurrently with it. Without a report, or with the status 0, nothing is refunded. isNeeded is false if the
+// middleware has no RefundIf; report then does nothing.
+func StatusReporter(w http.ResponseWriter) (report func(status int), isNeeded bool) {
+	var recorders []*statusRecorder // an adapter may get a chain of middlewares
+	for {
+		if s, ok := w.(*statusRecorder); ok {
+			s.awaitsReport = true
+			recorders = append(recorders, s)
+		}
+		wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter })
+		if !ok {
+			break
+		}
+		w = wrapper.Unwrap()
+	}
+	return func(status int) {
+		for _, s := range recorders {
+			s.report(status)
+		}
+	}, recorders != nil
+}
+
 // statusRecorder notes the status of a response for [RefundIf]. Streams and WebSockets work through it.
 type statusRecorder struct {
 	http.ResponseWriter
 	ctx     context.Context // the request's, before a handler can replace it
 	status  int             // 0 until it is set
 	tooLate bool            // the sender had hung up by then, and may have caused it
+
+	awaitsReport bool             // see [StatusReporter]
+	onReport     func(status int) // set if the handler has ended before the report
 }
+
+func (s *statusRecorder) senderHasLeft() bool { return s.ctx.Err() == context.Canceled }
+
+func isFinal(status int) bool { return status >= 200 || status == http.StatusSwitchingProtocols }
 
 func (s *statusRecorder) note(status int) {
-	isFinal := status >= http.StatusOK || status == http.StatusSwitchingProtocols
-	if s.status == 0 && isFinal {
-		s.status, s.tooLate = status, s.ctx.Err() == context.Canceled
+	if s.status == 0 && isFinal(status) {
+		s.status, s.tooLate = status, s.senderHasLeft()
 	}
 }
 
-// outcome returns the status after the handler has ended, or fallback if it has set none. It reports whether the status
-// counts.
-func (s *statusRecorder) outcome(fallback int) (status int, counts bool) {
-	// gin's handlers write to its own writer, whatever a middleware passes on.
-	if own, ok := s.ResponseWriter.(interface{ Status() int }); ok && fallback == http.StatusOK {
-		s.note(own.Status())
+// isCertain reports whether the response itself shows the outcome. A 200 doesn't, because gRPC's errors have it.
+func (s *statusRecorder) isCertain() bool { return s.status != 0 && s.status != http.StatusOK }
+
+func (s *statusRecorder) report(status int) {
+	if !s.awaitsReport || status == 0 {
+		return
 	}
-	// echo sets the status of an error only after its middleware has returned. That error must not pass for a success.
-	if _, isEcho := s.ResponseWriter.(interface{ Before(func()) }); isEcho && s.status == 0 {
+	s.awaitsReport = false
+	if s.onReport != nil {
+		s.onReport(status)
+	} else if !s.isCertain() && status != s.status {
+		s.status, s.tooLate = status, s.senderHasLeft()
+	}
+}
+
+// outcome returns the status after the handler has ended, and reports whether it counts. If an adapter reports the
+// status only later, it goes to onReport.
+func (s *statusRecorder) outcome(hasPanicked bool, onReport func(status int)) (status int, counts bool) {
+	switch {
+	case hasPanicked:
+		s.note(http.StatusInternalServerError)
+	case s.awaitsReport && !s.isCertain():
+		if !s.senderHasLeft() { // by the time of the report, an outer middleware may have canceled the context
+			s.onReport = onReport
+		}
 		return 0, false
+	default:
+		s.note(s.impliedStatus())
 	}
-	s.note(fallback)
-	return s.status, !s.tooLate
+	return s.status, s.status != 0 && !s.tooLate
+}
+
+// impliedStatus returns the status of a handler that has written nothing here, or 0 if it is unknown. Programs rely on
+// these two guesses. Add none: adapters have [StatusReporter].
+func (s *statusRecorder) impliedStatus() int {
+	switch w := s.ResponseWriter.(type) {
+	case interface{ Status() int }: // gin's handlers write to its own writer, whatever a middleware passes on
+		if isFinal(w.Status()) {
+			return w.Status()
+		}
+	case interface{ Before(func()) }: // echo sets the status of an error only after its middleware has returned
+		return 0
+	}
+	return http.StatusOK
 }
 
 func (s *statusRecorder) WriteHeader(status int) {

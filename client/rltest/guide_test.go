@@ -371,13 +371,13 @@ func TestTheGuideShowsWhatRuns(t *testing.T) {
 	squeeze := func(s string) string { return strings.Join(strings.Fields(s), " ") }
 	text := read("../../docs/go.md") + read("../../docs/go-reference.md")
 	var examples, sources string
-	for _, pattern := range []string{"../*.go", "../*/*.go", "../../examples/*/main.go"} {
+	for _, pattern := range []string{"../*.go", "../*/*.go", "../../examples/*/*.go"} {
 		files, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range files {
-			if strings.HasSuffix(f, "_test.go") || strings.HasSuffix(f, "main.go") {
+			if strings.HasSuffix(f, "_test.go") || strings.Contains(f, "/examples/") {
 				examples += squeeze(read(f)) + "\n"
 			} else if filepath.Base(f) != "deprecated.go" {
 				sources += read(f)
@@ -385,7 +385,7 @@ func TestTheGuideShowsWhatRuns(t *testing.T) {
 		}
 	}
 	pages := text + read("../../docs/choose-a-policy.md") + read("../../README.md") +
-		read("../../docs/limit-an-application.md")
+		read("../../docs/limit-an-application.md") + read("../../docs/go-frameworks.md")
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(pages, -1)
 	if len(blocks) < 5 {
 		t.Fatalf("the guide has %d blocks of Go, want at least 5", len(blocks))

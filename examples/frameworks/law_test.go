@@ -1,4 +1,4 @@
-package main
+package frameworks
 
 import (
 	"context"
@@ -89,7 +89,7 @@ var routers = map[string]func(http.Handler, ...middleware) http.Handler{
 	"echo": func(h http.Handler, limits ...middleware) http.Handler {
 		router := echo.New()
 		for _, limit := range limits {
-			router.Use(inEcho(limit))
+			router.Use(inEcho4(limit))
 		}
 		router.POST("/things/:id", echo.WrapHandler(h))
 		return router

@@ -8,11 +8,11 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// go-reference.md shows the code of that module, which ./... leaves out.
-func TestTheMiddlewareWorksInChiGinAndEcho(t *testing.T) {
+// go-frameworks.md shows the code of that module, which ./... leaves out.
+func TestTheMiddlewareWorksInEachFramework(t *testing.T) {
 	p := clientProject{t, "../../../examples/frameworks"}
 	if _, err := p.try("go", "mod", "download", "github.com/gin-gonic/gin"); err != nil {
-		testutil.SkipOrFail(t, "this needs gin, chi and echo from a Go module proxy: %v", err)
+		testutil.SkipOrFail(t, "this needs web frameworks from a Go module proxy: %v", err)
 	}
 	testutil.Contains(t, "the output", p.run("go", "test", "."), "ok")
 	p.run("go", "vet", ".")

@@ -1,0 +1,21 @@
+package frameworks
+
+import (
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+	"github.com/danielgtaylor/huma/v2/adapters/humago"
+
+	"github.com/rlstore/rlstore/client/rlhttp"
+)
+
+func inHuma(limit func(http.Handler) http.Handler) func(huma.Context, func(huma.Context)) {
+	return func(c huma.Context, next func(huma.Context)) {
+		r, w := humago.Unwrap(c)
+		limit(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			next(c)
+			report, _ := rlhttp.StatusReporter(w)
+			report(c.Status())
+		})).ServeHTTP(w, r.WithContext(c.Context()))
+	}
+}
