@@ -40,6 +40,13 @@ func (d door) PeekHeld(ctx context.Context, body any, afterMS int64) (api.PeekRe
 
 func (d door) RefreshRules(ctx context.Context) { d.c.refreshPolicies(ctx, d.c.dir.Policies.Lenient()) }
 
+func (d door) ForgetOutage() {
+	d.c.dir.Breaker.RecordSuccess()
+	for _, shard := range d.c.senders.All() {
+		shard.Breaker.RecordSuccess()
+	}
+}
+
 func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 	call := d.c.newCall(b.N)
 	defer d.c.freeCall(call)

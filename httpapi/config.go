@@ -32,6 +32,8 @@ type Config struct {
 	ClusterID func() string
 	// Now returns the time that is recorded with changes. Nil means [time.Now].
 	Now func() time.Time
+	// ClockAdvice ends the errors about a time that doesn't fit Now.
+	ClockAdvice string
 
 	Events *events.Feed // served at /v1/events
 	Audit  *audit.Log   // can be nil

@@ -60,7 +60,7 @@ func (l *policyLookup) resolveUntil(o *api.Override) error {
 	if o.Until == "" || l.get() == nil { // the catalog refuses an unknown policy
 		return l.err
 	}
-	return layers.ResolveUntil(l.get(), o, l.h.Now(), l.view.Policy(l.name).Renewal)
+	return layers.ResolveUntil(l.get(), o, l.h.Now(), l.h.ClockAdvice, l.view.Policy(l.name).Renewal)
 }
 
 func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editRequest) error {

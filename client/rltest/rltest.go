@@ -106,6 +106,8 @@ func Open(policies string, opts ...Option) (*Store, error) {
 		Activity: &activity.Cluster{NodeID: memnode.ID, Recorder: recorder},
 		Usage:    usage.NewReporter(n, s.limiter.CollectSpent),
 		Events:   events.NewFeed(), Metrics: prometheus.NewRegistry(),
+
+		ClockAdvice: "; set it with rltest.At(time.Now()), or count from Store.Now",
 	})
 	if policies == "" {
 		return s, nil
@@ -227,7 +229,8 @@ const (
 	NoLeader
 	// NoAnswer applies every request, but loses the response. Calls fail with
 	// [client.ErrOutcomeUnknown] after their timeout. If the outage ends sooner, they get the response,
-	// and nothing is charged twice.
+	// and nothing is charged twice. After a timeout, a client sends no more takes to that shard, so those fail with
+	// [client.ErrUnavailable].
 	NoAnswer
 )
 
@@ -235,6 +238,11 @@ const (
 func (s *Store) SetOutage(o Outage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if o != s.outage {
+		for _, c := range s.clients { // they would need a moment to notice, and a test shouldn't have to sleep
+			c.Door().ForgetOutage()
+		}
+	}
 	s.outage = o
 }
 
@@ -250,7 +258,8 @@ func (s *Store) RoundTrip(r *http.Request) (*http.Response, error) {
 		handler = http.HandlerFunc(respondNoLeader)
 	}
 	resp, err := roundTrip(handler, r)
-	if err == nil && outage == NoAnswer {
+	findsCluster := r.URL.Path == "/v1/cluster" // without this answer, a new client would send no take
+	if err == nil && outage == NoAnswer && !findsCluster {
 		return nil, errLost
 	}
 	return resp, err

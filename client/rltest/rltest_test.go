@@ -2,6 +2,7 @@ package rltest_test
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
@@ -187,4 +188,32 @@ overrides:
 		take(t, c, "api", key, 1)
 		testutil.Equal(t, "second take of "+key, take(t, c, "api", key, 1).Allowed, want)
 	}
+}
+
+func TestAnOutageBeginsAndEndsWithTheNextTake(t *testing.T) {
+	want := map[rltest.Outage]error{rltest.NoLeader: client.ErrUnavailable, rltest.NoAnswer: client.ErrOutcomeUnknown}
+	for first := range want {
+		synctest.Test(t, func(t *testing.T) {
+			s := rltest.New(t, policies)
+			c := s.Client(client.WithTimeout(50 * time.Millisecond))
+			for i, outage := range []rltest.Outage{first, rltest.Healthy, rltest.NoLeader, rltest.NoAnswer, rltest.Healthy} {
+				s.SetOutage(outage)
+				_, err := c.Take(t.Context(), "api", "k", 1)
+				testutil.ErrorIs(t, fmt.Sprint("step ", i, " after outage ", first), err, want[outage])
+				time.Sleep(3 * time.Second) // virtual time, in which the client slows its retries
+			}
+		})
+	}
+}
+
+func TestErrorsNameTheRemedyInGo(t *testing.T) {
+	s := rltest.New(t, policies)
+	c := s.Client()
+	o := api.Override{Key: "k", Limits: []api.Limit{{Rate: 0, Per: api.Duration(time.Hour)}}}
+	_, err := c.PutOverride(t.Context(), "api", o)
+	testutil.Contains(t, "a rate of 0", fmt.Sprint(err), "api.ActionDeny")
+	o.Limits[0].Rate = 5
+	o.Until = s.Now().AddDate(2, 0, 0).Format(time.RFC3339)
+	_, err = c.PutOverride(t.Context(), "api", o)
+	testutil.Contains(t, "a late end", fmt.Sprint(err), "clock shows 2026-01-01", "rltest.At")
 }

@@ -17,6 +17,8 @@ type Remote interface {
 	// RefreshRules asks for the policies that could allow takes in an outage. Otherwise, the client notices an edit only
 	// with a policy's next take.
 	RefreshRules(ctx context.Context)
+	// ForgetOutage lets the next calls try the cluster, instead of failing at once.
+	ForgetOutage()
 
 	// Credits lists the credits of a key.
 	Credits(ctx context.Context, policy, key string) (api.CreditList, error)

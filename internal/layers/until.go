@@ -15,7 +15,7 @@ const maxUntil = 366 * 24 * time.Hour
 type Renewal func(write api.Override, wall int64) (end int64, ok bool)
 
 // ResolveUntil turns the until of a parsed write into that of a command, and gives it the ttl that is left until then.
-func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, renewal Renewal) error {
+func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice string, renewal Renewal) error {
 	zone, err := time.LoadLocation(p.TimeZone)
 	if err != nil { // only another version knew it
 		zone = time.UTC
@@ -30,15 +30,16 @@ func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, renewal Renewal
 	} else {
 		end, err = humantime.Parse(o.Until, zone) // the parser has checked it
 	}
+	clock := ". The store's clock shows " + now.In(zone).Format(time.RFC3339) + clockAdvice
 	switch left := end.Sub(now); {
 	case err != nil:
 		return err
 	case left <= 0:
 		return api.NewProblem(api.InvalidRequest,
-			"until has passed: %s; use a later time, or set what follows at once", end.Format(time.RFC3339))
+			"until has passed: %s; use a later time, or set what follows at once%s", end.Format(time.RFC3339), clock)
 	case left > maxUntil:
 		return api.NewProblem(api.InvalidRequest,
-			"until is more than 366 days away: %s; use an earlier time", end.Format(time.RFC3339))
+			"until is more than 366 days away: %s; use an earlier time%s", end.Format(time.RFC3339), clock)
 	default:
 		o.Until, o.TTL = strconv.FormatInt(end.UnixNano(), 10), api.Duration(left)
 	}
