@@ -38,7 +38,7 @@ func (d *descriptor) isCharge() bool { return d.hits > 0 && !d.refund }
 func (s *service) send(ctx context.Context, checks []*check, requests []adapter.Request) []adapter.Result {
 	type bucket struct{ policy, key string }
 	reported := map[bucket]bool{} // the requests for one bucket stay together, and so in order
-	var insists bool              // it seems to come after the response, so no user waits for the answer
+	var insists bool              // it may come after the response, so a failure would lose it
 	for _, c := range checks {
 		if d := c.descriptor; d.isReport() {
 			reported[bucket{c.policy, c.key}] = true
@@ -77,25 +77,37 @@ func (s *service) sendReports(ctx context.Context, reports []adapter.Request, in
 		return s.store.Decide(ctx, proxy{ctx}, reports)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reportTimeout)
-	defer cancel()
 	results := s.store.Decide(ctx, proxy{ctx}, reports)
-	if insists {
-		s.repeatRefused(ctx, reports, results)
+	var refused []adapter.Request
+	for i := range results {
+		if insists && wasKeptOut(results[i].Err) {
+			refused = append(refused, reports[i])
+		}
 	}
+	if refused == nil {
+		cancel()
+		return results
+	}
+	s.openReports.Add(1)
+	s.repeating.Go(func() { // it may also come before the request, whose user must not wait
+		defer s.openReports.Add(-1)
+		defer cancel()
+		s.repeatRefused(ctx, refused)
+	})
 	return results
 }
 
 // repeatRefused repeats what an outage has kept from the store, until ctx ends. After a second of silence, the store's
 // breaker refuses requests at once, without sending them.
-func (s *service) repeatRefused(ctx context.Context, requests []adapter.Request, results []adapter.Result) {
-	for i := range results {
-		for wasKeptOut(results[i].Err) {
+func (s *service) repeatRefused(ctx context.Context, requests []adapter.Request) {
+	for i := range requests {
+		for isRefused := true; isRefused; {
 			select {
 			case <-ctx.Done():
 				return
 			case <-time.After(breaker.ProbeInterval()):
 			}
-			results[i] = s.store.Decide(ctx, proxy{ctx}, requests[i:i+1])[0]
+			isRefused = wasKeptOut(s.store.Decide(ctx, proxy{ctx}, requests[i:i+1])[0].Err)
 		}
 	}
 }

@@ -23,7 +23,8 @@ import (
 )
 
 // pausedStore allows everything after a quarter of a second, unless the call is canceled first. The key "down"
-// is refused three times, "unknown" gets no clear answer, and "quick" is billed at once.
+// is refused three times, "unknown" gets no clear answer, and "quick" is billed at once. So is "late", but its answer
+// comes after the timeout.
 type pausedStore struct {
 	mu      sync.Mutex
 	costs   []int64 // of the takes, and negative for refunds
@@ -32,7 +33,7 @@ type pausedStore struct {
 
 func (p *pausedStore) Decide(ctx context.Context, _ adapter.Identity, requests []adapter.Request) []adapter.Result {
 	key, res := requests[0].Key, adapter.Result{Allowed: true}
-	if key == "quick" {
+	if key == "quick" || key == "late" {
 		res.Receipt = new(wire.Charge{At: 1, Cost: 1, Recorded: true}).Receipt("p", key)
 	} else {
 		select {
@@ -50,6 +51,9 @@ func (p *pausedStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 		if sign := map[wire.Kind]int64{wire.Take: 1, wire.Refund: -1}[r.Kind]; sign != 0 && res.Err == nil {
 			p.costs = append(p.costs, sign*r.Cost)
 		}
+	}
+	if key == "late" {
+		time.Sleep(30 * time.Millisecond)
 	}
 	if key == "unknown" {
 		res.Err = api.NewProblem(api.OutcomeUnknown, "the leader has gone")
@@ -79,7 +83,10 @@ func callAndCancel(t *testing.T, calls int, descriptors string, freeDenials bool
 		for range calls {
 			open.Go(func() { s.ShouldRateLimit(ctx, parseRequest(descriptors)) })
 		}
+		start := time.Now()
 		open.Wait()
+		testutil.Between(t, "the wait, without that for repeats", time.Since(start), 0, 500*time.Millisecond)
+		s.repeating.Wait()
 		costs = store.costs
 		log = lines.String()
 	})
@@ -102,6 +109,11 @@ func TestOnlyReportsOutliveTheirCaller(t *testing.T) {
 func TestARequestIsNotBilledIfOnlyItsReportWasLate(t *testing.T) {
 	costs, _ := callAndCancel(t, 1, "policy=quick plain=k,+7", false)
 	testutil.Equal(t, "the charges", fmt.Sprint(costs), "[1 7 -1]")
+}
+
+func TestARequestStaysBilledIfItsAnswerCrossesTheTimeout(t *testing.T) {
+	costs, _ := callAndCancel(t, 1, "policy=late", false)
+	testutil.Equal(t, "the charges", fmt.Sprint(costs), "[1]")
 }
 
 func TestReportsAreBoundedAndTheLogSaysWhatToDo(t *testing.T) {

@@ -53,7 +53,10 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 		s.stats.Add(serviceStats, "global_shadow_mode", 1)
 		overall = rls.RateLimitResponse_OK
 	}
-	if overall == rls.RateLimitResponse_OVER_LIMIT || ctx.Err() != nil { // after a timeout, Envoy may have refused it
+	// After a timeout, Envoy may have served the request or not. Only for a report has this service let that time pass.
+	isReport := func(c *check) bool { return c.descriptor.isReport() }
+	outwaitedEnvoy := ctx.Err() != nil && slices.ContainsFunc(checks, isReport)
+	if overall == rls.RateLimitResponse_OVER_LIMIT || outwaitedEnvoy {
 		s.takeBackUsage(ctx, checks)
 	}
 	return s.respond(req, descriptors, overall)

@@ -67,6 +67,7 @@ type service struct {
 	logThrottle   rate.Sometimes        // throttles errors that every request would log
 
 	openReports                     atomic.Int64 // see cancel.go
+	repeating                       sync.WaitGroup
 	cancels                         *rate.Limiter
 	reportLog, cancelLog, budgetLog rate.Sometimes
 }
@@ -124,6 +125,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	if remote, ok := store.(adapter.AccessChecker); ok {
 		background.Go(func() { adapter.WatchAccess(running, remote, s.setRefusal) })
 	}
+	defer s.repeating.Wait()
 	return s.serve(ctx)
 }
 
