@@ -167,8 +167,9 @@ export class Client {
     const sent = performance.now();
     const repeat = isDisposable(options) ? "disposable" : repeatOf(options);
     const batcher = this.#batcherFor(repeat, Boolean(options.also?.length || options.priority));
+    const passes = () => this.#outage.passes({ policy, key, ...options });
     const attempt = (deadline: number, sendBy: number, tries: number) =>
-      batcher.take({ policy, key }, json, options.headers ?? false, deadline, sendBy, tries);
+      batcher.take({ policy, key }, json, options.headers ?? false, passes, deadline, sendBy, tries);
     const learn = (decision: Decision) => {
       this.#denials.learn(policy, key, options, decision, sent);
       this.#outage.rules?.learn({ policy, key, ...options }, decision);
@@ -231,8 +232,10 @@ export class Client {
         answers.forEach((answer, i) => this.#outage.rules?.learn(takes[i]!, answer));
         return answers;
       };
+      const passes = () => takes.every((take) => this.#outage.passes(take, takes));
+      const batcher = this.#batcherFor(repeat, false);
       return this.#cluster
-        .retry(repeat, (...times) => this.#batcherFor(repeat, false).takeAtomically(requests, headers, ...times))
+        .retry(repeat, (...times) => batcher.takeAtomically(requests, headers, passes, ...times))
         .then(learn, (error) => takes.map((take) => this.#outage.decide(error, take, takes)));
     });
     return decisions.catch((error) => takes.map(() => asResult(error)));
@@ -551,7 +554,8 @@ export class Client {
 
   async #acquire(policy: string, key: string, options: CostOptions): ReturnType<Internal["acquire"]> {
     try {
-      return await this.#hold("/v1/permits", policy, key, options, { headers: ASK_FOR_HEADERS });
+      const passes = () => this.#outage.passes({ policy, key, ...options });
+      return await this.#hold("/v1/permits", policy, key, options, { headers: ASK_FOR_HEADERS, passes });
     } catch (error) {
       if (error instanceof DeniedError) return { decision: error.decision };
       if (error instanceof RlstoreError && error.code === "invalid-request") return undefined;
@@ -581,7 +585,7 @@ export class Client {
     const requestId = extras.isDisposable ? newDisposableId() : undefined;
     const request = encode(policy, key, { cost, costs, anonymous, also, priority, requestId }, ttlMs);
     const json = withField(request, "on_expiry", extras.onExpiry === "cancel" && "cancel");
-    const wire = await this.#cluster.call<Answer>(path, json, repeatOf({ requestId }), { headers: extras.headers });
+    const wire = await this.#cluster.call<Answer>(path, json, repeatOf({ requestId }), extras);
     const decision = toDecision(wire);
     this.#outage.rules?.learn({ policy, key, anonymous, also }, decision);
     if (!decision.allowed) throw new DeniedError(decision, decision.policy ?? policy);
@@ -596,6 +600,7 @@ export class Client {
 interface HoldExtras {
   onExpiry?: "commit" | "cancel";
   headers?: Record<string, string>;
+  passes?: () => boolean;
   /** A shard may forget its id soon. Polls would otherwise fill the memory for ids. */
   isDisposable?: boolean;
 }

@@ -44,15 +44,20 @@ export class Outage {
     if (!(error instanceof RlstoreError)) throw error;
     const isAlone = !batch && !take.also?.length;
     if (error.code === "unknown-policy" && isAlone) this.rules?.forget(take.policy);
-    const decision = isOutage(error) && this.#answer(error, take, batch);
+    const isUndecided = error.code === "unavailable" || Boolean(whyUndecided(error));
+    const decision = isOutage(error) && this.#answer(isUndecided, take, batch);
     if (!decision) throw error;
     this.#onError(error);
     return decision;
   }
 
-  #answer(error: RlstoreError, take: Take, batch?: readonly Take[]): Decision | undefined {
+  /** Reports whether a take would be decided here if no node answered. */
+  passes(take: Take, batch?: readonly Take[]): boolean {
+    return this.#answer(true, take, batch) !== undefined;
+  }
+
+  #answer(isUndecided: boolean, take: Take, batch?: readonly Take[]): Decision | undefined {
     if (this.#failsOpen) return (batch ?? [take]).some(({ also }) => also?.length) ? undefined : openDecision();
-    const isUndecided = error.code === "unavailable" || whyUndecided(error);
     if (!this.rules || !isUndecided || !canBeTogether(take)) return undefined;
     const rules = this.rules.of(take);
     if (rules.every(isUnenforced)) return openDecision(rules[0]!.action ? "override" : "off");

@@ -24,6 +24,7 @@ interface Take {
   deadline: number;
   sendBy: number;
   tries: number;
+  passes: () => boolean;
   resolve: (decision: Decision) => void;
   reject: (error: unknown) => void;
 }
@@ -36,6 +37,7 @@ interface BatchOptions {
   timeoutMs: number;
   sendBy: number;
   tries: number;
+  passes: () => boolean;
 }
 
 /** Combines the takes of one turn of the event loop into batches. It never waits for more. */
@@ -57,6 +59,7 @@ export class Batcher {
     target: Target,
     json: string,
     wantsHeaders: boolean,
+    passes: () => boolean,
     deadline: number,
     sendBy: number,
     tries: number,
@@ -64,7 +67,7 @@ export class Batcher {
     return new Promise((resolve, reject) => {
       if (this.#waiting.length === 0) afterThisTurn(() => this.#flush());
       const since = this.#cluster.clock.now();
-      this.#waiting.push({ target, json, wantsHeaders, since, deadline, sendBy, tries, resolve, reject });
+      this.#waiting.push({ target, json, wantsHeaders, since, deadline, sendBy, tries, passes, resolve, reject });
     });
   }
 
@@ -72,12 +75,14 @@ export class Batcher {
   async takeAtomically(
     requests: string[],
     headers: boolean,
+    passes: () => boolean,
     deadline: number,
     sendBy: number,
     tries: number,
   ): Promise<Decision[]> {
     const timeoutMs = this.#cluster.attemptMs(deadline);
-    const results = await this.#post(requests, { atomic: true, wantsHeaders: headers, timeoutMs, sendBy, tries });
+    const options = { atomic: true, wantsHeaders: headers, timeoutMs, sendBy, tries, passes };
+    const results = await this.#post(requests, options);
     const error = results.find((result) => result instanceof RlstoreError);
     if (error) throw error;
     return results as Decision[];
@@ -119,7 +124,9 @@ export class Batcher {
       // A batch has takes of several shards. If a leader fails, only a node that forwards can repeat an unsafe take.
       const goesToLeader = takes.length === 1 && tries === 0 && !this.#unsafe;
       const target = goesToLeader ? takes[0]!.target : undefined;
-      const results = await this.#post(requests, { target, atomic: false, wantsHeaders, timeoutMs, sendBy, tries });
+      const passes = () => (this.#unsafe ? takes.every((take) => take.passes()) : releasePassing(takes));
+      const options = { target, atomic: false, wantsHeaders, timeoutMs, sendBy, tries, passes };
+      const results = await this.#post(requests, options);
       results.forEach((result, i) => {
         if (result instanceof RlstoreError) takes[i]!.reject(result);
         else takes[i]!.resolve(result);
@@ -134,7 +141,7 @@ export class Batcher {
 
   async #post(
     requests: string[],
-    { target, atomic, wantsHeaders, timeoutMs, sendBy, tries }: BatchOptions,
+    { target, atomic, wantsHeaders, timeoutMs, sendBy, tries, passes }: BatchOptions,
   ): Promise<(Decision | RlstoreError)[]> {
     const endpoint = this.#cluster.choose(target);
     const { results } = await this.#cluster.post<{ results?: (WireDecision | { error: Problem })[] }>({
@@ -144,6 +151,7 @@ export class Batcher {
       timeoutMs,
       sendBy,
       tries,
+      passes,
       unsafe: this.#unsafe,
     }, endpoint);
     if (results?.length !== requests.length) {
@@ -158,4 +166,12 @@ export class Batcher {
     if (results.some((result) => "source" in result && result.source === "store")) this.#cluster.health.served();
     return answers;
   }
+}
+
+/** Ends the wait of the takes that pass anyway, and reports whether all do. The others may still get a decision. */
+function releasePassing(takes: Take[]): boolean {
+  const passing = takes.filter((take) => take.passes());
+  const error = new OutcomeUnknownError("unavailable", "the node is silent", { retryable: true });
+  for (const take of passing) take.reject(error);
+  return passing.length === takes.length;
 }

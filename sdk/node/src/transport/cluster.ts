@@ -32,6 +32,7 @@ interface CallOptions {
   method?: string;
   withinMs?: number;
   headers?: Attempt["headers"];
+  passes?: Attempt["passes"];
 }
 
 export type Caller = Pick<Cluster, "call">;
@@ -57,7 +58,8 @@ export class Cluster {
 
   /** Sends a request, with retries. */
   call<T>(path: string, body: string, repeat: Repeat, options: CallOptions = {}): Promise<T> {
-    const request = { method: options.method, headers: options.headers, path, body, unsafe: repeat === "unsafe" };
+    const { method, headers, passes } = options;
+    const request = { method, headers, passes, path, body, unsafe: repeat === "unsafe" };
     const attempt: Try<T> = (deadline, sendBy, tries) =>
       this.post({ ...request, timeoutMs: this.attemptMs(deadline), sendBy, tries });
     return this.retry(repeat, attempt, options.withinMs);
@@ -85,7 +87,7 @@ export class Cluster {
     const isListing = attempt.timeoutMs > SLOW_ATTEMPT_MS;
     const isLate = () => !isListing && this.clock.now() - start > NEARLY_LATE_MS;
     const mustStay = isListing && this.#endpoints.length === 1;
-    const shouldLeave = mustStay ? undefined : () => this.#shouldLeave(endpoint, start, attempt.tries ?? 0);
+    const shouldLeave = mustStay ? undefined : () => this.#shouldLeave(endpoint, start, attempt);
     try {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
       watch.answered(endpoint, start);
@@ -185,8 +187,8 @@ export class Cluster {
     return Math.max(quickMs, dueAt - this.clock.now());
   }
 
-  #shouldLeave(endpoint: Endpoint, start: number, tries: number): boolean {
-    if (this.health.isOut) return !this.health.answering.has(endpoint);
+  #shouldLeave(endpoint: Endpoint, start: number, { tries = 0, passes }: Attempt): boolean {
+    if (this.health.isOut) return !this.health.answering.has(endpoint) && Boolean(passes?.());
     if (this.clock.now() - start > SLOW_MS) this.health.suspect();
     return this.#watch.shouldLeave(endpoint, start, tries);
   }

@@ -71,8 +71,6 @@ class Watch:
 
     def should_leave(self, exchange: Exchange) -> bool:
         """Return whether to stop waiting for the node. An exchange asks once per tick, which sends the probes."""
-        if self._outage.is_total:  # new calls don't wait either
-            return True
         record = self._records[exchange.node]
         if len(self._records) == 1:
             return self._should_leave_connection(exchange, record)
