@@ -159,7 +159,7 @@ libraries:
 .PHONY: check
 check: ## run the linters, the race detector, and the tests that are slow or need other programs
 	@# With the race detector, elections time out if much else runs on two cores.
-	@$(SUITE) build then race "lint deployment" then "sdk cluster" "docs tagged" then provider then timeouts
+	@$(SUITE) build then race "lint deployment" then "sdk cluster" "docs tagged" then provider then outages then timeouts
 
 .PHONY: soak
 soak: overlay long soakrace ## run the tests that make test and make check leave out, then try new seeds for an hour, or for SOAK_LENGTH
@@ -224,13 +224,18 @@ tagged: ## run the remaining tests with the build tag check, which need a browse
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
-	$(TEST) -tags check -count 1 -timeout 30m -skip '^$(PROVIDER_TEST)$$' ./sdk
+	$(TEST) -tags check -count 1 -timeout 30m -skip '^($(PROVIDER_TEST)|$(OUTAGE_TEST))$$' ./sdk
 
-# Its calls must be on time, so nothing else may run.
+# Their calls must be on time, so nothing else may run.
 PROVIDER_TEST = TestWorkersShareA(Provider|Model)
+OUTAGE_TEST   = TestEveryWayInFollowsTheTableOfOutages
 .PHONY: provider
 provider: ## let workers in three languages share a strict provider
 	$(TEST) -tags check -count 1 -run '^$(PROVIDER_TEST)$$' ./sdk
+
+.PHONY: outages
+outages: ## run the table of docs/outages.md through every way in
+	$(TEST) -tags check -count 1 -run '^$(OUTAGE_TEST)$$' ./sdk
 
 .PHONY: deployment
 deployment: build ## test the Helm chart and the packages

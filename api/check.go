@@ -19,3 +19,10 @@ const (
 	KeyHeader  = "header:" // a header's value; hashed if it isn't a valid key
 	KeySecret  = "secret:" // the hash of a header's value
 )
+
+// HTTPSettings is what a policy says about HTTP requests and responses.
+type HTTPSettings struct {
+	PolicyRevision uint64   `json:"policy_revision"`
+	Check          *Check   `json:"check,omitempty"`
+	Headers        []string `json:"headers,omitempty"`
+}

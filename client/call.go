@@ -146,7 +146,20 @@ func (call *storeCall) wait(ctx context.Context) {
 			call.Stop(errKnownOutage)
 		case left > 0:
 			nextCheck = left
+			if left < call.client.timeout/2 && call.hasFailureRule() {
+				call.prefetchPolicies(ctx)
+			}
 		}
+	}
+}
+
+// prefetchPolicies asks for unknown policies in the background. After the timeout, it is too late to learn that one
+// which is assumed to be open isn't.
+func (call *storeCall) prefetchPolicies(ctx context.Context) {
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	for i := range call.Items {
+		call.client.fetchUnknownPolicies(ended, call.start, &call.Items[i])
 	}
 }
 

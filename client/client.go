@@ -36,6 +36,8 @@ type Client struct {
 	watching atomic.Bool // see [Client.watchUnenforced]
 
 	callPool sync.Pool // of *storeCall; without it, a take needs 1.4 to 1.9 times the processor time
+
+	openPolicies sync.Map // name to *wire.LimitSet; see [door.AssumeOpen]
 }
 
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such

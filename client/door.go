@@ -3,8 +3,10 @@ package client
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
@@ -39,6 +41,33 @@ func (d door) PeekHeld(ctx context.Context, body any, afterMS int64) (api.PeekRe
 }
 
 func (d door) RefreshRules(ctx context.Context) { d.c.refreshPolicies(ctx, d.c.dir.Policies.Lenient()) }
+
+func (d door) AssumeOpen(policy string) {
+	d.c.openPolicies.Store(policy, &wire.LimitSet{
+		Policy: policy, OnUnavailable: wire.FailOpen,
+		// A reply needs a limit. Headers leave out one that is a shadow.
+		Limits: []wire.Limit{{Name: "unknown", Rate: 1, PerNS: int64(time.Second), Burst: 1, Shadow: true}},
+	})
+}
+
+func (d door) AssumesOpen(policy string) bool {
+	known := d.c.dir.Policies.Get(policy)
+	return d.c.assumed(wire.Take, policy) != nil && (known == nil || known.OnUnavailable == wire.FailOpen)
+}
+
+func (d door) AskForHTTPSettings(policy string, receive func(api.HTTPSettings)) {
+	for _, node := range d.c.dir.Nodes() {
+		d.c.tasks.Go(func() {
+			var settings api.HTTPSettings
+			req := newJSONRequest(http.MethodGet, "/v1/http-settings")
+			req.Query.Set("policy", policy)
+			req.Result = &settings
+			if d.c.sendOnce(d.c.tasks.Context(), node, req) == nil {
+				receive(settings)
+			}
+		})
+	}
+}
 
 func (d door) ForgetOutage() {
 	d.c.dir.Breaker.RecordSuccess()

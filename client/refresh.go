@@ -38,6 +38,7 @@ func (call *storeCall) forgetDeletedPolicies(ctx context.Context, items []batche
 		case call.Atomic || item.Failure != nil: // the error may be about another item
 		case item.Len() == 1:
 			c.dir.Policies.Learn([]wire.LimitSet{{Policy: item.Policy}})
+			c.openPolicies.Delete(item.Policy)
 		default:
 			suspects = c.addSuspects(suspects, item)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
@@ -33,6 +34,18 @@ func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r
 // assumedOpen stands for an unknown policy under the rule [Open]. It has no limits.
 var assumedOpen = &wire.LimitSet{OnUnavailable: wire.FailOpen}
 
+// assumed returns what stands for an unknown policy, or nil if that fails closed.
+func (c *Client) assumed(kind wire.Kind, policy string) *wire.LimitSet {
+	if c.defaultRule == Open {
+		return assumedOpen
+	}
+	name, _ := api.CutAnonymous(policy)
+	if set, ok := c.openPolicies.Load(name); ok && kind == wire.Take {
+		return set.(*wire.LimitSet)
+	}
+	return nil
+}
+
 // budgetBuffer has room for the budgets of any valid request.
 type budgetBuffer [wire.MaxBudgets]steps.Budget
 
@@ -47,8 +60,8 @@ func (buffer *budgetBuffer) namesOf(item *batcher.Item) []steps.Budget {
 }
 
 // known returns the budgets of an item, with what the store has last said about them. If it has said nothing about a
-// policy, unknown is its rule.
-func (c *Client) known(item *batcher.Item, unknown Rule, buffer *budgetBuffer) []steps.Budget {
+// policy, mayAssume lets the client's own settings give that a rule.
+func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer) []steps.Budget {
 	budgets := buffer.namesOf(item)
 	for i := range budgets {
 		b := &budgets[i]
@@ -59,8 +72,8 @@ func (c *Client) known(item *batcher.Item, unknown Rule, buffer *budgetBuffer) [
 		if b.Set == nil || mayHaveLostExemption(b) { // without a set, the policy has been deleted
 			b.Action = nil
 		}
-		if b.Set == nil && unknown == Open {
-			b.Set = assumedOpen
+		if b.Set == nil && mayAssume {
+			b.Set = c.assumed(item.Kind, b.Policy)
 		}
 	}
 	return budgets
@@ -85,7 +98,7 @@ func (c *Client) hasFailureRule(item *batcher.Item) bool {
 		return false
 	}
 	var buffer budgetBuffer
-	return steps.HasFailureRule(c.known(item, c.defaultRule, &buffer), membucket.CanDecide(&item.Op))
+	return steps.HasFailureRule(c.known(item, true, &buffer), membucket.CanDecide(&item.Op))
 }
 
 // failsOpen reports whether a rule decides an item in an outage without a bucket. A bucket would deny honest takes if
@@ -95,14 +108,14 @@ func (c *Client) failsOpen(item *batcher.Item) bool {
 	hasBucket := func(b steps.Budget) bool {
 		return b.Set != nil && (b.Set.OnUnavailable == wire.FailLocal || b.Set.Mode == wire.ModeSoft)
 	}
-	return c.hasFailureRule(item) && !slices.ContainsFunc(c.known(item, c.defaultRule, &buffer), hasBucket)
+	return c.hasFailureRule(item) && !slices.ContainsFunc(c.known(item, true, &buffer), hasBucket)
 }
 
 // areUnenforced reports whether all budgets of some items were last known to be off or exempt.
 func (c *Client) areUnenforced(items []batcher.Item) bool {
 	var buffer budgetBuffer
 	for i := range items {
-		if !steps.Unenforced(items[i].Kind, c.known(&items[i], Closed, &buffer)) {
+		if !steps.Unenforced(items[i].Kind, c.known(&items[i], false, &buffer)) {
 			return false
 		}
 	}
@@ -120,20 +133,17 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 	if c.endedByFreeze(start, err) {
 		return
 	}
-	if errors.Is(err, batcher.ErrBreakerOpen) {
+	if errors.Is(err, batcher.ErrBreakerOpen) || errors.Is(err, errKnownOutage) {
 		c.fetchUnknownPolicies(ctx, start, item)
 	}
-	unknown := c.defaultRule
-	if transport.IsPermanentAtNode(err) { // failing open would hide a wrong CA
-		unknown = Closed
-	}
-	var outage time.Duration
+	mayAssume := !transport.IsPermanentAtNode(err) // failing open would hide a wrong CA
+	outage := membucket.Outage{MayBeApplied: errors.Is(err, ErrOutcomeUnknown)}
 	if c.dir.Connected() {
-		outage = c.senders.ForKey(item.Policy, item.Key).Breaker.Outage()
+		outage.Length = c.senders.ForKey(item.Policy, item.Key).Breaker.Outage()
 	}
 	var buffer budgetBuffer
 	var room [1]steps.Answer
-	answers := steps.InOutage(room[:0], c.memory, &item.Op, c.known(item, unknown, &buffer), outage)
+	answers := steps.InOutage(room[:0], c.memory, &item.Op, c.known(item, mayAssume, &buffer), outage)
 	if len(answers) > 0 {
 		call.results[item.Index] = BatchResult{}
 		call.setAnswers(item, answers)
@@ -150,8 +160,8 @@ func (c *Client) endedByFreeze(start time.Time, err error) bool {
 	return waited < c.timeout && waited < frozen
 }
 
-// fetchUnknownPolicies asks for the rules of an item's unknown policies, because an open breaker fails it without asking
-// any node. Inline and external limits have no policy to ask for.
+// fetchUnknownPolicies asks for the rules of an item's unknown policies, because it may fail before any node has
+// seen it. Inline and external limits have no policy to ask for.
 func (c *Client) fetchUnknownPolicies(ctx context.Context, start time.Time, item *batcher.Item) {
 	if item.Inline != "" {
 		return

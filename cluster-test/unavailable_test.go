@@ -3,8 +3,6 @@
 package clustertest
 
 import (
-	"errors"
-	"fmt"
 	"testing"
 	"time"
 
@@ -13,12 +11,12 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// The subtests run in order, on one cluster.
+// The subtests run in order, on one cluster. sdk/outages_test.go has the plain cases.
 func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	survivor := c.nodes[0]
-	for _, rule := range []string{"closed", "open", "local"} {
+	for _, rule := range []string{"open", "local"} {
 		survivor.putPolicy(t, api.Policy{Name: rule, OnUnavailable: rule, Limits: oneBucket(1, year, 5)})
 		if d := survivor.mustTake(t, api.TakeRequest{Policy: rule, Key: "k"}); d.Source != "store" || d.Remaining != 4 {
 			t.Fatalf("%s: got %+v, want 4 tokens left in the store", rule, d)
@@ -37,13 +35,6 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 		return d
 	}
 
-	t.Run("open allows without the store", func(t *testing.T) {
-		for i := range 20 {
-			if d := take(t, "open", "k"); !d.Allowed || d.Source != "open" {
-				t.Fatalf("take %d: got %+v, want it allowed without the store", i, d)
-			}
-		}
-	})
 	t.Run("local continues from the store's last answer", func(t *testing.T) {
 		allowed := 0
 		for range 6 {
@@ -59,37 +50,6 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 			t.Errorf("%d takes were allowed, want 2, because 3 of 5 tokens were taken before", allowed)
 		}
 	})
-	t.Run("a new client learns the rules", func(t *testing.T) {
-		fresh, err := client.New([]string{survivor.URL()})
-		testutil.Must(t, err)
-		defer fresh.Close()
-		// From the second take on, the client doesn't wait for the shard. It must still learn the rules.
-		d, err := fresh.Take(t.Context(), "closed", "k", 1)
-		// The client's timeout can end while an attempt is on its way. Then the outcome is unknown.
-		if !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown) {
-			t.Errorf("closed: a new client got %+v, %v", d, err)
-		}
-		if d, err := fresh.Take(t.Context(), "open", "k", 1); err != nil || d.Source != "open" {
-			t.Errorf("open: a new client got %+v, %v", d, err)
-		}
-		batch, err := fresh.TakeBatch(t.Context(), []client.Request{{Policy: "local", Key: "k"}})
-		testutil.Must(t, err)
-		testutil.Equal(t, "the source for the policy local", batch[0].Source, "local")
-	})
-	t.Run("closed fails at once", func(t *testing.T) {
-		testutil.EventuallyOK(t, "takes of the policy closed fail at once", func() error {
-			began := time.Now()
-			_, err := survivor.take(api.TakeRequest{Policy: "closed", Key: "k"})
-			if p := api.AsProblem(err); err == nil || p.Code != api.NoLeader || p.Outcome != api.NotApplied {
-				t.Fatalf("closed: got %v, want %s", err, api.NoLeader)
-			}
-			if d := time.Since(began); d > 2*time.Second { // waiting for a leader would take 5 s
-				return fmt.Errorf("it took %v", d)
-			}
-			return nil
-		})
-	})
-
 	t.Run("a listing of usage fails", func(t *testing.T) {
 		var list api.UsageList
 		err := survivor.call("GET", "/v1/usage?policy=open", nil, &list)
@@ -117,21 +77,6 @@ func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 		survivor.waitNotReady(t, "no leader is known")
 		_, err = survivor.Get(t.Context(), "/readyz?outage=ok")
 		testutil.Must(t, err)
-	})
-
-	c.nodes[1].start(t)
-	t.Run("the store decides again when a second node is back", func(t *testing.T) {
-		testutil.EventuallyOK(t, "the store decides again", func() error {
-			for rule, key := range map[string]string{"open": "k", "local": localKey} {
-				if d := take(t, rule, key); d.Source != "store" {
-					return fmt.Errorf("policy %s is decided by %s", rule, d.Source)
-				}
-			}
-			return nil
-		})
-		if d := survivor.mustTake(t, api.TakeRequest{Policy: "closed", Key: "k"}); d.Source != "store" {
-			t.Errorf("got %+v, want a decision from the store", d)
-		}
 	})
 }
 

@@ -273,6 +273,7 @@ func TestEdgesRunNextToTheNodesOrAlone(t *testing.T) {
 	}{
 		{"tls.secret=nodes,edge.redis=true", "https://rlstore.limits.svc:8101", "nodes", true},
 		{"insecure=true", "http://rlstore.limits.svc:8101", "", true},
+		{"insecure=true,edge.failOpen={site,search}", "http://rlstore.limits.svc:8101", "", true},
 		{remote + ",edge.caSecret=home", "https://a.example:8101,https://b.example:8101", "home", false},
 		{remote + ",tls.certManager=true", "https://a.example:8101", "", false},
 	} {
@@ -286,6 +287,10 @@ func TestEdgesRunNextToTheNodesOrAlone(t *testing.T) {
 			t.Errorf("with %s, the arguments are %s", c.values, args)
 		}
 		run(t, rlstore, append(args, "--help")...) // it knows the flags
+		failsOpen, probe := strings.Contains(c.values, "failOpen"), pod.Spec.Containers[0].ReadinessProbe.HTTPGet.Path
+		if slices.Contains(args, "--fail-open=site,search") != failsOpen || (probe == "/readyz?outage=ok") != failsOpen {
+			t.Errorf("with %s, the probe is %s, and the arguments are %s", c.values, probe, args)
+		}
 		caSecret := ""
 		for _, v := range pod.Spec.Volumes {
 			if len(v.Secret.Items) == 1 && v.Secret.Items[0].Key == "ca.crt" {

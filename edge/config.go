@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"strings"
 
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
@@ -15,12 +17,18 @@ type Config struct {
 	RedisAddr   string             // may be ""
 	CertsDir    string             // may be ""
 	CallerToken *[sha256.Size]byte // the hash of the token that callers need, or nil
+	FailOpen    []string
 	Insecure    bool
 	Logger      *slog.Logger
 }
 
-// Validate returns an error if an address is invalid, or if strangers could use the edge's token.
+// Validate returns an error if an address or a name is invalid, or if strangers could use the edge's token.
 func (c *Config) Validate() error {
+	for _, name := range c.FailOpen {
+		if err := policy.CheckName(strings.TrimSpace(name)); err != nil {
+			return fmt.Errorf("--fail-open: %w", err)
+		}
+	}
 	for _, port := range []struct{ flag, addr string }{{"--http-addr", c.HTTPAddr}, {"--redis-addr", c.RedisAddr}} {
 		if port.addr == "" && port.flag == "--redis-addr" {
 			continue

@@ -46,6 +46,15 @@ func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) 
 	return reply, nil
 }
 
+// failOpen lets a check pass without a take, because only its policy could say what its key is.
+func (d *door) failOpen(policy string, err error) bool {
+	passes := err == errOutage && d.home.AssumesOpen(policy)
+	if passes {
+		d.recorder.FailedOpen(policy)
+	}
+	return passes
+}
+
 var errNoMemory = api.NewProblem(api.TooManyRequests,
 	"your requests have used up your share of this edge's memory; wait for some responses, or use another edge")
 

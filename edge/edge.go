@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -71,6 +72,9 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	e.tasks.Go(func() { e.overload.Run(e.tasks.Context()) })
 	if err := e.openCertificates(); err != nil {
 		return err
+	}
+	for _, name := range cfg.FailOpen {
+		home.Door().AssumeOpen(strings.TrimSpace(name))
 	}
 	e.notReady.Store(new("the cluster has not answered yet"))
 	e.tasks.Go(func() {
@@ -179,7 +183,9 @@ func (e *edge) serve(ctx context.Context) error {
 	}
 	handler := httpapi.NewEdge(
 		httpapi.Config{Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger},
-		httpapi.EdgeConfig{Door: d, PolicyHTTP: d.policies.get, Credits: d.home.Credits, PeekHeld: d.home.PeekHeld},
+		httpapi.EdgeConfig{
+			Door: d, PolicyHTTP: d.policies.get, FailOpen: d.failOpen, Credits: d.home.Credits, PeekHeld: d.home.PeekHeld,
+		},
 	)
 	server := httpapi.NewServer(e.overload.CountHangUps(handler), e.Logger)
 	e.Logger.Info("serving", attrs...)

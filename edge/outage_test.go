@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"sync/atomic"
@@ -226,4 +227,41 @@ func TestAClientSaysHowMuchUsageItCouldNotReport(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestFailOpenCoversOnlyWhatAnOutageHides(t *testing.T) {
+	t.Parallel()
+	h := startHome(t)
+	h.mustPut(t, "site", five)
+	cfg := edge.Config{FailOpen: []string{"site", "missing"}}
+	var l link
+	l.down.Store(true)
+	e := startEdge(t, h.url, cfg, l.connectTo(strings.TrimPrefix(h.url, "http://")), client.WithTimeout(time.Second))
+	e.want(t, take("site"), http.StatusOK, `"allowed":true`, `"source":"open"`)
+	testutil.Equal(t, "the header", e.send(t, take("site")).header.Get("RateLimit"), "")
+	e.want(t, "GET /v1/check/site", http.StatusOK)
+	e.want(t, "GET /metrics", http.StatusOK, `rlstore_decisions_total{policy="site",result="allowed",source="open"} 3`)
+	e.want(t, "GET /readyz?outage=ok", http.StatusOK)
+	for _, request := range []string{
+		"GET /readyz", take("login"), "GET /v1/check/site,login", `POST /v1/peek {"policy":"site","key":"k"}`,
+		`POST /v1/take {"policy":"site","key":"k","also":[{"policy":"login","key":"k"}]}`,
+	} {
+		e.want(t, request, http.StatusServiceUnavailable)
+	}
+
+	wantFailures := func(what string, e site, policy string) {
+		for _, request := range []string{take(policy), "GET /v1/check/" + policy} {
+			testutil.Between(t, what+": "+request, e.send(t, request).status, 400, 599)
+		}
+	}
+	l.down.Store(false)
+	e.await(t, take("site"), `"source":"store"`)
+	e.await(t, take("missing"), "unknown-policy")
+	l.down.Store(true)
+	wantFailures("a closed policy", e, "site")
+	wantFailures("no policy", e, "missing")
+	wantFailures("a wrong token", startEdge(t, h.url, cfg, client.WithToken("wrong")), "site")
+	stranger := httptest.NewTLSServer(nil)
+	defer stranger.Close()
+	wantFailures("a wrong CA", startEdge(t, stranger.URL, cfg), "site")
 }

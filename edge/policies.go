@@ -12,8 +12,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/background"
 )
@@ -47,10 +48,9 @@ type knownPolicy struct {
 }
 
 type answer struct {
-	httpapi.PolicyHTTP
-	revision uint64
-	err      error
-	at       time.Time
+	api.HTTPSettings
+	err error
+	at  time.Time
 }
 
 // prefetch starts to look up a policy, so that the answer arrives together with a decision.
@@ -69,26 +69,26 @@ func (ps *policies) prefetch(name string) *knownPolicy {
 }
 
 // get implements [httpapi.EdgeConfig.PolicyHTTP].
-func (ps *policies) get(ctx context.Context, name string, revision uint64) (httpapi.PolicyHTTP, error) {
+func (ps *policies) get(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error) {
 	p := ps.prefetch(name)
 	if p == nil {
-		return httpapi.PolicyHTTP{}, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
+		return api.HTTPSettings{}, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)
 	}
 	if p.last.Load() == nil {
 		select {
 		case <-p.firstDone:
 		case <-ctx.Done():
-			return httpapi.PolicyHTTP{}, api.NewProblem(api.NoLeader, "the cluster has not answered yet")
+			return api.HTTPSettings{}, api.NewProblem(api.NoLeader, "the cluster has not answered yet")
 		}
 	}
 	last := p.last.Load()
 	// A revision can also be lower: a restored cluster may have replaced home.
-	if suspect := last.err != nil || revision != 0 && revision != last.revision; suspect || revision == 0 {
+	if suspect := last.err != nil || revision != 0 && revision != last.PolicyRevision; suspect || revision == 0 {
 		if age := time.Since(last.at); suspect && age > retryAfter || age > refreshAfter {
 			ps.fetch(strings.Clone(name), p)
 		}
 	}
-	return last.PolicyHTTP, last.err
+	return last.HTTPSettings, last.err
 }
 
 // fetch asks home in the background, unless it is being asked already.
@@ -96,23 +96,51 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 	if !p.fetching.TryLock() {
 		return
 	}
+	if p.last.Load().isMissing() { // any node's copy will do for now, even if it lags
+		ps.home.Door().AskForHTTPSettings(name, func(settings api.HTTPSettings) {
+			p.fillIn(answer{HTTPSettings: settings})
+		})
+	}
 	ps.tasks.Go(func() {
 		defer p.fetching.Unlock()
 		e, err := ps.home.Explain(ps.tasks.Context(), name, name, 1) // any key will do
-		next := answer{httpapi.PolicyHTTP{Check: e.Check, Headers: e.Headers}, e.PolicyRevision, nil, time.Now()}
-		last := p.last.Load()
-		problem, refused := errors.AsType[*api.Problem](err)
-		refused = refused && !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, client.ErrOutcomeUnknown)
+		problem, isProblem := errors.AsType[*api.Problem](err)
+		isUnanswered := errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown)
 		switch {
-		case refused:
-			next.err = adapter.BlameEdge(problem)
-		case err != nil && last != nil:
-			next.PolicyHTTP, next.revision, next.err = last.PolicyHTTP, last.revision, last.err
-		case err != nil:
-			next.err = api.NewProblem(api.NoLeader, "%v", err)
-		}
-		if p.last.Store(&next); last == nil {
-			close(p.firstDone)
+		case err == nil:
+			p.set(answer{HTTPSettings: api.HTTPSettings{PolicyRevision: e.PolicyRevision, Check: e.Check, Headers: e.Headers}})
+		case isProblem && !isUnanswered:
+			p.set(answer{err: adapter.BlameEdge(problem)})
+		case isUnanswered && breaker.IsOutage(err) && !errors.As(err, new(*connerr.TLSError)):
+			p.fillIn(answer{err: errOutage})
+		default:
+			p.fillIn(answer{err: api.NewProblem(api.NoLeader, "%v", err)})
 		}
 	})
+}
+
+var errOutage = api.NewProblem(api.NoLeader, "the cluster is unavailable, and this edge doesn't know the policy yet")
+
+// isMissing reports whether home has said nothing about the policy. a may be nil.
+func (a *answer) isMissing() bool {
+	return a == nil || a.err != nil && api.AsProblem(a.err).Code == api.NoLeader
+}
+
+func (p *knownPolicy) set(a answer) {
+	a.at = time.Now()
+	if p.last.Swap(&a) == nil {
+		close(p.firstDone)
+	}
+}
+
+// fillIn sets the answer if it is missing, and otherwise keeps the last one in use.
+func (p *knownPolicy) fillIn(a answer) {
+	last := p.last.Load()
+	if !last.isMissing() {
+		a = *last
+	}
+	a.at = time.Now()
+	if p.last.CompareAndSwap(last, &a) && last == nil {
+		close(p.firstDone)
+	}
 }

@@ -67,6 +67,9 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	var passed []*result
 	for _, name := range names {
 		res, err := h.checkOne(r, name, original)
+		if err != nil && h.edge != nil && h.edge.FailOpen(name, err) {
+			continue
+		}
 		if err != nil {
 			h.refundBilled(r, passed)
 		}
@@ -114,11 +117,11 @@ var errNoKey = errors.New("the request has no key")
 
 // checkOne takes one token of a policy for an end user's request.
 func (h *Handler) checkOne(r *request, name string, original *http.Request) (*result, error) {
-	rule, err := h.checkRule(r, name)
+	settings, err := h.httpSettings(r, name)
 	if err != nil {
 		return nil, err
 	}
-	key, anonymous := keyOf(original, rule)
+	key, anonymous := keyOf(original, cmp.Or(settings.Check, &policy.DefaultCheck))
 	if key == "" {
 		return nil, errNoKey
 	}
@@ -150,23 +153,32 @@ func (h *Handler) refundBilled(r *request, takes []*result) {
 	}
 }
 
-// checkRule returns how a policy finds its keys.
-func (h *Handler) checkRule(r *request, name string) (*api.Check, error) {
+// getHTTPSettings is for edges. Unlike an explanation, it needs no leader.
+func (h *Handler) getHTTPSettings(w http.ResponseWriter, r *request) error {
+	settings, err := h.httpSettings(r, r.query.Get("policy"))
+	if err != nil {
+		return err
+	}
+	return respondOK(w, settings)
+}
+
+// httpSettings looks up a policy for a caller.
+func (h *Handler) httpSettings(r *request, name string) (settings api.HTTPSettings, err error) {
 	if err := r.AdmitPolicy(name); err != nil {
-		return nil, err
+		return settings, err
 	}
 	if err := h.awaitCatalog(r); err != nil {
-		return nil, err
+		return settings, err
 	}
-	p, err := h.policyHTTP(r.Context(), name, 0)
+	settings, err = h.policyHTTP(r.Context(), name, 0)
 	if err == errNoPolicy {
 		// A peek waits for a node that was cut off, and says why if there is no policy.
 		_, peekErr := h.runOne(r, wire.Op{Kind: wire.Peek}, &keyBody{Policy: &name, Key: &name}, false)
-		if p, err = h.policyHTTP(r.Context(), name, 0); err != nil {
-			return nil, cmp.Or(peekErr, err)
+		if settings, err = h.policyHTTP(r.Context(), name, 0); err != nil {
+			return settings, cmp.Or(peekErr, err)
 		}
 	}
-	return cmp.Or(p.Check, &policy.DefaultCheck), err
+	return settings, err
 }
 
 // denyStatus returns the status of a denial. Only the first deny_status in a query counts, which is the proxy's own.

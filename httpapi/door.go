@@ -16,19 +16,16 @@ type Door interface {
 	Release(caller api.Caller, bytes int)
 }
 
-// PolicyHTTP is what a policy says about HTTP requests and responses.
-type PolicyHTTP struct {
-	Check   *api.Check
-	Headers []string
-}
-
 // EdgeConfig is the part of a [Config] that only an edge has.
 type EdgeConfig struct {
 	Door Door
 	// PolicyHTTP looks up a policy. revision is the newest one that the caller has seen in a decision, or 0.
-	PolicyHTTP func(ctx context.Context, name string, revision uint64) (PolicyHTTP, error)
-	Credits    func(ctx context.Context, policy, key string) (api.CreditList, error)
-	PeekHeld   func(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error)
+	PolicyHTTP func(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error)
+	// FailOpen decides whether a check passes although PolicyHTTP has failed with err.
+	FailOpen func(name string, err error) bool
+
+	Credits  func(ctx context.Context, policy, key string) (api.CreditList, error)
+	PeekHeld func(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error)
 }
 
 // NewEdge returns a handler with the routes that decide takes. Of c, it needs only Guard, Ready and Metrics.
@@ -43,15 +40,15 @@ func (h *Handler) door() Door {
 }
 
 // policyHTTP is [EdgeConfig.PolicyHTTP] for nodes, too.
-func (h *Handler) policyHTTP(ctx context.Context, name string, revision uint64) (PolicyHTTP, error) {
+func (h *Handler) policyHTTP(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error) {
 	if h.edge != nil {
 		return h.edge.PolicyHTTP(ctx, name, revision)
 	}
 	p := h.Catalog.CatalogView().Policy(name)
 	if p == nil {
-		return PolicyHTTP{}, errNoPolicy
+		return api.HTTPSettings{}, errNoPolicy
 	}
-	return PolicyHTTP{p.Doc.Check, p.Doc.Headers}, nil
+	return api.HTTPSettings{PolicyRevision: p.Doc.Revision, Check: p.Doc.Check, Headers: p.Doc.Headers}, nil
 }
 
 var errNoPolicy = api.NewProblem(api.UnknownPolicy, "there is no such policy")

@@ -120,7 +120,11 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 		if !r.needsShard() || !pl.parts[r.partIndex].inOutage {
 			continue
 		}
-		first, outage := len(pl.answers), l.senders.ForShard(r.shard).Breaker.Outage()
+		outage := membucket.Outage{
+			Length:       l.senders.ForShard(r.shard).Breaker.Outage(),
+			MayBeApplied: pl.parts[r.partIndex].err.Outcome != api.NotApplied,
+		}
+		first := len(pl.answers)
 		pl.answers = steps.InOutage(pl.answers, l.memory, &ops[0], pl.known(r, ops, &buffer), outage)
 		r.fromMemory, r.firstAnswer = len(pl.answers) > first, uint16(first)
 	}

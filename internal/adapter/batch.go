@@ -19,6 +19,12 @@ type Remote interface {
 	RefreshRules(ctx context.Context)
 	// ForgetOutage lets the next calls try the cluster, instead of failing at once.
 	ForgetOutage()
+	// AssumeOpen lets the takes of a policy pass in an outage, until the client learns the policy, or that there is none.
+	AssumeOpen(policy string)
+	// AssumesOpen reports whether that assumption was made, and hasn't turned out wrong.
+	AssumesOpen(policy string) bool
+	// AskForHTTPSettings asks all nodes in the background, because most may be silent. receive gets each answer.
+	AskForHTTPSettings(policy string, receive func(api.HTTPSettings))
 
 	// Credits lists the credits of a key.
 	Credits(ctx context.Context, policy, key string) (api.CreditList, error)

@@ -437,6 +437,13 @@ func (b *bucket) lower(now instant, tokens int64) {
 	}
 }
 
+// keepFromStore leaves tokens that were just spent out of the next sync.
+func (b *bucket) keepFromStore(now instant, tokens int64) {
+	b.lockAt(now)
+	defer b.mu.Unlock()
+	b.spent.undo(tokens, nil, b.timeOfDay(now), b.step)
+}
+
 // capAt lowers the levels to what the store has left, in an answer that may or may not include the last sync.
 func (b *bucket) capAt(now instant, state *BucketState) {
 	b.mu.Lock()

@@ -47,6 +47,11 @@ type Decision struct {
 // Decided reports whether the operation was allowed or denied.
 func (d *Decision) Decided() bool { return d.Verdict == Allowed || d.Verdict == Denied }
 
+// isCharged reports whether a bucket has spent the tokens of a take, which may have overdrawn it.
+func (d *Decision) isCharged() bool {
+	return d.Verdict == Allowed || d.receipts != nil && d.receipts.charge.Charged
+}
+
 // AwaitsSoftTakes reports whether the operation waits until the store knows of takes from a soft bucket. If it went ahead
 // without them, the store could allow more than the limit.
 func (d *Decision) AwaitsSoftTakes() bool {
@@ -212,22 +217,28 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 	}
 }
 
-// AfterOutage is the step after the store, if it has not answered op. outage is how long it has been unresponsive.
+// Outage describes how the store has failed to answer an operation.
+type Outage struct {
+	Length       time.Duration // how long the store has been unresponsive
+	MayBeApplied bool          // the operation's outcome is unknown
+}
+
+// AfterOutage is the step after the store, if it has not answered op.
 // A soft bucket decides if it can, and otherwise the policy's on_unavailable. If the verdict is Undecided, the
 // operation must fail.
-func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outage time.Duration) Decision {
+func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outage Outage) Decision {
 	if op.Kind != wire.Take && op.Kind != wire.Peek {
 		return Decision{Verdict: Undecided}
 	}
 	now := t.now()
 	if set.Mode == wire.ModeSoft && t.spendsFromMemory(set) && CanDecide(op) {
 		if s := t.softBucket(now, policy, op.Key, set); s != nil {
-			if d := s.decideAlone(now, op, set); d.Decided() {
+			if d := s.decideAlone(now, op, set, outage); d.Decided() {
 				return d
 			}
 		}
 	}
-	expired := set.UnavailableForMS > 0 && outage >= fromMillis(set.UnavailableForMS)
+	expired := set.UnavailableForMS > 0 && outage.Length >= fromMillis(set.UnavailableForMS)
 	switch {
 	case set.OnUnavailable == wire.FailClosed, expired:
 		return Decision{Verdict: Undecided}

@@ -37,7 +37,7 @@ func TestFailureRules(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			set := localSet()
 			set.OnUnavailable, set.Enforcement, set.UnavailableForMS = c.rule, c.enforcement, 60_000
-			d := newTestTable().AfterOutage("p", &wire.Op{Kind: c.kind, Key: "k", Cost: 1}, set, c.outage)
+			d := newTestTable().AfterOutage("p", &wire.Op{Kind: c.kind, Key: "k", Cost: 1}, set, Outage{Length: c.outage})
 			testutil.Equal(t, "source", d.Source, c.want)
 			testutil.Equal(t, "allowed", d.Verdict == Allowed, c.want != decidedByNobody)
 		})
@@ -46,7 +46,7 @@ func TestFailureRules(t *testing.T) {
 
 func TestLocalBucketLimitsTakesAndAcceptsRefunds(t *testing.T) {
 	table, set := newTestTable(), localSet()
-	take := func(cost int64) Verdict { return table.AfterOutage("p", takeOp(cost), set, 0).Verdict }
+	take := func(cost int64) Verdict { return table.AfterOutage("p", takeOp(cost), set, Outage{}).Verdict }
 	testutil.Equal(t, "the burst", take(10), Allowed)
 	testutil.Equal(t, "one more", take(1), Denied)
 	table.RefundLocal("p", "k", 2)
@@ -61,16 +61,16 @@ func TestLocalPeekChecksEveryLimit(t *testing.T) {
 	levels := []wire.LimitValues{{Remaining: 5, ResetAfterUS: 500_000}, {Remaining: 100, ResetAfterUS: 900_000}}
 	table.After("p", takeOp(1), set, &wire.Result{Limits: levels})
 	for cost, want := range map[int64]Verdict{4: Allowed, 5: Allowed, 6: Denied} {
-		d := table.AfterOutage("p", &wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}, set, 0)
+		d := table.AfterOutage("p", &wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}, set, Outage{})
 		testutil.Equal(t, fmt.Sprint("verdict for ", cost), d.Verdict, want)
 	}
 }
 
 func TestStoreAnswerReplacesTheLocalLevel(t *testing.T) {
 	table, set := newTestTable(), localSet()
-	table.AfterOutage("p", takeOp(10), set, 0)
+	table.AfterOutage("p", takeOp(10), set, Outage{})
 	table.After("p", takeOp(1), set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 3, ResetAfterUS: 700_000}}})
-	d := table.AfterOutage("p", takeOp(4), set, 0)
+	d := table.AfterOutage("p", takeOp(4), set, Outage{})
 	testutil.Equal(t, "verdict", d.Verdict, Denied)
 	testutil.Equal(t, "tokens left", d.Remaining, 3)
 	testutil.Equal(t, "wait", d.RetryAfter.Duration(), 100*time.Millisecond)
@@ -81,7 +81,7 @@ func TestALocalBucketLivesUntilItIsFull(t *testing.T) {
 	set.OnUnavailable = wire.FailLocal
 	w := newWorld(t, 1, set)
 	table := w.newPeer().table
-	table.AfterOutage("p", takeOp(100), &set, 0)
+	table.AfterOutage("p", takeOp(100), &set, Outage{})
 	w.run(90 * second)
 	testutil.Equal(t, "keys before the bucket is full", table.Stats().Keys, 1)
 	w.run(120 * second)
@@ -91,18 +91,18 @@ func TestALocalBucketLivesUntilItIsFull(t *testing.T) {
 func TestASoftKeyStartsAnOutageFromALowLevel(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
 	table.After("p", takeOp(7), &set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 3, ResetAfterUS: 700_000}}})
-	testutil.Equal(t, "more than is left", table.AfterOutage("p", takeOp(4), &set, 0).Verdict, Denied)
-	testutil.Equal(t, "the source of the rest", table.AfterOutage("p", takeOp(3), &set, 0).Source, wire.FromSoft)
+	testutil.Equal(t, "more than is left", table.AfterOutage("p", takeOp(4), &set, Outage{}).Verdict, Denied)
+	testutil.Equal(t, "the source of the rest", table.AfterOutage("p", takeOp(3), &set, Outage{}).Source, wire.FromSoft)
 }
 
 // A refund that memory can't cover retires the key's entry.
 func TestAFailedRefundDoesNotRefillASoftBucket(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
-	testutil.Equal(t, "the burst", table.AfterOutage("p", takeOp(10), &set, 0).Verdict, Allowed)
+	testutil.Equal(t, "the burst", table.AfterOutage("p", takeOp(10), &set, Outage{}).Verdict, Allowed)
 	refund := &wire.Op{Kind: wire.Refund, Key: "k", Cost: 1, RequestID: "r"}
 	testutil.Equal(t, "the refund", table.Before("p", refund, &set).Verdict, Pending)
 	table.sent[0].Finish() // without an answer
-	testutil.Equal(t, "one more", table.AfterOutage("p", takeOp(1), &set, 0).Verdict, Denied)
+	testutil.Equal(t, "one more", table.AfterOutage("p", takeOp(1), &set, Outage{}).Verdict, Denied)
 	table.tick()
 	testutil.Equal(t, "the next sync", table.sent[len(table.sent)-1].Ops[0].Cost, 10)
 }
@@ -111,7 +111,7 @@ func TestABucketInMemoryReportsWaitsOfCenturies(t *testing.T) {
 	const day = wire.Span(24 * time.Hour)
 	table, set := newTestTable(), localSet()
 	set.Limits[0] = wire.Limit{Rate: 1, PerNS: int64(day), Burst: 300_000}
-	take := func(cost int64) Decision { return table.AfterOutage("p", takeOp(cost), set, 0) }
+	take := func(cost int64) Decision { return table.AfterOutage("p", takeOp(cost), set, Outage{}) }
 	testutil.Equal(t, "full after one take", take(1).ResetAfter, day)
 	testutil.Equal(t, "full after 410 years of tokens", take(149_999).ResetAfter, 150_000*day)
 	testutil.Equal(t, "the wait for the burst", take(300_000).RetryAfter, 150_000*day)
@@ -136,7 +136,7 @@ func TestALocalAnswerNamesTheRevisionThatHasDecided(t *testing.T) {
 
 			edited := localSet()
 			edited.Revision, edited.Limits = own.Revision+1, softSet(1, c.newBurst).Limits
-			d := table.AfterOutage("p", takeOp(1), edited, 0)
+			d := table.AfterOutage("p", takeOp(1), edited, Outage{})
 			testutil.Equal(t, "source", d.Source, wire.FromLocal)
 			testutil.Equal(t, "revision", d.LastState.Set.Revision, edited.Revision)
 			testutil.Equal(t, "limit", d.LastState.Set.Limits[0].Burst, c.limit)

@@ -171,7 +171,7 @@ func TestASoftBucketReportsEachWindowOfAnOutage(t *testing.T) {
 				at   instant
 				cost int64
 			}{{30 * second, 100}, {minute - 1000, 164}, {minute + 1, 300}, {minute + second, 48}, {3*minute + 1, 5}} {
-				d := table.at(take.at).AfterOutage("p", meteredTake(take.cost), table.set, 0)
+				d := table.at(take.at).AfterOutage("p", meteredTake(take.cost), table.set, Outage{})
 				testutil.Equal(t, "the verdict", d.Verdict, Allowed)
 			}
 			table.tick()
@@ -214,13 +214,13 @@ func TestAnOverdrawThatASoftBucketDeniesCountsInFull(t *testing.T) {
 	table.mustTake(t, 800)
 	op := meteredTake(3500)
 	op.Overdraw = true
-	d := table.AfterOutage("p", op, table.set, 0)
+	d := table.AfterOutage("p", op, table.set, Outage{})
 	charge, _ := d.Receipt(op).Charge()
 	if d.Verdict != Denied || !charge.Recorded || charge.Cost != 3500 {
 		t.Errorf("the verdict is %d, and the receipt says %+v; want a denial that records 3500", d.Verdict, charge)
 	}
 	op.Cost, op.Rejects = 10, true
-	testutil.Equal(t, "a take that its sender rejects", table.AfterOutage("p", op, table.set, 0).Verdict, Denied)
+	testutil.Equal(t, "a take that its sender rejects", table.AfterOutage("p", op, table.set, Outage{}).Verdict, Denied)
 	table.tick()
 	wantSyncs(t, table.answer(), 4300)
 }
@@ -245,7 +245,7 @@ func TestFailureRulesGiveReceiptsOnlyIfThePolicyHasMeters(t *testing.T) {
 			res := table.result(wire.StatusAllowed)
 			res.Windows, res.Receipt = wire.Windows{}, receipt
 			table.After("p", meteredTake(1), table.set, res)
-			d := table.AfterOutage("p", meteredTake(5), table.set, 0)
+			d := table.AfterOutage("p", meteredTake(5), table.set, Outage{})
 			testutil.Equal(t, "the length of the receipt", len(d.Receipt(meteredTake(5))), len(receipt))
 		}
 	}

@@ -95,15 +95,15 @@ func TestEachPolicyKeepsAShareOfTheTable(t *testing.T) {
 		table.makeBusy("greedy", fmt.Sprint(i), &set)
 	}
 	testutil.Equal(t, "keys", table.Stats().Keys, maxKeys/2)
-	testutil.Equal(t, "a further key", table.AfterOutage("greedy", takeOp(1), &set, 0).Verdict, Undecided)
+	testutil.Equal(t, "a further key", table.AfterOutage("greedy", takeOp(1), &set, Outage{}).Verdict, Undecided)
 	table.makeBusy("soft", "k", &set)
 	testutil.Equal(t, "another soft policy", table.Before("soft", takeOp(1), &set).Verdict, Pending)
 	table.makeBusy("local", "k", localSet())
-	testutil.Equal(t, "another local policy", table.AfterOutage("local", takeOp(10), localSet(), 0).Verdict, Denied)
+	testutil.Equal(t, "another local policy", table.AfterOutage("local", takeOp(10), localSet(), Outage{}).Verdict, Denied)
 	testutil.Equal(t, "full policies", fmt.Sprint(table.Stats().FullPolicies), "[greedy]")
 
 	table.at(61 * second).tick()
-	testutil.Equal(t, "after idle keys have left", table.AfterOutage("greedy", takeOp(1), &set, 0).Verdict, Allowed)
+	testutil.Equal(t, "after idle keys have left", table.AfterOutage("greedy", takeOp(1), &set, Outage{}).Verdict, Allowed)
 	testutil.Equal(t, "full policies then", len(table.Stats().FullPolicies), 0)
 }
 
@@ -113,7 +113,7 @@ func TestAClosedTableStaysEmpty(t *testing.T) {
 	table.makeBusy("p", "k", &set)
 	table.Close(noWait())
 	table.makeBusy("p", "k", &set)
-	testutil.Equal(t, "verdict", table.AfterOutage("p", takeOp(1), &set, 0).Verdict, Undecided)
+	testutil.Equal(t, "verdict", table.AfterOutage("p", takeOp(1), &set, Outage{}).Verdict, Undecided)
 	testutil.Equal(t, "keys", table.Stats().Keys, 0)
 }
 
@@ -124,7 +124,7 @@ func TestKeysFromBeforeAnOutageLeaveRoomForOthers(t *testing.T) {
 		table.After("p", &op, set, &wire.Result{Limits: []wire.LimitValues{{Remaining: 9}}})
 	}
 	testutil.Equal(t, "keys", table.Stats().Keys, maxKeys/4)
-	testutil.Equal(t, "verdict for a new key", table.AfterOutage("p", takeOp(1), set, 0).Verdict, Allowed)
+	testutil.Equal(t, "verdict for a new key", table.AfterOutage("p", takeOp(1), set, Outage{}).Verdict, Allowed)
 }
 
 // The store decides takes of strict policies, and of those that are not enforced.
@@ -150,7 +150,7 @@ func TestCloseWaitsForTheFinalSyncUntilItsDeadline(t *testing.T) {
 			table := NewTable(Config{Clock: newTestTable(), Send: func(r *Request) {
 				time.AfterFunc(latency, r.Finish)
 			}})
-			table.AfterOutage("p", takeOp(1), new(softSet(10, 10)), 0)
+			table.AfterOutage("p", takeOp(1), new(softSet(10, 10)), Outage{})
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
 			began := time.Now()
@@ -168,6 +168,6 @@ func TestStoppingTwiceDoesNotRefillLocalBuckets(t *testing.T) {
 	set.OnUnavailable = wire.FailLocal
 	for _, want := range []Verdict{Allowed, Denied} {
 		table.StopSpending(noWait())
-		testutil.Equal(t, "verdict", table.AfterOutage("p", takeOp(10), &set, 0).Verdict, want)
+		testutil.Equal(t, "verdict", table.AfterOutage("p", takeOp(10), &set, Outage{}).Verdict, want)
 	}
 }

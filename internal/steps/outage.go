@@ -2,7 +2,6 @@ package steps
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -33,7 +32,7 @@ func (b *Budget) hasRule(fitsSoft bool) bool {
 	return b.Set != nil && (b.Set.OnUnavailable != wire.FailClosed || b.Set.Mode == wire.ModeSoft && fitsSoft)
 }
 
-// InOutage decides a request that the store has not answered for this long. It appends an answer for each budget to
+// InOutage decides a request that the store has not answered. It appends an answer for each budget to
 // answers. If the request must fail, it appends nothing.
 //
 // The first row that matches applies:
@@ -44,7 +43,7 @@ func (b *Budget) hasRule(fitsSoft bool) bool {
 //	has no failure rule                none               see HasFailureRule
 //	a budget is banned                 denied             a proxy that fails open would let an error pass
 //	any other                          by each budget     see answerByRule
-func InOutage(answers []Answer, t *membucket.Table, op *wire.Op, budgets []Budget, outage time.Duration) []Answer {
+func InOutage(answers []Answer, t *membucket.Table, op *wire.Op, budgets []Budget, outage membucket.Outage) []Answer {
 	isSinglePeek := op.Kind == wire.Peek && len(budgets) == 1
 	if op.Kind != wire.Take && !isSinglePeek || CheckTogether(budgets) != nil {
 		return answers
@@ -81,7 +80,7 @@ func hasBan(budgets []Budget) bool {
 
 // answerByRule lets a soft bucket or the failure rule decide one budget. If a request has several, that charges nothing,
 // because each is open, off or exempt.
-func answerByRule(t *membucket.Table, op *wire.Op, b *Budget, outage time.Duration) Answer {
+func answerByRule(t *membucket.Table, op *wire.Op, b *Budget, outage membucket.Outage) Answer {
 	if b.isUnenforced() {
 		return answerByAction(t, op, b, membucket.Allowed)
 	}

@@ -100,6 +100,7 @@ edge:
   enabled: false
   endpoints: []        # the URLs of a cluster elsewhere. If you set them, this release has no nodes
   onlyEndpoints: false # connect to no other address, for a cluster behind a gateway
+  failOpen: []         # policies to allow if an edge starts in an outage; it is then ready without the cluster
   replicas: 2
   redis: false # also serve Redis clients, on port 6379
   env: []

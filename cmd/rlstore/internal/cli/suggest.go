@@ -110,7 +110,8 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 // warnAboutTypos warns about environment variables that look like misspellings of ours. It ignores other unknown
 // RLSTORE_ variables, because Kubernetes sets some for a service named rlstore.
 func (a *App) warnAboutTypos(root *cobra.Command) {
-	known := append(config.SettingNames(), "token", "config", "standalone", "caller-token-file", "only-endpoints")
+	known := append(config.SettingNames(), "token", "config", "standalone", "caller-token-file", "only-endpoints",
+		"fail-open")
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")

@@ -68,6 +68,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f.StringVar(&cfg.RedisAddr, "redis-addr", "", "`address` for Redis clients (default: none)")
 	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for both addresses")
 	f.StringVar(&callerTokenFile, "caller-token-file", "", "`file` with a random token that callers must send")
+	f.StringSliceVar(&cfg.FailOpen, "fail-open", nil, "`policies` to allow if an outage keeps the edge from learning them")
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
 	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")
 	return cmd

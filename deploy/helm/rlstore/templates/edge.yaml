@@ -44,6 +44,9 @@ spec:
             {{- if $edge.onlyEndpoints }}
             - --only-endpoints
             {{- end }}
+            {{- with $edge.failOpen }}
+            - {{ print "--fail-open=" (join "," .) | quote }}
+            {{- end }}
             - --http-addr=:8201
             {{- if $edge.redis }}
             - --redis-addr=:6379
@@ -65,7 +68,7 @@ spec:
             httpGet: {path: /livez, port: api, scheme: {{ $scheme }}}
             timeoutSeconds: 5
           readinessProbe: # an edge stays ready without the cluster, because leases and on_unavailable then decide
-            httpGet: {path: /readyz, port: api, scheme: {{ $scheme }}}
+            httpGet: {path: "/readyz{{ if $edge.failOpen }}?outage=ok{{ end }}", port: api, scheme: {{ $scheme }}}
             periodSeconds: 3
             timeoutSeconds: 2
           {{- if semverCompare ">=1.30-0" .Capabilities.KubeVersion.Version }}

@@ -1,0 +1,202 @@
+//go:build check
+
+package sdk
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/internal/test/doctest"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/poll"
+)
+
+// Each rule has a policy of its name, which allows three takes. These are the answers to five.
+const exact, failing = "+++--", "!!!!!"
+
+var inOutage = map[string]string{"closed": failing, "open": "+++++", "local": exact}
+
+// followedRules translates the cells of the table in docs/outages.md. Takes of the other rules fail.
+var followedRules = map[string][]string{
+	"follows the policy":               {"closed", "open", "local"},
+	"follows `open`, but not `local`":  {"closed", "open"},
+	"fails, except with `--fail-open`": {"closed", "open"},
+	"fails":                            {"closed"},
+}
+
+// What a caller has done before the outage.
+const used, unused, unborn = "has used the policy", "has used another policy", "starts in the outage"
+
+// A cell is one caller's use of one policy.
+type cell struct {
+	way
+	take      taker
+	age, rule string
+}
+
+func (c cell) String() string { return fmt.Sprintf("%s, which %s, with %s", c.name, c.age, c.rule) }
+
+type outage struct {
+	*testing.T
+	*cluster
+	down  process.Cluster
+	token string
+	cells []cell
+	keys  atomic.Int64
+	bills sync.Map // a key's least and most usage
+}
+
+func TestEveryWayInFollowsTheTableOfOutages(t *testing.T) {
+	programs := driverPrograms(t)
+	for _, down := range []int{2, 3} {
+		for _, fault := range []string{"killed", "frozen"} {
+			t.Run(fmt.Sprint(down, " nodes ", fault), func(t *testing.T) {
+				o := prepareOutage(t, down)
+				ways := o.ways(programs)
+				o.addCallers(ways, used)
+				o.addCallers(ways, unused)
+				o.forEach(func(c cell) {
+					if c.age == unused {
+						c.rule = "other"
+					}
+					o.await(c, exact, 3)
+				})
+
+				for _, n := range o.down {
+					testutil.Must(t, n.Proc.Freeze())
+				}
+				if fault == "killed" {
+					time.AfterFunc(200*time.Millisecond, o.down.Kill) // by then, the takes are waiting
+				}
+				o.forEach(o.checkWaitingTake)
+				o.addCallers(ways, unborn)
+				o.forEach(func(c cell) { o.await(c, o.want(c), 0) })
+
+				o.heal(t)
+				o.forEach(func(c cell) { o.await(c, exact, 3) })
+				o.checkBills()
+			})
+		}
+	}
+}
+
+func prepareOutage(t *testing.T, down int) *outage {
+	o := &outage{T: t, cluster: startCluster(t, 3, false, "--redis-addr=127.0.0.1:0")}
+	o.down = o.nodes[:down]
+	for name, rule := range map[string]string{"closed": "closed", "open": "open", "local": "local", "other": "closed"} {
+		o.must(t, "PUT", "/v1/policies/"+name, api.Policy{
+			Name: name, OnUnavailable: rule, Check: &api.Check{Key: []string{"header:User"}},
+			Limits: []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Rate: 3, Per: api.Month, Keep: 1}},
+		}, nil)
+	}
+	var created struct{ Token string }
+	o.must(t, "POST", "/v1/tokens", api.NewToken{Name: "callers", Role: api.RoleTake}, &created)
+	o.token = created.Token
+	o.awaitTokenStatus(t, o.token, http.StatusOK)
+	return o
+}
+
+func (o *outage) isTotal() bool { return len(o.down) == len(o.nodes) }
+
+func (o *outage) addCallers(ways []way, age string) {
+	for _, w := range ways {
+		take := w.start()
+		for rule := range inOutage {
+			o.cells = append(o.cells, cell{w, take, age, rule})
+		}
+	}
+}
+
+func (o *outage) forEach(check func(cell)) {
+	var all sync.WaitGroup
+	for _, c := range o.cells {
+		all.Go(func() { check(c) })
+	}
+	all.Wait()
+	if o.Failed() {
+		o.FailNow()
+	}
+}
+
+// want returns what the page promises for five takes in the outage.
+func (o *outage) want(c cell) string {
+	column := 1
+	switch {
+	case c.row == envoyRow && c.age == unborn:
+		return "?????" // its ports stay closed
+	case o.isTotal() && c.age == used:
+		column = 2
+	case o.isTotal():
+		column = 3
+	}
+	rows := doctest.TableRows(o.T, "../docs/outages.md", "who asks")
+	row := rows[slices.IndexFunc(rows, func(r doctest.Row) bool { return r[0] == c.row })]
+	if slices.Contains(followedRules[row[column]], c.rule) {
+		return inOutage[c.rule]
+	}
+	return failing
+}
+
+func (o *outage) newKey() string { return fmt.Sprint("key", o.keys.Add(1)) }
+
+func (o *outage) checkWaitingTake(c cell) {
+	key := o.newKey()
+	testutil.Equal(o, fmt.Sprint(c, ": the first take"), c.take(c.rule, key), o.want(c)[:1])
+	o.bills.Store(key, [2]int64{0, 1})
+}
+
+// await takes from new keys, until one gets the wanted answers without waiting for a timeout, and has this bill.
+func (o *outage) await(c cell, want string, bill int64) {
+	var got string
+	isRight := func() bool {
+		key, start := o.newKey(), time.Now()
+		for got = ""; len(got) < len(want) && strings.HasPrefix(want, got); {
+			got += c.take(c.rule, key)
+		}
+		if want == failing && strings.Contains(got, "+") {
+			o.Errorf("%v: a take has passed", c)
+		}
+		if time.Since(start) > callersTimeout/2 {
+			got += ", slowly"
+		}
+		if got != want || bill > 0 && o.usage(c.rule)[key] != bill { // a local bucket gives the same answers as the store
+			o.bills.Store(key, [2]int64{0, 3})
+			return false
+		}
+		o.bills.Store(key, [2]int64{bill, bill})
+		return true
+	}
+	if !poll.Within(o.Context(), time.Minute, 500*time.Millisecond, isRight) {
+		o.Errorf("%v: got %s, want %s and a bill of %d", c, got, want, bill)
+	}
+}
+
+func (o *outage) usage(policy string) map[string]int64 {
+	var list api.UsageList
+	o.must(o.T, "GET", "/v1/usage?window=all&policy="+policy, nil, &list)
+	byKey := map[string]int64{}
+	for _, row := range list.Usage {
+		byKey[row.Key] += row.Used
+	}
+	return byKey
+}
+
+func (o *outage) checkBills() {
+	usage := o.usage("other")
+	for rule := range inOutage {
+		maps.Copy(usage, o.usage(rule))
+	}
+	for key, bounds := range o.bills.Range {
+		want := bounds.([2]int64)
+		testutil.Between(o, fmt.Sprint("the bill of ", key), usage[key.(string)], want[0], want[1])
+	}
+}
