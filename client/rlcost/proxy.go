@@ -49,7 +49,7 @@ func newDenied(s client.State) *Denied {
 		d.Budget = client.Budget{Policy: s.Policy, Key: s.Key}
 	}
 	for _, l := range d.Limits {
-		if l.Window == 0 { // a permit is usually free long before its reservation would expire
+		if l.Window == 0 && l.Limit > 0 { // a permit is usually free long before its reservation would expire
 			l.RetryAfter = min(l.RetryAfter, time.Second)
 		}
 		if l.RetryAfter > d.RetryAfter {

@@ -11,9 +11,8 @@ import (
 // middleware has returned. w is the writer that the middleware has passed on.
 //
 // [RefundIf] then judges the status that the adapter reports. That may happen after the middleware has returned, but
-// not concurrently with it. Without a report, or with the status 0, nothing is refunded. isNeeded is false if the
-// middleware has no RefundIf; report then does nothing.
-func StatusReporter(w http.ResponseWriter) (report func(status int), isNeeded bool) {
+// not concurrently with it. Without a report, or with the status 0, nothing is refunded.
+func StatusReporter(w http.ResponseWriter) (report func(status int)) {
 	var recorders []*statusRecorder // an adapter may get a chain of middlewares
 	for {
 		if s, ok := w.(*statusRecorder); ok {
@@ -30,7 +29,7 @@ func StatusReporter(w http.ResponseWriter) (report func(status int), isNeeded bo
 		for _, s := range recorders {
 			s.report(status)
 		}
-	}, recorders != nil
+	}
 }
 
 // statusRecorder notes the status of a response for [RefundIf]. Streams and WebSockets work through it.

@@ -32,7 +32,7 @@ func TestRefundIfJudgesWhatAnAdapterReports(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var report func(int)
 		limit(limit(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			report, _ = rlhttp.StatusReporter(w)
+			report = rlhttp.StatusReporter(w)
 			if tc.hangsUp {
 				cancel()
 			}

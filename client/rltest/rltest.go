@@ -229,8 +229,8 @@ const (
 	NoLeader
 	// NoAnswer applies every request, but loses the response. Calls fail with
 	// [client.ErrOutcomeUnknown] after their timeout. If the outage ends sooner, they get the response,
-	// and nothing is charged twice. After a timeout, a client sends no more takes to that shard, so those fail with
-	// [client.ErrUnavailable].
+	// and nothing is charged twice. A client sends no take before it has found the store, and none to a shard that has
+	// just timed out. Those takes fail with [client.ErrUnavailable].
 	NoAnswer
 )
 
@@ -258,8 +258,7 @@ func (s *Store) RoundTrip(r *http.Request) (*http.Response, error) {
 		handler = http.HandlerFunc(respondNoLeader)
 	}
 	resp, err := roundTrip(handler, r)
-	findsCluster := r.URL.Path == "/v1/cluster" // without this answer, a new client would send no take
-	if err == nil && outage == NoAnswer && !findsCluster {
+	if err == nil && outage == NoAnswer {
 		return nil, errLost
 	}
 	return resp, err

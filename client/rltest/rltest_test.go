@@ -199,6 +199,9 @@ func TestAnOutageBeginsAndEndsWithTheNextTake(t *testing.T) {
 			for i, outage := range []rltest.Outage{first, rltest.Healthy, rltest.NoLeader, rltest.NoAnswer, rltest.Healthy} {
 				s.SetOutage(outage)
 				_, err := c.Take(t.Context(), "api", "k", 1)
+				if i == 0 { // the client has never reached the store
+					outage = rltest.NoLeader
+				}
 				testutil.ErrorIs(t, fmt.Sprint("step ", i, " after outage ", first), err, want[outage])
 				time.Sleep(3 * time.Second) // virtual time, in which the client slows its retries
 			}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -63,7 +64,8 @@ type framework struct {
 
 var frameworks = map[string]framework{
 	"chi": {chiApp, post}, "gin": {ginApp, post}, "fiber": {fiberApp, post}, "huma": {humaApp, post},
-	"echo4": {echo4App, post}, "echo5": {echo5App(false), post}, "echo5, with only statuses": {echo5App(true), post},
+	"echo4": {echo4App(false), post}, "echo4, with its Writer": {echo4App(true), post},
+	"echo5": {echo5App(false), post}, "echo5, with only statuses": {echo5App(true), post},
 
 	"connect":           {connectApp, connectCaller("Login")},
 	"connect, gRPC":     {connectApp, connectCaller("Login", connect.WithGRPC())},
@@ -72,7 +74,7 @@ var frameworks = map[string]framework{
 }
 
 func post(c *http.Client, url string) answer {
-	r, err := c.Post(url+"/login", "", nil)
+	r, err := c.Post(url+"/login", "application/json", strings.NewReader(`"ann"`))
 	if err != nil {
 		return answer{}
 	}
@@ -121,18 +123,27 @@ func ginApp(site, failures middleware, do work) server {
 	return &http.Server{Handler: router}
 }
 
-func echo4App(site, failures middleware, do work) server {
-	login := func(echo4.Context) error { return do() }
-	router := echo4.New()
-	router.Logger.SetOutput(io.Discard)
-	router.HTTPErrorHandler = func(err error, c echo4.Context) {
-		handledErrors.Add(1)
-		c.JSON(statusFor(err), err.Error())
+func echo4App(usesWriter bool) func(site, failures middleware, do work) server {
+	return func(site, failures middleware, do work) server {
+		login := func(c echo4.Context) error {
+			err := do()
+			if err != nil && usesWriter {
+				http.Error(c.Response().Writer, err.Error(), statusFor(err))
+				return nil
+			}
+			return err
+		}
+		router := echo4.New()
+		router.Logger.SetOutput(io.Discard)
+		router.HTTPErrorHandler = func(err error, c echo4.Context) {
+			handledErrors.Add(1)
+			c.JSON(statusFor(err), err.Error())
+		}
+		router.Use(echo4ware.Recover(), echo4ware.Gzip(), echo4ware.ContextTimeout(time.Minute))
+		router.Use(inEcho4(site))
+		router.POST("/login", login, inEcho4(failures))
+		return &http.Server{Handler: router}
 	}
-	router.Use(echo4ware.Recover(), echo4ware.Gzip(), echo4ware.ContextTimeout(time.Minute))
-	router.Use(inEcho4(site))
-	router.POST("/login", login, inEcho4(failures))
-	return &http.Server{Handler: router}
 }
 
 func echo5App(setsStatus bool) func(site, failures middleware, do work) server {
@@ -163,10 +174,11 @@ func (s fiberServer) Shutdown(ctx context.Context) error { return s.app.Shutdown
 
 func fiberApp(site, failures middleware, do work) server {
 	login := func(*fiber.Ctx) error { return do() }
-	app := fiber.New(fiber.Config{DisableStartupMessage: true, ErrorHandler: func(c *fiber.Ctx, err error) error {
+	handleError := func(c *fiber.Ctx, err error) error {
 		handledErrors.Add(1)
 		return c.SendStatus(statusFor(err))
-	}})
+	}
+	app := fiber.New(fiber.Config{ErrorHandler: reportingErrors(handleError)})
 	app.Use(fiberrecover.New(), compress.New())
 	app.Use(inFiber(site))
 	app.Post("/login", inFiber(failures), login)
@@ -175,7 +187,7 @@ func fiberApp(site, failures middleware, do work) server {
 
 func humaApp(site, failures middleware, do work) server {
 	type output struct{ Body string }
-	login := func(context.Context, *struct{}) (*output, error) {
+	login := func(context.Context, *struct{ Body string }) (*output, error) {
 		err := do()
 		if err == errPassword {
 			err = huma.Error401Unauthorized(err.Error())

@@ -60,8 +60,9 @@ func (limit inConnect) run(ctx context.Context, call connectCall, handler func()
 		passed = true
 		maps.Copy(call.ResponseHeader(), answer.Header())
 		err = handler()
-		report, _ := rlhttp.StatusReporter(w)
-		if ctx.Err() == nil { // a caller can cause an error with a short deadline
+		report := rlhttp.StatusReporter(w)
+		hasDeadline := r.Header.Get("Connect-Timeout-Ms")+r.Header.Get("Grpc-Timeout") != ""
+		if ctx.Err() == nil || !hasDeadline { // a caller can cause an error with a short one
 			report(statusOf(err))
 		}
 	})).ServeHTTP(answer, r)

@@ -15,8 +15,9 @@ func inEcho4(limit func(http.Handler) http.Handler) echo.MiddlewareFunc {
 			response := c.Response()
 			limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				c.SetRequest(r)
+				c.SetResponse(echo.NewResponse(w, c.Echo())) // or the limit would miss writes to its Writer
 				err = next(c)
-				report, _ := rlhttp.StatusReporter(w)
+				report := rlhttp.StatusReporter(w)
 				if err == nil || response.Committed {
 					report(cmp.Or(response.Status, http.StatusOK))
 				} else { // the error handler runs later

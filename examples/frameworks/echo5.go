@@ -20,7 +20,7 @@ func inEcho5(limit func(http.Handler) http.Handler) echo.MiddlewareFunc {
 				c.SetRequest(r)
 				c.SetResponse(w) // or the limit would miss a status that Gzip holds back
 				err = next(c)
-				report, _ := rlhttp.StatusReporter(w)
+				report := rlhttp.StatusReporter(w)
 				if err == nil || response.Committed {
 					report(cmp.Or(response.Status, http.StatusOK))
 				} else { // the error handler runs later

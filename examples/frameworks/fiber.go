@@ -1,11 +1,11 @@
 package frameworks
 
 import (
-	"bufio"
 	"bytes"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strings"
 
 	"github.com/gofiber/fiber/v2"
@@ -14,41 +14,61 @@ import (
 )
 
 func inFiber(limit func(http.Handler) http.Handler) fiber.Handler {
-	return func(c *fiber.Ctx) error {
-		// The client may keep a key, but Fiber reuses its strings. So this makes a copy.
-		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(c.Request().Header.String())))
-		if err != nil {
-			return fiber.ErrBadRequest
-		}
-		r.RemoteAddr = c.Context().RemoteAddr().String()
-		r.Body = io.NopCloser(bytes.NewReader(c.BodyRaw()))
-
-		// The limits of a request act as one if they share a writer.
-		answer, ok := c.Locals("rlstore").(*httptest.ResponseRecorder)
+	return func(c *fiber.Ctx) (err error) {
+		state, ok := c.Locals("rlstore").(*fiberState)
 		if !ok {
-			answer = httptest.NewRecorder()
-			c.Locals("rlstore", answer)
+			state = &fiberState{answer: httptest.NewRecorder()}
+			c.Locals("rlstore", state)
 		}
 		passed := false
 		limit(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			passed = true
 			err = c.Next()
-			report, isNeeded := rlhttp.StatusReporter(w)
-			if err != nil && isNeeded {
-				err = c.App().ErrorHandler(c, err) // sets the status
-			}
-			if err == nil {
+			if report := rlhttp.StatusReporter(w); err == nil {
 				report(c.Response().StatusCode())
+			} else {
+				state.reports = append(state.reports, report)
 			}
-		})).ServeHTTP(answer, r.WithContext(c.UserContext()))
+		})).ServeHTTP(state.answer, copyRequest(c))
 
-		for name, values := range answer.Header() {
+		for name, values := range state.answer.Header() {
 			c.Set(name, strings.Join(values, ", "))
-			delete(answer.Header(), name)
 		}
+		clear(state.answer.Header())
 		if !passed {
-			return c.Status(answer.Code).Send(answer.Body.Bytes())
+			return c.Status(state.answer.Code).Send(state.answer.Body.Bytes())
 		}
 		return err
 	}
+}
+
+// fiberState lets the limits of a request act as one.
+type fiberState struct {
+	answer  *httptest.ResponseRecorder
+	reports []func(status int)
+}
+
+// reportingErrors tells the limits which status an error has got.
+func reportingErrors(handle fiber.ErrorHandler) fiber.ErrorHandler {
+	return func(c *fiber.Ctx, err error) error {
+		err = handle(c, err)
+		if state, ok := c.Locals("rlstore").(*fiberState); ok && err == nil {
+			for _, report := range state.reports {
+				report(c.Response().StatusCode())
+			}
+		}
+		return err
+	}
+}
+
+// copyRequest shares no string with Fiber, which reuses their memory. The client may keep a key.
+func copyRequest(c *fiber.Ctx) *http.Request {
+	uri := c.Request().URI()
+	r := &http.Request{
+		Method: strings.Clone(c.Method()), Host: string(uri.Host()), RemoteAddr: c.Context().RemoteAddr().String(),
+		URL:    &url.URL{Path: strings.Clone(c.Path()), RawQuery: string(uri.QueryString())},
+		Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(c.BodyRaw())),
+	}
+	c.Request().Header.VisitAll(func(name, value []byte) { r.Header.Add(string(name), string(value)) })
+	return r.WithContext(c.UserContext())
 }

@@ -15,7 +15,7 @@ func inGin(limit func(http.Handler) http.Handler) gin.HandlerFunc {
 			passed = true
 			c.Request = r
 			c.Next()
-			report, _ := rlhttp.StatusReporter(w)
+			report := rlhttp.StatusReporter(w)
 			hasFailed := len(c.Errors) > 0 || c.IsAborted()
 			if !hasFailed || c.Writer.Written() || c.Writer.Status() >= 300 {
 				report(c.Writer.Status())

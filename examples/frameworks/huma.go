@@ -12,9 +12,10 @@ import (
 func inHuma(limit func(http.Handler) http.Handler) func(huma.Context, func(huma.Context)) {
 	return func(c huma.Context, next func(huma.Context)) {
 		r, w := humago.Unwrap(c)
-		limit(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		limit(http.HandlerFunc(func(w http.ResponseWriter, inner *http.Request) {
+			*r = *inner.WithContext(r.Context()) // the key function may have read the body
 			next(c)
-			report, _ := rlhttp.StatusReporter(w)
+			report := rlhttp.StatusReporter(w)
 			report(c.Status())
 		})).ServeHTTP(w, r.WithContext(c.Context()))
 	}

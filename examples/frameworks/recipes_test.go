@@ -1,7 +1,9 @@
 package frameworks
 
 import (
+	"bytes"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -79,7 +81,11 @@ func (t *trial) wantHeader(h http.Header, name, want string) {
 }
 
 func limitFailures(c *client.Client) middleware {
-	account := rlhttp.ByIP()
+	account := func(r *http.Request) string { // as if it found the account in the body
+		body, _ := io.ReadAll(r.Body)
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		return rlhttp.ByIP()(r)
+	}
 	failures := rlhttp.New(c, "login", rlhttp.WithKey(account),
 		rlhttp.RefundIf(func(_ *http.Request, status int) bool { return status < 400 }))
 	return failures

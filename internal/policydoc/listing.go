@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/yamltext"
 )
 
-var listingStart = regexp.MustCompile(`(?is)^\s*(\[\s*\]|[\[{].*"(key|network|overrides|bans)"\s*:)`)
+var listingStart = regexp.MustCompile(`(?is)^\s*(null\b|\[\s*\]|[\[{].*"(key|network|overrides|bans)"\s*:)`)
 
 // ParseListing reads overrides and bans as rlstore lists them in JSON, or what jq has selected from that: arrays of
 // them, or single ones. It checks only their names and actions. isListing is false for any other file.

@@ -59,14 +59,14 @@ func (a *App) Connect(ctx context.Context) (*client.Client, error) {
 	return a.client, err
 }
 
-// withAdvice adds advice to the error if no endpoint has responded.
+// withAdvice adds advice to the error if no node has responded.
 func (a *App) withAdvice(err error) error {
-	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
-		return err
-	}
-	if proxy := proxyFor(a.Endpoints[0]); proxy != nil {
+	if proxy := proxyFor(a.Endpoints[0]); proxy != nil && api.AsProblem(err).Code != api.Unauthorized {
 		return errors.Join(err, fmt.Errorf("HTTP_PROXY or HTTPS_PROXY sends the requests through %s; "+
 			"check that proxy, or add the nodes to NO_PROXY", proxy.Host))
+	}
+	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
+		return err
 	}
 	if dns, ok := errors.AsType[*net.DNSError](err); ok && !dns.IsNotFound {
 		return errors.Join(err, errors.New("check this machine's name servers (DNS); if they are slow, raise --timeout"))

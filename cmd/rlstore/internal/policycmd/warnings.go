@@ -125,15 +125,16 @@ func warnAboutSettings(w io.Writer, p *api.Policy) {
 func warnAboutPinnedBursts(w io.Writer, old, new *api.Policy) {
 	for i, l := range new.Limits {
 		followed := func(o api.Limit) bool { return o.Name == l.Name && o.Burst == o.Rate }
-		if l.Burst == 0 || l.Burst == l.Rate || !slices.ContainsFunc(old.Limits, followed) {
+		if l.Burst == 0 || l.Burst == l.Rate {
 			continue
 		}
 		for _, plan := range policy.PlanNames(new) {
 			inherits := func(o api.Limit) bool { return o.Name == l.Name && o.Rate != 0 && o.Burst == 0 }
 			rate := policy.PlanLimits(new, plan)[i].Rate
-			if rate != l.Burst && slices.ContainsFunc(new.Plans[plan], inherits) {
+			isNews := slices.ContainsFunc(old.Limits, followed) || old.Plans[plan] == nil && l.Burst < l.Rate
+			if isNews && rate != l.Burst && slices.ContainsFunc(new.Plans[plan], inherits) {
 				fmt.Fprintf(w, "warning: policy %s: plan %s gets a burst of %d instead of %d, because the burst of "+
-					"limit %q no longer equals its rate; drop burst, make it %d, or give the plan its own\n",
+					"limit %q differs from its rate; drop burst, make it %d, or give the plan its own\n",
 					new.Name, plan, l.Burst, rate, l.Name, l.Rate)
 			}
 		}
