@@ -85,6 +85,8 @@ type Auth struct {
 	// Rejected lists callers whose requests the responding node rejected during the last hour, or
 	// would have rejected if auth had been enabled. The most recent one comes first.
 	Rejected []RejectedCaller `json:"rejected"`
+	// Expiring lists the tokens that the responding node's callers still use near their end. Only admins get it.
+	Expiring []Token `json:"expiring,omitempty"`
 }
 
 // RejectedCaller counts one caller's requests that need the same role and fail for the same reason.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"net/http"
 	"slices"
@@ -41,6 +42,8 @@ func (d door) PeekHeld(ctx context.Context, body any, afterMS int64) (api.PeekRe
 }
 
 func (d door) RefreshRules(ctx context.Context) { d.c.refreshPolicies(ctx, d.c.dir.Policies.Lenient()) }
+
+func (d door) UseCAs(current func() *x509.CertPool) { d.c.transport.UseCAs(current) }
 
 func (d door) AssumeOpen(policy string) {
 	d.c.openPolicies.Store(policy, &wire.LimitSet{

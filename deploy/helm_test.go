@@ -99,9 +99,12 @@ func TestTheJobSetsOnlyWhatIsAskedFor(t *testing.T) {
 		"{autoRepair: 10m, replicationFactor: 3}":              "auto-repair 10m, replication-factor 3",
 		"{autoRepair: 10m, replicationFactor: 3, replicas: 0}": "",
 	} {
-		objects := render(t, "tls.secret=ours", "--values="+writeFile(t, values))
+		objects := render(t, "tls.secret=ours,podAnnotations.mesh=no", "--values="+writeFile(t, values))
 		var got []string
 		for _, job := range objects["Job"] {
+			if job.(*batch.Job).Spec.Template.Annotations["mesh"] != "no" {
+				t.Error("the job lacks podAnnotations, so a sidecar could keep it from ending")
+			}
 			for _, c := range job.(*batch.Job).Spec.Template.Spec.Containers {
 				got = append(got, strings.Join(c.Args[2:4], " "))
 				if len(c.VolumeMounts) != 2 {

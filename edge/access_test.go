@@ -18,7 +18,6 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/httpapi"
-	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -111,7 +110,9 @@ func TestCallersNeedTheirTokenAndTLS(t *testing.T) {
 	h.mustPut(t, "p", five)
 	testutil.Must(t, certs.CreateCA(dir))
 	testutil.Must(t, certs.CreateNode(dir, "e", "rlstore", []string{"127.0.0.1"}))
-	e := startEdge(t, h.url, edge.Config{CertsDir: filepath.Join(dir, "e"), CallerToken: new(access.Hash(callerToken))})
+	tokenFile := filepath.Join(dir, "callers")
+	testutil.Must(t, os.WriteFile(tokenFile, []byte(callerToken), 0o600))
+	e := startEdge(t, h.url, edge.Config{CertsDir: filepath.Join(dir, "e"), CallerTokenFile: tokenFile})
 	e.token = callerToken
 	if resp, err := http.Get(e.url + "/livez"); err == nil {
 		resp.Body.Close()
@@ -146,17 +147,16 @@ func TestCallersNeedTheirTokenAndTLS(t *testing.T) {
 
 func TestAwayFromLoopbackAnEdgeNeedsCertificatesAndAToken(t *testing.T) {
 	const local, all = "127.0.0.1:8201", ":8201"
-	token := new(access.Hash(callerToken))
 	for _, c := range []struct {
 		edge.Config
 		refusal string
 	}{
 		{edge.Config{HTTPAddr: local, RedisAddr: "[::1]:6379"}, ""},
 		{edge.Config{HTTPAddr: all, Insecure: true}, ""},
-		{edge.Config{HTTPAddr: all, CertsDir: "certs", CallerToken: token}, ""},
+		{edge.Config{HTTPAddr: all, CertsDir: "certs", CallerTokenFile: "token"}, ""},
 		{edge.Config{HTTPAddr: all}, "--http-addr: other machines"},
 		{edge.Config{HTTPAddr: all, CertsDir: "certs"}, "--caller-token-file"},
-		{edge.Config{HTTPAddr: all, CallerToken: token}, "--certs-dir"},
+		{edge.Config{HTTPAddr: all, CallerTokenFile: "token"}, "--certs-dir"},
 		{edge.Config{HTTPAddr: local, RedisAddr: all}, "--redis-addr: other machines"},
 		{edge.Config{HTTPAddr: "8201"}, "is not host:port"},
 	} {

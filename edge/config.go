@@ -1,7 +1,6 @@
 package edge
 
 import (
-	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"net"
@@ -13,13 +12,13 @@ import (
 
 // Config configures an edge. Its fields are the flags of the same names.
 type Config struct {
-	HTTPAddr    string
-	RedisAddr   string             // may be ""
-	CertsDir    string             // may be ""
-	CallerToken *[sha256.Size]byte // the hash of the token that callers need, or nil
-	FailOpen    []string
-	Insecure    bool
-	Logger      *slog.Logger
+	HTTPAddr        string
+	RedisAddr       string // may be ""
+	CertsDir        string // may be ""
+	CallerTokenFile string // may be ""
+	FailOpen        []string
+	Insecure        bool
+	Logger          *slog.Logger
 }
 
 // Validate returns an error if an address or a name is invalid, or if strangers could use the edge's token.
@@ -37,7 +36,7 @@ func (c *Config) Validate() error {
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s: %q is not host:port, such as 127.0.0.1:8201", port.flag, port.addr)
-		case !clientip.IsLoopback(host) && !c.Insecure && (c.CertsDir == "" || c.CallerToken == nil):
+		case !clientip.IsLoopback(host) && !c.Insecure && (c.CertsDir == "" || c.CallerTokenFile == ""):
 			return fmt.Errorf("%s: other machines can reach %s, and would have the rights of the edge's token. "+
 				"Set --certs-dir and --caller-token-file, or set --insecure if only trusted machines can connect",
 				port.flag, port.addr)

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -29,7 +30,6 @@ import (
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/util/port"
-	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/overload"
 	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/activity"
@@ -94,6 +94,10 @@ func (e *edge) openCertificates() error {
 	if err != nil {
 		return fmt.Errorf("cannot use the certificates: %w", err)
 	}
+	if slices.ContainsFunc(store.ClusterNames(), func(name string) bool { return name != "edge" }) {
+		e.Logger.Warn("--certs-dir seems to have a node's certificate, so whoever gets its key can join the cluster; " +
+			"create one with 'rlstore cert node NAME --host HOST --cluster-name edge'")
+	}
 	e.registry.MustRegister(store)
 	e.tasks.Go(func() { store.Run(e.tasks.Context()) })
 	e.tls = store.APITLS()
@@ -155,7 +159,11 @@ func (e *edge) withTLS(l net.Listener) net.Listener {
 }
 
 func (e *edge) serve(ctx context.Context) error {
-	g := guard.ForOneToken(e.CallerToken)
+	g, err := e.newGuard()
+	if err != nil {
+		return err
+	}
+	e.registry.MustRegister(g.Collectors()...)
 	d := &door{
 		home: e.home.Door(), policies: newPolicies(e.home, e.tasks), inFlight: quota.NewBudget(quota.TotalBytes),
 		recorder: activity.NewRecorder(activity.Config{

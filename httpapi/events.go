@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/observe/events"
 )
 
 const (
@@ -28,18 +29,19 @@ func (h *Handler) streamEvents(w http.ResponseWriter, r *request) error {
 	defer r.release()
 	h.httpMetrics.eventStreams.Inc()
 	defer h.httpMetrics.eventStreams.Dec()
-	from, hello := h.Events.Next(), []byte(": events of this node\n\n")
+	feed := h.Events.For(r.Namespaces())
+	from, hello := feed.Next(), []byte(": events of this node\n\n")
 	if lastID := r.Header.Get("Last-Event-ID"); lastID != "" {
 		var gap bool
-		from, gap = h.Events.After(lastID)
+		from, gap = feed.After(lastID)
 		if gap {
 			hello = controlEvent(api.EventGap)
 		}
 	} else if past {
-		from = h.Events.Oldest()
+		from = feed.Oldest()
 	}
 	// An id without an event lets the caller resume even if the stream breaks before the first event.
-	hello = fmt.Appendf(hello, "id: %s\n\n", h.Events.ID(from-1))
+	hello = fmt.Appendf(hello, "id: %s\n\n", feed.ID(from-1))
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the stream
 	setMedia(w, api.MediaEvents)
@@ -50,20 +52,20 @@ func (h *Handler) streamEvents(w http.ResponseWriter, r *request) error {
 		return err == nil && rc.Flush() == nil
 	}
 	if r.Method != http.MethodHead && send(hello) {
-		h.sendEvents(r, from, follow, send)
+		h.sendEvents(r, feed, from, follow, send)
 	}
 	return nil
 }
 
 // sendEvents sends events, starting at event number from. If follow is set, it keeps waiting for new ones.
-func (h *Handler) sendEvents(r *request, from uint64, follow bool, send func([]byte) bool) {
+func (h *Handler) sendEvents(r *request, feed *events.Feed, from uint64, follow bool, send func([]byte) bool) {
 	beat := time.Tick(heartbeat)
 	for {
 		identity, err := h.Guard.Check(r.Request, r.route.Role, r.route.Scope)
 		if err != nil {
 			return // the access token has expired or was revoked, or auth was enabled
 		}
-		backlog := h.Events.Read(from)
+		backlog := feed.Read(from)
 		if backlog.Missed {
 			h.httpMetrics.droppedEvents.Add(float64(backlog.Next - from))
 			send(controlEvent(api.EventSlow))

@@ -54,6 +54,24 @@ func TestEventsResumeAfterTheLastOneSeen(t *testing.T) {
 	wantWithout(t, node.get("/v1/events?follow=false&past=false"), "event:")
 }
 
+func TestOtherTeamsEventsPushNoneOut(t *testing.T) {
+	node := newTestNode(t)
+	bank := node.createToken("bank", api.RoleRead, "bank")
+	node.setAuth(true)
+	_, id, _ := strings.Cut(node.get("/v1/events?follow=false&past=false", bank).body, "id: ")
+	feed, ended := node.handler.Events, node.follow(bank)
+	feed.Add(api.Event{Type: api.EventPolicy, Policy: "bank/api"})
+	for range 15_000 {
+		feed.Add(api.Event{Type: api.EventPolicy, Policy: "shop/api"})
+	}
+	resumed := node.get("/v1/events?follow=false", bank, "Last-Event-ID: "+strings.TrimSpace(id))
+	feed.Close()
+	for _, r := range []response{<-ended, resumed} {
+		wantResponse(t, r, 200, "bank/api")
+		wantWithout(t, r, "shop", "event: slow", "event: gap")
+	}
+}
+
 func TestAStreamWithoutEventsCanBeResumed(t *testing.T) {
 	node := newTestNode(t)
 	for _, p := range []string{"first", "second"} { // the feed is empty only the first time

@@ -37,7 +37,7 @@ func (node *testNode) callRoute(r Route, policy string, headers ...string) respo
 		path += "?follow=false"
 	case "usage-import":
 		body = fmt.Sprintf(`{"policy":%q,"usage":[{"key":"k","used":1}]}`, policy)
-	case "traffic", "denials", "usage-list":
+	case "traffic", "denials", "usage-list", "http-settings":
 		path += "?policy=" + policy
 	case "credit-list":
 		path += "?key=k&policy=" + policy

@@ -69,8 +69,12 @@ func (h *Handler) revokeToken(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-func (h *Handler) getAuth(w http.ResponseWriter, _ *request) error {
-	return respondOK(w, h.Guard.Status())
+func (h *Handler) getAuth(w http.ResponseWriter, r *request) error {
+	status := h.Guard.Status()
+	if r.HasRole(admin) {
+		status.Expiring = h.Guard.Expiring()
+	}
+	return respondOK(w, status)
 }
 
 func (h *Handler) putAuth(w http.ResponseWriter, r *request) error {

@@ -2,8 +2,11 @@ package httpapi
 
 import (
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/catalogfsm"
+	"github.com/rlstore/rlstore/internal/access"
 )
 
 func TestOnlyAnAdminEnablesAuthAndItOutlastsAllTokens(t *testing.T) {
@@ -44,4 +47,17 @@ func TestIncompleteTokenAndAuthRequestsAreRejected(t *testing.T) {
 	wantProblem(t, node.post("/v1/tokens", `{"name":"a"}`, admin), api.InvalidRequest, "role is required")
 	wantProblem(t, node.post("/v1/tokens", `{"name":"a","role":"take","ttl":"0s"}`, admin), api.InvalidRequest, "ttl")
 	wantProblem(t, node.put("/v1/auth", `{}`, admin), api.InvalidRequest, "enabled is required")
+}
+
+func TestOnlyAdminsLearnWhichTokenExpires(t *testing.T) {
+	node := newTestNode(t)
+	admin, reader := node.createToken("boss", api.RoleAdmin), node.createToken("reader", api.RoleRead)
+	hash := access.Hash("rls_cart")
+	cart := api.Token{Name: "cart", Role: api.RoleTake, CreatedAt: "2020-01-01T00:00:00Z"}
+	put := &catalogfsm.PutToken{Token: catalogfsm.Token{Token: cart, Hash: hash[:]}, TTL: api.Duration(time.Hour)}
+	node.mustChange(catalogfsm.Command{PutToken: put})
+	node.setAuth(true)
+	wantResponse(t, node.get("/v1/cluster", "Authorization: Bearer rls_cart"), 200)
+	wantResponse(t, node.get("/v1/auth", admin), 200, `"expiring":[`, `{"name":"cart"`)
+	wantWithout(t, node.get("/v1/auth", reader), "cart")
 }

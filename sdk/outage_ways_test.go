@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -53,11 +52,10 @@ func (o *outage) ways(programs []program) []way {
 		}
 	}
 	last := o.nodes[2]
-	redisAddr := regexp.MustCompile(`(?i)redis.*?=(127\.0\.0\.1:[1-9]\d*)`).FindStringSubmatch(last.Log.Since(0))[1]
 	for name, via := range map[string]func(http, redis, token string) taker{"takes": takes, "checks": checks, "Redis": redis} {
 		ways = append(ways, way{"an edge's " + name, "an edge", func() taker { return via(o.edge()) }})
 		if !o.isTotal() {
-			ways = append(ways, way{"a node's " + name, "an edge", func() taker { return via(last.HTTP, redisAddr, o.token) }})
+			ways = append(ways, way{"a node's " + name, "an edge", func() taker { return via(last.HTTP, o.redisAddr, o.token) }})
 		}
 	}
 	if !o.isTotal() { // the option is only for policies that no node can tell

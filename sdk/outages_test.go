@@ -53,6 +53,9 @@ type outage struct {
 	cells []cell
 	keys  atomic.Int64
 	bills sync.Map // a key's least and most usage
+
+	redisAddr string     // of the last node
+	listing   sync.Mutex // nodes refuse many listings at once
 }
 
 func TestEveryWayInFollowsTheTableOfOutages(t *testing.T) {
@@ -90,7 +93,11 @@ func TestEveryWayInFollowsTheTableOfOutages(t *testing.T) {
 }
 
 func prepareOutage(t *testing.T, down int) *outage {
-	o := &outage{T: t, cluster: startCluster(t, 3, false, "--redis-addr=127.0.0.1:0")}
+	o := &outage{T: t, cluster: startCluster(t, 3, false), redisAddr: process.FreeAddr()}
+	last := o.nodes[2]
+	last.Proc.Kill()
+	last.Args = append(last.Args, "--redis-addr="+o.redisAddr)
+	o.heal(t)
 	o.down = o.nodes[:down]
 	for name, rule := range map[string]string{"closed": "closed", "open": "open", "local": "local", "other": "closed"} {
 		o.must(t, "PUT", "/v1/policies/"+name, api.Policy{
@@ -181,6 +188,8 @@ func (o *outage) await(c cell, want string, bill int64) {
 }
 
 func (o *outage) usage(policy string) map[string]int64 {
+	o.listing.Lock()
+	defer o.listing.Unlock()
 	var list api.UsageList
 	o.must(o.T, "GET", "/v1/usage?window=all&policy="+policy, nil, &list)
 	byKey := map[string]int64{}

@@ -241,6 +241,8 @@ func (b *builder) addAPI() {
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	g := guard.New(b.node, b.rootToken)
 	g.CheckDataLoss = b.node.CheckDataLoss
+	g.Logger = b.log
+	b.registry.MustRegister(g.Collectors()...)
 	b.guard = g
 	var archive httpapi.Archive
 	if b.node.Archive != nil {

@@ -210,6 +210,23 @@ groups:
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerediscommandsrefused
 
       # Nodes of older versions report only the expiry.
+      - alert: RlstoreAccessTokenExpiring
+        expr: >-
+          max by (job, namespace) (rlstore_access_tokens_expiring) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "An access token that is still in use expires soon. 'rlstore auth status' names it."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccesstokenexpiring
+
+      - alert: RlstoreAccessRejected
+        expr: >-
+          sum by (job, namespace) (rate(rlstore_access_rejected_total[3m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests keep being rejected for their access token. 'rlstore auth status' lists them."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccessrejected
+
       - alert: RlstoreCertificateExpiring
         expr: >-
           min by (job, namespace, instance) (rlstore_certificate_warning_timestamp_seconds

@@ -419,3 +419,29 @@ tests:
             exp_annotations:
               summary: n3 has lost its data or stays silent, and the cluster won't repair it by itself.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerepairneeded
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_access_tokens_expiring{job="rlstore",instance="n1"}', values: 0x30 1x60}
+    alert_rule_test:
+      - {alertname: RlstoreAccessTokenExpiring, eval_time: 22m}
+      - alertname: RlstoreAccessTokenExpiring
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore}
+            exp_annotations:
+              summary: "An access token that is still in use expires soon. 'rlstore auth status' names it."
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccesstokenexpiring
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_access_rejected_total{job="rlstore",instance="n1"}', values: 0x20 9x10 10+60x60}
+    alert_rule_test:
+      - {alertname: RlstoreAccessRejected, eval_time: 22m}
+      - alertname: RlstoreAccessRejected
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore}
+            exp_annotations:
+              summary: "Requests keep being rejected for their access token. 'rlstore auth status' lists them."
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccessrejected

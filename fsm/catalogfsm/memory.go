@@ -126,3 +126,14 @@ func (v *View) Counts() []Count {
 		{"tokens", len(v.tokens), maxTokens},
 	}
 }
+
+// MostOverrides returns the name of the policy with the most overrides and bans, or "" if there are none.
+func (v *View) MostOverrides() (largest string) {
+	most := 0
+	for name, p := range v.Policies() {
+		if p.count() > most {
+			largest, most = name, p.count()
+		}
+	}
+	return largest
+}

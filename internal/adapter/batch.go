@@ -2,6 +2,7 @@ package adapter
 
 import (
 	"context"
+	"crypto/x509"
 	"slices"
 	"time"
 
@@ -12,6 +13,8 @@ import (
 // Remote decides batches in another process's cluster. The Go client provides one.
 type Remote interface {
 	AccessChecker
+	// UseCAs makes each new connection ask for the CAs to trust. Call it first.
+	UseCAs(current func() *x509.CertPool)
 	// Connect returns once the cluster has answered.
 	Connect(ctx context.Context) error
 	// RefreshRules asks for the policies that could allow takes in an outage. Otherwise, the client notices an edit only

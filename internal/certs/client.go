@@ -2,6 +2,7 @@ package certs
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"sync/atomic"
 )
 
@@ -24,4 +25,16 @@ func UseClientCertificate(conf *tls.Config, certFile, keyFile string) error {
 		return new(tls.Certificate), nil // as crypto/tls does; the server may not need one
 	}
 	return reload()
+}
+
+// ReloadingPool returns a function that reads a file of CAs. While the file is unusable, it returns the last good pool.
+func ReloadingPool(path string, first *x509.CertPool) func() *x509.CertPool {
+	var current atomic.Pointer[x509.CertPool]
+	current.Store(first)
+	return func() *x509.CertPool {
+		if pool, err := LoadPool(path); err == nil {
+			current.Store(pool)
+		}
+		return current.Load()
+	}
 }

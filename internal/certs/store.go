@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -195,4 +196,14 @@ func (s *Store) Expiry() time.Time {
 		return c.node.expires
 	}
 	return c.api.expires
+}
+
+// ClusterNames returns the clusters that would take the API's certificate for that of a node, if they trust its CA.
+func (s *Store) ClusterNames() (names []string) {
+	for _, name := range s.current.Load().api.Leaf.DNSNames {
+		if cluster, ok := strings.CutPrefix(name, nodeName("")); ok {
+			names = append(names, cluster)
+		}
+	}
+	return names
 }

@@ -8,6 +8,11 @@ package guard
 import (
 	"crypto/sha256"
 	"crypto/subtle"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
@@ -34,20 +39,42 @@ type Catalog interface {
 type Guard struct {
 	// CheckDataLoss, if set before the first use, returns a problem if unknown tokens may have been lost with all disks.
 	CheckDataLoss func() error
+	// Logger, if set before the first use, learns the names of tokens that expire.
+	Logger *slog.Logger
 
 	catalog    Catalog
-	rootHash   *[sha256.Size]byte
+	rootHashes atomic.Pointer[[][sha256.Size]byte] // nil if there are none
 	rejections *rejections
+	expiring   expiringTokens
 }
 
 // New returns a guard for a node. rootHash is the SHA-256 of a token with all permissions, or nil.
 func New(catalog Catalog, rootHash *[sha256.Size]byte) *Guard {
-	return &Guard{catalog: catalog, rootHash: rootHash, rejections: newRejections()}
+	g := &Guard{Logger: slog.New(slog.DiscardHandler), catalog: catalog, rejections: newRejections()}
+	g.expiring.byHash = map[[sha256.Size]byte]*expiringToken{}
+	if rootHash != nil {
+		g.SetTokens([][sha256.Size]byte{*rootHash})
+	}
+	return g
 }
 
-// ForOneToken returns a guard for a process without a catalog. It admits only the token with this hash, or anyone if
-// that is nil.
-func ForOneToken(hash *[sha256.Size]byte) *Guard { return New(noCatalog{hash != nil}, hash) }
+// ForTokens returns a guard for a process without a catalog. It admits only the tokens with these hashes, or anyone if
+// there are none.
+func ForTokens(hashes [][sha256.Size]byte) *Guard {
+	g := New(noCatalog{hashes != nil}, nil)
+	g.SetTokens(hashes)
+	return g
+}
+
+// SetTokens replaces the tokens that have all permissions.
+func (g *Guard) SetTokens(hashes [][sha256.Size]byte) { g.rootHashes.Store(&hashes) }
+
+func (g *Guard) isRoot(hash [sha256.Size]byte) bool {
+	roots := g.rootHashes.Load()
+	return roots != nil && slices.ContainsFunc(*roots, func(root [sha256.Size]byte) bool {
+		return subtle.ConstantTimeCompare(hash[:], root[:]) == 1
+	})
+}
 
 // noCatalog is a [Catalog] without tokens.
 type noCatalog struct{ authEnabled bool }
@@ -63,17 +90,27 @@ func (g *Guard) AuthEnabled() bool { return g.catalog.AuthEnabled() }
 
 // Status returns the response to GET /v1/auth.
 func (g *Guard) Status() api.Auth {
-	return api.Auth{Enabled: g.AuthEnabled(), RootToken: g.rootHash != nil, Rejected: g.rejections.recent()}
+	return api.Auth{Enabled: g.AuthEnabled(), RootToken: g.rootHashes.Load() != nil, Rejected: g.rejections.recent()}
 }
 
-// Warnings says if this node is rejecting callers for their tokens. A proxy that ignores errors then passes all
-// requests, so nobody else may notice.
-func (g *Guard) Warnings() []string {
-	if !g.AuthEnabled() || !g.rejections.ongoing() {
-		return nil
+// Warnings says if this node is rejecting callers for their tokens, or soon will. A proxy that ignores errors then passes
+// all requests, so nobody else may notice.
+func (g *Guard) Warnings() (list []string) {
+	if g.AuthEnabled() && g.rejections.ongoing() {
+		list = append(list, "in the last minute, callers were rejected because they had no access token or the wrong one, "+
+			"so their limits may not be enforced; 'rlstore auth status' lists them")
 	}
-	return []string{"in the last minute, callers were rejected because they had no access token or the wrong one, " +
-		"so their limits may not be enforced; 'rlstore auth status' lists them"}
+	if g.Expiring() != nil { // the role read may not see its name
+		list = append(list, "an access token that is still in use expires soon; 'rlstore auth status' names it to admins")
+	}
+	return list
+}
+
+// Collectors returns the metrics for those warnings.
+func (g *Guard) Collectors() []prometheus.Collector {
+	return []prometheus.Collector{g.rejections.enforced, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "rlstore_access_tokens_expiring", Help: "Access tokens that are still in use, and expire soon.",
+	}, func() float64 { return float64(len(g.Expiring())) })}
 }
 
 // AdmitToken is like [Guard.Admit] with the take role, for protocols other than HTTP. secret is "" if there is no token.
@@ -99,7 +136,7 @@ func (g *Guard) checkToken(id *Identity, secret string) (denied error) {
 	if _, oneToken := g.catalog.(noCatalog); oneToken && id.Token == nil {
 		return errNoCallerToken
 	}
-	if secret == "" && !usable && g.rootHash == nil && g.catalog.CatalogView().AuthEnabled {
+	if secret == "" && !usable && g.rootHashes.Load() == nil && g.catalog.CatalogView().AuthEnabled {
 		id.rejectReason = "" // a later entry may disable auth
 		return errCatchingUp
 	}
@@ -131,7 +168,7 @@ var errInvalidToken = api.NewProblem(api.Unauthorized,
 // [Guard.Status], and the error to send if auth is on.
 func (g *Guard) identify(id *Identity, secret string, usable bool) (rejectReason string, denied error) {
 	hash := access.Hash(secret)
-	if g.rootHash != nil && subtle.ConstantTimeCompare(hash[:], g.rootHash[:]) == 1 {
+	if g.isRoot(hash) {
 		id.Token, id.Credential.Root = rootToken, true
 		return "", nil
 	}
@@ -150,11 +187,11 @@ func (g *Guard) identify(id *Identity, secret string, usable bool) (rejectReason
 			return "", err
 		}
 	}
-	switch {
-	case t == nil:
-		return "unknown token", errInvalidToken
-	case t.Expired(g.catalog.CatalogTime()):
+	if g.hasExpired(hash, t, id.Address) {
 		return "expired token", errInvalidToken
+	}
+	if t == nil {
+		return "unknown token", errInvalidToken
 	}
 	id.Token = &t.Token
 	if p := access.CheckRole(id.Token, id.role, id.scope); p != nil {

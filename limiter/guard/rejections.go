@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -22,6 +23,7 @@ type rejections struct {
 	list *simplelru.LRU[api.RejectedCaller, rejectionCount] // the keys' Requests and LastAt are empty
 
 	lastEnforced time.Time // of the last one while auth was on
+	enforced     prometheus.Counter
 }
 
 type rejectionCount struct {
@@ -31,7 +33,9 @@ type rejectionCount struct {
 
 func newRejections() *rejections {
 	list, _ := simplelru.NewLRU[api.RejectedCaller, rejectionCount](maxRejections, nil) // fails only for a size of 0
-	return &rejections{list: list}
+	return &rejections{list: list, enforced: prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "rlstore_access_rejected_total", Help: "Requests that were rejected for a missing or wrong access token.",
+	})}
 }
 
 // add counts a request, if it has a reason for rejection.
@@ -50,6 +54,7 @@ func (r *rejections) add(id *Identity) {
 	r.list.Add(key, rejectionCount{old.requests + 1, time.Now()})
 	if enforced {
 		r.lastEnforced = time.Now()
+		r.enforced.Inc()
 	}
 }
 

@@ -59,10 +59,7 @@ func (w Warning) String() string { return w.Fact + "; " + w.Advice }
 func Assess(f *Facts) *Report {
 	r := &Report{Fills: map[string]float64{}, NodeMemory: f.NodeMemory}
 	for _, c := range f.View.Counts() {
-		if fill := ratio(c.Used, c.Max); r.note(c.Kind, fill) {
-			fact := fmt.Sprintf("the cluster has at least 80%% of the %d %s that it accepts", c.Max, c.Kind)
-			r.warn(Warning{fact, "remove those that you no longer need", c.Kind, "", fill})
-		}
+		r.checkCatalog(f.View, c)
 	}
 	advice := sync.OnceValue(f.adviseOnMemory)
 	for i := range f.Shards {
@@ -97,6 +94,18 @@ func (r *Report) note(resource string, fill float64) bool {
 }
 
 func (r *Report) warn(w Warning) { r.Warnings = append(r.Warnings, w) }
+
+func (r *Report) checkCatalog(view *catalogfsm.View, c catalogfsm.Count) {
+	fill := ratio(c.Used, c.Max)
+	if !r.note(c.Kind, fill) {
+		return
+	}
+	fact := fmt.Sprintf("the cluster has at least 80%% of the %d %s that it accepts", c.Max, c.Kind)
+	if c.Kind == "overrides" {
+		fact += ", and " + view.MostOverrides() + " has the most"
+	}
+	r.warn(Warning{fact, "remove those that you no longer need", c.Kind, "", fill})
+}
 
 func (r *Report) checkKeys(view *catalogfsm.View, s *Shard) {
 	const resource = "max_keys"

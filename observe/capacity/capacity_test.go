@@ -31,6 +31,10 @@ func newFacts(t *testing.T, policies int, shards ...sizes) *Facts {
 		testutil.Equal(t, "errors in the policy", len(errs), 0)
 		commands = append(commands, catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: doc}})
 	}
+	if policies > 1 {
+		deny := api.Override{Key: "k", Action: api.ActionDeny}
+		commands = append(commands, catalogfsm.Command{PutOverride: &catalogfsm.PutOverride{Policy: "p1", Override: deny}})
+	}
 	m := catalogfsm.New()
 	for i, cmd := range commands {
 		entry, err := catalogfsm.Encode(1, cmd)
@@ -102,4 +106,13 @@ func TestOtherLimitsWarnBeforeTheyRefuse(t *testing.T) {
 		f.Shards[0].CallerMemory = used
 		wantWarning(t, f, parts...)
 	}
+}
+
+func TestTheWarningAboutOverridesNamesTheLargestPolicy(t *testing.T) {
+	view := newFacts(t, 3).View
+	overrides := view.Counts()[1]
+	overrides.Max = 1
+	r := Report{Fills: map[string]float64{}}
+	r.checkCatalog(view, overrides)
+	testutil.Contains(t, "the warnings", fmt.Sprint(r.Warnings), "p1 has the most")
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/access"
 )
 
 // FeedSize is the number of recent events that a feed keeps.
@@ -25,6 +26,9 @@ type Feed struct {
 	ring   []*Entry      // event n is ring[n%FeedSize]
 	more   chan struct{} // closed when there is a new event, and by Close
 	closed bool
+	parts  map[string]*Feed // see For; the keys are namespaces, with commas
+
+	reader api.Token // has the namespaces of a part
 }
 
 // Entry is an event in a feed. All readers share it, so they must not change it.
@@ -37,16 +41,40 @@ type Entry struct {
 func NewFeed() *Feed {
 	return &Feed{
 		idPrefix: fmt.Sprintf("%012x-", rand.Uint64N(1<<48)),
-		next:     1, ring: make([]*Entry, FeedSize), more: make(chan struct{}),
+		next:     1, ring: make([]*Entry, FeedSize), more: make(chan struct{}), parts: map[string]*Feed{},
 	}
+}
+
+// For returns the feed for readers that are limited to some namespaces. It has only their events, so those of other
+// teams push none out. It lasts as long as f, so that readers can resume. Only admins can create sets of namespaces.
+func (f *Feed) For(namespaces []string) *Feed {
+	if len(namespaces) == 0 {
+		return f
+	}
+	name := strings.Join(namespaces, ",")
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.parts[name] == nil {
+		part := NewFeed()
+		part.reader.Namespaces = namespaces
+		for n := max(f.next, FeedSize+1) - FeedSize; n < f.next; n++ {
+			part.Add(f.ring[n%FeedSize].Event)
+		}
+		part.closed = f.closed
+		f.parts[name] = part
+	}
+	return f.parts[name]
 }
 
 // Add appends an event. The oldest one is dropped if the feed is full.
 func (f *Feed) Add(e api.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.closed {
+	if f.closed || !access.Sees(&f.reader, e.Policy) {
 		return
+	}
+	for _, part := range f.parts {
+		part.Add(e)
 	}
 	f.ring[f.next%FeedSize] = &Entry{f.ID(f.next), e}
 	f.next++
@@ -61,6 +89,9 @@ func (f *Feed) Close() {
 	if !f.closed {
 		f.closed = true
 		close(f.more)
+	}
+	for _, part := range f.parts {
+		part.Close()
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"net"
 	"net/http"
@@ -26,6 +27,7 @@ const maxUsualTime = 500 * time.Millisecond
 type dialer struct {
 	net.Dialer
 	tls       *tls.Config
+	rootCAs   func() *x509.CertPool // if set, it replaces those in tls
 	names     *lookup.Names
 	headStart time.Duration // of an address before the next one is tried too, beyond the time that the winner took
 
@@ -95,6 +97,9 @@ func (d *dialer) connect(ctx context.Context, address string, useTLS bool) (net.
 			switch {
 			case useTLS: // the handshake is an answer
 				config := withoutHTTP2(d.tls)
+				if d.rootCAs != nil {
+					config.RootCAs = d.rootCAs()
+				}
 				config.ServerName = cmp.Or(config.ServerName, host)
 				return (&tls.Dialer{NetDialer: &d.Dialer, Config: config}).DialContext(ctx, "tcp", target)
 			case len(ips) > 1 && !d.usesSOCKS.Load():

@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"unicode"
 
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 
@@ -20,7 +20,7 @@ func (t *Transport) loadToken() error {
 		if token != "" {
 			return errors.New("WithToken and WithTokenFile can't be combined")
 		}
-		text, err := os.ReadFile(t.cfg.TokenFile)
+		text, err := access.ReadFile(t.cfg.TokenFile)
 		if err != nil {
 			return fmt.Errorf("cannot read the token file: %w", err)
 		}

@@ -73,7 +73,7 @@ antiAffinity: true # no two pods share a machine
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
-podAnnotations: {}
+podAnnotations: {} # also for the job that applies the settings
 clusterDomain: cluster.local
 
 redis: false # also serve Redis clients, on port 6379
@@ -92,6 +92,7 @@ serviceMonitor:
   enabled: false
   labels: {}
   tokenSecret: rlstore-metrics # a secret with the key "token": a token with the metrics role
+  edgeTokenKey: token # the key in edge.callerTokenSecret that Prometheus sends. It must have a single token
   edgeServerName: "" # a name in the edges' certificate. Default: that of their Service, such as rlstore-edge.limits.svc
 
 # Processes without state that answer busy keys from leases. They share image, insecure, nodeSelector, tolerations,
@@ -110,6 +111,6 @@ edge:
 
   # The names of secrets.
   tokenSecret: rlstore-edge                # "token": an access token with the role take
-  callerTokenSecret: rlstore-edge-callers  # "token": what callers must send; at least 20 random characters
+  callerTokenSecret: rlstore-edge-callers  # "token": what callers may send; 20 or more random characters per line
   tlsSecret: rlstore-edge-tls              # tls.crt and tls.key for the edges' Service; never those of a node
   caSecret: "" # ca.crt of the cluster. Default: the CA of this release's nodes, or with endpoints, the system's CAs

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -158,15 +159,16 @@ func runAuthStatus(ctx context.Context, a *cli.App, c *client.Client) error {
 	// Each node knows only its own callers.
 	all := map[api.RejectedCaller]api.RejectedCaller{} // keyed by all fields except Requests and LastAt
 	for i, url := range discover.NodeURLs(&cluster, a.Endpoints) {
-		var list []api.RejectedCaller
+		var own api.Auth
 		node := cluster.Nodes[i]
 		if node.Reachable { // otherwise, we would wait for --timeout
-			list, err = rejectedBy(ctx, a, url)
+			own, err = authOf(ctx, a, url)
 		}
 		if !node.Reachable || err != nil {
 			s.Missing = append(s.Missing, node.ID)
 		}
-		for _, r := range list {
+		s.Expiring = append(s.Expiring, own.Expiring...)
+		for _, r := range own.Rejected {
 			id := r
 			id.Requests, id.LastAt = 0, ""
 			r.Requests += all[id].Requests
@@ -177,22 +179,27 @@ func runAuthStatus(ctx context.Context, a *cli.App, c *client.Client) error {
 	s.Rejected = slices.SortedFunc(maps.Values(all), func(a, b api.RejectedCaller) int {
 		return cmp.Or(strings.Compare(b.LastAt, a.LastAt), strings.Compare(a.Address, b.Address))
 	})
+	slices.SortFunc(s.Expiring, func(a, b api.Token) int { return strings.Compare(a.Name, b.Name) })
+	s.Expiring = slices.CompactFunc(s.Expiring, func(a, b api.Token) bool { return a.Name == b.Name })
 	return a.Print(s, func(w io.Writer) { writeAuthStatus(w, &s) })
 }
 
-// rejectedBy returns the callers that one node has rejected, or would have.
-func rejectedBy(ctx context.Context, a *cli.App, endpoint string) ([]api.RejectedCaller, error) {
+// authOf returns what one node knows about its callers.
+func authOf(ctx context.Context, a *cli.App, endpoint string) (api.Auth, error) {
 	c, err := a.NewClient([]string{endpoint})
 	if err != nil {
-		return nil, err
+		return api.Auth{}, err
 	}
 	defer c.Close()
-	auth, err := c.Auth(ctx)
-	return auth.Rejected, err
+	return c.Auth(ctx)
 }
 
 func writeAuthStatus(w io.Writer, s *authStatus) {
 	fmt.Fprintln(w, authText(&s.Auth))
+	for _, t := range s.Expiring {
+		left := (time.Duration(t.ExpiresInMS) * time.Millisecond).Round(time.Second)
+		fmt.Fprintf(w, "warning: the token %s is still in use, and expires in %v; replace it\n", t.Name, left)
+	}
 	if len(s.Rejected) > 0 {
 		fmt.Fprint(w, "\nIn the last hour, these requests had no token or the wrong one. "+
 			"They fail only while auth is enabled:\n\n")

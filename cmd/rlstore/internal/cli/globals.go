@@ -106,14 +106,17 @@ func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Cli
 	if g.plainToken {
 		opts = append(opts, client.WithPlainToken())
 	}
+	conf, err := g.TLSConfig()
+	if err != nil {
+		return nil, InvalidUsage(err)
+	}
 	if g.tlsCA != "" || g.tlsCert != "" {
-		conf, err := g.TLSConfig()
-		if err != nil {
-			return nil, InvalidUsage(err)
-		}
 		opts = append(opts, client.WithTLS(conf))
 	}
 	c, err := client.New(nodes, append(opts, extra...)...)
+	if err == nil && g.tlsCA != "" {
+		c.Door().UseCAs(certs.ReloadingPool(g.tlsCA, conf.RootCAs))
+	}
 	return c, InvalidUsage(err)
 }
 

@@ -20,7 +20,6 @@ import (
 // NewEdge returns the edge command.
 func NewEdge(a *cli.App) *cobra.Command {
 	var cfg edge.Config
-	var callerTokenFile string
 	var onlyEndpoints bool
 	cmd := &cobra.Command{
 		Use:   "edge",
@@ -37,12 +36,12 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 		SuggestFor:  []string{"proxy", "sidecar"},
 		Annotations: cli.Traits(cli.PrintsNothing),
 		Args:        cli.ArgsBetween(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			prepareProcess(a)
 			if err := setFromEnvironment(a, cmd.LocalFlags()); err != nil {
 				return cli.InvalidUsage(err)
 			}
-			if cfg.CallerToken, err = access.ReadTokenFile("--caller-token-file", callerTokenFile); err != nil {
+			if _, err := access.ReadTokens("--caller-token-file", cfg.CallerTokenFile); err != nil {
 				return cli.InvalidUsage(err)
 			}
 			if err := cfg.Validate(); err != nil {
@@ -67,7 +66,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f.StringVar(&cfg.HTTPAddr, "http-addr", "127.0.0.1:8201", "`address` for HTTP callers")
 	f.StringVar(&cfg.RedisAddr, "redis-addr", "", "`address` for Redis clients (default: none)")
 	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for both addresses")
-	f.StringVar(&callerTokenFile, "caller-token-file", "", "`file` with a random token that callers must send")
+	f.StringVar(&cfg.CallerTokenFile, "caller-token-file", "", "`file` with the tokens that callers may send, one per line")
 	f.StringSliceVar(&cfg.FailOpen, "fail-open", nil, "`policies` to allow if an outage keeps the edge from learning them")
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
 	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")

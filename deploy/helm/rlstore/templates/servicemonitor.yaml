@@ -36,7 +36,7 @@ spec:
       {{- if not .Values.insecure }}
       scheme: https
       authorization: # an edge accepts no other token
-        credentials: {name: {{ include "rlstore.strings" .Values.edge.callerTokenSecret }}, key: token}
+        credentials: {name: {{ include "rlstore.strings" .Values.edge.callerTokenSecret }}, key: {{ .Values.serviceMonitor.edgeTokenKey | default "token" | quote }}}
       tlsConfig:
         serverName: {{ .Values.serviceMonitor.edgeServerName | default (printf "%s-edge.%s.svc" (include "rlstore.name" .) .Release.Namespace) | quote }}
         ca: # the certificate itself, because the secret need not have its CA

@@ -16,6 +16,7 @@ spec:
   template:
     metadata:
       labels: {{ include "rlstore.settingsLabels" . }}
+      annotations: {{ include "rlstore.strings" .Values.podAnnotations }}
     spec:
       restartPolicy: Never # the job retries with new pods, whose logs stay
       automountServiceAccountToken: false

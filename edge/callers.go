@@ -1,0 +1,39 @@
+package edge
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/limiter/guard"
+)
+
+const (
+	callerTokenFlag  = "--caller-token-file"
+	reloadTokenEvery = 2 * time.Second
+)
+
+// newGuard returns a guard that admits the tokens in CallerTokenFile, and follows changes of that file.
+func (e *edge) newGuard() (*guard.Guard, error) {
+	hashes, err := access.ReadTokens(callerTokenFlag, e.CallerTokenFile)
+	g := guard.ForTokens(hashes)
+	if hashes == nil {
+		return g, err
+	}
+	var wasBroken bool
+	reload := func(context.Context) {
+		next, err := access.ReadTokens(callerTokenFlag, e.CallerTokenFile)
+		if err == nil && !slices.Equal(next, hashes) {
+			hashes = next
+			g.SetTokens(hashes)
+			e.Logger.Info("loaded new caller tokens", "count", len(hashes))
+		} else if err != nil && !wasBroken {
+			e.Logger.Warn("the old caller tokens stay in use", "error", err)
+		}
+		wasBroken = err != nil
+	}
+	e.tasks.Go(func() { poll.Every(e.tasks.Context(), reloadTokenEvery, reload) })
+	return g, nil
+}
