@@ -146,15 +146,14 @@ func (call *storeCall) wait(ctx context.Context) {
 			call.Stop(errKnownOutage)
 		case left > 0:
 			nextCheck = left
-			if left < call.client.timeout/2 && call.hasFailureRule() {
+			if left < call.client.timeout/2 && !call.onlyStore {
 				call.prefetchPolicies(ctx)
 			}
 		}
 	}
 }
 
-// prefetchPolicies asks for unknown policies in the background. After the timeout, it is too late to learn that one
-// which is assumed to be open isn't.
+// prefetchPolicies asks for unknown policies in the background. After the timeout, it is too late to learn their rules.
 func (call *storeCall) prefetchPolicies(ctx context.Context) {
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
