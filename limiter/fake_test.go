@@ -32,7 +32,7 @@ type fakeCluster struct {
 	sets       map[string]*policy.Set // the catalog
 	moved      map[string]bool        // see Catalog.HasMoved
 	waiting    int                    // the length of every shard's queue
-	splits     uint64                 // only raises the version of the slot map
+	splits     atomic.Uint64          // only raises the version of the slot map
 
 	catalogMu sync.RWMutex // for sets and moved, so that putPolicy can run during a request
 
@@ -176,7 +176,7 @@ func (n *fakeNode) HasMoved(name string) bool {
 
 func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
 func (n *fakeNode) ActiveFormat() uint8      { return header.Newest }
-func (n *fakeNode) SlotMapVersion() uint64   { return 1 + n.splits }
+func (n *fakeNode) SlotMapVersion() uint64   { return 1 + n.splits.Load() }
 func (n *fakeNode) CatalogUsable() bool      { return !n.replaying.Load() }
 func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() && n.CatalogUsable() }
 

@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
@@ -24,10 +25,30 @@ func TestAnAtomicRetryGetsItsAnswerAfterASplitAndADeletion(t *testing.T) {
 		w.Add(first, []*policy.Set{c.sets["api"]})
 		parent.entry(w.Seal(stamp))
 		parent.entry(fsm.EncodeFork(stamp, fsm.Fork{Version: 2, Child: 2, From: api.EvenSlotMap(3).Ranges[1].From, To: api.Slots - 1}))
-		c.machines[1], c.splits = parent, 1
+		c.machines[1] = parent
+		c.splits.Add(1)
 		delete(c.sets, "api")
 
 		c.n1.ask(batch("r")).want("allowed 99 again, allowed 99 again")
 		c.n1.ask(batch("new")).want("failed: unknown-policy")
+	})
+}
+
+func TestASplitDoesNotChargeMemoryAgain(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.n1.warm("soft", k1)
+		c.injectFaults(2, refusedNoLeader)
+		waiting := c.n1.start(time.Second, take("soft", k1), take("api", k2))
+		c.splits.Add(1)
+		waiting().want("allowed 89 by soft, allowed 99")
+	})
+}
+
+func TestAnOutcomeStaysUnknownAfterASplit(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.injectFaults(1, unknownApplied, refusedOverloaded)
+		waiting := c.n1.start(time.Second, take("api", k1).id("x"))
+		c.splits.Add(1)
+		waiting().want("failed: outcome-unknown")
 	})
 }
