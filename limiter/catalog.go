@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 // Catalog is this node's copy of the catalog: the policies and the slot map. It is safe for
 // concurrent use, and as fast as a map.
 type Catalog interface {
+	delivery.Routes
 	// ActiveFormat returns the format of the cluster's logs.
 	ActiveFormat() uint8
 	// CatalogCurrent reports whether the copy is up to date. If not, it may lack policies.
@@ -22,17 +23,11 @@ type Catalog interface {
 	// CheckMembership returns a problem if the node was removed from its cluster. In that case, the copy is out
 	// of date, and the node must not decide anything.
 	CheckMembership() error
-	// LimitSet returns the limits of a policy.
-	LimitSet(name string) (*policy.Set, bool)
 	// HasMoved reports whether a policy has gained or lost a pool so lately that its former shards can have answers for
 	// retries. A deleted policy has no pool.
 	HasMoved(policy string) bool
 	// OverrideEndsWithin reports whether a key has an override that expires so soon.
 	OverrideEndsWithin(policy, key string, d time.Duration) bool
-	// Route returns the shard that owns a slot.
-	Route(slot uint16) (shard uint32)
-	// SlotMapVersion returns the version of the map that Route reads.
-	SlotMapVersion() uint64
 }
 
 // AwaitCatalog waits until the node may decide by its catalog. With noForward it fails at once, because the caller can
@@ -76,8 +71,8 @@ func (l *Limiter) awaitCopy(ctx context.Context, noForward bool, goodEnough func
 		if err := l.catalog.CheckMembership(); err != nil || goodEnough() {
 			return err
 		}
-		if noForward || !sleepBeforeRetry(ctx, minRetryWait, nil) {
-			return tryLater(api.NoLeader, api.LacksPolicies+", "+
+		if noForward || !delivery.SleepBeforeRetry(ctx, delivery.MinRetryWait, nil) {
+			return delivery.TryLater(api.NoLeader, api.LacksPolicies+", "+
 				"because it is starting, is waiting to join, or has lost contact with the catalog's leader")
 		}
 	}

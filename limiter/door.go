@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 	"github.com/rlstore/rlstore/limiter/quota"
 )
 
@@ -84,8 +85,8 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 	if opts.StaleAge != nil {
 		return l.stalePeek(ctx, b, opts)
 	}
-	l.lanes.noteCaller(b.CallerID)
-	switch reply, err = l.planAndSend(ctx, b, opts); {
+	l.delivery.NoteCaller(b.CallerID)
+	switch reply, err = l.decide(ctx, b, opts); {
 	case err == nil:
 		return l.withRemembering(b, reply), nil
 	case opts.Hints:
@@ -163,21 +164,13 @@ func (l *Limiter) Release(caller api.Caller, bytes int) {
 	l.inFlight.Release(wire.CallerID(caller), bytes)
 }
 
-// InTurn runs work that keeps a processor busy without waiting for anything, such as decoding a body of the given
-// size. If the caller has too much such work, it has to wait.
+// InTurn is [delivery.Sender.InTurn] for the ways in.
 func (l *Limiter) InTurn(ctx context.Context, caller api.Caller, bytes int, work func() error) error {
-	if bytes < bytesPerTurn {
-		return work()
+	err := l.delivery.InTurn(ctx, wire.CallerID(caller), bytes, work)
+	if err == delivery.ErrNoTurn {
+		return l.rejected(caller, err)
 	}
-	l.lanes.noteCaller(wire.CallerID(caller)) // a caller whose bodies are all invalid never gets to Do
-	ln := l.lanes.enter(laneID{caller: wire.CallerID(caller)})
-	defer l.lanes.leave(ln)
-	turns, ok := l.lanes.awaitTurns(ctx, ln, bytes)
-	if !ok {
-		return l.rejected(caller, errNoTurn)
-	}
-	defer ln.turns.Release(turns)
-	return work()
+	return err
 }
 
 func (l *Limiter) rejected(caller api.Caller, err error) error {

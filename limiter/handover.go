@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 // A shard cuts a refund short if it doesn't know about the take, and any node may have decided that take from memory.
@@ -44,14 +45,11 @@ func (l *Limiter) HandOver(ctx context.Context, keys []Key) {
 
 // collectSpent calls HandOver on all nodes for the keys that a part refunds or resets. If a node doesn't answer in
 // time, the caller may get fewer tokens back, but never more.
-func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
-	if !needsSpent(part.batch) {
-		return
-	}
+func (l *Limiter) collectSpent(ctx context.Context, part *delivery.Part) {
 	var keys []Key
-	for _, op := range part.batch.All() {
-		if (op.Kind == wire.Refund || op.Kind.Overwrites()) && concernsMemory(&op, part.sets[op.PolicyIndex]) {
-			keys = append(keys, Key{Policy: part.sets[op.PolicyIndex].Policy, Key: op.Key})
+	for _, op := range part.Batch.All() {
+		if (op.Kind == wire.Refund || op.Kind.Overwrites()) && concernsMemory(&op, part.Sets[op.PolicyIndex]) {
+			keys = append(keys, Key{Policy: part.Sets[op.PolicyIndex].Policy, Key: op.Key})
 		}
 	}
 	if keys == nil {
@@ -60,11 +58,6 @@ func (l *Limiter) collectSpent(ctx context.Context, part *batchPart) {
 	ctx, cancel := context.WithTimeout(ctx, min(handOverTimeout, shardTimeoutWithin(ctx)/2))
 	defer cancel()
 	l.handOverEverywhere(ctx, keys)
-}
-
-// needsSpent reports whether b has a kind of operation that can have to wait for [Limiter.collectSpent].
-func needsSpent(b *wire.Batch) bool {
-	return b.Has(wire.Refund) || b.Has(wire.Reset) || b.Has(wire.SetUsed)
 }
 
 // concernsMemory reports whether a refund or a reset may concern takes from memory. A receipt shows that even if the

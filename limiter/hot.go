@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 const (
@@ -66,18 +67,18 @@ func (h *hotKeys) mark(now time.Duration, id bucketID) {
 
 // countTakes counts the takes for each key, and marks the busy keys as hot. A shard's leader calls it
 // while many operations are waiting.
-func (h *hotKeys) countTakes(now time.Duration, part *batchPart) {
+func (h *hotKeys) countTakes(now time.Duration, part *delivery.Part) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.counts == nil || now-h.countingSince >= time.Second {
 		h.counts, h.batches, h.countingSince = map[bucketID]*int{}, 0, now
 	}
 	h.batches++
-	for _, op := range part.batch.All() {
-		if op.Kind != wire.Take || op.HasAlso() || !isAuto(part.sets[op.PolicyIndex]) {
+	for _, op := range part.Batch.All() {
+		if op.Kind != wire.Take || op.HasAlso() || !isAuto(part.Sets[op.PolicyIndex]) {
 			continue
 		}
-		id := bucketID{part.sets[op.PolicyIndex].Policy, op.Key}
+		id := bucketID{part.Sets[op.PolicyIndex].Policy, op.Key}
 		if n := h.counts[id]; n != nil {
 			*n++
 			if *n >= takesToGetHot && h.batches >= busyBatches {

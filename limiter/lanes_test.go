@@ -2,6 +2,7 @@ package limiter
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -10,10 +11,11 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 // share makes the node remember another caller.
-func (n *fakeNode) share() { n.lanes.noteCaller(1) }
+func (n *fakeNode) share() { n.delivery.NoteCaller(1) }
 
 // start sends operations in the background, and returns when they wait for something.
 func (n *fakeNode) start(timeout time.Duration, ops ...namedOp) (await func() answer) {
@@ -41,7 +43,8 @@ func TestRequestsThatWaitShareAHopAndKeepTheirOwnResults(t *testing.T) {
 		testutil.Equal(t, "charges", c.applied(1), 4)
 		testutil.Equal(t, "the sets in the last reply", len(last().Sets), 1)
 		testutil.Equal(t, "the offset of the last take", last().results[0].Commit.Offset, 3)
-		testutil.Equal(t, "lanes that are left", len(c.n2.lanes.byID), 0)
+		lanes := reflect.ValueOf(c.n2.delivery).Elem().FieldByName("lanes").FieldByName("byID")
+		testutil.Equal(t, "lanes that are left", lanes.Len(), 0)
 	})
 }
 
@@ -89,7 +92,7 @@ func TestAStuckShardHoldsUpOnlyItsOwnKeys(t *testing.T) {
 		c.n2.share()
 		c.injectFaults(1, repeat(claimedForever, 1000)...)
 		var open []func() answer
-		for range 2 * c.n2.lanes.size {
+		for range 2 * c.n2.delivery.LaneSize {
 			c.n2.start(5*time.Second, take("api", k1))
 			open = append(open, c.n2.start(time.Second, take("open", k1)))
 		}
@@ -113,7 +116,7 @@ func TestAStuckShardHoldsUpOnlyItsOwnKeys(t *testing.T) {
 func TestAGreedyCallerWaitsAloneAndGainsNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.n2.share()
-		c.n2.lanes.size = 2
+		c.n2.delivery.LaneSize = 2
 		c.injectFaults(1, repeat(slowCommit, 1000)...)
 		var flood []func() answer
 		for range 200 {
@@ -145,7 +148,7 @@ func TestACallerIsBlamedOnlyIfItsOwnRequestsTookMostOfTheTime(t *testing.T) {
 	} {
 		runInBubble(t, name, func(t *testing.T, c *fakeCluster) {
 			c.n2.share()
-			c.n2.lanes.size = 1
+			c.n2.delivery.LaneSize = 1
 			c.injectFaults(1, append(repeat(slowCommit, test.commits), repeat(claimedForever, 1000)...)...)
 			flood := func() {
 				for range 500 {
@@ -159,7 +162,7 @@ func TestACallerIsBlamedOnlyIfItsOwnRequestsTookMostOfTheTime(t *testing.T) {
 			}
 			open := c.n2.start(time.Second, take("open", k1))
 			if test.leaderless > 0 {
-				time.Sleep(test.leaderless - maxRetryWait/2)
+				time.Sleep(test.leaderless - delivery.MaxRetryWait/2)
 				c.announce[1] = func() {} // so that the flood gets there first
 				c.setLeader(1, "n3")
 				flood()
@@ -186,7 +189,7 @@ func TestACallerDecodesOneLargeBodyAtATime(t *testing.T) {
 		}
 		nothing := func() error { return nil }
 		testutil.Must(t, decode("greedy", func() error {
-			testutil.Equal(t, "its second body", decode("greedy", nothing), error(errNoTurn))
+			testutil.Equal(t, "its second body", decode("greedy", nothing), error(delivery.ErrNoTurn))
 			return decode("other", nothing)
 		}))
 	})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
-	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/activity"
 )
@@ -48,8 +48,7 @@ type Limiter struct {
 	clock    membucket.Clock
 
 	inFlight *quota.Budget // bytes for requests in flight
-	lanes    lanes
-	sessions sessions
+	delivery *delivery.Sender
 	load     loadMonitor
 
 	// For decisions without a shard.
@@ -63,7 +62,6 @@ type Limiter struct {
 	checkDataLoss   func() error                 // can be nil
 
 	logger   *slog.Logger
-	metrics  *metrics
 	recorder *activity.Recorder // can be nil
 }
 
@@ -72,12 +70,15 @@ func New(c Config) *Limiter {
 	l := &Limiter{
 		catalog: c.Catalog, shards: c.Shards, resolver: newResolver(c.Catalog, c.AllowInline),
 		clock: cmp.Or(c.Clock, membucket.MachineClock()), logger: cmp.Or(c.Logger, slog.Default()),
-		metrics: newMetrics(c.Registerer), recorder: c.Recorder, handOverOnPeers: c.HandOverOnPeers,
-		checkDataLoss: c.CheckDataLoss,
+		recorder: c.Recorder, handOverOnPeers: c.HandOverOnPeers, checkDataLoss: c.CheckDataLoss,
 	}
 	l.repeater.Clock = l.clock
 	l.inFlight = cmp.Or(c.Memory, quota.NewBudget(quota.TotalBytes))
-	l.lanes.size = int64(runtime.GOMAXPROCS(0)) * turnsPerCPU
+	l.delivery = delivery.New(delivery.Config{
+		Shards: c.Shards, Routes: c.Catalog, LaneSize: int64(runtime.GOMAXPROCS(0)) * turnsPerCPU,
+		ProbeOp:   func(shard uint32) wire.Op { return batcher.ProbeOp(loopback{l}, shard) },
+		Recovered: l.asProblem, CollectSpent: l.collectSpent, BeforeCommit: l.beforeCommit, AfterCommit: l.afterCommit,
+	}, c.Registerer)
 	l.load.leastCommitTime = c.LeastCommitTime
 	l.tasks = background.NewGroup()
 	l.senders = l.newSenders()
@@ -117,69 +118,4 @@ func (l *Limiter) Warnings() (list []string) {
 			`are strict and fail in an outage, even with on_unavailable: local; see docs/modes.md`)
 	}
 	return list
-}
-
-// origin says where a batch comes from. See [Limiter.makePlan] for what that means.
-type origin uint8
-
-const (
-	fromAPI     origin = iota // an HTTP request
-	fromAdapter               // Envoy or a Redis client
-	fromPeer                  // forwarded by another node
-	fromSelf                  // lease requests and probes
-)
-
-func (o origin) isCaller() bool { return o == fromAPI || o == fromAdapter }
-
-// DoForwarded decides a batch that another node forwarded because this one leads shard. It
-// checks the batch like any other, with this node's own catalog. If this node doesn't lead
-// shard, or a key belongs to another shard, it returns [api.NotLeader]. The caller must not
-// reuse the memory of batch.
-func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
-	b, err := wire.DecodeForwarded(batch)
-	if err != nil {
-		return nil, err
-	}
-	return l.planAndSend(ctx, b, Options{NoForward: true, origin: fromPeer, expectedShard: shard})
-}
-
-// planAndSend decides a batch of any origin.
-func (l *Limiter) planAndSend(ctx context.Context, b *wire.Batch, opts Options) ([]byte, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
-		defer cancel()
-	}
-	if opts.origin != fromSelf { // even a removed node should report the tokens that it has spent
-		if err := l.awaitPolicies(ctx, b, opts); err != nil {
-			return nil, err
-		}
-	}
-	for {
-		if reply, err := l.tryPlan(ctx, b, opts); err != errPoolChanged {
-			return reply, err
-		}
-	}
-}
-
-// tryPlan decides a batch by the policies as they are now. If it returns errPoolChanged, it has applied nothing.
-func (l *Limiter) tryPlan(ctx context.Context, b *wire.Batch, opts Options) ([]byte, error) {
-	pl, err := l.makePlan(ctx, b, opts)
-	if err != nil {
-		return nil, err
-	}
-	expected := opts.expectedShard
-	otherShard := func(part *batchPart) bool { return part.shard != expected }
-	if opts.origin == fromPeer && (!l.shards.Leader(expected).Local || slices.ContainsFunc(pl.parts, otherShard)) {
-		return nil, l.notLeader(expected)
-	}
-	reply, err := l.sendPlan(ctx, pl, opts)
-	if err != nil {
-		return nil, err
-	}
-	if b.Atomic {
-		l.noteAtomic(pl)
-	}
-	l.rememberDenials(pl, reply)
-	return pl.attachPolicyLimits(reply), nil
 }

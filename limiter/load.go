@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 const (
@@ -82,19 +83,19 @@ func (l *Limiter) noteAtomic(pl *plan) {
 	}
 }
 
-func shouldSample(part *batchPart) bool { return rand.IntN(sampleEvery) < part.batch.N }
+func shouldSample(part *delivery.Part) bool { return rand.IntN(sampleEvery) < part.Batch.N }
 
 // sample records a part that has waited for its shard from start until now.
-func (m *loadMonitor) sample(part *batchPart, start, now time.Duration) {
+func (m *loadMonitor) sample(part *delivery.Part, start, now time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.windows == nil {
 		m.windows, m.overloads = map[uint32]*loadSamples{}, map[uint32]overload{}
 	}
-	w := m.windows[part.shard]
-	if w == nil || w.slotMapVersion != part.slotMapVersion {
-		w = &loadSamples{start: start, slotMapVersion: part.slotMapVersion}
-		m.windows[part.shard] = w
+	w := m.windows[part.Shard]
+	if w == nil || w.slotMapVersion != part.SlotMapVersion {
+		w = &loadSamples{start: start, slotMapVersion: part.SlotMapVersion}
+		m.windows[part.Shard] = w
 	}
 	w.count++
 	w.waited += now - start
@@ -103,9 +104,9 @@ func (m *loadMonitor) sample(part *batchPart, start, now time.Duration) {
 	}
 	if length := now - w.start; length >= loadWindow {
 		if m.isOverload(w, length) {
-			m.overloads[part.shard] = overload{findCause(part.shard, w.keys), now + reportOverloadFor, w.slotMapVersion}
+			m.overloads[part.Shard] = overload{findCause(part.Shard, w.keys), now + reportOverloadFor, w.slotMapVersion}
 		}
-		delete(m.windows, part.shard)
+		delete(m.windows, part.Shard)
 	}
 }
 
@@ -118,16 +119,16 @@ func (m *loadMonitor) isOverload(w *loadSamples, length time.Duration) bool {
 	return m.leastCommitTime == nil || averageWait >= overloadedCommits*m.leastCommitTime()
 }
 
-func randomKey(part *batchPart) keySample {
-	s, pick := keySample{ops: max(part.batch.N, sampleEvery)}, rand.IntN(part.batch.N)
-	for i, op := range part.batch.All() {
+func randomKey(part *delivery.Part) keySample {
+	s, pick := keySample{ops: max(part.Batch.N, sampleEvery)}, rand.IntN(part.Batch.N)
+	for i, op := range part.Batch.All() {
 		if i < pick {
 			continue
 		}
 		if op.Kind.ActsOnHold() {
 			s.slot = op.Hold.ID.Slot()
 		} else {
-			set := part.sets[op.PolicyIndex]
+			set := part.Sets[op.PolicyIndex]
 			s.bucketID, s.slot, s.pool = bucketID{set.Policy, op.Key}.clone(), set.Slot(op.Key), set.PoolLimits != 0
 		}
 		break

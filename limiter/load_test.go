@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 func TestAnOverloadNamesItsCause(t *testing.T) {
@@ -38,8 +39,8 @@ func TestAnOverloadNamesItsCause(t *testing.T) {
 			if i%4 < tc.hotInFour {
 				op.Key = "hot"
 			}
-			part := &batchPart{destination: destination{shard: 2}, slotMapVersion: 1, batch: &wire.Batch{}}
-			part.add(&op, set, []wire.PolicyRef{{Name: "api"}})
+			part := &delivery.Part{Destination: delivery.Destination{Shard: 2}, SlotMapVersion: 1, Batch: &wire.Batch{}}
+			part.Add(&op, set, []wire.PolicyRef{{Name: "api"}})
 			m.sample(part, now, now+tc.wait)
 		}
 		if got := m.report(now, 1).Overloads; !slices.Equal(got, tc.want) {

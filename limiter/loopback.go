@@ -51,7 +51,7 @@ func (lb loopback) Send(ctx context.Context, shard uint32, r batcher.Request) (*
 	}
 	attempt, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := lb.limiter.planAndSend(attempt, b, Options{origin: fromSelf})
+	reply, err := lb.limiter.decide(attempt, b, Options{origin: fromSelf})
 	if err == nil {
 		return wire.DecodeReply(reply)
 	}

@@ -60,7 +60,7 @@ func (l *Limiter) awaitMemory(ctx context.Context, pl *plan, waits []steps.Wait)
 			d := waits[0].Decision
 			if d.AwaitsSoftTakes() && !steps.HasFailureRule(pl.rulesOf(r, &buffer), membucket.CanDecide(&ops[0])) {
 				_, _ = d.Await(ctx) // if ctx ends, the request isn't sent
-			} else if d, _ = l.senders.ForShard(r.shard).Await(short, start, d); d.Decided() {
+			} else if d, _ = l.senders.ForShard(r.Shard).Await(short, start, d); d.Decided() {
 				pl.setAnswer(r, &ops[0], d)
 			}
 		}
@@ -79,9 +79,9 @@ func (l *Limiter) learnReplies(pl *plan) {
 		if part.err != nil {
 			continue
 		}
-		for res := range part.batch.Results(part.reply) {
+		for res := range part.Batch.Results(part.reply) {
 			if res.Status != wire.StatusError && !res.Op.Kind.ActsOnHold() {
-				l.memory.After(part.sets[res.Op.PolicyIndex].Policy, &res.Op, res.LimitSet, &res.Result)
+				l.memory.After(part.Sets[res.Op.PolicyIndex].Policy, &res.Op, res.LimitSet, &res.Result)
 			}
 		}
 	}

@@ -4,30 +4,7 @@ import (
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 )
-
-// metrics counts how batches reach their shards. Their results are counted by [activity.Recorder].
-type metrics struct {
-	forwarded prometheus.Counter
-	retried   *prometheus.CounterVec
-}
-
-// newMetrics registers the limiter's counters with r, which may be nil.
-func newMetrics(r prometheus.Registerer) *metrics {
-	auto := promauto.With(r)
-	return &metrics{
-		forwarded: auto.NewCounter(prometheus.CounterOpts{
-			Name: "rlstore_operations_forwarded_total",
-			Help: "Operations that this node forwarded to the leader of their shard.",
-		}),
-		retried: auto.NewCounterVec(prometheus.CounterOpts{
-			Name: "rlstore_attempts_retried_total",
-			Help: "Attempts to reach a shard that failed and were retried, by problem code. " +
-				"Investigate if it keeps rising for minutes.",
-		}, []string{"code"}),
-	}
-}
 
 // Metrics that are computed when Prometheus reads them.
 var (

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 // plan records who decides each request of a batch.
@@ -58,7 +59,7 @@ func newPlan(b *wire.Batch, opts Options) *plan {
 // plannedRequest is one request of a plan. A shard decides it, unless it has a problem or an answer already.
 type plannedRequest struct {
 	problem *api.Problem // if it is invalid
-	destination
+	delivery.Destination
 	slot         uint16
 	from, to     uint16 // its range in plan.budgets
 	partIndex    uint16 // index in plan.parts, if a shard decides
@@ -149,7 +150,7 @@ func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*p
 	l.repeatDenials(pl, opts)
 	isCaller := opts.origin.isCaller()
 	pl.usesMemory = isCaller && b.Session.Seq == 0 && slices.ContainsFunc(pl.sets, l.usesMemory)
-	pl.smallEntries = isCaller && !pl.mustStayWhole() && b.N > smallEntryOps && l.lanes.hasSeveralCallers()
+	pl.smallEntries = isCaller && !pl.mustStayWhole() && b.N > smallEntryOps && l.delivery.HasSeveralCallers()
 	if pl.usesMemory {
 		l.decideFromMemory(ctx, pl)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 // If a policy gains or loses a pool, its keys move to other slots, but the answers for retries stay behind. As long as
@@ -55,7 +56,8 @@ func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
 	return l.recallRequests(ctx, pl, movedIDs, wire.Batch{}, opts)
 }
 
-var errNoRecall = tryLater(api.NoLeader, "the key's former shard did not say in time whether it has an earlier attempt")
+var errNoRecall = delivery.TryLater(api.NoLeader,
+	"the key's former shard did not say in time whether it has an earlier attempt")
 
 // recallRequests sends the requests with the given indexes in b, which is still empty. If a former shard doesn't answer,
 // nobody knows whether they have been charged. So they fail, or their failure rules decide.
@@ -63,12 +65,17 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 	b.Recall = true
 	ask := l.planRecall(pl.fill(&b, indexes))
 	for n, i := range indexes {
-		ask.requests[n].hasFailureRule = pl.requests[i].hasFailureRule
+		ask.requests[n].HasFailureRule = pl.requests[i].HasFailureRule
 	}
 	if err := ask.split(); err != nil {
 		return err
 	}
-	encoded, err := l.sendPlan(ctx, ask, Options{origin: opts.origin, ErrorsAsResults: !ask.mustStayWhole()})
+	var encoded []byte
+	err := l.askShards(ctx, ask, Options{origin: opts.origin})
+	if err == nil {
+		l.applyFailureRules(ask)
+		encoded, err = ask.reply(Options{ErrorsAsResults: !ask.mustStayWhole()})
+	}
 	switch {
 	case err != nil && api.AsProblem(err).Code == api.NotFound: // an atomic batch fails as a whole
 		return nil
@@ -88,9 +95,9 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 		}
 		switch asked, r := &ask.requests[n], &pl.requests[i]; {
 		case ask.poolHasChanged(asked) && pl.mustStayWhole():
-			return errPoolChanged
+			return delivery.ErrPoolChanged
 		case ask.poolHasChanged(asked):
-			r.problem = errPoolChanged
+			r.problem = delivery.ErrPoolChanged
 		case isReplayed:
 			pl.delegate(i, responses[n])
 		case responses[n][0].Code == api.NotFound:

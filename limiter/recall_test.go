@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 const (
@@ -153,7 +154,7 @@ func (c *fakeCluster) wantAfterEdit(b *wire.Batch, doc, want string) {
 	synctest.Wait()
 	c.putPolicy("api", doc)
 	start := time.Now()
-	if (<-done).want(want); time.Since(start) > maxRetryWait {
+	if (<-done).want(want); time.Since(start) > delivery.MaxRetryWait {
 		c.t.Errorf("it took %v", time.Since(start))
 	}
 }

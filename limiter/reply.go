@@ -7,6 +7,24 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// reply returns the answer to a batch whose requests all have their outcome.
+func (pl *plan) reply(opts Options) ([]byte, error) {
+	// A single part can answer for the batch, unless its error would hide takes that were charged from memory.
+	if len(pl.parts) == 1 && (len(pl.answers)+len(pl.delegated) == 0 || pl.mustStayWhole()) {
+		part := pl.parts[0]
+		if pl.straddles != nil && part.reply != nil && part.err != nil && part.err.Code == api.NotLeader {
+			return nil, pl.straddles // the shard has refused an atomic batch
+		}
+		if part.err == nil && pl.wholeInOnePart && pl.delegated == nil {
+			return part.reply, nil
+		}
+		if part.err != nil && (!opts.ErrorsAsResults || part.Batch.Atomic || part.err.Code == api.NotLeader) {
+			return nil, part.err
+		}
+	}
+	return mergeReplies(pl), nil
+}
+
 // mergeReplies builds the reply of a batch from the results of its shards and of this node, in
 // the order of the operations.
 func mergeReplies(pl *plan) []byte {

@@ -4,31 +4,28 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 // A split gives keys to a new shard while batches for them are on their way; see docs/decisions/0034. A part that finds
 // the slot map changed before one of its attempts is deferred. When the other parts are done, its requests are divided
 // again.
 
-// errRerouted is the error of a deferred part.
-var errRerouted = api.NewProblem(api.NoLeader, "a shard was split while the request was on its way; try again")
-
 // route finds the shards of the requests, all by the same version of the slot map.
 func (pl *plan) route(c Catalog) {
 	for pl.slotMapVersion != c.SlotMapVersion() {
 		pl.slotMapVersion = c.SlotMapVersion()
 		for i := range pl.requests {
-			pl.requests[i].shard = c.Route(pl.requests[i].slot)
+			pl.requests[i].Shard = c.Route(pl.requests[i].slot)
 		}
 	}
 }
 
 // reroute replaces the deferred parts, and returns the new ones.
 func (pl *plan) reroute(c Catalog) (parts []*batchPart, _ error) {
-	isDeferred := func(part *batchPart) bool { return part.err == errRerouted }
+	isDeferred := func(part *batchPart) bool { return part.err == delivery.ErrRerouted }
 	if !slices.ContainsFunc(pl.parts, isDeferred) {
 		return nil, nil
 	}
@@ -47,13 +44,13 @@ func (pl *plan) reroute(c Catalog) (parts []*batchPart, _ error) {
 		}
 		if was := old[r.partIndex]; isDeferred(was) {
 			part := pl.addToPart(r, ops)
-			part.unknown = cmp.Or(part.unknown, was.unknown)
+			part.Unknown = cmp.Or(part.Unknown, was.Unknown)
 		} else {
 			r.partIndex = uint16(slices.Index(pl.parts, was))
 		}
 	}
 	if p := pl.checkParts(); p != nil {
-		return nil, cmp.Or(old[0].unknown, p)
+		return nil, cmp.Or(old[0].Unknown, p)
 	}
 	return pl.parts[done:], nil
 }
@@ -67,7 +64,7 @@ func (pl *plan) straddle() {
 	}
 	first := slices.IndexFunc(pl.requests, func(r plannedRequest) bool { return r.needsShard() })
 	other := slices.IndexFunc(pl.requests, func(r plannedRequest) bool {
-		return r.needsShard() && r.shard != pl.requests[first].shard
+		return r.needsShard() && r.Shard != pl.requests[first].Shard
 	})
 	if other < 0 {
 		return
@@ -90,8 +87,8 @@ func (pl *plan) straddle() {
 	if !mayBeRetry {
 		return
 	}
-	pl.straddles = pl.crossShard(&a, &b, pl.requests[first].shard, pl.requests[other].shard)
+	pl.straddles = pl.crossShard(&a, &b, pl.requests[first].Shard, pl.requests[other].Shard)
 	for i := range pl.requests {
-		pl.requests[i].shard = pl.requests[first].shard
+		pl.requests[i].Shard = pl.requests[first].Shard
 	}
 }

@@ -71,7 +71,7 @@ func (r *resolver) resolveRequests(pl *plan) {
 			continue
 		}
 		request.slot = slotOf(own, pl.budgets[from].set)
-		request.shard = r.catalog.Route(request.slot)
+		request.Shard = r.catalog.Route(request.slot)
 		if own.Kind.MakesHold() && own.Hold.ID.Slot() != request.slot {
 			pl.needsRewrite = true
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 func TestLeaderChangesAreRetried(t *testing.T) {
@@ -157,7 +158,7 @@ func TestRefusedRetryOfAHoldIsUnknown(t *testing.T) {
 func TestQueuedProposalIsWithdrawnAtTheDeadline(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.injectFaults(1, neverClaimed)
-		testutil.Equal(t, "RetryAfter", c.n1.run(take("api", k1)).want("failed: overloaded").err.RetryAfter, retryAfter)
+		testutil.Equal(t, "RetryAfter", c.n1.run(take("api", k1)).want("failed: overloaded").err.RetryAfter, time.Second)
 		testutil.Equal(t, "the log can still claim the proposal", c.last.Claim(), false)
 	})
 }
@@ -184,14 +185,14 @@ func TestWaitsForAnElectionButNotForTheEndOfAnOutage(t *testing.T) {
 			ctx         context.Context
 			least, most time.Duration
 		}{
-			{"with a deadline", within(t, short), 1, short - answerMargin},
-			{"without a deadline", t.Context(), defaultTimeout - short - maxRetryWait - answerMargin, defaultTimeout},
-			{"after that", t.Context(), 0, maxRetryWait + answerMargin},
+			{"with a deadline", within(t, short), 1, short - delivery.AnswerMargin},
+			{"without a deadline", t.Context(), defaultTimeout - short - delivery.MaxRetryWait - delivery.AnswerMargin, defaultTimeout},
+			{"after that", t.Context(), 0, delivery.MaxRetryWait + delivery.AnswerMargin},
 			{"in a long outage", t.Context(), 0, 0},
 		} {
 			start := time.Now()
 			a := c.n2.askWith(tc.ctx, b, Options{}).want("failed: no-leader")
-			testutil.Equal(t, tc.name+": RetryAfter", a.err.RetryAfter, retryAfter)
+			testutil.Equal(t, tc.name+": RetryAfter", a.err.RetryAfter, time.Second)
 			if took := time.Since(start); took < tc.least || took > tc.most {
 				t.Errorf("%s: gave up after %v, want %v to %v", tc.name, took, tc.least, tc.most)
 			}

@@ -9,30 +9,18 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
-// batchPart is the part of a batch that one shard decides in one log entry.
+// batchPart is a part of a plan.
 type batchPart struct {
-	destination
-	slotMapVersion uint64 // by which the shard was chosen
-	batch          *wire.Batch
-	sets           []*policy.Set
-
-	setBytes int  // bytes of its sets in a log entry
-	full     bool // further operations go to another entry
-
-	unknown *api.Problem // the last attempt that may have applied any of its operations
+	delivery.Part
+	full bool // further operations go to another entry
 
 	// The outcome, once known.
 	reply    []byte
 	err      *api.Problem
 	inOutage bool // err is an outage, so failure rules apply
-}
-
-// destination is what the requests of a part have in common.
-type destination struct {
-	shard          uint32
-	hasFailureRule bool // the policies' failure rules decide if the shard can't
 }
 
 // maxPartBytes is the size in bytes at which a part is full. The last request can exceed it, and the
@@ -43,27 +31,15 @@ const maxPartBytes = wire.MaxEntry - wire.MaxOpBytes
 // about as long as one commit. A large batch takes longer that way, but others wait for one small entry, not for all.
 const smallEntryOps = 128
 
-// entrySize returns how many bytes a batch needs in a log entry of its own.
-func entrySize(b *wire.Batch, sets []*policy.Set) int {
-	size := len(b.Ops) + wire.EntryOverhead
-	for _, s := range sets {
-		size += setSize(s)
-	}
-	return size
-}
-
-// setSize returns how many bytes a set needs in a log entry.
-func setSize(s *policy.Set) int { return len(s.Encoded) + wire.SetOverhead }
-
 // split creates the parts for the shards. Each contains only the limits that its operations
 // need, and fits in one log entry. Most batches need a single part and stay as they are.
 func (pl *plan) split() error {
 	pl.straddle()
 	pl.wholeInOnePart = pl.canSendUnchanged()
 	if pl.wholeInOnePart {
-		pl.parts = []*batchPart{
-			{destination: pl.requests[0].destination, slotMapVersion: pl.slotMapVersion, batch: pl.batch, sets: pl.sets},
-		}
+		pl.parts = []*batchPart{{Part: delivery.Part{
+			Destination: pl.requests[0].Destination, SlotMapVersion: pl.slotMapVersion, Batch: pl.batch, Sets: pl.sets,
+		}}}
 		return nil
 	}
 	for i, ops := range whole.Split(pl.batch) {
@@ -87,21 +63,21 @@ func (pl *plan) addToPart(r *plannedRequest, ops []wire.Op) *batchPart {
 		if pl.format < batcher.NewestFormat {
 			_ = batcher.Downgrade(&ops[i], pl.format) // addBudget has refused what it can't fit
 		}
-		part.add(&ops[i], b.set, pl.batch.Policies)
+		part.Add(&ops[i], b.set, pl.batch.Policies)
 	}
 	// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
-	smallEntryFull := pl.smallEntries && !part.hasFailureRule && part.batch.N >= smallEntryOps
-	entryFull := !pl.mustStayWhole() && len(part.batch.Ops)+part.setBytes >= maxPartBytes
+	smallEntryFull := pl.smallEntries && !part.HasFailureRule && part.Batch.N >= smallEntryOps
+	entryFull := !pl.mustStayWhole() && part.Bytes() >= maxPartBytes
 	part.full = smallEntryFull || entryFull
 	return part
 }
 
 // checkParts sets wholeInOnePart, and returns a problem if the batch has been divided although it must stay whole.
 func (pl *plan) checkParts() *api.Problem {
-	pl.wholeInOnePart = len(pl.parts) == 1 && pl.parts[0].batch.N == pl.batch.N
+	pl.wholeInOnePart = len(pl.parts) == 1 && pl.parts[0].Batch.N == pl.batch.N
 	if len(pl.parts) > 1 && pl.mustStayWhole() {
 		a, b := pl.parts[0], pl.parts[1]
-		return pl.crossShard(a.firstOp(), b.firstOp(), a.shard, b.shard)
+		return pl.crossShard(a.firstOp(), b.firstOp(), a.Shard, b.Shard)
 	}
 	return nil
 }
@@ -109,38 +85,21 @@ func (pl *plan) checkParts() *api.Problem {
 // partFor returns the index of a part with room for a request. It adds a part if there is none.
 func (pl *plan) partFor(r *plannedRequest) int {
 	for n, part := range pl.parts {
-		if part.destination == r.destination && !part.full {
+		if part.Destination == r.Destination && !part.full {
 			return n
 		}
 	}
 	b, n := pl.batch, len(pl.parts)
-	pl.parts = append(pl.parts, &batchPart{destination: r.destination, slotMapVersion: pl.slotMapVersion, batch: &wire.Batch{
+	part := delivery.Part{Destination: r.Destination, SlotMapVersion: pl.slotMapVersion, Batch: &wire.Batch{
 		Atomic: b.Atomic, Session: b.Session, Recall: b.Recall, CallerID: b.CallerID,
 		Ops: make([]byte, 0, len(b.Ops)/(n+1)+64),
-	}})
+	}}
+	pl.parts = append(pl.parts, &batchPart{Part: part})
 	return n
 }
 
-// add appends op with its limits. It changes op.PolicyIndex from an index in refs to an index in part.sets.
-func (part *batchPart) add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) {
-	if !op.Kind.ActsOnHold() {
-		ref := refs[op.PolicyIndex]
-		op.PolicyIndex = slices.Index(part.sets, set)
-		if op.PolicyIndex < 0 {
-			op.PolicyIndex = len(part.sets)
-			part.sets = append(part.sets, set)
-			part.batch.Policies = append(part.batch.Policies, ref)
-			part.setBytes += setSize(set)
-		}
-	}
-	if op.Kind.MakesHold() {
-		op.Hold.ID = op.Hold.ID.WithSlot(slotOf(op, set))
-	}
-	part.batch.Add(*op)
-}
-
 func (part *batchPart) firstOp() *wire.Op {
-	op, _, _ := wire.CutOp(part.batch.Ops) // it has been checked
+	op, _, _ := wire.CutOp(part.Batch.Ops) // it has been checked
 	return &op
 }
 
@@ -151,14 +110,14 @@ func (pl *plan) mustStayWhole() bool { return pl.batch.Atomic || pl.batch.Sessio
 func (pl *plan) canSendUnchanged() bool {
 	first := &pl.requests[0]
 	for i := range pl.requests {
-		if r := &pl.requests[i]; !r.needsShard() || r.destination != first.destination {
+		if r := &pl.requests[i]; !r.needsShard() || r.Destination != first.Destination {
 			return false
 		}
 	}
 	if pl.needsRewrite || pl.smallEntries || slices.Contains(pl.sets, nil) {
 		return false
 	}
-	return entrySize(pl.batch, pl.sets) <= wire.MaxEntry || pl.mustStayWhole()
+	return delivery.EntrySize(pl.batch, pl.sets) <= wire.MaxEntry || pl.mustStayWhole()
 }
 
 // crossShard returns the error for a batch that must stay whole but has keys in several shards. A

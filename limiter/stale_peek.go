@@ -36,7 +36,7 @@ func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) ([
 		if after > 0 && l.resolver.catalog.OverrideEndsWithin(b.Policies[op.PolicyIndex].Name, op.Key, after) {
 			op.WantsHeld = false // other limits will apply, so no client may give up
 		}
-		reply, age, err := l.shards.StalePeek(ctx, r.shard, op, pl.budgets[i].set)
+		reply, age, err := l.shards.StalePeek(ctx, r.Shard, op, pl.budgets[i].set)
 		*opts.StaleAge = max(*opts.StaleAge, age)
 		if err != nil || b.N == 1 {
 			return reply, err

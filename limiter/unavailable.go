@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
 // shardTimeout is how long a take waits for its shard before the failure rule decides. Most elections are faster.
@@ -28,7 +29,7 @@ func (pl *plan) markFailureRules() {
 	var buffer budgetBuffer
 	for i := range pl.requests {
 		if r := &pl.requests[i]; r.needsShard() {
-			r.hasFailureRule = steps.HasFailureRule(pl.rulesOf(r, &buffer), fitsSoft)
+			r.HasFailureRule = steps.HasFailureRule(pl.rulesOf(r, &buffer), fitsSoft)
 		}
 	}
 	if pl.batch.HasBudgets() {
@@ -56,16 +57,16 @@ func (pl *plan) shareFailureRules(fitsSoft bool) {
 		if !r.needsShard() {
 			continue
 		}
-		marked[r.slot] = marked[r.slot] || r.hasFailureRule
+		marked[r.slot] = marked[r.slot] || r.HasFailureRule
 		budgets := pl.rulesOf(r, &buffer)
 		for j := range budgets {
 			alone := steps.HasFailureRule(budgets[j:j+1], fitsSoft)
-			disputed[r.slot] = disputed[r.slot] || alone != r.hasFailureRule
+			disputed[r.slot] = disputed[r.slot] || alone != r.HasFailureRule
 		}
 	}
 	for i := range pl.requests {
 		if r := &pl.requests[i]; disputed[r.slot] {
-			r.hasFailureRule = marked[r.slot]
+			r.HasFailureRule = marked[r.slot]
 		}
 	}
 }
@@ -73,24 +74,24 @@ func (pl *plan) shareFailureRules(fitsSoft bool) {
 // sendWithBreaker sends a part that has failure rules. If the shard is down or doesn't answer in time, it leaves
 // the part to those rules.
 func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
-	shardBreaker, timeout := l.senders.ForShard(part.shard).Breaker, shardTimeoutWithin(ctx)
+	shardBreaker, timeout := l.senders.ForShard(part.Shard).Breaker, shardTimeoutWithin(ctx)
 	if timeout <= 0 { // the caller is too late for any answer
-		return l.sendWithRetries(ctx, part, opts)
+		return l.delivery.Send(ctx, &part.Part, opts.forDelivery())
 	}
 	if shardBreaker.IsOpen() {
 		part.inOutage = true
-		return nil, cmp.Or(part.unknown, tryLater(api.NoLeader,
+		return nil, cmp.Or(part.Unknown, delivery.TryLater(api.NoLeader,
 			"shard %d has not responded for %v; this node will try it again soon",
-			part.shard, shardBreaker.Outage().Round(time.Millisecond)))
+			part.Shard, shardBreaker.Outage().Round(time.Millisecond)))
 	}
 	start := time.Now()
 	sendCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	reply, err := l.sendWithRetries(sendCtx, part, opts)
+	reply, err := l.delivery.Send(sendCtx, &part.Part, opts.forDelivery())
 	switch {
 	case err == nil:
 		shardBreaker.RecordSuccess()
-	case err == errRerouted, err == errPoolChanged:
+	case err == delivery.ErrRerouted, err == delivery.ErrPoolChanged:
 	case api.AsProblem(err).Code == api.NotLeader: // with NoForward, the caller asks the leader itself
 	case breaker.IsOutage(err) && !errors.Is(ctx.Err(), context.Canceled):
 		shardBreaker.RecordFailure(start, err)
@@ -103,7 +104,7 @@ func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Opt
 func shardTimeoutWithin(ctx context.Context) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
 		left := time.Until(end)
-		return min(shardTimeout, left-min(answerMargin, left/4))
+		return min(shardTimeout, left-min(delivery.AnswerMargin, left/4))
 	}
 	return shardTimeout
 }
@@ -121,7 +122,7 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 			continue
 		}
 		outage := membucket.Outage{
-			Length:       l.senders.ForShard(r.shard).Breaker.Outage(),
+			Length:       l.senders.ForShard(r.Shard).Breaker.Outage(),
 			MayBeApplied: pl.parts[r.partIndex].err.Outcome != api.NotApplied,
 		}
 		first := len(pl.answers)

@@ -40,10 +40,6 @@ type nodeShards struct {
 	*reads.Reader // for StalePeek
 }
 
-func (s nodeShards) Leader(shard uint32) limiter.Leader {
-	return limiter.Leader(s.Groups.Leader(shard))
-}
-
 func (s nodeShards) Forward(ctx context.Context, memberID string, shard uint32, batch []byte) ([]byte, error) {
 	f := group.Forwarded{Shard: shard, TraceParents: tracing.From(ctx).Parents(), Batch: batch}
 	return s.Groups.Forward(ctx, member.ID(memberID), f)

@@ -1,9 +1,9 @@
 package group
 
 import (
-	"context"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/leader"
 	"github.com/rlstore/rlstore/raftnode/coalescer"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )
@@ -29,36 +29,22 @@ func (gs *Groups) QueueLength(shard uint32) int {
 	return ops
 }
 
-// Leader is what a node knows about the leader of a shard. Package server converts it to a limiter.Leader, so
-// the fields must match.
-type Leader struct {
-	MemberID string // see [member.ID]
-	HTTP     string // base URL of its API
-	Local    bool   // it is this node
-	Known    bool   // there is a leader that is ready; if not, the fields above are empty
-
-	// LeaderlessFor is how long the shard has had no leader at all.
-	LeaderlessFor time.Duration
-	// Next ends when this node learns that a new leader is serving.
-	Next context.Context
-}
-
 // Leader returns the node to which a shard's takes should go.
-func (gs *Groups) Leader(shard uint32) Leader {
+func (gs *Groups) Leader(shard uint32) leader.Info {
 	next := gs.cfg.Peers.NextLeader(shard) // first, so that no news can fall between the two
-	leader := gs.readyLeader(shard)
-	leader.Next = next
-	return leader
+	info := gs.readyLeader(shard)
+	info.Next = next
+	return info
 }
 
-func (gs *Groups) readyLeader(shard uint32) Leader {
+func (gs *Groups) readyLeader(shard uint32) leader.Info {
 	s := gs.Shard(shard)
 	if s == nil || s.isCutOffByMove() {
 		id, silentFor := gs.cfg.Peers.ServingLeader(shard)
 		if m, known := gs.cfg.Peers.Member(id); known {
-			return Leader{MemberID: string(id), HTTP: m.HTTP, Known: true}
+			return leader.Info{MemberID: string(id), HTTP: m.HTTP, Known: true}
 		}
-		return Leader{LeaderlessFor: silentFor}
+		return leader.Info{LeaderlessFor: silentFor}
 	}
 	id := s.findLeader()
 	local := id == s.self
@@ -70,7 +56,7 @@ func (gs *Groups) readyLeader(shard uint32) Leader {
 	}
 	m, known := s.peers.Member(id)
 	if !known || !ready {
-		return Leader{LeaderlessFor: s.Replica.LeaderlessFor()}
+		return leader.Info{LeaderlessFor: s.Replica.LeaderlessFor()}
 	}
-	return Leader{MemberID: string(id), HTTP: m.HTTP, Local: local, Known: true}
+	return leader.Info{MemberID: string(id), HTTP: m.HTTP, Local: local, Known: true}
 }

@@ -1,4 +1,4 @@
-package limiter
+package delivery
 
 import (
 	"context"
@@ -23,8 +23,8 @@ type sessions struct{ byID sync.Map } // sessionID to *batcher.Numbers
 
 type sessionID struct{ shard, callerGroup uint32 }
 
-func (s *sessions) of(part *batchPart) *batcher.Numbers {
-	id := sessionID{part.shard, uint32(part.batch.CallerID % callerGroups)}
+func (s *sessions) of(part *Part) *batcher.Numbers {
+	id := sessionID{part.Shard, uint32(part.Batch.CallerID % callerGroups)}
 	numbers, ok := s.byID.Load(id)
 	if !ok {
 		numbers, _ = s.byID.LoadOrStore(id, &batcher.Numbers{Prefix: wire.NodeSession})
@@ -32,44 +32,23 @@ func (s *sessions) of(part *batchPart) *batcher.Numbers {
 	return numbers.(*batcher.Numbers)
 }
 
-// sendNumbered is [Limiter.sendOnce] for the parts of this node's callers. If a part can't be repeated, its outcome is
-// unknown only if the shard can't be asked in time.
-func (l *Limiter) sendNumbered(ctx context.Context, part *batchPart, opts Options) ([]byte, *api.Problem) {
-	if isRepeatable(part.batch) {
-		return l.sendOnce(ctx, part, opts)
-	}
-	numbers, batch, numbered := l.sessions.of(part), *part.batch, *part
-	batch.Session, numbered.batch = numbers.Next(), &batch
-	defer numbers.Close(batch.Session)
-
-	reply, p := l.sendOnce(ctx, &numbered, opts)
-	switch {
-	case p == nil && refusesSession(reply): // the caller has used up its memory, but its takes need none
-		return l.sendOnce(ctx, part, opts)
-	case p == nil:
-	case p.Code == api.CrossShard && !batch.Atomic: // the leader knows of a split or a pool before this node does
-		return nil, l.notLeader(part.shard)
-	case p.Code == api.OutcomeUnknown && p.Retryable && ctx.Err() == nil:
-		reply, p = l.settle(ctx, &numbered, p)
-	}
-	if p != nil {
-		return nil, p
-	}
-	wire.UnmarkReplayed(reply) // the callers see it for the first time
-	return reply, nil
+func (part Part) withNumber(number wire.Session) *Part {
+	batch := *part.Batch
+	batch.Session, part.Batch = number, &batch
+	return &part
 }
 
 // settle finds out what has become of a numbered part. It returns the part's reply, or [api.NotLeader] if the part was
 // not applied, or else unknown.
-func (l *Limiter) settle(ctx context.Context, part *batchPart, unknown *api.Problem) ([]byte, *api.Problem) {
-	reply, err := l.sendWithRetries(ctx, l.probeFor(part), Options{origin: fromSelf})
+func (s *Sender) settle(ctx context.Context, part *Part, unknown *api.Problem) ([]byte, *api.Problem) {
+	reply, err := s.Send(ctx, s.probeFor(part), Options{Origin: FromSelf})
 	switch {
-	case err == errRerouted:
-		return l.settle(ctx, part, unknown)
+	case err == ErrRerouted:
+		return s.settle(ctx, part, unknown)
 	case err != nil, refusesSession(reply):
 		return nil, unknown
 	case commonError(reply) != "": // it is the reply to a probe, or to a part that has changed nothing
-		return nil, l.notLeader(part.shard)
+		return nil, s.NotLeader(part.Shard)
 	case !wire.IsReplayed(reply):
 		return nil, unknown
 	}
@@ -78,14 +57,14 @@ func (l *Limiter) settle(ctx context.Context, part *batchPart, unknown *api.Prob
 
 // probeFor returns a part with the same number and length, whose operations all fail. It goes to the same shard even
 // after a split, because no other can have applied the part.
-func (l *Limiter) probeFor(part *batchPart) *batchPart {
-	probe := &batchPart{
-		destination: part.destination, slotMapVersion: l.catalog.SlotMapVersion(),
-		batch: &wire.Batch{Session: part.batch.Session, CallerID: part.batch.CallerID},
+func (s *Sender) probeFor(part *Part) *Part {
+	probe := &Part{
+		Destination: part.Destination, SlotMapVersion: s.Routes.SlotMapVersion(),
+		Batch: &wire.Batch{Session: part.Batch.Session, CallerID: part.Batch.CallerID},
 	}
-	op := batcher.ProbeOp(loopback{l}, part.shard)
-	for range part.batch.N {
-		probe.batch.Add(op)
+	op := s.ProbeOp(part.Shard)
+	for range part.Batch.N {
+		probe.Batch.Add(op)
 	}
 	return probe
 }

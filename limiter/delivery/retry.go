@@ -1,7 +1,6 @@
-package limiter
+package delivery
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -13,59 +12,27 @@ import (
 const (
 	// The wait between attempts starts short, because the leader may have just changed. It
 	// grows, because thousands of callers may be waiting.
-	minRetryWait = 5 * time.Millisecond
-	maxRetryWait = 100 * time.Millisecond
+	MinRetryWait = 5 * time.Millisecond
+	MaxRetryWait = 100 * time.Millisecond
 
-	// answerMargin is reserved before the caller's deadline, to send the response.
-	answerMargin = 20 * time.Millisecond
+	// AnswerMargin is reserved before the caller's deadline, to send the response.
+	AnswerMargin = 20 * time.Millisecond
 
 	// retryAfter is how long callers are advised to wait. An election is usually over by then.
 	retryAfter = time.Second
 )
 
-// sendWithRetries sends a part to its shard's leader. If that fails, it tries again until the deadline, as
-// long as a retry is safe.
-func (l *Limiter) sendWithRetries(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
-	tried := attempts{began: time.Now()}
-	for wait := minRetryWait; ; wait = min(2*wait, maxRetryWait) {
-		isRerouted := part.slotMapVersion != l.catalog.SlotMapVersion()
-		switch isOutdated := isRerouted || tried.failed && l.poolHasChanged(part); {
-		case isOutdated && opts.origin == fromPeer: // the first node divides it again
-			return nil, cmp.Or(part.unknown, l.notLeader(part.shard))
-		case isRerouted:
-			return nil, errRerouted
-		case isOutdated:
-			return nil, cmp.Or(part.unknown, errPoolChanged)
-		}
-		reply, p := l.sendInLane(ctx, part, opts, &tried)
-		if p != nil && p.Code == api.OutcomeUnknown {
-			part.unknown = p
-		}
-		switch {
-		case p == nil && (part.unknown == nil || !refusesRetry(part.batch, reply)):
-			return reply, nil
-		case p != nil && l.shouldRetry(part, p, opts) && sleepBeforeRetry(ctx, wait, tried.nextLeader):
-			tried.failed = true
-			l.metrics.retried.WithLabelValues(string(p.Code)).Inc()
-		case part.unknown != nil:
-			return nil, part.unknown
-		default:
-			return nil, l.finalProblem(part.shard, p, opts)
-		}
-	}
-}
-
 // shouldRetry reports whether another attempt is safe and may succeed after one failed with p.
-func (l *Limiter) shouldRetry(part *batchPart, p *api.Problem, opts Options) bool {
+func (s *Sender) shouldRetry(part *Part, p *api.Problem, opts Options) bool {
 	switch p.Code {
 	case api.NotLeader, api.NoLeader:
-		leader := l.shards.Leader(part.shard)
+		leader := s.Shards.Leader(part.Shard)
 		canSend := leader.Local || !opts.NoForward // with NoForward, the caller looks for the leader itself
 		return p.Outcome == api.NotApplied && canSend && leader.LeaderlessFor < maxLeaderless
 	case api.Draining:
 		return p.Outcome == api.NotApplied
 	case api.OutcomeUnknown:
-		return p.Retryable && isRepeatable(part.batch)
+		return p.Retryable && isRepeatable(part.Batch)
 	}
 	return false
 }
@@ -100,10 +67,10 @@ func refusesRetry(b *wire.Batch, reply []byte) bool {
 	return false
 }
 
-// sleepBeforeRetry waits for d, or until wake ends, which may be nil. It returns false if ctx leaves no time for another
+// SleepBeforeRetry waits for d, or until wake ends, which may be nil. It returns false if ctx leaves no time for another
 // attempt.
-func sleepBeforeRetry(ctx context.Context, d time.Duration, wake context.Context) bool {
-	if end, ok := ctx.Deadline(); ok && time.Until(end) < d+answerMargin {
+func SleepBeforeRetry(ctx context.Context, d time.Duration, wake context.Context) bool {
+	if end, ok := ctx.Deadline(); ok && time.Until(end) < d+AnswerMargin {
 		return false
 	}
 	sleep, stop := endWith(ctx, wake)
@@ -113,12 +80,12 @@ func sleepBeforeRetry(ctx context.Context, d time.Duration, wake context.Context
 }
 
 // finalProblem returns what to tell the caller after the last attempt has failed with p.
-func (l *Limiter) finalProblem(shard uint32, p *api.Problem, opts Options) *api.Problem {
+func (s *Sender) finalProblem(shard uint32, p *api.Problem, opts Options) *api.Problem {
 	switch {
 	case p.Code == api.NotLeader && opts.NoForward:
-		return l.notLeader(shard)
+		return s.NotLeader(shard)
 	case p.Code == api.NotLeader:
-		return tryLater(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", shard)
+		return TryLater(api.NoLeader, "shard %d lost its leader, and did not get a new one in time", shard)
 	case p.Code == api.NoLeader && p.RetryAfter == 0:
 		p = new(*p) // all proposals of an entry share their error
 		p.RetryAfter = retryAfter
@@ -126,8 +93,8 @@ func (l *Limiter) finalProblem(shard uint32, p *api.Problem, opts Options) *api.
 	return p
 }
 
-// tryLater returns a problem that advises the caller to wait for retryAfter.
-func tryLater(code api.Code, format string, args ...any) *api.Problem {
+// TryLater returns a problem that advises the caller to wait for retryAfter.
+func TryLater(code api.Code, format string, args ...any) *api.Problem {
 	p := api.NewProblem(code, format, args...)
 	p.RetryAfter = retryAfter
 	return p

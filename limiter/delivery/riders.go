@@ -1,4 +1,4 @@
-package limiter
+package delivery
 
 import (
 	"context"
@@ -26,35 +26,40 @@ type rider struct {
 
 // canCombine reports whether the part is small, and would not affect the operations next to it. Refunds and resets can
 // have to wait for other nodes.
-func (part *batchPart) canCombine() bool {
-	b := part.batch
+func (part *Part) canCombine() bool {
+	b := part.Batch
 	hasOwnRules := b.Atomic || b.Session.Seq != 0 || b.Recall
-	return !hasOwnRules && !needsSpent(b) && entrySize(b, part.sets) < combinedBytes
+	return !hasOwnRules && !needsSpent(b) && EntrySize(b, part.Sets) < combinedBytes
 }
 
-// ride sends a part at once if the lane allows that, and otherwise together with those that wait.
-func (l *Limiter) ride(ctx context.Context, ln *lane, part *batchPart) ([]byte, *api.Problem) {
-	l.lanes.mu.Lock()
-	if ln.waiting != nil || !l.tryToStart(ln) {
-		proposal := newProposal(part)
-		ln.waiting = append(ln.waiting, rider{proposal, ctx})
-		l.lanes.mu.Unlock()
-		return proposal.await(ctx, part.shard)
+// startOrRide returns nil if the lane lets a part start at once, and [Sender.finish] must then follow. Otherwise, the part
+// will be sent together with the others that wait, and the proposal gets its answer.
+func (s *Sender) startOrRide(ctx context.Context, ln *lane, part *Part) *Proposal {
+	s.lanes.mu.Lock()
+	defer s.lanes.mu.Unlock()
+	if ln.waiting == nil && s.tryToStart(ln) {
+		return nil
 	}
-	l.lanes.mu.Unlock()
-	defer func() {
-		if riders := l.nextRiders(ln, 1); riders != nil {
-			go l.drain(ln, riders)
-		}
-	}()
-	return l.sendAndMeasure(ctx, ln, part)
+	proposal := newProposal(part)
+	ln.waiting = append(ln.waiting, rider{proposal, ctx})
+	return proposal
+}
+
+// finish starts the riders that have waited for a part.
+func (s *Sender) finish(ln *lane, started time.Time, wasAnswered bool) {
+	if wasAnswered {
+		s.measure(ln, started)
+	}
+	if riders := s.nextRiders(ln, 1); riders != nil {
+		go s.drain(ln, riders)
+	}
 }
 
 // tryToStart counts another part as in flight, unless it has to wait. lanes.mu is held.
-func (l *Limiter) tryToStart(ln *lane) bool {
+func (s *Sender) tryToStart(ln *lane) bool {
 	if ln.inFlight > 0 {
 		trip := ln.meter.Trip()
-		if trip == 0 || !ln.gate.IsDue(trip, ln.inFlight, func() { l.drain(ln, l.nextRiders(ln, 0)) }) {
+		if trip == 0 || !ln.gate.IsDue(trip, ln.inFlight, func() { s.drain(ln, s.nextRiders(ln, 0)) }) {
 			return false
 		}
 	}
@@ -64,59 +69,54 @@ func (l *Limiter) tryToStart(ln *lane) bool {
 }
 
 // nextRiders records that some parts have ended, and returns those that wait, if they may start now.
-func (l *Limiter) nextRiders(ln *lane, ended int) (riders []rider) {
-	l.lanes.mu.Lock()
-	defer l.lanes.mu.Unlock()
+func (s *Sender) nextRiders(ln *lane, ended int) (riders []rider) {
+	s.lanes.mu.Lock()
+	defer s.lanes.mu.Unlock()
 	ln.inFlight -= ended
-	if ln.waiting != nil && l.tryToStart(ln) {
+	if ln.waiting != nil && s.tryToStart(ln) {
 		riders, ln.waiting = ln.waiting, nil
 	}
 	return riders
 }
 
 // drain sends riders, and then those that have arrived meanwhile, for as long as they may start.
-func (l *Limiter) drain(ln *lane, riders []rider) {
-	for ; riders != nil; riders = l.nextRiders(ln, 1) {
+func (s *Sender) drain(ln *lane, riders []rider) {
+	for ; riders != nil; riders = s.nextRiders(ln, 1) {
 		var full sync.WaitGroup
 		for len(riders) > 0 {
 			part, claimed, rest := combine(ln.id, riders)
 			if riders = rest; len(rest) > 0 {
-				full.Go(func() { l.sendCombined(ln, part, claimed) })
+				full.Go(func() { s.sendCombined(ln, part, claimed) })
 			} else if claimed != nil {
-				l.sendCombined(ln, part, claimed)
+				s.sendCombined(ln, part, claimed)
 			}
 		}
 		full.Wait()
 	}
 }
 
-// sendAndMeasure sends a part, and tells the lane's meter how long the shard has needed.
-func (l *Limiter) sendAndMeasure(ctx context.Context, ln *lane, part *batchPart) ([]byte, *api.Problem) {
-	start := time.Now()
-	reply, p := l.sendNumbered(ctx, part, Options{})
-	if p == nil {
-		l.lanes.mu.Lock()
-		defer l.lanes.mu.Unlock()
-		ln.meter.Record(time.Since(start))
-	}
-	return reply, p
+// measure tells the lane's meter how long the shard has needed for an answer.
+func (s *Sender) measure(ln *lane, started time.Time) {
+	s.lanes.mu.Lock()
+	defer s.lanes.mu.Unlock()
+	ln.meter.Record(time.Since(started))
 }
 
 // combine fills a part with the first riders. It skips those that have given up.
-func combine(id laneID, riders []rider) (part *batchPart, claimed, rest []rider) {
+func combine(id laneID, riders []rider) (part *Part, claimed, rest []rider) {
 	ops := make([]byte, 0, min(combinedBytes, len(riders)*(len(riders[0].batch.Ops)+8)))
-	part = &batchPart{
-		destination: id.destination, slotMapVersion: math.MaxUint64, batch: &wire.Batch{CallerID: id.caller, Ops: ops},
+	part = &Part{
+		Destination: id.Destination, SlotMapVersion: math.MaxUint64, Batch: &wire.Batch{CallerID: id.caller, Ops: ops},
 	}
-	for ; len(riders) > 0 && len(part.batch.Ops)+part.setBytes < combinedBytes; riders = riders[1:] {
+	for ; len(riders) > 0 && part.Bytes() < combinedBytes; riders = riders[1:] {
 		if r := riders[0]; r.Claim() {
-			claimed, part.slotMapVersion = append(claimed, r), min(part.slotMapVersion, r.version)
+			claimed, part.SlotMapVersion = append(claimed, r), min(part.SlotMapVersion, r.version)
 			for _, op := range r.batch.All() {
 				var set *policy.Set
 				if !op.Kind.ActsOnHold() {
 					set = r.sets[op.PolicyIndex]
 				}
-				part.add(&op, set, r.batch.Policies)
+				part.Add(&op, set, r.batch.Policies)
 			}
 		}
 	}
@@ -124,10 +124,10 @@ func combine(id laneID, riders []rider) (part *batchPart, claimed, rest []rider)
 }
 
 // sendCombined sends a part for as long as any of its riders waits, and gives each its own results.
-func (l *Limiter) sendCombined(ln *lane, part *batchPart, riders []rider) {
+func (s *Sender) sendCombined(ln *lane, part *Part, riders []rider) {
 	var p *api.Problem
 	defer func() {
-		if panicked := l.asProblem(recover()); panicked != nil {
+		if panicked := s.Recovered(recover()); panicked != nil {
 			p = panicked
 		}
 		for _, r := range riders { // those without a reply
@@ -144,10 +144,12 @@ func (l *Limiter) sendCombined(ln *lane, part *batchPart, riders []rider) {
 	}
 	ctx, cancel := context.WithDeadline(tracing.With(context.Background(), spans), deadline)
 	defer cancel()
-	encoded, p := l.sendAndMeasure(ctx, ln, part)
+	started := time.Now()
+	encoded, p := s.attempt(ctx, part, Options{Origin: fromRiders}, &attempts{})
 	if p != nil {
 		return
 	}
+	s.measure(ln, started)
 	reply, err := wire.DecodeReply(encoded)
 	for err == nil && len(riders) > 0 {
 		var own []byte
@@ -157,6 +159,6 @@ func (l *Limiter) sendCombined(ln *lane, part *batchPart, riders []rider) {
 		}
 	}
 	if err != nil {
-		p = malformedReply(err)
+		p = api.NewProblem(api.OutcomeUnknown, "%v", err)
 	}
 }

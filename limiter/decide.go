@@ -1,0 +1,101 @@
+package limiter
+
+import (
+	"context"
+	"slices"
+
+	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/limiter/delivery"
+)
+
+// decide takes a batch of any origin through all steps.
+func (l *Limiter) decide(ctx context.Context, b *wire.Batch, opts Options) ([]byte, error) {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, defaultTimeout)
+		defer cancel()
+	}
+	if opts.origin != fromSelf { // even a removed node should report the tokens that it has spent
+		if err := l.awaitPolicies(ctx, b, opts); err != nil {
+			return nil, err
+		}
+	}
+	for {
+		// Find each request's limits and shard, and decide what needs no shard (plan.go).
+		pl, err := l.makePlan(ctx, b, opts)
+		if err == nil && opts.origin == fromPeer {
+			err = l.checkForwarded(pl, opts.expectedShard)
+		}
+
+		// Let the shards decide the rest (send.go).
+		if err == nil {
+			err = l.askShards(ctx, pl, opts)
+		}
+		if err == delivery.ErrPoolChanged { // nothing has been applied
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		if pl.usesMemory {
+			l.learnReplies(pl)
+		}
+
+		// Decide what they have left, in an outage (unavailable.go) or because keys have moved (pool_change.go).
+		l.applyFailureRules(pl)
+		l.planAgain(ctx, pl, opts)
+
+		// Put the results in order (reply.go).
+		reply, err := pl.reply(opts)
+		if err != nil {
+			return nil, err
+		}
+		if b.Atomic {
+			l.noteAtomic(pl)
+		}
+		l.rememberDenials(pl, reply)
+		return pl.attachPolicyLimits(reply), nil
+	}
+}
+
+// origin says where a batch comes from. See [Limiter.makePlan] for what that means.
+type origin uint8
+
+const (
+	fromAPI     origin = iota // an HTTP request
+	fromAdapter               // Envoy or a Redis client
+	fromPeer                  // forwarded by another node
+	fromSelf                  // lease requests and probes
+)
+
+func (o origin) isCaller() bool { return o == fromAPI || o == fromAdapter }
+
+func (o Options) forDelivery() delivery.Options {
+	opts := delivery.Options{NoForward: o.NoForward}
+	switch o.origin {
+	case fromPeer:
+		opts.Origin = delivery.FromPeer
+	case fromSelf:
+		opts.Origin = delivery.FromSelf
+	}
+	return opts
+}
+
+// DoForwarded decides a batch that another node forwarded because this one leads shard. It
+// checks the batch like any other, with this node's own catalog. If this node doesn't lead
+// shard, or a key belongs to another shard, it returns [api.NotLeader]. The caller must not
+// reuse the memory of batch.
+func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
+	b, err := wire.DecodeForwarded(batch)
+	if err != nil {
+		return nil, err
+	}
+	return l.decide(ctx, b, Options{NoForward: true, origin: fromPeer, expectedShard: shard})
+}
+
+func (l *Limiter) checkForwarded(pl *plan, shard uint32) error {
+	isElsewhere := func(part *batchPart) bool { return part.Shard != shard }
+	if !l.shards.Leader(shard).Local || slices.ContainsFunc(pl.parts, isElsewhere) {
+		return l.delivery.NotLeader(shard)
+	}
+	return nil
+}
