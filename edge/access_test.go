@@ -18,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -112,7 +113,10 @@ func TestCallersNeedTheirTokenAndTLS(t *testing.T) {
 	testutil.Must(t, certs.CreateNode(dir, "e", "rlstore", []string{"127.0.0.1"}))
 	tokenFile := filepath.Join(dir, "callers")
 	testutil.Must(t, os.WriteFile(tokenFile, []byte(callerToken), 0o600))
-	e := startEdge(t, h.url, edge.Config{CertsDir: filepath.Join(dir, "e"), CallerTokenFile: tokenFile})
+	hashes, err := access.ReadTokens("", tokenFile)
+	testutil.Must(t, err)
+	cfg := edge.Config{CertsDir: filepath.Join(dir, "e"), CallerTokenFile: tokenFile, CallerTokens: hashes}
+	e := startEdge(t, h.url, cfg)
 	e.token = callerToken
 	if resp, err := http.Get(e.url + "/livez"); err == nil {
 		resp.Body.Close()
@@ -153,10 +157,10 @@ func TestAwayFromLoopbackAnEdgeNeedsCertificatesAndAToken(t *testing.T) {
 	}{
 		{edge.Config{HTTPAddr: local, RedisAddr: "[::1]:6379"}, ""},
 		{edge.Config{HTTPAddr: all, Insecure: true}, ""},
-		{edge.Config{HTTPAddr: all, CertsDir: "certs", CallerTokenFile: "token"}, ""},
+		{edge.Config{HTTPAddr: all, CertsDir: "certs", CallerTokens: make([][32]byte, 1)}, ""},
 		{edge.Config{HTTPAddr: all}, "--http-addr: other machines"},
 		{edge.Config{HTTPAddr: all, CertsDir: "certs"}, "--caller-token-file"},
-		{edge.Config{HTTPAddr: all, CallerTokenFile: "token"}, "--certs-dir"},
+		{edge.Config{HTTPAddr: all, CallerTokens: make([][32]byte, 1)}, "--certs-dir"},
 		{edge.Config{HTTPAddr: local, RedisAddr: all}, "--redis-addr: other machines"},
 		{edge.Config{HTTPAddr: "8201"}, "is not host:port"},
 	} {

@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"os"
 	"slices"
 	"time"
 
@@ -15,12 +16,12 @@ const (
 	reloadTokenEvery = 2 * time.Second
 )
 
-// newGuard returns a guard that admits the tokens in CallerTokenFile, and follows changes of that file.
-func (e *edge) newGuard() (*guard.Guard, error) {
-	hashes, err := access.ReadTokens(callerTokenFlag, e.CallerTokenFile)
+// newGuard returns a guard that admits CallerTokens, and follows changes of their file.
+func (e *edge) newGuard() *guard.Guard {
+	hashes := e.CallerTokens
 	g := guard.ForTokens(hashes)
-	if hashes == nil {
-		return g, err
+	if info, err := os.Stat(e.CallerTokenFile); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
+		return g
 	}
 	var wasBroken bool
 	reload := func(context.Context) {
@@ -35,5 +36,5 @@ func (e *edge) newGuard() (*guard.Guard, error) {
 		wasBroken = err != nil
 	}
 	e.tasks.Go(func() { poll.Every(e.tasks.Context(), reloadTokenEvery, reload) })
-	return g, nil
+	return g
 }

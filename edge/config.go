@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"net"
@@ -13,9 +14,10 @@ import (
 // Config configures an edge. Its fields are the flags of the same names.
 type Config struct {
 	HTTPAddr        string
-	RedisAddr       string // may be ""
-	CertsDir        string // may be ""
-	CallerTokenFile string // may be ""
+	RedisAddr       string              // may be ""
+	CertsDir        string              // may be ""
+	CallerTokenFile string              // may be ""
+	CallerTokens    [][sha256.Size]byte // their hashes, as read from that file
 	FailOpen        []string
 	Insecure        bool
 	Logger          *slog.Logger
@@ -36,7 +38,7 @@ func (c *Config) Validate() error {
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s: %q is not host:port, such as 127.0.0.1:8201", port.flag, port.addr)
-		case !clientip.IsLoopback(host) && !c.Insecure && (c.CertsDir == "" || c.CallerTokenFile == ""):
+		case !clientip.IsLoopback(host) && !c.Insecure && (c.CertsDir == "" || c.CallerTokens == nil):
 			return fmt.Errorf("%s: other machines can reach %s, and would have the rights of the edge's token. "+
 				"Set --certs-dir and --caller-token-file, or set --insecure if only trusted machines can connect",
 				port.flag, port.addr)

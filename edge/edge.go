@@ -57,6 +57,7 @@ type edge struct {
 	tls        *tls.Config // nil without certificates
 
 	notReady atomic.Pointer[string] // why home has never answered, or refuses the edge; otherwise nil
+	isOutage atomic.Bool            // and not a refusal or a wrong CA
 }
 
 // Run serves until ctx ends, and then answers the open requests. Close home afterwards, which returns the leases.
@@ -72,9 +73,6 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	e.tasks.Go(func() { e.overload.Run(e.tasks.Context()) })
 	if err := e.openCertificates(); err != nil {
 		return err
-	}
-	for _, name := range cfg.FailOpen {
-		home.Door().AssumeOpen(strings.TrimSpace(name))
 	}
 	e.notReady.Store(new("the cluster has not answered yet"))
 	e.tasks.Go(func() {
@@ -118,6 +116,7 @@ func (e *edge) connect() {
 			e.setRefusal(nil)
 			return
 		}
+		e.isOutage.Store(isOutage(err))
 		if why := err.Error(); ctx.Err() == nil && *e.notReady.Swap(&why) != why {
 			e.Logger.Warn("cannot use the cluster; trying again", "error", why)
 		}
@@ -131,6 +130,7 @@ func (e *edge) setRefusal(refusal error) {
 		e.Logger.Info("ready")
 		return
 	}
+	e.isOutage.Store(false)
 	e.notReady.Store(new(refusal.Error()))
 	e.Logger.Error("not ready", "error", refusal)
 }
@@ -141,6 +141,14 @@ func (e *edge) ready() []api.ReadinessCheck {
 		return []api.ReadinessCheck{{Name: "cluster", Detail: *why}}
 	}
 	return []api.ReadinessCheck{{Name: "cluster", OK: true}}
+}
+
+// readyInOutage stands in for ready with FailOpen, so it must still stop a rollout with a wrong token or CA.
+func (e *edge) readyInOutage() []api.ReadinessCheck {
+	if len(e.FailOpen) == 0 || e.isOutage.Load() {
+		return nil
+	}
+	return e.ready()
 }
 
 func (e *edge) listen(name, addr string) (net.Listener, error) {
@@ -159,10 +167,7 @@ func (e *edge) withTLS(l net.Listener) net.Listener {
 }
 
 func (e *edge) serve(ctx context.Context) error {
-	g, err := e.newGuard()
-	if err != nil {
-		return err
-	}
+	g := e.newGuard()
 	e.registry.MustRegister(g.Collectors()...)
 	d := &door{
 		home: e.home.Door(), policies: newPolicies(e.home, e.tasks), inFlight: quota.NewBudget(quota.TotalBytes),
@@ -172,6 +177,11 @@ func (e *edge) serve(ctx context.Context) error {
 		}),
 	}
 	d.recorder.ExportZeros()
+	for _, name := range e.FailOpen {
+		name = strings.TrimSpace(name)
+		d.home.AssumeOpen(name)
+		e.tasks.Go(func() { d.policies.learn(name, e.Logger) })
+	}
 	listener, err := e.listen("http", e.HTTPAddr)
 	if err != nil {
 		return err
@@ -192,7 +202,8 @@ func (e *edge) serve(ctx context.Context) error {
 	handler := httpapi.NewEdge(
 		httpapi.Config{Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger},
 		httpapi.EdgeConfig{
-			Door: d, PolicyHTTP: d.policies.get, FailOpen: d.failOpen, Credits: d.home.Credits, PeekHeld: d.home.PeekHeld,
+			Door: d, PolicyHTTP: d.policies.get, FailOpen: d.failOpen, ReadyInOutage: e.readyInOutage,
+			Credits: d.home.Credits, PeekHeld: d.home.PeekHeld,
 		},
 	)
 	server := httpapi.NewServer(e.overload.CountHangUps(handler), e.Logger)

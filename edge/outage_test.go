@@ -233,6 +233,7 @@ func TestFailOpenCoversOnlyWhatAnOutageHides(t *testing.T) {
 	t.Parallel()
 	h := startHome(t)
 	h.mustPut(t, "site", five)
+	const probe = "GET /readyz?outage=ok"
 	cfg := edge.Config{FailOpen: []string{"site", "missing"}}
 	var l link
 	l.down.Store(true)
@@ -241,7 +242,7 @@ func TestFailOpenCoversOnlyWhatAnOutageHides(t *testing.T) {
 	testutil.Equal(t, "the header", e.send(t, take("site")).header.Get("RateLimit"), "")
 	e.want(t, "GET /v1/check/site", http.StatusOK)
 	e.want(t, "GET /metrics", http.StatusOK, `rlstore_decisions_total{policy="site",result="allowed",source="open"} 3`)
-	e.want(t, "GET /readyz?outage=ok", http.StatusOK)
+	testutil.Eventually(t, "it is ready", func() bool { return e.send(t, probe).status == http.StatusOK })
 	for _, request := range []string{
 		"GET /readyz", take("login"), "GET /v1/check/site,login", `POST /v1/peek {"policy":"site","key":"k"}`,
 		`POST /v1/take {"policy":"site","key":"k","also":[{"policy":"login","key":"k"}]}`,
@@ -249,8 +250,8 @@ func TestFailOpenCoversOnlyWhatAnOutageHides(t *testing.T) {
 		e.want(t, request, http.StatusServiceUnavailable)
 	}
 
-	wantFailures := func(what string, e site, policy string) {
-		for _, request := range []string{take(policy), "GET /v1/check/" + policy} {
+	wantFailures := func(what string, e site, policy string, more ...string) {
+		for _, request := range append([]string{take(policy), "GET /v1/check/" + policy}, more...) {
 			testutil.Between(t, what+": "+request, e.send(t, request).status, 400, 599)
 		}
 	}
@@ -260,8 +261,8 @@ func TestFailOpenCoversOnlyWhatAnOutageHides(t *testing.T) {
 	l.down.Store(true)
 	wantFailures("a closed policy", e, "site")
 	wantFailures("no policy", e, "missing")
-	wantFailures("a wrong token", startEdge(t, h.url, cfg, client.WithToken("wrong")), "site")
+	wantFailures("a wrong token", startEdge(t, h.url, cfg, client.WithToken("wrong")), "site", probe)
 	stranger := httptest.NewTLSServer(nil)
 	defer stranger.Close()
-	wantFailures("a wrong CA", startEdge(t, stranger.URL, cfg), "site")
+	wantFailures("a wrong CA", startEdge(t, stranger.URL, cfg), "site", probe)
 }

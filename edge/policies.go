@@ -3,6 +3,7 @@ package edge
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/background"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 const (
@@ -111,12 +113,32 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 			p.set(answer{HTTPSettings: api.HTTPSettings{PolicyRevision: e.PolicyRevision, Check: e.Check, Headers: e.Headers}})
 		case isProblem && !isUnanswered:
 			p.set(answer{err: adapter.BlameEdge(problem)})
-		case isUnanswered && breaker.IsOutage(err) && !errors.As(err, new(*connerr.TLSError)):
+		case isUnanswered && isOutage(err):
 			p.fillIn(answer{err: errOutage})
 		default:
 			p.fillIn(answer{err: api.NewProblem(api.NoLeader, "%v", err)})
 		}
 	})
+}
+
+// learn asks for a policy until home has told it, so that --fail-open stands in for it no longer than it must.
+func (ps *policies) learn(name string, log *slog.Logger) {
+	hasWarned := false
+	for ctx := ps.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, retryAfter/4) {
+		_, err := ps.get(ctx, name, 0)
+		if err == nil {
+			_, _ = ps.home.Peek(ctx, name, name) // tells the client its rule; otherwise, the first take does
+			return
+		}
+		if api.AsProblem(err).Code == api.UnknownPolicy && !hasWarned {
+			hasWarned = true
+			log.Warn("--fail-open names a policy that doesn't exist; check its spelling", "policy", name)
+		}
+	}
+}
+
+func isOutage(err error) bool {
+	return breaker.IsOutage(err) && !errors.As(err, new(*connerr.TLSError))
 }
 
 var errOutage = api.NewProblem(api.NoLeader, "the cluster is unavailable, and this edge doesn't know the policy yet")

@@ -23,6 +23,8 @@ type EdgeConfig struct {
 	PolicyHTTP func(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error)
 	// FailOpen decides whether a check passes although PolicyHTTP has failed with err.
 	FailOpen func(name string, err error) bool
+	// ReadyInOutage has the checks of /readyz?outage=ok.
+	ReadyInOutage func() []api.ReadinessCheck
 
 	Credits  func(ctx context.Context, policy, key string) (api.CreditList, error)
 	PeekHeld func(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error)

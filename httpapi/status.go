@@ -55,10 +55,10 @@ func (h *Handler) readyz(w http.ResponseWriter, r *request) error {
 	return nil
 }
 
-// outageChecks pass if the node can decide takes, or else apply their policies' on_unavailable. An edge always can.
+// outageChecks pass if the node can decide takes, or else apply their policies' on_unavailable.
 func (h *Handler) outageChecks() []api.ReadinessCheck {
 	if h.edge != nil {
-		return nil
+		return h.edge.ReadyInOutage()
 	}
 	checks := slices.DeleteFunc(h.Ready(), func(c api.ReadinessCheck) bool { return c.Name != "member" })
 	return append(checks, api.ReadinessCheck{Name: "policies", OK: h.Catalog.CatalogUsable(), Detail: "this node does not have them all"})

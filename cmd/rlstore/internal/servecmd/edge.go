@@ -41,7 +41,8 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 			if err := setFromEnvironment(a, cmd.LocalFlags()); err != nil {
 				return cli.InvalidUsage(err)
 			}
-			if _, err := access.ReadTokens("--caller-token-file", cfg.CallerTokenFile); err != nil {
+			var err error
+			if cfg.CallerTokens, err = access.ReadTokens("--caller-token-file", cfg.CallerTokenFile); err != nil {
 				return cli.InvalidUsage(err)
 			}
 			if err := cfg.Validate(); err != nil {
