@@ -50,7 +50,7 @@ func (s *Sender) probeOnce() error {
 	}
 	b.add(p, item.Size())
 	s.encode(b, wire.Session{})
-	refusal, stopErr := s.send(ctx, b)
+	refusal, stopErr := s.send(ctx, b, s.senders.RetryFor)
 	if item.answered || refusal != nil {
 		return nil
 	}

@@ -37,12 +37,11 @@ var (
 )
 
 // send sends a batch, and retries as long as that is safe and might help. If items are left without a result,
-// refusal and stopErr go into their [Failure]. ctx ends if all callers have left, the senders are closed, or
-// RetryFor has passed.
+// refusal and stopErr go into their [Failure]. ctx ends if all callers have left, or the senders are closed.
 //
 // If both results are nil, either all items have their results, or the others were not applied and their calls may
 // submit them again.
-func (s *Sender) send(ctx context.Context, b *batch) (refusal *api.Problem, stopErr error) {
+func (s *Sender) send(ctx context.Context, b *batch, retryFor time.Duration) (refusal *api.Problem, stopErr error) {
 	var retries backoff.Backoff
 	for start, tries := time.Now(), 0; ctx.Err() == nil; tries++ {
 		state, err := s.attempt(ctx, b, tries)
@@ -57,6 +56,11 @@ func (s *Sender) send(ctx context.Context, b *batch) (refusal *api.Problem, stop
 		case state == abandoned: // the calls submit their items again at once, so the pause must come first
 			s.prepareRetry(ctx, b, &s.refusalBackoff, err)
 			return nil, nil
+		}
+		if tries == 0 { // the first attempt needs no timer, because each has a far shorter one
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, start.Add(retryFor))
+			defer cancel()
 		}
 		s.prepareRetry(ctx, b, &retries, err)
 		if (state != maybeApplied || !s.followSplit(b)) && s.hasMoved(b) {

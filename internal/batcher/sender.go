@@ -209,7 +209,8 @@ func (s *Sender) work() {
 		b := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
 		var ctx context.Context
-		ctx, b.cancel = context.WithTimeout(s.senders.Tasks.Context(), s.retryFor(b))
+		ctx, b.cancel = context.WithCancel(s.senders.Tasks.Context())
+		retryFor := s.retryFor(b)
 		s.encode(b, s.numbers.Next())
 		s.inFlight = append(s.inFlight, b)
 		b.needsOwnPlace = b.exclusive && s.trip() > 0
@@ -219,7 +220,7 @@ func (s *Sender) work() {
 		s.startWorker() // for the rest of the queue
 		s.mu.Unlock()
 
-		refusal, stopErr := s.send(ctx, b)
+		refusal, stopErr := s.send(ctx, b, retryFor)
 		s.returnParts(b, refusal, stopErr)
 
 		b.cancel()

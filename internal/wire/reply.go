@@ -225,6 +225,8 @@ type Reply struct {
 	firstOverride int          // index in Sets; 0 if no result is marked
 
 	rememberMS, rememberedSets uint16 // see [WithRemembering]
+
+	onlySet [1]LimitSet // backs Sets, if there is no more
 }
 
 // BeginReply appends the header of a reply with n results to dst. Then call [AppendResult] for each
@@ -406,6 +408,7 @@ func decodeReply(b []byte) (*Reply, error) {
 		return nil, fmt.Errorf("too many results: %d", r.N)
 	}
 	rest := codec.NewReader(b[replyHeaderSize+size:])
+	r.Sets = r.onlySet[:0]
 	for range rest.Number(0, api.MaxBatch) {
 		set := readLimitSet(rest)
 		set.readReplyMarks()

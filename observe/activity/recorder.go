@@ -199,7 +199,9 @@ func (r *Recorder) Rejected(caller api.Caller) {
 // limits of b.Policies.
 func (r *Recorder) Committed(b *wire.Batch, sets []*policy.Set, reply []byte) {
 	now := r.elapsed()
-	r.top.addKeys(now, b.N, decisionsIn(b, reply))
+	if weight := r.top.sample(now, b.N); weight > 0 {
+		r.addTopKeys(b, reply, weight)
+	}
 	r.soft.observe(now, b, sets, reply)
 }
 
@@ -229,25 +231,21 @@ func (r *Recorder) ForgetPolicy(policy string) {
 	}
 }
 
-// decisionsIn iterates over the takes, reservations and permits of b.
-func decisionsIn(b *wire.Batch, reply []byte) iter.Seq[api.TopKey] {
-	return func(yield func(api.TopKey) bool) {
-		blamed, i := blame(nil), -1
-		for res := range b.Results(reply) {
-			if i++; !isNewDecision(&res.Result) || blamed.aborts(b, reply, i, &res.Result) {
-				continue
-			}
-			d := api.TopKey{Policy: displayName(res.LimitSet.Policy), Key: res.Op.Key}
-			if res.Status == wire.StatusDenied || res.Shadowed {
-				d.Denied = 1
-			}
-			if d.Denied == 0 || res.ShadowedBy(res.LimitSet) >= 0 {
-				d.Taken = uint64(res.Op.Costs.Of(res.LimitSet.UsageLimit().Name, res.Op.Cost))
-			}
-			if !yield(d) {
-				return
-			}
+// addTopKeys counts the takes, reservations and permits of b.
+func (r *Recorder) addTopKeys(b *wire.Batch, reply []byte, weight uint64) {
+	blamed, i := blame(nil), -1
+	for res := range b.Results(reply) {
+		if i++; !isNewDecision(&res.Result) || blamed.aborts(b, reply, i, &res.Result) {
+			continue
 		}
+		d := api.TopKey{Policy: displayName(res.LimitSet.Policy), Key: res.Op.Key}
+		if res.Status == wire.StatusDenied || res.Shadowed {
+			d.Denied = 1
+		}
+		if d.Denied == 0 || res.ShadowedBy(res.LimitSet) >= 0 {
+			d.Taken = uint64(res.Op.Costs.Of(res.LimitSet.UsageLimit().Name, res.Op.Cost))
+		}
+		r.top.addKey(d, weight)
 	}
 }
 

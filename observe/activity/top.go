@@ -1,7 +1,6 @@
 package activity
 
 import (
-	"iter"
 	"math/rand/v2"
 	"net/netip"
 	"slices"
@@ -62,21 +61,23 @@ func providerNetwork(key string) (_ netip.Prefix, ok bool) {
 // newTop returns an empty top. Its methods take the time since the node started.
 func newTop() *top { return &top{oneIn: 1} }
 
-// addKeys counts the decisions of a batch with ops operations, unless sampling skips it. Each decision has
-// either Taken or Denied set. addKeys retains none of their strings.
-func (t *top) addKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]) {
+// sample notes a batch of ops operations. It returns the weight of its decisions, or 0 if they are skipped.
+func (t *top) sample(now time.Duration, ops int) (weight uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.advance(now)
 	t.ops += uint64(ops)
 	if rand.Uint32N(t.oneIn) != 0 {
-		return
+		return 0
 	}
-	weight := uint64(t.oneIn)
-	for d := range decisions {
-		n := counts{taken: min(d.Taken, maxCount/weight) * weight, denied: d.Denied * weight}
-		t.current.addKey(d.Policy, d.Key, n)
-	}
+	return uint64(t.oneIn)
+}
+
+// addKey counts a decision, and retains none of its strings.
+func (t *top) addKey(d api.TopKey, weight uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.current.addKey(d.Policy, d.Key, counts{taken: min(d.Taken, maxCount/weight) * weight, denied: d.Denied * weight})
 }
 
 // addDenials counts denials of a key. They come in large numbers, so it samples nothing.

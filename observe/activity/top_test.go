@@ -2,6 +2,7 @@ package activity
 
 import (
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"testing"
@@ -103,5 +104,13 @@ func TestTopSamplesUnderLoad(t *testing.T) {
 	top.addKeys(now, len(batch), slices.Values(batch))
 	if got := top.oneIn; got != 1 {
 		t.Errorf("after a quiet minute one in %d batches is counted, want all", got)
+	}
+}
+
+func (t *top) addKeys(now time.Duration, ops int, decisions iter.Seq[api.TopKey]) {
+	if weight := t.sample(now, ops); weight > 0 {
+		for d := range decisions {
+			t.addKey(d, weight)
+		}
 	}
 }

@@ -6,15 +6,18 @@ import (
 	"time"
 )
 
-// moment is a time that goroutines share. The zero value is long ago.
-type moment struct{ at atomic.Pointer[time.Time] }
+// epoch is earlier than any moment, and has a reading of the monotonic clock.
+var epoch = time.Now().Add(-time.Second)
 
-func (m *moment) setNow() { m.at.Store(new(time.Now())) }
-func (m *moment) clear()  { m.at.Store(nil) }
+// moment is a time that goroutines share. The zero value is long ago.
+type moment struct{ sinceEpoch atomic.Int64 }
+
+func (m *moment) setNow() { m.sinceEpoch.Store(int64(time.Since(epoch))) }
+func (m *moment) clear()  { m.sinceEpoch.Store(0) }
 
 func (m *moment) age() time.Duration {
-	if at := m.at.Load(); at != nil {
-		return time.Since(*at)
+	if at := m.sinceEpoch.Load(); at != 0 {
+		return time.Since(epoch) - time.Duration(at)
 	}
 	return math.MaxInt64
 }
