@@ -10,8 +10,10 @@ import (
 
 // dialAutoPipeline returns a client that gathers concurrent commands in pipelines, and has up to inFlight of those on
 // their way. Closing conn also closes it.
-func dialAutoPipeline(addr string, inFlight int) (_ *redis.AutoPipeliner, conn *redis.Client, _ error) {
-	conn = redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, ReadTimeout: callTimeout})
+func (s *redisStore) dialAutoPipeline(inFlight int) (_ *redis.AutoPipeliner, conn *redis.Client, _ error) {
+	conn = redis.NewClient(&redis.Options{
+		Addr: s.addr, TLSConfig: s.security.tls, Password: s.security.token, MaxRetries: -1, ReadTimeout: callTimeout,
+	})
 	options := redis.DefaultBlockingAutoPipelineOptions()
 	options.MaxConcurrentBatches = inFlight
 	options.Unordered = inFlight > 1
@@ -22,9 +24,9 @@ func dialAutoPipeline(addr string, inFlight int) (_ *redis.AutoPipeliner, conn *
 	return auto, conn, nil
 }
 
-// autoPipelined returns takes of one token that go through [dialAutoPipeline]. Close conn afterwards.
+// autoPipelined returns takes of one token that go through [redisStore.dialAutoPipeline]. Close conn afterwards.
 func (s *redisStore) autoPipelined(inFlight int) (_ single, conn *redis.Client, _ error) {
-	auto, conn, err := dialAutoPipeline(s.addr, inFlight)
+	auto, conn, err := s.dialAutoPipeline(inFlight)
 	if err != nil {
 		return nil, nil, err
 	}

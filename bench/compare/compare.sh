@@ -3,9 +3,6 @@
 #
 # REDIS_SERVER names the program of Redis 8.8 or later. Without it, micromamba installs that version from conda-forge,
 # because Debian's has no INCREX. If they are missing, etcd comes from conda-forge, and wrk from Debian.
-#
-# With -measure distance, the clients for Node.js and Python are skipped unless you have run "npm ci" in sdk/node, and
-# PYTHON names a Python with h11.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 

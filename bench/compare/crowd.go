@@ -13,8 +13,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cmd/rlstore/loadgen"
 )
 
@@ -56,7 +54,7 @@ func (r *run) measureCrowd(ctx context.Context, out io.Writer) error {
 	if r.clients < 1 || r.after < 2*crowdDeadline {
 		return fmt.Errorf("-clients must be at least 1, and -after at least %s", 2*crowdDeadline)
 	}
-	stores, err := r.buildClients(ctx, slices.DeleteFunc(slices.Clone(distantStores), distantStore.isRedis))
+	stores, err := r.chooseStores(ctx, r.stores, treeAndRelease)
 	if err != nil {
 		return err
 	}
@@ -84,43 +82,22 @@ func (r *run) measureCrowd(ctx context.Context, out io.Writer) error {
 	r.steal = steal()
 	fmt.Fprintf(w, "\n%d Go clients with TLS and a token send %d takes a second, with a deadline of %s.\n",
 		r.clients, crowdRate, crowdDeadline)
-	fmt.Fprintf(w, "shards: %s, %s after the kill\n%s\n", shards(), r.after, r.machine(ctx))
+	fmt.Fprintf(w, "%s after the kill\n%s\n", r.after, r.machine(ctx))
 	return w.Flush()
 }
 
 // crowdRound starts three new nodes with certificates and a token, and kills a leader.
-func (r *run) crowdRound(ctx context.Context, s storeWithClients) (o crowdOutcome, _ error) {
-	creds, errCreds := r.newCredentials(ctx)
-	dir, errDir := r.newDir(s.String())
-	if err := errors.Join(errCreds, errDir); err != nil {
+func (r *run) crowdRound(ctx context.Context, kind store) (o crowdOutcome, _ error) {
+	defer r.stop()
+	s, err := r.startStore(ctx, kind)
+	if err != nil {
 		return o, err
 	}
-	nodes := &rlstoreTrio{
-		cluster:      process.NewCluster(s.program, dir, 3, creds.nodeFlags()...),
-		adminOptions: []client.Option{client.WithHTTPClient(process.HTTPClient), client.WithTokenFile(creds.token)},
-	}
-	for _, n := range nodes.cluster {
-		n.TLS = true
-	}
-	defer nodes.close()
-	if err := nodes.start(ctx); err != nil {
-		return o, withLogs(err, nodes.cluster)
-	}
-	flags := creds.clientFlags()
-	if err := r.putPolicy(ctx, nodes.cluster.URLs(), mainPolicy, "strict", perSecond, flags...); err != nil {
-		return o, err
-	}
-	return r.killUnderLoad(ctx, s, nodes, flags)
-}
-
-func (r *run) killUnderLoad(
-	ctx context.Context, s storeWithClients, nodes *rlstoreTrio, flags []string,
-) (o crowdOutcome, err error) {
 	load := r.load(crowdCallers, 1)
 	load.Rate = crowdRate
 	load.Warmup = crowdWarmUp
 	load.Duration = secondsBeforeKill*time.Second + r.after + 100*time.Millisecond // so that the last second is reported
-	args := slices.Concat(flags, []string{"-timeout", crowdDeadline.String()}, nodes.cluster.URLs())
+	args := slices.Concat(s.clientFlags, []string{"-timeout", crowdDeadline.String()}, s.trio.cluster.URLs())
 
 	var before float64
 	errKill := errOverloaded
@@ -129,7 +106,7 @@ func (r *run) killUnderLoad(
 		second := len(o.seconds) - secondsBeforeKill
 		log.Printf("  second %d: %.0f /s, p99 %s ms, %d failed", second, p.TakesPerSecond, amount(ms(p.P99)), p.Denied)
 		if second == 0 && !slices.ContainsFunc(o.seconds, isOverloaded) {
-			before, errKill = killLeader(ctx, nodes)
+			before, errKill = killLeader(ctx, s.trio)
 		}
 	})
 	after, errCount := acceptedConnections()

@@ -16,38 +16,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
-// envoy measures rlstore ratelimit in front of three nodes, and then the original if it is installed.
-func (r *run) envoy(ctx context.Context) error {
-	if err := r.ourEnvoy(ctx); err != nil {
-		return err
-	}
-	if r.ratelimit == "" {
-		return nil
-	}
-	redis, err := r.startRedis(ctx)
-	if err != nil {
-		return err
-	}
-	defer redis.Close()
-	return r.driveEnvoy(ctx, "original envoy", security{},
-		"REDIS_SOCKET_TYPE=tcp", "REDIS_URL="+redis.addr, r.ratelimit)
-}
-
-func (r *run) ourEnvoy(ctx context.Context) error {
-	for name, shards := range map[string]string{"rlstore envoy": "3", "one shard envoy": "1"} {
-		urls, err := r.cluster(ctx, "--shards", shards)
-		if err != nil {
-			return err
-		}
-		if err := r.driveEnvoy(ctx, name, security{}, "RLSTORE_ENDPOINTS="+urls[0], r.rlstore, "ratelimit"); err != nil {
-			return err
-		}
-		r.stop()
-	}
-	return nil
-}
-
-func (r *run) driveEnvoy(ctx context.Context, name string, s security, command ...string) error {
+func (r *run) driveEnvoy(ctx context.Context, name string, s *servers) error {
 	addr := process.FreeAddr()
 	dir, err := r.newDir("envoy")
 	if err != nil {
@@ -57,9 +26,11 @@ func (r *run) driveEnvoy(ctx context.Context, name string, s security, command .
 	if err != nil {
 		return err
 	}
+	command := []string{"RLSTORE_ENDPOINTS=" + s.url, s.program, "ratelimit"}
 	if err := r.start("env", slices.Concat(env, s.envoy, command)...); err != nil {
 		return err
 	}
+	defer r.procs[len(r.procs)-1].Kill()
 	conn, err := s.dialEnvoy(addr)
 	if err != nil {
 		return err

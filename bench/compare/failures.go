@@ -231,3 +231,10 @@ func logCalls(calls []*call, o outcome) {
 		log.Printf("  the first that failed was due at %.2f s: %v", at(calls[i]), calls[i].err)
 	}
 }
+
+// skipped logs why something can't be measured, and returns that as a note for the table.
+func skipped(what fmt.Stringer, reason error) string {
+	note := fmt.Sprintf("skipped %s: %v", what, reason)
+	log.Print(note)
+	return note
+}

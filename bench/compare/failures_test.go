@@ -58,14 +58,6 @@ func TestFailuresShowMediansSumsAndShares(t *testing.T) {
 		"|2,000 keys|1 of the rounds not measured|–|–|")
 }
 
-func TestARatioAboveOneMeansFasterThanTheRelease(t *testing.T) {
-	var out strings.Builder
-	testutil.Must(t, printBesideRelease(&out,
-		figures{"rlstore 64": {200, 900, 400}, "gateway p50": {1}},
-		figures{"rlstore 64": {100, 300, 800}, "gateway p50": {4}}))
-	wantRows(t, out.String(), "|rlstore 64, takes/s|400|300|2.00|0.50 to 3.00|", "|gateway p50 in ms|1|4|4.00|")
-}
-
 func wantRows(t *testing.T, table string, rows ...string) {
 	t.Helper()
 	compact := regexp.MustCompile(` *\| *`).ReplaceAllString(table, "|")

@@ -19,7 +19,7 @@ func TestAFirstUseWindowGivesTheAnswersOfINCREX(t *testing.T) {
 	}
 	r := run{lab: lab{dir: t.TempDir()}}
 	defer r.stop()
-	server, err := r.startRedis(t.Context())
+	server, err := r.startRedis(t.Context(), 0, security{})
 	testutil.Must(t, err)
 	defer server.Close()
 	redis, err := server.conn()

@@ -27,7 +27,7 @@ var floods = []flood{{0, "off"}, {0, "1s"}, {20_000, "off"}, {20_000, "1s"}, {60
 
 // measureFlood prints what honest takes wait, and what the nodes work, while their process also sends denied takes.
 func (r *run) measureFlood(ctx context.Context, out io.Writer) error {
-	if _, err := nodeCaller(ctx, distantStores[0]); err != nil { // builds the package
+	if _, err := output(ctx, "npm", "run", "--prefix", "sdk/node", "build"); err != nil {
 		return err
 	}
 	defer r.stop()
@@ -83,8 +83,8 @@ func (r *run) sendFlood(ctx context.Context, urls []string, f flood) (wait, proc
 }
 
 func (r *run) usedProcessors() (sum time.Duration, _ error) {
-	for _, p := range r.procs {
-		used, err := p.CPUTime()
+	for _, n := range r.trios[0].nodes() {
+		used, err := n.Proc.CPUTime()
 		if err != nil {
 			return 0, err
 		}

@@ -74,7 +74,7 @@ func takesOf(n int, change func(*wire.Batch, *wire.Op)) io.Reader {
 	b := new(wire.Batch)
 	key := rand.Text()[:2]
 	for range n {
-		op := wire.Op{Kind: wire.Take, PolicyIndex: b.AddPolicy(defaultPolicy), Key: key, Cost: 1}
+		op := wire.Op{Kind: wire.Take, PolicyIndex: b.AddPolicy(hotPolicy), Key: key, Cost: 1}
 		change(b, &op)
 		b.Add(op)
 	}
@@ -159,12 +159,12 @@ func (r *run) victim(ctx context.Context, urls []string) (*loadgen.Result, error
 	}
 	defer c.Close()
 	// Buckets don't refill, so the nodes keep them.
-	daily := []api.Limit{{Rate: 1, Per: api.Duration(24 * time.Hour), Burst: burst}}
-	if _, err := c.PutPolicy(ctx, api.Policy{Name: defaultPolicy, Limits: daily}); err != nil {
+	daily := []api.Limit{{Rate: 1, Per: api.Duration(24 * time.Hour), Burst: 2_000_000_000}}
+	if _, err := c.PutPolicy(ctx, api.Policy{Name: hotPolicy, Limits: daily}); err != nil {
 		return nil, err
 	}
 	l := r.load(16, 1)
-	l.Policy = defaultPolicy
+	l.Policy = hotPolicy
 	l.Rate, l.Warmup, l.Duration = 500, 2*time.Second, max(l.Duration, 2*time.Second)
 	var p99 []time.Duration // of each second
 	res, err := loadgen.Run(ctx, c, l, func(p loadgen.Progress) { p99 = append(p99, p.P99) })

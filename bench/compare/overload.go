@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cluster-test/send"
 	"github.com/rlstore/rlstore/cmd/rlstore/loadgen"
 )
@@ -35,7 +34,7 @@ var overloadColumns = []string{"best rate", "decided in the flood, a second", "%
 // measureOverload prints how many takes of plain HTTP clients are decided in time, if they send more than the nodes can
 // decide.
 func (r *run) measureOverload(ctx context.Context, out io.Writer) error {
-	stores, err := choose("-stores", r.stores, slices.DeleteFunc(slices.Clone(distantStores), distantStore.isRedis))
+	stores, err := r.chooseStores(ctx, r.stores, treeAndRelease)
 	if err != nil {
 		return err
 	}
@@ -66,25 +65,19 @@ func (r *run) measureOverload(ctx context.Context, out io.Writer) error {
 	}
 	fmt.Fprintf(w, "\nEach node has %v of a processor. The flood has %v times the best rate, and a deadline of %s.\n",
 		nodeShare, floodFactor, floodDeadline)
-	fmt.Fprintf(w, "shards: %s, rounds: %d\n%s\n", shards(), r.rounds, r.machine(ctx))
+	fmt.Fprintf(w, "rounds: %d\n%s\n", r.rounds, r.machine(ctx))
 	return w.Flush()
 }
 
 // overloadRound floods three new nodes, and returns a figure for each of overloadColumns.
-func (r *run) overloadRound(ctx context.Context, s distantStore) ([]float64, error) {
-	program, err := s.find(r, ctx)
+func (r *run) overloadRound(ctx context.Context, kind store) ([]float64, error) {
+	defer r.stop()
+	kind.isPlain = true
+	s, err := r.startStore(ctx, kind)
 	if err != nil {
 		return nil, err
 	}
-	dir, err := r.newDir(s.String())
-	if err != nil {
-		return nil, err
-	}
-	nodes := &rlstoreTrio{cluster: process.NewCluster(program, dir, 3)}
-	defer nodes.close()
-	if err := nodes.start(ctx); err != nil {
-		return nil, withLogs(err, nodes.cluster)
-	}
+	nodes := s.trio
 	for _, n := range nodes.cluster {
 		cgroup, err := limitProcessor(n.Proc.PID(), nodeShare)
 		defer os.Remove(cgroup)

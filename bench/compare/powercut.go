@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,8 @@ import (
 // measurePowerCuts copies the device of a node under load in each round, and fails if the copy lacks an entry that was
 // confirmed. The node is alone, so that no other can make up for it. Each round restarts it, so it reopens a file.
 func (r *run) measurePowerCuts(ctx context.Context, out io.Writer) error {
-	v, err := r.mountVolume(ctx)
+	r.fileSystem = cmp.Or(r.fileSystem, "ext4")
+	v, err := r.mountVolume(ctx, r.fileSystem)
 	if err != nil {
 		return err
 	}
@@ -35,9 +37,6 @@ func (r *run) measurePowerCuts(ctx context.Context, out io.Writer) error {
 	image := filepath.Join(r.lab.dir, "copy.img")
 	for round := range r.rounds {
 		if err := nodes.Start(ctx); err != nil {
-			return err
-		}
-		if err := r.putPolicy(ctx, nodes.URLs(), mainPolicy, "strict", perSecond); err != nil {
 			return err
 		}
 		size := []int{1, 20, batch}[round%3] // the largest fill a file with a few entries
@@ -62,6 +61,9 @@ func copyUnderLoad(ctx context.Context, v *volume, n *process.Node, size int, im
 		return 0, err
 	}
 	defer c.Close()
+	if err := putPolicies(ctx, c, ""); err != nil {
+		return 0, err
+	}
 	requests := make([]client.Request, size)
 	for i := range requests {
 		requests[i] = client.Request{Policy: mainPolicy, Key: fmt.Sprint(strings.Repeat("k", 100), i), Cost: 1}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 type lab struct {
 	dir   string
 	procs []*process.Process
+	trios []trio
 	n     int // numbers the logs
 }
 
@@ -37,17 +39,15 @@ func (l *lab) start(name string, args ...string) error {
 	return nil
 }
 
-// stop ends all servers with SIGTERM, or with SIGKILL if that takes too long.
+// stop kills all servers.
 func (l *lab) stop() {
 	for _, p := range l.procs {
-		_ = p.Signal(syscall.SIGTERM)
+		p.Kill()
 	}
-	for _, p := range l.procs {
-		if !p.EndsWithin(10 * time.Second) {
-			p.Kill()
-		}
+	for _, t := range l.trios {
+		t.close()
 	}
-	l.procs = nil
+	l.procs, l.trios = nil, nil
 }
 
 // self returns the path of this program.
@@ -77,4 +77,20 @@ func eventually(ctx context.Context, what string, ready func() bool) error {
 		return fmt.Errorf("%s was not ready: %w", what, err)
 	}
 	return nil
+}
+
+// withLogs adds the end of each node's log to an error, because the files are about to be removed.
+func withLogs(err error, nodes process.Cluster) error {
+	if err == nil {
+		return nil
+	}
+	for _, n := range nodes {
+		err = fmt.Errorf("%w\nthe log of %s ends with:\n%s", err, n.ID, n.Log.Tail(0, 3))
+	}
+	return err
+}
+
+func listens(addr string) bool {
+	conn, err := net.Dial("tcp", addr)
+	return err == nil && conn.Close() == nil
 }

@@ -19,11 +19,9 @@ func TestRedisChargesTakesAndPipelines(t *testing.T) {
 	testutil.NeedProgram(t, redisServer())
 	r := run{lab: lab{dir: t.TempDir()}}
 	defer r.stop()
-	s, err := r.startRedis(t.Context())
+	s, err := r.startRedis(t.Context(), 2, security{})
 	testutil.Must(t, err)
 	defer s.Close()
-
-	testutil.Must(t, r.addReplicas(t.Context(), s, 2, nil))
 
 	d, err := s.Take(t.Context(), "", "first", 10)
 	testutil.Must(t, err)
@@ -49,7 +47,7 @@ func TestINCREXChargesOnlyWhatFits(t *testing.T) {
 	}
 	r := run{lab: lab{dir: t.TempDir()}}
 	defer r.stop()
-	s, err := r.startRedis(t.Context())
+	s, err := r.startRedis(t.Context(), 0, security{})
 	testutil.Must(t, err)
 	s.increx = true
 	defer s.Close()
@@ -69,10 +67,9 @@ func TestAutoPipelineChargesOnceAndWaitsForAReplica(t *testing.T) {
 	}
 	r := run{lab: lab{dir: t.TempDir()}}
 	defer r.stop()
-	s, err := r.startRedis(ctx)
+	s, err := r.startRedis(ctx, 1, security{})
 	testutil.Must(t, err)
 	defer s.Close()
-	testutil.Must(t, r.addReplicas(ctx, s, 1, nil))
 	replica := r.procs[1]
 
 	for _, command := range []string{"evalsha", "increx"} {

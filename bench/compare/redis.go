@@ -11,51 +11,9 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
-// redis returns a part that measures a Redis server, with the script and with INCREX. With replicas, each take waits
-// until one of them has it. flags are for all servers.
-func (r *run) redis(setup string, replicas int, flags ...string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		s, err := r.startRedis(ctx, flags...)
-		if err != nil {
-			return err
-		}
-		defer s.Close()
-		if err := r.addReplicas(ctx, s, replicas, flags); err != nil {
-			return err
-		}
-		if err := r.driveRedis(ctx, "redis"+setup, s); err != nil {
-			return err
-		}
-		s.increx = true
-		return r.driveRedis(ctx, "increx"+setup, s)
-	}
-}
-
-// redisLoads are the loads for each setup of Redis.
-var redisLoads = []struct {
-	name, title string
-	settings    []setting
-}{
-	{"1", "one caller", oneCaller},
-	{"64", "64 callers", singleCallers},
-	{"ready", "64 takes in ready-made pipelines", readyMade},
-	{"pipelined", "pipelines of 1,000", largeBatches},
-}
-
-// driveRedis measures all loads. The names of the figures begin with name.
-func (r *run) driveRedis(ctx context.Context, name string, s *redisStore) error {
-	for _, l := range redisLoads {
-		if err := r.driveBest(ctx, name+" "+l.name, s, l.settings); err != nil {
-			return err
-		}
-	}
-	return s.deleteKeys()
-}
-
-// deleteKeys empties Redis. The script and INCREX can't share keys, and keys that expire would slow the next load.
+// deleteKeys empties Redis. Keys that expire would slow the next load.
 func (s *redisStore) deleteKeys() error {
 	c, err := s.conn()
 	if err != nil {
@@ -65,59 +23,6 @@ func (s *redisStore) deleteKeys() error {
 	c.command("FLUSHALL")
 	_, _, err = c.flush().line()
 	return err
-}
-
-// addReplicas starts n replicas of s, and waits until they have caught up.
-func (r *run) addReplicas(ctx context.Context, s *redisStore, n int, flags []string) error {
-	host, port, _ := net.SplitHostPort(s.addr)
-	for range n {
-		replica, err := r.startRedis(ctx, append([]string{"--replicaof", host, port}, flags...)...)
-		if err != nil {
-			return err
-		}
-		replica.Close()
-	}
-	s.replicated = n > 0
-	return s.awaitReplicas(ctx, n)
-}
-
-// awaitReplicas waits until n replicas have caught up.
-func (s *redisStore) awaitReplicas(ctx context.Context, n int) error {
-	c, err := s.conn()
-	if err != nil {
-		return err
-	}
-	defer s.free(c)
-	return eventually(ctx, "the replicas", func() bool {
-		c.command("INCR", "probe")
-		c.command("WAIT", strconv.Itoa(n), "100")
-		_, _ = c.flush().number(':') // the error is sticky
-		caughtUp, err := c.number(':')
-		return err == nil && caughtUp == n
-	})
-}
-
-func (r *run) startRedis(ctx context.Context, args ...string) (s *redisStore, err error) {
-	addr := process.FreeAddr()
-	dir, err := r.newDir("redis")
-	if err != nil {
-		return nil, err
-	}
-	if err := r.start(redisServer(), append(args, redisArgs(portOf(addr), dir)...)...); err != nil {
-		return nil, err
-	}
-	err = eventually(ctx, "redis", func() bool { s, err = dialRedis(addr); return err == nil })
-	return s, err
-}
-
-// redisArgs returns the arguments of a server that keeps its data in memory.
-func redisArgs(port, dir string) []string {
-	return []string{"--port", port, "--bind", "127.0.0.1", "--dir", dir, "--save", "", "--repl-diskless-sync-delay", "0"}
-}
-
-func portOf(addr string) string {
-	_, port, _ := net.SplitHostPort(addr)
-	return port
 }
 
 // bucketScript is a token bucket that stores only the time when it is full again (GCRA). So Redis logs and replicates
@@ -151,18 +56,6 @@ type redisStore struct {
 	mu   sync.Mutex
 	idle []*redisConn
 	all  []*redisConn
-}
-
-func dialRedis(addr string) (*redisStore, error) {
-	s := &redisStore{addr: addr}
-	c, err := s.conn()
-	if err != nil {
-		return nil, err
-	}
-	defer s.free(c)
-	c.command("SCRIPT", "LOAD", bucketScript)
-	s.sha, err = c.flush().bulk()
-	return s, err
 }
 
 // Close closes all connections. There must be no calls in progress.

@@ -1,82 +1,90 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cmd/rlstore/loadgen"
 )
 
-// cluster starts three nodes with default settings except flags, and returns their URLs.
-func (r *run) cluster(ctx context.Context, flags ...string) ([]string, error) {
-	dir, err := r.newDir("rlstore")
+// startRlstore starts three nodes with one shard, unless their flags say otherwise.
+func (r *run) startRlstore(ctx context.Context, s *servers) (errs error) {
+	far := func(target string) string {
+		addr, err := r.relay(ctx, target)
+		errs = errors.Join(errs, err)
+		return addr
+	}
+	s.trio = &rlstoreTrio{}
+	if !s.isPlain {
+		s.trio.adminOptions = []client.Option{client.WithTLS(s.tls), client.WithToken(s.token)}
+	}
+	var raft, http, redis, pprof [3]string
+	for i := range 3 {
+		dir, err := r.newDataDir(i)
+		if err != nil {
+			return err
+		}
+		n := process.NewNode(s.program, dir, fmt.Sprint("n", i+1), "--shards=1", "--bootstrap-expect=3")
+		n.TLS = !s.isPlain
+		raft[i], http[i], redis[i], pprof[i] = far(n.Raft), far(n.HTTP), process.FreeAddr(), process.FreeAddr()
+		n.Args = append(slices.Concat(n.Args, s.flags, s.nodeFlags),
+			"--raft-advertise="+raft[i], "--http-advertise="+http[i], "--redis-addr="+redis[i], "--pprof-addr="+pprof[i])
+		s.trio.cluster = append(s.trio.cluster, n)
+	}
+	nodes := s.trio.cluster
+	for _, n := range nodes {
+		n.Args = append(n.Args, "--join="+strings.Join(raft[:], ","))
+	}
+	r.trios = append(r.trios, s.trio)
+	if err := errors.Join(errs, s.trio.start(ctx)); err != nil {
+		return withLogs(err, nodes)
+	}
+	leaderOf, err := s.trio.leaders(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	c := process.NewCluster(r.rlstore, dir, 3, flags...)
-	r.redisAddr, r.pprofAddr = process.FreeAddr(), process.FreeAddr()
-	c[0].Args = append(c[0].Args, "--redis-addr", r.redisAddr)
-	if r.profiles != "" {
-		c[0].Args = append(c[0].Args, "--pprof-addr", r.pprofAddr)
-	}
-	for _, n := range c {
-		n.TLS = slices.Contains(flags, "--certs-dir")
-	}
-	if err := c.Start(ctx); err != nil {
-		return nil, err
-	}
-	for _, n := range c {
-		r.procs = append(r.procs, n.Proc)
-	}
-	return c.URLs(), nil
+	i := leaderOf("any key")
+	s.url, s.pprofAddr = strings.Replace(nodes[i].URL(), nodes[i].HTTP, http[i], 1), pprof[i]
+	s.redis = &redisStore{addr: far(redis[i]), security: s.security}
+	return errors.Join(errs, putPolicies(ctx, s.trio.admin, s.mode))
 }
 
-// ours measures single takes with three nodes and default settings.
-func (r *run) ours(ctx context.Context) error {
-	urls, err := r.cluster(ctx)
-	if err != nil {
-		return err
+func putPolicies(ctx context.Context, c *client.Client, mode string) error {
+	for name, rate := range map[string]int64{mainPolicy: perSecond, hotPolicy: 1e9} {
+		limits := []api.Limit{{Rate: rate, Per: api.Duration(time.Second)}}
+		if _, err := c.PutPolicy(ctx, api.Policy{Name: name, Mode: mode, Limits: limits}); err != nil {
+			return err
+		}
 	}
-	if err := r.putPolicy(ctx, urls, mainPolicy, "strict", perSecond); err != nil {
-		return err
-	}
-	if err := r.bench(ctx, urls, "rlstore many", r.load(manyCallers, 1)); err != nil {
-		return err
-	}
-	if err := r.singleTakes(ctx, urls, "rlstore"); err != nil {
-		return err
-	}
-	return r.wrk(ctx, "rlstore check", urls[0]+"/v1/check/"+mainPolicy, proxyCheck)
+	return nil
 }
 
-// putPolicy creates a token bucket with a rate per second. flags are those for the rlstore command.
-func (r *run) putPolicy(ctx context.Context, urls []string, name, mode string, rate int, flags ...string) error {
-	file := filepath.Join(r.lab.dir, "policy.yaml")
-	doc := fmt.Appendf(nil, "{name: %s, mode: %s, limits: [{rate: %d, per: 1s}]}", name, mode, rate)
-	if err := os.WriteFile(file, doc, 0o600); err != nil {
-		return err
-	}
-	args := append([]string{"policy", "apply", "-f", file, "--endpoints", urls[0]}, flags...)
-	_, err := output(ctx, r.rlstore, args...)
-	return err
+// cluster starts three nodes of this tree with default settings, and returns their URLs.
+func (r *run) cluster(ctx context.Context) ([]string, error) {
+	s, err := r.startStore(ctx, store{program: r.rlstore, isPlain: true, flags: []string{"--shards=3"}})
+	return s.trio.cluster.URLs(), err
 }
 
-// profile starts a processor profile at r.pprofAddr, if the flags ask for one and name is a load of rlstore.
-func (r *run) profile(ctx context.Context, name string) (wait func()) {
+// profile starts a processor profile of the leader, if the flags ask for one.
+func (r *run) profile(ctx context.Context, name string, s *servers) (wait func()) {
 	var done sync.WaitGroup
-	if r.profiles != "" && strings.HasPrefix(name, "rlstore") {
-		url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%.0f", r.pprofAddr, max(1, r.duration.Seconds()))
+	if r.profiles != "" && !s.isRedis {
+		url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%.0f", s.pprofAddr, max(1, r.duration.Seconds()))
 		file := filepath.Join(r.profiles, strings.ReplaceAll(name, " ", "-")+".pprof")
 		done.Go(func() {
 			if _, err := output(ctx, "curl", "-fsS", "--create-dirs", "-o", file, url); err != nil {
@@ -87,111 +95,13 @@ func (r *run) profile(ctx context.Context, name string) (wait func()) {
 	return done.Wait
 }
 
-// credentials are the paths of what a cluster with TLS and tokens needs.
-type credentials struct{ ca, certs, token string }
-
-func (c credentials) nodeFlags() []string {
-	return []string{"--certs-dir", c.certs, "--root-token-file", c.token}
-}
-
-func (c credentials) clientFlags() []string {
-	return []string{"--tls-ca", c.ca, "--token-file", c.token}
-}
-
-func (r *run) newCredentials(ctx context.Context) (c credentials, _ error) {
-	dir, err := r.newDir("certs")
-	if err != nil {
-		return c, err
-	}
-	if _, err := output(ctx, r.rlstore, "cert", "ca", "--dir", dir); err != nil {
-		return c, err
-	}
-	if _, err := output(ctx, r.rlstore, "cert", "node", "n", "--host", "127.0.0.1", "--dir", dir); err != nil {
-		return c, err
-	}
-	c.ca = filepath.Join(dir, "ca", "ca.crt")
-	c.certs = filepath.Join(dir, "n")
-	c.token = filepath.Join(dir, "token")
-	return c, os.WriteFile(c.token, []byte(rand.Text()+rand.Text()), 0o600)
-}
-
-// secure measures three nodes with certificates and tokens.
-func (r *run) secure(ctx context.Context) error {
-	creds, err := r.newCredentials(ctx)
-	if err != nil {
-		return err
-	}
-	urls, err := r.cluster(ctx, creds.nodeFlags()...)
-	if err != nil {
-		return err
-	}
-	flags := creds.clientFlags()
-	if err := r.putPolicy(ctx, urls, mainPolicy, "strict", perSecond, flags...); err != nil {
-		return err
-	}
-	if err := r.bench(ctx, urls, "secure batches", r.load(batchCallers, batch), flags...); err != nil {
-		return err
-	}
-	return r.bench(ctx, urls, "secure 64", r.load(callers, 1), flags...)
-}
-
-// deferred measures three nodes that don't wait for the disk.
-func (r *run) deferred(ctx context.Context) error {
-	urls, err := r.cluster(ctx, "--fsync-interval", "100ms")
-	if err != nil {
-		return err
-	}
-	if err := r.putPolicy(ctx, urls, mainPolicy, "strict", perSecond); err != nil {
-		return err
-	}
-	return r.singleTakes(ctx, urls, "rlstore deferred")
-}
-
-// singleTakes measures single takes through each way in. The names of the figures begin with name.
-func (r *run) singleTakes(ctx context.Context, urls []string, name string) error {
-	for _, n := range []int{callers, 1} {
-		if err := r.bench(ctx, urls, fmt.Sprint(name, " ", n), r.load(n, 1)); err != nil {
-			return err
-		}
-	}
-	port := &redisStore{addr: r.redisAddr}
-	defer port.Close()
-	if err := r.driveBest(ctx, name+" resp", port, singleCallers); err != nil {
-		return err
-	}
-	return r.wrk(ctx, name+" json", urls[0]+"/v1/take", jsonTake)
-}
-
-// modes measures each mode with quiet keys, and with one key that the Go client decides from memory.
-func (r *run) modes(ctx context.Context) error {
-	urls, err := r.cluster(ctx)
-	if err != nil {
-		return err
-	}
-	for _, mode := range []string{"strict", "leased", "soft"} {
-		quiet, hot := r.load(callers, 1), r.load(callers, 1)
-		quiet.Policy, hot.Policy, hot.Distribution = mode, mode+"-hot", loadgen.One
-		err := errors.Join(r.putPolicy(ctx, urls, quiet.Policy, mode, perSecond),
-			r.putPolicy(ctx, urls, hot.Policy, mode, burst/2),
-			r.bench(ctx, urls, "rlstore "+mode, quiet), r.bench(ctx, urls, "rlstore "+mode+" hot", hot))
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // bench runs rlstore bench and keeps its result.
-func (r *run) bench(ctx context.Context, urls []string, name string, c loadgen.Config, flags ...string) error {
-	if c.Policy != defaultPolicy { // rlstore bench creates that one itself
-		flags = append(flags, "--policy", c.Policy)
-	}
-	args := append([]string{"bench", "--endpoints", strings.Join(urls, ","), "-o", "json",
+func (r *run) bench(ctx context.Context, name string, s *servers, c loadgen.Config) error {
+	args := append([]string{"bench", "--endpoints", s.url, "-o", "json", "--policy", c.Policy,
 		"--keys", strconv.Itoa(c.Keys), "--distribution", c.Distribution, "--concurrency", strconv.Itoa(c.Concurrency),
 		"--batch", strconv.Itoa(c.Batch), "--rate", strconv.FormatInt(c.Rate, 10),
-		"--warmup", c.Warmup.String(), "--duration", c.Duration.String(), "--timeout", "10s"}, flags...)
-	defer r.profile(ctx, name)()
-	out, err := output(ctx, r.rlstore, args...)
+		"--warmup", c.Warmup.String(), "--duration", c.Duration.String(), "--timeout", "10s"}, s.clientFlags...)
+	out, err := output(ctx, s.program, args...)
 	if err != nil {
 		return err
 	}
@@ -203,4 +113,36 @@ func (r *run) bench(ctx context.Context, urls []string, name string, c loadgen.C
 		log.Printf("  %s: %d takes were not sent in time", name, result.Unsent)
 	}
 	return r.keep(name, &result)
+}
+
+// runClients runs goclients. Only an open loop calls eachSecond.
+func (s store) runClients(
+	ctx context.Context, clients int, load loadgen.Config, args []string, eachSecond func(loadgen.Progress),
+) (*loadgen.Result, error) {
+	config, err := json.Marshal(load)
+	if err != nil {
+		return nil, err
+	}
+	flags := []string{"-clients", fmt.Sprint(clients), "-load", string(config),
+		"-warmup", load.Warmup.String(), "-duration", load.Duration.String()}
+	cmd := exec.CommandContext(ctx, s.goClients, slices.Concat(flags, args)...)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	lines := json.NewDecoder(out)
+	for {
+		var line struct {
+			Second loadgen.Progress
+			Result *loadgen.Result
+		}
+		if err := lines.Decode(&line); err != nil || line.Result != nil {
+			return line.Result, cmp.Or(cmd.Wait(), err)
+		}
+		eachSecond(line.Second)
+	}
 }

@@ -73,11 +73,6 @@ func (r *run) keepBest(name, suffix string, settings []setting, measure func(set
 	return nil
 }
 
-// driveBest keeps the figures of the setting with the most takes a second.
-func (r *run) driveBest(ctx context.Context, name string, s *redisStore, settings []setting) error {
-	return r.keepBest(name, "", settings, func(with setting) error { return r.driveWith(ctx, name, s, with, 0) })
-}
-
 // driveWith measures one setting. A rate of 0 means as many takes as possible.
 func (r *run) driveWith(ctx context.Context, name string, s *redisStore, with setting, rate int64) error {
 	load := r.load(with.callers, with.batch)

@@ -8,8 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func syncData(f *os.File) error { return unix.Fdatasync(int(f.Fd())) }
-
 // newExactTimer returns a timerfd. Go's own timers are up to a millisecond late in an idle process, because it waits in
 // epoll, which counts whole milliseconds.
 func newExactTimer() (sleep func(time.Duration), stop func()) {

@@ -9,14 +9,12 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-func TestTablesShowMediansAndRatios(t *testing.T) {
-	r := run{rlstore: "true", figures: figures{
-		"rlstore 64": {9e9, 1, 3e6}, "redis 64": {3e6, 1e6, 2e6}, "redis 64 p50": {0.1, 0.1469},
-	}}
+func TestARatioAboveOneMeansThatTheFirstStoreIsFaster(t *testing.T) {
+	f := figures{
+		"rlstore batches": {2000, 9000, 4000}, "release batches": {1000, 3000, 8000},
+		"rlstore one p50": {0.1234}, "release one p50": {0.4936},
+	}
 	var out strings.Builder
-	testutil.Must(t, r.print(t.Context(), &out))
-	wantRows(t, out.String(),
-		"|takes/s, 64 callers|3,000,000|Redis, 64 callers|2,000,000|1.50 (0.00 to 3000.00)|",
-		"|takes/s, 64 callers|3,000,000|Redis with replicas and fsync|not measured||",
-		"|Redis in memory|Lua|64 callers|2,000,000|0.123|not measured|")
+	testutil.Must(t, f.print(&out, loads, treeAndRelease))
+	wantRows(t, out.String(), "|batches of 1,000|4,000|3,000|2.00 (0.50 to 3.00)|", "in ms|0.123|0.494|4.00 (4.00 to 4.00)|")
 }

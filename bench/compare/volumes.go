@@ -9,22 +9,18 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
-
-	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // volume is a file system on a model of a cloud volume; see bench/volume.
 type volume struct {
-	dir, device string
-	cmd         *exec.Cmd
-	in          io.Writer
-	out         *bufio.Scanner
+	dir string
+	cmd *exec.Cmd
+	in  io.Writer
+	out *bufio.Scanner
 }
 
-func (r *run) mountVolume(ctx context.Context) (*volume, error) {
+func (r *run) mountVolume(ctx context.Context, fileSystem string) (*volume, error) {
 	program := filepath.Join(r.lab.dir, "volume")
 	if _, err := output(ctx, "go", "build", "-C", "bench/volume", "-o", program); err != nil {
 		return nil, err
@@ -33,7 +29,7 @@ func (r *run) mountVolume(ctx context.Context) (*volume, error) {
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.Command(program, "-fs", r.fileSystem, dir)
+	cmd := exec.Command(program, "-fs", fileSystem, dir)
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Setpgid: true} // it must outlast the servers
 	in, errIn := cmd.StdinPipe()
 	out, errOut := cmd.StdoutPipe()
@@ -42,33 +38,14 @@ func (r *run) mountVolume(ctx context.Context) (*volume, error) {
 	}
 	v := &volume{dir: dir, cmd: cmd, in: in, out: bufio.NewScanner(out)}
 	if !v.out.Scan() {
-		return nil, fmt.Errorf("a volume needs root, FUSE and mkfs.%s: %w", r.fileSystem, cmd.Wait())
+		return nil, fmt.Errorf("a volume needs root, FUSE and mkfs.%s: %w", fileSystem, cmd.Wait())
 	}
-	v.device = v.out.Text()
 	return v, nil
 }
 
 func (v *volume) unmount() {
 	_ = v.cmd.Process.Signal(syscall.SIGTERM)
 	_ = v.cmd.Wait()
-}
-
-// host gives a node a new data directory on the volume.
-func (v *volume) host(n *process.Node) error {
-	dir, err := os.MkdirTemp(v.dir, "data-")
-	if err != nil {
-		return err
-	}
-	return os.Symlink(dir, n.Dir)
-}
-
-// writes returns how many write requests the device has completed.
-func (v *volume) writes() (float64, error) {
-	stat, err := os.ReadFile(filepath.Join("/sys/block", v.device, "stat"))
-	if err != nil {
-		return 0, err
-	}
-	return strconv.ParseFloat(strings.Fields(string(stat))[4], 64)
 }
 
 // copyTo writes the device to a file, as a power cut would leave it now.

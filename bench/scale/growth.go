@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,8 +21,8 @@ import (
 )
 
 var (
-	spreadKeys = flag.Int("keys", 240_000, "nodes, capped: `number` of keys")
-	window     = flag.Duration("window", 10*time.Second, "nodes, capped: `duration` of each measurement")
+	spreadKeys = flag.Int("keys", 240_000, "nodes: `number` of keys")
+	window     = flag.Duration("window", 10*time.Second, "nodes: `duration` of each measurement")
 )
 
 const (
@@ -34,30 +33,24 @@ const (
 
 // growth measures one cluster with a replication factor of 3 while it has 3, 6 and 9 nodes.
 type growth struct {
-	uncapped, capped bool
+	nodes  process.Cluster
+	client *client.Client
+	takes  map[uint32][]client.Request // one for each key, by shard
 
-	nodes   process.Cluster
-	client  *client.Client
-	cgroups cgroups
-	takes   map[uint32][]client.Request // one for each key, by shard
-
-	firstCost, firstRate float64 // with three nodes
+	firstCost float64 // with three nodes
 }
 
 func (g *growth) measure(ctx context.Context, nodes process.Cluster, c *client.Client) error {
-	g.nodes, g.client, g.cgroups = nodes, c, cgroups{}
-	defer func() { g.nodes.Kill(); g.cgroups.remove() }()
+	g.nodes, g.client = nodes, c
+	defer func() { g.nodes.Kill() }()
 	if err := g.prepare(ctx); err != nil {
 		return err
 	}
 	for _, size := range []int{3, 6, 9} {
 		fmt.Printf("%d nodes, %d shards, replication factor 3\n", size, spreadShards)
 		err := g.growTo(ctx, size)
-		if err == nil && g.uncapped {
+		if err == nil {
 			err = cmp.Or(g.measureCost(ctx), g.printShares(ctx))
-		}
-		if err == nil && g.capped {
-			err = g.measureCapped(ctx)
 		}
 		if err != nil {
 			return err
@@ -204,18 +197,4 @@ func bucketsOf(ctx context.Context, n *process.Node) (held float64, _ error) {
 		}
 	}
 	return held, err
-}
-
-func (g *growth) measureCapped(ctx context.Context) error {
-	if err := g.cgroups.limit(g.nodes, *share); err != nil {
-		fmt.Printf("  not measured with a cap: %v; check -cgroup and -cap\n", err)
-		return nil
-	}
-	_, rate, err := g.load(ctx, *window)
-	if err != nil {
-		return err
-	}
-	g.firstRate = cmp.Or(g.firstRate, rate)
-	fmt.Printf("  with %.2f processors per node: %.0f takes/s, %.2f of that with 3 nodes\n", *share, rate, rate/g.firstRate)
-	return g.cgroups.limit(g.nodes, float64(runtime.NumCPU()))
 }

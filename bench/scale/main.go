@@ -1,18 +1,14 @@
 // Command scale measures clusters that are large or growing. -parts selects from these:
 //
 //	nodes    each node's share of the keys and its processor time per take, with 3, 6 and 9 nodes
-//	capped   their takes per second, if each node gets the same small share of a processor
-//	split    how long takes wait while a shard with a million keys is split
 //	buckets  memory, snapshots and restarts of three nodes with millions of buckets
 //	aged     starts, backups, restores and memory after 90 days of usage, beside the start of Redis
 //
-// The default is the first three, or buckets if any of its flags is set:
+// The default is nodes, or buckets if any of its flags is set:
 //
 //	make scale
-//	make scale SCALE="-parts split -split-keys 3000000"
 //	make scale SCALE="-parts aged -sizes 1"
 //	make scale SCALE="-buckets 2000000 -load 30s"
-//	make scale SCALE="-buckets 3000000 -usage"
 //	make scale SCALE="-buckets 1000000 -overrides 1000000 -load 30s"
 //
 // All nodes share this machine with the load generator, so separate machines are faster.
@@ -44,12 +40,11 @@ import (
 var (
 	bin    = flag.String("bin", "bin/rlstore", "the rlstore `program`")
 	parent = flag.String("dir", os.TempDir(), "`directory` for the nodes' temporary data")
-	parts  = flag.String("parts", "", "comma-separated `list` of what to measure: nodes, capped, split, buckets or aged")
+	parts  = flag.String("parts", "", "comma-separated `list` of what to measure: nodes, buckets or aged")
 
 	buckets  = flag.Int("buckets", 10_000_000, "`number` of buckets")
 	shards   = flag.Int("shards", 3, "`number` of shards")
 	duration = flag.Duration("load", 90*time.Second, "`duration` of the load")
-	usage    = flag.Bool("usage", false, "use a monthly limit with keep, and measure listings of usage instead")
 
 	overrides = flag.Int("overrides", 0, "give this `number` of keys an override, and measure changes of them instead")
 	changes   = flag.Int("changes", 200, "with -overrides: `number` of changes per second")
@@ -60,8 +55,6 @@ var policy = api.Policy{
 	Name:   "scale",
 	Limits: []api.Limit{{Rate: 1, Per: api.Duration(24 * time.Hour), Burst: 1_000_000}},
 }
-
-var keptLimits = []api.Limit{{Algorithm: api.AlgorithmFixedWindow, Rate: 1_000_000, Per: api.Month, Keep: 12}}
 
 const callers, batch = 8, 5000
 
@@ -76,21 +69,21 @@ func main() {
 }
 
 func run(ctx context.Context) error {
-	byDefault := "nodes,capped,split"
+	byDefault := "nodes"
 	flag.Visit(func(f *flag.Flag) {
-		if slices.Contains([]string{"buckets", "shards", "load", "usage", "overrides", "changes"}, f.Name) {
+		if slices.Contains([]string{"buckets", "shards", "load", "overrides", "changes"}, f.Name) {
 			byDefault = "buckets"
 		}
 	})
 	selected := map[string]bool{}
 	for part := range strings.SplitSeq(cmp.Or(*parts, byDefault), ",") {
-		if !slices.Contains([]string{"nodes", "capped", "split", "buckets", "aged"}, part) {
-			return fmt.Errorf("-parts has %q; use nodes, capped, split, buckets or aged", part)
+		if !slices.Contains([]string{"nodes", "buckets", "aged"}, part) {
+			return fmt.Errorf("-parts has %q; use nodes, buckets or aged", part)
 		}
 		selected[part] = true
 	}
-	if min(*spreadKeys, *splitKeys) < 1000 || *window <= 0 {
-		return errors.New("-keys and -split-keys must be at least 1000, and -window must be positive")
+	if *spreadKeys < 1000 || *window <= 0 {
+		return errors.New("-keys must be at least 1000, and -window must be positive")
 	}
 	var err error
 	measure := func(wanted bool, shards int, f func(context.Context, process.Cluster, *client.Client) error) {
@@ -98,10 +91,7 @@ func run(ctx context.Context) error {
 			err = withCluster(ctx, shards, f)
 		}
 	}
-	g := &growth{uncapped: selected["nodes"], capped: selected["capped"]}
-	measure(g.uncapped || g.capped, spreadShards, g.measure)
-	measure(selected["split"], 1, split{"without keep", policy.Limits}.measure)
-	measure(selected["split"], 1, split{"with keep", keptLimits}.measure)
+	measure(selected["nodes"], spreadShards, new(growth).measure)
 	if selected["aged"] && err == nil {
 		err = measureAged(ctx)
 	}
@@ -139,10 +129,6 @@ func measureBuckets(ctx context.Context, nodes process.Cluster, c *client.Client
 		{"load", func() error { return measureLoad(ctx, c) }},
 		{"restart one node", func() error { return restart(ctx, nodes[0]) }},
 		{"kill and start all nodes", func() error { nodes.Kill(); return nodes.Start(ctx) }},
-	}
-	if *usage {
-		policy.Limits = keptLimits
-		steps = append(steps[:1], step{"list usage", func() error { return measureUsage(ctx, c, nodes[0]) }})
 	}
 	if *overrides > 0 {
 		steps = []step{
