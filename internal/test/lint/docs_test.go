@@ -89,6 +89,18 @@ func TestLinksBetweenPagesWork(t *testing.T) {
 	}
 }
 
+func TestLinkedFunctionsExist(t *testing.T) {
+	link := regexp.MustCompile("\\[`(\\w+)`\\]\\((\\S+?\\.go)\\)")
+	for _, page := range []string{"README.md", "docs/ARCHITECTURE.md"} {
+		for _, m := range link.FindAllStringSubmatch(testutil.ReadFile(t, path.Join(root, page)), -1) {
+			code := testutil.ReadFile(t, path.Join(root, path.Dir(page), m[2]))
+			if !slices.Contains(findAll(`(?m)^func (?:\(.*?\) )?(\w+)`, code), m[1]) {
+				t.Errorf("%s links to %s in %s, which has no such function", page, m[1], m[2])
+			}
+		}
+	}
+}
+
 // The map names only paths that exist, and leaves out no package that a newcomer would see.
 func TestTheCodeMapMatchesTheTree(t *testing.T) {
 	page := testutil.ReadFile(t, filepath.Join(root, "docs", "ARCHITECTURE.md"))
