@@ -3,7 +3,6 @@ package httpapi
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -20,12 +19,8 @@ type billedNode struct {
 // newBilledNode returns a node whose policy has the limit monthly, and these further fields.
 func newBilledNode(t *testing.T, fields string) billedNode {
 	node := billedNode{newTestNode(t), t}
-	node.edit(fields)
-	return node
-}
-
-func (node billedNode) edit(fields string) {
 	node.addPolicies("name: bill\nlimits: [" + monthly + "]\n" + fields)
+	return node
 }
 
 // send posts a request with further JSON fields, which begin with a comma.
@@ -92,38 +87,6 @@ func TestARefundWithAReceiptUndoesNoMoreThanItsTake(t *testing.T) {
 	node.wantState("after invalid refunds", 580, 420)
 }
 
-func TestTakesAndRefundsWhileEnforcementIsOffLeaveTheBill(t *testing.T) {
-	node := newBilledNode(t, "")
-	node.mustTake(900)
-	earlier := node.mustTake(50)
-	node.edit("enforcement: off")
-	node.mustRefund(earlier)
-	node.mustRefund(node.mustTake(100))
-	uncounted := node.mustTake(100)
-	wantResponse(t, node.send("/v1/refund", `,"cost":100`), 200)
-	node.edit("")
-	node.mustRefund(uncounted)
-	node.wantState("afterwards", 900, 100)
-}
-
-func TestATakeBeyondAShadowLimitCanBeRefunded(t *testing.T) {
-	node := newBilledNode(t, "enforcement: shadow")
-	receipt := node.mustTake(5000)
-	node.wantState("after the take", 5000, 0)
-	node.mustRefund(receipt)
-	node.wantState("after the refund", 0, 1000)
-}
-
-func TestALateRefundGivesNothingToTheNextWindow(t *testing.T) {
-	node := newBilledNode(t, "")
-	receipt := node.mustTake(500)
-	node.advance(31 * 24 * time.Hour)
-	node.mustTake(1000)
-	node.mustRefund(receipt)
-	node.wantState("after the refund", 1000, 0)
-	wantFields(t, node.get("/v1/usage?policy=bill&window=previous"), 200, `{"total":0}`)
-}
-
 func TestOverdrawsAndCommitsCountInFull(t *testing.T) {
 	node := newBilledNode(t, "")
 	id := node.mustReserve(`{"policy":"bill","key":"k","cost":100}`)
@@ -146,13 +109,4 @@ func TestUnblockLeavesUsageAndReservations(t *testing.T) {
 	}
 	wantFields(t, node.post("/v1/reservations/"+id+"/commit", `{"cost":60}`), 200, `{"committed":60}`)
 	node.wantState("after the commit", 860, 140)
-}
-
-func TestAResetErasesUsageUnlessItKeepsIt(t *testing.T) {
-	node := newBilledNode(t, "")
-	node.mustTake(900)
-	wantResponse(t, node.send("/v1/reset", `,"keep_usage":true`), 200)
-	node.wantState("after keep_usage", 900, 1000)
-	wantResponse(t, node.send("/v1/reset", ""), 200)
-	node.wantState("after a plain reset", 0, 1000)
 }

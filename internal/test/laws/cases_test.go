@@ -306,6 +306,29 @@ func TestTokensReturnInTheReverseOrder(t *testing.T) {
 			a.wantCredits(1000, 0)
 			a.wantLeft(1100)
 		},
+		"while enforcement is off, only an earlier take returns": func(a account) {
+			a.putPolicy(limits(bill(1000)))
+			a.take(900)
+			earlier := a.take(50)
+			a.putPolicy(limits(bill(1000)), "enforcement", "off")
+			a.refund("receipt", earlier)
+			a.refund("receipt", a.take(100))
+			uncounted := a.take(100)
+			a.refund("cost", 100)
+			a.putPolicy(limits(bill(1000)))
+			a.refund("receipt", uncounted)
+			a.wantRows(row{included: 900})
+			a.wantLeft(100)
+		},
+		"a take beyond a shadow limit": func(a account) {
+			a.putPolicy(limits(bill(1000)), "enforcement", "shadow")
+			receipt := a.take(5000)
+			a.wantRows(row{included: 1000, overage: 4000})
+			a.wantLeft(0)
+			a.refund("receipt", receipt)
+			a.wantRows()
+			a.wantLeft(1000)
+		},
 		"a refund in eleven parts": func(a account) {
 			a.putPolicy(limits(prepaid(100)))
 			a.grant(1000)
@@ -371,6 +394,8 @@ func TestTokensReturnInTheReverseOrder(t *testing.T) {
 			a.refund("receipt", receipt)
 			a.wantRows(row{window: 1, included: 100})
 			a.wantLeft(0)
+			previous := call[api.UsageList](a.store, "GET /v1/usage?policy=p&window=previous", nil)
+			testutil.Equal(a.t, "the rows of the previous window", previous.Total, 0)
 			grants := a.credits().Grants
 			testutil.Equal(a.t, "expired and voided", [2]int64{grants[0].Expired, grants[1].Voided}, [2]int64{20, 20})
 		},
@@ -406,6 +431,16 @@ func TestResetsAndImportsLeaveGrantsAndDebts(t *testing.T) {
 			a.take(40)
 			a.refund("receipt", receipt)
 			a.wantRows(row{included: 40})
+		},
+		"a reset that keeps usage, and then a plain one": func(a account) {
+			a.putPolicy(limits(bill(1000)))
+			a.take(900)
+			a.reset("keep_usage", true)
+			a.wantRows(row{included: 900})
+			a.wantLeft(1000)
+			a.reset()
+			a.wantRows()
+			a.wantLeft(1000)
 		},
 		"a reset with a debt": func(a account) {
 			a.putPolicy(limits(prepaid(0)))
