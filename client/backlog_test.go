@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,7 +27,8 @@ const (
 // A workshop runs jobs against the key k of the policy p, in fake time.
 type workshop struct {
 	*testing.T
-	link  *slowLink
+	link  *link
+	store *rltest.Store
 	c     *client.Client
 	began time.Time
 	jobs  sync.WaitGroup
@@ -41,7 +41,8 @@ type workshop struct {
 
 func inWorkshop(t *testing.T, policy string, test func(w *workshop)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &workshop{T: t, link: &slowLink{store: rltest.New(t, policy, rltest.Running())}, began: time.Now()}
+		store := rltest.New(t, policy, rltest.Running())
+		w := &workshop{T: t, link: &link{next: store}, store: store, began: time.Now()}
 		w.c = w.newClient()
 		test(w)
 		w.c.Close()
@@ -50,10 +51,7 @@ func inWorkshop(t *testing.T, policy string, test func(w *workshop)) {
 }
 
 func (w *workshop) newClient() *client.Client {
-	c, err := client.New([]string{"http://rltest"}, client.WithHTTPClient(&http.Client{Transport: w.link}))
-	testutil.Must(w, err)
-	w.Cleanup(func() { c.Close() })
-	return c
+	return newClient(w, []string{"http://rltest"}, withTransport(w.link))
 }
 
 // add starts a job, and lets it find its place in the line.
@@ -130,7 +128,7 @@ func TestALineHoldsTurnsForAboutASecond(t *testing.T) {
 	inWorkshop(t, tenASecond, func(w *workshop) {
 		w.addAll(5000, time.Hour)
 		w.sleep(3 * time.Second)
-		state, err := w.link.store.Client().Peek(w.Context(), "p", "k")
+		state, err := w.store.Client().Peek(w.Context(), "p", "k")
 		testutil.Must(w, err)
 		testutil.Between(w, "the wait for another process", state.RetryAfter, time.Second, 1300*time.Millisecond)
 		testutil.Between(w, "the requests for closing", w.requestsDuring(func() { w.c.Close() }), 1, 15)
@@ -145,7 +143,7 @@ func TestThePauseOfAnotherProcessStopsABacklog(t *testing.T) {
 		inWorkshop(t, policy, func(w *workshop) {
 			w.addAll(100, time.Hour)
 			w.sleep(2500 * time.Millisecond)
-			testutil.Must(w, w.link.store.Client().Pause(w.Context(), "p", "k", 5*time.Minute))
+			testutil.Must(w, w.store.Client().Pause(w.Context(), "p", "k", 5*time.Minute))
 			w.wantAllInOrder(100)
 			isInPause := func(at time.Duration) bool { return at > 4*time.Second && at < 302500*time.Millisecond }
 			testutil.Equal(w, "a job has started in the pause", slices.ContainsFunc(w.starts, isInPause), false)
@@ -155,12 +153,12 @@ func TestThePauseOfAnotherProcessStopsABacklog(t *testing.T) {
 
 // rival returns another process, which shares the store.
 func (w *workshop) rival() *workshop {
-	return &workshop{T: w.T, link: w.link, c: w.newClient(), began: w.began}
+	return &workshop{T: w.T, link: w.link, store: w.store, c: w.newClient(), began: w.began}
 }
 
 func TestBacklogsGoOnSoonAfterAPauseIsEnded(t *testing.T) {
 	inWorkshop(t, tenASecond, func(w *workshop) {
-		rival, operator := w.rival(), w.link.store.Client()
+		rival, operator := w.rival(), w.store.Client()
 		rival.addAll(50, time.Hour)
 		w.addAll(50, time.Hour)
 		testutil.Must(w, operator.Pause(w.Context(), "p", "k", 5*time.Minute))
@@ -176,7 +174,7 @@ func TestABacklogGoesOnAfterAReset(t *testing.T) {
 	inWorkshop(t, "{name: p, limits: [{rate: 1, per: 1h, burst: 5}]}", func(w *workshop) {
 		w.addAll(10, 24*time.Hour)
 		w.sleep(10 * time.Minute)
-		testutil.Must(w, w.link.store.Client().Reset(w.Context(), "p", "k"))
+		testutil.Must(w, w.store.Client().Reset(w.Context(), "p", "k"))
 		w.jobs.Wait()
 		testutil.Between(w, "the last start", w.starts[9], 10*time.Minute, 10*time.Minute+30*time.Second)
 	})
@@ -189,7 +187,7 @@ func TestBacklogsObeyARaisedRate(t *testing.T) {
 		w.addAll(300, time.Hour)
 		w.sleep(3 * time.Second)
 		limits := []api.Limit{{Rate: 70, Per: api.Duration(time.Second), Burst: 1}}
-		_, err := w.link.store.Client().PutPolicy(w.Context(), api.Policy{Name: "p", Limits: limits})
+		_, err := w.store.Client().PutPolicy(w.Context(), api.Policy{Name: "p", Limits: limits})
 		testutil.Must(w, err)
 		w.wantAllInOrder(300)
 		rival.wantAllInOrder(300)
@@ -270,7 +268,7 @@ func TestNoCanceledTurnIsLost(t *testing.T) {
 func TestAFastLineAsksForSeveralTurnsAtOnce(t *testing.T) {
 	for _, burst := range []int{1, 500} {
 		inWorkshop(t, fmt.Sprintf("{name: p, limits: [{rate: 500, per: 1s, burst: %d}]}", burst), func(w *workshop) {
-			w.link.delay.Store(int64(16 * time.Millisecond))
+			w.link.back.Store(int64(16 * time.Millisecond))
 			w.addAll(2000, time.Minute)
 			w.jobs.Wait()
 			testutil.Between(w, "the time for all", w.starts[1999], 0, 4300*time.Millisecond)
@@ -281,9 +279,9 @@ func TestAFastLineAsksForSeveralTurnsAtOnce(t *testing.T) {
 func TestABacklogSitsOutAnOutage(t *testing.T) {
 	inWorkshop(t, tenASecond, func(w *workshop) {
 		w.addAll(200, time.Hour)
-		w.link.isDown.Store(true)
+		w.link.outage.Store(&outage{until: time.Now().Add(24 * time.Hour)})
 		w.sleep(time.Minute)
-		w.link.isDown.Store(false)
+		w.link.outage.Store(nil)
 		w.jobs.Wait()
 		testutil.Between(w, "the jobs that have started", len(w.order), 199, 200)
 		testutil.Equal(w, "one was refused", errors.Is(errors.Join(w.errs...), client.ErrUnavailable), false)
@@ -364,10 +362,8 @@ func TestAReservationIsDeniedOnlyForItsOwnReasons(t *testing.T) {
 func BenchmarkBacklog(b *testing.B) {
 	for _, jobs := range []int{500, 5000, 50_000} {
 		b.Run(fmt.Sprint(jobs, " jobs"), func(b *testing.B) {
-			link := &slowLink{store: rltest.New(b, "{name: p, limits: [{rate: 5000, per: 1s, burst: 50}]}", rltest.Running())}
-			c, err := client.New([]string{"http://rltest"}, client.WithHTTPClient(&http.Client{Transport: link}))
-			testutil.Must(b, err)
-			defer c.Close()
+			link := &link{next: rltest.New(b, "{name: p, limits: [{rate: 5000, per: 1s, burst: 50}]}", rltest.Running())}
+			c := newClient(b, []string{"http://rltest"}, withTransport(link))
 			for b.Loop() {
 				var calls sync.WaitGroup
 				for range jobs {

@@ -101,7 +101,7 @@ func TestTokenFileCanBeReplacedWithoutRestart(t *testing.T) {
 func TestRejectedTokenIsReportedAtOnce(t *testing.T) {
 	withStore(t, apiPolicy, func(t *testing.T, store *rltest.Store) {
 		store.Token(api.RoleTake)
-		up := &requestCounter{next: store}
+		up := &link{next: store}
 		nodes := roundTripper(func(r *http.Request) (*http.Response, error) {
 			if r.URL.Host == "down" {
 				return nil, syscall.ECONNREFUSED
@@ -113,7 +113,7 @@ func TestRejectedTokenIsReportedAtOnce(t *testing.T) {
 			client.WithToken("rls_wrong"), client.WithUnavailable(client.Open))
 		for i := range int64(10) {
 			wantError(t, "take", takeWithin(time.Minute, c, "k"), client.ErrUnauthorized)
-			testutil.Equal(t, "requests", up.n.Load(), i+1)
+			testutil.Equal(t, "requests", up.requests.Load(), i+1)
 		}
 	})
 }

@@ -87,11 +87,11 @@ func TestWithMaxInFlightLimitsTheBatchesOfAShard(t *testing.T) {
 	testutil.ErrorIs(t, "no batches in flight", err, client.ErrInvalidRequest)
 	for _, limit := range []int{1, 3} {
 		withStore(t, apiPolicy, func(t *testing.T, s *rltest.Store) {
-			requests := &requestCounter{next: slow(s, 10*time.Millisecond)}
-			c := newClient(t, []string{"n0"}, client.WithMaxInFlight(limit), withTransport(requests))
+			link := slow(s, 10*time.Millisecond)
+			c := newClient(t, []string{"n0"}, client.WithMaxInFlight(limit), withTransport(link))
 			mustTake(t, c, "api", "k")
 			time.Sleep(time.Second) // the client finds that the store is far away, but keeps to the limit
-			before := requests.n.Load()
+			before := link.requests.Load()
 			large := slices.Repeat([]client.Request{{Policy: "api", Key: "k"}}, 1000) // small ones would wait anyway
 			var wg sync.WaitGroup
 			for range 5 {
@@ -101,7 +101,7 @@ func TestWithMaxInFlightLimitsTheBatchesOfAShard(t *testing.T) {
 				})
 				synctest.Wait()
 			}
-			testutil.Equal(t, "the batches in flight", requests.n.Load()-before, int64(limit))
+			testutil.Equal(t, "the batches in flight", link.requests.Load()-before, int64(limit))
 			wg.Wait()
 		})
 	}

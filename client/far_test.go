@@ -1,13 +1,9 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"io"
-	"net/http"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,7 +11,6 @@ import (
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/pace"
 	"github.com/rlstore/rlstore/internal/test/testutil"
-	"github.com/rlstore/rlstore/internal/wire"
 )
 
 const farPolicies = `
@@ -25,70 +20,14 @@ const farPolicies = `
 ---
 {name: soft, mode: soft, limits: [{rate: 1, per: 1h, burst: 100000}]}`
 
-// link is the way to a store, in virtual time.
-type link struct {
-	store     *rltest.Store
-	roundTrip atomic.Int64  // of the network
-	busy      time.Duration // the store needs this long for a batch
-
-	mu          sync.Mutex
-	inFlight    int
-	maxInFlight int
-	asking      int // batches in flight that have a lease request or a sync
-	maxAsking   int
-}
-
 // connect returns a client that has had time to measure the link.
 func connect(t *testing.T, s *rltest.Store, trip, busy time.Duration, opts ...client.Option) (*client.Client, *link) {
-	l := &link{store: s, busy: busy}
-	l.roundTrip.Store(int64(trip))
+	l := &link{next: s, busy: busy, cancelable: true}
+	l.setRoundTrip(trip)
 	c := newClient(t, []string{"n0"}, append(opts, withTransport(l))...)
 	wantAllowed(t, c, "k")
 	time.Sleep(4 * trip)
 	return c, l
-}
-
-func (l *link) RoundTrip(r *http.Request) (*http.Response, error) {
-	there := time.Duration(l.roundTrip.Load()) / 2
-	back := there
-	if r.URL.Path == "/v1/take/batch" {
-		body, _ := io.ReadAll(r.Body)
-		b, err := wire.DecodeBatch(body)
-		if err != nil {
-			return nil, err
-		}
-		asking := 0
-		for _, op := range b.All() {
-			if op.Kind == wire.Lease || op.Kind == wire.Sync {
-				asking = 1
-			}
-		}
-		l.count(1, asking)
-		defer l.count(-1, -asking)
-		r.Body, there = io.NopCloser(bytes.NewReader(body)), there+l.busy
-	}
-	travel := func(d time.Duration) error {
-		select {
-		case <-time.After(d):
-		case <-r.Context().Done():
-		}
-		return r.Context().Err()
-	}
-	if err := travel(there); err != nil {
-		return nil, err
-	}
-	resp, err := l.store.RoundTrip(r)
-	if err := travel(back); err != nil {
-		return nil, err
-	}
-	return resp, err
-}
-
-func (l *link) count(batches, asking int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.inFlight, l.asking = l.inFlight+batches, l.asking+asking
-	l.maxInFlight, l.maxAsking = max(l.maxInFlight, l.inFlight), max(l.maxAsking, l.asking)
 }
 
 // slowest starts n calls, evenly spread over a period, and returns the time that the slowest one took.
@@ -147,7 +86,7 @@ func TestBatchingFollowsChangesInDistance(t *testing.T) {
 			trip     time.Duration
 			inFlight int
 		}{{80 * time.Millisecond, 13}, {300 * time.Millisecond, 13}, {time.Millisecond / 2, 1}} {
-			l.roundTrip.Store(int64(step.trip))
+			l.setRoundTrip(step.trip)
 			slowest(10, time.Minute, func() { wantAllowed(t, c, "k") })
 			l.maxInFlight = 0
 			slowest(200, 2*step.trip, func() { wantAllowed(t, c, "k") })
@@ -161,7 +100,7 @@ func TestAFarClientKeepsAKeysRequestsInOrderAndSettlesOnClose(t *testing.T) {
 		withStore(t, farPolicies, func(t *testing.T, s *rltest.Store) {
 			c, l := connect(t, s, 300*time.Millisecond, 0, client.WithTimeout(700*time.Millisecond))
 			slowest(600, 6*time.Second, func() { mustTake(t, c, policy, "k") })
-			l.roundTrip.Store(int64(1600 * time.Millisecond)) // it takes this long to connect and get through
+			l.setRoundTrip(1600 * time.Millisecond) // it takes this long to connect and get through
 			c.Close()
 			testutil.Equal(t, "most lease requests or syncs in flight", l.maxAsking, 1)
 			state, err := s.Client().Peek(t.Context(), policy, "k")

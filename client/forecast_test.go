@@ -69,7 +69,7 @@ func TestBacklogsKeepTheirPaceInAnOutageThatFailsOpen(t *testing.T) {
 					p.addAll(300, 31*time.Second)
 				}
 				w.sleep(6 * time.Second)
-				w.link.store.SetOutage(rltest.NoLeader)
+				w.store.SetOutage(rltest.NoLeader)
 				var starts []time.Duration
 				for _, p := range all {
 					p.jobs.Wait()
@@ -95,7 +95,7 @@ func TestALimitThatCannotDenyHoldsNobodyBack(t *testing.T) {
 		`limits: [{rate: 1, per: 1h}], enforcement: "off"`,
 	} {
 		inWorkshop(t, "{name: p, "+policy+"}", func(w *workshop) {
-			w.link.delay.Store(int64(100 * time.Millisecond))
+			w.link.back.Store(int64(100 * time.Millisecond))
 			w.addAll(200, 2*time.Hour)
 			for range 200 {
 				w.jobs.Go(func() {
@@ -207,7 +207,7 @@ func TestNewCallsDoNotKeepALineWithoutAPaceWaitingInAnOutage(t *testing.T) {
 		w.c.Take(w.Context(), "p", "k", 5)
 		w.add(w.Context(), 0, 20*time.Second)
 		w.sleep(time.Second)
-		w.link.store.SetOutage(rltest.NoLeader)
+		w.store.SetOutage(rltest.NoLeader)
 		for job := range 50 {
 			w.sleep(time.Second)
 			w.add(w.Context(), 1+job, 20*time.Second)

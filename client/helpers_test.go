@@ -8,7 +8,6 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strconv"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,26 +25,6 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
-
-// requestCounter counts requests.
-type requestCounter struct {
-	next http.RoundTripper
-	n    atomic.Int64
-}
-
-func (c *requestCounter) RoundTrip(r *http.Request) (*http.Response, error) {
-	c.n.Add(1)
-	return c.next.RoundTrip(r)
-}
-
-// slow adds a delay to each request, and to its response.
-func slow(next http.RoundTripper, delay time.Duration) http.RoundTripper {
-	return roundTripper(func(r *http.Request) (*http.Response, error) {
-		time.Sleep(delay)
-		defer time.Sleep(delay)
-		return next.RoundTrip(r)
-	})
-}
 
 // respond returns a node's response. body is a problem, bytes, or something to send as JSON.
 func respond(body any) (*http.Response, error) {

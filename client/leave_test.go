@@ -101,7 +101,7 @@ func TestABusySoftKeyDoesNotWaitForAFrozenStore(t *testing.T) {
 		withWired(t, true, func(t *testing.T, w *wired) {
 			w.putPolicy("p", "{mode: soft, limits: [{algorithm: sliding_window, rate: 40, per: 1s}]}")
 			w.delayBytes(func() time.Duration { return time.Millisecond })
-			clock := outageLink{start: time.Now()}
+			clock := virtualClock{start: time.Now()}
 			c, random := w.client(client.WithClock(clock)), rand.New(rand.NewPCG(seed, 1))
 			for _, n := range w.nodes {
 				time.AfterFunc(3*time.Second, func() { n.freeze(8 * time.Second) })
@@ -140,7 +140,7 @@ func TestOneDistantProcessKeepsToASoftSlidingWindow(t *testing.T) {
 	withWired(t, true, func(t *testing.T, w *wired) {
 		w.putPolicy("p", "{mode: soft, limits: [{algorithm: sliding_window, rate: 100, per: 1s}]}")
 		w.delayBytes(func() time.Duration { return 20 * time.Millisecond })
-		c := w.client(client.WithClock(outageLink{start: time.Now()}))
+		c := w.client(client.WithClock(virtualClock{start: time.Now()}))
 		testutil.Between(t, "allowed in 20 seconds", steadyTakes(t, c, 3000, 20), 1700, 2050)
 	})
 }
@@ -150,7 +150,7 @@ func TestADenialByAnotherLimitDoesNotCostASoftWindowItsPace(t *testing.T) {
 		w.putPolicy("p", `{mode: soft, limits: [{name: minute, algorithm: sliding_window, rate: 600, per: 1m},
   {name: burst, rate: 20, per: 1s}]}`)
 		w.delayBytes(func() time.Duration { return time.Millisecond })
-		c := w.client(client.WithClock(outageLink{start: time.Now()}))
+		c := w.client(client.WithClock(virtualClock{start: time.Now()}))
 		steadyTakes(t, c, 8, 70)
 		steadyTakes(t, c, 200, 2) // long enough for the store's burst limit to be empty, too
 		time.Sleep(100 * time.Millisecond)

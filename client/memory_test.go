@@ -167,14 +167,14 @@ func TestCloseWithoutStoreTakesASecond(t *testing.T) {
 // An idle client returns its leases, and then sends nothing more.
 func TestIdleClientSendsNothing(t *testing.T) {
 	withStore(t, modes, func(t *testing.T, store *rltest.Store) {
-		counting := &requestCounter{next: store}
+		counting := &link{next: store}
 		c := newClient(t, []string{"http://store"}, withTransport(counting))
 		warm(t, c, "leased-100")
 		warm(t, c, "soft")
 		time.Sleep(time.Minute)
-		before := counting.n.Load()
+		before := counting.requests.Load()
 		time.Sleep(time.Hour)
-		if n := counting.n.Load(); n != before {
+		if n := counting.requests.Load(); n != before {
 			t.Errorf("%d requests in an idle hour, want 0", n-before)
 		}
 		if n := client.KeysInMemory(c); n != 0 {
@@ -186,11 +186,11 @@ func TestIdleClientSendsNothing(t *testing.T) {
 // The number of requests for a busy key depends on the time, not on the number of takes.
 func TestLeasesNeedFewRequests(t *testing.T) {
 	withStore(t, modes, func(t *testing.T, store *rltest.Store) {
-		counting := &requestCounter{next: store}
+		counting := &link{next: store}
 		c := newClient(t, []string{"http://store"}, withTransport(counting))
 		warm(t, c, "leased-single")
 		time.Sleep(10 * time.Millisecond)
-		before := counting.n.Load()
+		before := counting.requests.Load()
 		const takes = 100_000
 		for range takes {
 			if d, err := c.Take(t.Context(), "leased-single", "k", 1); err != nil || !d.Allowed {
@@ -198,7 +198,7 @@ func TestLeasesNeedFewRequests(t *testing.T) {
 			}
 			time.Sleep(200 * time.Microsecond) // 20 seconds, hence 16 horizons of 1.25 s
 		}
-		if n := counting.n.Load() - before; n < 16 || n > 100 {
+		if n := counting.requests.Load() - before; n < 16 || n > 100 {
 			t.Errorf("%d requests for %d takes in 20 seconds, want 16 to 100", n, takes)
 		}
 	})

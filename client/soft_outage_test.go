@@ -3,11 +3,9 @@ package client_test
 import (
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,51 +15,34 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// outageLink is a client's clock, and its way to a store that is down for some time.
-type outageLink struct {
-	store       http.RoundTripper
-	start       time.Time
-	from, until time.Duration
-	hangs       bool // otherwise, the store refuses connections
-}
+// virtualClock is a client's clock that follows the test's time.
+type virtualClock struct{ start time.Time }
 
-func (l outageLink) Now() time.Duration { return time.Since(l.start) }
+func (c virtualClock) Now() time.Duration { return time.Since(c.start) }
 
-func (l outageLink) AfterFunc(d time.Duration, f func()) (stop func()) {
+func (c virtualClock) AfterFunc(d time.Duration, f func()) (stop func()) {
 	timer := time.AfterFunc(d, f)
 	return func() { timer.Stop() }
 }
 
-func (l outageLink) RoundTrip(r *http.Request) (*http.Response, error) {
-	delay := 2 * time.Millisecond
-	if l.from <= l.Now() && l.Now() < l.until {
-		if !l.hangs {
-			return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
-		}
-		delay = l.until - l.Now()
-	}
-	select {
-	case <-time.After(delay):
-		return l.store.RoundTrip(r)
-	case <-r.Context().Done():
-		return nil, r.Context().Err()
-	}
-}
-
 // takeThroughOutage makes 12 takes a second until well after the outage. It returns how many were allowed.
-func (l outageLink) takeThroughOutage(t *testing.T, processes int) int64 {
+func takeThroughOutage(t *testing.T, store http.RoundTripper, o outage, processes int) int64 {
+	clock := virtualClock{time.Now()}
+	from, until := time.Until(o.from), time.Until(o.until)
+	l := &link{next: store, cancelable: true}
+	l.there.Store(int64(2 * time.Millisecond))
+	l.outage.Store(&o)
 	var allowed atomic.Int64
 	var callers sync.WaitGroup
 	for range processes {
-		c, err := client.New([]string{"http://localhost"},
-			client.WithHTTPClient(&http.Client{Transport: l}), client.WithClock(l), client.WithOnlyEndpoints())
-		testutil.Must(t, err)
+		c := newClient(t, []string{"http://localhost"},
+			withTransport(l), client.WithClock(clock), client.WithOnlyEndpoints())
 		callers.Go(func() {
 			defer c.Close()
-			for l.Now() < l.until+15*time.Second {
+			for clock.Now() < until+15*time.Second {
 				d, err := c.Take(t.Context(), "p", "k", 1)
 				if err != nil || !d.Allowed {
-					t.Errorf("outage from %v to %v: denied at %v by %q: %v", l.from, l.until, l.Now(), d.Source, err)
+					t.Errorf("outage from %v to %v: denied at %v by %q: %v", from, until, clock.Now(), d.Source, err)
 					return
 				}
 				allowed.Add(1)
@@ -93,8 +74,8 @@ func TestASoftKeyWithinItsLimitsIsNeverDeniedAroundAnOutage(t *testing.T) {
 				until := from + 2*time.Minute + time.Duration(rng.IntN(5000))*time.Millisecond
 				play := func(t *testing.T) {
 					store := rltest.New(t, policy, rltest.Running())
-					link := outageLink{store, time.Now(), from, until, hangs}
-					allowed := link.takeThroughOutage(t, processes)
+					o := outage{from: time.Now().Add(from), until: time.Now().Add(until), hangs: hangs}
+					allowed := takeThroughOutage(t, store, o, processes)
 					d, err := store.Client().Peek(t.Context(), "p", "k")
 					testutil.Must(t, err)
 					if second.name != "hourly" {
@@ -109,21 +90,18 @@ func TestASoftKeyWithinItsLimitsIsNeverDeniedAroundAnOutage(t *testing.T) {
 }
 
 // stoppedStore misses the time of an outage, like a cluster whose nodes were all down.
-type stoppedStore struct {
-	*rltest.Store
-	link *outageLink
-
-	mu     sync.Mutex
-	uptime time.Duration
-}
-
-func (s *stoppedStore) RoundTrip(r *http.Request) (*http.Response, error) {
-	s.mu.Lock()
-	uptime := min(s.link.Now(), s.link.from) + max(0, s.link.Now()-s.link.until)
-	s.Advance(uptime - s.uptime)
-	s.uptime = uptime
-	s.mu.Unlock()
-	return s.Store.RoundTrip(r)
+func stoppedStore(store *rltest.Store, o outage) roundTripper {
+	var mu sync.Mutex
+	var advanced time.Duration
+	start := time.Now()
+	return func(r *http.Request) (*http.Response, error) {
+		mu.Lock()
+		uptime := min(time.Since(start), o.from.Sub(start)) + max(0, time.Since(o.until))
+		store.Advance(uptime - advanced)
+		advanced = uptime
+		mu.Unlock()
+		return store.RoundTrip(r)
+	}
 }
 
 func TestASoftKeyWithinItsWindowIsNotDeniedAfterAllNodesWereDown(t *testing.T) {
@@ -133,9 +111,8 @@ func TestASoftKeyWithinItsWindowIsNotDeniedAfterAllNodesWereDown(t *testing.T) {
 			policy := fmt.Sprintf(`{name: p, mode: soft, limits: [{algorithm: %s, rate: 290, per: 20s}]}`, algorithm)
 			from := 45*time.Second + time.Duration(rng.IntN(10_000))*time.Millisecond
 			play := func(t *testing.T) {
-				link := outageLink{start: time.Now(), from: from, until: from + 10*time.Second, hangs: hangs}
-				link.store = &stoppedStore{Store: rltest.New(t, policy), link: &link}
-				link.takeThroughOutage(t, 1)
+				o := outage{from: time.Now().Add(from), until: time.Now().Add(from + 10*time.Second), hangs: hangs}
+				takeThroughOutage(t, stoppedStore(rltest.New(t, policy), o), o, 1)
 			}
 			t.Run(fmt.Sprintf("%s/hangs=%v", algorithm, hangs), func(t *testing.T) { synctest.Test(t, play) })
 		}

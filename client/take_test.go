@@ -98,16 +98,16 @@ func TestRefundIsAppliedOnce(t *testing.T) {
 }
 
 func TestRefundOfADenialSendsNothing(t *testing.T) {
-	requests := &requestCounter{next: rltest.New(t, apiPolicy)}
-	c := newClient(t, []string{"http://store"}, withTransport(requests))
+	link := &link{next: rltest.New(t, apiPolicy)}
+	c := newClient(t, []string{"http://store"}, withTransport(link))
 	wantAllowed(t, c, "k")
 	denied, err := c.Take(t.Context(), "api", "k", 1000)
 	if err != nil || denied.Allowed {
 		t.Fatalf("got %+v, %v; want a denial", denied, err)
 	}
-	before := requests.n.Load()
-	if err := c.Refund(t.Context(), denied); err != nil || requests.n.Load() != before {
-		t.Errorf("got %v after %d requests, want success without a request", err, requests.n.Load()-before)
+	before := link.requests.Load()
+	if err := c.Refund(t.Context(), denied); err != nil || link.requests.Load() != before {
+		t.Errorf("got %v after %d requests, want success without a request", err, link.requests.Load()-before)
 	}
 }
 

@@ -3,11 +3,7 @@ package client_test
 import (
 	"context"
 	"fmt"
-	"net"
-	"net/http"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,34 +20,14 @@ limits: [{rate: 1, per: 1s, burst: 1}]
 name: slots
 limits: [{algorithm: concurrency, max: 1}]`
 
-// slowLink counts the requests to a store, and delays their responses.
-type slowLink struct {
-	store    *rltest.Store
-	requests atomic.Int64
-	delay    atomic.Int64 // nanoseconds
-	isDown   atomic.Bool
-}
-
-func (l *slowLink) RoundTrip(r *http.Request) (*http.Response, error) {
-	l.requests.Add(1)
-	if l.isDown.Load() {
-		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
-	}
-	resp, err := l.store.RoundTrip(r)
-	time.Sleep(time.Duration(l.delay.Load()))
-	return resp, err
-}
-
 // withProvider runs a test in fake time. The key jobs of the policy provider has just been used.
-func withProvider(t *testing.T, test func(t *testing.T, c *client.Client, link *slowLink)) {
-	synctest.Test(t, func(t *testing.T) {
-		link := &slowLink{store: rltest.New(t, providerPolicies, rltest.Running())}
-		c, err := client.New([]string{"http://rltest"}, client.WithHTTPClient(&http.Client{Transport: link}))
+func withProvider(t *testing.T, test func(t *testing.T, c *client.Client, link *link, store *rltest.Store)) {
+	withStore(t, providerPolicies, func(t *testing.T, store *rltest.Store) {
+		link := &link{next: store}
+		c := newClient(t, []string{"http://rltest"}, withTransport(link))
+		_, err := c.TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
 		testutil.Must(t, err)
-		defer c.Close()
-		_, err = c.TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
-		testutil.Must(t, err)
-		test(t, c, link)
+		test(t, c, link, store)
 	})
 }
 
@@ -66,11 +42,11 @@ func TestASleeperGivesItsTurnBackHoweverItEnds(t *testing.T) {
 		"closed in its sleep":   {closes: true, want: client.ErrClosed},
 		"closed on its way":     {delay: 200 * time.Millisecond, closes: true, want: client.ErrClosed},
 	} {
-		withProvider(t, func(t *testing.T, c *client.Client, link *slowLink) {
+		withProvider(t, func(t *testing.T, c *client.Client, link *link, store *rltest.Store) {
 			start := time.Now()
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			link.delay.Store(int64(test.delay))
+			link.back.Store(int64(test.delay))
 			time.AfterFunc(100*time.Millisecond, func() {
 				if test.closes {
 					c.Close()
@@ -84,7 +60,7 @@ func TestASleeperGivesItsTurnBackHoweverItEnds(t *testing.T) {
 				testutil.Equal(t, name+": the time of the call", time.Since(start), 100*time.Millisecond)
 				time.Sleep(test.delay)
 			}
-			_, err = link.store.Client().TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
+			_, err = store.Client().TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
 			testutil.Must(t, err)
 			testutil.Equal(t, name+": the next turn", time.Since(start), time.Second)
 		})
@@ -92,9 +68,9 @@ func TestASleeperGivesItsTurnBackHoweverItEnds(t *testing.T) {
 }
 
 func TestASlowResponseDoesNotDelayATurn(t *testing.T) {
-	withProvider(t, func(t *testing.T, c *client.Client, link *slowLink) {
+	withProvider(t, func(t *testing.T, c *client.Client, link *link, store *rltest.Store) {
 		start := time.Now()
-		link.delay.Store(int64(200 * time.Millisecond))
+		link.back.Store(int64(200 * time.Millisecond))
 		_, err := c.TakeAndWait(t.Context(), "provider", "jobs", 1, time.Minute)
 		testutil.Must(t, err)
 		testutil.Equal(t, "the turn", time.Since(start), time.Second)
@@ -102,8 +78,8 @@ func TestASlowResponseDoesNotDelayATurn(t *testing.T) {
 }
 
 func TestCallsWaitForAPermitInOrderAndOnlyOneAsks(t *testing.T) {
-	withProvider(t, func(t *testing.T, c *client.Client, link *slowLink) {
-		held, err := link.store.Client().Acquire(t.Context(), "slots", "k")
+	withProvider(t, func(t *testing.T, c *client.Client, link *link, store *rltest.Store) {
+		held, err := store.Client().Acquire(t.Context(), "slots", "k")
 		testutil.Must(t, err)
 		order := make(chan int, 100)
 		var calls sync.WaitGroup
