@@ -124,12 +124,13 @@ func (c *cluster) startAll(t testing.TB) {
 }
 
 // killAll kills all nodes at the same time.
-func (c *cluster) killAll() {
-	var all process.Cluster
-	for _, n := range c.nodes {
+func (c *cluster) killAll() { processesOf(c.nodes).Kill() }
+
+func processesOf(nodes []*node) (all process.Cluster) {
+	for _, n := range nodes {
 		all = append(all, &n.Node)
 	}
-	all.Kill()
+	return all
 }
 
 // dumpLogsOnFailure prints what the nodes logged during this test if it fails.
@@ -163,18 +164,10 @@ func (c *cluster) others(n *node) []*node {
 
 func (c *cluster) client(t testing.TB) *client.Client {
 	t.Helper()
-	cl, err := client.New(c.urls(), client.WithTimeout(waitTimeout))
-	testutil.Must(t, err)
-	t.Cleanup(func() { cl.Close() })
-	return cl
+	return process.NewClient(t, c.urls(), client.WithTimeout(waitTimeout))
 }
 
-func (c *cluster) urls() (urls []string) {
-	for _, n := range c.nodes {
-		urls = append(urls, n.URL())
-	}
-	return urls
-}
+func (c *cluster) urls() []string { return processesOf(c.nodes).URLs() }
 
 // endpoints returns the value of --endpoints for all nodes.
 func (c *cluster) endpoints() string { return strings.Join(c.urls(), ",") }
@@ -212,31 +205,9 @@ func (c *cluster) leader(t testing.TB, shard uint32, among ...*node) *node {
 	if among == nil {
 		among = c.nodes
 	}
-	var found *node
-	testutil.EventuallyOK(t, fmt.Sprintf("the nodes agree on the leader of shard %d", shard), func() error {
-		var id string
-		for _, n := range among {
-			s, err := n.status()
-			if err != nil {
-				return err
-			}
-			if int(shard) >= len(s.Shards) || s.Shards[shard].Leader == nil {
-				return fmt.Errorf("node %s knows no leader", n.ID)
-			}
-			switch l := *s.Shards[shard].Leader; {
-			case id == "":
-				id = l
-			case id != l:
-				return fmt.Errorf("some say %s, others %s", id, l)
-			}
-		}
-		found = c.node(id)
-		if !slices.Contains(among, found) {
-			return fmt.Errorf("they name %s, which is down", id)
-		}
-		return nil
-	})
-	return found
+	leader, err := processesOf(among).Leader(t.Context(), shard)
+	testutil.Must(t, err)
+	return c.node(leader.ID)
 }
 
 // leaderOf returns the leader of a key's shard.

@@ -141,9 +141,7 @@ func (b *stuckBatch) start(t *testing.T, n *node) {
 		}()
 		return
 	}
-	cl, err := client.New([]string{n.URL()}, client.WithHTTPClient(viaProxy), client.WithTimeout(waitTimeout))
-	testutil.Must(t, err)
-	t.Cleanup(func() { cl.Close() })
+	cl := process.NewClient(t, []string{n.URL()}, client.WithHTTPClient(viaProxy), client.WithTimeout(waitTimeout))
 	if b.knowsPolicy {
 		via.Store(nil)
 		_, err := cl.Peek(t.Context(), b.policy, b.keys[0])

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -34,10 +35,7 @@ func (c *cluster) secureClient(t testing.TB) *client.Client {
 	for _, n := range c.nodes {
 		urls = append(urls, "https://"+n.HTTP)
 	}
-	cl, err := client.New(urls, client.WithTimeout(waitTimeout), client.WithTLS(&tls.Config{RootCAs: roots}))
-	testutil.Must(t, err)
-	t.Cleanup(func() { cl.Close() })
-	return cl
+	return process.NewClient(t, urls, client.WithTimeout(waitTimeout), client.WithTLS(&tls.Config{RootCAs: roots}))
 }
 
 // A running cluster moves to TLS as docs/operate.md says.

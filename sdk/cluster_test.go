@@ -9,15 +9,12 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"syscall"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -30,21 +27,12 @@ type cluster struct {
 }
 
 func startCluster(t *testing.T, size int, withTLS bool, flags ...string) *cluster {
-	dir := t.TempDir()
-	tokenFile := filepath.Join(dir, "root-token")
-	testutil.Must(t, os.WriteFile(tokenFile, []byte(rootToken), 0o600))
-	c := &cluster{nodes: process.NewCluster(needBinary(t), dir, size, append(flags, "--root-token-file="+tokenFile)...)}
+	c := &cluster{nodes: process.NewCluster(needBinary(t), t.TempDir(), size, flags...)}
+	c.nodes.RequireTokens(t, rootToken)
 	if withTLS {
-		certsDir := filepath.Join(dir, "certs")
-		testutil.Must(t, certs.CreateCA(certsDir))
-		c.caFile = filepath.Join(certsDir, "ca", "ca.crt")
-		for _, n := range c.nodes {
-			testutil.Must(t, certs.CreateNode(certsDir, n.ID, "rlstore", nil))
-			n.Args, n.TLS = append(n.Args, "--certs-dir="+filepath.Join(certsDir, n.ID)), true
-		}
+		c.caFile = c.nodes.UseTLS(t, t.TempDir())
 	}
-	t.Cleanup(c.nodes.Kill)
-	testutil.Must(t, c.nodes.Start(t.Context()))
+	c.nodes.Run(t)
 	return c
 }
 
@@ -96,7 +84,7 @@ func request(n *process.Node, token, method, path string, in, out any) (status i
 
 // must sends a request with the root token to a running node. It tries again while the cluster is unavailable.
 func (c *cluster) must(t *testing.T, method, path string, in, out any) {
-	n := c.nodes[slices.IndexFunc(c.nodes, func(n *process.Node) bool { return n.Proc.Running() })]
+	n := c.nodes.Running()[0]
 	testutil.EventuallyOK(t, "the cluster answers", func() error {
 		status, err := request(n, rootToken, method, path, in, out)
 		if status < http.StatusInternalServerError {
@@ -117,20 +105,12 @@ func (c *cluster) awaitTokenStatus(t *testing.T, token string, want int) {
 }
 
 // leader returns the leader of the key's shard.
-func (c *cluster) leader(t *testing.T, key string) (leader *process.Node) {
-	testutil.Eventually(t, "the key's shard has a leader", func() bool {
-		var status api.Cluster
-		c.must(t, "GET", "/v1/cluster", nil, &status)
-		table, err := status.SlotMap.Table()
-		testutil.Must(t, err)
-		for _, n := range c.nodes {
-			if id := status.Shards[table[api.Slot(key)]].Leader; id != nil && *id == n.ID {
-				leader = n
-			}
-		}
-		return leader != nil
-	})
-	return leader
+func (c *cluster) leader(t *testing.T, key string) *process.Node {
+	var status api.Cluster
+	c.must(t, "GET", "/v1/cluster", nil, &status)
+	table, err := status.SlotMap.Table()
+	testutil.Must(t, err)
+	return c.nodes.MustLeader(t, table[api.Slot(key)])
 }
 
 // urlsFrom returns the URLs of all nodes, starting with first.

@@ -88,10 +88,7 @@ func (g *guide) apply(policies string) {
 }
 
 func (g *guide) goClient() *client.Client {
-	c, err := client.New(g.cluster.nodes.URLs(), client.WithToken(rootToken))
-	testutil.Must(g.t, err)
-	g.t.Cleanup(func() { c.Close() })
-	return c
+	return process.NewClient(g.t, g.cluster.nodes.URLs(), client.WithToken(rootToken))
 }
 
 // nodeProgram and pythonProgram save code after the lines that make a client.

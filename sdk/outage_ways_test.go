@@ -65,10 +65,8 @@ func (o *outage) ways(programs []program) []way {
 }
 
 func (o *outage) middleware(rule client.Rule) taker {
-	c, err := client.New(o.nodes.URLs(),
+	c := process.NewClient(o, o.nodes.URLs(),
 		client.WithToken(o.token), client.WithTimeout(callersTimeout), client.WithUnavailable(rule))
-	testutil.Must(o, err)
-	o.Cleanup(func() { c.Close() })
 	limit := rlhttp.New(c, "", rlhttp.WithPolicy(func(r *http.Request) string { return path.Base(r.URL.Path) }),
 		rlhttp.WithKey(rlhttp.ByHeader("User")), rlhttp.OnError(func(*http.Request, error) {}))
 	server := httptest.NewServer(limit(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))

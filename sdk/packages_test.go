@@ -97,9 +97,7 @@ func firstMatch(t *testing.T, file, pattern string) string {
 
 // runFirstExample saves the first code block of a README as file, and checks that it gets a decision from a node.
 func runFirstExample(t *testing.T, readme, interpreter, file string) {
-	nodes := process.NewCluster(needBinary(t), t.TempDir(), 1)
-	t.Cleanup(nodes.Kill)
-	testutil.Must(t, nodes.Start(t.Context()))
+	nodes := process.NewCluster(needBinary(t), t.TempDir(), 1).Run(t)
 	limit := map[string]any{"rate": 10, "per": "1s"}
 	_, err := request(nodes[0], "", "PUT", "/v1/policies/demo", map[string]any{"limits": []any{limit}}, nil)
 	testutil.Must(t, err)

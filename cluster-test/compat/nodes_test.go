@@ -18,21 +18,7 @@ import (
 // startCluster starts nodes of a version. If the test fails, it prints the end of their logs.
 func startCluster(t *testing.T, v *version, size int, flags ...string) process.Cluster {
 	t.Helper()
-	return start(t, process.NewCluster(v.binary(t), t.TempDir(), size, flags...))
-}
-
-func start(t *testing.T, c process.Cluster) process.Cluster {
-	t.Helper()
-	t.Cleanup(func() {
-		c.Kill()
-		for _, n := range c {
-			if t.Failed() {
-				t.Logf("the log of %s ends with:\n%s", n.ID, n.Log.Tail(0, 15))
-			}
-		}
-	})
-	testutil.Must(t, c.Start(t.Context()))
-	return c
+	return process.NewCluster(v.binary(t), t.TempDir(), size, flags...).Run(t)
 }
 
 // stop stops a process as an operator would, and waits until it has ended. It may have ended before.
@@ -53,10 +39,7 @@ func restartAs(t *testing.T, n *process.Node, v *version) {
 }
 
 func newClient(t *testing.T, urls []string, opts ...client.Option) *client.Client {
-	c, err := client.New(urls, append(opts, client.WithTimeout(time.Minute))...)
-	testutil.Must(t, err)
-	t.Cleanup(func() { c.Close() })
-	return c
+	return process.NewClient(t, urls, append(opts, client.WithTimeout(time.Minute))...)
 }
 
 // finalize finalizes an upgrade. It retries, because the nodes need a moment to learn each other's versions.

@@ -105,7 +105,7 @@ func TestAPipelinedLogIsExactBesideNodesOfRecentReleases(t *testing.T) {
 			testutil.Must(t, err)
 			n.Args = append(n.Args, "--raft-advertise="+addr)
 		}
-		c := newClient(t, start(t, nodes).URLs())
+		c := newClient(t, nodes.Run(t).URLs())
 		l := startLoad(t, program, c, nodes)
 		restartAs(t, nodes[0], current)
 		for _, victim := range []*process.Node{nodes[1], nodes[0]} {

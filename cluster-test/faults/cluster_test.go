@@ -93,17 +93,14 @@ func (c *cluster) addrs() (list []string) {
 }
 
 func (c *cluster) client(timeout time.Duration) *send.Client {
-	cl, err := client.New(c.nodes.URLs(), client.WithTimeout(timeout))
-	testutil.Must(c.t, err)
-	c.t.Cleanup(func() { cl.Close() })
-	return &send.Client{Client: cl}
+	return &send.Client{Client: process.NewClient(c.t, c.nodes.URLs(), client.WithTimeout(timeout))}
 }
 
 // status returns what a node knows about the cluster. It gives up soon, because faults may hide the node.
-func status(ctx context.Context, n *process.Node) (s api.Cluster, err error) {
-	node := send.HTTP{Client: process.HTTPClient, Addr: n.HTTP, Timeout: time.Second}
-	err = node.Call(ctx, "GET", "/v1/cluster", nil, &s)
-	return s, err
+func status(ctx context.Context, n *process.Node) (api.Cluster, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return n.Status(ctx)
 }
 
 // start starts the nodes that are down, and gives them some time to get ready. Network faults can prevent that.

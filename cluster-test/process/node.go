@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -18,15 +19,16 @@ import (
 
 // Node is an "rlstore serve" process on this machine. It can be stopped, changed and started again.
 type Node struct {
-	ID   string
-	HTTP string // host:port
-	Raft string // host:port
-	Dir  string // data directory
-	Log  Log
-	Bin  string
-	Args []string
-	Env  []string // added to the environment of this process
-	TLS  bool     // its API speaks HTTPS
+	ID    string
+	HTTP  string // host:port
+	Raft  string // host:port
+	Dir   string // data directory
+	Log   Log
+	Bin   string
+	Args  []string
+	Env   []string // added to the environment of this process
+	TLS   bool     // its API speaks HTTPS
+	Token string   // for Status, if the node requires access tokens
 
 	Proc *Process // nil before the first start
 }
@@ -73,10 +75,15 @@ var HTTPClient = &http.Client{
 }
 
 // Get returns the body of a page. A status other than 200 is an error.
-func (n *Node) Get(ctx context.Context, path string) ([]byte, error) {
+func (n *Node) Get(ctx context.Context, path string) ([]byte, error) { return n.get(ctx, path, "") }
+
+func (n *Node) get(ctx context.Context, path, token string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL()+path, nil)
 	if err != nil {
 		return nil, err
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := HTTPClient.Do(req)
 	if err != nil {
@@ -145,12 +152,15 @@ func (c Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
+// Running returns the nodes that are running or frozen.
+func (c Cluster) Running() Cluster {
+	return slices.DeleteFunc(slices.Clone(c), func(n *Node) bool { return !n.Proc.Running() })
+}
+
 // Kill kills the nodes that are running, all at the same time.
 func (c Cluster) Kill() {
-	for _, n := range c {
-		if n.Proc.Running() {
-			_ = n.Proc.Signal(syscall.SIGKILL)
-		}
+	for _, n := range c.Running() {
+		_ = n.Proc.Signal(syscall.SIGKILL)
 	}
 	for _, n := range c {
 		n.Proc.Kill()

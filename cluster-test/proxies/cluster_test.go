@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -38,30 +36,20 @@ func startCluster(t *testing.T) *cluster {
 		bin, err = process.Build("cmd/rlstore")
 		testutil.Must(t, err)
 	}
-	testutil.Must(t, os.WriteFile(dir+"/root.token", []byte(root), 0o600))
-	testutil.Must(t, certs.CreateCA(dir+"/certs"))
-	c := &cluster{
-		bin: bin, certs: dir + "/certs",
-		nodes: process.NewCluster(bin, dir, 3, "--shards=1", "--root-token-file="+dir+"/root.token"),
-		ca:    testutil.ReadFile(t, dir+"/certs/ca/ca.crt"),
-	}
+	c := &cluster{bin: bin, certs: dir + "/certs", nodes: process.NewCluster(bin, dir, 3, "--shards=1")}
+	c.nodes.RequireTokens(t, root)
+	c.ca = testutil.ReadFile(t, c.nodes.UseTLS(t, c.certs))
 	for i, n := range c.nodes {
-		testutil.Must(t, certs.CreateNode(dir+"/certs", n.ID, "rlstore", nil))
-		n.Args, n.TLS = append(n.Args, "--certs-dir="+dir+"/certs/"+n.ID), true
 		c.redis = append(c.redis, process.FreeAddr())
 		n.Args = append(n.Args, "--redis-addr="+c.redis[i])
 	}
-	testutil.Must(t, c.nodes.Start(t.Context()))
-	t.Cleanup(c.nodes.Kill)
+	c.nodes.Run(t)
 
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(c.ca))
 	connect := func(urls ...string) *client.Client {
-		cl, err := client.New(urls,
+		return process.NewClient(t, urls,
 			client.WithToken(root), client.WithTLS(&tls.Config{RootCAs: roots}), client.WithTimeout(time.Minute))
-		testutil.Must(t, err)
-		t.Cleanup(func() { cl.Close() })
-		return cl
 	}
 	c.admin = connect(c.nodes.URLs()...)
 	for _, n := range c.nodes {
@@ -91,24 +79,6 @@ func (c *cluster) createToken(t *testing.T, name string, namespaces []string) st
 	created, err := c.admin.CreateToken(t.Context(), token)
 	testutil.Must(t, err)
 	return created.Secret
-}
-
-// leader returns the node that decides takes.
-func (c *cluster) leader(t *testing.T) (leader *process.Node) {
-	t.Helper()
-	testutil.EventuallyOK(t, "the shard has a leader", func() error {
-		status, err := c.admin.Cluster(t.Context())
-		if err != nil {
-			return err
-		}
-		id := status.Shards[1].Leader
-		if id == nil {
-			return errors.New("it has none")
-		}
-		leader = c.nodes[slices.IndexFunc(c.nodes, func(n *process.Node) bool { return n.ID == *id })]
-		return nil
-	})
-	return leader
 }
 
 // replace replaces pairs of old and new text. Each old text must occur, so that a changed page can't go unnoticed.

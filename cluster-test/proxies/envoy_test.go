@@ -100,7 +100,7 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 	t.Run("killed leader", func(t *testing.T) {
 		u := newUser(envoy)
 		before := countAdmitted(u, request{}, 50)
-		c.leader(t).Proc.Kill()
+		c.nodes.MustLeader(t, 1).Proc.Kill()
 		// On a busy machine, an election can outlast the timeout of a few requests.
 		testutil.Between(t, "admitted", before+countAdmitted(u, request{}, 80), 100, 105)
 		waitUntilEachUserPasses(t, direct)

@@ -62,7 +62,7 @@ func TestThePagesConfigurationsEnforceTheLimit(t *testing.T) {
 	}
 	t.Run("silent node", func(t *testing.T) { testASilentNodeIsLeft(t, c, proxies) })
 	t.Run("killed leader", func(t *testing.T) { testAKilledLeaderAdmitsNoMore(t, c, proxies) })
-	c.leader(t).Proc.Kill()
+	c.nodes.MustLeader(t, 1).Proc.Kill()
 	step("no majority", func(t *testing.T, _ *cluster, p *proxy) { testThePolicyDecidesInAnOutage(t, p, open[p.name]) })
 	c.nodes.Kill()
 	step("no node", func(t *testing.T, c *cluster, p *proxy) {
@@ -241,7 +241,7 @@ func testAKilledLeaderAdmitsNoMore(t *testing.T, c *cluster, proxies []*proxy) {
 	for _, p := range proxies {
 		setLimit(t, c, p, limit)
 	}
-	leader, deadline := c.leader(t), time.Now().Add(time.Minute)
+	leader, deadline := c.nodes.MustLeader(t, 1), time.Now().Add(time.Minute)
 	var started, done sync.WaitGroup
 	killed := make(chan struct{})
 	admitted, failed := make([]atomic.Int64, len(proxies)), make([]atomic.Int64, len(proxies))

@@ -85,7 +85,7 @@ func TestOneLimitHoldsAcrossRegions(t *testing.T) {
 	tr.awaitLeases(t, connected)
 
 	step("the leader is killed")
-	w.leader(t).Proc.Kill()
+	w.nodes.MustLeader(t, 1).Proc.Kill()
 	for _, e := range connected {
 		testutil.EventuallyOK(t, e.ID+" finds the new leader", func() error { return take(e, "strict", "k").err })
 	}

@@ -3,9 +3,7 @@
 package regions
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,12 +32,8 @@ func startWorld(t *testing.T, policies map[string]string) *world {
 	dir := t.TempDir()
 	bin, err := process.Build("cmd/rlstore")
 	testutil.Must(t, err)
-	w := &world{nodes: process.NewCluster(bin, dir, 3, "--shards=1")}
-	start(t, w.nodes)
-
-	w.home, err = client.New(w.nodes.URLs(), client.WithTimeout(time.Minute))
-	testutil.Must(t, err)
-	t.Cleanup(func() { w.home.Close() })
+	w := &world{nodes: process.NewCluster(bin, dir, 3, "--shards=1").Run(t)}
+	w.home = process.NewClient(t, w.nodes.URLs(), client.WithTimeout(time.Minute))
 	for name, doc := range policies {
 		_, err := w.home.PutPolicyYAML(t.Context(), name, []byte("name: "+name+"\n"+doc))
 		testutil.Must(t, err)
@@ -60,21 +54,8 @@ func startWorld(t *testing.T, policies map[string]string) *world {
 			r.edges = append(r.edges, e)
 		}
 	}
-	start(t, w.edges())
+	w.edges().Run(t)
 	return w
-}
-
-// start runs processes until the test ends, and shows their logs if it fails.
-func start(t *testing.T, processes process.Cluster) {
-	t.Cleanup(func() {
-		processes.Kill()
-		for _, p := range processes {
-			if t.Failed() {
-				t.Logf("log of %s:\n%s", p.ID, p.Log.Tail(0, 15))
-			}
-		}
-	})
-	testutil.Must(t, processes.Start(t.Context()))
 }
 
 func (w *world) edges() (all process.Cluster) {
@@ -82,22 +63,4 @@ func (w *world) edges() (all process.Cluster) {
 		all = append(all, w.regions[i].edges...)
 	}
 	return all
-}
-
-// leader returns the node that decides takes.
-func (w *world) leader(t *testing.T) (leader *process.Node) {
-	t.Helper()
-	testutil.EventuallyOK(t, "the shard has a leader", func() error {
-		status, err := w.home.Cluster(t.Context())
-		if err != nil {
-			return err
-		}
-		id := status.Shards[1].Leader
-		if id == nil {
-			return errors.New("it has none")
-		}
-		leader = w.nodes[slices.IndexFunc(w.nodes, func(n *process.Node) bool { return n.ID == *id })]
-		return nil
-	})
-	return leader
 }
