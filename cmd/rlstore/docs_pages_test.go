@@ -71,7 +71,7 @@ func testPages(t *testing.T, files []string, retries int) {
 	testutil.NeedProgram(t, "bash")
 	var texts []string
 	for _, file := range files {
-		texts = append(texts, testutil.ReadFile(t, "../../"+file))
+		texts = append(texts, doctest.ReadWithSetup(t, "../../"+file))
 	}
 	page := strings.Join(texts, pageBreak)
 	// The pages use ports 8101 and up, 9101 and up, 8080 and 8090.
@@ -152,7 +152,7 @@ start_dev() {
 	}
 	if *doctest.Rewrite {
 		for i, text := range strings.Split(page, pageBreak) {
-			testutil.Must(t, os.WriteFile("../../"+files[i], []byte(text), 0o644))
+			testutil.Must(t, os.WriteFile("../../"+files[i], []byte(doctest.WithoutSetup(text)), 0o644))
 		}
 	}
 }

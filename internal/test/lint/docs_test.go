@@ -137,7 +137,6 @@ func TestOnlyTheUpgradeGuideNamesFormats(t *testing.T) {
 		}
 	}
 	delete(pages, "docs/upgrade.md")
-	delete(pages, "docs/upgrade-from-older.md")
 	delete(pages, "docs/ARCHITECTURE.md")
 	for page, text := range pages {
 		for _, words := range findAll(`(?i)\b(formats?\s+\d+)`, text) {
