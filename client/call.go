@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -155,10 +156,17 @@ func (call *storeCall) wait(ctx context.Context) {
 
 // prefetchPolicies asks for unknown policies in the background. After the timeout, it is too late to learn their rules.
 func (call *storeCall) prefetchPolicies(ctx context.Context) {
+	hasFailed := func(n *transport.Node) bool { return !n.Healthy() }
+	if !call.hasFailureRule() && !slices.ContainsFunc(call.client.dir.Nodes(), hasFailed) {
+		return // the store is only slow, and no assumed rule could let a take pass
+	}
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
-	for i := range call.Items {
-		call.client.fetchUnknownPolicies(ended, call.start, &call.Items[i])
+	const maxItems = 16 // or a large batch could multiply the requests
+	for i := range min(len(call.Items), maxItems) {
+		if item := &call.Items[i]; item.Kind.AsksForTokens() {
+			call.client.fetchUnknownPolicies(ended, call.start, item)
+		}
 	}
 }
 

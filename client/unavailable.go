@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -136,7 +137,7 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 	if errors.Is(err, batcher.ErrBreakerOpen) || errors.Is(err, errKnownOutage) {
 		c.fetchUnknownPolicies(ctx, start, item)
 	}
-	mayAssume := !transport.IsPermanentAtNode(err) // failing open would hide a wrong CA
+	mayAssume := !transport.IsPermanentAtNode(err) && !connerr.BlamesTLS(err) // failing open would hide a wrong CA
 	outage := membucket.Outage{MayBeApplied: errors.Is(err, ErrOutcomeUnknown)}
 	if c.dir.Connected() {
 		outage.Length = c.senders.ForKey(item.Policy, item.Key).Breaker.Outage()

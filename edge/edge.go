@@ -105,6 +105,7 @@ func (e *edge) openCertificates() error {
 // connect tries to reach home until it has accepted the edge once.
 func (e *edge) connect() {
 	var wait backoff.Backoff
+	wasRefused := false
 	for ctx := e.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, wait.Next(time.Second)) {
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := e.home.Door().Connect(attempt)
@@ -116,7 +117,8 @@ func (e *edge) connect() {
 			e.setRefusal(nil)
 			return
 		}
-		e.isOutage.Store(isOutage(err))
+		wasRefused = wasRefused || !isOutage(err)
+		e.isOutage.Store(!wasRefused)
 		if why := err.Error(); ctx.Err() == nil && *e.notReady.Swap(&why) != why {
 			e.Logger.Warn("cannot use the cluster; trying again", "error", why)
 		}

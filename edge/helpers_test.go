@@ -61,7 +61,7 @@ func (h home) mustPut(t testing.TB, name, doc string) {
 // startEdge runs an edge with the root token, unless opts say otherwise. It doesn't wait for home.
 func startEdge(t testing.TB, homeURL string, cfg edge.Config, opts ...client.Option) site {
 	opts = append([]client.Option{client.WithToken(rootToken), client.WithTimeout(time.Minute)}, opts...)
-	c, err := client.New([]string{homeURL}, opts...)
+	c, err := client.New(strings.Split(homeURL, ","), opts...)
 	testutil.Must(t, err)
 	cfg.HTTPAddr, cfg.RedisAddr, cfg.Logger = process.FreeAddr(), process.FreeAddr(), slog.New(slog.DiscardHandler)
 	ended := make(chan error)

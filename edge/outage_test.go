@@ -265,4 +265,9 @@ func TestFailOpenCoversOnlyWhatAnOutageHides(t *testing.T) {
 	stranger := httptest.NewTLSServer(nil)
 	defer stranger.Close()
 	wantFailures("a wrong CA", startEdge(t, stranger.URL, cfg), "site", probe)
+	second, dead := httptest.NewTLSServer(nil), httptest.NewTLSServer(nil)
+	defer second.Close()
+	dead.Close()
+	e = startEdge(t, stranger.URL+","+second.URL+","+dead.URL, cfg, client.WithTimeout(time.Second))
+	wantFailures("a wrong CA, and one node down", e, "site", probe)
 }

@@ -121,25 +121,28 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 	})
 }
 
-// learn asks for a policy until home has told it, so that --fail-open stands in for it no longer than it must.
+// learn asks for a policy until home has answered, so that --fail-open stands in for it no longer than it must.
 func (ps *policies) learn(name string, log *slog.Logger) {
-	hasWarned := false
-	for ctx := ps.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, retryAfter/4) {
-		_, err := ps.get(ctx, name, 0)
+	for ctx := ps.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, retryAfter/2) {
+		// This tells the client the policy's rule. With the name as its key, a node would report a failed take.
+		_, err := ps.home.Peek(ctx, name, name+"?")
+		if breaker.IsOutage(err) {
+			ps.prefetch(name)
+			continue
+		}
+		if p, ok := ps.byName.Peek(name); ok && p.last.Load().isMissing() {
+			ps.byName.Remove(name)
+		}
 		if err == nil {
-			_, _ = ps.home.Peek(ctx, name, name) // tells the client its rule; otherwise, the first take does
-			return
+			ps.prefetch(name)
+		} else {
+			log.Warn("cannot look up a policy of --fail-open; check its name", "policy", name, "error", err)
 		}
-		if api.AsProblem(err).Code == api.UnknownPolicy && !hasWarned {
-			hasWarned = true
-			log.Warn("--fail-open names a policy that doesn't exist; check its spelling", "policy", name)
-		}
+		return
 	}
 }
 
-func isOutage(err error) bool {
-	return breaker.IsOutage(err) && !errors.As(err, new(*connerr.TLSError))
-}
+func isOutage(err error) bool { return breaker.IsOutage(err) && !connerr.BlamesTLS(err) }
 
 var errOutage = api.NewProblem(api.NoLeader, "the cluster is unavailable, and this edge doesn't know the policy yet")
 

@@ -31,6 +31,14 @@ func (e *TLSError) Error() string { return e.text }
 
 func (e *TLSError) Unwrap() error { return e.err }
 
+// ErrMostFailTLS is added to the error of silent nodes if more nodes have a [TLSError].
+var ErrMostFailTLS = errors.New("most nodes are up, but TLS fails")
+
+// BlamesTLS reports whether certificates, and not an outage, keep the client from the cluster.
+func BlamesTLS(err error) bool {
+	return errors.As(err, new(*TLSError)) || errors.Is(err, ErrMostFailTLS)
+}
+
 // Classify returns a [TLSError] for the usual mistakes with certificates, and a [NoResponseError] if the node
 // doesn't respond.
 func Classify(u *url.URL, err error) error {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"mime"
 	"net/http"
 	"slices"
@@ -37,8 +38,9 @@ func IsPermanentAtNode(err error) bool {
 
 // Failures summarizes the errors of a request that is sent to each node in turn.
 type Failures struct {
-	Silent []string // base URLs of the nodes whose last attempt got no response
-	err    error
+	Silent  []string // base URLs of the nodes whose last attempt got no response
+	failTLS []*Node
+	err     error
 }
 
 // Add records the error of an attempt.
@@ -46,6 +48,9 @@ func (f *Failures) Add(node *Node, err error) {
 	f.Silent = slices.DeleteFunc(f.Silent, func(s string) bool { return s == node.String() })
 	if errors.As(err, new(*connerr.NoResponseError)) {
 		f.Silent = append(f.Silent, node.String())
+	}
+	if connerr.BlamesTLS(err) && !slices.Contains(f.failTLS, node) {
+		f.failTLS = append(f.failTLS, node)
 	}
 	if f.err == nil || usefulness(err) >= usefulness(f.err) {
 		f.err = err
@@ -67,7 +72,11 @@ func usefulness(err error) int {
 // Err returns the most useful error. If no node has responded, it names all of them.
 func (f *Failures) Err() error {
 	if noResponse, ok := errors.AsType[*connerr.NoResponseError](f.err); ok && len(f.Silent) > 0 {
-		return &connerr.NoResponseError{Nodes: f.Silent, Err: noResponse.Err}
+		err := &connerr.NoResponseError{Nodes: f.Silent, Err: noResponse.Err}
+		if len(f.failTLS) > len(f.Silent) {
+			return fmt.Errorf("%w; %w", err, connerr.ErrMostFailTLS)
+		}
+		return err
 	}
 	return f.err
 }
