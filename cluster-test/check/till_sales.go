@@ -151,7 +151,7 @@ func (c *checker) salesFromMemory(policy string) (sales []*Sale) {
 		} else if set := c.setOf(op); set != nil {
 			s.Meters = set.Meters
 		}
-		if op.Outcome == Done && c.History.Reported > 0 && op.Call >= c.History.Started[op.Node] {
+		if op.Outcome == Done && c.History.Reported > 0 && op.Call >= c.History.Started[op.Node] && !op.isSoftAfterTimeout() {
 			s.Late = c.History.Reported
 		}
 		if op.Outcome == Done && op.Kind == wire.Take && op.Answer.Source == api.SourceLease {
@@ -163,4 +163,11 @@ func (c *checker) salesFromMemory(policy string) (sales []*Sale) {
 	}
 	slices.SortStableFunc(sales, func(a, b *Sale) int { return cmp.Compare(a.Early, b.Early) })
 	return sales
+}
+
+// isSoftAfterTimeout reports whether a soft bucket has decided a take that first waited for the store in vain. If that
+// attempt's outcome is unknown, the take isn't reported, so that it can't be billed twice.
+func (op *Op) isSoftAfterTimeout() bool {
+	hasTimedOut := op.Left || time.Duration(op.Return-op.Call) > time.Second
+	return op.Kind == wire.Take && op.Answer.Source == api.SourceSoft && hasTimedOut
 }

@@ -30,8 +30,12 @@ func TestAnOlderEdgeServesAnOpenPoolWithNetworksAndNamedKeys(t *testing.T) {
 			resp, err := process.HTTPClient.Get("http://" + edge + "/v1/check/p")
 			return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
 		}
-		testutil.Eventually(t, "a check charges the address", func() bool {
-			state, err := c.Peek(t.Context(), "p", "127.0.0.1")
+		key := "127.0.0.1"
+		if old.atLeast("0.11.0") { // it knows the source network
+			key = "127.0.0.0/24"
+		}
+		testutil.Eventually(t, "a check charges "+key, func() bool {
+			state, err := c.Peek(t.Context(), "p", key)
 			return passes() && err == nil && state.Limits[0].Remaining < 1000
 		})
 		nodes.Kill()

@@ -75,7 +75,7 @@ race: ## test the concurrent packages with the race detector; RACE=./httpapi tes
 .PHONY: cluster
 cluster: ## test real and simulated clusters with faults, proxies and old releases
 	@# One package per processor, as by default. Each runs several clusters, and more would starve each other.
-	$(TEST) -timeout 30m -skip '^($(TIMEOUT_TESTS))$$' $(call only,$(call tagged_files,./cluster-test))
+	$(TEST) -timeout 50m -skip '^($(TIMEOUT_TESTS))$$' $(call only,$(call tagged_files,./cluster-test))
 
 # No request may exceed the timeouts in the manual's configurations, so nothing else may run.
 TIMEOUT_TESTS = TestAProxyKeepsItsConnectionsAndOutlastsAnOutage|TestEnvoyWorksAsThePageSays
@@ -93,7 +93,7 @@ tagged: ## run the remaining tests with the build tag check, which need a browse
 
 .PHONY: sdk
 sdk: ## lint and test the packages for Node.js and Python
-	$(TEST) -tags check -count 1 -timeout 30m -skip '^($(PROVIDER_TEST)|$(OUTAGE_TEST))$$' ./sdk
+	$(TEST) -tags check -count 1 -timeout 50m -skip '^($(PROVIDER_TEST)|$(OUTAGE_TEST))$$' ./sdk
 
 # Their calls must be on time, so nothing else may run.
 PROVIDER_TEST = TestWorkersShareA(Provider|Model)

@@ -29,7 +29,7 @@ export interface Attempt {
   tries?: number;
   /** The request must not be repeated, so once it is sent, it waits even for a silent node. */
   unsafe?: boolean;
-  /** Is called while its node is silent in an outage. Reports whether a rule will decide it, so that it needn't wait. */
+  /** Is called while its node is silent in an outage. Reports whether a rule will decide it, so it needn't wait. */
   passes?: () => boolean;
   headers?: OutgoingHttpHeaders;
   signal?: AbortSignal;
