@@ -14,6 +14,9 @@ import (
 func TestConnectionsAndRequestsAreBoundedHoweverLongTheStoreIsSlow(t *testing.T) {
 	const phase = 10 * time.Second
 	seed := testutil.Seed(t)
+	// Each node may get a request for each shard, a question, and a few spare ones. In an outage, it closes
+	// each connection after a second.
+	ofRequests := cost{open: 33, opened: 100, perSecond: 70}
 	for _, way := range []struct {
 		name                   string
 		hasStreams, isBalanced bool
@@ -22,9 +25,7 @@ func TestConnectionsAndRequestsAreBoundedHoweverLongTheStoreIsSlow(t *testing.T)
 		{"streams", true, false, cost{open: 3, opened: 0, perSecond: 50}},
 		// A client looks for a better node once a second.
 		{"streams through a balancer", true, true, cost{open: 15, opened: 35, perSecond: 50}},
-		// Each node may get a request for each shard, a question, and a few spare ones. In an outage, it closes
-		// each connection after a second.
-		{"requests", false, false, cost{open: 33, opened: 100, perSecond: 70}},
+		{"requests", false, false, ofRequests},
 	} {
 		t.Run(way.name, func(t *testing.T) {
 			withWired(t, way.hasStreams, func(t *testing.T, w *wired) {
@@ -33,12 +34,12 @@ func TestConnectionsAndRequestsAreBoundedHoweverLongTheStoreIsSlow(t *testing.T)
 					newClient = w.balancedClient
 				}
 				cr := startCrowd(t, seed, newClient)
-				wantBounded := func(what string) {
+				wantBounded := func(what string, bound cost) {
 					t.Helper()
 					got, _ := cr.watch(phase)
 					t.Logf("%s: %+v", what, got)
-					if got.open > way.bound.open || got.opened > way.bound.opened || got.perSecond > way.bound.perSecond {
-						t.Errorf("%s: a client caused %+v, want at most %+v", what, got, way.bound)
+					if got.open > bound.open || got.opened > bound.opened || got.perSecond > bound.perSecond {
+						t.Errorf("%s: a client caused %+v, want at most %+v", what, got, bound)
 					}
 				}
 				wantHealthy := func(what string) {
@@ -50,10 +51,14 @@ func TestConnectionsAndRequestsAreBoundedHoweverLongTheStoreIsSlow(t *testing.T)
 				time.Sleep(phase)
 
 				w.delayCommits(func(uint32) time.Duration { return 1200 * time.Millisecond })
-				wantBounded("late answers")
+				wantBounded("late answers", way.bound)
 				w.delayCommits(func(uint32) time.Duration { return 0 })
 				w.delayBytes(func() time.Duration { return rand.N(800 * time.Millisecond) })
-				wantBounded("busy nodes")
+				bound := way.bound
+				if way.isBalanced { // if a new connection's upgrade takes over a second, the client sends requests
+					bound.open, bound.opened = ofRequests.open, ofRequests.opened
+				}
+				wantBounded("busy nodes", bound)
 				w.delayBytes(func() time.Duration { return 0 })
 				time.Sleep(3 * time.Second)
 				wantHealthy("afterwards")
@@ -65,7 +70,7 @@ func TestConnectionsAndRequestsAreBoundedHoweverLongTheStoreIsSlow(t *testing.T)
 				wantHealthy("in a failover")
 
 				w.leader.Store(-1)
-				wantBounded("an outage")
+				wantBounded("an outage", way.bound)
 				w.leader.Store(2)
 				time.Sleep(2 * time.Second)
 				wantHealthy("after the outage")
