@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -23,7 +24,13 @@ func (c *Client) Door() adapter.Remote { return door{accessChecker{c}} }
 
 type door struct{ accessChecker }
 
-func (d door) Connect(ctx context.Context) error { return toClientError(d.c.dir.Connect(ctx)) }
+func (d door) Connect(ctx context.Context) error {
+	err := d.c.dir.Connect(ctx)
+	if last := d.c.dir.RefreshError(); err != nil && connerr.BlamesTLS(last) { // a timeout would hide that
+		err = last
+	}
+	return toClientError(err)
+}
 
 func (d door) Credits(ctx context.Context, policy, key string) (api.CreditList, error) {
 	list, err := d.c.Credits(ctx, policy, key)

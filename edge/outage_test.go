@@ -3,6 +3,8 @@ package edge_test
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"log/slog"
 	"net"
@@ -264,10 +266,11 @@ func TestFailOpenCoversOnlyWhatAnOutageHides(t *testing.T) {
 	wantFailures("a wrong token", startEdge(t, h.url, cfg, client.WithToken("wrong")), "site", probe)
 	stranger := httptest.NewTLSServer(nil)
 	defer stranger.Close()
-	wantFailures("a wrong CA", startEdge(t, stranger.URL, cfg), "site", probe)
+	wrongCA := client.WithTLS(&tls.Config{RootCAs: x509.NewCertPool()})
+	wantFailures("a wrong CA", startEdge(t, stranger.URL, cfg, wrongCA), "site", probe)
 	second, dead := httptest.NewTLSServer(nil), httptest.NewTLSServer(nil)
 	defer second.Close()
 	dead.Close()
-	e = startEdge(t, stranger.URL+","+second.URL+","+dead.URL, cfg, client.WithTimeout(time.Second))
+	e = startEdge(t, stranger.URL+","+second.URL+","+dead.URL, cfg, wrongCA, client.WithTimeout(3*time.Second))
 	wantFailures("a wrong CA, and one node down", e, "site", probe)
 }

@@ -51,7 +51,9 @@ func (s *Sender) Send(ctx context.Context, part *Part, opts Options) ([]byte, er
 }
 
 // attempt takes a part through each step once.
-func (s *Sender) attempt(ctx context.Context, part *Part, opts Options, tried *attempts) (reply []byte, p *api.Problem) {
+func (s *Sender) attempt(
+	ctx context.Context, part *Part, opts Options, tried *attempts,
+) (reply []byte, p *api.Problem) {
 	// Find the leader.
 	leader := s.Shards.Leader(part.Shard)
 	tried.nextLeader = leader.Next

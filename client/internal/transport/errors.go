@@ -52,7 +52,9 @@ func (f *Failures) Add(node *Node, err error) {
 	if connerr.BlamesTLS(err) && !slices.Contains(f.failTLS, node) {
 		f.failTLS = append(f.failTLS, node)
 	}
-	if f.err == nil || usefulness(err) >= usefulness(f.err) {
+	// A handshake that was only slow at first is no reason to go on trying.
+	isOutdated := connerr.BlamesTLS(err) && len(f.Silent) == 0 && errors.As(f.err, new(*connerr.NoResponseError))
+	if f.err == nil || isOutdated || usefulness(err) >= usefulness(f.err) {
 		f.err = err
 	}
 }

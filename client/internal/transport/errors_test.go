@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"context"
+	"crypto/x509"
 	"encoding/json"
 	"net/http"
 	"net/url"
@@ -8,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -37,4 +40,12 @@ func FuzzProblem(f *testing.F) {
 			t.Fatalf("status %d without a problem document became %+v, want an unknown outcome", status, p)
 		}
 	})
+}
+
+func TestAWrongCAReplacesAnEarlierTimeoutOfItsNode(t *testing.T) {
+	var failures Failures
+	node := &Node{base: &url.URL{Scheme: "https", Host: "n1"}}
+	failures.Add(node, connerr.Classify(node.base, context.DeadlineExceeded))
+	failures.Add(node, connerr.Classify(node.base, x509.UnknownAuthorityError{}))
+	testutil.Equal(t, "it blames TLS", connerr.BlamesTLS(failures.Err()), true)
 }
