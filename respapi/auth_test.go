@@ -16,6 +16,7 @@ import (
 // startingCatalog requires tokens, but can't check them yet.
 type startingCatalog struct{ guard.Catalog }
 
+func (startingCatalog) CatalogTime() uint64           { return 0 }
 func (startingCatalog) AuthEnabled() bool             { return true }
 func (startingCatalog) CatalogUsable() bool           { return false }
 func (startingCatalog) CatalogView() *catalogfsm.View { return new(catalogfsm.View) }

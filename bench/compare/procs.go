@@ -50,9 +50,6 @@ func (l *lab) stop() {
 	l.procs, l.trios = nil, nil
 }
 
-// self returns the path of this program.
-func self() string { return fmt.Sprintf("/proc/%d/exe", os.Getpid()) }
-
 // output runs a program and returns its output.
 func output(ctx context.Context, name string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, name, args...)
