@@ -106,6 +106,8 @@ func (e *clientError) reason() (why string, complete bool) {
 		return ErrClosed.Error(), true
 	case errors.Is(e, context.Canceled):
 		return "the call was canceled", true
+	case errors.Is(cause, connerr.ErrMostFailTLS):
+		return cause.Error(), true
 	case errors.As(e, &noResponse):
 		return noResponse.Error(), true
 	case errors.As(e, new(*connerr.TLSError)):
@@ -172,8 +174,8 @@ func (c *Client) outageError(kind, lastErr, stopErr error) error {
 	}
 	if leader, ok := errors.AsType[*connerr.NoResponseError](lastErr); ok {
 		refreshErr := c.dir.RefreshError()
-		if all, ok := errors.AsType[*connerr.NoResponseError](refreshErr); ok {
-			return newError(kind, all, stopErr)
+		if errors.As(refreshErr, new(*connerr.NoResponseError)) { // it names all nodes
+			return newError(kind, refreshErr, stopErr)
 		}
 		if refreshErr == nil { // other nodes respond
 			lastErr = fmt.Errorf("the leader at %s is not responding, and no other node has taken over yet",

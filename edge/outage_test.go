@@ -273,4 +273,5 @@ func TestFailOpenCoversOnlyWhatAnOutageHides(t *testing.T) {
 	dead.Close()
 	e = startEdge(t, stranger.URL+","+second.URL+","+dead.URL, cfg, wrongCA, client.WithTimeout(3*time.Second))
 	wantFailures("a wrong CA, and one node down", e, "site", probe)
+	e.want(t, take("site"), http.StatusServiceUnavailable, "TLS fails")
 }
