@@ -3,6 +3,7 @@
 package sdk
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -166,8 +167,13 @@ func (o *outage) await(c cell, want string, bill int64) {
 	var got string
 	isRight := func() bool {
 		key, start := o.newKey(), time.Now()
+		var uncertain int64 // these takes may have gone to a frozen node, which counts them when it wakes up
 		for got = ""; len(got) < len(want) && strings.HasPrefix(want, got); {
+			sent := time.Now()
 			got += c.take(c.rule, key)
+			if len(got) == 1 || time.Since(sent) > 50*time.Millisecond {
+				uncertain++
+			}
 		}
 		if want == failing && strings.Contains(got, "+") {
 			o.Errorf("%v: a take has passed", c)
@@ -179,7 +185,7 @@ func (o *outage) await(c cell, want string, bill int64) {
 			o.bills.Store(key, [2]int64{0, 3})
 			return false
 		}
-		o.bills.Store(key, [2]int64{bill, bill})
+		o.bills.Store(key, [2]int64{bill, cmp.Or(bill, uncertain)})
 		return true
 	}
 	if !poll.Within(o.Context(), time.Minute, 500*time.Millisecond, isRight) {
