@@ -30,7 +30,7 @@ type fault struct {
 }
 
 var faults = []fault{
-	{name: "none", what: "nothing", cause: func(*scene, context.Context) error { return nil }},
+	{name: "none", what: "nothing", cause: (*scene).wait},
 	{name: "kill", what: "the leader is killed", cause: (*scene).kill},
 	{name: "pause", what: "the leader is paused", cause: (*scene).pause},
 	{name: "stall", what: "the leader's disk stalls for 150 ms", loopDisks: true, cause: hangDisk(150 * time.Millisecond)},
@@ -122,6 +122,9 @@ func (s *scene) chooseFollower(context.Context) error {
 	s.wanted = func(key string) bool { return s.leaderOf(key) != s.victim }
 	return nil
 }
+
+// wait lasts as long as a fault, so that it meets as many of the machine's own hiccups.
+func (*scene) wait(ctx context.Context) error { return backoff.Sleep(ctx, faultLength) }
 
 func (s *scene) kill(ctx context.Context) error {
 	if err := s.checkRoles(ctx); err != nil {

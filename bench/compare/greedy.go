@@ -60,7 +60,7 @@ var attacks = []attack{
 		return takesOf(api.MaxBatch, func(_ *wire.Batch, op *wire.Op) { op.Key = rand.Text() })
 	}},
 	{"busy connections", 1000, api.MediaJSON, func() io.Reader {
-		return strings.NewReader(`{"requests":[{"policy":"bench","key":"` + rand.Text()[:2] + `"}]}`)
+		return strings.NewReader(`{"requests":[{"policy":"` + hotPolicy + `","key":"` + rand.Text()[:2] + `"}]}`)
 	}},
 }
 

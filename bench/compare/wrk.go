@@ -20,26 +20,25 @@ const (
       with{["X-Forwarded-For"] = string.format("10.%d.%d.%d", i / 65536, i / 256 % 256, i % 256)})`
 )
 
-// wrkScript prepares all requests in advance, so that wrk needs little processor time.
+// wrkScript must start quickly. wrk's first thread already sends while the second one runs init, and those requests
+// count although that time doesn't.
 const wrkScript = `
-local requests, at = {}, 0
+local keys, i = 0, 0
 local function with(headers) -- adds those of the command line
   for name, value in pairs(wrk.headers) do headers[name] = value end
   return headers
 end
 function init(args)
-  for i = 1, tonumber(args[1]) do
-    requests[i] = REQUEST
-  end
+  keys = tonumber(args[1])
 end
 function request()
-  at = at % #requests + 1
-  return requests[at]
+  i = i % keys + 1
+  return REQUEST
 end
 `
 
 var (
-	wrkRate = regexp.MustCompile(`Requests/sec:\s*([0-9.]+)`)
+	wrkRate = regexp.MustCompile(`Requests/sec:\s*([1-9][0-9.]*)`) // 0 is a failure
 	wrkBad  = regexp.MustCompile(`Non-2xx or 3xx responses: \d+|Socket errors: .*`)
 )
 

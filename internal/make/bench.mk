@@ -9,11 +9,11 @@ bench: ## run benchmarks; BENCH=REGEXP selects some
 	$(GO) test -tags check -run '^$$' -bench '$(BENCH)' -benchmem ./...
 
 .PHONY: compare
-compare: ## compare with Redis 8.8, etcd and the last release; COMPARE sets flags, such as "-measure distance"
+compare: ## compare with Redis 8.8, etcd and the last release; COMPARE sets flags, such as "-measure failures"
 	bench/compare/compare.sh $(COMPARE)
 
 .PHONY: scale
-scale: build ## measure 3, 6 and 9 nodes, and a split; SCALE sets flags, such as "-parts buckets"
+scale: build ## measure 3, 6 and 9 nodes; SCALE sets flags, such as "-parts buckets"
 	$(GO) run ./bench/scale $(SCALE)
 
 .PHONY: fleet
