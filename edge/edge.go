@@ -179,6 +179,7 @@ func (e *edge) serve(ctx context.Context) error {
 		}),
 	}
 	d.recorder.ExportZeros()
+	e.tasks.Go(func() { poll.Every(e.tasks.Context(), retryAfter, d.policies.fetchMissing) })
 	for _, name := range e.FailOpen {
 		name = strings.TrimSpace(name)
 		d.home.AssumeOpen(name)

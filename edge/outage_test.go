@@ -12,6 +12,7 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -21,6 +22,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
 // A link is the network between an edge and home.
@@ -96,6 +98,30 @@ func TestAnEdgeKeepsTheThreeOutcomesApartWithoutHome(t *testing.T) {
 
 	l.down.Store(false)
 	e.await(t, take("open"), `"source":"store"`)
+}
+
+func TestTheFirstCheckAfterAnOutageIsDecided(t *testing.T) {
+	t.Parallel()
+	h := startHome(t)
+	var l link
+	l.down.Store(true)
+	e := startEdge(t, h.url, edge.Config{}, l.connectTo(strings.TrimPrefix(h.url, "http://")),
+		client.WithTimeout(time.Second))
+	unchecked := strings.Split("abcdefghijklmnopqrst", "") // each try needs a policy whose last check was in the outage
+	var checks sync.WaitGroup
+	for _, name := range unchecked {
+		h.mustPut(t, name, five)
+		checks.Go(func() { e.want(t, "GET /v1/check/"+name, http.StatusServiceUnavailable) })
+	}
+	checks.Wait()
+
+	l.down.Store(false)
+	var status int
+	poll.Within(t.Context(), time.Minute, time.Second, func() bool {
+		status, unchecked = e.send(t, "GET /v1/check/"+unchecked[0]).status, unchecked[1:]
+		return status == http.StatusOK || len(unchecked) == 0
+	})
+	testutil.Equal(t, "the status", status, http.StatusOK)
 }
 
 func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {

@@ -121,6 +121,18 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 	})
 }
 
+// fetchMissing asks again for the policies that an outage has hidden. Otherwise, the next check of each would fail,
+// however long home has been back.
+func (ps *policies) fetchMissing(context.Context) {
+	left := 8 // a flood of invented names must not multiply the requests
+	for _, name := range ps.byName.Keys() {
+		if p, ok := ps.byName.Peek(name); ok && left > 0 && p.last.Load().isMissing() {
+			ps.fetch(name, p)
+			left--
+		}
+	}
+}
+
 // learn asks for a policy until home has answered, so that --fail-open stands in for it no longer than it must.
 func (ps *policies) learn(name string, log *slog.Logger) {
 	for ctx := ps.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, retryAfter/2) {
