@@ -38,6 +38,7 @@ type way struct {
 
 const (
 	callersTimeout = 4 * time.Second
+	packagesRow    = "Node.js and Python"
 	envoyRow       = "a running `rlstore ratelimit`"
 )
 
@@ -48,7 +49,7 @@ func (o *outage) ways(programs []program) []way {
 	}
 	for _, p := range programs {
 		if p.name != "go" {
-			ways = append(ways, way{p.name, "Node.js and Python", func() taker { return o.driver(p) }})
+			ways = append(ways, way{p.name, packagesRow, func() taker { return o.driver(p) }})
 		}
 	}
 	last := o.nodes[2]

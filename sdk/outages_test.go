@@ -3,7 +3,6 @@
 package sdk
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -46,6 +45,11 @@ type cell struct {
 
 func (c cell) String() string { return fmt.Sprintf("%s, which %s, with %s", c.name, c.age, c.rule) }
 
+// A bill has the bounds of a key's usage after the outage.
+type bill struct{ least, most int64 }
+
+type usedKey struct{ cell, key string }
+
 type outage struct {
 	*testing.T
 	*cluster
@@ -53,7 +57,7 @@ type outage struct {
 	token string
 	cells []cell
 	keys  atomic.Int64
-	bills sync.Map // a key's least and most usage
+	bills sync.Map // the bill of each usedKey
 
 	redisAddr string     // of the last node
 	listing   sync.Mutex // nodes refuse many listings at once
@@ -72,7 +76,7 @@ func TestEveryWayInFollowsTheTableOfOutages(t *testing.T) {
 					if c.age == unused {
 						c.rule = "other"
 					}
-					o.await(c, exact, 3)
+					o.await(c, exact, bill{3, 3})
 				})
 
 				for _, n := range o.down {
@@ -83,10 +87,19 @@ func TestEveryWayInFollowsTheTableOfOutages(t *testing.T) {
 				}
 				o.forEach(o.checkWaitingTake)
 				o.addCallers(ways, unborn)
-				o.forEach(func(c cell) { o.await(c, o.want(c), 0) })
+				o.forEach(func(c cell) {
+					var first bill
+					if fault == "frozen" && !o.isTotal() && c.row == packagesRow {
+						// They try each silent node once, and leave it long before their timeout. It may
+						// count that take when it wakes up.
+						first.most = int64(down)
+					}
+					o.await(c, o.want(c), first)
+				})
+				o.forEach(o.checkKnownOutage)
 
 				o.heal(t)
-				o.forEach(func(c cell) { o.await(c, exact, 3) })
+				o.forEach(func(c cell) { o.await(c, exact, bill{3, 3}) })
 				o.checkBills()
 			})
 		}
@@ -154,42 +167,55 @@ func (o *outage) want(c cell) string {
 	return failing
 }
 
-func (o *outage) newKey() string { return fmt.Sprint("key", o.keys.Add(1)) }
+// newKey returns a key in the caller's slot. In another shard, the caller would have to notice the outage again.
+func (o *outage) newKey(c cell) string {
+	for {
+		if key := fmt.Sprint("key", o.keys.Add(1)); api.Slot(key) == api.Slot(c.name+c.age) {
+			return key
+		}
+	}
+}
 
 func (o *outage) checkWaitingTake(c cell) {
-	key := o.newKey()
+	key := o.newKey(c)
 	testutil.Equal(o, fmt.Sprint(c, ": the first take"), c.take(c.rule, key), o.want(c)[:1])
-	o.bills.Store(key, [2]int64{0, 1})
+	o.bills.Store(usedKey{c.String(), key}, bill{0, 1})
+}
+
+// checkKnownOutage gives a caller that has noticed the outage no second try.
+func (o *outage) checkKnownOutage(c cell) {
+	key, got := o.newKey(c), ""
+	for range exact {
+		got += c.take(c.rule, key)
+	}
+	testutil.Equal(o, fmt.Sprint(c, ": later takes"), got, o.want(c))
+	o.bills.Store(usedKey{c.String(), key}, bill{0, 0})
 }
 
 // await takes from new keys, until one gets the wanted answers without waiting for a timeout, and has this bill.
-func (o *outage) await(c cell, want string, bill int64) {
+func (o *outage) await(c cell, want string, b bill) {
 	var got string
 	isRight := func() bool {
-		key, start := o.newKey(), time.Now()
-		var uncertain int64 // these takes may have gone to a frozen node, which counts them when it wakes up
+		key, start := o.newKey(c), time.Now()
 		for got = ""; len(got) < len(want) && strings.HasPrefix(want, got); {
-			sent := time.Now()
 			got += c.take(c.rule, key)
-			if len(got) == 1 || time.Since(sent) > 50*time.Millisecond {
-				uncertain++
-			}
 		}
 		if want == failing && strings.Contains(got, "+") {
 			o.Errorf("%v: a take has passed", c)
 		}
+		undenied := int64(len(got) - strings.Count(got, "-"))
 		if time.Since(start) > callersTimeout/2 {
 			got += ", slowly"
 		}
-		if got != want || bill > 0 && o.usage(c.rule)[key] != bill { // a local bucket gives the same answers as the store
-			o.bills.Store(key, [2]int64{0, 3})
+		if got != want || b.least > 0 && o.usage(c.rule)[key] != b.least { // a local bucket gives the same answers as the store
+			o.bills.Store(usedKey{c.String(), key}, bill{0, undenied})
 			return false
 		}
-		o.bills.Store(key, [2]int64{bill, cmp.Or(bill, uncertain)})
+		o.bills.Store(usedKey{c.String(), key}, b)
 		return true
 	}
 	if !poll.Within(o.Context(), time.Minute, 500*time.Millisecond, isRight) {
-		o.Errorf("%v: got %s, want %s and a bill of %d", c, got, want, bill)
+		o.Errorf("%v: got %s, want %s and a bill of %d", c, got, want, b.least)
 	}
 }
 
@@ -210,8 +236,8 @@ func (o *outage) checkBills() {
 	for rule := range inOutage {
 		maps.Copy(usage, o.usage(rule))
 	}
-	for key, bounds := range o.bills.Range {
-		want := bounds.([2]int64)
-		testutil.Between(o, fmt.Sprint("the bill of ", key), usage[key.(string)], want[0], want[1])
+	for used, bounds := range o.bills.Range {
+		k, want := used.(usedKey), bounds.(bill)
+		testutil.Between(o, k.cell+": the bill of "+k.key, usage[k.key], want.least, want.most)
 	}
 }
