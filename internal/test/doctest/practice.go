@@ -12,6 +12,8 @@ import (
 const (
 	// practiceLink is how a page sends its reader to the setup for its commands.
 	practiceLink = "(practice.md#try-the-commands-of-other-pages)"
+	// clusterLink does that for commands that need three processes.
+	clusterLink = "(practice.md#start-the-cluster)"
 	// setupMark separates a page from the steps around it.
 	setupMark = "<!-- practice.md -->\n"
 )
@@ -20,7 +22,8 @@ const (
 func ReadWithSetup(t *testing.T, file string) string {
 	t.Helper()
 	page := testutil.ReadFile(t, file)
-	if !strings.Contains(page, practiceLink) {
+	needsCluster := strings.Contains(page, clusterLink)
+	if !needsCluster && !strings.Contains(page, practiceLink) {
 		return page
 	}
 	practice := testutil.ReadFile(t, filepath.Join(filepath.Dir(file), "practice.md"))
@@ -30,6 +33,9 @@ func ReadWithSetup(t *testing.T, file string) string {
 			t.Fatalf("practice.md has no section %q", heading)
 		}
 		return m[1]
+	}
+	if needsCluster {
+		return section("Prepare your shell") + section("Start the cluster") + setupMark + page + setupMark
 	}
 	before := section("Prepare your shell") + section("Try the commands of other pages")
 	after := section("Stop rlstore dev") + section("End the practice")
