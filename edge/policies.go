@@ -126,7 +126,7 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 func (ps *policies) fetchMissing(context.Context) {
 	left := 8 // a flood of invented names must not multiply the requests
 	for _, name := range ps.byName.Keys() {
-		if p, ok := ps.byName.Peek(name); ok && left > 0 && p.last.Load().isMissing() {
+		if p, ok := ps.byName.Peek(name); ok && left > 0 && p.last.Load().isOutage() {
 			ps.fetch(name, p)
 			left--
 		}
@@ -162,6 +162,8 @@ var errOutage = api.NewProblem(api.NoLeader, "the cluster is unavailable, and th
 func (a *answer) isMissing() bool {
 	return a == nil || a.err != nil && api.AsProblem(a.err).Code == api.NoLeader
 }
+
+func (a *answer) isOutage() bool { return a != nil && a.err == errOutage }
 
 func (p *knownPolicy) set(a answer) {
 	a.at = time.Now()
