@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -309,6 +310,7 @@ func TestABanOfAPrefixStopsMemoryAsSoonAsADenyOfTheKey(t *testing.T) {
 			start := time.Now()
 			for w.take(1, 0).Allowed {
 				time.Sleep(10 * time.Millisecond)
+				synctest.Wait() // a lease's renewal can be due at the same instant
 			}
 			return time.Since(start)
 		}
