@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	releaseCommit    = "ce2619f6d3a7e44fd563618c3b414fc26e51162e"
+	releaseCommit    = "8208337839a00ac4498c590f82cb6a8edc6aa36e"
 	goClientsPackage = "bench/compare/goclients"
 )
 
