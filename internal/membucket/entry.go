@@ -2,6 +2,7 @@ package membucket
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,6 +42,7 @@ type entry struct {
 	open         []*Request // not finished, oldest first
 	pending      *Request   // the one of them that asks for a lease or is a sync
 	outbox       []*Request // those that unlockAndSend has yet to send
+	isSending    bool       // a goroutine is emptying the outbox
 
 	stopTimer func() // stops the timer for the next maintenance
 }
@@ -256,11 +258,16 @@ func (e *entry) unlockAndSend() {
 		e.stopTimer()
 		e.table.remove(e)
 	}
-	requests := e.outbox
-	e.outbox = nil
-	e.mu.Unlock()
-	for _, r := range requests {
+	// Only one goroutine sends, so that the request for a lease can't overtake the return of the last one.
+	for !e.isSending && len(e.outbox) > 0 {
+		r := e.outbox[0]
+		e.outbox = slices.Delete(e.outbox, 0, 1)
 		r.answered = make([]bool, len(r.Ops))
+		e.isSending = true
+		e.mu.Unlock()
 		e.table.cfg.Send(r)
+		e.mu.Lock()
+		e.isSending = false
 	}
+	e.mu.Unlock()
 }

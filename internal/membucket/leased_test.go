@@ -1,6 +1,7 @@
 package membucket
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -233,4 +234,32 @@ func TestAHandoverWaitsUntilALeaseOnItsWayIsReturned(t *testing.T) {
 		d = d.Poll()
 	}
 	testutil.Equal(t, "the verdict in the end", d.Verdict, Undecided)
+}
+
+// The store would otherwise deny the new lease, while the old one still holds the tokens.
+func TestTheRequestForALeaseDoesNotOvertakeTheReturnOfTheLast(t *testing.T) {
+	table, set := newTestTable(), leasedSet(1, 100)
+	table.addReady(&set)
+	table.Before("p", takeOp(1), &set)
+	table.sent[0].SetResult(0, &set, &wire.Result{
+		Status: wire.StatusLeased, Limits: []wire.LimitValues{{}}, Hold: &wire.HoldResult{Granted: 100},
+	})
+	table.sent[0].Finish()
+
+	takeSome := func() {
+		for range busyTakes {
+			table.Before("p", takeOp(1), &set)
+		}
+	}
+	takeSome()
+	var order []wire.Kind
+	table.cfg.Send = func(r *Request) {
+		if r.Ops[0].Kind == wire.CommitHold { // takes come just before the return leaves
+			takeSome()
+		}
+		order = append(order, r.Ops[0].Kind)
+	}
+	table.tick()
+	table.at(1 + 5*second/4).tick()
+	testutil.Equal(t, "requests", fmt.Sprint(order), fmt.Sprint([]wire.Kind{wire.CommitHold, wire.Lease}))
 }
