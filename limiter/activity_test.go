@@ -49,6 +49,18 @@ func TestTopCountsTakesOnTheLeader(t *testing.T) {
 	wantList(t, "counted by the node that forwarded", c.n2.recorder.Top(api.TopTaken, anyPolicy).Keys)
 }
 
+func TestTopAddsTheDenialsThatAFollowerRepeats(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		c.putPolicy("p", "{limits: [{rate: 3, per: 1h}], remember_denials: 1s}")
+		for range 103 {
+			c.n2.run(take("p", k1))
+		}
+		for _, by := range []string{api.TopTaken, api.TopDenied} {
+			wantList(t, "by "+by, c.top(by, 20).Keys, api.TopKey{Policy: "p", Key: k1, Taken: 3, Denied: 100})
+		}
+	})
+}
+
 // Each request is counted once, by the node that got it.
 func TestTopCountsCallersOnTheReceivingNode(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) { // the rates depend on the time

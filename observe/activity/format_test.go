@@ -16,6 +16,7 @@ func TestMessagesBetweenNodesNeverChange(t *testing.T) {
 	testutil.KeepsJSON[TopPart](t, `{"one_in": 2, "floor": 3,
 		"keys": [{"policy": "api", "key": "k", "taken": 9, "denied": 4, "error_bound": 1, "unit": "tokens"}],
 		"callers": [{"token": "ci", "address": "10.0.0.1", "takes_per_second": 1.5, "denied": 4, "rejected": 5}],
+		"others": [{"policy": "api", "key": "j", "taken": 9, "denied": 0, "error_bound": 1, "unit": "tokens"}],
 		"networks": {"one_in": 0, "floor": 1, "keys": [], "callers": null}}`)
 	testutil.KeepsJSON[api.Traffic](t, `{"end": `+at+`, "points": [{"takes": 9, "denied": 4, "shadowed": 1}],
 		"policies": {"api": {"now": {"takes": 9, "denied": 4, "shadowed": 1},

@@ -209,8 +209,9 @@ func (r *Recorder) Committed(b *wire.Batch, sets []*policy.Set, reply []byte) {
 // [api.TopTaken].
 func (r *Recorder) Top(by string, match func(policy string) bool) TopPart {
 	p := r.top.read(r.elapsed(), by, match)
-	r.addUnits(p.Keys)
-	r.addUnits(p.Networks.Keys)
+	for _, keys := range [][]api.TopKey{p.Keys, p.Others, p.Networks.Keys, p.Networks.Others} {
+		r.addUnits(keys)
+	}
 	return p
 }
 

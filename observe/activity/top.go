@@ -123,6 +123,10 @@ type TopPart struct {
 	Keys    []api.TopKey    `json:"keys"`    // of the shards that the node leads
 	Callers []api.TopCaller `json:"callers"` // of the requests that the node received
 
+	// Others are the further keys that are highest by the other count. Another node may rank them: a follower that repeats
+	// a key's denials has none of its tokens. Nodes before 0.13.0 would list them, so they aren't in Keys.
+	Others []api.TopKey `json:"others,omitempty"`
+
 	Networks *TopPart `json:"networks,omitempty"` // has them as its Keys; nil from nodes before 0.11.0
 }
 
@@ -160,13 +164,20 @@ func (t *top) readKeys(p *TopPart, sketches []*policySketch, by string, match fu
 		sum := addParts(by, parts...)
 		p.Keys, p.Floor = append(p.Keys, sum.Keys...), max(p.Floor, sum.Floor)
 	}
-	p.Keys = slices.DeleteFunc(p.Keys, func(k api.TopKey) bool { return rank(k, by) == 0 })
 	sortKeys(p.Keys, by)
-	n := min(len(p.Keys), topKeys)
-	for _, k := range p.Keys[n:] {
-		p.Floor = max(p.Floor, rank(k, by)+k.ErrorBound)
+	listed := highest(p.Keys, by, topKeys)
+	rest := p.Keys[len(listed):]
+	for _, k := range rest {
+		if rank(k, by) > 0 {
+			p.Floor = max(p.Floor, rank(k, by)+k.ErrorBound)
+		}
 	}
-	p.Keys = p.Keys[:n]
+	other := api.TopDenied
+	if by == api.TopDenied {
+		other = api.TopTaken
+	}
+	sortKeys(rest, other)
+	p.Keys, p.Others = listed, highest(rest, other, topKeys)
 }
 
 // read returns the counts of one policy in one period.

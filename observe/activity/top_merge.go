@@ -15,7 +15,7 @@ func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
 	sum := addParts(by, slices.Collect(maps.Values(parts))...)
 	top := api.Top{
 		By: by, WindowMS: api.Millis(api.TopWindow), OneIn: int(sum.OneIn),
-		Keys: sum.Keys[:min(n, len(sum.Keys))], Callers: sum.Callers[:min(n, len(sum.Callers))],
+		Keys: highest(sum.Keys, by, n), Callers: sum.Callers[:min(n, len(sum.Callers))],
 		Nodes: slices.AppendSeq([]string{}, maps.Keys(parts)), Missing: []string{},
 		Networks: mergeNetworks(by, n, parts),
 	}
@@ -35,8 +35,15 @@ func mergeNetworks(by string, n int, parts map[string]TopPart) []api.TopKey {
 		}
 		all = append(all, *p.Networks)
 	}
-	networks := addParts(by, all...).Keys
-	return networks[:min(n, len(networks))]
+	return highest(addParts(by, all...).Keys, by, n)
+}
+
+// highest returns the first n of some sorted keys, without those whose count is 0.
+func highest(keys []api.TopKey, by string, n int) []api.TopKey {
+	if zero := slices.IndexFunc(keys, func(k api.TopKey) bool { return rank(k, by) == 0 }); zero >= 0 {
+		keys = keys[:zero]
+	}
+	return keys[:min(n, len(keys))]
 }
 
 // addParts adds up the counts of several nodes or periods. The lists in the result are sorted, and never nil.
@@ -48,7 +55,7 @@ func addParts(by string, parts ...TopPart) TopPart {
 	}
 	keys, callers := map[sketchKey]api.TopKey{}, map[api.Caller]api.TopCaller{}
 	for _, p := range parts {
-		for _, k := range p.Keys {
+		for _, k := range slices.Concat(p.Keys, p.Others) {
 			id := sketchKey{k.Policy, k.Key}
 			before, seen := keys[id]
 			if !seen {
