@@ -65,6 +65,8 @@ func (d door) AssumesOpen(policy string) bool {
 	return d.c.assumed(wire.Take, policy) != nil && (known == nil || known.OnUnavailable == wire.FailOpen)
 }
 
+func (d door) KnownPolicy(policy string) *wire.LimitSet { return d.c.dir.Policies.Get(policy) }
+
 func (d door) AskForHTTPSettings(policy string, receive func(api.HTTPSettings)) {
 	for _, node := range d.c.dir.Nodes() {
 		d.c.tasks.Go(func() {

@@ -183,7 +183,7 @@ func (e *edge) serve(ctx context.Context) error {
 	for _, name := range e.FailOpen {
 		name = strings.TrimSpace(name)
 		d.home.AssumeOpen(name)
-		e.tasks.Go(func() { d.policies.learn(name, e.Logger) })
+		e.tasks.Go(func() { d.policies.follow(e.tasks.Context(), name, e.Logger) })
 	}
 	listener, err := e.listen("http", e.HTTPAddr)
 	if err != nil {

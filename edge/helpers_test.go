@@ -1,6 +1,7 @@
 package edge_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -63,7 +64,8 @@ func startEdge(t testing.TB, homeURL string, cfg edge.Config, opts ...client.Opt
 	opts = append([]client.Option{client.WithToken(rootToken), client.WithTimeout(time.Minute)}, opts...)
 	c, err := client.New(strings.Split(homeURL, ","), opts...)
 	testutil.Must(t, err)
-	cfg.HTTPAddr, cfg.RedisAddr, cfg.Logger = process.FreeAddr(), process.FreeAddr(), slog.New(slog.DiscardHandler)
+	cfg.HTTPAddr, cfg.RedisAddr = process.FreeAddr(), process.FreeAddr()
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	ended := make(chan error)
 	go func() { ended <- edge.Run(t.Context(), cfg, c) }()
 	t.Cleanup(func() {

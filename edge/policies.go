@@ -3,7 +3,6 @@ package edge
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,7 +17,6 @@ import (
 	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/background"
-	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 const (
@@ -133,28 +131,10 @@ func (ps *policies) fetchMissing(context.Context) {
 	}
 }
 
-// learn asks for a policy until home has answered, so that --fail-open stands in for it no longer than it must.
-func (ps *policies) learn(name string, log *slog.Logger) {
-	for ctx := ps.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, retryAfter/2) {
-		// This tells the client the policy's rule. With the name as its key, a node would report a failed take.
-		_, err := ps.home.Peek(ctx, name, name+"?")
-		if breaker.IsOutage(err) {
-			ps.prefetch(name)
-			continue
-		}
-		if p, ok := ps.byName.Peek(name); ok && p.last.Load().isMissing() {
-			ps.byName.Remove(name)
-		}
-		if err == nil {
-			ps.prefetch(name)
-		} else {
-			log.Warn("cannot look up a policy of --fail-open; check its name", "policy", name, "error", err)
-		}
-		return
-	}
+// isOutage reports whether err may end without anybody correcting the edge's settings.
+func isOutage(err error) bool {
+	return breaker.IsOutage(err) && !connerr.BlamesTLS(err) && !errors.Is(err, adapter.ErrRefused)
 }
-
-func isOutage(err error) bool { return breaker.IsOutage(err) && !connerr.BlamesTLS(err) }
 
 var errOutage = api.NewProblem(api.NoLeader, "the cluster is unavailable, and this edge doesn't know the policy yet")
 

@@ -26,6 +26,8 @@ type Remote interface {
 	AssumeOpen(policy string)
 	// AssumesOpen reports whether that assumption was made, and hasn't turned out wrong.
 	AssumesOpen(policy string) bool
+	// KnownPolicy returns what the client has learned about a policy, or nil.
+	KnownPolicy(policy string) *wire.LimitSet
 	// AskForHTTPSettings asks all nodes in the background, because most may be silent. receive gets each answer.
 	AskForHTTPSettings(policy string, receive func(api.HTTPSettings))
 
