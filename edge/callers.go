@@ -2,11 +2,11 @@ package edge
 
 import (
 	"context"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/util/pipe"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/limiter/guard"
 )
@@ -20,7 +20,7 @@ const (
 func (e *edge) newGuard() *guard.Guard {
 	hashes := e.CallerTokens
 	g := guard.ForTokens(hashes)
-	if info, err := os.Stat(e.CallerTokenFile); err != nil || !info.Mode().IsRegular() { // a pipe can be read only once
+	if e.CallerTokenFile == "" || pipe.Is(e.CallerTokenFile) {
 		return g
 	}
 	var wasBroken bool

@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"sync/atomic"
+
+	"github.com/rlstore/rlstore/internal/util/pipe"
 )
 
 // UseClientCertificate makes conf read a certificate for each handshake, so that it can be renewed. While the files
@@ -17,8 +19,11 @@ func UseClientCertificate(conf *tls.Config, certFile, keyFile string) error {
 		}
 		return err
 	}
+	hasPipe := pipe.Is(certFile) || pipe.Is(keyFile)
 	conf.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		_ = reload()
+		if !hasPipe {
+			_ = reload()
+		}
 		if cert := current.Load(); request.SupportsCertificate(cert) == nil {
 			return cert, nil
 		}
@@ -29,6 +34,9 @@ func UseClientCertificate(conf *tls.Config, certFile, keyFile string) error {
 
 // ReloadingPool returns a function that reads a file of CAs. While the file is unusable, it returns the last good pool.
 func ReloadingPool(path string, first *x509.CertPool) func() *x509.CertPool {
+	if pipe.Is(path) {
+		return func() *x509.CertPool { return first }
+	}
 	var current atomic.Pointer[x509.CertPool]
 	current.Store(first)
 	return func() *x509.CertPool {

@@ -4,14 +4,17 @@ import (
 	"crypto/tls"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/util/pipe"
 	"github.com/rlstore/rlstore/server/config"
 )
 
@@ -29,9 +32,15 @@ type globals struct {
 	tlsCA      string
 	tlsCert    string
 	tlsKey     string
+
+	// A command may create several clients, but a file may be a pipe. So these read it once.
+	loadTLS   func() (*tls.Config, error)
+	loadToken func() (client.Option, error)
 }
 
 func (g *globals) register(flags *pflag.FlagSet) {
+	g.loadTLS = sync.OnceValues(g.readTLS)
+	g.loadToken = sync.OnceValues(g.readToken)
 	flags.StringSliceVar(&g.Endpoints, "endpoints", []string{DefaultEndpoint},
 		"comma-separated base `URLs` of nodes; one is enough to find the others")
 	flags.DurationVar(&g.Timeout, "timeout", 5*time.Second, "give up after this `duration`")
@@ -97,12 +106,11 @@ func (g *globals) WantsCSV() bool { return g.output == "csv" }
 
 // NewClient returns a client for these nodes. The extra options override those of the global flags.
 func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Client, error) {
-	opts := []client.Option{client.WithTimeout(g.Timeout)}
-	if g.tokenFile != "" {
-		opts = append(opts, client.WithTokenFile(g.tokenFile))
-	} else {
-		opts = append(opts, client.WithToken(g.token))
+	token, err := g.loadToken()
+	if err != nil {
+		return nil, InvalidUsage(err)
 	}
+	opts := []client.Option{client.WithTimeout(g.Timeout), token}
 	if g.plainToken {
 		opts = append(opts, client.WithPlainToken())
 	}
@@ -120,8 +128,28 @@ func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Cli
 	return c, InvalidUsage(err)
 }
 
-// TLSConfig loads the certificates that the global flags name. RootCAs is nil without --tls-ca.
+func (g *globals) readToken() (client.Option, error) {
+	if g.tokenFile == "" {
+		return client.WithToken(g.token), nil
+	}
+	if !pipe.Is(g.tokenFile) {
+		return client.WithTokenFile(g.tokenFile), nil
+	}
+	text, err := access.ReadFile(g.tokenFile)
+	token := strings.TrimSpace(string(text))
+	if err == nil && token == "" {
+		err = fmt.Errorf("the token file %s is empty", g.tokenFile)
+	}
+	return client.WithToken(token), err
+}
+
+// TLSConfig returns the certificates that the global flags name. RootCAs is nil without --tls-ca.
 func (g *globals) TLSConfig() (*tls.Config, error) {
+	conf, err := g.loadTLS()
+	return conf.Clone(), err
+}
+
+func (g *globals) readTLS() (*tls.Config, error) {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if g.tlsCA != "" {
 		pool, err := certs.LoadPool(g.tlsCA)
