@@ -92,6 +92,7 @@ func (c *Client) init(endpoints []string) (err error) {
 	c.senders = &batcher.Senders{Cluster: c.dir, Tasks: c.tasks, MaxInFlight: maxInFlight, RetryFor: time.Minute}
 	c.senders.Format, c.senders.Freezes = c.dir.Format, &c.freezes
 	c.senders.ProbePolicy = c.dir.Policies.AnyName
+	c.senders.IsSoftTake = c.isSoftTake
 	c.senders.HasHealthyNode = c.dir.HasHealthyNode
 	if c.maxInFlight != nil {
 		c.senders.MaxInFlight = *c.maxInFlight

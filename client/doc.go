@@ -20,9 +20,8 @@
 //     breaks, the client finds the new leader. If it can't reach the leader directly, it goes
 //     through another node. For a cluster behind a gateway, see [WithOnlyEndpoints].
 //  3. It retries, and each take is charged only once. Batches are numbered, so the store
-//     recognizes a repeated one and returns the first response again. There are two exceptions. A
-//     soft bucket may decide a take that has timed out, even though the store has already charged it.
-//     A take may also be charged twice if a proxy in front of the nodes retries the client's requests.
+//     recognizes a repeated one and returns the first response again. But a take may be
+//     charged twice if a proxy in front of the nodes retries the client's requests.
 //  4. Errors say whether anything was charged. After [ErrOutcomeUnknown], the store may have
 //     applied the call. After any other error, it has not.
 //

@@ -1,7 +1,9 @@
 package client_test
 
 import (
+	"cmp"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net/http"
 	"sync"
@@ -13,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // virtualClock is a client's clock that follows the test's time.
@@ -117,4 +120,119 @@ func TestASoftKeyWithinItsWindowIsNotDeniedAfterAllNodesWereDown(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/hangs=%v", algorithm, hangs), func(t *testing.T) { synctest.Test(t, play) })
 		}
 	}
+}
+
+// silentLink loses the requests or the replies of an outage. Their callers wait for its end.
+type silentLink struct {
+	store       http.RoundTripper
+	losesReply  bool
+	from, until time.Time
+	batches     atomic.Int64 // sent during the outage
+}
+
+func (l *silentLink) RoundTrip(r *http.Request) (*http.Response, error) {
+	if time.Now().Before(l.from) || !time.Now().Before(l.until) {
+		return l.store.RoundTrip(r)
+	}
+	if r.URL.Path == "/v1/take/batch" {
+		l.batches.Add(1)
+	}
+	if l.losesReply {
+		_, _ = l.store.RoundTrip(r)
+	} else if r.Body != nil {
+		_, _ = io.Copy(io.Discard, r.Body)
+	}
+	_ = backoff.Sleep(r.Context(), time.Until(l.until))
+	return nil, cmp.Or(r.Context().Err(), io.ErrUnexpectedEOF)
+}
+
+// softQuota is a client of a soft quota of 20, whose link falls silent at once.
+type softQuota struct {
+	*client.Client
+	t       *testing.T
+	store   *rltest.Store
+	link    *silentLink
+	allowed atomic.Int64
+}
+
+func newSoftQuota(t *testing.T, losesReply bool, outage time.Duration) *softQuota {
+	const policy = `{name: p, mode: soft, limits: [{algorithm: fixed_window, rate: 20, per: month, keep: 2}]}`
+	q := &softQuota{t: t, store: rltest.New(t, policy, rltest.Running())}
+	q.link = &silentLink{store: q.store, losesReply: losesReply, from: time.Now().Add(time.Second)}
+	q.link.until = q.link.from.Add(outage)
+	q.Client = newClient(t, []string{"http://localhost"}, withTransport(q.link), client.WithOnlyEndpoints(),
+		client.WithClock(virtualClock{time.Now()}), client.WithTimeout(2*time.Second))
+	_, err := q.Take(t.Context(), "p", "other", 1)
+	testutil.Must(t, err)
+	time.Sleep(time.Until(q.link.from))
+	return q
+}
+
+// take begins n takes, each a gap after the last, and waits for them.
+func (q *softQuota) take(n int, gap time.Duration) {
+	var callers sync.WaitGroup
+	for range n {
+		callers.Go(func() {
+			d, err := q.Take(q.t.Context(), "p", "k", 1)
+			if err != nil {
+				q.t.Error(err)
+			} else if d.Allowed {
+				q.allowed.Add(1)
+			}
+		})
+		time.Sleep(gap)
+	}
+	callers.Wait()
+}
+
+func (q *softQuota) billed() int64 {
+	state, err := q.store.Client().Peek(q.t.Context(), "p", "k")
+	testutil.Must(q.t, err)
+	return state.Limits[0].Used
+}
+
+func TestASoftTakeThatTimesOutCountsOnce(t *testing.T) {
+	for _, losesReply := range []bool{false, true} {
+		// Without a gap, the store and the bucket see the takes in different orders. With the longest, later takes pass
+		// those that still wait.
+		for _, gap := range []time.Duration{0, 30 * time.Millisecond, 120 * time.Millisecond} {
+			for _, takes := range []int{7, 40} {
+				t.Run(fmt.Sprintf("losesReply=%v/gap=%v/takes=%d", losesReply, gap, takes), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						q := newSoftQuota(t, losesReply, time.Minute)
+						q.take(takes, gap)
+						time.Sleep(time.Until(q.link.until) + 5*time.Second)
+						testutil.Equal(t, "billed after the outage", q.billed(), min(20, int64(takes)))
+						q.take(30, time.Second)
+						testutil.Must(t, q.Close())
+						testutil.Equal(t, "allowed in all", q.allowed.Load(), 20)
+						testutil.Equal(t, "billed in all", q.billed(), 20)
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestASoftTakeIsNotReportedIfTheStoreMayHaveForgottenIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newSoftQuota(t, true, 11*time.Minute)
+		q.take(5, 0) // they time out
+		q.take(3, 0) // they never leave the process
+		time.Sleep(time.Until(q.link.until) + 5*time.Second)
+		testutil.Equal(t, "billed", q.billed(), 8)
+	})
+}
+
+func TestDoubtsCostAnOutageNoRequestsAndCloseNoTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newSoftQuota(t, false, time.Hour)
+		q.take(15, 100*time.Millisecond)
+		before := q.link.batches.Load()
+		time.Sleep(time.Minute)
+		testutil.Between(t, "batches in a minute, for the breaker alone", q.link.batches.Load()-before, 1, 30)
+		start := time.Now()
+		testutil.Must(t, q.Close())
+		testutil.Equal(t, "the time to close", time.Since(start), 0)
+	})
 }

@@ -112,6 +112,11 @@ func (c *Client) failsOpen(item *batcher.Item) bool {
 	return c.hasFailureRule(item) && !slices.ContainsFunc(c.known(item, true, &buffer), hasBucket)
 }
 
+// isSoftTake reports whether a soft bucket would decide an item in an outage.
+func (c *Client) isSoftTake(item *batcher.Item) bool {
+	return membucket.IsSoftTake(&item.Op, c.dir.Policies.Get(item.Policy))
+}
+
 // areUnenforced reports whether all budgets of some items were last known to be off or exempt.
 func (c *Client) areUnenforced(items []batcher.Item) bool {
 	var buffer budgetBuffer
@@ -138,7 +143,7 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 		c.fetchUnknownPolicies(ctx, start, item)
 	}
 	mayAssume := !transport.IsPermanentAtNode(err) && !connerr.BlamesTLS(err) // failing open would hide a wrong CA
-	outage := membucket.Outage{MayBeApplied: errors.Is(err, ErrOutcomeUnknown)}
+	outage := membucket.Outage{MayBeApplied: errors.Is(err, ErrOutcomeUnknown), Doubt: item.Doubt}
 	if c.dir.Connected() {
 		outage.Length = c.senders.ForKey(item.Policy, item.Key).Breaker.Outage()
 	}

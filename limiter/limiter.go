@@ -77,6 +77,7 @@ func New(c Config) *Limiter {
 	l.delivery = delivery.New(delivery.Config{
 		Shards: c.Shards, Routes: c.Catalog, LaneSize: int64(runtime.GOMAXPROCS(0)) * turnsPerCPU,
 		ProbeOp:   func(shard uint32) wire.Op { return batcher.ProbeOp(loopback{l}, shard) },
+		Settle:    func(shard uint32, lost batcher.Lost) { l.senders.ForShard(shard).Settle(lost) },
 		Recovered: l.asProblem, CollectSpent: l.collectSpent, BeforeCommit: l.beforeCommit, AfterCommit: l.afterCommit,
 	}, c.Registerer)
 	l.load.leastCommitTime = c.LeastCommitTime

@@ -1,11 +1,15 @@
 package limiter
 
 import (
+	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -162,6 +166,33 @@ func TestAQuietSoftKeyIsDecidedInAnOutageAndChargedAfterIt(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		c.n1.stalePeek("soft", k1).want("state 10")
 	})
+}
+
+func TestASoftTakeThatTimesOutAtANodeCountsOnce(t *testing.T) {
+	for _, f := range []fault{claimedForever, appliedInSilence} {
+		for _, idPrefix := range []string{"", api.DisposableID} {
+			runInBubble(t, fmt.Sprint(f, "/", idPrefix), func(t *testing.T, c *fakeCluster) {
+				c.injectFaults(1, slices.Repeat([]fault{f}, 3)...)
+				var callers sync.WaitGroup
+				other := keyIn(1, 1)
+				for i := range 8 { // the first goes alone, and the others are combined
+					own, next := take("soft", k1).cost(int64(1+i)), take("soft", other)
+					if idPrefix != "" {
+						own, next = own.id(fmt.Sprint(idPrefix, i)), next.id(fmt.Sprint(idPrefix, "next", i))
+					}
+					callers.Go(func() {
+						a := c.n2.run(next.cost(30), own) // from the fourth on, that first take is denied
+						testutil.Equal(t, "the source", a.source(1), api.SourceSoft)
+					})
+					time.Sleep(10 * time.Millisecond)
+				}
+				callers.Wait()
+				time.Sleep(time.Minute)
+				c.n1.stalePeek("soft", k1).want("state 64")
+				c.n1.stalePeek("soft", other).want("state 10")
+			})
+		}
+	}
 }
 
 func TestARefundInAMixedBatchSeesTakesFromMemory(t *testing.T) {

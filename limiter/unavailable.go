@@ -121,10 +121,13 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 		if !r.needsShard() || !pl.parts[r.partIndex].inOutage {
 			continue
 		}
+		part := pl.parts[r.partIndex]
 		outage := membucket.Outage{
 			Length:       l.senders.ForShard(r.Shard).Breaker.Outage(),
-			MayBeApplied: pl.parts[r.partIndex].err.Outcome != api.NotApplied,
+			MayBeApplied: part.err.Outcome != api.NotApplied,
+			Doubt:        part.Doubt,
 		}
+		part.Doubt.Index += len(ops) // for its next request
 		first := len(pl.answers)
 		pl.answers = steps.InOutage(pl.answers, l.memory, &ops[0], pl.known(r, ops, &buffer), outage)
 		r.fromMemory, r.firstAnswer = len(pl.answers) > first, uint16(first)

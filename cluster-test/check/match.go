@@ -67,6 +67,11 @@ func (c *checker) match(m *matching) {
 	})
 	open := slices.SortedFunc(slices.Values(m.requests), func(a, b *request) int { return cmp.Compare(a.ret, b.ret) })
 	for _, p := range m.places {
+		for _, q := range m.requests {
+			if q.call <= p.late && q.ret >= p.early {
+				p.suspects = append(p.suspects, q.ops[0])
+			}
+		}
 		if i := slices.IndexFunc(open, func(q *request) bool { return q.call <= p.late && q.ret >= p.early }); i >= 0 {
 			open = slices.Delete(open, i, i+1)
 		} else if i := slices.IndexFunc(m.refused, func(q *request) bool { return q.call <= p.late }); i >= 0 {

@@ -15,6 +15,7 @@ import (
 type place struct {
 	*oracle.Place
 	owner       *Op      // whose answer names this place, or nil
+	suspects    []*Op    // without an owner: the requests that it may be an attempt of
 	batch       []*place // its atomic batch, or nil
 	internal    bool     // see checker.isInternal
 	early, late int64    // it was appended between these times, by the recorder's clock

@@ -151,7 +151,7 @@ func (c *checker) salesFromMemory(policy string) (sales []*Sale) {
 		} else if set := c.setOf(op); set != nil {
 			s.Meters = set.Meters
 		}
-		if op.Outcome == Done && c.History.Reported > 0 && op.Call >= c.History.Started[op.Node] && !op.isSoftAfterTimeout() {
+		if op.Outcome == Done && c.History.Reported > 0 && op.Call >= c.History.Started[op.Node] {
 			s.Late = c.History.Reported
 		}
 		if op.Outcome == Done && op.Kind == wire.Take && op.Answer.Source == api.SourceLease {
@@ -162,12 +162,44 @@ func (c *checker) salesFromMemory(policy string) (sales []*Sale) {
 		sales = append(sales, s)
 	}
 	slices.SortStableFunc(sales, func(a, b *Sale) int { return cmp.Compare(a.Early, b.Early) })
+	return c.withoutAttempts(policy, sales)
+}
+
+// withoutAttempts lets the store's charge for a take that timed out stand for the sale of a soft bucket. If it is certain
+// which sale that is, the till forgets it. Otherwise, so many of the key's tokens may go unreported.
+func (c *checker) withoutAttempts(policy string, sales []*Sale) []*Sale {
+	isSoft := func(op *Op) bool {
+		return op.Kind == wire.Take && op.Answer != nil && op.Answer.Source == api.SourceSoft
+	}
+	for _, p := range c.places {
+		isCharged := p.Verdict.Decided() && (p.Verdict != oracle.Denied || p.Op.Overdraw)
+		if p.Op.Set.Policy != policy || !isCharged || !slices.ContainsFunc(p.suspects, isSoft) {
+			continue
+		}
+		if own := c.onlySaleOf(p, sales); own != nil {
+			sales = slices.DeleteFunc(sales, func(s *Sale) bool { return s == own })
+			continue
+		}
+		left := p.Op.Cost
+		for _, s := range sales {
+			if left > 0 && s.Key == p.Op.Key && isSoft(s.Op) && s.served() && s.Late != Forever {
+				s.Late = Forever
+				left -= s.Cost
+			}
+		}
+	}
 	return sales
 }
 
-// isSoftAfterTimeout reports whether a soft bucket has decided a take that first waited for the store in vain. If that
-// attempt's outcome is unknown, the take isn't reported, so that it can't be billed twice.
-func (op *Op) isSoftAfterTimeout() bool {
-	hasTimedOut := op.Left || time.Duration(op.Return-op.Call) > time.Second
-	return op.Kind == wire.Take && op.Answer.Source == api.SourceSoft && hasTimedOut
+// onlySaleOf returns the one sale that p can be an attempt of, or nil. It also returns nil if a refund needs that sale.
+func (c *checker) onlySaleOf(p *place, sales []*Sale) *Sale {
+	i := slices.IndexFunc(sales, func(s *Sale) bool { return s.Op == p.suspects[0] })
+	if len(p.suspects) > 1 || i < 0 || !sales[i].served() || p.Verdict == oracle.Denied {
+		return nil
+	}
+	refunds := func(op *Op) bool { return op.Receipt != "" && op.Receipt == sales[i].Answer.Receipt }
+	if slices.ContainsFunc(c.History.Ops, refunds) {
+		return nil
+	}
+	return sales[i]
 }

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -37,6 +39,8 @@ type batch struct {
 	needsOwnPlace bool               // see [Request]
 	home          Home               // of its first item
 	cancel        context.CancelFunc // stops the worker's retries
+
+	outcome atomic.Pointer[membucket.Outcome] // set once an item has a [Item.Doubt]
 
 	shard          uint32 // where its next attempt goes; only its worker uses it
 	probedPolicy   string // see [Senders.ProbePolicy]
@@ -109,6 +113,7 @@ func (b *batch) encode(session wire.Session) {
 	b.parts = slices.DeleteFunc(b.parts, isPlaceholder)
 	out := whole.Writer{Batch: wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}}
 	for _, p := range b.parts {
+		p.offset = out.N
 		for _, item := range p.items {
 			out.Add(&item.Request)
 		}

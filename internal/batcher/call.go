@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/whole"
 )
 
@@ -18,7 +19,8 @@ type Item struct {
 	// Refundable is for the caller's use, too. It marks a take that is undone if nobody waits for its answer.
 	Refundable bool
 
-	Failure  *Failure // set if the call has ended without a response for the item
+	Failure  *Failure        // set if the call has ended without a response for the item
+	Doubt    membucket.Doubt // for a soft take with [Failure.MaybeApplied]; see settle.go
 	answered bool
 }
 
@@ -86,6 +88,7 @@ type part struct {
 	sender *Sender
 	items  []*Item
 	ops    int // of its items, once it is in a batch
+	offset int // the operations before it, once that is encoded
 
 	batch   *batch  // nil once the sender is done with the part
 	failure Failure // applies to the items without a result

@@ -13,10 +13,15 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// ProbeOp returns an operation that renews a permit that doesn't exist. That changes nothing and needs no policy, but
-// only the shard can answer it.
+// probeOf returns an operation that renews a permit that doesn't exist. That changes nothing and needs no policy, but
+// only the slot's shard can answer it.
+func probeOf(slot uint16) wire.Op {
+	return wire.Op{Kind: wire.RenewPermit, Hold: &wire.HoldArgs{ID: wire.RandomHoldID("").WithSlot(slot), TTLMS: 1}}
+}
+
+// ProbeOp returns an operation that fails in a shard, and changes nothing.
 func ProbeOp(c Cluster, shard uint32) wire.Op {
-	op := wire.Op{Kind: wire.RenewPermit, Hold: &wire.HoldArgs{ID: wire.RandomHoldID(""), TTLMS: 1}}
+	op := probeOf(0)
 	for slot := range uint16(api.Slots) {
 		op.Hold.ID = op.Hold.ID.WithSlot(slot)
 		if c.Shard("", &op) == shard {
@@ -40,24 +45,37 @@ func (s *Sender) probe() error {
 }
 
 func (s *Sender) probeOnce() error {
-	item := &Item{Request: whole.Request{Op: ProbeOp(s.senders.Cluster, s.shard)}}
-	p := &part{call: &Call{Receive: func(*Item, whole.Response) {}}, items: []*Item{item}, ops: 1}
-	ctx, cancel := context.WithTimeout(s.senders.Tasks.Context(), backgroundTimeout)
-	defer cancel()
-	b := &batch{cancel: cancel, isProbe: true}
+	b := newProbe(ProbeOp(s.senders.Cluster, s.shard), 1)
+	p := b.parts[0]
 	if s.senders.ProbePolicy != nil {
 		b.probedPolicy = s.senders.ProbePolicy()
 	}
-	b.add(p, item.Size())
 	s.encode(b, wire.Session{})
-	refusal, stopErr := s.send(ctx, b, s.senders.RetryFor)
-	if item.answered || refusal != nil {
+	refusal, stopErr := s.sendProbe(s.senders.Tasks.Context(), b)
+	if p.items[0].answered || refusal != nil {
 		return nil
 	}
 	if errors.Is(stopErr, errMoved) {
 		return errMoved
 	}
 	return cmp.Or(p.failure.LastErr, context.DeadlineExceeded)
+}
+
+// newProbe returns a batch that has op n times, and no caller.
+func newProbe(op wire.Op, n int) *batch {
+	p := &part{call: &Call{Receive: func(*Item, whole.Response) {}, returned: make(chan *part, 1)}, ops: n}
+	for range n {
+		p.items = append(p.items, &Item{Request: whole.Request{Op: op}})
+	}
+	b := &batch{isProbe: true}
+	b.add(p, n*p.items[0].Size())
+	return b
+}
+
+func (s *Sender) sendProbe(ctx context.Context, b *batch) (refusal *api.Problem, stopErr error) {
+	ctx, b.cancel = context.WithTimeout(ctx, backgroundTimeout)
+	defer b.cancel()
+	return s.send(ctx, b, s.senders.RetryFor)
 }
 
 // failoverTime is how long probes are retried as quickly as other batches. By then, there is usually a new leader.

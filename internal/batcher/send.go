@@ -100,6 +100,9 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	if fromShard {
 		s.Breaker.RecordSuccess()
 	}
+	if outcome := b.outcome.Load(); outcome != nil && fromShard && knowsBatch {
+		outcome.Finish(reply)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	ended = true
@@ -158,7 +161,7 @@ func (s *Sender) handleError(b *batch, err error) {
 		s.numbers.drop(b.session.ID)
 	}
 	if b.partsLeft == 0 { // nobody wants a retry
-		s.numbers.Close(b.session)
+		s.closeNumber(b)
 		b.cancel()
 	}
 	b.stalled = true
@@ -241,14 +244,15 @@ func (s *Sender) returnParts(b *batch, refusal *api.Problem, stopErr error) {
 	s.mu.Lock()
 	parts := slices.DeleteFunc(b.parts, isPlaceholder)
 	b.parts = nil
-	s.numbers.Close(b.session)
 	if b.state != maybeApplied {
 		stopErr = nil // nothing was applied, so the calls can submit their items again
 	}
 	for _, p := range parts {
 		p.failure.Refusal, p.failure.StopErr = refusal, stopErr
+		s.noteDoubts(b, p)
 		b.detach(p)
 	}
+	s.closeNumber(b)
 	s.mu.Unlock()
 	for _, p := range parts { // without the lock, because their callers may submit again at once
 		p.call.returned <- p

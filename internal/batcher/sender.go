@@ -62,6 +62,9 @@ type Senders struct {
 	// because there may be thousands of clients.
 	HasHealthyNode func() bool
 
+	// IsSoftTake, if set, chooses the items that get a [Item.Doubt]. It must not call back into a sender.
+	IsSoftTake func(*Item) bool
+
 	// Freezes is the one that the breakers have.
 	Freezes *breaker.Freezes
 
@@ -104,7 +107,8 @@ type Sender struct {
 	queue           []*batch        // oldest first; calls may still add to the last one
 	inFlight        []*batch        // workers are sending these
 	startingWorkers int             // workers that have not taken their first batch yet
-	numbers         Numbers         // a batch is open while it has callers
+	numbers         Numbers         // a batch is open while it has callers or doubts
+	lost            []Lost          // oldest first; a goroutine settles the first
 	refusalBackoff  backoff.Backoff // the pause before refused items are submitted again; any result resets it
 	lastErr         error
 	watching        bool // the timer of watchForSlowBatches is running
@@ -224,6 +228,7 @@ func (s *Sender) work() {
 		s.returnParts(b, refusal, stopErr)
 
 		b.cancel()
+		s.settleDoubts(b)
 		// Let the callers that just received their results run first, so that their next takes get into the
 		// next batch.
 		runtime.Gosched()
@@ -263,6 +268,7 @@ func (s *Sender) withdraw(p *part, stopErr error, evenIfSent bool) bool {
 	if !b.queued() && b.state == sendable { // the encoded batch includes the part, so it must not go out
 		b.state = abandoned
 	}
+	s.noteDoubts(b, p)
 	b.remove(p)
 	if b.partsLeft == 0 {
 		s.cancelBatch(b)
@@ -283,7 +289,7 @@ func (s *Sender) recordFailure(began time.Time, cause error) {
 
 // cancelBatch ends a batch whose last part was withdrawn. s.mu is held.
 func (s *Sender) cancelBatch(b *batch) {
-	s.numbers.Close(b.session)
+	s.closeNumber(b)
 	switch {
 	case b.queued():
 		s.queue = slices.DeleteFunc(s.queue, func(q *batch) bool { return q == b })

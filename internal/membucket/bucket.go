@@ -437,11 +437,17 @@ func (b *bucket) lower(now instant, tokens int64) {
 	}
 }
 
-// keepFromStore leaves tokens that were just spent out of the next sync.
+// keepFromStore leaves up to so many of the oldest tokens out of the next sync.
 func (b *bucket) keepFromStore(now instant, tokens int64) {
 	b.lockAt(now)
 	defer b.mu.Unlock()
-	b.spent.undo(tokens, nil, b.timeOfDay(now), b.step)
+	for len(b.spent) > 0 && b.spent[0].tokens <= tokens {
+		tokens -= b.spent[0].tokens
+		b.spent = b.spent[1:]
+	}
+	if len(b.spent) > 0 {
+		b.spent[0].tokens -= tokens
+	}
 }
 
 // capAt lowers the levels to what the store has left, in an answer that may or may not include the last sync.

@@ -169,7 +169,7 @@ func (d Decision) Poll() Decision {
 		return d
 	}
 	switch e := r.entry; {
-	case d.overdue == nil && r.failed() && !d.AwaitsSoftTakes():
+	case d.overdue == nil && !d.AwaitsSoftTakes() && r.failed():
 		return Decision{Verdict: Undecided}
 	case cost > 0:
 		d = e.take(e.table.now(), cost, d.storeDenies)
@@ -221,6 +221,12 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 type Outage struct {
 	Length       time.Duration // how long the store has been unresponsive
 	MayBeApplied bool          // the operation's outcome is unknown
+	Doubt        Doubt         // may resolve that later
+}
+
+// IsSoftTake reports whether a soft bucket may decide op in an outage. set may be nil.
+func IsSoftTake(op *wire.Op, set *wire.LimitSet) bool {
+	return op.Kind == wire.Take && set != nil && set.Mode == wire.ModeSoft && CanDecide(op)
 }
 
 // AfterOutage is the step after the store, if it has not answered op.

@@ -24,6 +24,7 @@
 //     and is reported for up to [wire.LateReports]. A soft bucket keeps its tokens for as long as an outage lasts. It
 //     tells their window from an estimate of the store's clock, which is off by at most the time that a request takes.
 //   - After an outage, a soft bucket charges each limit at most what it still lacks. Usage counts every token.
+//   - A soft bucket reports no take that the store has charged itself. If it can't find out, it doesn't report the take.
 //   - A denial is remembered until the store's retry time, but for at most one second. So
 //     callers that were denied may notice a refund, a reset or an edited policy up to a
 //     second late.
@@ -58,7 +59,7 @@
 //	  │ └ denial          a recent denial
 //	  └ spender           fills the fast path, and decides the takes that the fast path can't. It is one of:
 //	    ├ leased          gets its allowances from the store (leased.go), in advance if that is far away (far.go)
-//	    └ soft            gets them from a bucket, which it syncs with the store (soft.go, outage.go)
+//	    └ soft            gets them from a bucket, which it syncs with the store (soft.go, outage.go, doubt.go)
 //
 // A bucket (bucket.go) has a level for each limit (level.go), and knows what it has spent (unsynced.go). A soft bucket
 // fills its entry's fast path. A local bucket has a fast path of its own, so that its tokens are spent only in an

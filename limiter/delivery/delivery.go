@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/leader"
 	"github.com/rlstore/rlstore/internal/pace"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -52,6 +53,8 @@ type Config struct {
 	LaneSize int64
 	// ProbeOp returns an operation that fails in a shard, and changes nothing.
 	ProbeOp func(shard uint32) wire.Op
+	// Settle is [batcher.Sender.Settle] for a shard.
+	Settle func(shard uint32, l batcher.Lost)
 	// Recovered turns the result of recover into a problem, or into nil.
 	Recovered func(panicked any) *api.Problem
 

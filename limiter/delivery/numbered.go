@@ -6,6 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -53,6 +54,29 @@ func (s *Sender) settle(ctx context.Context, part *Part, unknown *api.Problem) (
 		return nil, unknown
 	}
 	return reply, nil
+}
+
+// settleLater is like settle, for soft takes that have no time left. It closes the part's number once the shard is back.
+func (s *Sender) settleLater(part *Part, numbers *batcher.Numbers, doubt *membucket.Doubt) {
+	if doubt.Outcome == nil {
+		doubt.Outcome = new(membucket.Outcome)
+	}
+	s.Settle(part.Shard, batcher.Lost{
+		Outcome: doubt.Outcome, Numbers: numbers, Session: part.Batch.Session, Ops: part.Batch.N,
+		Probe: s.ProbeOp(part.Shard),
+	})
+}
+
+// finishOutcome tells the riders that have left a part how it has ended. outcome is nil if none has soft takes.
+func finishOutcome(outcome *membucket.Outcome, encoded []byte, p *api.Problem) {
+	switch {
+	case outcome == nil:
+	case p != nil && p.Outcome == api.NotApplied:
+		outcome.Finish(&wire.Reply{})
+	default:
+		reply, _ := wire.DecodeReply(encoded) // nil if there is none
+		outcome.Finish(reply)
+	}
 }
 
 // probeFor returns a part with the same number and length, whose operations all fail. It goes to the same shard even

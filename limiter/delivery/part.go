@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -16,6 +17,8 @@ type Part struct {
 	Sets           []*policy.Set
 
 	Unknown *api.Problem // the last attempt that may have applied any of its operations
+	// Doubt will tell what the shard has done with the first operation, if Unknown is set and the part has soft takes.
+	Doubt membucket.Doubt
 
 	setBytes int // bytes of its sets in a log entry
 }
@@ -42,6 +45,12 @@ func (part *Part) Add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) {
 		op.Hold.ID = op.Hold.ID.WithSlot(set.Slot(op.Key))
 	}
 	part.Batch.Add(*op)
+}
+
+// hasSoftTakes reports whether a soft bucket of this node may decide takes of the part in an outage.
+func (part *Part) hasSoftTakes() bool {
+	isSoft := func(s *policy.Set) bool { return s.Mode == wire.ModeSoft }
+	return part.HasFailureRule && slices.ContainsFunc(part.Sets, isSoft)
 }
 
 // Bytes returns the size of what has been added.

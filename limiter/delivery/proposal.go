@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -18,7 +19,8 @@ type Proposal struct {
 	batch   *wire.Batch
 	sets    []*policy.Set
 	version uint64
-	claimed atomic.Bool // by the log, or by a caller that gives up
+	claimed atomic.Bool     // by the log, or by a caller that gives up
+	doubt   membucket.Doubt // of a rider with soft takes; it is set before the claim
 
 	// Done sets these before it signals.
 	reply []byte

@@ -1,12 +1,14 @@
 package delivery
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"sync"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/observe/tracing"
@@ -21,7 +23,8 @@ const combinedBytes = 16 << 10
 // rider is a small part that waits to be combined with others.
 type rider struct {
 	*Proposal
-	ctx context.Context
+	ctx          context.Context
+	hasSoftTakes bool
 }
 
 // canCombine reports whether the part is small, and would not affect the operations next to it. Refunds and resets can
@@ -41,7 +44,7 @@ func (s *Sender) startOrRide(ctx context.Context, ln *lane, part *Part) *Proposa
 		return nil
 	}
 	proposal := newProposal(part)
-	ln.waiting = append(ln.waiting, rider{proposal, ctx})
+	ln.waiting = append(ln.waiting, rider{proposal, ctx, part.hasSoftTakes()})
 	return proposal
 }
 
@@ -109,7 +112,12 @@ func combine(id laneID, riders []rider) (part *Part, claimed, rest []rider) {
 		Destination: id.Destination, SlotMapVersion: math.MaxUint64, Batch: &wire.Batch{CallerID: id.caller, Ops: ops},
 	}
 	for ; len(riders) > 0 && part.Bytes() < combinedBytes; riders = riders[1:] {
-		if r := riders[0]; r.Claim() {
+		r := riders[0]
+		if r.hasSoftTakes { // it may give up before the others
+			part.Doubt.Outcome = cmp.Or(part.Doubt.Outcome, new(membucket.Outcome))
+			r.doubt = membucket.Doubt{Outcome: part.Doubt.Outcome, Index: part.Batch.N}
+		}
+		if r.Claim() {
 			claimed, part.SlotMapVersion = append(claimed, r), min(part.SlotMapVersion, r.version)
 			for _, op := range r.batch.All() {
 				var set *policy.Set
@@ -145,7 +153,7 @@ func (s *Sender) sendCombined(ln *lane, part *Part, riders []rider) {
 	ctx, cancel := context.WithDeadline(tracing.With(context.Background(), spans), deadline)
 	defer cancel()
 	started := time.Now()
-	encoded, p := s.attempt(ctx, part, Options{Origin: fromRiders}, &attempts{})
+	encoded, p := s.attempt(ctx, part, Options{Origin: fromRiders}, &attempts{doubt: part.Doubt})
 	if p != nil {
 		return
 	}

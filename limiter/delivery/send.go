@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -32,9 +33,13 @@ func (s *Sender) Send(ctx context.Context, part *Part, opts Options) ([]byte, er
 		if p := s.checkRoute(part, opts, tried.failed); p != nil {
 			return nil, p
 		}
+		tried.doubt = membucket.Doubt{}
 		reply, p := s.attempt(ctx, part, opts, &tried)
 		if p != nil && p.Code == api.OutcomeUnknown {
-			part.Unknown = p
+			if part.Unknown != nil { // one doubt can't speak for two attempts
+				tried.doubt = membucket.Doubt{}
+			}
+			part.Unknown, part.Doubt = p, tried.doubt
 		}
 		switch {
 		case p == nil && (part.Unknown == nil || !refusesRetry(part.Batch, reply)):
@@ -73,7 +78,11 @@ func (s *Sender) attempt(
 		// may have been the reason for the failure.
 		if !tried.failed && !opts.NoForward && part.canCombine() {
 			if rider := s.startOrRide(ctx, ln, part); rider != nil {
-				return rider.await(ctx, nil, part.Shard)
+				reply, p = rider.await(ctx, nil, part.Shard)
+				if p != nil && p.Code == api.OutcomeUnknown { // so it has been combined
+					tried.doubt = rider.doubt
+				}
+				return reply, p
 			}
 			started := time.Now()
 			defer func() { s.finish(ln, started, reply != nil) }()
@@ -81,16 +90,26 @@ func (s *Sender) attempt(
 	}
 
 	// Number it, unless it is safe without that (numbered.go). Then send it (leader.go).
-	if opts.Origin == FromPeer || opts.Origin == FromSelf || isRepeatable(part.Batch) {
+	isSafe := isRepeatable(part.Batch) && !part.hasSoftTakes() // a sync wouldn't repeat a request id
+	if opts.Origin == FromPeer || opts.Origin == FromSelf || isSafe {
 		return s.toLeader(ctx, part, opts)
 	}
 	numbers := s.sessions.of(part)
 	numbered := part.withNumber(numbers.Next())
-	defer numbers.Close(numbered.Batch.Session)
+	isNumbered := true
+	defer func() {
+		if isNumbered && p != nil && p.Code == api.OutcomeUnknown && part.hasSoftTakes() {
+			s.settleLater(numbered, numbers, &tried.doubt)
+			return
+		}
+		numbers.Close(numbered.Batch.Session)
+		finishOutcome(tried.doubt.Outcome, reply, p)
+	}()
 	reply, p = s.toLeader(ctx, numbered, opts)
 
 	switch {
 	case p == nil && refusesSession(reply): // the caller has used up its memory, but its takes need none
+		isNumbered = false
 		return s.toLeader(ctx, part, opts)
 	case p == nil:
 	case p.Code == api.CrossShard && !part.Batch.Atomic: // the leader knows of a split or a pool before this node does
@@ -113,4 +132,5 @@ type attempts struct {
 	queued time.Duration // spent without a turn, while the shard was answering the caller's other parts
 
 	nextLeader context.Context // ends if the shard has had a new leader since the last one began
+	doubt      membucket.Doubt // about the last one
 }
