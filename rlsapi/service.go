@@ -74,11 +74,8 @@ type service struct {
 
 // Run serves until ctx ends and the calls in progress have finished.
 func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
-	tracer, stopTracer, err := otlp.Open(settings.traceProtocol, settings.traceAttributes, settings.Log,
+	tracer, stopTracer := otlp.Open(settings.traceProtocol, settings.traceAttributes, settings.Log,
 		sdk.WithSampler(sdk.ParentBased(sdk.TraceIDRatioBased(settings.traceSampleRate))))
-	if err != nil {
-		return err
-	}
 	defer stopTracer()
 	s := &service{
 		Settings: settings, store: store, stats: stats.New(settings.sink), health: health.NewServer(), tracer: tracer,

@@ -281,12 +281,9 @@ func (b *builder) addAPI() {
 
 // openTracer starts exporting spans, if the environment asks for it.
 func (b *builder) openTracer() error {
-	protocol, err := otlp.Protocol()
-	if err == nil {
-		service := map[string]string{
-			"service.name": "rlstore", "service.version": release, "service.instance.id": b.node.Name(),
-		}
-		b.tracer, b.stopTracer, err = otlp.Open(protocol, service, b.log)
+	service := map[string]string{
+		"service.name": "rlstore", "service.version": release, "service.instance.id": b.node.Name(),
 	}
-	return err
+	b.tracer, b.stopTracer = otlp.Open(otlp.Protocol(b.log), service, b.log)
+	return nil
 }

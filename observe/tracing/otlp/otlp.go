@@ -4,7 +4,6 @@ package otlp
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"os"
 	"strings"
@@ -22,40 +21,55 @@ import (
 // flushTimeout keeps a dead collector from delaying a restart.
 const flushTimeout = 2 * time.Second
 
-// Protocol returns the protocol that the environment asks for, or "" if it doesn't ask for traces.
-func Protocol() (string, error) {
+// Protocol returns the protocol that the environment asks for, or "" if it doesn't ask for traces. As OpenTelemetry
+// specifies, case doesn't matter, and an unknown value is logged and ignored.
+func Protocol(log *slog.Logger) string {
 	setting := func(name string) string {
 		return cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_"+name), os.Getenv("OTEL_EXPORTER_OTLP_"+name))
 	}
-	switch exporter := os.Getenv("OTEL_TRACES_EXPORTER"); {
-	case strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true"),
-		exporter == "none", exporter == "" && setting("ENDPOINT") == "":
-		return "", nil
-	case exporter != "" && exporter != "otlp":
-		return "", fmt.Errorf("invalid OTEL_TRACES_EXPORTER %q; use otlp or none", exporter)
+	if strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
+		return ""
 	}
-	return cmp.Or(setting("PROTOCOL"), "http/protobuf"), nil
+	isOn := setting("ENDPOINT") != ""
+	for exporter := range strings.SplitSeq(strings.ToLower(os.Getenv("OTEL_TRACES_EXPORTER")), ",") {
+		switch strings.TrimSpace(exporter) {
+		case "":
+		case "none":
+			return ""
+		case "otlp":
+			isOn = true
+		default:
+			log.Warn("ignoring an exporter in OTEL_TRACES_EXPORTER; use otlp or none", "exporter", exporter)
+		}
+	}
+	if !isOn {
+		return ""
+	}
+	return cmp.Or(setting("PROTOCOL"), "http/protobuf")
 }
 
-// Open returns a provider that exports its spans, or nil if protocol is "". The environment can override the
-// attributes in service. stop sends the remaining spans.
+// Open returns a provider that exports its spans, or nil if protocol is "" or the settings are unusable. The
+// environment can override the attributes in service. stop sends the remaining spans.
 func Open(
 	protocol string, service map[string]string, log *slog.Logger, opts ...sdk.TracerProviderOption,
-) (_ trace.TracerProvider, stop func(), err error) {
+) (_ trace.TracerProvider, stop func()) {
 	ctx := context.Background()
 	var exporter sdk.SpanExporter
-	switch protocol {
+	var err error
+	switch strings.ToLower(strings.TrimSpace(protocol)) {
 	case "":
-		return nil, func() {}, nil
+		return nil, func() {}
 	case "grpc":
 		exporter, err = otlptracegrpc.New(ctx)
+	default:
+		log.Warn("sending traces as http/protobuf; the only other protocol is grpc", "ignored", protocol)
+		fallthrough
 	case "http", "http/protobuf":
 		exporter, err = otlptracehttp.New(ctx)
-	default:
-		err = fmt.Errorf("invalid protocol %q; use http/protobuf or grpc", protocol)
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot export traces: %w", err)
+		log.Warn("sending no traces; check the OTEL_EXPORTER_OTLP variables", "error", err)
+		return nil, func() {}
 	}
 	var attributes []attribute.KeyValue
 	for name, value := range service {
@@ -65,7 +79,7 @@ func Open(
 	}
 	res, err := resource.New(ctx, resource.WithAttributes(attributes...), resource.WithFromEnv())
 	if err != nil {
-		return nil, nil, fmt.Errorf("invalid OTEL_RESOURCE_ATTRIBUTES: %w", err)
+		log.Warn("ignoring a part of OTEL_RESOURCE_ATTRIBUTES; write it as a=1,b=2", "error", err)
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("could not export traces", "error", err) }))
 	provider := sdk.NewTracerProvider(append(opts, sdk.WithBatcher(exporter), sdk.WithResource(res))...)
@@ -75,5 +89,5 @@ func Open(
 		if err := provider.Shutdown(ctx); err != nil {
 			otel.Handle(err)
 		}
-	}, nil
+	}
 }
