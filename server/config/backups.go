@@ -42,8 +42,7 @@ func formatDuration(d time.Duration) string {
 	return d.String()
 }
 
-// Warnings lists the settings that are valid, but won't do what their user expects.
-func (c Config) Warnings() []string {
+func (c Config) backupWarnings() []string {
 	hasSchedule := c.IsSet("backup-interval") || c.IsSet("backup-keep")
 	switch {
 	case hasSchedule && !c.IsSet("backup-to"):

@@ -108,6 +108,7 @@ type Config struct {
 	Logger *slog.Logger
 
 	origins map[string]origin // where Load found each setting, by name
+	hidden  []string          // warnings about variables that override the file
 }
 
 // The default addresses also serve as examples in error messages.

@@ -57,6 +57,7 @@ func Load(src Sources) (Config, error) {
 	for _, s := range c.acceptedSettings() {
 		if src.Env != nil {
 			if v, _ := src.Env(EnvName(s.Name)); v != "" {
+				c.noteHidden(s, v, src.Flags)
 				errs = append(errs, c.set(s, v, origin{"env", EnvName(s.Name)}))
 			}
 		}
@@ -70,6 +71,23 @@ func Load(src Sources) (Config, error) {
 	c = c.withDerivedDefaults()
 	return c, c.Validate()
 }
+
+// imageSettings are those whose variables the container image sets, so that its users may not know of them.
+var imageSettings = []string{"data-dir", "http-addr", "raft-addr"}
+
+// noteHidden adds a warning if the value of such a variable is about to replace another one from the file.
+func (c *Config) noteHidden(s Setting, value string, flags map[string]string) {
+	_, hasFlag := flags[s.Name]
+	if hasFlag || !c.IsSet(s.Name) || !slices.Contains(imageSettings, s.Name) || s.Value() == value {
+		return
+	}
+	c.hidden = append(c.hidden, fmt.Sprintf("%s overrides %s in %s, so the node uses %s instead of %s. "+
+		"The container image sets that variable; to use the file's value, set it to the empty string",
+		EnvName(s.Name), s.Name, c.origins[s.Name].place, value, s.Value()))
+}
+
+// Warnings lists the settings that are valid, but won't do what their user expects.
+func (c Config) Warnings() []string { return slices.Concat(c.hidden, c.backupWarnings()) }
 
 // IsSet reports whether [Load] found a setting.
 func (c Config) IsSet(name string) bool { return c.origins[name] != origin{} }
