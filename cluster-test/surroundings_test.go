@@ -4,6 +4,7 @@ package clustertest
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -103,4 +104,35 @@ func TestAClientBehindOneAddressLeavesABadNode(t *testing.T) {
 			}
 		})
 	}
+}
+
+// startEdgeProcess starts an edge with the variables of a container, and waits until it is ready.
+func startEdgeProcess(t *testing.T, home *node) *process.Node {
+	dir := newDir(t)
+	edge := process.NewNode(home.Bin, dir, "edge")
+	edge.Args = []string{"edge", "--http-addr", edge.HTTP}
+	edge.Env = []string{"RLSTORE_ENDPOINTS=" + home.URL(), "RLSTORE_ADDRESS_FILE=" + filepath.Join(dir, "address")}
+	testutil.Must(t, edge.Start())
+	t.Cleanup(edge.Proc.Kill)
+	testutil.EventuallyOK(t, "the edge is ready", func() error { _, err := edge.Get(t.Context(), "/readyz"); return err })
+	return edge
+}
+
+func TestAnEdgeOutlivesSIGHUPAndItsHealthCheckJudgesItAlone(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, newDir(t), "n1", "--bootstrap-expect=1")
+	n.startAndWait(t)
+	edge := startEdgeProcess(t, n)
+	isHealthy := func() bool {
+		check := exec.Command(edge.Bin, "node", "health", "--own")
+		check.Env = edge.Env
+		return check.Run() == nil
+	}
+	testutil.Must(t, edge.Proc.Signal(syscall.SIGHUP))
+	testutil.Eventually(t, "it logs that", func() bool { return strings.Contains(edge.Log.Since(0), "ignoring SIGHUP") })
+	n.freeze(t)
+	testutil.Equal(t, "healthy while its node is frozen", isHealthy(), true)
+	testutil.Must(t, n.Proc.Signal(syscall.SIGCONT))
+	edge.Proc.Kill()
+	testutil.Equal(t, "healthy once it is dead", isHealthy(), false)
 }

@@ -109,3 +109,27 @@ func TestEachTakeIsOneTrace(t *testing.T) {
 		t.Error("the log lacks the trace id")
 	}
 }
+
+func TestATakeThroughAnEdgeStaysInItsTrace(t *testing.T) {
+	t.Parallel()
+	spans, env := newCollector(t)
+	n := newNode(t, newDir(t), "n1", "--bootstrap-expect=1")
+	n.Env = env
+	n.startAndWait(t)
+	p := n.putBucketPolicy(t, "traced", 1, year, 1000)
+	edge := startEdgeProcess(t, n)
+	take := func(flags string) {
+		req, _ := http.NewRequest("POST", edge.URL()+"/v1/take", strings.NewReader(`{"key":"k","policy":"`+p.Name+`"}`))
+		req.Header = http.Header{"Content-Type": {api.MediaJSON}, "Traceparent": {"00-" + someTrace + "-" + someSpan + flags}}
+		resp, err := process.HTTPClient.Do(req)
+		testutil.Must(t, err)
+		resp.Body.Close()
+		testutil.Equal(t, "the status", resp.StatusCode, http.StatusOK)
+	}
+	take("-00")
+	take("-01")
+	spans.waitFor(t, someSpan, "POST /v1/take/batch", "commit")
+	if spans.has("", "POST /v1/take/batch", "commit") {
+		t.Error("the take that wasn't sampled has begun a trace")
+	}
+}

@@ -85,10 +85,14 @@ func (s Spans) Parents() string {
 	var list []string
 	for _, span := range s {
 		if c := span.SpanContext(); c.IsSampled() {
-			list = append(list, "00-"+c.TraceID().String()+"-"+c.SpanID().String()+"-01")
+			list = append(list, traceparentOf(c))
 		}
 	}
 	return strings.Join(list, ",")
+}
+
+func traceparentOf(c trace.SpanContext) string {
+	return "00-" + c.TraceID().String() + "-" + c.SpanID().String() + "-" + (c.TraceFlags() & trace.FlagsSampled).String()
 }
 
 // TraceID returns the id of the first trace, or "".
@@ -99,8 +103,14 @@ func (s Spans) TraceID() string {
 	return s[0].SpanContext().TraceID().String()
 }
 
-// Client is a tracer for the Go client that continues the current spans in the store.
+// Client is a tracer for the Go client that continues the current spans in the store. It also passes on that a trace
+// isn't sampled, or the node would start one of its own.
 func Client(ctx context.Context, _, _ string) (traceparent string, end func(error)) {
-	first, _, _ := strings.Cut(From(ctx).Parents(), ",")
-	return first, func(error) {}
+	for _, span := range From(ctx) {
+		c := span.SpanContext()
+		if c.IsValid() && (traceparent == "" || c.IsSampled()) {
+			traceparent = traceparentOf(c)
+		}
+	}
+	return traceparent, func(error) {}
 }

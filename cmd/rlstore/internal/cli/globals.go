@@ -21,6 +21,9 @@ import (
 // DefaultEndpoint is where a node with default settings listens.
 const DefaultEndpoint = "http://127.0.0.1:8101"
 
+// AddressFileVariable names a file in which a node or an edge notes its HTTP address. The container image sets it.
+const AddressFileVariable = "RLSTORE_ADDRESS_FILE"
+
 // globals are the flags that all commands share.
 type globals struct {
 	Endpoints  []string

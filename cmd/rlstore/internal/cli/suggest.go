@@ -111,7 +111,7 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 // RLSTORE_ variables, because Kubernetes sets some for a service named rlstore.
 func (a *App) warnAboutTypos(root *cobra.Command) {
 	known := append(config.SettingNames(), "token", "config", "standalone", "caller-token-file", "only-endpoints",
-		"fail-open")
+		"fail-open", "address-file")
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) { known = append(known, f.Name) })
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")

@@ -3,8 +3,10 @@ package clustercmd
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,7 +17,8 @@ import (
 )
 
 func newHealth(a *cli.App) *cobra.Command {
-	return &cobra.Command{
+	var own bool
+	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check whether a single node is ready, for example in a container's health check",
 		Long: `Print the readiness checks (GET /readyz) of the node at --endpoints. The exit code is 0 if the
@@ -24,19 +27,37 @@ node is ready, and 1 if not. To check the whole cluster, run 'rlstore status'.
 This also works if the node only speaks HTTPS. On the same machine, you don't need --tls-ca.`,
 		Example: `  rlstore node health --endpoints http://127.0.0.1:8102`,
 		RunE: func(cmd *cobra.Command, args []string) error {
+			own = own && useOwnAddress(a)
 			if len(args) > 0 || len(a.Endpoints) != 1 {
 				return cli.Usagef("choose a single node by its address, such as --endpoints 127.0.0.1:8102")
 			}
 			if a.WantsJSON() {
 				a.WarnIfSet(cmd, "here, because the checks are plain text", "output")
 			}
-			return runHealth(a)
+			return runHealth(a, own)
 		},
 	}
+	cmd.Flags().BoolVar(&own, "own", false, "in the container image, check the container's own node or edge")
+	return cmd
+}
+
+// useOwnAddress replaces --endpoints with the address that this container's process has noted, if there is one. In an
+// edge, RLSTORE_ENDPOINTS names the cluster.
+func useOwnAddress(a *cli.App) bool {
+	text, _ := os.ReadFile(a.Getenv(cli.AddressFileVariable))
+	host, port, err := net.SplitHostPort(string(text))
+	if err != nil {
+		return false
+	}
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	a.Endpoints = []string{"http://" + net.JoinHostPort(host, port)}
+	return true
 }
 
 // runHealth doesn't use package client, because that would retry until --timeout.
-func runHealth(a *cli.App) error {
+func runHealth(a *cli.App, isOwn bool) error {
 	endpoint, err := url.Parse(strings.TrimSuffix(a.Endpoints[0], "/"))
 	if err != nil {
 		return cli.InvalidUsage(err)
@@ -45,8 +66,8 @@ func runHealth(a *cli.App) error {
 	if err != nil {
 		return cli.InvalidUsage(err)
 	}
-	// The request carries no secrets, and loopback traffic can't be intercepted.
-	tlsConfig.InsecureSkipVerify = tlsConfig.RootCAs == nil && clientip.IsLoopback(endpoint.Hostname())
+	// The request carries no secrets, and loopback traffic can't be intercepted. An edge's CA is that of its cluster.
+	tlsConfig.InsecureSkipVerify = isOwn || tlsConfig.RootCAs == nil && clientip.IsLoopback(endpoint.Hostname())
 	transport := &http.Transport{TLSClientConfig: tlsConfig, DisableKeepAlives: true}
 	c := http.Client{Timeout: a.Timeout, Transport: transport}
 	resp, err := c.Get(endpoint.String() + "/readyz?verbose")

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
+	"github.com/rlstore/rlstore/observe/tracing"
 )
 
 // NewEdge returns the edge command.
@@ -28,6 +29,7 @@ func NewEdge(a *cli.App) *cobra.Command {
 region. It serves takes, peeks, refunds, reservations, permits and checks like a node, with the
 rights of its own token. It answers busy keys of leased policies without asking the cluster; see
 docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its leases.
+SIGHUP has no effect.
 
 Each flag can also be an environment variable, such as RLSTORE_HTTP_ADDR for --http-addr.
 Here, --timeout is how long a take waits for the cluster, and its default is 2s.`,
@@ -51,7 +53,9 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 			cfg.Logger = slog.New(slog.NewTextHandler(logqueue.New(a.Stderr), nil))
 			ctx, stop := cli.UntilSignal(cmd.Context())
 			defer stop()
-			opts := []client.Option{client.WithLogger(cfg.Logger)}
+			go onEach(ctx, hangups(), func() { cfg.Logger.Info("ignoring SIGHUP; an edge reloads its files by itself") })
+			noteAddress(a, cfg.HTTPAddr, cfg.Logger)
+			opts := []client.Option{client.WithLogger(cfg.Logger), client.WithTracer(tracing.Client)}
 			if !cmd.Flags().Changed("timeout") && a.Getenv("RLSTORE_TIMEOUT") == "" {
 				opts = append(opts, client.WithTimeout(edge.HomeTimeout))
 			}

@@ -3,6 +3,7 @@ package servecmd
 import (
 	"context"
 	"io/fs"
+	"log/slog"
 	"os"
 	"os/signal"
 	"runtime/debug"
@@ -25,6 +26,33 @@ func prepareProcess(a *cli.App) {
 	timerslack.RestartWithMoreSlack()
 	signal.Ignore(syscall.SIGPIPE) // or the process would end with the reader of its log
 	limitMemory(a, os.DirFS("/"))
+}
+
+// hangups catches SIGHUP until the process ends, or one could cut its last handover short.
+func hangups() <-chan os.Signal {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP)
+	return signals
+}
+
+func onEach(ctx context.Context, signals <-chan os.Signal, handle func()) {
+	for {
+		select {
+		case <-signals:
+			handle()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// noteAddress tells the container's health check where this process listens. That check sees no flags.
+func noteAddress(a *cli.App, addr string, log *slog.Logger) {
+	if path := a.Getenv(cli.AddressFileVariable); path != "" {
+		if err := os.WriteFile(path, []byte(addr), 0o644); err != nil {
+			log.Warn("'rlstore node health --own' will check --endpoints instead of this process", "error", err)
+		}
+	}
 }
 
 // limitMemory makes Go collect garbage before the container's limit is reached. By itself, Go ignores that limit, and

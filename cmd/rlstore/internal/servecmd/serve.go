@@ -2,11 +2,7 @@
 package servecmd
 
 import (
-	"context"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -114,29 +110,18 @@ To see the result, run 'rlstore config print' with the same flags.`,
 			ctx, stop := cli.UntilSignal(cmd.Context())
 			defer stop()
 			go paceCollector(ctx, a)
-			hangups := make(chan os.Signal, 1)
-			signal.Notify(hangups, syscall.SIGHUP) // until the process ends, or one could cut the handover short
+			hangups := hangups()
+			noteAddress(a, cfg.HTTPAddr, cfg.NewLogger(a.Stderr))
 			s, err := server.New(cfg, server.WithOwnProcess(), server.WithOverloadMonitor())
 			if err != nil {
 				return err
 			}
-			go reopenOn(ctx, hangups, s)
+			go onEach(ctx, hangups, s.ReopenAuditLog)
 			return s.Run(ctx)
 		},
 	}
 	registerSettings(cmd.Flags())
 	return cmd
-}
-
-func reopenOn(ctx context.Context, signals <-chan os.Signal, s *server.Server) {
-	for {
-		select {
-		case <-signals:
-			s.ReopenAuditLog()
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // NewConfig returns the config commands.
