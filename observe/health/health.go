@@ -84,6 +84,9 @@ func Problems(c *api.Cluster) []string {
 				"doesn't fall, check its disk, processor and network.")
 		}
 	}
+	if len(list) == 0 && awaitsReplicas(c) { // otherwise, the list has the reason
+		list = append(list, "some shards have fewer replicas than the replication factor. Wait until they are copied.")
+	}
 	switch stopped := shardsWithoutMajority(c); {
 	case c.ReplicationFactor != "" && len(stopped) > 0 && stopped[0] != describe.ShardName(0):
 		list = append(list, fmt.Sprintf("Takes in %s will fail, unless their policy's on_unavailable allows them.",

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
@@ -30,6 +31,20 @@ func ShardsHeldBy(c *api.Cluster, id string) (shards []uint32) {
 
 func isVoter(s *api.ShardStatus, id string) bool {
 	return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id && m.Voter })
+}
+
+// awaitsReplicas reports whether a shard can't lose a node until it gets a voter that it lacks. After a replacement,
+// it takes seconds until the placement names that voter.
+func awaitsReplicas(c *api.Cluster) bool {
+	factor, err := strconv.Atoi(c.ReplicationFactor)
+	if err != nil || !c.Moving {
+		return false
+	}
+	staying := slices.DeleteFunc(slices.Clone(c.Nodes), func(n api.ClusterNode) bool { return n.Leaving })
+	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
+		voters := votersOf(&s)
+		return len(voters) < min(factor, len(staying)) && spareVoters(c, voters) <= 0
+	})
 }
 
 // SlotCount returns how many slots a shard has.

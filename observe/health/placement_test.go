@@ -99,3 +99,26 @@ func TestAShellReadsAQuotedKeyUnchanged(t *testing.T) {
 		testutil.Equal(t, "the word", string(out), key)
 	}
 }
+
+func TestAShardThatAwaitsAReplacedVoterIsDegraded(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(*api.Cluster)
+		want   string
+	}{
+		"two of three voters": {func(*api.Cluster) {}, "degraded"},
+		"a factor of two":     {func(c *api.Cluster) { c.ReplicationFactor = "2" }, "healthy"},
+		"only two nodes stay": {func(c *api.Cluster) {
+			for i := range c.Nodes[2:] {
+				c.Nodes[2+i].Leaving = true
+			}
+		}, "healthy"},
+		"three of five voters": {func(c *api.Cluster) {
+			c.ReplicationFactor, c.Shards[1].Members = "5", c.Shards[2].Members
+		}, "healthy"},
+	} {
+		c := placedCluster("abcabc")
+		c.Moving, c.Shards[1].Members = true, c.Shards[1].Members[:2]
+		tc.change(c)
+		testutil.Equal(t, name, Assess(c).Status, tc.want)
+	}
+}
