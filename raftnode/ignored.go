@@ -2,7 +2,7 @@ package raftnode
 
 import "fmt"
 
-// Some flags only count when a cluster is created. Package bootstrap warns about --join.
+// Some flags only count when a cluster is created.
 
 // warnAboutIgnoredFlags logs the flags that ask for another cluster than the one that this node is in.
 func (n *Node) warnAboutIgnoredFlags() {

@@ -1,13 +1,20 @@
 package raftnode
 
 import (
+	"context"
+	"errors"
+	"net"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
+	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
 func TestANodeCanJoinThroughOneThatHasJustJoined(t *testing.T) {
@@ -65,4 +72,33 @@ func TestNoShardAddsANodeBeforeTheCatalogHas(t *testing.T) {
 	if asked.groups.Shard(1).Replica.IsMember(joiner.ID) && !asked.groups.All()[group.CatalogID].Replica.IsMember(joiner.ID) {
 		t.Error("the node is in shard 1, but not in the catalog's group")
 	}
+}
+
+// --join also lists a node of another cluster, and one that waits for a cluster.
+func TestMembersThatHaveAllMovedFindEachOtherWhenTheNetworkIsLate(t *testing.T) {
+	t.Parallel()
+	c, other := startCluster(t, 2), startCluster(t, 1)
+	id := c.nodes[0].ClusterID()
+	c.closeAll()
+	c.addrs[0], c.addrs[1] = process.FreeAddr(), process.FreeAddr()
+	waiting := other.open(1, founding(3))
+	join := []string{c.addrs[0], c.addrs[1], other.addrs[0], other.addrs[1]}
+	for i := range 2 {
+		var failures atomic.Int32
+		c.open(i, founding(3), joining(join...), func(cfg *Config) {
+			cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				if slices.Contains(join[:2], addr) && failures.Add(1) == 1 {
+					return nil, errors.New("the network is unreachable")
+				}
+				return mesh.DialTCP(ctx, addr)
+			}
+		})
+	}
+	c.awaitReady()
+	for i, n := range c.nodes {
+		testutil.Equal(t, "the cluster", n.ClusterID(), id)
+		c.awaitVoters(i, "n1, n2")
+	}
+	other.awaitVoters(0, "n1")
+	testutil.Equal(t, "the cluster of the waiting node", waiting.ClusterID(), "")
 }

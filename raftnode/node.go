@@ -228,7 +228,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	if n.Archive != nil {
 		n.tasks.Go(func() { n.Archive.Run(ctx) })
 	}
-	n.tasks.Go(func() { n.bootstrap.WarnAboutJoinAddrs(ctx) })
+	n.tasks.Go(func() { n.bootstrap.FindMembers(ctx) })
 	n.tasks.Go(func() { _ = poll.Until(ctx, time.Second, func() bool { n.joinGroups(ctx); return n.Removed() }) })
 }
 

@@ -1,6 +1,7 @@
 // Package bootstrap finds or starts the cluster of a new node.
 //
-// Call [LoadOrCreate] first. If the node is not in a cluster, call [Bootstrap.Run].
+// Call [LoadOrCreate] first. If the node is not in a cluster, call [Bootstrap.Run]. Once it is, call
+// [Bootstrap.FindMembers].
 //
 // # How a new node finds its cluster
 //

@@ -7,7 +7,6 @@ import (
 
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/raftnode/mesh"
 	"github.com/rlstore/rlstore/raftnode/peers"
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
@@ -84,20 +83,4 @@ func (b *Bootstrap) fetchClusterInfo(ctx context.Context, nodes []peers.Status) 
 		return cluster, err
 	}
 	return cluster, nil
-}
-
-// WarnAboutJoinAddrs warns if a --join address points to a cluster other than this node's. The node doesn't need
-// --join any more, but it may be in the wrong cluster.
-func (b *Bootstrap) WarnAboutJoinAddrs(ctx context.Context) {
-	for _, addr := range b.cfg.Join {
-		if addr == b.cfg.Self.Raft {
-			continue
-		}
-		var refused *mesh.RefusedError
-		if _, err := b.peers.Ask(ctx, member.Member{Raft: addr}); errors.As(err, &refused) && !refused.Retryable {
-			b.logger.Warn("a node listed in --join rejects this node, so this node stays in its own cluster. "+
-				"To move this node to another cluster, start it with an empty data directory",
-				"cluster", b.nodeFile.Get().ClusterID, "error", err)
-		}
-	}
 }
