@@ -198,7 +198,8 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	return api.ClusterNode{
 		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host, Load: s.Load,
-		Zone: s.Zone, Leaving: n.isLeaving(m.ID), BrokenLinks: len(n.peers.Unreached(m.ID)), Backups: s.Backups,
+		Zone: s.Zone, Leaving: n.isLeaving(m.ID), Backups: s.Backups,
+		BrokenLinks: len(n.peers.Unreached(m.ID)) + len(n.peers.FailedChecks(m.ID)),
 	}
 }
 
@@ -212,6 +213,9 @@ func (n *Node) linkProblem(id member.ID, isReachable bool) string {
 	}
 	if unreached := n.peers.Unreached(id); unreached != nil && id != n.self.ID {
 		return "it can't connect to the raft port of " + member.Names(unreached) + "; check the network"
+	}
+	if failed := n.peers.FailedChecks(id); failed != nil {
+		return "it can't forward takes to " + describe.And(failed) + "; check the firewall and the MTU for the raft port"
 	}
 	return ""
 }

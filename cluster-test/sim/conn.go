@@ -52,6 +52,9 @@ func (h *half) signal() {
 }
 
 func (h *half) send(data []byte) {
+	if mtu := h.n.link(h.from, h.to).mtu; mtu > 0 && len(data) > mtu {
+		h.isDropped = true
+	}
 	at := h.n.link(h.from, h.to).transmit(len(data)).Add(h.n.randomLatency(h.from, h.to))
 	if at.Before(h.last) {
 		at = h.last

@@ -33,6 +33,7 @@ type network struct {
 	links     map[[2]string]*link  // with faults, by sender and receiver
 	paused    map[string][]func()  // by host: what happens when it wakes up
 	closed    map[string]bool      // the addresses whose packets a firewall drops
+	guarded   map[string]bool      // the addresses to which a firewall drops only new connections
 	lastConn  int                  // number of the last connection
 }
 
@@ -41,6 +42,7 @@ type link struct {
 	cut   bool
 	since time.Time
 	delay time.Duration // in addition to the latency
+	mtu   int           // if set, a larger write is lost, with all that follows on its connection
 
 	rate      int       // bytes per second that all its connections share; 0 if there is no limit
 	busyUntil time.Time // with what was sent so far
@@ -78,6 +80,7 @@ func newNetwork(rng *rand.Rand) *network {
 	return &network{
 		rng: rng, listeners: map[string]*listener{}, conns: map[*conn]struct{}{},
 		links: map[[2]string]*link{}, paused: map[string][]func(){}, closed: map[string]bool{},
+		guarded: map[string]bool{},
 	}
 }
 
@@ -218,6 +221,32 @@ func (n *network) openPort(addr string) {
 	}
 }
 
+// guardPort turns a firewall on or off that drops new connections to an address.
+func (n *network) guardPort(addr string, on bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.guarded[addr] = on
+}
+
+// resetIdle resets the connections to an address on which the dialer has sent nothing for some time.
+func (n *network) resetIdle(addr string, idle time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for c := range n.conns {
+		if c.remoteAddr == addr && time.Since(c.out.last) > idle {
+			n.fail(c, errReset)
+		}
+	}
+}
+
+// setMTU makes a link lose larger writes in both directions. 0 ends that, but not for what was lost.
+func (n *network) setMTU(a, b string, bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.link(a, b).mtu = bytes
+	n.link(b, a).mtu = bytes
+}
+
 // slow adds a delay to a direction.
 func (n *network) slow(from, to string, d time.Duration) {
 	n.mu.Lock()
@@ -312,7 +341,7 @@ func (n *network) dial(ctx context.Context, from, addr string, alive func() bool
 		}
 		n.mu.Lock()
 		there, back := n.link(from, to), n.link(to, from)
-		if there.cut || back.cut || n.isPaused(from) || n.closed[addr] {
+		if there.cut || back.cut || n.isPaused(from) || n.closed[addr] || n.guarded[addr] {
 			n.mu.Unlock()
 			if err := pause(ctx, 100*time.Millisecond<<min(try, 4)); err != nil { // the next SYN
 				return nil, err

@@ -38,7 +38,33 @@ func (p *Port) Call(ctx context.Context, addr string, method uint8, payload []by
 // CallUrgent is Call over a second connection, for short messages that must not wait behind
 // forwarded batches.
 func (p *Port) CallUrgent(ctx context.Context, addr string, method uint8, payload []byte) ([]byte, error) {
-	return p.call(ctx, connKey{addr: addr, urgent: true}, method, payload)
+	return p.call(ctx, connKey{addr: addr, use: forUrgentCalls}, method, payload)
+}
+
+// checkBytes is more than fits into a packet of 1,500 bytes.
+const checkBytes = 2 << 10
+
+// Check returns an error if the network would keep a large [Port.Call] from a node. It opens the connection for
+// calls, unless that is open, and then exchanges a large ping.
+//
+// That ping has a connection of its own. So it never waits behind calls, and if it is lost, small calls still work.
+func (p *Port) Check(ctx context.Context, addr string) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*p.pingTimeout)
+	defer cancel()
+	c, err := p.connTo(ctx, connKey{addr: addr})
+	if err == nil && c.out == nil {
+		err = c.err
+	}
+	if err == nil {
+		_, err = p.call(ctx, connKey{addr: addr, use: forChecks}, methodPing, make([]byte, checkBytes))
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrNoReply):
+		return errors.New("large packets get no answer")
+	}
+	return fmt.Errorf("a new connection failed: %w", Cause(err))
 }
 
 func (p *Port) call(ctx context.Context, key connKey, method uint8, payload []byte) ([]byte, error) {
@@ -78,10 +104,19 @@ func (p *Port) call(ctx context.Context, key connKey, method uint8, payload []by
 	}
 }
 
+// connUse says which of the connections to a peer is meant.
+type connUse int
+
+const (
+	forCalls connUse = iota
+	forUrgentCalls
+	forChecks
+)
+
 // connKey identifies a connection to a peer.
 type connKey struct {
-	addr   string
-	urgent bool
+	addr string
+	use  connUse
 	// self is this node's identity in the handshake. After the node has joined a cluster,
 	// its calls need a new connection: on the old one, the peer believes that the node is
 	// not in a cluster.
@@ -91,7 +126,7 @@ type connKey struct {
 // callConn is the calling side of a connection.
 type callConn struct {
 	ready chan struct{} // closed when connected or failed
-	out   *frameWriter
+	out   *frameWriter  // nil if the dial has failed
 
 	mu     sync.Mutex
 	err    error    // why the connection ended; set once
@@ -129,7 +164,7 @@ func (p *Port) runConn(c *callConn, key connKey) {
 		defer p.mu.Unlock()
 		delete(p.conns, key)
 		// Urgent calls never pause, so they notice an outage. After one, TCP may hold back the other connection for many seconds.
-		if other := p.conns[connKey{addr: key.addr, self: key.self}]; other != nil {
+		if other := p.conns[connKey{addr: key.addr, self: key.self}]; other != nil && key.use == forUrgentCalls {
 			other.closeIfIdle()
 		}
 	}

@@ -6,7 +6,7 @@
 //  1. Create a [Port] with [New], and call [Port.Start] with the handlers for calls.
 //  2. Call [Port.AddGroup] for each Raft group. It returns the stream layer that the Raft
 //     library's network transport needs. You can add and close groups at any time.
-//  3. Send requests to other nodes with [Port.Call].
+//  3. Send requests to other nodes with [Port.Call]. [Port.Check] tests the way to one.
 //  4. [Port.Close] closes all connections, and waits for all handlers to return.
 //
 // # Protocol

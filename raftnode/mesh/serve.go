@@ -70,7 +70,8 @@ func (p *Port) readCalls(ctx context.Context, c net.Conn, from Identity, out *fr
 		reply := frame{id: f.id, method: f.method | replyBit}
 		size := max(int64(len(f.payload)), minCallBytes)
 		switch {
-		case f.method == methodPing: // send the empty reply
+		case f.method == methodPing:
+			reply.payload = f.payload
 		case f.method == methodCancel:
 			if cancel, ok := cancels.Load(f.id); ok {
 				cancel.(context.CancelFunc)()

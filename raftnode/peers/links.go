@@ -51,6 +51,8 @@ type report struct {
 	Links
 	Unanswered map[member.ID]int `json:"unanswered"` // ticks since each peer has answered
 	Heard      []member.ID       `json:"heard"`      // the peers that have just sent a ping or an answer
+
+	Checks map[member.ID]check `json:"checks,omitempty"` // only the suspect ones; nodes up to 0.12.0 send none
 }
 
 // link is what this node knows about another. All numbers are ticks.
@@ -60,6 +62,9 @@ type link struct {
 	unanswered int
 	isPinging  bool
 	age        int // since this node has started, or learned of the other
+	check      check
+	isChecking bool
+	isWarned   bool // the log says that its check has failed
 
 	downFor   int // without evidence that it is up
 	unsettled int // counts down to 0
@@ -96,6 +101,10 @@ func (ls *links) tick(others []member.Member) (toPing []member.Member) {
 	ls.byID, ls.own, ls.unsteady = byID, Links{}, max(0, ls.unsteady-1)
 	for id, l := range byID {
 		l.downFor, l.unsettled = l.downFor+1, max(0, l.unsettled-1)
+		l.check.Overdue++
+		if l.unanswered >= brokenTicks { // the whole link is down, so a failed check says nothing new
+			l.check = check{}
+		}
 		if !ls.isUp(id) {
 			if l.downFor > freshTicks {
 				l.unsettled = settleTicks
@@ -103,9 +112,9 @@ func (ls *links) tick(others []member.Member) (toPing []member.Member) {
 			continue
 		}
 		l.downFor = 0
-		ls.count(&ls.own.Suspect, l, freshTicks+1)
+		ls.count(&ls.own.Suspect, l, freshTicks+1, check.isSuspect)
 		if l.unsettled == 0 {
-			ls.count(&ls.own.Broken, l, brokenTicks)
+			ls.count(&ls.own.Broken, l, brokenTicks, check.hasFailed)
 		}
 	}
 	if ls.own.Broken != (fitness.Links{}) {
@@ -119,12 +128,12 @@ func (ls *links) tick(others []member.Member) (toPing []member.Member) {
 	return toPing
 }
 
-// count adds each direction of a link that has been silent for some ticks.
-func (ls *links) count(sum *fitness.Links, l *link, ticks int) {
-	if l.reportAge >= ticks || l.report.Unanswered[ls.self] >= ticks {
+// count adds each direction of a link that has been silent for some ticks, or whose check is bad.
+func (ls *links) count(sum *fitness.Links, l *link, ticks int, isBad func(check) bool) {
+	if l.reportAge >= ticks || l.report.Unanswered[ls.self] >= ticks || isBad(l.report.Checks[ls.self]) {
 		sum.In++
 	}
-	if l.unanswered >= ticks {
+	if l.unanswered >= ticks || isBad(l.check) {
 		sum.Out++
 	}
 }
@@ -156,11 +165,14 @@ func (ls *links) reportOf(id member.ID) (r report) {
 		return l.report
 	}
 	if id == ls.self {
-		r = report{Links: ls.own, Unanswered: map[member.ID]int{}}
+		r = report{Links: ls.own, Unanswered: map[member.ID]int{}, Checks: map[member.ID]check{}}
 		for other, l := range ls.byID {
 			r.Unanswered[other] = min(l.unanswered, l.age) // the others may not have noticed a quick restart
 			if l.reportAge <= freshTicks {
 				r.Heard = append(r.Heard, other)
+			}
+			if l.check.isSuspect() {
+				r.Checks[other] = l.check
 			}
 		}
 	}
@@ -178,6 +190,10 @@ func (t *Tracker) WatchLinks(ctx context.Context) {
 		}
 		for _, m := range others {
 			t.logAbsence(m.ID)
+			t.logCheck(m)
+			if t.links.beginCheck(m.ID) {
+				pings.Go(func() { t.checkLink(ctx, m) })
+			}
 		}
 	})
 }
@@ -224,7 +240,8 @@ func (t *Tracker) CallsMajority(id member.ID, voters []member.ID) bool {
 	return answering > len(voters)/2
 }
 
-// LinksOf returns what a member, which may be this node, has last said about its links. If this node doesn't hear it, that link is broken.
+// LinksOf returns what a member, which may be this node, has last said about its links. If this node doesn't hear it, or
+// its check has failed, that link is broken.
 func (t *Tracker) LinksOf(id member.ID) (links Links) {
 	ls := &t.links
 	ls.mu.Lock()
@@ -234,7 +251,7 @@ func (t *Tracker) LinksOf(id member.ID) (links Links) {
 		return ls.own
 	case l == nil:
 		return links
-	case l.unanswered >= brokenTicks && l.downFor == 0 && l.unsettled == 0:
+	case l.unanswered >= brokenTicks && l.downFor == 0 && l.unsettled == 0, l.check.hasFailed():
 		links = l.report.Links
 		links.Broken.In, links.Suspect.In, links.Unsteady = max(1, links.Broken.In), max(1, links.Suspect.In), true
 		return links
