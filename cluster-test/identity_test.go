@@ -53,9 +53,11 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	n1, n3 := c.nodes[0], c.nodes[2]
 	from1, from3 := n1.Log.Size(), n3.Log.Size()
 	twin.start(t)
-	testutil.Equal(t, "the copy's exit code", twin.waitExit(t), 1)
+	testutil.Equal(t, "the copy's exit code", twin.waitExit(t), 78)
 	wantOneLineError(t, twin.Log.Since(0),
-		"two processes are running as node n2", "is responding at "+original.Raft, "empty data directory")
+		"two processes are running as node n2", "is responding at "+original.Raft, "empty data directory",
+		"the one at "+twin.Raft, "disable rlstore on its old machine, and start it on the other")
+	original.waitForWarning(t, "the one at "+twin.Raft+" was rejected in favor of the one at "+original.Raft)
 	// The copy may exit before it has contacted both nodes.
 	log := n1.Log.Since(from1) + n3.Log.Since(from3)
 	testutil.Between(t, "reports of the copy", strings.Count(log, "two processes are running"), 1, 2)
@@ -66,6 +68,34 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	if d := original.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k"}); d.Remaining != 89 {
 		t.Errorf("%d tokens left, want 89", d.Remaining)
 	}
+}
+
+// Both machines of a node that has moved are down, and the old one boots first. The advice must bring the real node back.
+func TestTheRealNodeCanReturnAfterItsStaleCopyHasBootedFirst(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, func(*node) {})
+	p := c.putTokens(t, 100)
+	moved, stale := c.nodes[2], newNode(t, newDir(t), "n3")
+	moved.terminate(t)
+	testutil.Must(t, os.CopyFS(stale.Dir, os.DirFS(moved.Dir)))
+	moved.startAndWait(t)
+	moved.mustTake(t, api.TakeRequest{Policy: p.Name, Key: "k", Cost: new(int64(10))})
+	moved.terminate(t)
+	stale.startAndWait(t)
+	for _, n := range c.others(moved) {
+		n.waitForStatus(t, "the stale copy is the member", stale.isListedIn)
+	}
+
+	from := moved.Log.Size()
+	moved.start(t)
+	testutil.Equal(t, "the real node's exit code", moved.waitExit(t), 78)
+	wantOneLineError(t, moved.Log.Since(from), moved.Raft, stale.Raft, "disable rlstore on its old machine")
+	c.nodes[0].waitForWarning(t, "the one at "+moved.Raft+" was rejected in favor of the one at "+stale.Raft)
+
+	stale.terminate(t)
+	moved.startAndWait(t)
+	c.nodes[0].waitForStatus(t, "the real node is the member", moved.isListedIn)
+	moved.wantLeft(t, p.Name, "k", 90)
 }
 
 // A node that lost its disk has also lost its votes, so it must not vote again as the same member.

@@ -31,13 +31,13 @@ func run(t *testing.T, program string, args ...string) string {
 	return string(out)
 }
 
-func TestSystemdRestartsANodeHoweverItEnds(t *testing.T) {
+func TestSystemdRestartsANodeUnlessItIsARejectedCopy(t *testing.T) {
 	unit, err := os.ReadFile("package/rlstore.service")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line, want := range map[string]bool{
-		"\nRestart=always\n": true, "\nStartLimitIntervalSec=0\n": true, "\nRestartPreventExitStatus": false,
+		"\nRestart=always\n": true, "\nStartLimitIntervalSec=0\n": true, "\nRestartPreventExitStatus=78\n": true,
 	} {
 		if strings.Contains(string(unit), line) != want {
 			t.Errorf("want %q in the unit: %v", line, want)

@@ -23,6 +23,8 @@ var (
 		"How much of a limited resource is used, where it is scarcest. Act at 0.8.", []string{"resource"}, nil)
 	descJumps = prometheus.NewDesc("rlstore_clock_jumps_total",
 		"Clock jumps on this machine that were ignored. If it keeps rising, check the clock.", nil, nil)
+	descOffset = prometheus.NewDesc("rlstore_clock_offset_seconds",
+		"How far this machine's clock is ahead of those of most nodes. Investigate beyond 2 s, either way.", nil, nil)
 )
 
 // Collectors returns this node's metrics.
@@ -38,7 +40,9 @@ func (n *Node) Collectors() []prometheus.Collector {
 type collector struct{ node *Node }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
-	all := []*prometheus.Desc{descReachable, descDiskFree, descDiskSize, descRepair, descSlow, descUsed, descJumps}
+	all := []*prometheus.Desc{
+		descReachable, descDiskFree, descDiskSize, descRepair, descSlow, descUsed, descJumps, descOffset,
+	}
 	for _, d := range all {
 		ch <- d
 	}
@@ -46,6 +50,7 @@ func (collector) Describe(ch chan<- *prometheus.Desc) {
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(descJumps, prometheus.CounterValue, float64(c.node.clock.Jumps()))
+	ch <- prometheus.MustNewConstMetric(descOffset, prometheus.GaugeValue, c.node.clockOffset().Seconds())
 	slow := 0.0
 	if c.node.peers.Speed().Slow != "" {
 		slow = 1

@@ -206,6 +206,7 @@ func (n *Node) startTasks(ctx context.Context) {
 	n.tasks.Go(func() { n.peers.Run(ctx, afterRound) })
 	n.tasks.Go(func() { n.peers.WatchLinks(ctx) })
 	n.tasks.Go(func() { n.watchSpeed(ctx) })
+	n.tasks.Go(func() { n.watchClock(ctx) })
 	n.tasks.Go(func() { n.watchCapacity(ctx) })
 	n.placing.Go(func() { catalog.Resume(ctx) }) // it writes to the log
 

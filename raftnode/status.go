@@ -77,16 +77,15 @@ func (n *Node) catalogProblem() string {
 		"if this lasts, check its disk and its network"
 }
 
-// ownWarnings returns the warnings about this node's flags, disk and port.
+// ownWarnings returns the warnings about this node's flags, clock, disk and port.
 func (n *Node) ownWarnings() (list []string) {
-	if warning := n.ignoredShards(); warning != "" {
-		list = append(list, warning)
-	}
-	if warning := n.cfg.WebhookSecrets.Warning(); warning != "" {
-		list = append(list, warning)
-	}
-	if warning := n.speedWarning(); warning != "" {
-		list = append(list, warning)
+	for _, warning := range []string{
+		n.ignoredShards(), n.cfg.WebhookSecrets.Warning(), n.speedWarning(), n.peers.DuplicateWarning(),
+		n.clockWarning(),
+	} {
+		if warning != "" {
+			list = append(list, warning)
+		}
 	}
 	space := n.space.Load()
 	if space.isCramped() && !space.isLow() && n.CatalogView().IsPlaced() {

@@ -15,6 +15,14 @@ func (g *Group) TimeOfDay(own int64) int64 {
 	return own
 }
 
+// ClockOffset returns how far this node's wall clock is ahead of those of most voters. It is 0 unless more than half of
+// them are on the same side of it.
+func (g *Group) ClockOffset() time.Duration {
+	clocks, members := g.memberClocks()
+	own := g.cfg.WallClock()
+	return time.Duration(own - clustertime.MajorityTime(own, clocks, members))
+}
+
 // memberClocks returns the wall clocks of the voters that have answered, and the number of all voters.
 func (g *Group) memberClocks() (clocks []int64, members int) {
 	now, voters := g.cfg.SteadyClock.Now(), g.Replica.Voters()

@@ -59,6 +59,10 @@ func Names(ids []ID) string {
 // ReuseHint tells the operator how to reuse a removed node.
 const ReuseHint = "to use it again, start it with an empty data directory"
 
+// ErrDuplicate means that a process must stay stopped, because an older one runs as the same member. The node's name
+// follows its text.
+var ErrDuplicate = errors.New("two processes are running as node")
+
 // Member is one node of the cluster.
 type Member struct {
 	ID   ID     `json:"id"`

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -77,10 +76,10 @@ func (t *Tracker) Ask(ctx context.Context, to member.Member) (s Status, err erro
 	s.WallOffset = s.WallClock - (before+s.HeardAt)/2
 	t.lags.observe(&s, &own)
 	if s.DuplicateAt != "" && s.ClusterID == own.ClusterID {
-		t.cfg.OnFatal(duplicateNodeError(own.ID, s.DuplicateAt, "this one"))
+		t.cfg.OnFatal(duplicateNodeError(own.Member, s.DuplicateAt))
 	}
 	if firstAt := t.record(ctx, s, own.ClusterID); firstAt != "" {
-		return s, duplicateNodeError(s.ID, firstAt, "the one at "+s.Raft)
+		return s, duplicateNodeError(s.Member, firstAt)
 	}
 	return s, nil
 }
@@ -140,11 +139,7 @@ func (t *Tracker) record(ctx context.Context, s Status, cluster string) (firstAt
 		return ""
 	case s.Raft == known.Raft:
 	case t.isDuplicate(ctx, known, s):
-		t.duplicateWarning.Do(func() {
-			t.cfg.Logger.Error("two processes are running with the same node identity; ignoring the newer one. "+
-				"Stop it, or start it with an empty data directory",
-				"peer", s.ID, "raft", known.Raft, "ignored", s.Raft)
-		})
+		t.noteDuplicate(s.Member, known.Raft)
 		return known.Raft
 	case ctx.Err() != nil: // isDuplicate had no time to check
 		return ""
@@ -201,11 +196,4 @@ func (t *Tracker) update(known member.Member, s Status) bool {
 	t.recordClaims(&s)
 	t.lags.record(&s)
 	return true
-}
-
-// duplicateNodeError returns the error for when an older process at addr is running as the same node. The newer one
-// can't replace it, because its disk may lack entries that the older one has confirmed.
-func duplicateNodeError(id member.ID, addr, newer string) error {
-	return fmt.Errorf("two processes are running as node %s: the other one is responding at %s and will keep running; "+
-		"leave %s stopped, or start it with an empty data directory", id.Name(), addr, newer)
 }

@@ -81,6 +81,9 @@ type Tracker struct {
 	joiners map[member.Member]time.Time // when each last asked; see Joiners
 	claims  map[uint32]claim            // by group
 	tenures map[uint32]tenure           // by group
+
+	rejection  string // see DuplicateWarning
+	rejectedAt time.Time
 }
 
 // peer is what a node knows about one other node.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/raftnode/member"
 )
 
 // Scripts rely on these exit codes.
@@ -15,6 +16,7 @@ const (
 	ExitDenied      = 10 // the take was denied
 	ExitUnavailable = 11 // nothing was applied
 	ExitUnknown     = 12 // the request may have been applied
+	ExitDuplicate   = 78 // another process runs as this node; the systemd unit doesn't restart after it
 )
 
 // These errors end a command that has already printed its result. They only set the exit code.
@@ -51,6 +53,8 @@ func exitCode(err error) int {
 		return ExitOK
 	case errors.Is(err, ErrDenied):
 		return ExitDenied
+	case errors.Is(err, member.ErrDuplicate):
+		return ExitDuplicate
 	case errors.As(err, new(*usageError)):
 		return ExitUsage
 	case errors.Is(err, client.ErrOutcomeUnknown): // takes precedence if err wraps both

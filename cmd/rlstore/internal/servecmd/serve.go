@@ -83,6 +83,7 @@ func NewServe(a *cli.App) *cobra.Command {
 		Short: "Run a node",
 		Long: `Run one node. On SIGTERM or SIGINT, the node hands over the shards that it leads, finishes
 its requests and stops. A second signal stops it immediately. On SIGHUP, it reopens its audit log.
+It exits with 78 if another process runs as the same node. Don't restart it automatically then.
 
 Each setting can be a flag (--node-id), an environment variable (RLSTORE_NODE_ID) or a key in
 the --config file (node-id: n1). Flags override variables, and variables override the file.
