@@ -82,6 +82,24 @@ groups:
           summary: "Other nodes can't reach {{ $labels.peer }}."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodecutoff
 
+      # An upgrade, its rollback and a second attempt are three restarts.
+      - alert: RlstoreNodeKeepsRestarting
+        expr: >-
+          changes(process_start_time_seconds{job=~".*rlstore.*", job!~".*-edge"}[15m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has restarted more than three times in 15 minutes."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodekeepsrestarting
+
+      - alert: RlstoreClockWrong
+        expr: >-
+          abs(rlstore_clock_offset_seconds) > 2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from those of most nodes by more than 2 s."
+          runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreclockwrong
+
       - alert: RlstoreTakesFail
         expr: >-
           sum by (job, namespace) (rate(rlstore_operations_failed_total{code=~"no-leader|overloaded|outcome-unknown|disk-full|internal"}[2m])) > 0.1

@@ -445,3 +445,34 @@ tests:
             exp_annotations:
               summary: "Requests keep being rejected for their access token. 'rlstore auth status' lists them."
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccessrejected
+
+  # n1 is killed eight times in five minutes. n2 is upgraded, rolled back and upgraded again.
+  - interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="rlstore",instance="n1"}', values: 0x30 1840 1915 stale 2030 2100x60}
+      - {series: 'process_start_time_seconds{job="rlstore",instance="n2"}', values: 0x30 1840 stale 1950 2030x60}
+      - {series: 'process_start_time_seconds{job="other",instance="o1"}', values: 0+60x90}
+    alert_rule_test:
+      - {alertname: RlstoreNodeKeepsRestarting, eval_time: 30m}
+      - alertname: RlstoreNodeKeepsRestarting
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: n1 has restarted more than three times in 15 minutes.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodekeepsrestarting
+      - {alertname: RlstoreNodeKeepsRestarting, eval_time: 55m}
+
+  - interval: 1m
+    input_series:
+      - {series: 'rlstore_clock_offset_seconds{job="rlstore",instance="n1"}', values: 0x20 60 0x9 -60x60}
+      - {series: 'rlstore_clock_offset_seconds{job="rlstore",instance="n2"}', values: 0.5x90}
+    alert_rule_test:
+      - {alertname: RlstoreClockWrong, eval_time: 21m}
+      - alertname: RlstoreClockWrong
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, instance: n1}
+            exp_annotations:
+              summary: The clock of n1 differs from those of most nodes by more than 2 s.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreclockwrong
