@@ -70,7 +70,7 @@ func TestACopyOfARunningNodeIsRefused(t *testing.T) {
 	}
 }
 
-// Both machines of a node that has moved are down, and the old one boots first. The advice must bring the real node back.
+// Both machines of a node that has moved are down, and the old one boots first.
 func TestTheRealNodeCanReturnAfterItsStaleCopyHasBootedFirst(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, func(*node) {})

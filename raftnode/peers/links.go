@@ -240,8 +240,8 @@ func (t *Tracker) CallsMajority(id member.ID, voters []member.ID) bool {
 	return answering > len(voters)/2
 }
 
-// LinksOf returns what a member, which may be this node, has last said about its links. If this node doesn't hear it, or
-// its check has failed, that link is broken.
+// LinksOf returns what a member, which may be this node, has last said about its links. If this node doesn't hear it,
+// or its check has failed, that link is broken.
 func (t *Tracker) LinksOf(id member.ID) (links Links) {
 	ls := &t.links
 	ls.mu.Lock()
