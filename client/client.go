@@ -31,6 +31,7 @@ type Client struct {
 	freezes   breaker.Freezes
 	lines     *line.Lines[Decision]
 	abandoned abandonedCalls
+	warned    sync.Map    // the path of a policy to a time.Duration by clock; see [Client.logWarnings]
 	closed    atomic.Bool // Close has begun, so no more calls may start
 
 	watching atomic.Bool // see [Client.watchUnenforced]

@@ -75,6 +75,7 @@ func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err err
 	}
 	if req.policyPath != "" && !req.ChangesNothing() {
 		c.repeater.ForgetAll(c.clock.Now())
+		c.logWarnings(req)
 	}
 	return unknownIfMaybeApplied(req.maybeApplied, err)
 }

@@ -62,7 +62,8 @@ func WithPlainToken() Option { return func(c *config) { c.transportConfig.PlainT
 // for a leader.
 func WithOnlyEndpoints() Option { return func(c *config) { c.onlyEndpoints = true } }
 
-// WithLogger sets the logger for problems with the cluster. By default, nothing is logged.
+// WithLogger sets the logger for problems with the cluster, and for warnings about edits of policies and overrides: at
+// most one a minute for each policy. By default, nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l } }
 
 // Clock measures the age of leases and local buckets. It never runs backward. The default is the

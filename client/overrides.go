@@ -49,6 +49,8 @@ func (c *Client) listOverrides(ctx context.Context, policy string,
 //
 // Without o.TTL, an override from [Client.Overrides] keeps its end. To make it permanent, clear
 // o.ExpiresInMS and o.Until. An o.Then that comes from a response is ignored.
+//
+// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
 func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	opts ...PolicyOption) (api.Override, error) {
 	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
@@ -90,6 +92,8 @@ func mergeBody(o api.Override) any {
 //
 // With [ExpiresIn], it starts a trial, after which the key returns to its plan. With [Then], and that or [Until], it moves to another one.
 // For a pattern, or to learn what the plan has replaced, use [Client.PutOverride].
+//
+// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
 func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn int, opts ...PolicyOption) error {
 	if err := checkNoPattern(key, "PutOverride"); err != nil {
 		return err
@@ -104,6 +108,9 @@ func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn
 // Ban denies all takes of a key until [Client.LiftBan], or for the time of [ExpiresIn]. The key's plan or override stays
 // beneath the ban, and can still be changed. A second ban replaces the first, unless that ends later; the result is
 // the one that applies. For a pattern or a network, use [Client.PutOverride] with [api.ActionBan].
+//
+// A ban can miss its caller: rlhttp.ByIP counts IPv6 addresses by their /64. Only the logger of [WithLogger] gets a
+// warning of that.
 func (c *Client) Ban(ctx context.Context, policy, key string, opts ...PolicyOption) (api.Override, error) {
 	if err := checkNoPattern(key, "PutOverride"); err != nil {
 		return api.Override{}, err
@@ -152,6 +159,8 @@ func (c *Client) checkThen(ctx context.Context, put ...api.Override) error {
 //
 // If a reply is lost, the client sends the edit again, and the result may count its changes as unchanged. A cluster
 // that uses a format below 3 answers with an [api.Conflict] problem.
+//
+// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
 func (c *Client) EditOverrides(ctx context.Context, policy string, edit api.OverrideEdit,
 	opts ...PolicyOption) (api.OverrideEditResult, error) {
 	req := policyRequest(http.MethodPatch, policy, "/overrides", opts...)
@@ -169,6 +178,8 @@ func (c *Client) EditOverrides(ctx context.Context, policy string, edit api.Over
 
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it fails with [ErrNotFound].
 // After a temporary override, the key returns to what was beneath: see [api.Override.Then]. A ban stays.
+//
+// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	return c.deleteOverride(ctx, policy, api.OverrideID{Key: key}, opts)
 }

@@ -26,6 +26,8 @@ func (c *Client) Policy(ctx context.Context, name string) (api.Policy, error) {
 
 // PutPolicy creates or replaces a policy, and returns it with all defaults and its revision. It
 // returns once every reachable node has applied the policy.
+//
+// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
 func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOption) (api.Policy, error) {
 	p.Revision = 0 // set by the server
 	req := policyRequest(http.MethodPut, p.Name, "", opts...)
@@ -66,6 +68,8 @@ func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, 
 
 // Revert restores a policy as it was at an earlier revision. This creates a new revision.
 // Overrides don't change.
+//
+// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
 func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPost, name, "/revert", opts...)
 	req.JSON = api.RevertRequest{Revision: revision}

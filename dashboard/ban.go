@@ -3,7 +3,6 @@ package dashboard
 import (
 	"cmp"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -11,8 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/human"
 	"github.com/rlstore/rlstore/internal/layers"
-	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/util/clientip"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 // banKey bans a key. It returns what the page should report, and the earlier ban if that was a policy file's.
@@ -36,20 +34,18 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 // MissedCallers returns the network that the visitor probably means, if the key is no caller's: an IPv6 address, or a
 // network of several callers. Otherwise, it returns "".
 func (b *bucket) MissedCallers() string {
-	network, ok := policy.NetworkOfKey(b.Key)
-	caller, _ := policy.NetworkOfKey(clientip.Key(network.Addr()))
-	if policy.CountsNetworks(b.Check) {
-		caller = clientip.Network(network.Addr())
+	if meant, ok := warnings.MeantNetwork(b.Check, b.Key); ok {
+		return meant.String()
 	}
-	if !ok || network == caller {
-		return ""
-	}
-	return netip.PrefixFrom(network.Addr(), min(network.Bits(), caller.Bits())).Masked().String()
+	return ""
 }
 
 // MissedRequests says which requests from the key's address a ban would not reach, or returns "".
 func (b *bucket) MissedRequests() string {
-	return layers.MissedRequests(b.Check, &api.Override{Key: b.Key, Action: api.ActionBan})
+	if missed := warnings.MissedRequests(b.Check, &api.Override{Key: b.Key, Action: api.ActionBan}); missed != nil {
+		return missed[0].String()
+	}
+	return ""
 }
 
 // liftBan lifts the ban that the form names, so that a page that is out of date can't lift a wider one than it shows. Without a

@@ -76,7 +76,14 @@ func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editReques
 		Condition: h.overrideCondition(r, e), Note: e.note,
 	}
 	what := audit.Change{Policy: e.policy, Override: id.Key, Network: id.Network, OverrideAction: id.Action, Reason: e.note.Reason}
-	return h.applyEdit(w, r, what, catalogfsm.Command{DeleteOverride: &del})
+	review := h.newReview(e.policy)
+	res, err := h.changeCatalog(r, what, catalogfsm.Command{DeleteOverride: &del})
+	if err != nil {
+		return err
+	}
+	review.add(id, nil, nil)
+	setWarnings(w, review.warnings())
+	return respondToEdit(w, r, e.policy, res)
 }
 
 // canonicalID checks the id of an override to delete, and returns it as the catalog stores it.
@@ -98,7 +105,8 @@ func canonicalID(id api.OverrideID) (api.OverrideID, error) {
 }
 
 func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest) error {
-	edit, err := readOverrideEdit(r, &policyLookup{h: h, r: r, name: e.policy})
+	review := h.newReview(e.policy)
+	edit, err := readOverrideEdit(r, &policyLookup{h: h, r: r, name: e.policy}, review)
 	if err != nil {
 		return err
 	}
@@ -121,12 +129,19 @@ func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest
 	if err != nil {
 		return err
 	}
+	for i := range edit.Put {
+		review.add(edit.Put[i].ID(), &edit.Put[i], nil)
+	}
+	for _, id := range edit.Delete {
+		review.add(id, nil, nil)
+	}
+	setWarnings(w, review.warnings())
 	setETag(w, res.Edit.Revision)
 	return respondOK(w, res.Edit)
 }
 
-// readOverrideEdit returns the normalized edit in a request's body.
-func readOverrideEdit(r *request, lookup *policyLookup) (edit api.OverrideEdit, err error) {
+// readOverrideEdit returns the normalized edit in a request's body. It tells review what only the body shows.
+func readOverrideEdit(r *request, lookup *policyLookup, review *overrideReview) (edit api.OverrideEdit, err error) {
 	var body struct {
 		Put    []json.RawMessage `json:"put"`
 		Delete []api.OverrideID  `json:"delete"`
@@ -154,6 +169,9 @@ func readOverrideEdit(r *request, lookup *policyLookup) (edit api.OverrideEdit, 
 	for i := range put {
 		if put[i].Merge {
 			return edit, api.NewProblem(api.InvalidRequest, "put[%d]: a batch can't merge; send it with PUT", i)
+		}
+		if policydoc.IsZeroed(&put[i], body.Put[i]) {
+			review.zeroed = append(review.zeroed, put[i].ID())
 		}
 		if err := lookup.resolveUntil(&put[i]); lookup.err != nil {
 			return edit, lookup.err

@@ -37,8 +37,14 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	for attempt := 1; ; attempt++ {
 		// If the caller's own condition fails, another attempt only helps if this node hadn't seen that revision.
 		mayRetry := o.Merge && (put.IfRevision == nil || *put.IfRevision > h.Catalog.CatalogView().Revision)
+		review := h.newReview(e.policy)
 		res, err := h.storeOverride(r, put)
 		if err == nil {
+			review.add(o.ID(), &o, res.Override)
+			if policydoc.IsZeroed(&o, body) {
+				review.zeroed = append(review.zeroed, o.ID())
+			}
+			setWarnings(w, review.warnings())
 			return respondToEdit(w, r, e.policy, res)
 		}
 		mayRetry = mayRetry && api.AsProblem(err).Code == api.RevisionConflict && attempt < maxMergeAttempts

@@ -9,6 +9,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/warnings"
 	"github.com/rlstore/rlstore/observe/audit"
 )
 
@@ -56,15 +57,7 @@ func serveEdit(f func(*Handler, http.ResponseWriter, *request, editRequest) erro
 	}
 }
 
-// applyEdit applies a command. It responds with what was stored, or with 204 after a deletion.
-func (h *Handler) applyEdit(w http.ResponseWriter, r *request, what audit.Change, cmd catalogfsm.Command) error {
-	res, err := h.changeCatalog(r, what, cmd)
-	if err != nil {
-		return err
-	}
-	return respondToEdit(w, r, what.Policy, res)
-}
-
+// respondToEdit responds with what was stored, or with 204 after a deletion.
 func respondToEdit(w http.ResponseWriter, r *request, policy string, res catalogfsm.Result) error {
 	status := http.StatusOK
 	if res.Created {
@@ -140,5 +133,16 @@ func (h *Handler) storePolicy(w http.ResponseWriter, r *request, e editRequest, 
 		return err
 	}
 	put.Condition, put.Note = e.condition, e.note
-	return h.applyEdit(w, r, audit.Change{Policy: doc.Name, Reason: e.note.Reason}, catalogfsm.Command{PutPolicy: &put})
+	before := h.Catalog.CatalogView().Policy(doc.Name)
+	what := audit.Change{Policy: doc.Name, Reason: e.note.Reason}
+	res, err := h.changeCatalog(r, what, catalogfsm.Command{PutPolicy: &put})
+	if err != nil {
+		return err
+	}
+	var old *api.Policy
+	if before != nil && !res.Created {
+		old = &before.Doc
+	}
+	setWarnings(w, warnings.OfPolicy(old, doc))
+	return respondToEdit(w, r, doc.Name, res)
 }

@@ -30,7 +30,11 @@ func (h *Handler) deletePolicy(w http.ResponseWriter, r *request) error {
 func (h *Handler) deleteDocument(w http.ResponseWriter, r *request, e editRequest) error {
 	del := catalogfsm.DeletePolicy{Name: e.policy, Condition: e.condition}
 	what := audit.Change{Policy: e.policy, Reason: e.note.Reason}
-	return h.applyEdit(w, r, what, catalogfsm.Command{DeletePolicy: &del})
+	res, err := h.changeCatalog(r, what, catalogfsm.Command{DeletePolicy: &del})
+	if err != nil {
+		return err
+	}
+	return respondToEdit(w, r, what.Policy, res)
 }
 
 // purgePolicy deletes a policy if it exists, and then all that it has left in the shards.

@@ -183,3 +183,14 @@ func Amounts(unit string, amounts ...int64) string {
 	}
 	return strings.TrimSpace(strings.Join(numbers, " of ") + " " + whole)
 }
+
+// maxNames is how many names a message lists.
+const maxNames = 10
+
+// Some joins the first names of a list, and counts the others.
+func Some(names []string) string {
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
+	}
+	return strings.Join(names, ", ")
+}

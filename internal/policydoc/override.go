@@ -1,6 +1,7 @@
 package policydoc
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -75,6 +76,14 @@ func (of OverridesOf) ParseFile(file []byte) (list []api.Override, zeroed []api.
 		return nil, nil, c.errors()
 	}
 	return list, zeroed, nil
+}
+
+// IsZeroed reports whether o, which was parsed from doc, has become deny because one of its several limits has rate 0.
+func IsZeroed(o *api.Override, doc []byte) (isZeroed bool) {
+	if o.Action == api.ActionDeny && bytes.Contains(doc, []byte("limits")) {
+		new(checker).readSingle(doc, "override", func(n *yaml.Node) { isZeroed = hasSeveralLimits(n) })
+	}
+	return isZeroed
 }
 
 func hasSeveralLimits(override *yaml.Node) bool {

@@ -27,6 +27,7 @@ var layers = []string{
 	"raftnode/replica raftnode/peers limiter/guard limiter/usage observe/events",
 	"raftnode/rpc raftnode/layout2 observe/capacity",
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm limiter client",
+	"internal/warnings",
 	"internal/layers limiter/delivery",
 	"internal/batcher internal/steps observe/health observe/activity observe/audit internal/policydoc",
 	"raftnode/member raftnode/fitness raftnode/placement internal/access internal/adapter internal/membucket internal/policy internal/whole observe/tracing",

@@ -14,6 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 // applier carries out a plan. Each request names the revision that the plan saw, or that the request before it
@@ -101,12 +102,12 @@ func (a *applier) steps(p *plan) (steps []step) {
 }
 
 // withVacatedPlans adds the old plans that can only be removed after the changes have moved their keys.
-func withVacatedPlans(p api.Policy, old *api.Policy, changes []overrideChange) api.Policy {
+func withVacatedPlans(p api.Policy, old *api.Policy, changes []warnings.Change) api.Policy {
 	plans := map[string][]api.Limit{}
-	dropped := missingLimits(old.Limits, p.Limits)
+	dropped := warnings.MissingLimits(old.Limits, p.Limits)
 	isDropped := func(l api.Limit) bool { return slices.Contains(dropped, l.Name) }
 	for _, c := range changes {
-		for _, o := range layers.Of(c.old) {
+		for _, o := range layers.Of(c.Old) {
 			if limits, ok := old.Plans[o.Plan]; ok {
 				plans[o.Plan] = slices.DeleteFunc(slices.Clone(limits), isDropped)
 			}
@@ -117,14 +118,14 @@ func withVacatedPlans(p api.Policy, old *api.Policy, changes []overrideChange) a
 	return p
 }
 
-func overrideEdits(changes []overrideChange) []api.OverrideEdit {
+func overrideEdits(changes []warnings.Change) []api.OverrideEdit {
 	var put []api.Override
 	var remove []api.OverrideID
 	for _, c := range changes {
-		if c.new != nil {
-			put = append(put, *c.new)
+		if c.New != nil {
+			put = append(put, *c.New)
 		} else {
-			remove = append(remove, c.id)
+			remove = append(remove, c.ID)
 		}
 	}
 	return policydoc.SplitEdit(put, remove)

@@ -144,7 +144,7 @@ func confirmPlan(a *cli.App, confirmation *cli.Confirmation, p *plan, warnings [
 	if question == "" && !(mayUndo && a.CanAsk()) {
 		return confirmLosses(a, confirmation, warnings...)
 	}
-	printWarnings(a.Stderr, warnings) // one question is enough
+	printTexts(a.Stderr, warnings) // one question is enough
 	return a.Confirm(confirmation, cmp.Or(question, "To see what would change, run 'rlstore policy diff'."))
 }
 

@@ -111,7 +111,7 @@ func strangersWarning(found []*api.Override) string {
 		return ""
 	}
 	return "this also removes what differs from the rest of the list in its reason or its end, " +
-		"so someone else may have set it: " + safetext.Line(someNames(names))
+		"so someone else may have set it: " + safetext.Line(describe.Some(names))
 }
 
 // widenToCallers replaces each network of a block list that is smaller than a caller's key with that key, which it
@@ -129,7 +129,7 @@ func widenToCallers(networks []string) (narrow []string) {
 
 func widenedNote(narrow []string) string {
 	return fmt.Sprintf("note: IPv6 callers are counted by their /64, so this uses the whole /64 for %s of the list: %s",
-		describe.Count(len(narrow), "entry", "entries"), someNames(narrow))
+		describe.Count(len(narrow), "entry", "entries"), describe.Some(narrow))
 }
 
 // exemptionWarning names the exemptions among overrides that the bans and denials of list defeat, or returns "".
@@ -157,7 +157,7 @@ func exemptionWarning(name string, list, overrides []api.Override) string {
 		return ""
 	}
 	return safetext.Line(fmt.Sprintf("this shuts out callers that policy %s exempts: %s; "+
-		"if they are your own servers, leave those entries out", name, someNames(lost)))
+		"if they are your own servers, leave those entries out", name, describe.Some(lost)))
 }
 
 // shutsOutMany reports whether o bans or denies a network or a pattern.

@@ -89,7 +89,7 @@ func runDiff(ctx context.Context, a *cli.App, o *diffOptions) error {
 	if resetWarning, _ := p.warn(a.Stderr); resetWarning != "" {
 		fmt.Fprintln(a.Stderr, resetWarning)
 	}
-	printWarnings(a.Stderr, p.losses())
+	printTexts(a.Stderr, p.losses())
 	err = a.Print(result, func(w io.Writer) {
 		for _, d := range result.Policies {
 			writeDiff(w, d)
@@ -161,10 +161,10 @@ func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, 
 		}
 		for _, stray := range compareOverrides(stored, nil) {
 			strays := r.StrayOverrides
-			if layers.IsBan(stray.old) {
+			if layers.IsBan(stray.Old) {
 				strays = r.StrayBans
 			}
-			strays[d.Policy.Name] = append(strays[d.Policy.Name], stray.id.String())
+			strays[d.Policy.Name] = append(strays[d.Policy.Name], stray.ID.String())
 		}
 	}
 	return nil
@@ -174,7 +174,7 @@ func (r *diffResult) writeStrays(w io.Writer) {
 	note := func(policy string, keys []string, one, several string) {
 		if len(keys) > 0 {
 			fmt.Fprintf(w, "note: policy %s has %s that apply leaves alone, because the file has no list of "+
-				"overrides: %s\n", policy, describe.Count(len(keys), one, several), someNames(keys))
+				"overrides: %s\n", policy, describe.Count(len(keys), one, several), describe.Some(keys))
 		}
 	}
 	for _, d := range r.Policies {
@@ -183,6 +183,6 @@ func (r *diffResult) writeStrays(w io.Writer) {
 	}
 	if n := len(r.StrayPolicies); n > 0 {
 		fmt.Fprintf(w, "note: the files lack %s that apply leaves alone without --prune: %s\n",
-			describe.Count(n, "policy", "policies"), someNames(r.StrayPolicies))
+			describe.Count(n, "policy", "policies"), describe.Some(r.StrayPolicies))
 	}
 }

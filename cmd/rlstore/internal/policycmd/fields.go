@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/layers"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 // fieldChange is a field whose value would change. A missing value is null.
@@ -27,18 +28,18 @@ func changedFields(old, new api.Policy) []fieldChange {
 }
 
 // changedOverrideFields has one entry for an override that is created or removed, or else one for each changed field.
-func changedOverrideFields(c overrideChange) []fieldChange {
-	path := fmt.Sprintf("overrides[%s]", c.id)
-	if c.id.Action == api.ActionBan {
-		path = fmt.Sprintf("bans[%s]", c.id)
+func changedOverrideFields(c warnings.Change) []fieldChange {
+	path := fmt.Sprintf("overrides[%s]", c.ID)
+	if c.ID.Action == api.ActionBan {
+		path = fmt.Sprintf("bans[%s]", c.ID)
 	}
 	switch {
-	case c.old == nil, layers.IsBan(c.old) && layers.IsTemporary(c.old): // that ban stays beneath the file's
-		return []fieldChange{{Path: path, New: describe.Override(c.new)}}
-	case c.new == nil && layers.IsBan(c.old):
-		return []fieldChange{{Path: path, Old: describe.Effect(c.old)}}
-	case c.new == nil:
-		return []fieldChange{{Path: path, Old: describe.Override(c.old)}}
+	case c.Old == nil, layers.IsBan(c.Old) && layers.IsTemporary(c.Old): // that ban stays beneath the file's
+		return []fieldChange{{Path: path, New: describe.Override(c.New)}}
+	case c.New == nil && layers.IsBan(c.Old):
+		return []fieldChange{{Path: path, Old: describe.Effect(c.Old)}}
+	case c.New == nil:
+		return []fieldChange{{Path: path, Old: describe.Override(c.Old)}}
 	}
 	flat := func(o *api.Override) map[string]any {
 		fields := map[string]any{}
@@ -51,7 +52,7 @@ func changedOverrideFields(c overrideChange) []fieldChange {
 		}
 		return fields
 	}
-	return compareFields(flat(c.old), flat(c.new))
+	return compareFields(flat(c.Old), flat(c.New))
 }
 
 // limitOrder is the names of a list of limits. Responses list the limits in that order.

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 func newLint(a *cli.App) *cobra.Command {
@@ -42,7 +43,7 @@ func runLint(a *cli.App, input *policyfiles.Input) error {
 		l := lintResult{File: f.Path, Policies: []string{}, Errors: []api.FieldError{}}
 		for _, d := range f.Docs {
 			l.Policies = append(l.Policies, d.Policy.Name)
-			warnAboutSettings(a.Stderr, &d.Policy)
+			printWarnings(a.Stderr, warnings.OfSettings(nil, &d.Policy))
 			warnAboutOverrides(a.Stderr, &d.Policy, asUnchanged(d.Overrides))
 			l.Notes = append(l.Notes, lintNotes(&d.Policy)...)
 			if anonymous := policy.AnonymousPart(&d.Policy); anonymous != nil {

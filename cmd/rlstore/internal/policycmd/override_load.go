@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 // maxSinglePuts is the most overrides that are sent one by one, so that the policy's history names each of them.
@@ -48,7 +49,7 @@ func (l *overrideLoad) run(ctx context.Context) error {
 	for _, o := range l.list { // don't store half of a file that can't work
 		if policy.CheckOverrideFormat(&o, formats.OverrideEdits.Since()-1) != nil {
 			return fmt.Errorf("nothing was changed, because the cluster is too old for the %s; "+
-				"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", subjectOf(o.ID()))
+				"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", warnings.Subject(o.ID()))
 		}
 	}
 	fmt.Fprintln(l.app.Stderr, "the cluster is too old to take overrides in bulk, so they are sent one by one")
@@ -59,7 +60,7 @@ func (l *overrideLoad) putEach(ctx context.Context) error {
 	for _, o := range l.list {
 		stored, err := l.client.PutOverride(ctx, l.policy, o, l.options.Options()...)
 		if err != nil {
-			return cli.StoppedAfter(l.done, len(l.list), cli.WithSubject(subjectOf(o.ID()), err))
+			return cli.StoppedAfter(l.done, len(l.list), cli.WithSubject(warnings.Subject(o.ID()), err))
 		}
 		l.stored = append(l.stored, stored)
 		l.advance(1)
@@ -106,20 +107,12 @@ func (l *overrideLoad) advance(n int) {
 	}
 }
 
-// subjectOf names an override or a ban in a message.
-func subjectOf(id api.OverrideID) string {
-	if id.Action == api.ActionBan {
-		return "ban of " + id.String()
-	}
-	return "override " + id.String()
-}
-
 // warnAboutBatches says what the batches have ended.
 func (l *overrideLoad) warnAboutBatches() {
 	replaced := cmp.Or(l.counts.Replaced, new(api.ReplacedOverrides))
 	shown := replaced.Overrides[:min(len(replaced.Overrides), maxOverrideWarnings)]
 	for i := range shown {
-		warnAboutReplaced(l.app.Stderr, &shown[i])
+		printWarnings(l.app.Stderr, []warnings.Warning{warnings.Replaced(&shown[i])})
 	}
 	if more := replaced.Total - len(shown); more > 0 {
 		fmt.Fprintf(l.app.Stderr, "warning: this replaces %d more\n", more)

@@ -18,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/safetext"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 type overrideRemoveOptions struct {
@@ -136,7 +137,8 @@ func (o *overrideRemoveOptions) confirmRemoval(ctx context.Context, a *cli.App, 
 		what = ""
 	}
 	p, _ := c.Policy(ctx, o.policy)
-	return confirmLosses(a, &o.confirmation, what, droppedWarning(&p, []overrideChange{{id: o.id, old: x.Override}}))
+	dropped := warnings.Dropped(&p, []warnings.Change{{ID: o.id, Old: x.Override}})
+	return confirmLosses(a, &o.confirmation, append([]string{what}, textsOf(dropped)...)...)
 }
 
 func (o *overrideRemoveOptions) liftBan(ctx context.Context, a *cli.App, c *client.Client) error {

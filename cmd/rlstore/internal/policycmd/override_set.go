@@ -23,6 +23,7 @@ import (
 	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 type overrideSetOptions struct {
@@ -147,7 +148,7 @@ func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf)
 			id := override.ID()
 			if other, ok := fileOf[id]; ok {
 				return nil, fmt.Errorf("nothing was changed, because the %s is in both %s and %s; remove one",
-					subjectOf(id), other, name)
+					warnings.Subject(id), other, name)
 			}
 			fileOf[id] = name
 		}
@@ -311,23 +312,22 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	current.Name = args[0]
 	neighbors := lookUpNeighbors(cmd.Context(), c, args[0], list, changes)
 	exemptions := exemptionWarning(args[0], list, neighbors)
-	err = confirmLosses(a, &o.confirmation, droppedWarning(&current, changes), exemptions,
-		endedWarning(changes), movedEndWarning(&current, changes))
+	err = confirmLosses(a, &o.confirmation, append(textsOf(warnings.Losses(&current, changes)), exemptions)...)
 	if err != nil {
 		return err
 	}
 	loadErr := load.run(cmd.Context()) // the overrides stored before it are still printed
 	changes = changes[:load.done]
 	for i := range load.stored {
-		changes[i].stored = &load.stored[i]
+		changes[i].Stored = &load.stored[i]
 	}
-	if len(changes) > maxSinglePuts || slices.ContainsFunc(changes, overrideChange.deniesMany) {
+	if len(changes) > maxSinglePuts || slices.ContainsFunc(changes, deniesMany) {
 		noteNeighbors(changes, afterWrites(neighbors, list[:load.done]))
 	}
 	if len(load.stored) > 0 && o.Author != "" && load.stored[0].Author != o.Author {
 		fmt.Fprintln(a.Stderr, "note: --author has no effect, because the history names the access token")
 	}
-	warnAboutZeroRates(a.Stderr, o.zeroed)
+	printWarnings(a.Stderr, warnings.ZeroRates(o.zeroed))
 	warnAboutOverrides(a.Stderr, &current, changes)
 	load.warnAboutBatches()
 	return errors.Join(loadErr, load.print(cmd.Context()))
@@ -335,23 +335,18 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 
 // lookUpChanges pairs overrides with those that they replace, and with the bans above them. That is only for warnings,
 // so it ignores errors, and doesn't look up a long list.
-func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []api.Override) []overrideChange {
-	changes := make([]overrideChange, len(list))
+func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []api.Override) []warnings.Change {
+	changes := make([]warnings.Change, len(list))
 	lookUp := len(list) <= maxSinglePuts
 	for i := range list {
 		o := &list[i]
-		changes[i] = overrideChange{id: o.ID(), new: o}
+		changes[i] = warnings.Change{ID: o.ID(), New: o}
 		if !lookUp || layers.IsBan(o) {
 			continue
 		}
 		x, err := c.Explain(ctx, policy, cmp.Or(o.Key, o.Network), 1)
 		lookUp = err == nil
-		applies := layers.Current(&x, o.ID())
-		changes[i].ban, changes[i].applies = x.Ban, applies
-		changes[i].day = cmp.Or(x.BillingDay, layers.BillingDay(layers.Base(&x))) // older nodes lack the field
-		if applies != nil && applies.ID() == o.ID() {
-			changes[i].old = applies
-		}
+		changes[i].Learn(&x)
 	}
 	return changes
 }
@@ -359,14 +354,14 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []
 // lookUpNeighbors returns the stored overrides and bans, and tells changes which of them they replace. A policy may
 // have millions, so it returns nil if lookUpChanges can tell enough.
 func lookUpNeighbors(ctx context.Context, c *client.Client, policy string, list []api.Override,
-	changes []overrideChange) []api.Override {
+	changes []warnings.Change) []api.Override {
 	if len(list) <= maxSinglePuts && !slices.ContainsFunc(list, shutsOutMany) {
 		return nil
 	}
 	stored, _ := overridesAndBans(ctx, c, policy) // it is only for warnings
 	index := byID(stored)
 	for i := range changes {
-		changes[i].applies = cmp.Or(changes[i].applies, index[changes[i].id])
+		changes[i].Applies = cmp.Or(changes[i].Applies, index[changes[i].ID])
 	}
 	return stored
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
@@ -14,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/describe"
 	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 // plan is what it takes to make the cluster match the files. diff prints it, and apply carries it out.
@@ -21,25 +21,12 @@ type plan struct {
 	// One entry for each policy in the files.
 	docs      []policydoc.Doc
 	before    []api.Policy // at revision 0 if the policy is new
-	overrides [][]overrideChange
+	overrides [][]warnings.Change
 	stored    [][]api.Override // with the bans; nil if the file has no list of overrides
 	missed    []string         // see [missedByEdit]
 
 	doomed           []api.Policy // --prune deletes them
 	unusedNamespaces []string     // of --prune
-}
-
-// overrideChange is an override or a ban that is created (old is nil), removed (new is nil) or replaced.
-type overrideChange struct {
-	id       api.OverrideID
-	old, new *api.Override
-
-	// These are only for warnings, and may be unknown.
-	applies *api.Override // to its keys so far; it may be that of a wider pattern or network
-	stored  *api.Override // the response to a single write
-	day     int64         // on which the key's months have started so far; 0 for the policy's day
-	ban     *api.Override // that covers new
-	served  []string      // the overrides that undercut new, if it is a deny
 }
 
 // newPlan compares docs with the cluster. It reads a policy before its overrides, so if they change in between, the
@@ -84,19 +71,19 @@ func newPlan(ctx context.Context, c *client.Client, docs []policydoc.Doc, prune 
 //
 // A temporary override stays, unless wanted has its key and something else lies beneath it. No write goes beneath a temporary
 // override, so if that one stayed, the key would lack the file's after it expired, although diff had found no changes.
-func compareOverrides(stored, wanted []api.Override) (changes []overrideChange) {
+func compareOverrides(stored, wanted []api.Override) (changes []warnings.Change) {
 	unlisted := byID(stored)
 	for i := range wanted {
 		o, id := &wanted[i], wanted[i].ID()
 		old := unlisted[id]
 		delete(unlisted, id)
 		if base := layers.Permanent(old); base == nil || !fulfills(base, o) {
-			changes = append(changes, overrideChange{id: id, old: old, new: o, day: layers.BillingDay(old)})
+			changes = append(changes, warnings.Change{ID: id, Old: old, New: o, Day: layers.BillingDay(old)})
 		}
 	}
 	for i := range stored {
 		if old := unlisted[stored[i].ID()]; old != nil && belongsInFile(old) {
-			changes = append(changes, overrideChange{id: old.ID(), old: old})
+			changes = append(changes, warnings.Change{ID: old.ID(), Old: old})
 		}
 	}
 	return changes
@@ -142,7 +129,7 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 			mayUndo = true
 			warnAboutUndoneOverrides(w, &p.before[i], &d, p.overrides[i])
 		}
-		warnAboutSettings(w, &d.Policy)
+		printWarnings(w, warnings.OfSettings(&p.before[i], &d.Policy))
 		fmt.Fprint(w, p.missed[i])
 		warnAboutOverrides(w, &d.Policy, p.affectedOverrides(i))
 		mayUndo = warnAboutTemporary(w, d.Policy.Name, p.overrides[i]) || mayUndo
@@ -155,49 +142,49 @@ func (p *plan) warn(w io.Writer) (mustConfirm string, mayUndo bool) {
 }
 
 // losses returns the warnings for [confirmLosses].
-func (p *plan) losses() (warnings []string) {
+func (p *plan) losses() (texts []string) {
 	for i, d := range p.docs {
 		if p.before[i].Revision != 0 {
-			warnings = append(warnings, droppedByEdit(&p.before[i], &d.Policy))
-			warnings = append(warnings, droppedWarning(&d.Policy, p.overrides[i]))
+			texts = append(texts, textsOf(warnings.DroppedByEdit(&p.before[i], &d.Policy))...)
+			texts = append(texts, textsOf(warnings.Dropped(&d.Policy, p.overrides[i]))...)
 		}
 		var written []api.Override
 		for _, c := range p.overrides[i] {
-			if c.new != nil {
-				written = append(written, *c.new)
+			if c.New != nil {
+				written = append(written, *c.New)
 			}
 		}
 		remaining := slices.Concat(d.Overrides, leftAlone(p.stored[i], d.Overrides))
-		warnings = append(warnings, exemptionWarning(d.Policy.Name, written, remaining))
+		texts = append(texts, exemptionWarning(d.Policy.Name, written, remaining))
 	}
-	return slices.DeleteFunc(warnings, func(w string) bool { return w == "" })
+	return slices.DeleteFunc(texts, func(w string) bool { return w == "" })
 }
 
 // noteRemovals names the overrides and bans that changes remove. The history only counts them.
-func noteRemovals(w io.Writer, policy string, changes []overrideChange) {
+func noteRemovals(w io.Writer, policy string, changes []warnings.Change) {
 	var removed []string
 	for _, c := range changes {
-		if c.new == nil {
-			removed = append(removed, subjectOf(c.id))
+		if c.New == nil {
+			removed = append(removed, warnings.Subject(c.ID))
 		}
 	}
 	if removed != nil {
-		fmt.Fprintf(w, "note: policy %s: this removes what the file doesn't list: %s\n", policy, someNames(removed))
+		fmt.Fprintf(w, "note: policy %s: this removes what the file doesn't list: %s\n", policy, describe.Some(removed))
 	}
 }
 
 // warnAboutTemporary warns if changes replace temporary overrides, and reports whether they do. A temporary ban stays beneath the
 // file's.
-func warnAboutTemporary(w io.Writer, policy string, changes []overrideChange) bool {
+func warnAboutTemporary(w io.Writer, policy string, changes []warnings.Change) bool {
 	var overrides []string
 	for _, c := range changes {
-		if c.old != nil && layers.IsTemporary(c.old) && !layers.IsBan(c.old) {
-			overrides = append(overrides, c.id.String())
+		if c.Old != nil && layers.IsTemporary(c.Old) && !layers.IsBan(c.Old) {
+			overrides = append(overrides, c.ID.String())
 		}
 	}
 	if len(overrides) > 0 {
 		fmt.Fprintf(w, "warning: policy %s: the file replaces the temporary %s for %s\n",
-			policy, describe.Plural(len(overrides), "override", "overrides"), someNames(overrides))
+			policy, describe.Plural(len(overrides), "override", "overrides"), describe.Some(overrides))
 	}
 	return len(overrides) > 0
 }
@@ -220,7 +207,7 @@ func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
 	}
 	note := func(text string, names []string) {
 		if len(names) > 0 {
-			fmt.Fprintf(w, "note: policy %s: %s: %s\n", d.Policy.Name, text, someNames(names))
+			fmt.Fprintf(w, "note: policy %s: %s: %s\n", d.Policy.Name, text, describe.Some(names))
 		}
 	}
 	note("a temporary override stays above the file's", covered)
@@ -230,24 +217,22 @@ func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
 
 // affectedOverrides returns the overrides of docs[i] that change. If the policy's limits change, it adds the others,
 // because they may no longer fit them.
-func (p *plan) affectedOverrides(i int) []overrideChange {
+func (p *plan) affectedOverrides(i int) []warnings.Change {
 	if slices.Equal(p.before[i].Limits, p.docs[i].Policy.Limits) {
 		return p.overrides[i]
 	}
 	changed := map[api.OverrideID]bool{}
 	for _, c := range p.overrides[i] {
-		changed[c.id] = true
+		changed[c.ID] = true
 	}
-	others := slices.DeleteFunc(asUnchanged(p.docs[i].Overrides), func(c overrideChange) bool { return changed[c.id] })
+	others := slices.DeleteFunc(asUnchanged(p.docs[i].Overrides), func(c warnings.Change) bool { return changed[c.ID] })
 	return slices.Concat(p.overrides[i], others)
 }
 
-// maxNames is how many names a message lists.
-const maxNames = 10
-
-func someNames(names []string) string {
-	if len(names) > maxNames {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
+// asUnchanged returns overrides as changes that keep every count.
+func asUnchanged(list []api.Override) (changes []warnings.Change) {
+	for i := range list {
+		changes = append(changes, warnings.Change{ID: list[i].ID(), Old: &list[i], New: &list[i]})
 	}
-	return strings.Join(names, ", ")
+	return changes
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 func newRevert(a *cli.App) *cobra.Command {
@@ -71,7 +72,7 @@ func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmati
 	for _, r := range history.Revisions {
 		found = found || r.Revision == revision
 		if found && r.Document != nil { // an override change has no document, so use the previous one
-			if err := confirmLosses(a, confirmation, droppedByEdit(&current, r.Document)); err != nil {
+			if err := confirmLosses(a, confirmation, textsOf(warnings.DroppedByEdit(&current, r.Document))...); err != nil {
 				return err
 			}
 			missed, err := missedByEdit(ctx, c, &current, r.Document)

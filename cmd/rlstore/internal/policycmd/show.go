@@ -216,7 +216,7 @@ func changeText(r *api.PolicyRevision) string {
 func policyText(p *api.Policy) string {
 	text := describe.Limits(slices.Concat(p.Limits, p.Pool))
 	if len(p.Plans) > 0 {
-		text += "; plans " + someNames(policy.PlanNames(p))
+		text += "; plans " + describe.Some(policy.PlanNames(p))
 	}
 	if len(p.BlockFor) > 0 {
 		text += "; block_for " + describe.Blocks(p.BlockFor)

@@ -1,0 +1,79 @@
+package httpapi
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+func warningsIn(t *testing.T, r response) string {
+	t.Helper()
+	testutil.Between(t, "the status", r.StatusCode, 200, 204)
+	list := r.Header.Values(api.HeaderWarning)
+	testutil.Between(t, "warnings", len(list), 0, maxWarnings)
+	for _, text := range list {
+		testutil.Between(t, "the bytes of "+text, len(text), 1, maxWarningBytes)
+		if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) || strings.Contains(text, "--") {
+			t.Errorf("%q has a flag, or isn't ASCII", text)
+		}
+	}
+	return strings.Join(list, "\n")
+}
+
+func TestAnEditGetsItsWarnings(t *testing.T) {
+	const (
+		plain  = `{"limits":[{"name":"a","rate":5,"per":"1s"}]}`
+		pooled = `{"limits":[{"name":"a","rate":5,"per":"1s"}],"pool":[{"rate":10,"per":"1s"}]`
+		month  = `{"name":"m","algorithm":"fixed_window","rate":9,"per":"month"`
+		billed = `{"limits":[{"name":"a","rate":5,"per":"1s"},` + month + `,"keep":1}],"plans":{"pro":[{"name":"a","rate":50}]}}`
+		anon   = `,"anonymous":{"limits":[{"rate":1,"per":"1s"}]}}`
+		ipv6   = `{"key":"2001:db8:1:2::7","action":"ban"}`
+	)
+	for name, c := range map[string]struct {
+		policy string
+		edits  []string // a method, a path below the policy's and a body; only the last must warn
+		want   string   // "" for no warning
+	}{
+		"nothing":            {plain, []string{"PUT  " + plain, `PUT /overrides {"key":"192.0.2.7","action":"ban"}`}, ""},
+		"an IPv6 address":    {plain, []string{"PUT /overrides " + ipv6}, "use 2001:db8:1:2::/64"},
+		"a network as a key": {plain, []string{`PUT /overrides {"key":"10.1.0.0/16","action":"ban"}`}, "the field network"},
+		"in a batch":         {plain, []string{`PATCH /overrides {"put":[` + ipv6 + `]}`}, "/64"},
+		"a rename":           {plain, []string{`PUT  {"limits":[{"name":"b","rate":5,"per":"1s"}]}`}, `name it "a"`},
+		"credits":            {`{"limits":[` + month + `,"credits":true}]}`, []string{`PUT  {"limits":[` + month + `}]}`}, "turns credits off"},
+		"a burst":            {billed, []string{"PUT  " + strings.Replace(billed, `"rate":5,`, `"rate":5,"burst":7,`, 1)}, "plan pro gets a burst of 7"},
+		"a pool":             {plain, []string{"PUT  " + pooled + "}"}, "will start full again"},
+		"strangers":          {pooled + "}", []string{"PUT  " + pooled + anon}, "add pool to the section anonymous"},
+		"strangers again":    {pooled + anon, []string{"PUT  " + pooled + anon}, ""},
+		"a bill":             {billed, []string{`PUT /overrides {"key":"k","limits":[{"name":"a","rate":6,"per":"1s"}]}`}, "use merge and ttl"},
+		"a rate of 0":        {billed, []string{`PUT /overrides {"key":"k","limits":[{"name":"a","rate":0},` + month + `}]}`}, "denies every take of k"},
+		"a ban above":        {billed, []string{`PUT /overrides {"key":"a*","action":"ban"}`, `PUT /overrides {"key":"aü","plan":"pro"}`}, `a\u00fc stays banned`},
+		"a trial":            {billed, []string{`PUT /overrides {"key":"k","plan":"pro","ttl":"1h"}`, `PUT /overrides {"key":"k","action":"deny"}`}, "this replaces what k had"},
+		"a removal":          {plain, []string{`PUT /overrides {"key":"k","limits":[` + month + `,"keep":1}]}`, "DELETE /overrides?key=k "}, "drops a billed limit"},
+		"a long key":         {billed, []string{`PUT /overrides {"key":"` + strings.Repeat("ü", 120) + `","limits":[{"rate":6,"per":"1s"}]}`}, "...; to change only"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			node := newTestNode(t)
+			warningsIn(t, node.put("/v1/policies/p", c.policy, jsonType))
+			var got string
+			for _, edit := range c.edits {
+				part := strings.SplitN(edit, " ", 3)
+				got = warningsIn(t, node.do(part[0], "/v1/policies/p"+part[1], part[2], jsonType))
+			}
+			if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+				t.Errorf("got the warnings %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestALargeEditGetsFiveWarnings(t *testing.T) {
+	var bans []string
+	for i := range api.MaxOverrideEdit {
+		bans = append(bans, fmt.Sprintf(`{"key":"2001:db8::%x","action":"ban"}`, i+1))
+	}
+	got := warningsIn(t, newTestNode(t).do("PATCH", overridesPath, `{"put":[`+strings.Join(bans, ",")+`]}`, jsonType))
+	testutil.Contains(t, "the warnings", got, "2001:db8::4 ", "\nthere are 9996 more warnings")
+}

@@ -1,0 +1,58 @@
+// Package warnings judges edits of policies and overrides that are valid, but may not do what their author expects. The
+// HTTP API, the command line and the dashboard all ask it. It does no I/O, and needs only the overrides that an edit
+// touches.
+package warnings
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// Warning says what may go wrong, and what to do.
+type Warning struct {
+	Problem string
+	Remedy  string // in the terms of the API; may be ""
+	IsNote  bool   // it is only a hint
+
+	withFlags string // all of it for the command line, if that differs
+}
+
+func warn(format string, args ...any) Warning { return Warning{Problem: fmt.Sprintf(format, args...)} }
+
+func (w Warning) remedy(format string, args ...any) Warning {
+	w.Remedy = fmt.Sprintf(format, args...)
+	return w
+}
+
+// command gives the command line another remedy.
+func (w Warning) command(format string, args ...any) Warning {
+	w.withFlags = w.Problem + "; " + fmt.Sprintf(format, args...)
+	return w
+}
+
+// about puts a subject such as "policy api" in front.
+func (w Warning) about(subject string) Warning {
+	w.Problem = subject + ": " + w.Problem
+	return w
+}
+
+// String returns the warning for a caller of the API.
+func (w Warning) String() string {
+	if w.Remedy == "" {
+		return w.Problem
+	}
+	return w.Problem + "; " + w.Remedy
+}
+
+// ForCommandLine is like String, but may name flags and commands.
+func (w Warning) ForCommandLine() string { return cmp.Or(w.withFlags, w.String()) }
+
+// Subject names an override or a ban in a message.
+func Subject(id api.OverrideID) string {
+	if id.Action == api.ActionBan {
+		return "ban of " + id.String()
+	}
+	return "override " + id.String()
+}
