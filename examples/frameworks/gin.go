@@ -16,9 +16,11 @@ func inGin(limit func(http.Handler) http.Handler) gin.HandlerFunc {
 			c.Request = r
 			c.Next()
 			report := rlhttp.StatusReporter(w)
+			status := c.Writer.Status() // 200 is also gin's default, which an outer middleware may still replace
 			hasFailed := len(c.Errors) > 0 || c.IsAborted()
-			if !hasFailed || c.Writer.Written() || c.Writer.Status() >= 300 {
-				report(c.Writer.Status())
+			statesSuccess := status != http.StatusOK && !hasFailed
+			if c.Writer.Written() || status >= 300 || statesSuccess {
+				report(status)
 			}
 		})).ServeHTTP(c.Writer, c.Request)
 		if !passed {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gin-gonic/gin"
 	"github.com/labstack/echo/v4"
 
 	"github.com/rlstore/rlstore/client"
@@ -157,6 +158,42 @@ func TestEachRecipeKeepsEachPromise(t *testing.T) {
 			t.Run(name+"/"+promise, func(t *testing.T) {
 				check(&trial{T: t, framework: f, c: rltest.New(t, policies).Client(), next: make(chan work)})
 			})
+		}
+	}
+}
+
+func TestGinRefundsOnlyASuccessThatItsHandlerHasStated(t *testing.T) {
+	gin.SetMode(gin.ReleaseMode)
+	for name, tc := range map[string]struct {
+		login gin.HandlerFunc
+		want  []int
+	}{
+		"a stored error": {func(c *gin.Context) { c.Set("error", errPassword) }, []int{401, 401, 401, 429}},
+		"an error after a 204": {func(c *gin.Context) {
+			c.Status(http.StatusNoContent)
+			c.Error(errPassword)
+		}, []int{401, 401, 401, 429}},
+		"an unwritten 200": {func(c *gin.Context) { c.Status(http.StatusOK) }, []int{200, 200, 200, 429}},
+		"an unwritten 204": {func(c *gin.Context) { c.Status(http.StatusNoContent) }, []int{204, 204, 204, 204}},
+		"a written 200": {func(c *gin.Context) {
+			c.Status(http.StatusOK)
+			c.Writer.WriteHeaderNow()
+		}, []int{200, 200, 200, 200}},
+	} {
+		router := gin.New()
+		router.Use(func(c *gin.Context) {
+			c.Next()
+			if _, isStored := c.Get("error"); isStored || len(c.Errors) > 0 {
+				c.String(http.StatusUnauthorized, "wrong password")
+			}
+		})
+		router.POST("/login", inGin(limitFailures(rltest.New(t, policies).Client())), tc.login)
+		for i, want := range tc.want {
+			w := httptest.NewRecorder()
+			router.ServeHTTP(w, httptest.NewRequest("POST", "/login", nil))
+			if w.Code != want {
+				t.Errorf("%s: request %d got %d, want %d", name, i+1, w.Code, want)
+			}
 		}
 	}
 }
