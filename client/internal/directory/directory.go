@@ -52,6 +52,7 @@ type Directory struct {
 	seedIDs    []string          // with OnlyEndpoints: the node that last answered at each seed
 	nodes      []*transport.Node // the seeds and the members of the cluster; replaced, never changed
 	lastErr    error             // of the last refresh
+	tlsErr     error             // one node's, from the last refresh in which most nodes failed TLS
 	refreshing *refresh          // nil if none is running
 }
 
