@@ -88,7 +88,7 @@ type call map[string]json.RawMessage
 type answer struct {
 	ID, Remaining        int
 	Result, Source, Code string
-	Receipt              string
+	Receipt, Message     string
 	details
 }
 

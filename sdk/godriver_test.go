@@ -16,6 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
@@ -100,9 +101,9 @@ func (call goCall) report(a answer, err error) {
 	case errors.Is(err, context.Canceled):
 		a = answer{Result: "left"}
 	case errors.Is(err, client.ErrOutcomeUnknown):
-		a = answer{Result: "unknown", Code: codeOf(err)}
+		a = answer{Result: "unknown", Code: codeOf(err), Message: err.Error()}
 	case err != nil:
-		a = answer{Result: "not_applied", Code: codeOf(err)}
+		a = answer{Result: "not_applied", Code: codeOf(err), Message: err.Error()}
 	}
 	a.ID, a.Result = call.ID, cmp.Or(a.Result, "ok")
 	_ = json.NewEncoder(os.Stdout).Encode(a) // the test notices a missing answer
@@ -114,6 +115,8 @@ func codeOf(err error) string {
 	switch {
 	case errors.Is(err, client.ErrClosed):
 		return "closed"
+	case errors.As(err, new(*connerr.TLSError)): // then the middleware doesn't fail open either
+		return "tls"
 	case errors.As(err, &problem):
 		return string(problem.Code)
 	case errors.Is(err, client.ErrInvalidRequest):

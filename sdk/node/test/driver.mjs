@@ -89,7 +89,7 @@ function failure(error) {
   if (error instanceof WorkFailed) return { result: "failed" };
   if (error instanceof Left) return { result: "left" };
   if (error instanceof DeniedError) return answer("denied", error.decision);
-  if (error instanceof RlstoreError) return { result: error.outcome, code: error.code };
+  if (error instanceof RlstoreError) return { result: error.outcome, code: error.code, message: error.message };
   throw error;
 }
 

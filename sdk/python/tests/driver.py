@@ -83,7 +83,7 @@ def answering(call):
     except rlstore.DeniedError as error:
         answer.update(describe(error.decision))
     except rlstore.RlstoreError as error:
-        answer.update(result=error.outcome, code=error.code)
+        answer.update(result=error.outcome, code=error.code, message=error.detail)
     except Failure:
         answer.update(result="failed")
     except (Interrupt, asyncio.CancelledError):

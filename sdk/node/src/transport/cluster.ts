@@ -4,6 +4,7 @@ import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
 import { Health } from "./health.js";
 import { Leaders, type Target } from "./leaders.js";
+import { enoughAttempts, tlsMistake } from "./tls.js";
 import { SLOW_MEMORY_MS, Watch } from "./watch.js";
 
 export const ATTEMPT_MS = 1000; // then another node gets a chance, even if this one says that it is ready
@@ -129,14 +130,18 @@ export class Cluster {
     let sendBy = start + withinMs;
     let unknown = false; // once an attempt may have been applied, no later refusal can rule that out
     let overQuota: RlstoreError | undefined; // a later timeout must not hide it, or the take could fail open
+    let hasAnswer = false;
     try {
       for (let failures = 1; ; failures++) {
         const began = this.clock.now();
         try {
           return await attempt(deadline, sendBy, failures - 1);
-        } catch (error) {
-          if (!(error instanceof RlstoreError)) throw error;
-          unknown ||= error.outcome === "unknown" && repeat !== "read-only";
+        } catch (failure) {
+          if (!(failure instanceof RlstoreError)) throw failure;
+          unknown ||= failure.outcome === "unknown" && repeat !== "read-only";
+          hasAnswer ||= !isUnanswered(failure);
+          const mistake = hasAnswer ? undefined : tlsMistake(this.#endpoints);
+          const error = mistake ?? asSilence(failure);
           if (unknown) sendBy = Math.min(sendBy, start + idLifeMs);
           if (error.code === "too-many-requests") overQuota = error;
           if (error.code === "no-leader") this.#slowUntil = -Infinity; // that node may be cut off, so try others soon
@@ -149,8 +154,8 @@ export class Cluster {
           const hadFullTime = withinMs >= this.timeoutMs;
           if (timedOut && hadFullTime && isOutage(overQuota ?? error)) this.health.timedOut();
           const late = timedOut || sendBy - performance.now() - pauseMs < MIN_ATTEMPT_MS || this.health.isOut;
-          const wrongCa = error.code === "tls" && failures >= this.#endpoints.length;
-          if (!error.retryable || wrongCa || late || (unknown && repeat === "unsafe")) {
+          const isHopeless = mistake && failures >= enoughAttempts(this.#endpoints.length);
+          if (!error.retryable || isHopeless || late || (unknown && repeat === "unsafe")) {
             throw withOutcome(overQuota && isOutage(error) ? overQuota : error, unknown);
           }
           if (pauseMs > 0) await sleep(pauseMs);
@@ -196,6 +201,12 @@ export class Cluster {
 
 function isUnanswered(error: RlstoreError): boolean {
   return error.code === "unavailable" || error.code === "tls";
+}
+
+/** One node's TLS error counts as its silence. It must not keep a take from failing open when the others are down. */
+function asSilence(error: RlstoreError): RlstoreError {
+  if (error.code !== "tls") return error;
+  return new NotAppliedError("unavailable", error.message, { retryable: true, cause: error });
 }
 
 function withOutcome(error: RlstoreError, unknown: boolean): RlstoreError {

@@ -6,6 +6,7 @@ import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type R
 import { after, performance } from "../timers.js";
 import type { Clock } from "./clock.js";
 import { Lookup } from "./lookup.js";
+import { adviceFor, Failures, isTlsError } from "./tls.js";
 
 export interface ConnectionOptions {
   /** An access token. */
@@ -48,10 +49,11 @@ const PING_TIMEOUT_MS = 1000; // like that of an attempt
 
 /** The connections to one address. Idle ones don't keep the process alive. */
 export class Endpoint {
+  failures: Failures = new Failures();
   readonly #url: URL;
   readonly #clock: Clock;
   readonly #secure: boolean;
-  readonly #ca: ConnectionOptions["ca"];
+  readonly #trust: https.AgentOptions;
   readonly #agent: http.Agent;
   readonly #lookup = new Lookup((address, signal) => this.#ping(address, signal));
   readonly #answeredAt = new WeakMap<object, number>(); // by socket, on the clock
@@ -65,9 +67,9 @@ export class Endpoint {
     this.#url = new URL(endpoint);
     this.#clock = clock;
     this.#secure = this.#url.protocol === "https:";
-    this.#ca = ca;
+    this.#trust = ca ? { ca, allowPartialTrustChain: true } : {}; // ignored before Node.js 20.18 and 22.9
     const pool = { keepAlive: true, timeout: 30_000 }; // drop idle connections before a node or a NAT does
-    this.#agent = this.#secure ? new https.Agent({ ...pool, ca }) : new http.Agent(pool);
+    this.#agent = this.#secure ? new https.Agent({ ...pool, ...this.#trust }) : new http.Agent(pool);
     if (!token) return;
     if (!/^[ -~]+$/.test(token.trim())) throw new TypeError("the token must be printable ASCII");
     if (!this.#secure && !plainToken && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(this.#url.hostname)) {
@@ -117,11 +119,11 @@ export class Endpoint {
     return new Promise((resolve) => {
       const { port, host } = this.#url;
       const options = { host: address, port, method: "OPTIONS", path: "*", headers: { Host: host }, signal };
-      const request = (this.#secure ? https : http).request({ ...options, ca: this.#ca, agent: false });
+      const request = (this.#secure ? https : http).request({ ...options, ...this.#trust, agent: false });
       const stopExpiry = this.#clock.after(PING_TIMEOUT_MS, () => request.destroy(new Error("no address answers")));
       let isConnected = false;
       request.on("socket", (socket) => socket.once("connect", () => (isConnected = true)));
-      request.on("error", (error) => resolve(this.#secure && isConnected && isTlsError(error) ? undefined : error));
+      request.on("error", (error) => resolve(isTlsError(error, this.#secure && isConnected) ? undefined : error));
       request.on("response", () => resolve(undefined));
       request.on("close", stopExpiry);
       request.end();
@@ -179,11 +181,15 @@ export class Endpoint {
       };
       const fail = (cause: NodeJS.ErrnoException) => {
         stopTimers();
-        this.#lookup.doubt();
-        const badTls = phase === "handshake" && isTlsError(cause);
-        const Kind = phase === "sent" ? OutcomeUnknownError : NotAppliedError;
-        const message = `${this.#url.origin}: ${cause.message || cause.code}`;
-        reject(new Kind(badTls ? "tls" : "unavailable", message, { retryable: true, cause }));
+        const badTls = isTlsError(cause, phase === "handshake");
+        if (badTls) this.#lookup.rotate();
+        else this.#lookup.doubt();
+        const Kind = phase === "sent" && !badTls ? OutcomeUnknownError : NotAppliedError;
+        const advice = badTls ? `; ${adviceFor(cause)}` : "";
+        const message = `${this.#url.origin}: ${cause.message.trim() || cause.code}${advice}`;
+        const error = new Kind(badTls ? "tls" : "unavailable", message, { retryable: true, cause });
+        this.failures.add(error, cause);
+        reject(error);
       };
       request.on("error", fail);
       const send = () => {
@@ -201,6 +207,7 @@ export class Endpoint {
       });
       request.on("response", (response) => {
         response.on("error", fail);
+        this.failures = new Failures();
         if (wantsStream && response.statusCode === 200 && response.headers["content-type"]?.includes("event-stream")) {
           stopTimers();
           return resolve({ response });
@@ -220,11 +227,6 @@ export class Endpoint {
 /** Returns the segment after /v1/. The rest may contain any number of names. */
 function routeOf({ path }: Attempt): string {
   return path.split(/[/?]/, 3)[2] ?? "";
-}
-
-/** Reports whether an error during a handshake comes from TLS, and not from the connection or this client. */
-function isTlsError({ code }: NodeJS.ErrnoException): boolean {
-  return code !== undefined && !/^(ECONNRESET|EPIPE)$/.test(code);
 }
 
 export function parseObject(text: string): object | null {

@@ -1,4 +1,3 @@
-import type { RlstoreError } from "../errors.js";
 import { performance, sleep } from "../timers.js";
 import type { Clock } from "./clock.js";
 import type { Endpoint } from "./endpoint.js";
@@ -115,10 +114,8 @@ export class Health {
     try {
       if (await endpoint.isReady(PROBE_TIMEOUT_MS)) this.#end();
       this.#answering.add(endpoint);
-    } catch (error) {
-      // A wrong certificate is no outage, so calls must get that error.
-      if ((error as RlstoreError).code === "tls") this.#answering.add(endpoint);
-      else this.#answering.delete(endpoint);
+    } catch {
+      this.#answering.delete(endpoint);
     }
   }
 

@@ -14,6 +14,7 @@ from ._outage.outage import Outage
 from ._outage.rules import Rules
 from ._transport.batching import Core
 from ._transport.nodes import Config, Node
+from ._transport.tls import Failures
 
 C = TypeVar("C", bound=Core)
 
@@ -58,7 +59,7 @@ class BaseClient(ABC, Generic[C]):
             if not plain_token and not all(node.private for node in nodes):
                 raise ValueError("the token would be sent unencrypted; use https, or set plain_token")
             headers["Authorization"] = f"Bearer {token}"
-        self._config = Config(nodes, headers, _tls(ca), timeout)
+        self._config = Config(nodes, headers, _tls(ca), timeout, Failures({node.url for node in nodes}))
         me = weakref.ref(self)  # the probes must end with a client that nobody closes, too
         self._outage = Outage(nodes, lambda: (client := me()) is not None and not client._closed)
         self._calls = Calls(Rules(on_unavailable, self._outage), timeout)
@@ -97,4 +98,10 @@ def _tls(ca: str | os.PathLike[str] | ssl.SSLContext | None) -> Callable[[], ssl
     with open(ca, errors="ignore") as file:
         pem = file.read().encode("ascii", "ignore").decode()  # comments may have other characters
     ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)  # fails now, and not in a call
-    return lambda: ssl.create_default_context(cadata=pem)
+
+    def make() -> ssl.SSLContext:
+        context = ssl.create_default_context(cadata=pem)
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the CA need not be a root; the default from 3.13
+        return context
+
+    return make

@@ -81,9 +81,9 @@ class Outage:
         self._answers[exchange.node] = exchange.done
 
     def probed(self, probe: Exchange) -> None:
-        """Any other answer than "not ready" ends the outage, so that calls fail for a wrong certificate or path."""
+        """Any other answer than "not ready" ends the outage, so that calls fail for a wrong path."""
         self.ended(probe)
-        if probe.is_gateway_error() or not (probe.status or probe.untrusted):
+        if probe.is_gateway_error() or not probe.status:
             self._unready_at[probe.node] = max(self._unready_at[probe.node], probe.began)
             self._report_start()
             return

@@ -76,6 +76,10 @@ class Follower:
         else:
             self._nodes.demote(exchange.node)
         overdue = now - self._down_since >= self._config.timeout
+        has_tried_all = self._failures + 1 >= self._config.failures.enough_attempts
+        is_unanswered = problem is not None and problem.code == "unavailable"
+        if is_unanswered and (has_tried_all or overdue) and (mistake := self._config.failures.tls_mistake()):
+            raise NotAppliedError("tls", mistake)
         if problem and (not problem.retryable or (overdue and self._node is None)):
             raise NotAppliedError(problem.code, problem.detail)
         if problem and overdue:

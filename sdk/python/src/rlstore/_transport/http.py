@@ -12,6 +12,7 @@ from .._clock import Clock
 from .._core import Problem
 from .._wire import Json
 from .nodes import Config, Node
+from .tls import advice_for
 
 MAX_BODY = 4 << 20  # bytes; a node refuses more, and may close the connection before it can be heard
 MAX_IDLE = 30.0  # seconds; then a node or a NAT may have dropped the connection
@@ -37,7 +38,6 @@ class Exchange:
     start: float = field(init=False)  # on the clock
     began: float = field(init=False)  # in time.monotonic
     sent: bool = False  # the node may have got the request
-    untrusted: bool = False  # the node's certificate
     status: int = 0
     done: bool = False
     content: bytearray = field(default_factory=bytearray)  # of the answer; the reader of a stream empties it
@@ -62,6 +62,7 @@ class Exchange:
         while not self.done and (event := http.next_event()) is not h11.NEED_DATA:
             if isinstance(event, h11.Response):
                 self.status = event.status_code
+                self.config.failures.clear(self.node.url)
             elif isinstance(event, h11.Data):
                 self.content += event.data
             self.done = isinstance(event, h11.EndOfMessage)
@@ -74,12 +75,12 @@ class Exchange:
             raise TimeoutError("another node answers sooner")
 
     def unanswered(self, error: BaseException) -> Problem:
-        if isinstance(error, ssl.SSLCertVerificationError):
-            self.untrusted = True
-            is_for_other_host = "mismatch" in str(error)
-            advice = "add this host to the node's certificate" if is_for_other_host else "pass the cluster's CA as ca"
-            detail = f"cannot verify the certificate of {self.node.url}: {error}; {advice}"
-            return Problem("tls", detail, retryable=False, unknown=False)
+        """A TLS error counts as silence, too. Only the errors of all nodes show whether it is more than that."""
+        advice = advice_for(error, in_handshake=not self.sent)
+        tls_detail = advice and f"no TLS connection to {self.node.url}: {error}; {advice}"
+        self.config.failures.add(self.node.url, error, tls_detail)
+        if tls_detail:
+            return Problem("unavailable", tls_detail, retryable=True, unknown=False)
         return Problem("unavailable", f"{self.node.url} did not answer: {error!r}", retryable=True, unknown=self.sent)
 
     def answer(self) -> Json | Problem:

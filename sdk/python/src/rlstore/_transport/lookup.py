@@ -13,7 +13,6 @@ import ipaddress
 import itertools
 import math
 import socket
-import ssl
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -22,6 +21,7 @@ from typing import Any, NamedTuple
 
 from .http import MAX_IDLE, Exchange
 from .nodes import Node
+from .tls import advice_for
 
 POLL = 0.002  # seconds between two looks at a lookup; polling works alike for threads, greenlets and tasks
 PATIENCE = 0.25  # seconds, at least, in which an address must answer; then the next one gets its turn
@@ -119,10 +119,10 @@ class Lookups:
         self._patience[node] = min(PATIENCE + trial.exchange.clock.now - trial.exchange.start, MAX_PATIENCE)
 
     def failed(self, node: Node, trial: Trial, error: BaseException) -> None:
-        """Make new connections try this address last. Raise the error if it is about the certificate."""
-        if isinstance(error, ssl.SSLCertVerificationError):  # a silent address must not hide it
-            raise error
+        """Make new connections try this address last. Raise the error if it comes from TLS."""
         self._failed_at[trial.address] = time.monotonic()
+        if advice_for(error, in_handshake=True):  # a silent address must not hide it
+            raise error
         if trial.exchange.clock.now >= trial.exchange.end:  # all addresses may be far away
             self._patience[node] = min(2 * (trial.exchange.end - trial.exchange.start), MAX_PATIENCE)
 

@@ -9,6 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from urllib.parse import quote, urlsplit
 
+from .tls import Failures
+
 # uWSGI forks without telling Python, so its workers would all draw the same numbers from the default generator.
 chance = random.SystemRandom()
 
@@ -52,6 +54,7 @@ class Config:
     headers: Mapping[str, str] = field(repr=False)  # has the token
     tls: Callable[[], ssl.SSLContext]
     timeout: float
+    failures: Failures
     routes: set[tuple[Node, str]] = field(default_factory=set)  # on which a node has answered
     empty_gateways: set[Node] = field(default_factory=set)  # such a route has got a plain 404 since the last answer
 

@@ -1,0 +1,46 @@
+"""Tells a mistake with TLS from an outage, without I/O. Threads need no lock: a race costs one attempt at most."""
+
+import math
+import ssl
+import time
+from collections.abc import Collection
+
+MEMORY = 10.0  # seconds; outlasts an attempt at a frozen node, which may share its address with the others
+ATTEMPTS_AT_ONE_ADDRESS = 6  # it may be a load balancer with one bad node
+
+
+def advice_for(error: BaseException, in_handshake: bool) -> str | None:
+    """Return what to do about a TLS error, or None for any other, such as a connection that was cut."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return "add this host to the node's certificate" if "mismatch" in str(error) else "pass the cluster's CA as ca"
+    reason = (isinstance(error, ssl.SSLError) and getattr(error, "reason", None)) or ""
+    if in_handshake and reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+        return "it speaks http, so correct the endpoint"
+    # In TLS 1.3, this alert comes only after the handshake. TLS 1.2 has none for a missing certificate.
+    if "ALERT" in reason and any(word in reason for word in ("CERTIFICATE", "UNKNOWN_CA", "HANDSHAKE_FAILURE")):
+        return "it seems to require a client certificate, so use a node's HTTP port"
+    return None
+
+
+class Failures:
+    """What the connections to each URL have met since its last answer."""
+
+    def __init__(self, urls: Collection[str]) -> None:
+        self._tls = dict.fromkeys(urls, ("", -math.inf))  # the latest error, and its time.monotonic
+        self._is_closed = dict.fromkeys(urls, False)
+        self.enough_attempts = len(urls) if len(urls) > 1 else ATTEMPTS_AT_ONE_ADDRESS  # to find a node that works
+
+    def add(self, url: str, error: BaseException, tls_detail: str | None) -> None:
+        self._is_closed[url] = isinstance(error, ConnectionRefusedError)
+        if tls_detail:
+            self._tls[url] = tls_detail, time.monotonic()
+
+    def clear(self, url: str) -> None:
+        self._tls[url], self._is_closed[url] = ("", -math.inf), False
+
+    def tls_mistake(self) -> str | None:
+        """Describe a TLS error if more nodes have one than are silent, or as many as are closed."""
+        errors = {url: detail for url, (detail, at) in self._tls.items() if time.monotonic() - at < MEMORY}
+        others = self._tls.keys() - errors.keys()
+        wins_tie = len(errors) == len(others) and all(self._is_closed[url] for url in others)
+        return next(iter(errors.values())) if len(errors) > len(others) or wins_tie else None
