@@ -180,8 +180,11 @@ func (c *checker) withoutAttempts(policy string, sales []*Sale) []*Sale {
 			sales = slices.DeleteFunc(sales, func(s *Sale) bool { return s == own })
 			continue
 		}
+		// The bucket subtracts the charge from what it has spent at about that time.
+		distance := func(s *Sale) int64 { return max(s.Call-p.early, p.early-s.Call) }
+		byDistance := func(a, b *Sale) int { return cmp.Compare(distance(a), distance(b)) }
 		left := p.Op.Cost
-		for _, s := range sales {
+		for _, s := range slices.SortedStableFunc(slices.Values(sales), byDistance) {
 			if left > 0 && s.Key == p.Op.Key && isSoft(s.Op) && s.served() && s.Late != Forever {
 				s.Late = Forever
 				left -= s.Cost

@@ -100,7 +100,8 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	if fromShard {
 		s.Breaker.RecordSuccess()
 	}
-	if outcome := b.outcome.Load(); outcome != nil && fromShard && knowsBatch {
+	followsSplit := b.isProbe && b.session.MayRepeat() // its slot has taken the saved reply along
+	if outcome := b.outcome.Load(); outcome != nil && fromShard && (knowsBatch || followsSplit) {
 		outcome.Finish(reply)
 	}
 	s.mu.Lock()
