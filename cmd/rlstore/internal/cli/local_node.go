@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"fmt"
+	"path/filepath"
+
+	"github.com/rlstore/rlstore/server/config"
+)
+
+// packageConfig is the file that the packaged service reads. Tests change it.
+var packageConfig = "/etc/rlstore/rlstore.yaml"
+
+// localNodeAdvice names the flags for the node that the package runs on this machine. It returns "" if no such node
+// has been set up.
+func localNodeAdvice() string {
+	cfg, _ := config.Load(config.Sources{File: packageConfig}) // a mistake in another setting doesn't matter here
+	if !cfg.IsSet("http-addr") && !cfg.IsSet("bootstrap-expect") && !cfg.IsSet("join") {
+		return ""
+	}
+	flags := "--endpoints " + cfg.WithDefaults().HTTPAdvertise
+	if cfg.CertsDir != "" && cfg.HTTPTLSCert == "" {
+		flags += " --tls-ca " + filepath.Join(cfg.CertsDir, "ca.crt")
+	}
+	if cfg.RootTokenFile != "" {
+		flags += " --token-file " + cfg.RootTokenFile
+	}
+	return fmt.Sprintf("%s has a node for this machine. If 'systemctl status rlstore' shows it running, "+
+		"repeat the command as root with: %s", packageConfig, flags)
+}
