@@ -133,7 +133,7 @@ func (b *builder) openFiles() (err error) {
 	}
 	auditFile, err := audit.OpenFile(cfg.AuditLog)
 	if err != nil {
-		return err
+		return withWriteAdvice(err, "audit-log", cfg.AuditLog)
 	}
 	b.audit = audit.NewLog(auditFile, b.registry, b.log)
 	return nil
@@ -167,7 +167,7 @@ func (b *builder) openNode() (err error) {
 		change(&nc)
 	}
 	if b.node, err = raftnode.Open(nc); err != nil {
-		return dataDirError{err}
+		return dataDirError{withWriteAdvice(err, "data-dir", cfg.DataDir)}
 	}
 	b.atStartup = b.node.Cluster()
 	b.log = b.log.With("node", b.node.Name())

@@ -2,10 +2,16 @@ package server
 
 import (
 	"errors"
+	"log/slog"
 	"os"
+	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/raftnode"
+	"github.com/rlstore/rlstore/raftnode/disk"
+	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/server/config"
 )
 
@@ -31,5 +37,41 @@ func TestOnlyAnUnwritableOrLockedDataDirectoryIsUnusable(t *testing.T) {
 		if _, err := New(tt.cfg); err == nil || IsDataDirUnusable(err) != tt.want {
 			t.Errorf("%s: got %v, want an error for which IsDataDirUnusable is %v", name, err, tt.want)
 		}
+	}
+}
+
+func TestAnUnwritableDataDirectoryIsReportedWithTheWayOut(t *testing.T) {
+	for _, tt := range []struct {
+		cause      error
+		invocation string // systemd sets it
+		want       []string
+	}{
+		{syscall.EROFS, "", []string{"change --data-dir, or mount a writable volume there\n"}},
+		{syscall.EROFS, "1", []string{"only to /var/lib/rlstore", "ReadWritePaths"}},
+		{syscall.EACCES, "", []string{"'chown -R " + userName() + " /srv/data'"}},
+		{syscall.EIO, "1", []string{syscall.EIO.Error() + "\n"}},
+	} {
+		t.Setenv("INVOCATION_ID", tt.invocation)
+		cfg := config.Config{DataDir: "/srv/data", HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0"}
+		_, err := New(cfg, WithNode(func(c *raftnode.Config) {
+			c.OpenDisk = func() (disk.Disk, error) { return nil, tt.cause }
+		}))
+		testutil.ErrorIs(t, "the error", err, tt.cause)
+		testutil.Contains(t, "the error", err.Error()+"\n", tt.want...)
+	}
+}
+
+func TestANameThatResolvesToLoopbackGetsAWarning(t *testing.T) {
+	t.Parallel()
+	// In capitals, localhost stands in for the machine's own name: it resolves everywhere, but we don't recognize it.
+	for host, want := range map[string]int{"LOCALHOST": 1, "localhost": 0, "127.0.0.1": 0} {
+		var log strings.Builder
+		b := &builder{Server: &Server{log: slog.New(slog.NewTextHandler(&log, nil)), refusals: respapi.NewRefusals()}}
+		b.cfg = config.Config{HTTPAddr: "127.0.0.1:0", RaftAddr: host + ":0"}
+		testutil.Must(t, b.openPorts())
+		b.closeAll()
+		const warning = "resolves to 127.0.0.1 on its own machine, so other machines can't reach --raft-addr"
+		testutil.Equal(t, "warnings in the log for "+host, strings.Count(log.String(), warning), want)
+		testutil.Equal(t, "warnings in the status for "+host, len(b.health().Warnings), want)
 	}
 }

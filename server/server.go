@@ -70,6 +70,7 @@ type Server struct {
 	fatal    chan error // capacity 1
 
 	pprofListener net.Listener // nil without --pprof-addr
+	portWarnings  []string
 
 	overload        *overload.Monitor
 	watchesOverload bool
@@ -93,6 +94,7 @@ func (s *Server) health() raftnode.Health {
 		h.Warnings = append(h.Warnings, s.node.Archive.Warnings()...)
 	}
 	h.Warnings = append(h.Warnings, s.cfg.Warnings()...)
+	h.Warnings = append(h.Warnings, s.portWarnings...)
 	h.Warnings = append(h.Warnings, s.refusals.Warnings()...)
 	if s.guard != nil {
 		h.Warnings = append(h.Warnings, s.guard.Warnings()...)
