@@ -76,6 +76,8 @@ func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
 unit=/usr/lib/systemd/system/rlstore.service
 cmp /usr/share/doc/rlstore/copyright /mnt/deb/usr/share/doc/rlstore/copyright
 systemd-analyze verify $unit
+perl -e 'do "/etc/needrestart/conf.d/rlstore.conf"; my %rules = %{$nrconf{override_rc}};
+	exit !grep { "rlstore.service" =~ $_ && !$rules{$_} } keys %rules'
 systemd-analyze security --offline=true --threshold=20 $unit
 sed -i 's/^#\([a-z]\)/\1/' /etc/rlstore/rlstore.yaml
 setpriv --reuid=rlstore /usr/bin/rlstore config print --config /etc/rlstore/rlstore.yaml

@@ -77,7 +77,7 @@ global flags can also be set in the environment, such as RLSTORE_ENDPOINTS for -
 	section("Manage a cluster:",
 		clustercmd.NewCluster(a), clustercmd.NewNode(a), backupcmd.NewSnapshot(a), backupcmd.NewRecover(a))
 	section("Control access:", accesscmd.NewToken(a), accesscmd.NewAuth(a), accesscmd.NewCert(a))
-	root.AddCommand(newVersion(a))
+	root.AddCommand(newVersion(a), servecmd.NewAwaitStart(a))
 	a.Install(root)
 	return root
 }

@@ -15,6 +15,7 @@ install -D -m 755 "$binary" "$root/usr/bin/rlstore"
 install -D -m 644 -t "$root/usr/lib/systemd/system" "$here/rlstore.service"
 install -D -m 644 -t "$root/etc/rlstore" "$here/rlstore.yaml"
 install -D -m 644 "$here/logrotate" "$root/etc/logrotate.d/rlstore"
+install -D -m 644 "$here/needrestart.conf" "$root/etc/needrestart/conf.d/rlstore.conf"
 # All licenses are in this file, because minimal systems install no other one from /usr/share/doc.
 (cd "$here/../.." && deploy/package/licenses.sh "$root/usr/bin/rlstore") >"$work/licenses"
 install -D -m 644 "$work/licenses" "$root/usr/share/doc/rlstore/copyright"
@@ -47,6 +48,7 @@ $(cat "$here/before-remove.sh")
 %dir /etc/rlstore
 %config(noreplace) /etc/rlstore/rlstore.yaml
 %config(noreplace) /etc/logrotate.d/rlstore
+%config(noreplace) /etc/needrestart/conf.d/rlstore.conf
 END
 	declare -A rpm_arch=([amd64]=x86_64 [arm64]=aarch64)
 	rpmbuild --quiet -bb --target "${rpm_arch[$arch]}-linux" --define "_topdir $work/rpm" "$work/rlstore.spec"
@@ -56,7 +58,8 @@ END
 build_deb() {
 	install -D -m 755 "$here/after-install.sh" "$root/DEBIAN/postinst"
 	install -m 755 "$here/before-remove.sh" "$root/DEBIAN/prerm"
-	printf '%s\n' /etc/rlstore/rlstore.yaml /etc/logrotate.d/rlstore >"$root/DEBIAN/conffiles"
+	printf '%s\n' /etc/rlstore/rlstore.yaml /etc/logrotate.d/rlstore /etc/needrestart/conf.d/rlstore.conf \
+		>"$root/DEBIAN/conffiles"
 	cat >"$root/DEBIAN/control" <<END
 Package: rlstore
 Version: $version
