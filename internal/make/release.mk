@@ -22,6 +22,11 @@ packages: release ## also build packages for Debian, Red Hat, Node.js and Python
 oldtests: build sdk/node/node_modules/.package-lock.json ## before a release, run the last one's tests against this code
 	PYTHON=$(PYTHON) cluster-test/compat/old-tests.sh $(RELEASE)
 
+.PHONY: hosts
+hosts: ARCHS = $(shell dpkg --print-architecture)
+hosts: deb ## before a release, follow the operator's pages on three hosts with systemd; needs root, and RUN selects tests
+	cluster-test/hosts/run.sh dist/rlstore_$(VERSION)_$(ARCHS).deb -test.run '$(RUN)'
+
 .PHONY: vulncheck
 vulncheck: ## look for known vulnerabilities; this asks Go's database on the internet
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./...
