@@ -48,8 +48,9 @@ func TestTheUnitStartsOnlyIfItsNodeDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { taken.Close() })
-	oldRelease := filepath.Join(t.TempDir(), "rlstore") // like 0.12.0, it knows serve, but not await-start
-	if err := os.WriteFile(oldRelease, []byte("#!/bin/sh\n[ $1 = serve ] && exec sleep 600\nexit 2\n"), 0o700); err != nil {
+	const onlyServes = "#!/bin/sh\n[ $1 = serve ] && exec sleep 600\nexit 2\n" // 0.12.0 doesn't know await-start
+	oldRelease := filepath.Join(t.TempDir(), "rlstore")
+	if err := os.WriteFile(oldRelease, []byte(onlyServes), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	const anyPort = "http-addr: 127.0.0.1:0\n" // so the unit can't ask the node, as behind some wrappers

@@ -7,7 +7,8 @@ set -euo pipefail
 package=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 ((EUID == 0)) || { echo "this needs root, to boot containers and mount volumes" >&2; exit 1; }
-for pair in ip:iproute2 mkfs.ext4:e2fsprogs mmdebstrap:mmdebstrap prometheus:prometheus systemd-nspawn:systemd-container; do
+for pair in ip:iproute2 mkfs.ext4:e2fsprogs mmdebstrap:mmdebstrap prometheus:prometheus \
+	systemd-nspawn:systemd-container; do
 	command -v "${pair%:*}" >/dev/null || { echo "${pair%:*} is missing; run: apt install ${pair#*:}" >&2; exit 1; }
 done
 

@@ -15,6 +15,7 @@ func TestTheServiceSaysWhetherItsNodeHasStarted(t *testing.T) {
 	o := newOperator(t)
 	m := o.install(t, 1)
 	start(t, m)
+	m.mustRun(t, "systemctl show -p RequiresMountsFor rlstore | grep /var/lib/rlstore")
 	o.mustRun(t, "scp "+filepath.Base(*oldPackage)+" root@"+m.ip+":")
 	m.mustRun(t, "dpkg-deb --extract "+filepath.Base(*oldPackage)+" /opt/old")
 	m.mustRun(t, "mkdir good; cp -a /etc/rlstore good/settings; cp /usr/bin/rlstore good")
