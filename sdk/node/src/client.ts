@@ -1,5 +1,5 @@
 import { onAbort, unlessAborted } from "./abort.js";
-import { closedError, DeniedError, RlstoreError, throttledWarning } from "./errors.js";
+import { closedError, DeniedError, editWarnings, RlstoreError, throttledWarning } from "./errors.js";
 import { Denials } from "./outage/denials.js";
 import { Outage } from "./outage/outage.js";
 import { findRealTimers, performance } from "./timers.js";
@@ -127,6 +127,7 @@ export class Client {
   readonly #batchers: Batcher[] = [];
   readonly #waiting: Waiting;
   readonly #denials = new Denials();
+  readonly #warnOfEdit = editWarnings();
   readonly #outage: Outage;
   readonly #streams = new Set<AbortController>();
   #inFlight = 0;
@@ -306,10 +307,14 @@ export class Client {
     return this.#track(async () => {
       const [path, json] = [overridesPath(policy, options), encodeOverride(options)];
       if (options.then) checkThenWorks(await this.#cluster.call("/v1/cluster", "", "read-only", { method: "GET" }));
-      // A second attempt could undo a change that someone else has made in between.
-      const call = this.#cluster.call<Parameters<typeof toOverride>[0]>(path, json, "unsafe", { method: "PUT" });
-      return toOverride(await call.finally(() => this.#denials.forgetAll()));
+      return toOverride(await this.#edit(policy, "PUT", path, json));
     });
+  }
+
+  /** Changes a policy's overrides. A second attempt could undo a change that someone else has made in between. */
+  #edit<T>(policy: string, method: string, path: string, json: string): Promise<T> {
+    const onWarnings = (warnings: string[]) => this.#warnOfEdit(policy, warnings);
+    return this.#cluster.call<T>(path, json, "unsafe", { method, onWarnings }).finally(() => this.#denials.forgetAll());
   }
 
   /**
@@ -342,8 +347,7 @@ export class Client {
       const query = new URLSearchParams(id.key === undefined ? { network: id.network! } : { key: id.key });
       // A stored override, which may allow or deny, is a valid id. The node rejects a misspelled action.
       if (id.action && !["allow", "deny"].includes(id.action)) query.set("action", id.action);
-      const call = this.#cluster.call(`${path}?${query.toString()}`, "", "unsafe", { method: "DELETE" });
-      await call.finally(() => this.#denials.forgetAll());
+      await this.#edit(policy, "DELETE", `${path}?${query.toString()}`, "");
     });
   }
 

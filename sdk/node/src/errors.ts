@@ -124,3 +124,14 @@ export function throttledWarning(): (error: RlstoreError) => void {
     process.emitWarning(error.message, { type: "RlstoreWarning", code: error.code });
   };
 }
+
+/** Returns a function that emits a node's warnings about an edit, at most once a minute for each policy. */
+export function editWarnings(): (policy: string, warnings: string[]) => void {
+  const next = new Map<string, number>();
+  return (policy, warnings) => {
+    if (performance.now() < (next.get(policy) ?? 0)) return;
+    next.set(policy, performance.now() + 60_000);
+    const message = `the edit of policy ${policy} was applied, but may not do what you expect: ${warnings.join(". ")}`;
+    process.emitWarning(message, { type: "RlstoreWarning", code: "edit" });
+  };
+}

@@ -191,6 +191,15 @@ describe("client", { concurrency: 3 }, () => {
     assert.equal((await client.getPlan("teams", key)).plan, "pro");
   }));
 
+  test("reports the warnings about a policy's edits once a minute", async (t) => {
+    await node.send("PUT", "/v1/policies/warned", { limits: [daily(1)] });
+    const emit = t.mock.method(process, "emitWarning", () => {});
+    for (const key of ["192.0.2.7", "2001:db8::1", "2001:db8::2"]) await untilKnown(key, () => client.ban("warned", key));
+    const warnings = emit.mock.calls.map((call) => call.arguments).filter(([, { code }]) => code === "edit");
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0][0], /policy warned .* use 2001:db8::\/64$/);
+  });
+
   test("sets and removes overrides, and ends blocks", () => untilKnown("a+b &", async (key) => {
     await node.send("PUT", "/v1/policies/team/plan", { limits: [daily(1)], block_for: "48h" });
     const stored = await client.setOverride("team/plan", { key, limits: [daily(7)], ttlMs: 600_000, reason: "trial" });

@@ -155,6 +155,14 @@ def test_merge_keeps_the_billed_limit_that_a_plain_override_drops(connect, endpo
     assert client.set_override(p, "k", limits=[burst]).dropped == ("month",)
 
 
+def test_the_warnings_about_a_policys_edits_are_logged_once_a_minute(connect, endpoints, policy, caplog):
+    client, p = connect(endpoints), policy(1)
+    for key in "192.0.2.7", "2001:db8::1", "2001:db8::2":
+        client.ban(p, key)
+    (warning,) = (message for message in caplog.messages if "the edit of" in message)
+    assert p in warning and warning.endswith("use 2001:db8::/64")
+
+
 def test_overrides(connect, endpoints, policy):
     client, p = connect(endpoints), policy(1)
     stored = client.set_override(p, "a&b", limits=[{"rate": 7, "per": "24h"}], ttl=90 * 86400, reason="pro")

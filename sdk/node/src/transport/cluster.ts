@@ -34,6 +34,7 @@ interface CallOptions {
   withinMs?: number;
   headers?: Attempt["headers"];
   passes?: Attempt["passes"];
+  onWarnings?: Attempt["onWarnings"];
 }
 
 export type Caller = Pick<Cluster, "call">;
@@ -59,8 +60,8 @@ export class Cluster {
 
   /** Sends a request, with retries. */
   call<T>(path: string, body: string, repeat: Repeat, options: CallOptions = {}): Promise<T> {
-    const { method, headers, passes } = options;
-    const request = { method, headers, passes, path, body, unsafe: repeat === "unsafe" };
+    const { method, headers, passes, onWarnings } = options;
+    const request = { method, headers, passes, onWarnings, path, body, unsafe: repeat === "unsafe" };
     const attempt: Try<T> = (deadline, sendBy, tries) =>
       this.post({ ...request, timeoutMs: this.attemptMs(deadline), sendBy, tries });
     return this.retry(repeat, attempt, options.withinMs);

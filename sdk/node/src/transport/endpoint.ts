@@ -34,6 +34,8 @@ export interface Attempt {
   passes?: () => boolean;
   headers?: OutgoingHttpHeaders;
   signal?: AbortSignal;
+  /** Gets a node's warnings about an edit that it has applied, if there are any. */
+  onWarnings?: (warnings: string[]) => void;
 }
 
 interface Answer {
@@ -87,6 +89,9 @@ export class Endpoint {
     const isDeleted = status === 204 && attempt.method === "DELETE";
     if (!hasResult && !isDeleted) throw this.#errorOf(attempt, status, json);
     this.#nodeAnswered(attempt);
+    // nock and MSW may lack headersDistinct.
+    const warnings = attempt.onWarnings && (response.headersDistinct ?? response.headers)["x-rlstore-warning"];
+    if (warnings) attempt.onWarnings?.([warnings].flat());
     return (json ?? undefined) as T;
   }
 

@@ -1,10 +1,12 @@
 """One HTTP request and its answer, without I/O."""
 
 import json
+import logging
 import ssl
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from urllib.parse import unquote
 
 import h11
 
@@ -17,6 +19,9 @@ from .tls import advice_for
 MAX_BODY = 4 << 20  # bytes; a node refuses more, and may close the connection before it can be heard
 MAX_IDLE = 30.0  # seconds; then a node or a NAT may have dropped the connection
 GATEWAY_ERRORS = (502, 503, 504)
+WARN_EVERY = 60.0  # seconds between the warnings about a policy's edits
+
+log = logging.getLogger("rlstore")
 
 
 @dataclass(slots=True, eq=False)
@@ -63,9 +68,19 @@ class Exchange:
             if isinstance(event, h11.Response):
                 self.status = event.status_code
                 self.config.failures.clear(self.node.url)
+                if self.path.startswith("/v1/policies/"):
+                    self._log_warnings(event)
             elif isinstance(event, h11.Data):
                 self.content += event.data
             self.done = isinstance(event, h11.EndOfMessage)
+
+    def _log_warnings(self, response: h11.Response) -> None:
+        warnings = [value for name, value in response.headers if name == b"x-rlstore-warning"]
+        policy, now = unquote(self.path.split("/")[3]), time.monotonic()
+        if warnings and now - self.config.warned_at.get(policy, -WARN_EVERY) >= WARN_EVERY:
+            self.config.warned_at[policy] = now
+            text = b". ".join(warnings).decode("ascii", "replace")
+            log.warning("the edit of policy %r was applied, but may not do what you expect: %s", policy, text)
 
     def check_time(self) -> None:
         self.clock.advance()

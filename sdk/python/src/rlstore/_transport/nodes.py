@@ -57,6 +57,7 @@ class Config:
     failures: Failures
     routes: set[tuple[Node, str]] = field(default_factory=set)  # on which a node has answered
     empty_gateways: set[Node] = field(default_factory=set)  # such a route has got a plain 404 since the last answer
+    warned_at: dict[str, float] = field(default_factory=dict)  # by policy, in time.monotonic
 
 
 class Nodes:
