@@ -101,7 +101,7 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 		name := key.Value
 		at := joinPath(path, clip(name))
 		if seen[name] {
-			c.errorf(key, at, "duplicate field; remove one of them")
+			c.errorf(key, at, "duplicate field; %s", duplicateAdvice(n, path))
 			continue
 		}
 		seen[name] = true
@@ -130,6 +130,15 @@ func (c *checker) readMapping(n *yaml.Node, path, example string, known []string
 		}
 	}
 	return fields, true
+}
+
+// duplicateAdvice says what to do about a repeated field of n. Without its dash, an item joins the one before it.
+func duplicateAdvice(n *yaml.Node, path string) string {
+	isItem := strings.HasSuffix(path, "]") || path == "" && n.Column > 1 // a file can be a list, too
+	if isItem && n.Style&yaml.FlowStyle == 0 {
+		return "begin each item of a list with a dash, or remove one of the fields"
+	}
+	return "remove one of them"
 }
 
 // continuesNumber reports whether YAML has split a number at a comma: it reads {rate: 1,000} as rate: 1 and a field
@@ -192,6 +201,9 @@ func clip(s string) string {
 }
 
 func quote(s string) string { return strconv.Quote(clip(s)) }
+
+// advise adds text to the last error.
+func (c *checker) advise(text string) { c.errs[len(c.errs)-1].Message += text }
 
 // addProblem adds err, which is an [*api.Problem] or nil.
 func (c *checker) addProblem(n *yaml.Node, path string, err error) {

@@ -241,6 +241,9 @@ func (c *checker) readRate(n *yaml.Node, path string, fields fieldMap, l *api.Li
 				"such as rate: 1 with per: 2s for half a token per second", clip(v.Value))
 		default:
 			l.Rate, rateOK = c.readWholeNumber(v, path+".rate", api.MaxCost)
+			if isOverride := c.rateAdvice != ""; isOverride && unlimited.MatchString(v.Value) {
+				c.advise("; for no limits at all, use the action allow. The rate 0 denies every take")
+			}
 		}
 	}
 	if v := c.require(n, path, fields, "per", "missing; add the length of the period, such as 1s or 24h"); v != nil {

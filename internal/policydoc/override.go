@@ -63,6 +63,9 @@ func (of OverridesOf) ParseFile(file []byte) (list []api.Override, zeroed []api.
 	c := checker{acceptsLists: true, policy: of}
 	c.readFile(file, "key", func(n *yaml.Node) string {
 		o := c.readOverride(n)
+		if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!str" { // that is how YAML reads a table
+			c.advise(`. If this is CSV, drop its header and write each row as: - {key: "acme", plan: pro}`)
+		}
 		list = append(list, o)
 		if o.Action == api.ActionDeny && hasSeveralLimits(n) {
 			zeroed = append(zeroed, o.ID())

@@ -125,6 +125,9 @@ func (c *checker) readPlanLimit(n *yaml.Node, path string, fields fieldMap, base
 			c.errorf(v, at, "a plan can only change the %s of limit %s; remove this field", describe.And(allowed), l.Name)
 		case name != "rate" || !isRateZero:
 			*numbers[name], _ = c.readWholeNumber(v, at, api.MaxCost)
+			if unlimited.MatchString(v.Value) {
+				c.advise(unlimitedAdvice(base))
+			}
 		}
 	}
 	switch {
@@ -137,6 +140,22 @@ func (c *checker) readPlanLimit(n *yaml.Node, path string, fields fieldMap, base
 		c.checkSpeed(cmp.Or(fields["rate"], n), path+".rate", l.Rate, base.Per)
 	}
 	return l
+}
+
+// unlimitedAdvice says how a plan gets rid of base.
+func unlimitedAdvice(base *api.Limit) string {
+	high := int64(1e12)
+	if base.Per > 0 {
+		high = min(high, int64(base.Per)) // see checkSpeed
+	}
+	fields := fmt.Sprintf("rate: %d", high)
+	if t := wire.TraitsOf(*base); t.Permits {
+		fields = "max: 1000000"
+	} else if t.Refills {
+		fields += fmt.Sprintf(", burst: %d", high)
+	}
+	return "; for no limit, write more than anybody uses, as in {" + fields + "}. " +
+		"The rate 0 denies every take, and a plan that leaves the limit out keeps the policy's"
 }
 
 // readPlanOverage reads whether a plan gives overage to base.

@@ -3,6 +3,7 @@ package policydoc
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -81,6 +82,9 @@ func isZero(n *yaml.Node) bool {
 	return err == nil && v == 0
 }
 
+// unlimited matches how people write that there is no limit. readWholeNumber refuses all of them.
+var unlimited = regexp.MustCompile(`(?i)^(-1|unlimited|no.?limit|none|null|off|false|\.?inf|infinite|infinity|∞)$`)
+
 // adviceFor returns the cause of a [human.Unclear] error with the options that fit the field, or with fallback if
 // none does. It returns "" for other errors.
 func adviceFor(err error, fits func(option string) bool, fallback string) string {
@@ -150,6 +154,10 @@ func (c *checker) readKey(n *yaml.Node, path string) string {
 	if n.Style&quotedStyle == 0 && human.IsRounded(n.Value) {
 		c.errorf(n, path, "%s looks like a number that a spreadsheet has rounded; load the original file with this "+
 			"column as text, or put quotes around the key if it is right", quote(n.Value))
+		return ""
+	}
+	if n.Kind == yaml.MappingNode && n.Style&yaml.FlowStyle != 0 {
+		c.errorf(n, path, `must be text, not a mapping; a key that begins with { needs quotes, as in "{acme}"`)
 		return ""
 	}
 	key, ok := c.readText(n, path)

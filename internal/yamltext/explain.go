@@ -17,6 +17,9 @@ const useSpaces = "indent with spaces, not tabs"
 // tabIndent matches indentation with a tab, also after the dash of a list.
 var tabIndent = regexp.MustCompile(`^[ -]*\t[ \t]*`)
 
+// bracketed matches a value without quotes that only begins like a mapping or a list: {acme}ann, or [fd77::4]:8101.
+var bracketed = regexp.MustCompile(`(: +|- +|[\[,] *)((?:\{[^{}\s,'"]+\}|\[[\w:.%]+\])[^\s,\]}'"]+)`)
+
 // suspect is a line with characters that may have broken its document.
 type suspect struct {
 	index     int // of the line, in the document
@@ -24,7 +27,8 @@ type suspect struct {
 	advice    string
 }
 
-// explain replaces the errors that invisible or lookalike characters have caused with errors that name them.
+// explain replaces the errors that invisible or lookalike characters, or missing quotes, have caused with errors
+// that name them.
 //
 // Such characters are fine in a comment, a key or a reason. So explain tries it out: it corrects all suspects, and
 // blames a line only if undoing its correction changes the outcome.
@@ -91,6 +95,10 @@ func correct(line string) (corrected, advice string) {
 	if indent := tabIndent.FindString(line); indent != "" {
 		spaces := strings.NewReplacer("-\t", "- ", "\t", "  ").Replace(indent)
 		line, advice = spaces+line[len(indent):], "invalid YAML or JSON: "+useSpaces
+	}
+	if m := bracketed.FindStringSubmatch(line); m != nil {
+		line = bracketed.ReplaceAllString(line, "$1'$2'") // single quotes do no harm inside a string of JSON
+		advice = fmt.Sprintf("put quotes around %.80q, because YAML reads its %c as syntax", m[2], m[2][0])
 	}
 	var b strings.Builder
 	runes := []rune(line)

@@ -186,7 +186,13 @@ func syntaxError(text string, err error) (line int, message string) {
 		return line, useSpaces
 	case strings.Contains(message, "expected alphabetic or numeric character"):
 		return line, `a value that begins with * or & needs quotes, as in "*"`
-	case strings.Contains(message, "expected '-' indicator") || strings.Contains(message, "expected key"):
+	case bracketed.MatchString(lines[line-1]): // explain says more, unless it can't tell where the value ends
+		message += "; if a value only begins with { or [, put quotes around all of it"
+	case strings.Contains(message, "expected '-' indicator"),
+		strings.Contains(message, "expected ':'") && strings.HasPrefix(strings.TrimSpace(lines[line-1]), "{"):
+		message += "; begin each item of a list with a dash, " +
+			"and check the indentation of this line and the following lines"
+	case strings.Contains(message, "expected key"):
 		message += "; check the indentation of this line and the following lines"
 	}
 	return line, fmt.Sprintf("%.200s", message)

@@ -139,7 +139,8 @@ func (o *overrideSetOptions) fromFiles(a *cli.App, parser policydoc.OverridesOf)
 		list, zeroed, errs := parser.ParseFile(text)
 		if len(errs) > 0 {
 			if networks, _, _ := policydoc.ParseNetworks(text); networks != nil {
-				return nil, cli.Usagef("%s is a list of networks; say what to do with them, as in --action ban", name)
+				return nil, cli.Usagef("%s is a list of networks; say what to do with them, as in --action ban. "+
+					"For plans, write each row as: - {network: 192.0.2.7, plan: pro}", name)
 			}
 			policyfiles.PrintErrors(a, file, errs)
 			return nil, errFileHasErrors
