@@ -143,6 +143,7 @@ func stripRequestFields(body string) string { return perRequest.ReplaceAllString
 func TestDNSRebindingDoesNotReachALoopbackAddress(t *testing.T) {
 	node := newTestNode(t)
 	wantProblem(t, node.get("/v1/policies", "Host: evil.example"), api.Forbidden, "localhost")
+	wantProblem(t, node.get("/v1/policies", "Host: host.docker.internal:8101"), api.Forbidden, "From a container")
 	wantResponse(t, node.get("/v1/policies", "Host: localhost"), 200)
 }
 

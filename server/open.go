@@ -51,6 +51,8 @@ type builder struct {
 	secrets     webhook.Secrets
 	registry    *prometheus.Registry
 	activity    *activity.Cluster
+
+	trustsDockerHost bool
 }
 
 // WithListeners replaces the listeners for the API and for other nodes. The server
@@ -242,6 +244,7 @@ func (b *builder) addAPI() {
 	g := guard.New(b.node, b.rootToken)
 	g.CheckDataLoss = b.node.CheckDataLoss
 	g.Logger = b.log
+	g.TrustsDockerHost = b.trustsDockerHost
 	b.registry.MustRegister(g.Collectors()...)
 	b.guard = g
 	var archive httpapi.Archive

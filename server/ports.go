@@ -10,6 +10,11 @@ import (
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
+// WithDockerHost lets callers without an access token use the name host.docker.internal.
+func WithDockerHost() Option {
+	return func(b *builder) { b.trustsDockerHost = true }
+}
+
 // openPorts listens on all ports, and puts their actual addresses into the configuration.
 func (b *builder) openPorts() (err error) {
 	cfg := &b.cfg

@@ -105,6 +105,22 @@ func TestSeveralDevClustersServeTheirFilesAtOnce(t *testing.T) {
 	}
 }
 
+func TestDevAnswersContainersOfDockerDesktop(t *testing.T) {
+	t.Parallel()
+	d := launchDev(t, "--nodes", "1")
+	d.awaitReady()
+	for host, want := range map[string]int{"host.docker.internal:8101": 200, "host.docker.internal.example": 403} {
+		req, err := http.NewRequest("GET", d.Endpoints[0]+"/v1/policies", nil)
+		testutil.Must(t, err)
+		req.Host = host
+		resp, err := http.DefaultClient.Do(req)
+		testutil.Must(t, err)
+		resp.Body.Close()
+		testutil.Equal(t, host, resp.StatusCode, want)
+	}
+	d.stop()
+}
+
 func TestDevKeepsItsDataOnOtherPorts(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {

@@ -41,6 +41,9 @@ type Guard struct {
 	CheckDataLoss func() error
 	// Logger, if set before the first use, learns the names of tokens that expire.
 	Logger *slog.Logger
+	// TrustsDockerHost, if set before the first use, makes host.docker.internal as good as localhost. Docker Desktop's
+	// containers reach the loopback interface by that name, and no website can own a name below .internal.
+	TrustsDockerHost bool
 
 	catalog    Catalog
 	rootHashes atomic.Pointer[[][sha256.Size]byte] // nil if there are none

@@ -53,10 +53,11 @@ func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Ident
 	if err != nil {
 		return id, err
 	}
-	if id.Token == nil && !trustedHost(r) {
+	if id.Token == nil && !g.trustedHost(r) {
 		return id, api.NewProblem(api.Forbidden, "without a valid access token, "+
 			"requests from a web page or to a loopback address need an IP address or localhost as their host, "+
-			"not %.100q; this protects the node from web pages in your browser", r.Host)
+			"not %.100q; this protects the node from web pages in your browser. "+
+			"From a container, use the IP address that this name resolves to, or send an access token", r.Host)
 	}
 	return id, nil
 }
@@ -82,12 +83,13 @@ func bearerToken(r *http.Request) (secret string, ok bool) {
 // that the browser treats the node as the page's site. Requests to a loopback address must therefore use an
 // IP address or localhost as their Host. So must requests with an Origin, which browsers add to every write.
 // That protects nodes in containers, which don't listen on loopback.
-func trustedHost(r *http.Request) bool {
+func (g *Guard) trustedHost(r *http.Request) bool {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
 	if r.Header["Origin"] == nil && (local == nil || !local.IP.IsLoopback()) {
 		return true
 	}
 	name := stripPort(r.Host)
 	_, err := netip.ParseAddr(strings.Trim(name, "[]"))
-	return err == nil || strings.EqualFold(name, "localhost")
+	isDockerHost := g.TrustsDockerHost && strings.EqualFold(name, "host.docker.internal")
+	return err == nil || strings.EqualFold(name, "localhost") || isDockerHost
 }

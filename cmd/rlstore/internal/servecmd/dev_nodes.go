@@ -41,7 +41,7 @@ func openDevNodes(a *cli.App, o *devOptions) (nodes []*server.Server, _ error) {
 	for i := range o.nodes {
 		cfg := o.config(i)
 		cfg.Join, cfg.Logger = join, cfg.NewLogger(a.Stderr)
-		s, err := server.New(cfg, listeners[i], server.WithOverloadMonitor())
+		s, err := server.New(cfg, listeners[i], server.WithOverloadMonitor(), server.WithDockerHost())
 		if err != nil {
 			return nil, err
 		}
