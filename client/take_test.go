@@ -167,3 +167,16 @@ func TestExplainRejectsOptionsThatItWouldIgnore(t *testing.T) {
 	_, err := c.Explain(t.Context(), "api", "k", 1, client.Costs(map[string]int64{"default": 5000}))
 	wantError(t, "with Costs", err, client.ErrInvalidRequest)
 }
+
+func TestMisusedTakesGetAdvice(t *testing.T) {
+	c := rltest.New(t, apiPolicy).Client()
+	_, noCost := c.Take(t.Context(), "api", "k", 0)
+	_, err := c.Take(t.Context(), "api", "{a}192.0.2.1", 1, client.RequestID("r1"))
+	testutil.Must(t, err)
+	_, sharedID := c.Take(t.Context(), "api", "{a}ann", 1, client.RequestID("r1"))
+	for want, err := range map[string]error{"peek": noCost, "its own idempotency key": sharedID} {
+		if err == nil || strings.Count(err.Error(), want) != 1 {
+			t.Errorf("got %v, want an error that says %q once", err, want)
+		}
+	}
+}

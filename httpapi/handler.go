@@ -89,11 +89,10 @@ func (h *Handler) notFound(_ http.ResponseWriter, r *request) error {
 	}
 	if h.edge != nil {
 		return api.NewProblem(api.NotFound, "there is no route %.200q on an edge, which only decides takes; "+
-			"use the cluster for everything else, and for the Go client and the command line", r.URL.Path)
+			"use the cluster for everything else, and for the Go client and the command line. %s", r.URL.Path, howToTake)
 	}
-	return api.NewProblem(api.NotFound,
-		"there is no route %.200q; the API is at /v1/, the health check at /readyz, and the dashboard at /ui/",
-		r.URL.Path)
+	return api.NewProblem(api.NotFound, "there is no route %.200q. %s. GET /openapi.yaml describes all routes; "+
+		"the health check is at /readyz, and the dashboard at /ui/", r.URL.Path, howToTake)
 }
 
 func (h *Handler) methodNotAllowed(w http.ResponseWriter, r *request) error {
@@ -108,5 +107,6 @@ func (h *Handler) methodNotAllowed(w http.ResponseWriter, r *request) error {
 	}
 	allow := strings.Join(allowed, ", ")
 	w.Header().Set("Allow", allow)
-	return api.NewProblem(api.MethodNotAllowed, "this route does not support %.40q; use %s", r.Method, allow)
+	return r.withExample(api.NewProblem(api.MethodNotAllowed,
+		"this route does not support %.40q; use %s", r.Method, allow))
 }

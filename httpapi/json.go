@@ -94,7 +94,9 @@ func describeJSONError(err error, body []byte) string {
 		return err.Error()
 	}
 	field := fieldPath(e.JSONPointer)
-	switch {
+	switch advice := adviceForField[e.JSONPointer.LastToken()]; {
+	case e.Err == json.ErrUnknownName && e.GoType == reflect.TypeFor[takeBody]() && advice != "":
+		return describeForeignField(field, advice)
 	case e.Err == json.ErrUnknownName && e.GoType.NumField() == 0:
 		return fmt.Sprintf("unknown field %s; this request has no fields", field)
 	case e.Err == json.ErrUnknownName:

@@ -114,7 +114,7 @@ func (h *Handler) runRoute(w *statusRecorder, r *request, f routeFunc) (err erro
 	defer r.recoverTo(&err)
 	if r.URL.RawQuery != "" && r.route != noRoute {
 		if err := r.query.parse(r.URL.RawQuery, r.route.Query); err != nil {
-			return err
+			return r.withExample(api.AsProblem(err))
 		}
 	}
 	return f(h, w, r)

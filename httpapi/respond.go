@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/whole"
 )
 
 // respondError answers with err as a problem document.
@@ -35,7 +36,7 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 
 // problemFor returns the problem document for a request that has failed with err. It also counts and logs the failure.
 func (h *Handler) problemFor(r *request, err error) *api.Problem {
-	p := *api.AsProblem(err)
+	p := *whole.WithAdvice(api.AsProblem(err))
 	if p.Code == api.TooManyRequests {
 		h.httpMetrics.rejected.Inc()
 	}

@@ -51,7 +51,7 @@ func (res *result) read(reply *wire.Reply) error {
 			return err
 		}
 	}
-	return res.Problem()
+	return failure.Problem()
 }
 
 func (res *result) budget(i int) budgetResult {

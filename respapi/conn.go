@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/quota"
 )
@@ -101,7 +102,7 @@ func (c *conn) flush() error {
 
 // queue adds a request to the batch. The command must return queue's result as its reply.
 func (c *conn) queue(req adapter.Request, reply pendingReply) any {
-	if err := req.Check(); err != nil {
+	if err := (&whole.Request{Op: req.Op}).Check(); err != nil {
 		return err
 	}
 	c.requests = append(c.requests, req)

@@ -46,6 +46,7 @@ func TestANegativeQuantityRefundsUpToTheBurst(t *testing.T) {
 		ALLOW a 10 10 60 -99 -> [-99,10,"-1","0"]
 		ATMOST zero 0 10 60 -1 -> [-1,0,"-1","0"]
 		RL.TAKE api k -1 -> ERR invalid-request cost…
+		RL.TAKE api k 0 -> ERR invalid-request cost is 0; it must be at least 1. To take nothing, use peek
 	`)
 }
 

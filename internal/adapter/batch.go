@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -58,15 +59,15 @@ func (do DoFunc) Decide(ctx context.Context, who Identity, requests []Request) [
 		return slices.Repeat([]Result{{Err: err}}, len(requests))
 	}
 	results := make([]Result, len(requests))
-	var res wire.Result
+	var res whole.Result
 	for i := range results {
-		switch _, err := reply.Next(&res); {
+		switch _, err := reply.Next(&res.Result); {
 		case err != nil: // the shard may have applied the batch
 			results[i].Err = api.NewProblem(api.OutcomeUnknown, "%v", err)
 		case res.Status == wire.StatusError:
 			results[i].Err = res.Problem()
 		case res.Status.HasLimits():
-			results[i] = resultOf(&res, &reply.Sets[res.SetIndex])
+			results[i] = resultOf(&res.Result, &reply.Sets[res.SetIndex])
 		}
 	}
 	return results

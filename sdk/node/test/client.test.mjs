@@ -140,6 +140,10 @@ describe("client", { concurrency: 3 }, () => {
     assert.ok(requests < 10, `${requests} requests`);
   });
 
+  test("a take without cost is sent to peek", async () => {
+    await assert.rejects(client.take("ten", "k", { cost: 0 }), { code: "invalid-request", message: /use peek/ });
+  });
+
   test("overdraw charges a denied take", async () => {
     assert.equal((await client.take("ten", "over", { cost: 8, overdraw: true })).allowed, true);
     const takes = [{ policy: "ten", key: "over", cost: 5, overdraw: true }];

@@ -89,6 +89,11 @@ def test_bad_takes_do_not_fail_their_neighbours(client, policy):
     assert client.peek(p, "k").remaining == 100 - len(bad)
 
 
+def test_a_take_without_cost_is_sent_to_peek(client):
+    with pytest.raises(rlstore.NotAppliedError, match="use peek"):
+        client.take("api", "k", cost=0)
+
+
 def test_batch_above_a_nodes_maximum(endpoints, policy):
     p = policy(10_000)
     with rlstore.Client(endpoints, timeout=60) as client:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -166,8 +167,8 @@ on a terminal.`,
 			o.mentionAnonymousBucket(ctx, a, c)
 			text := fmt.Sprintf("reset %s in policy %s; %s\n%s", o.key, o.policy, result, usage)
 			if isUnused(before) {
-				text = fmt.Sprintf("nothing to reset: policy %s has no record that %s has used any tokens",
-					o.policy, o.key)
+				text = fmt.Sprintf("nothing to reset: policy %s has no record that %s has used any tokens%s",
+					o.policy, o.key, o.patternAdvice("reset"))
 			}
 			return a.PrintText(api.ResetResponse{Reset: true}, text, isUnused(before))
 		}),
@@ -249,7 +250,7 @@ anonymous caller, it does the same for that bucket.`,
 			o.mentionAnonymousBucket(ctx, a, c)
 			text := fmt.Sprintf("%s is not blocked in policy %s now%s", o.key, o.policy, remark)
 			if hitNothing {
-				text = "nothing to unblock: " + text
+				text = "nothing to unblock: " + text + o.patternAdvice("unblock")
 			}
 			return a.PrintText(api.UnblockResponse{Unblocked: true}, text, hitNothing)
 		}),
@@ -272,6 +273,14 @@ func (o *bucketOptions) unblock(ctx context.Context, c *client.Client, refill bo
 		return cli.StoppedAfter(1, 2, err)
 	}
 	return nil
+}
+
+// patternAdvice ends the text of a command that has hit nothing, if its key looks like the pattern of an override.
+func (o *bucketOptions) patternAdvice(command string) string {
+	if !strings.Contains(o.key, "*") {
+		return ""
+	}
+	return "; " + command + " takes no patterns, so run it for each key"
 }
 
 // refillAdvice names the command that lets a blocked key in, and says if that gives away a paid allowance.

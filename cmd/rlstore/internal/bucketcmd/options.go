@@ -54,7 +54,7 @@ func (o *bucketOptions) registerRequestID(cmd *cobra.Command) {
 }
 
 // parseArgs reads POLICY KEY [COST].
-func (o *bucketOptions) parseArgs(_ *cobra.Command, args []string) error {
+func (o *bucketOptions) parseArgs(cmd *cobra.Command, args []string) error {
 	o.policy, o.key, o.cost = args[0], args[1], 1
 	if err := api.CheckKey(o.key); err != nil {
 		return cli.InvalidUsage(err)
@@ -65,6 +65,9 @@ func (o *bucketOptions) parseArgs(_ *cobra.Command, args []string) error {
 	var err error
 	if o.cost, err = human.PaddedInt(args[2]); err != nil {
 		return cli.Usagef("invalid COST %q; %s", args[2], human.Advice(err, "use a whole number"))
+	}
+	if o.cost == 0 && cmd.Name() == "take" {
+		return cli.Usagef("cost is 0; it must be at least 1; see what is left with 'rlstore peek'")
 	}
 	return cli.InvalidUsage(api.CheckCost(o.cost))
 }

@@ -82,6 +82,9 @@ var flagSynonyms = map[string]string{
 	"host": "endpoints", "server": "endpoints", "url": "endpoints", "format": "output", "json": "output",
 }
 
+// limitFlags are what users of other rate limiters try to give a take.
+var limitFlags = []string{"limit", "limits", "rate", "per", "burst", "duration", "window"}
+
 // unknownFlag reports an unknown flag, and suggests what the user may have meant.
 func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	dashes, name := "--", err.GetSpecifiedName()
@@ -92,6 +95,10 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 		return Usagef("invalid argument %s%s; numbers can't be negative, and a key that starts with a dash "+
 			"must come after --", dashes, name)
 	}
+	if cmd.Name() == "take" && slices.Contains(limitFlags, name) {
+		return Usagef("unknown flag %s%s; a take has the limits of its policy. Create one with: "+
+			"echo '{name: api, limits: [{rate: 100, per: 1m}]}' | rlstore policy apply -f -", dashes, name)
+	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if !f.Hidden {
@@ -101,7 +108,8 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	if meant := nearest.Word(cmp.Or(flagSynonyms[name], name), known); meant != "" {
 		return Usagef("unknown flag %s%s; did you mean --%s?", dashes, name, meant)
 	}
-	if strings.Contains(cmd.Use, "["+strings.ToUpper(name)+"]") { // an optional argument, such as COST
+	isArgument := func(word string) bool { return strings.Trim(word, "[]") == strings.ToUpper(name) } // such as [COST]
+	if slices.ContainsFunc(strings.Fields(cmd.Use), isArgument) {
 		return Usagef("unknown flag %s%s; write '%s'", dashes, name, strings.TrimSuffix(cmd.UseLine(), " [flags]"))
 	}
 	return Usagef("unknown flag %s%s", dashes, name)

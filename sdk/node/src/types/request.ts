@@ -90,6 +90,7 @@ export function isDisposable({ requestId = DISPOSABLE }: ChargeOptions): boolean
 /** Like {@link encode}, for a take. The prefix of its default id lets a lease or a soft bucket decide it. */
 export function encodeTake(policy: string, key: string, options: OverdrawOptions): string {
   const { cost, costs, anonymous, also, priority, overdraw, requestId = newDisposableId() } = options;
+  check(cost !== 0, "cost must be at least 1, not 0; to take nothing, use peek");
   check(overdraw === undefined || typeof overdraw === "boolean", "overdraw must be true or false");
   return withField(encode(policy, key, { cost, costs, anonymous, also, priority, requestId }), "overdraw", overdraw);
 }

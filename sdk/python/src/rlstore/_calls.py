@@ -46,6 +46,8 @@ class Calls:
 
     def take(self, take: Take, headers: bool = False, charge: Charge | None = None) -> Call[Decision]:
         """The call is finished already if the client repeats a denial."""
+        if take.cost == 0:
+            raise _wire.invalid("a cost must be at least 1, not 0; to take nothing, use peek")
         body, sent = self._charge(take, DISPOSABLE), time.monotonic()
         if answer := self._denials.repeat(take, headers):
             self.check_open()

@@ -1,0 +1,37 @@
+package httpapi
+
+import (
+	"fmt"
+
+	"github.com/rlstore/rlstore/api"
+)
+
+// howToTake ends the errors of callers who have guessed what a take looks like.
+const howToTake = `To take a token, send POST /v1/take with the JSON body {"policy":"api","key":"user:42"} ` +
+	`and Content-Type: application/json`
+
+// withExample adds howToTake to a problem with the method or the query, if the request was meant as a take.
+func (r *request) withExample(p *api.Problem) *api.Problem {
+	if r.URL.Path != "/v1/take" {
+		return p
+	}
+	return api.NewProblem(p.Code, "%s. %s", p.Detail, howToTake)
+}
+
+// adviceForField covers the fields of Upstash, Unkey and gubernator that have a counterpart in a take or a policy.
+var adviceForField = map[string]string{
+	"namespace": "use policy", "name": "use policy", "prefix": "use policy",
+	"identifier": "use key", "unique_key": "use key", "uniqueKey": "use key",
+	"hits": "use cost", "rate": "use cost for the tokens to take",
+	"limit": inPolicy, "duration": inPolicy, "window": inPolicy, "limiter": inPolicy,
+	"algorithm": inPolicy, "burst": inPolicy,
+	"requests": "send a list of takes to /v1/take/batch",
+}
+
+const inPolicy = "limits belong in the policy"
+
+// describeForeignField shows both calls, because the decoder reports only the first of a peer's fields.
+func describeForeignField(field, advice string) string {
+	return fmt.Sprintf(`unknown field %s; %s. %s. To create that policy, send PUT /v1/policies/api with `+
+		`{"limits":[{"rate":100,"per":"1m"}]}`, field, advice, howToTake)
+}
