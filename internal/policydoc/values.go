@@ -156,7 +156,7 @@ func (c *checker) readKey(n *yaml.Node, path string) string {
 			"column as text, or put quotes around the key if it is right", quote(n.Value))
 		return ""
 	}
-	if n.Kind == yaml.MappingNode && n.Style&yaml.FlowStyle != 0 {
+	if n.Kind == yaml.MappingNode && n.Style&yaml.FlowStyle != 0 && len(n.Content) > 0 {
 		c.errorf(n, path, `must be text, not a mapping; a key that begins with { needs quotes, as in "{acme}"`)
 		return ""
 	}
