@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -59,15 +58,15 @@ func (do DoFunc) Decide(ctx context.Context, who Identity, requests []Request) [
 		return slices.Repeat([]Result{{Err: err}}, len(requests))
 	}
 	results := make([]Result, len(requests))
-	var res whole.Result
+	var res wire.Result
 	for i := range results {
-		switch _, err := reply.Next(&res.Result); {
+		switch _, err := reply.Next(&res); {
 		case err != nil: // the shard may have applied the batch
 			results[i].Err = api.NewProblem(api.OutcomeUnknown, "%v", err)
 		case res.Status == wire.StatusError:
 			results[i].Err = res.Problem()
 		case res.Status.HasLimits():
-			results[i] = resultOf(&res.Result, &reply.Sets[res.SetIndex])
+			results[i] = resultOf(&res, &reply.Sets[res.SetIndex])
 		}
 	}
 	return results
