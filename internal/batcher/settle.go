@@ -14,8 +14,9 @@ import (
 // up the number, so that the batch never will be applied.
 
 const (
-	// maxLost bounds the batches of a shard that wait for their probe. The first timeout of an outage leaves a few.
-	maxLost = 2 * maxOverlapping
+	// maxLost bounds the batches of a shard that wait for their probe. The first timeout of an outage leaves a few in a
+	// Go client, and in a node a few for each of its callers.
+	maxLost = 8192
 	// maxSettleRounds bounds the probes for one batch. Each begins when the shard seems to be back, and is retried.
 	maxSettleRounds = 3
 )
