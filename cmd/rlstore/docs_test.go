@@ -135,6 +135,7 @@ func TestReferenceHasEveryExitCode(t *testing.T) {
 	var have, documented []string
 	for _, code := range []int{
 		cli.ExitOK, cli.ExitFailed, cli.ExitUsage, cli.ExitDenied, cli.ExitUnavailable, cli.ExitUnknown,
+		cli.ExitDuplicate,
 	} {
 		have = append(have, fmt.Sprint(code))
 	}
