@@ -47,7 +47,7 @@ type Policy struct {
 	// Burst or Max.
 	Plans map[string][]Limit `json:"plans,omitempty"`
 
-	// Pool lists the limits that all keys share.
+	// Pool lists the limits that its keys share. Anonymous has its own.
 	Pool []Limit `json:"pool,omitempty"`
 
 	// MaxKeys limits how many keys can have a bucket of their own. 0 means no limit.

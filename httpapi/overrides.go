@@ -76,13 +76,12 @@ func (h *Handler) deleteOverride(w http.ResponseWriter, r *request, e editReques
 		Condition: h.overrideCondition(r, e), Note: e.note,
 	}
 	what := audit.Change{Policy: e.policy, Override: id.Key, Network: id.Network, OverrideAction: id.Action, Reason: e.note.Reason}
-	review := h.newReview(e.policy)
+	before := h.Catalog.CatalogView().Policy(e.policy)
 	res, err := h.changeCatalog(r, what, catalogfsm.Command{DeleteOverride: &del})
 	if err != nil {
 		return err
 	}
-	review.add(id, nil, nil)
-	setWarnings(w, review.warnings())
+	h.warnAboutOverrides(w, overrideEdit{before: before, revision: res.PolicyRevision, removed: []api.OverrideID{id}})
 	return respondToEdit(w, r, e.policy, res)
 }
 
@@ -105,8 +104,8 @@ func canonicalID(id api.OverrideID) (api.OverrideID, error) {
 }
 
 func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest) error {
-	review := h.newReview(e.policy)
-	edit, err := readOverrideEdit(r, &policyLookup{h: h, r: r, name: e.policy}, review)
+	var zeroed []api.OverrideID
+	edit, err := readOverrideEdit(r, &policyLookup{h: h, r: r, name: e.policy}, &zeroed)
 	if err != nil {
 		return err
 	}
@@ -125,23 +124,20 @@ func (h *Handler) editOverrides(w http.ResponseWriter, r *request, e editRequest
 			what.Lifts++
 		}
 	}
+	before := h.Catalog.CatalogView().Policy(e.policy)
 	res, err := h.changeCatalog(r, what, catalogfsm.Command{EditOverrides: &cmd})
 	if err != nil {
 		return err
 	}
-	for i := range edit.Put {
-		review.add(edit.Put[i].ID(), &edit.Put[i], nil)
-	}
-	for _, id := range edit.Delete {
-		review.add(id, nil, nil)
-	}
-	setWarnings(w, review.warnings())
+	h.warnAboutOverrides(w, overrideEdit{
+		before: before, revision: res.Edit.Revision, put: edit.Put, removed: edit.Delete, zeroed: zeroed,
+	})
 	setETag(w, res.Edit.Revision)
 	return respondOK(w, res.Edit)
 }
 
-// readOverrideEdit returns the normalized edit in a request's body. It tells review what only the body shows.
-func readOverrideEdit(r *request, lookup *policyLookup, review *overrideReview) (edit api.OverrideEdit, err error) {
+// readOverrideEdit returns the normalized edit in a request's body. It adds to zeroed, which only the body shows.
+func readOverrideEdit(r *request, lookup *policyLookup, zeroed *[]api.OverrideID) (edit api.OverrideEdit, err error) {
 	var body struct {
 		Put    []json.RawMessage `json:"put"`
 		Delete []api.OverrideID  `json:"delete"`
@@ -171,7 +167,7 @@ func readOverrideEdit(r *request, lookup *policyLookup, review *overrideReview) 
 			return edit, api.NewProblem(api.InvalidRequest, "put[%d]: a batch can't merge; send it with PUT", i)
 		}
 		if policydoc.IsZeroed(&put[i], body.Put[i]) {
-			review.zeroed = append(review.zeroed, put[i].ID())
+			*zeroed = append(*zeroed, put[i].ID())
 		}
 		if err := lookup.resolveUntil(&put[i]); lookup.err != nil {
 			return edit, lookup.err

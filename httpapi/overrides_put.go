@@ -37,14 +37,12 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 	for attempt := 1; ; attempt++ {
 		// If the caller's own condition fails, another attempt only helps if this node hadn't seen that revision.
 		mayRetry := o.Merge && (put.IfRevision == nil || *put.IfRevision > h.Catalog.CatalogView().Revision)
-		review := h.newReview(e.policy)
-		res, err := h.storeOverride(r, put)
+		res, applied, err := h.storeOverride(r, put)
 		if err == nil {
-			review.add(o.ID(), &o, res.Override)
 			if policydoc.IsZeroed(&o, body) {
-				review.zeroed = append(review.zeroed, o.ID())
+				applied.zeroed = []api.OverrideID{o.ID()}
 			}
-			setWarnings(w, review.warnings())
+			h.warnAboutOverrides(w, applied)
 			return respondToEdit(w, r, e.policy, res)
 		}
 		mayRetry = mayRetry && api.AsProblem(err).Code == api.RevisionConflict && attempt < maxMergeAttempts
@@ -55,16 +53,18 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *request, e editRequest) 
 }
 
 // storeOverride completes a put from this node's copy of the catalog, and applies it.
-func (h *Handler) storeOverride(r *request, put catalogfsm.PutOverride) (res catalogfsm.Result, err error) {
+func (h *Handler) storeOverride(
+	r *request, put catalogfsm.PutOverride,
+) (res catalogfsm.Result, applied overrideEdit, err error) {
 	lookup, o := policyLookup{h: h, r: r, name: put.Policy}, &put.Override
 	ttl := o.TTL
 	if err := lookup.resolveUntil(o); err != nil {
-		return res, err
+		return res, applied, err
 	}
 	asked := *o
 	if o.Merge {
 		if err := lookup.resolveMerge(&put); err != nil {
-			return res, err
+			return res, applied, err
 		}
 	}
 	what := audit.Change{
@@ -80,7 +80,7 @@ func (h *Handler) storeOverride(r *request, put catalogfsm.PutOverride) (res cat
 		previous, _ := h.overrideOf(before, o)
 		layers.AddLosses(&before.Doc, previous, &asked, res.Override)
 	}
-	return res, err
+	return res, overrideEdit{before: before, revision: res.PolicyRevision, put: []api.Override{asked}}, err
 }
 
 // overrideOf returns the override that applies to the keys of o, or nil, and their billing day.

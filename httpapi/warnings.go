@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -52,40 +51,39 @@ func asASCII(text string, maxBytes int) string {
 	return escaped.String()
 }
 
-// overrideReview judges an edit of overrides by this node's copy of the catalog, as it was before the edit. Asking the
-// leader could delay the edit, or fail it.
-type overrideReview struct {
-	policy  *catalogfsm.Policy // nil if this node doesn't know it yet
-	now     uint64             // the catalog's time
-	changes []warnings.Change
-	zeroed  []api.OverrideID
+// overrideEdit is an edit of overrides that has been applied. It is judged by this node's copies of the catalog, because
+// asking the leader could delay the response, or fail it.
+type overrideEdit struct {
+	before   *catalogfsm.Policy // nil if this node didn't know the policy yet
+	revision uint64             // of the policy after it
+	put      []api.Override     // with their ends resolved
+	removed  []api.OverrideID
+	zeroed   []api.OverrideID // see [policydoc.IsZeroed]
 }
 
-func (h *Handler) newReview(policy string) *overrideReview {
-	return &overrideReview{policy: h.Catalog.CatalogView().Policy(policy), now: h.Catalog.CatalogTime()}
-}
-
-// add notes that o is written with this id, or removed if it is nil. stored is the response to a single write, or nil.
-func (v *overrideReview) add(id api.OverrideID, o, stored *api.Override) {
-	c := warnings.Change{ID: id, New: o, Stored: stored}
-	if v.policy != nil && id.Action != api.ActionBan {
-		var x api.Explanation
-		v.policy.Explain(cmp.Or(id.Key, id.Network), v.now, &x)
-		c.Learn(&x)
-		isRemoval := o == nil && c.Old != nil
-		if isRemoval && c.Old.Then == nil && len(x.Wider) > 0 { // it uncovers a wider one
-			c.Old.Then = &x.Wider[0]
+func (h *Handler) warnAboutOverrides(w http.ResponseWriter, e overrideEdit) {
+	if e.before == nil {
+		return
+	}
+	after, now := h.Catalog.CatalogView().Policy(e.before.Doc.Name), h.Catalog.CatalogTime()
+	hasAfter := after != nil && after.Doc.Revision >= e.revision
+	explain := func(p *catalogfsm.Policy, id api.OverrideID) *api.Explanation {
+		x := new(api.Explanation)
+		p.Explain(cmp.Or(id.Key, id.Network), now, x)
+		return x
+	}
+	var changes []warnings.Change
+	for i := range e.put {
+		c := warnings.Change{ID: e.put[i].ID(), New: &e.put[i], Stored: &e.put[i]}
+		if hasAfter {
+			c.Compare(explain(e.before, c.ID), explain(after, c.ID))
+		}
+		changes = append(changes, c)
+	}
+	for _, id := range e.removed {
+		if c, ok := warnings.Removal(id, explain(e.before, id)); ok {
+			changes = append(changes, c)
 		}
 	}
-	if c.New != nil || c.Old != nil {
-		v.changes = append(v.changes, c)
-	}
-}
-
-func (v *overrideReview) warnings() []warnings.Warning {
-	if v.policy == nil {
-		return nil
-	}
-	p := &v.policy.Doc
-	return slices.Concat(warnings.ZeroRates(v.zeroed), warnings.Losses(p, v.changes), warnings.OfOverrides(p, v.changes))
+	setWarnings(w, append(warnings.ZeroRates(e.zeroed), warnings.OfApplied(&e.before.Doc, changes)...))
 }

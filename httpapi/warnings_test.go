@@ -37,22 +37,27 @@ func TestAnEditGetsItsWarnings(t *testing.T) {
 		edits  []string // a method, a path below the policy's and a body; only the last must warn
 		want   string   // "" for no warning
 	}{
-		"nothing":            {plain, []string{"PUT  " + plain, `PUT /overrides {"key":"192.0.2.7","action":"ban"}`}, ""},
-		"an IPv6 address":    {plain, []string{"PUT /overrides " + ipv6}, "use 2001:db8:1:2::/64"},
-		"a network as a key": {plain, []string{`PUT /overrides {"key":"10.1.0.0/16","action":"ban"}`}, "the field network"},
-		"in a batch":         {plain, []string{`PATCH /overrides {"put":[` + ipv6 + `]}`}, "/64"},
-		"a rename":           {plain, []string{`PUT  {"limits":[{"name":"b","rate":5,"per":"1s"}]}`}, `name it "a"`},
-		"credits":            {`{"limits":[` + month + `,"credits":true}]}`, []string{`PUT  {"limits":[` + month + `}]}`}, "turns credits off"},
-		"a burst":            {billed, []string{"PUT  " + strings.Replace(billed, `"rate":5,`, `"rate":5,"burst":7,`, 1)}, "plan pro gets a burst of 7"},
-		"a pool":             {plain, []string{"PUT  " + pooled + "}"}, "will start full again"},
-		"strangers":          {pooled + "}", []string{"PUT  " + pooled + anon}, "add pool to the section anonymous"},
-		"strangers again":    {pooled + anon, []string{"PUT  " + pooled + anon}, ""},
-		"a bill":             {billed, []string{`PUT /overrides {"key":"k","limits":[{"name":"a","rate":6,"per":"1s"}]}`}, "use merge and ttl"},
-		"a rate of 0":        {billed, []string{`PUT /overrides {"key":"k","limits":[{"name":"a","rate":0},` + month + `}]}`}, "denies every take of k"},
-		"a ban above":        {billed, []string{`PUT /overrides {"key":"a*","action":"ban"}`, `PUT /overrides {"key":"aü","plan":"pro"}`}, `a\u00fc stays banned`},
-		"a trial":            {billed, []string{`PUT /overrides {"key":"k","plan":"pro","ttl":"1h"}`, `PUT /overrides {"key":"k","action":"deny"}`}, "this replaces what k had"},
-		"a removal":          {plain, []string{`PUT /overrides {"key":"k","limits":[` + month + `,"keep":1}]}`, "DELETE /overrides?key=k "}, "drops a billed limit"},
-		"a long key":         {billed, []string{`PUT /overrides {"key":"` + strings.Repeat("ü", 120) + `","limits":[{"rate":6,"per":"1s"}]}`}, "...; to change only"},
+		"nothing":                  {plain, []string{"PUT  " + plain, `PUT /overrides {"key":"192.0.2.7","action":"ban"}`}, ""},
+		"an IPv6 address":          {plain, []string{"PUT /overrides " + ipv6}, "use 2001:db8:1:2::/64"},
+		"a network as a key":       {plain, []string{`PUT /overrides {"key":"10.1.0.0/16","action":"ban"}`}, "the field network"},
+		"one address as a network": {plain, []string{`PUT /overrides {"key":"203.0.113.8/32","action":"ban"}`}, "use 203.0.113.8"},
+		"a mapped address":         {plain, []string{`PUT /overrides {"key":"::ffff:203.0.113.8","action":"ban"}`}, "use 203.0.113.8"},
+		"another spelling":         {plain, []string{`PUT /overrides {"key":"2001:DB8::7/64","action":"ban"}`}, "use 2001:db8::/64"},
+		"a lifted ban": {billed, []string{`PUT /overrides {"key":"k","action":"ban"}`,
+			`PATCH /overrides {"put":[{"key":"k","plan":"pro"}],"delete":[{"key":"k","action":"ban"}]}`}, ""},
+		"in a batch":      {plain, []string{`PATCH /overrides {"put":[` + ipv6 + `]}`}, "/64"},
+		"a rename":        {plain, []string{`PUT  {"limits":[{"name":"b","rate":5,"per":"1s"}]}`}, `name it "a"`},
+		"credits":         {`{"limits":[` + month + `,"credits":true}]}`, []string{`PUT  {"limits":[` + month + `}]}`}, "turns credits off"},
+		"a burst":         {billed, []string{"PUT  " + strings.Replace(billed, `"rate":5,`, `"rate":5,"burst":7,`, 1)}, "plan pro gets a burst of 7"},
+		"a pool":          {plain, []string{"PUT  " + pooled + "}"}, "will start full again"},
+		"strangers":       {pooled + "}", []string{"PUT  " + pooled + anon}, "add pool to the section anonymous"},
+		"strangers again": {pooled + anon, []string{"PUT  " + pooled + anon}, ""},
+		"a bill":          {billed, []string{`PUT /overrides {"key":"k","limits":[{"name":"a","rate":6,"per":"1s"}]}`}, "use merge and ttl"},
+		"a rate of 0":     {billed, []string{`PUT /overrides {"key":"k","limits":[{"name":"a","rate":0},` + month + `}]}`}, "denies every take of k"},
+		"a ban above":     {billed, []string{`PUT /overrides {"key":"a*","action":"ban"}`, `PUT /overrides {"key":"aü","plan":"pro"}`}, `a\u00fc stays banned`},
+		"a trial":         {billed, []string{`PUT /overrides {"key":"k","plan":"pro","ttl":"1h"}`, `PUT /overrides {"key":"k","action":"deny"}`}, "this replaces what k had"},
+		"a removal":       {plain, []string{`PUT /overrides {"key":"k","limits":[` + month + `,"keep":1}]}`, "DELETE /overrides?key=k "}, "drops a billed limit"},
+		"a long key":      {billed, []string{`PUT /overrides {"key":"` + strings.Repeat("ü", 120) + `","limits":[{"rate":6,"per":"1s"}]}`}, "...; to change only"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			node := newTestNode(t)
@@ -66,6 +71,50 @@ func TestAnEditGetsItsWarnings(t *testing.T) {
 				t.Errorf("got the warnings %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+// Clients log only one warning a minute, so routine edits must not use that up.
+func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
+	const policy = `{"limits":[{"name":"a","rate":5,"per":"1s"},{"name":"m","algorithm":"fixed_window","rate":9,"per":"month","keep":1}],
+		"plans":{"free":[{"name":"m","rate":10}],"pro":[{"name":"m","rate":50}]}}`
+	const free, trial = `"plan":"free","starts_on":17`, `"plan":"pro","ttl":"336h"`
+	const downgrade = `"plan":"pro","until":"renewal","then":{"plan":"free"}`
+	const merge = `"merge":true,"until":"renewal","limits":[{"name":`
+	own := func(rate int) string {
+		return fmt.Sprintf(`"limits":[{"name":"a","rate":%d,"per":"1s"},{"name":"m","algorithm":"fixed_window","rate":9,"per":"month","keep":1}]`, rate)
+	}
+	for _, c := range []struct {
+		want   string // of the last write
+		writes []string
+	}{
+		{"", []string{free, `"plan":"pro"`}},
+		{"", []string{free, trial}},
+		{"", []string{free, `"action":"deny","ttl":"1h"`}},
+		{"", []string{free, trial, `"plan":"pro"`}},
+		{"", []string{free, trial, `"plan":"pro","ttl":"720h"`}},
+		{"", []string{`"plan":"pro"`, downgrade, downgrade}},
+		{"", []string{own(6), own(7)}},
+		{"", []string{free, merge + `"a","rate":7}]`, merge + `"m","rate":70}]`}},
+		{"", []string{`"action":"ban","ttl":"1h"`, `"action":"ban"`}},
+		{"k loses its plan free", []string{free, `"action":"deny"`}},
+		{"this replaces what k had: plan pro", []string{free, trial, `"plan":"free"`}},
+		{"this replaces what k had: deny", []string{`"action":"deny"`, free}},
+		{"keeps its longer ban", []string{`"action":"ban"`, `"action":"ban","until":"renewal"`}},
+	} {
+		for method, form := range map[string]string{"PUT": `{"key":"k",%s}`, "PATCH": `{"put":[{"key":"k",%s}]}`} {
+			if method == "PATCH" && strings.Contains(c.writes[1], "merge") {
+				continue
+			}
+			node, got := newTestNode(t), ""
+			warningsIn(t, node.put("/v1/policies/p", policy, jsonType))
+			for _, write := range c.writes {
+				got = warningsIn(t, node.do(method, "/v1/policies/p/overrides", fmt.Sprintf(form, write), jsonType))
+			}
+			if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+				t.Errorf("%s of %q: got the warnings %q, want %q", method, c.writes, got, c.want)
+			}
+		}
 	}
 }
 

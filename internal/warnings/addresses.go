@@ -81,7 +81,9 @@ func missedCallers(p *api.Policy, o *api.Override) []Warning {
 	meant, isMissed := MeantNetwork(p.Check, o.Key+o.Network)
 	isNarrower := network.Bits() > meant.Bits()
 	switch {
-	case !isMissed, isNarrower && policy.CountsNetworks(p.Check): // MissedRequests says why
+	case !isMissed:
+		return misspelledKey(p.Check, o.Key, network)
+	case isNarrower && policy.CountsNetworks(p.Check): // MissedRequests says why
 		return nil
 	case isNarrower:
 		subject := "network " + o.Network
@@ -96,4 +98,20 @@ func missedCallers(p *api.Policy, o *api.Override) []Warning {
 	return []Warning{warn("the key %s matches only that text", o.Key).
 		remedy("to match the addresses in it, use the field network instead of key").
 		command("to match the addresses in it, use --network %s, or the field network", network)}
+}
+
+// misspelledKey warns if a key names one caller, but not in the text that rlstore makes of it. caller may be invalid.
+func misspelledKey(check *api.Check, key string, caller netip.Prefix) []Warning {
+	if key == "" || !caller.IsValid() {
+		return nil
+	}
+	text := clientip.Key(caller.Addr())
+	if policy.CountsNetworks(check) {
+		text = caller.String()
+	}
+	if key == text {
+		return nil
+	}
+	return []Warning{warn("the key %s matches only that text, which the middleware and /v1/check never use", key).
+		remedy("to match that caller, use %s", text)}
 }

@@ -13,6 +13,15 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
+// OfApplied returns all warnings about changes that a program has made, apart from [ZeroRates]. Each write needs Stored.
+// So they name only what has really ended, and leave out routine edits, such as a trial that becomes permanent.
+func OfApplied(p *api.Policy, changes []Change) []Warning {
+	for i := range changes {
+		changes[i].isApplied = true
+	}
+	return append(Losses(p, changes), OfOverrides(p, changes)...)
+}
+
 // OfOverrides returns the warnings about changes of p's overrides, apart from [Losses] and [ZeroRates]. If the policy is
 // unknown, p has only its name.
 func OfOverrides(p *api.Policy, changes []Change) (list []Warning) {
@@ -100,6 +109,7 @@ func lostLayers(c Change) (list []Warning) {
 		case layers.IsBan(lost) && !lost.FromFile: // the key is banned for at least as long
 		case slices.ContainsFunc(c.endedTerms(), func(o *api.Override) bool { return layers.HaveSameEffect(o, lost) }):
 			// Ended says so
+		case c.isApplied && lost.Limits != nil && c.Stored.Limits != nil: // new numbers
 		case c.Stored != nil:
 			list = append(list, Replaced(lost))
 		}

@@ -63,15 +63,7 @@ func OfSettings(old, p *api.Policy) (list []Warning) {
 		w.IsNote = true
 		list = append(list, w)
 	}
-	// This may be intended, so only the edit that causes it gets a warning.
-	escaped := slices.DeleteFunc(escapedByAnonymous(p), func(field string) bool {
-		return old != nil && slices.Contains(escapedByAnonymous(old), field)
-	})
-	if len(escaped) > 0 {
-		list = append(list, warn("policy %s: with a section anonymous, the policy's %s won't cover anonymous takes, "+
-			"so a flood of new addresses gets past that", p.Name, describe.And(escaped)).
-			remedy("add %s to the section anonymous, too", describe.And(escaped)))
-	}
+	list = append(list, Escapes(old, p)...)
 	if !policy.CountsNetworks(p.Check) {
 		return list
 	}
@@ -84,6 +76,20 @@ func OfSettings(old, p *api.Policy) (list []Warning) {
 			"is left", p.Name).remedy("add address after it in check.key"))
 	}
 	return list
+}
+
+// Escapes warns if anonymous takes get out of a limit on all keys. That may be intended, so only the edit that causes it
+// gets the warning. old may be nil.
+func Escapes(old, p *api.Policy) []Warning {
+	fields := slices.DeleteFunc(escapedByAnonymous(p), func(field string) bool {
+		return old != nil && slices.Contains(escapedByAnonymous(old), field)
+	})
+	if len(fields) == 0 {
+		return nil
+	}
+	return []Warning{warn("policy %s: with a section anonymous, the policy's %s won't cover anonymous takes, "+
+		"so a flood of new addresses gets past that", p.Name, describe.And(fields)).
+		remedy("add %s to the section anonymous, too", describe.And(fields))}
 }
 
 // escapedByAnonymous returns the fields that limit all keys of a policy, but which its anonymous part lacks.

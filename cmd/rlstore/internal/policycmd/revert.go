@@ -80,6 +80,7 @@ func confirmRevert(ctx context.Context, a *cli.App, c *client.Client, confirmati
 				return err
 			}
 			fmt.Fprint(a.Stderr, missed)
+			printWarnings(a.Stderr, warnings.Escapes(&current, r.Document))
 			return confirmEdits(a, confirmation, []api.Policy{current}, []policydoc.Doc{{Policy: *r.Document}})
 		}
 	}
