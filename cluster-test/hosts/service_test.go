@@ -68,6 +68,14 @@ wrap() { override ExecStart= "ExecStart=/bin/sh -c '$1 serve --config /etc/rlsto
 		})
 	}
 
+	t.Run("a rejected copy stays stopped", func(t *testing.T) {
+		m.mustRun(t, reset+`override ExecStart= "ExecStart=/bin/sh -c 'exit 78'"; systemctl daemon-reload`)
+		if _, err := m.try(restart); err == nil {
+			t.Error("the restart has succeeded")
+		}
+		testutil.Equal(t, "the state", m.mustRun(t, "systemctl show --value -p SubState rlstore"), "failed\n")
+	})
+
 	t.Run("status on the machine", func(t *testing.T) {
 		m.mustRun(t, reset+"set_to raft-addr n1:9101; systemctl daemon-reload; "+restart)
 		out, _ := m.try("rlstore status")
