@@ -59,6 +59,7 @@ export RLSTORE_ENDPOINTS=127.0.0.1:%d
 chown() { :; }
 systemctl() {
 	rlstore serve --data-dir ~/data --bootstrap-expect 1 --http-addr $RLSTORE_ENDPOINTS --raft-addr 127.0.0.1:%d &
+	until rlstore node health; do sleep 0.1; done
 }
 systemctl start
 echo '{name: api, limits: [{rate: 1, per: 24h, burst: 9}]}' | rlstore policy apply -f -
