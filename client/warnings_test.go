@@ -23,7 +23,7 @@ func TestTheWarningsOfAPolicyAreLoggedOnceAMinute(t *testing.T) {
 	}
 	ban("a", "192.0.2.7", 0)
 	ban("a", "2001:db8::1", 1)
-	testutil.Contains(t, "the log", log.String(), "policy=a", "use 2001:db8::/64")
+	testutil.Contains(t, "the log", log.String(), "policy=a", "network 2001:db8::/64")
 	ban("a", "2001:db8::2", 1)
 	ban("b", "2001:db8::3", 2)
 	store.Advance(time.Minute)

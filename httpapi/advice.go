@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/rlstore/rlstore/api"
 )
@@ -30,8 +31,10 @@ var adviceForField = map[string]string{
 
 const inPolicy = "limits belong in the policy"
 
-// describeForeignField shows both calls, because the decoder reports only the first of a peer's fields.
+// describeForeignField shows both calls, because the decoder reports only the first of a peer's fields. They
+// name an unusual policy, because the PUT would replace one that exists.
 func describeForeignField(field, advice string) string {
-	return fmt.Sprintf(`unknown field %s; %s. %s. To create that policy, send PUT /v1/policies/api with `+
-		`{"limits":[{"rate":100,"per":"1m"}]}`, field, advice, howToTake)
+	take := strings.Replace(howToTake, `"api"`, `"my-first-policy"`, 1)
+	return fmt.Sprintf(`unknown field %s; %s. %s. To create that policy, send PUT /v1/policies/my-first-policy with `+
+		`{"limits":[{"rate":100,"per":"1m"}]}`, field, advice, take)
 }

@@ -11,7 +11,7 @@ import (
 
 var (
 	shownTake   = regexp.MustCompile(`POST /v1/take with the JSON body (\{.*?\})`)
-	shownPolicy = regexp.MustCompile(`PUT (/v1/policies/\w+) with (\{.*\})`)
+	shownPolicy = regexp.MustCompile(`PUT (/v1/policies/[\w-]+) with (\{.*\})`)
 )
 
 func TestAGuessedTakeIsOneErrorAwayFromADecision(t *testing.T) {
@@ -43,7 +43,7 @@ func TestAGuessedTakeIsOneErrorAwayFromADecision(t *testing.T) {
 		`{"name":"api","unique_key":"k","hits":1}`:                         "name; use policy", // gubernator
 		`{"uniqueKey":"k","hits":"1"}`:                                     "uniqueKey; use key",
 		`{"policy":"api","key":"k","hits":1}`:                              "hits; use cost",
-		`{"key":"k","limit":10,"duration":60000}`:                          "PUT /v1/policies/",
+		`{"key":"k","limit":10,"duration":60000}`:                          "PUT /v1/policies/my-first-policy ",
 	} {
 		follow(node.post("/v1/take", body), api.InvalidRequest, want)
 		follow(node.post("/v1/take/batch", `{"requests":[`+body+`]}`), api.InvalidRequest, want)

@@ -23,9 +23,9 @@ func setWarnings(w http.ResponseWriter, list []warnings.Warning) {
 	if more := len(list) - (maxWarnings - 1); more > 1 {
 		rest := warnings.Warning{
 			Problem: fmt.Sprintf("there are %d more warnings", more),
-			Remedy:  "to see them, correct the others, or make smaller edits",
+			Remedy:  "to see them, make smaller edits",
 		}
-		list = append(list[:maxWarnings-1], rest)
+		list = append(warnings.Varied(list)[:maxWarnings-1], rest)
 	}
 	for _, warning := range list {
 		// A long key may be in both parts. Each keeps its beginning.

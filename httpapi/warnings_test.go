@@ -38,7 +38,7 @@ func TestAnEditGetsItsWarnings(t *testing.T) {
 		want   string   // "" for no warning
 	}{
 		"nothing":                  {plain, []string{"PUT  " + plain, `PUT /overrides {"key":"192.0.2.7","action":"ban"}`}, ""},
-		"an IPv6 address":          {plain, []string{"PUT /overrides " + ipv6}, "use 2001:db8:1:2::/64"},
+		"an IPv6 address":          {plain, []string{"PUT /overrides " + ipv6}, "use the network 2001:db8:1:2::/64"},
 		"a network as a key":       {plain, []string{`PUT /overrides {"key":"10.1.0.0/16","action":"ban"}`}, "the field network"},
 		"one address as a network": {plain, []string{`PUT /overrides {"key":"203.0.113.8/32","action":"ban"}`}, "use 203.0.113.8"},
 		"a mapped address":         {plain, []string{`PUT /overrides {"key":"::ffff:203.0.113.8","action":"ban"}`}, "use 203.0.113.8"},
@@ -98,7 +98,8 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 		{"", []string{free, merge + `"a","rate":7}]`, merge + `"m","rate":70}]`}},
 		{"", []string{`"action":"ban","ttl":"1h"`, `"action":"ban"`}},
 		{"k loses its plan free", []string{free, `"action":"deny"`}},
-		{"this replaces what k had: plan pro", []string{free, trial, `"plan":"free"`}},
+		{"", []string{free, trial, `"plan":"free"`}},
+		{"this replaces what k had: plan pro", []string{trial, own(6)}},
 		{"this replaces what k had: deny", []string{`"action":"deny"`, free}},
 		{"keeps its longer ban", []string{`"action":"ban"`, `"action":"ban","until":"renewal"`}},
 	} {
@@ -123,6 +124,7 @@ func TestALargeEditGetsFiveWarnings(t *testing.T) {
 	for i := range api.MaxOverrideEdit {
 		bans = append(bans, fmt.Sprintf(`{"key":"2001:db8::%x","action":"ban"}`, i+1))
 	}
+	bans[len(bans)-1] = `{"key":"198.51.100.0/24","action":"ban"}`
 	got := warningsIn(t, newTestNode(t).do("PATCH", overridesPath, `{"put":[`+strings.Join(bans, ",")+`]}`, jsonType))
-	testutil.Contains(t, "the warnings", got, "2001:db8::4 ", "\nthere are 9996 more warnings")
+	testutil.Contains(t, "the warnings", got, "2001:db8::3 ", "198.51.100.0/24", "\nthere are 9996 more warnings")
 }

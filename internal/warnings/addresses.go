@@ -2,6 +2,7 @@ package warnings
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -90,8 +91,10 @@ func missedCallers(p *api.Policy, o *api.Override) []Warning {
 		if o.Key != "" {
 			subject = "key " + o.Key
 		}
-		return []Warning{warn("rlhttp.ByIP and /v1/check count IPv6 callers by their /64, so the %s "+
-			"never matches their keys", subject).remedy("to match them, use %s", clientip.Key(network.Addr()))}
+		const problem = "%s and /v1/check count IPv6 callers by their /64, so the %s never matches their keys"
+		w := warn(problem, "the middleware", subject).remedy("to match them, use the network %s", meant)
+		w.withFlags = fmt.Sprintf(problem+"; to match them, use %s", "rlhttp.ByIP", subject, meant)
+		return []Warning{w}
 	case o.Key == "":
 		return nil
 	}

@@ -110,6 +110,7 @@ func lostLayers(c Change) (list []Warning) {
 		case slices.ContainsFunc(c.endedTerms(), func(o *api.Override) bool { return layers.HaveSameEffect(o, lost) }):
 			// Ended says so
 		case c.isApplied && lost.Limits != nil && c.Stored.Limits != nil: // new numbers
+		case c.isApplied && lost.Plan != "" && c.Stored.Plan != "": // a change of plan, such as the end of a trial
 		case c.Stored != nil:
 			list = append(list, Replaced(lost))
 		}

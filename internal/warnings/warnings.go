@@ -16,10 +16,28 @@ type Warning struct {
 	Remedy  string // in the terms of the API; may be ""
 	IsNote  bool   // it is only a hint
 
+	kind      string // is the same for all warnings of one rule
 	withFlags string // all of it for the command line, if that differs
 }
 
-func warn(format string, args ...any) Warning { return Warning{Problem: fmt.Sprintf(format, args...)} }
+func warn(format string, args ...any) Warning {
+	return Warning{Problem: fmt.Sprintf(format, args...), kind: format}
+}
+
+// Varied moves the first warning of each kind to the front, so that a common mistake doesn't hide a rare one.
+func Varied(list []Warning) []Warning {
+	var firsts, others []Warning
+	seen := map[string]bool{}
+	for _, w := range list {
+		if seen[w.kind] {
+			others = append(others, w)
+		} else {
+			firsts = append(firsts, w)
+		}
+		seen[w.kind] = true
+	}
+	return append(firsts, others...)
+}
 
 func (w Warning) remedy(format string, args ...any) Warning {
 	w.Remedy = fmt.Sprintf(format, args...)

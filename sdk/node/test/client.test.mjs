@@ -201,7 +201,7 @@ describe("client", { concurrency: 3 }, () => {
     for (const key of ["192.0.2.7", "2001:db8::1", "2001:db8::2"]) await untilKnown(key, () => client.ban("warned", key));
     const warnings = emit.mock.calls.map((call) => call.arguments).filter(([, { code }]) => code === "edit");
     assert.equal(warnings.length, 1);
-    assert.match(warnings[0][0], /policy warned .* use 2001:db8::\/64$/);
+    assert.match(warnings[0][0], /policy warned .* network 2001:db8::\/64$/);
   });
 
   test("sets and removes overrides, and ends blocks", () => untilKnown("a+b &", async (key) => {

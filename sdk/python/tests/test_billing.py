@@ -160,7 +160,7 @@ def test_the_warnings_about_a_policys_edits_are_logged_once_a_minute(connect, en
     for key in "192.0.2.7", "2001:db8::1", "2001:db8::2":
         client.ban(p, key)
     (warning,) = (message for message in caplog.messages if "the edit of" in message)
-    assert p in warning and warning.endswith("use 2001:db8::/64")
+    assert p in warning and warning.endswith("network 2001:db8::/64")
 
 
 def test_overrides(connect, endpoints, policy):

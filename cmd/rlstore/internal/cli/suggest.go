@@ -97,7 +97,7 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	}
 	if cmd.Name() == "take" && slices.Contains(limitFlags, name) {
 		return Usagef("unknown flag %s%s; a take has the limits of its policy. Create one with: "+
-			"echo '{name: api, limits: [{rate: 100, per: 1m}]}' | rlstore policy apply -f -", dashes, name)
+			"echo '{name: my-first-policy, limits: [{rate: 100, per: 1m}]}' | rlstore policy apply -f -", dashes, name)
 	}
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
