@@ -36,14 +36,24 @@ type globals struct {
 	tlsCert    string
 	tlsKey     string
 
-	// A command may create several clients, but a file may be a pipe. So these read it once.
-	loadTLS   func() (*tls.Config, error)
-	loadToken func() (client.Option, error)
+	// A command may create several clients, but a file may be a pipe. So each is read once.
+	tlsFiles    once[*tls.Config]
+	tokenOption once[client.Option]
+}
+
+// once remembers the result of a function.
+type once[T any] struct {
+	sync.Once
+	value T
+	err   error
+}
+
+func (o *once[T]) get(load func() (T, error)) (T, error) {
+	o.Do(func() { o.value, o.err = load() })
+	return o.value, o.err
 }
 
 func (g *globals) register(flags *pflag.FlagSet) {
-	g.loadTLS = sync.OnceValues(g.readTLS)
-	g.loadToken = sync.OnceValues(g.readToken)
 	flags.StringSliceVar(&g.Endpoints, "endpoints", []string{DefaultEndpoint},
 		"comma-separated base `URLs` of nodes; one is enough to find the others")
 	flags.DurationVar(&g.Timeout, "timeout", 5*time.Second, "give up after this `duration`")
@@ -109,7 +119,7 @@ func (g *globals) WantsCSV() bool { return g.output == "csv" }
 
 // NewClient returns a client for these nodes. The extra options override those of the global flags.
 func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Client, error) {
-	token, err := g.loadToken()
+	token, err := g.tokenOption.get(g.readToken)
 	if err != nil {
 		return nil, InvalidUsage(err)
 	}
@@ -148,7 +158,7 @@ func (g *globals) readToken() (client.Option, error) {
 
 // TLSConfig returns the certificates that the global flags name. RootCAs is nil without --tls-ca.
 func (g *globals) TLSConfig() (*tls.Config, error) {
-	conf, err := g.loadTLS()
+	conf, err := g.tlsFiles.get(g.readTLS)
 	return conf.Clone(), err
 }
 
