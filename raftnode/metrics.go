@@ -12,6 +12,9 @@ import (
 var (
 	descReachable = prometheus.NewDesc("rlstore_peer_reachable",
 		"1 if the peer answered within the last 3 s. Investigate if it stays at 0 for a minute.", []string{"peer"}, nil)
+	descCheck = prometheus.NewDesc("rlstore_peer_check_failed",
+		"1 if the peer answers pings, but new connections or large packets don't reach it. It should be 0.",
+		[]string{"peer"}, nil)
 	descDiskFree = prometheus.NewDesc("rlstore_disk_free_bytes",
 		"Free space on the data directory's disk. Investigate if less than a fifth is free.", nil, nil)
 	descDiskSize = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the data directory's disk.", nil, nil)
@@ -41,7 +44,7 @@ type collector struct{ node *Node }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
 	all := []*prometheus.Desc{
-		descReachable, descDiskFree, descDiskSize, descRepair, descSlow, descUsed, descJumps, descOffset,
+		descReachable, descCheck, descDiskFree, descDiskSize, descRepair, descSlow, descUsed, descJumps, descOffset,
 	}
 	for _, d := range all {
 		ch <- d
@@ -66,7 +69,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 	reachable := map[string]float64{} // by name, which a replaced node briefly shares with its successor
+	failedCheck := map[string]float64{}
 	for _, p := range c.node.peers.Others() {
+		if c.node.peers.HasFailedCheck(p.ID) {
+			failedCheck[p.ID.Name()] = 1
+		}
 		value := reachable[p.ID.Name()]
 		if _, ok := c.node.peers.Status(p.ID); ok {
 			value = 1
@@ -83,5 +90,6 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	for name, value := range reachable {
 		ch <- prometheus.MustNewConstMetric(descRepair, prometheus.GaugeValue, needsRepair[name], name)
 		ch <- prometheus.MustNewConstMetric(descReachable, prometheus.GaugeValue, value, name)
+		ch <- prometheus.MustNewConstMetric(descCheck, prometheus.GaugeValue, failedCheck[name], name)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -16,6 +18,22 @@ func (c scene) setMTU(n *node, bytes int) {
 	for _, other := range c.nodes {
 		c.net.setMTU(n.id, other.id, bytes)
 	}
+}
+
+// failedChecks adds up a node's rlstore_peer_check_failed.
+func (c scene) failedChecks(n *node) (sum float64) {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(n.proc.srv.Node().Collectors()...)
+	families, err := registry.Gather()
+	testutil.Must(c.t, err)
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			if f.GetName() == "rlstore_peer_check_failed" {
+				sum += m.GetGauge().GetValue()
+			}
+		}
+	}
+	return sum
 }
 
 // wantTakesAtEachNode fails the test unless all takes succeed for some seconds.
@@ -36,6 +54,9 @@ func TestTheFirstTakesPassAFirewallForNewConnections(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		c.wantTakesAtEachNode()
 		testutil.Equal(t, "the terms", c.terms(), terms)
+
+		time.Sleep(time.Minute)
+		testutil.Equal(t, "the status once the nodes have tried a new connection", c.nodes[0].health().Status, "degraded")
 	})
 }
 
@@ -88,6 +109,7 @@ func TestAFailedCheckBarsNoLeaderAndStopsNoSmallTake(t *testing.T) {
 		}
 		time.Sleep(20 * time.Second)
 		testutil.Equal(t, "the status", c.nodes[0].health().Status, "degraded")
+		testutil.Equal(t, "the metric", c.failedChecks(c.nodes[0]), 2)
 		testutil.Equal(t, "the terms", c.terms(), terms)
 		c.wantTakesAtEachNode()
 

@@ -76,6 +76,7 @@ groups:
       - alert: RlstoreNodeCutOff
         expr: >-
           min by (job, namespace, peer) (rlstore_peer_reachable) == 0
+          or max by (job, namespace, peer) (rlstore_peer_check_failed) == 1
         for: 2m
         labels: {severity: warning}
         annotations:

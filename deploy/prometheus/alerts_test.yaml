@@ -52,6 +52,20 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'rlstore_peer_reachable{job="rlstore",instance="n1",peer="n2"}', values: 1x90}
+      - {series: 'rlstore_peer_check_failed{job="rlstore",instance="n1",peer="n2"}', values: 0x30 1x60}
+    alert_rule_test:
+      - {alertname: RlstoreNodeCutOff, eval_time: 30m}
+      - alertname: RlstoreNodeCutOff
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: rlstore, peer: n2}
+            exp_annotations:
+              summary: Other nodes can't reach n2.
+              runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodecutoff
+
+  - interval: 1m
+    input_series:
       - {series: 'rlstore_operations_failed_total{job="rlstore",instance="n1",code="overloaded"}', values: 0x30 60+60x60}
       - {series: 'rlstore_operations_failed_total{job="rlstore",instance="n1",code="unknown-policy"}', values: 0+600x90}
     alert_rule_test:

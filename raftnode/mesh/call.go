@@ -41,8 +41,12 @@ func (p *Port) CallUrgent(ctx context.Context, addr string, method uint8, payloa
 	return p.call(ctx, connKey{addr: addr, use: forUrgentCalls}, method, payload)
 }
 
-// checkBytes is more than fits into a packet of 1,500 bytes.
-const checkBytes = 2 << 10
+const (
+	// checkBytes is more than fits into a packet of 1,500 bytes. The first check of a connection exceeds a jumbo frame.
+	checkBytes, firstCheckBytes = 2 << 10, 10 << 10
+	// checkConnLife is how long a firewall for new connections may go unnoticed. An election can need new ones.
+	checkConnLife = time.Minute
+)
 
 // Check returns an error if the network would keep a large [Port.Call] from a node. It opens the connection for
 // calls, unless that is open, and then exchanges a large ping.
@@ -56,7 +60,7 @@ func (p *Port) Check(ctx context.Context, addr string) error {
 		err = c.err
 	}
 	if err == nil {
-		_, err = p.call(ctx, connKey{addr: addr, use: forChecks}, methodPing, make([]byte, checkBytes))
+		err = p.pingLarge(ctx, connKey{addr: addr, use: forChecks})
 	}
 	switch {
 	case err == nil:
@@ -65,6 +69,25 @@ func (p *Port) Check(ctx context.Context, addr string) error {
 		return errors.New("large packets get no answer")
 	}
 	return fmt.Errorf("a new connection failed: %w", Cause(err))
+}
+
+func (p *Port) pingLarge(ctx context.Context, key connKey) error {
+	began := time.Now()
+	c, err := p.connTo(ctx, key)
+	if err != nil {
+		return err
+	} else if c.out == nil {
+		return c.err
+	}
+	size := checkBytes
+	if !c.dialed.Before(began) {
+		size = firstCheckBytes
+	}
+	_, err = p.call(ctx, key, methodPing, make([]byte, size))
+	if time.Since(c.dialed) > checkConnLife {
+		c.closeIfIdle()
+	}
+	return err
 }
 
 func (p *Port) call(ctx context.Context, key connKey, method uint8, payload []byte) ([]byte, error) {
@@ -125,8 +148,9 @@ type connKey struct {
 
 // callConn is the calling side of a connection.
 type callConn struct {
-	ready chan struct{} // closed when connected or failed
-	out   *frameWriter  // nil if the dial has failed
+	ready  chan struct{} // closed when connected or failed
+	out    *frameWriter  // nil if the dial has failed
+	dialed time.Time     // when the dial began
 
 	mu     sync.Mutex
 	err    error    // why the connection ended; set once
@@ -141,7 +165,7 @@ func (p *Port) connTo(ctx context.Context, key connKey) (*callConn, error) {
 	p.mu.Lock()
 	c := p.conns[key]
 	if c == nil && p.ctx.Err() == nil {
-		c = &callConn{ready: make(chan struct{}), calls: map[uint64]chan frame{}}
+		c = &callConn{ready: make(chan struct{}), dialed: time.Now(), calls: map[uint64]chan frame{}}
 		p.conns[key] = c
 		p.tasks.Go(func() { p.runConn(c, key) })
 	}

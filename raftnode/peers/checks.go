@@ -79,3 +79,8 @@ func (t *Tracker) FailedChecks(from member.ID) (list []string) {
 	}
 	return list
 }
+
+// HasFailedCheck reports whether this node can't forward takes to a member that answers its pings.
+func (t *Tracker) HasFailedCheck(to member.ID) bool {
+	return t.links.reportOf(t.cfg.Self.ID).Checks[to].hasFailed()
+}
