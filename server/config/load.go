@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -72,13 +73,16 @@ func Load(src Sources) (Config, error) {
 	return c, c.Validate()
 }
 
-// imageSettings are those whose variables the container image sets, so that its users may not know of them.
-var imageSettings = []string{"data-dir", "http-addr", "raft-addr"}
+// imageValues are what the container image sets in its variables, so that its users may not know of them.
+var imageValues = map[string]string{"data-dir": "/data", "http-addr": "0.0.0.0:8101", "raft-addr": "0.0.0.0:9101"}
 
-// noteHidden adds a warning if the value of such a variable is about to replace another one from the file.
+// noteHidden adds a warning if such a value is about to replace another one from the file.
 func (c *Config) noteHidden(s Setting, value string, flags map[string]string) {
 	_, hasFlag := flags[s.Name]
-	if hasFlag || !c.IsSet(s.Name) || !slices.Contains(imageSettings, s.Name) || s.Value() == value {
+	if hasFlag || !c.IsSet(s.Name) || value != imageValues[s.Name] {
+		return
+	}
+	if own := s.Value().(string); filepath.Clean(own) == value || "0.0.0.0"+own == value {
 		return
 	}
 	c.hidden = append(c.hidden, fmt.Sprintf("%s overrides %s in %s, so the node uses %s instead of %s. "+

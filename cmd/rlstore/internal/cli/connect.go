@@ -65,10 +65,8 @@ func (a *App) withAdvice(err error) error {
 		return errors.Join(err, fmt.Errorf("HTTP_PROXY or HTTPS_PROXY sends the requests through %s; "+
 			"check that proxy, or add the nodes to NO_PROXY", proxy.Host))
 	}
-	if a.Endpoints[0] == DefaultEndpoint {
-		if advice := localNodeAdvice(); advice != "" {
-			return errors.Join(err, errors.New(advice))
-		}
+	if advice := a.LocalNodeAdvice(); advice != nil {
+		return errors.Join(err, advice)
 	}
 	if _, responded := errors.AsType[*api.Problem](err); responded || !errors.Is(err, context.DeadlineExceeded) {
 		return err

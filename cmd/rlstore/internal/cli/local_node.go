@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 
@@ -9,6 +10,14 @@ import (
 
 // packageConfig is the file that the packaged service reads. Tests change it.
 var packageConfig = "/etc/rlstore/rlstore.yaml"
+
+// LocalNodeAdvice returns what to add to the error of a command that has tried the default endpoint, or nil.
+func (a *App) LocalNodeAdvice() error {
+	if advice := localNodeAdvice(); advice != "" && a.Endpoints[0] == DefaultEndpoint {
+		return errors.New(advice)
+	}
+	return nil
+}
 
 // localNodeAdvice names the flags for the node that the package runs on this machine. It returns "" if no such node
 // has been set up.

@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -77,7 +78,7 @@ func runHealth(a *cli.App, isOwn bool) error {
 		resp, err = c.Get(endpoint.String() + "/readyz?verbose")
 	}
 	if err != nil {
-		return connerr.Classify(endpoint, err)
+		return errors.Join(connerr.Classify(endpoint, err), a.LocalNodeAdvice())
 	}
 	defer resp.Body.Close()
 	if _, err := io.Copy(a.Stdout, resp.Body); err != nil {
