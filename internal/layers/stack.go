@@ -61,8 +61,8 @@ func Left(o *api.Override) time.Duration {
 	return max(time.Duration(o.TTL), time.Duration(o.ExpiresInMS)*time.Millisecond)
 }
 
-// outlasts reports whether a ends later than b.
-func outlasts(a, b *api.Override) bool {
+// Outlasts reports whether a ends later than b.
+func Outlasts(a, b *api.Override) bool {
 	if !IsTemporary(a) || !IsTemporary(b) {
 		return IsTemporary(b)
 	}

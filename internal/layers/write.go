@@ -36,7 +36,7 @@ func EndedTerms(stack, write *api.Override) []*api.Override {
 func Lost(stack *api.Override, after []*api.Override) []*api.Override {
 	return slices.DeleteFunc(Of(stack), func(old *api.Override) bool {
 		return slices.ContainsFunc(after, func(next *api.Override) bool {
-			lasts := next.Revision == old.Revision || !outlasts(old, next)
+			lasts := next.Revision == old.Revision || !Outlasts(old, next)
 			isChangeOfPlan := IsPermanentPlan(old) && IsPermanentPlan(next)
 			return HaveSameEffect(old, next) && lasts || isChangeOfPlan
 		})
@@ -46,5 +46,5 @@ func Lost(stack *api.Override, after []*api.Override) []*api.Override {
 // KeptLongerBan reports whether a write was a ban that did nothing, because the stored one ends later.
 func KeptLongerBan(write, stored *api.Override) bool {
 	kept := cmp.Or(stored.Then, stored) // beneath a file's ban
-	return IsBan(write) && write.TTL != 0 && outlasts(kept, write)
+	return IsBan(write) && write.TTL != 0 && Outlasts(kept, write)
 }

@@ -115,6 +115,7 @@ func misspelledKey(check *api.Check, key string, caller netip.Prefix) []Warning 
 	if key == text {
 		return nil
 	}
-	return []Warning{warn("the key %s matches only that text, which the middleware and /v1/check never use", key).
-		remedy("to match that caller, use %s", text)}
+	const advice = "to match that caller in any spelling, use %s %s"
+	return []Warning{warn("the key %s matches only that text, but the middleware writes it as %s", key, text).
+		remedy(advice, "the network", caller).command(advice, "--network", caller)}
 }

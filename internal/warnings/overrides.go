@@ -109,8 +109,7 @@ func lostLayers(c Change) (list []Warning) {
 		case layers.IsBan(lost) && !lost.FromFile: // the key is banned for at least as long
 		case slices.ContainsFunc(c.endedTerms(), func(o *api.Override) bool { return layers.HaveSameEffect(o, lost) }):
 			// Ended says so
-		case c.isApplied && lost.Limits != nil && c.Stored.Limits != nil: // new numbers
-		case c.isApplied && lost.Plan != "" && c.Stored.Plan != "": // a change of plan, such as the end of a trial
+		case c.isApplied && isUpdate(lost, c.Stored):
 		case c.Stored != nil:
 			list = append(list, Replaced(lost))
 		}
@@ -119,6 +118,12 @@ func lostLayers(c Change) (list []Warning) {
 		list = append(list, warn("the file replaces the plan %s that someone else gave %s", old.Plan, c.ID))
 	}
 	return list
+}
+
+// isUpdate reports whether new numbers or another plan take over for at least as long, as when a trial converts.
+func isUpdate(old, next *api.Override) bool {
+	isSameKind := old.Limits != nil && next.Limits != nil || old.Plan != "" && next.Plan != ""
+	return isSameKind && !layers.Outlasts(old, next)
 }
 
 // Replaced warns that a write has ended a layer.

@@ -82,7 +82,7 @@ func (c *Config) noteHidden(s Setting, value string, flags map[string]string) {
 	if hasFlag || !c.IsSet(s.Name) || value != imageValues[s.Name] {
 		return
 	}
-	if own := s.Value().(string); filepath.Clean(own) == value || "0.0.0.0"+own == value {
+	if own := s.Value().(string); filepath.Clean(own) == value || "0.0.0.0"+strings.TrimPrefix(own, "[::]") == value {
 		return
 	}
 	c.hidden = append(c.hidden, fmt.Sprintf("%s overrides %s in %s, so the node uses %s instead of %s. "+
