@@ -76,6 +76,13 @@ wrap() { override ExecStart= "ExecStart=/bin/sh -c '$1 serve --config /etc/rlsto
 		testutil.Equal(t, "the state", m.mustRun(t, "systemctl show --value -p SubState rlstore"), "failed\n")
 	})
 
+	t.Run("a stop during the start is no failure", func(t *testing.T) {
+		m.mustRun(t, reset+"wrap 'sleep 15; rlstore'; systemctl daemon-reload; systemctl start --no-block rlstore")
+		m.waitFor(t, "systemctl show -p SubState rlstore | grep start-post")
+		m.mustRun(t, "systemctl stop rlstore")
+		testutil.Equal(t, "the result", m.mustRun(t, "systemctl show --value -p Result rlstore"), "success\n")
+	})
+
 	t.Run("status on the machine", func(t *testing.T) {
 		m.mustRun(t, reset+"set_to raft-addr n1:9101; systemctl daemon-reload; "+restart)
 		out, _ := m.try("rlstore status")
