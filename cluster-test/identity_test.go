@@ -4,6 +4,7 @@ package clustertest
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -96,6 +97,11 @@ func TestTheRealNodeCanReturnAfterItsStaleCopyHasBootedFirst(t *testing.T) {
 	moved.startAndWait(t)
 	c.nodes[0].waitForStatus(t, "the real node is the member", moved.isListedIn)
 	moved.wantLeft(t, p.Name, "k", 90)
+	c.nodes[0].waitForStatus(t, "no node calls the real one rejected", func(s api.Cluster) bool {
+		return !slices.ContainsFunc(s.Nodes, func(n api.ClusterNode) bool {
+			return !n.Reachable || strings.Contains(strings.Join(n.Warnings, " "), "was rejected")
+		})
+	})
 }
 
 // A node that lost its disk has also lost its votes, so it must not vote again as the same member.

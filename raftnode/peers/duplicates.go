@@ -31,16 +31,18 @@ func (t *Tracker) noteDuplicate(newer member.Member, addr string) {
 	})
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.rejectedAt = time.Now()
+	t.rejected, t.rejectedAt = newer, time.Now()
 	t.rejection = fmt.Sprintf("two processes have run as node %s, and the one at %s was rejected in favor of the one "+
 		"at %s. %s", newer.ID.Name(), newer.Raft, addr, duplicateAdvice)
 }
 
-// DuplicateWarning describes the last process that this node has rejected, if that was recently. Otherwise it is "".
+// DuplicateWarning describes the last process that this node has rejected, if that was recently, and the member
+// hasn't moved to its address since. Otherwise it is "".
 func (t *Tracker) DuplicateWarning() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if time.Since(t.rejectedAt) > duplicateMemory {
+	p := t.members[t.rejected.ID]
+	if time.Since(t.rejectedAt) > duplicateMemory || p != nil && p.Raft == t.rejected.Raft {
 		return ""
 	}
 	return t.rejection

@@ -83,6 +83,7 @@ type Tracker struct {
 	tenures map[uint32]tenure           // by group
 
 	rejection  string // see DuplicateWarning
+	rejected   member.Member
 	rejectedAt time.Time
 }
 
