@@ -120,6 +120,18 @@ func TestWritesOfOverridesWarnAlikeAloneAndInABatch(t *testing.T) {
 	}
 }
 
+func TestAMergeThatMovesAnEndReplacesNothing(t *testing.T) {
+	node := newTestNode(t)
+	const policy = `{"limits":[{"name":"a","rate":5,"per":"1s"},{"name":"b","rate":9,"per":"1h"}]}`
+	const merge = `{"key":"k","merge":true,"ttl":%q,"limits":[{"name":%q,"rate":70}]}`
+	warningsIn(t, node.put("/v1/policies/p", policy, jsonType))
+	warningsIn(t, node.put("/v1/policies/p/overrides", fmt.Sprintf(merge, "24h", "a"), jsonType))
+	got := warningsIn(t, node.put("/v1/policies/p/overrides", fmt.Sprintf(merge, "1h", "b"), jsonType))
+	if !strings.Contains(got, "also moves the end") || strings.Contains(got, "replaces") {
+		t.Errorf("got the warnings %q, want only the one about the end", got)
+	}
+}
+
 func TestALargeEditGetsFiveWarnings(t *testing.T) {
 	var bans []string
 	for i := range api.MaxOverrideEdit {

@@ -51,7 +51,7 @@ func ofWrite(p *api.Policy, c Change) []Warning {
 		return append(list, warn("%s keeps its longer %s", safetext.Line(c.ID.String()), describe.Layer(c.Stored)).
 			remedy("to shorten that, lift it first"))
 	}
-	list = slices.Concat(list, lostLayers(c), lostBillingDay(c), neighbors(p.Name, c))
+	list = slices.Concat(list, lostLayers(p, c), lostBillingDay(c), neighbors(p.Name, c))
 	if len(p.Limits) == 0 || len(c.New.Limits) == 0 {
 		return list
 	}
@@ -100,7 +100,7 @@ func missingLimits(p *api.Policy, c Change) (list []Warning) {
 
 // lostLayers warns about what a write ends for good. For a file, the diff shows that, and the command line names the
 // temporary overrides. So only plans are left, which a billing service may have assigned.
-func lostLayers(c Change) (list []Warning) {
+func lostLayers(p *api.Policy, c Change) (list []Warning) {
 	for _, lost := range c.lostLayers() {
 		switch {
 		case layers.IsPermanentPlan(lost):
@@ -110,6 +110,7 @@ func lostLayers(c Change) (list []Warning) {
 		case slices.ContainsFunc(c.endedTerms(), func(o *api.Override) bool { return layers.HaveSameEffect(o, lost) }):
 			// Ended says so
 		case c.isApplied && isUpdate(lost, c.Stored):
+		case c.isApplied && layers.MovesEnd(p, c.Old, c.New) && layers.HaveSameEffect(lost, c.Old): // MovedEnds says so
 		case c.Stored != nil:
 			list = append(list, Replaced(lost))
 		}
