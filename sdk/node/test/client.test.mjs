@@ -198,7 +198,9 @@ describe("client", { concurrency: 3 }, () => {
   test("reports the warnings about a policy's edits once a minute", async (t) => {
     await node.send("PUT", "/v1/policies/warned", { limits: [daily(1)] });
     const emit = t.mock.method(process, "emitWarning", () => {});
-    for (const key of ["192.0.2.7", "2001:db8::1", "2001:db8::2"]) await untilKnown(key, () => client.ban("warned", key));
+    for (const key of ["192.0.2.7", "2001:db8::1", "2001:db8::2"]) {
+      await untilKnown(key, () => client.ban("warned", key));
+    }
     const warnings = emit.mock.calls.map((call) => call.arguments).filter(([, { code }]) => code === "edit");
     assert.equal(warnings.length, 1);
     assert.match(warnings[0][0], /policy warned .* network 2001:db8::\/64$/);
