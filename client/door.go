@@ -120,7 +120,11 @@ func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 			}
 		}
 	}
-	return reply.Finish(dst), nil
+	encoded := reply.Finish(dst)
+	if slices.ContainsFunc(results, func(r BatchResult) bool { return errors.Is(r.Err, context.Canceled) }) {
+		d.c.memory.NoteUnheard(b, encoded)
+	}
+	return encoded, nil
 }
 
 // encodableResponse is a response as a node would send it. It has a result for each budget.

@@ -133,6 +133,9 @@ func (c *Client) areUnenforced(items []batcher.Item) bool {
 func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item) {
 	c, err := call.client, call.results[item.Index].Err
 	mayHaveRule := !call.onlyStore && (item.Kind == wire.Take || item.Kind == wire.Peek)
+	if errors.Is(err, context.Canceled) {
+		c.memory.NoteAttempt(item.Policy, &item.Op, item.Doubt)
+	}
 	if !mayHaveRule || !stillWantsDecision(err) || !breaker.IsOutage(err) {
 		return
 	}

@@ -29,6 +29,9 @@ func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
+	if isAbandoned(r, body.Requests) {
+		return errAbandoned
+	}
 	for i, s := range sections {
 		if err := h.fillResults(r, &s.Batch, s.results); err != nil && i == 0 {
 			return err

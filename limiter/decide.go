@@ -52,6 +52,9 @@ func (l *Limiter) decide(ctx context.Context, b *wire.Batch, opts Options) ([]by
 		if b.Atomic {
 			l.noteAtomic(pl)
 		}
+		if pl.usesMemory && pl.wasInterrupted(ctx) {
+			l.memory.NoteUnheard(b, reply)
+		}
 		l.rememberDenials(pl, reply)
 		return pl.attachPolicyLimits(reply), nil
 	}

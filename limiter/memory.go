@@ -2,6 +2,8 @@ package limiter
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/internal/membucket"
@@ -85,4 +87,10 @@ func (l *Limiter) learnReplies(pl *plan) {
 			}
 		}
 	}
+}
+
+// wasInterrupted reports whether the caller has left while a part was waiting for its shard.
+func (pl *plan) wasInterrupted(ctx context.Context) bool {
+	hasFailed := func(part *batchPart) bool { return part.err != nil }
+	return slices.ContainsFunc(pl.parts, hasFailed) && errors.Is(ctx.Err(), context.Canceled)
 }

@@ -110,15 +110,16 @@ func shardTimeoutWithin(ctx context.Context) time.Duration {
 }
 
 // applyFailureRules decides the requests that were left to their failure rules. If no rule decides a request, it
-// keeps its part's error.
+// keeps its part's error. So does a soft take whose caller has left, but memory takes note of it.
 func (l *Limiter) applyFailureRules(pl *plan) {
-	if !slices.ContainsFunc(pl.parts, func(part *batchPart) bool { return part.inOutage }) {
+	isUndecided := func(part *batchPart) bool { return part.inOutage || part.err != nil && part.Doubt.Outcome != nil }
+	if !slices.ContainsFunc(pl.parts, isUndecided) {
 		return
 	}
 	var buffer budgetBuffer
 	for i, ops := range whole.Split(pl.batch) {
 		r := &pl.requests[i]
-		if !r.needsShard() || !pl.parts[r.partIndex].inOutage {
+		if !r.needsShard() || !isUndecided(pl.parts[r.partIndex]) {
 			continue
 		}
 		part := pl.parts[r.partIndex]
@@ -128,8 +129,15 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 			Doubt:        part.Doubt,
 		}
 		part.Doubt.Index += len(ops) // for its next request
+		budgets := pl.known(r, ops, &buffer)
+		if !part.inOutage {
+			if membucket.IsSoftTake(&ops[0], budgets[0].Set) {
+				l.memory.NoteAttempt(budgets[0].Policy, &ops[0], outage.Doubt)
+			}
+			continue
+		}
 		first := len(pl.answers)
-		pl.answers = steps.InOutage(pl.answers, l.memory, &ops[0], pl.known(r, ops, &buffer), outage)
+		pl.answers = steps.InOutage(pl.answers, l.memory, &ops[0], budgets, outage)
 		r.fromMemory, r.firstAnswer = len(pl.answers) > first, uint16(first)
 	}
 }

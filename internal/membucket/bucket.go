@@ -437,10 +437,11 @@ func (b *bucket) lower(now instant, tokens int64) {
 	}
 }
 
-// keepFromStore leaves up to so many of the oldest tokens out of the next sync.
-func (b *bucket) keepFromStore(now instant, tokens int64) {
+// keepFromStore leaves up to so many of the oldest tokens out of the next sync. It returns how many.
+func (b *bucket) keepFromStore(now instant, tokens int64) (kept int64) {
 	b.lockAt(now)
 	defer b.mu.Unlock()
+	kept = min(tokens, b.spent.since(0))
 	for len(b.spent) > 0 && b.spent[0].tokens <= tokens {
 		tokens -= b.spent[0].tokens
 		b.spent = b.spent[1:]
@@ -448,6 +449,7 @@ func (b *bucket) keepFromStore(now instant, tokens int64) {
 	if len(b.spent) > 0 {
 		b.spent[0].tokens -= tokens
 	}
+	return kept
 }
 
 // capAt lowers the levels to what the store has left, in an answer that may or may not include the last sync.

@@ -85,7 +85,7 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 	switch {
 	case set != nil && !e.follows(set):
 		return e.handOver(now)
-	case op.Kind == wire.Take && CanDecide(op):
+	case op.Kind == wire.Take && CanDecide(op) && t.attempts.before(policy, op) == nil:
 		e.countTake()
 		if !storeDenies(op) {
 			return e.spender.take(now, op.Cost) // saves a slow copy of the decision

@@ -67,32 +67,53 @@ func statusesOf(reply wire.Reply) (statuses []wire.Status, isKnown bool) {
 
 // doubtfulTake is a take that a soft bucket has decided, although the store may have done so, too.
 type doubtfulTake struct {
-	Doubt
+	attempts  []Doubt // the store charges at most one of them, because they have the same id
 	cost      int64
 	spent     int64 // by the bucket: its cost, or 0
 	overdraws bool  // even a denial charges it
 }
 
-// charged returns the tokens that the store has charged for the take.
-func (t *doubtfulTake) charged() (tokens int64, isKnown bool) {
-	o := t.Outcome
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if t.Index >= len(o.statuses) {
-		return 0, o.isKnown
-	}
-	if status := o.statuses[t.Index]; status == wire.StatusAllowed || status == wire.StatusDenied && t.overdraws {
-		return t.cost, true
-	}
-	return 0, true
+func (t *doubtfulTake) isFinal() bool {
+	return !slices.ContainsFunc(t.attempts, func(d Doubt) bool { return !d.Outcome.IsFinal() })
 }
 
-// addDoubt keeps the bucket from syncing until it knows what has become of a take that it has just decided. s.mu is held.
-func (s *soft) addDoubt(now instant, op *wire.Op, d Decision, doubt Doubt) {
-	if doubt.Outcome == nil {
-		doubt.Outcome = &Outcome{isFinal: true}
+// charged returns the tokens that the store has charged for the take.
+func (t *doubtfulTake) charged() (tokens int64, isKnown bool) {
+	isKnown = true
+	for _, attempt := range t.attempts {
+		isCharged, knowsAttempt := attempt.isCharged(t.overdraws)
+		if isCharged {
+			return t.cost, true
+		}
+		isKnown = isKnown && knowsAttempt
 	}
-	take := doubtfulTake{Doubt: doubt, cost: op.Cost, overdraws: op.Overdraw && !op.Rejects}
+	return 0, isKnown
+}
+
+func (d Doubt) isCharged(overdraws bool) (isCharged, isKnown bool) {
+	o := d.Outcome
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if d.Index >= len(o.statuses) {
+		return false, o.isKnown
+	}
+	status := o.statuses[d.Index]
+	return status == wire.StatusAllowed || status == wire.StatusDenied && overdraws, true
+}
+
+// addDoubt keeps the bucket from syncing until it knows what has become of a take that it has just decided. It does
+// nothing if the take can't have reached the store. s.mu is held.
+func (s *soft) addDoubt(now instant, op *wire.Op, d Decision, outage Outage) {
+	attempts := slices.Clone(s.table.attempts.before(s.policy, op))
+	switch {
+	case outage.MayBeApplied && outage.Doubt.Outcome == nil:
+		attempts = append(attempts, Doubt{Outcome: &Outcome{isFinal: true}})
+	case outage.MayBeApplied:
+		attempts = append(attempts, outage.Doubt)
+	case len(attempts) == 0:
+		return
+	}
+	take := doubtfulTake{attempts: attempts, cost: op.Cost, overdraws: op.Overdraw && !op.Rejects}
 	if d.isCharged() {
 		take.spent = op.Cost
 	}
@@ -103,11 +124,13 @@ func (s *soft) addDoubt(now instant, op *wire.Op, d Decision, doubt Doubt) {
 	s.doubts = append(s.doubts, take)
 	s.inDoubt += take.spent
 
-	doubt.Outcome.mu.Lock()
-	if !doubt.Outcome.isFinal {
-		doubt.Outcome.waiting = append(doubt.Outcome.waiting, s)
+	for _, doubt := range attempts {
+		doubt.Outcome.mu.Lock()
+		if !doubt.Outcome.isFinal {
+			doubt.Outcome.waiting = append(doubt.Outcome.waiting, s)
+		}
+		doubt.Outcome.mu.Unlock()
 	}
-	doubt.Outcome.mu.Unlock()
 	s.settleDoubts(now)
 }
 
@@ -119,7 +142,7 @@ func (s *soft) settleDoubts(now instant) bool {
 	}
 	for ; len(s.doubts) > 0; s.doubts = s.doubts[1:] {
 		take := &s.doubts[0]
-		if !take.Outcome.IsFinal() && !s.table.stopped.Load() {
+		if !take.isFinal() && !s.table.stopped.Load() {
 			return false
 		}
 		charged, isKnown := take.charged()

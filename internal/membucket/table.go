@@ -41,6 +41,7 @@ type Table struct {
 	locals   sync.Map     // entryID to *localBucket; changed with mu held
 	nLocals  atomic.Int64 // their number
 	recent   recentTakes
+	attempts attempts
 	trip     roundTrip
 	stopped  atomic.Bool // StopSpending was called; set with mu held
 	gaveUp   atomic.Bool // Close has stopped waiting, so failed reports are not repeated

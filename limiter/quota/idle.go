@@ -51,9 +51,11 @@ func (c *limitedConn) Read(p []byte) (int, error) {
 // uptime is always positive.
 func (l *connLimit) uptime() time.Duration { return time.Since(l.start) + 1 }
 
+// connKey finds the connection in the context of a request.
+type connKey struct{}
+
 // TrackIdle makes s call [SetIdle] until a connection is hijacked. Set its Handler and ConnContext first.
 func TrackIdle(s *http.Server) {
-	type connKey struct{}
 	handler, connContext := s.Handler, s.ConnContext
 	s.ConnState = func(c net.Conn, state http.ConnState) { SetIdle(c, state == http.StateIdle) }
 	s.ConnContext = func(ctx context.Context, c net.Conn) context.Context {

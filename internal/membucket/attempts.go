@@ -1,0 +1,74 @@
+package membucket
+
+import (
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rlstore/rlstore/internal/wire"
+)
+
+// A caller can hang up while its soft take is on the way to the store, and send it again with the same disposable id.
+// The store would recognize that id, so the retry goes there. If a soft bucket must decide it after all, the earlier
+// attempts join its doubt.
+
+const (
+	maxAttemptIDs   = 65_536      // further retries may count twice
+	forgetAttemptIn = time.Minute // such a take is retried for at most 20 seconds
+)
+
+type attemptID struct {
+	entryID
+	requestID string
+}
+
+// attempts remembers the takes whose callers have hung up. It is safe for concurrent use.
+type attempts struct {
+	mu    sync.RWMutex
+	byID  map[attemptID][]Doubt
+	since instant // when byID was created
+}
+
+// NoteAttempt records a soft take that the store may have charged, but whose caller has left without an answer.
+func (t *Table) NoteAttempt(policy string, op *wire.Op, doubt Doubt) {
+	if op.RequestID == "" || doubt.Outcome == nil {
+		return
+	}
+	a, now := &t.attempts, t.now()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.byID == nil || now.sub(a.since) > forgetAttemptIn {
+		a.byID = map[attemptID][]Doubt{}
+		a.since = now
+	}
+	if len(a.byID) < maxAttemptIDs {
+		id := attemptID{entryID{strings.Clone(policy), strings.Clone(op.Key)}, strings.Clone(op.RequestID)}
+		a.byID[id] = append(a.byID[id], doubt)
+	}
+}
+
+// before returns the earlier attempts at a take.
+func (a *attempts) before(policy string, op *wire.Op) []Doubt {
+	if op.RequestID == "" {
+		return nil
+	}
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	return a.byID[attemptID{entryID{policy, op.Key}, op.RequestID}]
+}
+
+// NoteUnheard records that the caller of b has left without the reply, while other takes of b were waiting for the
+// store. Soft buckets then leave what they have charged out of their next syncs, because the retries spend it again.
+func (t *Table) NoteUnheard(b *wire.Batch, reply []byte) {
+	for res := range b.Results(reply) {
+		isRetried := res.Op.Kind == wire.Take && res.Op.RequestID != "" && !res.Op.Overdraw
+		if !isRetried || res.Status != wire.StatusAllowed || res.Shadowed || res.LimitSet.Source != wire.FromSoft {
+			continue
+		}
+		if e := t.find(res.LimitSet.Policy, res.Op.Key); e != nil {
+			if s, isSoft := e.spender.(*soft); isSoft {
+				s.unheard.Add(res.Op.Cost)
+			}
+		}
+	}
+}
