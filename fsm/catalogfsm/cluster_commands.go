@@ -127,15 +127,17 @@ func (cmd *SetEnforcement) apply(v *View, _ uint64) *Result {
 // SetSettings changes those settings of the cluster that are not zero.
 type SetSettings struct{ api.Settings }
 
+// check is frozen, unlike [api.Settings.Check]. It accepts any webhook URL and any auto-repair: what net/url accepts
+// depends on the version of Go, and people may get more ways to write a duration.
 func (cmd *SetSettings) check() error {
-	s := cmd.Settings
-	if s.WebhookURL != "" {
-		s.WebhookURL = api.WebhookOff // the API checks it: what net/url accepts depends on the version of Go
+	if !slices.Contains([]string{"", "all", "3", "5"}, cmd.ReplicationFactor) {
+		return api.NewProblem(api.InvalidRequest, "replication_factor is %.40q; use all, 3 or 5", cmd.ReplicationFactor)
 	}
-	if s.AutoRepair != "" {
-		s.AutoRepair = api.AutoRepairOff // likewise: people may get more ways to write a duration
+	keepsMemory := cmd.BucketMemory == 0 && cmd.Settings != api.Settings{}
+	if !keepsMemory && (cmd.BucketMemory < 1<<20 || cmd.BucketMemory > 1<<40) {
+		return api.NewProblem(api.InvalidRequest, "bucket_memory is %s; it must be 1MiB to 1TiB", cmd.BucketMemory)
 	}
-	return s.Check()
+	return nil
 }
 
 func (cmd *SetSettings) apply(v *View, _ uint64) *Result {
