@@ -19,7 +19,7 @@ import (
 // In a snapshot, the ledger is a sequence of items. Each begins with its type:
 //
 //	0 cursors   uvarint position of the sweep in the latest records; uvarint in the archive
-//	1 label     u8 kind; uvarint length, policy; u8 1 if pooled; uvarint length, name;
+//	1 label     uvarint kind; uvarint length, policy; u8 1 if pooled; uvarint length, name;
 //	            varint start, end, next end, until, percent, per
 //	2 latest    uvarint number of its label; uvarint length, key; 6 varints, its values.
 //	            A cluster time is stored as the difference from the snapshot's stamp
@@ -151,7 +151,8 @@ func (c *Capture) writeLabels(write func([]byte)) (numbers []int) {
 	for id, lab := range c.labels.byID {
 		if lab != nil {
 			kind := byte(lab.kind) | codec.FlagIf(lab.hasParts, labelHasParts) | codec.FlagIf(lab.isBrief, labelIsBrief)
-			item := append(codec.AppendString([]byte{itemLabel, kind}, lab.Policy), codec.FlagIf(lab.Pooled, 1))
+			item := binary.AppendUvarint([]byte{itemLabel}, uint64(kind))
+			item = append(codec.AppendString(item, lab.Policy), codec.FlagIf(lab.Pooled, 1))
 			item = codec.AppendString(item, lab.name)
 			items[id] = appendVarints(item, lab.Start, lab.End, lab.NextEnd, lab.Until, lab.percent, lab.per)
 			ids = append(ids, id)

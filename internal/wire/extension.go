@@ -35,7 +35,7 @@ const (
 	extRepeatedDenials // uvarint
 )
 
-// The flags of a result's extension.
+// The flags of a result's extension. Older clients reject a new one, so send it only if the operation asks for it.
 const (
 	extResultReceipt  = 1 << iota // uvarint length, receipt
 	extResultWindows              // uvarint now, end minus now, step
@@ -148,10 +148,10 @@ func (op *Op) checkExtension() error {
 
 func appendResultExtension(dst []byte, r *Result) []byte {
 	w := &r.Windows
-	dst = append(dst, extensionMark,
-		codec.FlagIf(r.Receipt != "", extResultReceipt)|codec.FlagIf(w.Step != 0, extResultWindows)|
-			codec.FlagIf(w.Restore != 0, extResultRestore)|codec.FlagIf(r.Credits != 0, extResultCredits)|
-			codec.FlagIf(r.RememberMS != 0, extResultRemember)|codec.FlagIf(r.Held != nil, extResultHeld))
+	flags := codec.FlagIf(r.Receipt != "", extResultReceipt) | codec.FlagIf(w.Step != 0, extResultWindows) |
+		codec.FlagIf(w.Restore != 0, extResultRestore) | codec.FlagIf(r.Credits != 0, extResultCredits) |
+		codec.FlagIf(r.RememberMS != 0, extResultRemember) | codec.FlagIf(r.Held != nil, extResultHeld)
+	dst = binary.AppendUvarint(append(dst, extensionMark), uint64(flags))
 	if r.Receipt != "" {
 		dst = codec.AppendString(dst, string(r.Receipt))
 	}

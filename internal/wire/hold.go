@@ -105,7 +105,8 @@ func appendHold(dst []byte, op *Op) []byte {
 	}
 	switch op.Kind {
 	case Reserve:
-		dst = append(dst, codec.FlagIf(h.CancelOnExpiry, holdCancelOnExpiry)|codec.FlagIf(!h.NoPermit, holdIsPermit))
+		flags := codec.FlagIf(h.CancelOnExpiry, holdCancelOnExpiry) | codec.FlagIf(!h.NoPermit, holdIsPermit)
+		dst = binary.AppendUvarint(dst, uint64(flags))
 	case Lease:
 		dst = binary.AppendUvarint(dst, uint64(h.Need))
 	}

@@ -101,7 +101,7 @@ const (
 //	need                    uvarint, the fewest tokens that are useful
 //	wait, ttl, duration     uvarint milliseconds
 //	hold                    16 bytes id
-//	flags                   u8: 1 cancel on expiry, 2 counts as a permit
+//	flags                   uvarint: 1 cancel on expiry, 2 counts as a permit
 //	instance                u64, little-endian
 //	grant                   see [AppendGrant]
 func AppendOp(dst []byte, op Op) []byte {
