@@ -118,11 +118,9 @@ type RefundResult struct {
 // fillLimits sets all fields of s that describe the policy's limits.
 func (s *State) fillLimits(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	binding := limitState(&set.Limits[r.BindingIndex], r.Limits[r.BindingIndex])
-	s.LimitName, s.Unit = binding.Name, binding.Unit
-	s.Limit, s.Remaining = binding.Limit, binding.Remaining
-	s.RetryAfter, s.ResetAfter, s.Window = binding.RetryAfter, binding.ResetAfter, binding.Window
-	s.Rate, s.Per, s.IsFixed = binding.Rate, binding.Per, binding.IsFixed
-	s.Overage, s.Unenforced = binding.Overage, set.Enforcement != wire.EnforceFully
+	s.describeLimit(set, &binding)
+	s.Remaining, s.RetryAfter, s.ResetAfter = binding.Remaining, binding.RetryAfter, binding.ResetAfter
+	s.Overage = binding.Overage
 	s.Credits, s.HasCredits = r.Credits, r.HasCredits(set)
 	if len(r.Limits) > 1 || kind == wire.Peek {
 		s.Limits = limitStates(set, r.Limits)
@@ -133,6 +131,13 @@ func (s *State) fillLimits(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 		}
 		s.Used = r.BindingUsed(set)
 	}
+}
+
+// describeLimit sets the fields that are the same whether the store or memory has decided.
+func (s *State) describeLimit(set *wire.LimitSet, binding *LimitState) {
+	s.LimitName, s.Unit, s.IsFixed = binding.Name, binding.Unit, binding.IsFixed
+	s.Limit, s.Window, s.Rate, s.Per = binding.Limit, binding.Window, binding.Rate, binding.Per
+	s.Unenforced = set.Enforcement != wire.EnforceFully
 }
 
 func limitStates(set *wire.LimitSet, values []wire.LimitValues) []LimitState {

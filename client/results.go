@@ -109,15 +109,13 @@ func (d *Decision) setFromBucket(item *batcher.Item, mem *membucket.Decision) {
 		d.Receipt = mem.ReceiptText(item.Cost)
 	}
 	set, limits := mem.LastState.Set, membucket.Cached(mem.LastState, limitStates)
-	binding := &limits[mem.Binding]
+	d.describeLimit(set, &limits[mem.Binding])
 	d.Allowed = mem.Verdict == membucket.Allowed
 	d.Policy, d.Key, d.Cost = item.Policy, item.Key, item.Cost
-	d.LimitName, d.Unit = binding.Name, binding.Unit
-	d.Limit, d.Window, d.Rate, d.Per = binding.Limit, binding.Window, binding.Rate, binding.Per
-	d.Remaining, d.IsFixed = mem.Remaining, binding.IsFixed
+	d.Remaining = mem.Remaining
 	d.RetryAfter, d.ResetAfter, d.Wait = mem.RetryAfter.Duration(), mem.ResetAfter.Duration(), mem.Wait
 	d.Mode, d.PolicyRevision = set.ModeName(), set.Revision
-	d.Source, d.Unenforced = mem.Source.String(), set.Enforcement != wire.EnforceFully
+	d.Source = mem.Source.String()
 	if mem.Source != wire.FromLocal {
 		d.Commit = mem.LastState.Commit
 	}
