@@ -14,9 +14,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// MaxShards is how many shards a new cluster can have. It has each on every node, with timers and a log of its
+// MaxInitialShards is how many shards a new cluster can have. It has each on every node, with timers and a log of its
 // own, so more would cost more than they gain. Splits go up to [api.MaxShards].
-const MaxShards = 16
+const MaxInitialShards = 16
 
 const clusterIDBytes = 16
 

@@ -11,7 +11,7 @@ import (
 func TestAnImpossibleClusterIsRefused(t *testing.T) {
 	id := strings.Repeat("0a", 16)
 	some := []Member{{ID: "n1", Raft: "h:1"}}
-	good := Plan{ClusterID: id, Shards: MaxShards, Members: some}
+	good := Plan{ClusterID: id, Shards: MaxInitialShards, Members: some}
 	if err := good.Check(); err != nil {
 		t.Fatalf("a good plan: %v", err)
 	}

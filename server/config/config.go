@@ -56,7 +56,7 @@ type Config struct {
 	// Join lists raft addresses of nodes in the cluster. It may include the node's own, so
 	// all nodes can have the same list.
 	Join []string
-	// Shards is the number of shards of a new cluster, 1 to member.MaxShards. An existing
+	// Shards is the number of shards of a new cluster, 1 to member.MaxInitialShards. An existing
 	// cluster keeps its number. Default: 3, so that each of three nodes leads one.
 	Shards int
 

@@ -142,8 +142,8 @@ func (v *validator) checkCluster() {
 	for _, a := range v.Join {
 		v.report("join", checkRaftAddr(a))
 	}
-	if v.Shards < 1 || v.Shards > member.MaxShards {
-		v.reportf("shards", "%d is out of range; use 1 to %d", v.Shards, member.MaxShards)
+	if v.Shards < 1 || v.Shards > member.MaxInitialShards {
+		v.reportf("shards", "%d is out of range; use 1 to %d", v.Shards, member.MaxInitialShards)
 	}
 }
 
