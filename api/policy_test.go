@@ -20,7 +20,7 @@ func TestDurationUsesTheShortestString(t *testing.T) {
 }
 
 func TestMalformedDurationsAreRejected(t *testing.T) {
-	for _, bad := range []string{`1`, `"1"`, `"abc"`, `null1`, `{}`} {
+	for _, bad := range []string{`1`, `"1"`, `"abc"`, `null`, `{}`} {
 		var d Duration
 		if err := json.Unmarshal([]byte(bad), &d); err == nil {
 			t.Errorf("%s was accepted as %s", bad, d)
