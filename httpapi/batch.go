@@ -114,7 +114,7 @@ func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResu
 		switch err := res.read(reply); {
 		case err == nil:
 			results[i].Decision = new(h.decision(r, &res))
-		case res.Code == api.NotLeader && h.edge == nil:
+		case res.Code == api.NotLeader: // only the limiter reports it; the Go client follows the leader
 			results[i].Error = h.Limiter.NotLeaderForKey(res.op.Policy, res.op.Key)
 		case res.Status == wire.StatusError:
 			results[i].Error = api.AsProblem(err)

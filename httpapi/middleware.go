@@ -83,7 +83,7 @@ func (h *Handler) admit(r *http.Request, route *Route) (guard.Identity, error) {
 		return h.Guard.AdmitBatch(r)
 	}
 	identity, err := h.Guard.Admit(r, route.Role, route.Scope)
-	if err == nil || route.Name != "check" || h.edge != nil {
+	if err == nil || route.Name != "check" {
 		return identity, err
 	}
 	// A node that is starting can't check tokens yet. Our clients then ask another node, but most proxies don't.
