@@ -11,11 +11,12 @@ import (
 	"github.com/rlstore/rlstore/observe/activity"
 )
 
-// door implements httpapi.Door with the Go client. All callers have the rights of the client's token, except that
-// nobody may edit anything.
+// door implements httpapi.Door with the Go client, and httpapi.Host in host.go. All callers have the rights of the
+// client's token, except that nobody may edit anything.
 type door struct {
+	*policies
+	edge     *edge
 	home     adapter.Remote
-	policies *policies
 	inFlight *quota.Budget
 	recorder *activity.Recorder
 }
@@ -44,15 +45,6 @@ func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) 
 	}
 	d.recorder.Answered(who.Caller(), b, reply)
 	return reply, nil
-}
-
-// failOpen lets a check pass without a take, because only its policy could say what its key is.
-func (d *door) failOpen(policy string, err error) bool {
-	passes := err == errOutage && d.home.AssumesOpen(policy)
-	if passes {
-		d.recorder.FailedOpen(policy)
-	}
-	return passes
 }
 
 var errNoMemory = api.NewProblem(api.TooManyRequests,

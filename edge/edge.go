@@ -145,14 +145,6 @@ func (e *edge) ready() []api.ReadinessCheck {
 	return []api.ReadinessCheck{{Name: "cluster", OK: true}}
 }
 
-// readyInOutage stands in for ready with FailOpen, so it must still stop a rollout with a wrong token or CA.
-func (e *edge) readyInOutage() []api.ReadinessCheck {
-	if len(e.FailOpen) == 0 || e.isOutage.Load() {
-		return nil
-	}
-	return e.ready()
-}
-
 func (e *edge) listen(name, addr string) (net.Listener, error) {
 	l, err := port.Listen(name, addr, net.KeepAliveConfig{})
 	if err != nil {
@@ -172,7 +164,8 @@ func (e *edge) serve(ctx context.Context) error {
 	g := e.newGuard()
 	e.registry.MustRegister(g.Collectors()...)
 	d := &door{
-		home: e.home.Door(), policies: newPolicies(e.home, e.tasks), inFlight: quota.NewBudget(quota.TotalBytes),
+		edge: e, home: e.home.Door(), policies: newPolicies(e.home, e.tasks),
+		inFlight: quota.NewBudget(quota.TotalBytes),
 		recorder: activity.NewRecorder(activity.Config{
 			Registerer: e.registry, OnlyMetrics: true,
 			LimitSet: func(string) (*policy.Set, bool) { return nil, false },
@@ -202,13 +195,10 @@ func (e *edge) serve(ctx context.Context) error {
 		attrs = append(attrs, "redis", redis.Listener.Addr().String())
 		group.Go(func() error { redis.Serve(ctx); return nil })
 	}
-	handler := httpapi.NewEdge(
-		httpapi.Config{Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger},
-		httpapi.EdgeConfig{
-			Door: d, PolicyHTTP: d.policies.get, FailOpen: d.failOpen, ReadyInOutage: e.readyInOutage,
-			Credits: d.home.Credits, PeekHeld: d.home.PeekHeld,
-		},
-	)
+	handler := httpapi.NewEdge(httpapi.Config{
+		Guard: g, Ready: e.ready, Metrics: e.registry, Registerer: e.registry, Logger: e.Logger,
+		RouteAdvice: routeAdvice, TokenName: "the edge's caller token",
+	}, d, d)
 	server := httpapi.NewServer(e.overload.CountHangUps(handler), e.Logger)
 	e.Logger.Info("serving", attrs...)
 	group.Go(func() error {

@@ -68,8 +68,8 @@ func (ps *policies) prefetch(name string) *knownPolicy {
 	return p
 }
 
-// get implements [httpapi.EdgeConfig.PolicyHTTP].
-func (ps *policies) get(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error) {
+// PolicyHTTP implements [httpapi.Host].
+func (ps *policies) PolicyHTTP(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error) {
 	p := ps.prefetch(name)
 	if p == nil {
 		return api.HTTPSettings{}, api.NewProblem(api.UnknownPolicy, "there is no policy %.140q", name)

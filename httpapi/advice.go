@@ -7,16 +7,16 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// howToTake ends the errors of callers who have guessed what a take looks like.
-const howToTake = `To take a token, send POST /v1/take with the JSON body {"policy":"api","key":"user:42"} ` +
+// HowToTake ends the errors of callers who have guessed what a take looks like.
+const HowToTake = `To take a token, send POST /v1/take with the JSON body {"policy":"api","key":"user:42"} ` +
 	`and Content-Type: application/json`
 
-// withExample adds howToTake to a problem with the method or the query, if the request was meant as a take.
+// withExample adds HowToTake to a problem with the method or the query, if the request was meant as a take.
 func (r *request) withExample(p *api.Problem) *api.Problem {
 	if r.URL.Path != "/v1/take" {
 		return p
 	}
-	return api.NewProblem(p.Code, "%s. %s", p.Detail, howToTake)
+	return api.NewProblem(p.Code, "%s. %s", p.Detail, HowToTake)
 }
 
 // adviceForField covers the fields of Upstash, Unkey and gubernator that have a counterpart in a take or a policy.
@@ -34,7 +34,7 @@ const inPolicy = "limits belong in the policy"
 // describeForeignField shows both calls, because the decoder reports only the first of a peer's fields. They
 // name an unusual policy, because the PUT would replace one that exists.
 func describeForeignField(field, advice string) string {
-	take := strings.Replace(howToTake, `"api"`, `"my-first-policy"`, 1)
+	take := strings.Replace(HowToTake, `"api"`, `"my-first-policy"`, 1)
 	return fmt.Sprintf(`unknown field %s; %s. %s. To create that policy, send PUT /v1/policies/my-first-policy with `+
 		`{"limits":[{"rate":100,"per":"1m"}]}`, field, advice, take)
 }

@@ -17,7 +17,7 @@ type batchBody struct {
 
 func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 	var body batchBody
-	binary, err := readOperations(r, &body, false)
+	binary, err := h.host.ReadOperations(r, &body, false)
 	if err != nil {
 		return err
 	}

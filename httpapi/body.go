@@ -11,7 +11,6 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/quota"
 )
 
@@ -130,17 +129,14 @@ func tooLargeError() error {
 }
 
 // readJSON decodes a body that must be JSON into v.
-func readJSON(r *request, v any) error {
-	_, body, err := readTyped(r, false, api.MediaJSON)
-	if err != nil {
-		return err
-	}
-	return decodeJSON(body, v)
-}
+func readJSON(r *request, v any) error { return r.ReadJSON(v, false) }
 
 // readOptionalJSON is like readJSON, but accepts an empty body.
-func readOptionalJSON(r *request, v any) error {
-	media, body, err := readTyped(r, true, api.MediaJSON)
+func readOptionalJSON(r *request, v any) error { return r.ReadJSON(v, true) }
+
+// ReadJSON decodes a body that must be JSON, or else empty if it is optional.
+func (r *request) ReadJSON(v any, optional bool) error {
+	media, body, err := readTyped(r, optional, api.MediaJSON)
 	if err != nil || media == "" {
 		return err
 	}
@@ -151,29 +147,4 @@ func readOptionalJSON(r *request, v any) error {
 func readDocument(r *request) ([]byte, error) {
 	_, body, err := readTyped(r, false, api.MediaJSON, api.MediaYAML, "text/yaml", "application/x-yaml")
 	return body, err
-}
-
-var operationMedia = []string{api.MediaJSON, api.MediaBatch}
-
-// readOperations reads a request's body. A JSON body is decoded into v; a binary one is returned as a batch.
-func readOperations(r *request, v any, optional bool) (binary *wire.Batch, err error) {
-	allowed := operationMedia
-	if r.handler.edge != nil { // it couldn't recognize the retries of a session
-		allowed = allowed[:1]
-	}
-	media, body, err := readTyped(r, optional, allowed...)
-	if err != nil || media == "" {
-		return nil, err
-	}
-	if r.handler.edge != nil { // its callers don't take turns, because they all have the same token
-		return nil, decodeJSON(body, v)
-	}
-	err = r.handler.Limiter.InTurn(r.Context(), r.Caller(), len(body), func() error {
-		if media == api.MediaJSON {
-			return decodeJSON(body, v)
-		}
-		binary, err = wire.DecodeBatch(body)
-		return err
-	})
-	return binary, err
 }

@@ -49,11 +49,8 @@ func (h *Handler) usableCatalog(r *request) (*catalogfsm.View, error) {
 	return view, r.Recheck()
 }
 
-// awaitCatalog waits until a node may decide by its catalog, and that admits the caller. An edge has none.
+// awaitCatalog waits until a node may decide by its catalog, and that admits the caller.
 func (h *Handler) awaitCatalog(r *request) error {
-	if h.edge != nil {
-		return nil
-	}
 	if err := h.Limiter.AwaitCatalog(r.Context(), r.noForward); err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ func (h *Handler) check(w http.ResponseWriter, r *request) error {
 	var passed []*result
 	for _, name := range names {
 		res, err := h.checkOne(r, name, original)
-		if err != nil && h.edge != nil && h.edge.FailOpen(name, err) {
+		if err == ErrFailOpen {
 			continue
 		}
 		if err != nil {
@@ -117,7 +117,7 @@ var errNoKey = errors.New("the request has no key")
 
 // checkOne takes one token of a policy for an end user's request.
 func (h *Handler) checkOne(r *request, name string, original *http.Request) (*result, error) {
-	settings, err := h.httpSettings(r, name)
+	settings, err := h.host.CheckSettings(r, name)
 	if err != nil {
 		return nil, err
 	}
@@ -155,30 +155,11 @@ func (h *Handler) refundBilled(r *request, takes []*result) {
 
 // getHTTPSettings is for edges. Unlike an explanation, it needs no leader.
 func (h *Handler) getHTTPSettings(w http.ResponseWriter, r *request) error {
-	settings, err := h.httpSettings(r, r.query.Get("policy"))
+	settings, err := h.host.CheckSettings(r, r.query.Get("policy"))
 	if err != nil {
 		return err
 	}
 	return respondOK(w, settings)
-}
-
-// httpSettings looks up a policy for a caller.
-func (h *Handler) httpSettings(r *request, name string) (settings api.HTTPSettings, err error) {
-	if err := r.AdmitPolicy(name); err != nil {
-		return settings, err
-	}
-	if err := h.awaitCatalog(r); err != nil {
-		return settings, err
-	}
-	settings, err = h.policyHTTP(r.Context(), name, 0)
-	if err == errNoPolicy {
-		// A peek waits for a node that was cut off, and says why if there is no policy.
-		_, peekErr := h.runOne(r, wire.Op{Kind: wire.Peek}, &keyBody{Policy: &name, Key: &name}, false)
-		if settings, err = h.policyHTTP(r.Context(), name, 0); err != nil {
-			return settings, cmp.Or(peekErr, err)
-		}
-	}
-	return settings, err
 }
 
 // denyStatus returns the status of a denial. Only the first deny_status in a query counts, which is the proxy's own.
@@ -254,10 +235,8 @@ func (h *Handler) respondCheckFailed(w http.ResponseWriter, p *api.Problem) {
 	case p.Code != api.Unauthorized && p.Code != api.Forbidden:
 	case adapter.BlamesEdge(p):
 		line += " The cluster refuses the edge's own access token."
-	case h.edge != nil:
-		line += " The proxy needs the edge's caller token in " + api.HeaderToken + "."
 	default:
-		line += " The proxy needs an access token for it in " + api.HeaderToken + "."
+		line += " The proxy needs " + h.TokenName + " in " + api.HeaderToken + "."
 	}
 	respondLine(w, status, line)
 }

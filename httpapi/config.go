@@ -34,6 +34,8 @@ type Config struct {
 	Now func() time.Time
 	// ClockAdvice ends the errors about a time that doesn't fit Now.
 	ClockAdvice string
+	// RouteAdvice ends the error about an unknown route. TokenName tells a proxy which token it lacks. "" suits a node.
+	RouteAdvice, TokenName string
 
 	Events *events.Feed // served at /v1/events
 	Audit  *audit.Log   // can be nil
@@ -53,6 +55,9 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	c.Logger = cmp.Or(c.Logger, slog.Default())
 	c.RequestTimeout = cmp.Or(c.RequestTimeout, 5*time.Second)
+	c.RouteAdvice = cmp.Or(c.RouteAdvice, ". "+HowToTake+". GET /openapi.yaml describes all routes; "+
+		"the health check is at /readyz, and the dashboard at /ui/")
+	c.TokenName = cmp.Or(c.TokenName, "an access token for it")
 	if c.ClusterID == nil {
 		c.ClusterID = func() string { return c.Cluster().ClusterID }
 	}

@@ -60,34 +60,30 @@ func (b *creditBody) fill(op *whole.Request) error {
 }
 
 func (h *Handler) listCredits(w http.ResponseWriter, r *request) error {
-	q, err := creditQueryOf(r)
+	return h.host.ListCredits(w, r)
+}
+
+func (n nodeHost) ListCredits(w http.ResponseWriter, r *request) error {
+	q, err := r.CreditQuery()
 	if err != nil {
 		return err
 	}
-	if h.edge != nil {
-		list, err := h.edge.Credits(r.Context(), q.Policy, q.Key)
-		if err != nil {
-			return err
-		}
-		return respondOK(w, list)
-	}
-
 	size := listingBytes
 	if q.Key != "" {
 		size = quota.RequestBytes
 	}
 	defer r.release()
-	if err := cmp.Or(r.reserve(size), h.awaitCatalog(r)); err != nil {
+	if err := cmp.Or(r.reserve(size), n.awaitCatalog(r)); err != nil {
 		return err
 	}
 	rc := http.NewResponseController(w)
 	rc.SetReadDeadline(time.Time{}) // the server's deadline would end the response
 	setMedia(w, api.MediaJSON)
-	return h.writeCredits(bufio.NewWriterSize(stallWriter{w, rc}, 16<<10), r, q)
+	return n.writeCredits(bufio.NewWriterSize(stallWriter{w, rc}, 16<<10), r, q)
 }
 
-// creditQueryOf returns what r asks for, if its caller may see that.
-func creditQueryOf(r *request) (fsm.CreditQuery, error) {
+// CreditQuery returns what r asks for, if its caller may see that.
+func (r *request) CreditQuery() (fsm.CreditQuery, error) {
 	params := &r.query
 	q := fsm.CreditQuery{Policy: params.policy(r), Key: params.Get("key"), Tag: params.Get("tag")}
 	switch {
@@ -97,8 +93,6 @@ func creditQueryOf(r *request) (fsm.CreditQuery, error) {
 		params.failf("set either key or tag, not both")
 	case params.Has("key"): // an empty one must not show a customer the grants of all others
 		return q, cmp.Or(params.err, api.CheckKey(q.Key))
-	case r.handler.edge != nil:
-		params.failf("an edge lists only the credits of one key; set key, or ask the cluster")
 	case params.Has("tag") && api.CheckKey(q.Tag) != nil:
 		params.failf("query parameter tag must be a part of a key, such as acme")
 	}

@@ -26,7 +26,7 @@ func serveOp(kind wire.Kind) routeFunc {
 			return err
 		}
 		body := newOpBody(kind)
-		binary, err := readOperations(r, body, kind.ActsOnHold())
+		binary, err := h.host.ReadOperations(r, body, kind.ActsOnHold())
 		switch {
 		case err != nil:
 			return err
@@ -37,15 +37,15 @@ func serveOp(kind wire.Kind) routeFunc {
 				return err
 			}
 			return h.serveBinary(w, r, binary)
-		case wantsHeld && h.edge != nil:
-			peek, err := h.edge.PeekHeld(r.Context(), body, int64(afterMS))
+		case wantsHeld:
+			peek, err := h.host.PeekHeld(r, body, afterMS)
 			if err != nil {
 				return err
 			}
 			return respondOK(w, peek)
 		}
 
-		res, err := h.runOne(r, wire.Op{Kind: kind, Hold: hold, WantsHeld: wantsHeld, AfterMS: afterMS}, body, stale)
+		res, err := h.runOne(r, wire.Op{Kind: kind, Hold: hold}, body, stale)
 		if err != nil {
 			return err
 		}

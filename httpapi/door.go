@@ -2,6 +2,9 @@ package httpapi
 
 import (
 	"context"
+	"errors"
+	"net/http"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
@@ -16,41 +19,30 @@ type Door interface {
 	Release(caller api.Caller, bytes int)
 }
 
-// EdgeConfig is the part of a [Config] that only an edge has.
-type EdgeConfig struct {
-	Door Door
+// Host supplies what else differs between a node (node.go) and an edge (package edge).
+type Host interface {
+	// WithTimeout returns the context for a request. timeout is the limit for its duration.
+	WithTimeout(r *Request, timeout time.Duration) (context.Context, context.CancelFunc)
+	// ReadOperations decodes a JSON body into v, or returns a binary one as a batch. An optional body may be empty.
+	ReadOperations(r *Request, v any, optional bool) (*wire.Batch, error)
+
+	// CheckSettings looks up a policy for a check. It returns [ErrFailOpen] if the check passes without a take.
+	CheckSettings(r *Request, name string) (api.HTTPSettings, error)
 	// PolicyHTTP looks up a policy. revision is the newest one that the caller has seen in a decision, or 0.
-	PolicyHTTP func(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error)
-	// FailOpen decides whether a check passes although PolicyHTTP has failed with err.
-	FailOpen func(name string, err error) bool
-	// ReadyInOutage has the checks of /readyz?outage=ok.
-	ReadyInOutage func() []api.ReadinessCheck
+	PolicyHTTP(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error)
 
-	Credits  func(ctx context.Context, policy, key string) (api.CreditList, error)
-	PeekHeld func(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error)
+	// PeekHeld and ListCredits answer the reads that don't fit into a batch.
+	PeekHeld(r *Request, body any, afterMS uint32) (response any, err error)
+	ListCredits(w http.ResponseWriter, r *Request) error
+
+	// ReadyInOutage returns the checks of /readyz?outage=ok.
+	ReadyInOutage() []api.ReadinessCheck
+	// ExplainNoLeader returns a better detail for [api.NoLeader], or "".
+	ExplainNoLeader() string
 }
 
-// NewEdge returns a handler with the routes that decide takes. Of c, it needs only Guard, Ready and Metrics.
-func NewEdge(c Config, edge EdgeConfig) *Handler { return newHandler(c, &edge) }
+// Request is what a [Host] gets of a request.
+type Request = request
 
-// door returns where operations go.
-func (h *Handler) door() Door {
-	if h.edge != nil {
-		return h.edge.Door
-	}
-	return h.Limiter
-}
-
-// policyHTTP is [EdgeConfig.PolicyHTTP] for nodes, too.
-func (h *Handler) policyHTTP(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error) {
-	if h.edge != nil {
-		return h.edge.PolicyHTTP(ctx, name, revision)
-	}
-	p := h.Catalog.CatalogView().Policy(name)
-	if p == nil {
-		return api.HTTPSettings{}, errNoPolicy
-	}
-	return api.HTTPSettings{PolicyRevision: p.Doc.Revision, Check: p.Doc.Check, Headers: p.Doc.Headers}, nil
-}
-
-var errNoPolicy = api.NewProblem(api.UnknownPolicy, "there is no such policy")
+// ErrFailOpen lets a check skip a policy.
+var ErrFailOpen = errors.New("the policy fails open")

@@ -13,7 +13,9 @@ import (
 // Handler routes and answers the requests of the API. A [Server] manages the connections that they arrive on.
 type Handler struct {
 	Config
-	edge        *EdgeConfig // nil in a node
+	door        Door
+	host        Host
+	edge        Host // nil in a node; only for [Handler.decidedState]
 	httpMetrics *metrics
 	router      *mux.Router
 	exact       map[[2]string]http.Handler // the routes without variables, by method and path
@@ -27,31 +29,40 @@ var noRoute = &Route{Name: "none", Role: api.RoleNone}
 
 // New returns a handler with all routes in [Routes].
 func New(c Config) *Handler {
-	h := newHandler(c, nil)
+	h := newHandler(c, func(Route) bool { return true })
+	h.door, h.host = c.Limiter, nodeHost{h}
 	h.addCallRoutes()
 	return h
 }
 
-func newHandler(c Config, edge *EdgeConfig) *Handler {
+// NewEdge returns a handler with the routes that decide takes. Of c, it needs only Guard, Ready and Metrics.
+func NewEdge(c Config, door Door, host Host) *Handler {
+	h := newHandler(c, func(r Route) bool { return r.atEdge })
+	h.door, h.host = door, host
+	h.edge = host
+	return h
+}
+
+func newHandler(c Config, serves func(Route) bool) *Handler {
 	h := &Handler{
-		Config: c.withDefaults(), edge: edge,
+		Config: c.withDefaults(),
 		router: mux.NewRouter().SkipClean(true), // cleaning a path would answer a POST with a redirect
 		exact:  map[[2]string]http.Handler{},
 	}
 	h.httpMetrics = newMetrics(c.Registerer)
 	for _, r := range boundedRoutes {
-		h.addRoute(&r, bounded(r.serve))
+		h.addRoute(&r, bounded(r.serve), serves(r))
 	}
 	for _, r := range unboundedRoutes {
-		h.addRoute(&r, r.serve)
+		h.addRoute(&r, r.serve, serves(r))
 	}
 	h.router.NotFoundHandler = h.wrap(noRoute, (*Handler).notFound)
 	h.router.MethodNotAllowedHandler = h.wrap(noRoute, (*Handler).methodNotAllowed)
 	return h
 }
 
-func (h *Handler) addRoute(r *Route, f routeFunc) {
-	if h.edge != nil && !r.atEdge {
+func (h *Handler) addRoute(r *Route, f routeFunc, isServed bool) {
+	if !isServed {
 		h.exact[[2]string{r.Method, r.Path}] = h.wrap(noRoute, (*Handler).notFound) // its path may have another method
 		return
 	}
@@ -87,12 +98,7 @@ func (h *Handler) notFound(_ http.ResponseWriter, r *request) error {
 	if strings.HasPrefix(r.URL.Path, "/v1/v1/") {
 		return api.NewProblem(api.NotFound, "there is no route %.200q; remove /v1 from the endpoint", r.URL.Path)
 	}
-	if h.edge != nil {
-		return api.NewProblem(api.NotFound, "there is no route %.200q on an edge, which only decides takes; "+
-			"use the cluster for everything else, and for the Go client and the command line. %s", r.URL.Path, howToTake)
-	}
-	return api.NewProblem(api.NotFound, "there is no route %.200q. %s. GET /openapi.yaml describes all routes; "+
-		"the health check is at /readyz, and the dashboard at /ui/", r.URL.Path, howToTake)
+	return api.NewProblem(api.NotFound, "there is no route %.200q%s", r.URL.Path, h.RouteAdvice)
 }
 
 func (h *Handler) methodNotAllowed(w http.ResponseWriter, r *request) error {

@@ -24,7 +24,7 @@ func (h *Handler) report(r *request, earlier limitheader.Report, res *result,
 	styleOf := func(budget int) limitheader.Style {
 		set := res.budgets[budget].Set
 		name, _ := api.CutAnonymous(set.Policy)
-		p, _ := h.policyHTTP(r.Context(), name, set.Revision)
+		p, _ := h.host.PolicyHTTP(r.Context(), name, set.Revision)
 		return limitheader.StyleOf(p.Headers)
 	}
 	name, _ := api.CutAnonymous(res.budgets[0].Set.Policy)

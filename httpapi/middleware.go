@@ -141,11 +141,9 @@ func bounded(f routeFunc) routeFunc {
 		if err != nil {
 			return err
 		}
-		if h.edge == nil || r.Header[api.HeaderTimeout] != nil { // an edge's client sets a timer only if it must wait
-			var cancel context.CancelFunc
-			r.ctx, cancel = context.WithTimeout(r.ctx, timeout)
-			defer cancel()
-		}
+		var cancel context.CancelFunc
+		r.ctx, cancel = h.host.WithTimeout(r, timeout)
+		defer cancel()
 		r.noForward = forward == "never"
 		return f(h, w, r)
 	}

@@ -39,7 +39,7 @@ func (r *request) Context() context.Context { return r.ctx }
 
 // reserve charges n more bytes to the caller's memory quota, or fails if the quota is used up.
 func (r *request) reserve(n int) error {
-	err := r.handler.door().Reserve(r.Caller(), n)
+	err := r.handler.door.Reserve(r.Caller(), n)
 	if err == nil {
 		r.reserved += n
 	}
@@ -57,7 +57,7 @@ func bytesForBinary(length int64) int {
 }
 
 // release gives back what the request has reserved.
-func (r *request) release() { r.handler.door().Release(r.Caller(), r.reserved) }
+func (r *request) release() { r.handler.door.Release(r.Caller(), r.reserved) }
 
 // releaseSurplus gives back what a small request no longer needs once it is decoded to b. Otherwise, the takes that
 // wait in an outage would fill the quota, and later ones would never reach their failure rule.
@@ -66,14 +66,14 @@ func (r *request) releaseSurplus(b *wire.Batch) {
 		return
 	}
 	r.reserved = limiter.WaitingBytes(b)
-	r.handler.door().Release(r.Caller(), quota.RequestBytes-r.reserved)
+	r.handler.door.Release(r.Caller(), quota.RequestBytes-r.reserved)
 }
 
 // do passes a batch through the limiter's door.
 func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
 	r.releaseSurplus(b)
-	reply, err := r.handler.door().Do(r.Context(), &r.Identity, b, o)
+	reply, err := r.handler.door.Do(r.Context(), &r.Identity, b, o)
 	r.handler.auditKeyEdits(r, b, reply, err)
 	r.handler.auditImports(r, b, reply, err)
 	return reply, err

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -43,10 +44,8 @@ func (h *Handler) problemFor(r *request, err error) *api.Problem {
 	if p.Code == api.Internal {
 		r.logger().Error("request failed", "path", r.URL.Path, "error", err)
 	}
-	if p.Code == api.NoLeader && h.edge == nil && h.Catalog.CatalogView().SlotMapVersion() == 0 {
-		if c := h.reports.get(h.Cluster); c.ClusterID == "" {
-			p.Detail = c.NodeID + " is not in a cluster yet; 'rlstore status' says why"
-		}
+	if p.Code == api.NoLeader {
+		p.Detail = cmp.Or(h.host.ExplainNoLeader(), p.Detail)
 	}
 	r.addIDs(&p)
 	if (p.Status == http.StatusServiceUnavailable || p.Code == api.TooManyRequests) && p.RetryAfter == 0 {
@@ -64,6 +63,9 @@ func respondOK(w http.ResponseWriter, v any) error {
 	respond(w, http.StatusOK, api.MediaJSON, v)
 	return nil
 }
+
+// RespondOK is respondOK for a [Host].
+func RespondOK(w http.ResponseWriter, v any) error { return respondOK(w, v) }
 
 // respond writes v as JSON.
 func respond(w http.ResponseWriter, status int, media string, v any) {

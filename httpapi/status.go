@@ -30,7 +30,7 @@ func (h *Handler) readyz(w http.ResponseWriter, r *request) error {
 	status, verdict := http.StatusOK, "readyz check passed"
 	checks := h.Ready
 	if r.query.choice("outage", "ok") != "" {
-		checks = h.outageChecks
+		checks = h.host.ReadyInOutage
 	}
 	if r.query.err != nil {
 		return r.query.err
@@ -53,15 +53,6 @@ func (h *Handler) readyz(w http.ResponseWriter, r *request) error {
 	}
 	respondBytes(w, status, mediaText, []byte(b.String()))
 	return nil
-}
-
-// outageChecks pass if the node can decide takes, or else apply their policies' on_unavailable.
-func (h *Handler) outageChecks() []api.ReadinessCheck {
-	if h.edge != nil {
-		return h.edge.ReadyInOutage()
-	}
-	checks := slices.DeleteFunc(h.Ready(), func(c api.ReadinessCheck) bool { return c.Name != "member" })
-	return append(checks, api.ReadinessCheck{Name: "policies", OK: h.Catalog.CatalogUsable(), Detail: "this node does not have them all"})
 }
 
 func (h *Handler) serveMetrics(w http.ResponseWriter, r *request) error {

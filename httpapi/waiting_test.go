@@ -41,6 +41,7 @@ func TestOnlyAnOutageLetsABusyCallerPassByTheFailureRule(t *testing.T) {
 			memory := quota.NewBudget(quota.TotalBytes / 100)
 			h := node.handler
 			h.Limiter = limiter.New(limiter.Config{Catalog: node, Shards: node, Logger: h.Logger, Memory: memory})
+			h.door = h.Limiter
 			defer h.Limiter.Close()
 			var responses [requests]httptest.ResponseRecorder
 			var callers sync.WaitGroup
