@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -36,6 +37,8 @@ func (d *door) CheckSettings(r *httpapi.Request, name string) (api.HTTPSettings,
 	}
 	return settings, err
 }
+
+func (*door) LimitSet(string) (*policy.Set, bool) { return nil, false }
 
 func (d *door) PeekHeld(r *httpapi.Request, body any, afterMS uint32) (any, error) {
 	return d.home.PeekHeld(r.Context(), body, int64(afterMS))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
 )
@@ -30,6 +31,8 @@ type Host interface {
 	CheckSettings(r *Request, name string) (api.HTTPSettings, error)
 	// PolicyHTTP looks up a policy. revision is the newest one that the caller has seen in a decision, or 0.
 	PolicyHTTP(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error)
+	// LimitSet returns a policy's own limits and failure rule, if the host has them.
+	LimitSet(name string) (*policy.Set, bool)
 
 	// PeekHeld and ListCredits answer the reads that don't fit into a batch.
 	PeekHeld(r *Request, body any, afterMS uint32) (response any, err error)

@@ -15,7 +15,6 @@ type Handler struct {
 	Config
 	door        Door
 	host        Host
-	edge        Host // nil in a node; only for [Handler.decidedState]
 	httpMetrics *metrics
 	router      *mux.Router
 	exact       map[[2]string]http.Handler // the routes without variables, by method and path
@@ -39,7 +38,6 @@ func New(c Config) *Handler {
 func NewEdge(c Config, door Door, host Host) *Handler {
 	h := newHandler(c, func(r Route) bool { return r.atEdge })
 	h.door, h.host = door, host
-	h.edge = host
 	return h
 }
 

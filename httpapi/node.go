@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -61,6 +62,10 @@ func (n nodeHost) PolicyHTTP(_ context.Context, name string, _ uint64) (api.HTTP
 }
 
 var errNoPolicy = api.NewProblem(api.UnknownPolicy, "there is no such policy")
+
+func (n nodeHost) LimitSet(name string) (*policy.Set, bool) {
+	return n.Catalog.CatalogView().LimitSet(name)
+}
 
 func (n nodeHost) PeekHeld(r *request, body any, afterMS uint32) (any, error) {
 	res, err := n.runOne(r, wire.Op{Kind: wire.Peek, WantsHeld: true, AfterMS: afterMS}, body.(opBody), true)

@@ -158,8 +158,8 @@ func (h *Handler) decidedState(res budgetResult) api.State {
 	s := res.state(false)
 	s.Source = res.set.SourceName()
 	rule := res.set
-	if res.set.IsFromAction() && h.edge == nil { // the set of an action is always closed
-		if set, ok := h.Catalog.CatalogView().LimitSet(rule.Policy); ok {
+	if res.set.IsFromAction() { // the set of an action is always closed
+		if set, ok := h.host.LimitSet(rule.Policy); ok {
 			rule = &set.LimitSet
 		}
 	}
