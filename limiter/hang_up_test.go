@@ -38,3 +38,20 @@ func TestASoftBatchCountsOnceIfItsCallerHangsUpAndSendsItAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestASoftTakeCountsOnceIfOnlyItsAbandonedAttemptReachesTheShard(t *testing.T) {
+	inBubble(t, func(t *testing.T, c *fakeCluster) {
+		op := take("soft", k1).cost(7).id(api.DisposableID + "a")
+		c.injectFaults(1, appliedInSilence)
+		ctx, hangUp := context.WithCancel(t.Context())
+		time.AfterFunc(50*time.Millisecond, func() {
+			c.removeLeaders()
+			hangUp()
+		})
+		c.n2.askWith(ctx, batchOf(op), Options{ErrorsAsResults: true})
+		c.n2.run(op).want("allowed 93 by soft")
+		c.setLeader(1, "n1")
+		time.Sleep(20 * time.Second)
+		c.n1.stalePeek("soft", k1).want("state 93")
+	})
+}
