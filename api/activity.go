@@ -10,6 +10,9 @@ type DenialQuery struct {
 	Key, Policy  string
 	Since, Until time.Time
 	Limit        int // maximum number of records; 0 means 100
+
+	// IncludeRule asks for [Denial.Source] and [Denial.PolicyRevision]. Each source then has runs of its own.
+	IncludeRule bool `json:",omitempty"`
 }
 
 // DenialList is the response to GET /v1/denials.
@@ -42,6 +45,10 @@ type Denial struct {
 	Limit     int64  `json:"limit"`
 	Remaining int64  `json:"remaining"`
 	Commit    Commit `json:"commit"`
+
+	// These are as in [State], if the query has IncludeRule. Records from before 0.13.0 have neither.
+	PolicyRevision uint64 `json:"policy_revision,omitempty"`
+	Source         string `json:"source,omitempty"`
 }
 
 // TrafficStep is the time between two points of [Traffic].
@@ -53,6 +60,19 @@ type Traffic struct {
 	Points   []Counts                 `json:"points"` // one per [TrafficStep] for up to an hour, oldest first
 	Policies map[string]PolicyTraffic `json:"policies"`
 	Missing  []string                 `json:"missing"` // nodes that did not respond
+
+	// The other fields need ?include=latency. They describe the whole cluster, so they are absent for one policy or
+	// namespace.
+	Latency           []*Latency `json:"latency,omitzero"` // one per point; nil if it has no takes
+	Failed            []uint64   `json:"failed,omitzero"`  // one per point: takes that failed because of the cluster
+	LatencyLastMinute *Latency   `json:"latency_last_minute,omitempty"`
+	LatencyMissing    []string   `json:"latency_missing,omitempty"` // nodes that are too old to report these
+}
+
+// Latency has percentiles of the time that takes have spent in their node, in microseconds.
+type Latency struct {
+	P50US int64 `json:"p50_us"`
+	P99US int64 `json:"p99_us"`
 }
 
 // PolicyTraffic counts a policy's takes during one minute.

@@ -146,8 +146,7 @@ func IsStandIn(limit string) bool {
 	return limit == BlockLimit || limit == DenyLimit || limit == PauseLimit
 }
 
-// Commit identifies the log entry behind a decision. To check the decision, replay the log up to
-// this entry.
+// Commit identifies the log entry behind a decision.
 type Commit struct {
 	Shard  uint32 `json:"shard"`
 	Index  uint64 `json:"index"`   // of the log entry

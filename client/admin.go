@@ -60,7 +60,15 @@ func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList
 	if q.Limit != 0 {
 		req.Query.Set("limit", strconv.Itoa(q.Limit))
 	}
-	return sendAndDecode[api.DenialList](ctx, c, req)
+	if q.IncludeRule {
+		req.Query.Set("include", "rule")
+	}
+	list, err := sendAndDecode[api.DenialList](ctx, c, req)
+	if p, ok := errors.AsType[*api.Problem](err); ok && q.IncludeRule && p.Code == api.InvalidRequest {
+		q.IncludeRule = false // nodes before 0.13.0 refuse the parameter
+		return c.Denials(ctx, q)
+	}
+	return list, err
 }
 
 // Enforcement returns the cluster-wide enforcement.

@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
@@ -43,7 +44,7 @@ func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) 
 		d.recorder.Failed(who.Caller(), b, err)
 		return nil, err
 	}
-	d.recorder.Answered(who.Caller(), b, reply)
+	d.recorder.Answered(who.Caller(), b, reply, time.Time{}) // an edge keeps no latency
 	return reply, nil
 }
 

@@ -14,6 +14,7 @@ type Activity interface {
 	Top(ctx context.Context, by string, n int, policy string, namespaces []string) api.Top
 	LocalTop(by string, n int, policy string, namespaces []string) api.Top
 	Traffic(ctx context.Context, policy string, namespaces []string) api.Traffic
+	TrafficWithLatency(ctx context.Context) api.Traffic
 	Denials(ctx context.Context, filter api.DenialQuery, namespaces []string) api.DenialList
 }
 
@@ -22,8 +23,12 @@ const defaultDenials = 100
 func (h *Handler) getTraffic(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	policy := q.policy(r)
+	wantsLatency := q.choice("include", "latency") != ""
 	if q.err != nil {
 		return q.err
+	}
+	if wantsLatency && policy == "" && r.SeesAll() {
+		return respondOK(w, h.Activity.TrafficWithLatency(r.Context()))
 	}
 	return respondOK(w, h.Activity.Traffic(r.Context(), policy, r.Namespaces()))
 }
@@ -32,7 +37,7 @@ func (h *Handler) searchDenials(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	filter := api.DenialQuery{
 		Key: q.Get("key"), Policy: q.policy(r), Since: q.time("since", h.Now()), Until: q.time("until", h.Now()),
-		Limit: q.count("limit", defaultDenials, api.MaxDenials),
+		Limit: q.count("limit", defaultDenials, api.MaxDenials), IncludeRule: q.choice("include", "rule") != "",
 	}
 	if q.err != nil {
 		return q.err

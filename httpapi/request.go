@@ -72,6 +72,7 @@ func (r *request) releaseSurplus(b *wire.Batch) {
 // do passes a batch through the limiter's door.
 func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
+	o.Began = r.start
 	r.releaseSurplus(b)
 	reply, err := r.handler.door.Do(r.Context(), &r.Identity, b, o)
 	r.handler.auditKeyEdits(r, b, reply, err)

@@ -133,7 +133,8 @@ func TestOnlyTheCauseOfADenialGetsTheBlame(t *testing.T) {
 				testutil.Must(t, err)
 
 				log, metrics := denials.NewLog(t.TempDir(), 1<<20), prometheus.NewRegistry()
-				activity.NewRecorder(activity.Config{Denials: log, Registerer: metrics}).Answered(api.Caller{}, batch, reply)
+				recorder := activity.NewRecorder(activity.Config{Denials: log, Registerer: metrics})
+				recorder.Answered(api.Caller{}, batch, reply, time.Now())
 				found, err := log.Search(t.Context(), api.DenialQuery{Limit: 10}, anyPolicy)
 				testutil.Must(t, err)
 				if len(found.Denials) != 1 {

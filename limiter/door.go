@@ -25,6 +25,8 @@ type Options struct {
 	Hints bool
 	// Reserved says that the way in has called [Limiter.Reserve] for this request.
 	Reserved bool
+	// Began is when the request arrived, for its latency. The default is now.
+	Began time.Time
 	// StaleAge, if it is not nil, makes Do answer a single peek from this node's own replica, without a leader. It
 	// receives the time since this node last heard from the leader.
 	StaleAge *time.Duration
@@ -56,6 +58,9 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 	}
 	caller := who.Caller()
 	b.CallerID = wire.CallerID(caller)
+	if opts.Began.IsZero() {
+		opts.Began = time.Now()
+	}
 	defer func() {
 		if p := l.asProblem(recover()); p != nil {
 			reply, err = nil, p
@@ -65,7 +70,7 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 		case err != nil:
 			l.recorder.Failed(caller, b, err)
 		default:
-			l.recorder.Answered(caller, b, reply)
+			l.recorder.Answered(caller, b, reply, opts.Began)
 		}
 	}()
 	if !opts.Reserved {

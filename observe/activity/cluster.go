@@ -3,7 +3,6 @@ package activity
 import (
 	"context"
 	"encoding/json"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -53,10 +52,26 @@ func (c *Cluster) LocalTop(by string, n int, policy string, namespaces []string)
 
 // Traffic returns the takes of the last hour. policy and namespaces restrict the result, unless they are empty.
 func (c *Cluster) Traffic(ctx context.Context, policy string, namespaces []string) api.Traffic {
-	q := query{Traffic: true, Policy: policy, Namespaces: namespaces}
-	parts, missing := askAll[api.Traffic](ctx, c, queryTimeout, q)
-	traffic := mergeTraffic(maps.Values(parts))
+	return c.traffic(ctx, query{Traffic: true, Policy: policy, Namespaces: namespaces})
+}
+
+// TrafficWithLatency is like Traffic for all policies, and adds their latency and failures.
+func (c *Cluster) TrafficWithLatency(ctx context.Context) api.Traffic {
+	return c.traffic(ctx, query{Traffic: true, WantsLatency: true})
+}
+
+func (c *Cluster) traffic(ctx context.Context, q query) api.Traffic {
+	parts, missing := askAll[trafficPart](ctx, c, queryTimeout, q)
+	var counts []api.Traffic
+	for _, part := range parts {
+		counts = append(counts, part.Traffic)
+	}
+	traffic := mergeTraffic(slices.Values(counts))
 	traffic.Missing = missing
+	if q.WantsLatency {
+		addLatency(&traffic, parts)
+	}
+	dropIdleStart(&traffic)
 	return traffic
 }
 
@@ -70,6 +85,8 @@ type query struct {
 	Namespaces []string `json:"namespaces,omitempty"` // of the caller's token
 	// AcceptsOff says that the sender knows [denialsPart.Off]. Older versions expect an error instead.
 	AcceptsOff bool `json:"accepts_off,omitempty"`
+	// WantsLatency asks for [trafficPart.Service].
+	WantsLatency bool `json:"wants_latency,omitempty"`
 }
 
 func (q *query) matches(policy string) bool {
@@ -96,7 +113,12 @@ func (c *Cluster) answer(ctx context.Context, q query) (any, error) {
 	case q.Top != "":
 		return c.Recorder.Top(q.Top, q.matchesPart), nil
 	case q.Traffic:
-		return c.Recorder.Traffic.Read(time.Now(), q.matches), nil
+		now := time.Now()
+		part := trafficPart{Traffic: c.Recorder.Traffic.Read(now, q.matches)}
+		if q.WantsLatency {
+			part.Service = c.Recorder.service.read(now)
+		}
+		return part, nil
 	case q.Denials != nil && (c.Recorder.denials != nil || q.AcceptsOff):
 		return c.localDenials(ctx, q)
 	}

@@ -33,6 +33,7 @@ type Recorder struct {
 
 	policy  func(name string) (*policy.Set, bool)
 	elapsed func() time.Duration
+	service serviceLog
 	top     *top
 	denials *denials.Log
 	unknown unknownPolicies
@@ -95,8 +96,9 @@ type resultCounts [len(resultNames)]int
 
 func (c *resultCounts) denied() uint64 { return uint64(c[resultDenied] + c[resultShadowed]) }
 
-// Answered records the reply that a caller got from this node, no matter which node decided it.
-func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
+// Answered records the reply that a caller got from this node, no matter which node decided it. began is when
+// the request arrived.
+func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, began time.Time) {
 	reply, err := wire.DecodeReply(encoded)
 	if err != nil || reply.Replayed {
 		return
@@ -106,7 +108,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	bySet := make([]resultCounts, len(reply.Sets))
 	var res wire.Result
 	var blamed blame
-	var lacksPolicy bool
+	var lacksPolicy, hasFailures bool
 	for i := range reply.N {
 		if ok, _ := reply.Next(&res); !ok {
 			break
@@ -115,6 +117,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 		case res.Status == wire.StatusError:
 			r.failed.WithLabelValues(string(res.Code)).Inc()
 			lacksPolicy = lacksPolicy || res.Code == api.UnknownPolicy
+			hasFailures = hasFailures || blamesCluster(res.Code)
 			if res.Code == api.TooManyRequests {
 				total[rejected] = 1
 			}
@@ -151,6 +154,9 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 			r.Traffic.add(now, name, sum)
 		}
 	}
+	if !r.onlyMetrics {
+		r.service.addDecided(began, now, total[taken]) // without the denials that callers report
+	}
 	if b.HasRepeatedDenials() || slices.ContainsFunc(reply.Sets, isRemembered) {
 		reported := r.addRepeated(now, b, encoded)
 		total[taken] += reported
@@ -158,6 +164,9 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	}
 	if r.onlyMetrics {
 		return
+	}
+	if hasFailures {
+		r.addFailures(now, b, encoded)
 	}
 	r.top.addCaller(r.elapsed(), caller, total)
 	switch {
@@ -173,10 +182,22 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte) {
 	}
 }
 
+func (r *Recorder) addFailures(now time.Time, b *wire.Batch, reply []byte) {
+	for res := range b.Results(reply) {
+		if res.Status == wire.StatusError {
+			r.service.addFailure(now, res.Op.Kind, res.Code)
+		}
+	}
+}
+
 // Failed records that a caller got an error instead of a reply.
 func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error) {
 	code := api.AsProblem(err).Code
 	r.failed.WithLabelValues(string(code)).Add(float64(b.N))
+	now := time.Now()
+	for _, op := range b.All() {
+		r.service.addFailure(now, op.Kind, code)
+	}
 	switch code {
 	case api.TooManyRequests:
 		r.Rejected(caller)
@@ -265,6 +286,8 @@ func denialsIn(b *wire.Batch, reply []byte, blamed blame) iter.Seq[*api.Denial] 
 			d.Policy, d.Key = displayName(res.LimitSet.Policy), res.Op.Key
 			d.Shadowed = res.Shadowed
 			d.Commit = res.Commit
+			d.Source = res.LimitSet.SourceName()
+			d.PolicyRevision = res.LimitSet.Revision
 			i := denyingLimit(res)
 			limit := &res.LimitSet.Limits[i]
 			d.LimitName, d.Limit, d.Remaining = limit.Name, limit.Burst, max(0, res.Limits[i].Remaining-take.earlier)

@@ -2,6 +2,7 @@ package activity
 
 import (
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -27,7 +28,7 @@ func TestMetricsDoNotRetainTheReply(t *testing.T) {
 	reply = wire.FinishReply(reply, 0, [][]byte{policy.Resolve(&p).Encoded})
 
 	registry := prometheus.NewRegistry()
-	NewRecorder(Config{Registerer: registry}).Answered(api.Caller{}, &b, reply)
+	NewRecorder(Config{Registerer: registry}).Answered(api.Caller{}, &b, reply, time.Now())
 	clear(reply)
 
 	families, err := registry.Gather()

@@ -99,7 +99,7 @@ func (t *Traffic) Read(now time.Time, match func(policy string) bool) api.Traffi
 	return out
 }
 
-// mergeTraffic adds up the results of [Traffic.Read]. The points begin with the first take.
+// mergeTraffic adds up the results of [Traffic.Read].
 func mergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
 	out := emptyTraffic()
 	for part := range parts {
@@ -113,10 +113,21 @@ func mergeTraffic(parts iter.Seq[api.Traffic]) api.Traffic {
 			out.Policies[name] = p
 		}
 	}
-	for len(out.Points) > 0 && out.Points[0].Takes == 0 {
-		out.Points = out.Points[1:]
-	}
 	return out
+}
+
+// dropIdleStart lets the points begin with the first take or failure.
+func dropIdleStart(t *api.Traffic) {
+	for len(t.Points) > 0 && t.Points[0].Takes == 0 {
+		if t.Failed != nil {
+			if t.Failed[0] > 0 {
+				return
+			}
+			t.Latency = t.Latency[1:]
+			t.Failed = t.Failed[1:]
+		}
+		t.Points = t.Points[1:]
+	}
 }
 
 func emptyTraffic() api.Traffic {

@@ -41,14 +41,14 @@ type Log struct {
 	opShares     fair.Share // divides the operations until the next flush among callers
 }
 
-// subject is what repeated denials have in common.
+// subject is what repeated denials have in common. It has no revision, because each ban of any key raises that.
 type subject struct {
-	policy, key, limit string
-	shadowed, overflow bool
+	policy, key, limit, source string
+	shadowed, overflow         bool
 }
 
 func subjectOf(d *api.Denial) subject {
-	return subject{d.Policy, d.Key, d.LimitName, d.Shadowed, d.Overflow}
+	return subject{d.Policy, d.Key, d.LimitName, d.Source, d.Shadowed, d.Overflow}
 }
 
 // NewLog returns a log that uses at most maxBytes in dir. Nothing is written until you call [Log.Open].

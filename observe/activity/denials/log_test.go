@@ -164,3 +164,23 @@ func TestOneCallerCannotUseUpTheTimeForLargeBatches(t *testing.T) {
 	testutil.Equal(t, "a small batch is admitted", l.CanInspect(noisy, smallBatch), true)
 	testutil.Equal(t, "another caller's batch is admitted", l.CanInspect(quiet, 1000), true)
 }
+
+func TestOnlyANewSourceStartsARunAndOnlyIfTheQueryAsksForRules(t *testing.T) {
+	l := NewLog(t.TempDir(), 1<<20)
+	for i, source := range []string{"", api.SourceStore, api.SourceRemembered, api.SourceStore, api.SourceStore} {
+		d := &api.Denial{Policy: "api", Key: "k", Source: source, PolicyRevision: uint64(i)}
+		l.Add(noon.Add(time.Duration(i)*time.Second), slices.Values([]*api.Denial{d}))
+		if i%2 == 1 {
+			testutil.Must(t, l.flush())
+		}
+	}
+	for includeRule, want := range map[bool]string{false: "5  0; ", true: "3 store 1; 1 remembered 2; 1  0; "} {
+		list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9, IncludeRule: includeRule}, anyPolicy)
+		testutil.Must(t, err)
+		var got string
+		for _, d := range list.Denials {
+			got += fmt.Sprintf("%d %s %d; ", d.Count, d.Source, d.PolicyRevision)
+		}
+		testutil.Equal(t, "the counts, sources and revisions", got, want)
+	}
+}

@@ -34,7 +34,12 @@ func (l *Log) Search(
 		case d.Key == "":
 			out.Unrecorded += d.Count
 		case q.Key == "" || d.Key == q.Key:
-			out.Denials = append(out.Denials, *d)
+			found := *d
+			if !q.IncludeRule { // so runs of all sources are joined
+				found.Source = ""
+				found.PolicyRevision = 0
+			}
+			out.Denials = append(out.Denials, found)
 		}
 	}
 
