@@ -2,6 +2,8 @@ package client_test
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -12,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -235,4 +238,26 @@ func TestDoubtsCostAnOutageNoRequestsAndCloseNoTime(t *testing.T) {
 		testutil.Must(t, q.Close())
 		testutil.Equal(t, "the time to close", time.Since(start), 0)
 	})
+}
+
+// An edge's callers do this.
+func TestASoftTakeCountsOnceIfItsCallerLeavesAndRepeatsItsDisposableID(t *testing.T) {
+	for _, losesReply := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			q := newSoftQuota(t, losesReply, time.Minute)
+			id := client.RequestID(api.DisposableID + "1")
+			ctx, leave := context.WithCancel(t.Context())
+			time.AfterFunc(300*time.Millisecond, leave)
+			if _, err := q.Take(ctx, "p", "k", 1, id); !errors.Is(err, client.ErrOutcomeUnknown) {
+				t.Fatalf("got %v, want an unknown outcome", err)
+			}
+			q.take(1, 0) // times out, so the retry isn't sent
+			d, err := q.Take(t.Context(), "p", "k", 1, id)
+			testutil.Must(t, err)
+			testutil.Equal(t, "the source", string(d.Source), api.SourceSoft)
+			time.Sleep(time.Until(q.link.until) + 5*time.Second)
+			testutil.Must(t, q.Close())
+			testutil.Equal(t, "billed", q.billed(), 2)
+		})
+	}
 }
