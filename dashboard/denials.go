@@ -6,16 +6,18 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/layers"
 )
 
 // denialTable is a list of denials with the limits of their policies, because denials don't name their units.
 type denialTable struct {
 	api.DenialList
 	limits map[string][]api.Limit // by the name of a policy or its anonymous part
+	edits  []string               // by index in Denials; see [layers.EditsSince]
 }
 
 func denialsPage(req *pageRequest) (any, error) {
-	query := url.Values{"key": {req.FormValue("key")}, "policy": {req.FormValue("policy")}}
+	query := url.Values{"key": {req.FormValue("key")}, "policy": {req.FormValue("policy")}, "include": {"rule"}}
 	for _, name := range []string{"since", "until"} {
 		if minute := req.FormValue(name); minute != "" {
 			query.Set(name, minute+":00Z") // the form's times have no seconds or zone
@@ -26,17 +28,22 @@ func denialsPage(req *pageRequest) (any, error) {
 	if err == nil && len(t.Denials) == 0 && req.CallerKey("key") != "" {
 		return req.pageOfCaller("key"), nil
 	}
-	t.loadUnits(req)
+	t.loadPolicies(req)
 	return t, err
 }
 
-// loadUnits reads the policies of the denials. That needs a majority and the denials don't, so it gives up soon. The
-// amounts then show as plain numbers.
-func (t *denialTable) loadUnits(req *pageRequest) {
+// loadPolicies reads the policies of the denials, and their histories. That needs a majority and the denials don't, so
+// it gives up soon. The amounts then show as plain numbers.
+func (t *denialTable) loadPolicies(req *pageRequest) {
 	req, cancel := req.within(2 * time.Second)
 	defer cancel()
 	t.limits = map[string][]api.Limit{}
+	editsSince := layers.EditsSince(func(policy string) (history api.RevisionList, err error) {
+		err = req.get("/v1/policies/"+policy+"/revisions", &history)
+		return history, err
+	})
 	for _, d := range t.Denials {
+		t.edits = append(t.edits, editsSince(d))
 		name := policyOf(d.Policy)
 		if _, done := t.limits[name]; done || req.Context().Err() != nil {
 			continue
@@ -53,6 +60,7 @@ func (t *denialTable) loadUnits(req *pageRequest) {
 type denial struct {
 	api.Denial
 	Unit     string // of the limit that has denied, or ""
+	Edits    string // since the first denial, or ""
 	IsBanned bool   // the key is known to have been banned then; the record doesn't tell a ban from a deny
 }
 
@@ -80,8 +88,8 @@ func (t denialTable) recent(policy string) (sums []denial) {
 
 // Rows returns the denials with their units.
 func (t denialTable) Rows() (rows []denial) {
-	for _, d := range t.Denials {
-		rows = append(rows, denial{Denial: d, Unit: unitOf(t.limits[d.Policy], d.LimitName)})
+	for i, d := range t.Denials {
+		rows = append(rows, denial{Denial: d, Unit: unitOf(t.limits[d.Policy], d.LimitName), Edits: t.edits[i]})
 	}
 	return rows
 }

@@ -35,7 +35,8 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"limit": describeLimit, "period": periodName, "policyOf": policyOf, "anonymous": api.Anonymous,
 		"capital": capitalize, "event": splitEvent, "gaps": describe.DenialGaps,
 		"amounts": formatAmounts, "millis": describe.DurationMS, "list": describe.And[string],
-		"blocks": describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
+		"latency": formatLatency,
+		"blocks":  describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
 		"isShared": layers.IsShared, "changeTarget": changeTarget, "parseTime": parseTime,
 		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -100,7 +101,7 @@ func TestChartsTellShadowDenialsFromRealOnes(t *testing.T) {
 	b := f.browseAsWriter()
 	b.awaitText("0.0%\n70.0% in shadow")
 	b.awaitText("Denied, last minute\n20.0%") // 4 of 20
-	b.await(`chart.series.slice(1).map((s, i) => s.label + Math.round(step * chart.data[i+1].reduce((a, b) => a + b)))
+	b.await(`charts[0].series.slice(1).map((s, i) => s.label + Math.round(step * charts[0].data[i+1].reduce((a, b) => a + b)))
 		== "Takes/s20,Denials/s4,Shadow denials/s7"`)
 	wantEmptyConsole(t, b)
 }
@@ -131,4 +132,24 @@ func TestUsageIsSearchedAndDownloaded(t *testing.T) {
 	testutil.Contains(t, "the file", body,
 		"key,limit_name,used,limit,window_start,window_end\nteam:b,monthly,1800,2000,")
 	testutil.Equal(t, "the lines in the file", strings.Count(body, "\n"), 2)
+}
+
+func TestTheChartsMarkANewLeaderAndKeepTheirPeriod(t *testing.T) {
+	f := newFixture(t, 3, config.Config{})
+	b := f.browseAsWriter()
+	b.await("charts.length == 3 && charts[1].data[1].some(ms => ms > 0)")
+	b.eval(`document.querySelector('a[href="?period=5m"]').click()`)
+	b.await(`document.querySelector('h2 [aria-current]')?.innerText == "5 minutes"`)
+	b.eval(`window.before = document.getElementById("traffic"); 0`)
+	since := time.Now().Unix()
+	for _, node := range []string{"n1", "n2"} { // at least one of them is new
+		testutil.EventuallyOK(t, node+" leads", func() error {
+			_, err := f.TransferLeader(t.Context(), 1, node)
+			return err
+		})
+	}
+	b.await(fmt.Sprintf(`JSON.parse(document.getElementById("traffic").dataset.leaders)?.some(at => at >= %d)`, since))
+	b.awaitText("Dotted lines mark when a shard lost its leader")
+	b.await(`!before.isConnected && document.querySelector('h2 [aria-current]').innerText == "5 minutes"`)
+	wantEmptyConsole(t, b)
 }

@@ -89,7 +89,8 @@ func keyPage(req *pageRequest) (any, error) {
 		})
 	}
 	calls.Go(func() error {
-		return req.get("/v1/denials?since=168h&limit=20&key="+url.QueryEscape(data.Key), &data.Denials.DenialList)
+		const query = "/v1/denials?since=168h&limit=20&include=rule&key="
+		return req.get(query+url.QueryEscape(data.Key), &data.Denials.DenialList)
 	})
 	var top api.Top
 	calls.Go(func() (err error) {
@@ -107,7 +108,7 @@ func keyPage(req *pageRequest) (any, error) {
 		return nil, err
 	}
 
-	data.Denials.loadUnits(req)
+	data.Denials.loadPolicies(req)
 	active := activePolicies(data.Key, top, data.Denials.DenialList)
 	refills := []string{"reset", "refund", "refunded-before", "refunded-less", "unblock", "refill", "resume"}
 	if slices.Contains(refills, req.FormValue("done")) {

@@ -24,14 +24,16 @@ func overviewPage(req *pageRequest) (any, error) {
 		Top    api.Top
 		Taken  api.Top
 		Table  policyTable
+		Charts trafficCharts
 	}
 	var c api.Cluster
 	err := cmp.Or(
-		req.get("/v1/cluster", &c), req.get("/v1/traffic", &data.Table.Traffic), req.get("/v1/top", &data.Top),
+		req.get("/v1/cluster", &c), data.Charts.load(req, "include=latency"), req.get("/v1/top", &data.Top),
 		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d", maxRows), &data.Taken))
 	if err != nil {
 		return nil, err
 	}
+	data.Table.Traffic = data.Charts.Traffic
 	if req.SeesCluster() {
 		data.Health = health.Assess(&c)
 	}
@@ -50,7 +52,7 @@ var beforeBans = catalogfsm.OverrideCursor(api.OverrideID{Action: api.ActionBan}
 func policyPage(req *pageRequest) (any, error) {
 	var data struct {
 		api.Policy
-		Traffic   api.Traffic
+		Charts    trafficCharts
 		Overrides api.OverrideList
 		Bans      api.OverrideList
 		History   api.RevisionList
@@ -62,7 +64,7 @@ func policyPage(req *pageRequest) (any, error) {
 		req.get("/v1/policies/"+name+"/overrides?limit=20", &data.Overrides),
 		req.get("/v1/policies/"+name+"/overrides?limit=20&after="+url.QueryEscape(beforeBans), &data.Bans),
 		req.get("/v1/policies/"+name+"/revisions", &data.History),
-		req.get("/v1/traffic?policy="+url.QueryEscape(name), &data.Traffic),
+		data.Charts.load(req, "policy="+url.QueryEscape(name)),
 		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", maxRows, url.QueryEscape(name)), &data.Top),
 	)
 	data.History.Revisions = data.History.Revisions[:min(maxRows, len(data.History.Revisions))]

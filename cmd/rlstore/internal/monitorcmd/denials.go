@@ -18,14 +18,17 @@ import (
 
 // NewDenials returns the denials command.
 func NewDenials(a *cli.App) *cobra.Command {
-	var q api.DenialQuery
+	q := api.DenialQuery{IncludeRule: true}
 	var since, until string
 	cmd := &cobra.Command{
 		Use:   "denials",
 		Short: "Show which keys were denied, when and why",
 		Long: `Search the denial records on all nodes. Repeated denials of a key become one row, and the columns
 from LEFT onward describe the first of them. SHARD and ENTRY identify the log entry with that
-decision. Times are in this machine's time zone.`,
+decision. Times are in this machine's time zone.
+
+A second table, on standard error, has the rule behind each of the newest rows: what made the
+decision, the policy's revision, and what has been edited since.`,
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,
@@ -82,6 +85,9 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 		defer fmt.Fprintln(a.Stderr, "note: if a further budget in 'also' has denied this key's requests, they are listed under that budget's key")
 	default:
 		defer a.MentionSecret()
+	}
+	if !a.WantsJSON() {
+		defer printRules(ctx, a, c, list.Denials)
 	}
 	gaps := describe.DenialGaps(list)
 	return a.Print(list, func(w io.Writer) {
