@@ -4,6 +4,7 @@ package dashboard_test
 
 import (
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -143,9 +144,10 @@ func TestTheChartsMarkANewLeaderAndKeepTheirPeriod(t *testing.T) {
 	b.eval(`window.before = document.getElementById("traffic"); 0`)
 	since := time.Now().Unix()
 	for _, node := range []string{"n1", "n2"} { // at least one of them is new
-		testutil.EventuallyOK(t, node+" leads", func() error {
-			_, err := f.TransferLeader(t.Context(), 1, node)
-			return err
+		testutil.Eventually(t, node+" leads", func() bool {
+			resp, _ := f.send("POST /v1/cluster/shards/1/transfer", `{"to":"`+node+`"}`,
+				"Content-Type", api.MediaJSON, "Authorization", "Bearer "+rootToken)
+			return resp.StatusCode == http.StatusOK
 		})
 	}
 	b.await(fmt.Sprintf(`JSON.parse(document.getElementById("traffic").dataset.leaders)?.some(at => at >= %d)`, since))
