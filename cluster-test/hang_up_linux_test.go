@@ -21,6 +21,8 @@ func TestAThawedNodeDropsTheDisposableTakesOfCallersThatHaveLeft(t *testing.T) {
 	policy := n.putMonthly(t, api.ModeSoft)
 	n.mustServe(t, policy, 100)
 
+	const failures = `rlstore_operations_failed_total{code="outcome-unknown"}`
+	before := n.mustMetric(t, failures)
 	n.freeze(t)
 	var conns []*net.TCPConn
 	for i := range 20 {
@@ -40,4 +42,7 @@ func TestAThawedNodeDropsTheDisposableTakesOfCallersThatHaveLeft(t *testing.T) {
 		testutil.Contains(t, "the answer", string(answer), "the connection was closed before the answer")
 	}
 	n.wantBilled(t, policy, 100)
+	if failed := n.mustMetric(t, failures) - before; failed < 20 {
+		t.Errorf("the node has counted %v failures, want at least 20", failed)
+	}
 }

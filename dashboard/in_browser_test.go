@@ -143,13 +143,11 @@ func TestTheChartsMarkANewLeaderAndKeepTheirPeriod(t *testing.T) {
 	b.await(`document.querySelector('h2 [aria-current]')?.innerText == "5 minutes"`)
 	b.eval(`window.before = document.getElementById("traffic"); 0`)
 	since := time.Now().Unix()
-	for _, node := range []string{"n1", "n2"} { // at least one of them is new
-		testutil.Eventually(t, node+" leads", func() bool {
-			resp, _ := f.send("POST /v1/cluster/shards/1/transfer", `{"to":"`+node+`"}`,
-				"Content-Type", api.MediaJSON, "Authorization", "Bearer "+rootToken)
-			return resp.StatusCode == http.StatusOK
-		})
-	}
+	testutil.Eventually(t, "shard 1 moves", func() bool {
+		resp, _ := f.send("POST /v1/cluster/shards/1/transfer", "{}",
+			"Content-Type", api.MediaJSON, "Authorization", "Bearer "+rootToken)
+		return resp.StatusCode == http.StatusOK
+	})
 	b.await(fmt.Sprintf(`JSON.parse(document.getElementById("traffic").dataset.leaders)?.some(at => at >= %d)`, since))
 	b.awaitText("Dotted lines mark when a shard lost its leader")
 	b.await(`!before.isConnected && document.querySelector('h2 [aria-current]').innerText == "5 minutes"`)

@@ -2,7 +2,6 @@ package edge
 
 import (
 	"context"
-	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
@@ -24,7 +23,11 @@ type door struct {
 
 var errEdit = api.NewProblem(api.Forbidden, "an edge can't reset or unblock keys; send that to the cluster")
 
-func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, _ limiter.Options) ([]byte, error) {
+func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, opts limiter.Options) ([]byte, error) {
+	if opts.IsAbandoned {
+		d.recorder.Failed(who.Caller(), b, limiter.ErrAbandoned, activity.Wait{})
+		return nil, limiter.ErrAbandoned
+	}
 	if !b.Has(wire.Peek) && !b.Has(wire.Refund) { // responses to the others have headers
 		for _, ref := range b.Policies {
 			d.policies.prefetch(ref.Name)
@@ -41,10 +44,10 @@ func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) 
 		reply, err = d.home.Do(ctx, b)
 	}
 	if err != nil {
-		d.recorder.Failed(who.Caller(), b, err)
+		d.recorder.Failed(who.Caller(), b, err, activity.Wait{})
 		return nil, err
 	}
-	d.recorder.Answered(who.Caller(), b, reply, time.Time{}) // an edge keeps no latency
+	d.recorder.Answered(who.Caller(), b, reply, activity.Wait{}) // an edge keeps no latency
 	return reply, nil
 }
 

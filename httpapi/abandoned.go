@@ -8,10 +8,6 @@ import (
 	"github.com/rlstore/rlstore/limiter/quota"
 )
 
-// errAbandoned reaches only a caller that has closed just half of its connection.
-var errAbandoned = api.NewProblem(api.OutcomeUnknown,
-	"the connection was closed before the answer; keep it open, and send the batch again")
-
 // isAbandoned reports whether a batch must not be decided, because its caller has hung up and may have sent it again.
 // Node.js and Python do that while a node stalls, and a lease or a soft bucket wouldn't recognize the disposable ids.
 func isAbandoned(r *request, takes []takeBody) bool {

@@ -29,11 +29,9 @@ func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	if isAbandoned(r, body.Requests) {
-		return errAbandoned
-	}
+	opts := limiter.Options{ErrorsAsResults: true, IsAbandoned: isAbandoned(r, body.Requests)}
 	for i, s := range sections {
-		if err := h.fillResults(r, &s.Batch, s.results); err != nil && i == 0 {
+		if err := h.fillResults(r, &s.Batch, opts, s.results); err != nil && i == 0 {
 			return err
 		} else if err != nil { // the caller must not repeat the earlier sections
 			s.fail(err)
@@ -96,8 +94,8 @@ func (s *section) fail(err error) {
 }
 
 // fillResults runs a batch from [batchBody.parse], and fills in the results that have no error yet.
-func (h *Handler) fillResults(r *request, b *wire.Batch, results []api.BatchResult) error {
-	encoded, err := r.do(b, limiter.Options{ErrorsAsResults: true})
+func (h *Handler) fillResults(r *request, b *wire.Batch, opts limiter.Options, results []api.BatchResult) error {
+	encoded, err := r.do(b, opts)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/observe/activity"
 )
 
 // Options say how a way in wants its batch answered. None of them widens what the caller may do.
@@ -27,6 +28,8 @@ type Options struct {
 	Reserved bool
 	// Began is when the request arrived, for its latency. The default is now.
 	Began time.Time
+	// IsAbandoned makes Do record the batch as failed with [ErrAbandoned], instead of deciding it.
+	IsAbandoned bool
 	// StaleAge, if it is not nil, makes Do answer a single peek from this node's own replica, without a leader. It
 	// receives the time since this node last heard from the leader.
 	StaleAge *time.Duration
@@ -65,14 +68,18 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 		if p := l.asProblem(recover()); p != nil {
 			reply, err = nil, p
 		}
+		wait := activity.Wait{Began: opts.Began, IsCutOff: !opts.IsAbandoned && ctx.Err() == context.Canceled}
 		switch {
 		case l.recorder == nil:
 		case err != nil:
-			l.recorder.Failed(caller, b, err)
+			l.recorder.Failed(caller, b, err, wait)
 		default:
-			l.recorder.Answered(caller, b, reply, opts.Began)
+			l.recorder.Answered(caller, b, reply, wait)
 		}
 	}()
+	if opts.IsAbandoned {
+		return nil, ErrAbandoned
+	}
 	if !opts.Reserved {
 		bytes := WaitingBytes(b) + quota.BodyFactor*len(b.Ops)
 		if !l.inFlight.Acquire(b.CallerID, bytes) {
@@ -140,6 +147,11 @@ func with[K comparable, V any](m map[K]V, key K, value V) map[K]V {
 	m[key] = value
 	return m
 }
+
+// ErrAbandoned is for a batch whose caller had hung up before it was read. It reaches only a caller that has closed
+// just half of its connection.
+var ErrAbandoned = api.NewProblem(api.OutcomeUnknown,
+	"the connection was closed before the answer; keep it open, and send the batch again")
 
 var errNoMemory = api.NewProblem(api.TooManyRequests,
 	"your requests have used up your share of this node's memory; wait for some responses, or use another node")

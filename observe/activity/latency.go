@@ -91,9 +91,20 @@ func (l *serviceLog) addDecided(began, now time.Time, takes uint64) {
 	l.at(stepOf(now)).Latency.add(bucket, uint32(takes))
 }
 
+// Wait describes how a caller has waited for its answer.
+type Wait struct {
+	Began    time.Time // when the request arrived
+	IsCutOff bool      // by the caller
+}
+
+// minPatience is how long a caller must wait before the cluster is to blame for its leaving.
+const minPatience = 100 * time.Millisecond
+
 // addFailure counts an operation that has failed, if it is a take and the cluster is to blame.
-func (l *serviceLog) addFailure(now time.Time, kind wire.Kind, code api.Code) {
-	if (kind == wire.Take || kind.MakesHold()) && blamesCluster(code) {
+func (l *serviceLog) addFailure(wait Wait, now time.Time, kind wire.Kind, code api.Code) {
+	isTake := kind == wire.Take || kind == wire.Reserve || kind == wire.Acquire
+	wasImpatient := wait.IsCutOff && now.Sub(wait.Began) < minPatience
+	if isTake && blamesCluster(code) && !wasImpatient {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.at(stepOf(now)).Failed++

@@ -79,19 +79,21 @@ func TestOnlyTakesFailAndOnlyIfTheClusterIsToBlame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, n2 := threeNodes(t)
 		var w whole.Writer
-		for _, kind := range []wire.Kind{wire.Take, wire.Peek, wire.Refund} {
-			w.Add(&whole.Request{Op: wire.Op{Kind: kind, Key: "k", Cost: 1}, Policy: "api"})
+		holds := map[wire.Kind]*wire.HoldArgs{wire.Lease: {ID: wire.RandomHoldID("k"), TTLMS: 1000}}
+		for _, kind := range []wire.Kind{wire.Take, wire.Peek, wire.Refund, wire.Lease} {
+			w.Add(&whole.Request{Op: wire.Op{Kind: kind, Key: "k", Cost: 1, Hold: holds[kind]}, Policy: "api"})
 		}
 		b := w.Batch
 		for _, code := range []api.Code{api.NoLeader, api.Overloaded, api.OutcomeUnknown,
 			api.NotLeader, api.TooManyRequests, api.InvalidRequest, api.Forbidden} {
 			problem := api.NewProblem(code, "")
-			n1.Recorder.Failed(api.Caller{}, &b, problem)
+			n1.Recorder.Failed(api.Caller{}, &b, problem, Wait{Began: time.Now().Add(-time.Second), IsCutOff: true})
+			n1.Recorder.Failed(api.Caller{}, &b, problem, Wait{Began: time.Now(), IsCutOff: true}) // an impatient caller
 			reply := wire.BeginReply(nil, b.N, api.Commit{})
 			for range b.N {
 				reply = wire.AppendError(reply, problem)
 			}
-			n2.Recorder.Answered(api.Caller{}, &b, wire.FinishReply(reply, 0, nil), time.Now())
+			n2.Recorder.Answered(api.Caller{}, &b, wire.FinishReply(reply, 0, nil), Wait{Began: time.Now()})
 		}
 		time.Sleep(2 * api.TrafficStep)
 

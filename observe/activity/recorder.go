@@ -96,9 +96,8 @@ type resultCounts [len(resultNames)]int
 
 func (c *resultCounts) denied() uint64 { return uint64(c[resultDenied] + c[resultShadowed]) }
 
-// Answered records the reply that a caller got from this node, no matter which node decided it. began is when
-// the request arrived.
-func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, began time.Time) {
+// Answered records the reply that a caller got from this node, no matter which node decided it.
+func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, wait Wait) {
 	reply, err := wire.DecodeReply(encoded)
 	if err != nil || reply.Replayed {
 		return
@@ -155,7 +154,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, be
 		}
 	}
 	if !r.onlyMetrics {
-		r.service.addDecided(began, now, total[taken]) // without the denials that callers report
+		r.service.addDecided(wait.Began, now, total[taken]) // without the denials that callers report
 	}
 	if b.HasRepeatedDenials() || slices.ContainsFunc(reply.Sets, isRemembered) {
 		reported := r.addRepeated(now, b, encoded)
@@ -166,7 +165,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, be
 		return
 	}
 	if hasFailures {
-		r.addFailures(now, b, encoded)
+		r.addFailures(wait, now, b, encoded)
 	}
 	r.top.addCaller(r.elapsed(), caller, total)
 	switch {
@@ -182,21 +181,21 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, be
 	}
 }
 
-func (r *Recorder) addFailures(now time.Time, b *wire.Batch, reply []byte) {
+func (r *Recorder) addFailures(wait Wait, now time.Time, b *wire.Batch, reply []byte) {
 	for res := range b.Results(reply) {
 		if res.Status == wire.StatusError {
-			r.service.addFailure(now, res.Op.Kind, res.Code)
+			r.service.addFailure(wait, now, res.Op.Kind, res.Code)
 		}
 	}
 }
 
 // Failed records that a caller got an error instead of a reply.
-func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error) {
+func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error, wait Wait) {
 	code := api.AsProblem(err).Code
 	r.failed.WithLabelValues(string(code)).Add(float64(b.N))
 	now := time.Now()
 	for _, op := range b.All() {
-		r.service.addFailure(now, op.Kind, code)
+		r.service.addFailure(wait, now, op.Kind, code)
 	}
 	switch code {
 	case api.TooManyRequests:
