@@ -114,11 +114,13 @@ const (
 	closeUsageTimeout = 5 * time.Second
 )
 
-// Close closes the client. It first gives back the turns of [Client.TakeAndWait], which takes at most a second,
-// and what canceled calls have got, which takes at most five.
-// Then it returns leases and charges what soft buckets have spent,
-// which takes at most a second, or five if their policy has keep, plus four round trips if the cluster is far away.
-// It logs how many tokens it could not report; see [WithLogger].
+// Close returns unused tokens, reports pending usage, and closes the client's connections. Call it before the
+// process exits. Otherwise, leased tokens stay charged, and the last takes in soft mode are never charged.
+//
+// If the cluster doesn't answer, Close can block for about 11 seconds, or longer if the cluster is far away.
+// It logs how many tokens it could not report; see [WithLogger]. The error is always nil.
+//
+// Close doesn't release the permits that your program still holds.
 // Calls that are still waiting return [ErrClosed], together with an error that says whether they may have been
 // applied. When Close returns, the client has no requests in flight.
 func (c *Client) Close() error {

@@ -1,4 +1,4 @@
-// Package client is the Go client for rlstore.
+// Package client is the Go client for rlstore, a distributed rate limiter.
 //
 //	c, err := client.New([]string{"http://127.0.0.1:8101"})
 //	d, err := c.Take(ctx, "api", "user:42", 1)
@@ -9,6 +9,36 @@
 // Create one Client per process and share it: it is safe for concurrent use, and each take
 // gets cheaper the more goroutines use it. The package imports only the standard library and
 // other packages of rlstore.
+//
+// # Index by task
+//
+// Most programs need only these six:
+//
+//   - [New] creates a client.
+//   - [Client.Take] checks a rate limit or a quota, and charges it.
+//   - [Client.TakeAndWait] waits for the tokens instead of being denied.
+//   - [Client.Peek] reads what is left.
+//   - [Client.Refund] undoes a take.
+//   - [Client.Close] returns unused tokens and reports pending usage.
+//
+// For other tasks, start here:
+//
+//   - Limit an HTTP or gRPC server: [github.com/rlstore/rlstore/client/rlhttp],
+//     [github.com/rlstore/rlstore/client/rlgrpc].
+//   - Test without a cluster: [github.com/rlstore/rlstore/client/rltest].
+//   - Take for many keys at once: [Client.TakeBatch].
+//   - Give a take an idempotency key: [RequestID].
+//   - Limit concurrency: [Client.Acquire].
+//   - Charge a cost that you learn later: [Client.Reserve].
+//   - Find out why a key is denied: [Client.Explain], [Client.Denials], [Client.Top].
+//   - Stop or free a key: [Client.Ban], [Client.Pause], [Client.Unblock], [Client.Reset].
+//   - Edit limits: [Client.PutPolicy], [Client.PutOverride], [Client.SetPlan].
+//   - Bill customers: [Client.Usage], [Client.AddCredits].
+//   - Manage access tokens: [Client.CreateToken], [Client.RevokeToken].
+//   - Back up and restore: [Client.SaveSnapshot], [Client.Restore].
+//   - Operate a cluster: [Client.Cluster], [Client.Events], [Client.Drain], [Client.Split].
+//
+// # Batches and retries
 //
 // The client does the following for you:
 //
