@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Adapter is for rlstore's own use, and may change at any time. The `rlstore ratelimit` command uses it to reach
-// the cluster.
+// Adapter is for rlstore's own use. The `rlstore ratelimit` command uses it to reach the cluster.
+// The result has an internal type, whose methods may change in any release.
 func (c *Client) Adapter() adapter.Store { return adapterStore{accessChecker{c}} }
 
 type adapterStore struct{ accessChecker }

@@ -18,8 +18,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Door is for rlstore's own use, and may change at any time. It lets `rlstore edge` use the client in place of a
-// node's limiter.
+// Door is for rlstore's own use. It lets `rlstore edge` use the client in place of a node's limiter.
+// The result has an internal type, whose methods may change in any release.
 func (c *Client) Door() adapter.Remote { return door{accessChecker{c}} }
 
 type door struct{ accessChecker }
