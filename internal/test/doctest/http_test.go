@@ -90,14 +90,47 @@ func awaitBackup(t *testing.T, node *server.Server) (name string) {
 
 var httpBlock = regexp.MustCompile("(?s)```http\n(.*?)\n```\n\n```http\n(.*?)\n```")
 
+var commitObject = regexp.MustCompile(`"commit":\s*(\{[^}]*\})`)
+
+// checkCommitOrder returns an error for each example whose commit is older than the one before it.
+// The examples' cluster has one shard, so all commits are from the same log.
+func checkCommitOrder(page string) error {
+	var errs []error
+	var last api.Commit
+	for _, m := range httpBlock.FindAllStringSubmatch(page, -1) {
+		request, _, _ := strings.Cut(m[1], "\n")
+		if strings.HasPrefix(request, "GET /v1/denials") { // it lists earlier commits
+			continue
+		}
+		for _, object := range commitObject.FindAllStringSubmatch(m[2], -1) {
+			var commit api.Commit
+			if err := json.Unmarshal([]byte(object[1]), &commit); err != nil {
+				return fmt.Errorf("%s: %w", request, err)
+			}
+			if commit == (api.Commit{}) { // decided without the log
+				continue
+			}
+			if commit.Index < last.Index {
+				errs = append(errs, fmt.Errorf("%s: index falls from %d to %d", request, last.Index, commit.Index))
+			}
+			if commit.TimeNS < last.TimeNS {
+				errs = append(errs, fmt.Errorf("%s: time_ns falls from %d to %d", request, last.TimeNS, commit.TimeNS))
+			}
+			last = commit
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // This sends the requests in docs/http-api.md to a new cluster, in order. The responses must match the page,
 // except for volatile fields, and both requests and responses must match openapi.yaml. Every route must have
-// an example.
+// an example, and the page's commits must be in order.
 func TestHTTPExamplesMatchTheServer(t *testing.T) {
 	t.Parallel()
 	o := readOpenAPI(t)
 	node := startNode(t)
 	page := testutil.ReadFile(t, httpPage)
+	oneRun := page // with -rewrite-pages: like page, but all commits and hold ids are from this run
 	seen := map[string]bool{}
 	ids := map[string]string{} // the last id of each kind
 	var snapshot string        // the last snapshot that the server sent
@@ -125,12 +158,16 @@ func TestHTTPExamplesMatchTheServer(t *testing.T) {
 		if err := o.checkExchange(x, res, body); err != nil {
 			t.Errorf("%s (%s): %d %s\ndoes not match openapi.yaml: %v", at, path, res.StatusCode, body, err)
 		}
-		switch err := x.checkResponse(res, body); {
+		request := holdID.ReplaceAllStringFunc(m[1], func(id string) string { return cmp.Or(ids[id[:4]], id) })
+		actual := "```http\n" + request + "\n```\n\n```http\n" + formatResponse(res, body, x.wantBody) + "\n```"
+		err := x.checkResponse(res, body)
+		if err != nil || commitObject.MatchString(m[0]) || holdID.MatchString(m[0]) {
+			oneRun = strings.Replace(oneRun, m[0], actual, 1)
+		}
+		switch {
 		case err == nil:
 		case *Rewrite:
-			request := holdID.ReplaceAllStringFunc(m[1], func(id string) string { return cmp.Or(ids[id[:4]], id) })
-			answer := formatResponse(res, body, x.wantBody)
-			page = strings.Replace(page, m[0], "```http\n"+request+"\n```\n\n```http\n"+answer+"\n```", 1)
+			page = strings.Replace(page, m[0], actual, 1)
 		default:
 			t.Errorf("%s: %v\nthe response was\n%s", at, err, formatResponse(res, body, ""))
 		}
@@ -141,7 +178,13 @@ func TestHTTPExamplesMatchTheServer(t *testing.T) {
 		}
 	}
 	if *Rewrite {
+		if checkCommitOrder(page) != nil { // it mixes the responses of several runs
+			page = oneRun
+		}
 		testutil.Must(t, os.WriteFile(httpPage, []byte(page), 0o644))
+	}
+	if err := checkCommitOrder(page); err != nil {
+		t.Errorf("the examples in %s run backward; correct them with -rewrite-pages:\n%v", httpPage, err)
 	}
 }
 
