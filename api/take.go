@@ -166,8 +166,9 @@ type Decision struct {
 	// other shadowed takes, this one was charged.
 	ShadowedBy string `json:"shadowed_by,omitempty"`
 
-	// Receipt says what the take has charged and recorded, for [RefundRequest]. Only policies with keep or credits have
-	// receipts.
+	// Receipt says what the take has charged and recorded, for [RefundRequest]. A take has one if its policy has keep
+	// or credits. So does an allowed take with max_wait_ms, if the store has decided it in strict mode.
+	// In leased and soft mode, waiting gives a take no receipt.
 	Receipt string `json:"receipt,omitempty"`
 
 	// RememberDenialMS is for how long at most a client may repeat this denial; see [Policy.RememberDenials].

@@ -88,7 +88,8 @@ type Decision struct {
 	ShadowedBy string
 
 	// Receipt says what the take has charged and recorded, so that a refund undoes only that, even in a later window.
-	// Only a policy with keep or credits has receipts, and a take with [MaxWait].
+	// A take has one if its policy has keep or credits. So does an allowed take with [MaxWait], if the store has
+	// decided it in strict mode. In leased and soft mode, waiting gives a take no receipt.
 	// See [Client.Refund] and [Client.RefundReceipt].
 	Receipt string
 
