@@ -69,6 +69,7 @@ type serviceLog struct {
 		service
 		step int64
 	}
+	failedBatches map[wire.Session]bool
 }
 
 // at returns the record of a step. l.mu is held.
@@ -100,15 +101,47 @@ type Wait struct {
 // minPatience is how long a caller must wait before the cluster is to blame for its leaving.
 const minPatience = 100 * time.Millisecond
 
-// addFailure counts an operation that has failed, if it is a take and the cluster is to blame.
-func (l *serviceLog) addFailure(wait Wait, now time.Time, kind wire.Kind, code api.Code) {
-	isTake := kind == wire.Take || kind == wire.Reserve || kind == wire.Acquire
-	wasImpatient := wait.IsCutOff && now.Sub(wait.Began) < minPatience
-	if isTake && blamesCluster(code) && !wasImpatient {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.at(stepOf(now)).Failed++
+// addFailed counts the takes of a batch that the cluster has failed.
+func (l *serviceLog) addFailed(wait Wait, session wire.Session, failed uint64) {
+	now := time.Now()
+	if failed == 0 || wait.IsCutOff && now.Sub(wait.Began) < minPatience {
+		return
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.hasFailedBefore(session) {
+		l.at(stepOf(now)).Failed += failed
+	}
+}
+
+// maxFailedBatches is enough for the last seconds of a thousand clients.
+const maxFailedBatches = 1 << 14
+
+// hasFailedBefore notes a numbered batch. In an outage, a Go client sends it many times a second. l.mu is held.
+func (l *serviceLog) hasFailedBefore(s wire.Session) bool {
+	if s.Seq == 0 {
+		return false
+	}
+	if l.failedBatches == nil || len(l.failedBatches) == maxFailedBatches {
+		l.failedBatches = map[wire.Session]bool{}
+	}
+	number := wire.Session{ID: s.ID, Seq: s.Seq}
+	hasFailed := l.failedBatches[number]
+	l.failedBatches[number] = true
+	return hasFailed
+}
+
+func isTake(kind wire.Kind) bool {
+	return kind == wire.Take || kind == wire.Reserve || kind == wire.Acquire
+}
+
+func takesIn(b *wire.Batch) (n uint64) {
+	for _, op := range b.All() {
+		if isTake(op.Kind) {
+			n++
+		}
+	}
+	return n
 }
 
 func blamesCluster(code api.Code) bool { return code.Info().Status >= http.StatusInternalServerError }

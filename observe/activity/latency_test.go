@@ -105,3 +105,16 @@ func TestOnlyTakesFailAndOnlyIfTheClusterIsToBlame(t *testing.T) {
 		testutil.Equal(t, "the points without latency", len(n1.Traffic(t.Context(), "", nil).Points), 0)
 	})
 }
+
+func TestABatchThatAGoClientRepeatsFailsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n1, _ := threeNodes(t)
+		var w whole.Writer
+		w.Add(&whole.Request{Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}, Policy: "api"})
+		for _, w.Session.Seq = range []uint64{1, 2, 1, 2, 1} {
+			n1.Recorder.Failed(api.Caller{}, &w.Batch, api.NewProblem(api.NoLeader, ""), Wait{Began: time.Now()})
+		}
+		time.Sleep(api.TrafficStep)
+		testutil.Equal(t, "failed takes", n1.TrafficWithLatency(t.Context()).Failed[0], 2)
+	})
+}

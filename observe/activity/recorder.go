@@ -165,7 +165,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, wa
 		return
 	}
 	if hasFailures {
-		r.addFailures(wait, now, b, encoded)
+		r.service.addFailed(wait, b.Session, failedTakes(b, encoded))
 	}
 	r.top.addCaller(r.elapsed(), caller, total)
 	switch {
@@ -181,21 +181,22 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, wa
 	}
 }
 
-func (r *Recorder) addFailures(wait Wait, now time.Time, b *wire.Batch, reply []byte) {
+// failedTakes returns how many takes of a reply have failed because of the cluster.
+func failedTakes(b *wire.Batch, reply []byte) (n uint64) {
 	for res := range b.Results(reply) {
-		if res.Status == wire.StatusError {
-			r.service.addFailure(wait, now, res.Op.Kind, res.Code)
+		if res.Status == wire.StatusError && isTake(res.Op.Kind) && blamesCluster(res.Code) {
+			n++
 		}
 	}
+	return n
 }
 
 // Failed records that a caller got an error instead of a reply.
 func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error, wait Wait) {
 	code := api.AsProblem(err).Code
 	r.failed.WithLabelValues(string(code)).Add(float64(b.N))
-	now := time.Now()
-	for _, op := range b.All() {
-		r.service.addFailure(wait, now, op.Kind, code)
+	if blamesCluster(code) && !r.onlyMetrics {
+		r.service.addFailed(wait, b.Session, takesIn(b))
 	}
 	switch code {
 	case api.TooManyRequests:
@@ -286,6 +287,9 @@ func denialsIn(b *wire.Batch, reply []byte, blamed blame) iter.Seq[*api.Denial] 
 			d.Shadowed = res.Shadowed
 			d.Commit = res.Commit
 			d.Source = res.LimitSet.SourceName()
+			if res.Op.Kind == wire.Lease { // its process now denies takes with this source
+				d.Source = api.SourceLease
+			}
 			d.PolicyRevision = res.LimitSet.Revision
 			i := denyingLimit(res)
 			limit := &res.LimitSet.Limits[i]

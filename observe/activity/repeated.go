@@ -46,7 +46,7 @@ func (r *Recorder) addReported(now time.Time, policy string, res *wire.OpResult,
 	if r.denials != nil && !isCounter {
 		r.denials.AddRepeated(now, &api.Denial{
 			Policy: policy, Key: res.Op.Key, LimitName: limit.Name, Limit: limit.Burst, Cost: res.Op.Cost, Commit: res.Commit,
-			Source: api.SourceRemembered, // without a revision, because the policy may have been edited since
+			Source: api.SourceRemembered, // a search adds the revision of the denial that it repeats
 		}, count)
 	}
 }

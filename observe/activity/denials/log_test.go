@@ -184,3 +184,14 @@ func TestOnlyANewSourceStartsARunAndOnlyIfTheQueryAsksForRules(t *testing.T) {
 		testutil.Equal(t, "the counts, sources and revisions", got, want)
 	}
 }
+
+func TestAReportedDenialHasTheRuleOfTheOneThatItRepeats(t *testing.T) {
+	l := NewLog(t.TempDir(), 1<<20)
+	l.Add(noon, slices.Values([]*api.Denial{{Key: "k", Source: api.SourceStore, Limit: 2, PolicyRevision: 7}}))
+	l.AddRepeated(noon.Add(9*time.Second), &api.Denial{Key: "k", Source: api.SourceRemembered, Limit: 100}, 9)
+	list, err := l.Search(t.Context(), api.DenialQuery{Limit: 9, IncludeRule: true}, anyPolicy)
+	testutil.Must(t, err)
+	if d := list.Denials[0]; d.Source != api.SourceRemembered || d.Limit != 2 || d.PolicyRevision != 7 {
+		t.Errorf("got %+v, want a remembered denial with the limit 2 and the revision 7", d)
+	}
+}

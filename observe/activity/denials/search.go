@@ -117,6 +117,9 @@ func newestRuns(records []api.Denial, n int) []api.Denial {
 	for _, d := range records {
 		i, ok := latest[subjectOf(&d)]
 		if !ok || d.First.Sub(joined[i].Last) > maxRunGap {
+			if original, ok := latest[originalOf(&d)]; ok && isReported(&d) {
+				copyRule(&d, &joined[original])
+			}
 			latest[subjectOf(&d)] = len(joined)
 			joined = append(joined, d)
 			continue
@@ -128,6 +131,25 @@ func newestRuns(records []api.Denial, n int) []api.Denial {
 	}
 	slices.SortStableFunc(joined, func(a, b api.Denial) int { return b.Last.Compare(a.Last) })
 	return joined[:min(n, len(joined))]
+}
+
+// isReported reports whether a client has repeated a denial, and told a node only with a later take. The record then
+// describes that take, whose limit may have been raised meanwhile.
+func isReported(d *api.Denial) bool { return d.Source == api.SourceRemembered && d.PolicyRevision == 0 }
+
+// originalOf returns the subject of the denial that a remembered one repeats.
+func originalOf(d *api.Denial) subject {
+	s := subjectOf(d)
+	s.source = api.SourceStore
+	return s
+}
+
+// copyRule gives d the limit and the revision of an earlier run, if that has only just ended.
+func copyRule(d, original *api.Denial) {
+	if d.First.Sub(original.Last) <= maxRunGap {
+		d.Limit = original.Limit
+		d.PolicyRevision = original.PolicyRevision
+	}
 }
 
 // Merge returns the newest records from several nodes.

@@ -23,7 +23,12 @@ const (
 // printRules shows the rules behind the newest denials. It leaves standard output alone, because scripts read that.
 func printRules(ctx context.Context, a *cli.App, c *client.Client, denials []api.Denial) {
 	shown := denials[:min(maxRuleRows, len(denials))]
+	if len(shown) == 0 {
+		return
+	}
 	if !slices.ContainsFunc(shown, func(d api.Denial) bool { return d.Source != "" }) {
+		fmt.Fprintln(a.Stderr, "note: the rules behind these denials are unknown, "+
+			"because a node before 0.13.0 has recorded them or has answered")
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
