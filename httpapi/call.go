@@ -3,12 +3,12 @@ package httpapi
 import (
 	"context"
 	"io"
-	"net/http"
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/guard"
 )
 
 // call is a request on a stream. It has the checks, quotas, deadline and metrics of the route that it replaces.
@@ -32,16 +32,20 @@ func (h *Handler) addCallRoutes() {
 	}
 }
 
-// receive checks a call's token, and reads its body. That counts against the caller's quota as it arrives.
-func (h *Handler) receive(ctx context.Context, opener *http.Request, c *call, traceParents string) (err error) {
-	c.request = request{Request: opener, ctx: ctx, handler: h, id: newID(), noForward: c.header.Kind == wire.CallBatch}
+// receive checks a call's token, and reads its body. That counts against the caller's quota as it arrives. ctx has
+// the call's deadline.
+func (c *call) receive(ctx context.Context, claim *guard.Claim, traceParents string) (err error) {
+	h := c.handler
+	c.ctx = ctx
+	c.id = newID()
+	c.noForward = c.header.Kind == wire.CallBatch
 	defer c.recoverTo(&err)
 	route, isKnown := h.callRoutes[c.header.Kind]
 	if !isKnown {
-		_ = c.begin(h.meter(noRoute), "") // the error below says more
+		_ = c.begin(h.meter(noRoute), claim, "") // the error below says more
 		return api.NewProblem(api.NotFound, "this node knows no call of the kind %d", c.header.Kind)
 	}
-	if err := c.begin(route, traceParents); err != nil || c.header.Kind == wire.CallPing {
+	if err := c.begin(route, claim, traceParents); err != nil || c.header.Kind == wire.CallPing {
 		return err
 	}
 	if err := c.reserve(bytesForBinary(int64(c.header.Length))); err != nil {
@@ -61,9 +65,6 @@ func (c *call) run() (_ []byte, err error) {
 	case wire.CallRoutes:
 		return encode(routingInfo(new(h.reports.get(h.Cluster)))), nil
 	}
-	var cancel context.CancelFunc
-	c.ctx, cancel = context.WithDeadline(c.ctx, c.start.Add(h.RequestTimeout))
-	defer cancel()
 	var batch *wire.Batch
 	err = h.Limiter.InTurn(c.ctx, c.Caller(), len(c.body), func() (err error) {
 		batch, err = wire.DecodeBatch(c.body)

@@ -26,8 +26,9 @@ func (h *Handler) wrap(route *Route, f routeFunc) http.Handler {
 	metered := h.meter(route)
 	return http.HandlerFunc(func(rw http.ResponseWriter, raw *http.Request) {
 		w := &statusRecorder{ResponseWriter: rw}
-		r := &request{Request: raw, ctx: raw.Context(), handler: h, id: requestID(raw)}
-		err := r.begin(metered, traceParents(raw))
+		r := &request{Request: raw, ctx: raw.Context(), handler: h, id: requestID(raw), start: time.Now()}
+		claim := h.Guard.ClaimOf(raw)
+		err := r.begin(metered, &claim, traceParents(raw))
 		w.Header()[api.HeaderRequestID] = []string{r.id}
 		defer func() { r.end(cmp.Or(w.status, http.StatusOK), err) }() // net/http's default, if nothing was written
 		if err == nil {
@@ -53,13 +54,13 @@ func (h *Handler) meter(route *Route) meteredRoute {
 }
 
 // begin starts the spans of a request, and checks its caller. Call [request.end] even if it fails.
-func (r *request) begin(route meteredRoute, traceParents string) (err error) {
-	r.route, r.observe, r.start = route.Route, route.observe, time.Now()
+func (r *request) begin(route meteredRoute, claim *guard.Claim, traceParents string) (err error) {
+	r.route, r.observe = route.Route, route.observe
 	isTraced := r.handler.Tracer != nil || traceParents != ""
 	if isTraced && strings.HasPrefix(route.Path, "/v1/") { // probes and scrapes have no spans
 		r.ctx, r.spans = tracing.Serve(r.ctx, r.handler.Tracer, route.Method+" "+route.Path, traceParents)
 	}
-	r.Identity, err = r.handler.admit(r.Request, route.Route)
+	r.Identity, err = r.handler.admit(r.Request, claim, route.Route)
 	return err
 }
 
@@ -78,17 +79,17 @@ func (r *request) end(status int, err error) {
 
 // admit finds out who sent a request. The role that a binary batch needs depends on its operations, which the limiter
 // checks.
-func (h *Handler) admit(r *http.Request, route *Route) (guard.Identity, error) {
+func (h *Handler) admit(r *http.Request, claim *guard.Claim, route *Route) (guard.Identity, error) {
 	if isBinaryBatch(r, route) {
-		return h.Guard.AdmitBatch(r)
+		return claim.AdmitBatch()
 	}
-	identity, err := h.Guard.Admit(r, route.Role, route.Scope)
+	identity, err := claim.Admit(route.Role, route.Scope)
 	if err == nil || route.Name != "check" {
 		return identity, err
 	}
 	// A node that is starting can't check tokens yet. Our clients then ask another node, but most proxies don't.
 	if api.AsProblem(err).Code == api.NoLeader && h.Limiter.AwaitCatalog(r.Context(), false) == nil {
-		return h.Guard.Admit(r, route.Role, route.Scope)
+		return claim.Admit(route.Role, route.Scope)
 	}
 	return identity, err
 }

@@ -65,10 +65,24 @@ func (h AnswerHeader) Append(b []byte) []byte {
 	return binary.BigEndian.AppendUint16(b, h.RetryAfter)
 }
 
+// HasWholeCall reports whether r has buffered all of the next call.
+func HasWholeCall(r *bufio.Reader) bool {
+	b, _ := r.Peek(r.Buffered())
+	if len(b) < CallHeaderBytes {
+		return false
+	}
+	h := decodeHeader(b).asCall()
+	return int64(len(b)) >= CallHeaderBytes+int64(h.TraceBytes)+int64(h.Length)
+}
+
 // ReadCallHeader reads a header. The caller must read the rest of the frame next.
 func ReadCallHeader(r *bufio.Reader) (CallHeader, error) {
 	h, err := ReadAnswerHeader(r)
-	return CallHeader{h.ID, h.Length, CallKind(h.Status), h.RetryAfter}, err
+	return h.asCall(), err
+}
+
+func (h AnswerHeader) asCall() CallHeader {
+	return CallHeader{h.ID, h.Length, CallKind(h.Status), h.RetryAfter}
 }
 
 // ReadAnswerHeader reads a header. The caller must read the body next.
@@ -77,8 +91,12 @@ func ReadAnswerHeader(r *bufio.Reader) (AnswerHeader, error) {
 	if err != nil {
 		return AnswerHeader{}, err
 	}
-	order := binary.BigEndian
-	h := AnswerHeader{order.Uint64(b), order.Uint32(b[8:]), order.Uint16(b[12:]), order.Uint16(b[14:])}
+	h := decodeHeader(b)
 	_, err = r.Discard(CallHeaderBytes)
 	return h, err
+}
+
+func decodeHeader(b []byte) AnswerHeader {
+	order := binary.BigEndian
+	return AnswerHeader{order.Uint64(b), order.Uint32(b[8:]), order.Uint16(b[12:]), order.Uint16(b[14:])}
 }

@@ -10,41 +10,73 @@ import (
 	"github.com/rlstore/rlstore/internal/access"
 )
 
-// Admit returns who made a request, and a problem if the request isn't allowed. It counts the request for
-// [Guard.Status] if auth rejects it, or would if it were on.
-func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Identity, error) {
-	id, err := g.Check(r, role, scope)
-	g.rejections.add(&id)
-	return id, err
-}
-
-// AdmitBatch is like [Guard.Admit] with the take role, but also admits the read role, because the Go client sends its
-// peeks in batches. Check each operation with [Identity.AdmitRole].
-func (g *Guard) AdmitBatch(r *http.Request) (Identity, error) {
-	id, err := g.Check(r, api.RoleTake, access.Namespaced)
-	if id.Token != nil && id.Token.Role == api.RoleRead {
-		id, err = g.Check(r, api.RoleTakeOrRead, access.Namespaced)
-	}
-	g.rejections.add(&id)
-	return id, err
+// Claim is what an HTTP request says about its sender. All calls of a stream have the same one. Its methods check the
+// token anew each time, so a revoked one fails at once.
+type Claim struct {
+	unchecked     Identity
+	secret, host  string
+	isWellFormed  bool // the header with the secret
+	isCrossOrigin bool
+	isTrustedHost bool
 }
 
 // crossOrigin rejects cross-site request forgery.
 var crossOrigin http.CrossOriginProtection
 
+// ClaimOf reads a request's address and headers.
+func (g *Guard) ClaimOf(r *http.Request) Claim {
+	c := Claim{
+		unchecked: g.newIdentity(r.RemoteAddr, api.RoleNone, access.Namespaced), host: r.Host,
+		isCrossOrigin: crossOrigin.Check(r) != nil, isTrustedHost: g.trustedHost(r),
+	}
+	c.secret, c.isWellFormed = bearerToken(r)
+	return c
+}
+
+// Admit is [Claim.Admit] for a single request.
+func (g *Guard) Admit(r *http.Request, role api.Role, scope access.Scope) (Identity, error) {
+	c := g.ClaimOf(r)
+	return c.Admit(role, scope)
+}
+
 // Check is like [Guard.Admit], but counts nothing. Use it to check a request again.
 func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Identity, error) {
-	id := g.newIdentity(r.RemoteAddr, role, scope)
-	if crossOrigin.Check(r) != nil {
+	c := g.ClaimOf(r)
+	return c.check(role, scope)
+}
+
+// Admit returns who made a request, and a problem if the request isn't allowed. It counts the request for
+// [Guard.Status] if auth rejects it, or would if it were on.
+func (c *Claim) Admit(role api.Role, scope access.Scope) (Identity, error) {
+	id, err := c.check(role, scope)
+	id.guard.rejections.add(&id)
+	return id, err
+}
+
+// AdmitBatch is like [Claim.Admit] with the take role, but also admits the read role, because the Go client sends its
+// peeks in batches. Check each operation with [Identity.AdmitRole].
+func (c *Claim) AdmitBatch() (Identity, error) {
+	id, err := c.check(api.RoleTake, access.Namespaced)
+	if id.Token != nil && id.Token.Role == api.RoleRead {
+		id, err = c.check(api.RoleTakeOrRead, access.Namespaced)
+	}
+	id.guard.rejections.add(&id)
+	return id, err
+}
+
+func (c *Claim) check(role api.Role, scope access.Scope) (Identity, error) {
+	id := c.unchecked
+	id.role = role
+	id.scope = scope
+	if c.isCrossOrigin {
 		return id, api.NewProblem(api.Forbidden,
 			"a web page on another site sent this request; only pages on the same site can change anything")
 	}
 	if role == api.RoleNone {
 		return id, nil
 	}
-	secret, ok := bearerToken(r)
-	err := g.checkToken(&id, secret)
-	if !ok {
+	err := id.guard.checkToken(&id, c.secret)
+	if !c.isWellFormed {
 		id.rejectReason = "unknown token"
 		if err != nil {
 			err = errMalformedHeader
@@ -53,11 +85,11 @@ func (g *Guard) Check(r *http.Request, role api.Role, scope access.Scope) (Ident
 	if err != nil {
 		return id, err
 	}
-	if id.Token == nil && !g.trustedHost(r) {
+	if id.Token == nil && !c.isTrustedHost {
 		return id, api.NewProblem(api.Forbidden, "without a valid access token, "+
 			"requests from a web page or to a loopback address need an IP address or localhost as their host, "+
 			"not %.100q; this protects the node from web pages in your browser. "+
-			"From a container, use the IP address that this name resolves to, or send an access token", r.Host)
+			"From a container, use the IP address that this name resolves to, or send an access token", c.host)
 	}
 	return id, nil
 }

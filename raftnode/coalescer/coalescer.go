@@ -69,7 +69,7 @@ type Coalescer struct {
 	meter    pace.Meter
 	gate     pace.Gate
 
-	wake     chan struct{}      // capacity 1: the queue is not empty, or an entry is done
+	wake     chan struct{}      // capacity 1: an entry may be due
 	proposed chan proposedEntry // capacity pace.Max
 	stop     context.CancelCauseFunc
 	loops    sync.WaitGroup
@@ -118,14 +118,14 @@ func (c *Coalescer) Submit(p Proposal) {
 		refused = api.NewProblem(api.TooManyRequests,
 			"your requests have used up your share of shard %d's queue; wait for some responses", c.shard)
 	}
+	isDue := refused == nil && c.isDue() // otherwise, the end of an entry or the gate wakes proposeLoop
 	c.mu.Unlock()
-	if refused != nil {
-		if p.Claim() {
-			p.Done(nil, refused)
-		}
-		return
+	switch {
+	case isDue:
+		c.signal()
+	case refused != nil && p.Claim():
+		p.Done(nil, refused)
 	}
-	c.signal()
 }
 
 func (c *Coalescer) signal() {
