@@ -250,11 +250,12 @@ func appendModes(dst []byte, s *LimitSet) []byte {
 // memory.
 func CutLimitSet(b []byte) (s LimitSet, rest []byte, err error) {
 	r := codec.NewReader(b)
-	s = readLimitSet(r)
+	s = readLimitSet(r, nil)
 	return s, r.Rest(), r.Err()
 }
 
-func readLimitSet(r *codec.Reader) (s LimitSet) {
+// readLimitSet stores the limits in spare, if they fit.
+func readLimitSet(r *codec.Reader, spare []Limit) (s LimitSet) {
 	s.Policy, s.Revision = r.Text(), r.Uvarint()
 	n := r.Uvarint()
 	flags := n >> limitCountBits
@@ -272,7 +273,10 @@ func readLimitSet(r *codec.Reader) (s LimitSet) {
 		r.Fail(fmt.Errorf("too many limits: %d", n))
 		return s
 	}
-	s.Limits, s.HasPlansDay = make([]Limit, n), flags&setHasPlansDay != 0
+	if spare == nil || uint64(cap(spare)) < n {
+		spare = make([]Limit, n)
+	}
+	s.Limits, s.HasPlansDay = spare[:n], flags&setHasPlansDay != 0
 	s.KeepsLimits = flags&setKeepsLimits != 0
 	s.IsNamed = flags&setIsNamed != 0
 	for i := range s.Limits {

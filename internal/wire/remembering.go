@@ -15,7 +15,7 @@ import (
 // Older clients reject any addition, except in four spare bytes of the header. So the reply gets the shortest duration
 // among its first 16 sets. That only makes a process ask the store sooner.
 func WithRemembering(reply []byte, durationOf func(policy string) time.Duration) []byte {
-	r, err := decodeReply(reply)
+	r, err := DecodeReply(reply)
 	if err != nil {
 		return reply
 	}

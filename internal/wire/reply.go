@@ -314,7 +314,7 @@ func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 // Clients of any version can decode that. If the reply is malformed or would have too many sets, WithOverrides returns
 // it unchanged.
 func WithOverrides(reply []byte, overridden func(result int) bool, extra [][]byte) []byte {
-	r, err := decodeReply(reply)
+	r, err := DecodeReply(reply)
 	if err != nil {
 		return reply
 	}
@@ -373,25 +373,34 @@ func BeginsWithError(reply []byte) bool {
 
 // DecodeReply decodes everything but the results. The reply shares b's memory.
 func DecodeReply(b []byte) (*Reply, error) {
-	r, err := decodeReply(b)
-	if err != nil {
-		return nil, fmt.Errorf("malformed binary reply: %w", err)
+	r := new(Reply)
+	if err := r.Decode(b); err != nil {
+		return nil, err
 	}
 	return r, nil
 }
 
-func decodeReply(b []byte) (*Reply, error) {
+// Decode is like [DecodeReply], but reuses r's memory. So nothing may still use r's sets.
+func (r *Reply) Decode(b []byte) error {
+	if err := r.decode(b); err != nil {
+		return fmt.Errorf("malformed binary reply: %w", err)
+	}
+	return nil
+}
+
+func (r *Reply) decode(b []byte) error {
 	if len(b) < replyHeaderSize {
-		return nil, codec.ErrMalformed
+		return codec.ErrMalformed
 	}
 	if b[0] != replyVersion {
-		return nil, fmt.Errorf("unsupported version %d; this client uses version %d", b[0], replyVersion)
+		return fmt.Errorf("unsupported version %d; this client uses version %d", b[0], replyVersion)
 	}
 	size := uint64(binary.LittleEndian.Uint32(b[8:]))
 	if size > uint64(len(b)-replyHeaderSize) {
-		return nil, codec.ErrMalformed
+		return codec.ErrMalformed
 	}
-	r := &Reply{
+	spare := r.onlySet[0].Limits
+	*r = Reply{
 		Replayed: b[1]&flagReplayed != 0,
 		N:        int(binary.LittleEndian.Uint32(b[4:])),
 		Commit: api.Commit{
@@ -405,12 +414,13 @@ func decodeReply(b []byte) (*Reply, error) {
 	}
 	r.rememberMS, r.rememberedSets = binary.LittleEndian.Uint16(b[36:]), binary.LittleEndian.Uint16(b[38:])
 	if r.N > api.MaxBatch {
-		return nil, fmt.Errorf("too many results: %d", r.N)
+		return fmt.Errorf("too many results: %d", r.N)
 	}
 	rest := codec.NewReader(b[replyHeaderSize+size:])
 	r.Sets = r.onlySet[:0]
 	for range rest.Number(0, api.MaxBatch) {
-		set := readLimitSet(rest)
+		set := readLimitSet(rest, spare)
+		spare = nil
 		set.readReplyMarks()
 		r.Sets = append(r.Sets, set)
 		if rest.Err() != nil {
@@ -418,9 +428,9 @@ func decodeReply(b []byte) (*Reply, error) {
 		}
 	}
 	if rest.Len() != 0 {
-		return nil, fmt.Errorf("%d bytes after the end", rest.Len())
+		return fmt.Errorf("%d bytes after the end", rest.Len())
 	}
-	return r, rest.Err()
+	return rest.Err()
 }
 
 // Next decodes the next result into res, and reuses res.Limits. It returns false after the last
@@ -547,13 +557,21 @@ type OpResult struct {
 
 // Results iterates over the operations of b and their results. It yields nothing if a shard replayed the reply for a
 // session's retry, and stops where the reply is malformed. Each value is only valid until the next one.
-func (b *Batch) Results(reply []byte) iter.Seq[*OpResult] {
+func (b *Batch) Results(reply []byte) iter.Seq[*OpResult] { return new(Decoder).Results(b, reply) }
+
+// Decoder has the memory for reading one reply after another. The zero value is ready.
+type Decoder struct {
+	Reply  Reply
+	Result OpResult
+}
+
+// Results is like [Batch.Results], but the limit sets are only valid until d is used again.
+func (d *Decoder) Results(b *Batch, reply []byte) iter.Seq[*OpResult] {
 	return func(yield func(*OpResult) bool) {
-		r, err := DecodeReply(reply)
-		if err != nil || r.Replayed {
+		r, res := &d.Reply, &d.Result
+		if r.Decode(reply) != nil || r.Replayed {
 			return
 		}
-		var res OpResult
 		for _, res.Op = range b.All() {
 			if ok, _ := r.Next(&res.Result); !ok {
 				return
@@ -562,7 +580,7 @@ func (b *Batch) Results(reply []byte) iter.Seq[*OpResult] {
 			if res.Status.HasLimits() {
 				res.LimitSet = &r.Sets[res.SetIndex]
 			}
-			if !yield(&res) {
+			if !yield(res) {
 				return
 			}
 		}

@@ -8,7 +8,7 @@ import (
 // WithWaitsAtMost returns a copy of a reply whose results have at most these waits: microseconds, by their offset in the
 // entry. If the reply is malformed, it returns it unchanged.
 func WithWaitsAtMost(reply []byte, waits map[uint32]uint64) []byte {
-	r, err := decodeReply(reply)
+	r, err := DecodeReply(reply)
 	if err != nil {
 		return reply
 	}

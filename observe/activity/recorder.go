@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -96,20 +97,24 @@ type resultCounts [len(resultNames)]int
 
 func (c *resultCounts) denied() uint64 { return uint64(c[resultDenied] + c[resultShadowed]) }
 
+// decoders save most of what recording a single take would cost, which is fresh memory for its reply.
+var decoders = sync.Pool{New: func() any { return new(wire.Decoder) }}
+
 // Answered records the reply that a caller got from this node, no matter which node decided it.
 func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, wait Wait) {
-	reply, err := wire.DecodeReply(encoded)
-	if err != nil || reply.Replayed {
+	decoder := decoders.Get().(*wire.Decoder)
+	defer decoders.Put(decoder)
+	reply, res := &decoder.Reply, &decoder.Result.Result
+	if reply.Decode(encoded) != nil || reply.Replayed {
 		return
 	}
 	// This loop runs for every take, so it leaves the operations encoded. Only denials need their keys.
 	var total counts
 	bySet := make([]resultCounts, len(reply.Sets))
-	var res wire.Result
 	var blamed blame
 	var lacksPolicy, hasFailures bool
 	for i := range reply.N {
-		if ok, _ := reply.Next(&res); !ok {
+		if ok, _ := reply.Next(res); !ok {
 			break
 		}
 		switch {
@@ -120,8 +125,8 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, wa
 			if res.Code == api.TooManyRequests {
 				total[rejected] = 1
 			}
-		case !isNewDecision(&res):
-		case blamed.aborts(b, encoded, i, &res):
+		case !isNewDecision(res):
+		case blamed.aborts(b, encoded, i, res):
 			bySet[res.SetIndex][resultAborted]++
 		case res.Status == wire.StatusDenied:
 			bySet[res.SetIndex][resultDenied]++
@@ -255,8 +260,10 @@ func (r *Recorder) ForgetPolicy(policy string) {
 
 // addTopKeys counts the takes, reservations and permits of b.
 func (r *Recorder) addTopKeys(b *wire.Batch, reply []byte, weight uint64) {
+	decoder := decoders.Get().(*wire.Decoder)
+	defer decoders.Put(decoder)
 	blamed, i := blame(nil), -1
-	for res := range b.Results(reply) {
+	for res := range decoder.Results(b, reply) {
 		if i++; !isNewDecision(&res.Result) || blamed.aborts(b, reply, i, &res.Result) {
 			continue
 		}
