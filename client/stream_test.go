@@ -77,6 +77,21 @@ func TestACallerWhoLeavesClosesNothingAndALateAnswerReachesNobody(t *testing.T) 
 	})
 }
 
+// The batch of a caller who has left is canceled a little later, even if it has been answered by then.
+func TestALateCancelNeverReachesTheNextBatch(t *testing.T) {
+	withBothNodes(t, func(t *testing.T, w *wired) {
+		c := w.clientOf(wiredURLs[:1])
+		keepTaking(t, c, time.Second)
+		w.delayCommits(func(uint32) time.Duration { return 70 * time.Millisecond })
+		for range 3 {
+			wantError(t, "an impatient take", takeWithin(10*time.Millisecond, c.Client, "k"),
+				client.ErrOutcomeUnknown, context.DeadlineExceeded)
+			time.Sleep(70 * time.Millisecond)
+			wantError(t, "the next take", takeWithin(75*time.Millisecond, c.Client, "k"))
+		}
+	})
+}
+
 func TestAStuckShardHoldsUpNoOther(t *testing.T) {
 	withBothNodes(t, func(t *testing.T, w *wired) {
 		c := w.client()

@@ -97,6 +97,29 @@ func TestEachCallsTokenIsChecked(t *testing.T) {
 	check(known, api.Unauthorized)
 }
 
+// Calls share their timers, which may only lengthen a timeout.
+func TestNoCallTimesOutEarly(t *testing.T) {
+	const timeout, calls = time.Second, 40
+	node := newTestNode(t, func(c *Config) { c.RequestTimeout = timeout })
+	node.onSubmit(func(uint32, *limiter.Proposal) {})
+	s := node.openCalls(t, "Accept: */*")
+	var sentAt [calls + 1]time.Time
+	for id, tick := 1, time.Tick(time.Millisecond); id <= calls; id++ {
+		<-tick
+		sentAt[id] = time.Now()
+		s.write(callFrame(uint64(id), wire.CallBatch, takeBatch))
+	}
+	for range calls {
+		header, err := wire.ReadAnswerHeader(s.in)
+		testutil.Must(t, err)
+		if waited := time.Since(sentAt[header.ID]); waited < timeout || header.Status < 500 {
+			t.Errorf("call %d got the status %d after %v", header.ID, header.Status, waited)
+		}
+		_, err = s.in.Discard(int(header.Length))
+		testutil.Must(t, err)
+	}
+}
+
 func TestAStuckCallHoldsUpNoOther(t *testing.T) {
 	node := newTestNode(t)
 	gate := node.gate()

@@ -111,7 +111,11 @@ type Sender struct {
 	lost            []Lost          // oldest first; a goroutine settles the first
 	refusalBackoff  backoff.Backoff // the pause before refused items are submitted again; any result resets it
 	lastErr         error
-	watching        bool // the timer of watchForSlowBatches is running
+	watching        bool     // the timer of watchForSlowBatches is running
+	spare           struct { // see reclaimContext
+		ctx    context.Context // nil if there is none
+		cancel context.CancelFunc
+	}
 
 	roundTrip time.Duration // when the last batch started; 0 unless the shard is far away
 	places    int           // at the same time; see [Senders.Places]
@@ -212,8 +216,7 @@ func (s *Sender) work() {
 	for len(s.queue) > 0 && s.mayContinue() {
 		b := s.queue[0]
 		s.queue = slices.Delete(s.queue, 0, 1)
-		var ctx context.Context
-		ctx, b.cancel = context.WithCancel(s.senders.Tasks.Context())
+		ctx := s.lendContext(b)
 		retryFor := s.retryFor(b)
 		s.encode(b, s.numbers.Next())
 		s.inFlight = append(s.inFlight, b)
@@ -227,15 +230,37 @@ func (s *Sender) work() {
 		refusal, stopErr := s.send(ctx, b, retryFor)
 		s.returnParts(b, refusal, stopErr)
 
-		b.cancel()
 		s.settleDoubts(b)
 		// Let the callers that just received their results run first, so that their next takes get into the
 		// next batch.
 		runtime.Gosched()
 		s.mu.Lock()
+		s.reclaimContext(b, ctx)
 		s.inFlight = slices.DeleteFunc(s.inFlight, func(f *batch) bool { return f == b })
 	}
 	s.mu.Unlock()
+}
+
+// lendContext returns the context that b.cancel ends. s.mu is held.
+func (s *Sender) lendContext(b *batch) context.Context {
+	ctx := s.spare.ctx
+	b.cancel = s.spare.cancel
+	s.spare.ctx = nil
+	if ctx == nil {
+		ctx, b.cancel = context.WithCancel(s.senders.Tasks.Context())
+	}
+	return ctx
+}
+
+// reclaimContext keeps the context of a finished batch for the next one. Only a batch that has stalled is ever canceled,
+// but that can happen later, so its context must end here. s.mu is held.
+func (s *Sender) reclaimContext(b *batch, ctx context.Context) {
+	if b.stalled || s.spare.ctx != nil {
+		b.cancel()
+		return
+	}
+	s.spare.ctx = ctx
+	s.spare.cancel = b.cancel
 }
 
 // retryUsageFor is how long a sync that records usage is retried. If its outcome stays unknown, the next sync reports

@@ -58,11 +58,10 @@ type answer struct {
 func (n *Node) Send(ctx context.Context, batch batcher.Request, forward Forwarding) (*wire.Reply, error) {
 	ctx, cancel := context.WithTimeout(ctx, AttemptTimeout)
 	defer cancel()
-	return n.send(ctx, batch, forward)
+	return n.decodeReply(n.call(ctx, call{forward, batch}))
 }
 
-func (n *Node) send(ctx context.Context, batch batcher.Request, forward Forwarding) (*wire.Reply, error) {
-	body, err := n.call(ctx, call{forward, batch})
+func (n *Node) decodeReply(body []byte, err error) (*wire.Reply, error) {
 	if err != nil {
 		return nil, err
 	}

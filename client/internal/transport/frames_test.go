@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -102,4 +103,33 @@ func TestAStreamThatOpensLateIsUsed(t *testing.T) {
 			testutil.Equal(t, "calls use a stream", n.HasStream(), want)
 		}
 	})
+}
+
+func TestEachAttemptOnAStreamEndsAtItsOwnTimeout(t *testing.T) {
+	for _, guess := range []time.Duration{0, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			n := offeringNode(t, func(conn net.Conn, in *bufio.Reader) {
+				io.WriteString(conn, agreement)
+				for { // it answers only pings
+					call, err := wire.ReadCallHeader(in)
+					if in.Discard(int(call.Length)); err != nil {
+						return
+					} else if call.Kind == wire.CallPing {
+						conn.Write(wire.AnswerHeader{ID: call.ID, Status: 200}.Append(nil))
+					}
+				}
+			})
+			var attempts sync.WaitGroup
+			for i := range 9 {
+				attempts.Go(func() {
+					start, batch := time.Now(), batcher.Request{Body: takeBatch()}
+					_, err := n.SendUnlessSilent(t.Context(), batch, transport.NoForward, guess, func() bool { return true })
+					testutil.ErrorIs(t, "the batch", err, context.DeadlineExceeded)
+					testutil.Equal(t, "its wait", time.Since(start), transport.AttemptTimeout)
+				})
+				time.Sleep(time.Duration(i*i) * 37 * time.Millisecond)
+			}
+			attempts.Wait()
+		})
+	}
 }

@@ -138,6 +138,17 @@ func (n *Node) hasStream() bool {
 	return l != nil && l.currentState().usesStream()
 }
 
+// openStream returns the stream that new calls use, or nil.
+func (n *Node) openStream() *stream {
+	if !n.transport.ownsHTTP() {
+		return nil
+	}
+	l := n.connections()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.stream
+}
+
 func (l *link) isConnected() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -191,7 +202,7 @@ func (l *link) call(ctx context.Context, c call) answer {
 	case pooled, overdue:
 		return l.callPooled(ctx, c)
 	case streaming:
-		return s.call(ctx, c)
+		return s.call(ctx, nil, c)
 	case upgrading:
 		select {
 		case <-changed:

@@ -61,16 +61,6 @@ type slowReply struct {
 	took time.Duration
 }
 
-// attempt is a batch that waits for its answer.
-type attempt struct {
-	start     time.Time
-	roundTrip time.Duration
-	tries     int
-	canLeave  func() bool
-	cancel    context.CancelFunc
-	wasLeft   atomic.Bool
-}
-
 func (n *Node) isSilent() bool {
 	q := n.pulse.question.Load()
 	return q != nil && n.transport.cfg.Freezes.Since(q.at) > q.patience
@@ -86,23 +76,19 @@ func (p *pulse) recordAnswer() {
 func (n *Node) SendUnlessSilent(ctx context.Context, batch batcher.Request, forward Forwarding, guess time.Duration,
 	canLeave func() bool) (*wire.Reply, error) {
 	a := &attempt{start: time.Now(), roundTrip: guess, tries: batch.Tries, canLeave: canLeave}
+	a.ended = make(chan struct{})
 	if n.pulse.isKnown.Load() {
 		a.roundTrip = n.RoundTrip()
 	}
-	ctx, a.cancel = context.WithTimeout(ctx, AttemptTimeout)
-	defer a.cancel()
 	if n.pulse.add(a) {
 		n.transport.tasks.Go(n.watchAttempts)
 	}
 	defer n.pulse.remove(a)
-	reply, err := n.send(ctx, batch, forward)
+	reply, err := n.decodeReply(n.callWithin(ctx, a, call{forward, batch}))
 	if err == nil && n.IsOnly {
 		if took := time.Since(a.start); took > LateAfter+pingPatience {
 			n.pulse.slow.Store(&slowReply{time.Now(), took})
 		}
-	}
-	if a.wasLeft.Load() && errors.Is(err, context.Canceled) {
-		return nil, ErrSilent
 	}
 	return reply, err
 }
@@ -136,8 +122,12 @@ func (n *Node) watchAttempts() {
 		if len(waiting) == 0 {
 			return
 		}
+		for _, a := range waiting {
+			a.setTimer()
+		}
 		oldest := waiting[0]
 		if wait = LateAfter + oldest.roundTrip - time.Since(oldest.start); wait > 0 {
+			wait = min(wait, AttemptTimeout/2) // so that no attempt gets its timer too late
 			continue
 		}
 		wait = silencePoll
@@ -150,8 +140,7 @@ func (n *Node) watchAttempts() {
 			continue
 		}
 		for _, a := range waiting {
-			a.wasLeft.Store(true)
-			a.cancel()
+			a.leave()
 		}
 	}
 }
@@ -179,8 +168,7 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 		return
 	}
 	for _, a := range late {
-		a.wasLeft.Store(true)
-		a.cancel()
+		a.leave()
 	}
 	if l := n.link.Load(); l != nil {
 		l.cancelAbandoned()

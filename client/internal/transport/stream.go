@@ -43,6 +43,7 @@ type stream struct {
 	state   streamState
 	lastID  uint64
 	waiting map[uint64]chan answer // by id; each has room for its answer
+	spare   chan answer            // for the next call; nil or empty, and not in waiting
 }
 
 func newStream(l *link, conn io.Writer) *stream {
@@ -60,8 +61,8 @@ func (s *stream) serve(conn io.ReadCloser) {
 	s.retire()
 }
 
-// call sends a call, and waits for its answer.
-func (s *stream) call(ctx context.Context, c call) answer {
+// call sends a call, and waits for its answer. It gives up with errEnded when ended is closed, which may be nil.
+func (s *stream) call(ctx context.Context, ended <-chan struct{}, c call) answer {
 	if c.kind == callReady {
 		c.kind = wire.CallPing
 	}
@@ -70,7 +71,7 @@ func (s *stream) call(ctx context.Context, c call) answer {
 	}
 	id, answered := s.expect()
 	defer s.forget(id)
-	if err := s.send(ctx, id, c); err != nil {
+	if err := s.send(ctx, ended, id, c); err != nil {
 		return answer{err: err}
 	}
 	select {
@@ -78,6 +79,8 @@ func (s *stream) call(ctx context.Context, c call) answer {
 		return a
 	case <-ctx.Done():
 		return answer{err: s.link.node.noAnswer(ctx)}
+	case <-ended:
+		return answer{err: errEnded}
 	case <-s.ctx.Done():
 		if len(answered) > 0 {
 			return <-answered
@@ -90,8 +93,13 @@ func (s *stream) expect() (id uint64, answered chan answer) {
 	s.link.mu.Lock()
 	defer s.link.mu.Unlock()
 	s.lastID++
-	s.waiting[s.lastID] = make(chan answer, 1)
-	return s.lastID, s.waiting[s.lastID]
+	answered = s.spare
+	s.spare = nil
+	if answered == nil {
+		answered = make(chan answer, 1)
+	}
+	s.waiting[s.lastID] = answered
+	return s.lastID, answered
 }
 
 // deliver passes an answer to its caller, unless that has left.
@@ -107,6 +115,9 @@ func (s *stream) deliver(id uint64, a answer) {
 func (s *stream) forget(id uint64) {
 	s.link.mu.Lock()
 	defer s.link.mu.Unlock()
+	if len(s.waiting[id]) == 0 { // otherwise, the next call would get this one's late answer
+		s.spare = s.waiting[id]
+	}
 	delete(s.waiting, id)
 	s.closeIfDrained()
 }
@@ -145,17 +156,12 @@ func (s *stream) closeIfDrained() {
 const smallFrame = 4 << 10
 
 // send writes a call, or begins to. After an error, nothing was sent.
-func (s *stream) send(ctx context.Context, id uint64, c call) error {
+func (s *stream) send(ctx context.Context, ended <-chan struct{}, id uint64, c call) error {
 	frame := c.encode(id)
-	var conn io.Writer
-	select {
-	case conn = <-s.writer:
-	case <-s.drains:
-		return errTryAgain
-	case <-ctx.Done():
-		return s.link.node.noAnswer(ctx)
-	}
+	conn, err := s.awaitWriter(ctx, ended)
 	switch {
+	case err != nil:
+		return err
 	case !s.isOpen(): // select may have ignored that
 		s.writer <- conn
 		return errTryAgain
@@ -168,6 +174,25 @@ func (s *stream) send(ctx context.Context, id uint64, c call) error {
 		s.link.node.transport.tasks.Go(func() { s.write(conn, frame) })
 	}
 	return nil
+}
+
+// awaitWriter returns the connection. The caller must put it back.
+func (s *stream) awaitWriter(ctx context.Context, ended <-chan struct{}) (io.Writer, error) {
+	select {
+	case conn := <-s.writer: // the usual case, which locks only one channel
+		return conn, nil
+	default:
+	}
+	select {
+	case conn := <-s.writer:
+		return conn, nil
+	case <-s.drains:
+		return nil, errTryAgain
+	case <-ctx.Done():
+		return nil, s.link.node.noAnswer(ctx)
+	case <-ended:
+		return nil, errEnded
+	}
 }
 
 func (s *stream) write(conn io.Writer, frame []byte) {
