@@ -2,6 +2,7 @@ package edge
 
 import (
 	"context"
+	"time"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
@@ -25,7 +26,7 @@ var errEdit = api.NewProblem(api.Forbidden, "an edge can't reset or unblock keys
 
 func (d *door) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, opts limiter.Options) ([]byte, error) {
 	if opts.IsAbandoned {
-		d.recorder.Failed(who.Caller(), b, limiter.ErrAbandoned, activity.Wait{})
+		d.recorder.Failed(who.Caller(), b, limiter.ErrAbandoned)
 		return nil, limiter.ErrAbandoned
 	}
 	if !b.Has(wire.Peek) && !b.Has(wire.Refund) { // responses to the others have headers
@@ -44,10 +45,10 @@ func (d *door) decide(ctx context.Context, who adapter.Identity, b *wire.Batch) 
 		reply, err = d.home.Do(ctx, b)
 	}
 	if err != nil {
-		d.recorder.Failed(who.Caller(), b, err, activity.Wait{})
+		d.recorder.Failed(who.Caller(), b, err)
 		return nil, err
 	}
-	d.recorder.Answered(who.Caller(), b, reply, activity.Wait{}) // an edge keeps no latency
+	d.recorder.Answered(who.Caller(), b, reply, time.Time{}) // an edge keeps no latency
 	return reply, nil
 }
 

@@ -134,7 +134,7 @@ func TestOnlyTheCauseOfADenialGetsTheBlame(t *testing.T) {
 
 				log, metrics := denials.NewLog(t.TempDir(), 1<<20), prometheus.NewRegistry()
 				recorder := activity.NewRecorder(activity.Config{Denials: log, Registerer: metrics})
-				recorder.Answered(api.Caller{}, batch, reply, activity.Wait{Began: time.Now()})
+				recorder.Answered(api.Caller{}, batch, reply, time.Now())
 				found, err := log.Search(t.Context(), api.DenialQuery{Limit: 10}, anyPolicy)
 				testutil.Must(t, err)
 				if len(found.Denials) != 1 {

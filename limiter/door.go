@@ -11,7 +11,6 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 	"github.com/rlstore/rlstore/limiter/quota"
-	"github.com/rlstore/rlstore/observe/activity"
 )
 
 // Options say how a way in wants its batch answered. None of them widens what the caller may do.
@@ -68,13 +67,12 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 		if p := l.asProblem(recover()); p != nil {
 			reply, err = nil, p
 		}
-		wait := activity.Wait{Began: opts.Began, IsCutOff: !opts.IsAbandoned && ctx.Err() == context.Canceled}
 		switch {
 		case l.recorder == nil:
 		case err != nil:
-			l.recorder.Failed(caller, b, err, wait)
+			l.recorder.Failed(caller, b, err)
 		default:
-			l.recorder.Answered(caller, b, reply, wait)
+			l.recorder.Answered(caller, b, reply, opts.Began)
 		}
 	}()
 	if opts.IsAbandoned {

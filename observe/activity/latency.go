@@ -92,19 +92,10 @@ func (l *serviceLog) addDecided(began, now time.Time, takes uint64) {
 	l.at(stepOf(now)).Latency.add(bucket, uint32(takes))
 }
 
-// Wait describes how a caller has waited for its answer.
-type Wait struct {
-	Began    time.Time // when the request arrived
-	IsCutOff bool      // by the caller
-}
-
-// minPatience is how long a caller must wait before the cluster is to blame for its leaving.
-const minPatience = 100 * time.Millisecond
-
-// addFailed counts the takes of a batch that the cluster has failed.
-func (l *serviceLog) addFailed(wait Wait, session wire.Session, failed uint64) {
-	now := time.Now()
-	if failed == 0 || wait.IsCutOff && now.Sub(wait.Began) < minPatience {
+// addFailed counts the takes of a batch that the cluster has failed. That includes those whose caller has left, however
+// soon: after a stall, a node can't know how long the caller has waited.
+func (l *serviceLog) addFailed(now time.Time, session wire.Session, failed uint64) {
+	if failed == 0 {
 		return
 	}
 	l.mu.Lock()

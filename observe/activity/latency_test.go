@@ -87,13 +87,12 @@ func TestOnlyTakesFailAndOnlyIfTheClusterIsToBlame(t *testing.T) {
 		for _, code := range []api.Code{api.NoLeader, api.Overloaded, api.OutcomeUnknown,
 			api.NotLeader, api.TooManyRequests, api.InvalidRequest, api.Forbidden} {
 			problem := api.NewProblem(code, "")
-			n1.Recorder.Failed(api.Caller{}, &b, problem, Wait{Began: time.Now().Add(-time.Second), IsCutOff: true})
-			n1.Recorder.Failed(api.Caller{}, &b, problem, Wait{Began: time.Now(), IsCutOff: true}) // an impatient caller
+			n1.Recorder.Failed(api.Caller{}, &b, problem)
 			reply := wire.BeginReply(nil, b.N, api.Commit{})
 			for range b.N {
 				reply = wire.AppendError(reply, problem)
 			}
-			n2.Recorder.Answered(api.Caller{}, &b, wire.FinishReply(reply, 0, nil), Wait{Began: time.Now()})
+			n2.Recorder.Answered(api.Caller{}, &b, wire.FinishReply(reply, 0, nil), time.Now())
 		}
 		time.Sleep(2 * api.TrafficStep)
 
@@ -112,7 +111,7 @@ func TestABatchThatAGoClientRepeatsFailsOnce(t *testing.T) {
 		var w whole.Writer
 		w.Add(&whole.Request{Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}, Policy: "api"})
 		for _, w.Session.Seq = range []uint64{1, 2, 1, 2, 1} {
-			n1.Recorder.Failed(api.Caller{}, &w.Batch, api.NewProblem(api.NoLeader, ""), Wait{Began: time.Now()})
+			n1.Recorder.Failed(api.Caller{}, &w.Batch, api.NewProblem(api.NoLeader, ""))
 		}
 		time.Sleep(api.TrafficStep)
 		testutil.Equal(t, "failed takes", n1.TrafficWithLatency(t.Context()).Failed[0], 2)

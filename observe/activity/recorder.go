@@ -100,8 +100,9 @@ func (c *resultCounts) denied() uint64 { return uint64(c[resultDenied] + c[resul
 // decoders save most of what recording a single take would cost, which is fresh memory for its reply.
 var decoders = sync.Pool{New: func() any { return new(wire.Decoder) }}
 
-// Answered records the reply that a caller got from this node, no matter which node decided it.
-func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, wait Wait) {
+// Answered records the reply that a caller got from this node, no matter which node decided it. began is when
+// the request arrived.
+func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, began time.Time) {
 	decoder := decoders.Get().(*wire.Decoder)
 	defer decoders.Put(decoder)
 	reply, res := &decoder.Reply, &decoder.Result.Result
@@ -159,7 +160,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, wa
 		}
 	}
 	if !r.onlyMetrics {
-		r.service.addDecided(wait.Began, now, total[taken]) // without the denials that callers report
+		r.service.addDecided(began, now, total[taken]) // without the denials that callers report
 	}
 	if b.HasRepeatedDenials() || slices.ContainsFunc(reply.Sets, isRemembered) {
 		reported := r.addRepeated(now, b, encoded)
@@ -170,7 +171,7 @@ func (r *Recorder) Answered(caller api.Caller, b *wire.Batch, encoded []byte, wa
 		return
 	}
 	if hasFailures {
-		r.service.addFailed(wait, b.Session, failedTakes(b, encoded))
+		r.service.addFailed(now, b.Session, failedTakes(b, encoded))
 	}
 	r.top.addCaller(r.elapsed(), caller, total)
 	switch {
@@ -197,11 +198,11 @@ func failedTakes(b *wire.Batch, reply []byte) (n uint64) {
 }
 
 // Failed records that a caller got an error instead of a reply.
-func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error, wait Wait) {
+func (r *Recorder) Failed(caller api.Caller, b *wire.Batch, err error) {
 	code := api.AsProblem(err).Code
 	r.failed.WithLabelValues(string(code)).Add(float64(b.N))
 	if blamesCluster(code) && !r.onlyMetrics {
-		r.service.addFailed(wait, b.Session, takesIn(b))
+		r.service.addFailed(time.Now(), b.Session, takesIn(b))
 	}
 	switch code {
 	case api.TooManyRequests:

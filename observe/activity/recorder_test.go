@@ -28,7 +28,7 @@ func TestMetricsDoNotRetainTheReply(t *testing.T) {
 	reply = wire.FinishReply(reply, 0, [][]byte{policy.Resolve(&p).Encoded})
 
 	registry := prometheus.NewRegistry()
-	NewRecorder(Config{Registerer: registry}).Answered(api.Caller{}, &b, reply, Wait{Began: time.Now()})
+	NewRecorder(Config{Registerer: registry}).Answered(api.Caller{}, &b, reply, time.Now())
 	clear(reply)
 
 	families, err := registry.Gather()

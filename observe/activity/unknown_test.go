@@ -25,7 +25,7 @@ func TestInventedPoliciesAreBoundedAndDoNotHideABusyOne(t *testing.T) {
 		var b wire.Batch
 		b.AddPolicy(name)
 		b.Add(wire.Op{Kind: wire.Take, Cost: 1, Key: "k"})
-		r.Failed(api.Caller{}, &b, api.NewProblem(api.UnknownPolicy, "no"), Wait{})
+		r.Failed(api.Caller{}, &b, api.NewProblem(api.UnknownPolicy, "no"))
 	}
 	take("checkout")
 	take(api.Anonymous("checkout"))
