@@ -1,7 +1,7 @@
 // Package client is the Go client for rlstore, a distributed rate limiter.
 //
 //	c, err := client.New([]string{"http://127.0.0.1:8101"})
-//	d, err := c.Take(ctx, "api", "user:42", 1)
+//	d, err := c.Take(ctx, "demo", "user:42", 1)
 //	if err == nil && !d.Allowed {
 //		// try again after d.RetryAfter
 //	}
