@@ -31,7 +31,7 @@
 //   - Limit concurrency: [Client.Acquire].
 //   - Charge a cost that you learn later: [Client.Reserve].
 //   - Find out why a key is denied: [Client.Explain], [Client.Denials], [Client.Top].
-//   - Stop or free a key: [Client.Ban], [Client.Pause], [Client.Unblock], [Client.Reset].
+//   - Stop or free a key: [Client.Ban] and [Client.LiftBan], [Client.Pause] and [Client.Unblock], [Client.Reset].
 //   - Edit limits: [Client.PutPolicy], [Client.PutOverride], [Client.SetPlan].
 //   - Bill customers: [Client.Usage], [Client.AddCredits].
 //   - Manage access tokens: [Client.CreateToken], [Client.RevokeToken].
