@@ -86,7 +86,7 @@ func TestScreenshots(t *testing.T) {
 		b.devTools("Emulation.setEmulatedMedia",
 			object{"features": []object{{"name": "prefers-color-scheme", "value": s.scheme}}})
 		b.open(node.HTTPURL() + "/ui/" + s.page)
-		if strings.HasPrefix(s.name, "ban") { // its timeline is at the end
+		if s.page == "" || strings.HasPrefix(s.name, "ban") { // the tables and the timeline are at the end
 			b.resize(s.width, int(b.eval("document.documentElement.scrollHeight").(float64)))
 		} else {
 			b.eval("document.querySelector('summary')?.click()")
