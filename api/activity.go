@@ -64,7 +64,7 @@ type Traffic struct {
 	// The other fields need ?include=latency. They describe the whole cluster, so they are absent for one policy or
 	// namespace.
 	Latency           []*Latency `json:"latency,omitzero"` // one per point; nil if it has no takes
-	Failed            []uint64   `json:"failed,omitzero"`  // one per point: takes that the cluster failed or the caller left
+	Failed            []uint64   `json:"failed,omitzero"`  // one per point: failed takes, including hang-ups
 	LatencyLastMinute *Latency   `json:"latency_last_minute,omitempty"`
 	LatencyMissing    []string   `json:"latency_missing,omitempty"` // nodes that are too old to report these
 }
