@@ -122,3 +122,34 @@ func TestAThousandClientsWithOneTokenStayWithinTheirQuotaInAStall(t *testing.T) 
 		takes.Wait()
 	})
 }
+
+// impatient is a context that ends as soon as a call begins to wait.
+type impatient struct {
+	context.Context
+	cancel context.CancelFunc
+}
+
+func (c impatient) Done() <-chan struct{} {
+	c.cancel()
+	return c.Context.Done()
+}
+
+// When many servers start at once, connecting can use up a take's time. Then the breaker's probe is the first thing
+// that a shard answers. Whether the take still gets out is up to the scheduler, so this needs several clients.
+func TestAClientWorksAfterItsFirstTakeHasEndedUnsent(t *testing.T) {
+	withWired(t, true, func(t *testing.T, w *wired) {
+		w.delayCommits(func(uint32) time.Duration { return 5 * time.Millisecond }) // so that batches overlap
+		unsent := 0
+		for range 50 {
+			c := w.client()
+			wantAllowed(t, c.Client, keyIn(1))
+			ctx, cancel := context.WithCancel(t.Context())
+			if _, err := c.Take(impatient{ctx, cancel}, "api", keyIn(2), 1); errors.Is(err, client.ErrUnavailable) {
+				unsent++
+			}
+			time.Sleep(time.Minute)
+			wantError(t, "the next take", takeWithin(time.Second, c.Client, keyIn(2)))
+		}
+		testutil.Between(t, "first takes that ended unsent", unsent, 1, 50)
+	})
+}

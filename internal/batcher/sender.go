@@ -75,7 +75,7 @@ type Senders struct {
 func (senders *Senders) ForShard(shard uint32) *Sender {
 	stored, ok := senders.byShard.Load(shard)
 	if !ok {
-		s := &Sender{senders: senders, shard: shard}
+		s := &Sender{senders: senders, shard: shard, places: senders.MaxInFlight}
 		s.Breaker = senders.Cluster.NewBreaker(shard, s.probe)
 		stored, _ = senders.byShard.LoadOrStore(shard, s)
 	}
@@ -118,7 +118,7 @@ type Sender struct {
 	}
 
 	roundTrip time.Duration // when the last batch started; 0 unless the shard is far away
-	places    int           // at the same time; see [Senders.Places]
+	places    int           // see [Senders.Places]; never 0, because only the start of a batch updates it
 	meter     pace.Meter
 	gate      pace.Gate
 }
