@@ -118,7 +118,7 @@ type Sender struct {
 	}
 
 	roundTrip time.Duration // when the last batch started; 0 unless the shard is far away
-	places    int           // see [Senders.Places]; never 0, because only the start of a batch updates it
+	places    int           // see [Senders.Places]; must not be 0, because only the start of a batch updates it
 	meter     pace.Meter
 	gate      pace.Gate
 }
