@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"regexp"
 	"runtime"
@@ -67,6 +68,45 @@ func TestClientsWorkLikeNewOnesSoonAfterAShortStall(t *testing.T) {
 					time.Sleep(d.upTo(3 * time.Second))
 					w.stall(1500 * time.Millisecond)
 				})
+			})
+		})
+	}
+}
+
+// At 1,000 calls per second, a stall longer than the timeout leaves timed-out batches in flight, with a long queue
+// behind them.
+func TestABusyClientDecidesWithinAProbeIntervalAfterALongStall(t *testing.T) {
+	const (
+		timeout       = 5 * time.Second
+		probeInterval = 450 * time.Millisecond // at most
+	)
+	d := dice{rand.New(rand.NewPCG(testutil.Seed(t), 0))}
+	for name, decides := range map[string]func(*wiredClient) bool{
+		"middleware":   func(c *wiredClient) bool { return visit(context.Background(), c) == http.StatusOK },
+		"reservations": func(c *wiredClient) bool { return errorOf(c.Reserve(context.Background(), "p", "k", 1)) == nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withWired(t, true, func(t *testing.T, w *wired) {
+				stall := timeout + time.Second + d.upTo(2*time.Second)
+				c := stalledClient(w, "limits: [{rate: 1000000, per: 1s}]", stall, client.WithTimeout(timeout))
+				deadline := time.Now().Add(stall + probeInterval)
+				var calls sync.WaitGroup
+				var inTime, lateFailures atomic.Int64
+				for time.Since(deadline) < time.Second {
+					calls.Go(func() {
+						isDecided := decides(c)
+						isLate := time.Now().After(deadline)
+						if isDecided && !isLate {
+							inTime.Add(1)
+						} else if !isDecided && isLate {
+							lateFailures.Add(1)
+						}
+					})
+					time.Sleep(d.upTo(2 * time.Millisecond))
+				}
+				calls.Wait()
+				testutil.Equal(t, "a call is decided within a probe interval", inTime.Load() > 0, true)
+				testutil.Equal(t, "calls that fail later", lateFailures.Load(), 0)
 			})
 		})
 	}

@@ -261,3 +261,21 @@ func TestASoftTakeCountsOnceIfItsCallerLeavesAndRepeatsItsDisposableID(t *testin
 		})
 	}
 }
+
+// Only cancellations occur, so the breaker stays closed for longer than all rounds of probes for a batch would take.
+func TestACanceledSoftTakeIsSettledAfterAnOutageThatLeavesTheBreakerClosed(t *testing.T) {
+	withWired(t, true, func(t *testing.T, w *wired) {
+		c := stalledClient(w, "{mode: soft, limits: ["+billedLimit+"]}", 0,
+			client.WithTimeout(time.Minute), client.WithClock(virtualClock{time.Now()}))
+		loseRequestsFor(w, 3*time.Minute)
+		id := client.RequestID(api.DisposableID + "1")
+		_, err := c.Take(canceledAfter(t.Context(), 300*time.Millisecond), "p", "k", 1, id)
+		wantError(t, "the first attempt", err, client.ErrOutcomeUnknown, context.Canceled)
+		time.Sleep(90 * time.Second)
+		d, err := c.Take(t.Context(), "p", "k", 1, id)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the source of the retry", string(d.Source), api.SourceSoft)
+		time.Sleep(2 * time.Minute)
+		wantBalances(t, w, "[8]")
+	})
+}

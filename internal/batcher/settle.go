@@ -30,7 +30,8 @@ type Lost struct {
 	Ops     int
 	Probe   wire.Op // fails in the shard that would have the saved reply
 
-	until time.Time // later, that shard may have forgotten the session
+	until      time.Time // later, that shard may have forgotten the session
+	isInFlight bool      // the batch still counts toward [Senders.MaxInFlight]
 }
 
 // finish gives up on the outcome, unless that is known.
@@ -96,9 +97,12 @@ func (s *Sender) maxProbes() int {
 
 // awaitShard waits for the end of an outage, which the breaker's own probes detect. It reports whether l can still be
 // settled, and needs to be.
+//
+// A batch in flight waits only while the breaker is open, because the calls queued behind it keep timing out, and each
+// restarts the silence. Other batches save their rounds, since cancellations can leave the breaker closed for long.
 func (s *Sender) awaitShard(ctx context.Context, l Lost) bool {
 	for !l.Outcome.IsFinal() && ctx.Err() == nil && time.Now().Before(l.until) {
-		if s.Breaker.Silence() <= 0 {
+		if s.Breaker.Silence() <= 0 || l.isInFlight && !s.Breaker.IsOpen() {
 			return true
 		}
 		_ = backoff.Sleep(ctx, 20*time.Millisecond)
@@ -123,6 +127,7 @@ func (s *Sender) askAbout(ctx context.Context, l Lost) {
 func (s *Sender) useUpNumber(ctx context.Context, b *batch, until time.Time) bool {
 	l := Lost{Outcome: new(membucket.Outcome), Session: b.session, Ops: b.ops, Probe: probeOf(b.home.Slot)}
 	l.until = until
+	l.isInFlight = true
 	s.askAbout(ctx, l)
 	return l.Outcome.IsFinal()
 }
