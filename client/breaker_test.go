@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -225,4 +226,80 @@ func TestPatientCallersOutlastAStallInWhichOthersHangUp(t *testing.T) {
 			testutil.Equal(t, "the status", <-statuses, http.StatusTooManyRequests)
 		}
 	})
+}
+
+func TestAProxysTimeoutOpensTheBreakerEarlyOnlyIfTheShardIsDown(t *testing.T) {
+	const proxyTimeout = 990 * time.Millisecond // the proxy's timer starts before the take
+	kill := func(w *wired) {
+		for _, n := range w.nodes {
+			n.server.Close()
+		}
+	}
+	killDuringCommits := func(w *wired) { // the batches in flight may have been applied, so the others stay queued
+		w.delayCommits(func(uint32) time.Duration { return 10 * time.Second })
+		time.AfterFunc(600*time.Millisecond, func() {
+			w.eachConn((*wiredConn).reset)
+			kill(w)
+		})
+	}
+	loseLeader := func(w *wired) { w.leader.Store(-1) }
+	freeze := func(w *wired) { go w.stall(10 * time.Second) }
+	for name, tc := range map[string]struct {
+		fault                func(*wired)
+		isNew                bool
+		patience, opensAfter time.Duration
+	}{
+		"killed":                    {kill, false, proxyTimeout, time.Second},
+		"killed during commits":     {killDuringCommits, false, proxyTimeout, time.Second},
+		"killed before a first use": {kill, true, proxyTimeout, time.Second},
+		"no leader":                 {loseLeader, false, proxyTimeout, time.Second},
+		"frozen":                    {freeze, false, proxyTimeout, 5 * time.Second},
+		"killed, early hang-ups":    {kill, false, 300 * time.Millisecond, 5 * time.Second},
+		"no leader, early hang-ups": {loseLeader, false, 300 * time.Millisecond, 5 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withWired(t, true, func(t *testing.T, w *wired) {
+				const policy = "{on_unavailable: open, limits: [{rate: 1000, per: 1s}]}"
+				c := stalledClient(w, policy, 0, client.WithTimeout(5*time.Second))
+				if tc.isNew {
+					c = w.client(client.WithUnavailable(client.Open))
+				}
+				tc.fault(w)
+				start := time.Now()
+				var visits sync.WaitGroup
+				var hasPassed atomic.Bool
+				for !hasPassed.Load() && time.Since(start) < 8*time.Second {
+					visits.Go(func() {
+						if visit(canceledAfter(t.Context(), tc.patience), c) == http.StatusOK {
+							hasPassed.Store(true)
+						}
+					})
+					time.Sleep(50 * time.Millisecond)
+				}
+				testutil.Between(t, "time until it fails open", time.Since(start), tc.opensAfter, tc.opensAfter+time.Second)
+				visits.Wait()
+			})
+		})
+	}
+}
+
+func TestPatientCallersOutlastAnElectionInWhichOthersHangUp(t *testing.T) {
+	for _, rule := range []string{"open", "closed"} {
+		t.Run(rule, func(t *testing.T) {
+			withWired(t, true, func(t *testing.T, w *wired) {
+				policy := "{on_unavailable: " + rule + ", limits: [{rate: 1, per: 24h}]}"
+				c := stalledClient(w, policy, 0, client.WithTimeout(5*time.Second))
+				mustTake(t, c.Client, "p", "k")
+				w.leader.Store(-1)
+				time.AfterFunc(2*time.Second, func() { w.leader.Store(1) })
+				var visits sync.WaitGroup
+				for range 80 {
+					visits.Go(func() { visit(canceledAfter(t.Context(), 300*time.Millisecond), c) })
+					visits.Go(func() { testutil.Equal(t, "the status", visit(t.Context(), c), http.StatusTooManyRequests) })
+					time.Sleep(30 * time.Millisecond)
+				}
+				visits.Wait()
+			})
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package batcher
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"runtime"
@@ -126,7 +127,7 @@ type Sender struct {
 	numbers         Numbers         // a batch is open while it has callers or doubts
 	lost            []Lost          // oldest first; see settleLost
 	refusalBackoff  backoff.Backoff // the pause before refused items are submitted again; any result resets it
-	lastErr         error           // only for error reports
+	lastErr         error           // for error reports and the breaker
 	spare           struct {        // see reclaimContext
 		ctx    context.Context // nil if there is none
 		cancel context.CancelFunc
@@ -271,7 +272,7 @@ func (s *Sender) withdraw(p *part, evenIfSent bool) (ok, isFailure bool) {
 func (s *Sender) recordFailure(began time.Time, cause error, isCanceled bool) {
 	silentSince := began.Add(s.senders.roundTrip(s.shard))
 	if isCanceled {
-		s.Breaker.RecordCancel(silentSince, cause)
+		s.Breaker.RecordCancel(silentSince, cmp.Or(s.LastError(), cause)) // a queued call has no attempts of its own
 	} else {
 		s.Breaker.RecordFailure(silentSince, cause)
 	}

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -127,7 +128,25 @@ func (b *Breaker) RecordFailure(start time.Time, cause error) { b.record(failedC
 
 // RecordCancel is like RecordFailure for a caller that has lost interest. That says nothing about how long others want
 // to wait, so [Config.CancelDelay] applies.
-func (b *Breaker) RecordCancel(start time.Time, cause error) { b.record(canceledCall, start, cause) }
+//
+// The exception is a caller that has waited about [Config.Delay] for a shard that is down rather than slow, which is
+// how a proxy's timeout appears. It may have waited a little less, because the proxy's timer starts first.
+func (b *Breaker) RecordCancel(start time.Time, cause error) {
+	hasWaited := b.cfg.Freezes.Since(start) >= b.cfg.Delay*4/5
+	if hasWaited && isDown(cause) {
+		b.record(failedCall, start, cause)
+	} else {
+		b.record(canceledCall, start, cause)
+	}
+}
+
+// isDown reports whether an attempt has found a closed port, or a shard without a leader.
+func isDown(err error) bool {
+	if p, ok := errors.AsType[*api.Problem](err); ok {
+		return p.Code == api.NoLeader
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
+}
 
 type failureKind int
 

@@ -55,7 +55,7 @@
 //	  failed call to a shard               no success for              fail the shard's calls immediately until a
 //	                                       min(1 s, timeout/2)         probe or batch succeeds
 //
-// At a sole endpoint, leaveSilentConnections replaces expectAnswer. If callers have only canceled, a breaker waits for
-// the full timeout. [Node.Reconnect] allows a burst of four, then one per second. A node can also trigger it with
-// [wire.NoticeCannotServe], unless the client uses its advertised address.
+// At a sole endpoint, leaveSilentConnections replaces expectAnswer. If callers have only canceled, a breaker usually
+// waits for the full timeout; see its RecordCancel. [Node.Reconnect] allows a burst of four, then one per second. A
+// node can also trigger it with [wire.NoticeCannotServe], unless the client uses its advertised address.
 package transport
