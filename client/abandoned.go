@@ -132,44 +132,41 @@ func (call *storeCall) awaitLateAnswer() {
 
 // giveBack undoes an abandoned call that has ended. If its request was served anyway, the tokens stay charged.
 func (c *Client) giveBack(call *storeCall, wasServed bool) {
-	ctx := context.Background()
-	item, d := &call.Items[0], call.results[0].Decision
-	var err error
-	switch {
-	case item.Failure != nil && item.Failure.MaybeApplied:
-		err = c.errorFromBatcher(item.Failure)
-	case !d.Allowed:
-	case item.Kind == wire.Reserve:
-		op := wire.Op{Kind: wire.CancelReservation, Hold: &wire.HoldArgs{ID: call.hold.ID}}
-		cancel := func(ctx context.Context) error {
-			_, err := c.submitOp(ctx, "", op)
-			return err
-		}
-		err = retry.InBackground(ctx, cancel, stillWantsDecision)
-	case item.Kind == wire.Acquire:
-		permit := Permit{Decision: d, c: c, id: call.hold.ID, line: lineOf(item)}
-		err = retry.InBackground(ctx, permit.Release, stillWantsDecision)
-		if !wasServed {
-			err = errors.Join(err, c.refundLate(ctx, d, call.sent))
-		}
-	case wasServed:
-	case d.Receipt != "" || item.Refundable:
-		err = c.refundLate(ctx, d, call.sent)
-	}
-	if err != nil {
+	item, d, sent := &call.Items[0], call.results[0].Decision, call.sent
+	policy := item.Policy // the retries outlive the call, which is reused
+	warn := func(err error) {
 		c.logger.Warn("rlstore: a caller has left, and what it may have got could not be given back",
-			"policy", item.Policy, "error", err)
+			"policy", policy, "error", err)
 	}
-}
-
-func (c *Client) refundLate(ctx context.Context, d Decision, sent time.Time) error {
-	refund := func(ctx context.Context) error {
+	undo := func(step func(context.Context) error) {
+		_ = retry.InBackground(context.Background(), step, stillWantsDecision, warn)
+	}
+	refund := func(ctx context.Context) error { // the store decided, so it recognizes a second refund
 		if d, ok := d.After(time.Since(sent)); ok {
 			return c.Refund(ctx, d)
 		}
 		return nil
 	}
-	return retry.InBackground(ctx, refund, stillWantsDecision) // the store decided, so it recognizes a second refund
+	switch {
+	case item.Failure != nil && item.Failure.MaybeApplied:
+		warn(c.errorFromBatcher(item.Failure))
+	case !d.Allowed:
+	case item.Kind == wire.Reserve:
+		op := wire.Op{Kind: wire.CancelReservation, Hold: &wire.HoldArgs{ID: call.hold.ID}}
+		undo(func(ctx context.Context) error {
+			_, err := c.submitOp(ctx, "", op)
+			return err
+		})
+	case item.Kind == wire.Acquire:
+		permit := Permit{Decision: d, c: c, id: call.hold.ID, line: lineOf(item)}
+		undo(permit.Release)
+		if !wasServed {
+			undo(refund)
+		}
+	case wasServed:
+	case d.Receipt != "" || item.Refundable:
+		undo(refund)
+	}
 }
 
 // abandonedCalls counts the calls that go on without their callers, so that [Client.Close] can wait for them.

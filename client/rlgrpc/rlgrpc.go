@@ -35,6 +35,9 @@ import (
 )
 
 // Taker is implemented by [client.Client]. If you wrap a client, also pass on [client.Client.Refund].
+//
+// If Refund returns or wraps the client's error for an outage, it is retried in the background, without the request's
+// context or its values. A panic in a retry is logged and ends the retries.
 type Taker interface {
 	Take(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (client.Decision, error)
 }

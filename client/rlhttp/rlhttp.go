@@ -28,6 +28,9 @@ import (
 // Taker is implemented by [client.Client]. If you wrap a client, also pass on [client.Client.Explain],
 // [client.Client.Refund] and [client.Client.Acquire]. The middleware needs them to learn whether a policy asks for the
 // X-RateLimit headers, for refunds, and for [WithPermit].
+//
+// If Refund returns or wraps the client's error for an outage, it is retried in the background, without the request's
+// context or its values. A panic in a retry is logged and ends the retries.
 type Taker interface {
 	Take(ctx context.Context, policy, key string, cost int64, opts ...client.TakeOption) (client.Decision, error)
 }

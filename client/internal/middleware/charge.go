@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/retry"
+	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
@@ -74,7 +75,7 @@ func (c *Charge) Refund(ctx context.Context) {
 	}
 	isIdempotent := c.Decision.Source == api.SourceStore // a take from memory could be refunded twice
 	mayRepeat := func(err error) bool { return isIdempotent && isTemporary(err) }
-	if err := retry.InBackground(context.WithoutCancel(ctx), c.sendRefund, mayRepeat); err != nil {
+	if err := retry.InBackground(context.WithoutCancel(ctx), c.sendRefund, mayRepeat, nil); err != nil {
 		c.request.OnError(fmt.Errorf("a request may stay charged, because its refund has failed: %w", err))
 	}
 }
@@ -92,7 +93,11 @@ func (c *Charge) sendRefund(ctx context.Context) error {
 	return refunder.Refund(ctx, d)
 }
 
-func isTemporary(err error) bool { return IsUnanswered(err) && !errors.Is(err, client.ErrClosed) }
+// isTemporary accepts only the errors of a real client, because a mock doesn't expect a call after its test has ended.
+func isTemporary(err error) bool {
+	isFromClient := errors.As(err, new(connerr.Reasoner))
+	return isFromClient && IsUnanswered(err) && !errors.Is(err, client.ErrClosed)
+}
 
 // hold renews a permit until [Charge.Release], even if the sender hangs up.
 func (c *Charge) hold(ctx context.Context, permit *client.Permit) {
@@ -118,7 +123,7 @@ func (c *Charge) Release(ctx context.Context) {
 		return
 	}
 	c.stopRenewing()
-	if err := retry.InBackground(context.WithoutCancel(ctx), c.permit.Release, isTemporary); err != nil {
+	if err := retry.InBackground(context.WithoutCancel(ctx), c.permit.Release, isTemporary, nil); err != nil {
 		c.request.OnError(fmt.Errorf("a permit may stay in use until it expires: %w", err))
 	}
 }

@@ -3,6 +3,8 @@ package retry
 
 import (
 	"context"
+	"log/slog"
+	"runtime/debug"
 	"time"
 )
 
@@ -14,15 +16,32 @@ const (
 
 // InBackground calls release and returns its error. While isTemporary accepts the latest error, it repeats the call in
 // the background. It uses timers, so that no goroutine outlives a closed client.
-func InBackground(ctx context.Context, release func(context.Context) error, isTemporary func(error) bool) error {
+//
+// If the last attempt fails, onFailure gets its error. onFailure may be nil.
+func InBackground(ctx context.Context, release func(context.Context) error, isTemporary func(error) bool,
+	onFailure func(error)) error {
 	start := time.Now()
 	var attempt func(context.Context) error
 	attempt = func(ctx context.Context) error {
 		err := release(ctx)
 		if isTemporary(err) && time.Since(start) < retryFor {
-			time.AfterFunc(pause, func() { _ = attempt(context.Background()) }) // a framework may reuse ctx by then
+			time.AfterFunc(pause, func() {
+				defer logPanic()
+				_ = attempt(context.Background()) // a framework may reuse ctx by then
+			})
+		} else if err != nil && onFailure != nil {
+			onFailure(err)
 		}
 		return err
 	}
 	return attempt(ctx)
+}
+
+// logPanic recovers from a panic in the application's code, which would terminate the process on a timer's goroutine.
+func logPanic() {
+	if value := recover(); value != nil {
+		slog.Error("rlstore: a retried refund or release has panicked, so its request may stay charged; "+
+			"make sure that your Taker's Refund works without the request's context",
+			"panic", value, "stack", string(debug.Stack()))
+	}
 }
