@@ -56,7 +56,7 @@ type answer struct {
 // prefetch starts to look up a policy, so that the answer arrives together with a decision.
 func (ps *policies) prefetch(name string) *knownPolicy {
 	name, _ = api.CutAnonymous(name)
-	p, ok := ps.byName.Peek(name)
+	p, ok := ps.byName.Get(name) // marks it as used, so that unknown names don't evict a busy policy
 	if ok || policy.CheckName(name) != nil {
 		return p
 	}
