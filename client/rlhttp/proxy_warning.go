@@ -3,10 +3,14 @@ package rlhttp
 import (
 	"log/slog"
 	"net/http"
+	"net/netip"
 	"strings"
 
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
+
+// istioSidecar is the sidecar's IPv6 source address. Unlike 127.0.0.6, it isn't a loopback address.
+var istioSidecar = netip.MustParseAddr("::6")
 
 // warnIfKeyedByProxy logs once per middleware. It bypasses [OnError], because the request hasn't failed.
 func (c *config) warnIfKeyedByProxy(r *http.Request, policy, key string) {
@@ -27,7 +31,7 @@ func isKeyedByProxy(r *http.Request, key string) bool {
 		return false // without parsing, which allocates
 	}
 	peer := clientip.Parse(r.RemoteAddr)
-	isInternal := peer.IsPrivate() || peer.IsLoopback()
+	isInternal := peer.IsPrivate() || peer.IsLoopback() || peer == istioSidecar
 	if !isInternal {
 		return false
 	}

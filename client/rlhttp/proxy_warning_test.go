@@ -26,6 +26,7 @@ func TestKeyingByAProxyLogsOneWarning(t *testing.T) {
 		"private":         {"10.0.0.1:80", "192.0.2.7", byPeer, 1},
 		"loopback":        {"127.0.0.6:80", "192.0.2.7", byPeer, 1},
 		"IPv6 loopback":   {"[::1]:80", "192.0.2.7", byPeer, 1},
+		"Istio over IPv6": {"[::6]:80", "192.0.2.7", byPeer, 1},
 		"private IPv6":    {"[fd00::1:2:3:4:5]:80", "192.0.2.7", byPeer, 1},
 		"a similar hop":   {"10.0.0.1:80", "10.0.0.12", byPeer, 1},
 		"anonymous":       {"10.0.0.1:80", "192.0.2.7", rlhttp.ByHeader("Missing"), 1},
