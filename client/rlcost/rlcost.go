@@ -3,8 +3,9 @@
 //
 //   - If the request never reaches the upstream, or the status is not 2xx, nothing is charged.
 //   - If the caller hangs up, the response is read for up to 30 more seconds.
-//   - If the cost stays unknown, the estimate is charged. That also happens if this process dies, or if the outcome
-//     of the reservation itself is unknown.
+//   - If the cost stays unknown, the estimate is charged. That also happens if this process dies.
+//   - If the reservation times out, the request fails, and the client cancels a late grant in the background. The
+//     estimate stays charged if the reservation expires first, after 30 seconds, or if the client is closed.
 //
 // examples/llm-gateway is a complete program.
 package rlcost

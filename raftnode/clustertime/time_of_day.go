@@ -23,7 +23,9 @@ func WithoutUnset(clocks []int64) []int64 { return slices.DeleteFunc(slices.Clon
 type TimeOfDay struct {
 	// Estimate is the best available time. Unless IsAgreed, it may come from a single wrong clock.
 	Estimate int64
-	// IsAgreed reports that a majority of the clocks confirms Estimate, to within [MaxSpread].
+	// IsAgreed reports that Estimate is right to within [MaxSpread], provided that most members' clocks are right. It
+	// doesn't show that any two clocks match: if an odd number of members all have a set clock and answer, it is always
+	// true, and Estimate follows the median.
 	IsAgreed bool
 	// Passed is a time that a majority of the clocks has reached, or 0 if too few are known. It is never after
 	// Estimate. Delete and expire by it, but date nothing by it, because it is only a lower bound.
