@@ -16,7 +16,7 @@ LAYERS = [  # from the bottom up
     "_waiting",
     "_client _base _calls _charge _credits _retry _scopes _webhook",
     "_middleware",
-    "__init__ asgi fastapi limits wsgi",
+    "__init__ asgi fastapi flask limits wsgi",
 ]
 HEIGHT = {name: height for height, names in enumerate(LAYERS) for name in names.split()}
 SOURCES = {".".join(p.relative_to(PACKAGE.parent).with_suffix("").parts): p.read_text() for p in PACKAGE.rglob("*.py")}

@@ -15,7 +15,6 @@ import pytest
 from conftest import BINARY, serve_asgi
 from fastapi.responses import PlainTextResponse
 from fastapi.testclient import TestClient
-from werkzeug.exceptions import NotFound
 
 import rlstore
 from rlstore.fastapi import install, rate_limit
@@ -121,23 +120,6 @@ def test_a_route_of_flask_is_limited_by_its_user(client, policy):
     assert [response.status_code for response in responses] == [200, 200, 429, 200]
     assert responses[0].json == {"results": []} and "Retry-After" in responses[2].headers
     assert client.peek(api, "k").used == 3
-
-
-@pytest.mark.parametrize(("error", "status"), [(NotFound(), 404), (PermissionError(), 403), (ValueError(), 500)])
-def test_a_limited_route_of_flask_keeps_its_error_handlers(client, policy, error, status):
-    app, api = flask.Flask(__name__), policy(BILLED)
-    app.before_request(lambda: setattr(flask.g, "user", SimpleNamespace(id=1)))
-    app.register_error_handler(PermissionError, lambda _: ("forbidden", 403))
-    names = {"app": app, "client": client, "login_required": lambda view: view}
-    exec(block("flask.g.user"), names)
-
-    @app.get("/fail")
-    @names["limit_user"](api, refund_if=lambda status, _: status >= 500)
-    def fail():
-        raise error
-
-    assert app.test_client().get("/fail").status_code == status
-    assert client.peek(api, 1).used == (0 if status == 500 else 1)
 
 
 DJANGO_SITE = """

@@ -49,24 +49,23 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
     """Charges each request, and adds the rate-limit headers to the response. The client's address is REMOTE_ADDR."""
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-        chain: _Chain | None = environ.get(CHAIN)
-        if chain and chain.is_for(environ.get("REQUEST_METHOD"), environ.get("PATH_INFO", "")):
+        if _chain_of(environ):
             return self._limited(environ, start_response)
         return _Chain(environ, start_response).serve(self._limited)
 
     def _limited(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-        refusal = self._admit(environ)
+        refusal = self._admit(environ, environ)
         return (self._app if refusal is None else refusal)(environ, start_response)
 
-    def _admit(self, environ: Environ) -> App | None:
-        """Return what answers instead of the application, if anything."""
+    def _admit(self, environ: Environ, request: Any) -> App | None:
+        """Return what answers instead of the application, if anything. `request` goes to the callbacks."""
         chain: _Chain = environ[CHAIN]
         address = environ.get("REMOTE_ADDR")
         try:
-            cost = _plain(self._cost(environ)) if self._cost else 1
+            cost = _plain(self._cost(request)) if self._cost else 1
             if cost == 0:
                 return None
-            values = {name: _plain(function(environ)) for name, function in self._functions.items()}
+            values = {name: _plain(function(request)) for name, function in self._functions.items()}
             charge = self._charge_for(address, cost, values)
             self._warn_if_keyed_by_proxy(charge.take, address, environ.get("HTTP_X_FORWARDED_FOR"))
             try:
@@ -74,7 +73,7 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             except RlstoreError as error:
                 self._refund_later(error)
                 raise (caller_left() if chain.is_abandoned() else self._refusal_for(error)) from error
-            chain.add(self._link(charge, decision, permit, environ))
+            chain.add(self._link(charge, decision, permit, request))
             if decision.allowed:
                 if chain.is_abandoned():
                     raise caller_left()
@@ -82,7 +81,7 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             chain.give_back()
             if self._on_denied is None:
                 raise quota_exceeded()
-            response: App = checked_response(_plain(self._on_denied(decision, environ)))
+            response: App = checked_response(_plain(self._on_denied(decision, request)))
             return response
         except Exception as error:
             chain.give_back()
@@ -132,20 +131,31 @@ class _Chain(Chain[Client]):
         try:
             self._body = app(self._environ, self._start)
         except BaseException as error:
-            try:
-                if isinstance(error, Exception):
-                    self._count(500)
-            finally:
-                self.close()
+            self.abort(error)
             raise
-        if self._status and not any(link.permit or link.refund_if for link in self.links):
+        if self._status and not self._needs_body():
             return self._body  # so the server can still see its length, or that it is a file
         return self
 
-    def _start(self, status: str, own: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], Any]:
+    def abort(self, error: BaseException | None) -> None:
+        """End a request that has no response."""
+        try:
+            if isinstance(error, Exception):
+                self._count(500)
+        finally:
+            self.close()
+
+    def _needs_body(self) -> bool:
+        return any(link.permit or link.refund_if for link in self.links)
+
+    def _begin(self, status: int, own: list[tuple[str, str]]) -> list[tuple[str, str]]:
+        """Return the headers to add to the response."""
         self._environ.pop(CHAIN, None)
-        self._status, named = int(status[:3]), {name.lower(): value for name, value in own}
-        ours = self.start_response(self._status, named)
+        self._status = status
+        return self.start_response(status, {name.lower(): value for name, value in own})
+
+    def _start(self, status: str, own: list[tuple[str, str]], exc_info: Any = None) -> Callable[[bytes], Any]:
+        ours = self._begin(int(status[:3]), own)
         write = self._start_response(status, [*own, *ours], exc_info)
 
         def count_and_write(data: bytes) -> Any:
@@ -187,10 +197,10 @@ class _Chain(Chain[Client]):
         finally:
             self._release()
 
-    def _count(self, status: int) -> None:
+    def _count(self, status: int, only: list[Link[Client]] | None = None) -> None:
         """Make the refunds that the response's status earns."""
         links = []
-        for link, refund_if in self.pop_conditions():
+        for link, refund_if in self.pop_conditions(only):
             try:
                 if _plain(refund_if(status)):
                     links.append(link)
@@ -204,6 +214,12 @@ class _Chain(Chain[Client]):
 
     def give_back(self) -> None:
         _run(Link.give_back, self.pop_links())
+
+
+def _chain_of(environ: Environ) -> _Chain | None:
+    """Return the chain of the request's earlier limits, if it has any."""
+    chain: _Chain | None = environ.get(CHAIN)
+    return chain if chain and chain.is_for(environ.get("REQUEST_METHOD"), environ.get("PATH_INFO", "")) else None
 
 
 def _run(flow: Callable[[Link[Client]], Flow], links: list[Link[Client]]) -> None:

@@ -63,7 +63,7 @@ def caller_left() -> Refusal:
     return Refusal(499, "The caller has hung up")
 
 
-@dataclass
+@dataclass(eq=False)
 class Link(Generic[C]):
     """What one middleware has got for a request."""
 
@@ -117,10 +117,12 @@ class Chain(Generic[C]):
         links, self.links = self.links, []
         return links
 
-    def pop_conditions(self) -> list[tuple[Link[C], Callable[[int], Any]]]:
-        """Return each `refund_if` that matters, only once."""
+    def pop_conditions(self, only: list[Link[C]] | None = None) -> list[tuple[Link[C], Callable[[int], Any]]]:
+        """Return each `refund_if` that matters, only once. `only` restricts that to some links."""
         conditions = []
         for link in self.links:
+            if only is not None and link not in only:
+                continue
             refund_if, link.refund_if = link.refund_if, None
             if refund_if and link.charge.is_refundable(link.decision):
                 conditions.append((link, refund_if))

@@ -1,0 +1,227 @@
+"""The decorator for Flask, and the recipe that programs copied from the README until 0.14.0."""
+
+import functools
+import io
+import subprocess
+import sys
+import threading
+from types import SimpleNamespace
+
+import flask
+import pytest
+from werkzeug.exceptions import NotFound
+
+from rlstore.flask import rate_limit
+from rlstore.wsgi import RateLimitMiddleware
+
+BILLED = {"algorithm": "fixed_window", "rate": 100, "per": "month", "keep": 1}
+ONE_AT_A_TIME = {"algorithm": "concurrency", "max": 1}
+
+# Don't change it: programs contain this exact text.
+RECIPE = """
+def limit_user(policy, **options):
+    def decorate(view):
+        @functools.wraps(view)
+        def limited(**arguments):
+            def run(environ, start_response):
+                try:
+                    answer = flask.current_app.ensure_sync(view)(**arguments)
+                except Exception as error:  # here, abort() wouldn't reach your error handlers by itself
+                    answer = flask.current_app.handle_user_exception(error)
+                return flask.make_response(answer)(environ, start_response)
+
+            return RateLimitMiddleware(run, client, policy, key=lambda _: flask.g.user.id, **options)
+
+        return limited
+
+    return decorate
+"""
+
+
+def user(_):
+    return flask.g.user.id
+
+
+@pytest.fixture
+def limits(client):
+    """Return both ways to limit a view by its user."""
+    names = {"client": client, "flask": flask, "functools": functools, "RateLimitMiddleware": RateLimitMiddleware}
+    exec(RECIPE, names)
+    return {"recipe": names["limit_user"], "decorator": functools.partial(rate_limit, client, key=user)}
+
+
+@pytest.fixture(params=["alone", "in a site"])
+def app(request, client, policy):
+    app = flask.Flask(__name__)
+    app.before_request(lambda: setattr(flask.g, "user", SimpleNamespace(id=flask.request.args.get("user", "ann"))))
+    app.site = policy(BILLED) if request.param == "in a site" else None
+    if app.site:
+        app.wsgi_app = RateLimitMiddleware(app.wsgi_app, client, app.site, key=lambda _: "k")
+    return app
+
+
+def statuses(app, paths, method="GET"):
+    return [app.test_client().open(path, method=method, buffered=True).status_code for path in paths]
+
+
+@pytest.mark.parametrize("way", ["recipe", "decorator"])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_each_user_is_limited_and_denials_are_not_billed(app, client, policy, limits, way, is_async):
+    async def in_a_loop(word):
+        return {"word": word}
+
+    view = in_a_loop if is_async else lambda word: {"word": word}
+    app.get("/<word>")(limits[way](policy(2))(view))
+    responses = [app.test_client().get(f"/a?user={name}") for name in "1112"]
+    assert [response.status_code for response in responses] == [200, 200, 429, 200]
+    assert responses[0].json == {"word": "a"} and "r=1" in responses[0].headers["RateLimit"]
+    assert responses[2].json["title"] == "Quota exceeded" and "Retry-After" in responses[2].headers
+    assert not app.site or client.peek(app.site, "k").used == 3
+
+
+@pytest.mark.parametrize("outer", ["recipe", "decorator"])
+@pytest.mark.parametrize("inner", ["recipe", "decorator"])
+def test_decorators_and_recipes_can_be_mixed(app, client, policy, limits, outer, inner):
+    billed = policy(BILLED, ONE_AT_A_TIME)
+    app.get("/")(limits[outer](billed, permit=True)(limits[inner](policy(2))(lambda: "hello")))
+    first = app.test_client().get("/", buffered=True)
+    listed = ",".join(first.headers.getlist("RateLimit"))
+    assert (first.text, "r=99" in listed, "r=1;" in listed) == ("hello", True, True)
+    assert statuses(app, "//") == [200, 429]
+    coordinates = app.site or outer == "decorator"  # a recipe hides its chain from the view
+    assert [limit.used for limit in client.peek(billed, "ann").limits] == [2 if coordinates else 3, 0]
+
+
+@pytest.mark.parametrize("way", ["recipe", "decorator"])
+@pytest.mark.parametrize(("error", "status"), [(NotFound(), 404), (PermissionError(), 403), (ValueError(), 500)])
+def test_a_view_keeps_its_error_handlers(app, client, policy, limits, way, error, status):
+    billed = policy(BILLED)
+    app.register_error_handler(PermissionError, lambda _: ("forbidden", 403))
+
+    @app.get("/")
+    @limits[way](billed, refund_if=lambda status, _: status >= 500)
+    def fail():
+        raise error
+
+    assert statuses(app, "/") == [status]
+    assert client.peek(billed, "ann").used == (0 if status == 500 else 1)
+
+
+@pytest.mark.parametrize("place", ["g", "environ"])
+@pytest.mark.parametrize("ending", ["redirect", "abort", "stream"])
+@pytest.mark.parametrize("method", ["POST", "HEAD"])
+def test_only_wrong_passwords_count(app, client, policy, place, ending, method):
+    def flags(request):
+        return vars(flask.g) if place == "g" else request.environ
+
+    @app.route("/<password>", methods=[method])
+    @rate_limit(client, policy(3), refund_if=lambda _, request: flags(request)["verified"])
+    def login(password):
+        flags(flask.request)["verified"] = password == "right"
+        if ending == "abort":
+            flask.abort(403)
+        return flask.redirect("/") if ending == "redirect" else iter(["a page"])
+
+    got = statuses(app, ["/right"] * 5 + ["/wrong"] * 4, method)
+    assert got == [{"redirect": 302, "abort": 403, "stream": 200}[ending]] * 8 + [429]
+
+
+def test_refund_if_sees_the_final_status_before_the_teardown(app, client, policy):
+    seen = []
+    app.after_request(lambda _: flask.Response("the commit failed", 503))
+    app.teardown_request(lambda _: seen.append("teardown"))
+    app.get("/")(rate_limit(client, policy(1), refund_if=lambda status, _: seen.append(status))(lambda: "hello"))
+    assert (statuses(app, "/"), seen) == ([503], [503, "teardown"])
+
+
+@pytest.mark.parametrize("failing", ["view", "stream"])
+def test_an_exception_that_reaches_the_server_is_refunded_and_frees_the_permit(app, client, policy, failing):
+    billed = policy(BILLED, ONE_AT_A_TIME)
+    app.config["PROPAGATE_EXCEPTIONS"] = True
+
+    @app.get("/")
+    @rate_limit(client, billed, key=user, permit=True, refund_if=lambda status, _: status >= 500)
+    def fail():
+        parts = (1 / 0 for _ in "a")
+        return parts if failing == "stream" else next(parts)
+
+    with pytest.raises(ZeroDivisionError):
+        app.test_client().get("/")
+    assert [limit.used for limit in client.peek(billed, "ann").limits] == [0, 0]
+
+
+def test_a_stream_holds_its_permit_until_it_is_closed(app, client, policy):
+    closed = []
+
+    @app.get("/")
+    @rate_limit(client, policy(ONE_AT_A_TIME), permit=True)
+    @flask.stream_with_context
+    def stream():
+        try:
+            yield from [flask.g.user.id, "more"]
+        finally:
+            closed.append(True)
+
+    with app.test_client().get("/") as first:
+        assert next(first.response) == b"ann"
+        assert statuses(app, "/") == [429]
+    assert closed == [True]
+    assert statuses(app, "//", "HEAD") + statuses(app, "//") == [200] * 4
+
+
+def test_a_file_is_sent_whole_and_closed(app, client, policy):
+    file = io.BytesIO(bytes(100_000))
+    app.get("/")(rate_limit(client, policy(ONE_AT_A_TIME), permit=True)(lambda: flask.send_file(file, "a/b")))
+    assert (app.test_client().get("/", buffered=True).data, file.closed) == (bytes(100_000), True)
+
+
+def test_the_permit_lasts_as_long_as_the_view_in_other_contexts(client, policy):
+    app, p = flask.Flask(__name__), policy(ONE_AT_A_TIME)
+
+    @rate_limit(client, p, key=lambda _: "k", permit=True)
+    def view():
+        thread = threading.Thread(target=flask.copy_current_request_context(lambda: None))
+        thread.start()
+        thread.join()
+        return client.peek(p, "k").remaining
+
+    with app.test_request_context():  # as in a batch endpoint, which dispatches its subrequests itself
+        assert view() == 0
+    assert client.peek(p, "k").remaining == 1
+
+
+def test_outer_decorators_get_the_result_or_exception_of_the_view(app, client, policy):
+    app.register_error_handler(KeyError, lambda _: ("too late to roll back", 500))
+    view = rate_limit(client, policy(2))(lambda name: {"ann": 42}[name])
+
+    @app.get("/<name>")
+    def in_a_transaction(name):
+        try:
+            return {"id": view(name)}
+        except KeyError:
+            return {"id": None}
+
+    assert [app.test_client().get(path).json for path in ("/ann", "/bob")] == [{"id": 42}, {"id": None}]
+
+
+def test_the_default_key_is_the_address_and_on_denied_acts_as_a_view(app, client, policy):
+    p = policy(1)
+    app.get("/")(rate_limit(client, p, on_denied=lambda _, request: ({"path": request.path}, 429))(lambda: "hello"))
+    responses = [app.test_client().get("/", environ_base={"REMOTE_ADDR": f"192.0.2.{n}"}) for n in (1, 2, 1)]
+    assert [response.status_code for response in responses] == [200, 200, 429]
+    assert responses[2].json == {"path": "/"} and "Retry-After" in responses[2].headers
+    assert client.peek(p, "192.0.2.1", anonymous=True).remaining == 0
+
+
+def test_a_decorator_is_set_up_once(app, client, policy, caplog):
+    with pytest.raises(TypeError, match="refundIf"):
+        rate_limit(client, "api", refundIf=None)
+    app.get("/")(rate_limit(client, policy(9))(lambda: "hello"))
+    for _ in range(3):
+        app.test_client().get("/", headers={"X-Forwarded-For": "192.0.2.7"})
+    assert caplog.text.count("client-ip.md") == 1
+
+
+def test_flask_is_optional():
+    code = "import sys, rlstore, rlstore.asgi, rlstore.wsgi; assert 'flask' not in sys.modules"
+    subprocess.run([sys.executable, "-c", code], check=True)
