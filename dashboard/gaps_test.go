@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -39,12 +40,19 @@ func steadyTraffic() api.Traffic {
 
 // dashboardWith returns a dashboard whose API has only this traffic and its policy.
 func dashboardWith(traffic api.Traffic) http.Handler {
-	responses := map[string]any{
+	return dashboardOf(map[string]any{
 		"/v1/traffic": traffic, "/v1/policies": api.PolicyList{Policies: []api.Policy{{Name: "api"}}},
-	}
+	})
+}
+
+// dashboardOf returns a dashboard whose API has these responses, by path.
+func dashboardOf(responses map[string]any) http.Handler {
 	cluster := func(w http.ResponseWriter, r *http.Request) { json.NewEncoder(w).Encode(responses[r.URL.Path]) }
 	return dashboard.Wrap(http.HandlerFunc(cluster), nil, guard.New(withoutAuth{}, nil), 0)
 }
+
+// swatch matches a sample in the legend, and captures its label.
+var swatch = regexp.MustCompile(`<i [^>]*aria-label="([^"]*)">`)
 
 func TestUnknownFiguresLookUnknown(t *testing.T) {
 	outage := func(from, until int, failed uint64) func(*api.Traffic) {
@@ -87,7 +95,8 @@ func TestUnknownFiguresLookUnknown(t *testing.T) {
 		tc.change(&traffic)
 		w := httptest.NewRecorder()
 		dashboardWith(traffic).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/ui/", nil))
-		page := textOf(w.Body.String())
+		page := textOf(swatch.ReplaceAllString(w.Body.String(), "$1"))
+		testutil.Equal(t, name+": the notes below the charts", strings.Count(w.Body.String(), `<p class="note`), 1)
 		for _, text := range []string{noFailures, unknown, atLeast, shaded, hatched, lastMinute, hourAgo, oldNode} {
 			if want := slices.Contains(tc.want, text); strings.Contains(page, text) != want {
 				t.Errorf("%s: the presence of %q should be %v in:\n%s", name, text, want, page)
@@ -138,14 +147,14 @@ func TestOnlyARestartMakesTheCountsIncomplete(t *testing.T) {
 	}
 }
 
-func TestALostQuorumMakesTheFailureRateUnknown(t *testing.T) {
-	t.Parallel()
-	f := &fixture{t: t}
+// startStoppable starts three nodes without waiting for them. stopMajority stops n2 and n3.
+func startStoppable(t *testing.T) (f *fixture, stopMajority func()) {
+	f = &fixture{t: t}
 	cfg := config.Config{
 		HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", BootstrapExpect: 3, Logger: slog.New(slog.DiscardHandler),
 	}
 	majority, stopMajority := context.WithCancel(t.Context())
-	defer stopMajority()
+	t.Cleanup(stopMajority)
 	for i, ctx := range []context.Context{t.Context(), majority, majority} {
 		cfg.NodeID = []string{"n1", "n2", "n3"}[i]
 		cfg.DataDir = t.TempDir()
@@ -157,6 +166,12 @@ func TestALostQuorumMakesTheFailureRateUnknown(t *testing.T) {
 		f.nodes = append(f.nodes, node)
 		cfg.Join = append(slices.Clip(cfg.Join), node.RaftAddr())
 	}
+	return f, stopMajority
+}
+
+func TestALostQuorumMakesTheFailureRateUnknown(t *testing.T) {
+	t.Parallel()
+	f, stopMajority := startStoppable(t)
 	awaitText := func(want string) {
 		testutil.Eventually(t, "the overview says "+want, func() bool {
 			_, page := f.send("GET /ui/", "")

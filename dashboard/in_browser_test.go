@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -150,7 +151,7 @@ func TestTheChartsMarkANewLeaderAndKeepTheirPeriod(t *testing.T) {
 		return resp.StatusCode == http.StatusOK
 	})
 	b.await(fmt.Sprintf(`JSON.parse(document.getElementById("traffic").dataset.leaders)?.some(at => at >= %d)`, since))
-	b.awaitText("Dotted lines mark when a shard lost its leader")
+	b.awaitText("Leader change")
 	b.await(`!before.isConnected && document.querySelector('h2 [aria-current]').innerText == "5 minutes"`)
 	wantEmptyConsole(t, b)
 }
@@ -174,11 +175,43 @@ func TestTheChartsStayAccurateInAnIncident(t *testing.T) {
 		b.eval(`void (window.painted = (c, ago) => Math.min(...[6, c.bbox.height - 6].map(y => c.ctx
 			.getImageData(c.valToPos(c.scales.x.max - ago, "x", true), c.bbox.top + y, 12, 1).data
 			.filter((n, i) => i % 4 == 3 && n > 40).length)))`)
-		b.await(`charts.every(c => painted(c, 22) == 12)`)                       // shaded
-		b.await(`charts.every(c => painted(c, 105) > 0 && painted(c, 105) < 9)`) // hatched
-		b.await(`charts.every(c => painted(c, 60) == 0)`)
+		b.await(`charts.every(c => painted(c, 22) == 12)`) // shaded
+		b.await(`charts.every(c => painted(c, 105) == 0 && painted(c, 60) == 0)`)
+		b.eval(`void (window.hatched = (c, ago) => c.ctx
+			.getImageData(c.valToPos(c.scales.x.max - ago, "x", true), 4, 12, 1).data.some(n => n > 0))`)
+		b.await(`charts.every(c => hatched(c, 105) && !hatched(c, 60))`) // above the data
 		b.await(`charts[1].valToPos(0.8, "y") - charts[1].valToPos(3, "y") > 8`)
 		b.await(`charts.every(c => c.axes[1]._splits.at(-1) >= Math.max(...c.data.slice(1).flat()))`)
 		b.await(`charts.every(c => c.axes[0]._values.length >= 2)`)
 	}
+}
+
+func TestATabThatCannotRefreshTurnsNeutralAndRecovers(t *testing.T) {
+	t.Parallel()
+	var isDown atomic.Bool
+	node := dashboardOf(map[string]any{"/v1/cluster": clusterWithout(), "/v1/traffic": steadyTraffic()})
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isDown.Load() {
+			panic(http.ErrAbortHandler)
+		}
+		node.ServeHTTP(w, r)
+	}))
+	t.Cleanup(site.Close)
+	b := newBrowser(t)
+	const headlines = `[...document.querySelectorAll("h1")].filter(h => h.checkVisibility()).map(h => h.innerText) == `
+	b.open(site.URL + "/ui/?period=5m")
+	b.await(headlines + `"The cluster is healthy"`)
+
+	isDown.Store(true)
+	b.await(headlines + `"The cluster's state is unknown"`)
+	b.await(`/last updated \d+ seconds ago, and n1 can't refresh it/.test(document.body.innerText)`)
+	b.await(`[...document.querySelectorAll("#stale a")].map(a => a.href) ==
+		"http://n2.invalid/ui/?period=5m,http://n3.invalid/ui/?period=5m"`)
+	b.eval("updatedAt -= 3 * 3600e3")
+	b.awaitText("last updated 3 hours ago")
+
+	isDown.Store(false)
+	b.await(headlines + `"The cluster is healthy"`)
+	isDown.Store(true)
+	b.awaitText(" seconds ago") // since the recovery
 }

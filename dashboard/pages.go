@@ -20,27 +20,33 @@ const maxRows = 10
 
 func overviewPage(req *pageRequest) (any, error) {
 	var data struct {
-		Health *health.Report
-		Top    api.Top
-		Taken  api.Top
-		Table  policyTable
-		Charts trafficCharts
+		Health    *health.Report
+		Top       api.Top
+		Taken     api.Top
+		Table     policyTable
+		Charts    trafficCharts
+		Fallbacks []fallbackGroup
 	}
-	var c api.Cluster
 	err := cmp.Or(
-		req.get("/v1/cluster", &c), data.Charts.load(req, "include=latency"), req.get("/v1/top", &data.Top),
+		req.loadStatus(), data.Charts.load(req, "include=latency"), req.get("/v1/top", &data.Top),
 		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d", maxRows), &data.Taken))
 	if err != nil {
 		return nil, err
 	}
 	data.Table.Traffic = data.Charts.traffic
+	data.Table.Status = req.Status
 	if req.SeesCluster() {
-		data.Health = health.Assess(&c)
+		data.Health = health.Assess(&req.Status.Cluster)
 	}
 	// A node that is starting can't list policies. Show the page without them if the cluster is unhealthy, because
 	// that is when it matters most.
 	if err := data.Table.loadBusiest(req); err != nil && (data.Health == nil || data.Health.Healthy) {
 		return nil, err
+	}
+	var all api.PolicyList
+	if len(req.Status.Stopped) > 0 && req.listPolicies("", &all) == nil {
+		sortByTraffic(all.Policies, data.Charts.traffic)
+		data.Fallbacks = req.Status.group(all.Policies...)
 	}
 	data.Top.Keys = data.Top.Keys[:min(maxRows, len(data.Top.Keys))]
 	return data, nil
@@ -57,6 +63,7 @@ func policyPage(req *pageRequest) (any, error) {
 		Bans      api.OverrideList
 		History   api.RevisionList
 		Top       api.Top
+		Fallbacks []fallbackGroup
 	}
 	name := req.PathValue("name")
 	err := cmp.Or(
@@ -66,7 +73,9 @@ func policyPage(req *pageRequest) (any, error) {
 		req.get("/v1/policies/"+name+"/revisions", &data.History),
 		data.Charts.load(req, "policy="+url.QueryEscape(name)),
 		req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", maxRows, url.QueryEscape(name)), &data.Top),
+		req.loadStatus(),
 	)
+	data.Fallbacks = req.Status.group(data.Policy)
 	data.History.Revisions = data.History.Revisions[:min(maxRows, len(data.History.Revisions))]
 	return data, err
 }
@@ -82,9 +91,9 @@ func clusterPage(req *pageRequest) (any, error) {
 	if !req.SeesCluster() {
 		return nil, api.NewProblem(api.Forbidden, "this page needs an access token without namespaces")
 	}
-	var c api.Cluster
+	c := &req.Status.Cluster
 	stream, err := req.send(http.MethodGet, "/v1/events?follow=false", nil)
-	if err := cmp.Or(err, req.get("/v1/cluster", &c)); err != nil {
+	if err := cmp.Or(err, req.loadStatus()); err != nil {
 		return nil, err
 	}
 	data := struct {
@@ -92,9 +101,9 @@ func clusterPage(req *pageRequest) (any, error) {
 		Nodes  []nodeRow
 		Shards []shardRow
 		Events []api.Event
-	}{Health: health.Assess(&c), Shards: shardRows(&c), Events: latestEvents(stream, 2*maxRows)}
+	}{Health: health.Assess(c), Shards: shardRows(c), Events: latestEvents(stream, 2*maxRows)}
 	for _, n := range c.Nodes {
-		data.Nodes = append(data.Nodes, newNodeRow(&c, n))
+		data.Nodes = append(data.Nodes, newNodeRow(c, n))
 	}
 	return data, nil
 }

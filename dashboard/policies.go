@@ -20,6 +20,7 @@ const (
 type policyTable struct {
 	api.PolicyList
 	Traffic traffic
+	Status  clusterStatus
 }
 
 // loadBusiest lists the policies with the most takes in the last minute, and fills up with others by name.
@@ -39,10 +40,14 @@ func (t *policyTable) loadBusiest(req *pageRequest) error {
 			}
 		}
 	}
-	rankOf := func(p api.Policy) rank { return rank{p.Name, t.Traffic.Policies[p.Name].Now.Takes} }
-	slices.SortFunc(t.Policies, func(a, b api.Policy) int { return busierFirst(rankOf(a), rankOf(b)) })
+	sortByTraffic(t.Policies, t.Traffic)
 	t.Policies = t.Policies[:min(overviewPolicies, len(t.Policies))]
 	return nil
+}
+
+func sortByTraffic(policies []api.Policy, t traffic) {
+	rankOf := func(p api.Policy) rank { return rank{p.Name, t.Policies[p.Name].Now.Takes} }
+	slices.SortFunc(policies, func(a, b api.Policy) int { return busierFirst(rankOf(a), rankOf(b)) })
 }
 
 type rank struct {
@@ -77,6 +82,8 @@ func policiesPage(req *pageRequest) (any, error) {
 		"limit":    {fmt.Sprint(policiesPerPage)},
 	}
 	var t policyTable
-	err := cmp.Or(req.listPolicies(query.Encode(), &t.PolicyList), req.get("/v1/traffic?gaps=true", &t.Traffic))
+	err := cmp.Or(
+		req.listPolicies(query.Encode(), &t.PolicyList), req.get("/v1/traffic?gaps=true", &t.Traffic), req.loadStatus())
+	t.Status = req.Status
 	return t, err
 }

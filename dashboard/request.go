@@ -23,6 +23,7 @@ type pageRequest struct {
 	Token   *api.Token // nil while auth is off
 	Data    any
 	Problem *api.Problem
+	Status  clusterStatus // only on the pages that load it
 
 	PoliciesMayBeOld bool // the page lists policies that the catalog's leader hasn't confirmed
 

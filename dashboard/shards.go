@@ -13,6 +13,7 @@ type shardRow struct {
 	Name, Move string
 	Slots      int
 	Overloaded bool
+	Leaderless bool
 	Replicas   []replicaCell // one for each node
 }
 
@@ -22,6 +23,7 @@ type replicaCell struct{ Role, Tone string }
 func shardRows(c *api.Cluster) (rows []shardRow) {
 	for _, s := range c.Shards {
 		row := shardRow{Name: describe.ShardID(s.ID), Move: health.Move(&s), Slots: health.SlotCount(c, s.ID)}
+		row.Leaderless = health.Leader(c, &s) == ""
 		for _, n := range c.Nodes {
 			row.Replicas = append(row.Replicas, newReplicaCell(&s, &n))
 			if slices.ContainsFunc(n.Overloads, func(o api.Overload) bool { return o.Shard == s.ID }) {

@@ -78,7 +78,8 @@ function drawChart(box) {
     scales: {y: {distr: isLog ? 3 : 1, range: () => [marks[0], marks.at(-1)]}},
     hooks: {
       drawAxes: [chart => {
-        shade(chart, [0, incompleteUntil], hatching(chart.ctx, color("--muted") + "60"));
+        const strip = {top: 0, height: 7 * devicePixelRatio}; // in the padding, so that it covers no data
+        shade(chart, [0, incompleteUntil], hatching(chart.ctx, color("--warn")), strip);
         outages.forEach(span => shade(chart, span, color("--bad") + "38"));
       }],
       draw: [chart => markLeaders(chart, JSON.parse(leaders) ?? [], color("--text"))],
@@ -106,17 +107,17 @@ function drawChart(box) {
 }
 
 // Fills the visible part of a span of Unix seconds.
-function shade(chart, span, fill) {
-  const {ctx, bbox, scales: {x}} = chart;
+function shade(chart, span, fill, {top, height} = chart.bbox) {
+  const {ctx, scales: {x}} = chart;
   const [left, right] = span.map(t => chart.valToPos(Math.max(x.min, Math.min(t, x.max)), "x", true));
   ctx.save();
   ctx.fillStyle = fill;
-  ctx.fillRect(left, bbox.top, Math.ceil(right - left), bbox.height);
+  ctx.fillRect(left, top, Math.ceil(right - left), height);
   ctx.restore();
 }
 
 function hatching(ctx, color) {
-  const size = Math.round(8 * devicePixelRatio);
+  const size = Math.round(6 * devicePixelRatio);
   const tile = Object.assign(document.createElement("canvas"), {width: size, height: size}).getContext("2d");
   tile.strokeStyle = color;
   tile.lineWidth = devicePixelRatio;
@@ -158,7 +159,16 @@ let focused;
 addEventListener("htmx:beforeRequest", e => (document.hidden || String(getSelection())) && e.preventDefault());
 addEventListener("htmx:beforeSwap", () => focused = document.querySelector("#live a:focus")?.href);
 addEventListener("htmx:afterSwap", () => [...document.links].find(a => a.href === focused)?.focus({preventScroll: true}));
-addEventListener("htmx:afterRequest", e => document.getElementById("stale").hidden = !!e.detail.successful);
+
+// After a failed refresh, the headline gives the age of the data. The browser's clock may differ from the node's.
+let updatedAt = Date.now();
+addEventListener("htmx:afterSwap", () => updatedAt = Date.now());
+addEventListener("htmx:afterRequest", e => {
+  const seconds = (Date.now() - updatedAt) / 1000;
+  const [unit, length] = [["hour", 3600], ["minute", 60]].find(([, n]) => seconds >= 2 * n) ?? ["second", 1];
+  document.getElementById("age").textContent = `${Math.floor(seconds / length)} ${unit}s ago`;
+  document.getElementById("stale").hidden = !!e.detail.successful;
+});
 
 // A date takes precedence over the list of windows, so choosing from the list clears it.
 addEventListener("change", e => e.target.name === "window" && (e.target.form.date.value = ""));

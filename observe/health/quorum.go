@@ -122,6 +122,20 @@ func servesTakes(c *api.Cluster) bool {
 		!leaderDiskFull(c) && !followerDisksFull(c)
 }
 
+// StoppedShards returns the ids of the shards whose takes are left to on_unavailable. That excludes the catalog and a
+// shard that a split has yet to fill, because they have no keys. It also works with a redacted status.
+func StoppedShards(c *api.Cluster) (ids []uint32) {
+	alone := *c
+	for _, s := range c.Shards {
+		alone.Shards = []api.ShardStatus{s}
+		hasStopped := Leader(c, &s) == "" || leaderDiskFull(&alone) || followerDisksFull(&alone)
+		if hasStopped && SlotCount(c, s.ID) > 0 {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
 // followerDisksFull reports whether some shard rejects takes because too few of its voters can store them.
 func followerDisksFull(c *api.Cluster) bool {
 	return slices.ContainsFunc(c.Shards, func(s api.ShardStatus) bool {
