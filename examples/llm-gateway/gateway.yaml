@@ -1,5 +1,6 @@
 listen: 127.0.0.1:8080
 endpoints: [http://127.0.0.1:8101]   # of rlstore; its token is in RLSTORE_TOKEN
+attempts: llm-attempts               # the policy for each customer's requests, including rejected ones
 
 # Your own keys for these are in OPENAI_API_KEY and ANTHROPIC_API_KEY.
 openai: https://api.openai.com

@@ -29,6 +29,7 @@ import (
 type config struct {
 	Listen, OpenAI, Anthropic string
 	Endpoints                 []string
+	Attempts                  string
 	Customers                 map[string]customer
 	Models                    map[string]model
 }
@@ -59,6 +60,10 @@ func run(file string) error {
 	cfg, err := readConfig(file)
 	if err != nil {
 		return err
+	}
+	if cfg.Attempts == "" {
+		log.Printf("%s has no policy for attempts, so requests that the provider rejects are unlimited; "+
+			"see docs/llm-budgets.md#limit-attempts", file)
 	}
 	store, err := client.New(cfg.Endpoints,
 		client.WithToken(os.Getenv("RLSTORE_TOKEN")), client.WithTimeout(15*time.Second))
@@ -139,6 +144,10 @@ func (c *config) routes(meter *rlcost.Transport) (http.Handler, error) {
 			return nil
 		}
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
+			if err := c.countAttempt(meter.Client, r); err != nil {
+				writeError(w, r, err)
+				return
+			}
 			ctx, cancel := context.WithTimeout(r.Context(), maxDuration)
 			defer cancel()
 			http.MaxBytesHandler(proxy, 32<<20).ServeHTTP(w, r.WithContext(ctx))

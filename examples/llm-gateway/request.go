@@ -20,10 +20,15 @@ var (
 	errRequest = errors.New("invalid request")
 )
 
+func (c *config) customerOf(r *http.Request) (_ customer, ok bool) {
+	key := cmp.Or(r.Header.Get("X-Api-Key"), strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+	found, ok := c.Customers[key]
+	return found, ok
+}
+
 // price finds the customer, estimates the cost, and prepares the request for the provider.
 func (c *config) price(r *http.Request) (charge rlcost.Charge, err error) {
-	key := cmp.Or(r.Header.Get("X-Api-Key"), strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
-	customer, ok := c.Customers[key]
+	customer, ok := c.customerOf(r)
 	if !ok {
 		return charge, errAPIKey
 	}
