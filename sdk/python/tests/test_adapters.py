@@ -184,6 +184,24 @@ def test_a_stub_needs_only_take(allowed, status):
     assert TestClient(limited(asgi, Response(), mock.AsyncMock())).get("/").status_code == status
 
 
+@pytest.mark.parametrize("options", [{}, {"refund_if": lambda *_: True}, {"permit": True}])
+def test_the_wrong_kind_of_client_names_the_right_one(endpoints, client, policy, options):
+    site = asgi.RateLimitMiddleware(Response(), client, policy(9), key=key, **options)
+    with pytest.raises(TypeError, match=r"needs an rlstore\.AsyncClient"):
+        TestClient(site).get("/")
+    site = wsgi.RateLimitMiddleware(flask.Response(), rlstore.AsyncClient(endpoints), "api", key=key, **options)
+    with pytest.raises(TypeError, match=r"need an rlstore\.Client"):
+        werkzeug.test.Client(site).get()
+
+
+def test_a_mock_of_the_other_kind_of_client_works_if_its_take_fits():
+    allowed = SimpleNamespace(allowed=True, headers={})
+    stub = mock.Mock(spec=rlstore.Client, take=mock.AsyncMock(return_value=allowed))
+    assert TestClient(asgi.RateLimitMiddleware(Response(), stub, "api")).get("/").status_code == 200
+    stub = mock.Mock(spec=rlstore.AsyncClient, take=mock.Mock(return_value=allowed))
+    assert werkzeug.test.Client(wsgi.RateLimitMiddleware(flask.Response(), stub, "api")).get().status_code == 200
+
+
 def test_fastapi_neither_traces_nor_handles_a_denial_as_an_error(endpoints, policy):
     provider, exporter = TracerProvider(), InMemorySpanExporter()
     provider.add_span_processor(SimpleSpanProcessor(exporter))

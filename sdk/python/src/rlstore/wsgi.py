@@ -10,7 +10,7 @@ from http.client import responses
 from typing import Any
 
 from ._charge import Charge
-from ._client import Client
+from ._client import AsyncClient, Client
 from ._core import Flow
 from ._errors import DeniedError, NotAppliedError, RlstoreError
 from ._middleware.chain import (
@@ -37,6 +37,7 @@ StartResponse = Callable[..., Any]
 App = Callable[[Environ, StartResponse], Iterable[bytes]]
 
 TAIL = 16 << 10  # bytes at the end of a response that wait until its permits are released
+_NEEDS_CLIENT = "the WSGI middleware and the Flask decorator need an rlstore.Client, not an AsyncClient"
 
 
 def header(environ: Environ, name: str) -> bytes | None:
@@ -102,6 +103,8 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
 
     def _acquire_or_take(self, charge: Charge) -> tuple[Decision, Permit | None]:
         if self._permit:
+            if isinstance(self._client, AsyncClient):
+                raise TypeError(_NEEDS_CLIENT)
             permit = Permit(self._client, charge.take, PERMIT_TTL, headers=True)
             try:
                 return permit.__enter__().decision, permit
@@ -110,7 +113,11 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             except NotAppliedError as error:
                 if not self._takes_instead(error):
                     raise
-        return self._take(charge), None
+        decision = self._take(charge)
+        if inspect.iscoroutine(decision):  # not checked earlier, because a subclass or a mock of AsyncClient may block
+            decision.close()
+            raise TypeError(_NEEDS_CLIENT)
+        return decision, None
 
 
 class _Chain(Chain[Client]):

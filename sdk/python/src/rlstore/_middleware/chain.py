@@ -216,8 +216,8 @@ class Middleware(Generic[A, C, R]):
             self._warned_of_proxy = True
             log.warning(
                 "requests with X-Forwarded-For are keyed by the proxy's address %s, so its users share one bucket of "
-                "policy %r; use uvicorn's --forwarded-allow-ips, Werkzeug's ProxyFix or rlstore.client_address "
-                "(see docs/client-ip.md)",
+                "policy %r; set uvicorn's --forwarded-allow-ips to your proxies' network, such as 10.0.0.0/8, or use "
+                "Werkzeug's ProxyFix or rlstore.client_address (see docs/client-ip.md)",
                 take.key,
                 take.policy,
             )

@@ -6,6 +6,7 @@ from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_netw
 
 # `is_private` would also match documentation ranges and other reserved networks.
 _PRIVATE = [ip_network(each) for each in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7")]
+_ISTIO_SIDECAR = IPv6Address("::6")  # over IPv4, it connects from 127.0.0.6, which is a loopback address
 
 
 def hashed(secret: str | bytes | None) -> str:
@@ -55,7 +56,7 @@ def is_keyed_by_proxy(key: str, peer: str, forwarded_for: str) -> bool:
     ip = _parse(peer)
     if ip is None:
         return False
-    is_internal = ip.is_loopback or any(ip in network for network in _PRIVATE)
+    is_internal = ip.is_loopback or ip == _ISTIO_SIDECAR or any(ip in network for network in _PRIVATE)
     if not is_internal or key not in (peer, address_key(peer)):
         return False
     return all(_parse(hop.strip()) != ip for hop in forwarded_for.split(","))
