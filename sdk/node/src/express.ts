@@ -2,6 +2,7 @@ import type { NextFunction, Request, Response } from "express";
 import type { Client } from "./client.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit, setResponseHeaders } from "./middleware/node-http.js";
+import { ipOf } from "./middleware/proxy-warning.js";
 import type { Decision } from "./types/decision.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- with unknown, a RequestHandler is no Middleware
@@ -17,7 +18,7 @@ export interface RateLimitOptions<Req = Request> extends MiddlewareOptions<[requ
 
 /** Returns middleware for Express. A request's address is `request.ip`, which follows the setting `trust proxy`. */
 export function rateLimit<R extends AnyRequest = Request>(client: Client, options: RateLimitOptions<R>): Middleware {
-  const limiter = new Limiter<[R, Response]>(client, options, (request) => request.ip);
+  const limiter = new Limiter<[R, Response]>(client, options, ipOf);
   const { onDenied } = options;
   return (routed: AnyRequest, response: Response, next) => {
     const request = routed as R;

@@ -2,6 +2,7 @@ import type { FastifyReply, FastifyRequest } from "fastify";
 import type { Client } from "./client.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit } from "./middleware/node-http.js";
+import { ipOf } from "./middleware/proxy-warning.js";
 import type { Decision } from "./types/decision.js";
 
 type Args = [request: FastifyRequest, reply: FastifyReply];
@@ -15,11 +16,11 @@ export interface RateLimitOptions extends MiddlewareOptions<Args> {
 }
 
 /**
- * Returns a hook for Fastify's `onRequest` or `preHandler`. A request's address is `request.ip`, which follows the
- * setting `trustProxy`.
+ * Returns a hook for Fastify's `onRequest` or `preHandler`. Only the latter runs after the body is parsed. A request's
+ * address is `request.ip`, which follows the setting `trustProxy`.
  */
 export function rateLimit(client: Client, options: RateLimitOptions): (...args: Args) => Promise<unknown> {
-  const limiter = new Limiter<Args>(client, options, (request) => request.ip);
+  const limiter = new Limiter<Args>(client, options, ipOf);
   const { onDenied } = options;
   return async (request, reply) => {
     const refusal = await admit(limiter, request, reply);

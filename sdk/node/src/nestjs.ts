@@ -2,6 +2,7 @@ import { type CanActivate, type ExecutionContext, HttpException } from "@nestjs/
 import type { Client } from "./client.js";
 import { Limiter, type MiddlewareOptions } from "./middleware/chain.js";
 import { admit, type AnyResponse, setResponseHeaders } from "./middleware/node-http.js";
+import { ipOf } from "./middleware/proxy-warning.js";
 import type { Decision } from "./types/decision.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- as in NestJS, they depend on the platform
@@ -17,7 +18,7 @@ export interface RateLimitOptions extends MiddlewareOptions<Args> {
  * request with an `HttpException`, which your exception filters get.
  */
 export function rateLimit(client: Client, options: RateLimitOptions): CanActivate {
-  const limiter = new Limiter<Args>(client, options, (request: { ip?: string }) => request.ip);
+  const limiter = new Limiter<Args>(client, options, ipOf);
   const { onDenied, skip } = options;
   return {
     async canActivate(context) {

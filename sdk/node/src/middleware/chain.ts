@@ -9,7 +9,7 @@ import { check, checkPolicy, isCount } from "../types/request.js";
 import { Charge, keepOpen, waitForReturns, type Store } from "./charge.js";
 import { HeaderReport, type HeaderValues } from "./headers.js";
 import { type Id, idToKey, isValidKey, toAddressKey } from "./keys.js";
-import { type ForwardedFor, ProxyWarning } from "./proxy-warning.js";
+import { ForgeryWarning, type ForwardedFor, ipOf, ProxyWarning } from "./proxy-warning.js";
 
 export type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T>;
 
@@ -116,14 +116,17 @@ export class Limiter<Args extends unknown[]> {
   readonly #address?: Getter<Args, string | null | undefined>;
   readonly #warn = warnOnce("unknown-sender");
   readonly #proxyWarning = new ProxyWarning();
+  readonly #forgeryWarning?: ForgeryWarning; // only if the framework determines the address
 
   /** Without `address`, a request needs a key. */
   constructor(client: Store, options: MiddlewareOptions<Args>, address?: Getter<Args, string | null | undefined>) {
     warnUnknown(options);
-    if (!options.policy) throw new TypeError("the middleware needs a policy");
+    requirePolicy(options);
+    warnIfExpectsResponse(options.refundIf);
     this.#client = client;
     this.#options = { ...options };
     this.#address = address;
+    if (Object.is(address, ipOf)) this.#forgeryWarning = new ForgeryWarning();
   }
 
   /** Unless the request passes, this gives back its earlier charges. It throws if a function of the options does. */
@@ -164,6 +167,7 @@ export class Limiter<Args extends unknown[]> {
     if (this.#proxyWarning.concerns(wish.id)) {
       this.#proxyWarning.check(wish.id, await address.catch(() => undefined), forwardedFor);
     }
+    this.#forgeryWarning?.check(wish.id, args[0] as object);
     try {
       const { take, hold } = await this.#take(wish);
       stack.headers.add(take.policy, take.decision);
@@ -208,6 +212,23 @@ export class Limiter<Args extends unknown[]> {
     this.#warn(`a request has no key and ${problem}, so such requests share the key "${UNKNOWN_SENDER}"; ${advice}`);
     return UNKNOWN_SENDER;
   }
+}
+
+export function requirePolicy(options?: { policy?: unknown }): void {
+  if (options?.policy) return;
+  throw new TypeError('the middleware needs a policy in its second argument: rateLimit(client, { policy: "api" })');
+}
+
+/** Matches the source of a function whose parameters are named as in `(req, res)`. */
+const REQUEST_AND_RESPONSE = /^[^(=]*\(\s*(?:req|request|\w+\s*,\s*(?:res|response|reply))\b/;
+
+/** In Express, a request's `statusCode` is null, so `res.statusCode < 400` would refund everything. */
+function warnIfExpectsResponse(refundIf: unknown): void {
+  if (!REQUEST_AND_RESPONSE.test(String(refundIf))) return;
+  const message =
+    "refundIf receives (status, request), not (req, res), so it may refund every request or none; " +
+    "write refundIf: (status) => status < 400, or for a login, read a flag that the handler sets on the request";
+  process.emitWarning(message, { type: "RlstoreWarning", code: "refund-if-arguments" });
 }
 
 /** 0 is an id, and NaN must not fall back to the address. */

@@ -4,7 +4,9 @@ import { after } from "../timers.js";
 import { DEFAULT_TTL_MS } from "../transport/hold.js";
 import type { Decision } from "../types/decision.js";
 import { warnOnce } from "../types/options.js";
-import { type Getter, LEFT, Limiter, type MiddlewareOptions, type Refusal, Stack, STACK } from "./chain.js";
+import {
+  type Getter, LEFT, Limiter, type MiddlewareOptions, type Refusal, requirePolicy, Stack, STACK,
+} from "./chain.js";
 import { type Charge, waitAtMost, type Store } from "./charge.js";
 import { setHeaders } from "./headers.js";
 
@@ -29,7 +31,9 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
   readonly #serving = new WeakSet<Stack>();
   readonly #warn = warnOnce("websocket-permit");
 
-  constructor(client: Store, { address, ...options }: WebOptions<Args>) {
+  constructor(client: Store, given: WebOptions<Args>) {
+    requirePolicy(given);
+    const { address, ...options } = given;
     if (!options.key && !address) throw new TypeError("the middleware needs the option key or address");
     this.#limiter = new Limiter(client, options, address);
     this.#onDenied = options.onDenied;
