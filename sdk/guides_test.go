@@ -213,7 +213,7 @@ func TestOnlyWrongPasswordsLockALoginOut(t *testing.T) {
 	express := g.nodeProgram("login", `import express from "express"; const app = express();
 const isKnownBrowser = (request) => request.headers.cookie === "known=1";
 const passwordIsCorrect = (_, password) => fetch("`+checker.URL+`").then(() => password === "right");
-`+g.blocks("js", "")+`app.listen(...process.argv.slice(2));`)
+`+g.blocks("js", "import")+`app.listen(...process.argv.slice(2));`)
 	g.pythonProgram("login", "Client", `import django.conf, urllib.request
 from django.core.wsgi import get_wsgi_application
 from django.http import HttpResponse
@@ -222,7 +222,7 @@ django.conf.settings.configure(ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
 is_known_browser = lambda request, _: "known" in request.COOKIES
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 password_is_correct = lambda _, password: opener.open("`+checker.URL+`").close() or password == "right"
-`+g.blocks("python", "")+`urlpatterns, application = [path("login", login)], get_wsgi_application()`)
+`+g.blocks("python", "import")+`urlpatterns, application = [path("login", login)], get_wsgi_application()`)
 	gunicorn := []string{g.python, "-m", "gunicorn", "login:application", "--threads", "30", "--bind"}
 	servers := map[string][2]string{ // the network and the address of each
 		"express-tcp": {"tcp", process.FreeAddr()}, "express-unix": {"unix", filepath.Join(g.dir, "e")},
@@ -259,6 +259,7 @@ password_is_correct = lambda _, password: opener.open("`+checker.URL+`").close()
 			response.Body.Close()
 			return response.StatusCode
 		}
+		testutil.Must(t, c.Reset(t.Context(), "login/attempts", caller))
 		testutil.Must(t, c.Reset(t.Context(), "login/address", caller))
 
 		gate.Lock()
@@ -290,5 +291,19 @@ password_is_correct = lambda _, password: opener.open("`+checker.URL+`").close()
 		testutil.Must(t, err)
 		testutil.Between(t, name+": the attempts that the caller's address has left", attempts.Remaining, 9, 11)
 		testutil.Equal(t, name+": the owner", try("right", "known=1"), 200)
+
+		left := func(opts ...client.TakeOption) int64 {
+			s, err := c.Peek(t.Context(), "login/account", name+"@example.com", opts...)
+			testutil.Must(t, err)
+			return s.Remaining
+		}
+		typos := []int{try("wrong", "known=1"), try("wrong", "known=1"), try("right", "known=1")}
+		testutil.Equal(t, name+": the owner's typos", fmt.Sprint(typos), "[403 403 200]")
+		testutil.Equal(t, name+": the owner's attempts after a login", left(), 10)
+		_, err = c.RefundN(t.Context(), "login/account", name+"@example.com", 1, client.Anonymous())
+		testutil.Must(t, err)
+		testutil.Eventually(t, name+": the owner logs in without the cookie", func() bool { return try("right", "") == 200 })
+		testutil.Between(t, name+": the strangers' attempts after both logins", left(client.Anonymous()), 1, 2)
+		testutil.Eventually(t, name+" stops endless correct logins", func() bool { return try("right", "known=1") == 429 })
 	}
 }

@@ -1,6 +1,7 @@
 package rlhttp_test
 
 import (
+	"context"
 	"fmt"
 	"log"
 	"net/http"
@@ -116,6 +117,9 @@ anonymous:
 // people who have logged in before, because their browsers have a cookie.
 func ExampleWithAnonymous_login() {
 	store, err := rltest.Open(`
+name: login/attempts
+limits: [{rate: 30, per: 1m, burst: 100}]
+---
 name: login/address
 limits: [{rate: 1, per: 1m, burst: 20}]
 ---
@@ -142,6 +146,7 @@ anonymous:
 		}
 		return account(r)
 	}
+	attempts := rlhttp.New(c, "login/attempts", rlhttp.WithKey(address))
 	unlessWrong := rlhttp.RefundOnSuccess()
 	perAddress := rlhttp.New(c, "login/address", rlhttp.WithKey(address), unlessWrong)
 	perAccount := rlhttp.New(c, "login/account", rlhttp.WithKey(knownBrowser), rlhttp.WithAnonymous(account), unlessWrong)
@@ -152,8 +157,11 @@ anonymous:
 			return
 		}
 		rlhttp.MarkSuccess(r.Context())
+		if owner := knownBrowser(r); owner != "" {
+			c.RefundN(r.Context(), "login/account", owner, 10) // clears earlier failures; after an error, they still count
+		}
 	})
-	mux.Handle("POST /login", perAddress(perAccount(login)))
+	mux.Handle("POST /login", attempts(perAddress(perAccount(login))))
 
 	try := func(times int, cookie, password string) (statuses []int) {
 		for spaces := range times {
@@ -170,8 +178,18 @@ anonymous:
 	fmt.Println("Ann, on a new laptop:", try(11, "", "right"))
 	fmt.Println("an attacker:", try(11, "", "guess"))
 	fmt.Println("Ann, with her cookie:", try(11, "secret", "right"))
+	fmt.Println("the attacker again:", try(1, "", "guess"))
+	fmt.Println("Ann mistypes:", try(3, "secret", "wrong"), try(1, "secret", "right"))
+	left, _ := c.Peek(context.Background(), "login/account", "ann@example.com")
+	fmt.Println("her attempts left:", left.Remaining)
+	try(100, "", "guess")
+	fmt.Println("the attacker's address, even with a correct password:", try(1, "secret", "right"))
 	// Output:
 	// Ann, on a new laptop: [200 200 200 200 200 200 200 200 200 200 200]
 	// an attacker: [403 403 403 403 403 403 403 403 403 403 429]
 	// Ann, with her cookie: [200 200 200 200 200 200 200 200 200 200 200]
+	// the attacker again: [429]
+	// Ann mistypes: [403 403 403] [200]
+	// her attempts left: 10
+	// the attacker's address, even with a correct password: [429]
 }

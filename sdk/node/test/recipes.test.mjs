@@ -233,6 +233,25 @@ test("clientAddress reads a CDN's header only from a trusted peer", () => {
   ]) assert.equal(key({ socket: { remoteAddress }, headers: { "cf-connecting-ip": value } }), want);
 });
 
+test("the Fastify login counts wrong passwords by account, and all attempts by address", async () => {
+  await node.send("PUT", "/v1/policies/login", { limits: [{ rate: 2, per: "24h" }] });
+  await node.send("PUT", "/v1/policies/login/attempts", { limits: [{ rate: 7, per: "24h" }] });
+  const app = Fastify();
+  const code = blockWith("preHandler", "../../../docs/choose-a-policy.md");
+  const isCorrect = (account, password) => password === "right";
+  new Function("app", "rateLimit", "client", "passwordIsCorrect", code)(app, forFastify, node.client, isCorrect);
+  async function attempt(remoteAddress, email, password) {
+    const response = await app.inject({ method: "POST", url: "/login", remoteAddress, body: { email, password } });
+    return response.statusCode;
+  }
+  const guesses = [];
+  for (const n of [1, 2, 3]) guesses.push(await attempt(`192.0.2.${n}`, "Ann" + " ".repeat(n), "wrong"));
+  assert.deepEqual(guesses, [403, 403, 429]);
+  const logins = [];
+  for (let i = 0; i < 8; i++) logins.push(await attempt("192.0.2.9", "bob", "right"));
+  assert.deepEqual(logins, [...Array(7).fill(200), 429]);
+});
+
 test("the README's first middleware exempts the health check", async (t) => {
   const router = express();
   const code = blockWith("rlstore/express").replace(/^import .*/, "");

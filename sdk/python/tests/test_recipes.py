@@ -71,7 +71,7 @@ def test_only_wrong_passwords_count_in_fastapi(endpoints, policy, status):
 
     install(app)
     failures = recipe(
-        "limit-an-application.md",
+        "choose-a-policy.md",
         "failures =",
         client=limiter,
         account=lambda _: "ann",
