@@ -17,7 +17,7 @@ import type { Decision, Refund, State, WireDecision, WireState } from "./types/d
 import { optionChecker } from "./types/options.js";
 import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./types/overrides.js";
 import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions } from "./types/overrides.js";
-import { isInLaterWindow, refundsOf, type Take } from "./types/refunds.js";
+import { refundsOf, type Take } from "./types/refunds.js";
 import type { Budget, BudgetOptions, ChargeOptions, CostOptions, KeyOptions, RefundOptions } from "./types/request.js";
 import {
   check, checkKey, encode, encodeCommit, encodeTake, isDisposable, isText, newDisposableId,
@@ -631,7 +631,7 @@ export class Client {
       await holdOf(wire).release().catch(this.onError);
       const take = { policy, key, options, decision: toDecision(wire), since: wire.duplicate ? since : replayedAt };
       const wasServed = wire.duplicate && extras.wasServed?.();
-      if (!wasServed && !isInLaterWindow(take)) await this.#undo(take);
+      if (!wasServed) await this.#undo(take);
     });
     const wire = await this.#cluster.call<Answer>(path, json, repeatOf({ requestId }), extras).catch((error) => {
       if (mayApplyLate(error)) this.#cleanup.add(path, json, undo);

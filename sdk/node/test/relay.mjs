@@ -16,6 +16,7 @@ const AWAITS_RESTORE_IN_WORDS = JSON.stringify({
  * Passes requests on to a node while its `mode` is "working". Otherwise it is "silent", "dropping", "leaderless",
  * "empty", "empty and old", or "only ready", in which it answers only probes. `calls` counts all requests but probes.
  * If you set `hold`, each answer waits for what that function returns. `delayMs` delays each request.
+ * `rewrite` replaces the body of each answer.
  * Requests for `dropsPath` are dropped while it is working, except for lookups of a request id.
  */
 export async function startRelay(t, node) {
@@ -37,7 +38,7 @@ export async function startRelay(t, node) {
       const answer = await fetch(node.url + request.url, { method: "POST", headers, body: sent });
       const body = await answer.text();
       await relay.hold?.(body);
-      response.writeHead(answer.status, headers).end(body);
+      response.writeHead(answer.status, headers).end(relay.rewrite?.(body) ?? body);
     } catch {
       response.destroy(); // the client has given up, or the node has stopped
     }

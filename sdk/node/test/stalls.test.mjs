@@ -8,8 +8,6 @@ import { Client } from "rlstore";
 import { rateLimit } from "rlstore/fetch";
 import { Cleanup } from "../dist/transport/cleanup.js";
 import { Health } from "../dist/transport/health.js";
-import { toDecision } from "../dist/types/decision.js";
-import { isInLaterWindow } from "../dist/types/refunds.js";
 import { binary, eventually, freeAddress, startNode } from "./node.mjs";
 import { startRelay } from "./relay.mjs";
 import { gate } from "./serve.mjs";
@@ -96,14 +94,16 @@ describe("after a stall", { concurrency: true }, () => {
     assert.ok((await node.client.peek("codes", key)).retryAfterMs <= 60_000);
   });
 
-  test("a permit that arrives after its first lookup is released", async (t) => {
+  test("a permit that arrives after three lookups, which span four seconds, is released", async (t) => {
     const { relay, client, key } = await connect(t);
     const add = t.mock.method(Cleanup.prototype, "add");
     relay.mode = "silent";
     await isUnknown(client.withPermit("jobs", key, { ttlMs: 600_000 }, assert.fail));
     const [path, body] = add.mock.calls.map((call) => call.arguments).find(([, json]) => json.includes(key));
     const arrived = gate();
+    let lookups = 0;
     async function deliver() {
+      if (++lookups < 3) return;
       relay.hold = undefined;
       await node.send("POST", path, JSON.parse(body));
       arrived.open();
@@ -111,6 +111,36 @@ describe("after a stall", { concurrency: true }, () => {
     Object.assign(relay, { mode: "working", hold: deliver });
     await arrived;
     await eventually(async () => assert.equal(await left("jobs", key), "9,1"));
+  });
+
+  for (const [name, resetAfterMs, want] of [
+    ["is refunded in the first moments of its window", (windowMs) => windowMs - 1, "9,1"],
+    ["is not refunded to a later window", () => 1, "8,1"],
+  ]) {
+    test(`a late permit ${name}`, async (t) => {
+      const { relay, client, key } = await connect(t);
+      relay.hold = never;
+      await isUnknown(client.withPermit("jobs", key, { ttlMs: 600_000 }, assert.fail));
+      await eventually(async () => assert.equal(await left("jobs", key), "8,0"));
+      relay.hold = undefined;
+      relay.rewrite = (body) => {
+        const answer = JSON.parse(body);
+        if (!answer.permit_id) return body;
+        const [gate, limit] = [answer.gates, answer.limits].map((all) => all.find((each) => each.name === "month"));
+        gate.reset_after_ms = limit.reset_after_ms = resetAfterMs(gate.window_us / 1000);
+        return JSON.stringify(answer);
+      };
+      await eventually(async () => assert.match(await left("jobs", key), /,1$/));
+      await client.close(); // waits for any refund
+      assert.equal(await left("jobs", key), want);
+    });
+  }
+
+  test("a node replays a permit's saved response, which is what keeps refunds out of later windows", async () => {
+    const request = { policy: "jobs", key: randomUUID(), request_id: randomUUID() };
+    const first = await node.send("POST", "/v1/permits", request);
+    await node.send("POST", "/v1/refund", { policy: "jobs", key: request.key });
+    assert.deepEqual((await node.send("POST", "/v1/permits", request)).limits, first.limits);
   });
 
   test("a late permit is released if only its second budget counts", async (t) => {
@@ -247,14 +277,4 @@ test("replays are bounded in number and in concurrency", async () => {
   const cleanup = new Cleanup({ health: {}, retry });
   for (let i = 0; i < 5000; i++) cleanup.add("/v1/permits", "");
   await eventually(() => assert.deepEqual(count, { sent: 1024, inFlight: 0, most: 8 }));
-});
-
-test("a late permit is not refunded to a later window", async () => {
-  const request = { policy: "jobs", key: randomUUID(), request_id: randomUUID() };
-  await node.send("POST", "/v1/permits", request);
-  const wire = await node.send("POST", "/v1/permits", request);
-  const gate = wire.gates.find(({ name }) => name === "month");
-  gate.reset_after_ms = gate.window_us / 1000 - 100_000;
-  const isLater = (agoMs) => isInLaterWindow({ decision: toDecision(wire), since: performance.now() - agoMs });
-  assert.deepEqual([isLater(200_000), isLater(0)], [true, false]);
 });

@@ -6,7 +6,6 @@ import json
 import logging
 import subprocess
 import threading
-import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
@@ -18,8 +17,7 @@ import pytest
 from conftest import BINARY, eventually, free_ports
 
 import rlstore
-from rlstore import _wire, asgi, wsgi
-from rlstore._charge import is_in_later_window
+from rlstore import asgi, wsgi
 from rlstore._transport import cleanup
 from rlstore._transport.batching import Lane
 from rlstore._transport.blocking import BlockingTransport
@@ -40,6 +38,7 @@ class Relay(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.loses = ""  # "requests" or "answers"
         self.loses_refunds = False
+        self.rewrite: Callable[[bytes], bytes] = lambda body: body  # of each answer
         self.received: list[str] = []  # the keys of the calls, except refunds
         self.answered: list[str] = []  # likewise
 
@@ -62,7 +61,7 @@ class Handler(BaseHTTPRequestHandler):
             with contextlib.closing(HTTPConnection(relay.node)) as node:
                 node.request(self.command, self.path, body, {"Content-Type": "application/json"})
                 response = node.getresponse()
-                answer = b"HTTP/1.0 %d -\r\n\r\n%s" % (response.status, response.read())
+                answer = b"HTTP/1.0 %d -\r\n\r\n%s" % (response.status, relay.rewrite(response.read()))
         if loses:
             self.rfile.read()  # until the client gives up
         else:
@@ -211,14 +210,14 @@ def test_a_lost_take_does_not_block_a_customer_who_has_tried_again(
 
 
 @both_clients
-def test_a_permit_that_arrives_after_its_first_lookup_is_released(
+def test_a_permit_that_arrives_after_three_lookups_is_released(
     kind: type, relay: Relay, endpoints: list[str], client: rlstore.Client, policy: Policy
 ) -> None:
     async def run(jobs: str) -> None:
         async with connect(kind, relay) as caller:
             call = (scope := caller.client.acquire(jobs, "k", ttl=600))._request()
             scope._undo_later(call, None)  # as if it had timed out
-            await until(lambda: relay.answered)
+            await until(lambda: len(relay.answered) >= 3)  # they span four seconds, and a node may hold a call for five
             late = await asyncio.to_thread(httpx.post, endpoints[0] + call.path, json=call.body, trust_env=False)
             assert late.json()["allowed"]
             await until(lambda: [limit.remaining for limit in client.peek(jobs, "k").limits] == [9, 1])
@@ -319,13 +318,49 @@ def test_a_lost_refund_of_a_served_request_is_repeated(
     asyncio.run(run(policy(MONTH)))
 
 
-def test_a_late_permit_is_not_refunded_to_a_later_window(endpoints: list[str], policy: Policy) -> None:
-    body = {"policy": policy(MONTH, RUNNING), "key": "k", "request_id": "a late permit"}
-    answers = [httpx.post(f"{endpoints[0]}/v1/permits", json=body, trust_env=False).json() for _ in range(2)]
-    month = next(gate for gate in answers[1]["gates"] if gate["name"] == "month")
-    month["reset_after_ms"] = month["window_us"] // 1000 - 100_000
-    assert is_in_later_window(_wire.grant(answers[1]), time.monotonic() - 200)
-    assert not is_in_later_window(_wire.grant(answers[1]), time.monotonic())
+@both_clients
+@pytest.mark.parametrize(("moment", "want"), [("first", 9), ("last", 8)])
+def test_a_late_permit_is_refunded_only_to_its_own_window(
+    kind: type, moment: str, want: int, relay: Relay, client: rlstore.Client, policy: Policy
+) -> None:
+    def move_grant(body: bytes) -> bytes:
+        """Make the grant look as if it was applied in the first or last millisecond of its window."""
+        if b"permit_id" not in body:
+            return body
+        answer = json.loads(body)
+        gate, limit = (next(x for x in answer[field] if x["name"] == "month") for field in ("gates", "limits"))
+        gate["reset_after_ms"] = limit["reset_after_ms"] = gate["window_us"] // 1000 - 1 if moment == "first" else 1
+        return json.dumps(answer).encode()
+
+    def left() -> list[int]:
+        return [limit.remaining for limit in client.peek(jobs, "k").limits]
+
+    async def run() -> None:
+        async with connect(kind, relay) as caller:
+            relay.loses = "answers"
+            with pytest.raises(rlstore.OutcomeUnknownError):
+                await caller.hold("acquire", jobs, "k")
+            await until(lambda: left() == [8, 0])
+            relay.rewrite, relay.loses = move_grant, ""
+            await until(lambda: left()[1] == 1)
+
+    jobs = policy(MONTH, RUNNING)
+    asyncio.run(run())  # closing the client waits for any refund
+    assert left() == [want, 1]
+
+
+def test_a_program_can_wait_for_all_its_tasks_in_a_stall(relay: Relay, client: rlstore.Client, policy: Policy) -> None:
+    async def run(jobs: str) -> None:
+        async with connect(rlstore.AsyncClient, relay) as caller:
+            relay.loses = "answers"
+            with pytest.raises(rlstore.OutcomeUnknownError):
+                await caller.hold("acquire", jobs, "k")
+            others = asyncio.all_tasks() - {asyncio.current_task()}
+            await asyncio.wait_for(asyncio.gather(*others, return_exceptions=True), 30)
+            relay.loses = ""
+            await until(lambda: client.peek(jobs, "k").remaining == 1)
+
+    asyncio.run(run(policy(RUNNING)))
 
 
 @both_clients

@@ -5,7 +5,7 @@ import { type Cluster, MAX_TIMEOUT_MS } from "./cluster.js";
 const MAX_PENDING = 1024; // further grants are left to expire
 const MAX_IN_FLIGHT = 8; // each needs a connection
 const PAUSE_MS = 250; // after a failure; the process may exit in it
-const MAX_LOOKUPS = 3; // a lookup can overtake its call, which a node may hold for five seconds
+const MAX_LOOKUPS = 4; // they span six seconds, because they can overtake a call that a node holds for five
 const LOOKUP_PAUSE_MS = 2000;
 export const FOREIGN_RECEIPT = "rct_CAAAAAAAAAA"; // well-formed, for no tokens, and with a checksum that fits no key
 

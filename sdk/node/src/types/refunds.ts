@@ -1,5 +1,5 @@
 import { performance } from "../timers.js";
-import { type Decision, type LimitState, type State, wireOf } from "./decision.js";
+import type { Decision, LimitState, State } from "./decision.js";
 import type { Budget, CostOptions, Costs, RefundOptions } from "./request.js";
 
 // A refund needs time to reach its shard, so none is sent this close to the end of a window.
@@ -22,15 +22,6 @@ export function wasCharged(decision: Decision): boolean {
   // A shadowed take may have charged no limit, but with a receipt, it counts as usage.
   const onlyShadowed = shadowed && !shadowedBy && !receipt;
   return allowed && !onlyShadowed && budgets.some(isCounted);
-}
-
-/** Reports whether a refund could reach a window that began after `since`. A duplicate grant describes the present. */
-export function isInLaterWindow({ decision, since }: Take): boolean {
-  const elapsedMs = performance.now() - since;
-  const gates = wireOf(decision)?.gates ?? [];
-  const windows = gates.filter((gate) => gate.algorithm === "fixed_window" && gate.reset_after_ms > elapsedMs);
-  const agesMs = windows.map((gate) => gate.window_us / 1000 - gate.reset_after_ms);
-  return decision.duplicate && agesMs.some((ageMs) => ageMs >= 0 && ageMs < elapsedMs);
 }
 
 /** Returns the refunds that undo a take. No later window gets a token, because it never spent that one. */

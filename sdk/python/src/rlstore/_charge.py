@@ -8,20 +8,12 @@ from dataclasses import replace
 
 from ._core import Call, Flow
 from ._types import Decision, LimitState, Refund, State, Take
-from ._wire import Turn
 
 RefundCall = Callable[[Take, None, str | None], Call[Refund] | None]  # see Calls.refund
 
 UNCOUNTED = ("off", "override", "open", "local")  # the sources that charge nothing in the cluster
 
 log = logging.getLogger("rlstore")
-
-
-def is_in_later_window(grant: Turn, sent: float) -> bool:
-    """Return whether a refund could reach a window that began after `sent`. A duplicate grant describes the present."""
-    elapsed = time.monotonic() - sent
-    windows = [gate for gate in grant.gates if gate.algorithm == "fixed_window" and gate.reset_after > elapsed]
-    return grant.decision.duplicate and any(0 <= gate.window - gate.reset_after < elapsed for gate in windows)
 
 
 class Charge:

@@ -756,8 +756,16 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         task.add_done_callback(lambda _: retry.end())
 
     def _replay(self, call: Call[Any], undo: Undo | None) -> None:
-        transport = self._transport()
-        transport.cleanup.add(call, undo, lambda flow: transport.background(self._follow(flow)))
+        loop = asyncio.get_running_loop()
+        self._transport().cleanup.add(call, undo, lambda flow: loop.call_soon(self._advance, flow))
+
+    def _advance(self, flow: Flow) -> None:
+        """Run a flow without naps on callbacks, because a task would stall a program that waits for all its tasks."""
+        step = next(flow, None)
+        if isinstance(step, Call):
+            self._start(step).add_done_callback(lambda _: self._advance(flow))
+        elif isinstance(step, int | float):
+            asyncio.get_running_loop().call_later(step, self._advance, flow)
 
     async def _follow(self, flow: Flow, shield: bool = False) -> None:
         """With `shield`, the calls go on even if the task is canceled."""

@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 from . import _wire
 from ._calls import Host
-from ._charge import Charge, is_in_later_window
+from ._charge import Charge
 from ._core import Call, Flow
 from ._errors import DeniedError, NotAppliedError, OutcomeUnknownError, RlstoreError
 from ._retry import Retry
@@ -122,7 +122,7 @@ class _Scope(Generic[H]):
         late._begun_at = sent
         if was_served:
             return late._leave(cancel=self._on_expiry == "cancel")
-        return late._leave(cancel=True) if is_in_later_window(grant, sent) else late._abandon()
+        return late._abandon()
 
     def _ask(self) -> Flow:
         yield (call := self._request())

@@ -19,7 +19,7 @@ MAX_PENDING = 1024  # further grants are left to expire
 MAX_WORKERS = 8  # each needs a connection
 PAUSE = 0.25  # seconds before each replay
 LIFETIME = 240.0  # seconds; a shard forgets a request id after five minutes
-MAX_LOOKUPS = 3  # a lookup can overtake its call, which a node may hold for five seconds
+MAX_LOOKUPS = 4  # they span six seconds, because they can overtake a call that a node holds for five
 LOOKUP_PAUSE = 2.0  # seconds
 FOREIGN_RECEIPT = "rct_CAAAAAAAAAA"  # well-formed, for no tokens, and with a checksum that fits no key
 
@@ -70,7 +70,7 @@ class Cleanup:
                 except IndexError:
                     return
                 yield max(replay.due - time.monotonic(), 0)
-                if time.monotonic() < replay.until:
+                if time.monotonic() < replay.until and not self.is_closed:
                     yield from self._try(replay)
         finally:
             self._workers.discard(worker)
