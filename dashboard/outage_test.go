@@ -68,8 +68,8 @@ func TestPagesSayWhatRealTakesDoInAnOutage(t *testing.T) {
 		for _, rule := range []string{"open", "local", "closed"} {
 			for _, enforcement := range []string{"enforce", "shadow"} {
 				name := mode + "-" + rule + "-" + enforcement
-				f.put(name, fmt.Sprintf("{limits: [{rate: 1000, per: 1s}], mode: %s, on_unavailable: %s, enforcement: %s}",
-					mode, rule, enforcement))
+				const doc = "{limits: [{rate: 1000, per: 1s}], mode: %s, on_unavailable: %s, enforcement: %s}"
+				f.put(name, fmt.Sprintf(doc, mode, rule, enforcement))
 				names = append(names, name)
 			}
 		}
@@ -97,7 +97,8 @@ func TestPagesSayWhatRealTakesDoInAnOutage(t *testing.T) {
 			"/ui/policies/" + name: `%s: %s\b`,
 			"/ui/policies":         `%[2]s (shadow )?\w+ %[1]s`,
 		} {
-			if page := text(path); want == "" || !regexp.MustCompile(fmt.Sprintf(pattern, want, name)).MatchString(page) {
+			page := text(path)
+			if want == "" || !regexp.MustCompile(fmt.Sprintf(pattern, want, name)).MatchString(page) {
 				t.Errorf("a take of %s returned %s, but %s says:\n%s", name, body, path, page)
 			}
 		}
