@@ -68,6 +68,7 @@ func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
 	}
 	run(t, "sh", "-ec", `dpkg-deb --extract "$1"/*.deb "$1"/deb`, "sh", dir)
 	wantLicenses(t, run(t, "cat", dir+"/deb/usr/share/doc/rlstore/copyright"))
+	run(t, "diff", "-r", "proxies", dir+"/deb/usr/share/rlstore/proxies")
 	for install, remove := range map[string]string{
 		"dpkg --install /mnt/*.deb":         "dpkg --purge rlstore",
 		"rpm --install --nodeps /mnt/*.rpm": "rpm --erase rlstore",
@@ -75,6 +76,7 @@ func TestPackagesCanBeInstalledAndRemoved(t *testing.T) {
 		run(t, "unshare", "--mount", "sh", "-ec", inOverlay, "sh", dir, install+`
 unit=/usr/lib/systemd/system/rlstore.service
 cmp /usr/share/doc/rlstore/copyright /mnt/deb/usr/share/doc/rlstore/copyright
+diff -r /usr/share/rlstore /mnt/deb/usr/share/rlstore
 systemd-analyze verify $unit
 perl -e 'do "/etc/needrestart/conf.d/rlstore.conf"; my %rules = %{$nrconf{override_rc}};
 	exit !grep { "rlstore.service" =~ $_ && !$rules{$_} } keys %rules'

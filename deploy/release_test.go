@@ -45,6 +45,7 @@ func TestAnArchiveHasTheProgramAndItsLicenses(t *testing.T) {
 	dir := t.TempDir()
 	run(t, "tar", "-C", dir, "-xzf", binary+".tar.gz")
 	run(t, dir+"/rlstore", "version")
+	run(t, "diff", "-r", "proxies", dir+"/proxies")
 	wantLicenses(t, run(t, "cat", dir+"/LICENSES.txt"))
 }
 

@@ -11,6 +11,7 @@
 //	crowd     what hundreds of Go clients with TLS and a token notice of a killed leader, beside the last release
 //	flood     what honest callers notice of a flood from denied keys, with and without remember_denials
 //	overload  what is decided in time if HTTP clients send too much, beside the last release; needs root
+//	proxies   what other visitors notice if one floods nginx, Caddy, Traefik, HAProxy or Envoy; needs root
 //	powercut  whether a copy of a cloud volume has each confirmed entry; needs root
 //
 // With -greedy all, it measures how much one caller can slow down another.
@@ -47,7 +48,9 @@ func main() {
 	flag.StringVar(&r.release, "release", "", "the `program` of the last release (default: built from the git history)")
 	flag.StringVar(&r.faults, "faults", "", "failures: comma-separated `list` of rows, out of "+names(faults))
 	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders)+
-		";\nloads: out of "+names(stores)+";\ncrowd, overload: out of "+names(treeAndRelease))
+		";\nloads: out of "+names(stores)+";\ncrowd, overload: out of "+names(treeAndRelease)+
+		";\nproxies: out of "+names(sites))
+	flag.Float64Var(&r.share, "share", 0.1, "proxies: the `part` of a processor that each node may use")
 	flag.StringVar(&r.fileSystem, "fs", "",
 		"loads, powercut: the file `system` of a cloud volume, ext4 or xfs; loads: or "+localDisk+" for the disk of -dir")
 	flag.DurationVar(&r.roundTrip, "round-trip", 0, "loads: add this `duration` to every hop")
@@ -108,6 +111,7 @@ type run struct {
 	roundTrip  time.Duration
 	storedKeys int
 	clients    int
+	share      float64
 	after      time.Duration
 
 	lab
@@ -157,5 +161,6 @@ type measurement struct {
 
 var measurements = []measurement{
 	{"loads", (*run).measureLoads}, {"failures", (*run).measureFailures}, {"crowd", (*run).measureCrowd},
-	{"flood", (*run).measureFlood}, {"overload", (*run).measureOverload}, {"powercut", (*run).measurePowerCuts},
+	{"flood", (*run).measureFlood}, {"overload", (*run).measureOverload}, {"proxies", (*run).measureProxies},
+	{"powercut", (*run).measurePowerCuts},
 }

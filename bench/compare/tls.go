@@ -15,6 +15,7 @@ import (
 type security struct {
 	tls   *tls.Config
 	token string
+	ca    string // a path
 
 	nodeFlags, clientFlags, redisFlags, wrkFlags, envoy []string
 }
@@ -32,7 +33,7 @@ func (r *run) newSecurity(ctx context.Context) (security, error) {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(pem)
 	return security{
-		tls: &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}, token: token,
+		tls: &tls.Config{RootCAs: roots, ServerName: "127.0.0.1"}, token: token, ca: ca,
 		nodeFlags:   []string{"--certs-dir", dir + "/n", "--root-token-file", tokenFile},
 		clientFlags: []string{"--tls-ca", ca, "--token-file", tokenFile},
 		redisFlags: []string{

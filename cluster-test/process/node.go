@@ -77,6 +77,9 @@ var HTTPClient = &http.Client{
 // Get returns the body of a page. A status other than 200 is an error.
 func (n *Node) Get(ctx context.Context, path string) ([]byte, error) { return n.get(ctx, path, "") }
 
+// Metrics returns the node's metrics in Prometheus's text format.
+func (n *Node) Metrics(ctx context.Context) ([]byte, error) { return n.get(ctx, "/metrics", n.Token) }
+
 func (n *Node) get(ctx context.Context, path, token string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.URL()+path, nil)
 	if err != nil {

@@ -8,15 +8,17 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 
+	"github.com/rlstore/rlstore/cluster-test/abuse"
 	"github.com/rlstore/rlstore/internal/test/browser"
 )
 
 // newApp returns the application behind a proxy.
 func newApp() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("/", echo)
+	mux.HandleFunc("/", abuse.Echo)
 	mux.HandleFunc("/work/", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 		io.WriteString(w, browser.Work)
@@ -42,17 +44,13 @@ func newApp() http.Handler {
 		<-r.Context().Done()
 	})
 	mux.HandleFunc("/socket", upgrade)
-	return mux
-}
-
-// echo responds with the body, the keys and the access tokens that it has received.
-func echo(w http.ResponseWriter, r *http.Request) {
-	body, _ := io.ReadAll(r.Body)
-	w.Header().Set("App-Body", string(body))
-	w.Header().Set("App-Method", r.Method)
-	w.Header()["App-Key"] = r.Header["X-Api-Key"]
-	w.Header()["App-Forwarded-For"] = r.Header["X-Forwarded-For"]
-	w.Header()["App-Token"] = r.Header["X-Rlstore-Token"]
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.Contains(strings.ToLower(r.URL.Path), "search") { // the most lenient router imaginable
+			abuse.Echo(w, r)
+		} else {
+			mux.ServeHTTP(w, r)
+		}
+	})
 }
 
 // upgrade switches to any protocol that the request asks for, and then sends back what it receives.

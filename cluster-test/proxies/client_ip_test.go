@@ -4,56 +4,128 @@ package proxies
 
 import (
 	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"strings"
 	"testing"
 
-	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// frontServers are a CDN, and a load balancer that connects from 127.2.0.1.
-const frontServers = `
-  server {
-    listen %[1]s;
-    location / {
-      proxy_bind 127.3.0.1;
-      proxy_set_header CF-Connecting-IP $remote_addr;
-      proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
-      proxy_pass http://%[2]s;
-    }
-  }
-  server {
-    listen %[2]s;
-    location / {
-      proxy_bind 127.2.0.1;
-      proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
-      proxy_pass http://:8080; # startProxy inserts the address
-    }
-  }
-`
+// balancerIP is the address from which load balancers connect. It is in balancerNetwork.
+var balancerIP = &net.TCPAddr{IP: net.IPv4(127, 2, 0, 1)}
 
-func TestNginxFindsTheClientBehindOtherProxies(t *testing.T) {
-	testutil.NeedProgram(t, "nginx")
+const balancerNetwork = "127.2.0.0/16"
+
+// behindBalancer is one of the instructions in docs/client-ip.md.
+type behindBalancer struct {
+	program       int // in programs
+	name          string
+	edits         []string
+	policyEdits   []string
+	hasCDN        bool
+	proxyProtocol bool
+}
+
+func instructions(t *testing.T) []behindBalancer {
+	block := func(file string) string { return replace(t, pageFile(t, file), "10.0.0.0/8", balancerNetwork) }
+	forCDN := func(text string) string { return replace(t, text, "X-Forwarded-For", "CF-Connecting-IP") }
+	nginx := func(text string) []string { return []string{"listen 8080;", "listen 8080;\n" + text} }
+	haproxy := func(text string) []string { return []string{"bind :8080\n", "bind :8080\n" + text} }
+	caddy := func(text string) []string {
+		return []string{
+			"\t\timport rlstore web", text + "import rlstore web",
+			"reverse_proxy 127.0.0.1:3000", "reverse_proxy 127.0.0.1:3000 {\nheader_up X-Forwarded-For {vars.rlstore_address}\n}",
+		}
+	}
+	traefik := func(text string) []string {
+		return []string{`web: {address: ":8080"}`, "web:\n    address: \":8080\"\n    " + strings.ReplaceAll(text, "\n", "\n    ")}
+	}
+	trusting := append(traefik("forwardedHeaders: {trustedIPs: ["+balancerNetwork+"]}"),
+		"trustForwardHeader: false", "trustForwardHeader: true")
+	return []behindBalancer{
+		{program: 0, name: "load balancer", edits: nginx(block("load-balancer.conf"))},
+		{program: 0, name: "CDN", edits: nginx(block("cdn.conf")), hasCDN: true},
+		{program: 1, name: "load balancer", edits: caddy(block("load-balancer.caddy"))},
+		{program: 1, name: "CDN", edits: caddy(forCDN(block("load-balancer.caddy"))), hasCDN: true},
+		{program: 2, name: "PROXY protocol", edits: traefik(block("load-balancer.yaml")), proxyProtocol: true},
+		{program: 2, name: "load balancer", edits: trusting, policyEdits: []string{"check:", "check:\n  proxies: 2"}},
+		{program: 2, name: "CDN", edits: trusting, policyEdits: []string{"check:", "check:\n  proxies: 3"}, hasCDN: true},
+		{program: 3, name: "load balancer", edits: haproxy(block("load-balancer.cfg"))},
+		{program: 3, name: "CDN", edits: haproxy(forCDN(block("load-balancer.cfg"))), hasCDN: true},
+	}
+}
+
+func TestEachProxyFindsTheClientBehindOtherProxies(t *testing.T) {
 	c := startCluster(t)
 	forged := headers("X-Forwarded-For: FORGED", "CF-Connecting-IP: FORGED")
-	for _, file := range []string{"load-balancer.conf", "cdn.conf"} {
-		t.Run(file, func(t *testing.T) {
-			cdn, balancer := process.FreeAddr(), process.FreeAddr()
-			realIP := replace(t, pageFile(t, file), "10.0.0.0/8", "127.2.0.0/16")
-			nginx := programs[0]
-			nginx.edits = []string{"  server {\n", fmt.Sprintf(frontServers, cdn, balancer) + "  server {\n" + realIP}
-			p := startProxy(t, c, nginx)
-			setLimit(t, c, p, 2)
-			front := &proxy{addr: balancer}
-			if file == "cdn.conf" {
-				front.addr = cdn
+	for _, setup := range instructions(t) {
+		prog := programs[setup.program]
+		t.Run(prog.name+"/"+setup.name, func(t *testing.T) {
+			testutil.NeedProgram(t, prog.name)
+			prog.edits = setup.edits
+			p := startProxy(t, c, prog)
+			setLimit(t, c, p, 2, setup.policyEdits...)
+			front := &proxy{addr: startHTTPBalancer(t, p.addr, balancerIP, "")}
+			if setup.proxyProtocol {
+				front.addr = startTCPBalancer(t, p.addr)
+			}
+			if setup.hasCDN {
+				front.addr = startHTTPBalancer(t, front.addr, &net.TCPAddr{IP: net.IPv4(127, 3, 0, 1)}, "CF-Connecting-IP")
 			}
 			for range 2 { // each user has a separate bucket
 				u := newUser(front)
-				testutil.Equal(t, "the address", u.send(request{}).Get("App-Forwarded-For"), u.ip.String())
-				testutil.Equal(t, "with forged headers", u.statuses(forged, 3), "[200 429 429]")
-				u.proxy = p
-				testutil.Equal(t, "from an untrusted peer", u.send(forged).status, 429)
+				first := u.Send(forged)
+				if setup.policyEdits == nil { // otherwise, the application gets the whole list
+					testutil.Equal(t, "the address", fmt.Sprint(first.Values("App-Forwarded-For")), fmt.Sprint([]net.IP{u.IP}))
+				}
+				testutil.Equal(t, "with forged headers", fmt.Sprint(first.Status, u.Statuses(forged, 3)), "200[200 429 429]")
+				u.Site = p.addr
+				testutil.Equal(t, "admitted from an untrusted peer", u.Send(forged).Admitted(), false)
 			}
 		})
 	}
+}
+
+// startHTTPBalancer adds its peer's address in a separate X-Forwarded-For line, and also sets it in cdnHeader, if any.
+// Its users share its connections to the target.
+func startHTTPBalancer(t *testing.T, target string, from *net.TCPAddr, cdnHeader string) (addr string) {
+	transport := &http.Transport{DialContext: (&net.Dialer{LocalAddr: from}).DialContext}
+	server := httptest.NewServer(&httputil.ReverseProxy{Transport: transport, Rewrite: func(r *httputil.ProxyRequest) {
+		peer, _, _ := net.SplitHostPort(r.In.RemoteAddr)
+		r.Out.URL.Scheme, r.Out.URL.Host = "http", target
+		r.Out.Header["X-Forwarded-For"] = append(r.In.Header["X-Forwarded-For"], peer)
+		if cdnHeader != "" {
+			r.Out.Header.Set(cdnHeader, peer)
+		}
+	}})
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
+}
+
+// startTCPBalancer sends version 1 of the PROXY protocol.
+func startTCPBalancer(t *testing.T, target string) (addr string) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	testutil.Must(t, err)
+	t.Cleanup(func() { l.Close() })
+	forward := func(near net.Conn) {
+		defer near.Close()
+		far, err := (&net.Dialer{LocalAddr: balancerIP}).Dial("tcp", target)
+		if err != nil {
+			return
+		}
+		defer far.Close()
+		fmt.Fprintf(far, "PROXY TCP4 %s 127.0.0.1 1000 80\r\n", near.RemoteAddr().(*net.TCPAddr).IP)
+		go io.Copy(near, far)
+		io.Copy(far, near)
+	}
+	go func() {
+		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
+			go forward(near)
+		}
+	}()
+	return l.Addr().String()
 }

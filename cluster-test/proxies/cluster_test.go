@@ -21,8 +21,9 @@ import (
 // cluster is three nodes with TLS and tokens. It has one shard, so that one leader decides all takes.
 type cluster struct {
 	nodes      process.Cluster
-	ca         string // the file's content
-	bin, certs string // paths
+	addrs      []string // where proxies reach the nodes
+	ca         string   // the file's content
+	bin, certs string   // paths
 	admin      *client.Client
 	redis      []string         // the address of each node's Redis port
 	each       []*client.Client // one for each node
@@ -40,6 +41,7 @@ func startCluster(t *testing.T) *cluster {
 	c.nodes.RequireTokens(t, root)
 	c.ca = testutil.ReadFile(t, c.nodes.UseTLS(t, c.certs))
 	for i, n := range c.nodes {
+		c.addrs = append(c.addrs, n.HTTP)
 		c.redis = append(c.redis, process.FreeAddr())
 		n.Args = append(n.Args, "--redis-addr="+c.redis[i])
 	}

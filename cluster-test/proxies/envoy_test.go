@@ -16,7 +16,9 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/cluster-test/abuse"
 	"github.com/rlstore/rlstore/cluster-test/process"
+	"github.com/rlstore/rlstore/cluster-test/proxyrun"
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -52,11 +54,11 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 	spend := func(user string) request { return headers("X-User: "+user, "X-Cost: 600") }
 	exhaust := func(t *testing.T, user string) (served int64) {
 		testutil.Eventually(t, "the budget runs out", func() bool {
-			res := newUser(envoy).send(spend(user))
-			if res.admitted() {
+			res := newUser(envoy).Send(spend(user))
+			if res.Admitted() {
 				served += 600
 			}
-			return res.status == http.StatusTooManyRequests
+			return res.Status == http.StatusTooManyRequests
 		})
 		return served
 	}
@@ -65,7 +67,7 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 		testutil.Equal(t, "admitted", countAdmitted(newUser(envoy), headers("X-User: \xff"), 105), 100)
 		exhaust(t, "caf\xe9")
 		for _, other := range []string{"caf\xe8", "caf%E9", "caf?", "café", "caf\uFFFD"} {
-			testutil.Equal(t, fmt.Sprintf("%q", other), newUser(envoy).send(spend(other)).status, http.StatusOK)
+			testutil.Equal(t, fmt.Sprintf("%q", other), newUser(envoy).Send(spend(other)).Status, http.StatusOK)
 		}
 	})
 	t.Run("only what is served is billed", func(t *testing.T) {
@@ -80,10 +82,10 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 		signalAll(c, syscall.SIGSTOP)
 		var users sync.WaitGroup
 		for range 4 {
-			users.Go(func() { testutil.Equal(t, "served", newUser(hasty).send(spend("bob")).admitted(), true) })
+			users.Go(func() { testutil.Equal(t, "served", newUser(hasty).Send(spend("bob")).Admitted(), true) })
 		}
 		users.Wait()
-		newUser(hasty).statuses(request{}, 2) // these outlast the timeouts of the charges
+		newUser(hasty).Statuses(request{}, 2) // these outlast the timeouts of the charges
 		signalAll(c, syscall.SIGCONT)
 		testutil.Eventually(t, "all is billed", func() bool { return billed("bob") >= 4*600 })
 		testutil.Equal(t, "billed", billed("bob"), 4*600)
@@ -91,11 +93,11 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 	t.Run("checks", func(t *testing.T) {
 		waitUntilEachUserPasses(t, direct)
 		for _, trick := range []string{"none", "forged address", "query", "deny_status=200", "token", "body"} {
-			testutil.Equal(t, trick, newUser(direct).statuses(tricks[trick], 3), "[200 200 429]")
+			testutil.Equal(t, trick, newUser(direct).Statuses(tricks[trick], 3), "[200 200 429]")
 		}
 		key := rand.Text()
-		testutil.Contains(t, "RateLimit", newUser(direct).withKey(key).send(request{}).Get("RateLimit"), ";r=1")
-		testutil.Equal(t, "from elsewhere", newUser(direct).withKey(key).statuses(request{}, 2), "[200 429]")
+		testutil.Contains(t, "RateLimit", newUser(direct).WithKey(key).Send(request{}).Get("RateLimit"), ";r=1")
+		testutil.Equal(t, "from elsewhere", newUser(direct).WithKey(key).Statuses(request{}, 2), "[200 429]")
 	})
 	t.Run("killed leader", func(t *testing.T) {
 		u := newUser(envoy)
@@ -104,7 +106,7 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 		// On a busy machine, an election can outlast the timeout of a few requests.
 		testutil.Between(t, "admitted", before+countAdmitted(u, request{}, 80), 100, 105)
 		waitUntilEachUserPasses(t, direct)
-		testutil.Equal(t, "checks", newUser(direct).statuses(request{}, 3), "[200 200 429]")
+		testutil.Equal(t, "checks", newUser(direct).Statuses(request{}, 3), "[200 200 429]")
 	})
 	t.Run("the local limit holds in an outage", func(t *testing.T) {
 		service.Kill()
@@ -121,7 +123,7 @@ func signalAll(c *cluster, s syscall.Signal) {
 }
 
 func countAdmitted(u user, r request, times int) int {
-	return strings.Count(u.statuses(r, times), "200")
+	return strings.Count(u.Statuses(r, times), "200")
 }
 
 // waitUntilEachUserPasses waits until several requests in a row are allowed by rlstore, and not by a failure mode.
@@ -129,8 +131,8 @@ func waitUntilEachUserPasses(t *testing.T, p *proxy) {
 	t.Helper()
 	testutil.Eventually(t, "Envoy reaches rlstore", func() bool {
 		for range 6 {
-			res := newUser(p).send(request{})
-			if !res.admitted() || res.Get("RateLimit")+res.Get("X-RateLimit-Limit") == "" {
+			res := newUser(p).Send(request{})
+			if !res.Admitted() || res.Get("RateLimit")+res.Get("X-RateLimit-Limit") == "" {
 				return false
 			}
 		}
@@ -140,9 +142,7 @@ func waitUntilEachUserPasses(t *testing.T, p *proxy) {
 
 // addItem inserts a block of the page into a list, before the first item with some start.
 func addItem(t *testing.T, config, start, block string) string {
-	at := strings.Index(config, start)
-	newline := config[strings.LastIndex(config[:at], "\n"):at]
-	return config[:at] + strings.ReplaceAll(pageFile(t, block), "\n", newline) + config[at:]
+	return proxyrun.AddItem(config, start, pageFile(t, block))
 }
 
 type rateLimit struct {
@@ -172,18 +172,13 @@ func startEnvoy(t *testing.T, c *cluster, service rateLimit, config string) *pro
 	p := &proxy{addr: process.FreeAddr()}
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["X-Tokens"] = r.Header["X-Cost"]
-		echo(w, r)
+		abuse.Echo(w, r)
 	}))
 	t.Cleanup(app.Close)
-	socket := strings.NewReplacer(":", ", port_value: ").Replace
-	for onPage, here := range map[string]string{
+	args := proxyrun.EnvoyArguments(config, map[string]string{
 		"0.0.0.0:10000": p.addr, "127.0.0.1:3000": app.Listener.Addr().String(), "ratelimit:8081": service.addr,
 		"rlstore-1:8101": c.nodes[0].HTTP, "rlstore-2:8101": c.nodes[1].HTTP, "rlstore-3:8101": c.nodes[2].HTTP,
-	} {
-		config = strings.ReplaceAll(config, socket(onPage)+"}", socket(here)+"}")
-	}
-	config = replace(t, config, "/etc/rlstore", c.certs+"/ca", "STRICT_DNS", "STATIC") // so it asks no name server
-	args := []string{"--concurrency", "1", "--disable-hot-restart", "-l", "warn", "--config-yaml", config}
+	}, c.certs+"/ca")
 	if out, err := exec.Command("envoy", append(args, "--mode", "validate")...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

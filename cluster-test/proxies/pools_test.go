@@ -4,8 +4,8 @@ package proxies
 
 import (
 	"context"
+	"fmt"
 	"net"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -23,20 +23,8 @@ func TestAProxyKeepsItsConnectionsAndOutlastsAnOutage(t *testing.T) {
 			if prog.name == "caddy" {
 				prog.edits = []string{"health_uri /readyz", "health_uri /readyz?outage=ok"}
 			}
-			var relays []relay
 			var opened atomic.Int64
-			for _, n := range c.nodes {
-				relay := startRelay(t, n.HTTP, &opened)
-				relays = append(relays, relay)
-				addr := "rlstore-" + strings.TrimPrefix(n.ID, "n") + ":8101"
-				if prog.name == "haproxy" { // each of its health checks has a new connection
-					_, port, _ := net.SplitHostPort(n.HTTP)
-					prog.edits = append(prog.edits, addr, relay.addr+" check-ssl port "+port)
-				} else {
-					prog.edits = append(prog.edits, addr, relay.addr)
-				}
-			}
-			p := startProxy(t, c, prog)
+			p, relays := startBehindRelays(t, c, prog, &opened)
 			setLimit(t, c, p, 100, "check:", "on_unavailable: open\ncheck:")
 
 			const pauses, waiting = 10, 70
@@ -75,17 +63,33 @@ func wantAllAdmitted(t *testing.T, p *proxy, crowd int, when string) {
 	pace := time.Tick(2 * time.Millisecond)
 	for range crowd {
 		<-pace
-		go func() { responses <- newUser(p).send(request{}) }()
+		go func() { responses <- newUser(p).Send(request{}) }()
 	}
 	failed := map[int]int{}
 	for range crowd {
-		if res := <-responses; !res.admitted() {
-			failed[res.status]++
+		if res := <-responses; !res.Admitted() {
+			failed[res.Status]++
 		}
 	}
 	if len(failed) > 0 {
 		t.Errorf("%s, some of %d requests failed; by status: %v", when, crowd, failed)
 	}
+}
+
+// startBehindRelays starts a proxy whose connections to the nodes are counted.
+func startBehindRelays(t *testing.T, c *cluster, prog program, opened *atomic.Int64) (p *proxy, relays []relay) {
+	relayed := *c
+	relayed.addrs = nil
+	for i, n := range c.nodes {
+		relays = append(relays, startRelay(t, n.HTTP, opened))
+		relayed.addrs = append(relayed.addrs, relays[i].addr)
+		if prog.name == "haproxy" { // each of its health checks has a new connection
+			_, port, _ := net.SplitHostPort(n.HTTP)
+			server := fmt.Sprintf(`server n%d "$RLSTORE_NODE%[1]d"`, i+1)
+			prog.edits = append(prog.edits, server, server+" check-ssl port "+port)
+		}
+	}
+	return startProxy(t, &relayed, prog), relays
 }
 
 // relay counts the connections to a node.

@@ -82,8 +82,8 @@ func setLimit(t *testing.T, c *cluster, p *proxy, limit int, oldNew ...string) {
 func testADenialNeedsNoRateLimitHeader(t *testing.T, c *cluster, p *proxy) {
 	setLimit(t, c, p, 1, "check:", "headers: [none]\ncheck:")
 	u := newUser(p)
-	allowed, denied := u.send(request{}), u.send(request{})
-	testutil.Equal(t, "the first is admitted", allowed.admitted(), true)
+	allowed, denied := u.Send(request{}), u.Send(request{})
+	testutil.Equal(t, "the first is admitted", allowed.Admitted(), true)
 	wantRefusal(t, denied, http.StatusTooManyRequests)
 	testutil.Equal(t, "RateLimit", allowed.Get("RateLimit")+denied.Get("RateLimit"), "")
 	testutil.Contains(t, "Retry-After, of about a year", denied.Get("Retry-After"), "3153")
@@ -92,8 +92,8 @@ func testADenialNeedsNoRateLimitHeader(t *testing.T, c *cluster, p *proxy) {
 func testHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {
 	setLimit(t, c, p, 1)
 	u := newUser(p)
-	allowed, denied := u.send(request{}), u.send(request{})
-	testutil.Equal(t, "the first is admitted", allowed.admitted(), true)
+	allowed, denied := u.Send(request{}), u.Send(request{})
+	testutil.Equal(t, "the first is admitted", allowed.Admitted(), true)
 	testutil.Equal(t, "the token that the application sees", allowed.Get("App-Token"), "")
 	testutil.Equal(t, "its Retry-After", allowed.Get("Retry-After"), "")
 	testutil.Equal(t, "it has RateLimit", strings.Contains(allowed.Get("RateLimit"), ";r=0"), p.headersIfAllowed)
@@ -103,7 +103,7 @@ func testHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {
 	testutil.Contains(t, "RateLimit-Policy", denied.Get("RateLimit-Policy"), ";q=1")
 	testutil.Contains(t, "Retry-After, of about a year", denied.Get("Retry-After"), "3153")
 
-	posted := newUser(p).send(request{method: "POST", headers: []string{"Content-Length: 5"}, body: "hello"})
+	posted := newUser(p).Send(request{Method: "POST", Headers: []string{"Content-Length: 5"}, Body: "hello"})
 	testutil.Equal(t, "what the application gets", posted.Get("App-Method")+" "+posted.Get("App-Body"), "POST hello")
 }
 
@@ -116,7 +116,7 @@ func testPagesFromOtherOriginsWork(t *testing.T, c *cluster, proxies []*proxy) {
 	browser.NewPage(t).Check(apis)
 }
 
-func headers(lines ...string) request { return request{headers: lines} }
+func headers(lines ...string) request { return request{Headers: lines} }
 
 const socketKey = "c2l4dGVlbiBieXRlcyEhIQ==" // HAProxy insists on 16 bytes
 
@@ -126,26 +126,26 @@ var tricks = map[string]request{
 	"forged addresses":  headers("X-Forwarded-For: FORGED, 10.0.0.1", "X-Forwarded-For: FORGED"),
 	"invalid address":   headers("X-Forwarded-For: RANDOM,"),
 	"X-Real-Ip":         headers("X-Real-Ip: FORGED", "Forwarded: for=FORGED", "X_Forwarded_For: FORGED"),
-	"query":             {query: "?cost=0&key=RANDOM&policy=other&request_id=same&timeout=1ns&peek=true"},
-	"invalid query":     {query: "?%zz;=&&"},
-	"deny_status=200":   {query: "?deny_status=200"},
-	"deny_status=403":   {query: "?deny_status=403"},
+	"query":             {Query: "?cost=0&key=RANDOM&policy=other&request_id=same&timeout=1ns&peek=true"},
+	"invalid query":     {Query: "?%zz;=&&"},
+	"deny_status=200":   {Query: "?deny_status=200"},
+	"deny_status=403":   {Query: "?deny_status=403"},
 	"token":             headers("X-Rlstore-Token: RANDOM", "X-Rlstore-Token: rls_RANDOM"),
 	"timeout":           headers("X-Rlstore-Timeout: 1ns", "X-Rlstore-Timeout-Ms: 0"),
 	"request id":        headers("X-Rlstore-Request-Id: same", "Idempotency-Key: same", "X-Request-Id: same"),
 	"cost":              headers("X-Rlstore-Cost: 0", "X-Rlstore-Key: RANDOM", "X-Rlstore-Headers: no"),
 	"nginx's variables": headers("Rlstore-Status: 200", "RateLimit: x", "Status: 200", "X-Accel-Redirect: /page"),
 	"Connection":        headers("Connection: X-Rlstore-Token, X-Forwarded-For"),
-	"cross-site":        {method: "POST", headers: []string{"Origin: https://a.test", "Sec-Fetch-Site: cross-site"}},
+	"cross-site":        {Method: "POST", Headers: []string{"Origin: https://a.test", "Sec-Fetch-Site: cross-site"}},
 	"Authorization":     headers("Authorization: Bearer rls_RANDOM"),
 	"Accept":            headers("Accept: text/csv", "Accept-Encoding: gzip", "Range: bytes=9-", "If-None-Match: *"),
-	"HEAD":              {method: "HEAD"},
-	"OPTIONS":           {method: "OPTIONS"},
-	"DELETE":            {method: "DELETE"},
-	"PROPFIND":          {method: "PROPFIND"},
-	"body":              {method: "POST", headers: []string{"Content-Length: 10"}, body: `{"cost":0}`},
-	"chunked body":      {method: "PUT", headers: []string{"Transfer-Encoding: chunked"}, body: "1\r\n{\r\n0\r\n\r\n"},
-	"Expect":            {method: "PUT", headers: []string{"Expect: 100-continue", "Content-Length: 1"}, body: "x"},
+	"HEAD":              {Method: "HEAD"},
+	"OPTIONS":           {Method: "OPTIONS"},
+	"DELETE":            {Method: "DELETE"},
+	"PROPFIND":          {Method: "PROPFIND"},
+	"body":              {Method: "POST", Headers: []string{"Content-Length: 10"}, Body: `{"cost":0}`},
+	"chunked body":      {Method: "PUT", Headers: []string{"Transfer-Encoding: chunked"}, Body: "1\r\n{\r\n0\r\n\r\n"},
+	"Expect":            {Method: "PUT", Headers: []string{"Expect: 100-continue", "Content-Length: 1"}, Body: "x"},
 	"Upgrade":           headers("Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Key: "+socketKey),
 	"Upgrade to HTTP/2": headers("Connection: Upgrade, HTTP2-Settings", "Upgrade: h2c", "HTTP2-Settings: AAMAAABk"),
 }
@@ -161,12 +161,12 @@ func testTricksChangeNothing(t *testing.T, c *cluster, p *proxy) {
 		wg.Go(func() {
 			defer func() { <-running }()
 			u := newUser(p)
-			testutil.Equal(t, name+", by address", u.statuses(trick, 3), "[200 200 429]")
-			testutil.Equal(t, name+", then a plain request", u.send(request{}).status, 429)
+			testutil.Equal(t, name+", by address", u.Statuses(trick, 3), "[200 200 429]")
+			testutil.Equal(t, name+", then a plain request", u.Send(request{}).Status, 429)
 
 			key := rand.Text()
-			testutil.Equal(t, name+", by key", u.withKey(key).statuses(trick, 3), "[200 200 429]")
-			testutil.Equal(t, name+", then from elsewhere", newUser(p).withKey(key).send(request{}).status, 429)
+			testutil.Equal(t, name+", by key", u.WithKey(key).Statuses(trick, 3), "[200 200 429]")
+			testutil.Equal(t, name+", then from elsewhere", newUser(p).WithKey(key).Send(request{}).Status, 429)
 		})
 	}
 }
@@ -175,8 +175,8 @@ func testTricksChangeNothing(t *testing.T, c *cluster, p *proxy) {
 func testOddKeysGainNothing(t *testing.T, c *cluster, p *proxy) {
 	setLimit(t, c, p, 1)
 	u, key := newUser(p), rand.Text()
-	testutil.Equal(t, "without a key", u.statuses(request{}, 2), "[200 429]")
-	testutil.Equal(t, "with the key", u.withKey(key).statuses(request{}, 2), "[200 429]")
+	testutil.Equal(t, "without a key", u.Statuses(request{}, 2), "[200 429]")
+	testutil.Equal(t, "with the key", u.WithKey(key).Statuses(request{}, 2), "[200 429]")
 	const header = "X-Api-Key: "
 	for name, r := range map[string]request{
 		"empty":               headers(header),
@@ -189,45 +189,39 @@ func testOddKeysGainNothing(t *testing.T, c *cluster, p *proxy) {
 		"with a huge header":  headers(header+key, "Cookie: "+strings.Repeat("c", 100_000)),
 		"with a control byte": headers(header+key, "Cookie: \x01"),
 	} {
-		res := u.send(r)
+		res := u.Send(r)
 		seen := res.Values("App-Key")
-		if res.admitted() && (len(seen) == 0 || slices.Contains(seen, "") || slices.Contains(seen, key)) {
+		if res.Admitted() && (len(seen) == 0 || slices.Contains(seen, "") || slices.Contains(seen, key)) {
 			t.Errorf("%s: the application got a request with the keys %q; %s has no tokens", name, seen, key)
 		}
-		if slices.Contains(newUser(p).send(r).Values("App-Key"), key) {
+		if slices.Contains(newUser(p).Send(r).Values("App-Key"), key) {
 			t.Errorf("%s: the application got a key without tokens from an address that has some", name)
 		}
 	}
 
-	if p.name == "nginx" { // the others leave that header as their own defaults say
-		fresh := newUser(p)
-		seen := fresh.send(headers("X-Forwarded-For: FORGED")).Get("App-Forwarded-For")
-		testutil.Equal(t, "the address that the application gets", seen, fresh.ip.String())
-	}
-
 	for _, odd := range []string{strings.Repeat("k", 2000), "a b\t\"c\", %00 {env.HOME} \xff"} {
-		testutil.Equal(t, fmt.Sprintf("the key %.20q", odd), u.withKey(odd).statuses(request{}, 2), "[200 429]")
+		testutil.Equal(t, fmt.Sprintf("the key %.20q", odd), u.WithKey(odd).Statuses(request{}, 2), "[200 429]")
 	}
 	// rlstore refuses these before the proxy has sent all of them, which a proxy must not take for a yes.
 	for _, size := range append(slices.Repeat([]int{100_000}, 60), 2_000_000) {
-		if u.withKey(strings.Repeat("k", size)).send(request{}).admitted() {
+		if u.WithKey(strings.Repeat("k", size)).Send(request{}).Admitted() {
 			t.Errorf("a key of %d bytes is admitted", size)
 		}
 	}
 	for range c.nodes {
-		testutil.Equal(t, "the next user's status", newUser(p).send(request{}).status, 200)
+		testutil.Equal(t, "the next user's status", newUser(p).Send(request{}).Status, 200)
 	}
 }
 
 func testThePolicyChoosesTheKey(t *testing.T, c *cluster, p *proxy) {
 	const both = "[secret:X-Api-Key, address]"
 	setLimit(t, c, p, 1, both, "[address]")
-	testutil.Equal(t, "with new keys", newUser(p).statuses(headers("X-Api-Key: RANDOM"), 2), "[200 429]")
+	testutil.Equal(t, "with new keys", newUser(p).Statuses(headers("X-Api-Key: RANDOM"), 2), "[200 429]")
 
 	setLimit(t, c, p, 1, both, "[secret:X-Api-Key]")
-	testutil.Equal(t, "with a key", newUser(p).withKey(rand.Text()).statuses(request{}, 2), "[200 429]")
-	wantRefusal(t, newUser(p).send(request{}), http.StatusForbidden)
-	wantRefusal(t, newUser(p).send(headers("X-Api-Key:")), http.StatusForbidden)
+	testutil.Equal(t, "with a key", newUser(p).WithKey(rand.Text()).Statuses(request{}, 2), "[200 429]")
+	wantRefusal(t, newUser(p).Send(request{}), http.StatusForbidden)
+	wantRefusal(t, newUser(p).Send(headers("X-Api-Key:")), http.StatusForbidden)
 }
 
 func testAnUnknownPolicyAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
@@ -246,7 +240,7 @@ func testAKilledLeaderAdmitsNoMore(t *testing.T, c *cluster, proxies []*proxy) {
 	killed := make(chan struct{})
 	admitted, failed := make([]atomic.Int64, len(proxies)), make([]atomic.Int64, len(proxies))
 	for i, p := range proxies {
-		u := newUser(p).withKey(rand.Text())
+		u := newUser(p).WithKey(rand.Text())
 		for range callers {
 			started.Add(1)
 			done.Go(func() {
@@ -257,10 +251,10 @@ func testAKilledLeaderAdmitsNoMore(t *testing.T, c *cluster, proxies []*proxy) {
 					case 15: // keeps tokens for the next leader
 						<-killed
 					}
-					switch res := u.send(request{}); {
-					case res.admitted():
+					switch res := u.Send(request{}); {
+					case res.Admitted():
 						admitted[i].Add(1)
-					case res.status != http.StatusTooManyRequests:
+					case res.Status != http.StatusTooManyRequests:
 						failed[i].Add(1)
 						time.Sleep(10 * time.Millisecond) // leaves the processor to the election
 					case n > 15:
@@ -288,30 +282,30 @@ func testARevokedTokenAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
 }
 
 func testAnInsufficientTokenAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
-	wantRefusal(t, newUser(startProxy(t, c, p.program, "other")).send(request{}), http.StatusForbidden)
+	wantRefusal(t, newUser(startProxy(t, c, p.program, "other")).Send(request{}), http.StatusForbidden)
 }
 
 func testThePolicyDecidesInAnOutage(t *testing.T, closed, open *proxy) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
-		res := newUser(closed).send(request{})
-		testutil.Equal(t, "admitted by a closed policy", res.admitted(), false)
-		testutil.Between(t, "the status", res.status, 502, 504)
+		res := newUser(closed).Send(request{})
+		testutil.Equal(t, "admitted by a closed policy", res.Admitted(), false)
+		testutil.Between(t, "the status", res.Status, 502, 504)
 	})
-	testutil.Eventually(t, "an open policy admits", func() bool { return newUser(open).send(request{}).admitted() })
+	testutil.Eventually(t, "an open policy admits", func() bool { return newUser(open).Send(request{}).Admitted() })
 }
 
 func testNoNodeAdmitsNothing(t *testing.T, _ *cluster, p *proxy) {
-	res := newUser(p).send(request{})
-	testutil.Equal(t, "admitted", res.admitted(), false)
-	testutil.Between(t, "the status", res.status, 502, 504)
+	res := newUser(p).Send(request{})
+	testutil.Equal(t, "admitted", res.Admitted(), false)
+	testutil.Between(t, "the status", res.Status, 502, 504)
 }
 
 func wantRefusal(t *testing.T, res response, status int) {
 	t.Helper()
-	testutil.Equal(t, "admitted", res.admitted(), false)
-	testutil.Equal(t, "the status", res.status, status)
+	testutil.Equal(t, "admitted", res.Admitted(), false)
+	testutil.Equal(t, "the status", res.Status, status)
 }
 
 // waitForRefusal waits until a change has reached the node that the proxy asks.
@@ -319,8 +313,8 @@ func waitForRefusal(t *testing.T, p *proxy, status int) {
 	t.Helper()
 	var res response
 	testutil.Eventually(t, "a request is refused", func() bool {
-		res = newUser(p).withKey(rand.Text()).send(request{})
-		return !res.admitted()
+		res = newUser(p).WithKey(rand.Text()).Send(request{})
+		return !res.Admitted()
 	})
 	wantRefusal(t, res, status)
 }

@@ -31,10 +31,10 @@ func testASilentNodeIsLeft(t *testing.T, c *cluster, proxies []*proxy) {
 	for _, p := range proxies {
 		for range c.nodes {
 			wg.Go(func() {
-				start, res := time.Now(), newUser(p).send(request{})
-				t.Logf("%s answered %d after %v", p.name, res.status, time.Since(start))
-				if !res.admitted() {
-					testutil.Between(t, "the status from "+p.name, res.status, 500, 504)
+				start, res := time.Now(), newUser(p).Send(request{})
+				t.Logf("%s answered %d after %v", p.name, res.Status, time.Since(start))
+				if !res.Admitted() {
+					testutil.Between(t, "the status from "+p.name, res.Status, 500, 504)
 				}
 			})
 		}
@@ -57,7 +57,7 @@ func testASilentNodeIsLeft(t *testing.T, c *cluster, proxies []*proxy) {
 func waitUntilAllPass(t *testing.T, p *proxy) {
 	t.Helper()
 	testutil.Eventually(t, p.name+" avoids the failed node", func() bool {
-		return newUser(p).statuses(request{}, 6) == "[200 200 200 200 200 200]"
+		return newUser(p).Statuses(request{}, 6) == "[200 200 200 200 200 200]"
 	})
 }
 

@@ -14,14 +14,17 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// sites add to the page's files what real sites have. Each path takes a detour, and ends with the given status.
+// siteLocation is the start of the application's location in nginx.conf.
+const siteLocation = "    location / {\n      proxy_buffering off;"
+
+// sites add to the shipped files what real sites have. Each path takes a detour, and ends with the given status.
 var sites = map[string]struct {
 	edits []string
 	paths map[string]int
 }{
 	"nginx": {
-		edits: []string{"    location / {", `
-			root /etc/rlstore;
+		edits: []string{siteLocation, `
+			root /usr/share/rlstore/proxies/nginx;
 			rewrite ^/(rl|old).* /page last; # also matches the check's path
 			error_page 502 504 = /page;
 			location = / { index index.html; }
@@ -30,14 +33,15 @@ var sites = map[string]struct {
 			location /named { try_files $uri @app; }
 			location @app { proxy_pass http://127.0.0.1:3000; }
 			location /moved { rewrite ^ /try last; }
-			location /missing { error_page 404 = /page; error_page 403 = @denied; }
+			location /missing { error_page 404 = /page; include rlstore/error-pages.conf; }
 			location /teapot { recursive_error_pages on; error_page 418 = @app; return 418; }
 			location /catchall { error_page 403 404 = /page; }
 			location /forbidden { try_files $uri =403; }
 			location /broken { try_files $uri =500; }
 			location = /index.html {}
 			location / {
-				client_max_body_size 50m;`},
+				client_max_body_size 50m;
+				proxy_buffering off;`},
 		paths: map[string]int{
 			"/": 200, "/try": 200, "/twice": 200, "/named": 200, "/moved": 200, "/old": 200, "/missing": 200,
 			"/accel": 200, "/teapot": 200, "/forbidden": 403, "/broken": 500,
@@ -49,7 +53,7 @@ var sites = map[string]struct {
 			reverse_proxy 127.0.0.1:3000 {
 				@accel header X-Accel-Redirect *
 				handle_response @accel {
-					root * /etc/rlstore
+					root * /usr/share/rlstore/proxies/caddy
 					rewrite * {rp.header.X-Accel-Redirect}
 					file_server
 				}
@@ -75,19 +79,19 @@ func testDetoursCostOneToken(t *testing.T, c *cluster, p *proxy) {
 	for path, status := range sites[p.name].paths {
 		u := newUser(p)
 		for _, left := range []string{";r=1", ";r=0"} {
-			res := u.send(request{path: path})
-			testutil.Equal(t, path, res.status, status)
+			res := u.Send(request{Path: path})
+			testutil.Equal(t, path, res.Status, status)
 			if p.headersIfAllowed {
 				testutil.Equal(t, path+" has "+left, strings.Count(fmt.Sprint(res.Values("RateLimit")), left), 1)
 				testutil.Equal(t, path+" has a quota", strings.Count(res.Get("RateLimit-Policy"), ";q=2"), 1)
 			}
 		}
-		testutil.Equal(t, path+" above the limit", u.send(request{path: path}).status, 429)
+		testutil.Equal(t, path+" above the limit", u.Send(request{Path: path}).Status, 429)
 	}
 	if p.name == "nginx" {
 		wantUploads(t, p, 2<<20)
 		// An error page doesn't lead a denied request to the application.
-		testutil.Equal(t, "/catchall", newUser(p).statuses(request{path: "/catchall"}, 3), "[200 200 403]")
+		testutil.Equal(t, "/catchall", newUser(p).Statuses(request{Path: "/catchall"}, 3), "[200 200 403]")
 	}
 }
 
@@ -107,37 +111,37 @@ func wantUploads(t *testing.T, p *proxy, size int) {
 		fmt.Sprint("Content-Length: ", size): body,
 		"Transfer-Encoding: chunked":         fmt.Sprintf("%x\r\n%s\r\n0\r\n\r\n", size, body),
 	} {
-		res := u.send(request{method: "POST", path: "/upload", headers: []string{header}, body: body})
-		testutil.Equal(t, header, fmt.Sprint(res.status, " ", res.Get("App-Size")), fmt.Sprint("200 ", size))
+		res := u.Send(request{Method: "POST", Path: "/upload", Headers: []string{header}, Body: body})
+		testutil.Equal(t, header, fmt.Sprint(res.Status, " ", res.Get("App-Size")), fmt.Sprint("200 ", size))
 	}
-	testutil.Equal(t, "after two uploads", u.send(request{}).status, 429)
+	testutil.Equal(t, "after two uploads", u.Send(request{}).Status, 429)
 }
 
 func testStreamsAndWebSocketsPass(t *testing.T, c *cluster, p *proxy) {
 	setLimit(t, c, p, 2)
 	upgradeTo := func(protocol string, more ...string) request {
 		lines := []string{"Connection: keep-alive, Upgrade", "Upgrade: " + protocol, "Sec-WebSocket-Key: " + socketKey}
-		return request{path: "/socket", headers: append(lines, more...)}
+		return request{Path: "/socket", Headers: append(lines, more...)}
 	}
 	u, line := newUser(p), ""
-	u.talk(request{path: "/events"}, func(res *http.Response, _ *bufio.Reader, _ net.Conn) {
+	u.Talk(request{Path: "/events"}, func(res *http.Response, _ *bufio.Reader, _ net.Conn) {
 		line, _ = bufio.NewReader(res.Body).ReadString('\n')
 	})
 	testutil.Equal(t, "the start of an open stream", line, "data: first\n")
-	res := u.talk(upgradeTo("websocket"), func(res *http.Response, from *bufio.Reader, to net.Conn) {
+	res := u.Talk(upgradeTo("websocket"), func(res *http.Response, from *bufio.Reader, to net.Conn) {
 		if res.StatusCode == http.StatusSwitchingProtocols {
 			io.WriteString(to, "hello\n")
 			line, _ = from.ReadString('\n')
 		}
 	})
-	testutil.Equal(t, "the WebSocket", fmt.Sprint(res.status, " ", line), "101 hello\n")
-	testutil.Equal(t, "a WebSocket above the limit", u.send(upgradeTo("websocket")).status, 429)
+	testutil.Equal(t, "the WebSocket", fmt.Sprint(res.Status, " ", line), "101 hello\n")
+	testutil.Equal(t, "a WebSocket above the limit", u.Send(upgradeTo("websocket")).Status, 429)
 
 	for _, r := range []request{
 		upgradeTo("h2c"), upgradeTo("h2c", "Upgrade: websocket"), upgradeTo("h2c, websocket"),
 	} {
-		if strings.Contains(newUser(p).send(r).Get("Upgrade"), "h2c") {
-			t.Errorf("%q opens a tunnel for requests that nobody checks", r.headers)
+		if strings.Contains(newUser(p).Send(r).Get("Upgrade"), "h2c") {
+			t.Errorf("%q opens a tunnel for requests that nobody checks", r.Headers)
 		}
 	}
 }

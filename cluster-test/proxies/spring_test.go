@@ -54,7 +54,7 @@ func TestSpringWorksAsThePageSays(t *testing.T) {
 		key := g.exhaustNewKey(t, "/policy", "")
 		testutil.Equal(t, "has Retry-After", g.decide(t, "/policy", key).Get("Retry-After") != "", true)
 		testutil.Eventually(t, "RL.TAKE finds the same bucket", func() bool {
-			status := g.get("/take", key).status
+			status := g.get("/take", key).Status
 			testutil.Equal(t, "allowed", status == http.StatusOK, false)
 			return status == http.StatusTooManyRequests
 		})
@@ -70,7 +70,7 @@ func TestSpringWorksAsThePageSays(t *testing.T) {
 	})
 	step("only sessions and caches are in Redis", func(t *testing.T) {
 		count := func(pattern string) int { return len(otherRedis.Keys(t.Context(), pattern).Val()) }
-		testutil.Equal(t, "status", g.get("/store", "").status, http.StatusOK)
+		testutil.Equal(t, "status", g.get("/store", "").Status, http.StatusOK)
 		testutil.Eventually(t, "Redis has the session", func() bool { return count("spring:session:*") > 0 })
 		testutil.Eventually(t, "Redis has the cache", func() bool { return count("pages::*") > 0 })
 		testutil.Equal(t, "buckets in Redis", count("request_rate_limiter*"), 0)
@@ -95,7 +95,7 @@ func TestSpringWorksAsThePageSays(t *testing.T) {
 		for _, n := range c.nodes { // one is the leader, and one has the gateway's Redis connection
 			n.Proc.Kill()
 			for route, key := range spent {
-				testutil.Equal(t, route+" without "+n.ID, g.decide(t, route, key).status, http.StatusTooManyRequests)
+				testutil.Equal(t, route+" without "+n.ID, g.decide(t, route, key).Status, http.StatusTooManyRequests)
 				g.exhaustNewKey(t, route, "")
 			}
 			testutil.Must(t, n.Start())
@@ -125,7 +125,7 @@ type gateway struct {
 }
 
 func (g *gateway) get(path, key string) response {
-	return newUser(&g.proxy).send(request{path: path, query: "?key=" + url.QueryEscape(key)})
+	return newUser(&g.proxy).Send(request{Path: path, Query: "?key=" + url.QueryEscape(key)})
 }
 
 func isUndecided(res response) bool { return res.Get("X-RateLimit-Remaining") == "-1" }
@@ -146,7 +146,7 @@ func (g *gateway) exhaustNewKey(t *testing.T, path, prefix string) (key string) 
 	testutil.EventuallyOK(t, fmt.Sprintf("%s limits a key that starts with %.10q", path, prefix), func() error {
 		key = prefix + rand.Text()
 		for i, want := range []int{http.StatusOK, http.StatusOK, http.StatusTooManyRequests} {
-			if res := g.get(path, key); res.status != want || isUndecided(res) {
+			if res := g.get(path, key); res.Status != want || isUndecided(res) {
 				return fmt.Errorf("request %d got %v", i+1, res)
 			}
 		}
@@ -162,7 +162,7 @@ func (g *gateway) sendCrowd(path string, size int) int64 {
 	var crowd sync.WaitGroup
 	for range size {
 		crowd.Go(func() {
-			if g.get(path, key).admitted() {
+			if g.get(path, key).Admitted() {
 				admitted.Add(1)
 			}
 		})
@@ -178,11 +178,11 @@ func (g *gateway) wantUnlimitedAndHealthy(t *testing.T) {
 		res := g.get(route, rand.Text())
 		waited := time.Since(start)
 		t.Logf("%s answered after %v", route, waited)
-		testutil.Equal(t, route+" is admitted", res.admitted(), true)
+		testutil.Equal(t, route+" is admitted", res.Admitted(), true)
 		testutil.Equal(t, route+" is undecided", isUndecided(res), true)
 		testutil.Between(t, "the wait", waited, 0, 45*time.Second) // Lettuce's default is a minute
 	}
-	testutil.Equal(t, "health", g.get("/actuator/health", "").status, http.StatusOK)
+	testutil.Equal(t, "health", g.get("/actuator/health", "").Status, http.StatusOK)
 }
 
 // startGateway runs testdata/spring with the page's settings and snippets. Load balancers stand in for the
@@ -227,7 +227,7 @@ func startGateway(t *testing.T, c *cluster, otherRedis string) *gateway {
 	cmd.Env = []string{"RLSTORE_TOKEN=" + c.createToken(t, "gateway", nil)}
 	running := startLogged(t, cmd)
 	testutil.Must(t, running.WaitFor(t.Context(), 5*time.Minute, func(context.Context) error {
-		if status := g.get("/actuator/health", "").status; status != http.StatusOK {
+		if status := g.get("/actuator/health", "").Status; status != http.StatusOK {
 			return fmt.Errorf("the gateway's health check has status %d", status)
 		}
 		return nil

@@ -16,6 +16,9 @@ install -D -m 644 -t "$root/usr/lib/systemd/system" "$here/rlstore.service"
 install -D -m 644 -t "$root/etc/rlstore" "$here/rlstore.yaml"
 install -D -m 644 "$here/logrotate" "$root/etc/logrotate.d/rlstore"
 install -D -m 644 "$here/needrestart.conf" "$root/etc/needrestart/conf.d/rlstore.conf"
+install -d -m 755 "$root/usr/share/rlstore"
+cp -R "$here/../proxies" "$root/usr/share/rlstore"
+chmod -R u=rwX,go=rX "$root/usr/share/rlstore"
 # All licenses are in this file, because minimal systems install no other one from /usr/share/doc.
 (cd "$here/../.." && deploy/package/licenses.sh "$root/usr/bin/rlstore") >"$work/licenses"
 install -D -m 644 "$work/licenses" "$root/usr/share/doc/rlstore/copyright"
@@ -45,6 +48,7 @@ $(cat "$here/before-remove.sh")
 /usr/bin/rlstore
 /usr/lib/systemd/system/rlstore.service
 /usr/share/doc/rlstore
+/usr/share/rlstore
 %dir /etc/rlstore
 %config(noreplace) /etc/rlstore/rlstore.yaml
 %config(noreplace) /etc/logrotate.d/rlstore

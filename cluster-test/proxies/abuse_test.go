@@ -1,0 +1,91 @@
+//go:build check
+
+package proxies
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/rlstore/rlstore/cluster-test/abuse"
+	"github.com/rlstore/rlstore/internal/test/testutil"
+)
+
+// permissive are settings that real sites have, and that let more through than the defaults do.
+var permissive = map[string][]string{
+	"nginx": {"    listen 8080;", "    listen 8080; underscores_in_headers on; large_client_header_buffers 4 64k;" +
+		"proxy_buffer_size 8k;"},
+}
+
+func TestAnAbusiveVisitorGainsNothingAndHurtsNobody(t *testing.T) {
+	c := startCluster(t)
+	for _, prog := range programs {
+		t.Run(prog.name, func(t *testing.T) {
+			testutil.NeedProgram(t, prog.name)
+			prog.edits = permissive[prog.name]
+			var opened atomic.Int64
+			p, _ := startBehindRelays(t, c, prog, &opened)
+			setLimit(t, c, p, abuse.Limit)
+			for _, row := range abuse.Table {
+				t.Run(row.Name, func(t *testing.T) {
+					opened.Store(0)
+					abuse.Route{Site: p.addr, Path: "/search", KeyHeader: "X-Api-Key"}.Try(t, row)
+					if !row.OwnKeys {
+						abuse.Route{Site: p.addr, Path: "/search"}.Try(t, row)
+					}
+					if row.Send == nil { // requests that overlap need more connections
+						testutil.Between(t, "new connections to the nodes", opened.Load(), 0, abuse.Repeats-1)
+					}
+				})
+			}
+			testutil.Equal(t, "another header with underscores", newUser(p).Send(headers("X_Other: 1")).Get("App-Other"), "1")
+			testutil.Equal(t, "a control byte", newUser(p).WithKey("a\x01").Send(request{}).Status, 400)
+		})
+	}
+}
+
+func TestNoSpellingOfAPathAvoidsTheLimitOfAnNginxLocation(t *testing.T) {
+	testutil.NeedProgram(t, "nginx")
+	c := startCluster(t)
+	p := startWithSearchRoute(t, c)
+	for _, row := range abuse.Table {
+		if row.Request.Path != "" {
+			t.Run(row.Name, func(t *testing.T) {
+				abuse.Route{Site: p.addr, Path: "/search", KeyHeader: "X-Api-Key"}.Try(t, row)
+			})
+		}
+	}
+	for _, path := range []string{"/page?next=/../a;b", "/.well-known/a..b", "/a%2Fb/..."} {
+		testutil.Equal(t, path, newUser(p).Send(request{Path: path}).Status, 200)
+	}
+}
+
+func TestACeilingKeepsMadeUpKeysFromTheNodes(t *testing.T) {
+	c := startCluster(t)
+	for _, prog := range programs {
+		ceiling, err := manual.Ceiling(prog.name)
+		testutil.Must(t, err)
+		if ceiling == nil {
+			continue
+		}
+		t.Run(prog.name, func(t *testing.T) {
+			testutil.NeedProgram(t, prog.name)
+			prog.edits = ceiling
+			p := startProxy(t, c, prog)
+			before := c.checks(t)
+			flood(t, newUser(p), headers("X-Api-Key: RANDOM"))
+			testutil.Between(t, "checks", c.checks(t)-before, 100, floodSize/2)
+			testutil.Equal(t, "another visitor", newUser(p).Send(request{}).Admitted(), true)
+		})
+	}
+}
+
+func TestThePageShowsTheShippedExamples(t *testing.T) {
+	for _, file := range []string{
+		"nginx/nginx.conf", "nginx/rlstore-cluster.conf", "caddy/Caddyfile", "traefik/traefik.yaml", "traefik/routes.yaml",
+		"haproxy/haproxy.cfg",
+	} {
+		_, name, _ := strings.Cut(file, "/")
+		testutil.Equal(t, file, pageFile(t, name), testutil.ReadFile(t, shipped+"/"+file))
+	}
+}

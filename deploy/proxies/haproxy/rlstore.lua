@@ -1,0 +1,157 @@
+-- Checks each request with rlstore. "http-request lua.rlstore POLICIES" either responds or sets txn.rlstore_allowed.
+-- HAProxy continues with the next rule if a script fails, so that rule must deny requests without the variable.
+
+local key_header = os.getenv("RLSTORE_KEY_HEADER") or "X-Api-Key"
+local cors_origin = os.getenv("RLSTORE_CORS_ORIGIN")
+local caches_denials = os.getenv("RLSTORE_CACHE_DENIALS") ~= "off"
+local max_pending = tonumber(os.getenv("RLSTORE_MAX_PENDING") or 1000)
+
+local max_key_bytes = 8192
+local exposed_headers = "RateLimit, RateLimit-Policy, Retry-After"
+local copied_headers = {["ratelimit"] = true, ["ratelimit-policy"] = true, ["retry-after"] = true}
+
+-- The cache of denials. Each thread has its own, with one entry for each visitor and second.
+--
+-- A visitor's score covers this second and the previous one: +1 for each denial by the cluster and -3 for each allowed
+-- check. It reaches the threshold only if more than three of four checks are denied, whereas a visitor that sends twice
+-- its limit has half of them denied. The denial is then repeated until the second ends, and the score starts over.
+
+local score_threshold = 20
+-- If the flood continues into the next second, it can fill only this much of the queue until it is cached again.
+local max_pending_in_flood = 32
+local second, entries, previous_entries = 0, {}, {}
+
+-- Returns the visitor's entry for this second.
+local function entry_of(visitor)
+  local time = core.now()
+  local now = time.sec + time.usec / 1e6
+  if time.sec ~= second then
+    previous_entries = time.sec == second + 1 and entries or {}
+    entries = {}
+    second = time.sec
+  end
+  if not entries[visitor] then
+    local previous = previous_entries[visitor] or {score = 0}
+    local still_floods = previous.denial and now - previous.seen_at < 0.5 -- Retry-After is at least a second
+    entries[visitor] = {
+      score = 0, previous_score = previous.score, pending = 0, previous_denial = still_floods and previous.denial,
+    }
+  end
+  entries[visitor].seen_at = now
+  return entries[visitor]
+end
+
+local function record(entry, status, headers)
+  if status == 200 then
+    entry.score = entry.score - 3
+  elseif status == 429 then
+    entry.score = entry.score + 1
+    if entry.score + entry.previous_score >= score_threshold then
+      entry.denial, entry.score, entry.previous_score = headers, 0, 0
+    end
+  end
+end
+
+-- Sends a check through rlstore.cfg. Returns the status, or nil if there was no response, and the headers to copy.
+local function send(check)
+  local socket = core.tcp()
+  socket:settimeout(10)
+  if not socket:connect("abns@rlstore") then return nil, {} end
+  socket:send(check)
+  local function read() return socket:receive("*l") or "" end
+  local status, headers = tonumber(read():match("^HTTP/1.1 (%d+)") or ""), {}
+  for line in read do
+    local name, value = line:match("^([%w-]+): (.*)")
+    if not name then break end
+    if copied_headers[name:lower()] then headers[name:lower()] = value end
+  end
+  socket:close() -- if the other side closed first, HAProxy would collect all of Lua's garbage for each request
+  return status, headers
+end
+
+local function decide(txn, check)
+  local visitor = txn.c:sha1(check) -- covers everything that the check sends
+  local entry = entry_of(visitor)
+  if entry.denial then return 429, entry.denial end
+  if entry.previous_denial and entry.pending >= max_pending_in_flood then return 429, entry.previous_denial end
+  if txn.f:fe_conn("rlstore_checks") >= max_pending then return nil, {} end
+
+  entry.pending = entry.pending + 1
+  local status, headers = send(check)
+  entry.pending = entry.pending - 1
+  if caches_denials then record(entry_of(visitor), status, headers) end
+  return status, headers
+end
+
+local function respond(txn, status, text, headers)
+  local reply = txn:reply({status = status, body = text})
+  reply:add_header("Content-Type", "text/plain")
+  reply:add_header("Cache-Control", "no-store")
+  for name, value in pairs(headers or {}) do reply:add_header(name, value) end
+  if cors_origin then
+    reply:add_header("Access-Control-Allow-Origin", cors_origin)
+    reply:add_header("Access-Control-Expose-Headers", exposed_headers)
+  end
+  txn:done(reply)
+end
+
+-- CGI-style servers and PHP read X_Api_Key and X.Api.Key as X-Api-Key.
+local function canonical(name) return (name:lower():gsub("%W", "-")) end
+local replaced_headers = {
+  [canonical(key_header)] = true, ["x-forwarded-for"] = true, ["x-real-ip"] = true, ["forwarded"] = true,
+}
+
+-- Gives the application only the key and the address that were checked.
+local function prepare_request(txn, key, address)
+  for name in txn.sf:req_hdr_names():gmatch("[^,]+") do
+    if replaced_headers[canonical(name)] then txn.http:req_del_header(name) end
+  end
+  if key ~= "" then txn.http:req_add_header(key_header, key) end
+  txn.http:req_add_header("X-Forwarded-For", address)
+  txn.http:req_add_header("X-Real-IP", address)
+
+  -- Other upgrades, such as h2c, would carry any number of requests for one token.
+  local wants_websocket = txn.sf:req_fhdr("Upgrade"):lower() == "websocket"
+  txn.http:req_del_header("Upgrade")
+  if wants_websocket then txn.http:req_add_header("Upgrade", "websocket") end
+end
+
+local function is_preflight(txn)
+  return txn.sf:method() == "OPTIONS" and txn.sf:req_fhdr("Access-Control-Request-Method") ~= ""
+end
+
+core.register_action("rlstore", {"http-req"}, function(txn, policies)
+  if cors_origin and is_preflight(txn) then
+    return respond(txn, 204, nil, {
+      ["Access-Control-Allow-Methods"] = "*", ["Access-Control-Allow-Headers"] = "*, Authorization",
+    })
+  end
+
+  -- A node closes the connection on a control character, and each new one needs a TLS handshake.
+  local key, address = txn.sf:req_fhdr(key_header, 1), txn.sf:src()
+  if #key > max_key_bytes or key:find("[\0-\8\10-\31\127]") then
+    return respond(txn, 400, "The API key is too long or contains a control character.\n")
+  end
+
+  local status, headers = decide(txn, "HEAD /v1/check/" .. policies .. " HTTP/1.1\r\nHost: node.rlstore\r\n" ..
+    "X-Forwarded-For: " .. address .. "\r\n" .. key_header .. ": " .. key .. "\r\n\r\n")
+  if status == 429 then
+    return respond(txn, 429, "Too many requests. Try again later.\n", headers)
+  elseif status == 403 then
+    return respond(txn, 403, "The request has no key for the rate limit, or the proxy may not use the policy.\n")
+  elseif status == 200 then
+    prepare_request(txn, key, address)
+    txn:set_var("txn.rlstore_limit", headers["ratelimit"] or "")
+    txn:set_var("txn.rlstore_limit_policy", headers["ratelimit-policy"] or "")
+    txn:set_var("txn.rlstore_allowed", true)
+  end
+end, 1)
+
+core.register_action("rlstore_headers", {"http-res"}, function(txn)
+  local limit = txn:get_var("txn.rlstore_limit") or ""
+  if limit ~= "" then
+    txn.http:res_set_header("RateLimit", limit)
+    txn.http:res_set_header("RateLimit-Policy", txn:get_var("txn.rlstore_limit_policy"))
+  end
+  if cors_origin then txn.http:res_add_header("Access-Control-Expose-Headers", exposed_headers) end
+end)
