@@ -14,7 +14,7 @@ import { creditsPath, encodeCredit, grantName, toCreditChange, toCreditList } fr
 import type { CreditChange, CreditList, CreditOptions } from "./types/credits.js";
 import { OPEN_RECEIPT, openRefund, toDecision, toState } from "./types/decision.js";
 import type { Decision, Refund, State, WireDecision, WireState } from "./types/decision.js";
-import { optionChecker } from "./types/options.js";
+import { isObject, optionChecker } from "./types/options.js";
 import { checkOneKey, checkThenWorks, encodeOverride, overridesPath, toOverride, toPlan } from "./types/overrides.js";
 import type { BanOptions, Override, OverrideId, OverrideOptions, PlanOptions } from "./types/overrides.js";
 import { refundsOf, type Take } from "./types/refunds.js";
@@ -184,7 +184,7 @@ export class Client {
       return decision;
     };
     const fail = (error: unknown) => {
-      const isRefundable = mayApplyLate(error) && options.requestId === undefined;
+      const isRefundable = mayApplyLate(error) && isObject(options) && options.requestId === undefined;
       if (isRefundable) this.#unknownTakes.set(options, { policy, key, json: take, sent });
       return this.#outage.decide(error, { policy, key, ...options });
     };
@@ -194,12 +194,13 @@ export class Client {
   #refundLater(options: CostOptions, needsReceipt: boolean): void {
     const take = this.#unknownTakes.get(options);
     if (!take) return;
-    this.#cleanup.add<WireDecision>("/v1/take", take.json, (wire, replayedAt) => this.#keepOpen(async () => {
+    const undo = (wire: WireDecision, replayedAt: number) => this.#keepOpen(async () => {
       const decision = toDecision(wire);
       const countsAttempt = decision.duplicate && needsReceipt && !decision.receipt;
       const since = decision.duplicate ? take.sent : replayedAt;
       if (!countsAttempt) await this.#undo({ ...take, options, decision, since });
-    }));
+    });
+    this.#cleanup.add("/v1/take", take.json, { undo });
   }
 
   async #undo(take: Take): Promise<void> {
@@ -305,7 +306,7 @@ export class Client {
     if (receipt === OPEN_RECEIPT) return openRefund();
     const sendBy = performance.now() + (withinMs ?? Infinity);
     const call = this.#cluster.call<Answer>("/v1/refund", json, repeatOf(options), { withinMs });
-    call.catch((error: RlstoreError) => error.retryable && cleanup?.add("/v1/refund", json, undefined, sendBy));
+    call.catch((error: RlstoreError) => error.retryable && cleanup?.add("/v1/refund", json, { sendBy }));
     const wire = await this.#forgetAround(call, { policy, key }, ...(options.also ?? []));
     return { ...toState(wire), refunded: wire.refunded };
   }
@@ -623,8 +624,7 @@ export class Client {
     const json = withField(request, "on_expiry", extras.onExpiry === "cancel" && "cancel");
     const holdOf = (wire: Answer) => {
       const id = wire.reservation_id ?? wire.permit_id;
-      const owner = `key ${JSON.stringify(key)} of policy ${JSON.stringify(policy)}`;
-      return new Hold(this.#cluster, this.#retries, this.#cleanup, owner, id && `${path}/${id}`, ttlMs);
+      return new Hold(this.#cluster, this.#retries, this.#cleanup, { policy, key }, id && `${path}/${id}`, ttlMs);
     };
     const undo = (wire: Answer, replayedAt: number) => this.#keepOpen(async () => {
       if (!wire.permit_id) return holdOf(wire).cancel().catch(this.onError);
@@ -634,7 +634,7 @@ export class Client {
       if (!wasServed) await this.#undo(take);
     });
     const wire = await this.#cluster.call<Answer>(path, json, repeatOf({ requestId }), extras).catch((error) => {
-      if (mayApplyLate(error)) this.#cleanup.add(path, json, undo);
+      if (mayApplyLate(error)) this.#cleanup.add(path, json, { undo });
       throw error;
     });
     const decision = toDecision(wire);

@@ -11,6 +11,7 @@ import { promisify } from "node:util";
 import { addressKey, Client, DeniedError, hashed, NotAppliedError, RlstoreError } from "../dist/index.js";
 import { slotOf } from "../dist/transport/slot.js";
 import { binary, eventually, freeAddress, listen, startNode } from "./node.mjs";
+import { startRelay } from "./relay.mjs";
 
 const node = await startNode();
 const { client } = node;
@@ -168,6 +169,33 @@ describe("client", { concurrency: 3 }, () => {
       closed.events({ follow: true }).next(),
     ]);
     await eventually(() => assert.deepEqual(names, ["timeout", ...methods, ...ofPolicy, "atomc", "price", "follow"]));
+  });
+
+  test("options that aren't an object get one warning in each method, and a take still fails open", async (t) => {
+    const owners = [];
+    const ownerIn = (message) => /^the options of (\w+) .*\{ cost: 50 \}/.exec(message)?.[1] ?? message;
+    const collect = ({ code, message }) => code === "unknown-option" && owners.push(ownerIn(message));
+    process.on("warning", collect);
+    t.after(() => process.off("warning", collect));
+    assert.equal((await client.take("ten", "positional", 5)).remaining, 9);
+
+    const relay = Object.assign(await startRelay(t, node), { mode: "silent" });
+    const stalled = new Client({ endpoints: [relay.url], timeoutMs: 200, onUnavailable: "open", onError() {} });
+    assert.equal((await stalled.take("ten", "k", 50)).source, "open");
+    await stalled.close();
+
+    const ofKey = ["peek", "refund", "reset", "pause", "unblock", "ban", "addCredits", "withReservation", "withPermit"];
+    const ofPolicy = ["usage", "setOverride", "removeOverride"];
+    for (const value of [50, "50", true]) {
+      await Promise.allSettled([
+        ...ofKey.map((name) => stalled[name]("ten", "k", value)),
+        ...ofPolicy.map((name) => stalled[name]("ten", value)),
+        stalled.setPlan("ten", "k", "pro", value),
+        stalled.takeBatch([], value),
+        stalled.events(value).next(),
+      ]);
+    }
+    await eventually(() => assert.deepEqual(owners, ["take", ...ofKey, ...ofPolicy, "setPlan", "takeBatch", "events"]));
   });
 
   test("a commit has a result, and a denial names its policy", async () => {

@@ -278,3 +278,16 @@ test("replays are bounded in number and in concurrency", async () => {
   for (let i = 0; i < 5000; i++) cleanup.add("/v1/permits", "");
   await eventually(() => assert.deepEqual(count, { sent: 1024, inFlight: 0, most: 8 }));
 });
+
+test("a full queue drops the replays of the key that has the most", async () => {
+  const sent = [];
+  const post = ({ path }) => sent.push(path);
+  const cleanup = new Cleanup({ health: {}, attemptMs() {}, post, retry: async (_, attempt) => attempt() });
+  cleanup.add("early", '{"key":"early"}');
+  for (let i = 0; i < 600; i++) {
+    cleanup.add("flood", '{"key":"flood"}');
+    cleanup.add("flood", "", { key: "flood" });
+  }
+  for (let i = 0; i < 3; i++) cleanup.add("late", '{"key":"late"}');
+  await eventually(() => assert.deepEqual(sent, ["early", ...Array(1020).fill("flood"), "late", "late", "late"]));
+});

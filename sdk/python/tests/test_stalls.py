@@ -383,6 +383,29 @@ def test_timeouts_reach_the_breaker_and_leave_bounded_work(kind: type, relay: Re
 
 
 @both_clients
+def test_a_full_queue_drops_the_replays_of_the_key_that_has_the_most(
+    kind: type, relay: Relay, policy: Policy, monkeypatch: Any
+) -> None:
+    monkeypatch.setattr(cleanup, "MAX_PENDING", 5)
+    monkeypatch.setattr(cleanup, "MAX_WORKERS", 0)  # so that the queue stays as it is
+
+    async def run(jobs: str) -> None:
+        async with connect(kind, relay) as caller:
+
+            def time_out(key: str) -> None:
+                scope = caller.client.acquire(jobs, key)
+                scope._undo_later(scope._request(), None)
+
+            for key in ["early", *["flood"] * 20, "late"]:
+                time_out(key)
+            await caller.hold("acquire", jobs, "holder", work=lambda: setattr(relay, "loses", "requests"))
+            keys = [replay.key for replay in caller.client._transport().cleanup._pending]
+            assert keys == ["early", "flood", "flood", "late", "holder"]
+
+    asyncio.run(run(policy(RUNNING)))
+
+
+@both_clients
 def test_close_does_not_wait_for_a_replay(kind: type, relay: Relay) -> None:
     async def run() -> None:
         async with connect(kind, relay, timeout=240) as caller:

@@ -1,8 +1,9 @@
 import { closedError, type RlstoreError } from "../errors.js";
 import { performance, sleep } from "../timers.js";
+import { keyIn } from "../types/request.js";
 import { type Cluster, MAX_TIMEOUT_MS } from "./cluster.js";
 
-const MAX_PENDING = 1024; // further grants are left to expire
+const MAX_PENDING = 1024; // the grants of dropped replays are left to expire
 const MAX_IN_FLIGHT = 8; // each needs a connection
 const PAUSE_MS = 250; // after a failure; the process may exit in it
 const MAX_LOOKUPS = 4; // they span six seconds, because they can overtake a call that a node holds for five
@@ -13,12 +14,20 @@ export const FOREIGN_RECEIPT = "rct_CAAAAAAAAAA"; // well-formed, for no tokens,
 type Undo<T> = (answer: T, since: number) => Promise<unknown>;
 
 interface Replay {
+  key: string;
   path: string;
   body: string;
   undo?: Undo<never>;
   /** A time of `performance.now()`, after which the shard forgets the request id, or a refund's window ends. */
   until: number;
   lookupsLeft: number;
+}
+
+interface ReplayOptions<T> {
+  undo?: Undo<T>;
+  sendBy?: number;
+  /** Whose call it is, if the body doesn't say. */
+  key?: string;
 }
 
 /**
@@ -37,9 +46,9 @@ export class Cleanup {
     this.#cluster = cluster;
   }
 
-  add<T>(path: string, body: string, undo?: Undo<T>, sendBy: number = Infinity): void {
+  add<T>(path: string, body: string, { undo, sendBy = Infinity, key = keyIn(body) }: ReplayOptions<T> = {}): void {
     const until = Math.min(sendBy, performance.now() + MAX_TIMEOUT_MS);
-    this.#enqueue({ path, body, undo, until, lookupsLeft: MAX_LOOKUPS });
+    this.#enqueue({ key, path, body, undo, until, lookupsLeft: MAX_LOOKUPS });
   }
 
   close(): void {
@@ -47,9 +56,17 @@ export class Cleanup {
   }
 
   #enqueue(replay: Replay): void {
-    if (this.#pending.length >= MAX_PENDING) return;
     this.#pending.push(replay);
+    if (this.#pending.length > MAX_PENDING) this.#dropOne();
     if (!this.#isRunning) void this.#run();
+  }
+
+  /** Drops the last replay of the key that has the most, so that one visitor can't crowd out the others. */
+  #dropOne(): void {
+    const counts = new Map<string, number>();
+    for (const { key } of this.#pending) counts.set(key, (counts.get(key) ?? 0) + 1);
+    const most = Math.max(...counts.values());
+    this.#pending.splice(this.#pending.findLastIndex(({ key }) => counts.get(key) === most), 1);
   }
 
   async #enqueueLater(replay: Replay): Promise<void> {

@@ -4,6 +4,7 @@ import { Clock } from "./clock.js";
 import { type Attempt, type ConnectionOptions, Endpoint } from "./endpoint.js";
 import { Health } from "./health.js";
 import { Leaders, type Target } from "./leaders.js";
+import { ConnectionQueue } from "./queue.js";
 import { enoughAttempts, tlsMistake } from "./tls.js";
 import { SLOW_MEMORY_MS, Watch } from "./watch.js";
 
@@ -46,12 +47,14 @@ export class Cluster {
   readonly timeoutMs: number;
   readonly #endpoints: Endpoint[];
   readonly #watch: Watch;
+  readonly #queue: ConnectionQueue;
   readonly leaders: Leaders;
   #slowUntil = -Infinity; // a time of `performance.now()`
 
   constructor(urls: readonly string[], timeoutMs: number, options: ConnectionOptions) {
     this.clock = new Clock(Math.min(timeoutMs, ATTEMPT_MS));
-    this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock));
+    this.#queue = new ConnectionQueue(this.clock, () => this.#usable()?.hasRoom ?? true);
+    this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock, () => this.#queue.wake()));
     this.#watch = new Watch(this.#endpoints, this.clock);
     this.leaders = new Leaders(this.#endpoints);
     this.health = new Health(this.#endpoints, this.clock);
@@ -64,7 +67,7 @@ export class Cluster {
     const request = { method, headers, passes, onWarnings, path, body, unsafe: repeat === "unsafe" };
     const attempt: Try<T> = (deadline, sendBy, tries) =>
       this.post({ ...request, timeoutMs: this.attemptMs(deadline), sendBy, tries });
-    return this.retry(repeat, attempt, options.withinMs);
+    return this.retry(repeat, attempt, options.withinMs, body);
   }
 
   /**
@@ -94,11 +97,13 @@ export class Cluster {
       const answer = await endpoint.post<T>(attempt, shouldLeave);
       watch.answered(endpoint, start);
       this.health.answered();
+      this.#queue.answered();
       if (isLate()) watch.answeredLate();
       return answer;
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
       if (error.retryable) this.leaders.forget(endpoint);
+      if (!isOutage(error) && !isUnanswered(error)) this.#queue.answered();
       if (isUnanswered(error)) {
         watch.failed(endpoint);
         // The next attempt will be long, and a firewall may have forgotten the other nodes' connections too.
@@ -122,12 +127,13 @@ export class Cluster {
   /**
    * Repeats `attempt` until it succeeds, fails for good, or the time is up. `withinMs` can shorten that time. Like the
    * life of a request id, it also passes while the event loop is blocked. In an outage, there is only one attempt.
+   * With `queuedBody`, each attempt waits in the {@link ConnectionQueue}. Other callers must bound their own requests.
    */
-  async retry<T>(repeat: Repeat, attempt: Try<T>, withinMs: number = Infinity): Promise<T> {
+  async retry<T>(repeat: Repeat, attempt: Try<T>, withinMs: number = Infinity, queuedBody?: string): Promise<T> {
     this.clock.acquire();
     const start = performance.now();
     const idLifeMs = repeat === "disposable" ? DISPOSABLE_TIMEOUT_MS : MAX_TIMEOUT_MS;
-    const deadline = this.clock.now(start) + Math.min(this.timeoutMs, withinMs, idLifeMs);
+    let deadline = this.clock.now(start) + Math.min(this.timeoutMs, withinMs, idLifeMs);
     let sendBy = start + withinMs;
     let unknown = false; // once an attempt may have been applied, no later refusal can rule that out
     let overQuota: RlstoreError | undefined; // a later timeout must not hide it, or the take could fail open
@@ -136,7 +142,11 @@ export class Cluster {
       for (let failures = 1; ; failures++) {
         const began = this.clock.now();
         try {
-          return await attempt(deadline, sendBy, failures - 1);
+          if (queuedBody === undefined) return await attempt(deadline, sendBy, failures - 1);
+          return await this.#queue.run(queuedBody, deadline, sendBy, (extended) => {
+            deadline = extended;
+            return attempt(deadline, sendBy, failures - 1);
+          });
         } catch (failure) {
           if (!(failure instanceof RlstoreError)) throw failure;
           unknown ||= failure.outcome === "unknown" && repeat !== "read-only";
@@ -177,11 +187,15 @@ export class Cluster {
    * answers probes is worth asking.
    */
   choose(target?: Target): Endpoint {
-    if (!this.health.isOut) return (target && this.leaders.find(target)) || this.#watch.current;
-    const endpoint = this.startingWith().find((each) => this.health.answering.has(each));
+    const endpoint = this.#usable(target);
     if (endpoint) return endpoint;
     const message = "no node answers, so the call was not sent; the client keeps looking for one";
     throw new NotAppliedError("unavailable", message, { retryable: true });
+  }
+
+  #usable(target?: Target): Endpoint | undefined {
+    if (!this.health.isOut) return (target && this.leaders.find(target)) || this.#watch.current;
+    return this.startingWith().find((each) => this.health.answering.has(each));
   }
 
   /** Returns the pause after an attempt from the time `began`. However long, it leaves time for a last attempt. */

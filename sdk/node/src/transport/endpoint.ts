@@ -48,6 +48,8 @@ interface Answer {
 const NODE_SHARE = 0.8;
 const WATCH_INTERVAL_MS = 15;
 const PING_TIMEOUT_MS = 1000; // like that of an attempt
+// Each costs the event loop milliseconds. Open connections have no bound, because a distant client needs many.
+const MAX_HANDSHAKES = 16;
 
 /** The connections to one address. Idle ones don't keep the process alive. */
 export class Endpoint {
@@ -60,12 +62,15 @@ export class Endpoint {
   readonly #lookup = new Lookup((address, signal) => this.#ping(address, signal));
   readonly #answeredAt = new WeakMap<object, number>(); // by socket, on the clock
   #staleUntil = -Infinity; // a connection whose last answer isn't newer gets no more requests
+  readonly #onRoom: () => void;
+  readonly #handshakes = new Set<object>(); // in progress, including those that still connect
   #hasAnswered = false; // so its scheme is right
   readonly #routes = new Set<string>(); // on which a node has answered
   #isEmptyGateway = false; // one of them has got a plain 404 since the last answer of a node
   readonly #headers: OutgoingHttpHeaders = { "Content-Type": "application/json" };
 
-  constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock) {
+  /** It calls `onRoom` whenever {@link hasRoom} may have become true. */
+  constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock, onRoom: () => void) {
     if (!/^https?:\/\//.test(endpoint)) throw new TypeError("an endpoint must be a URL such as http://127.0.0.1:8101");
     this.#url = new URL(endpoint);
     this.#clock = clock;
@@ -73,12 +78,19 @@ export class Endpoint {
     this.#trust = ca ? { ca, allowPartialTrustChain: true } : {}; // ignored before Node.js 20.18 and 22.9
     const pool = { keepAlive: true, timeout: 30_000 }; // drop idle connections before a node or a NAT does
     this.#agent = this.#secure ? new https.Agent({ ...pool, ...this.#trust }) : new http.Agent(pool);
+    this.#onRoom = onRoom;
+    this.#agent.on("free", onRoom);
     if (!token) return;
     if (!/^[ -~]+$/.test(token.trim())) throw new TypeError("the token must be printable ASCII");
     if (!this.#secure && !plainToken && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(this.#url.hostname)) {
       throw new TypeError(`the token would reach ${this.#url.origin} unencrypted; use https, or set plainToken`);
     }
     this.#headers.Authorization = `Bearer ${token.trim()}`;
+  }
+
+  /** Whether a request would find an idle connection, or could open one without too many handshakes in progress. */
+  get hasRoom(): boolean {
+    return this.#handshakes.size < MAX_HANDSHAKES || Object.values(this.#agent.freeSockets).flat().length > 0;
   }
 
   /** Sends a request once, and returns the JSON of its answer. While it waits, it keeps asking `shouldLeave`. */
@@ -136,6 +148,15 @@ export class Endpoint {
     });
   }
 
+  /** Returns a function that ends it. Only its first call counts. */
+  #beginHandshake(): () => void {
+    const handshake = {};
+    this.#handshakes.add(handshake);
+    return () => {
+      if (this.#handshakes.delete(handshake)) this.#onRoom();
+    };
+  }
+
   #nodeAnswered(attempt: Attempt): void {
     this.#routes.add(routeOf(attempt));
     this.#isEmptyGateway = false;
@@ -172,6 +193,7 @@ export class Endpoint {
         headers: { ...this.#headers, ...headers, ...nodeTimeout },
         signal,
       });
+      const endHandshake = this.#secure && !request.reusedSocket ? this.#beginHandshake() : undefined;
       const expire = () => request.destroy(new Error(`no answer within ${timeoutMs} ms`));
       const stopExpiry = this.#clock.after(timeoutMs, expire);
       let phase: "connecting" | "handshake" | "sent" = "connecting";
@@ -187,6 +209,7 @@ export class Endpoint {
       };
       const fail = (cause: NodeJS.ErrnoException) => {
         stopTimers();
+        endHandshake?.();
         const isFallback = this.#hasAnswered && isPlainText(cause.message); // a load balancer's error page
         const badTls = !isFallback && isTlsError(cause, phase === "handshake");
         if (badTls || isFallback) this.#lookup.rotate();
@@ -200,6 +223,7 @@ export class Endpoint {
       };
       request.on("error", fail);
       const send = () => {
+        endHandshake?.();
         const late = performance.now() > sendBy;
         phase = late ? "connecting" : "sent";
         if (late) request.destroy(new Error("the time to send the request has passed"));

@@ -1,7 +1,7 @@
 import { OutcomeUnknownError, type RlstoreError } from "../errors.js";
 import { after, afterThisTurn, type Cancel, performance } from "../timers.js";
 import type { Decision } from "../types/decision.js";
-import type { Costs } from "../types/request.js";
+import type { Budget, Costs } from "../types/request.js";
 import type { Cleanup } from "./cleanup.js";
 import type { Caller } from "./cluster.js";
 import { type Ending, finalError, type Retries } from "./retries.js";
@@ -46,7 +46,7 @@ export class Hold {
   readonly #cluster: Caller;
   readonly #retries: Retries;
   readonly #cleanup: Cleanup;
-  readonly #owner: string; // the key and the policy, for errors
+  readonly #owner: Budget;
   readonly #path: string | undefined; // undefined if the cluster holds nothing, because enforcement is off
   readonly #ttlMs: number;
   readonly #lost = new AbortController();
@@ -57,7 +57,7 @@ export class Hold {
   #ending?: Ending; // the latest commit or cancel
 
   constructor(
-    cluster: Caller, retries: Retries, cleanup: Cleanup, owner: string, path: string | undefined, ttlMs: number,
+    cluster: Caller, retries: Retries, cleanup: Cleanup, owner: Budget, path: string | undefined, ttlMs: number,
   ) {
     this.#cluster = cluster;
     this.#retries = retries;
@@ -110,7 +110,7 @@ export class Hold {
   async release(): Promise<void> {
     this.stop();
     await this.#call("release", "").catch((error: RlstoreError) => {
-      if (error.retryable) this.#cleanup.add(`${this.#path}/release`, "");
+      if (error.retryable) this.#cleanup.add(`${this.#path}/release`, "", { key: this.#owner.key });
       throw error;
     });
   }
@@ -137,10 +137,11 @@ export class Hold {
   async #settle(action: "commit" | "cancel", body: string): Promise<Settlement | undefined> {
     if (this.#path === undefined) return;
     const replaces = this.#ending !== undefined && this.#retries.remove(this.#ending);
+    const owner = `key ${JSON.stringify(this.#owner.key)} of policy ${JSON.stringify(this.#owner.policy)}`;
     const ending = (this.#ending = {
       path: `${this.#path}/${action}`,
       body,
-      what: `the ${action}${body && ` ${body}`} of a reservation for ${this.#owner}`,
+      what: `the ${action}${body && ` ${body}`} of a reservation for ${owner}`,
       until: performance.now() + this.#ttlMs,
       unknown: replaces, // a retry may be in flight
     });

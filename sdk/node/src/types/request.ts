@@ -132,6 +132,13 @@ export function withField(json: string, name: string, value: string | number | b
   return value ? `${json.slice(0, -1)},"${name}":${JSON.stringify(value)}}` : json;
 }
 
+export const NO_KEY = "";
+
+/** Returns the key in a request's body, or {@link NO_KEY}. */
+export function keyIn(json: string): string {
+  return (JSON.parse(json || "{}") as Partial<Budget>).key ?? NO_KEY;
+}
+
 /** Returns the body that commits a reservation. */
 export function encodeCommit(cost: number | Costs): string {
   if (typeof cost !== "object") checkCount("the real cost", cost, 0);

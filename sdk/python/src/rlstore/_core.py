@@ -60,6 +60,7 @@ class Call(Generic[T]):
     slow: bool = False  # a listing, whose attempts may outlast the deadline
     repeatable: bool = True  # after an unknown outcome
     follow_up: bool = False  # ends a scope or a wait, or renews a scope, so it skips the queue and works after close
+    key: str = ""  # whose call it is, if the body doesn't say
     until: float = math.inf  # in time.monotonic; no attempt begins later
     undo: "Callable[[T], Flow] | None" = None  # gives back the result, if the caller has left
     on_unknown: "Callable[[Call[T], RlstoreError], None] | None" = None  # if it times out, but may have been applied

@@ -186,7 +186,8 @@ class _Scope(Generic[H]):
             raise OutcomeUnknownError(error.code, detail) from error
 
     def _follow_up(self, action: str, body: _wire.Json, decode: Callable[[_wire.Json], Any]) -> Call[Any]:
-        return Call(f"{self._route}/{self._id}/{action}", body, decode, follow_up=True)
+        key = _wire.key_text(self._take.key)
+        return Call(f"{self._route}/{self._id}/{action}", body, decode, follow_up=True, key=key)
 
     def _renewal(self) -> Call[None]:
         return self._follow_up("renew", _wire.ttl(self._ttl), _wire.nothing)

@@ -7,15 +7,16 @@ replay, or a saved denial expire. Its result is then not a duplicate, and must b
 Threads need no lock: a race exceeds a bound by one, or delays a replay until the next is added.
 """
 
+import contextlib
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from .._core import Call, Flow
 from .watch import Health
 
-MAX_PENDING = 1024  # further grants are left to expire
+MAX_PENDING = 1024  # the grants of dropped replays are left to expire
 MAX_WORKERS = 8  # each needs a connection
 PAUSE = 0.25  # seconds before each replay
 LIFETIME = 240.0  # seconds; a shard forgets a request id after five minutes
@@ -27,6 +28,7 @@ Undo = Callable[[Any, float], object]  # gets the replay's result, and the time.
 
 
 class _Replay(NamedTuple):
+    key: str
     call: Call[Any]
     undo: Undo | None
     due: float  # in time.monotonic
@@ -52,15 +54,25 @@ class Cleanup:
 
     def add(self, call: Call[Any], undo: Undo | None, start: Callable[[Flow], object]) -> None:
         """`start` runs a flow without keeping the process alive, and returns something false if it can't."""
-        if self.is_closed or len(self._pending) >= MAX_PENDING:
+        if self.is_closed:
             return
         now = time.monotonic()
-        self._pending.append(_Replay(call, undo, now + PAUSE, min(call.until, now + LIFETIME)))
+        key = call.body.get("key", call.key)
+        self._pending.append(_Replay(key, call, undo, now + PAUSE, min(call.until, now + LIFETIME)))
+        if len(self._pending) > MAX_PENDING:
+            self._drop_one()
         if len(self._workers) < MAX_WORKERS:
             worker = object()
             self._workers.add(worker)
             if not start(self._work(worker)):
                 self._workers.discard(worker)
+
+    def _drop_one(self) -> None:
+        """Drop the last replay of the key that has the most, so that one visitor can't crowd out the others."""
+        pending = self._pending.copy()  # other threads may change it
+        counts = Counter(replay.key for replay in pending)
+        with contextlib.suppress(ValueError):  # a worker has taken it
+            self._pending.remove(max(reversed(pending), key=lambda replay: counts[replay.key]))
 
     def _work(self, worker: object) -> Flow:
         try:
