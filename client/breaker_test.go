@@ -243,7 +243,11 @@ func TestAProxysTimeoutOpensTheBreakerEarlyOnlyIfTheShardIsDown(t *testing.T) {
 		})
 	}
 	loseLeader := func(w *wired) { w.leader.Store(-1) }
-	freeze := func(w *wired) { go w.stall(10 * time.Second) }
+	freeze := func(w *wired) {
+		for _, n := range w.nodes {
+			n.freeze(10 * time.Second)
+		}
+	}
 	for name, tc := range map[string]struct {
 		fault                func(*wired)
 		isNew                bool
@@ -276,7 +280,8 @@ func TestAProxysTimeoutOpensTheBreakerEarlyOnlyIfTheShardIsDown(t *testing.T) {
 					})
 					time.Sleep(50 * time.Millisecond)
 				}
-				testutil.Between(t, "time until it fails open", time.Since(start), tc.opensAfter, tc.opensAfter+time.Second)
+				took := time.Since(start)
+				testutil.Between(t, "time until it fails open", took, tc.opensAfter, tc.opensAfter+time.Second)
 				visits.Wait()
 			})
 		})
@@ -295,7 +300,9 @@ func TestPatientCallersOutlastAnElectionInWhichOthersHangUp(t *testing.T) {
 				var visits sync.WaitGroup
 				for range 80 {
 					visits.Go(func() { visit(canceledAfter(t.Context(), 300*time.Millisecond), c) })
-					visits.Go(func() { testutil.Equal(t, "the status", visit(t.Context(), c), http.StatusTooManyRequests) })
+					visits.Go(func() {
+						testutil.Equal(t, "the status", visit(t.Context(), c), http.StatusTooManyRequests)
+					})
 					time.Sleep(30 * time.Millisecond)
 				}
 				visits.Wait()

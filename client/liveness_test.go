@@ -82,8 +82,10 @@ func TestABusyClientDecidesWithinAProbeIntervalAfterALongStall(t *testing.T) {
 	)
 	d := dice{rand.New(rand.NewPCG(testutil.Seed(t), 0))}
 	for name, decides := range map[string]func(*wiredClient) bool{
-		"middleware":   func(c *wiredClient) bool { return visit(context.Background(), c) == http.StatusOK },
-		"reservations": func(c *wiredClient) bool { return errorOf(c.Reserve(context.Background(), "p", "k", 1)) == nil },
+		"middleware": func(c *wiredClient) bool { return visit(context.Background(), c) == http.StatusOK },
+		"reservations": func(c *wiredClient) bool {
+			return errorOf(c.Reserve(context.Background(), "p", "k", 1)) == nil
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withWired(t, true, func(t *testing.T, w *wired) {
