@@ -34,6 +34,7 @@ var releases = []*version{
 	{name: "0.11.0", commit: "ce2619f6d3a7e44fd563618c3b414fc26e51162e", format: 9},
 	{name: "0.12.0", commit: "8208337839a00ac4498c590f82cb6a8edc6aa36e", format: 9},
 	{name: "0.13.0", commit: "eac5e045945d358ac28439f5080e4434de2fb52a", format: 9},
+	{name: "0.14.0", commit: "ed0cc875903448261daf1d10164aadd107f8ebfd", format: 9},
 }
 
 // releasesFrom returns the named release and the later ones, for tests of what the earlier ones lack.

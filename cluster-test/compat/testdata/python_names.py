@@ -25,7 +25,8 @@ def show(path: str, value: object) -> None:
 
 
 # Mocks replace the libraries that any version imports, so a bare Python will do. No public name comes from them.
-for module_name in ("h11", "httpx", "limits", "limits.errors", "limits.storage", "limits.storage.base"):
+limits = ("limits", "limits.errors", "limits.storage", "limits.storage.base")
+for module_name in ("flask", "h11", "httpx", *limits, "werkzeug.wsgi"):
     sys.modules[module_name] = MagicMock(Storage=type("Storage", (), {}))
 sys.path.insert(0, sys.argv[1])
 package = importlib.import_module("rlstore")
