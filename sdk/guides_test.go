@@ -302,7 +302,7 @@ password_is_correct = lambda _, password: opener.open("`+checker.URL+`").close()
 		testutil.Equal(t, name+": the owner's attempts after a login", left(), 10)
 		_, err = c.RefundN(t.Context(), "login/account", name+"@example.com", 1, client.Anonymous())
 		testutil.Must(t, err)
-		testutil.Eventually(t, name+": the owner logs in without the cookie", func() bool { return try("right", "") == 200 })
+		testutil.Equal(t, name+": the owner without the cookie", try("right", ""), 200)
 		testutil.Between(t, name+": the strangers' attempts after both logins", left(client.Anonymous()), 1, 2)
 		testutil.Eventually(t, name+" stops endless correct logins", func() bool { return try("right", "known=1") == 429 })
 	}
