@@ -11,6 +11,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/inbound"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
 // Taker is implemented by [client.Client].
@@ -48,7 +49,8 @@ type Request struct {
 	Outage  *Outage // the same for all requests of a middleware
 }
 
-// Decide asks the store about a request, whose context is ctx. The charge may be a denial.
+// Decide asks the store about a request, whose context is ctx. The charge may be a denial. With [client.MaxWait], it
+// sleeps until the request's turn.
 //
 // The client doesn't see the request's deadline, so the client's own timeout also applies, and a take can't use up the
 // time that the request needs for its work.
@@ -58,6 +60,9 @@ func (r *Request) Decide(ctx context.Context) (*Charge, error) {
 	passes := false
 	defer func() { in.Decide(passes) }() // also after a panic in one of the application's functions
 	err := c.ask(in)
+	if err == nil && c.Decision.Allowed && c.Decision.Wait > 0 {
+		_ = backoff.Sleep(ctx, c.Decision.Wait) // if ctx ends first, the turn is given back below
+	}
 	switch ended := ctx.Err(); {
 	case ended == nil && err == nil:
 		r.Outage.note(r, c.Decision.Source)
