@@ -115,15 +115,17 @@ func TestTheApplicationAnswersAlikeInEachLanguage(t *testing.T) {
 	}
 }
 
+const applicationDir = "../examples/application/"
+
 func startApplications(t *testing.T, g *guide) []application {
-	const dir = "../examples/application/"
-	script, module := testutil.ReadFile(t, dir+"server.mjs"), testutil.ReadFile(t, dir+"server.py")
+	script := testutil.ReadFile(t, applicationDir+"server.mjs")
+	module := testutil.ReadFile(t, applicationDir+"server.py")
 	for _, block := range regexp.MustCompile("(?s)```(js|python)\n(.*?)```").FindAllStringSubmatch(g.page, -1) {
 		testutil.Contains(t, "the example", map[string]string{"js": script, "python": module}[block[1]], block[2])
 	}
 	g.write("server.mjs", script)
 	g.write("server.py", module)
-	g.apply(testutil.ReadFile(t, dir+"policies.yaml"))
+	g.apply(testutil.ReadFile(t, applicationDir+"policies.yaml"))
 	program, err := process.Build("examples/application")
 	testutil.Must(t, err)
 
@@ -131,11 +133,16 @@ func startApplications(t *testing.T, g *guide) []application {
 	for name, command := range map[string]string{
 		"go": program, "express": "node server.mjs", "fastapi": g.python + " -m uvicorn server:app --port $0",
 	} {
-		url := g.serve("env", "RLSTORE_ENDPOINTS="+strings.Join(g.cluster.nodes.URLs(), ","), "RLSTORE_TOKEN="+rootToken,
-			"sh", "-c", "PORT=$0 exec "+command)
+		url := g.serveApplication(g.cluster.nodes.URLs(), command)
 		apps = append(apps, application{name, url, fmt.Sprint("192.0.2.", 1+len(apps))})
 	}
 	return apps
+}
+
+// serveApplication runs a shell command in which $0 is the port, and returns the application's URL.
+func (g *guide) serveApplication(endpoints []string, command string) string {
+	return g.serve("env", "RLSTORE_ENDPOINTS="+strings.Join(endpoints, ","), "RLSTORE_TOKEN="+rootToken,
+		"sh", "-c", "PORT=$0 exec "+command)
 }
 
 func (a application) request(t *testing.T, v visit) *http.Request {

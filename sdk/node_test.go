@@ -36,6 +36,8 @@ func TestTheNodePackagePassesItsLint(t *testing.T) {
 	mustRunNicely(t, "node", "npm", "run", "lint")
 	mustRunNicely(t, "node", "sh", "-c", // ESLint ignores files outside of its directory
 		"npx eslint --stdin --stdin-filename test/server.mjs <../../examples/application/server.mjs")
+	mustRunNicely(t, "node", "sh", "-c",
+		"npx eslint --stdin --stdin-filename test/routes.mjs <../testdata/abuse/routes.mjs")
 }
 
 func TestTheNodePackageInstalls(t *testing.T) {

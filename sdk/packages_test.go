@@ -41,9 +41,11 @@ func TestThePythonPackagePassesItsLint(t *testing.T) {
 	t.Parallel()
 	python := needPython(t, "ruff", "mypy", "h11", "limits", "fastapi")
 	const example = "../../examples/application/server.py"
-	mustRunNicely(t, "python", python, "-m", "ruff", "check", "--config", "pyproject.toml", ".", example)
-	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--config", "pyproject.toml", "--check", ".", example)
-	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src", example)
+	const routes = "../testdata/abuse/routes.py"
+	mustRunNicely(t, "python", python, "-m", "ruff", "check", "--config", "pyproject.toml", ".", example, routes)
+	mustRunNicely(t, "python", python, "-m", "ruff", "format", "--config", "pyproject.toml", "--check", ".",
+		example, routes)
+	mustRunNicely(t, "python", python, "-m", "mypy", "--strict", "src", example, routes)
 }
 
 func TestThePythonPackageInstalls(t *testing.T) {

@@ -84,11 +84,14 @@ const FloodSize = floodConnections * 250
 
 const floodConnections = 8
 
-func flood(v Visitor, r Request, _ <-chan struct{}) []Response {
+func flood(v Visitor, r Request, _ <-chan struct{}) []Response { return v.Flood(r, FloodSize) }
+
+// Flood pipelines n requests, divided among several connections.
+func (v Visitor) Flood(r Request, n int) []Response {
 	responses := make([][]Response, floodConnections)
 	var connections sync.WaitGroup
 	for i := range responses {
-		connections.Go(func() { responses[i] = v.Pipeline(r, FloodSize/floodConnections) })
+		connections.Go(func() { responses[i] = v.Pipeline(r, n/floodConnections) })
 	}
 	connections.Wait()
 	return slices.Concat(responses...)
