@@ -14,8 +14,9 @@ const cpuPeriod = 10 * time.Millisecond
 // limitProcessor moves a process into a new cgroup with a share of one processor. Remove that directory once the
 // process has ended, even after an error.
 func limitProcessor(pid int, share float64) (dir string, _ error) {
-	period := cpuPeriod.Microseconds()
-	quota := int64(share * float64(period))
+	const minQuota = 1000 // µs, the kernel's minimum
+	quota := max(minQuota, int64(share*float64(cpuPeriod.Microseconds())))
+	period := int64(float64(quota) / share)
 	root := "/sys/fs/cgroup"
 	settings := [][2]string{{"cpu.max", fmt.Sprint(quota, period)}}
 	if _, err := os.Stat(root + "/cpu/cpu.cfs_quota_us"); err == nil { // version 1

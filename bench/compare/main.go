@@ -50,7 +50,6 @@ func main() {
 	flag.StringVar(&r.stores, "stores", "", "failures: comma-separated `list` of columns, out of "+names(contenders)+
 		";\nloads: out of "+names(stores)+";\ncrowd, overload: out of "+names(treeAndRelease)+
 		";\nproxies: out of "+names(sites))
-	flag.Float64Var(&r.share, "share", 0.1, "proxies: the `part` of a processor that each node may use")
 	flag.StringVar(&r.fileSystem, "fs", "",
 		"loads, powercut: the file `system` of a cloud volume, ext4 or xfs; loads: or "+localDisk+" for the disk of -dir")
 	flag.DurationVar(&r.roundTrip, "round-trip", 0, "loads: add this `duration` to every hop")
@@ -111,7 +110,6 @@ type run struct {
 	roundTrip  time.Duration
 	storedKeys int
 	clients    int
-	share      float64
 	after      time.Duration
 
 	lab

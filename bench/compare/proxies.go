@@ -40,14 +40,23 @@ var sites = []site{
 	{name: "caddy", program: "caddy"},
 	{name: "caddy-edge", program: "caddy", hasEdge: true},
 	{name: "traefik", program: "traefik"},
+	{name: "traefik-ceiling", program: "traefik", hasCeiling: true},
 	{name: "traefik-edge", program: "traefik", hasEdge: true},
 	{name: "envoy", program: "envoy"},
 	{name: "envoy-local-filter", program: "envoy", hasCeiling: true},
-	{name: "nginx-new-keys", program: "nginx", makesUpKey: true},
 	{name: "nginx-new-keys-ceiling", program: "nginx", makesUpKey: true, hasCeiling: true},
 	{name: "haproxy-new-keys-ceiling", program: "haproxy", makesUpKey: true, hasCeiling: true},
 	{name: "caddy-new-keys-edge", program: "caddy", makesUpKey: true, hasCeiling: true, hasEdge: true},
 	{name: "traefik-new-keys-ceiling", program: "traefik", makesUpKey: true, hasCeiling: true},
+}
+
+// share returns the part of a processor that each node gets. Caddy and Traefik need so much processor time that one
+// machine can send only a smaller flood through them.
+func (s site) share() float64 {
+	if s.program == "caddy" || s.program == "traefik" {
+		return 0.06
+	}
+	return 0.12
 }
 
 var siteColumns = []string{"flood, a second", "% of the others decided", "their p99, ms"}
@@ -65,18 +74,22 @@ func (r *run) measureProxies(ctx context.Context, out io.Writer) error {
 	defer app.Close()
 	go http.Serve(app, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 
-	var capacity float64
-	err = r.withSite(ctx, sites[0], app.Addr().String(), func(addr string) { capacity = bestCheckRate(ctx, addr) })
-	if err != nil {
-		return err
+	capacity := map[float64]float64{} // checks per second, by share
+	for _, s := range chosen {
+		if capacity[s.share()] > 0 {
+			continue
+		}
+		measure := func(addr string) { capacity[s.share()] = bestCheckRate(ctx, addr) }
+		if err := r.withSite(ctx, sites[0], s.share(), app.Addr().String(), measure); err != nil {
+			return err
+		}
 	}
-	log.Printf("the cluster decides %.0f checks a second", capacity)
 
 	results, steal := figures{}, startSteal()
 	for round := range r.rounds {
 		for _, s := range alternate(round, chosen) {
-			err := r.withSite(ctx, s, app.Addr().String(), func(addr string) {
-				cells := floodSite(ctx, s, addr, int(siteFloodFactor*capacity))
+			err := r.withSite(ctx, s, s.share(), app.Addr().String(), func(addr string) {
+				cells := floodSite(ctx, s, addr, int(siteFloodFactor*capacity[s.share()]))
 				log.Printf("round %d of %d: %s: %.1f", round+1, r.rounds, s, cells)
 				for i, column := range siteColumns {
 					results.add(s.String()+column, cells[i])
@@ -90,21 +103,20 @@ func (r *run) measureProxies(ctx context.Context, out io.Writer) error {
 	r.steal = steal()
 
 	w := newTable(out)
-	w.header(append([]string{"site"}, siteColumns...)...)
+	w.header(append([]string{"site", "capacity"}, siteColumns...)...)
 	for _, s := range chosen {
-		cells := []string{s.String()}
+		cells := []string{s.String(), amount(capacity[s.share()])}
 		for _, column := range siteColumns {
 			cells = append(cells, fmt.Sprintf("%.1f", results.median(s.String()+column)))
 		}
 		w.line(cells...)
 	}
-	fmt.Fprintf(w, "\nEach node has %v of a processor, and the cluster decides %.0f checks a second.\n", r.share, capacity)
-	fmt.Fprintf(w, "rounds: %d\n%s\n", r.rounds, r.machine(ctx))
+	fmt.Fprintf(w, "\nrounds: %d\n%s\n", r.rounds, r.machine(ctx))
 	return w.Flush()
 }
 
 // withSite starts three throttled nodes and a proxy, calls use with the proxy's address, and stops them.
-func (r *run) withSite(ctx context.Context, s site, app string, use func(addr string)) error {
+func (r *run) withSite(ctx context.Context, s site, share float64, app string, use func(addr string)) error {
 	defer r.stop()
 	cluster, err := r.startStore(ctx, store{program: r.rlstore})
 	if err != nil {
@@ -123,7 +135,7 @@ func (r *run) withSite(ctx context.Context, s site, app string, use func(addr st
 		return err
 	}
 	for _, n := range cluster.trio.cluster {
-		cgroup, err := limitProcessor(n.Proc.PID(), r.share)
+		cgroup, err := limitProcessor(n.Proc.PID(), share)
 		defer os.Remove(cgroup)
 		defer n.Proc.Kill()
 		if err != nil {

@@ -74,7 +74,9 @@ local function decide(txn, check)
   local entry = entry_of(visitor)
   if entry.denial then return 429, entry.denial end
   if entry.previous_denial and entry.pending >= max_pending_in_flood then return 429, entry.previous_denial end
-  if txn.f:fe_conn("rlstore_checks") >= max_pending then return nil, {} end
+  -- If one visitor fills the queue, there is still room for the others.
+  local queue_size = entry.pending < 4 and max_pending * 1.25 or max_pending
+  if txn.f:fe_conn("rlstore_checks") >= queue_size then return nil, {} end
 
   entry.pending = entry.pending + 1
   local status, headers = send(check)
