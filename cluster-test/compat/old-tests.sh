@@ -4,7 +4,7 @@
 #	old-tests.sh [COMMIT]
 #
 # The default is the last release. A test may fail only if excused.txt names it, with words from the changelog's newest
-# section. PYTHON needs uWSGI, and the group dev of sdk/python/pyproject.toml.
+# section. The expectations first get the changes in reworded.txt. PYTHON needs uWSGI, and the group dev of sdk/python/pyproject.toml.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD
@@ -17,6 +17,9 @@ rm -rf "$tree"
 mkdir -p "$tree"
 git ls-files --cached --others --exclude-standard | grep -vE "$tests" | tar -cT - | tar -xC "$tree"
 git ls-tree -r --name-only "$release" | grep -E "$tests" | xargs git archive "$release" | tar -xC "$tree"
+git ls-tree -r --name-only "$release" | grep -E "$tests" | (cd "$tree" && xargs perl -pi -e '
+	BEGIN { open my $list, "<", "cluster-test/compat/reworded.txt" or die; @pairs = map { chomp; [split /\t/] } grep { !/^#/ } <$list> }
+	for my $pair (@pairs) { s/\Q$pair->[0]\E/$pair->[1]/g }')
 ln -s "$root/sdk/node/node_modules" "$tree/sdk/node/"
 cd "$tree"
 : >failed
