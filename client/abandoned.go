@@ -135,7 +135,7 @@ func (c *Client) giveBack(call *storeCall, wasServed bool) {
 	item, d, sent := &call.Items[0], call.results[0].Decision, call.sent
 	policy := item.Policy // the retries outlive the call, which is reused
 	warn := func(err error) {
-		c.logger.Warn("rlstore: a caller has left, and what it may have got could not be given back",
+		c.logger.Warn("rlstore: failed to roll back a canceled call",
 			"policy", policy, "error", err)
 	}
 	undo := func(step func(context.Context) error) {

@@ -25,7 +25,7 @@ func (a accessChecker) CheckAccess(ctx context.Context) error {
 	req.JSON, req.ReadOnly = struct{}{}, true
 	err := a.c.sendWithRetries(ctx, req)
 	if p, ok := errors.AsType[*api.Problem](err); ok && batcher.IsAuthError(p) {
-		return fmt.Errorf("%w: its access token is refused: %s. Give it a valid token with the role take",
+		return fmt.Errorf("%w: its access token was rejected: %s. Give it a valid token with the take role",
 			adapter.ErrRefused, p.Detail)
 	} else if ok && p.Code == api.InvalidRequest {
 		return nil

@@ -138,8 +138,8 @@ func (c *Client) Close() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout+travel)
 	if c.memory.Close(ctx); ctx.Err() != nil {
-		c.logger.Warn("rlstore: the cluster has not answered, so leases stay charged, and the last takes from memory " +
-			"are not reported")
+		c.logger.Warn("rlstore: the cluster did not respond, so leased tokens stay charged and recent takes " +
+			"served from memory were not reported")
 	}
 	cancel()
 	c.tasks.Close()

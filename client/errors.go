@@ -119,7 +119,7 @@ func (e *clientError) reason() (why string, complete bool) {
 	case errors.As(e, &problem):
 		why = cmp.Or(problem.Detail, problem.Title)
 		if e.kind == ErrOutcomeUnknown && problem.Outcome == api.NotApplied {
-			why += " (this is about a retry, not the first attempt)"
+			why += " (this error came from a retry, not the first attempt)"
 		}
 	case cause == context.DeadlineExceeded:
 		why = "timed out"

@@ -98,7 +98,7 @@ func TestRefundsAreRetriedOnlyAfterAClientsErrorAndUntilAPanic(t *testing.T) {
 }
 
 func TestALateGrantCausesAWarningOnlyWhenTheRetriesGiveUp(t *testing.T) {
-	const warning = `could not be given back" policy=p`
+	const warning = `failed to roll back a canceled call" policy=p`
 	for outage, warnings := range map[time.Duration]int{10 * time.Second: 0, 5 * time.Minute: 1} {
 		t.Run(outage.String(), func(t *testing.T) {
 			withWired(t, true, func(t *testing.T, w *wired) {

@@ -136,7 +136,7 @@ func (c *Client) restoreBackup(ctx context.Context, r Restore) (restored api.Sna
 	case refused != nil:
 		err = refused
 	case missing != nil && skipped > 0:
-		err = fmt.Errorf("%w. Not all nodes could be asked", missing)
+		err = fmt.Errorf("%w. Some nodes could not be queried", missing)
 	case missing != nil:
 		err = missing
 	}

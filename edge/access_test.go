@@ -99,7 +99,7 @@ func TestAnIdleEdgeIsReadyOnlyWhileItsTokenWorks(t *testing.T) {
 	testutil.Must(t, h.admin.RevokeToken(t.Context(), "reader"))
 	e.await(t, "GET /readyz?verbose", "check passed")
 	testutil.Must(t, h.admin.RevokeToken(t.Context(), "first"))
-	e.await(t, "GET /readyz", "its access token is refused")
+	e.await(t, "GET /readyz", "its access token was rejected")
 	e.want(t, "GET /readyz", http.StatusServiceUnavailable)
 	use("second", api.RoleTake)
 	e.await(t, "GET /readyz?verbose", "check passed")

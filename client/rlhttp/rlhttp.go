@@ -161,13 +161,13 @@ func New(t Taker, policy string, opts ...Option) func(http.Handler) http.Handler
 		c.policy = func(*http.Request) string { return policy }
 	}
 	if _, ok := t.(middleware.Refunder); c.refundIf != nil && !ok {
-		panic("rlhttp: RefundIf needs a Taker with the client's method Refund")
+		panic("rlhttp: RefundIf needs a Taker that implements Client.Refund")
 	}
 	if _, ok := t.(middleware.Refunder); c.refundOnSuccess && !ok {
-		panic("rlhttp: RefundOnSuccess needs a Taker with the client's method Refund")
+		panic("rlhttp: RefundOnSuccess needs a Taker that implements Client.Refund")
 	}
 	if _, ok := t.(middleware.Acquirer); c.permit && !ok {
-		panic("rlhttp: WithPermit needs a Taker with the client's method Acquire")
+		panic("rlhttp: WithPermit needs a Taker that implements Client.Acquire")
 	}
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -379,7 +379,7 @@ func TestLimitingLocallyIsReportedToo(t *testing.T) {
 			s.SetOutage(rltest.NoAnswer)
 		}
 		testutil.Equal(t, "the warnings", len(warnings), 1)
-		testutil.Contains(t, "the warning", fmt.Sprint(warnings), "counts requests by itself")
+		testutil.Contains(t, "the warning", fmt.Sprint(warnings), "counts requests locally")
 	})
 }
 

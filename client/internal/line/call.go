@@ -12,7 +12,7 @@ import (
 )
 
 // ErrClosed means that [Lines.Close] has ended a wait.
-var ErrClosed = errors.New("the lines are closed")
+var ErrClosed = errors.New("the wait queues are closed")
 
 // Wish is what a call asks for. Calls with equal ones can exchange their turns.
 type Wish struct {

@@ -65,7 +65,7 @@ func (c *Charge) Abort(ctx context.Context) {
 	}
 }
 
-var errNoRefund = errors.New("the middleware's Taker has no method Refund; pass on that of the client")
+var errNoRefund = errors.New("the middleware's Taker has no Refund method; add one that calls Client.Refund")
 
 // Refund undoes an allowed charge, at most once. It goes on if ctx ends, and is retried after an outage. A duplicate
 // was paid by another request.

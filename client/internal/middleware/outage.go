@@ -12,8 +12,8 @@ import (
 const outageAdvice = "check the client's endpoints, and 'rlstore status'"
 
 var (
-	errUnlimited = errors.New("the store is unavailable, so requests pass without a limit; " + outageAdvice)
-	errLocal     = errors.New("the store is unavailable, so each process counts requests by itself; " + outageAdvice)
+	errUnlimited = errors.New("the cluster is unavailable, so requests pass without a limit; " + outageAdvice)
+	errLocal     = errors.New("the cluster is unavailable, so each process counts requests locally; " + outageAdvice)
 
 	// outageWarnings has the sources that mean an outage.
 	outageWarnings = map[string]error{api.SourceOpen: errUnlimited, api.SourceLocal: errLocal}

@@ -19,7 +19,7 @@ const (
 	deadAfter = AttemptTimeout
 )
 
-var errDead = errors.New("its connection has been silent for " + deadAfter.String())
+var errDead = errors.New("its connection has been unresponsive for " + deadAfter.String())
 
 // linkState says how a link sends calls.
 //

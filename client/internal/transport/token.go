@@ -59,7 +59,7 @@ func (t *Transport) tokenChanged(rejected *[]string) bool {
 		return false
 	}
 	if err := t.loadToken(); err != nil {
-		t.cfg.Logger.Warn("rlstore: a node has rejected the token, and there is no new one", "error", err)
+		t.cfg.Logger.Warn("rlstore: a node rejected the token, and no replacement is available", "error", err)
 		return false
 	}
 	return !slices.Equal(*t.authorization.Load(), *rejected)
