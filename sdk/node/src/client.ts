@@ -252,7 +252,7 @@ export class Client {
       return Promise.all(takes.map((take) => send(take).catch(asResult)));
     }
     const decisions = this.#track(() => {
-      check(!takes.some((take) => take.overdraw), "an atomic batch can't overdraw; send that take by itself");
+      check(!takes.some((take) => take.overdraw), "an atomic batch can't overdraw; send that take separately");
       const requests = takes.map((take) => encode(take.policy, take.key, take));
       const headers = takes.some((take) => take.headers);
       const repeat = repeatOf(...takes);
@@ -301,7 +301,7 @@ export class Client {
     type Answer = WireState & { refunded: number };
     const inRange = typeof withinMs === "number" && withinMs >= 1;
     check(withinMs === undefined || inRange, "withinMs must be a number, at least 1");
-    check(receipt === undefined || (typeof receipt === "string" && receipt !== ""), "receipt must be that of a take");
+    check(receipt === undefined || (typeof receipt === "string" && receipt !== ""), "receipt must be non-empty text");
     const json = withField(encode(policy, key, options), "receipt", receipt);
     if (receipt === OPEN_RECEIPT) return openRefund();
     const sendBy = performance.now() + (withinMs ?? Infinity);

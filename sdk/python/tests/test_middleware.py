@@ -94,7 +94,7 @@ def test_requests_without_an_address_share_a_bucket(endpoints, policy, caplog):
     with TestClient(app) as user:
         assert [user.get("/").status_code for _ in range(3)] == [200, 200, 429]
     [warning] = [record.getMessage() for record in caplog.records if record.name == "rlstore"]
-    assert "'testclient' is no IP address" in warning
+    assert "'testclient' is not an IP address" in warning
 
 
 def test_repeated_header_is_refused(endpoints, client, policy):

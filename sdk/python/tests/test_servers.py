@@ -54,7 +54,7 @@ def test_django_admits_exactly_the_limit(client, endpoints, policy, tmp_path, co
     assert statuses == [200] * 20 + [429] * 10, log.read_text()
     assert client.peek(p, "view").remaining == 980
     assert client.peek(p, "exit").remaining < 1000
-    assert log.read_text().count("is no IP address") == (sender == "unknown")
+    assert log.read_text().count("is not an IP address") == (sender == "unknown")
 
 
 @pytest.mark.parametrize("workers", ["sync", "gevent"])

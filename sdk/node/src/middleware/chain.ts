@@ -177,7 +177,7 @@ export class Limiter<Args extends unknown[]> {
       return stack.isAbandoned || evadesLimit() ? { refusal: LEFT } : { charge };
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
-      const advice = `policy ${JSON.stringify(wish.policy)} has a concurrency limit; give its middleware permit: true`;
+      const advice = `policy ${JSON.stringify(wish.policy)} has a concurrency limit; its middleware needs permit: true`;
       this.#client.onError?.(error.code === "permit-required" ? reworded(error, advice) : error);
       return { refusal: refusalFor(error) };
     }
@@ -208,7 +208,7 @@ export class Limiter<Args extends unknown[]> {
     if (key) return key;
     const [problem, advice] = address
       ? ["its address is not one IP address", "read X-Forwarded-For with clientAddress"]
-      : ["no IP address", "behind a proxy, let the framework trust it, or give clientAddress your proxies"];
+      : ["no IP address", "behind a proxy, configure the framework to trust it, or pass it to clientAddress"];
     this.#warn(`a request has no key and ${problem}, so such requests share the key "${UNKNOWN_SENDER}"; ${advice}`);
     return UNKNOWN_SENDER;
   }

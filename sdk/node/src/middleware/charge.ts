@@ -52,7 +52,7 @@ export class Charge {
     this.#refundIf = refundIf;
     if (!hold) return;
     void client.internal.keepOpen(() => new Promise<void>((resolve) => (this.#letClose = resolve)));
-    onAbort(hold.signal, () => this.#report("a request has lost its permit, and goes on", hold.signal.reason));
+    onAbort(hold.signal, () => this.#report("a running request has lost its permit", hold.signal.reason));
   }
 
   get hasPermit(): boolean {

@@ -171,7 +171,7 @@ export class Batcher {
 /** Ends the wait of the takes that pass anyway, and reports whether all do. The others may still get a decision. */
 function releasePassing(takes: Take[]): boolean {
   const passing = takes.filter((take) => take.passes());
-  const error = new OutcomeUnknownError("unavailable", "the node is silent", { retryable: true });
+  const error = new OutcomeUnknownError("unavailable", "the node is unresponsive", { retryable: true });
   for (const take of passing) take.reject(error);
   return passing.length === takes.length;
 }

@@ -172,7 +172,7 @@ export class Endpoint {
       const message = `${this.#url.origin} answered with status 404; the gateway seems to have no healthy node`;
       return new NotAppliedError("unavailable", message, { retryable: true });
     }
-    const message = `${this.#url.origin} answered with status ${status}, but not like rlstore; check the endpoint`;
+    const message = `${this.#url.origin} returned a non-rlstore response with status ${status}; check the endpoint`;
     if (status >= 500) return new OutcomeUnknownError("unavailable", message, { retryable: true }); // from a proxy
     return new (status >= 300 ? NotAppliedError : OutcomeUnknownError)("bad-response", message);
   }
@@ -199,7 +199,7 @@ export class Endpoint {
       let phase: "connecting" | "handshake" | "sent" = "connecting";
       const watch = () => {
         const mustStay = unsafe && phase === "sent";
-        if (shouldLeave?.() && !mustStay) request.destroy(new Error("the node is silent"));
+        if (shouldLeave?.() && !mustStay) request.destroy(new Error("the node is unresponsive"));
         else stopWatching = after(WATCH_INTERVAL_MS, watch);
       };
       let stopWatching = shouldLeave && after(WATCH_INTERVAL_MS, watch);
@@ -226,7 +226,7 @@ export class Endpoint {
         endHandshake?.();
         const late = performance.now() > sendBy;
         phase = late ? "connecting" : "sent";
-        if (late) request.destroy(new Error("the time to send the request has passed"));
+        if (late) request.destroy(new Error("the request was not sent before its deadline"));
         else request.end(body);
       };
       request.on("socket", (socket) => {

@@ -122,7 +122,7 @@ export class Health {
   #reportStart(): void {
     if (!this.#trouble || this.#trouble.reported || !this.isOut) return;
     this.#trouble.reported = true;
-    warn("outage", "no node of rlstore is ready; until one is, calls don't wait for the cluster");
+    warn("outage", "no node is ready; calls don't wait for the rlstore cluster until one recovers");
   }
 
   #end(): void {

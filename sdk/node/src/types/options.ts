@@ -13,13 +13,13 @@ export function optionChecker(owner: string, names: readonly string[]): (options
   const known = new Set(names);
   const warnOfType = warnOnce("unknown-option");
   const wrongType = `the options of ${owner} must be an object, as in take(policy, key, { cost: 50 }), ` +
-    `so it can't use this value; it has ${names.join(", ")}`;
+    `so this value can't be used; options: ${names.join(", ")}`;
   return (options) => {
     if (options !== undefined && !isObject(options)) return warnOfType(wrongType);
     for (const name in options) {
       if (known.has(name) || warned.has(name) || warned.size >= MAX_WARNED) continue;
       warned.add(name);
-      const message = `${owner} has no option ${JSON.stringify(name)} and ignores it; it has ${names.join(", ")}`;
+      const message = `${owner} has no option ${JSON.stringify(name)} and ignores it; options: ${names.join(", ")}`;
       process.emitWarning(message, { type: "RlstoreWarning", code: "unknown-option" });
     }
   };

@@ -92,7 +92,7 @@ class _Scope(Generic[H]):
 
     def _check_new(self) -> None:
         if self._entered:
-            raise RuntimeError("a reservation or permit is for one block; ask the client for a new one")
+            raise RuntimeError("a reservation or permit can be entered only once; call reserve or acquire again")
         self._entered = True
 
     def _request(self, is_poll: bool = False) -> Call[_wire.Turn]:

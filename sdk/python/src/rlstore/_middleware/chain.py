@@ -201,8 +201,8 @@ class Middleware(Generic[A, C, R]):
         if not key and not self._warned:
             self._warned = True
             log.warning(
-                "a request has no key, and %.80r is no IP address, so all such requests share the key %r of policy %r; "
-                "behind a proxy, let the server or a middleware set the client's address",
+                "a request has no key, and %.80r is not an IP address, so all such requests share the key %r of "
+                "policy %r; behind a proxy, let the server or a middleware set the client's address",
                 address,
                 UNKNOWN_SENDER,
                 policy,
@@ -278,7 +278,7 @@ class Middleware(Generic[A, C, R]):
         if now >= self._quiet_until.get(refusal.status, 0.0):  # an outage must not flood the log
             self._quiet_until[refusal.status] = now + 1
             trace = None if isinstance(error, RlstoreError) else error
-            log.error("refusing requests because a take of policy %r failed: %s", self._policy, cause, exc_info=trace)
+            log.error("rejecting requests because a take of policy %r failed: %s", self._policy, cause, exc_info=trace)
         return refusal
 
 

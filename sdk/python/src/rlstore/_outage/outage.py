@@ -75,7 +75,7 @@ class Outage:
         result = call.fail_open(call.problem) if call.fail_open else None
         if result is not None and now >= self._quiet_until:
             self._quiet_until = now + QUIET
-            _log(logging.WARNING, "on_unavailable decides calls, and nothing is charged: %s", error)
+            _log(logging.WARNING, "calls are falling back to on_unavailable and are not charged: %s", error)
         return result
 
     def ended(self, exchange: Exchange) -> None:

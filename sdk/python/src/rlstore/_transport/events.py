@@ -84,7 +84,7 @@ class Follower:
             raise NotAppliedError(problem.code, problem.detail)
         if problem and overdue:
             self._down_since = now
-            log.warning("no node sends events; still trying: %s", problem.detail)
+            log.warning("cannot stream events from any node; retrying: %s", problem.detail)
         self._failures += 1
         return min(0.02 * 2.0 ** min(self._failures, 6), 1.0)
 
