@@ -23,9 +23,9 @@ type Machine struct {
 	broken  error // the first error from Apply; nothing is applied after it
 	reports store.Reports
 	events  []api.Event // the warnings of the current entry
-	entry   opsEntry    // memory for applyOps
+	entry   opsEntry    // reused by applyOps to avoid allocations
 
-	statsMu   sync.Mutex // so that nobody has to wait for mu
+	statsMu   sync.Mutex // separate from mu, so that readers don't wait for Apply
 	stats     Stats
 	published store.Slots // a copy of the owned slots
 }
@@ -34,15 +34,16 @@ type Machine struct {
 type Applied struct {
 	// Replies holds the encoded reply of each batch, in order.
 	Replies [][]byte
-	// Events are the same on all replicas.
+	// Events holds the events that the entry raised, which are the same on all replicas.
 	Events []api.Event
 	// Forked is set if the entry has created a shard.
 	Forked *Forked
-	// SoonerRetries is [decide.Decider.SoonerRetries]. Unlike the rest, it is no part of the format.
+	// SoonerRetries is [decide.Decider.SoonerRetries]. Unlike the other fields, it is not part of the format.
 	SoonerRetries map[uint32]uint64
 }
 
-// Answer returns the reply for the caller of a batch. Its denials name a shorter wait if leases may return their tokens.
+// Answer returns the reply to send to the caller of a batch. It is Replies[batch], except that a denial reports a
+// shorter wait if outstanding leases may return their tokens sooner. A replayed reply is returned unchanged.
 func (a *Applied) Answer(batch int) []byte {
 	if a.SoonerRetries == nil || wire.IsReplayed(a.Replies[batch]) {
 		return a.Replies[batch]
@@ -50,9 +51,10 @@ func (a *Applied) Answer(batch int) []byte {
 	return wire.WithWaitsAtMost(a.Replies[batch], a.SoonerRetries)
 }
 
-// Options are for tests. The zero value is right for production.
+// Options configure a machine for tests. Production code uses the zero value.
 type Options struct {
-	// CallerMemory, if not 0, replaces [retries.MaxMemory], and no shard gets more. It must be the same on all replicas.
+	// CallerMemory, if not 0, replaces [retries.MaxMemory] and is the upper bound for every shard. It must be the same
+	// on all replicas.
 	CallerMemory int
 	Observer     Observer // may be nil
 
@@ -77,8 +79,9 @@ func (m *Machine) SetObserver(o Observer) {
 	m.reports.Observer = o
 }
 
-// Apply applies one committed entry. index is its index in the log. After an error, the
-// replica must stop; see the package comment.
+// Apply applies the committed entry at the given log index. If it returns an error, the replica must stop, because
+// skipping an entry would make it diverge from the others. Every later call returns the same error. See the package
+// comment for the full contract.
 func (m *Machine) Apply(index uint64, entry []byte) (*Applied, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -169,7 +172,7 @@ func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
 	recordsBefore := m.ledger.Len()
 	m.decider.Expire(expirePerEntry + expirePerOp*entry.ops)
 
-	// The replies share one buffer, but a caller may append to each.
+	// The replies share one buffer. Each is clipped, so that a caller can append to it without overwriting the next.
 	buf := make([]byte, 0, decide.ReplyBytes(entry.batches))
 	replies = make([][]byte, len(entry.batches))
 	for i := range entry.batches {
@@ -186,15 +189,15 @@ func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
 	return replies, nil
 }
 
-// Last returns the stamp and the index of the last applied entry.
+// Last returns the timestamp and the index of the last applied entry.
 func (m *Machine) Last() (stamp, index uint64) {
 	s := m.Stats()
 	return s.Stamp, s.Index
 }
 
-// StalePeek answers a peek without the log. The answer reflects the last entry that this
-// replica has applied. ps is the caller's version of the limits. StalePeek may be called from any
-// goroutine, and returns a reply with one result. It ignores op.Cost and reports the wait for one token.
+// StalePeek answers a peek without going through the log, so the result reflects only the entries that this replica has
+// applied. ps is the caller's version of the limit set. The reply has one result, which ignores op.Cost and reports the
+// wait for one token. StalePeek may be called from any goroutine.
 func (m *Machine) StalePeek(op wire.Op, ps *policy.Set) []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

@@ -16,7 +16,7 @@ import (
 // serveOp returns the routeFunc for a single operation, such as a take or a refund.
 func serveOp(kind wire.Kind) routeFunc {
 	return func(h *Handler, w http.ResponseWriter, r *request) error {
-		q := &r.query // it has only the parameters of this route
+		q := &r.query // contains only the parameters that this route accepts
 		denyStatus := q.choice("deny_status", "429", "403")
 		afterMS := uint32(q.count("after_ms", 0, api.MaxWait))
 		wantsHeld := q.flag("held", false) || afterMS > 0
@@ -60,7 +60,7 @@ func serveOp(kind wire.Kind) routeFunc {
 	}
 }
 
-// holdInPath returns the reservation or permit in the URL, or nil if this kind of operation has none.
+// holdInPath returns the reservation or permit named in the URL, or nil if this kind of operation doesn't act on one.
 func holdInPath(r *request, kind wire.Kind) (*wire.HoldArgs, error) {
 	if !kind.ActsOnHold() {
 		return nil, nil
@@ -73,7 +73,8 @@ func holdInPath(r *request, kind wire.Kind) (*wire.HoldArgs, error) {
 	return &wire.HoldArgs{ID: id}, err
 }
 
-// checkRoute checks that all operations of a binary batch match the URL. hold may be nil.
+// checkRoute checks that every operation in a binary batch has the kind and the hold ID that the URL specifies. hold is
+// nil if the URL names no hold.
 func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.HoldArgs) error {
 	for i, op := range b.All() {
 		if hold != nil && (op.Hold == nil || op.Hold.ID != hold.ID) {
@@ -87,7 +88,8 @@ func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.HoldArgs) error {
 	return nil
 }
 
-// runOne completes op from body and runs it. A stale peek reads this node's own replica.
+// runOne fills in op from the request body, runs it as a batch with a single request, and decodes the result. If stale
+// is set, the operation is a peek that reads a replica instead of going through the log.
 func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*result, error) {
 	op.WantsUsed = op.Kind == wire.Peek
 	res := &result{op: whole.Request{Op: op}}

@@ -8,7 +8,8 @@ import (
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
-// decide takes a batch of any origin through all steps.
+// decide runs a batch of any origin through every step: it plans where each request is decided, sends the parts to
+// their shards, resolves the requests that the shards left undecided, and assembles the reply.
 func (l *Limiter) decide(ctx context.Context, b *wire.Batch, opts Options) ([]byte, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -21,17 +22,17 @@ func (l *Limiter) decide(ctx context.Context, b *wire.Batch, opts Options) ([]by
 		}
 	}
 	for {
-		// Find each request's limits and shard, and decide what needs no shard (plan.go).
+		// Look up each request's limits and shard, and decide the requests that need no shard (plan.go).
 		pl, err := l.makePlan(ctx, b, opts)
 		if err == nil && opts.origin == fromPeer {
 			err = l.checkForwarded(pl, opts.expectedShard)
 		}
 
-		// Let the shards decide the rest (send.go).
+		// Send the remaining requests to their shards (send.go).
 		if err == nil {
 			err = l.askShards(ctx, pl, opts)
 		}
-		if err == delivery.ErrPoolChanged { // nothing has been applied
+		if err == delivery.ErrPoolChanged { // nothing was applied, so it is safe to plan again
 			continue
 		} else if err != nil {
 			return nil, err
@@ -40,11 +41,12 @@ func (l *Limiter) decide(ctx context.Context, b *wire.Batch, opts Options) ([]by
 			l.learnReplies(pl)
 		}
 
-		// Decide what they have left, in an outage (unavailable.go) or because keys have moved (pool_change.go).
+		// Resolve the requests that the shards left undecided, either because of an outage (unavailable.go) or because
+		// their keys have moved (pool_change.go).
 		l.applyFailureRules(pl)
 		l.planAgain(ctx, pl, opts)
 
-		// Put the results in order (reply.go).
+		// Assemble the results in request order (reply.go).
 		reply, err := pl.reply(opts)
 		if err != nil {
 			return nil, err
@@ -60,7 +62,7 @@ func (l *Limiter) decide(ctx context.Context, b *wire.Batch, opts Options) ([]by
 	}
 }
 
-// origin says where a batch comes from. See [Limiter.makePlan] for what that means.
+// origin identifies where a batch comes from. [Limiter.makePlan] describes how that affects the plan.
 type origin uint8
 
 const (
@@ -83,10 +85,9 @@ func (o Options) forDelivery() delivery.Options {
 	return opts
 }
 
-// DoForwarded decides a batch that another node forwarded because this one leads shard. It
-// checks the batch like any other, with this node's own catalog. If this node doesn't lead
-// shard, or a key belongs to another shard, it returns [api.NotLeader]. The caller must not
-// reuse the memory of batch.
+// DoForwarded decides a batch that another node forwarded to this one as the leader of shard. It validates the batch
+// like any other, against this node's own catalog. It returns [api.NotLeader] if this node doesn't lead shard or if a
+// key belongs to another shard, so a batch is never forwarded twice. The caller must not reuse the memory of batch.
 func (l *Limiter) DoForwarded(ctx context.Context, shard uint32, batch []byte) ([]byte, error) {
 	b, err := wire.DecodeForwarded(batch)
 	if err != nil {

@@ -13,26 +13,27 @@ import (
 	"github.com/rlstore/rlstore/limiter/quota"
 )
 
-// Options say how a way in wants its batch answered. None of them widens what the caller may do.
+// Options control how [Limiter.Do] handles a front end's batch. No option extends the caller's permissions.
 type Options struct {
-	// NoForward makes Do return [api.NotLeader], with the leader's address, instead of
-	// forwarding the batch. If there is no leader, Do returns [api.NoLeader] at once.
+	// NoForward makes Do return [api.NotLeader] with the leader's address instead of forwarding the batch. If there is
+	// no leader, Do returns [api.NoLeader] immediately.
 	NoForward bool
 	// ErrorsAsResults makes Do report a failure as the result of each operation, even if the whole
 	// batch failed. [api.NotLeader] and the failure of an atomic batch are still errors.
 	ErrorsAsResults bool
-	// Hints adds the batch's policies to an outage's error. The Go client needs them for failure rules and pools.
+	// Hints attaches the batch's policies to the error returned during an outage. The Go client needs them to apply
+	// their on_unavailable settings and to route the keys of policies with a pool.
 	Hints bool
-	// Reserved says that the way in has called [Limiter.Reserve] for this request.
+	// Reserved indicates that the front end has already called [Limiter.Reserve] for this request.
 	Reserved bool
-	// Began is when the request arrived, for its latency. The default is now.
+	// Began is the request's arrival time, from which its latency is measured. It defaults to the current time.
 	Began time.Time
 	// IsAbandoned makes Do record the batch as failed with [ErrAbandoned], instead of deciding it.
 	IsAbandoned bool
-	// StaleAge, if it is not nil, makes Do answer a single peek from this node's own replica, without a leader. It
-	// receives the time since this node last heard from the leader.
+	// StaleAge, if not nil, makes Do answer a single peek from this node's own replica, without involving the leader.
+	// Do sets it to the time since this node last heard from the leader.
 	StaleAge *time.Duration
-	// WantsHeld makes such a peek report [wire.Result.Held]. Then it does need the leader.
+	// WantsHeld makes a stale peek report [wire.Result.Held], in which case the peek does need the leader.
 	WantsHeld bool
 	AfterMS   uint32 // see [wire.Op]
 
@@ -41,19 +42,20 @@ type Options struct {
 	expectedShard uint32 // for a forwarded batch: the shard that the other node expects this one to lead
 }
 
-// Do is the door for the operations of all callers. It checks what who may do, applies the quotas, decides b, records
-// the results, and returns the encoded reply (see [wire.DecodeReply]), with one result for each operation, in order.
+// Do is the entry point for every caller's operations. It authorizes who, enforces the caller's share of the node's
+// resources, decides b and records the results. It returns the encoded reply (see [wire.DecodeReply]), which has one
+// result per operation, in order.
 //
-// b must be well-formed, as [wire.DecodeBatch] returns it. Do checks the values of its operations, and changes only its
-// CallerID. After a failure the log may still read b, so the caller must not reuse its memory.
+// b must be well-formed, as returned by [wire.DecodeBatch]. Do validates the values of its operations and modifies only
+// its CallerID. The log may still read b after a failure, so the caller must not reuse its memory.
 //
-// If a batch fits in one log entry of one shard and fails there, Do returns that failure
-// as its error, unless Options.ErrorsAsResults is set. If a batch needs several entries, or if some
-// of its takes were charged from memory, Do reports a failure in the results of the affected operations, so a
-// caller never repeats what was charged. A batch that is atomic or belongs to a session always goes into one
-// entry.
+// If the batch fits in one log entry of one shard and that entry fails, Do returns the failure as its error, unless
+// Options.ErrorsAsResults is set. If the batch needs several entries, or some of its takes were served from memory, Do
+// reports the failure in the results of the affected operations instead, so that the caller never repeats an operation
+// that was charged. For example, if a batch spans two shards and one has no leader, only that shard's operations fail.
+// An atomic batch, or one that belongs to a session, always goes into a single entry.
 //
-// Without a deadline in ctx, Do gives up after [defaultTimeout].
+// If ctx has no deadline, Do times out after [defaultTimeout].
 func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, opts Options) (reply []byte, err error) {
 	if who == nil {
 		return nil, api.NewProblem(api.Unauthorized, "the request has no identity")
@@ -85,7 +87,7 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 		}
 		defer l.Release(caller, bytes)
 	}
-	// This comes first, because the catalog also says what who may do.
+	// Wait for the catalog first, because it also holds the caller's permissions.
 	if err := l.AwaitCatalog(ctx, opts.NoForward || opts.StaleAge != nil); err != nil {
 		return nil, err
 	}
@@ -105,7 +107,7 @@ func (l *Limiter) Do(ctx context.Context, who adapter.Identity, b *wire.Batch, o
 	return nil, err
 }
 
-// asProblem logs the result of recover and returns its problem, or nil if there was no panic.
+// asProblem logs the value returned by recover and converts it to a problem. It returns nil if there was no panic.
 func (l *Limiter) asProblem(panicked any) *api.Problem {
 	if panicked == nil {
 		return nil
@@ -114,13 +116,15 @@ func (l *Limiter) asProblem(panicked any) *api.Problem {
 	return api.NewProblem(api.Internal, "the server hit a bug; its log has details")
 }
 
-// forbidden says why operations of a batch fail for lack of permission. The others proceed.
+// forbidden holds the errors for the operations in a batch that the caller isn't permitted to run. The other operations
+// proceed.
 type forbidden struct {
 	kinds    map[wire.Kind]*api.Problem
 	policies map[string]*api.Problem // by name; "" stands for inline limits
 }
 
-// forbiddenIn returns what who may not do in b. It fails if who's token has ended or can't be checked.
+// forbiddenIn returns the operation kinds and policies in b that who may not use. It returns an error if who's access
+// token is no longer valid or can't be verified.
 func forbiddenIn(b *wire.Batch, who adapter.Identity) (f forbidden, _ error) {
 	for kind := range b.Kinds() {
 		if p := who.AdmitRole(kind.Traits().Role); p != nil && p.Code != api.Forbidden {
@@ -137,7 +141,7 @@ func forbiddenIn(b *wire.Batch, who adapter.Identity) (f forbidden, _ error) {
 	return f, nil
 }
 
-// with sets m[key], and creates m if it is nil. Most batches need no map.
+// with sets m[key] and returns m. It allocates the map on first use, because most batches never need one.
 func with[K comparable, V any](m map[K]V, key K, value V) map[K]V {
 	if m == nil {
 		m = map[K]V{}
@@ -146,16 +150,17 @@ func with[K comparable, V any](m map[K]V, key K, value V) map[K]V {
 	return m
 }
 
-// ErrAbandoned is for a batch whose caller had hung up before it was read. It reaches only a caller that has closed
-// just half of its connection.
+// ErrAbandoned is the error for a batch whose caller disconnected before the batch was read. A caller sees it only if
+// it half-closed its connection and is still reading.
 var ErrAbandoned = api.NewProblem(api.OutcomeUnknown,
 	"the connection was closed before the answer; keep it open, and send the batch again")
 
 var errNoMemory = api.NewProblem(api.TooManyRequests,
 	"your requests have used up your share of this node's memory; wait for some responses, or use another node")
 
-// WaitingBytes returns the memory for a request with a small body, once that is decoded to b. Only takes that
-// share log entries count less. More of the others could keep a healthy shard busy until failure rules apply.
+// WaitingBytes returns the number of bytes to charge for a request with a small body once it has been decoded to b.
+// Only takes that share log entries are charged the lower amount. Admitting more of the other requests could keep a
+// healthy shard busy for so long that callers would switch to their outage fallback.
 func WaitingBytes(b *wire.Batch) int {
 	hasOwnEntry := b.Atomic || b.Session.Seq != 0
 	hasOtherKinds := b.HasAny(func(kind wire.Kind) bool { return kind != wire.Take })
@@ -165,8 +170,8 @@ func WaitingBytes(b *wire.Batch) int {
 	return quota.TakeBytes
 }
 
-// Reserve charges bytes to a caller's share of the node's memory, until [Limiter.Release]. A way in needs it only
-// if it holds much memory outside of Do, such as a body that it has yet to read.
+// Reserve charges bytes to the caller's share of the node's memory until [Limiter.Release] is called. A front end needs
+// it only if it holds a significant amount of memory outside Do, such as a request body that it has yet to read.
 func (l *Limiter) Reserve(caller api.Caller, bytes int) error {
 	if l.inFlight.Acquire(wire.CallerID(caller), bytes) {
 		return nil
@@ -179,7 +184,8 @@ func (l *Limiter) Release(caller api.Caller, bytes int) {
 	l.inFlight.Release(wire.CallerID(caller), bytes)
 }
 
-// InTurn is [delivery.Sender.InTurn] for the ways in.
+// InTurn runs a front end's CPU-bound work, such as decoding a body of the given size, within the caller's share of CPU
+// time. See [delivery.Sender.InTurn].
 func (l *Limiter) InTurn(ctx context.Context, caller api.Caller, bytes int, work func() error) error {
 	err := l.delivery.InTurn(ctx, wire.CallerID(caller), bytes, work)
 	if err == delivery.ErrNoTurn {

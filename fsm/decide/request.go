@@ -10,65 +10,69 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// request decides operations that are applied together or not at all: a single one, the budgets of one request, or the
-// takes of an atomic batch. It judges each on a draft of its bucket, and charges nothing unless all can be committed.
+// request decides operations that are applied together or not at all: a single operation, the budgets of one request,
+// or the takes of an atomic batch. It judges each operation on a draft (a working copy) of its bucket, and charges
+// nothing unless all of them can be committed.
 //
-//   - If several operations use the same bucket or pool, each sees the charges of the earlier ones.
-//   - If one is denied, all are. The results show the limits' values from before the request. But an overdraw is charged
-//     to each budget, whichever has denied it.
-//   - If one fails, all do. An operation without a problem of its own gets the first one. If the shard doesn't own one
-//     of the slots, all get that problem, so that the caller sends them all elsewhere.
-//   - Request ids are remembered with the results. If all operations are retries, they get their original
-//     results. If only some are, or an id occurs twice, all fail.
+//   - If several operations use the same bucket or pool, each sees the charges of the earlier ones. For example, an
+//     atomic batch with two takes of 3 tokens is denied if their bucket has 5 left.
+//   - If one operation is denied, all are, and the results show the limits as they were before the request. An overdraw
+//     is the exception: it is charged to every budget, regardless of which one denied it.
+//   - If one operation fails, all do, and those without a problem of their own report the first problem. If the shard
+//     doesn't own one of the slots, they all report that problem, so that the caller reroutes them together.
+//   - Request IDs are saved with the results. If every operation is a retry, each receives its original result. If only
+//     some are retries, or an ID occurs twice, they all fail.
 type request struct {
 	*Decider
-	batch  *atomicBatch // nil unless it is one
+	batch  *atomicBatch // nil unless the request is an atomic batch
 	steps  []step
 	drafts drafts
 
-	isGroup   bool // it is an atomic batch or has budgets, rather than a lone operation
-	quota     int  // bytes of a group's new ids and holds, which must fit in the caller's quota together
+	isGroup   bool // an atomic batch or a request with budgets, rather than a single operation
+	quota     int  // bytes of a group's new IDs and holds, which must all fit in the caller's share of memory
 	withdrawn bool // a step of a group was denied, so the others charge nothing either
 
 	judgesAgain bool // see commitOnOverflow
 }
 
-// atomicBatch is the state of a request that is an atomic batch. That has these rules, too:
+// atomicBatch is the additional state of a request that is an atomic batch. These rules also apply to it:
 //
 //   - It may contain only takes. Their Costs and Overdraw are ignored; package limiter rejects them.
 //   - Together, the takes on one bucket or pool must not cost more than its burst.
-//   - After a denial, each binding limit's RetryAfter is the batch's longest wait. After that wait, the batch passes if
-//     nobody else takes tokens.
+//   - After a denial, each binding limit's RetryAfter is the longest wait in the batch, after which the whole batch
+//     passes unless other callers take tokens. If one take must wait 1 s and another 5 s, both report 5 s.
 type atomicBatch struct {
 	requestIDs   map[string]bool
-	ifDenied     []bucket.Result // by step: its result if the batch is denied
-	retryAfterUS uint64          // the longest among the denied takes
+	ifDenied     []bucket.Result // for each step, its result if the batch is denied
+	retryAfterUS uint64          // the longest wait among the denied takes, in microseconds
 }
 
-// step is an operation of a request, with what has been found out about it.
+// step is one operation of a request, along with its intermediate results.
 type step struct {
 	progress
-	books.Take // for a hold, too
+	books.Take // also used for holds
 	res        bucket.Result
 	moved      bucket.PerLimit // what a refund or a sync has charged each limit; see bucket.Bucket.MeasureForBooks
 }
 
-// progress is the part of a step that starts as 0. The rest keeps its memory, and is set before it is read.
+// progress is the part of a step that is zeroed for each request. The other fields are reused to avoid allocations, and
+// are always written before they are read.
 type progress struct {
 	op      *bucket.Op
 	index   int          // in request.steps
-	problem *api.Problem // if it has failed
-	draft   *draft       // nil if admit has answered it
+	problem *api.Problem // set if the operation has failed
+	draft   *draft       // nil if admit has already produced the result
 
-	isRetry     bool             // of a request id, or of the operation that made a hold
+	isRetry     bool             // it repeats a request ID, or the operation that created a hold
 	charges     bool             // its draft has changed
 	lacks       bool             // its own denial keeps the others from being charged
 	startsBlock bool             // its own denial blocks its key
 	exhausted   bucket.LimitMask // the limits that have denied it
-	soonestUS   uint64           // if it is denied: its wait if leases return unspent
+	soonestUS   uint64           // if denied, its wait in microseconds should leases be returned unspent
 }
 
-// run decides ops. Afterwards, each step has a problem or a result. It keeps the memory of r for the next call.
+// run decides ops by admitting and judging each one, and then committing them together. When it returns, every step has
+// either a problem or a result. The memory of r is reused by the next call.
 func (r *request) run(ops []bucket.Op) {
 	r.begin(ops)
 	if r.isGroup {
@@ -87,7 +91,7 @@ func (r *request) run(ops []bucket.Op) {
 	if r.isGroup {
 		r.judgeGroup(ops)
 	}
-	if r.steps[0].problem == nil { // then none has one
+	if r.steps[0].problem == nil { // a failure spreads to every step, so checking the first is enough
 		r.noteSoonerRetry()
 		r.commitAll()
 	}
@@ -108,7 +112,7 @@ func (r *request) begin(ops []bucket.Op) {
 	}
 }
 
-// forgetEntry drops what the steps have kept of the entry's bytes.
+// forgetEntry drops the steps' references to the log entry's bytes, so that the entry can be freed.
 func (r *request) forgetEntry() {
 	steps := r.steps[:cap(r.steps)]
 	for i := range steps {
@@ -143,7 +147,7 @@ func (s *step) viewOf(b *bucket.Bucket) bucket.View {
 	}
 }
 
-// isForBooks reports whether the take of s is recorded, or gets a receipt.
+// isForBooks reports whether the take of s must be recorded or needs a receipt.
 func (s *step) isForBooks() bool {
 	return s.res.Set.HasReceipts() || s.op.SharesReceipt || s.op.AsksForTurn() && s.Verdict.Outcome == bucket.Passed
 }
@@ -151,7 +155,7 @@ func (s *step) isForBooks() bool {
 // uncharged is like view, but without the charges of a group.
 func (s *step) uncharged() bucket.View { return s.viewOf(&s.draft.before) }
 
-// beginResult starts a result of s that describes b.
+// beginResult initializes res with a status and the fields that identify b's limit set and overflow state.
 func beginResult(res *bucket.Result, status wire.Status, b *bucket.Bucket) {
 	res.Status, res.Edition, res.Overflow = status, b.Edition, store.IsOverflowKey(b.Key)
 }

@@ -11,11 +11,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Most operations are plain takes on an existing token bucket. The general path spends most of its time on features
-// that they don't use, so a short cut decides them directly in their records. It leaves everything else alone, and
-// TestTheShortcutChangesNothing holds it to the same replies and snapshots, byte for byte.
+// Most operations are plain takes on an existing token bucket. The general path would spend most of its time on
+// features that these takes don't use, so this fast path decides them directly on the stored record and leaves
+// everything else to the general path. TestTheShortcutChangesNothing verifies that both paths produce the same replies
+// and snapshots, byte for byte.
 
-const levelSize = 2 * table.WordSize // of a token bucket
+const levelSize = 2 * table.WordSize // bytes in a token bucket's level
 
 // plainTake is a take without options, as [Batch.cutPlainTake] decodes it.
 type plainTake struct {
@@ -24,17 +25,18 @@ type plainTake struct {
 	keyHash uint64
 	slot    uint16
 
-	// What [Decider.tryPlain] has found.
+	// The decision that [Decider.tryPlain] makes and [Decider.finishPlain] stores.
 	place        table.Place
 	level        [levelSize]byte
 	left         int64
 	retry, reset uint64
 }
 
-// isPlain reports whether t is a take without options, whose limits are plain too.
+// isPlain reports whether t is a take without options whose limit set also qualifies for the fast path.
 func (t *plainTake) isPlain() bool { return t.Edition != nil && t.Set.IsPlain }
 
-// cutPlainTake decodes the batch's next operation, and returns the hash of its bucket, if it is a take without options.
+// cutPlainTake decodes the batch's next operation into t and returns its bucket's hash, provided that it is a take
+// without options. Otherwise it consumes nothing and ok is false.
 func (in *Batch) cutPlainTake(t *plainTake) (hash uint64, ok bool) {
 	size := t.Cut(in.Ops)
 	hasTrailingBytes := in.decoded == in.N-1 && size != len(in.Ops)
@@ -62,10 +64,11 @@ func (ahead *lookahead) expand(i int, caller uint64, offset uint32) {
 	op.Edition, op.Slot, op.KeyHash, op.BucketHash = *t.Edition, t.slot, t.keyHash, ahead.hashes[i]
 }
 
-// tryPlain reports whether it could decide a take. It changes nothing in the shard.
+// tryPlain tries to decide a take on the fast path and reports whether it succeeded. It writes the decision to t and
+// changes nothing in the shard, so the general path can still take over.
 func (d *Decider) tryPlain(t *plainTake, hash uint64) bool {
-	// A key with a bucket has passed api.CheckKey before, unless it begins with a control character, as the reserved
-	// ones do.
+	// The key needs no validation, because a key that has a bucket has already passed api.CheckKey. The exceptions are
+	// keys that begin with a control character, as reserved keys do.
 	st, s, l := d.Store, t.Set, &t.Set.Limits[0]
 	if t.Cost > l.Burst || t.Key[0] < ' ' || !st.Owned.Has(t.slot) {
 		return false
@@ -91,13 +94,13 @@ func (d *Decider) tryPlain(t *plainTake, hash uint64) bool {
 	revision, ok := binary.LittleEndian.Uint64(words[levelSize:]), false
 	t.place, t.level = place, [levelSize]byte(words)
 	t.left, t.retry, t.reset, ok = l.TakePacked(&t.level, st.Stamp-stamp, t.Cost)
-	if t.retry != 0 { // a denial stores nothing here, so it can't apply an edit
+	if t.retry != 0 { // a denial stores nothing here, so it can't apply a policy edit to the bucket
 		return ok && revision == t.Revision
 	}
 	return ok && revision <= t.Revision
 }
 
-// finishPlain stores what tryPlain has decided, and adds the result.
+// finishPlain stores the decision that tryPlain made and appends its result to the reply.
 func (d *Decider) finishPlain(t *plainTake) {
 	status := wire.StatusDenied
 	if t.retry == 0 {
@@ -112,8 +115,8 @@ func (d *Decider) finishPlain(t *plainTake) {
 		t.left, wire.CeilMicros(t.retry), wire.CeilMicros(t.reset))
 }
 
-// takePlainBudgets decides a request whose budgets are all plain, and all pass. Otherwise, it changes nothing and returns
-// false.
+// takePlainBudgets decides a request with several budgets on the fast path, provided that every budget is a plain take
+// and passes. Otherwise it changes nothing and returns false.
 func (d *Decider) takePlainBudgets(takes []plainTake, hashes []uint64) bool {
 	for i := range takes {
 		t := &takes[i]

@@ -6,40 +6,44 @@ import (
 	"github.com/rlstore/rlstore/internal/pace"
 )
 
-// This file decides when the first batch in a sender's queue is sent: [load.next] has the rules, and [Sender.schedule]
-// applies them. A waiting batch grows, which saves CPU time, so batches usually go out one after another. They overlap
-// if they spend most of their time on the network or a disk.
+// This file decides when the first batch in a sender's queue is sent. [load.next] holds the rules, and
+// [Sender.schedule] applies them. A queued batch keeps collecting operations, and larger batches cost less CPU time per
+// operation, so batches are normally sent one after another. They overlap when most of their time is spent waiting for
+// the network or a disk, because queueing would then only add latency.
 //
-// Invariant: a non-empty queue has a batch in flight or a worker starting, and both lead to another call of schedule.
+// Invariant: whenever the queue is not empty, a batch is in flight or a worker is starting. Either one leads to another
+// call of schedule, so the queue can't stall.
 
 const (
-	// Far is the shortest network round trip that counts as a distance. Batches to a shard that far away always
-	// overlap, and its callers get more time.
+	// Far is the shortest network round trip at which a shard counts as distant. Batches to a distant shard always
+	// overlap, and its callers are given more time.
 	Far = 15 * time.Millisecond
-	// slowAfter is how long the queue waits for a batch that has not failed yet. A busy store answers much sooner.
+	// slowAfter is how long the queue waits behind a batch that hasn't failed. Even a heavily loaded cluster responds
+	// much sooner.
 	slowAfter = 500 * time.Millisecond
 	// largeQueue is the number of queued operations that justifies another batch in flight.
 	largeQueue = 512
-	// floodOps is what a shard needs about 2 ms of CPU time for, on its three replicas.
+	// floodOps is the number of operations that costs a shard about 2 ms of CPU time across its three replicas.
 	floodOps = 2 * largeQueue
-	// maxOverlapping is the limit for batches that can't grow, such as atomic ones, while batches overlap.
+	// maxOverlapping limits the batches in flight while batches overlap. It matters for those that can't grow, such as
+	// atomic batches, because they are sent without pacing.
 	maxOverlapping = 128
 )
 
-// load is the input of the scheduling rules.
+// load is a snapshot of the sender's state, and the only input of the scheduling rules.
 type load struct {
-	queued, queuedOps     int  // batches, and their operations
-	inFlight, inFlightOps int  // likewise
+	queued, queuedOps     int  // queued batches and their operations
+	inFlight, inFlightOps int  // batches in flight and their operations
 	isExclusive           bool // other calls can't join the first queued batch
 	isBlocked             bool // a batch in flight has callers, hasn't failed, and isn't slow
-	starting              int  // workers that have not asked for their first batch yet
-	hasWorker             bool // a free worker is asking: it has just started, or finished a batch
+	starting              int  // workers that haven't requested their first batch yet
+	hasWorker             bool // called by a free worker, which has just started or finished a batch
 
 	maxInFlight int           // the limit unless batches overlap; usually 2
 	places      int           // how many batches the connections can carry
 	mayOverlap  bool          // false if the limit is fixed, or without a leader, when overlap would multiply retries
 	farTrip     time.Duration // the network's round trip if it is at least Far, or else 0
-	meterTrip   time.Duration // the time of a batch if that is mostly spent on the network or a disk, or else 0
+	meterTrip   time.Duration // a batch's latency if the network or a disk dominates it, or else 0
 }
 
 type action int
@@ -48,7 +52,7 @@ const (
 	sendNow    action = iota // send the batch now
 	gather                   // send it when the delay has passed since the previous batch started
 	watch                    // check again after the delay; batches that were in flight all that time are slow
-	awaitEvent               // only an event can change the answer
+	awaitEvent               // nothing is sent until the sender's state changes
 )
 
 // next decides what happens to the first batch in the queue. The first matching rule applies.
@@ -75,7 +79,7 @@ func (l load) next() (_ action, delay time.Duration) {
 	switch {
 	case l.starting > 0 && !l.hasWorker, l.inFlight >= maxOverlapping:
 		return awaitEvent, 0
-	case l.isExclusive: // it can't grow, and gets its own connection
+	case l.isExclusive: // it can't grow, and it has a connection to itself
 		return sendNow, 0
 	case l.inFlight >= l.places: // it would wait for a connection, so it may as well grow
 		return awaitEvent, 0
@@ -96,7 +100,7 @@ func (l load) trip() time.Duration {
 		return 0
 	case l.farTrip > 0:
 		return l.farTrip
-	case l.queuedOps+l.inFlightOps >= floodOps: // CPU-bound; the meter can't tell, because all such batches are slow
+	case l.queuedOps+l.inFlightOps >= floodOps: // CPU-bound, which the meter can't detect if every batch is slow
 		return 0
 	}
 	return l.meterTrip
@@ -117,9 +121,10 @@ func (s *Sender) load() load {
 	return l
 }
 
-// schedule runs after each event: a part is queued, a worker is free, the timer fires, or a batch starts, fails or
-// loses its last caller. It reports whether a batch is due. A free worker passes hasWorker and sends that batch itself;
-// otherwise schedule starts a worker. s.mu is held.
+// schedule applies the scheduling rules and reports whether a batch is due. It must run after every event that can
+// change the decision: a part is queued, a worker becomes free, the timer fires, or a batch starts, fails or loses its
+// last caller. A free worker passes hasWorker and sends the due batch itself; otherwise schedule starts a new worker.
+// s.mu is held.
 func (s *Sender) schedule(hasWorker bool) bool {
 	l := s.load()
 	l.hasWorker = hasWorker
@@ -127,7 +132,7 @@ func (s *Sender) schedule(hasWorker bool) bool {
 	case awaitEvent:
 		return false
 	case watch:
-		if s.watchEnd.IsZero() { // a running watch is not restarted, which would cost each batch a timer reset
+		if s.watchEnd.IsZero() { // restarting a running watch would cost a timer reset per batch
 			s.watchEnd = time.Now().Add(delay)
 			for _, b := range s.inFlight {
 				b.isWatched = true

@@ -13,11 +13,12 @@ import (
 	"github.com/rlstore/rlstore/observe/tracing"
 )
 
-// maxLeaderless is how long a shard can be without a leader before its requests fail at once.
+// maxLeaderless is how long a shard can be without a leader before its requests fail immediately instead of waiting for
+// an election.
 const maxLeaderless = 5 * time.Second
 
-// toLeader sends a part once, to the node that seems to lead its shard. It gives up if there is a new leader, because the
-// old one may never answer.
+// toLeader sends a part once to the shard's last known leader, which may be this node. It stops waiting as soon as the
+// leader changes, because the old leader may never respond.
 func (s *Sender) toLeader(ctx context.Context, part *Part, opts Options) (reply []byte, p *api.Problem) {
 	switch leader := s.Shards.Leader(part.Shard); {
 	case leader.LeaderlessFor >= maxLeaderless:
@@ -35,7 +36,7 @@ func (s *Sender) toLeader(ctx context.Context, part *Part, opts Options) (reply 
 		reply, p = s.forward(ctx, leader, part)
 	}
 	if p == nil && wire.ReplyLen(reply) != part.Batch.N {
-		// The caller used this session number for two batches, and got the answer to the first.
+		// The caller used the same sequence number for two batches and received the reply to the first.
 		p = api.NewProblem(api.OutcomeUnknown, "shard %d returned the wrong number of results", part.Shard)
 		p.Retryable = false
 		return nil, p
@@ -43,12 +44,12 @@ func (s *Sender) toLeader(ctx context.Context, part *Part, opts Options) (reply 
 	return reply, p
 }
 
-// commit sends a part to this node's own log.
+// commit submits a part to this node's own log and waits for the reply.
 func (s *Sender) commit(ctx, nextLeader context.Context, part *Part) (reply []byte, p *api.Problem) {
 	if spans := tracing.From(ctx).Start("commit"); spans != nil {
 		defer func() { endCommitSpans(spans, part, p) }()
 	}
-	if !part.Batch.Recall { // that is no load of any key
+	if !part.Batch.Recall { // a recall only fetches saved replies, so it doesn't count as load on any key
 		if needsSpent(part.Batch) {
 			collecting, stop := endWith(ctx, nextLeader)
 			defer stop()
@@ -85,7 +86,8 @@ func (s *Sender) forward(ctx context.Context, to leader.Info, part *Part) ([]byt
 
 var errNewLeader = errors.New("the shard has a new leader")
 
-// endWith returns a context that also ends with nextLeader, which may be nil.
+// endWith returns a child of ctx that is also canceled when nextLeader is. nextLeader may be nil. The caller must call
+// stop to release the context.
 func endWith(ctx, nextLeader context.Context) (_ context.Context, stop func()) {
 	if nextLeader == nil {
 		return ctx, func() {}
@@ -95,8 +97,8 @@ func endWith(ctx, nextLeader context.Context) (_ context.Context, stop func()) {
 	return ctx, func() { unbind(); cancel(nil) }
 }
 
-// problemFromShard converts an error from this node's log or from the leader. If a context ended, the operations
-// may have been applied.
+// problemFromShard converts an error from this node's log or from the leader into a problem. A context error becomes an
+// unknown outcome, because the operations may have been applied after this node stopped waiting.
 func problemFromShard(err error) *api.Problem {
 	_, isProblem := errors.AsType[*api.Problem](err)
 	if !isProblem && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)) {

@@ -9,24 +9,29 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Origin says whose operations a part has.
+// Origin identifies where a part's operations come from. It determines whether they must pass through a forwarding
+// queue and whether they need a sequence number.
 type Origin uint8
 
 const (
-	FromCaller Origin = iota // they take turns, and get a number
-	FromPeer                 // the node that has forwarded them did both
-	FromSelf                 // lease requests and probes need neither
-	fromRiders               // each has had its turn, and they get one number
+	FromCaller Origin = iota // queued, and then numbered
+	FromPeer                 // already queued and numbered by the forwarding node
+	FromSelf                 // lease requests and probes, which need neither step
+	fromRiders               // combined parts that were queued separately and share one number
 )
 
-// Options say how to send a part.
+// Options control how a part is sent.
 type Options struct {
 	Origin    Origin
 	NoForward bool // fail with [api.NotLeader] if another node leads the shard
 }
 
-// Send gets a part to its shard's leader, and returns the reply. It tries until the deadline, as long as a retry is safe.
-// Its errors are problems. After [ErrRerouted] or [ErrPoolChanged], the operations need new parts.
+// Send delivers a part to its shard's leader and returns the reply. It retries until ctx's deadline, as long as a retry
+// is safe. Once an attempt has an unknown outcome, a later rejection is reported as an unknown outcome too, because the
+// earlier attempt may have been applied.
+//
+// Every error is an [*api.Problem]. After [ErrRerouted] or [ErrPoolChanged], the caller must assign the operations to
+// new parts.
 func (s *Sender) Send(ctx context.Context, part *Part, opts Options) ([]byte, error) {
 	tried := attempts{began: time.Now()}
 	for wait := MinRetryWait; ; wait = min(2*wait, MaxRetryWait) {
@@ -36,7 +41,7 @@ func (s *Sender) Send(ctx context.Context, part *Part, opts Options) ([]byte, er
 		tried.doubt = membucket.LostOp{}
 		reply, p := s.attempt(ctx, part, opts, &tried)
 		if p != nil && p.Code == api.OutcomeUnknown {
-			if part.Unknown != nil { // one doubt can't speak for two attempts
+			if part.Unknown != nil { // a LostOp can track only one attempt, and there are now two
 				tried.doubt = membucket.LostOp{}
 			}
 			part.Unknown, part.LostOp = p, tried.doubt
@@ -55,7 +60,8 @@ func (s *Sender) Send(ctx context.Context, part *Part, opts Options) ([]byte, er
 	}
 }
 
-// attempt takes a part through each step once.
+// attempt makes one attempt to deliver a part: it finds the leader, waits in the forwarding queue, numbers the part and
+// sends it.
 func (s *Sender) attempt(
 	ctx context.Context, part *Part, opts Options, tried *attempts,
 ) (reply []byte, p *api.Problem) {
@@ -64,7 +70,7 @@ func (s *Sender) attempt(
 	tried.nextLeader = leader.Next
 
 	if opts.Origin == FromCaller && leader.Known {
-		// Take a turn, so that no caller crowds out the others (lanes.go).
+		// Wait for capacity in the caller's forwarding queue, so that no caller crowds out the others (lanes.go).
 		ln := s.enter(laneID{part.Batch.CallerID, part.Destination, leader.MemberID})
 		defer func() { s.leave(ln, reply != nil) }()
 		start := time.Now()
@@ -74,8 +80,8 @@ func (s *Sender) attempt(
 		}
 		defer ln.turns.Release(turns)
 
-		// Combine it with others, if the lane is busy (riders.go). A retry travels alone, because one of its neighbors
-		// may have been the reason for the failure.
+		// If the queue is busy, combine the part with others (riders.go). A retry is sent alone, because another part
+		// in the combined batch may have caused the failure.
 		if !tried.failed && !opts.NoForward && part.canCombine() {
 			if rider := s.startOrRide(ctx, ln, part); rider != nil {
 				reply, p = rider.await(ctx, nil, part.Shard)
@@ -89,8 +95,9 @@ func (s *Sender) attempt(
 		}
 	}
 
-	// Number it, unless it is safe without that (numbered.go). Then send it (leader.go).
-	isSafe := isRepeatable(part.Batch) && !part.hasSoftTakes() // a sync wouldn't repeat a request id
+	// Give the part a sequence number so that the shard can detect a retry, unless it is safe to repeat without one
+	// (numbered.go). Then send it (leader.go).
+	isSafe := isRepeatable(part.Batch) && !part.hasSoftTakes() // a sync wouldn't repeat a request ID
 	if opts.Origin == FromPeer || opts.Origin == FromSelf || isSafe {
 		return s.toLeader(ctx, part, opts)
 	}
@@ -108,29 +115,29 @@ func (s *Sender) attempt(
 	reply, p = s.toLeader(ctx, numbered, opts)
 
 	switch {
-	case p == nil && refusesSession(reply): // the caller has used up its memory, but its takes need none
+	case p == nil && refusesSession(reply): // the caller has no memory left for sessions, but takes need none
 		isNumbered = false
 		return s.toLeader(ctx, part, opts)
 	case p == nil:
-	case p.Code == api.CrossShard && !part.Batch.Atomic: // the leader knows of a split or a pool before this node does
+	case p.Code == api.CrossShard && !part.Batch.Atomic: // the leader has seen a split or a new pool before this node
 		p = s.NotLeader(part.Shard)
 	case p.Code == api.OutcomeUnknown && p.Retryable && ctx.Err() == nil:
-		// The leader has failed, so ask the next one.
+		// The leader failed, so query its successor for the outcome.
 		reply, p = s.settle(ctx, numbered, p)
 	}
 	if p != nil {
 		return nil, p
 	}
-	wire.UnmarkReplayed(reply) // the callers see it for the first time
+	wire.UnmarkReplayed(reply) // the callers haven't seen this reply before
 	return reply, nil
 }
 
-// attempts describes a part's way so far.
+// attempts records what has happened in the attempts to deliver a part so far.
 type attempts struct {
 	began  time.Time
-	failed bool          // the next one is a retry
-	queued time.Duration // spent without a turn, while the shard was answering the caller's other parts
+	failed bool          // the next attempt is a retry
+	queued time.Duration // time in the forwarding queue while the shard was answering the caller's other parts
 
-	nextLeader context.Context  // ends if the shard has had a new leader since the last one began
-	doubt      membucket.LostOp // about the last one
+	nextLeader context.Context  // canceled if the leader has changed since the last attempt began
+	doubt      membucket.LostOp // tracks the last attempt if its outcome is unknown
 }

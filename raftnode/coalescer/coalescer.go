@@ -1,5 +1,6 @@
-// Package coalescer gets the operations of a shard into its Raft log, and their results back to the callers. It
-// combines waiting proposals into large entries, and gives each caller a fair share of the log (queue.go).
+// Package coalescer appends a shard's operations to its Raft log and returns the results to their callers. Every log
+// entry costs a disk write and a round of replication, so it combines queued proposals into large entries. It also
+// gives each caller a fair share of the log (queue.go).
 package coalescer
 
 import (
@@ -23,35 +24,35 @@ import (
 type Proposal interface {
 	// Batch returns the operations.
 	Batch() *wire.Batch
-	// Sets returns the limits of each of Batch().Policies.
+	// Sets returns the limit set for each element of Batch().Policies.
 	Sets() []*policy.Set
-	// SlotMapVersion returns the version of the slot map by which the caller chose the shard.
+	// SlotMapVersion returns the version of the slot map that the caller used to choose the shard.
 	SlotMapVersion() uint64
-	// Claim is called once, right before the proposal goes into an entry or is refused. It returns false if
-	// the caller has given up. Then the proposal is dropped, and Done is not called.
+	// Claim is called once, just before the proposal is added to an entry or rejected. It returns false if the caller
+	// has given up, in which case the proposal is dropped and Done is not called.
 	Claim() bool
 	// Done is called once, with the encoded reply or an *api.Problem. It must not block.
 	Done(reply []byte, err error)
 }
 
 const (
-	// maxInFlight is how many entries may be in progress, unless they wait for the network. While one is written and
-	// replicated, the next one fills. With more, entries would only be smaller.
+	// maxInFlight is the maximum number of entries in flight, unless they are mostly waiting for the network. The next
+	// entry fills while one is being written and replicated, so a higher limit would only make entries smaller.
 	maxInFlight = 2
-	// overlapBytes is how many bytes must be queued before a second entry starts while the first is in
-	// progress. A small second entry would cost each disk another write.
+	// overlapBytes is how many bytes must be queued before a second entry starts while the first is in flight. A small
+	// second entry isn't worth the extra write on every replica's disk.
 	overlapBytes = 64 << 10
-	// outcomeTimeout is how long a closing coalescer waits for the outcome of an entry after Raft
-	// has shut down. Raft may never answer it.
+	// outcomeTimeout is how long Close waits for the outcome of an entry after Raft has shut down. The wait must be
+	// bounded because Raft may never report that outcome.
 	outcomeTimeout = 100 * time.Millisecond
 )
 
-// Coalescer combines proposals into log entries. One goroutine puts all queued proposals into
-// an entry as soon as the log has room for one, so entries get larger if the disk gets slower.
-// Another goroutine returns the results in order.
+// Coalescer combines proposals into log entries. One goroutine moves the queued proposals into an entry as soon as the
+// log can accept one, so entries grow automatically when the disk slows down. A second goroutine returns the results in
+// log order.
 type Coalescer struct {
-	// Admit, if set before the first proposal, can refuse each one. No [Coalescer.Pause] succeeds between its call and
-	// the proposal's outcome.
+	// Admit, if not nil, can reject a proposal by returning an error. It must be set before the first proposal is
+	// submitted. No [Coalescer.Pause] succeeds between the call to Admit and the proposal's outcome.
 	Admit func(Proposal) error
 
 	shard       uint32
@@ -64,8 +65,8 @@ type Coalescer struct {
 	paused   bool       // see Pause; a pause can begin before leading is set
 	diskLow  bool       // reject all proposals
 	queue    fairQueue
-	sets     map[*policy.Set]bool // the sets in the entry that dequeue is filling
-	inFlight int                  // entries in progress
+	sets     map[*policy.Set]bool // the limit sets in the entry that dequeue is filling
+	inFlight int                  // entries in flight
 	meter    pace.Meter
 	gate     pace.Gate
 
@@ -78,11 +79,11 @@ type Coalescer struct {
 // Log appends entries to a shard's log. [replica.Replica] implements it.
 type Log interface {
 	Propose(entry []byte) raft.ApplyFuture
-	// IsPipelined reports whether an entry can go to a follower before that has confirmed the last one.
+	// IsPipelined reports whether an entry can be sent to a follower that hasn't yet acknowledged the previous one.
 	IsPipelined() bool
 }
 
-// proposedEntry is an entry in progress.
+// proposedEntry is an entry in flight: it has been proposed to Raft, but its callers have no results yet.
 type proposedEntry struct {
 	future    raft.ApplyFuture
 	proposals []Proposal
@@ -104,7 +105,8 @@ func New(shard uint32, log Log, t *clustertime.Timekeeper) *Coalescer {
 	return c
 }
 
-// Submit queues p. If that is not possible, it completes p at once.
+// Submit queues p for a log entry. It rejects p immediately if this node isn't serving as the leader, if disk space is
+// low, or if the caller has used up its share of the queue.
 func (c *Coalescer) Submit(p Proposal) {
 	c.mu.Lock()
 	var refused *api.Problem
@@ -118,7 +120,7 @@ func (c *Coalescer) Submit(p Proposal) {
 		refused = api.NewProblem(api.TooManyRequests,
 			"your requests have used up your share of shard %d's queue; wait for some responses", c.shard)
 	}
-	isDue := refused == nil && c.isDue() // otherwise, the end of an entry or the gate wakes proposeLoop
+	isDue := refused == nil && c.isDue() // otherwise, a finished entry or the gate wakes proposeLoop
 	c.mu.Unlock()
 	switch {
 	case isDue:
@@ -168,8 +170,9 @@ func (c *Coalescer) rejectQueued() {
 	}
 }
 
-// Pause stops accepting proposals and waits until no entry is in progress. Otherwise, a
-// leadership transfer could leave outcomes unknown. resume is nil if Pause fails.
+// Pause stops accepting proposals, rejects the queued ones and waits until no entry is in flight. Call it before
+// transferring leadership, which could otherwise leave the outcome of those entries unknown. If Pause fails, the
+// coalescer is no longer paused and resume is nil.
 func (c *Coalescer) Pause(ctx context.Context) (resume func(), err error) {
 	c.mu.Lock()
 	c.paused = true
@@ -201,11 +204,11 @@ func (c *Coalescer) QueueSize() (proposals, ops, bytes int) {
 	return len(c.queue.waiting), c.queue.ops, c.queue.bytes
 }
 
-// Close rejects queued proposals, and returns when all entries in progress have an outcome. Close the replica
+// Close rejects the queued proposals and returns once every entry in flight has an outcome. The replica must be closed
 // first.
 //
-// Workaround "lost answers": Raft never answers an entry that was committed but not applied when it shut
-// down. So after outcomeTimeout, the outcome is unknown.
+// Workaround "lost answers": Raft never responds to an entry that was committed but not yet applied when it shut down,
+// so Close reports an unknown outcome after outcomeTimeout.
 func (c *Coalescer) Close() {
 	c.SetLeading(false)
 	ctx, cancel := context.WithTimeout(context.Background(), outcomeTimeout)
@@ -245,7 +248,7 @@ func (c *Coalescer) dequeue() []Proposal {
 		p := c.queue.waiting[0].Proposal
 		size += wire.BatchOverhead + len(p.Batch().Ops) + wire.SetOverhead*len(p.Sets())
 		for _, s := range p.Sets() {
-			if !c.sets[s] { // the entry stores each set once
+			if !c.sets[s] { // the entry stores each limit set once
 				c.sets[s] = true
 				size += len(s.Encoded)
 			}
@@ -263,8 +266,8 @@ func (c *Coalescer) dequeue() []Proposal {
 
 // isDue reports whether another entry may start. c.mu is held.
 //
-// Without a pipeline, an entry would wait for the one in progress anyway, so it may as well grow. That is also the
-// shortest wait for a slow disk: the leader and its followers then sync at the same time.
+// Without pipelining, a new entry would wait for the one in flight anyway, so it may as well keep growing. Waiting also
+// gives the lowest latency on slow disks, because the leader and its followers then sync at the same time.
 func (c *Coalescer) isDue() bool {
 	isLarge := c.queue.bytes >= overlapBytes
 	if c.inFlight == 0 || isLarge && c.inFlight < maxInFlight {
@@ -274,7 +277,7 @@ func (c *Coalescer) isDue() bool {
 	return trip > 0 && c.log.IsPipelined() && c.gate.IsDue(trip, c.inFlight, c.signal)
 }
 
-// recordCommit records how long an entry has needed until it was applied.
+// recordCommit records the time from proposing an entry to applying it.
 func (c *Coalescer) recordCommit(took time.Duration) {
 	c.metrics.commit.Observe(took.Seconds())
 	c.mu.Lock()
@@ -290,7 +293,8 @@ func (c *Coalescer) entryDone() {
 	c.signal()
 }
 
-// proposeNext proposes one entry. It returns false if too little is queued or too much is in flight.
+// proposeNext combines queued proposals into one entry, timestamps it with cluster time and proposes it to Raft. It
+// returns false if no entry is due, because too little is queued or too much is in flight.
 func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 	taken := c.dequeue()
 	if taken == nil {
@@ -317,7 +321,7 @@ func (c *Coalescer) proposeNext(w *fsm.EntryWriter) bool {
 	return true
 }
 
-// admits reports whether a claimed proposal may go into the log. If not, it completes it.
+// admits reports whether a claimed proposal may go into the log. If it may not, admits completes it with Admit's error.
 func (c *Coalescer) admits(p Proposal) bool {
 	if c.Admit == nil {
 		return true
@@ -329,7 +333,7 @@ func (c *Coalescer) admits(p Proposal) bool {
 	return err == nil
 }
 
-// completeLoop is the goroutine that returns results, in the order of entries.
+// completeLoop is the goroutine that waits for each entry, in log order, and passes the results to its proposals.
 func (c *Coalescer) completeLoop(ctx context.Context) {
 	for e := range c.proposed {
 		if err := replica.Await(ctx, e.future); err != nil {
