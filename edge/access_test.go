@@ -77,10 +77,10 @@ func TestCallersHaveTheRightsOfTheEdgesToken(t *testing.T) {
 	testutil.Must(t, h.admin.RevokeToken(t.Context(), "edge"))
 	e.await(t, take("ours/p"), "the edge's own access token")
 	for _, policy := range []string{"ours/p", "ours/unseen"} {
-		e.want(t, "GET /v1/check/"+policy, http.StatusUnauthorized, "The cluster refuses the edge's own access token.")
+		e.want(t, "GET /v1/check/"+policy, http.StatusUnauthorized, "The cluster rejects the edge's own access token.")
 	}
 	testutil.Contains(t, "RL.TAKE", e.command(t.Context(), "RL.TAKE ours/p k"),
-		"ERR unauthorized the cluster refuses the edge's own access token")
+		"ERR unauthorized the cluster rejects the edge's own access token")
 }
 
 func TestAnIdleEdgeIsReadyOnlyWhileItsTokenWorks(t *testing.T) {

@@ -43,7 +43,7 @@ func (c *call) receive(ctx context.Context, claim *guard.Claim, traceParents str
 	route, isKnown := h.callRoutes[c.header.Kind]
 	if !isKnown {
 		_ = c.begin(h.meter(noRoute), claim, "") // the error below says more
-		return api.NewProblem(api.NotFound, "this node knows no call of the kind %d", c.header.Kind)
+		return api.NewProblem(api.NotFound, "this node does not support call kind %d", c.header.Kind)
 	}
 	if err := c.begin(route, claim, traceParents); err != nil || c.header.Kind == wire.CallPing {
 		return err

@@ -147,7 +147,7 @@ func (h *Handler) refundBilled(r *request, takes []*result) {
 		name, anonymous := api.CutAnonymous(take.op.Policy)
 		body.keyBody = keyBody{Policy: &name, Key: &take.op.Key, Anonymous: anonymous}
 		if _, err := h.runOne(&longer, wire.Op{Kind: wire.Refund}, body, false); err != nil {
-			r.logger().Warn("could not refund a request that a later policy has turned away, so it may stay billed",
+			r.logger().Warn("could not refund a request that a later policy denied, so it may still be billed",
 				"policy", name, "error", err)
 		}
 	}
@@ -234,7 +234,7 @@ func (h *Handler) respondCheckFailed(w http.ResponseWriter, p *api.Problem) {
 	switch {
 	case p.Code != api.Unauthorized && p.Code != api.Forbidden:
 	case adapter.BlamesEdge(p):
-		line += " The cluster refuses the edge's own access token."
+		line += " The cluster rejects the edge's own access token."
 	default:
 		line += " The proxy needs " + h.TokenName + " in " + api.HeaderToken + "."
 	}

@@ -94,7 +94,7 @@ func (h *Handler) removeMember(w http.ResponseWriter, r *request) error {
 		}
 		if poll.Until(wait, 100*time.Millisecond, hasEnded) != nil {
 			return api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
-				"the cluster removes it when they have. Repeat the request to wait for that", id)
+				"the cluster removes it once they have moved. Repeat the request to wait for that", id)
 		}
 		if slices.ContainsFunc(nodes, func(n api.ClusterNode) bool { return n.ID == id }) {
 			return api.RemovalCanceled(id)

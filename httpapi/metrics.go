@@ -27,14 +27,14 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}, []string{"route", "status"}),
 		seconds: auto.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "rlstore_http_request_duration_seconds",
-			Help: "Time to answer an HTTP request, by route. " +
+			Help: "HTTP request latency, by route. " +
 				"Investigate if the 99th percentile for the take route is above 0.1.",
 			// The buckets range from an in-memory decision to the default request timeout.
 			Buckets: []float64{.0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}, []string{"route"}),
 		rejected: auto.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_http_requests_rejected_total",
-			Help: "Requests that got too-many-requests. Any increase means a greedy caller.",
+			Help: "Requests rejected with too-many-requests. Any increase means that a caller exceeded its share.",
 		}),
 		eventStreams: auto.NewGauge(prometheus.GaugeOpts{
 			Name: "rlstore_event_streams",

@@ -118,8 +118,8 @@ func secretWarnings(view *catalogfsm.View, req *api.SplitRequest) []string {
 	for name, p := range view.Policies() {
 		if c := p.Doc.Check; cmp.Or(req.Policy, name) == name && p.Set.PoolLimits == 0 && c != nil &&
 			slices.ContainsFunc(c.Key, isSecret) {
-			return []string{fmt.Sprintf("policy %s hashes its keys, but this key is no hash; "+
-				"if it is one of that policy's, name it as 'rlstore top' shows it", name)}
+			return []string{fmt.Sprintf("policy %s hashes its keys, but this key is not a hash; "+
+				"if it belongs to that policy, write it as 'rlstore top' shows it", name)}
 		}
 	}
 	return nil

@@ -11,7 +11,8 @@ var (
 	memoryKeysDesc = prometheus.NewDesc("rlstore_spent_from_memory_keys",
 		"Leases, soft buckets and local buckets in this node's memory. The maximum is 131072.", nil, nil)
 	memoryFullDesc = prometheus.NewDesc("rlstore_spent_from_memory_full",
-		"1 if this node had no room for a key of the policy in the last minute. Such keys are strict.",
+		"1 if this node had no room to serve one of the policy's keys from memory in the last minute. "+
+			"Such keys use strict mode.",
 		[]string{"policy"}, nil)
 	leaseTokensDesc = prometheus.NewDesc("rlstore_lease_tokens_total",
 		"Tokens in this node's leases: granted, spent or returned. The last two are counted when a lease ends.",

@@ -57,7 +57,7 @@ func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
 }
 
 var errNoRecall = delivery.TryLater(api.NoLeader,
-	"the key's former shard did not say in time whether it has an earlier attempt")
+	"timed out checking the key's former shard for an earlier attempt")
 
 // recallRequests sends the requests with the given indexes in b, which is still empty. If a former shard doesn't answer,
 // nobody knows whether they have been charged. So they fail, or their failure rules decide.

@@ -100,7 +100,7 @@ func (n *Node) autoRepair(ctx context.Context) {
 		}
 	}
 	if err != nil {
-		n.logger.Warn("auto-repair could not go on; trying again", "error", err)
+		n.logger.Warn("auto-repair could not continue; trying again", "error", err)
 	}
 }
 
@@ -134,7 +134,8 @@ func (n *Node) beginRepair(ctx context.Context, plan api.Repair) error {
 			return nil
 		}
 	}
-	n.logger.Warn("a node has been silent for too long, so auto-repair acts", "peer", silent.ID, "action", plan.Action)
+	n.logger.Warn("a node has been unresponsive for too long; starting auto-repair",
+		"peer", silent.ID, "action", plan.Action)
 	_, err := n.ChangeCatalog(ctx, catalogfsm.Command{SetRepair: &catalogfsm.SetRepair{Member: string(silent.ID), Action: plan.Action}})
 	return err
 }

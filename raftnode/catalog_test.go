@@ -123,7 +123,7 @@ func TestANodeStopsUsingACatalogThatItKnowsToBeOld(t *testing.T) {
 		c.mustChange(catalogfsm.Command{PutPolicy: &catalogfsm.PutPolicy{Policy: testPolicy(name)}})
 	}
 	testutil.Eventually(t, "the node stops using it", func() bool { return !c.nodes[2].CatalogUsable() })
-	testutil.Contains(t, "its status", c.nodes[2].ownStatus().Problem, "refuses takes")
+	testutil.Contains(t, "its status", c.nodes[2].ownStatus().Problem, "rejects takes")
 	resume()
 	testutil.Eventually(t, "the node uses it again", c.nodes[2].CatalogUsable)
 }

@@ -103,7 +103,7 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.logger.Info("the disk has enough space again")
 	case !wasLow && space.isLow():
 		n.logger.Error("the disk is almost full; "+
-			"until there is space, this node will hand over its shards or reject takes",
+			"until there is space, this node will transfer leadership of its shards or reject takes",
 			"free_mib", free>>20, "needed_mib", (space.minFree()+forCopies)>>20)
 		n.startHandOver(ctx)
 	}

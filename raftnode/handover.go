@@ -79,7 +79,7 @@ func (n *Node) Drain(ctx context.Context) error {
 				"node %s is not drained: no other healthy node can become leader of %s", n.self.ID.Name(), g)
 		case !n.isDrainedOrFull() && g.Fitness(successors[0]).HasFewerCallers(g.Fitness(n.self.ID)):
 			return api.NewProblem(api.Conflict, "node %s is not drained: the others have a broken link, so takes would fail; "+
-				"mend the link that 'rlstore status' names first", n.self.ID.Name())
+				"first fix the link shown by 'rlstore status'", n.self.ID.Name())
 		}
 	}
 	if n.laggardsNeededToStop() != nil { // one may have caught up since its last status

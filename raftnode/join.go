@@ -56,7 +56,7 @@ func (n *Node) joinGroups(ctx context.Context) {
 		callCtx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 		var members []member.Member
 		if err := rpc.Call(callCtx, n.port, m, rpc.MethodJoin, n.self, &members); err != nil {
-			n.logger.Debug("could not ask to be added", "peer", m.ID, "error", err)
+			n.logger.Debug("could not send a join request", "peer", m.ID, "error", err)
 		} else if n.raftMembers() == nil {
 			n.askForMembers(callCtx, m)
 		}

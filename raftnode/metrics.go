@@ -19,15 +19,18 @@ var (
 		"Free space on the data directory's disk. Investigate if less than a fifth is free.", nil, nil)
 	descDiskSize = prometheus.NewDesc("rlstore_disk_size_bytes", "Size of the data directory's disk.", nil, nil)
 	descRepair   = prometheus.NewDesc("rlstore_repair_needed",
-		"1 if the peer has lost its data or has been silent for too long, and auto-repair won't act. It should be 0.", []string{"peer"}, nil)
+		"1 if the peer has lost its data or has been unresponsive for too long, and auto-repair won't act. "+
+			"It should be 0.", []string{"peer"}, nil)
 	descSlow = prometheus.NewDesc("rlstore_slower_than_peers",
-		"1 while this node counts as much slower than its peers, so that they lead. It should be 0.", nil, nil)
+		"1 while this node is considered much slower than its peers and leaves leadership to them. "+
+			"It should be 0.", nil, nil)
 	descUsed = prometheus.NewDesc("rlstore_capacity_used_ratio",
-		"How much of a limited resource is used, where it is scarcest. Act at 0.8.", []string{"resource"}, nil)
+		"Fraction of a limited resource in use, measured where it is highest. Act at 0.8.", []string{"resource"}, nil)
 	descJumps = prometheus.NewDesc("rlstore_clock_jumps_total",
 		"Clock jumps on this machine that were ignored. If it keeps rising, check the clock.", nil, nil)
 	descOffset = prometheus.NewDesc("rlstore_clock_offset_seconds",
-		"How far this machine's clock is ahead of those of most nodes. Investigate beyond 2 s, either way.", nil, nil)
+		"Offset of this machine's clock from the majority of nodes; positive means ahead. "+
+			"Investigate beyond 2 s either way.", nil, nil)
 )
 
 // Collectors returns this node's metrics.

@@ -73,7 +73,7 @@ func (n *Node) catalogProblem() string {
 	if catalog, err := n.groups.Catalog(); err != nil || !catalog.FellBehind() {
 		return ""
 	}
-	return "it lacks the newest policies or tokens, and refuses takes until it has them; " +
+	return "it lacks the newest policies or tokens, and rejects takes until it has them; " +
 		"if this lasts, check its disk and its network"
 }
 

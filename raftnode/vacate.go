@@ -46,7 +46,7 @@ func (n *Node) vacate(ctx context.Context, name string) (_ bool, err error) {
 	}
 	if !poll.Within(ctx, wait, 100*time.Millisecond, hasEnded) {
 		return false, api.NewProblem(api.OutcomeUnknown, "the shards of node %s are still moving away, so keep it running; "+
-			"the cluster removes it when they have. Repeat the request to wait for that", name)
+			"the cluster removes it once they have moved. Repeat the request to wait for that", name)
 	}
 	if canceled {
 		return false, api.RemovalCanceled(name)

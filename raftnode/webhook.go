@@ -20,7 +20,7 @@ func (n *Node) confirmWebhook(ctx context.Context, revision uint64) error {
 	if err := n.groups.ConfirmWebhook(ctx, revision); err != nil {
 		return api.NewProblem(api.OutcomeUnknown,
 			"the settings are saved, but some shards may not follow webhook_url yet: %s. "+
-				"They catch up by themselves; repeat the change to be sure", api.AsProblem(err).Detail)
+				"They will catch up automatically; repeat the change to be sure", api.AsProblem(err).Detail)
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ type Refusals struct {
 func NewRefusals() *Refusals {
 	total := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "rlstore_redis_commands_refused_total",
-		Help: "Commands that the Redis port refused because it doesn't support them.",
+		Help: "Unsupported commands that the Redis port rejected.",
 	}, []string{"reason"})
 	for _, reason := range []string{reasonCommand, reasonScript, reasonTransaction, reasonArguments} {
 		total.WithLabelValues(reason) // start at 0, or Prometheus would miss the first increase
@@ -139,6 +139,6 @@ func (rs *Refusals) Warnings() []string {
 	if time.Since(rs.lastAt) >= warnFor {
 		return nil
 	}
-	return []string{fmt.Sprintf("the Redis port refused %s in the last %.0f minutes, so that caller may not be "+
+	return []string{fmt.Sprintf("the Redis port rejected %s in the last %.0f minutes, so that caller may not be "+
 		"limiting anything; see RlstoreRedisCommandsRefused in the runbooks", rs.last, warnFor.Minutes())}
 }

@@ -71,7 +71,7 @@ func (s *service) sendReports(ctx context.Context, reports []adapter.Request, in
 	defer s.openReports.Add(-1)
 	if s.openReports.Add(1) > maxReports {
 		s.reportLog.Do(func() {
-			s.Log.Error("too many charges wait for the cluster, so those that Envoy cancels may be lost; " +
+			s.Log.Error("too many charges are waiting for the cluster, so those that Envoy cancels may be lost; " +
 				"run 'rlstore status', and add replicas of this service")
 		})
 		return s.store.Decide(ctx, proxy{ctx}, reports)

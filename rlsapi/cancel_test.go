@@ -119,7 +119,7 @@ func TestARequestStaysBilledIfItsAnswerCrossesTheTimeout(t *testing.T) {
 func TestReportsAreBoundedAndTheLogSaysWhatToDo(t *testing.T) {
 	costs, log := callAndCancel(t, maxReports+100, "bill=k,+7", false)
 	testutil.Equal(t, "charges", len(costs), maxReports)
-	testutil.Contains(t, "the log", log, "too many charges wait", "Envoy keeps canceling calls")
+	testutil.Contains(t, "the log", log, "too many charges are waiting", "Envoy keeps canceling calls")
 }
 
 func TestReportsAndOtherHitsKeepTheirOrder(t *testing.T) {

@@ -40,7 +40,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 	}
 	if err != nil {
 		s.stats.Add(callStats, "redis_error", 1) // existing alerts use this name
-		s.logThrottle.Do(func() { s.Log.Error("the store could not decide a request", "error", err) })
+		s.logThrottle.Do(func() { s.Log.Error("the cluster could not decide a request", "error", err) })
 		s.takeBackUsage(ctx, checks)
 		return nil, err
 	}

@@ -239,10 +239,10 @@ func (s *Server) shutdown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), returnLeasesTimeout)
 	s.limiter.StopSpending(ctx)
 	cancel()
-	s.log.Info("stopping; handing over leadership")
+	s.log.Info("stopping; transferring leadership")
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	if err := s.node.HandOver(drainCtx); err != nil {
-		s.log.Info("could not hand over leadership of all shards; the other nodes will elect new leaders", "error", err)
+		s.log.Info("could not transfer leadership of all shards; the other nodes will elect new leaders", "error", err)
 	}
 	cancel()
 	s.feed.Close() // ends the event streams, which would block Shutdown

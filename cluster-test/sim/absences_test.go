@@ -18,7 +18,7 @@ func (c scene) logged(pattern string) int {
 }
 
 func TestEachNodeLogsOnceThatAMemberIsSilentAndOnceThatItIsBack(t *testing.T) {
-	const silent, back = `WARN msg="a node has been silent`, `INFO msg="a node is responding again"`
+	const silent, back = `WARN msg="a node has been unresponsive`, `INFO msg="a node is responding again"`
 	setup{nodes: 4}.run(t, func(t *testing.T, c scene) {
 		n := c.nodes[3]
 		n.kill(false)

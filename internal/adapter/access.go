@@ -15,7 +15,7 @@ import (
 var ErrRefused = errors.New("this process has no access to the cluster")
 
 // edgeRefused begins the detail of a problem from [BlameEdge]. A result has only a code and a detail to carry that.
-const edgeRefused = "the cluster refuses the edge's own access token: "
+const edgeRefused = "the cluster rejects the edge's own access token: "
 
 // BlameEdge rewords a problem that an edge has got from its cluster, if the callers would take it for one with their
 // own token.

@@ -6,10 +6,10 @@ import (
 
 var (
 	descExpiry = prometheus.NewDesc("rlstore_certificate_expiry_timestamp_seconds",
-		"When the certificate or its CA expires, in seconds since 1970.",
+		"Expiry time of the certificate or its CA, in Unix seconds.",
 		[]string{"port"}, nil)
 	descWarning = prometheus.NewDesc("rlstore_certificate_warning_timestamp_seconds",
-		"When the warnings about that expiry begin, in seconds since 1970. Renew the certificate before then.",
+		"Time at which certificate expiry warnings begin, in Unix seconds. Renew the certificate before then.",
 		[]string{"port"}, nil)
 	descBroken = prometheus.NewDesc("rlstore_certificates_broken",
 		"1 if the newest certificate files can't be used, and the old ones stay in use. "+

@@ -66,7 +66,7 @@ func Classify(u *url.URL, err error) error {
 		text = "requires a client certificate. If this is a node's raft port, use its HTTP port (default: 8101). " +
 			"If it is a proxy, set --tls-cert and --tls-key"
 	case strings.HasSuffix(err.Error(), "remote error: tls: handshake failure"): // TLS 1.2 has no better alert
-		text = "has refused the TLS handshake. If it requires a client certificate, set --tls-cert and --tls-key"
+		text = "has rejected the TLS handshake. If it requires a client certificate, set --tls-cert and --tls-key"
 	case rejectsCertificate(err):
 		text = "has rejected the client certificate. Check that --tls-cert has not expired, and is from a CA that it trusts"
 	case errors.Is(err, context.Canceled):

@@ -76,8 +76,8 @@ func obstacle(current, merge *api.Override) string {
 	case isTemporary && !isOwn && endsLater:
 		return "this merge would outlast that; give it a ttl of at most " + TTL(current)
 	case isTemporary && isOwn && current.Plan != "": // no write keeps a temporary plan beneath limits
-		return "a merge would end that plan at once; merge when it has ended, or give the key a larger plan with " +
-			endOf(current) + ", which keeps the end and what follows. If there is none, add one to the policy"
+		return "a merge would end that plan immediately; merge when it has ended, or give the key a larger plan with " +
+			endOf(current) + ", which keeps the end time and the next plan. If there is none, add one to the policy"
 	case isTemporary && !IsTemporary(merge):
 		return "this merge would make that permanent; give it " + endOf(current)
 	case !isTemporary && isOwn && len(Ended(current, merge)) > 0 && IsTemporary(merge):

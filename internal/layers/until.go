@@ -30,13 +30,13 @@ func ResolveUntil(p *api.Policy, o *api.Override, now time.Time, clockAdvice str
 	} else {
 		end, err = humantime.Parse(o.Until, zone) // the parser has checked it
 	}
-	clock := ". The store's clock shows " + now.In(zone).Format(time.RFC3339) + clockAdvice
+	clock := ". The cluster's clock shows " + now.In(zone).Format(time.RFC3339) + clockAdvice
 	switch left := end.Sub(now); {
 	case err != nil:
 		return err
 	case left <= 0:
 		return api.NewProblem(api.InvalidRequest,
-			"until has passed: %s; use a later time, or set what follows at once%s", end.Format(time.RFC3339), clock)
+			"until has passed: %s; use a later time, or set the next plan now%s", end.Format(time.RFC3339), clock)
 	case left > maxUntil:
 		return api.NewProblem(api.InvalidRequest,
 			"until is more than 366 days away: %s; use an earlier time%s", end.Format(time.RFC3339), clock)

@@ -26,6 +26,6 @@ func (t *Table) WarnOfUnreported(log *slog.Logger) {
 	t.mu.Unlock()
 	for _, policy := range slices.Sorted(maps.Keys(unreported)) {
 		log.Warn("rlstore: could not report tokens that were spent from memory, because the cluster was unavailable or "+
-			"refused the access token; they may be missing from usage", "policy", policy, "tokens", unreported[policy])
+			"rejected the access token; they may be missing from usage", "policy", policy, "tokens", unreported[policy])
 	}
 }

@@ -143,8 +143,8 @@ func (c *checker) readLimit(n *yaml.Node, path string) api.Limit {
 		switch choice := c.readChoice(v, path+".enforcement", policy.Enforcements[:2]); {
 		case choice != api.EnforcementShadow:
 		case wire.TraitsOf(l).Permits:
-			c.errorf(v, path+".enforcement", "a concurrency limit can't be tried alone, because callers would "+
-				"need permits; set the enforcement of the whole policy")
+			c.errorf(v, path+".enforcement", "a concurrency limit can't be in shadow mode on its own, "+
+				"because callers would need permits; set the enforcement of the whole policy")
 		default:
 			l.Enforcement = choice
 		}
@@ -161,7 +161,7 @@ func (c *checker) checkCredits(n *yaml.Node, path string, l api.Limit, before []
 	case !wire.TraitsOf(l).Calendar:
 		c.errorf(n, path, "credits need an allowance for each window; use algorithm: fixed_window")
 	case l.Enforcement != "":
-		c.errorf(n, path, "a limit that is only tried can't spend credits; remove credits or enforcement")
+		c.errorf(n, path, "a limit in shadow mode can't spend credits; remove credits or enforcement")
 	case policy.HasCredits(&api.Policy{Limits: before}):
 		c.errorf(n, path, "a key has one balance, so only one limit can have credits; remove one")
 	}
@@ -177,7 +177,7 @@ func (c *checker) checkOverage(n *yaml.Node, path string, l api.Limit, pool bool
 	case !wire.TraitsOf(l).Calendar:
 		c.errorf(n, path, "overage needs an allowance for each window; use algorithm: fixed_window")
 	case l.Enforcement != "":
-		c.errorf(n, path, "a limit that is only tried can't have overage; remove overage or enforcement")
+		c.errorf(n, path, "a limit in shadow mode can't have overage; remove overage or enforcement")
 	case l.Headroom != "":
 		c.errorf(n, path, "a limit with overage denies nothing, so it can't keep headroom free; remove one")
 	}
@@ -191,7 +191,7 @@ func (c *checker) readBilling(path string, fields fieldMap, l *api.Limit) {
 		if calendar {
 			l.Keep, _ = c.readWholeNumber(v, path+".keep", api.MaxKeep)
 		} else if wire.TraitsOf(*l).Resets {
-			c.errorf(v, path+".keep", "keep needs the calendar; move it to a second limit with %s", needsCalendar)
+			c.errorf(v, path+".keep", "keep needs calendar windows; move it to a second limit with %s", needsCalendar)
 		} else {
 			c.errorf(v, path+".keep", "keep needs windows that end; add %s, or remove it", needsCalendar)
 		}

@@ -102,23 +102,25 @@ func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) 
 	case policy.HasPermits(p):
 		c.errorf(n, path, "%s does not work with concurrency limits; remove the field", quote(n.Value))
 	case n.Value != api.FailOpen && len(p.BlockFor) > 0:
-		c.errorf(n, path, "%s does not work with block_for, because only the store knows the blocks; remove the field",
+		c.errorf(n, path, "%s does not work with block_for, because only the cluster tracks blocks; remove the field",
 			quote(n.Value))
 	case n.Value != api.FailOpen && policy.HasShadowLimit(p):
-		c.errorf(n, path, "%s does not work with a limit whose enforcement is shadow, which only the store can try; "+
-			"remove the field", quote(n.Value))
+		c.errorf(n, path, "%s does not work with a limit whose enforcement is shadow, "+
+			"which only the cluster can evaluate; remove the field", quote(n.Value))
 	case n.Value != api.FailOpen && policy.HasCredits(p):
-		c.errorf(n, path, "%s does not work with credits, which only the store can spend; remove the field", quote(n.Value))
+		c.errorf(n, path, "%s does not work with credits, which only the cluster can spend; remove the field",
+			quote(n.Value))
 	case n.Value != api.FailOpen && policy.HasOverage(p):
-		c.errorf(n, path, "%s does not work with overage, which only the store can count; remove the field", quote(n.Value))
+		c.errorf(n, path, "%s does not work with overage, which only the cluster can count; remove the field",
+			quote(n.Value))
 	case n.Value != api.FailOpen && policy.HasHeadroom(p):
-		c.errorf(n, path, "%s does not work with headroom, which only the store can keep free; remove the field",
+		c.errorf(n, path, "%s does not work with headroom, which only the cluster can keep free; remove the field",
 			quote(n.Value))
 	case n.Value == api.FailLocal && policy.HasClosedLimit(p):
 		c.errorf(n, path, "%s does not work with a plan that has rate 0, because a local bucket would deny all of its takes; "+
 			"use open or closed", quote(n.Value))
 	case n.Value != api.FailOpen && policy.HasPool(p):
-		c.errorf(n, path, "%s does not work with a pool, which only the store can charge; remove the field",
+		c.errorf(n, path, "%s does not work with a pool, which only the cluster can charge; remove the field",
 			quote(n.Value))
 	}
 }

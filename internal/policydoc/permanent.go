@@ -68,7 +68,7 @@ func (c *checker) appendPermanent(list []api.Override, n *yaml.Node, offset int,
 				}
 			}
 			if o.Merge {
-				c.errorf(item, "merge", "a policy file says all that a key has; remove this, and list all limits")
+				c.errorf(item, "merge", "an override in a policy file must be complete; remove this and list all limits")
 			}
 			o.FromFile = o.Plan != "" || o.Action == api.ActionBan
 			id := o.ID()

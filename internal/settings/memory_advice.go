@@ -16,6 +16,6 @@ func AdviseOnMemory(wanted, affordable api.Bytes, howToSet string) string {
 		return howToSet
 	}
 	wanted = (wanted + 1<<20 - 1) >> 20 << 20 // in whole MiB
-	return fmt.Sprintf("give each node %s of memory, so that it can afford a bucket-memory of %s",
+	return fmt.Sprintf("give each node %s of memory to support a bucket-memory of %s",
 		MemoryFactor*wanted, wanted)
 }

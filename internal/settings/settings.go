@@ -46,8 +46,8 @@ keys share overflow buckets. A node needs four times this much memory`,
 }, {
 	Name: "replication-factor", Values: "all|3|5", Default: api.ReplicateToAll,
 	Since: formats.Splits, Feature: "a replication factor",
-	Help: `how many nodes hold each shard: all (default), 3 or 5. With a number, more
-nodes carry more takes. With 3, the cluster can lose one node; with 5, two`,
+	Help: `how many nodes hold each shard: all (default), 3 or 5. With 3 or 5, adding
+nodes increases throughput. With 3, the cluster can lose one node; with 5, two`,
 	Get: func(s *api.Settings) string { return s.ReplicationFactor },
 	Set: func(s *api.Settings, value string) { s.ReplicationFactor = value },
 	Parse: func(text string) (string, error) {
@@ -67,8 +67,8 @@ discards those that are waiting. Nodes need --webhook-secret-file`,
 }, {
 	Name: "auto-repair", Values: "DURATION|off", Default: api.AutoRepairOff,
 	Since: formats.AutoRepair, Feature: "auto-repair",
-	Help: `how long a node must be silent until the cluster replaces it with an empty one
-that has its id, or moves its replicas away: 5m (default in new clusters), or off`,
+	Help: `how long a node must be unresponsive before it is replaced by an empty node
+with its ID or its replicas are moved: 5m (default in new clusters), or off`,
 	Get:   func(s *api.Settings) string { return s.AutoRepair },
 	Set:   func(s *api.Settings, value string) { s.AutoRepair = value },
 	Parse: api.ParseAutoRepair,

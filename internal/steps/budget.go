@@ -79,7 +79,7 @@ func CheckTogether(budgets []Budget) *api.Problem {
 		b := &budgets[i]
 		if set := b.limits(); set != nil && set.PoolLimits != 0 {
 			return api.NewProblem(api.InvalidRequest, "policy %q has a pool, so it has a slot of its own, whatever the "+
-				"{tag} of its keys; it can't be combined with also, so send a request of its own", b.name())
+				"{tag} of its keys; it can't be combined with also, so send a separate request", b.name())
 		}
 		if i > 0 && !haveSameSlot(budgets[0].Key, b.Key) {
 			return api.NewProblem(api.InvalidRequest, "the keys of a request must have the same slot, but %q and %q "+

@@ -197,7 +197,7 @@ func lostWindow(p *api.Policy, c Change) (list []Warning) {
 		wasWindow := func(m api.Limit) bool { return m.Name == l.Name && m.Algorithm == api.AlgorithmFirstUseWindow }
 		if wire.TraitsOf(l).Refills && slices.ContainsFunc(p.Limits, wasWindow) {
 			const advice = "to keep the first-use window, remove the override and set it with %s"
-			list = append(list, warn("%s: limit %q becomes a token bucket, so what the key takes now can use up a new "+
+			list = append(list, warn("%s: limit %q becomes a token bucket, so the key's current takes can use up a new "+
 				"window after the override", safetext.Line(Subject(c.ID)), l.Name).
 				remedy(advice, "merge: true").command(advice, "--merge"))
 		}

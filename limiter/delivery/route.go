@@ -8,10 +8,10 @@ import (
 
 var (
 	// ErrRerouted says that the slot map has changed. [Part.Unknown] says whether the part may have been applied.
-	ErrRerouted = api.NewProblem(api.NoLeader, "a shard was split while the request was on its way; try again")
+	ErrRerouted = api.NewProblem(api.NoLeader, "a shard was split while the request was in flight; try again")
 	// ErrPoolChanged says that an edit has moved a key of the part, which has not been applied.
 	ErrPoolChanged = api.NewProblem(api.NoLeader,
-		"a policy gained or lost its pool while the request was on its way; try again")
+		"a policy gained or lost its pool while the request was in flight; try again")
 )
 
 // checkRoute returns a problem if a part's keys may have left its shard.

@@ -112,7 +112,7 @@ func (g *Guard) Warnings() (list []string) {
 // Collectors returns the metrics for those warnings.
 func (g *Guard) Collectors() []prometheus.Collector {
 	return []prometheus.Collector{g.rejections.enforced, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "rlstore_access_tokens_expiring", Help: "Access tokens that are still in use, and expire soon.",
+		Name: "rlstore_access_tokens_expiring", Help: "Access tokens that are still in use and expire soon.",
 	}, func() float64 { return float64(len(g.Expiring())) })}
 }
 
@@ -161,7 +161,7 @@ var errCatchingUp = api.NewProblem(api.NoLeader,
 	"this node could not check the request's access, because it was catching up with the catalog; try again")
 
 var errUnconfirmed = api.NewProblem(api.NoLeader,
-	"this node can't confirm that you may do this, because it is starting or has lost contact with the catalog's leader; "+
+	"this node cannot verify your authorization, because it is starting or has lost contact with the catalog's leader; "+
 		"try again in a few seconds. While the catalog has no leader, only a root token can do this")
 
 var errInvalidToken = api.NewProblem(api.Unauthorized,

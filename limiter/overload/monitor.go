@@ -60,11 +60,11 @@ func NewMonitor(r prometheus.Registerer, logger *slog.Logger) *Monitor {
 		probeDue: make(chan struct{}, 1),
 		seconds: promauto.With(r).NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_overloaded_seconds_total",
-			Help: "Time in which requests kept waiting for a processor. A rate near 1 means a lasting overload.",
+			Help: "Time during which requests kept waiting for a CPU. A rate near 1 means sustained overload.",
 		}),
 		shed: promauto.With(r).NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_connections_shed_total",
-			Help: "New connections that were closed in an overload, so that the open ones get their answers in time.",
+			Help: "New connections closed during overload to keep existing connections responsive.",
 		}),
 		overloadLog: rate.Sometimes{Interval: time.Minute},
 		shedLog:     rate.Sometimes{Interval: time.Minute},
@@ -143,7 +143,7 @@ func (m *Monitor) record(elapsed time.Duration, isLate bool) {
 	if m.strain >= m.patience() {
 		m.overloadedAt = time.Now()
 		m.seconds.Add(elapsed.Seconds())
-		m.overloadLog.Do(func() { m.logger.Warn("overloaded: requests keep waiting for a processor; " + advice) })
+		m.overloadLog.Do(func() { m.logger.Warn("overloaded: requests keep waiting for a CPU; " + advice) })
 	}
 }
 
@@ -188,5 +188,5 @@ func (m *Monitor) Warnings() []string {
 	if time.Since(m.overloadedAt) > warnFor {
 		return nil
 	}
-	return []string{"requests kept waiting for a processor in the last minute, so some may get no decision; " + advice}
+	return []string{"requests kept waiting for a CPU in the last minute, so some may get no decision; " + advice}
 }

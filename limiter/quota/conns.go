@@ -36,7 +36,8 @@ func LimitConns(r prometheus.Registerer, logger *slog.Logger) func(net.Listener)
 	limit.displacementLog.Interval = time.Minute
 	limit.refused = promauto.With(r).NewCounter(prometheus.CounterOpts{
 		Name: "rlstore_http_connections_refused_total",
-		Help: "Connections closed immediately because their address had too many. Any increase means a greedy caller.",
+		Help: "Connections closed immediately because their address had too many. " +
+			"Any increase means that a caller exceeded its share.",
 	})
 	return func(l net.Listener) net.Listener { return &limitedListener{l, limit} }
 }
@@ -143,7 +144,7 @@ func (l *limitedListener) Accept() (net.Conn, error) {
 		}
 		socket.Close()
 		l.refused.Inc()
-		l.warn(&l.refusalLog, "too many connections, so new ones are refused", socket)
+		l.warn(&l.refusalLog, "too many connections, so new ones are rejected", socket)
 	}
 }
 

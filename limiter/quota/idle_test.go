@@ -93,7 +93,7 @@ func TestTheLongestIdleConnectionIsDisplaced(t *testing.T) {
 		testutil.Equal(t, "admitted for the closed one", p.connect(200) != nil, true)
 		testutil.Equal(t, "a connection while all are busy", p.connect(201), nil)
 		testutil.Equal(t, "open connections", p.limited.share.Used(), len(conns))
-		testutil.Contains(t, "the log", p.log.String(), "idle ones are closed", "new ones are refused")
+		testutil.Contains(t, "the log", p.log.String(), "idle ones are closed", "new ones are rejected")
 		testutil.Equal(t, "warnings", strings.Count(p.log.String(), "WARN"), 2)
 	})
 }

@@ -122,7 +122,7 @@ var (
 	descSoftInstances = prometheus.NewDesc("rlstore_soft_instances",
 		"Processes that synced buckets of a soft policy with this node in the last minute.", []string{"policy"}, nil)
 	descSoftBound = prometheus.NewDesc("rlstore_soft_bound_tokens",
-		"How far the current number of processes can exceed one of the policy's limits, in tokens.",
+		"Upper bound on the overshoot of one of the policy's limits with the current number of processes, in tokens.",
 		[]string{"policy"}, nil)
 	descSoftOvershoot = prometheus.NewDesc("rlstore_soft_overshoot_tokens",
 		"The largest overshoot of any key in the last minute, in tokens. It should stay below the bound.",

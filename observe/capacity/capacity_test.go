@@ -88,7 +88,7 @@ func TestTheAdviceSuitsTheFullestShardAndTheSmallestNode(t *testing.T) {
 		8000: "bucket-memory 800MiB']",
 		1600: "bucket-memory 400MiB']",
 		1000: "bucket-memory 250MiB' for now, and give each node 3200MiB",
-		800:  "refused; give each node 3200MiB",
+		800:  "rejected; give each node 3200MiB",
 	} {
 		f.NodeMemory = map[string]int64{"small": memory * mib, "large": 1 << 40, "unknown": 0}
 		wantWarning(t, f, "p0 has used up", advice)

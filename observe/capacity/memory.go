@@ -91,7 +91,7 @@ func describeFill(name string, size fsm.PolicySize, fill float64) string {
 	switch {
 	case fill >= fullAt:
 		format = "%s has used up its share of bucket-memory, mostly for %s, " +
-			"so new keys share overflow buckets and new credits are refused"
+			"so new keys share overflow buckets and new credits are rejected"
 	case fill >= warnAt:
 		format = "%s has used over 80%% of its share of bucket-memory, mostly for %s"
 	}

@@ -36,5 +36,5 @@ func TestASplitAdvisesNoSettingThatTheNodesCannotAfford(t *testing.T) {
 	advice := func(affordable api.Bytes) string { return r.memoryWarning(&fsm.Footprint{}, 1<<30, affordable).Advice }
 	testutil.Contains(t, "on large nodes", advice(64<<30), "such as to 32001MiB")
 	testutil.Equal(t, "with 24 GiB", advice(6<<30),
-		"first give each node 128004MiB of memory, so that it can afford a bucket-memory of 32001MiB, or split less")
+		"first give each node 128004MiB of memory to support a bucket-memory of 32001MiB, or split less")
 }

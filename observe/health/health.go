@@ -81,7 +81,7 @@ func Problems(c *api.Cluster) []string {
 				"or its volume was detached. It can't vote until it has caught up.")
 		} else if Behind(c, n.ID) && diskspace.CanStore(n.Host) { // a full disk is a problem of its own
 			list = append(list, n.ID+" is behind the other nodes. If its lag in 'rlstore status --verbose' "+
-				"doesn't fall, check its disk, processor and network.")
+				"doesn't fall, check its disk, CPU and network.")
 		}
 	}
 	if len(list) == 0 && awaitsReplicas(c) { // otherwise, the list has the reason
@@ -141,7 +141,7 @@ func nodeProblems(c *api.Cluster) (list []string) {
 		list = []string{"the cluster has lost its majority: " + askToRestart(down, silent)}
 	case len(awaited) > 0 && !slices.ContainsFunc(awaited, func(id string) bool { return AwaitsApproval(c, id) }):
 		list = []string{fmt.Sprintf("the cluster is waiting for %s, because the other nodes may lack the last takes. "+
-			"Start %s, and the cluster continues by itself. If you can't, stop all nodes and run 'rlstore recover'; "+
+			"Start %s, and the cluster resumes automatically. If you can't, stop all nodes and run 'rlstore recover'; "+
 			"see \"Lost majority\" in docs/runbooks.md.",
 			describe.And(awaited), describe.Plural(len(awaited), "it", "them"))}
 	case LostMajority(c) && mayBeOutdated(c):

@@ -33,7 +33,7 @@ func adviseOnOverloads(c *api.Cluster) (list []string) {
 	}
 	advice := "The cluster can't have more shards, so add nodes or use larger ones; see docs/grow.md."
 	if shards := shardCount(c); shards < api.MaxShards {
-		advice = fmt.Sprintf("If the nodes' processors are all busy, add nodes first; see docs/grow.md. Then spread the keys:\n"+
+		advice = fmt.Sprintf("If the nodes' CPUs are all busy, add nodes first; see docs/grow.md. Then spread the keys:\n"+
 			"  rlstore cluster split --to %d", min(2*shards, api.MaxShards))
 	}
 	return append(list, fmt.Sprintf("%s %s overloaded, and no single key causes it. %s",

@@ -39,7 +39,7 @@ func PlanRepair(c *api.Cluster, n SilentNode) (plan api.Repair, ok bool) {
 	case unfit != nil:
 		plan.Reason = describe.And(unfit) + " must first be up, have all the data and vote"
 	case LostMajority(c):
-		plan.Reason = "the other nodes are no majority"
+		plan.Reason = "the other nodes don't form a majority"
 	case waiting == 1 && n.HasCertificates:
 		plan.Action = api.RepairReplace
 	case n.IsAway && waiting == 0 && hasRoomWithout(c, n.ID):
@@ -49,7 +49,7 @@ func PlanRepair(c *api.Cluster, n SilentNode) (plan api.Repair, ok bool) {
 	case waiting > 1:
 		plan.Reason = "several nodes with that id are waiting"
 	case waiting == 1:
-		plan.Reason = "without certificates, it can't tell the new node from a stranger"
+		plan.Reason = "without certificates, it can't verify the new node's identity"
 	case c.ReplicationFactor != "" && holdsShards:
 		plan.Reason = "no other node has room for its replicas, and no empty node with its id is waiting"
 	default:
@@ -96,7 +96,8 @@ func repairProblems(c *api.Cluster) (list []string) {
 		case r.Action == api.RepairReplace:
 			list = append(list, fmt.Sprintf("Auto-repair will replace %s with the empty node %s, so you can also just wait.", r.Node, when))
 		case r.Action == api.RepairJoining:
-			list = append(list, fmt.Sprintf("Auto-repair is replacing %s, and waits for the empty node to join. If that has stopped, start it again.", r.Node))
+			list = append(list, fmt.Sprintf("Auto-repair is replacing %s, and is waiting for the empty node to join. "+
+				"If that node has stopped, start it again.", r.Node))
 		case r.Action == api.RepairMove:
 			list = append(list, fmt.Sprintf("Auto-repair will move the replicas of %s to other nodes %s, unless it is back by then.", r.Node, when))
 		case r.Action == api.RepairMoved:

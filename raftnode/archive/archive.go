@@ -236,15 +236,15 @@ func (a *Archive) Warnings() (list []string) {
 	isMisdated := func(b api.Backup) bool { return b.ClusterID == c.ID && c.isInFuture(b) }
 	if i := slices.IndexFunc(a.backups, isMisdated); i >= 0 && ok && !c.IsUnconfirmed {
 		list = append(list, fmt.Sprintf("backup %s and any later ones are dated in the future. If the clocks are "+
-			"right now, move them out of %s, or they will pass for new backups once their dates arrive",
+			"right now, move them out of %s, or they will be mistaken for new backups once their dates arrive",
 			a.backups[i].Name, a.cfg.To))
 	}
 	if a.readFailure != nil {
-		list = append(list, fmt.Sprintf("%v. Backups are saved, but a restore would fail; let the node read them",
+		list = append(list, fmt.Sprintf("%v. Backups are saved, but a restore would fail; grant the node read access",
 			a.readFailure))
 	}
 	if a.deleteFailure != nil {
-		list = append(list, fmt.Sprintf("%v. New ones are saved; let the node delete, or set --backup-keep off",
+		list = append(list, fmt.Sprintf("%v. New ones are saved; grant the node delete access, or set --backup-keep off",
 			a.deleteFailure))
 	}
 	return list

@@ -36,7 +36,7 @@ func CheckDestination(to string) error {
 		return err
 	}
 	if scheme, _, ok := strings.Cut(to, ":/"); ok && !strings.Contains(scheme, "/") {
-		return errors.New("use a directory or s3://BUCKET/PREFIX; for another provider than AWS, also set AWS_ENDPOINT_URL")
+		return errors.New("use a directory or s3://BUCKET/PREFIX; for a provider other than AWS, also set AWS_ENDPOINT_URL")
 	}
 	return nil
 }

@@ -4,11 +4,13 @@ import "github.com/prometheus/client_golang/prometheus"
 
 var (
 	descLast = prometheus.NewDesc("rlstore_backup_last_success_timestamp_seconds",
-		"When the newest backup of this cluster at the node's destination was saved. Investigate if two intervals have passed.", nil, nil)
+		"Time of this cluster's newest backup at the node's backup destination. "+
+			"Investigate if two intervals have passed.", nil, nil)
 	descOverdue = prometheus.NewDesc("rlstore_backup_overdue",
-		"1 if the last attempt at a backup failed, or two intervals have passed without one. It should be 0.", nil, nil)
+		"1 if the last backup attempt failed, or two intervals have passed without one. It should be 0.", nil, nil)
 	descOther = prometheus.NewDesc("rlstore_backup_of_other_cluster",
-		"1 while a new cluster finds the backups of another, which may have lost all its data. It should be 0.", nil, nil)
+		"1 while a new cluster finds backups from another cluster, which may have lost all its data. "+
+			"It should be 0.", nil, nil)
 )
 
 // Describe implements [prometheus.Collector].

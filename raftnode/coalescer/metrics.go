@@ -28,7 +28,7 @@ func newMetrics(shard uint32) *metrics {
 			"Operations in proposed entries."),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_entries_failed_total", ConstLabels: labels,
-			Help: "Entries that this node proposed without learning that they were committed. " +
+			Help: "Entries that this node proposed but could not confirm as committed. " +
 				"It should rise only when a leader fails.",
 		}),
 	}

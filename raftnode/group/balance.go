@@ -36,10 +36,10 @@ func (gs *Groups) YieldToFitter(ctx context.Context) bool {
 		transfers.Go(func() {
 			for _, id := range fitter {
 				if err := g.Replica.TransferTo(ctx, id); err != nil {
-					g.logger.Debug("could not hand over leadership", "to", id, "error", err)
+					g.logger.Debug("could not transfer leadership", "to", id, "error", err)
 					continue
 				}
-				g.logger.Info("handed over leadership to a node that is fitter", "to", id, "reason", "this node "+flaw)
+				g.logger.Info("transferred leadership to a healthier node", "to", id, "reason", "this node "+flaw)
 				moved.Store(true)
 				return
 			}
@@ -131,7 +131,7 @@ func (gs *Groups) TryHandOver(ctx context.Context) (led, stuck int) {
 			if err == nil {
 				break
 			}
-			g.logger.Debug("could not hand over leadership", "to", id, "error", err)
+			g.logger.Debug("could not transfer leadership", "to", id, "error", err)
 		}
 		if !canLeadSoon {
 			stuck++

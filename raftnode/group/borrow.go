@@ -30,7 +30,7 @@ func (c *Catalog) Borrow(ctx context.Context) {
 			continue
 		}
 		if err := c.borrowFrom(ctx, m); err != nil {
-			c.logger.Debug("could not borrow changes of the catalog", "peer", m.ID, "error", err)
+			c.logger.Debug("could not fetch catalog changes from a peer", "peer", m.ID, "error", err)
 		}
 		c.RefreshAge()
 	}

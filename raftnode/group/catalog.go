@@ -193,7 +193,7 @@ func (c *Catalog) changeAsLeader(ctx context.Context, cmd catalogfsm.Command) (c
 	}
 	if err := c.changes.Acquire(ctx, units); err != nil {
 		return changeReply{}, api.NewProblem(api.NoLeader,
-			"leadership of the catalog is being handed over; try again")
+			"leadership of the catalog is being transferred; try again")
 	}
 	defer c.changes.Release(units)
 	if !c.Serving() {

@@ -181,7 +181,7 @@ func (gs *Groups) repeatFork(f disk.Fork) error {
 	}
 	c := gs.childOf(f.Parent, &entry, result)
 	if c == nil {
-		return fmt.Errorf("%w: entry %d of shard %d is no fork", disk.ErrDamaged, f.Index, f.Parent)
+		return fmt.Errorf("%w: entry %d of shard %d is not a fork", disk.ErrDamaged, f.Index, f.Parent)
 	}
 	return c.seed.WriteSnapshot(snaps)
 }

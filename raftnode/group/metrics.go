@@ -10,7 +10,7 @@ import (
 )
 
 var descResets = prometheus.NewDesc("rlstore_bucket_resets_total",
-	"Buckets reset because their state was impossible, by reason. Any such reset means a bug or bad memory.",
+	"Buckets reset because their state was invalid, by reason. Any reset means a bug or faulty memory.",
 	[]string{"shard", "reason"}, nil)
 
 const leaderHelp = "1 if this node leads the shard and is serving, otherwise 0. The sum over all nodes should be 1."
@@ -58,7 +58,7 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 	report("commit_index", float64(r.Commit), "Index of the last entry that this node knows is committed.")
 	report("applied_index", float64(r.Applied), "Index of the last entry that this node has applied.")
 	report("applied_lag_entries", float64(g.lag()),
-		"Entries that the leader has committed, and this node has not yet applied.")
+		"Entries that the leader has committed but this node has not yet applied.")
 	report("behind", oneIf(g.isBehind() && g.Replica.IsVoter(g.self)),
 		"1 if this voter has fallen 3 s behind the leader, until it has caught up. Investigate if it lasts for minutes.")
 	report("log_appended_bytes_total", float64(g.Replica.AppendedBytes()),
@@ -66,7 +66,7 @@ func (g *Group) collect(ch chan<- prometheus.Metric) {
 	report("repairing", oneIf(g.repairing.Load()),
 		"1 while this node is repairing its replica's damaged files. Investigate if it lasts for many minutes.")
 	report("repairs_total", oneIf(g.wasDamaged),
-		"Repairs of a replica whose files were damaged, since startup. If there are any, check the disk.")
+		"Repairs of damaged replicas since startup. If there are any, check the disk.")
 	report("damaged_snapshots_total", float64(g.Replica.DamagedSnapshots()),
 		"Damaged snapshots that this node has found and replaced since startup. If there are any, check the disk.")
 }
@@ -89,10 +89,10 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 		"The shard's share of bucket-memory; 0 if there is no limit.")
 	report("overflow_operations_total", float64(st.Overflowed),
 		"Operations that used an overflow bucket. Any increase means too many keys.")
-	report("dedup_ids", float64(st.RequestIDs), "Request ids in the de-duplication window.")
+	report("dedup_ids", float64(st.RequestIDs), "Request IDs in the deduplication window.")
 	report("sessions", float64(st.Sessions), "Client sessions.")
 	report("holds", float64(st.Holds), "Open reservations, permits and leases.")
-	report("settled_holds", float64(st.SettledHolds), "Finished reservations and permits that are still remembered.")
+	report("settled_holds", float64(st.SettledHolds), "Finished reservations and permits that are still retained.")
 	report("record_bytes", float64(st.CallerMemory),
 		"Estimated memory for sessions, holds and request ids. At half of the shard's limit, callers may be rejected.")
 	report("leases", float64(st.Leases), "Open leases.")
@@ -101,8 +101,8 @@ func (s *Shard) collect(ch chan<- prometheus.Metric) {
 		"Tokens lost in leases that expired. An increase means that clients are crashing or losing their connections.")
 	report("buckets_dropped_total", float64(st.Swept), "Buckets deleted because they were full again.")
 	hooks := s.webhookStatus()
-	report("webhook_pending", float64(hooks.Pending), "Warnings that wait for delivery. Only the leader reports them.")
-	report("webhook_backlog_seconds", float64(hooks.OldestMS)/1000, "Age of the first warning that waits for delivery.")
+	report("webhook_pending", float64(hooks.Pending), "Warnings awaiting delivery. Only the leader reports them.")
+	report("webhook_backlog_seconds", float64(hooks.OldestMS)/1000, "Age of the first warning awaiting delivery.")
 	report("webhook_dropped", float64(hooks.Dropped),
 		"Warnings dropped from a full queue or after three days. It returns to 0 a day after the last one.")
 	report("webhook_deliveries_total", float64(s.deliveries.Delivered.Load()), "Webhooks that the receiver has accepted.")

@@ -75,7 +75,7 @@ func (c *Catalog) Resume(ctx context.Context) {
 		case c.hasLeader():
 			leaderlessSince = time.Now()
 		case time.Since(leaderlessSince) >= c.downAfter() && c.mayUseOwnCopy() && !c.usable.Swap(true):
-			c.logger.Warn("the catalog has no leader, so this node decides by the policies and tokens that it had "+
+			c.logger.Warn("the catalog has no leader, so this node is using the policies and tokens that it had "+
 				"before it started; 'rlstore status' says which nodes are down", "revision", c.catalogView().Revision)
 		}
 		return false

@@ -63,7 +63,7 @@ func (g *Group) noteSilentLeader(id member.ID) {
 	g.withPast(id, func(p *pastLeader) {
 		if time.Since(p.silentAt) < silenceMemory {
 			p.silences.Impose(silencePenalty)
-			g.logger.Info("the leader has gone silent again, so it stays a follower for a while", "leader", id)
+			g.logger.Info("the leader is unresponsive again, so it stays a follower for a while", "leader", id)
 		}
 		p.silentAt = time.Now()
 	})

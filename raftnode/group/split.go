@@ -103,7 +103,7 @@ func (s *Shard) checkFork(view *catalogfsm.View) error {
 	case lack != "":
 		return errors.New("the split waits for " + lack)
 	case s.Machine.Stats().PendingRestoreID != 0:
-		return errors.New("a restore has yet to end")
+		return errors.New("a restore is still in progress")
 	case len(s.cfg.NodeFile.Get().Forks) > 0:
 		return errors.New("the last new shard has no snapshot yet")
 	case !s.catalogCurrent():

@@ -62,13 +62,13 @@ func (g *Group) transferAsLeader(ctx context.Context, to string) (leader member.
 		switch {
 		case err == nil:
 			g.pinnedUntil.Store(nil) // this node is no longer the choice
-			g.logger.Info("handed over leadership as requested", "to", id)
+			g.logger.Info("transferred leadership as requested", "to", id)
 			return id, nil
 		case errors.Is(err, replica.ErrCantLead):
-			err = api.NewProblem(api.Conflict, "could not hand over %s: %v", g, err)
+			err = api.NewProblem(api.Conflict, "could not transfer leadership of %s: %v", g, err)
 			continue
 		case errors.Is(err, replica.ErrBusy):
-			return "", api.NewProblem(api.Overloaded, "could not hand over %s: %v", g, err)
+			return "", api.NewProblem(api.Overloaded, "could not transfer leadership of %s: %v", g, err)
 		}
 		if p := replica.ProblemFor(g.ID, err); p.Outcome != api.Unknown {
 			return "", p
@@ -92,7 +92,8 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 	case !rank.AcceptsHandovers():
 		return api.NewProblem(api.Conflict, "node %s %s, so it can't lead %s", id.Name(), rank.Obstacle, g)
 	case rank.HasFewerCallers(g.Fitness(g.self)): // it would hand back at once. Other flaws may be over already
-		return api.NewProblem(api.Conflict, "node %s %s, so node %s is fitter to lead %s", id.Name(), rank.Flaw(), g.self.Name(), g)
+		return api.NewProblem(api.Conflict, "node %s %s, so node %s is better suited to lead %s",
+			id.Name(), rank.Flaw(), g.self.Name(), g)
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
 		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status

@@ -122,7 +122,7 @@ func (p *Port) refuse(c net.Conn, from Identity, err error) {
 		if refused.Retryable {
 			log = p.cfg.Logger.Debug
 		}
-		log("refused a connection from a node", remote, "peer", printable(from.MemberID), "reason", refused.Reason)
+		log("rejected a connection from a node", remote, "peer", printable(from.MemberID), "reason", refused.Reason)
 		c.Write(refused.answer())
 	default:
 		if errors.Is(err, errHTTP) || errors.Is(err, errTLS) {

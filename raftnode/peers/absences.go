@@ -29,7 +29,7 @@ func (t *Tracker) logAbsence(id member.ID) {
 		}
 	})
 	if left {
-		t.cfg.Logger.Warn("a node has been silent for ten seconds; run 'rlstore status' for advice", "peer", id)
+		t.cfg.Logger.Warn("a node has been unresponsive for ten seconds; run 'rlstore status' for advice", "peer", id)
 	} else if away > 0 {
 		t.cfg.Logger.Info("a node is responding again", "peer", id, "away", away.Round(time.Second).String())
 	}

@@ -91,7 +91,7 @@ func (r *Reader) beginScan(ctx context.Context, s scope) (*Scan, error) {
 	}
 	if !confirmed && slices.ContainsFunc(scan.Shards, scan.mayHaveMissedRestore) {
 		return nil, api.NewProblem(api.NoLeader,
-			"the catalog has no leader, and this node doesn't know how a restore has ended; see 'rlstore status'")
+			"the catalog has no leader, and this node doesn't know the outcome of a restore; see 'rlstore status'")
 	}
 	return scan, nil
 }

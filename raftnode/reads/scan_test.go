@@ -187,7 +187,7 @@ func TestWithoutACatalogLeaderAListingNeedsToKnowOfNoRestore(t *testing.T) {
 		list.want(t, c.n1, "", nothing, keys)
 		c.beginRestore()
 		_, err := list(t.Context(), c.n1, "", nothing)
-		wantProblem(t, err, api.NoLeader, "doesn't know how a restore has ended")
+		wantProblem(t, err, api.NoLeader, "doesn't know the outcome of a restore")
 	})
 }
 

@@ -39,7 +39,7 @@ func (r *Replica) campaignIf(ctx context.Context, cause Cause, isNeeded func() b
 			return false
 		}
 		r.metrics.countElection(cause)
-		r.cfg.Logger.Info("this node stands for election", "cause", cause)
+		r.cfg.Logger.Info("starting an election", "cause", cause)
 		return r.transport.deliver(raft.RPC{Command: timeoutNow(), RespChan: make(chan raft.RPCResponse, 1)})
 	})
 }

@@ -44,8 +44,8 @@ func newMetrics(group uint32) *metrics {
 		}),
 		overlappingCalls: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_overlapping_calls_total", ConstLabels: shard,
-			Help: "Calls that this node sent to a follower before the last one was answered. " +
-				"They begin at a round trip of 1 ms.",
+			Help: "Calls that this node sent to a follower before the previous one was answered. " +
+				"Pipelining starts at a round-trip time of 1 ms.",
 		}),
 	}
 }

@@ -18,7 +18,7 @@ func ProblemFor(group uint32, err error) *api.Problem {
 	case errors.Is(err, raft.ErrNotLeader):
 		return NotLeader(group)
 	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return api.NewProblem(api.NoLeader, "leadership of %s is being handed over", describe.ShardName(group))
+		return api.NewProblem(api.NoLeader, "leadership of %s is being transferred", describe.ShardName(group))
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return api.NewProblem(api.Overloaded,
 			"%s is overloaded: its log can't accept more entries right now", describe.ShardName(group))

@@ -29,7 +29,7 @@ const (
 
 var (
 	errPipelineEnds = errors.New("the follower needs no pipeline now")
-	errRefused      = errors.New("the follower has refused a call")
+	errRefused      = errors.New("the follower rejected a call")
 )
 
 // pipeline wraps the library's pipeline to one follower. The library sends from one goroutine, which also calls Close,

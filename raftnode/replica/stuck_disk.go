@@ -126,7 +126,8 @@ func (r *Replica) abdicate() bool {
 			r.lastWrites.suspect = true
 			r.lastWrites.Unlock()
 			r.metrics.countElection(DiskStuck)
-			r.cfg.Logger.Warn("a write to the log is stuck, so another node takes over; check the disk", "to", member.ID(f.id))
+			r.cfg.Logger.Warn("log write stalled, so another node will take over leadership; check the disk",
+				"to", member.ID(f.id))
 			return true
 		}
 	}

@@ -23,7 +23,7 @@ var dropped atomic.Uint64
 func Collector() prometheus.Collector {
 	return prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "rlstore_log_lines_dropped_total",
-		Help: "Log lines that were dropped because nobody read them. It should be 0.",
+		Help: "Log lines dropped because the log output was blocked. It should be 0.",
 	}, func() float64 { return float64(dropped.Load()) })
 }
 

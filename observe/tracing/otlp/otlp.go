@@ -81,7 +81,7 @@ func Open(
 	if err != nil {
 		log.Warn("ignoring a part of OTEL_RESOURCE_ATTRIBUTES; write it as a=1,b=2", "error", err)
 	}
-	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("a problem with traces", "error", err) }))
+	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { log.Warn("tracing error", "error", err) }))
 	provider := sdk.NewTracerProvider(append(opts, sdk.WithBatcher(exporter), sdk.WithResource(res))...)
 	return provider, func() {
 		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
