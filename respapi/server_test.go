@@ -200,7 +200,7 @@ func TestThePortUsesTheAPIsCertificatesAndTokens(t *testing.T) {
 			INCR a -> ERR unknown command…`)
 		testutil.Eventually(t, "the cluster's status names the caller", func() bool {
 			warnings := fmt.Sprint(node.Cluster().Nodes[0].Warnings)
-			return strings.Contains(warnings, `refused the command INCR from 127.0.0.1 with the token "app"`)
+			return strings.Contains(warnings, `rejected the command INCR from 127.0.0.1 with the token "app"`)
 		})
 		testutil.Must(t, admin.RevokeToken(t.Context(), "app"))
 		play(t, app, "ALLOW a 1 1 1 1 -> NOAUTH…")
