@@ -24,7 +24,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus can't scrape {{ $labels.instance }}. Run 'rlstore status', with the root token if need be."
+          summary: "Prometheus can't scrape {{ $labels.instance }}. Run 'rlstore status', using the root token if necessary."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
 
       # This ends after an hour, because a cluster that was stopped on purpose looks the same.
@@ -44,7 +44,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.peer }} has lost its data or stays silent, and the cluster won't repair it by itself."
+          summary: "{{ $labels.peer }} has lost its data or is unresponsive, and the cluster won't repair it automatically."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerepairneeded
 
       - alert: RlstoreDataMayBeLost
@@ -61,7 +61,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Backups of {{ $labels.instance }} are failing or late."
+          summary: "Backups on {{ $labels.instance }} are failing or late."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorebackupoverdue
 
       - alert: RlstoreEdgeDown
@@ -98,7 +98,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} differs from those of most nodes by more than 2 s."
+          summary: "The clock on {{ $labels.instance }} differs from the majority of nodes by more than 2 s."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreclockwrong
 
       - alert: RlstoreTakesFail
@@ -117,7 +117,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Takes keep failing because their policy doesn't exist. 'rlstore status' names it."
+          summary: "Takes keep failing because their policy doesn't exist. Run 'rlstore status' to see which policy."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreunknownpolicy
 
       - alert: RlstoreLeadersKeepChanging
@@ -134,7 +134,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} can't keep up with its leaders, so it is no spare."
+          summary: "{{ $labels.instance }} is lagging behind its shard leaders, so it doesn't count as a spare."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodebehind
 
       # A spike of a few seconds stays below this share.
@@ -144,7 +144,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} lacks processor time, so requests wait or get no decision."
+          summary: "{{ $labels.instance }} is short of CPU, so requests are delayed or fail."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreoverloaded
 
       - alert: RlstoreDiskSlow
@@ -162,7 +162,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is more than 80% full."
+          summary: "The disk on {{ $labels.instance }} is more than 80% full."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorediskfillingup
 
       - alert: RlstoreDataDamaged
@@ -179,7 +179,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A policy has used 80% of its share of bucket-memory. 'rlstore status' names it."
+          summary: "A policy has used 80% of its share of bucket-memory. Run 'rlstore status' to see which policy."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorememoryfillingup
 
       - alert: RlstoreTooManyKeys
@@ -197,7 +197,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Warnings have waited for the webhook receiver for more than 5 minutes."
+          summary: "Webhook deliveries have been pending for more than 5 minutes."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhookbacklog
 
       - alert: RlstoreWebhooksDropped
@@ -205,7 +205,7 @@ groups:
           max by (job, namespace) (max_over_time(rlstore_shard_webhook_dropped[2m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "Some warnings were dropped, and will never reach the webhook receiver."
+          summary: "Some warnings were dropped and will never reach the webhook receiver."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhooksdropped
 
       - alert: RlstoreCallerRejected
@@ -225,7 +225,7 @@ groups:
         for: 12m
         labels: {severity: warning}
         annotations:
-          summary: "The Redis port keeps refusing commands, so a caller may not be limiting anything."
+          summary: "The Redis port keeps rejecting commands, so a caller's limits may not be enforced."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerediscommandsrefused
 
       # Nodes of older versions report only the expiry.
@@ -234,7 +234,7 @@ groups:
           max by (job, namespace) (rlstore_access_tokens_expiring) > 0
         labels: {severity: warning}
         annotations:
-          summary: "An access token that is still in use expires soon. 'rlstore auth status' names it."
+          summary: "An access token that is still in use expires soon. Run 'rlstore auth status' to see which token."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccesstokenexpiring
 
       - alert: RlstoreAccessRejected
@@ -243,7 +243,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Requests keep being rejected for their access token. 'rlstore auth status' lists them."
+          summary: "Requests keep failing access token checks. 'rlstore auth status' lists them."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccessrejected
 
       - alert: RlstoreCertificateExpiring
@@ -252,7 +252,7 @@ groups:
           or rlstore_certificate_expiry_timestamp_seconds - 14 * 86400) < time()
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires within 14 days."
+          summary: "A certificate on {{ $labels.instance }} expires within 14 days."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecertificateexpiring
 
       - alert: RlstoreCertificateBroken

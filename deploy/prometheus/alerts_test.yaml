@@ -34,7 +34,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, instance: n1}
             exp_annotations:
-              summary: Prometheus can't scrape n1. Run 'rlstore status', with the root token if need be.
+              summary: Prometheus can't scrape n1. Run 'rlstore status', using the root token if necessary.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
 
   - interval: 1m
@@ -90,7 +90,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore, instance: n1}
             exp_annotations:
-              summary: n1 lacks processor time, so requests wait or get no decision.
+              summary: n1 is short of CPU, so requests are delayed or fail.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreoverloaded
       - {alertname: RlstoreOverloaded, eval_time: 55m}
 
@@ -106,7 +106,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore}
             exp_annotations:
-              summary: Takes keep failing because their policy doesn't exist. 'rlstore status' names it.
+              summary: Takes keep failing because their policy doesn't exist. Run 'rlstore status' to see which policy.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreunknownpolicy
       - {alertname: RlstoreUnknownPolicy, eval_time: 54m}
 
@@ -133,7 +133,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore, instance: n1}
             exp_annotations:
-              summary: n1 can't keep up with its leaders, so it is no spare.
+              summary: n1 is lagging behind its shard leaders, so it doesn't count as a spare.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodebehind
 
   - interval: 1m
@@ -162,7 +162,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore, instance: n1}
             exp_annotations:
-              summary: The disk of n1 is more than 80% full.
+              summary: The disk on n1 is more than 80% full.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorediskfillingup
 
   - interval: 1m
@@ -206,7 +206,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore}
             exp_annotations:
-              summary: A policy has used 80% of its share of bucket-memory. 'rlstore status' names it.
+              summary: A policy has used 80% of its share of bucket-memory. Run 'rlstore status' to see which policy.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorememoryfillingup
       - {alertname: RlstoreMemoryFillingUp, eval_time: 65m}
 
@@ -234,7 +234,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore, instance: n1}
             exp_annotations:
-              summary: A certificate of n1 expires within 14 days.
+              summary: A certificate on n1 expires within 14 days.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecertificateexpiring
 
   - interval: 1m
@@ -262,7 +262,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore}
             exp_annotations:
-              summary: The Redis port keeps refusing commands, so a caller may not be limiting anything.
+              summary: The Redis port keeps rejecting commands, so a caller's limits may not be enforced.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerediscommandsrefused
 
   - interval: 1m
@@ -338,14 +338,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, instance: n2}
             exp_annotations:
-              summary: Prometheus can't scrape n2. Run 'rlstore status', with the root token if need be.
+              summary: Prometheus can't scrape n2. Run 'rlstore status', using the root token if necessary.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
       - alertname: RlstoreNodeDown
         eval_time: 120m
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, instance: n2}
             exp_annotations:
-              summary: Prometheus can't scrape n2. Run 'rlstore status', with the root token if need be.
+              summary: Prometheus can't scrape n2. Run 'rlstore status', using the root token if necessary.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
       - {alertname: RlstoreClusterMissing, eval_time: 34m}
 
@@ -375,7 +375,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, instance: b}
             exp_annotations:
-              summary: Prometheus can't scrape b. Run 'rlstore status', with the root token if need be.
+              summary: Prometheus can't scrape b. Run 'rlstore status', using the root token if necessary.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorenodedown
 
   # A certificate for 7 days.
@@ -390,7 +390,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore, instance: n1}
             exp_annotations:
-              summary: A certificate of n1 expires within 14 days.
+              summary: A certificate on n1 expires within 14 days.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorecertificateexpiring
 
   - interval: 1m
@@ -403,7 +403,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore, instance: n1}
             exp_annotations:
-              summary: Backups of n1 are failing or late.
+              summary: Backups on n1 are failing or late.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorebackupoverdue
 
   - interval: 1m
@@ -431,7 +431,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: rlstore, peer: n3}
             exp_annotations:
-              summary: n3 has lost its data or stays silent, and the cluster won't repair it by itself.
+              summary: n3 has lost its data or is unresponsive, and the cluster won't repair it automatically.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerepairneeded
 
   - interval: 1m
@@ -444,7 +444,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore}
             exp_annotations:
-              summary: "An access token that is still in use expires soon. 'rlstore auth status' names it."
+              summary: "An access token that is still in use expires soon. Run 'rlstore auth status' to see which token."
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccesstokenexpiring
 
   - interval: 1m
@@ -457,7 +457,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore}
             exp_annotations:
-              summary: "Requests keep being rejected for their access token. 'rlstore auth status' lists them."
+              summary: "Requests keep failing access token checks. 'rlstore auth status' lists them."
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreaccessrejected
 
   # n1 is killed eight times in five minutes. n2 is upgraded, rolled back and upgraded again.
@@ -488,5 +488,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore, instance: n1}
             exp_annotations:
-              summary: The clock of n1 differs from those of most nodes by more than 2 s.
+              summary: The clock on n1 differs from the majority of nodes by more than 2 s.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstoreclockwrong
