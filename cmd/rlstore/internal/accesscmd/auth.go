@@ -29,8 +29,8 @@ func newAuthEnable(a *cli.App) *cobra.Command {
 	var o cli.Confirmation
 	cmd := &cobra.Command{
 		Use:   "enable",
-		Short: "Reject requests without an access token that permits them",
-		Long: `From now on, reject requests without a token that permits them. This needs an admin token.
+		Short: "Require an authorized access token for requests",
+		Long: `Reject all further requests that lack an authorized access token. This command requires an admin token.
 To see who would be rejected, run 'rlstore auth status' first.
 
 Until you run this command, anyone can create tokens, so the command lists all admin tokens. Revoke any that

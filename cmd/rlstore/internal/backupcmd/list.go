@@ -16,9 +16,9 @@ import (
 func newList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
-		Short: "List the backups that nodes have saved by themselves",
-		Long: `List the backups at the --backup-to of the node that answers, the oldest first. That includes those of other
-clusters. To restore one, run 'rlstore snapshot restore --backup NAME'.`,
+		Short: "List automatic backups",
+		Long: `List the backups in the responding node's --backup-to destination, oldest first, including backups from
+other clusters. To restore one, run 'rlstore snapshot restore --backup NAME'.`,
 		Example:     "  rlstore snapshot list",
 		Annotations: cli.NeedsRole(api.RoleAdmin, cli.ReadOnly),
 		Args:        cli.ArgsBetween(0, 0),

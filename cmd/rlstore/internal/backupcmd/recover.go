@@ -20,9 +20,9 @@ func NewRecover(a *cli.App) *cobra.Command {
 	var dataDirs []string
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Create a new cluster from one node's data, if most nodes are permanently lost",
+		Short: "Create a new cluster from one node's data, after losing a majority of nodes",
 		Long: `Create a new cluster from the data directory of a stopped node. Use it only if a majority
-of the nodes will never come back. If they are merely down, start them: that way, nothing is lost.
+of the nodes will never come back. If they are only down, restart them instead to avoid losing data.
 
 The new cluster starts with one member, which has all policies and buckets from the old
 directory. You lose any changes that reached only other nodes. To see what would be recovered, run
@@ -46,7 +46,7 @@ https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#lost-majority`,
 		},
 	}
 	cmd.Flags().StringArrayVar(&dataDirs, "data-dir", nil,
-		"data `directory` of the stopped node that starts the new cluster; any further ones count as --from")
+		"data `directory` of the stopped node that starts the new cluster; additional ones are treated as --from")
 	cmd.Flags().StringArrayVar(&o.From, "from", nil,
 		"data `directory` of another stopped node; each shard comes from the directory with the most data; "+
 			"can be repeated")

@@ -31,17 +31,19 @@ func newRestore(a *cli.App) *cobra.Command {
 		Use:   "restore [FILE]",
 		Short: "Restore the policies and buckets from a snapshot",
 		Long: `Restore the policies and buckets from a snapshot into a new cluster, with any number of nodes and shards.
-The time since the snapshot counts: buckets have refilled, and overrides, blocks and reservations may have ended.
-With --backup instead of FILE, a node reads the snapshot from its --backup-to.
+Time elapsed since the snapshot is taken into account, so buckets will have refilled, and overrides, blocks and
+reservations may have expired. With --backup instead of FILE, a node reads the snapshot from its --backup-to.
 
-If another cluster saved the snapshot with --tokens, its access tokens are added, unless they have expired, this
-cluster has revoked them, or their names are in use. A token that an earlier restore added is revoked if the snapshot
-lists it as revoked. Tokens that were created in this cluster always stay.
+If another cluster saved the snapshot with --tokens, its access tokens are added, except those that have expired,
+were revoked in this cluster, or have a name that is already in use. A token added by an earlier restore is revoked
+if the snapshot lists it as revoked. Tokens created in this cluster are always kept.
 
-With --force, this replaces all policies and buckets in a cluster already in use. It keeps its nodes.
-A cluster that saves backups saves one first. If that fails, the command asks on a terminal, and otherwise warns.
-A restore never changes the cluster's settings; the command names those that differ from the snapshot's.
-If the command fails, nothing has changed, unless it says that the outcome is unknown.`,
+With --force, the command replaces all policies and buckets in a cluster that is already in use, keeping its nodes.
+If backups are configured, the cluster saves one first. If that backup fails, the command prompts for confirmation
+in a terminal, and otherwise prints a warning.
+
+A restore never changes cluster settings, but the command lists any that differ from the snapshot.
+If the command fails, nothing has changed, unless it reports that the outcome is unknown.`,
 		Example: `  rlstore snapshot restore backup.snap
   rlstore snapshot restore backup.snap --force`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),

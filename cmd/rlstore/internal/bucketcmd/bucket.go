@@ -58,11 +58,12 @@ func NewRefund(a *cli.App) *cobra.Command {
 	var receipt string
 	cmd := &cobra.Command{
 		Use:   "refund POLICY KEY [COST]",
-		Short: "Give tokens back",
-		Long: `Give COST tokens (default 1) back to the current window.
+		Short: "Refund tokens",
+		Long: `Refund COST tokens (default 1) to the current window.
 
-If the policy has keep or credits, each take prints a receipt. With --receipt, the refund undoes only
-that take, in the take's own window, and all of it unless you give a COST. Repeat the take's --also.`,
+If the policy has keep or credits, each take prints a receipt. With --receipt, the refund applies only to
+that take, in the window in which it was made, and COST defaults to the take's full cost. Pass the same
+--also flags as for the take.`,
 		Example: `  rlstore refund demo user:42
   rlstore refund demo user:42 5 --request-id order-1234
   rlstore refund api acme --receipt "$receipt"`,
@@ -125,14 +126,14 @@ func NewReset(a *cli.App) *cobra.Command {
 	var keepUsage bool
 	cmd := &cobra.Command{
 		Use:   "reset POLICY KEY",
-		Short: "Give a key all its tokens back",
-		Long: `Give a key all its tokens back, and end its block, reservations and permits.
+		Short: "Refill all of a key's tokens",
+		Long: `Refill all of a key's tokens, lift its block, and drop its reservations and permits.
 
-This also sets the key's usage in the current window to 0. If you bill from it, add --keep-usage,
-which only fills the limits. To only end a block, use 'rlstore unblock'.
+This also resets the key's usage in the current window to 0. If you bill for that usage, add --keep-usage,
+which only refills the limits. To lift a block without refilling, use 'rlstore unblock'.
 
-If a limit is billed or is a quota for a day or longer, the command names the numbers first, and asks
-on a terminal.`,
+For billed limits and quotas of a day or longer, the command first shows the amounts affected and, in a
+terminal, prompts for confirmation.`,
 		Example: `  rlstore reset demo user:42
   rlstore reset api acme --keep-usage`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
@@ -176,7 +177,7 @@ on a terminal.`,
 	o.Register(cmd)
 	o.registerAnonymous(cmd)
 	cmd.Flags().BoolVar(&keepUsage, "keep-usage", false,
-		"only fill the limits, and leave the usage of limits with keep as it is")
+		"refill limits but preserve the recorded usage of limits with keep")
 	return a.AcceptAddress(cmd)
 }
 
@@ -186,14 +187,14 @@ func NewUnblock(a *cli.App) *cobra.Command {
 	var refill bool
 	cmd := &cobra.Command{
 		Use:   "unblock POLICY KEY",
-		Short: "End a key's block or pause",
-		Long: `End a key's pause, and the block that its policy's block_for has put on it. Its next block is the
-shortest one again. The key's tokens, usage and reservations stay as they are, so a key without tokens
-is blocked again by its next attempt.
+		Short: "Lift a key's block or pause",
+		Long: `Lift a key's pause and any block imposed by the policy's block_for. This also resets block escalation,
+so the key's next block is the shortest one. Tokens, usage and reservations are unchanged, so a key with
+no tokens is blocked again on its next attempt.
 
-To let the user in, add --refill. Like 'rlstore reset --keep-usage', it fills all of the key's limits,
-including a monthly quota, and leaves the usage that you bill as it is. If the key is denied as an
-anonymous caller, it does the same for that bucket.`,
+To restore access immediately, add --refill. Like 'rlstore reset --keep-usage', it refills all of the
+key's limits, including monthly quotas, and preserves billed usage. If the key is denied as an anonymous
+caller, the command does the same for its anonymous bucket.`,
 		Example: `  rlstore unblock login user:42 --refill
   rlstore unblock api acme`,
 		SuggestFor:  []string{"unban", "unlock"},
@@ -257,7 +258,7 @@ anonymous caller, it does the same for that bucket.`,
 	}
 	o.Register(cmd)
 	o.registerAnonymous(cmd)
-	cmd.Flags().BoolVar(&refill, "refill", false, "also fill the key's limits, and keep its billed usage")
+	cmd.Flags().BoolVar(&refill, "refill", false, "also refill the key's limits, preserving its billed usage")
 	return a.AcceptAddress(cmd)
 }
 

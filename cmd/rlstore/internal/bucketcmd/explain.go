@@ -26,7 +26,7 @@ func NewExplain(a *cli.App) *cobra.Command {
 		Example: `  rlstore explain demo user:42
   rlstore explain demo user:42 15
 
-  # Asks for an API key, and looks up its hash
+  # Prompt for an API key and look up its hash
   rlstore explain api - --secret`,
 		Annotations: cli.NeedsRole(api.RoleTakeOrRead),
 		Args:        cli.ArgsBetween(2, 3),

@@ -37,11 +37,11 @@ func (o *bucketOptions) registerAnonymous(cmd *cobra.Command) {
 }
 
 func (o *bucketOptions) registerAlso(cmd *cobra.Command) {
-	cmd.Flags().Var(&o.also, "also", "a further budget, as `POLICY=KEY`, whose key has the same {tag}; can be repeated")
+	cmd.Flags().Var(&o.also, "also", "additional budget, as `POLICY=KEY` with the same {tag}; can be repeated")
 }
 
 func (o *bucketOptions) registerPriority(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&o.priority, "priority", false, "include the headroom that limits keep for urgent requests")
+	cmd.Flags().BoolVar(&o.priority, "priority", false, "include the headroom reserved for priority requests")
 }
 
 func (o *bucketOptions) registerVerbose(cmd *cobra.Command) {
@@ -50,7 +50,7 @@ func (o *bucketOptions) registerVerbose(cmd *cobra.Command) {
 
 func (o *bucketOptions) registerRequestID(cmd *cobra.Command) {
 	cmd.Flags().Var(&o.requestID, "request-id",
-		"`id` that makes retries safe: if you use it again, you get the first result")
+		"`id` that makes retries safe: reusing it returns the original result")
 }
 
 // parseArgs reads POLICY KEY [COST].

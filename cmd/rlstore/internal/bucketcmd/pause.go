@@ -20,11 +20,11 @@ func NewPause(a *cli.App) *cobra.Command {
 	var length cli.LongDuration
 	cmd := &cobra.Command{
 		Use:   "pause POLICY KEY DURATION",
-		Short: "Hold back a key's takes for a while",
-		Long: `Deny the key's takes, reservations and permits for DURATION, for example because a provider has said
-to try again later. A take that may wait gets a turn after the pause.
+		Short: "Pause a key's takes for a duration",
+		Long: `Deny the key's takes, reservations and permits for DURATION, for example when a provider asks you
+to retry later. A take that can wait is scheduled after the pause instead.
 
-A longer pause of the key stays. 'rlstore unblock' ends it.`,
+An existing pause is never shortened. To lift a pause, use 'rlstore unblock'.`,
 		Example:     `  rlstore pause provider jobs 20s`,
 		Annotations: cli.NeedsRole(api.RoleTake),
 		Args:        cli.ArgsBetween(3, 3),

@@ -25,7 +25,7 @@ import (
 // which is the flag --key if there is one, and otherwise the second argument.
 func (a *App) AcceptSecret(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&a.keyIsHashed, "secret", false,
-		"the key is a secret that your application hashes, so use its hash; the key - reads it from standard input")
+		"hash the key first, as your application does for secrets; use - as KEY to read it from standard input")
 	check := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if a.keyIsHashed {

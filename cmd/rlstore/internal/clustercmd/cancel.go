@@ -19,13 +19,13 @@ func newCancel(a *cli.App) *cobra.Command {
 	var req api.CancelRequest
 	return &cobra.Command{
 		Use:        "cancel WORK",
-		Short:      "Cancel waiting splits, or an unfinished restore or removal",
+		Short:      "Cancel pending splits, or an unfinished restore or removal",
 		SuggestFor: []string{"abort", "drop", "stop"},
 		Long: `Cancel work that can still be undone; 'rlstore status' lists it. WORK is one of:
 
-  split    all splits that have not begun. One that has begun always finishes
-  restore  a restore that is still loading its data, or was interrupted
-  removal  the removal of all nodes whose shards are still moving away. They get their share back
+  split    all splits that have not begun; a split in progress always finishes
+  restore  a restore that is still loading its data or was interrupted
+  removal  all node removals that are still moving shards; the nodes regain their share of the shards
 
 The cluster keeps all its policies and buckets.`,
 		Example: `  rlstore cluster cancel split

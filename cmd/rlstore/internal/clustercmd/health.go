@@ -25,7 +25,7 @@ func newHealth(a *cli.App) *cobra.Command {
 		Long: `Print the readiness checks (GET /readyz) of the node at --endpoints. The exit code is 0 if the
 node is ready, and 1 if not. To check the whole cluster, run 'rlstore status'.
 
-This also works if the node only speaks HTTPS. On the same machine, you don't need --tls-ca.`,
+This also works if the node only serves HTTPS. On the same machine, you don't need --tls-ca.`,
 		Example: `  rlstore node health --endpoints http://127.0.0.1:8102`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			own = own && useOwnAddress(a)

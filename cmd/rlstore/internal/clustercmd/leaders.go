@@ -21,7 +21,7 @@ func newTransfer(a *cli.App) *cobra.Command {
 	var to string
 	return &cobra.Command{
 		Use:   "transfer SHARD [NODE]",
-		Short: "Make another node the leader of a shard",
+		Short: "Transfer a shard's leadership to another node",
 		Long: `Make NODE the leader of a shard. Without NODE, the cluster chooses the least loaded node.
 SHARD is a number or "catalog". After ten minutes, the cluster may move the leader again to
 spread the load.`,
@@ -72,13 +72,13 @@ func newDrain(a *cli.App) *cobra.Command {
 	var o cli.Confirmation
 	cmd := &cobra.Command{
 		Use:        "drain NODE",
-		Short:      "Move all leaders away from a node until it restarts",
+		Short:      "Transfer leadership away from a node until it restarts",
 		SuggestFor: []string{"cordon", "evict", "stop"},
-		Long: `Hand over every shard that a node leads. Until the node restarts, it only leads a shard if no other node
-can, and its /readyz fails. It still answers requests and replicates data. The command fails if no other
-node can take over.
+		Long: `Transfer leadership of a node's shards to other nodes. Until the node restarts, its /readyz check fails
+and it leads a shard only if no other node can. It continues to serve requests and replicate data. The
+command fails if no other node can take over.
 
-You don't need this command to stop a node: SIGTERM does the same.`,
+You don't need to drain a node before stopping it, because SIGTERM also transfers leadership.`,
 		Example:     `  rlstore node drain n2`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),

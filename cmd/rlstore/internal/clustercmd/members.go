@@ -27,7 +27,7 @@ func newJoin(a *cli.App) *cobra.Command {
 --join. RAFT is the host:port that it advertises to other nodes, and HTTP is its base URL.
 
 You rarely need this command: nodes with certificates add themselves, and for others,
-'rlstore cluster approve NODE' is shorter. The new node gets a vote once it has copied all data.`,
+'rlstore cluster approve NODE' is shorter. The new node becomes a voter once it has copied all data.`,
 		Example:     `  rlstore cluster join n4 10.0.0.4:9101 http://10.0.0.4:8101`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(3, 3),
@@ -58,7 +58,7 @@ func runJoin(ctx context.Context, a *cli.App, c *client.Client, m api.MemberRequ
 func newApprove(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:        "approve NODE",
-		Short:      "Let a waiting node join the cluster",
+		Short:      "Allow a waiting node to join the cluster",
 		SuggestFor: []string{"accept", "add", "admit", "allow"},
 		Long: `Let a node join the cluster. 'rlstore status' lists the nodes that are waiting to join. First check
 that the address belongs to your node, because a member can read and change everything.
@@ -86,18 +86,17 @@ func newRemove(a *cli.App) *cobra.Command {
 		Short:      "Remove a node from the cluster permanently",
 		SuggestFor: []string{"delete", "evict", "kick", "leave", "rm"},
 		Long: `Remove a node from the cluster permanently, whether it is running or lost. A running node first
-hands over the shards that it leads; stop it afterwards. If the command is interrupted, run
-it again.
+transfers leadership of its shards. Stop it afterward. If the command is interrupted, run it again.
 
 With a replication factor, the node's shards first move to other nodes. Keep it running until the
-command returns, which can take minutes. If you interrupt the command, the cluster carries on;
-'rlstore cluster cancel removal' keeps the node.
+command returns, which can take minutes. If you interrupt the command, the removal continues in the
+background. To keep the node, run 'rlstore cluster cancel removal'.
 
-A removed node can't come back with its data. To use the machine again, start a node with an
-empty data directory.
+A removed node can't rejoin with its data. To reuse the machine, start a node with an empty data
+directory.
 
-To replace a node, add the new one first. The command warns if the remaining cluster can lose fewer
-nodes or zones. If it can't survive another failure, the command needs --force.`,
+To replace a node, add the new one first. The command warns if the remaining cluster tolerates fewer
+node or zone failures, and requires --force if it can't survive another failure.`,
 		Example:     `  rlstore cluster remove n3`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
 		Args:        cli.ArgsBetween(1, 1),
@@ -205,10 +204,10 @@ func newReplace(a *cli.App) *cobra.Command {
 		Use:        "replace NODE",
 		Short:      "Replace a node that has lost its data",
 		SuggestFor: []string{"reset", "repair"},
-		Long: `If a node's machine or disk is lost, replace it with a node that has the same id. First start the new
-one with an empty data directory. It copies all data from the other nodes.
+		Long: `If a node's machine or disk is lost, replace it with a node that has the same ID. First start the new
+node with an empty data directory. It copies all data from the other nodes.
 
-The old node can't come back, even if its disk reappears. The command fails if that node is still running.
+The old node can't rejoin, even if its disk is recovered. The command fails if that node is still running.
 If the command is interrupted, run it again.`,
 		Example:     `  rlstore cluster replace n3`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),

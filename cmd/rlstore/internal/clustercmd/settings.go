@@ -29,8 +29,8 @@ func newEnforcement(a *cli.App) *cobra.Command {
 		Short: "Show or set cluster-wide enforcement",
 		Long: `Show or set enforcement for the whole cluster. VALUE is one of:
 
-  enforce  each policy does what its own "enforcement" says (default)
-  shadow   no take is denied; responses say which ones would have been
+  enforce  each policy follows its own "enforcement" setting (default)
+  shadow   no take is denied, but responses show which ones would have been
   off      takes are always allowed and not counted
 
 This has no effect on policies that are already more lenient.`,

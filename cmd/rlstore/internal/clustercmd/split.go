@@ -26,16 +26,16 @@ func newSplit(a *cli.App) *cobra.Command {
 	var o splitOptions
 	cmd := &cobra.Command{
 		Use:        "split",
-		Short:      "Add shards, or give a busy key its own",
+		Short:      "Add shards, or move a hot key to a dedicated shard",
 		SuggestFor: []string{"grow", "reshard", "scale", "shards"},
-		Long: `Add shards while the cluster serves. --to halves the largest shards until there are that many.
---key gives one key a shard of its own, together with the few keys that share its slot.
+		Long: `Add shards without downtime. --to splits the largest shards in half until the cluster has that many.
+--key moves one key to a dedicated shard, together with the few keys that share its slot.
 
-Shards don't merge again. After a split, an atomic batch can fail unless its keys have the same
-{tag}. The command warns if the cluster has recently seen such batches.
+Shards can't be merged. After a split, an atomic batch can fail unless its keys have the same
+{tag}. The command warns if the cluster has recently received such batches.
 
-It returns when the new shards serve, and is safe to repeat. If you interrupt it, the cluster
-carries on; 'rlstore cluster cancel split' drops the splits that have not begun.`,
+The command returns once the new shards are serving, and is safe to repeat. If you interrupt it, the
+splits continue in the background. To cancel those that have not begun, run 'rlstore cluster cancel split'.`,
 		Example: `  rlstore cluster split --to 6
   rlstore cluster split --key tenant:42`,
 		Annotations: cli.NeedsRole(api.RoleAdmin),
@@ -60,8 +60,8 @@ carries on; 'rlstore cluster cancel split' drops the splits that have not begun.
 	}
 	o.Register(cmd)
 	cmd.Flags().IntVar(&o.request.To, "to", 0, "`number` of shards that the cluster should have, at most 64")
-	cmd.Flags().StringVar(&o.request.Key, "key", "", "`key` that gets a shard of its own")
-	cmd.Flags().StringVar(&o.request.Policy, "policy", "", "`name` of the key's policy; needed if that has a pool")
+	cmd.Flags().StringVar(&o.request.Key, "key", "", "`key` to move to a dedicated shard")
+	cmd.Flags().StringVar(&o.request.Policy, "policy", "", "`name` of the key's policy; required if it has a pool")
 	return cmd
 }
 

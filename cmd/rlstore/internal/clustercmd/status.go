@@ -29,14 +29,14 @@ func NewStatus(a *cli.App) *cobra.Command {
 			"health", "info", "list", "ls", "member", "members", "rlstore node list", "nodes", "peers",
 		},
 		Long: `Show whether the cluster is healthy, what to do if it isn't, and a row for each node. If a
-shard is overloaded, it says whether one key causes that, and what helps.
+shard is overloaded, the command reports whether a single key is the cause and suggests a remedy.
 
 A cluster is degraded if it works but needs attention, for example because a node is down. It
 is unhealthy if it can't decide takes. If a node hangs or loses power, it takes about three
 seconds to show as unreachable.
 
-Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds. An empty cluster that
-only waits for a restore also exits with 0, although its takes fail.`,
+Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds. The exit code is also 0
+for an empty cluster that is only waiting for a restore, although its takes fail.`,
 		Example: `  rlstore status
   rlstore status -o json`,
 		Annotations: cli.NeedsRole(api.RoleRead),

@@ -29,9 +29,9 @@ func newAdd(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add POLICY KEY AMOUNT --id ID",
 		Short: "Give a key prepaid tokens",
-		Long: `Give a key prepaid tokens. It spends them once the allowance of its limit with credits: true is used up.
-AMOUNT counts that limit's unit: with microdollars, 25000000 is 25 dollars.
-A key gets each id only once, so the command is safe to repeat.`,
+		Long: `Give a key prepaid tokens. They are spent once the key has used up the allowance of its limit with
+credits: true. AMOUNT is in that limit's unit, so with microdollars, 25000000 is 25 dollars.
+Each grant ID is applied only once per key, so the command is safe to repeat.`,
 		Example:     `  rlstore credit add api acme 5000 --id pay_1042 --expires 365d --reason "top-up"`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(3, 3),
@@ -68,9 +68,9 @@ A key gets each id only once, so the command is safe to repeat.`,
 		}),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&grant.ID, "id", "", "the `id` of the grant, such as that of the payment (required)")
+	flags.StringVar(&grant.ID, "id", "", "`id` of the grant, such as a payment ID (required)")
 	flags.StringVar(&expires, "expires", "",
-		"`when` the rest expires: a duration such as 365d, a date or time in UTC, or a Unix time (default never)")
+		"`when` unused credits expire: a duration such as 365d, a date or time in UTC, or a Unix time (default never)")
 	flags.StringVar(&grant.Reason, "reason", "", "a `note` that is listed with the grant")
 	return cmd
 }
@@ -108,8 +108,8 @@ func newVoid(a *cli.App) *cobra.Command {
 	var o cli.Confirmation
 	cmd := &cobra.Command{
 		Use:         "void POLICY KEY --id ID",
-		Short:       "Remove what remains of a grant",
-		Long:        "Remove what remains of a grant. Spent tokens stay spent. The command is safe to repeat.",
+		Short:       "Void a grant's remaining balance",
+		Long:        "Void a grant's remaining balance. Spent tokens are unaffected. The command is safe to repeat.",
 		Example:     "  rlstore credit void api acme --id pay_1042",
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(2, 2),
@@ -141,15 +141,15 @@ func newVoid(a *cli.App) *cobra.Command {
 		}),
 	}
 	o.Register(cmd)
-	cmd.Flags().StringVar(&id, "id", "", "the `id` of the grant (required)")
+	cmd.Flags().StringVar(&id, "id", "", "`id` of the grant (required)")
 	return cmd
 }
 
 func newList(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list POLICY [KEY]",
-		Short: "Show grants and what is left of them",
-		Long:  "Show the grants of one key, or of all. A grant is listed until 90 days after it has ended.",
+		Short: "List grants and their remaining balances",
+		Long:  "List the grants for one key or for all keys. A grant remains listed for 90 days after it ends.",
 		Example: `  rlstore credit list api acme
   rlstore credit list api -o csv > credits.csv`,
 		Annotations: cli.NeedsRole(api.RoleRead, cli.PrintsCSV),

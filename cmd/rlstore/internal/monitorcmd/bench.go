@@ -71,7 +71,7 @@ even if all were denied.`,
 	flags.Int64Var(&o.Rate, "rate", 0, "`number` of takes per second across all callers (default: as many as possible)")
 	flags.DurationVar(&o.Duration, "duration", 5*time.Second, "`duration` of the measurement")
 	flags.DurationVar(&o.Warmup, "warmup", time.Second, "`duration` of the warm-up")
-	flags.Uint64Var(&o.Seed, "seed", 1, "`number` that seeds the choice of keys")
+	flags.Uint64Var(&o.Seed, "seed", 1, "`number` to seed key selection")
 	flags.StringVar(&o.hdr, "hdr", "", "write latency percentiles to this `file`, in HdrHistogram's text format")
 	flags.BoolVar(&o.progress, "progress", false, "print a line every second (default on a terminal)")
 	return cmd

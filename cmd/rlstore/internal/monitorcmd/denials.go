@@ -27,8 +27,8 @@ func NewDenials(a *cli.App) *cobra.Command {
 from LEFT onward describe the first of them. SHARD and ENTRY identify the log entry with that
 decision. Times are in this machine's time zone.
 
-A second table, on standard error, has the rule behind each of the newest rows: what made the
-decision, the policy's revision, and what has been edited since.`,
+A second table, printed to standard error, shows the rule behind each of the newest rows: the source
+of the decision, the policy revision, and any edits made since.`,
 		SuggestFor: []string{"blocked", "denied"},
 		Example: `  rlstore denials --key user:42 --since 24h
   rlstore denials --policy login --since '2026-12-24 14:00' --until '2026-12-24 14:05'`,

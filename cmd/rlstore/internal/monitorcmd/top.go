@@ -55,10 +55,10 @@ minutes. A second table shows callers by access token, or by address if they hav
 are rejected if their caller has too many in flight.
 
 A policy that counts in small units, such as microdollars, can fill the list. Use --policy to rank
-the keys of one policy. Callers are then left out.
+the keys of one policy and omit the callers.
 
-A crawler may use so many addresses that none stands out. --networks adds up the keys that are
-addresses, by their IPv4 /16 or IPv6 /32. It sorts by taken, unless you set --by.
+A crawler may use so many addresses that none stands out. --networks groups IP address keys by
+IPv4 /16 or IPv6 /32, and sorts by tokens taken unless you set --by.
 
 On a terminal, the tables update until you press q. Otherwise, and with -o json, they are
 printed once.`,

@@ -33,11 +33,11 @@ func newApply(a *cli.App) *cobra.Command {
 		Short: "Create or replace policies from a file",
 		Long: `Create or replace the policies in YAML or JSON files. Separate several policies with "---".
 If any of them has errors, nothing changes. Otherwise, they are applied in order until one fails.
-If someone changes a policy while this command runs, it stops and leaves their change alone.
+If someone else changes a policy while this command runs, it stops without overwriting their change.
 
-If a policy has the field overrides, this command also sets the overrides that it lists, and removes
-all others that have no ttl. Plans and bans that were set in another way stay. With --prune, it deletes
-the policies that the files don't have, after asking for confirmation.
+If a policy has an overrides field, the command also sets the listed overrides and removes all others
+that have no ttl. Plans and bans that weren't set by a file are kept. With --prune, it deletes policies
+that aren't in the files, after asking for confirmation.
 
 For a dry run, use 'rlstore policy diff'. Both commands warn you if:
 
@@ -58,7 +58,7 @@ For a dry run, use 'rlstore policy diff'. Both commands warn you if:
 		RunE: func(cmd *cobra.Command, _ []string) error { return runApply(cmd.Context(), a, &o) },
 	}
 	o.files.Register(cmd)
-	o.prune.register(cmd, "also delete the policies that the files don't have")
+	o.prune.register(cmd, "also delete policies that aren't in the files")
 	o.edit.Register(cmd)
 	o.confirmation.Register(cmd)
 	return cmd

@@ -42,7 +42,7 @@ Other errors, such as a rejected token, also exit with 1, but print nothing to s
 		RunE: func(cmd *cobra.Command, _ []string) error { return runDiff(cmd.Context(), a, &o) },
 	}
 	o.files.Register(cmd)
-	o.prune.register(cmd, "also show the policies that the files don't have")
+	o.prune.register(cmd, "also show policies that aren't in the files")
 	return cmd
 }
 

@@ -37,12 +37,12 @@ func newOverrideRemove(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rm POLICY [KEY]",
 		Short: "Remove an override, or lift a ban",
-		Long: `Remove the override for exactly this key, pattern or network. After a temporary one, the key returns
-to what lies beneath it. A ban stays.
+		Long: `Remove the override for exactly this key, pattern or network. If the override is temporary, the key
+reverts to the one beneath it, if any. Bans are not affected.
 
---action ban lifts the ban instead, and changes nothing else. It also succeeds if there is none.
-With -f, it lifts the ban of each network in a block list. -f with --action deny removes
-the overrides of those networks that are denies. The file may also be the JSON of 'override list'.`,
+--action ban lifts the ban instead and changes nothing else. It succeeds even if there is no ban.
+With -f, it lifts the ban on each network in a block list, while -f with --action deny removes the
+deny overrides for those networks. The file can also be the JSON output of 'override list'.`,
 		Aliases:    []string{"delete", "remove"},
 		SuggestFor: []string{"lift", "unban", "unset", "rlstore unban"},
 		Example: `  rlstore policy override rm api 'vip:*'

@@ -47,35 +47,36 @@ func newOverrideSet(a *cli.App) *cobra.Command {
 	var o overrideSetOptions
 	cmd := &cobra.Command{
 		Use:   "set POLICY [KEY]",
-		Short: "Give keys or a network a plan or their own limits, or allow, deny or ban them",
-		Long: `Give a key its own limits, which replace all of the policy's limits. A limit looks like this:
+		Short: "Assign a plan or custom limits to keys or a network, or allow, deny or ban them",
+		Long: `Give a key custom limits, which replace all of the policy's limits. A limit looks like this:
 --limit name=burst,rate=100,per=1s,burst=200
 
-With --merge, only the named fields of the named limits change, and the key keeps all else that it
-has now, such as its plan's overage. Add --ttl, or the key leaves its plan for good.
+With --merge, only the specified fields of the specified limits change, and the key keeps everything
+else, such as its plan's overage. Without --ttl, a merge takes the key off its plan permanently.
 
---plan gives it one of the policy's plans instead. Without --starts-on, the key keeps its
-billing day. After an override with --ttl or --until, a key returns to its plan, or moves to that
-of --then. For a downgrade at the end of the paid period, use --until renewal.
+--plan assigns one of the policy's plans instead. Without --starts-on, the key keeps its billing day.
+When an override with --ttl or --until expires, the key reverts to its plan or switches to the plan
+given by --then. To downgrade at the end of the paid period, use --until renewal.
 
---action allow lets every take pass without a charge. --action deny and --limit rate=0 deny
-every take. On a limit with credits, rate=0 only means that there is no allowance.
+--action allow allows every take without charging it. --action deny and --limit rate=0 deny
+every take, except that on a limit with credits, rate=0 only means that there is no allowance.
 Only a plan can close one limit and leave the others open.
 
---action ban denies every take too, but no other override replaces or undercuts it. It lasts until
-its --ttl ends, or until 'rlstore policy override rm --action ban'. The key keeps its plan.
+--action ban also denies every take, but no other override can replace or bypass it. It lasts until
+its --ttl expires or you run 'rlstore policy override rm --action ban'. The key keeps its plan.
 
-KEY can be a pattern such as 'vip:*', with one '*' at the end. --network matches the keys that
-are addresses or networks inside it. An exact key wins, then the smallest network, then the
-longest pattern. A ban wins over all of them.
+KEY can be a pattern with a single trailing '*', such as 'vip:*'. --network matches keys that are
+addresses or networks within it. An exact key takes precedence, followed by the smallest network and
+then the longest pattern. A ban takes precedence over all of them.
 
-With -f, the overrides come from a YAML file with the fields key or network, limits or action
-or plan, starts_on, reason, ttl or until, and then. Separate several overrides with "---".
-With -f and --action, the file is a block list: an address or a network on each line, also in a
-column of a table or in JSON, and comments after # or ;. It bans an IPv6 address's whole /64.
+With -f, overrides are read from a YAML file with the fields key or network, limits or action
+or plan, starts_on, reason, ttl or until, and then. Separate multiple overrides with "---".
+With -f and --action, the file is a block list with one address or network per line, in a table
+column or in JSON. Comments start with # or ;. Banning an IPv6 address bans its whole /64.
 
-On a terminal, the command asks before it drops a billed limit, ends a trial, a pending change of
-plan or a key's own limits, moves the end of an earlier merge, or shuts out exempt callers.`,
+In a terminal, the command prompts for confirmation if the change would drop a billed limit, end a
+trial, cancel a pending plan change, replace custom limits, change when an earlier merge expires, or
+deny exempt callers.`,
 		Example: `  rlstore policy override set api acme --merge --limit name=burst,rate=500 --ttl 7d
   rlstore policy override set api 'vip:*' --limit rate=1000,per=1s --ttl 24h
   rlstore policy override set api acme --plan pro --starts-on 17
@@ -90,17 +91,17 @@ plan or a key's own limits, moves the end of an earlier merge, or shuts out exem
 	}
 	o.Register(cmd)
 	o.confirmation.Register(cmd)
-	cmd.Flags().BoolVar(&o.merge, "merge", false, "change only the fields that --limit names, and keep all else")
+	cmd.Flags().BoolVar(&o.merge, "merge", false, "change only the fields specified in --limit")
 	cmd.Flags().StringArrayVar(&o.limits, "limit", nil, "a `limit`, such as rate=100,per=1s; can be repeated")
 	cmd.Flags().StringVar(&o.action, "action", "", "`action` for every take, instead of --limit: allow, deny or ban")
 	cmd.Flags().StringVar(&o.plan, "plan", "", "a `plan` of the policy, instead of --limit")
-	cmd.Flags().StringVar(&o.startsOn, "starts-on", "", "with --plan: the `day` on which the key's months start, 1 to 31")
-	cmd.Flags().StringVar(&o.then, "then", "", "with --plan, and --ttl or --until: the `plan` that follows")
+	cmd.Flags().StringVar(&o.startsOn, "starts-on", "", "with --plan: the key's billing `day` of the month, 1 to 31")
+	cmd.Flags().StringVar(&o.then, "then", "", "with --plan and either --ttl or --until: the next `plan`")
 	cmd.Flags().StringVar(&o.network, "network", "", "a `network` such as 10.0.0.0/8, instead of KEY")
 	cmd.Flags().StringVar(&o.ttl, "ttl", "", "remove the override after this `duration` (default: never)")
 	cmd.Flags().StringVar(&o.until, "until", "", "instead of --ttl: a date and `time`, or renewal for the end of the key's billing period")
 	cmd.Flags().StringArrayVarP(&o.files, "file", "f", nil,
-		"`file` with overrides, or with --action, with networks; - is standard input; can be repeated")
+		"`file` of overrides (or of networks, with --action); - is standard input; can be repeated")
 	return a.AcceptAddress(cmd)
 }
 

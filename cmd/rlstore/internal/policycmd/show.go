@@ -92,7 +92,7 @@ func newGet(a *cli.App) *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&withOverrides, "overrides", false,
-		"also list the overrides that have no ttl, except plans and bans that no file has set")
+		"also list the overrides that have no ttl, except plans and bans not set by a file")
 	return cmd
 }
 

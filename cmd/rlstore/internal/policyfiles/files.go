@@ -32,7 +32,7 @@ type Input struct {
 func (p *Input) Register(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVarP(&p.Paths, "file", "f", nil,
 		"`file` or directory with policies, or - for standard input; can be repeated")
-	cmd.Flags().BoolVarP(&p.recursive, "recursive", "R", false, "also read the folders inside a directory")
+	cmd.Flags().BoolVarP(&p.recursive, "recursive", "R", false, "also read subdirectories")
 }
 
 // ParseArgs adds the arguments to p.Paths.

@@ -23,7 +23,7 @@ const startPatience = 10 * time.Second
 func NewAwaitStart(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:         "await-start FILE",
-		Short:       "Wait until the node with these settings answers, and fail if the process $MAINPID ends first",
+		Short:       "Wait for the node with these settings to respond, failing if process $MAINPID exits first",
 		Example:     `  rlstore await-start /etc/rlstore/rlstore.yaml`,
 		Hidden:      true,
 		Annotations: cli.Traits(cli.Offline, cli.PrintsNothing),

@@ -53,7 +53,7 @@ func NewDev(a *cli.App) *cobra.Command {
 		Use:   "dev",
 		Short: "Try rlstore with a three-node cluster on this machine",
 		Long: `Run three nodes (n1 to n3) in this process, on the loopback interface. There is a policy named
-"demo", and takes can include their own limits. Without --data-dir, all data is deleted on
+"demo", and takes can include inline limits. Without --data-dir, all data is deleted on
 exit.
 
 To test your application, add your policies with -f, as for 'rlstore policy apply'. With
@@ -73,9 +73,9 @@ it is ready, whose "endpoints" lists the nodes' URLs.`,
 	flags.IntVar(&o.nodes, "nodes", defaultDevNodes, "`number` of nodes; a single one starts fastest")
 	flags.StringVar(&o.dataDir, "data-dir", "",
 		"`directory` for the nodes' data (default: a temporary one, deleted on exit)")
-	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` for n1, or 0 for free ports; the others use the next ones")
+	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` for n1, incremented for each node; 0 picks free ports")
 	flags.IntVar(&o.raftPort, "raft-port", 9101,
-		"Raft `port` for n1, in the same way; with --http-port 0, it is 0 unless you set it")
+		"Raft `port` for n1, assigned like --http-port; defaults to 0 if --http-port is 0")
 	flags.DurationVar(&o.fsyncInterval, "fsync-interval", 0, config.FsyncIntervalHelp)
 	flags.StringVar(&o.webhookSecretFile, "webhook-secret-file", "", config.WebhookSecretFileHelp)
 	flags.StringVar(&o.logLevel, "log-level", "warn", "log `level`: debug, info, warn or error")

@@ -24,11 +24,11 @@ func NewEdge(a *cli.App) *cobra.Command {
 	var onlyEndpoints bool
 	cmd := &cobra.Command{
 		Use:   "edge",
-		Short: "Answer takes close to the callers, from leases",
-		Long: `Run a process without state in front of the cluster at --endpoints, as a sidecar or in another
-region. It serves takes, peeks, refunds, reservations, permits and checks like a node, with the
-rights of its own token. It answers busy keys of leased policies without asking the cluster; see
-docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its leases.
+		Short: "Serve takes close to callers, using leases",
+		Long: `Run a stateless process in front of the cluster at --endpoints, as a sidecar or in another region.
+It serves takes, peeks, refunds, reservations, permits and checks like a node, using the permissions
+of its own token. For leased policies, it serves hot keys from memory without contacting the cluster;
+see docs/regions.md. On SIGTERM or SIGINT, it finishes its requests and returns its leases.
 SIGHUP has no effect.
 
 Each flag can also be an environment variable, such as RLSTORE_HTTP_ADDR for --http-addr.
@@ -72,7 +72,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 	f.StringVar(&cfg.RedisAddr, "redis-addr", "", "`address` for Redis clients (default: none)")
 	f.StringVar(&cfg.CertsDir, "certs-dir", "", "`directory` with tls.crt and tls.key, for both addresses")
 	f.StringVar(&cfg.CallerTokenFile, "caller-token-file", "", "`file` with the tokens that callers may send, one per line")
-	f.StringSliceVar(&cfg.FailOpen, "fail-open", nil, "`policies` to allow if an outage keeps the edge from learning them")
+	f.StringSliceVar(&cfg.FailOpen, "fail-open", nil, "`policies` to allow if the edge can't fetch them in an outage")
 	f.BoolVar(&cfg.Insecure, "insecure", false, "allow other machines to connect without TLS or a token")
 	f.BoolVar(&onlyEndpoints, "only-endpoints", false, "connect only to --endpoints, for a cluster behind a gateway")
 	return cmd

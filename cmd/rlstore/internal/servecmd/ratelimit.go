@@ -31,10 +31,10 @@ ports; see docs/envoy.md.
 With RLSTORE_ENDPOINTS, it keeps its counts in that cluster, and you can run any number of replicas.
 Otherwise, it runs its own node, with the flags of 'rlstore serve'. That node picks free loopback
 ports unless you choose addresses. Without --join or --bootstrap-expect, its counts aren't shared.`,
-		Example: `  # Reads the files in ./config
+		Example: `  # Serve the rules in ./config
   RUNTIME_ROOT=. RLSTORE_ENDPOINTS=127.0.0.1:8101 rlstore ratelimit
 
-  # Looks for mistakes in those files
+  # Validate those files
   RUNTIME_ROOT=. rlstore ratelimit --check`,
 		SuggestFor: []string{"envoy", "rls"},
 		Args:       cli.ArgsBetween(0, 0),

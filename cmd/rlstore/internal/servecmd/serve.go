@@ -81,9 +81,9 @@ func NewServe(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a node",
-		Long: `Run one node. On SIGTERM or SIGINT, the node hands over the shards that it leads, finishes
+		Long: `Run one node. On SIGTERM or SIGINT, the node transfers leadership of its shards, finishes
 its requests and stops. A second signal stops it immediately. On SIGHUP, it reopens its audit log.
-It exits with 78 if another process runs as the same node. Don't restart it automatically then.
+If another process is running as the same node, it exits with 78 and shouldn't be restarted automatically.
 
 Each setting can be a flag (--node-id), an environment variable (RLSTORE_NODE_ID) or a key in
 the --config file (node-id: n1). Flags override variables, and variables override the file.

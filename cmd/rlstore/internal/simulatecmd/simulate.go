@@ -30,13 +30,13 @@ func New(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "simulate -f FILE LOG...",
 		Short: "Show what policies would have denied in an access log",
-		Long: `Replays access logs with their own times, and shows for each policy in the files how many requests
-and keys it would have denied. It needs no cluster.
+		Long: `Replay access logs using their recorded timestamps, and show how many requests and keys each policy
+in the files would have denied. No cluster is required.
 
-A log is in the combined format of nginx and Apache, in the format of HAProxy, Envoy, AWS's load
-balancers or CloudFront, JSON Lines, or CSV with a header. It may come from Docker or Kubernetes,
-be compressed or a directory, and - is standard input. Files and lines may be in any order. The
-combined format has the fields address, user and path. Name a nested JSON field like
+Supported formats are the nginx and Apache combined format, HAProxy, Envoy, AWS load balancer and
+CloudFront logs, JSON Lines, and CSV with a header. Logs can come from Docker or Kubernetes and can be
+compressed. LOG is a file, a directory, or - for standard input. Files and lines can be in any order.
+The combined format has the fields address, user and path. For a nested JSON field, use a name such as
 request.client_ip.`,
 		SuggestFor: []string{"replay"},
 		Example: `  rlstore simulate -f api.yaml /var/log/nginx/access.log*
@@ -49,7 +49,7 @@ request.client_ip.`,
 	o.files.Register(cmd)
 	f := cmd.Flags()
 	f.StringSliceVar(&o.fields.Key, "key", nil,
-		"`field` with the key; of several, the first that a line has (default: key, or the address)")
+		"`field` with the key; if you list several, the first one present is used (default: key, or the address)")
 	f.StringVar(&o.fields.Time, "time", "", "`field` with the time (default: time, timestamp or a similar name)")
 	f.StringVar(&o.fields.Cost, "cost", "", "`field` with the cost (default: each request costs 1)")
 	f.IntVar(&o.fields.Proxies, "proxies", 0,

@@ -29,11 +29,11 @@ func newList(a *cli.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list POLICY",
 		Short: "Show how much each key has used",
-		Long: `Show how much each key has used, with the largest share of a limit first. Keys that have used
-nothing have no row. Finished windows are available if the limit has the field keep.
+		Long: `Show how much each key has used, sorted by the share of the limit used, highest first. Keys with no
+usage are omitted. Finished windows are available if the limit has the keep field.
 
-For bills, use --ended-after and --ended-by. If each run begins where the last one has ended, you get
-every row exactly once, whatever the keys' billing days are.
+For billing, use --ended-after and --ended-by. If each run starts where the previous one ended, every
+row is listed exactly once, regardless of the keys' billing days.
 
 --wide adds how the tokens were paid: USED is the sum of INCLUDED, FROM CREDITS, OWED and OVERAGE.
 
@@ -85,14 +85,16 @@ arrived. --timeout limits how long the command retries, not how long a large lis
 	flags.StringVar(&q.Key, "key", "", "only this `key`")
 	flags.StringVar(&q.Tag, "tag", "", "only keys with this `tag`, such as acme for {acme}:search")
 	flags.StringVar(&q.Prefix, "prefix", "", "only keys that begin with this `text`")
-	flags.StringVar(&q.Search, "search", "", "only keys that contain this `text`, in upper or lower case")
+	flags.StringVar(&q.Search, "search", "", "only keys that contain this `text`, ignoring case")
 	flags.StringVar(&q.Above, "above", "", "only keys that have used more than this `share` of a limit, such as 80%")
 	flags.StringVar(&q.Window, "window", "",
 		"the `window`: current (the default), previous, all, or a date or time inside it, such as 2026-11-05")
-	flags.StringVar(&q.EndedAfter, "ended-after", "", "instead of --window: only finished rows whose end is after this date or `time`")
-	flags.StringVar(&q.EndedBy, "ended-by", "", "instead of --window: only finished rows whose end is not after this date or `time` (default now)")
+	flags.StringVar(&q.EndedAfter, "ended-after", "",
+		"instead of --window: only finished rows that ended after this date or `time`")
+	flags.StringVar(&q.EndedBy, "ended-by", "",
+		"instead of --window: only finished rows that ended by this date or `time` (default now)")
 	flags.IntVarP(&q.Limit, "limit", "n", 0,
-		fmt.Sprintf("largest `number` of rows (default %d, or all with -o csv)", api.DefaultUsageRows))
+		fmt.Sprintf("maximum `number` of rows (default %d, or all with -o csv)", api.DefaultUsageRows))
 	flags.BoolVar(&q.Wide, "wide", false, "add the columns included, from_credits, owed and overage")
 	return a.AcceptAddress(cmd)
 }
