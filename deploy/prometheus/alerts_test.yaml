@@ -289,7 +289,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore}
             exp_annotations:
-              summary: Warnings have waited for the webhook receiver for more than 5 minutes.
+              summary: Webhook deliveries have been pending for more than 5 minutes.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhookbacklog
 
   - interval: 1m
@@ -303,7 +303,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rlstore}
             exp_annotations:
-              summary: Some warnings were dropped, and will never reach the webhook receiver.
+              summary: Some warnings were dropped and will never reach the webhook receiver.
               runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorewebhooksdropped
 
   # All pods of one cluster go. Its edge and the cluster in another namespace stay.
