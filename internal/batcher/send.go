@@ -36,46 +36,82 @@ var (
 	errRetriedTooLong = errors.New("the batch was retried for too long")
 )
 
-// send sends a batch, and retries as long as that is safe and might help. If items are left without a result,
-// refusal and stopErr go into their [Failure]. ctx ends if all callers have left, or the senders are closed.
+// errResubmit is the outcome of a batch that is abandoned before its unanswered items were applied, so that their
+// calls may submit them again in a new batch. It isn't a failure, and it never reaches a caller.
+var errResubmit = errors.New("the items were not applied and may be submitted again")
+
+// retryBounds selects the context that limits each phase of [Sender.send].
+type retryBounds struct {
+	callers  context.Context // canceled when all callers have left or the senders are closed
+	deadline context.Context // callers plus the retry deadline; nil until the first attempt has failed
+	fetches  int             // rounds spent fetching the saved reply for callers that have timed out
+}
+
+// context returns the context for the current phase. Only ordinary retries are subject to the retry deadline. The
+// first attempt saves the cost of that timer because every attempt has a much shorter timeout, and fetching a saved
+// reply is limited by maxSettleRounds and retryUsageFor instead.
+func (r *retryBounds) context() context.Context {
+	if r.deadline == nil || r.fetches > 0 {
+		return r.callers
+	}
+	return r.deadline
+}
+
+// send sends a batch and retries it for up to retryFor, as long as a retry is safe and might succeed. ctx is canceled
+// when all callers have left or the senders are closed.
 //
-// If both results are nil, either all items have their results, or the others were not applied and their calls may
-// submit them again.
+// Results are delivered as they arrive, so the return values describe only the items that still have none:
+//
+//	nil, nil                every item has its result
+//	nil, errResubmit        the items were not applied, and their calls may submit them again
+//	problem, nil            the batch was permanently rejected
+//	nil, errMoved           the keys now belong to a shard that wouldn't recognize a retry
+//	nil, errRetriedTooLong  the retries ran out, or ctx was canceled
+//
+// In the last three cases, the batch's state says whether the items may have been applied; see [Sender.returnParts].
 func (s *Sender) send(ctx context.Context, b *batch, retryFor time.Duration) (refusal *api.Problem, stopErr error) {
 	var retries backoff.Backoff
-	untilCallersLeave, fetches := ctx, 0
-	for start, tries := time.Now(), 0; ctx.Err() == nil; tries++ {
-		state, err := s.attempt(ctx, b, tries)
+	bounds := retryBounds{callers: ctx}
+	start := time.Now()
+	for tries := 0; bounds.context().Err() == nil; tries++ {
+		state, err := s.attempt(bounds.context(), b, tries)
 		switch {
-		case err == nil, errors.Is(err, ErrStopped):
+		case err == nil:
 			return nil, nil
+		case errors.Is(err, ErrStopped):
+			return nil, errResubmit
 		case isPermanentRefusal(err) && state == maybeApplied:
-			// An earlier attempt may have been applied, so no new batch is safe.
+			// An earlier attempt may have been applied, so a new batch could apply the items twice.
 			return api.AsProblem(err), nil
-		case isPermanentRefusal(err) && !needsNewBatch(b, api.AsProblem(err)): // a new batch would be refused, too
+		case isPermanentRefusal(err) && !needsNewBatch(b, api.AsProblem(err)):
+			// A new batch would be rejected for the same reason.
 			return api.AsProblem(err), nil
-		case state == discarded: // the calls submit their items again at once, so the pause must come first
-			s.prepareRetry(ctx, b, &s.refusalBackoff, err)
-			return nil, nil
+		case state == discarded:
+			// The calls resubmit their items immediately, so back off before returning.
+			s.prepareRetry(bounds.context(), b, &s.refusalBackoff, err)
+			return nil, errResubmit
 		}
-		if tries == 0 { // the first attempt needs no timer, because each has a far shorter one
+		if tries == 0 {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithDeadline(ctx, start.Add(retryFor))
+			bounds.deadline, cancel = context.WithDeadline(ctx, start.Add(retryFor))
 			defer cancel()
 		}
-		s.prepareRetry(ctx, b, &retries, err)
-		if (state != maybeApplied || !s.followSplit(b)) && s.hasMoved(b) {
+		s.prepareRetry(bounds.context(), b, &retries, err)
+		followedSplit := state == maybeApplied && s.followSplit(b)
+		if !followedSplit && s.hasMoved(b) {
 			return nil, errMoved
 		}
 		if s.onlyLingers(b) {
-			ctx = untilCallersLeave // retryFor doesn't apply to fetching a saved reply
-			fetches++
-			if fetches > maxSettleRounds || !s.useUpNumber(ctx, b, start.Add(retryUsageFor)) {
-				break
+			// Every caller has timed out and only needs to know what was applied. Use up the sequence number
+			// first, so that the next attempt fetches the saved reply and can't charge anything.
+			bounds.fetches++
+			if bounds.fetches > maxSettleRounds || !s.useUpNumber(bounds.context(), b, start.Add(retryUsageFor)) {
+				return nil, errRetriedTooLong
 			}
 		}
 		if state == sendable && time.Since(start) > s.senders.RetryFor/2 {
-			return nil, nil // use a new batch, because this one would have little time left to recover a lost reply
+			// This batch would have little time left to recover a lost reply, whereas a new one starts afresh.
+			return nil, errResubmit
 		}
 	}
 	return nil, errRetriedTooLong
@@ -272,7 +308,7 @@ func (s *Sender) returnParts(b *batch, refusal *api.Problem, stopErr error) {
 	s.mu.Lock()
 	parts := slices.DeleteFunc(b.parts, isPlaceholder)
 	b.parts = nil
-	if b.state != maybeApplied {
+	if stopErr == errResubmit || b.state != maybeApplied {
 		stopErr = nil // nothing was applied, so the calls can submit their items again
 	}
 	for _, p := range parts {
