@@ -16,15 +16,16 @@ import (
 // Request is one attempt to send a batch.
 type Request struct {
 	Body   []byte   // the encoded batch; only [wire.Batch.IsFirst] differs between attempts
-	Traces []string // traceparents
-	Tries  int      // earlier attempts
+	Traces []string // W3C traceparent values
+	Tries  int      // the number of earlier attempts
 	Shard  uint32
-	// NeedsOwnPlace says that the batch can't be combined with others, and overlaps with them because the shard is far
-	// away or has a slow disk. It should not wait for one of [Senders.Places].
+	// NeedsOwnPlace indicates that the batch can't be combined with others and overlaps with them, because the shard is
+	// distant or has a slow disk. It should be sent without waiting for one of [Senders.Places].
 	NeedsOwnPlace bool
 
-	// Begin must be called just before the first byte of Body goes out. It may be called several times, and even
-	// after the attempt has ended. If it returns false, nothing may be sent, and the error is [ErrStopped].
+	// Begin must be called just before the first byte of Body is sent, which is the moment from which the batch may
+	// have been applied. It may be called several times, even after the attempt has ended. If it returns false, nothing
+	// may be sent and the attempt must fail with [ErrStopped].
 	Begin func() bool
 }
 
@@ -117,8 +118,8 @@ func (s *Sender) send(ctx context.Context, b *batch, retryFor time.Duration) (re
 	return nil, errRetriedTooLong
 }
 
-// attempt sends a batch once, delivers the results, and returns the batch's new state. If some items still have no
-// result, the error says why.
+// attempt sends a batch once, delivers the results and returns the batch's new state. If any item still has no result,
+// the error gives the reason.
 func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, error) {
 	s.mu.Lock()
 	earlierUnknown := b.state == maybeApplied // an earlier attempt has an unknown outcome
@@ -138,15 +139,16 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	request.NeedsOwnPlace = b.needsOwnPlace
 	reply, batchErr := s.senders.Cluster.Send(ctx, b.shard, request)
 	fromShard := batchErr == nil && isFromShard(reply)
-	// If a policy has gained or lost a pool, a node may pass a retry to a shard that knows nothing of earlier attempts.
+	// If a policy has gained or lost a pool, a node may route a retry to a shard that has no record of the earlier
+	// attempts. A rejection from that shard doesn't prove that they weren't applied.
 	knowsBatch := batchErr == nil && slices.Contains([]uint32{0, s.shard, b.shard}, reply.Commit.Shard)
 	replayed := knowsBatch && reply.Replayed
 	if fromShard {
 		s.Breaker.RecordSuccess()
 	}
-	followsSplit := b.isProbe && b.session.MayRepeat() // its slot has taken the saved reply along
+	followsSplit := b.isProbe && b.session.MayRepeat() // the saved reply moved to the new shard with its slot
 	if outcome := b.outcome.Load(); outcome != nil && fromShard && (knowsBatch || followsSplit) {
-		if !earlierUnknown || VerdictOf(*reply) != NoRoom { // otherwise a retry or a probe asks again
+		if !earlierUnknown || VerdictOf(*reply) != NoRoom { // otherwise a retry or a probe queries again
 			outcome.Finish(reply)
 		}
 	}
@@ -166,11 +168,12 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	err := cmp.Or(batchErr, itemErr)
 	switch {
 	case b.state == discarded:
-		// A caller left before the first byte went out.
+		// A caller withdrew before the first byte was sent.
 	case earlierUnknown && !replayed:
-		// The outcome stays unknown. Only the shard's stored reply says what happened to the earlier attempt.
+		// The outcome stays unknown, because only the shard's saved reply can show what happened to the earlier
+		// attempt.
 	case isRefusal(batchErr) && !isPermanentRefusal(batchErr):
-		// Repeat the batch with the same number, in case a proxy has also sent it to another node.
+		// Retry with the same sequence number, in case a proxy also sent the batch to another node.
 		b.state = sendable
 	case isRefusal(err):
 		b.state, b.refusedByShard = discarded, fromShard
@@ -184,15 +187,15 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	return b.state, err
 }
 
-// isFromShard reports whether a reply shows that the shard works. A node needs no shard to refuse an invalid
-// operation, or to allow a take whose policy is off.
+// isFromShard reports whether a reply proves that the shard is working. Not every reply does, because a node can reject
+// an invalid operation, or allow a take whose policy is off, without contacting the shard.
 func isFromShard(r *wire.Reply) bool {
 	isCounted := func(s wire.LimitSet) bool { return s.Enforcement != wire.EnforceOff }
 	return r.Commit.Index != 0 || slices.ContainsFunc(r.Sets, isCounted)
 }
 
-// handleError handles a failed attempt. Parts that have all their results return at once, instead of waiting for
-// the others. s.mu is held.
+// handleError records a failed attempt. Parts that already have all their results are returned to their calls
+// immediately, so that they don't wait while the others are retried. s.mu is held.
 func (s *Sender) handleError(b *batch, err error) {
 	for p := range b.waitingParts {
 		p.failure.LastErr = err
@@ -210,7 +213,7 @@ func (s *Sender) handleError(b *batch, err error) {
 	if isRefusal(err) && problem.Code == api.SessionStale {
 		s.numbers.drop(b.session.ID)
 	}
-	if b.partsLeft == 0 { // nobody wants a retry
+	if b.partsLeft == 0 { // no caller is waiting for a retry
 		s.closeNumber(b)
 		b.cancel()
 	}
@@ -220,8 +223,8 @@ func (s *Sender) handleError(b *batch, err error) {
 	s.schedule(false)
 }
 
-// prepareRetry waits after an attempt has failed with err. If the node was merely busy, it obeys Retry-After.
-// Otherwise it looks for the leader after a short wait, because there is often a new one within a second.
+// prepareRetry backs off after an attempt has failed with err. If the node was only overloaded, it honors Retry-After.
+// Otherwise it waits briefly and then looks up the leader again, because a new one is often elected within a second.
 func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backoff, err error) {
 	p := api.AsProblem(err)
 	busy := isRefusal(err) && p.Retryable && p.Code != api.NotLeader && p.Code != api.NoLeader && p.Code != api.Draining
@@ -236,17 +239,17 @@ func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backo
 	isLongOutage := b.isProbe && silence >= failoverTime
 	if isLongOutage && atLeast == 0 {
 		d = s.probePause(b, err)
-	} else if p.Code == api.NoLeader { // each caller who leaves causes a new batch, whose backoff starts over
+	} else if p.Code == api.NoLeader { // each caller that gives up causes a new batch, which resets the backoff
 		d = max(d, min(silence, failoverTime)/8)
 	}
 	backoff.Sleep(ctx, d)
-	wasCanceled := ctx.Err() != nil && errors.Is(err, context.Canceled) // that says nothing about the leader
+	wasCanceled := ctx.Err() != nil && errors.Is(err, context.Canceled) // a cancellation doesn't implicate the leader
 	if !busy && !wasCanceled {
 		s.senders.Cluster.Reroute(ctx, b.shard, err, isLongOutage)
 	}
 }
 
-// onlyLingers reports whether a batch has callers, and all of them have timed out; see [Call.Linger].
+// onlyLingers reports whether a batch still has callers and all of them have timed out; see [Call.Linger].
 func (s *Sender) onlyLingers(b *batch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -262,14 +265,15 @@ func (s *Sender) onlyLingers(b *batch) bool {
 func (s *Sender) encode(b *batch, session wire.Session) {
 	b.encode(session)
 	if format := s.senders.Format; format != nil && formats.RecalledAnswers.In(format()) {
-		b.body = wire.AsFirst(b.body) // so that no node looks for it in a former shard
+		b.body = wire.AsFirst(b.body) // so that no node searches the keys' previous shard for a saved reply
 	}
 	first := b.parts[0].items[0]
 	b.shard, b.home = s.shard, s.senders.Cluster.Home(first.Policy, &first.Op)
 }
 
-// followSplit sends the next attempts to the shard that has the batch's first key now. It reports whether that shard
-// would recognize the batch, which it does if only splits have moved the key.
+// followSplit redirects later attempts to the shard that now owns the batch's first key, provided that this shard would
+// recognize the batch as a retry, and reports whether it did so. That is the case if the key has moved only through
+// splits, which carry saved replies along.
 func (s *Sender) followSplit(b *batch) bool {
 	sent, err := wire.DecodeBatch(b.body) // the first item's caller may have left
 	if err != nil {
@@ -287,8 +291,9 @@ func (s *Sender) followSplit(b *batch) bool {
 	return true
 }
 
-// hasMoved reports whether an item of the batch now belongs to another shard. That happens after a split, when the client learns
-// that a policy has a pool, or when a restored cluster with other shards has replaced the old one.
+// hasMoved reports whether an unanswered item in the batch now belongs to another shard. This happens after a split,
+// when the client discovers that a policy has a pool, or when the cluster is replaced by a restored one with different
+// shards.
 func (s *Sender) hasMoved(b *batch) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -303,7 +308,9 @@ func (s *Sender) hasMoved(b *batch) bool {
 	return false
 }
 
-// returnParts hands the remaining parts of a batch back to their calls.
+// returnParts returns a batch's remaining parts to their calls, along with the results of [Sender.send]. Unless they
+// were permanently rejected, items that were not applied may be submitted again, so stopErr is passed on only if the
+// batch may have been applied.
 func (s *Sender) returnParts(b *batch, refusal *api.Problem, stopErr error) {
 	s.mu.Lock()
 	parts := slices.DeleteFunc(b.parts, isPlaceholder)
