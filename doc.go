@@ -1,5 +1,5 @@
-// Package rlstore is the root of rlstore, a store for rate limits that many servers share. A cluster, usually of three
-// nodes, replicates each count with Raft, so a limit holds when a machine fails.
+// Package rlstore is the root package of rlstore, a distributed rate limiter that many servers can share. A cluster,
+// usually of three nodes, replicates every count with Raft, so limits still hold when a machine fails.
 //
 // To use it from Go, start with [github.com/rlstore/rlstore/client]:
 //
@@ -7,8 +7,9 @@
 //	...
 //	d, err := c.Take(ctx, "demo", "user:42", 1)
 //
-// [github.com/rlstore/rlstore/client/rlhttp] limits an HTTP server, and [github.com/rlstore/rlstore/client/rltest]
-// is a store for your tests. The command in cmd/rlstore runs the nodes: "rlstore dev" starts three on your machine.
+// [github.com/rlstore/rlstore/client/rlhttp] adds rate limiting to an HTTP server, and
+// [github.com/rlstore/rlstore/client/rltest] replaces the cluster in your tests. The command in cmd/rlstore runs the
+// nodes, and "rlstore dev" starts three of them on your machine.
 //
 // This package itself contains only the OpenAPI description of the HTTP API.
 package rlstore

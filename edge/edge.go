@@ -1,5 +1,6 @@
-// Package edge puts the ways in before the Go client instead of a node. An edge has no state of its own: it gives any
-// language the client's leases, batches, retries and failure rules, close to the callers. docs/regions.md is its manual.
+// Package edge runs the front ends on top of the Go client instead of a node. An edge stores no state of its own. It
+// runs close to the callers and gives programs in any language the Go client's leases, batching, retries and outage
+// fallback. See docs/regions.md.
 package edge
 
 import (

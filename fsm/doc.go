@@ -1,27 +1,26 @@
-// Package fsm implements [Machine], the replicated state machine that decides every take in one shard. This
-// page is its contract. The catalog's state machine is in package catalogfsm.
+// Package fsm implements [Machine], the replicated state machine that decides every take in one shard. This comment is
+// its contract. The catalog's state machine is in package catalogfsm.
 //
-// The machine is deterministic: its state and its answers depend only on the entries that it
-// has applied. It uses no clock, no floats, no random numbers and no goroutines, and the
-// order of Go maps has no effect. It makes no difference whether a replica has loaded
-// a snapshot.
+// The machine is deterministic: its state and its responses depend only on the entries that it has applied. It uses no
+// clocks, floating-point numbers, random numbers or goroutines, and map iteration order has no effect on it. A replica
+// that has loaded a snapshot behaves exactly like one that applied the whole log.
 //
 // Most constants in this package are therefore part of the format, even if they look tunable. If two versions
 // had different values, their replicas would diverge. docs/decisions/0021-formats.md says how to change one.
 //
 // The caller must:
 //
-//  1. Make entries with [EntryWriter] for operations, or with an Encode function for the other
-//     kinds in entry.go. Stamp them with cluster time, mark them with the cluster's format
-//     ([header.SetFormat]), and have Raft commit them.
+//  1. Create entries with [EntryWriter] for operations, or with an Encode function for the other kinds in entry.go.
+//     Timestamp them with cluster time, mark them with the cluster's format ([header.SetFormat]), and commit them
+//     through Raft.
 //  2. Pass each committed entry to [Machine.Apply] once, in the order of the log, from one
 //     goroutine. Apply keeps none of the entry's bytes. Applied.Replies has one encoded reply
 //     for each call of [EntryWriter.Add], in the same order. The caller owns the replies.
-//  3. Stop the replica if Apply returns an error. The entry is damaged, or a newer version
-//     wrote it. If the replica skipped it, it would diverge from the others. The machine
-//     rejects all later entries, and refuses to write a snapshot.
-//  4. For a snapshot, call [Machine.Capture], [Capture.WriteTo] and always [Capture.Release], from
-//     any goroutine. Apply may run at the same time: it copies the pages that it changes.
+//  3. Stop the replica if Apply returns an error, which means that the entry is damaged or was written by a newer
+//     version. A replica that skipped the entry would diverge from the others, so the machine rejects all later entries
+//     and won't write a snapshot.
+//  4. To take a snapshot, call [Machine.Capture] and [Capture.WriteTo], and always finish with [Capture.Release]. These
+//     may be called from any goroutine and concurrently with Apply, which copies a page before changing it.
 //  5. To load a snapshot, call [Machine.LoadSnapshot]. It replaces the whole state, or nothing
 //     if it fails.
 //  6. [Machine.StalePeek], [Machine.ReadUsage] and [Machine.Stats] may be called from any goroutine.
@@ -30,8 +29,8 @@
 //
 // The machine guarantees the following:
 //
-//  1. Its time comes from the entries and never goes back. If a stamp is older than the last
-//     one, the machine uses the last one.
+//  1. Its time comes from the entries and never moves backward. If an entry's timestamp is older than the previous one,
+//     the machine uses the previous one.
 //  2. An operation carries its limits, as a [policy.Set]. The machine doesn't store policies. A policy name
 //     and a key together identify a bucket.
 //  3. A take is charged to all limits of its bucket, or to none. A denied take charges nothing,
@@ -39,16 +38,15 @@
 //     charges nothing. It may settle its hold if that has expired, and note that its key has overflowed.
 //  4. An atomic batch, or a request with several budgets, is charged as a whole, or not at all.
 //  5. An operation fails if the shard doesn't own its slot.
-//  6. An operation with a request id is applied only once per caller within 5 minutes. A batch in a
-//     session is applied only once within 10 minutes of the session's last use. A retry gets the
-//     original answer.
-//  7. A hold is a reservation, a permit or a lease. It is created once under its id and settled
+//  6. An operation with a request ID is applied only once per caller within 5 minutes. A batch in a session is applied
+//     only once within 10 minutes of the session's last use. A retry receives the original response.
+//  7. A hold is a reservation, a permit or a lease. It is created once under its ID and settled
 //     once. No permit is granted beyond the concurrency limit, but an edit may lower the limit below the number in use.
 //     Together, a bucket's takes and the tokens spent from its leases stay within the limits.
 //  8. All memory is bounded by constants, except for the buckets, the ledger and the backup that a restore is loading.
-//     A full bucket without holds is deleted, because it is equivalent to a new one. The work for an entry
-//     depends on its size, not on the size of the state. But a reset or an import visits all holds of its
-//     bucket, and a purge, a fork, the end of a restore and the first entry in format 4 read the whole shard.
+//     A full bucket without holds is deleted, because it is equivalent to a new one. The work for an entry depends on
+//     the entry's size rather than the size of the state, with these exceptions: a reset or an import visits all holds
+//     of its bucket, and a purge, a fork, the end of a restore and the first entry in format 4 read the whole shard.
 //  9. If the machine finds a corrupt bucket, it replaces it with a new one, and [Stats]
 //     counts the replacements by kind of [Corruption]. The damage is local, so this replica then differs from
 //     the others for that bucket. If the damage hides which policy the bucket had, that policy's key count and
@@ -59,7 +57,7 @@
 //
 // # Reading the code
 //
-// The rules are in packages that can be read alone. Each imports only later ones:
+// The rules are split into packages that can be read independently. Each imports only those listed after it:
 //
 //	decide    the path of an operation: admit, judge, commit; start at its package comment to follow a take
 //	books     what an operation does to usage, credits, blocks and warnings
@@ -67,10 +65,10 @@
 //	store     the records of buckets and holds, their memory, and the sweep
 //	bucket    one key's limits: prices, verdicts and edits
 //
-// Below them, algorithm has the arithmetic. ledger, retries, holds and outbox own their data. The transcripts in
-// testdata/scenarios show each feature at work.
+// Beneath these, package algorithm provides the arithmetic, and packages ledger, retries, holds and outbox each own
+// their data. The transcripts in testdata/scenarios demonstrate every feature.
 //
-// This package has what concerns a shard as a whole:
+// This package itself handles whatever concerns the shard as a whole:
 //
 //	machine.go         applies the entries of entry.go; upkeep.go removes what has expired
 //	switches.go        how an edit reaches idle buckets
@@ -80,6 +78,6 @@
 //	backup_restore.go  how a backup is restored
 //	pass_time.go       how a backup or a stopped node's state catches up with the present
 //
-// We "load" a snapshot, which is Raft's copy of one shard. We "restore" a backup, which is an operator's copy of the
-// whole cluster.
+// A snapshot is Raft's copy of one shard and is "loaded". A backup is an operator's copy of the whole cluster and is
+// "restored".
 package fsm

@@ -1,10 +1,9 @@
 // Package httpapi serves the HTTP API of a node.
 //
-// It turns JSON and binary requests into batches for the limiter, and also serves policies and the
-// state of the cluster. It decides no takes and chooses no shards or leaders; limiter and raftnode
-// do that.
+// It converts JSON and binary requests into batches for the limiter, and it also serves policies and the cluster's
+// status. Deciding takes and choosing shards or leaders is left to packages limiter and raftnode.
 //
-// What callers can rely on:
+// Callers can rely on the following:
 //
 //  1. It serves exactly the routes in [Routes]. Except for proxies, all errors are problem documents (RFC 9457)
 //     with the fields of [api.Problem].
@@ -13,7 +12,7 @@
 //  3. Input is checked strictly. Unknown fields, duplicate fields, null, invalid UTF-8 and trailing
 //     data are errors, and the detail names the field.
 //  4. A denied take has status 200, unless the caller asks for another one.
-//  5. The size of bodies, the number of requests in flight and their duration are limited.
+//  5. Body size, request duration and the number of requests in flight are all bounded.
 //
 // A [Server] manages connections (server.go and upgrade.go), and passes each request to the [Handler] (handler.go
 // and middleware.go). Package guard admits the request, and package quota limits what it may use. The route's function
@@ -21,7 +20,8 @@
 // parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go. The other routes are grouped
 // by resource; routes.go lists them all.
 //
-// An edge serves some of the same routes. What differs is behind [Door] and [Host] (door.go).
+// An edge serves a subset of the same routes. The differences between a node and an edge are hidden behind [Door] and
+// [Host] (door.go).
 //
 // The Go client upgrades its connection to a stream. stream.go reads and writes its frames, and call.go answers them.
 // old_stream.go serves the clients up to 0.9.0.

@@ -1,5 +1,5 @@
-// Package respapi serves rate limiters that were written for Redis. It speaks RESP2 and RESP3, but runs no Lua:
-// it recognizes their scripts and turns each call into a take. See docs/redis.md.
+// Package respapi serves rate-limiting libraries that were written for Redis. It speaks RESP2 and RESP3 but doesn't run
+// Lua. Instead, it recognizes those libraries' scripts and translates each call into a take. See docs/redis.md.
 package respapi
 
 import (

@@ -1,5 +1,5 @@
-// Package rlsapi is Envoy's rate-limit service (RLS), with the settings, ports and responses of
-// envoyproxy/ratelimit. It keeps its counts in an [adapter.Store]. Start reading in decide.go.
+// Package rlsapi implements Envoy's rate-limit service (RLS), with the same settings, ports and responses as
+// envoyproxy/ratelimit. It stores its counts in an [adapter.Store]. Start reading in decide.go.
 package rlsapi
 
 import (

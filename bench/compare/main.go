@@ -1,5 +1,5 @@
-// Command compare compares rlstore with Redis, etcd and its last release. All run on this machine, one after the other,
-// with the same keys, callers and load generator. Run it with
+// Command compare benchmarks rlstore against Redis, etcd and its own last release. They run on this machine one after
+// another, with the same keys, callers and load generator. Run it with
 //
 //	make compare
 //
@@ -7,12 +7,12 @@
 // -measure selects from these:
 //
 //	loads     throughput and latency; -stores selects TLS, the mode and the release, and -fs the disk
-//	failures  what callers notice when a node fails, beside the last release, etcd, and Redis with Sentinel
-//	crowd     what hundreds of Go clients with TLS and a token notice of a killed leader, beside the last release
-//	flood     what honest callers notice of a flood from denied keys, with and without remember_denials
-//	overload  what is decided in time if HTTP clients send too much, beside the last release; needs root
+//	failures  what callers notice when a node fails, versus the last release, etcd, and Redis with Sentinel
+//	crowd     how a killed leader affects hundreds of Go clients with TLS and a token, versus the last release
+//	flood     how a flood from denied keys affects other callers, with and without remember_denials
+//	overload  what is decided in time if HTTP clients send too much, versus the last release; needs root
 //	proxies   what other visitors notice if one floods nginx, Caddy, Traefik, HAProxy or Envoy; needs root
-//	powercut  whether a copy of a cloud volume has each confirmed entry; needs root
+//	powercut  whether a copy of a cloud volume contains every acknowledged entry; needs root
 //
 // With -greedy all, it measures how much one caller can slow down another.
 //

@@ -1,12 +1,12 @@
 // Command fleet simulates many edges in front of one cluster, and prints how much load reaches the cluster.
 //
-// It runs the real tables of package membucket and the real state machine in virtual time. There is no Raft and no
-// queueing: home answers each batch after one round trip. Takes arrive at random moments, each at a random edge, and
-// their keys have a Zipf distribution.
+// It runs the real membucket tables and the real state machine in virtual time. There is no Raft and no queueing, so
+// the home cluster answers each batch after one round trip. Takes arrive at random times and at random edges, and their
+// keys follow a Zipf distribution.
 //
-// Two things keep a run short. It covers only a few seconds, which is enough because leases are renewed about every
-// second. And if that would still be more than -max-takes, it simulates only some of the edges, each at its full rate,
-// and scales the limit and the results in proportion.
+// A run covers only a few seconds, which is enough because leases are renewed about once a second. If that would still
+// exceed -max-takes, it simulates only some of the edges, each at its full rate, and scales the limit and the results
+// in proportion.
 package main
 
 import (

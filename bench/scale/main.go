@@ -1,8 +1,8 @@
 // Command scale measures clusters that are large or growing. -parts selects from these:
 //
-//	nodes    each node's share of the keys and its processor time per take, with 3, 6 and 9 nodes
+//	nodes    each node's share of the keys and its CPU time per take, with 3, 6 and 9 nodes
 //	buckets  memory, snapshots and restarts of three nodes with millions of buckets
-//	aged     starts, backups, restores and memory after 90 days of usage, beside the start of Redis
+//	aged     starts, backups, restores and memory after 90 days of usage, versus the startup time of Redis
 //
 // The default is nodes, or buckets if any of its flags is set:
 //

@@ -6,8 +6,8 @@
 // the baseline of AWS's gp3, with an assumed latency. It is a model: one queue, a tenth of a second of credit, and no
 // write cache. The data is in memory. It needs root.
 //
-// For each line of its input, it copies the device to the file of that name, and then prints the line. The copy is what a
-// power cut would leave. This is a module of its own, so that rlstore doesn't depend on FUSE.
+// For each line on standard input, it copies the device to the file with that name and then echoes the line. The copy
+// contains what would survive a power cut. This command is a separate module so that rlstore doesn't depend on FUSE.
 package main
 
 import (

@@ -1,6 +1,6 @@
-// Package abuse has a table of abusive visitors, and checks one rule for each of them: whatever a visitor sends, the
-// application serves it no more than its limit, and other visitors don't notice. The tests of the proxies and of
-// examples/application run the table.
+// Package abuse defines a table of abusive visitors and checks one invariant for each: whatever a visitor sends, the
+// application serves it no more than its limit, and other visitors are unaffected. The tests for the proxies and for
+// examples/application run this table.
 package abuse
 
 import (

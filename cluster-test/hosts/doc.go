@@ -1,5 +1,5 @@
-// Package hosts follows the operator's pages on machines with real systemd, which systemd-nspawn boots on this one's
-// kernel. Its tests read their commands from the pages, so a wrong page fails them.
+// Package hosts tests the operations guides on hosts with real systemd, which systemd-nspawn boots on this machine's
+// kernel. The tests read their commands from the guides, so a mistake in a guide fails a test.
 //
 // Run them with 'make hosts', as root on Debian or Ubuntu. run.sh lists what they need.
 package hosts

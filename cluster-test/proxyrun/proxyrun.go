@@ -1,5 +1,5 @@
-// Package proxyrun runs nginx, Caddy, Traefik or HAProxy with the files in deploy/proxies, for tests and benchmarks.
-// It changes their addresses and paths, and any text that the caller names.
+// Package proxyrun runs nginx, Caddy, Traefik or HAProxy with the files in deploy/proxies, for tests and benchmarks. It
+// substitutes the addresses and paths in those files, along with any other text that the caller specifies.
 package proxyrun
 
 import (

@@ -1,6 +1,6 @@
 // Package send sends a [check.Op] to a cluster, with the Go client or over HTTP, and converts the answer.
 //
-// Errors follow the rule of the Go client: nothing was applied, unless they wrap [client.ErrOutcomeUnknown].
+// As with the Go client, an error means that nothing was applied unless it wraps [client.ErrOutcomeUnknown].
 package send
 
 import (

@@ -8,10 +8,10 @@
 //   - the clocks that nodes read (clock.go);
 //   - all other time, by testing/synctest.
 //
-// nemesis.go lists the faults, and package workload the callers. At the end, package check compares what
-// callers saw with what the nodes applied, and snapshots.go compares each snapshot with a replay of the log.
-// power.go decides which entries a power failure may have lost. steps.go crashes nodes in the middle of splits and
-// moves, and voters.go checks each change of members.
+// nemesis.go lists the faults, and package workload provides the callers. At the end of a run, package check compares
+// what the callers saw with what the nodes applied, and snapshots.go compares each snapshot with a replay of the log.
+// power.go determines which entries a power failure may have lost, steps.go crashes nodes in the middle of splits and
+// moves, and voters.go checks every membership change.
 //
 // Each run also checks liveness. A majority of voters must elect a leader while the other nodes are still down
 // (liveness.go). A few seconds after the cluster is ready again, each client that lived through the faults must get

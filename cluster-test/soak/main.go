@@ -1,8 +1,7 @@
-// Command soak searches for faults with new seeds, and prints each result as it comes. make soak runs it.
+// Command soak searches for bugs with new seeds and prints each result as it arrives. Run it with make soak.
 //
-// It gives simulations, bills, real clusters with faults, random logs and the tests of properties their shares of the
-// time. Each run has a deadline, so one that hangs costs no other result. The output of a run that fails is kept in
-// a file.
+// It divides the time among simulations, billing tests, real clusters with faults, random logs and property tests. Each
+// run has a deadline, so a run that hangs doesn't hold up the others. The output of a failed run is saved to a file.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Package testnode lets a test binary run as a node, with the flags and the server of `rlstore serve`. It is for
-// tests that need something that no flag provides, such as a clock that they can move.
+// Package testnode lets a test binary run as a node, with the same flags and server as `rlstore serve`. It is for tests
+// that need something that no flag provides, such as an adjustable clock.
 package testnode
 
 import (

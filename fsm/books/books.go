@@ -1,15 +1,15 @@
-// Package books connects a key's bucket with what a shard never forgets about the key: its usage, credits, blocks and
-// warnings. Package bucket decides what the levels are charged, and package ledger stores the records. This package
-// says what each operation does to those records.
+// Package books does a shard's accounting. It connects a key's bucket to the records that a shard never evicts: the
+// key's usage, credits, blocks and warnings. Package bucket decides what the levels are charged and package ledger
+// stores the records, while this package defines how each operation affects them.
 //
-// Load and save the buckets of keys with [Books.Load] and [Books.Save], not with the store. They bring the key's wallet,
-// rows and warnings along.
+// Load and save a key's bucket with [Books.Load] and [Books.Save] rather than directly through package store, because
+// they also handle the key's wallet, usage rows and warnings.
 //
 // These files explain the rules:
 //
 //	post.go          what counts as usage, and how it is paid; settle.go corrects that at the end of a reservation
-//	refund.go        refunds; receipts.go says how much one may return
-//	allowance.go     the allowances of the windows that a level doesn't stand for
+//	refund.go        refunds; receipts.go limits how much a refund may return
+//	allowance.go     the allowances of the windows that a level doesn't represent
 //	parked.go        what refunds and commits do to the levels of limits that a key has lost
 //	usage_edit.go    what an edit, a reset and an import do to usage
 //	credits.go       a bucket's copy of its wallet; grants.go adds and voids credits
@@ -17,8 +17,8 @@
 //	erased.go        receipts and leases from a time that a restore has erased
 //	blocks.go        block_for, and overrides that deny
 //	pause.go         pauses
-//	turns.go         the turns of takes that wait, and how they are freed
-//	warnings.go      warn_at; rearm.go says when a warning may come again
+//	turns.go         the turns of waiting takes, and how they are freed
+//	warnings.go      warn_at; rearm.go decides when a warning may be repeated
 //	cashier.go       what format 4 does instead; keeper.go has the same for formats 1 to 3
 //
 // It follows the rules of package fsm: it is deterministic, and its constants and messages are part of the format.

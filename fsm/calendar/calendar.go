@@ -1,5 +1,5 @@
-// Package calendar finds the boundaries of hours, days, months and other windows in a time zone. Unlike
-// package time, it reads no time zone database, so all replicas get the same results.
+// Package calendar computes the boundaries of hours, days, months and other windows in a time zone. Unlike package
+// time, it never reads the host's time zone database, so every replica computes the same result.
 package calendar
 
 import (

@@ -1,11 +1,10 @@
-// Package catalogfsm is the replicated state machine of the catalog, Raft group 0: the
-// policies with their overrides and history, the tokens, the slot map, the cluster's enforcement, and
-// the nodes that were removed from the cluster.
+// Package catalogfsm implements the replicated state machine of the catalog, which is Raft group 0. The catalog stores
+// the policies with their overrides and history, the access tokens, the slot map, the cluster-wide enforcement setting
+// and the list of removed nodes.
 //
-// As in package fsm, the state depends only on the entries that the machine has applied. The
-// caller makes entries with [Encode], and passes each committed one to [Machine.Apply] once, in
-// order, from one goroutine. If Apply returns an error, the replica must stop. Any goroutine may
-// call [Machine.View].
+// As in package fsm, the state depends only on the entries that the machine has applied. The caller creates entries
+// with [Encode] and passes each committed entry to [Machine.Apply] exactly once, in order, from a single goroutine. If
+// Apply returns an error, the replica must stop. [Machine.View] may be called from any goroutine.
 package catalogfsm
 
 import (

@@ -1,20 +1,21 @@
 // Package decide applies the batches of a log entry to a shard, and writes their replies.
 //
-// A take has one path, with three steps:
+// A take is decided in three steps:
 //
-//	admit.go    errors, retries and the key's bucket
-//	judge.go    a verdict, on a draft of that bucket; the shard doesn't change
-//	commit.go   the levels, and then the books
+//	admit.go    detects errors and retries, and loads the key's bucket
+//	judge.go    reaches a verdict on a draft of that bucket, without changing the shard
+//	commit.go   saves the levels, and then does the accounting
 //
-// request.go runs them. A single take, a hold, a request with budgets and an atomic batch differ only in how many verdicts
-// they commit. Peeks, refunds and syncs go the same way, because they need the same bucket. shortcut.go is a faster way for
-// the most common take, and TestTheShortcutChangesNothing holds it to the same answers. Nothing is judged twice, except some
-// budgets that share an overflow bucket; see format4.go.
+// request.go runs these steps. A single take, a hold, a multi-budget request and an atomic batch differ only in how
+// many verdicts they commit. Peeks, refunds and syncs follow the same path because they need the same bucket.
+// shortcut.go is a fast path for the most common kind of take, and TestTheShortcutChangesNothing verifies that it gives
+// the same answers. No operation is judged twice, except for some budgets that share an overflow bucket; see
+// format4.go.
 //
 // These files explain the other rules:
 //
 //	budgets.go       requests with several budgets
-//	format4.go       accidents that the released formats have frozen
+//	format4.go       unintended behavior that released formats must preserve
 //	holds.go         renewing and ending reservations, permits and leases
 //	recall.go        retries whose keys have moved to another slot
 //	reset.go         resets; import.go sets what a key has used

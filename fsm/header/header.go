@@ -5,11 +5,11 @@
 //	  1     1  kind: below 64 for bucket shards, from 64 on for the catalog
 //	  2     2  0
 //	  4     4  CRC-32C of the rest of the entry
-//	  8     8  stamp: cluster time, nanoseconds
+//	  8     8  timestamp: cluster time, nanoseconds
 //	 16        body; its layout depends on the kind
 //
-// If a machine gets an unknown format or kind, or a wrong checksum, its replica stops. It must
-// never skip an entry.
+// If a state machine encounters an unknown format, an unknown kind or a wrong checksum, its replica stops. It must
+// never skip an entry, because it would then diverge from the other replicas.
 package header
 
 import (

@@ -1,5 +1,5 @@
-// Package holds indexes a shard's reservations, permits and leases, and remembers how they have ended. It doesn't know
-// what they do to a bucket; see hold.go in package bucket.
+// Package holds indexes a shard's reservations, permits and leases, and records how each one ended. Their effect on a
+// bucket is defined in hold.go in package bucket.
 //
 // It follows the rules of package fsm: it is deterministic, and its constants and messages are part of the format.
 package holds

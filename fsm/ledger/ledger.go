@@ -1,17 +1,21 @@
-// Package ledger holds what a shard must not forget about a key: its usage, its credits, its block, its pause, its turns,
-// and the warnings that it has had. Limits decide whether a take may pass, and may forget; the ledger knows nothing of their levels.
+// Package ledger stores the records that a shard must not lose for a key: its usage, credits, block, pause and turns,
+// and the warnings already raised for it. Limits only decide whether a take may pass, and their state may be discarded,
+// so the ledger is independent of their levels.
 //
 // It follows the rules of package fsm: it is deterministic, and its constants are part of the format. It guarantees:
 //
-//  1. A record is never merged with another key's, evicted or moved to overflow. It stays until its time is up, or its
-//     policy is purged.
-//  2. A key's rows for one meter don't overlap, unless they come from format 3. So each token is in exactly one window.
+//  1. A record is never merged with another key's record, evicted or moved to overflow. It is kept until it expires or
+//     its policy is purged.
+//  2. A key's rows for one meter don't overlap, unless they come from format 3, so each token belongs to exactly one
+//     window.
 //  3. [Ledger.Bytes] is close to the real size of the records, and the same on all replicas. The caller decides
 //     whether a new key has room.
 //
-// Start with [Ledger.Post] and [Ledger.Return], which count tokens and pay for them. parts.go says what a row knows.
-// usage.go has the rules for rows, wallet.go for credits, refunds.go for receipts, block.go for blocks, queue.go for turns,
-// and warning.go for warnings. A [Ledger] is not safe for concurrent use, but several goroutines may read it while nobody writes.
+// Start with [Ledger.Post] and [Ledger.Return], which count tokens and account for their payment. parts.go describes
+// the contents of a row. The rules are in usage.go for rows, wallet.go for credits, refunds.go for receipts, block.go
+// for blocks, queue.go for turns and warning.go for warnings.
+//
+// A [Ledger] is not safe for concurrent use, except that several goroutines may read it while none is writing.
 package ledger
 
 import (

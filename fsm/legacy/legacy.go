@@ -1,9 +1,9 @@
-// Package legacy has the rules that only formats 1 to 3 use. They have no ledger, so they store usage, blocks and warnings
-// as hidden buckets, whose sets describe them in the name of their policy.
+// Package legacy implements the rules that only formats 1 to 3 use. Those formats have no ledger, so they store usage,
+// blocks and warnings as hidden buckets, whose limit sets encode their purpose in the policy name.
 //
-// Nothing here may change, not even what looks like a mistake: replicas of released versions apply the same logs. A shard
-// in one of these formats uses [Keeper] as its books.Keeper, and [DecodeSet] for its sets. [MoveToLedger] converts the
-// hidden buckets when it enters format 4.
+// Nothing here may change, even if it looks like a mistake, because replicas running released versions apply the same
+// logs. A shard in one of these formats uses [Keeper] as its books.Keeper and [DecodeSet] for its limit sets.
+// [MoveToLedger] converts the hidden buckets when the shard enters format 4.
 //
 // The old arithmetic of single limits is in package algorithm; see [algorithm.Limit.Legacy].
 package legacy

@@ -1,5 +1,5 @@
-// Package meter says under which name and in which windows a key's usage is recorded. A set of limits has meters, and
-// the ledger has their rows.
+// Package meter defines the name and the windows under which a key's usage is recorded. Meters belong to a limit set,
+// and the ledger stores their rows.
 package meter
 
 import (

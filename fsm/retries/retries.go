@@ -1,13 +1,15 @@
-// Package retries remembers a shard's answers, so that a retry gets the same one and is not applied again.
+// Package retries saves a shard's responses, so that a retry receives the original response instead of being applied
+// again.
 //
-//   - [IDs] stores the result of one operation, by its request id.
+//   - [IDs] stores the result of one operation, keyed by its request ID.
 //   - [Sessions] stores the reply to a numbered batch, until the client acknowledges it.
-//   - divide.go says which of them each side of a fork keeps, and closed.go how it remembers many sessions without replies.
-//   - memory.go says how much memory a shard has for them.
+//   - divide.go decides which of them each side of a fork keeps, and closed.go tracks large numbers of sessions that
+//     have no saved replies.
+//   - memory.go determines how much memory a shard has for them.
 //
-// Without its saved answer, a retry could be charged twice, so no answer is removed before it expires. Instead, a
-// caller's new answers are refused once that caller uses as much memory as is still free. Holds count against the same
-// memory.
+// A retry could be charged twice if its saved response were missing, so responses are never evicted before they expire.
+// Instead, once a caller uses as much memory as remains free, its operations that need a new saved response are
+// rejected. Holds count against the same memory.
 //
 // The package follows the rules of package fsm: it is deterministic, and its constants and messages are part of the
 // format.

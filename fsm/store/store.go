@@ -1,8 +1,8 @@
-// Package store keeps the records of a shard: its buckets, parked levels and holds, and the sets of limits that they
-// share. It decides what has room, and what can be deleted. It doesn't know what an operation asks for.
+// Package store holds a shard's records: its buckets, parked levels and holds, and the limit sets that they share. It
+// decides whether there is room for a record and when a record can be deleted, but it doesn't interpret operations.
 //
-// To change a bucket, call [Store.Load], change its levels, and call [Store.Put] before any other record is stored or
-// deleted. Otherwise, call [Store.Relocate] first. At the end of each entry, call [Sets.RemoveUnused].
+// To change a bucket, call [Store.Load], modify its levels and call [Store.Put]. If any other record was stored or
+// deleted in between, call [Store.Relocate] before Put. At the end of each entry, call [Sets.RemoveUnused].
 //
 // These files explain the rules:
 //

@@ -1,9 +1,9 @@
-// Package access decides what a caller may do with an access token. It knows only tokens, roles and policy
-// names, so every entry point can use it.
+// Package access decides what a caller may do with an access token. It depends only on tokens, roles and policy names,
+// so every front end can use it.
 //
-// Call [CheckRole] once per request. It checks the role, and whether the request allows tokens with
-// namespaces. If the request is about policies, also call [CheckPolicy] for each. To filter lists, use
-// [Sees].
+// Call [CheckRole] once per request to check the token's role and whether the request accepts tokens that are
+// restricted to namespaces. If the request involves policies, also call [CheckPolicy] for each one. Use [Sees] to
+// filter lists.
 package access
 
 import (

@@ -1,5 +1,5 @@
-// Package adapter defines what the adapters for Envoy and Redis clients need from the store. It spares them
-// batches and their encoding.
+// Package adapter defines the interface that the Envoy and Redis front ends use to reach the cluster, so that they
+// don't have to deal with batches or their encoding.
 package adapter
 
 import (

@@ -1,9 +1,9 @@
-// Package breaker defines what an outage is, and has the circuit breaker that the Go client and the nodes use for
-// each shard. During an outage, only the first calls wait for their timeout. Later ones fail at once.
+// Package breaker defines what counts as an outage and implements the circuit breaker that the Go client and the nodes
+// keep for each shard. During an outage, only the first calls wait for their timeout, and later calls fail immediately.
 //
-// A failed call doesn't prove much, because its deadline may have been very short. So a failure starts probes
-// in the background, and the breaker opens only if nothing succeeds for a while. Any success closes the breaker
-// and ends the probes.
+// A single failed call proves little, because its deadline may have been very short. A failure therefore starts
+// background probes, and the breaker opens only if nothing succeeds for some time. Any success closes the breaker and
+// stops the probes.
 package breaker
 
 import (

@@ -1,4 +1,4 @@
-// Package connerr explains why a connection to a node's API failed, for the Go client and the command line.
+// Package connerr explains why a connection to a node's API failed, for the Go client and the CLI.
 package connerr
 
 import (

@@ -1,4 +1,4 @@
-// Package describe puts events, limits and numbers into words, so that all messages use the same ones.
+// Package describe formats events, limits and numbers as text, so that all messages use the same wording.
 package describe
 
 import (

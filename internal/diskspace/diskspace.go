@@ -1,5 +1,5 @@
-// Package diskspace defines when a disk is too full. A node acts on these rules, and package health reports the result.
-// A disk of unknown size counts as empty.
+// Package diskspace defines when a disk is too full. Nodes act on these rules, and package health reports the result. A
+// disk of unknown size is treated as empty.
 package diskspace
 
 import "github.com/rlstore/rlstore/api"

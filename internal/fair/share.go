@@ -1,5 +1,4 @@
-// Package fair divides a limited resource, such as memory, among callers. None of them can use up what
-// the others need.
+// Package fair divides a limited resource, such as memory, among callers so that no caller can starve the others.
 package fair
 
 // Share counts how much of a resource each caller holds. A caller may hold at most as much as is still

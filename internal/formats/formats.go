@@ -1,5 +1,5 @@
-// Package formats is the one table of what each format changes. Other code asks whether a format has a [Rule], and never
-// compares a format with a number; internal/test/lint checks that.
+// Package formats is the single table of what each format changes. Other code checks whether a format has a [Rule] and
+// never compares format numbers directly, which internal/test/lint enforces.
 //
 // A released rule never moves to another format. docs/decisions/0021-formats.md says how to add a format.
 package formats

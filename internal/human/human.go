@@ -1,8 +1,8 @@
-// Package human reads numbers, durations, sizes and choices as people write them. Files, flags, settings and query
-// parameters all use it, so a value means the same everywhere. docs/policies.md lists the forms.
+// Package human parses numbers, durations, sizes and choices as people write them. Files, flags, settings and query
+// parameters all use it, so a value means the same thing everywhere. docs/policies.md lists the accepted forms.
 //
-// It accepts a text with one obvious meaning, and never guesses: for a text with several, it returns an [*Unclear]
-// error that has a replacement for each meaning.
+// It accepts any text that has one obvious meaning, but it never guesses. For ambiguous text, it returns an [*Unclear]
+// error that suggests a replacement for each possible meaning.
 package human
 
 import (

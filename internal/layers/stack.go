@@ -1,8 +1,9 @@
-// Package layers says what the overrides of a key mean, and what a write will do to them. The HTTP API, the command
-// line and the dashboard all ask it. It does no I/O, and reads no clock.
+// Package layers interprets a key's overrides and predicts how a write will change them. The HTTP API, the CLI and the
+// dashboard all use it. It performs no I/O and never reads the clock.
 //
-// A stack is an override with all that lies beneath it in Then, and nil is the empty stack. The catalog applies writes
-// by rules of its own, which are frozen with its formats. A property test checks that both agree.
+// A stack is an override together with the overrides beneath it, which are linked through Then; nil is the empty stack.
+// The catalog applies writes with its own implementation, which is frozen with its formats, and a property test checks
+// that the two agree.
 package layers
 
 import (

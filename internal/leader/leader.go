@@ -1,4 +1,5 @@
-// Package leader has what the Raft groups tell the limiter about their leaders. Neither imports the other.
+// Package leader defines the leadership information that the Raft groups pass to the limiter, so that neither has to
+// import the other.
 package leader
 
 import (

@@ -1,14 +1,14 @@
-// Package pace decides when a batch may start while others are on their way. The Go client, the lanes of a node and the
-// coalescer all ask it, and their waits add up. See docs/decisions/0046.
+// Package pace decides when a batch may start while others are in flight. The Go client, a node's forwarding queues and
+// the coalescer all use it, so their delays add up. See docs/decisions/0046.
 //
-// A batch that waits for the one before it grows, which saves processor time. But if that one spends its time on the
-// network or in a sync, the wait only makes callers slower. So a [Meter] compares the time of its batches with the
-// shortest that it has seen, the floor:
+// A batch that waits for its predecessor grows, which saves CPU time. If the predecessor spends its time on the network
+// or in a disk sync, however, waiting only adds latency. To tell these cases apart, a [Meter] compares batch latencies
+// with the shortest one it has seen, called the floor:
 //
 //	the floor   most batches take   because                              so the next one
-//	is low      any time            the store is near, and syncs fast    waits
+//	is low      any time            the cluster is near and syncs fast   waits
 //	is high     about the floor     they wait for the wire or the disk   starts at once
-//	is high     twice as long       they queue for processors            waits
+//	is high     twice as long       they queue for CPUs                  waits
 package pace
 
 import "time"

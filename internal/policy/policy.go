@@ -1,5 +1,5 @@
-// Package policy turns a normalized policy into a [Set], the plain numbers that state machines use. Package policydoc
-// parses and normalizes what users write.
+// Package policy converts a normalized policy into a [Set], the plain numbers that the state machines use. Parsing and
+// normalizing the user's document is the job of package policydoc.
 //
 // Replicas call this package while they apply the log, so its checks and results are part of the format.
 package policy

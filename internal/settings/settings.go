@@ -1,5 +1,5 @@
-// Package settings is the one table of a cluster's settings. The command line, the HTTP API, the catalog and restores
-// handle each row alike.
+// Package settings is the single table of cluster settings. The CLI, the HTTP API, the catalog and restores are all
+// driven by its rows.
 package settings
 
 import (

@@ -1,17 +1,19 @@
-// Package steps has what happens to a request before and after the store. A node and the Go client both follow these
-// steps, and so do edges, Envoy's service and the Redis port, which use one of the two.
+// Package steps implements the decisions that a process makes about a request before and after sending it to the
+// cluster. Nodes and the Go client both follow these steps, as do edges and the Envoy and Redis front ends, which are
+// built on one or the other.
 //
-//	CheckTogether   can its budgets be in one request?                                  budget.go
-//	Unenforced      does it pass without being counted?                                 budget.go
-//	Repeater        has the store just denied it again and again?                       repeat.go
-//	BeforeStore     can memory decide it? If not, the store learns what memory holds    memory.go
-//	HasFailureRule  would it get an answer in an outage? Then it needn't wait long      outage.go
-//	InOutage        that answer, if the store has given none                            outage.go
+//	CheckTogether   may its budgets be combined in one request?                            budget.go
+//	Unenforced      does it pass without being counted?                                    budget.go
+//	Repeater        is there a cached denial for it?                                       repeat.go
+//	BeforeStore     can it be served from memory? If not, report what memory holds         memory.go
+//	HasFailureRule  does it have an outage fallback? If so, it needn't wait long           outage.go
+//	InOutage        the fallback's answer, if the cluster hasn't responded                 outage.go
 //
-// If the store answers, [membucket.Table.After] learns from each result.
+// If the cluster responds, each result is passed to [membucket.Table.After].
 //
-// Each step gets a whole request: the operation of its own budget, and all its budgets. The callers differ only in what
-// they know. A node looks a [Budget] up in its catalog, and a client remembers it from the store's answers.
+// Each step receives a complete request: the operation for its own budget, and all its budgets. The callers differ only
+// in where their information comes from. A node looks up a [Budget] in its catalog, whereas a client caches it from the
+// cluster's responses.
 package steps
 
 import (

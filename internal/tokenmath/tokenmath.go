@@ -1,5 +1,4 @@
-// Package tokenmath is the exact arithmetic of token buckets, which the state machine and the buckets in memory
-// share.
+// Package tokenmath implements exact token bucket arithmetic, shared by the state machine and the in-memory buckets.
 package tokenmath
 
 import (

@@ -1,6 +1,5 @@
-// Package warnings judges edits of policies and overrides that are valid, but may not do what their author expects. The
-// HTTP API, the command line and the dashboard all ask it. It does no I/O, and needs only the overrides that an edit
-// touches.
+// Package warnings detects policy and override edits that are valid but may not do what their author expects. The HTTP
+// API, the CLI and the dashboard all use it. It performs no I/O and needs only the overrides that an edit affects.
 package warnings
 
 import (

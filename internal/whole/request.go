@@ -1,8 +1,8 @@
-// Package whole keeps a request and its response in one piece.
+// Package whole lets the rest of the code treat a multi-budget request, and its response, as a single unit.
 //
-// A caller sees one request, which may name further budgets in `also`, and gets one response. A batch has an operation
-// for each budget, and its reply has a result for each (see [wire.Budget]). Above the log, only this package converts
-// between the two:
+// A caller sends one request, which may list additional budgets in `also`, and receives one response. A batch, however,
+// has one operation per budget, and its reply has one result per budget (see [wire.Budget]). Outside the state machine,
+// only this package converts between the two forms:
 //
 //	Request  ─ Writer.Add ─►  operations  ─ Split, Requests ─►  one request at a time    batch.go
 //	Summary  ◄─ Summarize ─   Response    ◄─ Read ─             results                  response.go

@@ -1,5 +1,5 @@
-// Package wire defines the binary form in which operations travel: from the Go client to a node, between nodes,
-// and into the log. Their results come back in it, too. See docs/decisions/0001.
+// Package wire defines the binary encoding of operations and their results. The same encoding is used from the Go
+// client to a node, between nodes and in the log. See docs/decisions/0001.
 //
 //   - batch.go, op.go, costs.go, hold.go: a batch and its operations.
 //   - reply.go: their results.

@@ -1,6 +1,6 @@
-// Package yamltext turns a file of YAML or JSON, as editors and other programs save it, into syntax trees. It parses
-// a few documents at a time, so its memory depends on the largest document, not on the file. If a document is broken
-// by something that its author can't see, the error names that instead of its effects.
+// Package yamltext parses a YAML or JSON file, as saved by editors and other programs, into syntax trees. It parses a
+// few documents at a time, so its memory use depends on the largest document rather than on the whole file. If a
+// document is broken by something invisible to its author, the error names that cause instead of its symptoms.
 package yamltext
 
 import (

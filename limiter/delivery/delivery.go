@@ -1,10 +1,10 @@
-// Package delivery gets one batch to the leader of its shard, exactly once. Start with [Sender.Send].
+// Package delivery delivers a batch to its shard's leader exactly once. Start with [Sender.Send].
 //
-//   - Operations that were not applied are tried again until the deadline, for example while a shard elects a leader.
-//   - If the outcome is unknown, the node asks the next leader, or tries again if that can't charge anything twice.
-//   - If one attempt had an unknown outcome, a later attempt never turns it into "not applied".
+//   - Operations that were not applied are retried until the deadline, for example while the shard elects a leader.
+//   - If the outcome is unknown, the node queries the next leader, or retries if a retry can't charge anything twice.
+//   - Once an attempt has had an unknown outcome, a later attempt never turns it into "not applied".
 //
-// The package knows nothing about plans, Raft or HTTP.
+// The package is independent of the limiter's plans, Raft and HTTP.
 package delivery
 
 import (

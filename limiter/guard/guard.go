@@ -1,8 +1,8 @@
-// Package guard finds out who made a request and decides whether to admit it. The HTTP API, the dashboard and
-// the Redis port share one [Guard]. Package access has the rules for roles and namespaces.
+// Package guard authenticates a request and decides whether to admit it. The HTTP API, the dashboard and the Redis port
+// share one [Guard]. The rules for roles and namespaces are in package access.
 //
-// While auth is off, anyone can do anything. Access tokens are still checked, so that [Guard.Status] can show
-// who would be locked out.
+// While authentication is off, every request is permitted. Access tokens are still checked, so that [Guard.Status] can
+// show who would be locked out by turning it on.
 package guard
 
 import (

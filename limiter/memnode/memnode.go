@@ -1,5 +1,5 @@
-// Package memnode is a node without Raft, disk or network. It runs the real state machines, and applies each
-// entry at once. Package rltest uses it, and so does `rlstore ratelimit` if it can't write to a disk.
+// Package memnode implements a node without Raft, a disk or a network. It runs the real state machines and applies each
+// entry immediately. Package rltest uses it, as does `rlstore ratelimit` when it has no writable disk.
 package memnode
 
 import (

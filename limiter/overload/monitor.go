@@ -1,8 +1,9 @@
-// Package overload keeps a process useful while callers send more than it can decide.
+// Package overload keeps a process responsive while callers send more requests than it can handle.
 //
-// Most HTTP and Redis clients open another connection for each request that waits. A process that accepted them all
-// would spend its time on handshakes, and on callers who have left. So a [Monitor] notices a lasting lack of processor
-// time, and its listeners then close new connections from addresses that have many already. See decision 0049.
+// Most HTTP and Redis clients open another connection for each pending request. A process that accepted them all would
+// spend its time on handshakes and on callers that have already given up. A [Monitor] therefore detects sustained CPU
+// starvation, and its listeners then close new connections from addresses that already have many. See
+// docs/decisions/0049.
 package overload
 
 import (

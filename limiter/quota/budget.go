@@ -1,5 +1,5 @@
-// Package quota keeps a greedy caller from starving the others. It limits connections ([LimitConns]) and
-// memory for requests ([Budget]). The limiter's lanes share out processor time.
+// Package quota keeps a greedy caller from starving the others by limiting its share of connections ([LimitConns]) and
+// of request memory ([Budget]). CPU time is divided by the limiter's forwarding queues.
 package quota
 
 import (

@@ -1,5 +1,5 @@
-// Package usage reports how much each key has used of a policy, and its credits. It reads replicas, so it adds no load
-// to the logs.
+// Package usage reports each key's usage and credits under a policy. It reads from replicas, so it adds no load to the
+// Raft logs.
 package usage
 
 import (

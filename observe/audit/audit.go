@@ -1,4 +1,4 @@
-// Package audit writes the audit log, which says who changed what in a cluster.
+// Package audit writes the audit log, which records who changed what in a cluster.
 package audit
 
 import (

@@ -1,7 +1,8 @@
-// Package capacity says what a cluster is about to use up, and what to do about it.
+// Package capacity warns about resources that a cluster is about to exhaust, and recommends what to do.
 //
-// A warning depends only on present sizes and limits, so it ends with its cause. Its text has no number that changes
-// with each take, because the status merges the warnings of several nodes only if they are equal.
+// A warning depends only on current sizes and limits, so it clears as soon as its cause does. Its text must not contain
+// a number that changes with every take, because the cluster status merges warnings from several nodes only if they are
+// identical.
 package capacity
 
 import (

@@ -1,6 +1,6 @@
-// Package events tells operators what changes in a cluster: policies, members and leaders. A [Watcher] turns the
-// changes that a node sees into events, and a [Feed] keeps the recent ones for GET /v1/events. Events are not
-// replicated, so each node has its own.
+// Package events notifies operators of changes to a cluster's policies, members and leaders. A [Watcher] turns the
+// changes that a node observes into events, and a [Feed] keeps the recent ones for GET /v1/events. Events aren't
+// replicated, so each node has its own feed.
 package events
 
 import (

@@ -1,5 +1,6 @@
-// Package webhook delivers warnings as Standard Webhooks requests. A node has one [Client], which makes the requests, and
-// runs a [Sender] for each shard that it leads, which decides when. throttle.go decides how many of them may be open.
+// Package webhook delivers warnings as Standard Webhooks requests. A node has one [Client], which makes the requests,
+// and one [Sender] for each shard that it leads, which schedules them. throttle.go limits how many requests may be in
+// flight.
 package webhook
 
 import (

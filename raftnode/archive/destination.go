@@ -1,5 +1,6 @@
-// Package archive saves a cluster's backups on a schedule, to a directory or to S3, and deletes old ones. The destination is
-// the only record: nodes that share it don't talk about backups. See docs/decisions/0045.
+// Package archive saves scheduled backups of a cluster to a directory or to S3, and prunes old ones. The destination is
+// the only record of which backups exist, so nodes that share it exchange no messages about backups. See
+// docs/decisions/0045.
 package archive
 
 import (

@@ -1,5 +1,5 @@
-// Package backup saves the policies and buckets of a whole cluster to one file, and restores them. Users call
-// such a file a snapshot; in the code, a snapshot is the state of one Raft group.
+// Package backup saves a whole cluster's policies and buckets to one file, and restores them. The CLI calls this file a
+// snapshot, but in the code a snapshot is the state of a single Raft group.
 package backup
 
 import (

@@ -1,23 +1,24 @@
-// Package bootstrap finds or starts the cluster of a new node.
+// Package bootstrap finds an existing cluster for a new node to join, or starts a new one.
 //
 // Call [LoadOrCreate] first. If the node is not in a cluster, call [Bootstrap.Run]. Once it is, call
 // [Bootstrap.FindMembers].
 //
 // # How a new node finds its cluster
 //
-// It asks the --join addresses for their status. If one of them is in a cluster, the node joins it.
+// The node queries the status of each --join address. If one of them belongs to a cluster, the node joins that cluster.
 //
-// If an address neither answers nor shows that no node is there, the node waits; see [Bootstrap.Doubt].
+// If an address neither responds nor proves that no node is running there, the node waits, because that address might
+// belong to an existing cluster; see [Bootstrap.Doubt].
 //
-// Otherwise the nodes start a new cluster. Once a node sees as many new nodes as
-// --bootstrap-expect says, itself included, the one with the smallest id coordinates:
+// Otherwise the nodes start a new cluster. Once a node sees --bootstrap-expect new nodes, including itself, the one
+// with the smallest ID acts as coordinator:
 //
-//  1. It makes a plan: a new cluster id, and the members.
-//  2. It sends the plan to every member, which writes it to its disk. A member refuses if it has
-//     another plan or is in a cluster already.
-//  3. When all members have the plan, the coordinator starts the cluster. The others keep asking for
-//     its status, and start as soon as they see a member that has started.
+//  1. It creates a plan, which consists of a new cluster ID and the list of members.
+//  2. It sends the plan to every member, which writes it to disk. A member rejects the plan if it has a different one
+//     or already belongs to a cluster.
+//  3. When all members have the plan, the coordinator starts the cluster. The others keep polling its status and start
+//     as soon as they see a member that has started.
 //
 // All members have the plan on disk before the first one starts. A member without the plan has therefore
-// lost its disk, along with its votes, and must not come back under its old member id.
+// lost its disk, along with its votes, and must not come back under its old member ID.
 package bootstrap

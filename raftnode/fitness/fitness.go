@@ -1,5 +1,6 @@
-// Package fitness has the one rule for who may lead a group. Balancing, handovers, abdication and the order of early elections all
-// ask [Of]. Among equals, the placement decides; see raftnode/group/balance.go.
+// Package fitness is the single definition of which nodes are eligible to lead a group. Leader balancing, leadership
+// transfers, stepping down and the order of early elections all use [Of]. The placement breaks ties; see
+// raftnode/group/balance.go.
 package fitness
 
 import "cmp"

@@ -1,12 +1,12 @@
-// Package mesh connects the nodes of a cluster. Each node has one TCP port for the other
-// nodes. It carries the streams of the Raft groups, and calls from node to node.
+// Package mesh connects the nodes of a cluster. Each node has one TCP port for inter-node traffic, which carries both
+// the Raft groups' streams and node-to-node calls.
 //
 // To use it:
 //
 //  1. Create a [Port] with [New], and call [Port.Start] with the handlers for calls.
 //  2. Call [Port.AddGroup] for each Raft group. It returns the stream layer that the Raft
 //     library's network transport needs. You can add and close groups at any time.
-//  3. Send requests to other nodes with [Port.Call]. [Port.Check] tests the way to one.
+//  3. Send requests to other nodes with [Port.Call]. [Port.Check] tests connectivity to a node.
 //  4. [Port.Close] closes all connections, and waits for all handlers to return.
 //
 // # Protocol
@@ -16,13 +16,13 @@
 //	u8    protocol: 'R' is a stream of a Raft group, 'C' is calls
 //	u8    version
 //	u16   length of the JSON
-//	JSON  its cluster id, member id and formats, the id of the member it wants to reach, and
+//	JSON  its cluster ID, member ID and formats, the ID of the member it wants to reach, and
 //	      the Raft group
 //	u32   CRC-32C of all the above
 //
 // The other node answers:
 //
-//	u8    status: 0 is accepted, 1 is refused, 2 is refused for now
+//	u8    status: 0 is accepted, 1 is rejected, 2 is rejected for now
 //	u8    length of the reason
 //	text  the reason, such as "belongs to another cluster"
 //
@@ -30,10 +30,9 @@
 // version after 2. After that, a stream belongs to the Raft library, and a connection for calls
 // carries frames (see frame.go).
 //
-// Nodes of different clusters refuse each other. A node without a cluster can make and
-// answer calls, because that is how it joins one, but has no Raft streams. A node also
-// refuses a connection that is meant for another node, because a new node may have taken
-// over the address of an old one.
+// Nodes of different clusters reject each other's connections. A node that isn't in a cluster has no Raft streams, but
+// it can make and answer calls because it needs them to join one. A node also rejects a connection that is meant for
+// another node, because a new node may have taken over an old node's address.
 //
 // # Deadlines
 //

@@ -1,18 +1,19 @@
-// Package peers knows the other nodes of a cluster. It tracks their addresses and their state: every
-// second, each node asks all others for their [Status].
+// Package peers tracks the addresses and state of the other nodes in a cluster. Once a second, each node polls all the
+// others for their [Status].
 //
 // To use it:
 //
 //  1. Create a [Tracker] with [New], and start its port with [Tracker.Handlers].
-//  2. Once the node is in a cluster, call [Tracker.Run] and [Tracker.WatchLinks]. Before that, find a cluster with [Tracker.Ask].
+//  2. Once the node is in a cluster, call [Tracker.Run] and [Tracker.WatchLinks]. Until then, use [Tracker.Ask] to find
+//     a cluster.
 //
-// The package promises:
+// The package guarantees the following:
 //
-//   - A status carries the time when this node asked for it, so it reflects everything that the peer
-//     had applied by then.
+//   - A status carries the time at which this node requested it, so it reflects everything that the peer had applied by
+//     then.
 //   - If another node has taken over a member's address, calls to the member never reach it.
-//   - A node may move to a new address, but if two processes run as the same node, the older one
-//     stays the member. The other one gets an error, because a voter must have only one disk.
+//   - A node may move to a new address, but if two processes run as the same node, the older one remains the member.
+//     The newer one receives an error, because a voter must have only one disk.
 package peers
 
 import (

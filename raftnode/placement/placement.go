@@ -1,5 +1,5 @@
-// Package placement decides which nodes should hold and lead each group. It is a pure function; see
-// docs/decisions/0033 for how the cluster gets there.
+// Package placement computes which nodes should hold and lead each group. It is a pure function; docs/decisions/0033
+// describes how the cluster converges on the result.
 package placement
 
 import (

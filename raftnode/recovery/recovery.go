@@ -1,11 +1,11 @@
 // Package recovery creates a new cluster from the files of stopped nodes, after a majority of the
 // old cluster was permanently lost.
 //
-// [Recover] loads the newest intact snapshot of each shard, applies the log entries after
-// it, and writes the result to a new data directory. It applies every entry that it can read.
-// Some of the last ones may never have been committed, but leaving out a committed one would
-// undo a confirmed take. The new cluster has a new id, so its nodes and those of the old
-// cluster refuse each other. The time since the last entries passes, as it does for a backup. Recover never changes the data in the old directories.
+// [Recover] loads each shard's newest intact snapshot, applies the log entries that follow it, and writes the result to
+// a new data directory. It applies every entry that it can read: some of the last ones may never have been committed,
+// but omitting a committed entry would undo an acknowledged take. The new cluster has a new ID, so its nodes and the
+// old cluster's nodes reject each other. As when a backup is restored, the time since the last entries counts as
+// elapsed. Recover never modifies the data in the old directories.
 package recovery
 
 import (

@@ -1,8 +1,8 @@
-// Package relay gives each node the events of all shards once, whichever replicas it has.
+// Package relay delivers every shard's events to every node once, regardless of which replicas the node has.
 //
-// A node keeps the latest entries with events that its replicas have applied, and counts them in its status. The other
-// nodes fetch what is new. So an entry arrives from each of its holders, and it doesn't matter if one dies or the shard
-// moves. A node reports only the first copy.
+// Each node keeps the most recent entries with events that its replicas have applied, and publishes their count in its
+// status so that other nodes can fetch the new ones. An entry therefore arrives from every node assigned to its shard,
+// and isn't lost if one of them fails or the shard moves. A node reports only the first copy.
 package relay
 
 import (

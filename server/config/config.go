@@ -1,4 +1,4 @@
-// Package config reads and validates the configuration of a node: flags, environment variables and a YAML file.
+// Package config loads and validates a node's configuration from flags, environment variables and a YAML file.
 package config
 
 import (

@@ -1,10 +1,10 @@
-// Command goclients sends a load through many Go clients, as separate API servers would. It is a program of its own, so
-// that it can also be built with the client of the last release.
+// Command goclients generates load through many Go clients, as separate API servers would. It is a separate program so
+// that it can also be built against the last release's client.
 //
 //	goclients [FLAGS] URL...
 //
-// It prints lines of JSON: {"Second": a loadgen.Progress} for each second of an open loop, and then
-// {"Result": a loadgen.Result}.
+// It prints JSON lines: {"Second": a loadgen.Progress} for each second of an open-loop run, followed by {"Result": a
+// loadgen.Result}.
 package main
 
 import (

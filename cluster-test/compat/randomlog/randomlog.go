@@ -1,9 +1,9 @@
-// Package randomlog generates scripts that mix all features of the state machine in package fsm. It plays each step at
-// once, so that later steps can use receipts, holds and backups.
+// Package randomlog generates scripts that mix all features of the state machine in package fsm. It executes each step
+// as soon as it is generated, so that later steps can use the resulting receipts, holds and backups.
 //
-// A log has few keys and small limits, so that features meet in one bucket. Each log leaves out some features, and
-// uses others often; see Groce et al., "Swarm Testing" (2012). The logs are not meant to be realistic: they also have
-// limits and operations that a node would refuse as invalid.
+// A log has few keys and small limits, so that features interact within one bucket. Each log omits some features and
+// uses others heavily; see Groce et al., "Swarm Testing" (2012). The logs aren't meant to be realistic, and they
+// include limits and operations that a node would reject as invalid.
 package randomlog
 
 import (

@@ -1,7 +1,7 @@
-// Package script lets two versions of package fsm do the same, so that a test can compare them. A script is a list of
-// steps. A [Player] performs each one, and reports everything that a caller of the machine could see.
+// Package script runs the same steps against two versions of package fsm so that a test can compare them. A [Player]
+// executes each step of a script and reports everything that a caller of the state machine could observe.
 //
-// This package is also compiled inside the source trees of releases. So it may use only what they all export.
+// This package is also compiled inside the source trees of past releases, so it may use only what all of them export.
 package script
 
 import (

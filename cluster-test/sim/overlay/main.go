@@ -1,12 +1,12 @@
-// Command overlay makes simulations repeatable. It writes an overlay for the go command that changes a few
-// lines of Go's runtime: all random choices follow from RLSTORE_SIM_SEED, such as the case of a select or the
-// order of a map, and goroutines are never preempted. With one processor and no garbage collection, a seed then
-// gives the same run about four times out of five.
+// Command overlay makes simulations repeatable. It writes an overlay for the go command that patches a few lines of the
+// Go runtime, so that goroutines are never preempted and RLSTORE_SIM_SEED determines every random choice, such as the
+// case that a select picks or the iteration order of a map. With one CPU and no garbage collection, a seed then
+// reproduces the same run about four times out of five.
 //
 //	go run ./cluster-test/sim/overlay -o bin/_overlay
 //	go test -tags check -overlay bin/_overlay/overlay.json ./cluster-test/sim
 //
-// If the installed version of Go has different lines, it fails.
+// It fails if those lines differ in the installed version of Go.
 package main
 
 import (

@@ -1,4 +1,5 @@
-// Package shardtest connects the lower parts of a shard, for the tests of those parts.
+// Package shardtest wires together a shard's lower-level packages so that they can be tested without a whole state
+// machine.
 package shardtest
 
 import (

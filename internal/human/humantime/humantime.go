@@ -1,5 +1,5 @@
-// Package humantime reads times as people, scripts and payment providers write them. Like package human, it never guesses.
-// It is a package of its own because state machines import human, and must not depend on time zones.
+// Package humantime parses times as people, scripts and payment providers write them. Like package human, it never
+// guesses. It is a separate package because the state machines import human and must not depend on time zones.
 package humantime
 
 import (

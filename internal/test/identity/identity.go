@@ -1,4 +1,4 @@
-// Package identity has a caller for tests that go straight to the limiter.
+// Package identity provides a caller identity for tests that call the limiter directly.
 package identity
 
 import "github.com/rlstore/rlstore/api"

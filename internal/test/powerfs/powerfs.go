@@ -1,10 +1,11 @@
-// Package powerfs is a file system in memory whose machine can lose power. It implements disk.FS.
+// Package powerfs is an in-memory file system that can simulate a power failure. It implements disk.FS.
 //
-// Like a kernel, it remembers what was written and what is on disk. When the power fails, each unsynced sector keeps
-// any of the contents that it has had since its last sync, and a file that has grown may be too short. Each change of
-// a directory since its last sync may be undone. The sync of a file says nothing about its name.
+// Like a kernel, it distinguishes what was written from what has reached the disk. After a power failure, each unsynced
+// sector may hold any of the contents that it has had since its last sync, a file that has grown may be too short, and
+// any change to a directory since its last sync may be undone. Syncing a file doesn't make its directory entry durable.
 //
-// A sync that fails acts as in Linux: its sectors stay readable, but no later sync writes them, unless they change again.
+// A failed sync behaves as it does on Linux: the affected sectors stay readable, but no later sync writes them unless
+// they are modified again.
 package powerfs
 
 import (

@@ -1,4 +1,4 @@
-// Package promises tests what the docs promise of limits, through the Go client and a store whose clock the tests
-// control. Unlike the oracle, it knows nothing about how the limits are computed, so it can tell that a rule itself is
+// Package promises tests the documented guarantees of limits, using the Go client and an in-memory cluster whose clock
+// the tests control. Unlike the oracle, it doesn't reimplement the limits, so it can detect that a rule itself is
 // wrong.
 package promises

@@ -1,7 +1,7 @@
-// Command repeat runs each test of some packages several times, each time in a process of its own. That finds failures
-// which go test -count hides, because a test that runs alone in a new process has a different timing.
+// Command repeat runs each test in the given packages several times, each time in a new process. This finds failures
+// that go test -count hides, because a test's timing differs when it runs alone in a fresh process.
 //
-// It prints the output of the runs that fail, and ends with the names of their tests.
+// It prints the output of every failed run, followed by the names of the failed tests.
 package main
 
 import (

@@ -1,8 +1,9 @@
 // Command suite runs the steps of make test or make check. It shows their progress, and ends with a summary of what
 // passed, failed and was skipped.
 //
-// Each argument is a lane: a list of make targets that run one after the other. Lanes run at the same time, because
-// many tests mostly wait. The argument "then" waits for the lanes before it. All steps run, even after one has failed.
+// Each argument is a list of make targets that run one after another. The lists run concurrently, because many tests
+// spend most of their time waiting. The argument "then" waits for all earlier lists to finish. Every step runs, even
+// after one has failed.
 package main
 
 import (

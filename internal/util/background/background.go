@@ -1,4 +1,4 @@
-// Package background keeps track of goroutines that end together, such as those of a client.
+// Package background tracks a group of goroutines that are stopped together, such as those belonging to one client.
 package background
 
 import (

@@ -1,4 +1,4 @@
-// Package backoff computes the waits between attempts.
+// Package backoff computes the delays between retries.
 package backoff
 
 import (

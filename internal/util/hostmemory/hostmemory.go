@@ -1,4 +1,4 @@
-// Package hostmemory tells how much memory this process may use.
+// Package hostmemory reports how much memory this process may use.
 package hostmemory
 
 import (

@@ -1,5 +1,5 @@
-// Package keyhash turns a secret, such as an API key, into a key that operators may see. All ways in must agree on it,
-// so that they share a caller's bucket.
+// Package keyhash converts a secret, such as an API key, into a rate-limit key that is safe for operators to see. Every
+// front end must use the same hash so that a caller has the same bucket on all of them.
 package keyhash
 
 import (

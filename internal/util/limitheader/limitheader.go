@@ -1,5 +1,5 @@
-// Package limitheader decides what the rate-limit headers say, for every way in, and writes those of
-// draft-ietf-httpapi-ratelimit-headers-11 and -12.
+// Package limitheader computes the values of the rate-limit headers for every front end, and formats the headers
+// defined by draft-ietf-httpapi-ratelimit-headers-11 and -12.
 package limitheader
 
 import (

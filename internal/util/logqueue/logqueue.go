@@ -1,4 +1,4 @@
-// Package logqueue keeps a process from hanging on a log that nobody reads, such as a full pipe.
+// Package logqueue keeps a process from blocking when its log output isn't being read, as with a full pipe.
 package logqueue
 
 import (

@@ -1,5 +1,5 @@
-// Package lookup finds the addresses of names, for the nodes and the client. They must not depend on a name server more
-// than they have to: a look-up outlives its caller, and a name's last addresses serve until there are newer ones.
+// Package lookup resolves host names for the nodes and the client. To minimize their dependence on DNS, a lookup
+// continues after its caller has given up, and a name's last known addresses are used until newer ones arrive.
 package lookup
 
 import (

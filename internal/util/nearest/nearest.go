@@ -1,4 +1,4 @@
-// Package nearest finds what someone meant to type.
+// Package nearest suggests the closest match for a mistyped word.
 package nearest
 
 import "strings"

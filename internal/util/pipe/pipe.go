@@ -1,4 +1,4 @@
-// Package pipe recognizes the files that must not be reloaded.
+// Package pipe detects files, such as pipes, that must not be reloaded.
 package pipe
 
 import "os"

@@ -1,4 +1,4 @@
-// Package profile serves Go's profiles.
+// Package profile serves Go's runtime profiles (pprof).
 package profile
 
 import (

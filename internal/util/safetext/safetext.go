@@ -1,9 +1,9 @@
-// Package safetext makes text that users wrote safe to show in a terminal, in a log or on a page. It replaces the
-// characters that break lines, reorder them or can't be seen with escapes such as \u202e. Emoji, and scripts that
-// need joiners, such as Persian and Hindi, stay as they are.
+// Package safetext makes user-supplied text safe to display in a terminal, a log or a web page. It replaces characters
+// that break lines, reorder text or are invisible with escapes such as \u202e. Emoji and scripts that need joiners,
+// such as Persian and Hindi, are left intact.
 //
-// The escapes are those of JSON, so escaping a JSON document doesn't change its meaning. Backslashes are not
-// escaped, so escaping twice does no harm.
+// It uses JSON's escape syntax, so escaping a JSON document doesn't change its meaning. Backslashes aren't escaped, so
+// escaping text twice is harmless.
 package safetext
 
 import (

@@ -1,4 +1,4 @@
-// Package denials keeps a node's denials in files of bounded size, and searches them.
+// Package denials stores a node's denials in files of bounded size and lets them be searched.
 package denials
 
 import (

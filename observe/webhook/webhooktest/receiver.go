@@ -1,4 +1,5 @@
-// Package webhooktest is a receiver of webhooks for tests. It verifies each request with the Standard Webhooks library.
+// Package webhooktest provides a webhook receiver for tests. It verifies each request with the Standard Webhooks
+// library.
 package webhooktest
 
 import (
