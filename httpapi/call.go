@@ -11,15 +11,16 @@ import (
 	"github.com/rlstore/rlstore/limiter/guard"
 )
 
-// call is a request on a stream. It has the checks, quotas, deadline and metrics of the route that it replaces.
+// call is a request that arrives on a Go client's stream. It stands in for an HTTP route and is subject to that route's
+// checks, quotas, deadline and metrics.
 type call struct {
 	request
 	header wire.CallHeader
-	unread io.LimitedReader // the rest of its body
+	unread io.LimitedReader // the part of the body that is still on the stream
 	body   []byte
 }
 
-// addCallRoutes finds the route that each kind of call replaces.
+// addCallRoutes maps each kind of call to the HTTP route that it stands in for.
 func (h *Handler) addCallRoutes() {
 	named := func(name string) meteredRoute {
 		return h.meter(&Routes[slices.IndexFunc(Routes, func(r Route) bool { return r.Name == name })])
@@ -32,8 +33,8 @@ func (h *Handler) addCallRoutes() {
 	}
 }
 
-// receive checks a call's token, and reads its body. That counts against the caller's quota as it arrives. ctx has
-// the call's deadline.
+// receive checks the call's access token and reads its body, which counts against the caller's share of memory as it
+// arrives. ctx carries the call's deadline.
 func (c *call) receive(ctx context.Context, claim *guard.Claim, traceParents string) (err error) {
 	h := c.handler
 	c.ctx = ctx
@@ -42,7 +43,7 @@ func (c *call) receive(ctx context.Context, claim *guard.Claim, traceParents str
 	defer c.recoverTo(&err)
 	route, isKnown := h.callRoutes[c.header.Kind]
 	if !isKnown {
-		_ = c.begin(h.meter(noRoute), claim, "") // the error below says more
+		_ = c.begin(h.meter(noRoute), claim, "") // the error below is more specific
 		return api.NewProblem(api.NotFound, "this node does not support call kind %d", c.header.Kind)
 	}
 	if err := c.begin(route, claim, traceParents); err != nil || c.header.Kind == wire.CallPing {
@@ -55,7 +56,7 @@ func (c *call) receive(ctx context.Context, claim *guard.Claim, traceParents str
 	return err
 }
 
-// run returns the body of the answer to a call that was received.
+// run executes a call after receive has succeeded, and returns the response body.
 func (c *call) run() (_ []byte, err error) {
 	defer c.recoverTo(&err)
 	h := c.handler
