@@ -55,16 +55,23 @@ const warnUnknown = {
 };
 
 export interface ClientOptions extends ConnectionOptions {
-  /** The URLs of the nodes. The client uses no others, so list several. */
+  /** The URLs of the nodes. The client doesn't discover other nodes, so list several for failover. */
   endpoints: readonly string[];
-  /** How long a call may take, with its retries; 5000 by default, and at most 240000. */
+  /** The time limit for a call, including its retries. The default is 5000 and the maximum is 240000. */
   timeoutMs?: number;
   /**
-   * What a take does if the cluster is unavailable: `closed` (default) throws, and `open` allows it unless it has
-   * `also`. With `policy`, it passes if no node answers and each of its budgets was last `open`, `off` or exempt.
+   * What a take does when the cluster is unavailable.
+   *
+   * - `closed` (default): the take throws.
+   * - `open`: the take is allowed, unless it has `also`.
+   * - `policy`: the take is allowed if no node responds and each of its budgets was last seen as `open`, `off` or
+   *   exempt.
    */
   onUnavailable?: "closed" | "open" | "policy";
-  /** Gets the errors that no caller sees, such as those of takes that fail open. By default, they become warnings. */
+  /**
+   * Receives errors that can't be thrown to a caller, such as the error behind a take that fails open. By default, they
+   * are emitted as process warnings.
+   */
   onError?: (error: RlstoreError) => void;
 }
 
@@ -74,31 +81,34 @@ export interface TakeRequest extends Omit<TakeOptions, keyof WaitOptions> {
 }
 
 export interface PauseOptions extends KeyOptions {
-  /** At most a day. */
+  /** How long to pause the key, up to a day. */
   durationMs: number;
 }
 
 export interface ResetOptions extends KeyOptions {
-  /** Only fill the limits, and leave the key's usage as it is. */
+  /** Refill the limits but keep the key's recorded usage. */
   keepUsage?: boolean;
 }
 
 export interface HoldOptions extends CostOptions {
-  /** How long the reservation or permit outlives this process if that dies; 30000 by default. */
+  /** How long the reservation or permit survives if this process dies and stops renewing it. The default is 30000. */
   ttlMs?: number;
 }
 
 export interface PermitOptions extends HoldOptions, WaitOptions {}
 
 export interface ReservationOptions extends HoldOptions, WaitOptions {
-  /** What happens to the estimate if the reservation expires: `commit` (default) keeps it, `cancel` gives it back. */
+  /** What happens to the estimate if the reservation expires: `commit` (default) keeps it, `cancel` refunds it. */
   onExpiry?: "commit" | "cancel";
   /**
-   * What happens to the estimate if the work throws before a commit: `cancel` (default) gives it back, `commit` keeps
-   * it. Use `commit` for a streamed answer, or a caller who hangs up pays nothing.
+   * What happens to the estimate if the work throws before committing: `cancel` (default) refunds it, and `commit`
+   * keeps it charged. Use `commit` for streamed responses; otherwise a caller who disconnects pays nothing.
    */
   onFailure?: "commit" | "cancel";
-  /** Until the work begins, the call throws its reason at once, and gives the estimate back. Then the work gets it. */
+  /**
+   * Cancels the call. If it aborts before the work starts, the call immediately throws the signal's reason and the
+   * estimate is refunded. After that, the abort is forwarded to the work through the reservation's `signal`.
+   */
   signal?: AbortSignal;
 }
 
@@ -114,7 +124,10 @@ export interface Internal {
   refundLater(options: CostOptions, needsReceipt: boolean): void;
 }
 
-/** A client of an rlstore cluster. Share one in your process, so that it can combine takes into batches. */
+/**
+ * A client for an rlstore cluster. Create one per process and share it, so that concurrent takes are combined into
+ * batches. Call {@link Client.close} when the process shuts down.
+ */
 export class Client {
   /** {@link ClientOptions.onError}, for middleware. */
   readonly onError: (error: RlstoreError) => void;
@@ -158,8 +171,11 @@ export class Client {
   }
 
   /**
-   * Charges a key, if it has enough tokens. A denial is not an error: check `allowed`. With `maxWaitMs`, it sleeps
-   * in a line until its turn has come; if that is known to be too far off, it returns the denial at once.
+   * Charges tokens to a key if it has enough. Call it before the work that you want to limit, and check `allowed` in
+   * the result: a denial is not an error.
+   *
+   * With `maxWaitMs`, the call queues until its turn instead of being denied. If the wait is known to exceed
+   * `maxWaitMs`, it returns the denial immediately.
    */
   take(policy: string, key: string, options: TakeOptions = {}): Promise<Decision> {
     warnUnknown.take(options);
@@ -224,8 +240,11 @@ export class Client {
   }
 
   /**
-   * Denies a key's takes, reservations and permits for a while, in all processes. Use it when a provider says to try
-   * again later. Sleeping takes stop at once in this client, and within two seconds in others. A longer pause stays.
+   * Denies a key's takes, reservations and permits for `durationMs`, across all processes. Call it when an upstream
+   * provider tells you to back off, for example with a 429.
+   *
+   * Waiting takes are held back immediately in this client, and within two seconds in other clients. An existing pause
+   * is never shortened.
    */
   pause(policy: string, key: string, options: PauseOptions): Promise<void> {
     warnUnknown.pause(options);
@@ -238,8 +257,8 @@ export class Client {
   }
 
   /**
-   * Returns a decision or an error for each take. With `atomic`, either all takes are charged or none; their keys then
-   * need the same `{tag}`.
+   * Performs several takes and returns a decision or an error for each, in order. With `atomic`, either all takes are
+   * charged or none is, and all keys must have the same `{tag}`.
    */
   async takeBatch(
     takes: readonly TakeRequest[],
@@ -269,7 +288,7 @@ export class Client {
     return decisions.catch((error) => takes.map(() => asResult(error)));
   }
 
-  /** Returns a key's state without charging it. */
+  /** Returns a key's current state without charging it, for example to show users how many tokens they have left. */
   peek(policy: string, key: string, options: BudgetOptions = {}): Promise<State> {
     warnUnknown.peek(options);
     return this.#track(() => this.#peek(policy, key, options));
@@ -281,15 +300,21 @@ export class Client {
   }
 
   /**
-   * Lists how much each key has used, with the largest share of a limit first. The token needs the role `read`.
-   * A large list takes seconds, so `timeoutMs` limits only the retries.
+   * Lists how much each key has used, for reports and billing. Rows that have used the largest fraction of their limit
+   * come first. Requires the `read` role.
+   *
+   * A large listing can take seconds, so `timeoutMs` applies only to the retries.
    */
   usage(policy: string, options: UsageOptions = {}): Promise<UsageList> {
     warnUnknown.usage(options);
     return this.#track(async () => toUsageList(await this.#list(usagePath(policy, options))));
   }
 
-  /** Gives tokens back. To undo a take exactly, pass its own policy, key and `also`, and its `receipt`. */
+  /**
+   * Returns tokens to a key, for example after the work that they paid for has failed. The result has the key's new
+   * state and the number of tokens refunded. To undo a take exactly, pass that take's policy, key, `also` and
+   * `receipt`.
+   */
   refund(policy: string, key: string, options: RefundOptions = {}): Promise<Refund> {
     warnUnknown.refund(options);
     return this.#track(() => this.#refund(policy, key, options));
@@ -311,7 +336,10 @@ export class Client {
     return { ...toState(wire), refunded: wire.refunded };
   }
 
-  /** Fills a key's bucket, and sets the usage of its current window to 0. The token needs the role `write`. */
+  /**
+   * Refills a key's bucket and sets its usage in the current window to 0, giving the key a fresh start. Set `keepUsage`
+   * to preserve the usage. Requires the `write` role.
+   */
   reset(policy: string, key: string, options: ResetOptions = {}): Promise<void> {
     warnUnknown.reset(options);
     const { anonymous, keepUsage } = options;
@@ -321,7 +349,11 @@ export class Client {
     });
   }
 
-  /** Ends a key's block or pause, if it has one. The token needs the role `write`. */
+  /**
+   * Lets a blocked or paused key take tokens again. Call it to lift a `block_for` lockout or a {@link Client.pause}
+   * early. It also resets the block escalation, but adds no tokens. It succeeds even if the key isn't blocked or
+   * paused. Requires the `write` role.
+   */
   unblock(policy: string, key: string, options: KeyOptions = {}): Promise<void> {
     warnUnknown.unblock(options);
     return this.#track(async () => {
@@ -331,7 +363,10 @@ export class Client {
     });
   }
 
-  /** Gives a key or network a plan, its own limits or an action. The token needs the role `write`. */
+  /**
+   * Makes an exception to a policy for a key, a pattern or a network, and returns the stored override. An override
+   * assigns a plan, custom limits or an action. Requires the `write` role.
+   */
   setOverride(policy: string, options: OverrideOptions): Promise<Override> {
     warnUnknown.setOverride(options);
     return this.#track(async () => {
@@ -348,8 +383,9 @@ export class Client {
   }
 
   /**
-   * Gives one key a plan, in place of any override. A ban stays, and spent tokens stay spent. With `ttlMs`, the plan is
-   * a trial. The token needs the role `write`.
+   * Assigns a plan to one key, for example when a customer subscribes, and returns the stored override. The plan
+   * replaces the key's existing override, but doesn't lift a ban or restore spent tokens. Set `ttlMs` for a trial.
+   * Requires the `write` role.
    */
   async setPlan(policy: string, key: string, plan: string, options: PlanOptions = {}): Promise<Override> {
     warnUnknown.setPlan(options);
@@ -359,7 +395,10 @@ export class Client {
     return this.setOverride(policy, { key, plan, startsOn, ttlMs, until, then, reason });
   }
 
-  /** Returns the override that has the key's `plan`, if any, also beneath a ban or another temporary override. */
+  /**
+   * Returns the override that holds the key's `plan`, or undefined if the key has no plan. The plan is found even while
+   * a ban or another temporary override takes precedence.
+   */
   getPlan(policy: string, key: string): Promise<Override | undefined> {
     return this.#track(async () => {
       return toPlan(await this.#cluster.call("/v1/explain", encode(policy, key, { requestId: false }), "read-only"));
@@ -367,8 +406,8 @@ export class Client {
   }
 
   /**
-   * Removes an override, or fails with the code `not-found`. With the action `ban`, it lifts a ban instead. The token
-   * needs the role `write`.
+   * Removes an override, or throws an error with the code `not-found` if there is none. With the action `ban`, it lifts
+   * a ban instead. Requires the `write` role.
    */
   removeOverride(policy: string, id: OverrideId & Pick<OverrideOptions, "action">): Promise<void> {
     warnUnknown.removeOverride(id);
@@ -381,7 +420,10 @@ export class Client {
     });
   }
 
-  /** Denies all takes of one key until `liftBan`, or for `ttlMs`. Its plan stays. The token needs the role `write`. */
+  /**
+   * Denies all of one key's takes, for example to stop abuse, and returns the stored ban. The ban lasts until you call
+   * {@link Client.liftBan}, or until it expires after `ttlMs`. The key keeps its plan. Requires the `write` role.
+   */
   async ban(policy: string, key: string, options: BanOptions = {}): Promise<Override> {
     warnUnknown.ban(options);
     checkOneKey(key);
@@ -389,13 +431,19 @@ export class Client {
     return this.setOverride(policy, { key, action: "ban", ttlMs, until, reason });
   }
 
-  /** Ends the ban of one key, if there is one. For a prefix, use `removeOverride`. The token needs the role `write`. */
+  /**
+   * Lifts one key's ban, if it has one. To lift a ban on a prefix, use {@link Client.removeOverride}. Requires the
+   * `write` role.
+   */
   async liftBan(policy: string, key: string): Promise<void> {
     checkOneKey(key, 'removeOverride with the action "ban"');
     return this.removeOverride(policy, { key, action: "ban" });
   }
 
-  /** Gives a key prepaid credits, once for each `id`. The token needs the role `write`. */
+  /**
+   * Adds prepaid credits to a key, for example after a payment, and returns the grant and the new balance. Each `id` is
+   * applied only once, so the call is safe to repeat. Requires the `write` role.
+   */
   addCredits(policy: string, key: string, options: CreditOptions): Promise<CreditChange> {
     warnUnknown.addCredits(options);
     return this.#track(async () => {
@@ -405,7 +453,10 @@ export class Client {
     });
   }
 
-  /** Removes what is left of a grant, or fails with the code `not-found`. The token needs the role `write`. */
+  /**
+   * Removes the unspent part of a grant, for example after a chargeback, and returns the grant and the new balance.
+   * Throws an error with the code `not-found` if there is no such grant. Requires the `write` role.
+   */
   voidCredits(policy: string, key: string, id: string): Promise<CreditChange> {
     return this.#track(async () => {
       const json = JSON.stringify(grantName(policy, key, id));
@@ -413,7 +464,7 @@ export class Client {
     });
   }
 
-  /** Returns a key's balance and grants. */
+  /** Returns a key's credit balance and its grants. */
   credits(policy: string, key: string): Promise<CreditList> {
     return this.#track(async () => {
       checkKey(key); // or a customer could get to see the grants of all
@@ -421,15 +472,17 @@ export class Client {
     });
   }
 
-  /** Lists the grants of all keys. Like `usage`, it needs the role `read`, and may take seconds. */
+  /** Lists the grants of all keys in a policy. Like `usage`, it requires the `read` role and can take seconds. */
   allCredits(policy: string): Promise<CreditList> {
     return this.#track(async () => toCreditList(await this.#list(creditsPath(policy))));
   }
 
   /**
-   * Yields the cluster's events as they happen, until `signal` aborts or the client is closed. If a stream breaks, it
-   * continues after the last event. If it has to use another node, it yields a `gap` first. In an outage it keeps
-   * trying and calls `onError`. It throws errors that a retry can't fix. The token needs the role `read`.
+   * Yields cluster events, such as usage warnings, as they happen, until `signal` aborts or the client is closed.
+   * Requires the `read` role.
+   *
+   * A broken stream resumes after the last event. If it has to resume on another node, it first yields a `gap` event.
+   * During an outage, it keeps retrying and reports the errors to `onError`. Errors that a retry can't fix are thrown.
    */
   async *events(options: EventsOptions = {}): AsyncGenerator<ClusterEvent, void> {
     warnUnknown.events(options);
@@ -449,10 +502,12 @@ export class Client {
   }
 
   /**
-   * Charges an estimated cost, and runs `work`, which commits the real cost. If it returns without a commit, the
-   * estimate stays charged. If it throws before a commit, `onFailure` decides. A commit or cancel that fails in an
-   * outage is retried in the background until the reservation expires. With `maxWaitMs`, calls wait for their tokens
-   * in order.
+   * Charges an estimated cost, runs `work` and returns its result. Use it when the real cost is known only afterward,
+   * as with an LLM call: `work` reports that cost by calling `commit`.
+   *
+   * If `work` returns without committing, the estimate stays charged. If it throws before committing, `onFailure`
+   * determines whether the estimate is refunded. A commit or cancel that fails during an outage is retried in the
+   * background until the reservation expires. With `maxWaitMs`, calls wait for their tokens in order.
    *
    * @throws {DeniedError} if the key has too few tokens.
    */
@@ -500,7 +555,9 @@ export class Client {
   }
 
   /**
-   * Runs `work` with a permit of the policy's concurrency limit. With `maxWaitMs`, calls wait for one in order.
+   * Runs `work` while holding a permit from the policy's concurrency limit, and returns its result. Use it to cap how
+   * many jobs run concurrently. The permit is renewed while `work` runs and released when it finishes. With
+   * `maxWaitMs`, calls wait for a permit in order.
    *
    * @throws {DeniedError} if all permits are in use.
    */
@@ -530,8 +587,9 @@ export class Client {
   }
 
   /**
-   * Ends `events` and all waits, waits for the calls in flight, including reservations and permits, and disconnects. It
-   * gives up the commits and cancels that are retried in the background, and passes each to `onError`.
+   * Shuts the client down. It ends `events` streams and all waiting calls, waits for in-flight calls to finish,
+   * including reservations and permits, and then disconnects. Commits and cancels that are still being retried in the
+   * background are abandoned, and each is reported to `onError`.
    */
   close(): Promise<void> {
     findRealTimers();
@@ -566,8 +624,8 @@ export class Client {
   }
 
   /**
-   * Two kinds of takes have batches of their own. Those without a request id would make the others wait for a silent
-   * node. Those with `also` or `priority` would make an older node refuse the others.
+   * Two kinds of takes get separate batches. Takes without a request id would make the others wait for an unresponsive
+   * node. Takes with `also` or `priority` would make an older node reject the others.
    */
   #batcherFor(repeat: Repeat, hasBudgets: boolean): Batcher {
     const unsafe = repeat === "unsafe";

@@ -18,12 +18,12 @@ function hasInstance(this: unknown, value: unknown): boolean {
   return symbol ? symbol in Object(value) : Function.prototype[Symbol.hasInstance].call(this, value);
 }
 
-/** Every error of a call. */
+/** The base class of all errors from client calls. `code` gives the cause, and `outcome` whether it was applied. */
 export abstract class RlstoreError extends Error {
   abstract readonly outcome: Outcome;
   /** A node's problem code, such as `unknown-policy`, or `unavailable`, `tls`, `bad-response`, `closed` or `denied`. */
   readonly code: string;
-  /** Whether the same call may succeed later. The client has already retried it. */
+  /** Whether the same call might succeed later. The client has already retried it. */
   readonly retryable: boolean;
 
   constructor(code: string, message: string, options: { retryable?: boolean; cause?: unknown } = {}) {
@@ -33,13 +33,13 @@ export abstract class RlstoreError extends Error {
   }
 }
 
-/** The call had no effect. */
+/** The call failed and had no effect. */
 export class NotAppliedError extends RlstoreError {
   override readonly name: string = "NotAppliedError";
   readonly outcome = "not_applied";
 }
 
-/** The call may have had its effect. To find out, repeat it with the same `requestId`. */
+/** The call failed but may have been applied. To find out, repeat it with the same `requestId`. */
 export class OutcomeUnknownError extends RlstoreError {
   override readonly name = "OutcomeUnknownError";
   readonly outcome = "unknown";
@@ -61,10 +61,10 @@ export class DeniedError extends RlstoreError {
   }
 }
 
-/** A request is not a valid webhook from rlstore. */
+/** Thrown by `verifyWebhook` for a request that is not a valid webhook from rlstore. */
 export class WebhookError extends Error {
   override readonly name = "WebhookError";
-  /** Express and Fastify answer with this status. */
+  /** The HTTP status that Express and Fastify respond with if you don't catch the error. */
   readonly status = 400;
 }
 
@@ -103,7 +103,10 @@ export function reworded(cause: RlstoreError, message: string): RlstoreError {
   return new Kind(cause.code, message, { retryable: cause.retryable, cause });
 }
 
-/** Reports whether the cluster couldn't decide. A caller over its quota is no outage: its users could cause that. */
+/**
+ * Reports whether the cluster couldn't decide. A caller exceeding its share is not an outage, because its users could
+ * cause that.
+ */
 export function isOutage(error: RlstoreError): boolean {
   return error.retryable && error.code !== "too-many-requests" && error.code !== "tls";
 }

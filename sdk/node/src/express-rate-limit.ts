@@ -11,11 +11,12 @@ import { refundsOf, type Take, wasCharged } from "./types/refunds.js";
 import type { KeyOptions } from "./types/request.js";
 
 /**
- * Returns options for express-rate-limit that make rlstore its store: `rateLimit(withPolicy(client, "api"))`. The limit
- * then comes from the policy, and the options `limit` and `windowMs` are ignored.
+ * Returns express-rate-limit options that use rlstore as the store: `rateLimit(withPolicy(client, "api"))`. The limit
+ * then comes from the policy, and the `limit` and `windowMs` options are ignored.
  *
- * A store alone is not enough. The headers would show `limit` and `windowMs`, and `skipFailedRequests` would refund
- * denied requests, which were never charged. So the store does both of these jobs itself.
+ * It returns options rather than just a store because express-rate-limit would otherwise put `limit` and `windowMs` in
+ * the headers, and `skipFailedRequests` would refund denied requests, which were never charged. The returned store
+ * handles both the headers and the refunds itself.
  */
 export function withPolicy(
   client: Client,
@@ -97,7 +98,7 @@ class PolicyStore implements Store {
     await this.#client.refund(this.prefix, this.#keyOf(key), this.#options);
   }
 
-  /** Needs a token with the role `write`. */
+  /** Resets a key, like `Client.reset`. Requires the `write` role. */
   resetKey(key: unknown): Promise<void> {
     return this.#client.reset(this.prefix, this.#keyOf(key), { ...this.#options, keepUsage: this.#keepUsage });
   }

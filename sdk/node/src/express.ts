@@ -8,15 +8,20 @@ import type { Decision } from "./types/decision.js";
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- with unknown, a RequestHandler is no Middleware
 type AnyRequest = Request<any, any, any, any>;
 
-/** It is generic, so that Express infers a route's types from its path and its other handlers. */
+/** The type is generic so that Express can infer a route's types from its path and its other handlers. */
 type Middleware = <In extends AnyRequest, Out extends Response>(request: In, response: Out, next: NextFunction) => void;
 
 export interface RateLimitOptions<Req = Request> extends MiddlewareOptions<[request: Req, response: Response]> {
-  /** Answers a denied request. The response already has the status 429, `Retry-After` and the `RateLimit` headers. */
+  /**
+   * Sends a custom response to a denied request. Status 429, `Retry-After` and the `RateLimit` headers are already set.
+   */
   onDenied?: (decision: Decision, request: Req, response: Response, next: NextFunction) => unknown;
 }
 
-/** Returns middleware for Express. A request's address is `request.ip`, which follows the setting `trust proxy`. */
+/**
+ * Returns Express middleware that charges each request to a policy and responds with 429 if it is denied. Requests
+ * without a key are charged to `request.ip`, which depends on the `trust proxy` setting.
+ */
 export function rateLimit<R extends AnyRequest = Request>(client: Client, options: RateLimitOptions<R>): Middleware {
   const limiter = new Limiter<[R, Response]>(client, options, ipOf);
   const { onDenied } = options;

@@ -9,15 +9,16 @@ type Args = [request: FastifyRequest, reply: FastifyReply];
 
 export interface RateLimitOptions extends MiddlewareOptions<Args> {
   /**
-   * Answers a denied request like a handler: it sends, returns or throws. The reply already has the status 429,
-   * `Retry-After` and the `RateLimit` headers.
+   * Produces a custom response to a denied request. Like a handler, it can send, return or throw. Status 429,
+   * `Retry-After` and the `RateLimit` headers are already set on the reply.
    */
   onDenied?: (decision: Decision, ...args: Args) => unknown;
 }
 
 /**
- * Returns a hook for Fastify's `onRequest` or `preHandler`. Only the latter runs after the body is parsed. A request's
- * address is `request.ip`, which follows the setting `trustProxy`.
+ * Returns a Fastify hook that charges each request to a policy and responds with 429 if it is denied. Register it as
+ * `onRequest`, or as `preHandler` if it needs the parsed body. Requests without a key are charged to `request.ip`,
+ * which depends on the `trustProxy` setting.
  */
 export function rateLimit(client: Client, options: RateLimitOptions): (...args: Args) => Promise<unknown> {
   const limiter = new Limiter<Args>(client, options, ipOf);

@@ -6,13 +6,16 @@ export type RateLimitOptions<Rest extends unknown[] = [], Req extends Request = 
 
 type Handler<Req, Rest extends unknown[]> = (request: Req, ...rest: Rest) => Response | Promise<Response>;
 
-/** Wraps a handler that turns a `Request` into a `Response`. Further arguments also reach the options' functions. */
+/**
+ * Rate-limits a handler that takes a `Request` and returns a `Response`. The returned handler charges each request to a
+ * policy and responds with 429 if it is denied. Any additional arguments are also passed to the callbacks in `options`.
+ */
 export function rateLimit<Rest extends unknown[] = [], Req extends Request = Request>(
   client: Client,
   options: RateLimitOptions<Rest, Req>,
   handler: Handler<Req, Rest>,
 ): (request: Req, ...rest: Rest) => Promise<Response>;
-/** The same, if the options' functions take only the request. */
+/** Rate-limits a handler. This overload applies if the callbacks in `options` take only the request. */
 export function rateLimit<Rest extends unknown[] = [], Req extends Request = Request>(
   client: Client,
   options: RateLimitOptions<[], Req>,

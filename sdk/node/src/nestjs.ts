@@ -9,13 +9,14 @@ import type { Decision } from "./types/decision.js";
 type Args = [request: any, response: any];
 
 export interface RateLimitOptions extends MiddlewareOptions<Args> {
-  /** Returns the body of the 429, or throws an exception of your own. The response already has the headers. */
+  /** Returns a custom body for the 429 response, or throws your own exception. The headers are already set. */
   onDenied?: (decision: Decision, ...args: Args) => unknown;
 }
 
 /**
- * Returns a guard for NestJS on Express or Fastify. List it after the guard that sets `request.user`. It refuses a
- * request with an `HttpException`, which your exception filters get.
+ * Returns a NestJS guard that charges each request to a policy. It works on Express and Fastify. List it after the
+ * guard that sets `request.user`. It rejects requests by throwing an `HttpException`, which your exception filters
+ * receive.
  */
 export function rateLimit(client: Client, options: RateLimitOptions): CanActivate {
   const limiter = new Limiter<Args>(client, options, ipOf);

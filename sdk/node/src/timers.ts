@@ -1,4 +1,4 @@
-// An application's tests may install fake timers. The network goes on in real time, so the client does, too.
+// An application's tests may install fake timers. The network still runs in real time, so the client uses real timers.
 import { scheduler } from "node:timers/promises";
 
 export { performance } from "node:perf_hooks"; // fake timers replace only the global

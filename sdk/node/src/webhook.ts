@@ -2,9 +2,9 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import { WebhookError } from "./errors.js";
 import { parseObject } from "./transport/endpoint.js";
 
-/** Says that a key has reached a share in its limit's `warn_at`. */
+/** A notification that a key's usage has reached one of its limit's `warn_at` thresholds. */
 export interface LimitWarning {
-  /** A warning may arrive more than once, always with the same id. */
+  /** Use this to deduplicate: a warning may be delivered more than once, always with the same id. */
   id: string;
   /** When the key reached the threshold. */
   at: Date;
@@ -12,14 +12,14 @@ export interface LimitWarning {
   /** Empty if the limit belongs to a pool. */
   key: string;
   limitName: string;
-  /** Such as `"80%"`. */
+  /** The threshold that was reached, such as `"80%"`. */
   threshold: string;
   used: number;
   limit: number;
   unit?: string;
 }
 
-/** The headers of a request in Node.js, Express or Fastify, or those of a `Request`. */
+/** Request headers from Node.js, Express, Fastify or a `Request`. */
 export type WebhookHeaders = Record<string, string | string[] | undefined> | Iterable<[string, string]>;
 
 interface WireWebhook {
@@ -31,8 +31,8 @@ interface WireWebhook {
 const TOLERANCE_S = 300; // a recorded request can't be replayed later than this
 
 /**
- * Checks the signature of a webhook, and returns its warning. `secret` is the text of the nodes' secret file, and
- * `body` must be exactly as it was sent.
+ * Verifies a webhook's signature and returns the warning that it carries. Call it first in your webhook handler.
+ * `secret` is the content of the nodes' secret file, and `body` must be the raw body, exactly as it was sent.
  *
  * @throws {WebhookError} if the request is not a warning that was signed with that secret in the last five minutes.
  */

@@ -15,25 +15,29 @@ export type Getter<Args extends unknown[], T> = (...args: Args) => T | Promise<T
 
 type Budgets = readonly { policy: string; key: Id }[];
 
-/** The options of all middleware. Its functions get the framework's request. */
+/** The options common to all middleware. The callbacks receive the framework's request. */
 export interface MiddlewareOptions<Args extends unknown[]> {
   policy: string | Getter<Args, string>;
   /**
-   * Whose bucket to charge. Requests without a key are charged to their address, anonymously. Return a key only
-   * after you have verified it, or callers can invent keys to get new buckets. An id is the same key as its text.
+   * Returns the key to charge. Requests without a key are charged to their IP address as anonymous takes. Return a key
+   * only after verifying it, or callers can invent keys to get fresh buckets. An id and its string form are the same
+   * key.
    */
   key?: Getter<Args, Id | null | undefined>;
-  /** Tokens per request; 1 by default. Requests that cost 0 pass without a take. */
+  /** The tokens to charge per request. The default is 1. Requests that cost 0 pass without a take. */
   cost?: number | Getter<Args, number>;
-  /** Further budgets that a request must fit, such as its team's. All keys need the same `{tag}`. */
+  /** Additional budgets to check and charge, such as the user's team. All keys must have the same `{tag}`. */
   also?: Budgets | Getter<Args, Budgets | undefined>;
-  /** Whether a request may use the headroom of its limits. */
+  /** Whether a request may use the headroom that its limits reserve for priority traffic. */
   priority?: boolean | Getter<Args, boolean | undefined>;
-  /** Lets some requests pass without a take, such as health checks. */
+  /** Return true to let a request, such as a health check, pass without a take. */
   skip?: Getter<Args, boolean>;
-  /** Gives the tokens back for some statuses. It isn't asked if the caller hangs up before the handler has set one. */
+  /**
+   * Return true to refund a request, based on its response status. It isn't called if the caller disconnects before the
+   * handler has set a status.
+   */
   refundIf?: Getter<[status: number, request: Args[0]], boolean>;
-  /** Holds a permit of the policy's concurrency limit until both the handler and the response have ended. */
+  /** Hold a permit from the policy's concurrency limit until both the handler and the response have finished. */
   permit?: boolean;
 }
 
@@ -57,9 +61,9 @@ export class Stack {
   readonly headers: HeaderReport = new HeaderReport();
   readonly charges: Charge[] = [];
   readonly hasLeft: () => boolean;
-  /** Only for wrappers: the charges whose handlers run. They go back only if those pass an inner refusal on. */
+  /** Only for wrappers: the charges whose handlers run. They go back only if those forward an inner rejection. */
   readonly running: Charge[] = [];
-  /** The status with which an inner wrapper has refused the request. */
+  /** The status with which an inner wrapper has rejected the request. */
   refusedWith?: number;
   /** Only for wrappers: whether the handler began after the caller had hung up. */
   beganLate?: boolean;

@@ -4,8 +4,9 @@ import { BlockList, isIP, isIPv4, isIPv6 } from "node:net";
 import { inspect } from "node:util";
 
 /**
- * Keeps a secret, such as an API key, out of the store. It returns the first 32 hex digits of its SHA-256 hash, like
- * the Go client and `/v1/check`, and leaves a missing or empty secret as it is.
+ * Derives a key from a secret, such as an API key, so that the secret is never sent to the cluster. It returns the
+ * first 32 hex digits of the SHA-256 hash, as the Go client and `/v1/check` do. A missing or empty secret is returned
+ * unchanged.
  */
 export function hashed(secret: string): string;
 export function hashed(secret: string | null | undefined): string | null | undefined;
@@ -14,8 +15,8 @@ export function hashed(secret: string | null | undefined): string | null | undef
 }
 
 /**
- * Returns the key for an IP address, which may have a port, or undefined if it is none. For IPv6, that is the /64
- * network, such as `2001:db8:0:1::/64`, because a caller usually owns all addresses in it.
+ * Returns the key for an IP address, with or without a port, or undefined if the input isn't an IP address. For IPv6,
+ * the key is the /64 network, such as `2001:db8:0:1::/64`, because a caller usually owns all addresses in it.
  */
 export function addressKey(address: string | null | undefined): string | undefined {
   const ip = bareAddress(address);
@@ -33,7 +34,7 @@ export function addressKey(address: string | null | undefined): string | undefin
  * Returns the {@link addressKey} of a caller who may be behind proxies. It reads `X-Forwarded-For` from right to left,
  * and stops at the first address that is not a trusted proxy, because callers can forge the rest.
  *
- * @param peer The connection's address. If it is no IP address, the peer counts as a trusted proxy.
+ * @param peer The connection's address. If it isn't an IP address, the peer counts as a trusted proxy.
  * @param trusted The networks of your proxies, such as `["10.0.0.0/8"]`. Without a peer, the header counts only if you
  * pass this; `[]` then stands for a single proxy.
  */
@@ -71,7 +72,7 @@ function bareAddress(address: string | null | undefined): string {
   return (address ?? "").replace(/^\[(.*)\](?::\d+)?$|^([\d.]+):\d+$/, "$1$2").replace(/%.*/, "");
 }
 
-/** What frameworks and databases use as an id. An object, such as a UUID or an ObjectId, needs a `toString`. */
+/** An id from a framework or database. An object, such as a UUID or an ObjectId, must have a `toString` method. */
 export type Id = string | number | bigint | Uint8Array | { toString(): string };
 
 /** Returns an id as text, or undefined if it is none. Bytes that aren't text, as in a binary UUID, become hex. */
@@ -94,7 +95,7 @@ export function isValidKey(text: string): boolean {
   return text !== "" && Buffer.byteLength(text) <= 512 && !NOT_IN_KEYS.test(text);
 }
 
-/** Turns any value into a valid key. A valid key stays as it is, and text that a node would refuse is hashed. */
+/** Turns any value into a valid key. A valid key stays as it is, and text that a node would reject is hashed. */
 export function toKey(value: unknown): string {
   const text = describe(value);
   if (isValidKey(text)) return text;

@@ -1,4 +1,5 @@
-// Node.js drops an unread body when its sender hangs up. Without a limit, a parser would have read it by then.
+// Node.js discards an unread body when the client disconnects. Without the rate limiter's delay, a body parser would
+// already have read it.
 import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
 import { after, afterThisTurn } from "../timers.js";

@@ -1,4 +1,4 @@
-// The part of the middleware that all frameworks on top of node:http share.
+// Middleware logic shared by all frameworks built on node:http.
 import type { ServerResponse } from "node:http";
 import { type Limiter, type Refusal, Stack, STACK } from "./chain.js";
 import type { Charge } from "./charge.js";

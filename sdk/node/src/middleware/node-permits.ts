@@ -1,4 +1,5 @@
-// Ends the permits of a node:http response. The handler's end can't be seen, so the response's end stands for it.
+// Releases the permits of a node:http response. The end of the handler can't be observed, so the end of the response is
+// used instead.
 import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
 import { Readable } from "node:stream";

@@ -1,4 +1,4 @@
-// The part of the middleware that all frameworks with `Request` and `Response` share.
+// Middleware logic shared by all frameworks that use `Request` and `Response`.
 import { onAbort } from "../abort.js";
 import { after } from "../timers.js";
 import { DEFAULT_TTL_MS } from "../transport/hold.js";
@@ -11,9 +11,11 @@ import { type Charge, waitAtMost, type Store } from "./charge.js";
 import { setHeaders } from "./headers.js";
 
 export interface WebOptions<Args extends unknown[]> extends MiddlewareOptions<Args> {
-  /** Returns the caller's IP address, for requests without a key. A `Request` has none, so ask your server. */
+  /**
+   * Returns the caller's IP address, for requests without a key. Get it from your server, since a `Request` has none.
+   */
   address?: (...args: Args) => string | null | undefined;
-  /** Returns the response to a denied request. It gets `Retry-After` and the `RateLimit` headers. */
+  /** Returns a custom response to a denied request. `Retry-After` and the `RateLimit` headers are added to it. */
   onDenied?: Getter<[decision: Decision, ...Args], Response>;
 }
 

@@ -1,4 +1,5 @@
-// A policy's `remember_denials`. internal/steps/denials.go in the Go client explains the rule.
+// Implements a policy's `remember_denials` (cached denials). The Go client's internal/steps/denials.go explains the
+// rule.
 import { afterThisTurn, performance } from "../timers.js";
 import { type Decision, toDecision, type WireDecision, wireOf } from "../types/decision.js";
 import { isDisposable, type TakeOptions } from "../types/request.js";
@@ -39,13 +40,16 @@ function forgetKey(entry: DeniedKey): void {
 
 const nameOf = ({ anonymous, cost = 1 }: TakeOptions): string => `${anonymous === true} ${cost}`;
 
-/** Remembers the takes that the store denies again and again, so that a flood needn't reach it. */
+/** Caches denials that the cluster returns repeatedly, so that a flood doesn't have to reach it. */
 export class Denials {
   readonly #keys = new Map<string, DeniedKey>();
   #sweptAt = 0;
   #nextTurn?: Promise<void>;
 
-  /** Returns a remembered denial, if there is one. It comes in the next turn, so a loop of takes blocks nothing. */
+  /**
+   * Returns a cached denial, if there is one. It resolves in the next event loop iteration, so a loop of takes blocks
+   * nothing.
+   */
   repeat(policy: string, key: string, options: TakeOptions): Promise<Decision> | undefined {
     const entry = this.#find(policy, key);
     const take = entry && isPlain(options) ? entry.takes.get(nameOf(options)) : undefined;
@@ -77,7 +81,7 @@ export class Denials {
     if (entry.takes.size >= MAX_TAKES_OF_KEY && !entry.takes.has(name)) return;
     let times = entry.takes.get(name)?.times ?? [];
     if (times.length < DENIALS_TO_REMEMBER) times = [...times.filter((at) => received - at <= rememberMs), received];
-    const until = sent + Math.min(wire.retry_after_ms - 1, rememberMs); // the store rounds the wait up
+    const until = sent + Math.min(wire.retry_after_ms - 1, rememberMs); // the cluster rounds the wait up
     const kept = { ...wire, headers: options.headers ? { ...wire.headers } : undefined }; // its caller may change them
     entry.takes.set(name, { wire: kept, received, until, overAt: Math.max(received, until) + rememberMs, times });
   }

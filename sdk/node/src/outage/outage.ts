@@ -15,11 +15,11 @@ function canBeTogether(take: Take): boolean {
 
 /**
  * Decides the takes that the cluster can't. A middleware's permit counts as a take. All other calls fail, because only
- * the store can tell or keep a state. "open" allows what has no `also`. "policy" follows internal/steps/outage.go,
+ * the cluster can tell or keep a state. "open" allows what has no `also`. "policy" follows internal/steps/outage.go,
  * without its buckets in memory. The first row that matches applies:
  *
  *     a node has applied the policies' rules          fails
- *     the store would refuse the budgets together     fails
+ *     the cluster would reject the budgets together   fails
  *     each budget is off or exempt                    allowed
  *     it is in an atomic batch                        the batch fails
  *     a banned key's policy is open, local or soft    denied

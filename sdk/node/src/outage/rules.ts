@@ -7,7 +7,7 @@ const ANONYMOUS = ":anonymous";
 
 export type Take = Budget & BudgetOptions;
 
-/** What the store has last said about a budget. An unknown policy is `closed`. */
+/** What the cluster has last said about a budget. An unknown policy is `closed`. */
 export interface Rule {
   onUnavailable: "closed" | "open" | "local" | "off";
   forMs?: number;

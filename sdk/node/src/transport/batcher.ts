@@ -40,7 +40,7 @@ interface BatchOptions {
   passes: () => boolean;
 }
 
-/** Combines the takes of one turn of the event loop into batches. It never waits for more. */
+/** Combines the takes of one event loop iteration into batches. It never waits for more. */
 export class Batcher {
   readonly #cluster: Cluster;
   readonly #unsafe: boolean;
@@ -161,7 +161,7 @@ export class Batcher {
     for (const result of results) {
       if ("mode" in result && result.policy) this.#cluster.leaders.noteMode(result.policy, result.mode);
     }
-    // The node may be cut off from the others.
+    // The node may be partitioned from the others.
     if (answers.some((answer) => answer instanceof RlstoreError && isOutage(answer))) this.#cluster.moveOn(endpoint);
     if (results.some((result) => "source" in result && result.source === "store")) this.#cluster.health.served();
     return answers;

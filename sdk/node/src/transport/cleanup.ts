@@ -108,8 +108,8 @@ export class Cleanup {
   }
 
   /**
-   * Sends a refund that fails under every policy, and that no failure rule decides. A shard checks the request id
-   * first, so the error shows if it is known.
+   * Sends a refund that fails under every policy, and to which no outage fallback applies. A shard checks the request
+   * id first, so the error shows if it is known.
    */
   async #hasArrived(body: string, until: number): Promise<boolean> {
     const { policy, key, anonymous, request_id } = JSON.parse(body) as Record<string, unknown>;

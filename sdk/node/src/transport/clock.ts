@@ -1,13 +1,13 @@
 import { after, afterThisTurn, performance } from "../timers.js";
 
-// A call gets at least this many turns of the event loop, however long they take. Connecting with TLS needs about six.
+// A call gets at least this many event loop iterations, however long they take. Connecting with TLS needs about six.
 const MIN_TURNS = 20;
 
 /**
  * Measures the time that counts against the cluster. While this process blocks its event loop, it can neither send a
  * request nor read an answer, so the clock stands still. It notices that from a timer that fires late.
  *
- * Each turn of the loop still counts a little, so that calls also time out in a process that is always busy.
+ * Each loop iteration still counts a little, so that calls also time out in a process that is always busy.
  */
 export class Clock {
   readonly #maxStepMs: number; // the most that the clock advances between two ticks

@@ -9,12 +9,12 @@ import { enoughAttempts, tlsMistake } from "./tls.js";
 import { SLOW_MEMORY_MS, Watch } from "./watch.js";
 
 export const ATTEMPT_MS = 1000; // then another node gets a chance, even if this one says that it is ready
-const SLOW_ATTEMPT_MS = 5000; // replaces it while the store is slow; a node gives up then, too
+const SLOW_ATTEMPT_MS = 5000; // replaces it while the cluster is slow; a node gives up then, too
 const NEARLY_LATE_MS = 0.7 * ATTEMPT_MS; // a node gives up a little before the attempt does
 export const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not applied" into "unknown"
 const SLOW_MS = 300; // an attempt that waits longer may be the first of an outage
 const MAX_PAUSE_MS = 250; // between attempts; short, so that calls go on soon after an election
-const QUICK_ATTEMPTS = 6; // they outlast a failover. After them, a node that refuses gets its Retry-After of a second
+const QUICK_ATTEMPTS = 6; // they outlast a failover. After them, a rejection's Retry-After of a second is honored
 const REFUSAL_INTERVAL_MS = 1200;
 
 // A shard forgets a request id after five minutes, and maybe a disposable one after 30 seconds. Retries must end first.
@@ -71,7 +71,7 @@ export class Cluster {
   }
 
   /**
-   * Returns how long the next attempt of a call may take. Both arguments are times of the {@link Clock}. If the store
+   * Returns how long the next attempt of a call may take. Both arguments are times of the {@link Clock}. If the cluster
    * is slow, another node is no faster, so a short attempt would only be charged without getting its answer.
    */
   attemptMs(deadline: number, now: number = this.clock.now()): number {
@@ -88,7 +88,7 @@ export class Cluster {
   async post<T>(attempt: Attempt, endpoint: Endpoint = this.choose()): Promise<T> {
     const watch = this.#watch;
     const start = this.clock.now();
-    // Behind one address, a long listing looks like a silent node.
+    // Behind one address, a long listing looks like an unresponsive node.
     const isListing = attempt.timeoutMs > SLOW_ATTEMPT_MS;
     const isLate = () => !isListing && this.clock.now() - start > NEARLY_LATE_MS;
     const mustStay = isListing && this.#endpoints.length === 1;
@@ -135,7 +135,7 @@ export class Cluster {
     const idLifeMs = repeat === "disposable" ? DISPOSABLE_TIMEOUT_MS : MAX_TIMEOUT_MS;
     let deadline = this.clock.now(start) + Math.min(this.timeoutMs, withinMs, idLifeMs);
     let sendBy = start + withinMs;
-    let unknown = false; // once an attempt may have been applied, no later refusal can rule that out
+    let unknown = false; // once an attempt may have been applied, no later rejection can rule that out
     let overQuota: RlstoreError | undefined; // a later timeout must not hide it, or the take could fail open
     let hasAnswer = false;
     try {
@@ -155,7 +155,7 @@ export class Cluster {
           const error = mistake ?? asSilence(failure);
           if (unknown) sendBy = Math.min(sendBy, start + idLifeMs);
           if (error.code === "too-many-requests") overQuota = error;
-          if (error.code === "no-leader") this.#slowUntil = -Infinity; // that node may be cut off, so try others soon
+          if (error.code === "no-leader") this.#slowUntil = -Infinity; // it may be partitioned, so try others soon
           if (whyUndecided(error) === "awaits-restore") { // the nodes are ready, but a retry won't help
             this.health.awaitRestore();
             throw withOutcome(error, unknown);
@@ -218,7 +218,7 @@ function isUnanswered(error: RlstoreError): boolean {
   return error.code === "unavailable" || error.code === "tls";
 }
 
-/** One node's TLS error counts as its silence. It must not keep a take from failing open when the others are down. */
+/** One node's TLS error counts as no response. It must not keep a take from failing open when the others are down. */
 function asSilence(error: RlstoreError): RlstoreError {
   if (error.code !== "tls") return error;
   return new NotAppliedError("unavailable", error.message, { retryable: true, cause: error });

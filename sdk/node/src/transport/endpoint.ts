@@ -11,9 +11,11 @@ import { adviceFor, Failures, isPlainText, isTlsError } from "./tls.js";
 export interface ConnectionOptions {
   /** An access token. */
   token?: string;
-  /** The CAs to trust for https endpoints, as PEM. By default, those of Node.js. */
+  /** The CA certificates to trust for https endpoints, in PEM format. By default, Node.js's CAs are trusted. */
   ca?: string | Buffer;
-  /** Also send the token to http endpoints on other machines. Use it only if something else encrypts the connection. */
+  /**
+   * Allow sending the token to http endpoints on other machines. Use it only if something else encrypts the connection.
+   */
   plainToken?: boolean;
 }
 
@@ -28,9 +30,9 @@ export interface Attempt {
   sendBy?: number;
   /** How many attempts its call has had before. */
   tries?: number;
-  /** The request must not be repeated, so once it is sent, it waits even for a silent node. */
+  /** The request must not be repeated, so once it is sent, it waits even for an unresponsive node. */
   unsafe?: boolean;
-  /** Is called while its node is silent in an outage. Reports whether a rule will decide it, so it needn't wait. */
+  /** Called while the node is unresponsive in an outage. Reports whether a fallback applies, so it needn't wait. */
   passes?: () => boolean;
   headers?: OutgoingHttpHeaders;
   signal?: AbortSignal;

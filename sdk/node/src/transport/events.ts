@@ -6,15 +6,15 @@ import { ATTEMPT_MS, type Cluster } from "./cluster.js";
 import type { Endpoint } from "./endpoint.js";
 
 export interface EventsOptions {
-  /** Start with the events that a node remembers, which are the last 1024. */
+  /** Start with the node's recent events. A node retains the last 1024. */
   past?: boolean;
-  /** Ends the loop. */
+  /** Ends the stream when it aborts. */
   signal?: AbortSignal;
 }
 
-/** Something that has happened in the cluster. Which fields it has depends on its type. */
+/** A cluster event. Its `type` determines which other fields are set. */
 export interface ClusterEvent {
-  /** Such as `warning`, `policy` or `leader`. After `gap` or `slow`, events may be missing or repeated. */
+  /** For example `warning`, `policy` or `leader`. After `gap` or `slow`, events may be missing or repeated. */
   type: string;
   at?: Date;
   shard?: number;

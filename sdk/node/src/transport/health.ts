@@ -3,7 +3,7 @@ import type { Clock } from "./clock.js";
 import type { Endpoint } from "./endpoint.js";
 
 const PROBE_TIMEOUT_MS = 1000;
-const VERDICT_MS = 500; // a node that is silent for this long isn't ready, but its answer still counts if it comes
+const VERDICT_MS = 500; // a node that is unresponsive for this long isn't ready, but a late answer still counts
 const PAUSE_MS = 250; // between rounds of probes; the process may exit in it
 const EVIDENCE_MS = 2500; // longer than two rounds; older evidence means that this process was frozen
 

@@ -8,35 +8,35 @@ import { type Ending, finalError, type Retries } from "./retries.js";
 
 export const DEFAULT_TTL_MS = 30_000;
 
-/** Allows one piece of work under a concurrency limit. */
+/** A slot in a concurrency limit, which `withPermit` passes to your work. */
 export interface Permit {
   readonly decision: Decision;
   /**
-   * Aborts if the client can't renew in time, so that others may get the permit, and with the call's own `signal`. Pass
-   * it on to your work.
+   * Aborts when the call's own `signal` does, or when the client can't renew in time and another caller may get the
+   * permit. Pass it to your work so that the work stops in both cases.
    */
   readonly signal: AbortSignal;
 }
 
 /** The result of a commit. All numbers are 0 if the cluster holds nothing, for example with enforcement off. */
 export interface Settlement {
-  /** The final cost. With a cost per limit, the numbers describe the limit with the highest estimate. */
+  /** The final cost. With per-limit costs, all numbers describe the limit with the highest estimate. */
   committed: number;
-  /** Tokens that came back, because the estimate was too high. */
+  /** The tokens refunded because the estimate was too high. */
   refunded: number;
   /** Tokens that were charged in addition to the estimate. */
   charged: number;
-  /** An earlier commit or attempt had already settled the reservation at this cost. */
+  /** Whether an earlier commit or attempt had already settled the reservation at this cost. */
   duplicate: boolean;
-  /** Lets `refund` undo the final cost. A commit has one if a policy has `keep` or credits. */
+  /** Pass this to `refund` to undo the final cost. A commit has a receipt if a policy uses `keep` or credits. */
   receipt?: string;
 }
 
-/** Tokens that were charged as an estimate. */
+/** An estimated charge, which `withReservation` passes to your work. Call `commit` once you know the real cost. */
 export interface Reservation extends Permit {
   /**
-   * Replaces the estimate with the real cost, which may be 0 or more than the estimate, and ends the reservation.
-   * In an outage it throws an `OutcomeUnknownError`, and the client keeps trying until the reservation expires.
+   * Replaces the estimate with the real cost and ends the reservation. The cost may be 0 or exceed the estimate. During
+   * an outage, it throws an `OutcomeUnknownError` and the client keeps retrying until the reservation expires.
    */
   commit(cost: number | Costs): Promise<Settlement>;
 }

@@ -3,19 +3,19 @@ import { afterThisTurn, type Cancel, performance } from "../timers.js";
 import { keyIn, NO_KEY } from "../types/request.js";
 import type { Clock } from "./clock.js";
 
-// Of queued calls that have a key. Their responses make a turn of the event loop longer, and every request needs a few.
+// Of queued calls that have a key. Their responses lengthen an event loop iteration, and every request needs a few.
 const MAX_PER_TURN = 16;
 
 type Waiter = () => void;
 
 /**
  * Holds back calls that would each need a TLS handshake, because hundreds at once block the event loop for seconds.
- * Calls without a key, such as releases and renewals, go first. The keys take turns, so a flood delays only its own.
+ * Calls without a key, such as releases and renewals, go first. Keys go round-robin, so a flood delays only itself.
  */
 export class ConnectionQueue {
   readonly #clock: Clock;
   readonly #hasRoom: () => boolean;
-  readonly #byKey = new Map<string, Set<Waiter>>(); // in the order of their turns
+  readonly #byKey = new Map<string, Set<Waiter>>(); // in round-robin order
   #answeredAt = -Infinity; // on the clock
   #isFlushDue = false;
 
@@ -82,7 +82,7 @@ export class ConnectionQueue {
     const waiters = this.#byKey.get(key)!;
     const [first] = waiters;
     this.#byKey.delete(key);
-    this.#byKey.set(key, waiters); // its next turn comes last
+    this.#byKey.set(key, waiters); // it moves to the back
     this.#remove(key, first!);
     first!();
   }

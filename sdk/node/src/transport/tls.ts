@@ -40,7 +40,7 @@ export class Failures {
   }
 }
 
-/** Returns a TLS error if more endpoints have one than are silent, or as many as are closed. */
+/** Returns a TLS error if more endpoints have one than are unresponsive, or as many as are closed. */
 export function tlsMistake(endpoints: readonly { failures: Failures }[]): RlstoreError | undefined {
   const errors = endpoints.flatMap(({ failures }) => failures.tlsError ?? []);
   const others = endpoints.filter(({ failures }) => !failures.tlsError);

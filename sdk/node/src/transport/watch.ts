@@ -2,7 +2,7 @@ import { performance } from "../timers.js";
 import type { Clock } from "./clock.js";
 import type { Endpoint } from "./endpoint.js";
 
-const PATIENCE_MS = 150; // at least; twice this is about the time after which a cluster replaces a silent leader
+const PATIENCE_MS = 150; // at least; twice this is about the time after which a cluster replaces an unresponsive leader
 const PROBE_TIMEOUT_MS = 1000;
 const MAX_PATIENCE_MS = 500; // however slow a node has been, it can answer a probe in this time
 export const SLOW_MEMORY_MS = 10_000;
@@ -19,13 +19,13 @@ class NodeRecord {
   leftAt = -Infinity;
   nextProbeAt = -Infinity;
   silentProbes = 0; // on new connections, since the last answer
-  slow = { at: -Infinity, ms: 0 }; // the latest answer that took longer than a silent connection is waited for
+  slow = { at: -Infinity, ms: 0 }; // the latest answer that took longer than an unresponsive connection is waited for
   failedAt = -Infinity; // a time of `performance.now()`; a node that didn't answer is avoided until it does
 }
 
 /**
- * Chooses the endpoint, and tells a silent node from a slow one. It uses the endpoints in a random order, to spread
- * clients, and stays with one while that works.
+ * Chooses the endpoint, and tells an unresponsive node from a slow one. It uses the endpoints in a random order,
+ * to spread clients, and stays with one while that works.
  *
  * If a request waits and its node has said nothing for a while, the client asks that node whether it is ready. After
  * the same time again, it asks the other nodes. It leaves only if one of them does better, despite that head start. So
@@ -153,7 +153,7 @@ export class Watch {
     if (now >= quietSince + patienceMs) void this.#probe(endpoint);
     const overdueAt = quietSince + 2 * patienceMs;
     if (now < overdueAt) return undefined;
-    const silent = own.answeredAt <= quietSince; // otherwise it isn't ready, and may be cut off from its cluster
+    const silent = own.answeredAt <= quietSince; // otherwise it isn't ready, and may be partitioned from its cluster
     for (const [other, record] of this.#records) {
       if ((silent ? record.answeredAt : record.servedAt) >= overdueAt) return other;
     }

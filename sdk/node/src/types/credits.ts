@@ -1,10 +1,12 @@
 import { check, checkCount, checkKey, checkPolicy, encodeMoment, isText, type Moment } from "./request.js";
 
 export interface CreditOptions {
-  /** Such as the id of the payment. A key gets each id only once, so the call is safe to repeat. */
+  /**
+   * Identifies the grant, for example by a payment id. Each id is applied once per key, so the call is safe to repeat.
+   */
   id: string;
   amount: number;
-  /** Never by default. */
+  /** When the credits expire. By default, they never do. */
   expiresAt?: Moment | null;
   reason?: string;
 }
@@ -15,7 +17,7 @@ export interface Grant {
   id: string;
   amount: number;
   remaining: number;
-  /** Includes open reservations. */
+  /** The credits spent, including those held by open reservations. */
   spent: number;
   expired: number;
   voided: number;
@@ -25,18 +27,18 @@ export interface Grant {
 
 /** A grant after it was added or voided. */
 export interface CreditChange extends Grant {
-  /** Of all grants of the key. */
+  /** The key's balance across all of its grants. */
   balance: number;
-  /** An earlier call had already made this change, or an earlier attempt of this call. */
+  /** Whether an earlier call, or an earlier attempt of this call, had already made this change. */
   duplicate: boolean;
 }
 
-/** The credits of one key, or their sums over all keys. */
+/** The credits of one key, or the totals over all keys. */
 export interface CreditList {
   balance: number;
   /** Tokens that were served beyond the allowance and the credits. */
   debt: number;
-  /** By key, then oldest first. */
+  /** The grants, sorted by key and then oldest first. */
   grants: Grant[];
 }
 

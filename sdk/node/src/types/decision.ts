@@ -7,26 +7,29 @@ export interface LimitState {
   retryAfterMs: number;
   /** Time until the bucket is full. */
   resetAfterMs: number;
-  /** Only in a peek: the tokens used, which may exceed `limit`. */
+  /** The tokens used, which may exceed `limit`. Only set by `peek`. */
   used?: number;
 }
 
 /** The state of a key. If its policy has several limits, the fields describe the one that is closest to denying. */
 export interface State extends LimitState {
-  /** What decided. With `open` and `off`, nothing was counted, and `limit` may be 0. */
+  /** Where the decision came from. With `open` and `off`, nothing was counted and `limit` may be 0. */
   source: "store" | "overflow" | "lease" | "soft" | "local" | "open" | "off" | "override" | "remembered";
-  /** Each limit, if the policy has several. A peek also lists a single one. */
+  /** The state of each limit, if the policy has several. `peek` fills this in even for a single limit. */
   limits: (LimitState & { name: string })[];
-  /** The key's balance, if a limit has credits. That limit's `remaining` includes them. */
+  /** The key's credit balance, if one of its limits uses credits. That limit's `remaining` includes the balance. */
   credits?: number;
   /**
-   * Only with `also`: each budget, with the request's own first. The other fields then describe the one with the
-   * longest wait, or else the tightest one.
+   * The state of each budget, starting with the request's own. Only set with `also`. The other fields then describe the
+   * budget with the longest wait or, if none has a wait, the tightest budget.
    */
   budgets?: BudgetState[];
-  /** Only with `also`: that budget's policy. It may differ from the request's, which is what a refund needs. */
+  /**
+   * The policy of the budget that this state describes. Only set with `also`. It may differ from the request's policy,
+   * so pass the request's policy to `refund`, not this one.
+   */
   policy?: string;
-  /** Only with `also`: that budget's key. */
+  /** The key of the budget that this state describes. Only set with `also`. */
   key?: string;
 }
 
@@ -36,24 +39,30 @@ export interface BudgetState extends Omit<State, "budgets"> {
   key: string;
 }
 
-/** The answer to a take. */
+/** The result of a take. Check `allowed` before doing the work. */
 export interface Decision extends State {
   allowed: boolean;
-  /** The take would have been denied, but enforcement is `shadow`. Limits are only charged with `shadowedBy`. */
+  /**
+   * Whether the take was allowed only because of shadow mode. In that case, the limits are charged only if `shadowedBy`
+   * is set.
+   */
   shadowed: boolean;
-  /** The limit that would have denied the take, if only that limit's enforcement is `shadow`. */
+  /** The limit that would have denied the take, if only that limit is in shadow mode. */
   shadowedBy?: string;
-  /** The cluster had seen the request id before, so this is the original decision. */
+  /** Whether the cluster had already seen the request id and returned the original decision. */
   duplicate: boolean;
-  /** Lets a refund undo exactly this take. It has one with `keep`, credits or `maxWaitMs`, or if it failed open. */
+  /**
+   * Pass this to `refund` to undo exactly this take. A take has a receipt if it involves `keep`, credits or
+   * `maxWaitMs`, or if it failed open.
+   */
   receipt?: string;
   /** Headers for your own response: `Retry-After` if denied, and the `RateLimit` headers if you asked for them. */
   headers: Record<string, string>;
 }
 
-/** The answer to a refund. */
+/** The result of a refund: the key's new state and the number of tokens returned. */
 export interface Refund extends State {
-  /** Less than the cost if the bucket became full. */
+  /** The tokens returned to the bucket, which is less than the cost if the bucket became full. */
   refunded: number;
 }
 

@@ -1,7 +1,7 @@
 import { NotAppliedError } from "../errors.js";
 import { check, checkCount, checkKey, checkPolicy, encodeMoment, isText, type Moment } from "./request.js";
 
-/** A limit as a policy document has it, such as `{ rate: 100, per: "1m" }`. */
+/** A limit in the format of a policy document, such as `{ rate: 100, per: "1m" }`. */
 export interface Limit {
   name?: string;
   algorithm?: "token_bucket" | "fixed_window" | "first_use_window" | "sliding_window" | "concurrency";
@@ -10,41 +10,50 @@ export interface Limit {
   burst?: number;
   max?: number;
   unit?: string;
-  /** Such as `"80%"` or `"80%,100%"`. */
+  /** The usage thresholds that trigger a warning, such as `"80%"` or `"80%,100%"`. */
   warn_at?: string;
   headroom?: string;
   credits?: boolean;
-  /** The limit denies nothing. An override doesn't inherit this. */
+  /** Allow takes beyond the limit instead of denying them. Overrides don't inherit this field. */
   overage?: boolean;
   enforcement?: string;
   keep?: number;
   starts_on?: number;
 }
 
-/** Names an override. Set one of the two. */
+/** Identifies an override. Set either `key` or `network`. */
 export interface OverrideId {
   /** A key, or a pattern such as `vip:*`. */
   key?: string;
-  /** Such as `10.0.0.0/8`. */
+  /** A network in CIDR notation, such as `10.0.0.0/8`. */
   network?: string;
 }
 
 export interface OverrideOptions extends OverrideId {
-  /** They replace all limits of the policy, unless `merge` is set. */
+  /** Custom limits. They replace all of the policy's limits unless `merge` is set. */
   limits?: readonly Limit[];
-  /** Change only the named fields of the named limits. Without `ttlMs` or `until`, the key leaves its plan. */
+  /** Change only the given fields of the named limits. Without `ttlMs` or `until`, this takes the key off its plan. */
   merge?: boolean;
-  /** Instead of `limits`: one of the policy's plans. */
+  /** The name of one of the policy's plans. Use it instead of `limits`. */
   plan?: string;
-  /** With `plan`: the day on which the key's month starts. By default, the key keeps its day. */
+  /** The day on which the key's month starts. Requires `plan`. By default, the key keeps its current day. */
   startsOn?: number | string;
-  /** Instead of `limits`: allow or deny all takes. A ban denies them too, and stays above all other overrides. */
+  /**
+   * Allow or deny all takes, instead of setting `limits`. `ban` also denies them, and takes precedence over all other
+   * overrides.
+   */
   action?: "allow" | "deny" | "ban";
-  /** Remove the override after this time; never by default. */
+  /** How long the override lasts. By default, it never expires. */
   ttlMs?: number;
-  /** Instead of `ttlMs`: a time, or `"renewal"` for the end of the key's current window of its billed limit. */
+  /**
+   * When the override expires, as an alternative to `ttlMs`. `"renewal"` means the end of the current window of the
+   * key's billed limit.
+   */
   until?: Moment;
-  /** With `plan`, and `ttlMs` or `until`: the plan that follows. By default, it is the key's plan so far. */
+  /**
+   * The plan to switch to when this one expires. Requires `plan` and either `ttlMs` or `until`. By default, the key
+   * reverts to its previous plan.
+   */
   then?: string;
   reason?: string;
 }
@@ -52,23 +61,29 @@ export interface OverrideOptions extends OverrideId {
 export type PlanOptions = Pick<OverrideOptions, "startsOn" | "ttlMs" | "until" | "then" | "reason">;
 export type BanOptions = Pick<OverrideOptions, "ttlMs" | "until" | "reason">;
 
-/** An override as the cluster has stored it. */
+/** An override as stored in the cluster. */
 export interface Override extends Omit<OverrideOptions, "ttlMs" | "then" | "merge"> {
   startsOn?: number;
-  /** Missing if it never expires. */
+  /** The time until the override expires, or undefined if it never does. */
   expiresInMs?: number;
   until?: Date;
   author?: string;
   at?: Date;
-  /** The policy's revision after the last change of this override. */
+  /** The policy's revision after this override was last changed. */
   revision: number;
-  /** What the key returns to after this temporary override. */
+  /** The override that the key reverts to when this temporary one expires. */
   next?: Override;
-  /** `rlstore policy apply` has set the plan or the ban. */
+  /** Whether the plan or ban was set by `rlstore policy apply`. */
   fromFile?: boolean;
-  /** Only in the result of a write: what it has ended for good, such as a trial, a deny or the key's own limits. */
+  /**
+   * The overrides that this write permanently replaced, such as a trial, a deny or custom limits. Only set in the
+   * result of a write.
+   */
   replaced?: Override[];
-  /** Only in the result of a write: the billed limits that the key has lost, or whose overage it has lost. */
+  /**
+   * The billed limits that this write removed from the key, or whose overage it removed. Only set in the result of a
+   * write.
+   */
   dropped?: string[];
 }
 

@@ -29,7 +29,7 @@ export function refundsOf({ policy, key, options, decision, since }: Take): Refu
   const { receipt, budgets = [decision] } = decision;
   const { cost, costs, anonymous, also = [] } = options;
   if (!wasCharged(decision)) return [];
-  // The store knows the take's window, and takes back the usage even if that has ended.
+  // The cluster knows the take's window, and takes back the usage even if that has ended.
   if (receipt) return [[policy, key, { anonymous, also, receipt }]];
   const terms = budgets.map((budget) => termsOf(budget, performance.now() - since));
   if (costs && also.length > 0) {

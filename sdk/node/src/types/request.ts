@@ -5,63 +5,66 @@ import { NotAppliedError } from "../errors.js";
 /** A cost for each limit of a policy, such as `{ tokens: 1200, requests: 1 }`. */
 export type Costs = Record<string, number>;
 
-/** A point in time. A number is a Unix time in seconds, and text is as in the HTTP API. */
+/** A point in time: a `Date`, a Unix time in seconds, or a string in a format that the HTTP API accepts. */
 export type Moment = Date | number | string;
 
 export interface KeyOptions {
-  /** The key has no identity, for example because it is an address. The policy may have separate limits for it. */
+  /** Marks a key that doesn't identify a user, such as an IP address. A policy can limit such keys separately. */
   anonymous?: boolean;
 }
 
-/** A further policy and key that a request must fit. */
+/** An additional policy and key to check and charge. */
 export interface Budget {
   policy: string;
   key: string;
 }
 
 export interface BudgetOptions extends KeyOptions {
-  /** Up to seven further budgets: all are charged, or none. All keys need the same `{tag}`. */
+  /** Up to seven additional budgets. Either all are charged or none is. All keys must have the same `{tag}`. */
   also?: readonly Budget[];
-  /** The request may use the headroom of its limits. */
+  /** Allows the request to use the headroom that its limits reserve for priority traffic. */
   priority?: boolean;
 }
 
 export interface CostOptions extends BudgetOptions {
-  /** Tokens; 1 by default. */
+  /** The number of tokens. The default is 1. */
   cost?: number;
   costs?: Costs;
 }
 
 export interface ChargeOptions extends CostOptions {
   /**
-   * Calls with the same id are charged once. By default, each call gets a new one. That still lets a lease or a soft
-   * bucket decide a take, and a retry of such a take is charged again. With `false`, the client doesn't retry an
-   * attempt whose outcome is unknown.
+   * An idempotency key: calls with the same id are charged once. By default, each call gets a new id. A take with a
+   * default id can still be served from memory by a lease or a soft bucket, and a retry of such a take is charged
+   * again. With `false`, the client doesn't retry an attempt whose outcome is unknown.
    */
   requestId?: string | false;
 }
 
 export interface OverdrawOptions extends ChargeOptions {
-  /** Charge the take even if it is denied, for work that is already done. Not in an atomic batch. */
+  /** Charge the take even if it is denied. Use it for work that is already done. Not allowed in an atomic batch. */
   overdraw?: boolean;
 }
 
 export interface WaitOptions {
-  /** Wait up to this long, at most a day. The wait doesn't count toward the client's `timeoutMs`. */
+  /** How long to wait instead of being denied, up to a day. This doesn't count toward the client's `timeoutMs`. */
   maxWaitMs?: number;
-  /** The call throws the signal's reason at once, and gives back a turn, a permit or a take with a receipt. */
+  /**
+   * Cancels the call, which immediately throws the signal's reason. A turn, a permit or a take with a receipt that the
+   * call has already obtained is rolled back.
+   */
   signal?: AbortSignal;
 }
 
 export interface TakeOptions extends OverdrawOptions, WaitOptions {
-  /** Ask for the `RateLimit` headers in {@link Decision.headers}. */
+  /** Include the `RateLimit` headers in {@link Decision.headers}. */
   headers?: boolean;
 }
 
 export interface RefundOptions extends ChargeOptions {
-  /** {@link Decision.receipt}. The refund then undoes only that take, and all of it unless you set a cost. */
+  /** The take's {@link Decision.receipt}. The refund then undoes only that take, in full unless you set a cost. */
   receipt?: string;
-  /** Give up after this time, if that is before the client's `timeoutMs`; for example, when a window ends. */
+  /** A shorter time limit than the client's `timeoutMs`, for example the time until the window ends. */
   withinMs?: number;
 }
 
@@ -97,7 +100,7 @@ export function encodeTake(policy: string, key: string, options: OverdrawOptions
 
 /**
  * Returns a request as JSON. Nodes check the values, but JSON of the wrong shape or size would fail a whole batch, so
- * it is refused here.
+ * it is rejected here.
  */
 export function encode(policy: string, key: string, options: ChargeOptions, ttlMs?: number): string {
   const { cost, costs, anonymous, also, priority, requestId = newId() } = options;
@@ -146,7 +149,7 @@ export function encodeCommit(cost: number | Costs): string {
   return JSON.stringify(typeof cost === "number" ? { cost } : { costs: cost });
 }
 
-/** Refuses a call before it is sent, unless `ok`. */
+/** Rejects a call before it is sent, unless `ok`. */
 export function check(ok: boolean, message: string): void {
   if (!ok) throw new NotAppliedError("invalid-request", message);
 }

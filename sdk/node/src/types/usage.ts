@@ -1,63 +1,66 @@
 import { encodeMoment, type Moment } from "./request.js";
 
-/** Selects the rows of `Client.usage`. */
+/** Filters for `Client.usage`. */
 export interface UsageOptions {
   limitName?: string;
-  /** Only keys that begin with this. */
+  /** Only keys with this prefix. */
   prefix?: string;
   /** Only this key. */
   key?: string;
-  /** Only keys that contain this, in upper or lower case. */
+  /** Only keys that contain this text, ignoring case. */
   search?: string;
-  /** Only rows that have used more than this share of their limit, such as `"80%"`. */
+  /** Only rows that have used more than this percentage of their limit, such as `"80%"`. */
   above?: string;
   /** `"current"` (default), `"previous"`, `"all"`, or a date or time inside the window. */
   window?: Moment;
   /**
-   * Instead of `window`: only finished rows whose end is after this. A job that passes the `endedBy` of its last
-   * list gets each row once.
+   * Only rows whose window ended after this time. Use it instead of `window`. A billing job that passes the `endedBy`
+   * of its previous result receives each row once.
    */
   endedAfter?: Moment;
-  /** Instead of `window`: only finished rows whose end is not after this; now by default. */
+  /** Only rows whose window ended at or before this time, which defaults to now. Use it instead of `window`. */
   endedBy?: Moment;
-  /** How many rows; 1000 by default. */
+  /** The maximum number of rows. The default is 1000. */
   limit?: number;
 }
 
-/** What one key has used of one limit in one window. */
+/** One key's usage of one limit in one window. */
 export interface Usage {
   key: string;
   limitName: string;
-  /** It may exceed `limit`. */
+  /** The tokens used, which may exceed `limit`. */
   used: number;
-  /** Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`. */
+  /** Leased tokens whose use was never reported, for example because a process was killed. Not included in `used`. */
   unconfirmed: number;
   /**
-   * The part of `used` that the limit has covered. With `keep` or credits, it adds up to `used` with `fromCredits`,
-   * `owed` and `overage`. Each of the four is missing if it is 0.
+   * The part of `used` that the limit covered. With `keep` or credits, `included`, `fromCredits`, `owed` and `overage`
+   * add up to `used`. Each of the four is omitted if it is 0.
    */
   included?: number;
-  /** The part of `used` that credits have paid for. */
+  /** The part of `used` that was paid for with credits. */
   fromCredits?: number;
-  /** The part of `used` that is a debt. Later credits or allowances will pay it. */
+  /** The part of `used` that is debt, to be paid from later credits or allowances. */
   owed?: number;
-  /** The part of `used` that nothing has covered, and that rlstore won't collect. Bill this. */
+  /** The part of `used` that nothing covered and that rlstore won't collect. Bill the customer for this. */
   overage?: number;
   limit: number;
-  /** Only a `fixed_window` limit has a window. */
+  /** The start of the window. Only `fixed_window` limits have one. */
   windowStart: Date | null;
   windowEnd: Date | null;
-  /** The row has the tokens of keys that had no bucket of their own. */
+  /** Whether this row counts the tokens of keys that shared the overflow bucket instead of having their own. */
   overflow: boolean;
 }
 
 export interface UsageList {
   usage: Usage[];
-  /** How many rows match, including those beyond `limit`. */
+  /** The number of matching rows, including those beyond `limit`. */
   total: number;
-  /** With `endedAfter` or `endedBy`: up to when the rows have ended. */
+  /** The cutoff time of this listing. Only set with `endedAfter` or `endedBy`. */
   endedBy?: Date;
-  /** Why rows may be missing or too low: a shard was left out of a key's listing, or they are no longer kept. */
+  /**
+   * Reasons why rows may be missing or too low: a shard was omitted from a key's listing, or the rows are no longer
+   * retained.
+   */
   incomplete?: string[];
 }
 

@@ -37,7 +37,7 @@ export class Forecast {
     this.#roundTripMs = Math.min(performance.now() - sent, 100);
   }
 
-  /** Whether the turn is so far off that the store would deny a take that doesn't wait. */
+  /** Whether the turn is so far off that the cluster would deny a take that doesn't wait. */
   get isStalled(): boolean {
     return this.turn - performance.now() > 500;
   }

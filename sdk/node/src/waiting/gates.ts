@@ -1,8 +1,8 @@
-// Reads from a decision what a line needs to know.
+// Extracts from a decision the information that a line of waiting calls needs.
 import { type Decision, type Gate, type State, type WireDecision, wireOf, type WireState } from "../types/decision.js";
 import type { Costs } from "../types/request.js";
 
-const TOP_UP_MS = 60_000; // the wait that the store names if it takes a top-up, which may come at any time
+const TOP_UP_MS = 60_000; // the wait that the cluster names if it takes a top-up, which may come at any time
 
 export interface Price {
   cost: number;
@@ -24,7 +24,7 @@ export function gatesOf(wire: WireDecision): Gate[] {
   });
 }
 
-/** In shadow mode, the store still names a wait, but nothing holds the take back. */
+/** In shadow mode, the cluster still names a wait, but nothing holds the take back. */
 export function waitMsOf(wire: WireDecision): number {
   return wire.gates?.length === 0 ? 0 : wire.wait_ms ?? 0;
 }

@@ -1,4 +1,5 @@
-// A backlog waits in its own process. client/internal/line in the Go client explains the rules and the numbers.
+// Queues a backlog of waiting calls in the process that made them. The Go client's client/internal/line explains the
+// rules and the constants.
 import type { DeniedError } from "../errors.js";
 import { after, performance } from "../timers.js";
 import { type Decision, type State, wireOf } from "../types/decision.js";
@@ -22,7 +23,7 @@ export interface Wish extends Price {
   terms?: string;
 }
 
-/** Returns undefined if the store doesn't answer. */
+/** Returns undefined if the cluster doesn't answer. */
 type Peek = () => Promise<State | undefined>;
 
 /** A place in a ring. A Set would be slow, because it searches for its first member. */
@@ -89,7 +90,7 @@ export class Line {
   #forecast = new Forecast();
   #firstEnd = 0; // no judged call in the queue runs out of time before it
   #hasUnjudged = false; // a call has joined while the forecast could say nothing
-  #hasWaited = false; // the store has made a call wait
+  #hasWaited = false; // the cluster has made a call wait
   #hasNews = false; // something has come back since the last ask
   #isInOutage = false;
   #beforeOutage = 0; // the number of the last call that had joined when the first request of the outage was sent

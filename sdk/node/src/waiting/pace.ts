@@ -10,7 +10,7 @@ export class Pace {
   paidAt = 0; // when the limits have regained the tokens of all turns
   #gates: Gate[] = []; // of the latest turn with a wait; `remaining` counts down from there
   #lastTurn = 0;
-  // In `spanMs`, the store has given the line what the limits gain in `earnedMs`. Other processes have got the rest.
+  // In `spanMs`, the cluster has given the line what the limits gain in `earnedMs`. Other processes have got the rest.
   #spanMs = 0;
   #earnedMs = 0;
 
@@ -22,7 +22,7 @@ export class Pace {
     for (const gate of this.#gates) gate.remaining = Math.max(gate.remaining - costAt(gate, price), 0);
   }
 
-  /** Does the same for a turn from the store. */
+  /** Does the same for a turn from the cluster. */
   learn(price: Price, { turn, waitMs, gates = [] }: Forecast): void {
     if (waitMs > 0) this.#gates = gates.map((gate) => ({ ...gate }));
     if (this.isUnbroken) {
@@ -37,7 +37,7 @@ export class Pace {
     this.record(price, turn);
   }
 
-  /** Returns when a call may go ahead without the store: never, if the pace is unknown. */
+  /** Returns when a call may go ahead without the cluster: never, if the pace is unknown. */
   next(price: Price): number {
     const { gapMs } = this.#refill(price);
     const stretch = this.#earnedMs > 0 ? Math.max(this.#spanMs / this.#earnedMs, 1) : 1;

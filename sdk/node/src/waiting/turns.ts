@@ -65,8 +65,8 @@ export class Waiting {
   async #takeInTurn(line: Line, me: Waiter, steps: TakeSteps, { signal, requestId }: Wait): Promise<Decision> {
     const peek = () => steps.peek().catch(() => undefined);
     let [again, polls] = [false, false];
-    // A short `retryAfterMs` means that the turn is a little too far off, or that the store gives none, as for a limit
-    // with headroom. A take that doesn't wait tells which.
+    // A short `retryAfterMs` means that the turn is a little too far off, or that the cluster gives none, as for a
+    // limit with headroom. A take that doesn't wait tells which.
     const ask = async (leftMs: number) => {
       const end = performance.now() + leftMs;
       const decision = await steps.ask(polls ? 1 : Math.max(leftMs, 1), again);
@@ -80,7 +80,7 @@ export class Waiting {
       this.#checkWanted(signal);
       let decision: Decision;
       try {
-        decision = await ask(leftMs); // also if the time is up, because only the store can describe a denial
+        decision = await ask(leftMs); // also if the time is up, because only the cluster can describe a denial
       } catch (error) {
         if (leftMs > 0 && isPassingOutage(error) && line.sitOutOutage(me)) continue;
         throw error;
@@ -200,7 +200,7 @@ export class Waiting {
   }
 
   /**
-   * Returns when the store has decided. A wait counts from then: if its answer was slow, say because the leader has
+   * Returns when the cluster has decided. A wait counts from then: if its answer was slow, say because the leader has
    * failed, the take would otherwise go ahead together with later ones.
    */
   #timeOf({ commit }: WireDecision, sent: number): number {

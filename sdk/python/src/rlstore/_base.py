@@ -1,4 +1,4 @@
-"""What both clients share: their settings, and the parts that they are made of."""
+"""The settings and components that both clients share."""
 
 import os
 import ssl
@@ -35,15 +35,16 @@ class BaseClient(ABC, Generic[C]):
         """Create a client. It connects on its first call.
 
         Args:
-            endpoints: The URLs of the nodes, as a list or separated by commas.
-            token: An access token with the role take.
+            endpoints: The URLs of the nodes, as a list or a comma-separated string.
+            token: An access token with the `take` role.
             ca: The path of the cluster's CA certificate, or a TLS context. By default, the system's CAs are trusted.
-            timeout: The seconds that a call may take, with all its retries.
-            on_unavailable: Whether takes, reservations and permits raise an error ("closed") or are
-                allowed ("open") if the cluster is unavailable. With `also`, a call passes only if all its policies
-                are open, which only a node or an edge can tell. With "policy", a take that no node answers passes if
-                each of its budgets was last off, exempt, or had on_unavailable: open, unless its key was last banned.
-            plain_token: Also send the token to other machines without TLS.
+            timeout: The time limit for a call in seconds, including its retries.
+            on_unavailable: Whether takes, reservations and permits raise an error ("closed") or are allowed ("open")
+                when the cluster is unavailable. A call with `also` is allowed only if all of its policies are open,
+                which only a node or an edge can determine. With "policy", a take that no node responds to is allowed if
+                each of its budgets was last seen as off, exempt or `on_unavailable: open`, unless its key was last seen
+                as banned.
+            plain_token: Allow sending the token to other machines without TLS.
         """
         nodes = [Node.parse(url) for url in (endpoints.split(",") if isinstance(endpoints, str) else endpoints)]
         if not nodes:

@@ -1,4 +1,4 @@
-"""The call behind each method of a client, without I/O."""
+"""Builds the call for each client method, without I/O."""
 
 import itertools
 import os
@@ -111,7 +111,7 @@ class Calls:
         return None if receipt == _wire.OPEN_RECEIPT else self.forgetting(Call("/v1/refund", body, _wire.refund))
 
     def forgetting(self, call: Call[T]) -> Call[T]:
-        """Let a call that gives its keys tokens end their remembered denials."""
+        """Let a call that gives its keys tokens end their cached denials."""
         decode = call.decode
 
         def forget_again(answer: _wire.Json) -> T:  # a denial may have overtaken it

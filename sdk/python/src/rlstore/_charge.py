@@ -1,4 +1,4 @@
-"""Gives back what a take or a permit has charged, as flows without I/O."""
+"""Rolls back the charge of a take or a permit, as flows without I/O."""
 
 import logging
 import math

@@ -1,4 +1,4 @@
-"""The two clients. They differ only in their transport, and in how they wait for it."""
+"""The synchronous and asyncio clients, which differ only in their transport and in how they wait for it."""
 
 import asyncio
 import contextlib
@@ -32,7 +32,7 @@ Costs = Mapping[str, int] | None
 
 
 class Client(BaseClient[BlockingTransport[Waiting]]):
-    """A client for synchronous code. Share one between all threads: it combines their takes into batches."""
+    """A client for synchronous code. Share one between all threads, so that their takes are combined into batches."""
 
     def take(
         self,
@@ -49,24 +49,26 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         priority: bool = False,
         max_wait: float | None = None,
     ) -> Decision:
-        """Take tokens from the bucket of `key`. A denial is a decision, not an error.
+        """Charge tokens to `key` if it has enough, and return the decision.
 
-        If the call is interrupted, the client refunds the take in the background, provided that it has a receipt, and
-        neither a `request_id` nor `overdraw`.
+        Call it before the work that you want to limit. A denial is not an error: the decision is simply false.
+
+        If the call is interrupted, the client refunds the take in the background, provided that the take has a receipt
+        and uses neither `request_id` nor `overdraw`.
 
         Args:
-            costs: A cost for each of the limits with these names, instead of `cost`.
-            anonymous: The key is an address, or has no identity for another reason.
-            request_id: Makes it safe for you to repeat the call. Without it, a lease or a soft bucket may decide the
-                take, and then the client's own retry is charged again.
+            costs: A separate cost for each named limit. Use it instead of `cost`.
+            anonymous: Marks a key that doesn't identify a user, such as an IP address.
+            request_id: An idempotency key, which makes the call safe to repeat. Without it, the take may be served from
+                memory by a lease or a soft bucket, in which case the client's own retry is charged again.
             headers: Fill in `Decision.headers`.
-            overdraw: Charge the cost even if the take is denied, for work that is already done.
-            also: Up to seven further budgets, as pairs of a policy and a key. All are charged, or none. All keys need
-                the same `{tag}`.
-            priority: The take may use the headroom of its limits.
-            max_wait: Sleep in a line for up to this many seconds, besides the client's timeout. If the turn is known to
-                be further off, the denial comes at once. A take that is interrupted, or whose client is closed, gives
-                its turn back.
+            overdraw: Charge the cost even if the take is denied. Use it for work that is already done.
+            also: Up to seven additional budgets, as (policy, key) pairs. Either all are charged or none is. All keys
+                must have the same `{tag}`.
+            priority: Allows the take to use the headroom that its limits reserve for priority traffic.
+            max_wait: Queue for up to this many seconds instead of being denied, in addition to the client's timeout. If
+                the wait is known to be longer, the denial is returned immediately. A take gives up its turn if it is
+                interrupted or its client is closed.
         """
         take = Take(
             policy,
@@ -92,18 +94,19 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         return waiting.result()
 
     def pause(self, policy: str, key: Key, seconds: float, *, anonymous: bool = False) -> None:
-        """Deny a key's takes, reservations and permits for a while, in all processes. A longer pause stays.
+        """Deny a key's takes, reservations and permits for `seconds`, across all processes.
 
-        Use it when a provider says to try again later. Sleeping takes stop at once in this client, and within two
-        seconds in others.
+        Call it when an upstream provider tells you to back off, for example with a 429. Waiting takes are held back
+        immediately in this client, and within two seconds in other clients. An existing pause is never shortened.
         """
         self._call(self._calls.pause(policy, key, seconds, anonymous))
         self._waiting().paused((policy, _wire.key_text(key), bool(anonymous)))
 
     def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
-        """Return a decision or an error for each take, in order.
+        """Perform several takes and return a decision or an error for each, in order.
 
-        If `atomic`, one denial denies all takes, and errors are raised. All keys must have the same `{tag}`.
+        With `atomic`, one denial denies all takes, errors are raised instead of returned, and all keys must have the
+        same `{tag}`.
         """
         if atomic:
             return self._call(self._calls.atomic(takes))
@@ -114,7 +117,7 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
     def peek(
         self, policy: str, key: Key, *, anonymous: bool = False, also: Also = None, priority: bool = False
     ) -> State:
-        """Return the state of a bucket without changing it."""
+        """Return a key's current state without charging it, for example to show users how many tokens are left."""
         return self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous, also, priority), _wire.state))
 
     def usage(
@@ -131,18 +134,20 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         ended_by: _wire.Moment | date | None = None,
         limit: int | None = None,
     ) -> UsageList:
-        """List how much each key has used, with the largest share of a limit first. It needs the role read.
+        """List how much each key has used, for reports and billing. Requires the `read` role.
 
-        A large list takes seconds, so the client's timeout limits only the retries.
+        Rows that have used the largest fraction of their limit come first. A large listing can take seconds, so the
+        client's timeout applies only to the retries.
 
         Args:
-            search: Only keys that contain this, in upper or lower case.
-            above: Only rows that have used more than this share of their limit, such as "80%".
+            search: Only keys that contain this text, ignoring case.
+            above: Only rows that have used more than this percentage of their limit, such as "80%".
             window: "current" (the default), "previous", "all", or a date or time inside the window.
-            ended_after: Instead of `window`, only finished rows whose end is after this. A job that passes the
-                `ended_by` of its last list gets each row once.
-            ended_by: Instead of `window`, only finished rows whose end is not after this; now by default.
-            limit: How many rows; 1000 by default.
+            ended_after: Only rows whose window ended after this time. Use it instead of `window`. A billing job that
+                passes the `ended_by` of its previous result receives each row once.
+            ended_by: Only rows whose window ended at or before this time, which defaults to now. Use it instead of
+                `window`.
+            limit: The maximum number of rows. The default is 1000.
         """
         call = self._calls.usage(
             {"window": window, "ended_after": ended_after, "ended_by": ended_by},
@@ -169,12 +174,15 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         also: Also = None,
         priority: bool = False,
     ) -> Refund:
-        """Give tokens back.
+        """Return tokens to a key, for example after the work that they paid for has failed.
+
+        The result has the key's new state and the number of tokens refunded.
 
         Args:
-            cost: By default 1, or with a receipt, the whole cost of its take.
-            receipt: `Decision.receipt`. The refund then returns at most that take's cost, to the take's window.
-            also: Like `policy` and `key`, the same as in the take.
+            cost: The tokens to refund. The default is 1, or the take's full cost if you pass a receipt.
+            receipt: The take's `Decision.receipt`. The refund is then limited to that take's cost and is credited to
+                that take's window.
+            also: The additional budgets. Like `policy` and `key`, they must be the same as in the take.
         """
         take = Take(policy, key, costs=costs, anonymous=anonymous, also=also, priority=priority, request_id=request_id)
         call = self._calls.refund(take, cost, receipt)
@@ -195,14 +203,18 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         on_failure: Literal["commit", "cancel"] = "cancel",
         max_wait: float | None = None,
     ) -> Reservation:
-        """Charge an estimate for a `with` block. Entering the block raises `DeniedError` if the limit is reached.
+        """Return a context manager that charges an estimated cost for a `with` block.
+
+        Use it when the real cost is known only afterward, as with an LLM call, and report that cost with
+        `Reservation.commit`. Entering the block raises `DeniedError` if the key has too few tokens.
 
         Args:
-            on_expiry: If the reservation expires, "commit" keeps the estimate charged, and "cancel" gives it back.
-            on_failure: The same choice if the block raises an exception, or its task is canceled, before a commit.
-                Use "commit" for a streamed answer, or a caller who hangs up pays nothing. If the block is in a
-                generator that is closed, the estimate always stays charged.
-            max_wait: Wait up to this many seconds for the tokens. The calls for one key wait in order.
+            on_expiry: What happens if the reservation expires: "commit" keeps the estimate charged, and "cancel"
+                refunds it.
+            on_failure: The same choice for a block that raises an exception, or whose task is canceled, before
+                committing. Use "commit" for streamed responses; otherwise a caller who disconnects pays nothing. If the
+                block is in a generator that is closed, the estimate always stays charged.
+            max_wait: Wait up to this many seconds for the tokens. Calls for the same key wait in order.
         """
         take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority)
         return Reservation(self, take, ttl, on_expiry, on_failure, max_wait)
@@ -219,16 +231,22 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         priority: bool = False,
         max_wait: float | None = None,
     ) -> Permit:
-        """Hold a permit for a `with` block. Entering the block raises `DeniedError` if none is free.
+        """Return a context manager that holds a permit from the policy's concurrency limit during a `with` block.
+
+        Use it to cap how many jobs run concurrently. Entering the block raises `DeniedError` if no permit is free.
 
         Args:
-            max_wait: Wait up to this many seconds for a permit. The calls for one key wait in order.
+            max_wait: Wait up to this many seconds for a permit. Calls for the same key wait in order.
         """
         take = Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority)
         return Permit(self, take, ttl, max_wait=max_wait)
 
     def unblock(self, policy: str, key: Key, *, anonymous: bool = False) -> None:
-        """End a key's pause, its block and its escalation, and change nothing else. It needs the role write."""
+        """Let a blocked or paused key take tokens again. Requires the `write` role.
+
+        Call it to lift a `block_for` lockout or a `pause` early. It also resets the block escalation, but changes
+        nothing else, so it adds no tokens. It succeeds even if the key isn't blocked or paused.
+        """
         self._call(self._calls.unblock(policy, key, anonymous))
 
     def set_override(
@@ -247,16 +265,22 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
-        """Give a key, a pattern that ends with `*`, or a network a plan, limits or an action. It needs the role write.
+        """Make an exception to a policy and return the stored override. Requires the `write` role.
+
+        An override assigns a plan, custom limits or an action to a key, a pattern that ends with `*`, or a network.
 
         Args:
-            limits: As in a policy, such as `[{"rate": 100, "per": "1m"}]`.
-            merge: Change only the named fields of the named limits. Without `ttl` or `until`, the key leaves its plan.
-            plan: One of the policy's plans.
-            starts_on: With a plan, the day on which the key's month starts. By default, the key keeps its day.
-            ttl: The seconds, or the timedelta, after which the override ends. By default, it stays.
-            until: Instead of `ttl`, a time, or "renewal" for the end of the key's current window of its billed limit.
-            then: With a plan and a ttl, the plan that follows. By default, the key returns to the plan that it has now.
+            limits: Custom limits in the format of a policy, such as `[{"rate": 100, "per": "1m"}]`.
+            merge: Change only the given fields of the named limits. Without `ttl` or `until`, this takes the key off
+                its plan.
+            plan: The name of one of the policy's plans.
+            starts_on: The day on which the key's month starts. Requires a plan. By default, the key keeps its current
+                day.
+            ttl: How long the override lasts, in seconds or as a timedelta. By default, it never expires.
+            until: When the override expires, as an alternative to `ttl`. "renewal" means the end of the current window
+                of the key's billed limit.
+            then: The plan to switch to when this one expires. Requires a plan and either `ttl` or `until`. By default,
+                the key reverts to its previous plan.
         """
         terms = _wire.override_terms(limits, ttl, until, then, starts_on, plan=plan, action=action, reason=reason)
         body = _wire.override_id(key, network) | terms | _wire.merge_field(merge)
@@ -267,7 +291,10 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
     def remove_override(
         self, policy: str, key: Key | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
     ) -> None:
-        """Remove an override, or fail with the code "not-found". With the action "ban", lift a ban instead."""
+        """Remove an override, or raise an error with the code "not-found" if there is none.
+
+        With the action "ban", it lifts a ban instead. Requires the `write` role.
+        """
         self._call(self._calls.remove_override(policy, _wire.override_id(key, network), action))
 
     def set_plan(
@@ -282,9 +309,10 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
-        """Give one key a plan, in place of any override. It needs the role write.
+        """Assign a plan to one key, for example when a customer subscribes, and return the stored override.
 
-        A ban stays, and spent tokens stay spent. With `ttl`, the plan is a trial. `set_override` explains the options.
+        The plan replaces the key's existing override, but doesn't lift a ban or restore spent tokens. Set `ttl` for a
+        trial. See `set_override` for the options. Requires the `write` role.
         """
         _wire.check_one_key(key)
         _wire.string("plan", plan)
@@ -295,17 +323,24 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
     def ban(
         self, policy: str, key: Key, *, ttl: _wire.Lifetime = None, until: _wire.Until = None, reason: str | None = None
     ) -> Override:
-        """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
+        """Deny all of one key's takes, for example to stop abuse, and return the stored ban.
+
+        The ban lasts until you call `lift_ban`, or until it expires after `ttl` seconds. The key keeps its plan.
+        Requires the `write` role.
+        """
         _wire.check_one_key(key)
         return self.set_override(policy, key, action="ban", ttl=ttl, until=until, reason=reason)
 
     def lift_ban(self, policy: str, key: Key) -> None:
-        """End the ban of one key, if there is one. For a pattern, use `remove_override`. It needs the role write."""
+        """Lift one key's ban, if it has one. For a pattern, use `remove_override`. Requires the `write` role."""
         _wire.check_one_key(key, 'remove_override with action="ban"')
         self.remove_override(policy, key, action="ban")
 
     def get_plan(self, policy: str, key: Key) -> Override | None:
-        """Return the override that has the key's `plan`, if any, also beneath a ban or another temporary override."""
+        """Return the override that holds the key's `plan`, or None if the key has no plan.
+
+        The plan is found even while a ban or another temporary override takes precedence.
+        """
         return self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_plan))
 
     def add_credits(
@@ -318,28 +353,36 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
         expires_at: _wire.Moment | None = None,
         reason: str | None = None,
     ) -> CreditChange:
-        """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
+        """Add prepaid credits to a key and return the grant and the new balance. Requires the `write` role.
+
+        Each `id`, such as a payment id, is applied only once, so the call is safe to repeat.
+        """
         return self._call(self._calls.forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
 
     def void_credits(self, policy: str, key: Key, id: str) -> CreditChange:
-        """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
+        """Remove the unspent part of a grant, for example after a chargeback. Requires the `write` role.
+
+        It returns the grant and the new balance, or raises an error with the code "not-found" if there is no such
+        grant.
+        """
         return self._call(_credits.void_call(policy, key, id))
 
     def credits(self, policy: str, key: Key) -> CreditList:
-        """Return a key's balance and grants."""
+        """Return a key's credit balance and its grants."""
         return self._call(_credits.list_call(policy, key))
 
     def all_credits(self, policy: str) -> CreditList:
-        """List the grants of all keys. Like `usage`, it needs the role read, and may take seconds."""
+        """List the grants of all keys. Like `usage`, it requires the `read` role and can take seconds."""
         return self._call(_credits.list_all_call(policy))
 
     def events(self, *, past: bool = False) -> Generator[Event, None, None]:
-        """Yield the cluster's events, such as usage warnings, until the client is closed. It needs the role read.
+        """Yield cluster events, such as usage warnings, until the client is closed. Requires the `read` role.
 
-        If a stream breaks, it continues after the last event, or on another node with an event of type "gap".
+        A broken stream resumes after the last event. If it has to resume on another node, it first yields an event of
+        type "gap".
 
         Args:
-            past: Start with the events that the node remembers.
+            past: Start with the recent events that the node has retained.
         """
         self._calls.check_open()
         follower = Follower(transport := self._transport(), past)
@@ -357,10 +400,11 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
             time.sleep(follower.ended(exchange, problem))
 
     def close(self) -> None:
-        """Wait for the calls in flight. Later calls raise `NotAppliedError`, but open `with` blocks end as usual.
+        """Wait for in-flight calls to finish and shut the client down.
 
-        Calls that wait for a turn or a permit raise that error, too. It gives up the commits and cancels that are
-        retried in the background, with a warning for each. Entering the client again reopens it.
+        Later calls raise `NotAppliedError`, as do calls that are waiting for a turn or a permit. Open `with` blocks
+        finish as usual. Commits and cancels that are still being retried in the background are abandoned, with a
+        warning for each. Entering the client in a `with` statement reopens it.
         """
         self._calls.is_closed = True
         self._transport().close()
@@ -448,7 +492,7 @@ class Client(BaseClient[BlockingTransport[Waiting]]):
 
 
 class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
-    """A client for asyncio. Share one between all tasks: it combines their takes into batches."""
+    """A client for asyncio. Share one between all tasks, so that their takes are combined into batches."""
 
     async def take(
         self,
@@ -465,7 +509,10 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         priority: bool = False,
         max_wait: float | None = None,
     ) -> Decision:
-        """Take tokens, like `Client.take`. Canceling the task counts as an interruption."""
+        """Charge tokens to `key` and return the decision. See `Client.take`.
+
+        Canceling the task counts as an interruption.
+        """
         take = Take(
             policy,
             key,
@@ -488,12 +535,12 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         return waiting.result()
 
     async def pause(self, policy: str, key: Key, seconds: float, *, anonymous: bool = False) -> None:
-        """Deny a key's takes, reservations and permits for a while, like `Client.pause`."""
+        """Deny a key's takes, reservations and permits for `seconds`, across all processes. See `Client.pause`."""
         await self._call(self._calls.pause(policy, key, seconds, anonymous))
         self._waiting().paused((policy, _wire.key_text(key), bool(anonymous)))
 
     async def take_batch(self, takes: Iterable[Take], *, atomic: bool = False) -> Sequence[Decision | RlstoreError]:
-        """Return a decision or an error for each take, like `Client.take_batch`."""
+        """Perform several takes and return a decision or an error for each. See `Client.take_batch`."""
         if atomic:
             return await self._call(self._calls.atomic(takes))
         calls = self._calls.takes(takes)
@@ -504,7 +551,7 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
     async def peek(
         self, policy: str, key: Key, *, anonymous: bool = False, also: Also = None, priority: bool = False
     ) -> State:
-        """Return the state of a bucket without changing it."""
+        """Return a key's current state without charging it, for example to show users how many tokens are left."""
         return await self._call(Call("/v1/peek", _wire.bucket(policy, key, anonymous, also, priority), _wire.state))
 
     async def usage(
@@ -521,7 +568,7 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         ended_by: _wire.Moment | date | None = None,
         limit: int | None = None,
     ) -> UsageList:
-        """List how much each key has used, like `Client.usage`."""
+        """List how much each key has used, for reports and billing. See `Client.usage`."""
         call = self._calls.usage(
             {"window": window, "ended_after": ended_after, "ended_by": ended_by},
             policy=policy,
@@ -547,7 +594,7 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         also: Also = None,
         priority: bool = False,
     ) -> Refund:
-        """Give tokens back, like `Client.refund`."""
+        """Return tokens to a key, for example after the work that they paid for has failed. See `Client.refund`."""
         take = Take(policy, key, costs=costs, anonymous=anonymous, also=also, priority=priority, request_id=request_id)
         call = self._calls.refund(take, cost, receipt)
         return await self._call(call) if call else _wire.open_refund()
@@ -567,7 +614,7 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         on_failure: Literal["commit", "cancel"] = "cancel",
         max_wait: float | None = None,
     ) -> AsyncReservation:
-        """Charge an estimate for an `async with` block, like `Client.reserve`."""
+        """Return a context manager that charges an estimated cost for an `async with` block. See `Client.reserve`."""
         take = Take(policy, key, cost=cost, costs=costs, anonymous=anonymous, also=also, priority=priority)
         return AsyncReservation(self, take, ttl, on_expiry, on_failure, max_wait)
 
@@ -583,12 +630,12 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         priority: bool = False,
         max_wait: float | None = None,
     ) -> AsyncPermit:
-        """Hold a permit for an `async with` block, like `Client.acquire`."""
+        """Return a context manager that holds a permit during an `async with` block. See `Client.acquire`."""
         take = Take(policy, key, cost=cost, anonymous=anonymous, also=also, priority=priority)
         return AsyncPermit(self, take, ttl, max_wait=max_wait)
 
     async def unblock(self, policy: str, key: Key, *, anonymous: bool = False) -> None:
-        """End a key's pause, its block and its escalation, and change nothing else. It needs the role write."""
+        """Let a blocked or paused key take tokens again. Requires the `write` role. See `Client.unblock`."""
         await self._call(self._calls.unblock(policy, key, anonymous))
 
     async def set_override(
@@ -607,7 +654,7 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
-        """Give a key or a network a plan, limits or an action, like `Client.set_override`."""
+        """Assign a plan, custom limits or an action to a key, a pattern or a network. See `Client.set_override`."""
         terms = _wire.override_terms(limits, ttl, until, then, starts_on, plan=plan, action=action, reason=reason)
         body = _wire.override_id(key, network) | terms | _wire.merge_field(merge)
         if then is not None:
@@ -617,7 +664,7 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
     async def remove_override(
         self, policy: str, key: Key | None = None, *, network: str | None = None, action: Literal["ban"] | None = None
     ) -> None:
-        """Remove an override, or fail with the code "not-found". With the action "ban", lift a ban instead."""
+        """Remove an override, or lift a ban if the action is "ban". See `Client.remove_override`."""
         await self._call(self._calls.remove_override(policy, _wire.override_id(key, network), action))
 
     async def set_plan(
@@ -632,7 +679,7 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         then: str | None = None,
         reason: str | None = None,
     ) -> Override:
-        """Give one key a plan, like `Client.set_plan`."""
+        """Assign a plan to one key and return the stored override. See `Client.set_plan`."""
         _wire.check_one_key(key)
         _wire.string("plan", plan)
         return await self.set_override(
@@ -642,17 +689,17 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
     async def ban(
         self, policy: str, key: Key, *, ttl: _wire.Lifetime = None, until: _wire.Until = None, reason: str | None = None
     ) -> Override:
-        """Deny all takes of one key until `lift_ban`, or for `ttl` seconds. Its plan stays. It needs the role write."""
+        """Deny all of one key's takes until the ban ends. Requires the `write` role. See `Client.ban`."""
         _wire.check_one_key(key)
         return await self.set_override(policy, key, action="ban", ttl=ttl, until=until, reason=reason)
 
     async def lift_ban(self, policy: str, key: Key) -> None:
-        """End the ban of one key, if there is one. For a pattern, use `remove_override`. It needs the role write."""
+        """Lift one key's ban, if it has one. For a pattern, use `remove_override`. Requires the `write` role."""
         _wire.check_one_key(key, 'remove_override with action="ban"')
         await self.remove_override(policy, key, action="ban")
 
     async def get_plan(self, policy: str, key: Key) -> Override | None:
-        """Return the override that has the key's `plan`, if any, also beneath a ban or another temporary override."""
+        """Return the override that holds the key's `plan`, or None if the key has no plan. See `Client.get_plan`."""
         return await self._call(Call("/v1/explain", _wire.bucket(policy, key), _wire.explained_plan))
 
     async def add_credits(
@@ -665,23 +712,23 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
         expires_at: _wire.Moment | None = None,
         reason: str | None = None,
     ) -> CreditChange:
-        """Give a key prepaid credits, once for each `id`, such as that of a payment. It needs the role write."""
+        """Add prepaid credits to a key, once per `id`. Requires the `write` role. See `Client.add_credits`."""
         return await self._call(self._calls.forgetting(_credits.add_call(policy, key, amount, id, expires_at, reason)))
 
     async def void_credits(self, policy: str, key: Key, id: str) -> CreditChange:
-        """Remove what is left of a grant, or fail with the code "not-found". It needs the role write."""
+        """Remove the unspent part of a grant. Requires the `write` role. See `Client.void_credits`."""
         return await self._call(_credits.void_call(policy, key, id))
 
     async def credits(self, policy: str, key: Key) -> CreditList:
-        """Return a key's balance and grants."""
+        """Return a key's credit balance and its grants."""
         return await self._call(_credits.list_call(policy, key))
 
     async def all_credits(self, policy: str) -> CreditList:
-        """List the grants of all keys. Like `usage`, it needs the role read, and may take seconds."""
+        """List the grants of all keys. Like `usage`, it requires the `read` role and can take seconds."""
         return await self._call(_credits.list_all_call(policy))
 
     async def events(self, *, past: bool = False) -> AsyncGenerator[Event, None]:
-        """Yield the cluster's events, like `Client.events`."""
+        """Yield cluster events, such as usage warnings, until the client is closed. See `Client.events`."""
         self._calls.check_open()
         follower = Follower(transport := self._transport(), past)
         while not self._closed:
@@ -700,7 +747,7 @@ class AsyncClient(BaseClient[AsyncTransport[Waiting]]):
             await asyncio.sleep(follower.ended(exchange, problem))
 
     async def close(self) -> None:
-        """Wait for the calls in flight, like `Client.close`."""
+        """Wait for in-flight calls to finish and shut the client down. See `Client.close`."""
         self._calls.is_closed = True
         await self._transport().close()
 

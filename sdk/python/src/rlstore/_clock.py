@@ -1,4 +1,4 @@
-"""The clock of all timeouts."""
+"""The clock that all timeouts use."""
 
 import time
 

@@ -1,4 +1,4 @@
-"""Calls and flows: how the parts say what they need, without doing any I/O."""
+"""Calls and flows, with which components describe the I/O that they need without performing it."""
 
 import logging
 import math
@@ -75,7 +75,7 @@ class Call(Generic[T]):
     attempts: int = 0
     problem: Problem | None = None
     queued: bool = False
-    unknown: bool = False  # an attempt may have been applied; no later refusal changes that
+    unknown: bool = False  # an attempt may have been applied; no later rejection changes that
     finished: bool = False
     value: T = field(init=False)
     error: RlstoreError | None = None

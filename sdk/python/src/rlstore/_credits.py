@@ -1,4 +1,4 @@
-"""Prepaid credits: their results, and the calls that both clients make."""
+"""The result types for prepaid credits, and the credit calls that both clients make."""
 
 from dataclasses import dataclass
 from datetime import datetime
@@ -21,7 +21,7 @@ class Grant:
     amount: int
     remaining: int
     spent: int
-    """Includes open reservations."""
+    """The credits spent, including those held by open reservations."""
     expired: int
     voided: int
     expires_at: datetime | None
@@ -33,20 +33,20 @@ class CreditChange(Grant):
     """A grant after it was added or voided."""
 
     balance: int
-    """Of all grants of the key."""
+    """The key's balance across all of its grants."""
     duplicate: bool
-    """An earlier call had already made this change, or an earlier attempt of this call."""
+    """Whether an earlier call, or an earlier attempt of this call, had already made this change."""
 
 
 @dataclass(slots=True)
 class CreditList:
-    """The credits of one key, or their sums over all keys."""
+    """The credits of one key, or the totals over all keys."""
 
     balance: int
     debt: int
     """Tokens that were served beyond the allowance and the credits."""
     grants: list[Grant]
-    """By key, then oldest first."""
+    """The grants, sorted by key and then oldest first."""
 
 
 def add_call(

@@ -1,4 +1,4 @@
-"""The ways in which a call can fail."""
+"""The exceptions that client calls raise."""
 
 from typing import ClassVar, Literal
 
@@ -9,7 +9,7 @@ UNAVAILABLE = frozenset({"unavailable", "no-leader", "overloaded", "draining", "
 
 
 class RlstoreError(Exception):
-    """A call failed. `code` says why, and `outcome` says whether it had an effect."""
+    """The base class of all errors from client calls. `code` gives the cause, and `outcome` whether it was applied."""
 
     outcome: ClassVar[Literal["not_applied", "unknown"]]
 
@@ -28,19 +28,19 @@ class RlstoreError(Exception):
 
 
 class NotAppliedError(RlstoreError):
-    """The call changed nothing, and never will."""
+    """The call failed and had no effect. It won't be applied later either."""
 
     outcome = "not_applied"
 
 
 class OutcomeUnknownError(RlstoreError):
-    """The call may have been applied, or may still be."""
+    """The call failed, but it may have been applied or may still be applied later."""
 
     outcome = "unknown"
 
 
 class DeniedError(NotAppliedError):
-    """The limit denied a reservation or a permit. With `also`, `policy` is the one with the longest wait."""
+    """A reservation or permit was denied. With `also`, `policy` names the budget with the longest wait."""
 
     def __init__(self, decision: Decision, policy: str = "") -> None:
         limit = f"the limit of policy {policy!r}" if policy else "the limit"

@@ -1,4 +1,4 @@
-"""Repeats a commit or cancel that has failed in an outage, because otherwise its estimate would be billed."""
+"""Retries a commit or cancel that failed during an outage, because otherwise the estimate would be billed."""
 
 import logging
 import time

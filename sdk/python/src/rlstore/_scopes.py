@@ -1,4 +1,4 @@
-"""Reservations and permits. They renew themselves while their `with` block runs, and end with it."""
+"""Reservations and permits, which are renewed while their `with` block runs and end when it exits."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ A = TypeVar("A", bound="_AsyncScope")
 
 RESERVATIONS, PERMITS = "/v1/reservations", "/v1/permits"
 GONE = ("not-found", "already-settled")  # the cluster no longer holds the reservation or permit
-TOP_UP = 60.0  # the wait that the store names if it takes a top-up, which may come at any time
+TOP_UP = 60.0  # the wait that the cluster names if it takes a top-up, which may come at any time
 HELD_EVERY = 1.0  # seconds after which a reservation that depends on others asks again what they hold
 
 log = logging.getLogger("rlstore")
@@ -70,7 +70,7 @@ class _Scope(Generic[H]):
 
     @property
     def lost(self) -> bool:
-        """Whether renewals have failed, so that the cluster may no longer count this block."""
+        """Whether renewals have failed, in which case the cluster may have expired this reservation or permit."""
         return self._id is not None and not self._ended and time.monotonic() >= self._expires
 
     @property
@@ -85,7 +85,7 @@ class _Scope(Generic[H]):
 
     @property
     def _ended(self) -> bool:
-        """Whether a call has ended the scope, or may do so. After a refusal, the scope is still open."""
+        """Whether a call has ended the scope, or may do so. After a rejection, the scope is still open."""
         error = self._end and self._end.error
         refused = isinstance(error, NotAppliedError) and not error.unavailable and error.code not in GONE
         return self._end is not None and not refused
@@ -266,7 +266,7 @@ class _Scope(Generic[H]):
 
     def _leave(self, cancel: bool) -> Flow:
         """End the scope, unless the block has done so."""
-        for interrupted in (self._begun, self._end):  # a grant may yet arrive, or a commit be refused
+        for interrupted in (self._begun, self._end):  # a grant may yet arrive, or a commit be rejected
             if interrupted and not interrupted.finished:
                 yield interrupted
         self._keep_trying()
@@ -356,28 +356,34 @@ class _AsyncScope(_Scope[Host[Awaitable[None], asyncio.Task[None]]]):
 
 
 class Permit(_SyncScope):
-    """One place in a concurrency limit."""
+    """A slot in a concurrency limit, held during a `with` block. Get one from `Client.acquire`."""
 
     _route = PERMITS
 
 
 class AsyncPermit(_AsyncScope):
-    """One place in a concurrency limit."""
+    """A slot in a concurrency limit, held during an `async with` block. Get one from `AsyncClient.acquire`."""
 
     _route = PERMITS
 
 
 class Reservation(_SyncScope):
-    """An estimated charge. Without a commit, the estimate stays charged, unless `on_failure` gives it back."""
+    """An estimated charge from `Client.reserve`. Call `commit` once you know the real cost.
+
+    Without a commit, the estimate stays charged, unless the block fails and `on_failure` refunds it.
+    """
 
     _route = RESERVATIONS
 
     def commit(self, cost: int | None = None, *, costs: Mapping[str, int] | None = None) -> Settlement:
-        """Replace the estimate with the real cost. In an outage it raises an error, and the client keeps trying."""
+        """Replace the estimate with the real cost and end the reservation.
+
+        During an outage, it raises an error and the client keeps retrying in the background.
+        """
         return self._settle(self._commit_call(cost, costs))
 
     def cancel(self) -> Settlement:
-        """Give the estimate back."""
+        """Refund the estimate and end the reservation. Call it if the work wasn't done."""
         return self._settle(self._end_call("cancel", {}))
 
     def _settle(self, call: Call[Settlement] | None) -> Settlement:
@@ -390,16 +396,19 @@ class Reservation(_SyncScope):
 
 
 class AsyncReservation(_AsyncScope):
-    """An estimated charge. Without a commit, the estimate stays charged, unless `on_failure` gives it back."""
+    """An estimated charge from `AsyncClient.reserve`. Call `commit` once you know the real cost.
+
+    Without a commit, the estimate stays charged, unless the block fails and `on_failure` refunds it.
+    """
 
     _route = RESERVATIONS
 
     async def commit(self, cost: int | None = None, *, costs: Mapping[str, int] | None = None) -> Settlement:
-        """Replace the estimate with the real cost. The commit goes on even if the task is canceled."""
+        """Replace the estimate with the real cost. The commit continues even if the task is canceled."""
         return await self._settle(self._commit_call(cost, costs))
 
     async def cancel(self) -> Settlement:
-        """Give the estimate back."""
+        """Refund the estimate and end the reservation. Call it if the work wasn't done."""
         return await self._settle(self._end_call("cancel", {}))
 
     async def _settle(self, call: Call[Settlement] | None) -> Settlement:

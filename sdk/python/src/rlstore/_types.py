@@ -1,4 +1,4 @@
-"""Requests and results. All times are in seconds."""
+"""Request and result types. All durations are in seconds."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
@@ -10,7 +10,7 @@ KeyField = str | Any  # accepts a Key, yet a program that reads the field as tex
 
 
 class Budget(NamedTuple):
-    """A further policy and key that a request must fit. A plain pair works too."""
+    """An additional policy and key to check and charge. A plain (policy, key) tuple works too."""
 
     policy: str
     key: KeyField
@@ -21,7 +21,7 @@ Also = Sequence[tuple[str, Key]] | None
 
 @dataclass(slots=True)
 class Take:
-    """One take of a batch. The fields are the arguments of `Client.take`."""
+    """One take in a batch. The fields correspond to the arguments of `Client.take`."""
 
     policy: str
     key: KeyField
@@ -58,39 +58,45 @@ class State:
     reset_after: float
     """The time until the bucket is full."""
     source: str
-    """What decided, such as "store". With "open", the cluster was unavailable and the numbers are 0."""
+    """Where the decision came from, such as "store". With "open", the cluster was unavailable and the numbers are 0."""
     used: int | None = field(default=None, kw_only=True)
-    """Only in a peek: the tokens used, which may exceed the limit."""
+    """The tokens used, which may exceed the limit. Only set by `peek`."""
     credits: int | None = field(default=None, kw_only=True)
-    """The key's balance, if a limit has credits. That limit's `remaining` includes them."""
+    """The key's credit balance, if one of its limits uses credits. That limit's `remaining` includes the balance."""
     limits: Sequence[LimitState] = field(default=(), kw_only=True, compare=False)
-    """Each limit, if the policy has several. A peek also lists a single one."""
+    """The state of each limit, if the policy has several. `peek` fills this in even for a single limit."""
     budgets: Sequence["State"] = field(default=(), kw_only=True)
-    """Only with `also`: each budget, with the request's own first.
+    """The state of each budget, starting with the request's own. Only set with `also`.
 
-    The other fields then describe the one with the longest wait, or else the tightest one.
+    The other fields then describe the budget with the longest wait or, if none has a wait, the tightest budget.
     """
     policy: str = field(default="", kw_only=True)
-    """Only with `also`: this budget's policy. It may differ from the request's, which is what a refund needs."""
+    """The policy of the budget that this state describes. Only set with `also`.
+
+    It may differ from the request's policy, so pass the request's policy to `refund`, not this one.
+    """
     key: str = field(default="", kw_only=True)
-    """Only with `also`: this budget's key."""
+    """The key of the budget that this state describes. Only set with `also`."""
 
 
 @dataclass(slots=True)
 class Decision(State):
-    """The answer to a take. It is true if the take is allowed."""
+    """The result of a take. It is truthy if the take is allowed, so you can write `if client.take(...)`."""
 
     allowed: bool
     shadowed: bool = False
-    """The take is allowed only because enforcement is shadow."""
+    """Whether the take was allowed only because of shadow mode."""
     duplicate: bool = False
-    """This repeats the first decision for the same request id."""
+    """Whether the cluster had already seen the request id and returned the original decision."""
     headers: Mapping[str, str] = field(default_factory=dict)
-    """The rate-limit headers for your response, if the take asked for them."""
+    """The rate-limit headers to add to your response, if the take set `headers`."""
     shadowed_by: str | None = None
-    """The limit that would have denied the take, if only its enforcement is shadow. Such a take is charged."""
+    """The limit that would have denied the take, if only that limit is in shadow mode. Such a take is charged."""
     receipt: str | None = None
-    """Lets a refund undo exactly this take. A take has one with keep, credits or `max_wait`, or if it failed open."""
+    """Pass this to `refund` to undo exactly this take.
+
+    A take has a receipt if it involves `keep`, credits or `max_wait`, or if it failed open.
+    """
     _tightest: Mapping[str, Any] | None = field(default=None, kw_only=True, repr=False, compare=False)
 
     def __bool__(self) -> bool:
@@ -102,28 +108,28 @@ class Refund(State):
     """The state of a bucket after a refund."""
 
     refunded: int
-    """The tokens given back. A bucket never exceeds its burst, so this can be less than the cost."""
+    """The tokens returned to the bucket. A bucket never exceeds its burst, so this can be less than the cost."""
 
 
 @dataclass(slots=True)
 class Settlement:
-    """How a reservation has ended, in tokens. All are 0 if the cluster held nothing, as after failing open."""
+    """The result of a commit or cancel, in tokens. All are 0 if the cluster held nothing, as after failing open."""
 
     committed: int = 0
     """The final cost."""
     refunded: int = 0
-    """The part of the estimate that was given back."""
+    """The part of the estimate that was refunded."""
     charged: int = 0
-    """What was charged beyond the estimate."""
+    """The tokens charged in addition to the estimate."""
     duplicate: bool = False
-    """The reservation had already ended in the same way."""
+    """Whether the reservation had already been settled in the same way."""
     receipt: str | None = field(default=None, compare=False)
-    """Lets a refund undo the final cost. A commit has one if a policy has keep or credits."""
+    """Pass this to `refund` to undo the final cost. A commit has a receipt if a policy uses `keep` or credits."""
 
 
 @dataclass(slots=True)
 class Override:
-    """A stored override. It has a key or a network, and a plan, limits or an action."""
+    """A stored override, which assigns a plan, custom limits or an action to a key or a network."""
 
     key: str | None
     network: str | None
@@ -136,21 +142,27 @@ class Override:
     plan: str | None = None
     starts_on: int | None = None
     then: "Override | None" = field(default=None, compare=False)
-    """What the key returns to after this temporary override."""
+    """The override that the key reverts to when this temporary one expires."""
     replaced: Sequence["Override"] = field(default=(), compare=False)
-    """Only in the result of a write: what it has ended for good, such as a trial, a deny or the key's own limits."""
+    """The overrides that a write permanently replaced, such as a trial, a deny or custom limits.
+
+    Only set in the result of a write.
+    """
     until: datetime | None = None
-    """When it ends, if it was written with `until`."""
+    """When the override expires, if it was written with `until`."""
     dropped: Sequence[str] = field(default=(), compare=False)
-    """Only in the result of a write: the billed limits that the key has lost, or whose overage it has lost."""
+    """The billed limits that a write removed from the key, or whose overage it removed.
+
+    Only set in the result of a write.
+    """
 
 
 @dataclass(slots=True)
 class Event:
-    """Something that happened in the cluster. `type` decides which other fields it has, as in the HTTP API."""
+    """A cluster event. Its `type` determines which other fields are set, as in the HTTP API."""
 
     type: str
-    """Such as "warning" or "policy". After "gap" and "slow", events may be missing or repeated."""
+    """For example "warning" or "policy". After "gap" or "slow", events may be missing or repeated."""
     _: KW_ONLY
     at: datetime | None = None
     policy: str | None = None
@@ -171,7 +183,7 @@ class Event:
 
 @dataclass(slots=True)
 class Usage:
-    """What one key has used of one limit in one window. Only a fixed_window limit has a window."""
+    """One key's usage of one limit in one window. Only `fixed_window` limits have windows."""
 
     key: str
     limit_name: str
@@ -180,27 +192,30 @@ class Usage:
     window_start: datetime | None
     window_end: datetime | None
     overflow: bool
-    """The row has the tokens of keys that had no bucket of their own."""
+    """Whether this row counts the tokens of keys that shared the overflow bucket instead of having their own."""
     unconfirmed: int = 0
-    """Leased tokens that nobody has reported, such as those of a killed process. They are not in `used`."""
+    """Leased tokens whose use was never reported, for example because a process was killed. Not included in `used`."""
     from_credits: int = 0
-    """The part of `used` that credits have paid for."""
+    """The part of `used` that was paid for with credits."""
     included: int = 0
-    """The part that the limit has covered. With keep or credits, the four parts add up to `used`."""
+    """The part of `used` that the limit covered.
+
+    With `keep` or credits, `included`, `from_credits`, `owed` and `overage` add up to `used`.
+    """
     owed: int = 0
-    """The part that is a debt. Later credits or allowances will pay it."""
+    """The part of `used` that is debt, to be paid from later credits or allowances."""
     overage: int = 0
-    """The part that nothing has covered, and that rlstore won't collect. Bill this."""
+    """The part of `used` that nothing covered and that rlstore won't collect. Bill the customer for this."""
 
 
 @dataclass(slots=True)
 class UsageList:
-    """The answer to `Client.usage`."""
+    """The result of `Client.usage`."""
 
     usage: list[Usage]
     total: int
-    """How many rows match, including those beyond the limit."""
+    """The number of matching rows, including those beyond `limit`."""
     incomplete: tuple[str, ...] = ()
-    """Why rows may be missing or too low. A shard was left out of a key's listing, or they are no longer kept."""
+    """Why rows may be missing or too low: a shard was omitted from a key's listing, or they are no longer retained."""
     ended_by: datetime | None = None
-    """With `ended_after` or `ended_by`: up to when the rows have ended."""
+    """The cutoff time of this listing. Only set with `ended_after` or `ended_by`."""

@@ -1,4 +1,4 @@
-"""Warnings that arrive as Standard Webhooks."""
+"""Verifies usage warnings, which are delivered in the Standard Webhooks format."""
 
 import base64
 import hmac
@@ -16,7 +16,7 @@ TOLERANCE = 300  # seconds; a recorded request can't be replayed later than this
 
 
 class WebhookError(Exception):
-    """A request is not a valid webhook from rlstore. Answer it with the status 400."""
+    """Raised by `verify_webhook` for a request that is not a valid webhook from rlstore. Respond with status 400."""
 
 
 class Headers(Protocol):
@@ -25,10 +25,10 @@ class Headers(Protocol):
 
 @dataclass(slots=True)
 class LimitWarning:
-    """Says that a key has reached a share in its limit's warn_at."""
+    """A notification that a key's usage has reached one of its limit's `warn_at` thresholds."""
 
     id: str
-    """A warning may arrive more than once, always with the same id."""
+    """Use this to deduplicate: a warning may be delivered more than once, always with the same id."""
     at: datetime
     """When the key reached the threshold."""
     policy: str
@@ -36,19 +36,19 @@ class LimitWarning:
     """Empty if the limit belongs to a pool."""
     limit_name: str
     threshold: str
-    """Such as "80%"."""
+    """The threshold that was reached, such as "80%"."""
     used: int
     limit: int
     unit: str | None
 
 
 def verify_webhook(secret: str, headers: Headers, body: bytes | str) -> LimitWarning:
-    """Check the signature of a webhook, and return its warning.
+    """Verify a webhook's signature and return the warning that it carries. Call it first in your webhook handler.
 
     Args:
-        secret: The text of the nodes' secret file.
+        secret: The content of the nodes' secret file.
         headers: A dict, or `request.headers` in Flask, Django or Starlette.
-        body: Exactly as it was sent.
+        body: The raw body, exactly as it was sent.
 
     Raises:
         WebhookError: The request is not a warning that was signed with that secret in the last five minutes.

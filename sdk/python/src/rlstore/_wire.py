@@ -1,6 +1,6 @@
-"""The JSON of the HTTP API.
+"""Encodes and decodes the JSON of the HTTP API.
 
-A node rejects a whole batch if one value has the wrong type, so requests are checked before they join one.
+A node rejects a whole batch if one value has the wrong type, so requests are validated before they join a batch.
 """
 
 import json
@@ -348,7 +348,7 @@ class Turn(NamedTuple):
 
 def turn(r: Json) -> Turn:
     gates = _gates(r)
-    wait = r["wait_ms"] / 1000 if gates else 0.0  # in shadow mode, the store still names one
+    wait = r["wait_ms"] / 1000 if gates else 0.0  # in shadow mode, the cluster still names one
     times = wait, r["commit"]["shard"], r["commit"]["time_ns"] / 1e9
     revision = r.get("budgets", [r])[0].get("policy_revision", 0)
     return Turn(decision(r), *times, gates, revision)

@@ -1,7 +1,7 @@
-"""Limits for single routes of Flask 2.3 or later. They are decorators, so they can run after the login.
+"""Per-route limits for Flask 2.3 or later. They are decorators, so they can run after authentication.
 
-A view's result or exception passes through unchanged, because outer decorators and error handlers depend on it.
-Flask's signals report the final response and the end of the request.
+A view's result or exception passes through unchanged, because outer decorators and error handlers depend on it. The
+final response and the end of the request are observed through Flask's signals.
 """
 
 import contextvars
@@ -28,7 +28,7 @@ def rate_limit(client: Client, policy: str | Callable[[flask.Request], Any], **o
     """Return a decorator that limits a view. It coordinates with the request's other limits.
 
     Args:
-        options: Those of `rlstore.wsgi.RateLimitMiddleware`. Callbacks receive the `flask.Request` and run in its
+        options: The options of `rlstore.wsgi.RateLimitMiddleware`. Callbacks receive the `flask.Request` and run in its
             context. `on_denied` may return anything that a view can.
     """
     if on_denied := options.get("on_denied"):

@@ -47,7 +47,7 @@ def header(environ: Environ, name: str) -> bytes | None:
 
 
 class RateLimitMiddleware(Middleware[App, Client, Environ]):
-    """Charges each request, and adds the rate-limit headers to the response. The client's address is REMOTE_ADDR."""
+    """Charges each request and adds the rate-limit headers to the response. The client's address is REMOTE_ADDR."""
 
     def __call__(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
         if _chain_of(environ):

@@ -1,1 +1,1 @@
-"""What the adapters for frameworks share."""
+"""Code shared by the framework adapters."""

@@ -1,4 +1,4 @@
-"""What the ASGI and WSGI middleware share."""
+"""Logic shared by the ASGI and WSGI middleware."""
 
 import json
 import logging
@@ -161,18 +161,19 @@ class Middleware(Generic[A, C, R]):
         refund_if: Callable[[int, R], Any] | None = None,
         permit: bool = False,
     ) -> None:
-        """Wrap an application. Several middlewares on one request act as one. With ASGI, each function may be async.
+        """Wrap an application. Several middlewares on one request coordinate. With ASGI, each callback may be async.
 
         Args:
             policy: The name of the policy, or a function that returns it for a request.
-            key: Returns a request's key: text, bytes, an integer, a UUID or an ObjectId. Without a key, the client's
-                address is charged, as an anonymous take.
+            key: Returns a request's key: text, bytes, an integer, a UUID or an ObjectId. A request without a key is
+                charged to the client's address as an anonymous take.
             cost: Returns a request's cost; 0 exempts it. The default is 1.
-            also: Returns further budgets that a request must fit, as pairs of a policy and a key.
-            priority: Returns whether a request may use the headroom of its limits.
-            on_denied: Returns the application that answers a denied request, such as a Starlette or Flask response.
-            refund_if: Returns whether a response with this status gets its cost back. A caller who hangs up gets none.
-            permit: Hold a permit of the policy's concurrency limit until the handler and the response have ended.
+            also: Returns additional budgets to check and charge, as (policy, key) pairs.
+            priority: Returns whether a request may use the headroom that its limits reserve for priority traffic.
+            on_denied: Returns the application that responds to a denied request, such as a Starlette or Flask response.
+            refund_if: Returns whether to refund a request, given its response status. A caller who disconnects is not
+                refunded.
+            permit: Hold a permit from the policy's concurrency limit until the handler and the response have finished.
         """
         self._app, self._policy, self._cost = app, policy, cost
         self._client: C = client

@@ -1,4 +1,4 @@
-"""The rate-limit headers of a request that several middlewares have decided."""
+"""Combines the rate-limit headers of a request that passes through several middlewares."""
 
 import math
 import time

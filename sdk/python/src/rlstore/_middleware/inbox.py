@@ -1,4 +1,4 @@
-"""Shows whether the caller of an ASGI request has hung up. A server tells that only to someone who reads."""
+"""Detects that the caller of an ASGI request has disconnected, which a server reports only through `receive`."""
 
 import asyncio
 import inspect
@@ -12,7 +12,7 @@ Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 
 READ_AHEAD = 4  # messages; an upload that nobody reads must not fill the memory
-TURNS = 20  # of the event loop; a server needs five to notice a hang-up, and each middleware a few to pass it on
+TURNS = 20  # event loop iterations; a server needs five to notice a hang-up, and each middleware a few to pass it on
 
 
 def _untraced(receive: Any) -> Any:

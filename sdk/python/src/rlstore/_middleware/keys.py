@@ -1,4 +1,4 @@
-"""Keys that equal those of the Go middleware, so that services in both languages share buckets."""
+"""Derives the same keys as the Go middleware, so that services in both languages share buckets."""
 
 import hashlib
 from collections.abc import Iterable
@@ -10,7 +10,10 @@ _ISTIO_SIDECAR = IPv6Address("::6")  # over IPv4, it connects from 127.0.0.6, wh
 
 
 def hashed(secret: str | bytes | None) -> str:
-    """Return a key that keeps `secret` out of the store: 32 hex digits of its SHA-256 hash, or "" if it is empty."""
+    """Derive a key from a secret, such as an API key, so that the secret is never sent to the cluster.
+
+    The key is 32 hex digits of the secret's SHA-256 hash, or "" if the secret is empty.
+    """
     if not secret:
         return ""
     if isinstance(secret, str):
@@ -32,12 +35,12 @@ def address_key(address: str | None) -> str:
 def client_address(peer: str | None, forwarded_for: str | None, trusted: Iterable[str] = ()) -> str | None:
     """Return the `address_key` of a caller who may be behind proxies, or None if the request has no address.
 
-    It reads the header from right to left, and stops at the first address that is not a trusted proxy, because callers
-    can forge the rest. If there is no such address, the key is that of the last proxy that it has read.
+    It reads the header from right to left and stops at the first address that is not a trusted proxy, because callers
+    can forge the rest. If there is no such address, it uses the last proxy address that it read.
 
     Args:
-        peer: REMOTE_ADDR. If it is no IP address, as on a Unix socket, the peer counts as a trusted proxy.
-        forwarded_for: The header X-Forwarded-For, or None.
+        peer: REMOTE_ADDR. If it isn't an IP address, as on a Unix socket, the peer counts as a trusted proxy.
+        forwarded_for: The X-Forwarded-For header, or None.
         trusted: The networks of your proxies, such as ["10.0.0.0/8"]. They must not include callers.
     """
     proxies = [ip_network(each, strict=False) for each in ([trusted] if isinstance(trusted, str) else trusted)]

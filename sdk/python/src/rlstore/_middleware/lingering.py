@@ -1,4 +1,4 @@
-"""Lets a caller's next request in this process wait for the short background tasks of the last one."""
+"""Lets a caller's next request in this process wait for the short background tasks of its previous request."""
 
 import asyncio
 from collections.abc import Iterable
@@ -29,5 +29,5 @@ async def wait_for_lingering(take: Take) -> None:
 
 
 def _buckets(take: Take) -> set[tuple[str, object]]:
-    budgets = take.also if isinstance(take.also, list) else []  # the client refuses invalid ones later
+    budgets = take.also if isinstance(take.also, list) else []  # the client rejects invalid ones later
     return {(take.policy, take.key), *(each for each in budgets if isinstance(each, tuple))}

@@ -1,4 +1,4 @@
-"""Holds back the end of an ASGI response, so that the caller's next request finds the permits released."""
+"""Delays the end of an ASGI response until its permits are released, so that the caller's next request can use them."""
 
 import asyncio
 import inspect

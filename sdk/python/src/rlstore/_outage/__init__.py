@@ -1,1 +1,1 @@
-"""What a client decides without the store."""
+"""Decisions that a client makes without the cluster: outage fallbacks and cached denials."""

@@ -1,4 +1,7 @@
-"""A policy's remember_denials. internal/steps/denials.go in the Go client explains the rule."""
+"""Implements a policy's remember_denials (cached denials).
+
+The Go client's internal/steps/denials.go explains the rule.
+"""
 
 import math
 import re
@@ -41,14 +44,14 @@ def is_plain(take: Take) -> bool:
 
 
 class Denials:
-    """Remembers the takes that the store denies again and again. It has no lock: a race only loses a count."""
+    """Caches denials that the cluster returns repeatedly. It has no lock: a race only loses a count."""
 
     def __init__(self) -> None:
         self._keys: dict[tuple[str, str], DeniedKey] = {}
         self._swept_at = 0.0
 
     def repeat(self, take: Take, headers: bool) -> Json | None:
-        """Return a remembered denial, if there is one. The take must be valid."""
+        """Return a cached denial, if there is one. The take must be valid."""
         entry = self._keys.get(_bucket(take)) if self._keys else None
         denied = entry and is_plain(take) and entry.takes.get((bool(take.anonymous), take.cost))
         if not entry or not denied or len(denied.times) < DENIALS_TO_REMEMBER:
@@ -79,7 +82,7 @@ class Denials:
         times = takes[name].times if name in takes else []
         if len(times) < DENIALS_TO_REMEMBER:
             times = [at for at in times if now - at <= duration] + [now]
-        until = sent + min((answer["retry_after_ms"] - 1) / 1000, duration)  # the store rounds the wait up
+        until = sent + min((answer["retry_after_ms"] - 1) / 1000, duration)  # the cluster rounds the wait up
         if name in takes or len(takes) < MAX_TAKES_OF_KEY:
             takes[name] = DeniedTake(_count_down(answer, 0), now, until, max(now, until) + duration, times)
         entry.takes = takes

@@ -1,6 +1,6 @@
-"""What a client knows in an outage, without I/O. Its threads, event loops and forked children share that.
+"""Tracks a client's outage state, without I/O. The client's threads, event loops and forked children share it.
 
-Threads need no lock: a race costs one probe or one line of the log at most.
+No lock is needed, because a race costs at most one extra probe or log line.
 """
 
 import contextlib

@@ -1,1 +1,1 @@
-"""Gets calls to a node, and their answers back."""
+"""Sends calls to a node and delivers the responses."""

@@ -69,7 +69,7 @@ class AsyncTransport(Core, Generic[S]):
         self._tls: ssl.SSLContext | None = None
         self._tasks: set[asyncio.Task[Any]] = set()  # the loop only has weak references
         self._background: set[asyncio.Task[None]] = set()  # `close` cancels them
-        self._due = False  # _dispatch is scheduled for the loop's next turn
+        self._due = False  # _dispatch is scheduled for the loop's next iteration
         self._timer: asyncio.TimerHandle | None = None
         self._closed = False
 
@@ -100,7 +100,7 @@ class AsyncTransport(Core, Generic[S]):
         return task
 
     def _dispatch_soon(self) -> None:
-        """Let the other tasks of this turn add their calls first."""
+        """Let the other tasks of this loop iteration add their calls first."""
         if not self._due:
             self._due = True
             self._loop.call_soon(self._dispatch)
@@ -244,7 +244,7 @@ class AsyncTransport(Core, Generic[S]):
             await (asyncio.wait(self._tasks) if self._tasks else asyncio.sleep(self.clock.tick))
         self._disconnect()
         await asyncio.gather(*self._background, return_exceptions=True)
-        await asyncio.sleep(0)  # asyncio closes sockets in its next turn
+        await asyncio.sleep(0)  # asyncio closes sockets in its next iteration
 
     def _disconnect(self) -> None:
         for task in self._background:

@@ -1,10 +1,10 @@
-"""The transport of `Client`: blocking sockets, used by the callers' own threads.
+"""The transport of `Client`, which uses blocking sockets on the callers' own threads.
 
-It has no event loop and no lasting thread, so forks, gevent and the end of the process need little care. A thread that
-finds room in its lane sends the calls of all threads that wait there, and hands them their results. Only name lookups
-and probes get threads, which nobody has to wait for.
+It has no event loop and no long-lived thread, so forks, gevent and process exit need little special handling. A thread
+that finds spare capacity in its `Lane` sends the calls of all threads waiting there and delivers their results. Only
+name lookups and probes get their own threads, and no caller has to wait for those.
 
-gevent may patch `socket`, `threading` and `time` after this module was imported, so their names are looked up late.
+gevent may patch `socket`, `threading` and `time` after this module is imported, so their names are looked up late.
 """
 
 import contextlib
@@ -30,7 +30,7 @@ from .watch import Health
 
 T = TypeVar("T")
 
-DOZE = 0.25  # seconds after which a thread looks at its lane although nobody has woken it
+DOZE = 0.25  # seconds after which a thread looks at its `Lane` although nobody has woken it
 LONGEST_NAP = 1.0  # seconds; the handler of a signal that comes just before a sleep runs only after it
 FRESH = 0.05  # seconds in which a connection is reused without the system calls that show whether it is still open
 IDLE_CONNECTIONS = 32  # for each node
@@ -49,7 +49,7 @@ class _Waiter:
         return self._asleep.acquire(True, seconds)
 
     def wake(self) -> None:
-        if self._asleep.locked():  # the lane's lock keeps out other wakers
+        if self._asleep.locked():  # the `Lane`'s lock keeps out other wakers
             self._asleep.release()
 
     def gone(self) -> bool:
@@ -81,7 +81,7 @@ class _Lane(Lane):
         self.lock = threading.Lock()  # never held during I/O
 
     def wake_next(self, me: _Waiter) -> bool:
-        """Make sure that a thread attends to the lane, and return whether that is this one."""
+        """Make sure that a thread attends to the `Lane`, and return whether that is this one."""
         call = self.next_up()
         if call is not None and call.waiter is not me:
             call.waiter.wake()
@@ -105,7 +105,7 @@ class BlockingTransport(Core, Generic[S]):
     def run(self, calls: Sequence[Call[Any]], nested: bool) -> None:
         """Return when the calls have finished. They are takes, or a single other call, which may have begun.
 
-        A nested call has interrupted its own thread, which may hold the shared lane's lock.
+        A nested call has interrupted its own thread, which may hold the shared `Lane`'s lock.
         """
         lane = calls[0].lane
         is_resumed = lane is not None  # after an interruption, so no sender may be left to advance the clock

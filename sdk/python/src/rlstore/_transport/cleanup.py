@@ -1,10 +1,10 @@
-"""Undoes what the cluster has granted after a call's timeout, as flows without I/O.
+"""Rolls back what the cluster granted after a call timed out, as flows without I/O.
 
 A timeout closes the call's connection, so only a replay with the same request id reveals the result. Replaying a call
-that never arrived would apply it, and could block its key, so a lookup comes first. A lease may still decide the
-replay, or a saved denial expire. Its result is then not a duplicate, and must be undone completely.
+that never arrived would apply it and could block its key, so the client first looks the id up. The replay may still be
+served from a lease, or a saved denial may expire. The result is then not a duplicate and must be undone completely.
 
-Threads need no lock: a race exceeds a bound by one, or delays a replay until the next is added.
+No lock is needed, because a race only exceeds a bound by one or delays a replay until the next one is added.
 """
 
 import contextlib
@@ -37,7 +37,7 @@ class _Replay(NamedTuple):
 
 
 def _lookup_for(call: Call[Any]) -> Call[None]:
-    """Return a refund that fails under every policy, and that no failure rule decides.
+    """Return a refund that fails under every policy, and to which no outage fallback applies.
 
     A shard checks the request id first, so the error shows if it is known.
     """

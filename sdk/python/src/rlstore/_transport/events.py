@@ -1,4 +1,4 @@
-"""The stream of events, without I/O."""
+"""Parses and resumes the event stream, without I/O."""
 
 import json
 import logging

@@ -1,4 +1,4 @@
-"""One HTTP request and its answer, without I/O."""
+"""One HTTP request and its response, without I/O."""
 
 import json
 import logging
@@ -16,7 +16,7 @@ from .._wire import Json
 from .nodes import Config, Node
 from .tls import advice_for
 
-MAX_BODY = 4 << 20  # bytes; a node refuses more, and may close the connection before it can be heard
+MAX_BODY = 4 << 20  # bytes; a node rejects more, and may close the connection before it can be heard
 MAX_IDLE = 30.0  # seconds; then a node or a NAT may have dropped the connection
 GATEWAY_ERRORS = (502, 503, 504)
 WARN_EVERY = 60.0  # seconds between the warnings about a policy's edits
@@ -90,7 +90,7 @@ class Exchange:
             raise TimeoutError("another node answers sooner")
 
     def unanswered(self, error: BaseException) -> Problem:
-        """A TLS error counts as silence, too. Only the errors of all nodes show whether it is more than that."""
+        """A TLS error counts as no response, too. Only the errors of all nodes show whether it is more than that."""
         is_fallback = self.config.failures.is_fallback(self.node.url, error)
         advice = None if is_fallback else advice_for(error, in_handshake=not self.sent)
         tls_detail = advice and f"no TLS connection to {self.node.url}: {error}; {advice}"

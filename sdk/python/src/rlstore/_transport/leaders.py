@@ -1,7 +1,8 @@
-"""Which endpoint leads the shard of a key, without I/O. Threads need no lock: a race costs one survey at most.
+"""Tracks which endpoint leads a key's shard, without I/O. No lock is needed: a race costs at most one survey.
 
-A take that goes to its leader saves a round trip. This is only a hint, because any node forwards a take.
-It is for strict policies alone. With others, a node decides from its memory, so all calls must go to the same one.
+Sending a take directly to its leader saves a round trip. The result is only a hint, because any node forwards a take.
+It applies only to strict policies: under other policies a node serves takes from memory, so all calls must go to the
+same node.
 """
 
 import contextlib

@@ -1,10 +1,10 @@
-"""Name lookups that no call has to wait for beyond its deadline, and the choice between a name's addresses.
+"""Resolves host names without making a call wait beyond its deadline, and chooses among a name's addresses.
 
-The system's lookup can't be interrupted, so it gets a thread of its own. An executor would not do: `asyncio.run` and
-the end of the process wait for its threads.
+The system resolver can't be interrupted, so it runs in its own thread. An executor wouldn't work, because `asyncio.run`
+and process exit wait for an executor's threads.
 
-The kernel of a frozen node still accepts connections. So if a name has several addresses, a new connection gets a
-request only after the other side has answered on it: with its TLS handshake, or else to a ping.
+The kernel of a frozen node still accepts connections. If a name has several addresses, a new connection therefore
+carries a request only after the peer has responded on it, either with its TLS handshake or to a ping.
 """
 
 import _thread
@@ -24,7 +24,7 @@ from .nodes import Node
 from .tls import advice_for
 
 POLL = 0.002  # seconds between two looks at a lookup; polling works alike for threads, greenlets and tasks
-PATIENCE = 0.25  # seconds, at least, in which an address must answer; then the next one gets its turn
+PATIENCE = 0.25  # seconds, at least, in which an address must answer; then the next one is tried
 MAX_PATIENCE = 1.0  # seconds
 
 
@@ -96,7 +96,7 @@ class Lookups:
             self._unused.pop(lookup.node, None)
         if not lookup.addresses:
             raise OSError(f"cannot look up {lookup.node.host}: {lookup.failure}")
-        first = next(self._rotations) % len(lookup.addresses)  # so that a new connection can avoid a silent node
+        first = next(self._rotations) % len(lookup.addresses)  # so that a new connection can avoid an unresponsive node
         in_turn = [*lookup.addresses[first:], *lookup.addresses[:first]]
         return sorted(in_turn, key=lambda address: self._failed_at.get(address, -math.inf))
 
@@ -121,7 +121,7 @@ class Lookups:
     def failed(self, node: Node, trial: Trial, error: BaseException) -> None:
         """Make new connections try this address last. Raise the error if it comes from TLS."""
         self._failed_at[trial.address] = time.monotonic()
-        if advice_for(error, in_handshake=True):  # a silent address must not hide it
+        if advice_for(error, in_handshake=True):  # an unresponsive address must not hide it
             raise error
         if trial.exchange.clock.now >= trial.exchange.end:  # all addresses may be far away
             self._patience[node] = min(2 * (trial.exchange.end - trial.exchange.start), MAX_PATIENCE)

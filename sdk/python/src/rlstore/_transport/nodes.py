@@ -1,4 +1,4 @@
-"""The addresses of the nodes, and the choice between them."""
+"""Parses the nodes' addresses and chooses among them."""
 
 import ipaddress
 import math

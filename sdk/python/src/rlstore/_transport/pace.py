@@ -1,11 +1,11 @@
-"""Tells whether a take should wait for the batches that are on their way.
+"""Decides whether a take should wait for the batches in flight.
 
-Waiting costs up to a round trip. But takes that wait form a batch, which saves processor time. So they wait only if
-processors are short:
+Waiting costs up to a round trip, but waiting takes form a batch, which saves CPU time. Takes therefore wait only when
+there are signs of a CPU shortage:
 
-    sign                                                    who is short of them
-    50 takes have arrived within 0.1 s, or are unanswered   this process, if each took a request of its own
-    most batches take 1.5 times as long as the fastest      this process or the store; the wire always takes as long
+    sign                                                    where CPU is short
+    50 takes have arrived within 0.1 s, or are unanswered   this process, if each take were a separate request
+    most batches take 1.5 times as long as the fastest      this process or the cluster; network latency is constant
 """
 
 import math
@@ -20,7 +20,7 @@ MEMORY = 16  # batches after which one has lost about two thirds of its weight
 
 
 class Pace:
-    """Its lane's lock guards it. All times are in time.monotonic."""
+    """Its `Lane`'s lock guards it. All times are in time.monotonic."""
 
     def __init__(self) -> None:
         self._arrivals: deque[float] = deque(maxlen=MANY_TAKES)

@@ -1,4 +1,4 @@
-"""The slot of a key, as the nodes compute it."""
+"""Computes a key's slot in the same way as the nodes."""
 
 import struct
 

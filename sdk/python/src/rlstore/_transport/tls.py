@@ -1,4 +1,7 @@
-"""Tells a mistake with TLS from an outage, without I/O. Threads need no lock: a race costs one attempt at most."""
+"""Distinguishes a TLS misconfiguration from an outage, without I/O.
+
+No lock is needed, because a race costs at most one attempt.
+"""
 
 import math
 import ssl
@@ -51,7 +54,7 @@ class Failures:
         return url in self._has_answered and is_plain_text(error)
 
     def tls_mistake(self) -> str | None:
-        """Describe a TLS error if more nodes have one than are silent, or as many as are closed."""
+        """Describe a TLS error if more nodes have one than are unresponsive, or as many as are closed."""
         errors = {url: detail for url, (detail, at) in self._tls.items() if time.monotonic() - at < MEMORY}
         others = self._tls.keys() - errors.keys()
         wins_tie = len(errors) == len(others) and all(self._is_closed[url] for url in others)

@@ -1,11 +1,12 @@
-"""Tells a silent node from a slow one, without I/O. Threads need no lock: a race costs one probe at most.
+"""Distinguishes an unresponsive node from a slow one, without I/O. No lock is needed: a race costs at most one probe.
 
-If a request waits and its node has said nothing for a while, the client asks that node whether it is ready. After the
-same time again, it asks the other nodes. It leaves only if one of them does better, despite that head start. So it
-stays if the cluster is electing a leader, if all nodes are far away, or if this process or its network is the problem.
+If a request is pending and its node has sent nothing for a while, the client probes that node's readiness. After the
+same interval again, it probes the other nodes, and it switches only if one of them does better despite the first node's
+head start. The client therefore stays if the cluster is electing a leader, if all nodes are far away, or if this
+process or its network is the problem.
 
-A single endpoint may be a load balancer, so a probe can't tell anything about another connection. There, a request that
-is overdue leaves its connection as soon as another one shows a node that is ready.
+A single endpoint may be a load balancer, where a probe says nothing about any other connection. In that case, an
+overdue request abandons its connection as soon as another connection reaches a ready node.
 """
 
 import math
@@ -20,7 +21,7 @@ from .._errors import RlstoreError
 from .http import Exchange
 from .nodes import Config, Node, Nodes
 
-PATIENCE = 0.15  # seconds, at least; twice this is about the time after which a cluster replaces a silent leader
+PATIENCE = 0.15  # seconds, at least; twice this is about the time after which a cluster replaces an unresponsive leader
 MAX_PATIENCE = 0.5  # seconds; however slow a node has been, it can answer a probe in this time
 FRESH = 3.0  # seconds from its start in which a failed probe counts, so that one from before a freeze doesn't
 PROBE_TIMEOUT = 1.0  # seconds
@@ -42,7 +43,7 @@ class _Record:
     left_at: float = -math.inf
     next_probe_at: float = -math.inf
     silent_probes: int = 0  # on new connections, since the last answer
-    slow_at: float = -math.inf  # of the latest answer that took longer than a silent connection is waited for
+    slow_at: float = -math.inf  # of the latest answer that took longer than an unresponsive connection is waited for
     slow: float = 0.0  # how long that took
 
 
@@ -104,7 +105,7 @@ class Watch:
         overdue_at = quiet_since + 2 * patience
         if now < overdue_at:
             return None
-        silent = own.answered_at <= quiet_since  # otherwise it isn't ready, and may be cut off from its cluster
+        silent = own.answered_at <= quiet_since  # otherwise it isn't ready, and may be partitioned from its cluster
         for other, record in self._records.items():
             if (record.answered_at if silent else record.served_at) >= overdue_at:
                 return other

@@ -1,4 +1,4 @@
-"""What a line's latest turn says about the next ones."""
+"""Predicts a line's next turns from its latest one."""
 
 import math
 import time
@@ -55,7 +55,7 @@ class Forecast:
 
     @property
     def is_stalled(self) -> bool:
-        """Whether the turn is so far off that the store would deny a take that doesn't wait."""
+        """Whether the turn is so far off that the cluster would deny a take that doesn't wait."""
         return self.at - time.monotonic() > 0.5
 
     def has_room(self, take: Take, takes: int) -> bool:

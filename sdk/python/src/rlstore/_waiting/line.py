@@ -1,4 +1,7 @@
-"""A backlog waits in its own process. client/internal/line in the Go client explains the rules and the numbers."""
+"""Queues a backlog of waiting calls in the process that made them.
+
+The Go client's client/internal/line explains the rules and the constants.
+"""
 
 import itertools
 import math
@@ -78,7 +81,7 @@ class Line:
         self._forecast, self._pace = Forecast(), Pace()
         self._first_end = 0.0  # no judged call in the queue runs out of time before it
         self._has_unjudged = False  # a call has joined while the forecast could say nothing
-        self._has_waited = False  # the store has made a call wait
+        self._has_waited = False  # the cluster has made a call wait
         self._has_news = False  # something has come back since the last ask
         self._poll_at = 0.0
         self._checked_at = 0.0  # for a pause
@@ -132,7 +135,7 @@ class Line:
     def sit_out_outage(self, me: Waiter, call: Call[Turn]) -> bool:
         """Return whether an outage has put a call back in its place. That needs a line that a limit has held back.
 
-        A call that was not applied waits for the store. One that has failed open waits for the line's pace, or
+        A call that was not applied waits for the cluster. One that has failed open waits for the line's pace, or
         without one, until the calls from before the outage have left.
         """
         was_not_applied = call.error and call.error.unavailable and call.error.outcome == "not_applied"

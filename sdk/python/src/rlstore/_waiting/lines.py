@@ -1,4 +1,4 @@
-"""The lines of one process or event loop."""
+"""The lines of waiting calls in one process or event loop."""
 
 import contextlib
 import math
@@ -69,7 +69,7 @@ class Waiting:
                 waiter.alarm.set()
 
     def time_of(self, turn: _wire.Turn, sent: float) -> float:
-        """Return when the store has decided.
+        """Return when the cluster has decided.
 
         A wait counts from then: if its answer was slow, say because the leader has failed, the take would otherwise
         go ahead together with later ones.

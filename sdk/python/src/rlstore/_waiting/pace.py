@@ -1,4 +1,4 @@
-"""How fast a line has gone since a limit first made it wait. It goes on like that in an outage that fails open."""
+"""Measures a line's rate since a limit first made it wait. The line keeps that rate in an outage that fails open."""
 
 import math
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ class Pace:
     def __init__(self) -> None:
         self._gates: Sequence[Gate] = ()  # of the latest turn with a wait; `remaining` counts down from there
         self._last = self.paid = 0.0  # the latest turn, and when the limits have regained the tokens of all turns
-        # In `_span`, the store has given the line what the limits gain in `_earned`. Other processes have got the rest.
+        # In `_span`, the cluster has given the line what the limits gain in `_earned`. Other processes got the rest.
         self._span = self._earned = 0.0
         self.is_unbroken = False  # no pause and no outage has come since the latest turn
 
@@ -25,7 +25,7 @@ class Pace:
         self._gates = [gate._replace(remaining=max(0, gate.remaining - gate.cost_of(take))) for gate in self._gates]
 
     def learn(self, take: Take, at: float, turn: Turn) -> None:
-        """Like `record`, for a turn from the store."""
+        """Like `record`, for a turn from the cluster."""
         if turn.wait:
             self._gates = turn.gates
         if self.is_unbroken:
@@ -40,7 +40,7 @@ class Pace:
         self.record(take, at)
 
     def next(self, take: Take) -> float:
-        """Return when a call may go ahead without the store: never, if the pace is unknown."""
+        """Return when a call may go ahead without the cluster: never, if the pace is unknown."""
         gap, _ = self._refill(take)
         if 0 < self._earned < self._span:
             gap *= self._span / self._earned

@@ -37,7 +37,7 @@ class WaitingTake:
         self._holder: Waiter | None = None  # while it has a turn, which may have been another call's
         self._line: Line | None = None  # of that holder
         self._refund: Call[Any] | None = None
-        self._polls = False  # the store gives it no turn, as for a limit with headroom
+        self._polls = False  # the cluster gives it no turn, as for a limit with headroom
 
     def result(self) -> Decision:
         assert self._call is not None
@@ -71,13 +71,13 @@ class WaitingTake:
                     line.poll(me, turn.decision)
                 else:
                     return
-            yield (call := self._ask(1))  # only the store can describe the denial
+            yield (call := self._ask(1))  # only the cluster can describe the denial
             _postpone(line.last_answer(me, call), me.too_far_by)
 
     def _ask_for_turn(self, left_ms: int) -> Generator[Call[Any], None, Call[_wire.Turn]]:
         """Return the finished request.
 
-        A short `retry_after` means that the turn is a little too far off, or that the store gives none. A take that
+        A short `retry_after` means that the turn is a little too far off, or that the cluster gives none. A take that
         doesn't wait tells which.
         """
         end = time.monotonic() + left_ms / 1000
