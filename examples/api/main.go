@@ -1,5 +1,5 @@
-// Command api is an HTTP API with a free and a pro plan. rlstore knows who has which plan, and
-// each customer has a bucket, which all servers of the API share.
+// Command api is an HTTP API with a free and a pro plan. rlstore stores each customer's plan, and
+// each customer has one bucket that all API servers share.
 //
 // Start rlstore, create the policy, and start the API:
 //
@@ -36,7 +36,7 @@ func main() {
 	}
 }
 
-// run serves until a signal comes. Then it finishes the open requests, and closes the client.
+// run serves until it receives a signal, then finishes the open requests and closes the client.
 func run(endpoints []string) error {
 	c, err := client.New(endpoints, client.WithTimeout(3*time.Second))
 	if err != nil {
@@ -53,7 +53,7 @@ func run(endpoints []string) error {
 	case err := <-failed:
 		return err
 	case <-ctx.Done():
-		stop() // a second signal doesn't wait
+		stop() // a second signal exits immediately
 		return server.Shutdown(context.Background())
 	}
 }
@@ -75,7 +75,7 @@ func newAPI(c *client.Client) http.Handler {
 
 type callerKey struct{}
 
-// authenticate comes before the limit, so that nobody can spend the tokens of others.
+// authenticate runs before the limit, so that callers can't spend other customers' tokens.
 func authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, ok := customers[r.Header.Get("X-Api-Key")]

@@ -1,4 +1,4 @@
-// Command application is a service for notes with ten limits. server.mjs is the same in Express, and server.py in FastAPI.
+// Command application is a notes service with ten limits. server.mjs is the same in Express, and server.py in FastAPI.
 //
 // It expects a gateway on the same machine, which checks each caller's session, sets X-User and X-Tier, and adds to
 // X-Forwarded-For. With rlstore dev -f examples/application/policies.yaml running, try this four times:
@@ -89,7 +89,7 @@ func routes(c *client.Client) http.Handler {
 	return site(mux)
 }
 
-// account returns the name by which an account is looked up, so that its other spellings get no more attempts.
+// account normalizes an account name, so that other spellings of it don't get extra attempts.
 func account(r *http.Request) string {
 	return strings.ToLower(strings.TrimSpace(r.PathValue("account")))
 }
@@ -97,7 +97,7 @@ func account(r *http.Request) string {
 // kibibytes returns the size of an upload. The gateway buffers it, so it has a length.
 func kibibytes(r *http.Request) int64 { return max(1, (r.ContentLength+1023)/1024) }
 
-// These handlers stand for the real work.
+// These handlers are placeholders for the real work.
 var (
 	done = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "done") })
 
@@ -109,7 +109,7 @@ var (
 		rlhttp.MarkSuccess(r.Context())
 	})
 
-	// export lasts until it has read the format, and fails unless that is csv.
+	// export runs until it has read the format, and fails unless the format is csv.
 	export = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if format, _ := io.ReadAll(io.LimitReader(r.Body, 1024)); string(format) != "csv" {
 			w.WriteHeader(http.StatusNotImplemented)

@@ -1,11 +1,11 @@
-# The limits of a service for notes. docs/limit-an-application.md explains them.
+# The limits of the notes service. docs/limit-an-application.md explains them.
 
 # Every request, by address.
 name: notes/site
 limits: [{algorithm: sliding_window, rate: 300, per: 5m}]
 headers: [x-ratelimit-unix]
 on_unavailable: open
-remember_denials: 1s # an address that hammers costs no writes, but may be denied for a second longer
+remember_denials: 1s # a flooding address causes no writes, but may be denied for a second longer
 ---
 name: notes/signup
 limits: [{algorithm: sliding_window, rate: 3, per: 1h}]

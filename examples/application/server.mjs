@@ -1,4 +1,4 @@
-// The service of main.go, in Express.
+// The Express version of the service in main.go.
 import { text } from "node:stream/consumers";
 import express from "express";
 import { Client } from "rlstore";
@@ -11,7 +11,7 @@ const client = new Client({
 });
 
 const user = (request) => request.get("X-User");
-// The name by which an account is looked up, so that its other spellings get no more attempts.
+// Normalizes an account name, so that other spellings of it don't get extra attempts.
 const account = (request) => request.params.account.trim().toLowerCase();
 // The gateway buffers an upload, so it has a length.
 const kibibytes = (request) => Math.max(1, Math.ceil(Number(request.get("Content-Length") ?? 0) / 1024));
@@ -41,7 +41,7 @@ const signups = rateLimit(client, {
 const uploads = rateLimit(client, { policy: "notes/uploads", key: user, cost: kibibytes });
 const exports = rateLimit(client, { policy: "notes/exports", key: user, permit: true });
 
-// These handlers stand for the real work.
+// These handlers are placeholders for the real work.
 const done = (request, response) => response.send("done");
 const login = async (request, response) => {
   request.passwordVerified = (await text(request)) === "open sesame";

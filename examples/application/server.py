@@ -1,4 +1,4 @@
-"""The service of main.go, in FastAPI. Run it with: uvicorn server:app --port 8080"""
+"""The FastAPI version of the service in main.go. Run it with: uvicorn server:app --port 8080"""
 
 import contextlib
 import math
@@ -30,7 +30,7 @@ def user(request: Request) -> str | None:
 
 
 def account(request: Request) -> str:
-    """Return the name by which an account is looked up, so that its other spellings get no more attempts."""
+    """Normalize an account name, so that other spellings of it don't get extra attempts."""
     return str(request.path_params["account"]).strip().lower()
 
 
@@ -66,7 +66,7 @@ uploads = rate_limit(client, "notes/uploads", key=user, cost=kibibytes)
 exports = rate_limit(client, "notes/exports", key=user, permit=True)
 
 
-# These handlers stand for the real work.
+# These handlers are placeholders for the real work.
 @app.get("/search", dependencies=[searches, quota])
 @app.post("/notes", dependencies=[writes, quota])
 @app.post("/signup", dependencies=[signups])

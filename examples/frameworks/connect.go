@@ -62,7 +62,7 @@ func (limit inConnect) run(ctx context.Context, call connectCall, handler func(c
 		err = handler(inner.Context())
 		report := rlhttp.StatusReporter(w)
 		hasDeadline := r.Header.Get("Connect-Timeout-Ms")+r.Header.Get("Grpc-Timeout") != ""
-		if ctx.Err() == nil || !hasDeadline { // a user can cause an error with a short one
+		if ctx.Err() == nil || !hasDeadline { // a user can force an error by setting a short deadline
 			report(statusOf(err))
 		}
 	})).ServeHTTP(answer, r)

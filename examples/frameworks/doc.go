@@ -1,2 +1,2 @@
-// Package frameworks has the adapters of docs/go-frameworks.md. Copy the file for your framework.
+// Package frameworks contains the adapters from docs/go-frameworks.md. Copy the file for your framework.
 package frameworks

@@ -15,7 +15,7 @@ func inEcho4(limit func(http.Handler) http.Handler) echo.MiddlewareFunc {
 			response := c.Response()
 			limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				c.SetRequest(r)
-				c.SetResponse(echo.NewResponse(w, c.Echo())) // or the limit would miss writes to its Writer
+				c.SetResponse(echo.NewResponse(w, c.Echo())) // otherwise the limit would miss writes to its Writer
 				err = next(c)
 				report := rlhttp.StatusReporter(w)
 				if err == nil || response.Committed {

@@ -18,7 +18,7 @@ func inEcho5(limit func(http.Handler) http.Handler) echo.MiddlewareFunc {
 			}
 			limit(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				c.SetRequest(r)
-				c.SetResponse(w) // or the limit would miss a status that Gzip holds back
+				c.SetResponse(w) // otherwise the limit would miss a status that Gzip buffers
 				err = next(c)
 				report := rlhttp.StatusReporter(w)
 				if err == nil || response.Committed {

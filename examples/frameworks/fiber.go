@@ -43,13 +43,13 @@ func inFiber(limit func(http.Handler) http.Handler) fiber.Handler {
 	}
 }
 
-// fiberState lets the limits of a request act as one.
+// fiberState is shared by all limits on a request, so that they can coordinate.
 type fiberState struct {
 	answer  *httptest.ResponseRecorder
 	reports []func(status int)
 }
 
-// reportingErrors tells the limits which status an error has got.
+// reportingErrors reports to the limits the status that the error handler chose.
 func reportingErrors(handle fiber.ErrorHandler) fiber.ErrorHandler {
 	return func(c *fiber.Ctx, err error) error {
 		err = handle(c, err)
@@ -62,7 +62,7 @@ func reportingErrors(handle fiber.ErrorHandler) fiber.ErrorHandler {
 	}
 }
 
-// copyRequest shares no string with Fiber, which reuses their memory. The client may keep a key.
+// copyRequest copies every string, because Fiber reuses their memory and the client may retain a key.
 func copyRequest(c *fiber.Ctx) *http.Request {
 	uri := c.Request().URI()
 	r := &http.Request{

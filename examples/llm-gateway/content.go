@@ -10,7 +10,7 @@ import (
 // These are rough guesses for the estimate. The provider's report decides what is charged.
 const (
 	bytesPerToken     = 4    // typical for English text
-	fileBytesPerToken = 40   // of a PDF or audio in base64
+	fileBytesPerToken = 40   // for base64-encoded PDFs and audio
 	tokensPerImage    = 1600 // the providers scale images down, so their size in bytes says little
 )
 
@@ -18,7 +18,7 @@ type object = map[string]any
 
 // content is what the nested parts of a request add to its cost.
 type content struct {
-	models      []string // of fallbacks and tools
+	models      []string // the models that fallbacks and tools use
 	mediaBytes  int      // the part of the request that isn't text
 	mediaTokens int
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/client/rlcost"
 )
 
-// writeError responds as the provider would, so that its client libraries do the right thing.
+// writeError responds in the provider's error format, so that its client libraries handle the error correctly.
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	status, kind := http.StatusBadRequest, "invalid_request_error"
 	message := err.Error()

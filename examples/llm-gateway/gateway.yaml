@@ -1,5 +1,5 @@
 listen: 127.0.0.1:8080
-endpoints: [http://127.0.0.1:8101]   # of rlstore; its token is in RLSTORE_TOKEN
+endpoints: [http://127.0.0.1:8101]   # the rlstore nodes; the token is in RLSTORE_TOKEN
 attempts: llm-attempts               # the policy for each customer's requests, including rejected ones
 
 # Your own keys for these are in OPENAI_API_KEY and ANTHROPIC_API_KEY.
@@ -10,7 +10,7 @@ anthropic: https://api.anthropic.com
 customers:
   sk-change-me: {name: acme, policy: llm-pro}
 
-  # Members of a team also spend its budget, and that of their organization. All keys need the same {tag}.
+  # Members of a team also spend the team's and the organization's budgets. All keys need the same {tag}.
   sk-change-me-ann:
     name: "{globex}ann"
     policy: llm-pro

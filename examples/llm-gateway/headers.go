@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Only these headers pass the gateway. Others can select the operator's organization, project or workspace, or
-// reveal them and their rate limits, and the providers keep adding more.
+// The gateway forwards only these headers. Other headers can select the operator's organization, project or workspace,
+// or reveal them and their rate limits, and the providers keep adding more.
 var (
 	requestHeaders = []string{
 		"Accept", "Anthropic-Beta", "Anthropic-Version", "Content-Type", "Openai-Beta", "User-Agent",

@@ -34,10 +34,10 @@ type config struct {
 	Models                    map[string]model
 }
 
-// customer is whoever has one API key.
+// customer is the owner of one API key.
 type customer struct {
 	Name, Policy string
-	Also         []client.Budget // such as those of its team and its organization
+	Also         []client.Budget // such as the team's and the organization's budgets
 	Priority     bool
 }
 
@@ -92,7 +92,7 @@ func run(file string) error {
 	case err := <-failed:
 		return err
 	case <-ctx.Done():
-		stop() // a second signal doesn't wait
+		stop() // a second signal exits immediately
 		return server.Shutdown(context.Background())
 	}
 }
@@ -136,7 +136,7 @@ func (c *config) routes(meter *rlcost.Transport) (http.Handler, error) {
 		proxy := meter.Handler(upstream)
 		proxy.ErrorHandler = writeError
 		proxy.ModifyResponse = func(resp *http.Response) error {
-			if resp.StatusCode == http.StatusUnauthorized { // about our key, not the customer's
+			if resp.StatusCode == http.StatusUnauthorized { // the provider rejected our key, not the customer's
 				return fmt.Errorf("%s rejects the gateway's API key", upstream.Host)
 			}
 			keepOnly(resp.Header, responseHeaders)

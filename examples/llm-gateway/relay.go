@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/client/rlcost"
 )
 
-// relay passes one response on and finds its usage.
+// relay forwards one response and extracts its usage.
 type relay struct {
 	prices    prices
 	estimate  usage
@@ -96,8 +96,8 @@ func outputBytes(delta any) (n int) {
 	return n
 }
 
-// costs returns nil if they are unknown. A stream that just stops may have gone on at the provider, but one
-// that ends with the provider's error has not.
+// costs returns the response's costs, or nil if they are unknown. If a stream simply stops, the provider may have
+// continued generating, but not if the stream ends with the provider's error.
 func (r *relay) costs() rlcost.Costs {
 	if r.complete {
 		return r.prices.costs(r.usage)

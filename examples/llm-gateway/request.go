@@ -117,7 +117,7 @@ func readRequest(body io.Reader) (r request, err error) {
 	}); err != nil {
 		return r, err
 	}
-	if background { // the work would go on after the response, and we would never see its usage
+	if background { // the work would continue after the response, and we would never see its usage
 		return r, errors.New("this gateway doesn't offer background responses; use stream instead")
 	}
 	for _, fallback := range fallbacks {

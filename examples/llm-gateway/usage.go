@@ -21,7 +21,7 @@ type usage struct {
 	} `json:"cache_creation"`
 	// Iterations lists every run of a model. The counts above leave out compactions, advisors and declined attempts.
 	Iterations []usage
-	Model      string // of an iteration
+	Model      string // set only in an iteration
 
 	// OpenAI's input includes the cached tokens. The Responses API uses Input, Output and InputDetails.
 	Prompt        int64        `json:"prompt_tokens"`
@@ -40,7 +40,7 @@ func (u *usage) update(report *json.RawMessage) bool {
 	if report == nil {
 		return false
 	}
-	u.Iterations = nil // or Unmarshal would mix the new entries with the old ones
+	u.Iterations = nil // otherwise Unmarshal would mix the new entries with the old ones
 	return json.Unmarshal(*report, u) == nil && (u.tokens() > 0 || len(u.Iterations) > 0)
 }
 
@@ -84,7 +84,7 @@ func (m model) price(u usage) float64 {
 // prices holds the models of one request.
 type prices struct {
 	main  model
-	named map[string]model // also those of fallbacks and tools
+	named map[string]model // includes the models that fallbacks and tools use
 }
 
 // costs converts the usage of a response to a cost per limit.

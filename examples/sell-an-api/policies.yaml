@@ -7,7 +7,7 @@ plans:
   starter: [{name: month, rate: 10000}]
   pro: [{name: month, rate: 100000}, {name: running, max: 20}]
   scale: [{name: month, rate: 1000000}, {name: running, max: 100}]
-  metered: [{name: month, rate: 10000, overage: true}] # it never stops; the bill has the rest
+  metered: [{name: month, rate: 10000, overage: true}] # never denies; the excess is billed
 ---
 name: team
 limits:

@@ -1,5 +1,5 @@
 // An API that sells the answers of a language model. All plans, credits and counts are in rlstore, so you can run any
-// number of these servers. README.md says how to try it.
+// number of these servers. See README.md to try it.
 import express from "express";
 import { Client, DeniedError, hashed, RlstoreError, verifyWebhook } from "rlstore";
 
@@ -35,7 +35,7 @@ function signIn(request, response, next) {
   next();
 }
 
-// Reserve the highest possible cost in all three budgets, and then pay the real one. If the model fails, nobody pays.
+// Reserve the highest possible cost in all three budgets, then commit the real cost. If the model fails, it's free.
 app.post("/ask", signIn, express.json(), async ({ user, body }, response) => {
   if (typeof body?.prompt !== "string") return response.status(400).json({ error: "the JSON needs a prompt" });
   const options = { cost: body.prompt.length + MAX_ANSWER, also: user.also, priority: !body.batch };
@@ -59,14 +59,15 @@ Tokens left this month
 `);
 });
 
-// Your payment provider calls the routes below /billing. Use its own way to verify that.
+// Your payment provider calls the routes below /billing. Use the provider's own mechanism to verify these calls.
 app.use("/billing", express.json(), (request, response, next) => {
   if (hashed(request.get("X-Billing-Secret")) === hashed(BILLING_SECRET)) return next();
   response.status(401).json({ error: "wrong billing secret" });
 });
 
-// The new plan applies at once. What the organization has spent this month stays spent.
-// With `until`, a time or "renewal", the plan ends by itself. Then the old plan is back, or after a downgrade, the plan `then`.
+// The new plan applies immediately, and the organization's usage this month still counts.
+// With `until` (a time or "renewal"), the plan expires automatically. The old plan then resumes or, after a downgrade,
+// the plan in `then` starts.
 app.put("/billing/:org/plan", async ({ params, body }, response) => {
   const { plan } = await client.setPlan("org", keyOf(params.org), body?.plan, { until: body?.until, then: body?.then });
   response.json({ plan });
@@ -82,15 +83,16 @@ app.delete("/billing/:org/ban", async ({ params }, response) => {
   response.sendStatus(204);
 });
 
-// A payment may arrive twice, but its id adds credits only once.
+// A payment may be reported twice, but credits are added only once per id.
 app.post("/billing/:org/payments", async ({ params, body }, response) => {
   const { balance } = await client.addCredits("org", keyOf(params.org), { id: body?.id, amount: body?.tokens });
   response.json({ balance });
 });
 
 // Only overage costs extra. The plan or credits have paid for the other tokens, and rlstore collects what is owed.
-// Store each bill's `endedBy`, and pass it as the next one's `after`. So no tokens are billed twice, even if the billing day moves.
-// `by` is that time for this bill. Choose one before your longest request, because an open reservation counts with its estimate.
+// Store each bill's `endedBy` and pass it as the next bill's `after`, so that no tokens are billed twice even if the
+// billing day moves. `by` sets this bill's `endedBy`. Choose a time further back than your longest request lasts,
+// because an open reservation is counted at its estimate.
 app.get("/billing/:org/bill", async ({ params, query }, response) => {
   const rows = query.window ? { window: query.window } : { endedAfter: query.after ?? "2000-01-01", endedBy: query.by };
   const { usage, endedBy, incomplete } = await client.usage("org", { key: keyOf(params.org), limitName: "month", ...rows });
@@ -100,7 +102,7 @@ app.get("/billing/:org/bill", async ({ params, query }, response) => {
   response.json({ ...tokens, extraCents: tokens.overage * CENTS_PER_TOKEN, endedBy, incomplete });
 });
 
-// rlstore repeats a warning until this succeeds, always with the same id.
+// rlstore redelivers a warning, always with the same id, until this handler succeeds.
 app.post("/warnings", express.raw({ type: "*/*" }), async ({ headers, body }, response) => {
   const { id, key, threshold, limit } = verifyWebhook(WEBHOOK_SECRET, headers, body);
   await sendEmail({ to: key, text: `You have reached ${threshold} of your ${limit} tokens.`, idempotencyKey: id });

@@ -18,7 +18,7 @@ func main() {
 
 	d, err := c.Take(context.Background(), "demo", "user:42", 1)
 	if err != nil {
-		log.Fatal(err) // the store could not decide
+		log.Fatal(err) // the cluster could not decide
 	}
 	if d.Allowed {
 		fmt.Println("allowed,", d.Remaining, "left")

@@ -1,4 +1,4 @@
-// Command worker fetches the URLs that it reads from standard input. Their server allows 5 calls
+// Command worker fetches the URLs that it reads from standard input. The target server allows 5 calls
 // per second. All workers share this limit, even if they run on different machines.
 //
 // Start rlstore and create the policy:
@@ -6,7 +6,7 @@
 //	go run ./cmd/rlstore dev
 //	go run ./cmd/rlstore policy apply -f examples/worker/policy.yaml
 //
-// Run this in two terminals at once. To keep it simple, it calls a node of rlstore:
+// Run this in two terminals at the same time. For simplicity, it fetches from an rlstore node:
 //
 //	yes http://127.0.0.1:8101/livez | head -n 50 | go run ./examples/worker
 package main
@@ -32,7 +32,7 @@ func main() {
 	endpoints := flag.String("endpoints", "http://127.0.0.1:8101,http://127.0.0.1:8102,http://127.0.0.1:8103",
 		"URLs of the rlstore nodes")
 	flag.Parse()
-	// Nobody waits for a worker, so it can retry for a minute if nodes are down.
+	// No user is waiting for a worker, so it can retry for a minute if nodes are down.
 	c, err := client.New(strings.Split(*endpoints, ","), client.WithTimeout(time.Minute))
 	if err != nil {
 		log.Fatal(err)
@@ -40,7 +40,7 @@ func main() {
 	defer c.Close() // with a leased policy, it returns the tokens that this worker has not spent
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	go func() { // so that a signal also ends a worker that waits for input
+	go func() { // so that a signal also stops a worker that is waiting for input
 		defer stop()
 		if err := work(ctx, rlrate.New(c, "third-party", "all-workers"), os.Stdin); err != nil {
 			log.Print(err)
