@@ -11,7 +11,8 @@ type DenialQuery struct {
 	Since, Until time.Time
 	Limit        int // maximum number of records; 0 means 100
 
-	// IncludeRule asks for [Denial.Source] and [Denial.PolicyRevision]. Each source then has runs of its own.
+	// IncludeRule asks for [Denial.Source] and [Denial.PolicyRevision]. Denials from different sources are then listed
+	// separately.
 	IncludeRule bool `json:",omitempty"`
 }
 
@@ -21,11 +22,11 @@ type DenialList struct {
 	// Unrecorded counts the denials that were dropped because too many arrived at once or a write failed. They
 	// match the query's policy and time range, but their keys are unknown.
 	Unrecorded uint64 `json:"unrecorded"`
-	// DeletedBefore is set if a node has deleted records that the query asks for.
+	// DeletedBefore is set if a node has already deleted records in the query's time range.
 	DeletedBefore time.Time `json:"deleted_before,omitzero"`
 	Missing       []string  `json:"missing"` // nodes that did not respond, or keep no records
-	// Incomplete has one sentence for each reason why Denials may lack denials that the query asks for. It includes
-	// the reasons that the fields above give. If it is empty, the record is complete.
+	// Incomplete explains why Denials may be missing matching denials, with one sentence per reason, including the
+	// reasons that the fields above report. If it is empty, the list is complete.
 	Incomplete []string `json:"incomplete,omitempty"`
 }
 
@@ -39,14 +40,15 @@ type Denial struct {
 	Key       string    `json:"key"`
 	LimitName string    `json:"limit_name"`
 	Shadowed  bool      `json:"shadowed,omitempty"` // the takes were allowed, because enforcement was shadow
-	Overflow  bool      `json:"overflow,omitempty"` // the limit was that of a bucket which many keys share
+	Overflow  bool      `json:"overflow,omitempty"` // the limit belonged to a shared overflow bucket
 
 	Cost      int64  `json:"cost"`
 	Limit     int64  `json:"limit"`
 	Remaining int64  `json:"remaining"`
 	Commit    Commit `json:"commit"`
 
-	// These are as in [State], if the query has IncludeRule. Records from before 0.13.0 have neither.
+	// PolicyRevision and Source are as in [State], and are set only if the query has IncludeRule. Records from before
+	// 0.13.0 have neither.
 	PolicyRevision uint64 `json:"policy_revision,omitempty"`
 	Source         string `json:"source,omitempty"`
 }
@@ -56,26 +58,26 @@ const TrafficStep = 5 * time.Second
 
 // Traffic is the response to GET /v1/traffic.
 type Traffic struct {
-	End      time.Time                `json:"end"`    // of the last point
+	End      time.Time                `json:"end"`    // when the last point ends
 	Points   []Counts                 `json:"points"` // one per [TrafficStep] for up to an hour, oldest first
 	Policies map[string]PolicyTraffic `json:"policies"`
 	Missing  []string                 `json:"missing"` // nodes that did not respond
 
 	Gaps TrafficGaps `json:"gaps,omitzero"` // needs ?gaps=true
 
-	// The other fields need ?include=latency. They describe the whole cluster, so they are absent for one policy or
-	// namespace.
+	// The remaining fields require ?include=latency. They describe the whole cluster, so they are absent for one policy
+	// or namespace.
 	Latency           []*Latency `json:"latency,omitzero"` // one per point; nil if it has no takes
-	Failed            []uint64   `json:"failed,omitzero"`  // one per point: failed takes, including hang-ups
+	Failed            []uint64   `json:"failed,omitzero"`  // one per point: failed takes, including disconnects
 	LatencyLastMinute *Latency   `json:"latency_last_minute,omitempty"`
 	LatencyMissing    []string   `json:"latency_missing,omitempty"` // nodes that are too old to report these
 }
 
-// TrafficGaps says when [Traffic] may lack takes.
+// TrafficGaps lists the periods and nodes for which [Traffic] may undercount takes.
 type TrafficGaps struct {
 	// Leaderless lists when a shard had no leader, oldest first. Clients may stop sending takes during that time.
 	Leaderless []TimeSpan           `json:"leaderless"`
-	Started    map[string]time.Time `json:"started"`    // by node id, if counts from before its start may be lost
+	Started    map[string]time.Time `json:"started"`    // start time by node ID, if earlier counts may be lost
 	Unreported []string             `json:"unreported"` // nodes that are too old to report gaps
 }
 
@@ -85,7 +87,7 @@ type TimeSpan struct {
 	End   time.Time `json:"end"`
 }
 
-// Latency has percentiles of the time that takes have spent in their node, in microseconds.
+// Latency holds percentiles of the time that takes spent inside a node, in microseconds.
 type Latency struct {
 	P50US int64 `json:"p50_us"`
 	P99US int64 `json:"p99_us"`

@@ -2,7 +2,7 @@ package api
 
 import "time"
 
-// Backup is a snapshot that a node has saved to its --backup-to.
+// Backup is a snapshot that a node has saved to its --backup-to destination.
 type Backup struct {
 	Name      string    `json:"name"`       // rlstore-CLUSTER-TIME.snap
 	ClusterID string    `json:"cluster_id"` // of the cluster that saved it
@@ -13,12 +13,12 @@ type Backup struct {
 // BackupList is the response to GET /v1/snapshot/backups.
 type BackupList struct {
 	NodeID      string   `json:"node_id"`    // the responding node
-	ClusterID   string   `json:"cluster_id"` // its cluster
+	ClusterID   string   `json:"cluster_id"` // the responding node's cluster
 	Destination string   `json:"destination"`
-	Backups     []Backup `json:"backups"` // of all clusters, the oldest first
+	Backups     []Backup `json:"backups"` // from all clusters, oldest first
 }
 
-// BackupStatus says what a node knows about its destination for backups.
+// BackupStatus describes the state of a node's backup destination.
 type BackupStatus struct {
 	Destination string `json:"destination"`
 	// Last is the newest backup of this cluster, if there is one, and AgeMS is its age.
@@ -26,25 +26,26 @@ type BackupStatus struct {
 	AgeMS int64   `json:"age_ms,omitempty"`
 	// Problem says why the last attempt has failed, or that two intervals have passed without a backup.
 	Problem string `json:"problem,omitempty"`
-	// OfOtherCluster is the newest backup of another cluster. It is only set while this cluster may have started after a total
-	// loss: for a day or while AwaitsRestore is true, and until a restore.
+	// OfOtherCluster is the newest backup saved by another cluster. It is set only while this cluster might be
+	// replacing one that lost all its data: for a day or while AwaitsRestore is true, but never after a restore.
 	OfOtherCluster *Backup `json:"of_other_cluster,omitempty"`
-	// OfOtherClusters is set at the same times. It has the newest backup of each other cluster, the newest first.
-	// It is a pointer so that programs can compare a BackupStatus.
+	// OfOtherClusters lists the newest backup of each other cluster, newest first. It is set whenever OfOtherCluster
+	// is, and is a pointer so that BackupStatus stays comparable.
 	OfOtherClusters *[]Backup `json:"of_other_clusters,omitempty"`
-	// AwaitsRestore is true if takes fail as in an outage, until a restore or the first policy.
+	// AwaitsRestore is true while takes fail as in an outage, which lasts until you restore a backup or create a
+	// policy.
 	AwaitsRestore bool `json:"awaits_restore,omitempty"`
 	// RestoreNeedsForce is true if this cluster has policies or buckets, which restoring OfOtherCluster would replace.
 	RestoreNeedsForce bool `json:"restore_needs_force,omitempty"`
 }
 
-// AwaitsRestore follows [LacksPolicies] in the detail of [NoLeader] from a cluster that may have lost all its data.
-// The packages for Node.js and Python look for this text, so it must not change.
+// AwaitsRestore is the text that follows [LacksPolicies] in the detail of a [NoLeader] problem if the cluster may have
+// lost all its data. The Node.js and Python SDKs match this text, so it must not change.
 const AwaitsRestore = "the cluster is waiting for a restore"
 
-// PreferBackup is the value of the Prefer header with which a forced restore fails, instead of going on, if the node
-// can't save a backup first. The problem is a [Conflict] whose detail begins with [NoBackupFirst].
+// PreferBackup is a Prefer header value that makes a forced restore fail if the node can't first back up the current
+// data. The resulting problem is a [Conflict] whose detail begins with [NoBackupFirst].
 const PreferBackup = "handling=strict"
 
-// NoBackupFirst is explained at [PreferBackup].
+// NoBackupFirst begins the detail of the problem returned when a restore with [PreferBackup] can't save its backup.
 const NoBackupFirst = "the current data could not be backed up"

@@ -23,12 +23,12 @@ func (r *CancelRequest) Check() error {
 // CancelResponse is the response to a [CancelRequest].
 type CancelResponse struct {
 	Canceled      bool `json:"canceled"`       // false if there was nothing to cancel
-	PendingSplits int  `json:"pending_splits"` // as in [Cluster], afterwards
+	PendingSplits int  `json:"pending_splits"` // [Cluster.PendingSplits] after the cancellation
 	// Staying lists the nodes whose removal was canceled.
 	Staying []string `json:"staying,omitempty"`
 }
 
-// RemovalCanceled returns the problem with which the removal of a node ends after [WorkRemoval].
+// RemovalCanceled returns the problem that a node removal fails with when it is canceled with [WorkRemoval].
 func RemovalCanceled(node string) *Problem {
 	return NewProblem(Conflict, "node %s stays in the cluster, because its removal was canceled", node)
 }

@@ -3,10 +3,10 @@ package api
 // MaxChecks is how many policies one request to /v1/check can name.
 const MaxChecks = 8
 
-// Check says where /v1/check/{policy} finds the key in a request that a proxy passes on.
+// Check configures how /v1/check/{policy} derives the key from a request that a proxy forwards.
 type Check struct {
 	// Key lists sources: [KeyAddress], [KeyNetwork], or [KeyHeader] or [KeySecret] followed by a header's name. The
-	// first one that the request has is used. Nil means [KeyAddress].
+	// first source that is present in the request is used. Nil means [KeyAddress].
 	Key []string `json:"key,omitempty"`
 	// Proxies is how many proxies append to X-Forwarded-For. 0 means 1.
 	Proxies int `json:"proxies,omitempty"`
@@ -20,7 +20,7 @@ const (
 	KeySecret  = "secret:" // the hash of a header's value
 )
 
-// HTTPSettings is what a policy says about HTTP requests and responses.
+// HTTPSettings holds a policy's HTTP-related settings: [Policy.Check] and [Policy.Headers].
 type HTTPSettings struct {
 	PolicyRevision uint64   `json:"policy_revision"`
 	Check          *Check   `json:"check,omitempty"`

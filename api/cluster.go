@@ -19,26 +19,27 @@ type Cluster struct {
 	Shards  []ShardStatus   `json:"shards"` // starts with the catalog, shard 0
 	SlotMap SlotMap         `json:"slot_map"`
 
-	// Moving is true until all replicas are where they belong, and all splits are done.
+	// Moving is true until all replicas are on their assigned nodes and all splits are done.
 	Moving bool `json:"moving"`
-	// ReplicationFactor is that of [Settings], unless it is [ReplicateToAll].
+	// ReplicationFactor is [Settings.ReplicationFactor], or empty if that is [ReplicateToAll].
 	ReplicationFactor string `json:"replication_factor,omitempty"`
-	// PendingSplits is how many more shards the cluster is about to get.
+	// PendingSplits is the number of shards that requested splits have yet to add.
 	PendingSplits int `json:"pending_splits,omitempty"`
-	// CancelableSplits is how many of those have not begun, and can be canceled.
+	// CancelableSplits is the number of pending splits that have not started and can still be canceled.
 	CancelableSplits int `json:"cancelable_splits,omitempty"`
-	// SplitWaitsFor says what holds up the next split, if anything does.
+	// SplitWaitsFor describes what is blocking the next split, if anything.
 	SplitWaitsFor string `json:"split_waits_for,omitempty"`
 	// PendingRestore is true while a restore is loading its data, or was interrupted. It has changed nothing yet.
 	PendingRestore bool `json:"pending_restore,omitempty"`
-	// RestoreProgress says in words how far a running restore is. It can be a few seconds old.
+	// RestoreProgress is a human-readable description of a running restore's progress. It can be a few seconds old.
 	RestoreProgress string `json:"restore_progress,omitempty"`
 
-	// Repairs says what auto-repair does about the members that are silent.
+	// Repairs lists the auto-repair action for each unresponsive member.
 	Repairs []Repair `json:"repairs,omitempty"`
 	// DamagedFiles is true if a node that responds has damaged/ in its data directory.
 	DamagedFiles bool `json:"damaged_files,omitempty"`
-	// BucketMemory is that of [Settings], and AffordableBucketMemory the most for which all nodes have enough memory.
+	// BucketMemory is [Settings.BucketMemory]. AffordableBucketMemory is the highest value for which all nodes have
+	// enough memory.
 	BucketMemory           int64 `json:"bucket_memory_bytes,omitempty"`
 	AffordableBucketMemory int64 `json:"affordable_bucket_memory_bytes,omitempty"`
 
@@ -50,7 +51,8 @@ type Cluster struct {
 	// DeletedPolicies lists the deleted policies that still hold memory, the largest first.
 	DeletedPolicies []DeletedPolicy `json:"deleted_policies,omitempty"`
 
-	// Webhook is zero if the cluster has no webhook URL, and no warnings from a backup that wait for one.
+	// Webhook is the delivery status of warnings. It is zero if the cluster has no webhook URL and no warnings restored
+	// from a backup are waiting for one.
 	Webhook WebhookStatus `json:"webhook,omitzero"`
 
 	// NoCluster says why the responding node is not in a cluster yet.
@@ -66,24 +68,24 @@ type Cluster struct {
 	Redacted bool `json:"redacted,omitempty"`
 }
 
-// Repair is what [Settings.AutoRepair] does about a member that no other node hears from.
+// Repair describes the action that [Settings.AutoRepair] takes for a member that is unresponsive to all other nodes.
 type Repair struct {
 	Node   string `json:"node"`
 	Action string `json:"action"`
-	InMS   int64  `json:"in_ms,omitempty"`  // until it replaces or moves
+	InMS   int64  `json:"in_ms,omitempty"`  // time until the replacement or move starts
 	Reason string `json:"reason,omitempty"` // why the action is none, or why it has failed so far
 }
 
 // Values of [Repair.Action].
 const (
-	RepairReplace = "replace" // an empty node with the same id takes its place
-	RepairJoining = "joining" // it was removed for that, and the empty node is no member yet
-	RepairMove    = "move"    // its replicas go to other nodes until it is back
-	RepairMoved   = "moved"   // they have gone, or are on their way
+	RepairReplace = "replace" // the member is replaced by an empty node with the same ID
+	RepairJoining = "joining" // the member was removed, and its replacement has not joined yet
+	RepairMove    = "move"    // the member's replicas are moved to other nodes until it returns
+	RepairMoved   = "moved"   // the replicas have been moved or are being moved
 	RepairNone    = "none"    // an operator must act
 )
 
-// DeletedPolicy is a deleted policy whose buckets or usage are still there. A purge frees their memory.
+// DeletedPolicy is a deleted policy whose buckets or usage are still stored. Purge the policy to free their memory.
 type DeletedPolicy struct {
 	Name        string `json:"name"`
 	MemoryBytes int64  `json:"memory_bytes"` // as counted against bucket-memory
@@ -113,7 +115,7 @@ type ClusterNode struct {
 	Host
 	Load
 
-	// BrokenLinks is how many running nodes it can't connect to.
+	// BrokenLinks is the number of running nodes that this node can't connect to.
 	BrokenLinks int `json:"broken_links,omitempty"`
 	// Backups is nil if the node has no --backup-to, or doesn't respond.
 	Backups *BackupStatus `json:"backups,omitempty"`
@@ -125,7 +127,7 @@ type Host struct {
 	DiskSize          uint64    `json:"disk_size_bytes,omitempty"`
 	CertificateExpiry time.Time `json:"certificate_expires_at,omitzero"`
 	FsyncIntervalMS   int64     `json:"fsync_interval_ms,omitempty"` // 0 if takes wait for the disk
-	// DiskNeeded is the size of the snapshots that the node must get from leaders, but has no space for.
+	// DiskNeeded is the size of the snapshots that the node needs from leaders but has no space for.
 	DiskNeeded uint64 `json:"disk_needed_bytes,omitempty"`
 	// ShortOfBucketMemory is true if one of the node's warnings is that bucket-memory is filling up.
 	ShortOfBucketMemory bool `json:"short_of_bucket_memory,omitempty"`
@@ -134,18 +136,18 @@ type Host struct {
 // ShardStatus is the state of one shard.
 type ShardStatus struct {
 	ID      uint32         `json:"id"`
-	Leader  *string        `json:"leader"` // node id, or null if there is no leader
+	Leader  *string        `json:"leader"` // node ID, or null if there is no leader
 	Term    uint64         `json:"term"`
 	Members []MemberStatus `json:"members"`
-	// MovingTo and MovingFrom list the nodes that have yet to get a vote in the shard, and to give it up. They need a
-	// replication factor.
+	// MovingTo lists the nodes that are due to become voters in the shard, and MovingFrom lists the voters that are due
+	// to leave it. Both are set only if the cluster has a replication factor.
 	MovingTo   []string `json:"moving_to,omitempty"`
 	MovingFrom []string `json:"moving_from,omitempty"`
 }
 
 // MemberStatus is the state of one replica of a shard.
 type MemberStatus struct {
-	ID           string `json:"id"` // node id
+	ID           string `json:"id"` // node ID
 	Voter        bool   `json:"voter"`
 	CommitIndex  uint64 `json:"commit_index"`
 	AppliedIndex uint64 `json:"applied_index"`
@@ -153,10 +155,11 @@ type MemberStatus struct {
 	// Repairing is true if the replica's files were damaged. It can't vote until the leader has
 	// sent it a new copy.
 	Repairing bool `json:"repairing,omitempty"`
-	// MayHaveLostEntries is true if the replica's machine or volume stopped before it had synced its log, which needs
-	// --fsync-interval. Until it has caught up, its vote counts only if all voters agree.
+	// MayHaveLostEntries is true if the replica's machine or volume stopped before the log was synced, which can happen
+	// only with --fsync-interval. Until it has caught up, its vote counts only if all voters agree.
 	MayHaveLostEntries bool `json:"may_have_lost_entries,omitempty"`
-	// Behind is true if the replica has fallen seconds behind its leader, until it has caught up. It is no spare then.
+	// Behind is true from when the replica falls seconds behind its leader until it catches up. During that time, it
+	// doesn't count toward the shard's fault tolerance.
 	Behind bool `json:"behind,omitempty"`
 }
 
@@ -177,7 +180,7 @@ type MemberRequest struct {
 
 // TransferRequest is the optional body of POST /v1/cluster/shards/{id}/transfer.
 type TransferRequest struct {
-	To string `json:"to,omitempty"` // node id; "" picks the least loaded voter
+	To string `json:"to,omitempty"` // node ID; "" picks the least loaded voter
 }
 
 // TransferResponse is the response to a [TransferRequest]. It is sent once the new leader is serving.

@@ -5,7 +5,7 @@ import "time"
 // Bounds of credits.
 const (
 	MaxGrantID    = 255 // bytes
-	MaxLiveGrants = 100 // of one key
+	MaxLiveGrants = 100 // per key
 )
 
 // Grant is one addition to a key's credits. Amount is the sum of Remaining, Spent, Expired and Voided.
@@ -25,7 +25,7 @@ type Grant struct {
 type CreditRequest struct {
 	Policy    string     `json:"policy"`
 	Key       string     `json:"key"`
-	ID        string     `json:"id"` // such as a payment's; a key gets each id only once
+	ID        string     `json:"id"` // such as a payment ID; applied to a key only once
 	Amount    int64      `json:"amount"`
 	ExpiresAt *time.Time `json:"expires_at,omitempty"` // nil means never
 	Reason    string     `json:"reason,omitempty"`
@@ -41,15 +41,15 @@ type VoidRequest struct {
 // CreditResponse is the response to a [CreditRequest] or a [VoidRequest].
 type CreditResponse struct {
 	Grant
-	Balance   int64 `json:"balance"`   // of all grants of the key
-	Duplicate bool  `json:"duplicate"` // an earlier request has done this, so nothing has changed
+	Balance   int64 `json:"balance"`   // the total remaining in all of the key's grants
+	Duplicate bool  `json:"duplicate"` // the request was already applied, so nothing changed
 }
 
 // CreditList is the response to GET /v1/credits. Without a key, its numbers are sums over all keys.
 type CreditList struct {
 	Balance int64   `json:"balance"`
 	Debt    int64   `json:"debt,omitempty"` // tokens that were served beyond the allowance and the credits
-	Grants  []Grant `json:"grants"`         // those of a key follow each other, oldest first
+	Grants  []Grant `json:"grants"`         // grouped by key, oldest first
 }
 
 // CheckGrantID returns an [InvalidRequest] problem if the id of a grant is invalid.

@@ -28,7 +28,7 @@ type Event struct {
 	Type string `json:"type"`
 	At   string `json:"at,omitempty"` // RFC 3339, by the responding node's clock
 
-	// The other fields are only set for these types:
+	// Each remaining field is set only for the event types named in its comment.
 	Shard  *uint32 `json:"shard,omitempty"`  // leader
 	Node   string  `json:"node,omitempty"`   // leader (empty if there is none), drain, member, repair
 	Term   uint64  `json:"term,omitempty"`   // leader

@@ -17,29 +17,31 @@ type Explanation struct {
 	Binding string `json:"binding"` // name of the binding limit
 
 	BlockedForMS int64 `json:"blocked_for_ms,omitempty"` // until the key's block ends; see [Policy.BlockFor]
-	PausedForMS  int64 `json:"paused_for_ms,omitempty"`  // until its pause ends, unless it is also blocked; see [PauseRequest]
+	PausedForMS  int64 `json:"paused_for_ms,omitempty"`  // until the key's pause ends, unless it is also blocked
 
 	Override *Override `json:"override"` // the override that applies to the key, or null
 
-	Ban *Override `json:"ban,omitempty"` // that covers the key, whatever Override says
+	Ban *Override `json:"ban,omitempty"` // the ban that covers the key; takes precedence over Override
 
-	// Bans has all bans that cover the key, with the narrowest first. That one is Ban.
+	// Bans lists all bans that cover the key, narrowest first. The first entry is Ban.
 	Bans []Override `json:"bans,omitempty"`
 
-	// LimitsFrom is the override whose limits the key keeps beneath a temporary allow or deny, if there is one.
+	// LimitsFrom is the override that still supplies the key's limits while a temporary allow or deny covers it, if
+	// any.
 	LimitsFrom *Override `json:"limits_from,omitempty"`
 
-	// Wider has the overrides of patterns and networks that Override hides, in the order in which they would apply.
+	// Wider lists the pattern and network overrides that also match the key but lose to Override, in order of
+	// precedence.
 	Wider []Override `json:"wider,omitempty"`
-	// BillingDay is the day on which the key's overrides start its months, or 0 if they name none.
+	// BillingDay is the day on which the key's monthly windows start, or 0 if its overrides don't set one.
 	BillingDay int64 `json:"billing_day,omitempty"`
 
-	Plan string `json:"plan,omitempty"` // that of Override
+	Plan string `json:"plan,omitempty"` // the plan that Override assigns
 
-	// Headroom has, by the name of a limit, the tokens that only requests with priority get.
+	// Headroom maps limit names to the number of tokens reserved for priority requests.
 	Headroom map[string]int64 `json:"headroom,omitempty"`
 
-	// Overage names the limits that deny nothing, because they have [Limit.Overage].
+	// Overage names the limits that never deny, because they have [Limit.Overage].
 	Overage []string `json:"overage,omitempty"`
 	// CreditLimit names the limit whose Remaining includes the credits, if there is one.
 	CreditLimit string `json:"credit_limit,omitempty"`
@@ -55,5 +57,5 @@ type Explanation struct {
 
 	Slot   uint16  `json:"slot"`
 	Shard  uint32  `json:"shard"`
-	Leader *string `json:"leader"` // node id, or null if there is no leader
+	Leader *string `json:"leader"` // node ID, or null if there is no leader
 }

@@ -19,7 +19,7 @@ const (
 	HeaderSlotMap   = "X-Rlstore-Slot-Map"    // slot map version, in all binary responses
 	HeaderToken     = "X-Rlstore-Token"       // a proxy's access token, for /v1/check
 	HeaderHeaders   = "X-Rlstore-Headers"     // "true" adds the RateLimit headers to the body of each JSON decision
-	HeaderWarning   = "X-Rlstore-Warning"     // what may go wrong after an edit of a policy or of overrides
+	HeaderWarning   = "X-Rlstore-Warning"     // a warning about a policy or override edit
 	HeaderTrace     = "Traceparent"           // W3C Trace Context
 	HeaderTraces    = "X-Rlstore-Traces"      // more traceparents of a batch, separated by commas
 )
@@ -27,9 +27,9 @@ const (
 // MaxTraces is how many traces one request can be part of.
 const MaxTraces = 128
 
-// ScopeOverrides is a value of [HeaderScope].
+// ScopeOverrides in [HeaderScope] makes If-Match ignore changes to other overrides.
 const ScopeOverrides = "overrides"
 
-// ScopeTarget in [HeaderScope] makes If-Match concern only what a request replaces: the policy's document, or the
-// overrides that the request names and that exist.
+// ScopeTarget in [HeaderScope] makes If-Match check only what a request replaces: the policy document, or the existing
+// overrides that the request names.
 const ScopeTarget = "target"

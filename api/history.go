@@ -26,11 +26,11 @@ type PolicyRevision struct {
 	Document   *Policy `json:"document,omitempty"`    // as stored; nil if only overrides changed
 	RevertedTo uint64  `json:"reverted_to,omitempty"` // revision that was restored
 	Override   string  `json:"override,omitempty"`    // key or pattern of the changed override
-	Network    string  `json:"network,omitempty"`     // instead of Override: its network
-	Plan       string  `json:"plan,omitempty"`        // that the override assigns
-	Action     string  `json:"action,omitempty"`      // allow or deny, if the override that is set has that
-	Set        int     `json:"set,omitempty"`         // number of overrides that an edit of several created or replaced
-	Removed    int     `json:"removed,omitempty"`     // number of overrides that it removed
+	Network    string  `json:"network,omitempty"`     // network of the changed override, instead of Override
+	Plan       string  `json:"plan,omitempty"`        // the plan that the override assigns
+	Action     string  `json:"action,omitempty"`      // the new override's action, if it is allow or deny
+	Set        int     `json:"set,omitempty"`         // number of overrides that a bulk edit created or replaced
+	Removed    int     `json:"removed,omitempty"`     // number of overrides that a bulk edit removed
 	Expired    int     `json:"expired,omitempty"`     // number of overrides that expired
 }
 

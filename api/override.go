@@ -15,7 +15,7 @@ const MaxOverrideEdit = 10_000
 // '*'. Otherwise it matches only that key. Network matches the keys that are addresses or networks inside it.
 //
 // At most one override applies to a key: the one for exactly this key, or else the smallest network, or else the
-// pattern with the longest prefix. A ban lies above all of those; see [ActionBan].
+// pattern with the longest prefix. A ban takes precedence over all of these; see [ActionBan].
 type Override struct {
 	Key     string   `json:"key"`               // empty if Network is set
 	Network string   `json:"network,omitempty"` // such as 10.0.0.0/8
@@ -23,18 +23,19 @@ type Override struct {
 	Action  string   `json:"action,omitempty"`  // instead of Limits: allow, deny or ban
 	Reason  string   `json:"reason,omitempty"`
 	TTL     Duration `json:"ttl,omitempty"` // in requests: when to remove the override; 0 means never
-	// Until ends it at a time of day instead: a date and time, or [UntilRenewal]. Responses have it in RFC 3339.
+	// Until is an absolute alternative to TTL: a date and time, or [UntilRenewal]. Responses use RFC 3339.
 	Until string `json:"until,omitempty"`
 
-	// Merge, in a PUT with Limits, changes only the fields that are set in the limits that are named. The node copies
-	// all else from what the key has now. It refuses to end a trial, a pending downgrade or an action.
+	// Merge makes a PUT with Limits a partial update: only the fields that are set in the named limits change, and
+	// everything else is copied from the key's current limits. The node rejects a merge that would end a trial, a
+	// pending downgrade or an action.
 	Merge bool `json:"merge,omitempty"`
 	// LimitFields replaces Limits in a merge that sets a field to zero, as in {"name": "month", "overage": false}.
 	LimitFields []map[string]any `json:"-"`
 
 	Plan     string `json:"plan,omitempty"`      // instead of Limits: one of [Policy.Plans]
 	StartsOn int64  `json:"starts_on,omitempty"` // with Plan: see [Limit.StartsOn]; 0 keeps the key's day
-	FromFile bool   `json:"from_file,omitempty"` // with Plan or a ban: 'rlstore policy apply' has set it, and may remove it
+	FromFile bool   `json:"from_file,omitempty"` // a plan or ban that 'rlstore policy apply' set and may remove
 
 	// Set by the server.
 	ExpiresInMS int64  `json:"expires_in_ms,omitempty"` // 0 means never
@@ -42,25 +43,26 @@ type Override struct {
 	At          string `json:"at,omitempty"`       // RFC 3339, by the clock of the node that received the request
 	Revision    uint64 `json:"revision,omitempty"` // revision of the policy after the last change of this override
 
-	// Then is what the key returns to when this temporary override expires or is deleted.
+	// Then is the override that takes effect when this temporary override expires or is deleted.
 	//
-	// In a request with Plan, and TTL or Until, it sets that plan in the same step. It then has Plan, and maybe StartsOn and Reason. The
-	// server ignores one that has a Revision, because that comes from a response.
+	// A request with Plan and either TTL or Until can set Then to schedule the next plan in the same write. Then must
+	// have Plan, and may have StartsOn and Reason. The server ignores a Then with a Revision, because it was copied
+	// from a response.
 	Then *Override `json:"then,omitempty"`
 
-	// Replaced is only in the response to a write. It lists what the write has ended for good, such as a trial, a deny or
-	// limits of the key's own. A change from one permanent plan to another is not listed.
+	// Replaced is set only in the response to a write. It lists the overrides that the write ended permanently, such as
+	// a trial, a deny or custom limits. A change from one permanent plan to another is not listed.
 	Replaced []Override `json:"replaced,omitempty"`
 
-	// Dropped is only in the response to a PUT. It names the limits with keep or credits that the key has lost, or whose
-	// overage it has lost.
+	// Dropped is set only in the response to a PUT. It names the limits with keep or credits that no longer apply to
+	// the key, or that no longer allow it overage.
 	Dropped []string `json:"dropped,omitempty"`
 }
 
-// UntilRenewal is the [Override.Until] for the end of the key's current window of its billed limit.
+// UntilRenewal in [Override.Until] makes the override expire when the current window of the key's billed limit ends.
 const UntilRenewal = "renewal"
 
-// IsTemporary reports whether an override in a request ends by itself.
+// IsTemporary reports whether an override in a request expires automatically.
 func (o Override) IsTemporary() bool { return o.TTL != 0 || o.Until != "" }
 
 // ID returns what identifies o within its policy.
@@ -103,15 +105,15 @@ type OverrideEditResult struct {
 	Unchanged int    `json:"unchanged"` // puts that changed nothing, and deletions of overrides that didn't exist
 	Deleted   int    `json:"deleted"`
 
-	Replaced *ReplacedOverrides `json:"replaced,omitempty"` // nil if the puts have ended nothing
+	Replaced *ReplacedOverrides `json:"replaced,omitempty"` // nil if the puts ended no overrides
 }
 
 // MaxReplaced is the maximum length of [ReplacedOverrides.Overrides].
 const MaxReplaced = 100
 
-// ReplacedOverrides is [Override.Replaced] for all puts of an [OverrideEdit].
+// ReplacedOverrides lists the overrides that the puts of an [OverrideEdit] ended; see [Override.Replaced].
 type ReplacedOverrides struct {
-	Overrides []Override `json:"overrides"` // the first ones
+	Overrides []Override `json:"overrides"` // at most [MaxReplaced]
 	Total     int        `json:"total"`
 }
 
@@ -120,9 +122,10 @@ const (
 	ActionAllow = "allow" // all takes pass, and nothing is charged
 	ActionDeny  = "deny"  // all takes are denied
 
-	// ActionBan denies like ActionDeny, but lies above the key's override and those of wider patterns and networks. Other writes
-	// and removals go on beneath it. Only its TTL ends it, or a removal that names this action. So another ban replaces it only if
-	// that lasts at least as long.
+	// ActionBan denies all takes like ActionDeny, but is stored separately and takes precedence over the key's override
+	// and over wider pattern and network overrides. Those can still be written and removed without affecting the ban. A
+	// ban ends only when its TTL expires or a removal names this action, so a new ban replaces it only if the new one
+	// lasts at least as long.
 	ActionBan = "ban"
 )
 

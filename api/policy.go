@@ -24,30 +24,32 @@ type Policy struct {
 	SyncInterval Duration `json:"sync_interval,omitempty"` // soft: the longest time between two syncs
 	HotKeys      []string `json:"hot_keys,omitempty"`      // auto: keys to lease from the first take on
 
-	// OnUnavailableFor is how long open and local apply after calls to the store begin to fail.
+	// OnUnavailableFor is how long open and local apply after calls to the cluster begin to fail.
 	// After that, closed applies. 0 means no limit.
 	OnUnavailableFor Duration `json:"on_unavailable_for,omitempty"`
 
 	// Headers lists additional headers in responses to JSON takes. "x-ratelimit" adds
 	// X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset. So does "x-ratelimit-unix", whose reset is a
-	// Unix time; it wins if both are listed. "none" stands alone, and hides even the standard RateLimit headers.
+	// Unix time; it wins if both are listed. "none" can't be combined with other values, and hides even the standard
+	// RateLimit headers.
 	Headers []string `json:"headers,omitempty"`
 
 	// Check says how /v1/check/{policy} finds the key. If nil, the key is the end user's address.
 	Check *Check `json:"check,omitempty"`
 
-	// BlockFor is how long a key is denied after a denial. If there are several durations, each further denial within
-	// a day of a block's end uses the next one.
+	// BlockFor is how long a key stays blocked after a denial. With several durations, blocks escalate: each denial
+	// within a day after a block ends uses the next duration.
 	BlockFor []Duration `json:"block_for,omitempty"`
 
-	// RememberDenials lets a process repeat a frequent denial by itself, for at most this long. 0 means never.
+	// RememberDenials is the longest time for which a process may cache a frequent denial and return it without calling
+	// the cluster. 0 disables cached denials.
 	RememberDenials Duration `json:"remember_denials,omitempty"`
 
-	// Plans are named variants of Limits, for [Override.Plan]. Each limit has only its name and what differs: Rate,
-	// Burst or Max.
+	// Plans are named variants of Limits, for [Override.Plan]. Each limit in a plan has only its name and the values
+	// that differ: Rate, Burst or Max.
 	Plans map[string][]Limit `json:"plans,omitempty"`
 
-	// Pool lists the limits that its keys share. Anonymous has its own.
+	// Pool lists the limits that all keys of the policy share. Anonymous takes have a separate pool; see Anonymous.
 	Pool []Limit `json:"pool,omitempty"`
 
 	// MaxKeys limits how many keys can have a bucket of their own. 0 means no limit.
@@ -63,13 +65,13 @@ type Policy struct {
 
 // Values of [Policy.Mode]: who decides takes.
 const (
-	ModeStrict = "strict" // the store decides every take
+	ModeStrict = "strict" // the cluster decides every take
 	ModeLeased = "leased" // tokens are charged first, then spent from memory
 	ModeSoft   = "soft"   // tokens are spent from memory first, then charged
-	ModeAuto   = "auto"   // hot keys are leased, and all others are strict
+	ModeAuto   = "auto"   // keys with heavy traffic are promoted to leases, and all others are strict
 )
 
-// Values of [Policy.OnUnavailable]: what happens to takes while the store is unavailable.
+// Values of [Policy.OnUnavailable]: what happens to takes while the cluster is unavailable.
 const (
 	FailClosed = "closed" // they fail
 	FailOpen   = "open"   // they are allowed
@@ -104,29 +106,30 @@ func CutAnonymous(name string) (policy string, anonymous bool) {
 // Limit is one rule of a policy.
 type Limit struct {
 	Name      string   `json:"name,omitempty"`
-	Algorithm string   `json:"algorithm,omitempty"` // see [AlgorithmTokenBucket] and the constants beside it
+	Algorithm string   `json:"algorithm,omitempty"` // see [AlgorithmTokenBucket] and the related constants
 	Rate      int64    `json:"rate,omitempty"`      // tokens per Per; not for concurrency
 	Per       Duration `json:"per,omitempty"`       // not for concurrency
 	Burst     int64    `json:"burst,omitempty"`     // only for token_bucket; 0 means Rate
 	Max       int64    `json:"max,omitempty"`       // only for concurrency: permits held at the same time
 	Unit      string   `json:"unit,omitempty"`      // what a token stands for, such as "microdollars"
 	WarnAt    string   `json:"warn_at,omitempty"`   // such as "80%" or "80%,100%"; see [EventWarning]
-	Headroom  string   `json:"headroom,omitempty"`  // such as "20%": the share that only requests with priority get
+	Headroom  string   `json:"headroom,omitempty"`  // such as "20%": the portion reserved for priority requests
 
-	// Enforcement "shadow" tries this limit: it never denies, and the other limits are charged as usual.
+	// Enforcement "shadow" puts this limit in shadow mode: it never denies, and the other limits are charged as usual.
 	Enforcement string `json:"enforcement,omitempty"`
 
 	// Only for fixed_window.
-	Keep     int64 `json:"keep,omitempty"`      // for how many finished windows each key's usage is kept
+	Keep     int64 `json:"keep,omitempty"`      // number of finished windows of usage to keep for each key
 	StartsOn int64 `json:"starts_on,omitempty"` // with Per Month: the day on which a window starts; 0 means 1
 	Credits  bool  `json:"credits,omitempty"`   // a key spends its credits once Rate is used up; Rate may be 0
 
-	// Overage lets a key go on after its allowance and its credits; see [Usage.Overage]. It needs Keep, and Rate may be 0.
-	// Plans and overrides don't inherit it. In a plan, set Rate as well.
+	// Overage allows takes after a key has used up its allowance and credits, and records them as [Usage.Overage]. It
+	// requires Keep, and Rate may be 0. Plans and overrides don't inherit it. In a plan, set Rate as well.
 	Overage bool `json:"overage,omitempty"`
 }
 
-// MarshalJSON keeps a Rate of 0 where a plan means it: with overage, or with nothing but a name.
+// MarshalJSON encodes the limit. It writes a Rate of 0 explicitly where that is meaningful in a plan: if the limit has
+// overage, or has only a name.
 func (l Limit) MarshalJSON() ([]byte, error) {
 	type fields Limit
 	if meansZero := l.Overage || l == (Limit{Name: l.Name}); !meansZero || l.Rate != 0 {

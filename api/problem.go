@@ -139,7 +139,7 @@ type Problem struct {
 	RequestID string  `json:"request_id,omitempty"`
 	TraceID   string  `json:"trace_id,omitempty"`
 
-	// For no-leader: why the node can't apply on_unavailable either, so that a client has to.
+	// For no-leader: why the node couldn't apply on_unavailable itself, which leaves that to the client.
 	Undecided string `json:"undecided,omitempty"`
 
 	// For invalid-policy: all errors in the document.
@@ -177,8 +177,8 @@ func undecided(c Code, detail string) string {
 	return UndecidedLacksPolicies
 }
 
-// LacksPolicies begins the detail of [NoLeader] from a node that can't apply on_unavailable either, as while it starts.
-// Up to 0.7.0, the packages for Node.js and Python look for this text, so it must not change.
+// LacksPolicies begins the detail of a [NoLeader] problem from a node that also can't apply on_unavailable, for example
+// during startup. The Node.js and Python SDKs up to 0.7.0 match this text, so it must not change.
 const LacksPolicies = "this node does not have all the policies"
 
 // FieldError is one error in a document.

@@ -43,7 +43,8 @@ type SettleResponse struct {
 	Duplicate bool   `json:"duplicate"` // the reservation had already been settled this way
 	Commit    Commit `json:"commit"`
 
-	// Receipt is like that of a take, for the final cost. Only a commit has one, if a policy has keep or credits.
+	// Receipt lets you refund the final cost, like [Decision.Receipt]. It is set only by a commit, and only if a policy
+	// has keep or credits.
 	Receipt string `json:"receipt,omitempty"`
 }
 

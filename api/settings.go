@@ -15,14 +15,14 @@ type Settings struct {
 	// BucketMemory limits the memory for buckets on each node. 0 means no limit. You can't set it to 0;
 	// only clusters that predate this setting have that value.
 	BucketMemory Bytes `json:"bucket_memory"`
-	// ReplicationFactor is how many nodes hold each shard: [ReplicateToAll], "3" or "5". A change leaves it alone if
-	// it is "". A change that has it may leave BucketMemory at 0.
+	// ReplicationFactor is how many nodes hold each shard: [ReplicateToAll], "3" or "5". In an update, "" keeps the
+	// current value. An update that sets it may leave BucketMemory at 0.
 	ReplicationFactor string `json:"replication_factor,omitempty"`
-	// WebhookURL gets each warning as a [Webhook]. It is "" if there is none. A change leaves it alone if it is "", and
-	// removes it with [WebhookOff]. Only an admin sees its credentials.
+	// WebhookURL receives each warning as a [Webhook], and is "" if none is configured. In an update, "" keeps the
+	// current value and [WebhookOff] removes it. Credentials in the URL are shown only to admins.
 	WebhookURL string `json:"webhook_url,omitempty"`
-	// AutoRepair is how long a member must be silent before the cluster replaces it or moves its replicas: [AutoRepairOff], or a
-	// duration of at least 5s. A change leaves it alone if it is "".
+	// AutoRepair is how long a member must be unresponsive before the cluster replaces it or moves its replicas:
+	// [AutoRepairOff], or a duration of at least 5s. In an update, "" keeps the current value.
 	AutoRepair string `json:"auto_repair,omitempty"`
 }
 
@@ -35,7 +35,7 @@ const (
 	DefaultAutoRepair = "5m"
 )
 
-// minAutoRepair exceeds the three seconds after which a node counts as silent.
+// minAutoRepair exceeds the three seconds after which a node counts as unresponsive.
 const minAutoRepair = 5 * time.Second
 
 // ParseAutoRepair returns a value of [Settings.AutoRepair] in its shortest form, or an [InvalidRequest] problem.

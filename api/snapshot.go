@@ -15,26 +15,26 @@ type Snapshot struct {
 	// request.
 	OtherBuckets int `json:"other_buckets"`
 	// UnconfirmedLeases is the number of leases whose usage had not been reported. A restore leaves their tokens as
-	// [Usage.Unconfirmed], until their holders report to the restored cluster.
+	// [Usage.Unconfirmed], until the processes that hold them report to the restored cluster.
 	UnconfirmedLeases int `json:"unconfirmed_leases,omitempty"`
 	// Tokens has the sorted names of the snapshot's access tokens, if it was saved with them.
 	Tokens []string `json:"tokens,omitempty"`
-	// SkippedTokens lists those of Tokens that the cluster doesn't accept after a restore.
+	// SkippedTokens lists the entries of Tokens that the cluster doesn't accept after a restore.
 	SkippedTokens []string `json:"skipped_tokens,omitempty"`
 	// SkipReasons has the reason for each of SkippedTokens. Nodes of version 0.3.0 give none.
 	SkipReasons map[string]SkipReason `json:"skip_reasons,omitempty"`
 	// RevokedTokens has the sorted names of the access tokens that a restore has removed from the cluster. An earlier
 	// restore had added them, and the snapshot lists them as revoked.
 	RevokedTokens []string `json:"revoked_tokens,omitempty"`
-	// SkippedSettings lists the settings that differ after a restore from those of the cluster that saved the snapshot.
+	// SkippedSettings lists the settings whose values after a restore differ from the values in the snapshot.
 	SkippedSettings []SkippedSetting `json:"skipped_settings,omitempty"`
-	// PreviousBackup names the backup that has what a forced restore has replaced. If the node has failed to save it,
+	// PreviousBackup names the backup of the data that a forced restore replaced. If the node failed to save it,
 	// BackupError says why.
 	PreviousBackup string `json:"previous_backup,omitempty"`
 	BackupError    string `json:"backup_error,omitempty"`
 }
 
-// SkippedSetting is a setting that a restore has left as it was.
+// SkippedSetting is a setting that a restore skipped.
 type SkippedSetting struct {
 	Name string `json:"name"` // bucket-memory, shards, replication-factor, webhook-url, enforcement or auth
 	// Saved and Current are its values in the snapshot and in the cluster. For webhook-url, they are only "set" or "off",

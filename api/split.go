@@ -27,15 +27,15 @@ func (r *SplitRequest) Check() error {
 }
 
 // SplitResponse is the response to a [SplitRequest]. If PendingSplits is above 0, the node has stopped waiting, and
-// the cluster finishes the splits by itself.
+// the cluster finishes the splits in the background.
 type SplitResponse struct {
 	Cluster
-	NewShards int      `json:"new_shards"`          // how many the request adds; 0 if it is a repetition
+	NewShards int      `json:"new_shards"`          // number of shards added; 0 for a repeated request
 	KeyShard  uint32   `json:"key_shard,omitempty"` // where the key lives after the split
 	Warnings  []string `json:"warnings,omitempty"`  // what the split may break
 }
 
-// Load is what a node has seen that speaks for or against a split.
+// Load holds a node's load observations, which help you decide whether to split a shard.
 type Load struct {
 	// Overloads lists the shards that were overloaded in the last seconds while the node led them.
 	Overloads []Overload `json:"overloads,omitempty"`
@@ -44,7 +44,7 @@ type Load struct {
 	CrossSlotBatches bool `json:"cross_slot_batches,omitempty"`
 }
 
-// Overload describes a shard for which many operations wait all the time.
+// Overload describes a shard with a persistent backlog of operations.
 type Overload struct {
 	Shard uint32 `json:"shard"`
 	// The other fields are only set if one slot gets at least half of the operations. Key is its busiest key.

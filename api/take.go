@@ -11,24 +11,27 @@ type TakeRequest struct {
 	RequestID string           `json:"request_id,omitempty"`
 	MaxWaitMS int64            `json:"max_wait_ms,omitempty"`
 	Overdraw  bool             `json:"overdraw,omitempty"` // charge the take even if it is denied
-	Also      []Budget         `json:"also,omitempty"`     // further budgets; all are charged, or none
+	Also      []Budget         `json:"also,omitempty"`     // additional budgets; all are charged, or none
 	Priority  bool             `json:"priority,omitempty"` // it may use [Limit.Headroom]
 
-	// RepeatedDenials reports how often the sender has denied this key by itself; see [Decision.RememberDenialMS].
+	// RepeatedDenials reports how many cached denials the sender has returned for this key; see
+	// [Decision.RememberDenialMS].
 	RepeatedDenials int64 `json:"repeated_denials,omitempty"`
 }
 
-// Budget names a further policy and key that a request must fit. All keys of a request need the same [Tag].
+// Budget is an additional policy and key to check and charge for a request. All keys of a request must have the same
+// [Tag].
 type Budget struct {
 	Policy string `json:"policy"`
 	Key    string `json:"key"`
 }
 
-// MaxAlso is how many further budgets a request may have.
+// MaxAlso is the maximum number of additional budgets in a request.
 const MaxAlso = 7
 
-// DisposableID begins a request id that must not keep a take from being decided by a lease or a soft bucket. If one
-// decides it, a retry is charged again. A shard that is short of memory remembers such an id for only 30 seconds.
+// DisposableID is a request ID prefix that, unlike an ordinary ID, still allows the take to be served from a lease or a
+// soft bucket. A take served that way is charged again if it is retried. A shard that is short of memory keeps such an
+// ID for only 30 seconds.
 const DisposableID = "disposable:"
 
 // BatchRequest is the body of POST /v1/take/batch.
@@ -71,7 +74,7 @@ type RefundRequest struct {
 // ResetRequest is the body of POST /v1/reset.
 type ResetRequest struct {
 	KeyRequest
-	KeepUsage bool `json:"keep_usage,omitempty"` // only fill the limits
+	KeepUsage bool `json:"keep_usage,omitempty"` // refill the limits but keep recorded usage
 }
 
 // State is the state of a bucket. Limit, Remaining, RetryAfterMS and ResetAfterMS describe the binding limit:
@@ -94,13 +97,14 @@ type State struct {
 	Limits         []LimitState `json:"limits,omitempty"` // all limits, if there are several; always in a peek
 	Commit         Commit       `json:"commit"`
 
-	// These are the policy's [Policy.OnUnavailable] and [Policy.OnUnavailableFor], so that a client can apply them if no
-	// node answers. Only a decision has them, unless the rule is closed. An edge doesn't know them under [SourceOverride].
+	// These repeat [Policy.OnUnavailable] and [Policy.OnUnavailableFor], so that a client can apply them if no node
+	// responds. They are set only in decisions, and omitted if the setting is closed. An edge also omits them if the
+	// source is [SourceOverride].
 	OnUnavailable      string `json:"on_unavailable,omitempty"`
 	OnUnavailableForMS int64  `json:"on_unavailable_for_ms,omitempty"`
 
-	// Budgets has the state of each budget if the request has several, with its own first. The other fields then
-	// describe the one with the longest wait, or else the tightest one.
+	// Budgets holds the state of each budget if the request has several, starting with the request's own policy and
+	// key. The other fields then describe the budget with the longest wait, or otherwise the tightest budget.
 	Budgets []State `json:"budgets,omitempty"`
 }
 
@@ -115,9 +119,9 @@ const (
 
 	SourceOverride = "override" // an override with an action
 
-	SourceRemembered = "remembered" // a process has repeated the store's denial; see [Policy.RememberDenials]
+	SourceRemembered = "remembered" // a cached denial; see [Policy.RememberDenials]
 
-	SourceOverflow = "overflow" // the store, using a shared bucket because it had no room for a new one
+	SourceOverflow = "overflow" // the cluster, using a shared bucket because it had no room for a new one
 )
 
 // LimitState is the state of one limit of a bucket.
@@ -133,15 +137,15 @@ type LimitState struct {
 	Shadow       bool   `json:"shadow,omitempty"` // the limit's own enforcement is shadow
 }
 
-// Names of limits that no policy has. A response lists one of them after the policy's limits, with a size of 0, if
-// the key is denied whatever its bucket holds.
+// Names of placeholder limits. If a key is denied regardless of its tokens, the response lists one of these after the
+// policy's limits, with a size of 0.
 const (
 	BlockLimit = "(block)" // see [Policy.BlockFor]
 	DenyLimit  = "(deny)"  // see [ActionDeny]
-	PauseLimit = "(pause)" // see [PauseRequest]; its ResetAfterMS is the rest of the pause
+	PauseLimit = "(pause)" // see [PauseRequest]; its ResetAfterMS is the remaining pause time
 )
 
-// IsStandIn reports whether a limit in a response stands for a block, a deny or a pause.
+// IsStandIn reports whether a limit name in a response is the placeholder for a block, a deny or a pause.
 func IsStandIn(limit string) bool {
 	return limit == BlockLimit || limit == DenyLimit || limit == PauseLimit
 }
@@ -162,27 +166,29 @@ type Decision struct {
 	Shadowed  bool  `json:"shadowed"`  // allowed only because enforcement is shadow
 	Duplicate bool  `json:"duplicate"` // this repeats the first decision for the same request id
 
-	// ShadowedBy names a limit that would have denied the take, if only that limit's enforcement is shadow. Unlike
-	// other shadowed takes, this one was charged.
+	// ShadowedBy names the limit that would have denied the take, if that individual limit is in shadow mode. Unlike
+	// other shadowed takes, such a take was charged.
 	ShadowedBy string `json:"shadowed_by,omitempty"`
 
-	// Receipt says what the take has charged and recorded, for [RefundRequest]. A take has one if its policy has keep
-	// or credits. So does an allowed take with max_wait_ms, if the store has decided it in strict mode.
-	// In leased and soft mode, waiting gives a take no receipt.
+	// Receipt records what the take charged and added to usage. Pass it in a [RefundRequest] to undo exactly that. It
+	// is set if the policy has keep or credits. It is also set for an allowed take with max_wait_ms that the cluster
+	// decided in strict mode, but max_wait_ms doesn't add a receipt in leased or soft mode.
 	Receipt string `json:"receipt,omitempty"`
 
-	// RememberDenialMS is for how long at most a client may repeat this denial; see [Policy.RememberDenials].
+	// RememberDenialMS is the longest time for which a client may cache this denial; see [Policy.RememberDenials].
 	RememberDenialMS int64 `json:"remember_denial_ms,omitempty"`
 
-	// Refills lets a client with a backlog tell how long that will take. Only a take with a wait has them.
+	// Refills lets a client estimate how long its backlog of waiting takes will last. It is set only for a take with a
+	// wait.
 	Refills []Refill `json:"refills,omitempty"`
-	// Gates are the limits that can deny the request, in all its budgets. Only a take that may wait, a reservation and a
-	// permit have them. If the list is empty but not nil, no limit can deny.
+	// Gates are the limits that can deny the request, in all its budgets. They are set only for reservations, permits
+	// and takes that may wait. If the list is empty but not nil, no limit can deny.
 	Gates []Gate `json:"gates,omitzero"`
 
-	// Headers are what middleware should send to its own caller. Only a request with [HeaderHeaders] gets them.
+	// Headers are the response headers that middleware should send to its own caller. They are set only if the request
+	// has [HeaderHeaders].
 	Headers map[string]string `json:"headers,omitempty"`
-	// Tightest comes with Headers, if they describe a limit.
+	// Tightest is set together with Headers if they describe a limit.
 	Tightest *TightestLimit `json:"tightest,omitempty"`
 }
 
@@ -193,7 +199,7 @@ type Refill struct {
 	WindowMS int64  `json:"window_ms"` // the time in which it gains Limit tokens, rounded down
 }
 
-// Gate describes a limit that can deny a request, for a client that has a backlog.
+// Gate describes a limit that can deny a request. Clients use it to schedule their waiting calls.
 type Gate struct {
 	Name         string `json:"name"`
 	Budget       int    `json:"budget,omitempty"` // 0 is the request's own
@@ -206,15 +212,15 @@ type Gate struct {
 	ResetAfterMS int64  `json:"reset_after_ms"`
 }
 
-// TightestLimit is what the X-RateLimit headers say about a decision, or would say if its policy asked for them.
-// Middleware needs it to choose between several decisions about one request.
+// TightestLimit holds the values of the X-RateLimit headers for a decision, even if its policy doesn't enable those
+// headers. Middleware needs it to choose between several decisions about one request.
 type TightestLimit struct {
 	Limit        int64  `json:"limit"`
 	Remaining    int64  `json:"remaining"`
 	ResetSeconds int64  `json:"reset_seconds"` // until it is full, or after a denial until the take would pass
 	ResetAt      int64  `json:"reset_at"`      // the same as a Unix time
 	Unit         string `json:"unit,omitempty"`
-	Unenforced   bool   `json:"unenforced,omitempty"` // it denies nothing for now
+	Unenforced   bool   `json:"unenforced,omitempty"` // the limit is currently not enforced
 }
 
 // BatchResult is one result of a batch: a decision or an error.
@@ -237,7 +243,7 @@ type PeekResponse struct {
 // RefundResponse is the response to POST /v1/refund. It holds the state after the refund.
 type RefundResponse struct {
 	State
-	Refunded  int64 `json:"refunded"` // tokens returned to the binding limit or its credits, or off its debt or overage
+	Refunded  int64 `json:"refunded"` // returned to the binding limit or its credits, or taken off debt or overage
 	Duplicate bool  `json:"duplicate"`
 }
 
@@ -246,8 +252,8 @@ type ResetResponse struct {
 	Reset bool `json:"reset"`
 }
 
-// PauseRequest is the body of POST /v1/pause. Until the pause ends, the key's takes, reservations and permits are denied, but a take
-// that may wait gets a turn after it.
+// PauseRequest is the body of POST /v1/pause. Until the pause ends, the key's takes, reservations and permits are
+// denied, but a take that is allowed to wait is scheduled for after the pause.
 type PauseRequest struct {
 	KeyRequest
 	Duration string `json:"duration"` // 1ms to 24h, such as "20s"

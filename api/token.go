@@ -2,7 +2,7 @@ package api
 
 import "slices"
 
-// Role says what the holder of a token may do.
+// Role determines what a caller with an access token may do.
 type Role string
 
 // The roles of tokens. A higher role can include lower ones.
@@ -85,7 +85,8 @@ type Auth struct {
 	// Rejected lists callers whose requests the responding node rejected during the last hour, or
 	// would have rejected if auth had been enabled. The most recent one comes first.
 	Rejected []RejectedCaller `json:"rejected"`
-	// Expiring lists the tokens that the responding node's callers still use near their end. Only admins get it.
+	// Expiring lists the tokens that expire soon but are still in use on the responding node. It is returned only to
+	// admins.
 	Expiring []Token `json:"expiring,omitempty"`
 }
 

@@ -42,7 +42,7 @@ type TopKey struct {
 }
 
 // TopCaller is one caller. If there are very many callers, its numbers can be too low, but never too
-// high. Takes that clients decide from memory are not counted.
+// high. Takes that clients serve from memory are not counted.
 type TopCaller struct {
 	Caller
 	TakesPerSecond float64 `json:"takes_per_second"` // average of the last one to two minutes

@@ -6,7 +6,7 @@ import "time"
 const (
 	WindowCurrent  = "current"
 	WindowPrevious = "previous"
-	WindowAll      = "all" // the current window, all that are kept, and those that takes wait for
+	WindowAll      = "all" // the current window, all kept windows, and future windows with waiting takes
 )
 
 // Bounds of GET and POST /v1/usage.
@@ -22,11 +22,11 @@ const MediaCSV = "text/csv"
 // HeaderEndedBy is [UsageList.EndedBy] in a CSV response, in RFC 3339.
 const HeaderEndedBy = "X-Rlstore-Ended-By"
 
-// HeaderIncomplete is in a CSV response once for each sentence of [UsageList.Incomplete].
+// HeaderIncomplete appears in a CSV response once for each sentence of [UsageList.Incomplete].
 const HeaderIncomplete = "X-Rlstore-Incomplete"
 
-// OverflowKey is the key of a row for tokens that were charged to overflow buckets. No filter of keys hides such a row, because
-// it may contain any key's tokens.
+// OverflowKey is the key of a row for tokens that were charged to overflow buckets. Key filters never exclude such a
+// row, because it may contain any key's tokens.
 const OverflowKey = "(overflow)"
 
 // UsageQuery selects the rows of GET /v1/usage. Only Policy is required.
@@ -42,8 +42,9 @@ type UsageQuery struct {
 	Limit     int    // how many rows; 0 means DefaultUsageRows, or all rows in CSV
 	Wide      bool   // CSV also gets the columns included, from_credits, owed and overage; JSON always has them
 
-	// Instead of Window, these select the finished rows whose end is after one date or time, and not after another. EndedBy is now
-	// by default. A job that passes [UsageList.EndedBy] as its next EndedAfter gets each row once.
+	// EndedAfter and EndedBy are an alternative to Window. Each is a date or time, and together they select the
+	// finished windows that ended after EndedAfter and no later than EndedBy, which defaults to now. A recurring job
+	// that passes [UsageList.EndedBy] as its next EndedAfter receives each row once.
 	EndedAfter, EndedBy string
 }
 
@@ -54,23 +55,26 @@ type Usage struct {
 	Used      int64  `json:"used"` // may exceed Limit
 	Limit     int64  `json:"limit"`
 
-	// Unconfirmed is how many leased tokens nobody has reported, such as those of a killed process. They are not in Used.
+	// Unconfirmed is the number of leased tokens whose use has not been reported, for example because the process was
+	// killed. They are not included in Used.
 	Unconfirmed int64 `json:"unconfirmed,omitempty"`
 
-	// These say how Used was paid, and add up to it. A row from before format 5 has only FromCredits.
-	Included    int64 `json:"included,omitempty"`     // the limit has covered them
-	FromCredits int64 `json:"from_credits,omitempty"` // grants have paid them
-	Owed        int64 `json:"owed,omitempty"`         // they are a debt, which later grants or allowances will pay
-	Overage     int64 `json:"overage,omitempty"`      // nothing has covered them, and rlstore won't collect them
+	// The next four fields break down how Used was paid, and add up to it. A row from before format 5 has only
+	// FromCredits.
+	Included    int64 `json:"included,omitempty"`     // covered by the limit's allowance
+	FromCredits int64 `json:"from_credits,omitempty"` // paid by credit grants
+	Owed        int64 `json:"owed,omitempty"`         // debt that later grants or allowances will pay
+	Overage     int64 `json:"overage,omitempty"`      // not covered by anything; rlstore won't collect it
 
-	// Only a fixed_window limit has a window. It excludes its end.
+	// WindowStart and WindowEnd are set only for a fixed_window limit. The end is exclusive.
 	WindowStart *time.Time `json:"window_start"`
 	WindowEnd   *time.Time `json:"window_end"`
 
 	Overflow bool `json:"overflow,omitempty"` // see OverflowKey; Limit is 0
 }
 
-// HasParts reports whether the row says how all of Used was paid. A limit without keep or credits doesn't.
+// HasParts reports whether Included, FromCredits, Owed and Overage add up to Used. A limit without keep or credits
+// doesn't record that breakdown.
 func (u *Usage) HasParts() bool { return u.Included+u.FromCredits+u.Owed+u.Overage == u.Used }
 
 // UsageList is the response to GET /v1/usage, with the largest share of a limit first.
@@ -78,11 +82,13 @@ type UsageList struct {
 	Usage []Usage `json:"usage"`
 	Total int     `json:"total"` // how many rows match, including those beyond the query's limit
 
-	// EndedBy is the time up to which the rows have ended, if the query has EndedAfter or EndedBy.
+	// EndedBy is the upper bound that was applied to the rows' window ends. It is set if the query has EndedAfter or
+	// EndedBy.
 	EndedBy *time.Time `json:"ended_by,omitempty"`
 
-	// Incomplete has one sentence for each reason why rows may be missing or too low: a listing of a key or a tag has left out a
-	// shard that is unavailable, or a query with those times has rows that are no longer kept, or beyond its limit.
+	// Incomplete explains why rows may be missing or too low, with one sentence per reason. A query by key or tag may
+	// have skipped an unavailable shard, or a query with EndedAfter or EndedBy may match rows that are no longer kept
+	// or that exceed its limit.
 	Incomplete []string `json:"incomplete,omitempty"`
 }
 
@@ -100,7 +106,8 @@ type UsageRow struct {
 	Used      int64  `json:"used"`
 }
 
-// CheckImportedCount returns a problem if an import would set a row below what grants have paid of it.
+// CheckImportedCount returns a problem if an import would set a row's usage below the amount that credits have already
+// paid.
 func CheckImportedCount(used, fromCredits int64) *Problem {
 	if used >= fromCredits {
 		return nil

@@ -12,13 +12,13 @@ const (
 	MaxCost      = 1<<53 - 1  // tokens; also caps rates and bursts; larger JSON numbers lose precision
 	MaxRequestID = 64         // bytes
 	MaxWait      = 86_400_000 // milliseconds; a day
-	MaxPause     = 86_400_000 // likewise
+	MaxPause     = 86_400_000 // milliseconds; a day
 	MaxNodeID    = 64         // bytes
 	MaxBatch     = 10_000     // requests
 	MaxBody      = 4 << 20    // bytes of an HTTP body
 )
 
-// MaxMemberID bounds a member id, in bytes: a node id plus a suffix for its data directory.
+// MaxMemberID bounds a member id, in bytes: a node ID plus a suffix for its data directory.
 const MaxMemberID = MaxNodeID + 16
 
 // Millis returns d in milliseconds, rounded up.
@@ -32,7 +32,7 @@ func Millis(d time.Duration) int64 {
 
 // The Check functions return an [InvalidRequest] problem if a value is invalid.
 
-// CheckKey checks a key.
+// CheckKey returns an [InvalidRequest] problem unless key is 1 to [MaxKey] bytes of UTF-8 without control characters.
 func CheckKey(key string) error {
 	if key == "" {
 		return NewProblem(InvalidRequest, "key must not be empty")
@@ -51,7 +51,7 @@ func CheckRequestID(id string) error {
 	return checkText("request_id", id)
 }
 
-// CheckCost checks the cost of a take.
+// CheckCost returns an [InvalidRequest] problem unless cost is between 1 and [MaxCost].
 func CheckCost(cost int64) error {
 	if cost < 1 {
 		return NewProblem(InvalidRequest, "cost is %d; it must be at least 1", cost)
@@ -62,7 +62,7 @@ func CheckCost(cost int64) error {
 	return nil
 }
 
-// CheckNodeID checks a node id. Ids must work without quotes in file names, URLs, metric labels
+// CheckNodeID checks a node ID. Ids must work without quotes in file names, URLs, metric labels
 // and logs.
 func CheckNodeID(id string) error {
 	if !isPlainName(id, MaxNodeID) {

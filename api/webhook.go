@@ -18,7 +18,7 @@ type Webhook struct {
 // WebhookWarning is the only [Webhook.Type] so far.
 const WebhookWarning = "limit.warning"
 
-// Warning says that a key has reached a share in [Limit.WarnAt].
+// Warning reports that a key has reached one of the thresholds in [Limit.WarnAt].
 type Warning struct {
 	Policy    string `json:"policy"`
 	Key       string `json:"key"` // empty if the limit belongs to a pool
@@ -38,18 +38,18 @@ func (e *Event) Warning() Warning {
 type WebhookStatus struct {
 	URL       string `json:"url,omitempty"` // see [RedactWebhookURL]
 	Pending   int    `json:"pending"`       // warnings that the receiver has yet to accept
-	OldestMS  int64  `json:"oldest_ms"`     // the age of the first of them
-	Dropped   int64  `json:"dropped"`       // warnings that will never arrive; 0 again a day after the last one
+	OldestMS  int64  `json:"oldest_ms"`     // the age of the oldest pending warning
+	Dropped   int64  `json:"dropped"`       // undeliverable warnings; resets a day after the last drop
 	LastError string `json:"last_error,omitempty"`
 }
 
-// Add includes the status of further shards.
+// Add merges the status of other shards into s.
 func (s *WebhookStatus) Add(o WebhookStatus) {
 	s.Pending, s.Dropped = s.Pending+o.Pending, s.Dropped+o.Dropped
 	s.OldestMS, s.LastError = max(s.OldestMS, o.OldestMS), cmp.Or(s.LastError, o.LastError)
 }
 
-// WebhookOff is the [Settings.WebhookURL] that ends webhooks, and discards the warnings that are waiting.
+// WebhookOff is the [Settings.WebhookURL] that disables webhooks and discards pending warnings.
 const WebhookOff = "off"
 
 const maxWebhookURL = 2048 // bytes

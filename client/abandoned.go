@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A caller whose context ends gets no handle for what the store may be granting at that moment. So its call goes on in the
-// background, and gives back what it gets:
+// A caller whose context ends gets no handle for what the cluster may be granting at that moment. So its call goes on
+// in the background, and gives back what it gets:
 //
 //	a reservation   is canceled
 //	a permit        is released and refunded. It has no receipt, but may be billed
@@ -34,7 +34,7 @@ func givesBack(item *batcher.Item, ctxErr error) bool {
 	switch {
 	case item.RequestID != "" && !item.Refundable:
 		return false
-	case item.Kind == wire.Take: // after its deadline, a take may go ahead by a failure rule
+	case item.Kind == wire.Take: // after its deadline, a take may go ahead by an outage fallback
 		return errors.Is(ctxErr, context.Canceled) && !item.Overdraw
 	}
 	return item.Kind.MakesHold()
@@ -141,7 +141,7 @@ func (c *Client) giveBack(call *storeCall, wasServed bool) {
 	undo := func(step func(context.Context) error) {
 		_ = retry.InBackground(context.Background(), step, stillWantsDecision, warn)
 	}
-	refund := func(ctx context.Context) error { // the store decided, so it recognizes a second refund
+	refund := func(ctx context.Context) error { // the cluster decided, so it recognizes a second refund
 		if d, ok := d.After(time.Since(sent)); ok {
 			return c.Refund(ctx, d)
 		}

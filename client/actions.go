@@ -12,7 +12,7 @@ import (
 const maxActions = 32_768
 
 // recentActions remembers which keys an override has allowed or denied, so that an outage doesn't leave them to their
-// policy's failure rule. It is safe for concurrent use.
+// policy's outage fallback. It is safe for concurrent use.
 type recentActions struct {
 	any   atomic.Bool // saves the lock in programs that never meet an action
 	mu    sync.Mutex
@@ -23,7 +23,7 @@ type policyKey struct{ policy, key string }
 
 func isExemption(action *wire.LimitSet) bool { return action.Enforcement == wire.EnforceOff }
 
-// learn notes the set in the store's answer to an operation.
+// learn notes the limit set in the cluster's answer to an operation.
 func (a *recentActions) learn(policy string, op *wire.Op, set *wire.LimitSet) {
 	isAction := set.IsFromAction()
 	if !isAction && (!a.any.Load() || op.Kind == wire.Refund) { // the answer to a refund doesn't show a deny
@@ -50,7 +50,7 @@ func (a *recentActions) learn(policy string, op *wire.Op, set *wire.LimitSet) {
 	a.byKey[policyKey{strings.Clone(policy), strings.Clone(op.Key)}] = set.Clone()
 }
 
-// get returns the set with which an action last decided a key, or nil.
+// get returns the limit set with which an action last decided a key, or nil.
 func (a *recentActions) get(policy, key string) *wire.LimitSet {
 	if !a.any.Load() {
 		return nil

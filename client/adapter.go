@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Adapter is for rlstore's own use. The `rlstore ratelimit` command uses it to reach the cluster.
-// The result has an internal type, whose methods may change in any release.
+// Adapter is for rlstore's own use: the `rlstore ratelimit` command reaches the cluster through it. Applications should
+// not call it, because the result has an internal type whose methods may change in any release.
 func (c *Client) Adapter() adapter.Store { return adapterStore{accessChecker{c}} }
 
 type adapterStore struct{ accessChecker }
@@ -25,7 +25,7 @@ func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests [
 	results, err := s.c.decideEach(ctx, call)
 	answers := slices.Repeat([]adapter.Result{{Err: err}}, len(requests))
 	for i, r := range results {
-		receipt, _ := wire.ParseReceipt(r.Receipt) // it comes from the store
+		receipt, _ := wire.ParseReceipt(r.Receipt) // it comes from the cluster
 		answers[i] = adapter.Result{
 			Allowed: r.Allowed, Shadowed: r.Shadowed, Charged: r.wasCharged(), Limit: r.Limit, Remaining: r.Remaining,
 			RetryAfter: wire.SpanOf(r.RetryAfter), ResetAfter: wire.SpanOf(r.ResetAfter),

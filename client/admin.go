@@ -19,13 +19,13 @@ func (c *Client) Cluster(ctx context.Context) (api.Cluster, error) {
 	return getAndDecode[api.Cluster](ctx, c, "/v1/cluster")
 }
 
-// Version returns the version of a node.
+// Version returns the rlstore version of whichever node responds. For the versions of all nodes, use [Client.Cluster].
 func (c *Client) Version(ctx context.Context) (api.Version, error) {
 	return getAndDecode[api.Version](ctx, c, "/v1/version")
 }
 
-// Top returns the n busiest keys and the n busiest callers, sorted by [api.TopDenied] or
-// [api.TopTaken].
+// Top returns the n busiest keys and the n busiest callers of the last one to two minutes. Use it to find the source of
+// load or denials. by selects the ranking: [api.TopDenied] or [api.TopTaken].
 func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 	req := newJSONRequest(http.MethodGet, "/v1/top")
 	req.Query.Set("by", by)
@@ -33,7 +33,8 @@ func (c *Client) Top(ctx context.Context, by string, n int) (api.Top, error) {
 	return sendAndDecode[api.Top](ctx, c, req)
 }
 
-// PolicyTop is like [Client.Top], but ranks the keys of one policy and its anonymous part. It returns no callers.
+// PolicyTop is like [Client.Top], but ranks only the keys of one policy, including its anonymous keys. The result lists
+// no callers.
 func (c *Client) PolicyTop(ctx context.Context, policy, by string, n int) (api.Top, error) {
 	req := newJSONRequest(http.MethodGet, "/v1/top")
 	req.Query = url.Values{"policy": {policy}, "by": {by}, "n": {strconv.Itoa(n)}}
@@ -49,7 +50,8 @@ func (c *Client) PolicyTop(ctx context.Context, policy, by string, n int) (api.T
 	return top, err
 }
 
-// Denials searches the denials that all nodes have recorded.
+// Denials returns the recorded denials that match q, newest first, from all nodes. Use it to find out when and by which
+// limit a key was denied. [api.DenialList.Incomplete] reports whether records may be missing.
 func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList, error) {
 	req := newJSONRequest(http.MethodGet, "/v1/denials")
 	req.timeout = slowAttemptTimeout
@@ -65,20 +67,20 @@ func (c *Client) Denials(ctx context.Context, q api.DenialQuery) (api.DenialList
 	}
 	list, err := sendAndDecode[api.DenialList](ctx, c, req)
 	if p, ok := errors.AsType[*api.Problem](err); ok && q.IncludeRule && p.Code == api.InvalidRequest {
-		q.IncludeRule = false // nodes before 0.13.0 refuse the parameter
+		q.IncludeRule = false // nodes before 0.13.0 reject the parameter
 		return c.Denials(ctx, q)
 	}
 	return list, err
 }
 
-// Enforcement returns the cluster-wide enforcement.
+// Enforcement returns the cluster-wide enforcement setting. See [Client.SetEnforcement].
 func (c *Client) Enforcement(ctx context.Context) (api.Enforcement, error) {
 	return getAndDecode[api.Enforcement](ctx, c, "/v1/cluster/enforcement")
 }
 
-// SetEnforcement sets the cluster-wide enforcement. [api.EnforcementShadow] and
-// [api.EnforcementOff] relax all stricter policies; [api.EnforcementEnforce] leaves each
-// policy as written. It ignores [IfMatch].
+// SetEnforcement changes the cluster-wide enforcement setting and returns it. Use it to stop denying requests under all
+// policies, for example during an incident. [api.EnforcementShadow] and [api.EnforcementOff] relax every stricter
+// policy, while [api.EnforcementEnforce] applies each policy as written. The [IfMatch] option is ignored.
 func (c *Client) SetEnforcement(ctx context.Context, value string, opts ...PolicyOption) (api.Enforcement, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/enforcement", opts...)
 	req.JSON = api.Enforcement{Enforcement: value}
@@ -91,8 +93,9 @@ func (c *Client) Settings(ctx context.Context) (api.Settings, error) {
 	return getAndDecode[api.Settings](ctx, c, "/v1/cluster/settings")
 }
 
-// SetSettings changes the settings that are not zero, and returns all of them. Nodes apply them within seconds.
-// After a new replication factor, [api.Cluster.Moving] says whether replicas are still on their way.
+// SetSettings updates the cluster settings that are nonzero in s, and returns all settings. Nodes apply the change
+// within seconds. After you change the replication factor, [api.Cluster.Moving] reports whether replicas are still
+// being moved.
 func (c *Client) SetSettings(ctx context.Context, s api.Settings) (api.Settings, error) {
 	req := newJSONRequest(http.MethodPut, "/v1/cluster/settings")
 	req.JSON, req.err = settings.Change(s), toClientError(s.Check())

@@ -10,19 +10,24 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Budget names a further policy and key that a request must fit. See [Also].
+// Budget is an additional policy and key to check and charge for a request. See [Also].
 type Budget = api.Budget
 
-// Also adds a budget to a take, peek, refund, reservation or permit: all budgets are charged, or none. Use it up to
-// seven times. All keys need the same {tag}, and no policy may have a pool. [State.Budgets] describes each budget.
+// Also adds a budget to a take, peek, refund, reservation or permit. Use it when one request counts against several
+// keys, such as a user and their organization: either all budgets are charged or none is. [State.Budgets] reports the
+// state of each.
 //
-// The store decides such calls, whatever the policies' modes. In an outage, a take is allowed only if on_unavailable is
-// "open" for each budget that isn't exempt, or if none is enforced.
+// A call accepts up to seven Also options. All of its keys must contain the same {tag}, and none of its policies may
+// have a pool.
+//
+// Calls with Also always go to the cluster, regardless of the policies' modes. During an outage, a take is allowed only
+// if on_unavailable is "open" for every budget that isn't exempt, or if no budget is enforced.
 func Also(policy, key string) TakeOption {
 	return func(item *batcher.Item) { item.Also = append(item.Also, Budget{Policy: policy, Key: key}) }
 }
 
-// Priority lets a call use the headroom of its limits.
+// Priority lets a call use the tokens that its limits reserve as headroom; see [api.Limit.Headroom]. Use it for
+// important requests that must succeed after ordinary ones are denied.
 func Priority() TakeOption { return func(item *batcher.Item) { item.Priority = true } }
 
 // refundBudgets is [Client.Refund] for a take with several budgets.

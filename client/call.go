@@ -13,29 +13,31 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// storeCall gets results for one caller. Its steps are in decide.go. This file has the one that asks the store: package
-// batcher batches and retries the items, and the call adds the client's timeout, tracing and errors.
+// storeCall tracks one caller's items until each has a result or an error. decide.go lists the steps of a call, and
+// this file implements the step that sends items to the cluster. Package batcher does the batching and retries, while
+// storeCall adds the client's timeout, tracing and error conversion.
 type storeCall struct {
 	batcher.Call
 	client    *Client
-	start     time.Time           // the client's timeout counts from here
-	sent      time.Time           // no later than the request; it doesn't change while senders have the call
-	results   []BatchResult       // by Item.Index
-	encodable []encodableResponse // like results; only for a door
-	operation string              // for the tracer
-	onlyStore bool                // no failure rule applies
-	forProxy  bool                // for a door or an adapter, which a proxy's timeout reaches as a cancellation
+	start     time.Time           // when the client's timeout started
+	sent      time.Time           // no later than the request was sent; constant while senders own the call
+	results   []BatchResult       // indexed by Item.Index
+	encodable []encodableResponse // indexed like results; used only for [Client.Door]
+	operation string              // the operation name that is passed to the tracer
+	onlyStore bool                // only the cluster may decide, so there is no outage fallback
+	forProxy  bool                // from Door or Adapter, where a proxy's timeout arrives as a cancellation
 
-	// Only for a call with one item.
+	// The following fields are used only by calls with a single item.
 	isSingle bool // see [Client.newSingleCall]
-	// abandoned is the error for a caller that has left while the call goes on. Senders may still write the results then.
+	// abandoned is the error returned to a caller that stopped waiting while the call continues in the background. It
+	// is separate from results, because senders may still be writing to those.
 	abandoned error
-	timedOut  bool             // the call goes on after the client's timeout
-	request   *inbound.Request // set when the caller leaves, if that is a middleware
+	timedOut  bool             // the call continues after the client's timeout
+	request   *inbound.Request // set when the caller stops waiting, if the caller is a middleware
 	refunded  int64
 	hold      wire.HoldResult
 
-	// These are kept for the next call.
+	// These buffers are kept when the call is pooled, so that the next call doesn't allocate.
 	itemBuffer      []batcher.Item // backing array for Items
 	singleResult    [1]BatchResult
 	singleEncodable [1]encodableResponse
@@ -53,7 +55,7 @@ func (c *Client) newCall(n int) *storeCall {
 	return call
 }
 
-// freeCall lets another caller reuse the memory of a call.
+// freeCall resets a call and returns it to the pool. The call must not be used afterwards.
 func (c *Client) freeCall(call *storeCall) {
 	call.Atomic, call.onlyStore, call.encodable = false, false, nil
 	call.results, call.singleResult = nil, [1]BatchResult{}
@@ -65,10 +67,11 @@ func (c *Client) freeCall(call *storeCall) {
 	c.callPool.Put(call)
 }
 
-// untraced is the operation of a call that the client makes by itself.
+// untraced is the operation name of the client's own background calls, which get no span.
 const untraced = ""
 
-// run gets a result or an error from the store for each item.
+// run sends the items to the cluster and records a result or an error for each. If the caller stops waiting and the
+// call continues in the background, run sets call.abandoned and returns without the results.
 func (call *storeCall) run(ctx context.Context) {
 	if tracer := call.client.tracer; tracer != nil && call.operation != untraced {
 		var end func(error)
@@ -99,7 +102,9 @@ func (call *storeCall) run(ctx context.Context) {
 
 var errNoNode = errors.New("no node is responding; calls fail immediately until one does")
 
-// connect waits until the client knows the cluster.
+// connect waits until a node has sent the routes, without which no item can be assigned to a shard. It fails
+// immediately if the directory's circuit breaker is open. A call that fails open also stops waiting when the breaker
+// opens, because new takes are already being allowed by then.
 func (call *storeCall) connect(ctx context.Context) error {
 	c := call.client
 	if err := c.checkOpen(ctx); err != nil || c.dir.Connected() {
@@ -134,14 +139,21 @@ func (call *storeCall) connect(ctx context.Context) error {
 	return newError(ErrUnavailable, c.dir.RefreshError(), c.nameTimeout(ctx, c.stopErr(limited)))
 }
 
-// recheckInterval is how often a call that waits looks for an outage, and for its failure rule.
+// recheckInterval is how often a waiting call checks whether its shard is in an outage, and whether it has an outage
+// fallback.
 const recheckInterval = 100 * time.Millisecond
 
 var errKnownOutage = errors.New("the shard is not responding, so the call has stopped waiting")
 
-// wait waits for the call, and stops it when ctx ends or the client's timeout passes. If ctx has a later deadline,
-// the timeout applies only to takes with a failure rule. The client may learn that rule later, from the response to
-// any call, so wait keeps checking. Takes that fail open also stop as soon as new ones pass.
+// wait blocks until the call finishes, and stops the call when ctx ends or the client's timeout passes.
+//
+// If ctx has a later deadline, the timeout applies only to takes with an outage fallback. For example, with a 5 s
+// timeout and a 30 s deadline, a take with on_unavailable: open is allowed after 5 s, while one with closed can wait
+// for the full 30 s. The response to any other call may add the policy to the cache, so wait keeps checking for a
+// fallback.
+//
+// Takes that fail open also stop as soon as the outage is detected, because newer takes are then allowed without
+// waiting.
 func (call *storeCall) wait(ctx context.Context) {
 	nextCheck := call.client.timeout - time.Since(call.start)
 	for !call.Wait(ctx, min(nextCheck, recheckInterval)) {
@@ -167,15 +179,16 @@ func (call *storeCall) wait(ctx context.Context) {
 	}
 }
 
-// prefetchPolicies asks for unknown policies in the background. After the timeout, it is too late to learn their rules.
+// prefetchPolicies fetches the call's uncached policies in the background. It runs before the timeout, because their
+// on_unavailable settings are needed as soon as the timeout expires.
 func (call *storeCall) prefetchPolicies(ctx context.Context) {
 	hasFailed := func(n *transport.Node) bool { return !n.Healthy() }
 	if !call.hasFailureRule() && !slices.ContainsFunc(call.client.dir.Nodes(), hasFailed) {
-		return // the store is only slow, and no assumed rule could let a take pass
+		return // the cluster is only slow, and no default fallback could allow a take by mistake
 	}
 	ended, cancel := context.WithCancel(ctx)
 	cancel()
-	const maxItems = 16 // or a large batch could multiply the requests
+	const maxItems = 16 // keeps a large batch from causing a flood of policy requests
 	for i := range min(len(call.Items), maxItems) {
 		if item := &call.Items[i]; item.Kind.AsksForTokens() {
 			call.client.fetchUnknownPolicies(ended, call.start, item)
@@ -183,7 +196,7 @@ func (call *storeCall) prefetchPolicies(ctx context.Context) {
 	}
 }
 
-// failsOpen reports whether all items fail open, and their caller still waits.
+// failsOpen reports whether all items would fail open in an outage and their caller is still waiting.
 func (call *storeCall) failsOpen() bool {
 	for i := range call.Items {
 		if !call.client.failsOpen(&call.Items[i]) {
@@ -215,15 +228,15 @@ func (call *storeCall) firstError() error {
 	return nil
 }
 
-// receive records the store's response for an item, and learns from it. Senders call it concurrently, but for different
-// items.
+// receive records the cluster's response to an item, and updates the client's caches from it. Senders call it
+// concurrently, but never for the same item.
 func (call *storeCall) receive(item *batcher.Item, resp whole.Response) {
 	c := call.client
 	if failure := resp.Failure(); failure != nil {
 		call.results[item.Index].Err = errorFromProblem(failure.Problem())
 		return
 	}
-	if len(resp) == 1 { // saves a copy of the operation
+	if len(resp) == 1 { // the common case, which avoids copying the operation
 		c.learn(item.Policy, &item.Op, &resp[0])
 	} else {
 		for i := range resp {
@@ -235,7 +248,8 @@ func (call *storeCall) receive(item *batcher.Item, resp whole.Response) {
 	call.setResponse(item, resp)
 }
 
-// learn notes the store's result for one budget.
+// learn passes the cluster's result for one budget to the in-memory buckets, and records whether an override allowed or
+// denied the key, because that must still apply during an outage.
 func (c *Client) learn(policy string, op *wire.Op, res *whole.Result) {
 	c.memory.After(policy, op, res.Set, &res.Result)
 	if res.Set != nil {

@@ -10,39 +10,49 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// TakeOption is an option for a single call.
+// TakeOption configures a single operation on a key, such as a take, peek, refund, reservation or permit.
 type TakeOption func(*batcher.Item)
 
-// RequestID makes a call safe to repeat from another process: the store applies it once, and
-// returns the first response again for the same id. It remembers an id for five minutes, but a denial that
-// has charged nothing only until its RetryAfter. The client's own retries don't need it.
+// RequestID attaches an idempotency key to a call, so that it is safe to repeat, even from another process. The cluster
+// applies the call once and returns the original response for each repetition with the same ID. You don't need it for
+// the client's own retries.
+//
+// The cluster keeps an ID for five minutes. If the call was denied and charged nothing, the ID is kept only until the
+// denial's RetryAfter.
 func RequestID(id string) TakeOption { return func(item *batcher.Item) { item.RequestID = id } }
 
-// MaxWait allows a take to reserve tokens that the bucket will have within d. They are charged
-// now, and [Decision.Wait] says how long to wait before using them. This way, callers are served in turn, and
-// each asks only once. d is rounded down to milliseconds and is at most a day. [Client.TakeAndWait] also does the
-// waiting. [Client.Reserve] and [Client.Acquire] sleep for up to d.
+// MaxWait lets a take reserve tokens that will become available within d, instead of being denied. The tokens are
+// charged immediately, and the caller must wait for [Decision.Wait] before using them. Callers are thus served in
+// order, with one request each. d is rounded down to milliseconds and can be at most a day.
 //
-// If the tokens are not there yet, the store decides, even if the policy is soft. The store may not yet know
+// [Client.Take] doesn't sleep; use [Client.TakeAndWait] to have the client do the waiting. With this option,
+// [Client.Reserve] and [Client.Acquire] block for up to d.
+//
+// If the tokens are not available yet, the take goes to the cluster even in soft mode. The cluster may not have counted
 // what clients have spent since their last sync, so the limit can be exceeded by that amount.
 func MaxWait(d time.Duration) TakeOption {
 	return func(item *batcher.Item) { item.MaxWaitMS = wholeMillis(d) }
 }
 
-// Overdraw charges a take even if it is denied, for example because the work has already been done. The
-// bucket may go below zero, by at most its burst, but usage counts the whole cost. If a lease or a soft bucket lacks
-// the tokens, the store decides. In an outage, a soft bucket counts it if the policy has keep. Otherwise, the failure
-// rule decides, and "local" ignores this option.
+// Overdraw charges a take even if it is denied. Use it to record work that has already been done. The bucket can go
+// below zero by at most its burst, but recorded usage includes the whole cost. If a lease or a soft bucket has too few
+// tokens, the take goes to the cluster.
+//
+// During an outage, a soft bucket counts the take if the policy has keep. Otherwise, the on_unavailable setting
+// applies, and "local" ignores this option.
 func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = true } }
 
-// Costs sets a separate cost for each named limit. The call's own cost applies to the other limits. The store
-// decides such calls, whatever the policy's mode. In an outage, the failure rule decides takes, and "local" charges
-// the take's own cost to every limit.
+// Costs sets a separate cost for each named limit, for example when one limit counts requests and another counts bytes.
+// Limits that are not in the map are charged the call's own cost.
+//
+// Calls with Costs always go to the cluster, regardless of the policy's mode. During an outage, the on_unavailable
+// setting applies to takes, and "local" charges the take's own cost to every limit.
 func Costs(costs map[string]int64) TakeOption {
 	return func(item *batcher.Item) { item.Costs = wire.NewCosts(costs) }
 }
 
-// Receipt limits [Client.RefundN] to the take with this [Decision.Receipt]. An empty text has no effect.
+// Receipt ties a [Client.RefundN] to the take that returned this [Decision.Receipt], so that you can refund part of
+// that take. An empty string has no effect.
 func Receipt(text string) TakeOption {
 	receipts, err := wire.ParseReceipts(text)
 	if err != nil {
@@ -54,7 +64,7 @@ func Receipt(text string) TakeOption {
 // damagedReceipt makes checkItem fail, because an option can't return an error.
 const damagedReceipt = "\xff"
 
-// KeepUsage makes [Client.Reset] only fill the limits. What the key has used stays on record.
+// KeepUsage makes [Client.Reset] refill the key's limits but keep its recorded usage.
 func KeepUsage() TakeOption { return func(item *batcher.Item) { item.KeepUsage = true } }
 
 // wholeMillis returns d in milliseconds, rounded down.
@@ -67,8 +77,8 @@ func Inline(limits ...api.Limit) TakeOption {
 }
 
 // Anonymous marks the caller as unidentified; the key may be an IP address, for example. If the policy has limits
-// for anonymous takes, those apply. Either way, [State.Policy] is the name that the client sent: "api:anonymous"
-// instead of "api". This differs from the JSON API, which answers "api" if the policy has no such limits.
+// for anonymous takes, those apply. In either case, [State.Policy] is "api:anonymous" instead of "api". This differs
+// from the JSON API, which returns "api" if the policy has no such limits.
 func Anonymous() TakeOption {
 	return func(item *batcher.Item) { item.Policy = api.Anonymous(item.Policy) }
 }
@@ -85,13 +95,13 @@ func CancelOnExpiry() TakeOption {
 	return func(item *batcher.Item) { ensureHold(item).CancelOnExpiry = true }
 }
 
-// BatchOption is an option for [Client.TakeBatch].
+// BatchOption configures [Client.TakeBatch].
 type BatchOption func(*batchConfig)
 
 type batchConfig struct{ atomic bool }
 
-// Atomic charges all requests of a batch or none. Their keys must be in the same shard: keys
-// that contain the same {tag} always are.
+// Atomic makes [Client.TakeBatch] charge either all of its requests or none. All keys must be in the same shard, or the
+// batch fails with [ErrCrossShard]. To guarantee that, give them the same {tag}.
 func Atomic() BatchOption { return func(c *batchConfig) { c.atomic = true } }
 
 // newItem returns the item for an operation, with options applied.

@@ -13,8 +13,8 @@ import (
 // suffix that [api.Anonymous] adds.
 const maxPolicyName = 139
 
-// checkItem returns an error if the store would reject an item as invalid. Without this check, one
-// caller's mistake could make the store refuse a batch shared by many callers.
+// checkItem returns an error if the cluster would reject an item as invalid. Without this check, one
+// caller's mistake could make the cluster reject a batch shared by many callers.
 func checkItem(item *batcher.Item) error {
 	switch err := item.Check(); {
 	case item.MaxWaitMS != 0 && item.Kind != wire.Take:

@@ -13,16 +13,16 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Single calls, batches, the adapter and the door all take the same path. Package steps has the rules, which a node
-// follows, too.
+// Single calls, batches, [Client.Adapter] and [Client.Door] all take the same path. Package steps has the rules, which
+// a node follows, too.
 //
-//	decideFromMemory   answers what is invalid or needs no store    memory.go
+//	decideFromMemory   answers what is invalid or served from memory  memory.go
 //	finish
-//	    awaitMemory    waits for leases and reports                 memory.go
-//	    run            asks the store                               call.go
-//	    decideInOutage for what the store has not answered          unavailable.go
+//	    awaitMemory    waits for leases and reports                   memory.go
+//	    run            asks the cluster                               call.go
+//	    decideInOutage for what the cluster has not answered          unavailable.go
 //
-// Only [Client.Take] has a short cut, for a take that memory decides at once.
+// Only [Client.Take] has a shortcut, for a take that is served from memory without waiting.
 
 // opResult is the result of a single request.
 type opResult struct {
@@ -63,7 +63,7 @@ func (c *Client) newSingleCall(item *batcher.Item) *storeCall {
 	call := c.newCall(1)
 	call.Items[0], call.results = *item, call.singleResult[:]
 	call.start, call.operation, call.isSingle = time.Now(), item.Kind.String(), true
-	call.onlyStore = item.Kind != wire.Take // [Client.Peek] promises the store's own state
+	call.onlyStore = item.Kind != wire.Take // [Client.Peek] promises the cluster's own state
 	return call
 }
 
@@ -112,7 +112,7 @@ func (c *Client) takeAtomically(ctx context.Context, call *storeCall) ([]BatchRe
 	return call.results, nil
 }
 
-// checkAtomic returns an error if the store would refuse an atomic batch.
+// checkAtomic returns an error if the cluster would reject an atomic batch.
 func checkAtomic(items []batcher.Item) error {
 	ops, size := 0, 0
 	for i := range items {

@@ -19,7 +19,7 @@ type State struct {
 	Unit       string        // what a token stands for; usually empty
 	Limit      int64         // the burst
 	Remaining  int64         // whole tokens left
-	Used       int64         // only after a peek; may exceed Limit
+	Used       int64         // tokens used; set only by a peek, and may exceed Limit
 	RetryAfter time.Duration // time until the same take fits the limit, if nobody else takes tokens; 0 if it fits now
 	ResetAfter time.Duration // time until the bucket is full
 	Window     time.Duration // length of the window, or time to refill an empty bucket; 0 for a concurrency limit
@@ -32,28 +32,33 @@ type State struct {
 
 	// Mode is the policy's mode: "strict", "leased" or "soft".
 	Mode string
-	// Source says what made the decision: the store ("store", or "overflow" for a shared overflow bucket), this
-	// client ("lease" or "soft"), or the failure rule ("open" or "local") if the store did not respond. "off" means
-	// that the policy is not enforced, and "override" that an override allows or denies all takes of the key.
-	// "remembered" is a denial of the store that this client repeats; see [api.Policy.RememberDenials].
+	// Source identifies what made the decision:
+	//   - "store": the cluster.
+	//   - "overflow": the cluster, using a shared overflow bucket.
+	//   - "lease" or "soft": this client, which served the take from memory.
+	//   - "open" or "local": the on_unavailable setting, because the cluster did not respond.
+	//   - "off": nothing, because the policy is not enforced.
+	//   - "override": an override that allows or denies all takes of the key.
+	//   - "remembered": a denial that this client has cached; see [api.Policy.RememberDenials].
 	Source string
 	// PolicyRevision is the revision of the policy that was applied.
 	PolicyRevision uint64
 	// Limits lists every limit, in the policy's order. It is empty if there is only one, except
-	// after a peek. For decisions from memory, it holds the values that the store last reported. Those
-	// decisions share the slice, so don't modify it.
+	// after a peek. For takes served from memory, it holds the values that the cluster last reported. These decisions
+	// share the slice, so don't modify it.
 	Limits []LimitState
 	// Commit identifies the log entry of the decision. For a lease, this is the entry that granted it, and for
 	// a soft bucket, the last sync. It is zero for "open" and "local".
 	Commit api.Commit
 
-	// Credits is the key's balance, if HasCredits. The Remaining of the limit with credits includes it, so that can
-	// exceed its Limit, which may be 0.
+	// Credits is the key's credit balance, and is valid only if HasCredits is true. The balance is included in the
+	// Remaining of the limit with credits, so Remaining can exceed Limit, which may be 0.
 	Credits    int64
-	HasCredits bool // a limit has credits, and the store has answered
+	HasCredits bool // a limit has credits, and the cluster has answered
 
-	// Budgets has the state of each budget of a call with [Also], with its own first. All other fields, even Policy and
-	// Key, then describe the one with the longest wait, or else the tightest one.
+	// Budgets holds the state of each budget of a call with [Also], starting with the call's own policy and key. All
+	// other fields, including Policy and Key, then describe the budget with the longest wait, or otherwise the tightest
+	// budget.
 	Budgets []State
 }
 
@@ -69,9 +74,9 @@ type LimitState struct {
 	Unit       string // what a token stands for; usually empty
 	Rate       int64
 	Per        time.Duration
-	Shadow     bool // the limit's own enforcement is shadow, so it denies nothing
-	Overage    bool // it denies nothing, even if Remaining is 0; see [api.Limit.Overage]
-	IsFixed    bool // it is a fixed window
+	Shadow     bool // the limit itself is in shadow mode, so it never denies
+	Overage    bool // the limit allows takes even if Remaining is 0; see [api.Limit.Overage]
+	IsFixed    bool // the limit is a fixed window
 }
 
 // Decision is the result of a take.
@@ -81,16 +86,17 @@ type Decision struct {
 	Cost      int64         // tokens requested, and charged if allowed
 	Wait      time.Duration // wait this long before you use the tokens; 0 without [MaxWait]
 	Shadowed  bool          // the take exceeds a limit that is not enforced; see [Client.Refund]
-	Duplicate bool          // a saved response; a node's own retry can cause it, so never skip work because of it
+	Duplicate bool          // a replayed response; a node's own retry can set it, so never use it to skip work
 
-	// ShadowedBy names a limit that would have denied the take, if only that limit's enforcement is shadow. Unlike
-	// other shadowed takes, this one was charged.
+	// ShadowedBy names the limit that would have denied the take, if that individual limit is in shadow mode. Unlike
+	// other shadowed takes, such a take was charged.
 	ShadowedBy string
 
-	// Receipt says what the take has charged and recorded, so that a refund undoes only that, even in a later window.
-	// A take has one if its policy has keep or credits. So does an allowed take with [MaxWait], if the store has
-	// decided it in strict mode. In leased and soft mode, waiting gives a take no receipt.
-	// See [Client.Refund] and [Client.RefundReceipt].
+	// Receipt records what the take charged and added to usage, so that a refund undoes exactly that, even in a later
+	// window. See [Client.Refund] and [Client.RefundReceipt].
+	//
+	// It is set if the policy has keep or credits. It is also set for an allowed take with [MaxWait] that the cluster
+	// decided in strict mode, but MaxWait doesn't add a receipt in leased or soft mode.
 	Receipt string
 
 	gates []api.Gate // for a line
@@ -109,10 +115,10 @@ type BatchResult struct {
 	Err error
 }
 
-// RefundResult is the state after a refund.
+// RefundResult reports how many tokens a refund returned, and the bucket's state afterwards.
 type RefundResult struct {
 	State
-	Refunded  int64 // tokens returned to the tightest limit or its credits, or off its debt or overage
+	Refunded  int64 // tokens returned to the tightest limit or its credits, or deducted from its debt or overage
 	Duplicate bool  // the request id was seen before, and this repeats the original response
 }
 
@@ -134,7 +140,7 @@ func (s *State) fillLimits(set *wire.LimitSet, r *wire.Result, kind wire.Kind) {
 	}
 }
 
-// describeLimit sets the fields that are the same whether the store or memory has decided.
+// describeLimit sets the fields that are the same whether the cluster decided or the take was served from memory.
 func (s *State) describeLimit(set *wire.LimitSet, binding *LimitState) {
 	s.LimitName, s.Unit, s.IsFixed = binding.Name, binding.Unit, binding.IsFixed
 	s.Limit, s.Window, s.Rate, s.Per = binding.Limit, binding.Window, binding.Rate, binding.Per

@@ -99,7 +99,7 @@ func (l *Limiter) refusal(ctx context.Context, d *Decision, err error) error {
 	case err != nil:
 		return err
 	case ctx.Err() != nil && d.Commit == (api.Commit{}): // no shard has had a part in it
-		// A failure rule must not let Wait succeed after its deadline.
+		// An outage fallback must not let Wait succeed after its deadline.
 		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), ErrOutcomeUnknown)
 	case !d.Allowed:
 		return fmt.Errorf("rlstore: policy %s allows %s to take %d tokens only after %v: %w",
@@ -108,10 +108,10 @@ func (l *Limiter) refusal(ctx context.Context, d *Decision, err error) error {
 	return nil
 }
 
-// Burst returns the burst of the tightest limit, or 0 if the store does not respond.
+// Burst returns the burst of the tightest limit, or 0 if the cluster does not respond.
 func (l *Limiter) Burst() int { return int(min(l.peek().Limit, math.MaxInt)) }
 
-// Limit returns the rate of the tightest limit in tokens per second, or 0 if the store does not respond.
+// Limit returns the rate of the tightest limit in tokens per second, or 0 if the cluster does not respond.
 func (l *Limiter) Limit() float64 {
 	s := l.peek()
 	switch s.Window {
@@ -123,7 +123,7 @@ func (l *Limiter) Limit() float64 {
 	return float64(s.Limit) / s.Window.Seconds()
 }
 
-// Tokens returns the number of whole tokens left, or 0 if the store does not respond.
+// Tokens returns the number of whole tokens left, or 0 if the cluster does not respond.
 func (l *Limiter) Tokens() float64 { return float64(l.peek().Remaining) }
 
 // TokensAt is [Limiter.Tokens]. It ignores the time.

@@ -6,9 +6,8 @@
 //		// try again after d.RetryAfter
 //	}
 //
-// Create one Client per process and share it: it is safe for concurrent use, and each take
-// gets cheaper the more goroutines use it. The package imports only the standard library and
-// other packages of rlstore.
+// Create one Client per process and share it: it is safe for concurrent use, and concurrent takes are batched, which
+// makes each one cheaper. The package imports only the standard library and other packages of rlstore.
 //
 // # Index by task
 //
@@ -26,12 +25,12 @@
 //   - Limit an HTTP or gRPC server: [github.com/rlstore/rlstore/client/rlhttp],
 //     [github.com/rlstore/rlstore/client/rlgrpc].
 //   - Test without a cluster: [github.com/rlstore/rlstore/client/rltest].
-//   - Take for many keys at once: [Client.TakeBatch].
+//   - Take for many keys in one call: [Client.TakeBatch].
 //   - Give a take an idempotency key: [RequestID].
 //   - Limit concurrency: [Client.Acquire].
-//   - Charge a cost that you learn later: [Client.Reserve].
+//   - Charge a cost that is only known afterwards: [Client.Reserve].
 //   - Find out why a key is denied: [Client.Explain], [Client.Denials], [Client.Top].
-//   - Stop or free a key: [Client.Ban] and [Client.LiftBan], [Client.Pause] and [Client.Unblock], [Client.Reset].
+//   - Block or unblock a key: [Client.Ban] and [Client.LiftBan], [Client.Pause] and [Client.Unblock], [Client.Reset].
 //   - Edit limits: [Client.PutPolicy], [Client.PutOverride], [Client.SetPlan].
 //   - Bill customers: [Client.Usage], [Client.AddCredits].
 //   - Manage access tokens: [Client.CreateToken], [Client.RevokeToken].
@@ -42,29 +41,28 @@
 //
 // The client does the following for you:
 //
-//  1. It batches concurrent calls. While a batch is on its way to a shard, new calls for that
-//     shard collect in the next one. A single take is sent at once, and batches grow with the
-//     load. If the cluster is 15 ms or more away, batches overlap, so that a call takes one round
-//     trip however many others are in flight.
+//  1. It batches concurrent calls. While a batch is in flight to a shard, new calls for that shard are queued for the
+//     next batch. A lone take is sent immediately, and batches grow with the load. If the cluster is 15 ms or more
+//     away, batches overlap, so that a call takes one round trip however many others are in flight.
 //  2. It sends each take to the leader of its shard. If the leader changes or a connection
 //     breaks, the client finds the new leader. If it can't reach the leader directly, it goes
 //     through another node. For a cluster behind a gateway, see [WithOnlyEndpoints].
-//  3. It retries, and each take is charged only once. Batches are numbered, so the store
-//     recognizes a repeated one and returns the first response again. But a take may be
-//     charged twice if a proxy in front of the nodes retries the client's requests.
-//  4. Errors say whether anything was charged. After [ErrOutcomeUnknown], the store may have
+//  3. It retries, and each take is charged only once. Batches are numbered, so the cluster detects a retry and returns
+//     the original response. However, a take may be charged twice if a proxy in front of the nodes retries the client's
+//     requests.
+//  4. Errors say whether anything was charged. After [ErrOutcomeUnknown], the cluster may have
 //     applied the call. After any other error, it has not.
 //
 // A denied take is a normal result, not an error.
 //
 // # Time
 //
-// The store refills buckets by its own time, so the client's clock has no effect on the store's decisions. Leases,
+// The cluster refills buckets by its own time, so the client's clock has no effect on the cluster's decisions. Leases,
 // soft buckets and local buckets use the client's [Clock], but only to measure elapsed time. Durations in
 // responses count from the moment of the decision. They are not adjusted for network delay.
 //
 // # Limits
 //
-// If the client doesn't learn the outcome of a batch within 60 seconds, it stops retrying and
-// returns [ErrOutcomeUnknown]. The store remembers batches for ten minutes.
+// If the outcome of a batch is still unknown after 60 seconds, the client stops retrying and returns
+// [ErrOutcomeUnknown]. The cluster can detect a retried batch for ten minutes.
 package client

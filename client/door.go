@@ -18,8 +18,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Door is for rlstore's own use. It lets `rlstore edge` use the client in place of a node's limiter.
-// The result has an internal type, whose methods may change in any release.
+// Door is for rlstore's own use: it returns the entry point that `rlstore edge` uses in place of a node's limiter.
+// Applications should not call it, because the result has an internal type whose methods may change in any release.
 func (c *Client) Door() adapter.Remote { return door{accessChecker{c}} }
 
 type door struct{ accessChecker }
@@ -106,7 +106,7 @@ func (d door) Do(ctx context.Context, b *wire.Batch) ([]byte, error) {
 		return nil, asProblem(err)
 	}
 	if err := results[0].Err; err != nil && b.Atomic {
-		if p := asProblem(err); !p.Retryable { // a node refuses such a batch as a whole
+		if p := asProblem(err); !p.Retryable { // a node rejects such a batch as a whole
 			return nil, p
 		}
 	}

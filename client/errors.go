@@ -15,22 +15,22 @@ import (
 )
 
 // Test for these errors with errors.Is. errors.As with an [*api.Problem] returns
-// the store's explanation, if there is one. If a context ended, the error also wraps
+// the cluster's explanation, if there is one. If a context ended, the error also wraps
 // [context.Canceled] or [context.DeadlineExceeded].
 var (
-	// ErrUnavailable means that the store did not decide in time. Nothing was applied.
+	// ErrUnavailable means that the cluster did not decide in time. Nothing was applied.
 	ErrUnavailable = errors.New("the cluster is unavailable, so nothing was applied")
-	// ErrOutcomeUnknown means that the store may have applied the call, or may still do so.
+	// ErrOutcomeUnknown means that the cluster may have applied the call, or may still do so.
 	ErrOutcomeUnknown = errors.New("the outcome is unknown, so the request may have been applied")
 	// ErrUnknownPolicy means that there is no policy with this name.
 	ErrUnknownPolicy = errors.New("unknown policy")
-	// ErrCostExceedsBurst means that the take can never succeed.
+	// ErrCostExceedsBurst means that the cost is larger than a limit's burst, so the take can never succeed.
 	ErrCostExceedsBurst = errors.New("the cost exceeds the burst")
 	// ErrInvalidRequest means that a key, a cost, a request id or an endpoint is invalid.
 	ErrInvalidRequest = errors.New("invalid request")
 	// ErrInvalidPolicy means that the policy is invalid. The [*api.Problem] lists the mistakes.
 	ErrInvalidPolicy = errors.New("invalid policy")
-	// ErrRequestIDReused means that another request had the same request id.
+	// ErrRequestIDReused means that the [RequestID] was already used for a different request.
 	ErrRequestIDReused = errors.New("the request id was used for another request")
 	// ErrCrossShard means that the keys of an atomic batch are in several shards.
 	ErrCrossShard = errors.New("the keys of an atomic batch must be in one shard")
@@ -43,7 +43,8 @@ var (
 	ErrUnauthorized = errors.New("unauthorized")
 	// ErrNotFound means that the named object does not exist.
 	ErrNotFound = errors.New("not found")
-	// ErrAlreadySettled means that a reservation or a permit has already ended in a different way.
+	// ErrAlreadySettled means that a reservation or a permit has already ended in a way that conflicts with the call,
+	// for example when you cancel a committed reservation.
 	ErrAlreadySettled = errors.New("already settled differently")
 	// ErrPermitRequired means that the policy limits concurrency: use [Client.Acquire].
 	ErrPermitRequired = errors.New("the policy limits concurrency and needs a permit")
@@ -230,7 +231,7 @@ func errorFromProblem(p *api.Problem) error {
 	return newError(kind, p, nil)
 }
 
-// invalidRequest returns an [ErrInvalidRequest] with a problem, as if the store had rejected the call.
+// invalidRequest returns an [ErrInvalidRequest] with a problem, as if the cluster had rejected the call.
 func invalidRequest(format string, args ...any) error {
 	return errorFromProblem(api.NewProblem(api.InvalidRequest, format, args...))
 }

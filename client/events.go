@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// eventIdleTimeout is how long an event stream may be silent. Nodes send a comment every 15 s.
+	// eventIdleTimeout is how long an event stream may be idle. Nodes send a comment every 15 s.
 	eventIdleTimeout = 45 * time.Second
 	// maxEventLine bounds a line of a stream. Events are much shorter.
 	maxEventLine = 64 << 10
@@ -28,7 +28,7 @@ const (
 // EventsOption configures [Client.Events].
 type EventsOption func(*eventStream)
 
-// Past starts with the events that a node remembers (the last 1024).
+// Past makes [Client.Events] start with the node's recent history, which holds the last 1024 events.
 func Past() EventsOption { return func(s *eventStream) { s.past = true } }
 
 // OnStream calls f with the base URL of a node whenever a stream from it starts.
@@ -36,7 +36,7 @@ func OnStream(f func(endpoint string)) EventsOption { return func(s *eventStream
 
 // Events returns the events of the cluster as they happen: elections, policy edits, drains, membership
 // changes and usage warnings. It stops when ctx ends or the client is closed; the client's timeout does not
-// apply. If your loop falls behind by more events than a node remembers, it gets an [api.EventSlow] and misses some
+// apply. If your loop falls behind by more events than a node retains, it receives an [api.EventSlow] and misses some
 // events.
 //
 // If a stream breaks, the client opens it again and continues after the last event. If it has to

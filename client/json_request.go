@@ -80,7 +80,7 @@ func (c *Client) sendWithRetries(ctx context.Context, req *jsonRequest) (err err
 	return unknownIfMaybeApplied(req.maybeApplied, err)
 }
 
-// retryOnNodes sends req to the nodes in turn until one gives a final answer or ctx ends.
+// retryOnNodes sends req to one node after another until one gives a final answer or ctx ends.
 func (c *Client) retryOnNodes(ctx context.Context, req *jsonRequest) error {
 	var failures transport.Failures
 	var wait backoff.Backoff

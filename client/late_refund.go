@@ -8,9 +8,11 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// After returns the take for a [Client.Refund] that comes some time after it was sent. If it has no Receipt, a limit
-// that would be full again by now gets nothing, because the tokens would go to a later window. ok is false if nothing
-// is left to refund.
+// After prepares d for a delayed [Client.Refund], where elapsed is the time since the take was sent. Pass the result to
+// Refund in place of d. ok is false if nothing is left to refund.
+//
+// If the take has no Receipt, the result excludes each limit that would have refilled completely by now, because the
+// refund would add tokens to a later window.
 func (d Decision) After(elapsed time.Duration) (_ Decision, ok bool) {
 	if d.Receipt != "" {
 		return d, true
@@ -37,7 +39,7 @@ func (d Decision) After(elapsed time.Duration) (_ Decision, ok bool) {
 // limitsAfter returns the names of the limits that would be full again after a time, and those of the others. A limit that
 // the take has left full doesn't lapse, because credits may have paid.
 func (s *State) limitsAfter(elapsed time.Duration) (lapsed, live []string) {
-	// After a decision from memory, only s has the binding limit's current values.
+	// After a take served from memory, only s has the binding limit's current values.
 	others := slices.DeleteFunc(slices.Clone(s.Limits), func(l LimitState) bool { return l.Name == s.LimitName })
 	for _, l := range append(others, LimitState{Name: s.LimitName, ResetAfter: s.ResetAfter}) {
 		if 0 < l.ResetAfter && l.ResetAfter <= elapsed {

@@ -10,8 +10,8 @@ import (
 	"github.com/rlstore/rlstore/client/internal/transport"
 )
 
-// Transfer moves the leadership of a shard to the given node. If to is empty, it picks the least loaded node.
-// Shard 0 is the catalog. Transfer returns the new leader once that node is ready.
+// Transfer transfers the leadership of a shard to the node whose ID is to, or to the least loaded node if to is empty.
+// Shard 0 is the catalog. Transfer returns the new leader's ID once that node is ready.
 func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader string, err error) {
 	req := newJSONRequest(http.MethodPost, fmt.Sprintf("/v1/cluster/shards/%d/transfer", shard))
 	req.JSON, req.timeout = api.TransferRequest{To: to}, slowAttemptTimeout
@@ -19,8 +19,9 @@ func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader 
 	return answer.Leader, err
 }
 
-// Drain makes a node hand over every shard that it leads. Until it is restarted, the node leads only if no other
-// node can, but it keeps serving requests. Drain returns the cluster as that node then sees it.
+// Drain transfers the leadership of all shards away from a node. Call it before you stop the node for maintenance. The
+// node keeps serving requests, but until it restarts, it leads a shard only if no other node can. Drain returns that
+// node's view of the cluster afterwards.
 func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	before, err := c.Cluster(ctx)
 	if err != nil {
@@ -45,8 +46,8 @@ func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	return after, err
 }
 
-// AddMember adds a running node to the cluster. It returns the cluster with the new node, which
-// gets a vote once it has caught up.
+// AddMember adds a running node to the cluster, and returns the updated cluster. The new node becomes a voter once it
+// has caught up.
 func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/members")
 	req.JSON, req.timeout, req.err = m, slowAttemptTimeout, toClientError(m.Check())
@@ -55,8 +56,8 @@ func (c *Client) AddMember(ctx context.Context, m api.MemberRequest) (api.Cluste
 
 // RemoveMember removes a node from the cluster permanently. It returns the remaining cluster.
 //
-// With a replication factor, the node's shards move away first. If the call times out meanwhile, the cluster carries on,
-// and [api.ClusterNode.Leaving] is true until the node is gone.
+// If a replication factor is set, the node's replicas are first moved to other nodes. The removal continues even if the
+// call times out, and [api.ClusterNode.Leaving] is true until it completes.
 func (c *Client) RemoveMember(ctx context.Context, id string) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodDelete, "/v1/cluster/members/"+escapeDots(id))
 	req.timeout, req.err = slowAttemptTimeout, toClientError(api.CheckNodeID(id))
@@ -71,27 +72,30 @@ func (c *Client) ReplaceMember(ctx context.Context, id string) (api.Cluster, err
 	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
-// FinalizeUpgrade switches the cluster to the newest format that all nodes support. Versions of rlstore that
-// don't support it can't run in the cluster afterwards. It returns the cluster.
+// FinalizeUpgrade switches the cluster to the newest data format that all nodes support, and returns the updated
+// cluster. Call it after you have upgraded every node and no longer need to roll back: versions of rlstore that don't
+// support the format can't run in the cluster afterwards.
 func (c *Client) FinalizeUpgrade(ctx context.Context) (api.Cluster, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/finalize-upgrade")
 	req.timeout = slowAttemptTimeout
 	return sendAndDecode[api.Cluster](ctx, c, req)
 }
 
-// CancelWork drops the splits that have not begun, the restore that has not replaced anything yet, or the removals of
-// nodes whose shards are still moving away. It is safe to repeat.
+// CancelWork cancels the pending work that r.Work selects: splits that have not started, a restore that has not
+// replaced any data yet, or node removals that are still moving replicas. The response reports whether there was
+// anything to cancel. It is safe to repeat.
 func (c *Client) CancelWork(ctx context.Context, r api.CancelRequest) (api.CancelResponse, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/cancel")
 	req.JSON, req.err = r, toClientError(r.Check())
 	return sendAndDecode[api.CancelResponse](ctx, c, req)
 }
 
-// Split adds shards to the cluster while it serves. It is safe to repeat. It waits for the new shards for a few seconds.
-// If the response still has PendingSplits, the cluster carries on, and [Client.Cluster] shows its progress.
+// Split adds shards to a running cluster, for example to spread the load of an overloaded shard. It waits a few seconds
+// for the new shards. If the response still has PendingSplits, the split continues in the background, and
+// [Client.Cluster] reports its progress. Split is safe to repeat.
 //
-// If a response is lost, Split only checks whether the cluster has the split, because someone may have canceled it
-// meanwhile. If not, the error is [ErrOutcomeUnknown].
+// If a response is lost, Split doesn't resend the request, because someone may have canceled the split in the meantime.
+// It only checks whether the cluster has the split, and returns [ErrOutcomeUnknown] if it doesn't.
 func (c *Client) Split(ctx context.Context, r api.SplitRequest) (api.SplitResponse, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/cluster/split")
 	req.JSON, req.timeout, req.err = r, slowAttemptTimeout, toClientError(r.Check())

@@ -10,22 +10,22 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Package membucket decides what needs no store. This file connects it to the client.
+// Package membucket serves takes from memory. This file connects it to the client.
 
 // mayUseMemory reports whether to pass an item to memory before it has been checked.
 func mayUseMemory(item *batcher.Item) bool {
 	switch {
 	case item.Kind.ActsOnHold(): // it has no key
 		return false
-	case len(item.Also) > 0: // memory decides nothing
+	case len(item.Also) > 0: // never served from memory
 		return true
 	}
 	isMisplacedWait := item.MaxWaitMS != 0 && item.Kind != wire.Take
 	return item.Inline == "" && !isMisplacedWait && len(item.Receipts) <= 1
 }
 
-// decideFromMemory answers the items that are invalid or that memory decides at once, and removes them from the call.
-// It returns what the others wait for.
+// decideFromMemory answers the items that are invalid or can be served from memory at once, and removes them from the
+// call. It returns what the others wait for.
 func (call *storeCall) decideFromMemory() []steps.Wait {
 	items := call.Items
 	isMixed := slices.ContainsFunc(items[1:], func(item batcher.Item) bool { return item.Kind != items[0].Kind })
@@ -58,8 +58,8 @@ func (call *storeCall) decideFromMemory() []steps.Wait {
 	return memory.Waits
 }
 
-// awaitMemory waits for leases and reports, and removes the items that memory then decides from the call. An item
-// whose wait fails isn't sent either, because the caller's time is up.
+// awaitMemory waits for leases and reports, and removes from the call the items that are then served from memory. An
+// item whose wait fails isn't sent either, because the caller's time is up.
 func (call *storeCall) awaitMemory(ctx context.Context, waits []steps.Wait) {
 	items, rest := call.Items, call.Items[:0]
 	for i := range items {
@@ -112,8 +112,8 @@ func (call *storeCall) await(ctx context.Context, item *batcher.Item, mem membuc
 	return mem, nil
 }
 
-// handOver reports what this client has spent from memory, for one policy or for all if the name is "". If the store
-// doesn't answer in time, the reports follow later.
+// handOver flushes the keys of one policy, or of all if the name is "": it reports what this client has spent from
+// memory. If the cluster doesn't answer in time, the reports follow later.
 func (c *Client) handOver(ctx context.Context, policy string) { c.handOverTag(ctx, policy, "") }
 
 // handOverTag is like handOver for the keys with a tag, or for all if it is "".

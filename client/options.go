@@ -30,8 +30,8 @@ type Option func(*config)
 // WithTimeout sets the timeout of calls whose context has no deadline. The default is 5
 // seconds. Such a call fails with an error that wraps [context.DeadlineExceeded].
 //
-// The timeout also applies to takes that a failure rule can decide, even if their context has a later deadline.
-// When the timeout expires, the rule decides.
+// The timeout also applies to takes that have an outage fallback, such as on_unavailable: open, even if their context
+// has a later deadline. When the timeout expires, the fallback decides the take.
 func WithTimeout(d time.Duration) Option { return func(c *config) { c.timeout = d } }
 
 // WithHTTPClient sets the HTTP client for all requests. Its transport should keep a few idle
@@ -46,8 +46,8 @@ func WithTLS(t *tls.Config) Option { return func(c *config) { c.transportConfig.
 // of the cluster. It is only sent over TLS or to this machine; see [WithPlainToken].
 func WithToken(token string) Option { return func(c *config) { c.transportConfig.Token = token } }
 
-// WithTokenFile is like [WithToken], but reads the token from a file. If a node rejects the token, the
-// client reads the file again, so you can replace the token without a restart.
+// WithTokenFile is like [WithToken], but reads the token from a file. If a node rejects the token, the client reloads
+// the file, so you can rotate tokens without restarting.
 func WithTokenFile(path string) Option { return func(c *config) { c.transportConfig.TokenFile = path } }
 
 // WithPlainToken also sends the token without TLS. Use it only if something else encrypts the
@@ -62,8 +62,8 @@ func WithPlainToken() Option { return func(c *config) { c.transportConfig.PlainT
 // for a leader.
 func WithOnlyEndpoints() Option { return func(c *config) { c.onlyEndpoints = true } }
 
-// WithLogger sets the logger for problems with the cluster, and for warnings about edits of policies and overrides: at
-// most one a minute for each policy. By default, nothing is logged.
+// WithLogger sets the logger for problems with the cluster and for warnings about policy and override edits. These
+// warnings are limited to one per minute for each policy. By default, nothing is logged.
 func WithLogger(l *slog.Logger) Option { return func(c *config) { c.logger = l } }
 
 // Clock measures the age of leases and local buckets. It never runs backward. The default is the
@@ -79,9 +79,9 @@ type Clock interface {
 // WithClock sets the clock for leases and local buckets. Timeouts always use the machine's clock.
 func WithClock(clock Clock) Option { return func(c *config) { c.clock = clock } }
 
-// Tracer starts a span for a call that goes to the store. operation is a name such as "take". Tracer returns
+// Tracer starts a span for a call that goes to the cluster. operation is a name such as "take". Tracer returns
 // the span as a W3C traceparent, and a function that ends it. Package rlotel has one for OpenTelemetry.
 type Tracer func(ctx context.Context, operation, policy string) (traceparent string, end func(error))
 
-// WithTracer makes calls part of their caller's trace.
+// WithTracer records a span with t for each call that goes to the cluster, as part of the caller's trace.
 func WithTracer(t Tracer) Option { return func(c *config) { c.tracer = t } }

@@ -20,7 +20,7 @@ func (c *Client) Overrides(ctx context.Context, policy string) ([]api.Override, 
 	return c.listOverrides(ctx, policy, func(page api.OverrideList) []api.Override { return page.Overrides })
 }
 
-// Bans is like [Client.Overrides], for the bans of a policy.
+// Bans returns all bans of a policy. Like [Client.Overrides], it may miss concurrent changes.
 func (c *Client) Bans(ctx context.Context, policy string) ([]api.Override, error) {
 	return c.listOverrides(ctx, policy, func(page api.OverrideList) []api.Override { return page.Bans })
 }
@@ -42,15 +42,18 @@ func (c *Client) listOverrides(ctx context.Context, policy string,
 	}
 }
 
-// PutOverride creates or replaces an override, which gives the keys that match o.Key or o.Network their own
-// limits, or allows, denies or bans all of their takes. [IfMatch] compares the policy's revision. [Reason], [ExpiresIn], [Until]
-// and [Then] replace fields of o. The result's Replaced lists what the write has ended, unless a reply was lost.
-// So does Dropped for billed limits. To change only some numbers of a key, set o.Merge.
+// PutOverride creates or replaces an override and returns it. An override gives custom limits to the keys that match
+// o.Key or o.Network, or allows, denies or bans all of their takes. To change only some of a key's limit values, set
+// o.Merge. [IfMatch] checks the policy's revision, and [Reason], [ExpiresIn], [Until] and [Then] take precedence over
+// the corresponding fields of o.
 //
-// Without o.TTL, an override from [Client.Overrides] keeps its end. To make it permanent, clear
-// o.ExpiresInMS and o.Until. An o.Then that comes from a response is ignored.
+// In the result, Replaced lists the overrides that the write ended, and Dropped lists the billed limits that the key
+// lost. Both may be missing if a response was lost and the client retried.
 //
-// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
+// If you write back an override from [Client.Overrides] without setting o.TTL, it keeps its expiry time. To make it
+// permanent, clear o.ExpiresInMS and o.Until. An o.Then that comes from a response is ignored.
+//
+// Warnings that the edit may not do what you expect are logged, not returned; see [WithLogger].
 func (c *Client) PutOverride(ctx context.Context, policy string, o api.Override,
 	opts ...PolicyOption) (api.Override, error) {
 	req := policyRequest(http.MethodPut, policy, "/overrides", opts...)
@@ -87,13 +90,15 @@ func mergeBody(o api.Override) any {
 	}{o, limits}
 }
 
-// SetPlan gives a key one of the policy's plans, in place of any override that it has. A ban stays, and spent tokens stay
-// spent. startsOn is the day on which the key's months start. 0 keeps the key's day.
+// SetPlan assigns one of the policy's plans to a key, replacing any override that the key has. Call it when a customer
+// subscribes or changes plans. It doesn't lift a ban or return spent tokens. startsOn is the day on which the key's
+// monthly windows start, or 0 to keep the current day.
 //
-// With [ExpiresIn], it starts a trial, after which the key returns to its plan. With [Then], and that or [Until], it moves to another one.
-// For a pattern, or to learn what the plan has replaced, use [Client.PutOverride].
+// With [ExpiresIn], the plan is a trial, after which the key returns to its previous plan. To switch to a different
+// plan instead, combine [Then] with ExpiresIn or [Until]. To assign a plan to a pattern, or to see what the plan
+// replaced, use [Client.PutOverride].
 //
-// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
+// Warnings that the edit may not do what you expect are logged, not returned; see [WithLogger].
 func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn int, opts ...PolicyOption) error {
 	if err := checkNoPattern(key, "PutOverride"); err != nil {
 		return err
@@ -105,12 +110,13 @@ func (c *Client) SetPlan(ctx context.Context, policy, key, plan string, startsOn
 	return err
 }
 
-// Ban denies all takes of a key until [Client.LiftBan], or for the time of [ExpiresIn]. The key's plan or override stays
-// beneath the ban, and can still be changed. A second ban replaces the first, unless that ends later; the result is
-// the one that applies. For a pattern or a network, use [Client.PutOverride] with [api.ActionBan].
+// Ban denies all takes of a key until you call [Client.LiftBan] or the time set with [ExpiresIn] has passed. The key
+// keeps its plan or override, which you can still change during the ban. If the key is already banned, the new ban
+// replaces the existing one unless the existing one ends later. Ban returns the ban that is in effect. To ban a pattern
+// or a network, use [Client.PutOverride] with [api.ActionBan].
 //
-// A ban can miss its caller: rlhttp.ByIP counts IPv6 addresses by their /64. Only the logger of [WithLogger] gets a
-// warning of that.
+// The key must be the one that takes use. For example, rlhttp.ByIP keys IPv6 callers by their /64 network, so banning a
+// single address misses them. That mistake is only logged as a warning; see [WithLogger].
 func (c *Client) Ban(ctx context.Context, policy, key string, opts ...PolicyOption) (api.Override, error) {
 	if err := checkNoPattern(key, "PutOverride"); err != nil {
 		return api.Override{}, err
@@ -153,14 +159,14 @@ func (c *Client) checkThen(ctx context.Context, put ...api.Override) error {
 	return errorFromProblem(api.NewProblem(api.InvalidPolicy, "the field then needs %s", why))
 }
 
-// EditOverrides makes up to [api.MaxOverrideEdit] changes to a policy's overrides in one revision, or none of them.
-// It treats each of edit.Put as [Client.PutOverride] does, but refuses Merge.
-// [Reason] replaces edit.Reason, not the overrides' reasons.
+// EditOverrides atomically applies up to [api.MaxOverrideEdit] changes to a policy's overrides as one revision, and
+// returns how many were created, updated and deleted. Each entry of edit.Put is handled as in [Client.PutOverride],
+// except that Merge is rejected. [Reason] replaces edit.Reason, not the reasons of the individual overrides.
 //
 // If a reply is lost, the client sends the edit again, and the result may count its changes as unchanged. A cluster
-// that uses a format below 3 answers with an [api.Conflict] problem.
+// that uses a format below 3 rejects the call with an [api.Conflict] problem.
 //
-// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
+// Warnings that the edit may not do what you expect are logged, not returned; see [WithLogger].
 func (c *Client) EditOverrides(ctx context.Context, policy string, edit api.OverrideEdit,
 	opts ...PolicyOption) (api.OverrideEditResult, error) {
 	req := policyRequest(http.MethodPatch, policy, "/overrides", opts...)
@@ -177,9 +183,9 @@ func (c *Client) EditOverrides(ctx context.Context, policy string, edit api.Over
 }
 
 // DeleteOverride deletes the override with exactly this key or pattern. If there is none, it fails with [ErrNotFound].
-// After a temporary override, the key returns to what was beneath: see [api.Override.Then]. A ban stays.
+// Deleting a temporary override restores the override that it covered; see [api.Override.Then]. It doesn't lift a ban.
 //
-// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
+// Warnings that the edit may not do what you expect are logged, not returned; see [WithLogger].
 func (c *Client) DeleteOverride(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	return c.deleteOverride(ctx, policy, api.OverrideID{Key: key}, opts)
 }
@@ -189,7 +195,8 @@ func (c *Client) DeleteNetworkOverride(ctx context.Context, policy, network stri
 	return c.deleteOverride(ctx, policy, api.OverrideID{Network: network}, opts)
 }
 
-// LiftBan ends the ban of exactly this key, and changes nothing else. It also succeeds if there is none.
+// LiftBan removes the ban on exactly this key, and changes nothing else, so a ban on a matching pattern or network
+// still applies. It also succeeds if the key has no ban.
 func (c *Client) LiftBan(ctx context.Context, policy, key string, opts ...PolicyOption) error {
 	if err := checkNoPattern(key, "LiftPatternBan"); err != nil {
 		return err
@@ -197,12 +204,13 @@ func (c *Client) LiftBan(ctx context.Context, policy, key string, opts ...Policy
 	return c.LiftPatternBan(ctx, policy, key, opts...)
 }
 
-// LiftPatternBan is like [Client.LiftBan], but also accepts a pattern such as "evil:*". It ends the ban of exactly that pattern.
+// LiftPatternBan is like [Client.LiftBan], but also accepts a pattern such as "evil:*". It removes the ban on exactly
+// that pattern.
 func (c *Client) LiftPatternBan(ctx context.Context, policy, pattern string, opts ...PolicyOption) error {
 	return c.deleteOverride(ctx, policy, api.OverrideID{Key: pattern, Action: api.ActionBan}, opts)
 }
 
-// LiftNetworkBan is like [Client.LiftBan], for the ban of exactly this network.
+// LiftNetworkBan is like [Client.LiftBan], but removes the ban on exactly this network.
 func (c *Client) LiftNetworkBan(ctx context.Context, policy, network string, opts ...PolicyOption) error {
 	return c.deleteOverride(ctx, policy, api.OverrideID{Network: network, Action: api.ActionBan}, opts)
 }
@@ -241,7 +249,8 @@ type terms struct {
 	then  *api.Override
 }
 
-// ExpiresIn makes the override of [Client.SetPlan], [Client.Ban] or [Client.PutOverride] end after d, which is 1s to a year.
+// ExpiresIn makes the override written by [Client.SetPlan], [Client.Ban] or [Client.PutOverride] expire after d, which
+// must be between one second and one year.
 func ExpiresIn(d time.Duration) PolicyOption {
 	return func(req *jsonRequest) {
 		req.terms.ttl = api.Duration(d)
@@ -251,19 +260,20 @@ func ExpiresIn(d time.Duration) PolicyOption {
 	}
 }
 
-// Until is like [ExpiresIn] for a time of day. It goes by the clock of the windows, so it is never early, and a restart of the cluster
-// doesn't delay it.
+// Until is like [ExpiresIn], but makes the override expire at the time t. It uses the same clock as calendar windows,
+// so the override never expires early, and a cluster restart doesn't delay the expiry.
 func Until(t time.Time) PolicyOption {
 	return func(req *jsonRequest) { req.terms.until = t.UTC().Format(time.RFC3339Nano) }
 }
 
-// UntilRenewal is [Until] for the end of the key's current window of its billed limit.
+// UntilRenewal is like [Until], but makes the override expire when the current window of the key's billed limit ends,
+// for example at the end of its billing month.
 func UntilRenewal() PolicyOption {
 	return func(req *jsonRequest) { req.terms.until = api.UntilRenewal }
 }
 
-// Then names the plan that a key gets when the plan of [Client.SetPlan] ends; see [UntilRenewal]. Use it for a downgrade at the
-// end of a period.
+// Then sets the plan that a key switches to when the plan assigned by [Client.SetPlan] expires. Combine it with
+// [UntilRenewal] to schedule a downgrade for the end of the billing period.
 func Then(plan string) PolicyOption {
 	return func(req *jsonRequest) { req.terms.then = &api.Override{Plan: plan} }
 }

@@ -26,7 +26,7 @@ type Permit struct {
 	ttl  time.Duration
 	line line.Name
 
-	renewing chan struct{} // capacity 1; renewals take turns, so that validUntil follows the last one applied
+	renewing chan struct{} // capacity 1; renewals run one at a time, so that validUntil follows the last one applied
 
 	mu         sync.Mutex
 	validUntil time.Time            // the permit is valid at least until then, by the local clock
@@ -34,18 +34,20 @@ type Permit struct {
 	wakeups    []context.CancelFunc // tell renewLoop that validUntil has changed
 }
 
-// Acquire takes a permit from each concurrency limit of the policy, and charges one token to its other
-// limits. If all permits are in use, Allowed is false; that is not an error.
-// The options are [Costs], [TTL], [RequestID], [Also], [Priority], [Anonymous] and [Inline].
+// Acquire obtains a permit from each concurrency limit of the policy, and charges one token to its other limits. Call
+// it before starting work whose concurrency is limited, and call [Permit.Release] when the work is done. If all permits
+// are in use, Allowed is false; that is not an error. The options are [Costs], [TTL], [RequestID], [Also], [Priority],
+// [Anonymous] and [Inline].
 //
-// With [MaxWait], it waits until a permit is free, and returns a denial when the time is up. This client's calls for one key wait in
-// order, and only the first one asks the store. Such a call can't have a [RequestID].
+// With [MaxWait], Acquire blocks until a permit is free, and returns a denial if the wait runs out. This client's calls
+// for one key are queued in order, and only the first one polls the cluster. MaxWait can't be combined with
+// [RequestID].
 //
-// If ctx ends or the client's timeout passes first, the client releases the permit that may still arrive, unless the
-// call has a [RequestID].
+// If ctx ends or the client's timeout passes before the response arrives, the client releases any permit that is
+// granted late, unless the call has a [RequestID].
 //
-// With the [RequestID] of an earlier call, Acquire renews the permit of that call. It fails with
-// [ErrAlreadySettled] if the permit has ended.
+// With the [RequestID] of an earlier call, Acquire renews that call's permit, or fails with [ErrAlreadySettled] if the
+// permit has ended.
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
 	item := newItem(policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: newHold(key), WantsReceipt: true}, opts)
 	var p *Permit
@@ -85,7 +87,7 @@ func (c *Client) acquire(ctx context.Context, item batcher.Item) (*Permit, error
 }
 
 // Renew extends the permit to ttl from now. If it has expired or was released, Renew fails with
-// [ErrAlreadySettled], and after a while with [ErrNotFound].
+// [ErrAlreadySettled], or with [ErrNotFound] once the cluster has discarded its record.
 func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	if !p.Allowed {
 		return deniedPermitError()
@@ -104,7 +106,7 @@ func (p *Permit) Renew(ctx context.Context, ttl time.Duration) error {
 	}
 	until := time.Now().Add(ttl)
 	p.mu.Lock()
-	// Count on a shorter TTL now, because the store may apply it even if the call fails.
+	// Count on a shorter TTL now, because the cluster may apply it even if the call fails.
 	if until.Before(p.validUntil) {
 		p.setValidUntil(until)
 	}
@@ -128,7 +130,7 @@ func (p *Permit) setValidUntil(t time.Time) {
 }
 
 // Release returns the permit, so that others can acquire it, and ends [Permit.KeepAlive]. It is safe to repeat, even
-// after the permit has expired. Once the store has forgotten the permit, Release fails with [ErrNotFound].
+// after the permit has expired. Once the cluster has discarded the permit's record, Release fails with [ErrNotFound].
 func (p *Permit) Release(ctx context.Context) error {
 	if !p.Allowed {
 		return deniedPermitError()

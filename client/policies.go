@@ -19,7 +19,8 @@ func (c *Client) Policies(ctx context.Context) (api.PolicyList, error) {
 	return getAndDecode[api.PolicyList](ctx, c, "/v1/policies")
 }
 
-// Policy returns a policy.
+// Policy returns the policy with the given name, including its defaults and current revision. It fails with
+// [ErrUnknownPolicy] if there is none.
 func (c *Client) Policy(ctx context.Context, name string) (api.Policy, error) {
 	return sendAndDecode[api.Policy](ctx, c, policyRequest(http.MethodGet, name, ""))
 }
@@ -27,7 +28,7 @@ func (c *Client) Policy(ctx context.Context, name string) (api.Policy, error) {
 // PutPolicy creates or replaces a policy, and returns it with all defaults and its revision. It
 // returns once every reachable node has applied the policy.
 //
-// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
+// Warnings that the edit may not do what you expect are logged, not returned; see [WithLogger].
 func (c *Client) PutPolicy(ctx context.Context, p api.Policy, opts ...PolicyOption) (api.Policy, error) {
 	p.Revision = 0 // set by the server
 	req := policyRequest(http.MethodPut, p.Name, "", opts...)
@@ -43,17 +44,17 @@ func (c *Client) PutPolicyYAML(ctx context.Context, name string, doc []byte, opt
 	return sendAndDecode[api.Policy](ctx, c, req)
 }
 
-// DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy]. Its usage stays; see
-// [Client.PurgePolicy].
+// DeletePolicy deletes a policy. Later takes that use it fail with [ErrUnknownPolicy]. Its recorded usage is kept; to
+// delete that too, use [Client.PurgePolicy].
 func (c *Client) DeletePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
 	return c.sendWithRetries(ctx, policyRequest(http.MethodDelete, name, "", opts...))
 }
 
-// PurgePolicy deletes a policy together with its buckets, usage and credits. If the policy is already deleted, it deletes what
-// is left. It returns once all shards have done so. After [ErrOutcomeUnknown], call it again.
+// PurgePolicy deletes a policy together with its buckets, usage and credits. If the policy is already deleted, it
+// removes the remaining data. It returns once all shards have finished. After [ErrOutcomeUnknown], call it again.
 //
-// Its retries never delete a policy that somebody has created again. A cluster that uses a format below 4 answers with
-// an [api.Conflict] problem.
+// The client's retries never delete a policy that has been recreated in the meantime. A cluster that uses a format
+// below 4 rejects the call with an [api.Conflict] problem.
 func (c *Client) PurgePolicy(ctx context.Context, name string, opts ...PolicyOption) error {
 	req := policyRequest(http.MethodDelete, name, "", opts...)
 	req.Query.Set("purge", "true")
@@ -69,7 +70,7 @@ func (c *Client) Revisions(ctx context.Context, name string) (api.RevisionList, 
 // Revert restores a policy as it was at an earlier revision. This creates a new revision.
 // Overrides don't change.
 //
-// If the edit may not do what you expect, only the logger of [WithLogger] gets a warning.
+// Warnings that the edit may not do what you expect are logged, not returned; see [WithLogger].
 func (c *Client) Revert(ctx context.Context, name string, revision uint64, opts ...PolicyOption) (api.Policy, error) {
 	req := policyRequest(http.MethodPost, name, "/revert", opts...)
 	req.JSON = api.RevertRequest{Revision: revision}
@@ -147,17 +148,17 @@ func policyRequest(method, name, subpath string, opts ...PolicyOption) *jsonRequ
 	return req
 }
 
-// PolicyOption is an option for changing a policy.
+// PolicyOption configures a change to a policy or its overrides.
 type PolicyOption func(*jsonRequest)
 
-// IfMatch makes a change fail with [ErrRevisionConflict] unless the policy is at this revision.
-// No policy is at revision 0.
+// IfMatch makes a change fail with [ErrRevisionConflict] unless the policy is at this revision. Pass the revision that
+// you read, so that you don't overwrite a concurrent edit. Revision 0 never matches.
 func IfMatch(revision uint64) PolicyOption {
 	return func(req *jsonRequest) { req.Header.Set("If-Match", etag(revision)) }
 }
 
-// IfUnchangedSince is like [IfMatch], but concerns only what the change replaces; see [api.ScopeTarget]. So it holds
-// while other keys get plans.
+// IfUnchangedSince is like [IfMatch], but fails only if the policy document or override being replaced has changed
+// since this revision; see [api.ScopeTarget]. For example, assigning plans to other keys doesn't cause a conflict.
 func IfUnchangedSince(revision uint64) PolicyOption {
 	return func(req *jsonRequest) {
 		req.Header.Set("If-Match", etag(revision))

@@ -26,8 +26,8 @@ func (c *Client) refreshPolicies(ctx context.Context, names []string) {
 	_, _ = c.decideEach(ctx, call)
 }
 
-// forgetDeletedPolicies makes the client forget the policies that the store has called unknown, so that their failure
-// rules no longer apply.
+// forgetDeletedPolicies makes the client forget the policies that the cluster has called unknown, so that their outage
+// fallbacks no longer apply.
 func (call *storeCall) forgetDeletedPolicies(ctx context.Context, items []batcher.Item) {
 	c := call.client
 	var suspects []string

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/whole"
 )
 
-// repeatDenial answers an item with a remembered denial, and reports whether it has. Otherwise, it lets the item report
+// repeatDenial answers an item with a cached denial, and reports whether it has. Otherwise, it lets the item report
 // the earlier ones.
 func (call *storeCall) repeatDenial(item *batcher.Item) bool {
 	r := &call.client.repeater
@@ -28,7 +28,7 @@ func (call *storeCall) repeatDenial(item *batcher.Item) bool {
 	return false
 }
 
-// rememberDenial learns from the store's response to an item.
+// rememberDenial learns from the cluster's response to an item.
 func (call *storeCall) rememberDenial(item *batcher.Item, resp whole.Response) {
 	r := &call.client.repeater
 	if resp[0].RememberMS == 0 && !r.IsUsed() || call.Atomic {

@@ -10,8 +10,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Reservation holds tokens that were charged as an estimate. Settle it once the real cost is known. It is
-// safe for concurrent use.
+// Reservation holds tokens that were charged as an estimate. Settle it with [Reservation.Commit] once the real cost is
+// known, or with [Reservation.Cancel]. It is safe for concurrent use.
 type Reservation struct {
 	Decision        // if Allowed is false, nothing is reserved
 	ID       string // "rsv_01f3…"; any process can settle the reservation with it; "" if denied
@@ -21,28 +21,30 @@ type Reservation struct {
 	line line.Name
 }
 
-// Settlement is how a reservation ended.
+// Settlement is the result of committing or canceling a reservation.
 type Settlement struct {
-	Committed int64      // the final cost; with keep, all of it, even if less was charged
+	Committed int64      // the final cost; if the policy has keep, the full cost even if less was charged
 	Refunded  int64      // tokens returned
 	Charged   int64      // tokens charged beyond the estimate; capped if the debt would get too large
 	Duplicate bool       // it was already settled in the same way
 	Commit    api.Commit // the log entry of the settlement
 
-	// Receipt lets [Client.RefundReceipt] undo the final cost. Only a commit has one, if a policy has keep or credits.
+	// Receipt lets [Client.RefundReceipt] undo the final cost. It is set only by a commit, and only if a policy has
+	// keep or credits.
 	Receipt string
 }
 
-// Reserve charges cost tokens to key as an estimate. Settle it with [Reservation.Commit] or
-// [Reservation.Cancel]. If there are too few tokens, Allowed is false; that is not an error. Until it is settled, a
-// reservation also holds a permit for each concurrency limit. The options are [Costs], [TTL], [CancelOnExpiry],
-// [RequestID], [Also], [Priority], [Anonymous] and [Inline].
+// Reserve charges cost tokens to key as an estimate. Use it when the real cost is known only after the work is done,
+// and then settle the reservation with [Reservation.Commit] or [Reservation.Cancel]. If there are too few tokens,
+// Allowed is false; that is not an error. Until it is settled, a reservation also holds a permit for each concurrency
+// limit. The options are [Costs], [TTL], [CancelOnExpiry], [RequestID], [Also], [Priority], [Anonymous] and [Inline].
 //
-// With [MaxWait], it waits until the tokens are there, and returns a denial when the time is up. It stands in the line of
-// [Client.TakeAndWait], and the TTL begins when it goes ahead. Such a call can't have a [RequestID].
+// With [MaxWait], Reserve blocks until the tokens are available, and returns a denial if the wait runs out. It shares a
+// queue with [Client.TakeAndWait], and the TTL starts when the reservation is granted. MaxWait can't be combined with
+// [RequestID].
 //
-// If ctx ends or the client's timeout passes first, the client cancels the reservation that may still arrive, unless
-// the call has a [RequestID].
+// If ctx ends or the client's timeout passes before the response arrives, the client cancels any reservation that is
+// granted late, unless the call has a [RequestID].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (*Reservation, error) {
 	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key), WantsReceipt: true}
@@ -76,7 +78,7 @@ func (c *Client) Reservation(id string) (*Reservation, error) {
 // Commit settles the reservation at its final cost, which may be 0. It returns the unused
 // tokens, or charges the excess; the bucket may then owe up to one burst. It is safe to
 // repeat. It fails with [ErrAlreadySettled] if the reservation was settled at another cost,
-// and with [ErrNotFound] if the store has no record of it.
+// and with [ErrNotFound] if the cluster has no record of it.
 func (r *Reservation) Commit(ctx context.Context, cost int64) (Settlement, error) {
 	return r.settle(ctx, wire.Op{Kind: wire.CommitHold, Cost: cost, WantsReceipt: true})
 }

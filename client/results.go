@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A call keeps the outcome of each item as a [Decision], or for a door in the form that a node would send.
+// A call keeps the outcome of each item as a [Decision], or for an entry point in the form that a node would send.
 
 // setResponse records an item's response, which has no failure. It doesn't retain resp.
 func (call *storeCall) setResponse(item *batcher.Item, resp whole.Response) {

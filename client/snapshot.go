@@ -17,9 +17,9 @@ import (
 // snapshotIdleTimeout is how long a snapshot download may stall.
 const snapshotIdleTimeout = time.Minute
 
-// SaveSnapshot writes a snapshot of the cluster to w: its policies and buckets, with the takes that this client or a
-// node has decided from memory. The client's timeout does not apply.
-// If SaveSnapshot fails, w may hold a partial snapshot, which can't be restored.
+// SaveSnapshot writes a backup of the cluster's policies and buckets to w, for use with [Client.RestoreSnapshot]. It
+// includes the takes that this client or a node has served from memory. The client's timeout does not apply. If
+// SaveSnapshot fails, w may hold a partial snapshot, which can't be restored.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
 	return c.saveSnapshot(ctx, w, nil)
 }
@@ -54,13 +54,16 @@ func (c *Client) RestoreSnapshot(ctx context.Context, snapshot io.ReaderAt,
 	return c.Restore(ctx, Restore{File: io.NewSectionReader(snapshot, 0, size), Force: force})
 }
 
-// Restore says what [Client.Restore] restores: File, or else the backup with the name Backup.
+// Restore holds the arguments of [Client.Restore]. Set File to restore a snapshot file, or otherwise set Backup to the
+// name of one of the [Client.Backups].
 type Restore struct {
 	File   *io.SectionReader
 	Backup string
-	// Force replaces the data of a cluster that is in use. A node that saves backups saves one first.
+	// Force allows the restore to replace the data of a cluster that is in use. If the node is configured to save
+	// backups, it first backs up the current data.
 	Force bool
-	// NeedsBackup makes the restore fail with [ErrConflict] if that fails. Otherwise, only the result says so.
+	// NeedsBackup makes the restore fail with [ErrConflict] if the current data can't be backed up. Otherwise, the
+	// restore proceeds and reports the failure in [api.Snapshot.BackupError].
 	NeedsBackup bool
 }
 
@@ -76,7 +79,8 @@ func (r *Restore) newRequest(method, path string, result *api.Snapshot) *jsonReq
 	return req
 }
 
-// Restore is [Client.RestoreSnapshot] or [Client.RestoreBackup], with all options.
+// Restore restores a snapshot file or a backup, and returns a summary of the restored data. It works like
+// [Client.RestoreSnapshot] or [Client.RestoreBackup], but accepts all options.
 func (c *Client) Restore(ctx context.Context, r Restore) (restored api.Snapshot, err error) {
 	if r.File == nil {
 		return c.restoreBackup(ctx, r)
@@ -88,8 +92,8 @@ func (c *Client) Restore(ctx context.Context, r Restore) (restored api.Snapshot,
 	return restored, err
 }
 
-// Backups lists the backups at the destination of the node that answers. The client's timeout does not apply, because the node
-// waits for its destination.
+// Backups lists the automatic backups at the responding node's backup destination. The client's timeout does not apply,
+// because the node has to wait for the destination.
 func (c *Client) Backups(ctx context.Context) (list api.BackupList, err error) {
 	req := &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot/backups", Result: &list}
 	ctx, cancel := context.WithTimeout(ctx, snapshotIdleTimeout)
@@ -100,8 +104,8 @@ func (c *Client) Backups(ctx context.Context) (list api.BackupList, err error) {
 	return list, err
 }
 
-// RestoreBackup is like [Client.RestoreSnapshot] for one of the [Client.Backups]. Nodes may have different destinations, so it
-// asks one after the other until one has the backup. If none has, the error is [ErrNotFound].
+// RestoreBackup is like [Client.RestoreSnapshot] for one of the [Client.Backups]. Nodes may have different
+// destinations, so it tries each node until one has the backup. If none has, the error is [ErrNotFound].
 func (c *Client) RestoreBackup(ctx context.Context, name string, force bool) (restored api.Snapshot, err error) {
 	return c.Restore(ctx, Restore{Backup: name, Force: force})
 }
@@ -143,7 +147,7 @@ func (c *Client) restoreBackup(ctx context.Context, r Restore) (restored api.Sna
 	return restored, err
 }
 
-// tryEachNode calls try for each node in turn. It moves on only if try fails with [ErrUnavailable] before it has
+// tryEachNode calls try for one node after another. It moves on only if try fails with [ErrUnavailable] before it has
 // written any output.
 func (c *Client) tryEachNode(ctx context.Context,
 	try func(context.Context, *transport.Node) (begun bool, err error)) (err error) {

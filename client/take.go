@@ -14,18 +14,19 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Take charges cost tokens (1 to 2^53-1) to every limit of key, or to none. If there are too
-// few tokens, Allowed is false; that is not an error.
+// Take charges cost tokens (1 to 2^53-1) to every limit of key, or to none. Call it before doing the work that you want
+// to limit, and proceed if Allowed is true. If there are too few tokens, Allowed is false and RetryAfter says when to
+// try again; a denial is not an error.
 //
-// If the policy's mode is leased or soft and there are no options except [MaxWait] and [Anonymous], the takes
-// of a busy key are decided from memory. If the store does not respond, the policy's on_unavailable decides; see
-// [WithUnavailable]. [State.Source] says who decided.
+// If the policy's mode is leased or soft, takes of a hot key are served from memory, provided that they have no options
+// other than [MaxWait] and [Anonymous]. If the cluster does not respond, the policy's on_unavailable setting applies;
+// see [WithUnavailable]. [State.Source] reports what made the decision.
 //
-// on_unavailable also decides if ctx's deadline passes. If someone you don't trust can set that deadline, wrap ctx in
+// on_unavailable also applies when ctx's deadline passes. If an untrusted caller can set that deadline, wrap ctx in
 // [context.WithoutCancel] so that they can't bypass the limit.
 //
-// If ctx is canceled while the take is on its way, Take returns at once. The client still reads the answer, and refunds a
-// take that has a [Decision.Receipt], unless it has a [RequestID] or [Overdraw].
+// If ctx is canceled while the take is in flight, Take returns immediately. The client still reads the response and
+// refunds the take if it has a [Decision.Receipt], unless the call has a [RequestID] or [Overdraw].
 func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts ...TakeOption) (d Decision, err error) {
 	item := newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost, WantsReceipt: true}, opts)
 	if err := c.checkOpen(ctx); err != nil {
@@ -44,7 +45,7 @@ func (c *Client) Take(ctx context.Context, policy, key string, cost int64, opts 
 	return c.finishTake(ctx, &item, &mem)
 }
 
-// finishTake decides a take that memory has not decided at once.
+// finishTake decides a take that could not be served from memory at once.
 func (c *Client) finishTake(ctx context.Context, item *batcher.Item, mem *membucket.Decision) (Decision, error) {
 	if err := checkItem(item); err != nil {
 		return Decision{}, err
@@ -62,8 +63,8 @@ func (c *Client) finishTake(ctx context.Context, item *batcher.Item, mem *membuc
 	return res.Decision, err
 }
 
-// TakeOnNode sends a take to the JSON API, so that a node, not this client, applies the failure rule. It is for
-// programs that exit after one take, such as `rlstore take`, whose local bucket would start full on every run.
+// TakeOnNode sends a take to the JSON API, so that a node, not this client, applies the on_unavailable setting. It is
+// for programs that exit after one take, such as `rlstore take`, whose local bucket would start full on every run.
 // Long-running programs should use [Client.Take].
 func (c *Client) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Decision, error) {
 	hadID := take.RequestID != ""
@@ -82,8 +83,8 @@ func (c *Client) Peek(ctx context.Context, policy, key string, opts ...TakeOptio
 	return res.State, err
 }
 
-// Explain reports whether a take would be allowed now, and why. It changes nothing. The only valid options are
-// [Anonymous] and [Priority].
+// Explain reports whether a take would be allowed now, and which limits, overrides and bans apply. Use it to find out
+// why a key is denied. It changes nothing. The only valid options are [Anonymous] and [Priority].
 func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (api.Explanation, error) {
 	req := newJSONRequest(http.MethodPost, "/v1/explain")
@@ -98,15 +99,16 @@ func (c *Client) Explain(ctx context.Context, policy, key string, cost int64,
 	return sendAndDecode[api.Explanation](ctx, c, req)
 }
 
-// Refund undoes a take, in all its budgets. A bucket never holds more than its burst.
+// Refund undoes the take that returned d, in all of its budgets. Call it when the work that you charged for wasn't
+// done. A refund never fills a bucket beyond its burst.
 //
-// If the take has a [Decision.Receipt], Refund undoes what it has charged and recorded, in the take's own window.
-// Otherwise, Refund does nothing if the take was denied, exempt, or shadowed without [Decision.ShadowedBy]; if
-// [Overdraw] has charged such a take, use [Client.RefundN].
+// If the take has a [Decision.Receipt], Refund reverses its charge and its recorded usage in the window of the take.
+// Without a receipt, Refund does nothing if the take was denied, exempt, or shadowed without [Decision.ShadowedBy]. If
+// [Overdraw] charged such a take, use [Client.RefundN].
 //
-// If the store decided the take, a second refund has no effect for as long as the store remembers the first (see
-// [RequestID]). That includes refunds from other clients with the same access token or, without one, the same
-// address. If the take was decided from memory, the caller must make sure to refund it only once.
+// If the cluster decided the take, repeating the refund has no effect for as long as the cluster remembers the first
+// refund (see [RequestID]). This also holds across clients that have the same access token or, without a token, the
+// same address. If the take was served from memory, the caller must make sure to refund it only once.
 func (c *Client) Refund(ctx context.Context, d Decision) error {
 	if d.reserved {
 		return invalidRequest("a reservation can't be refunded; use its Cancel method")
@@ -141,12 +143,12 @@ func (c *Client) Refund(ctx context.Context, d Decision) error {
 // refundID returns the request id for the refund of the decision with this commit.
 func refundID(c api.Commit) string { return fmt.Sprintf("refund:%d/%d/%d", c.Shard, c.Index, c.Offset) }
 
-// RefundReceipt undoes the take with this [Decision.Receipt], which may come from any process or way in, or the
-// commit with this [Settlement.Receipt]. To undo only a part, use [Client.RefundN] with [Receipt].
+// RefundReceipt undoes the take with this [Decision.Receipt], or the commit with this [Settlement.Receipt]. Use it when
+// you have only the receipt, which may come from any process or front end. Pass the same [Also] options as the take, in
+// the same order. For a partial refund, use [Client.RefundN] with [Receipt].
 //
-// Refunds with a receipt from the store add up to at most its take's cost. If the take was decided from memory, two calls
-// refund twice, unless they share a [RequestID].
-// Repeat the take's [Also] options, in the same order.
+// If the cluster issued the receipt, all refunds with it add up to at most the take's cost. If the take was served from
+// memory, two calls refund twice unless they share a [RequestID].
 func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 	opts ...TakeOption) (RefundResult, error) {
 	parsed, err := wire.ParseReceipts(receipt)
@@ -164,8 +166,11 @@ func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 	return c.RefundN(ctx, policy, key, cost, append([]TakeOption{undo}, opts...)...)
 }
 
-// RefundN returns cost tokens to key, in the current window unless it has a [Receipt]. Without one, two calls refund
-// twice, unless they share a [RequestID]. With one, see [Client.RefundReceipt].
+// RefundN returns cost tokens to key, and reports how many were refunded. Use it for a partial refund, or if you don't
+// have the take's [Decision].
+//
+// Without the [Receipt] option, the refund applies to the current window, and two calls refund twice unless they share
+// a [RequestID]. With that option, the rules of [Client.RefundReceipt] apply.
 func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (RefundResult, error) {
 	op := wire.Op{Kind: wire.Refund, Key: key, Cost: cost, WantsReceipt: true}
@@ -173,13 +178,19 @@ func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	return RefundResult{State: res.State, Refunded: res.refunded, Duplicate: res.Duplicate}, err
 }
 
-// Reset makes a bucket full again. It also sets the usage of the current window to 0, unless it has [KeepUsage].
+// Reset refills all limits of a key, for example when support gives a customer a fresh start. It also sets the key's
+// usage in the current window to 0, unless you pass [KeepUsage].
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
 	_, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Reset, Key: key}, opts...)
 	return err
 }
 
-// Unblock ends a key's pause, its block and its escalation, and changes nothing else. It succeeds if the key is not blocked.
+// Unblock lifts a key's pause (see [Client.Pause]) and any block imposed by the policy's block_for setting. Call it to
+// readmit a caller early, for example a user who was locked out by mistake. It also resets the escalation, so the next
+// block has the first duration in block_for.
+//
+// Unblock changes nothing else: use [Client.Reset] to refill the key's limits, and [Client.LiftBan] to remove a ban. It
+// also succeeds if the key is not blocked.
 func (c *Client) Unblock(ctx context.Context, policy, key string, opts ...TakeOption) error {
 	_, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Unblock, Key: key}, opts...)
 	return err

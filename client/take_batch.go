@@ -13,7 +13,7 @@ import (
 
 // Request is one take of a batch.
 type Request struct {
-	Policy    string           // empty with Limits
+	Policy    string           // must be empty if Limits is set
 	Key       string           // who is charged, such as "user:42"
 	Cost      int64            // 0 means 1
 	RequestID string           // see [RequestID]; usually empty
@@ -42,7 +42,7 @@ func (r *Request) item() batcher.Item {
 }
 
 // TakeBatch decides many takes and returns their results in order. Requests for the same shard
-// are decided in order, except that takes from memory come first. Different shards work in parallel.
+// are decided in order, except that takes served from memory come first. Requests for different shards run in parallel.
 //
 // Each result has its own error. If TakeBatch itself returns an error, no request was applied.
 //

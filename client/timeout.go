@@ -9,14 +9,14 @@ import (
 
 // A call always ends when its context does. The table shows what the client's own timeout does:
 //
-//	ctx has a deadline  a failure rule applies  the timeout
-//	no                  no                      fails the call
-//	yes                 no                      is ignored, because the caller has chosen how long to wait
-//	either              yes                     lets the rule decide, so that an outage doesn't use up the deadline
+//	ctx has a deadline  outage fallback  the timeout
+//	no                  no               fails the call
+//	yes                 no               is ignored, because the caller has chosen how long to wait
+//	either              yes              lets the fallback decide, so that an outage doesn't use up the deadline
 //
-// The timeout counts from when the caller began to wait, including any wait for a lease. If a batch is split, each
-// part gets the whole timeout; otherwise, a large batch would look like an outage. After a real timeout, the shard's
-// breaker fails the remaining parts at once. Time in which the process was frozen doesn't count.
+// The timeout counts from when the caller began to wait, including any wait for a lease. If a batch is split, each part
+// gets the whole timeout; otherwise, a large batch would look like an outage. After a real timeout, the shard's breaker
+// fails the remaining parts at once. Time in which the process was frozen doesn't count.
 
 // timeoutError means that the client's own timeout ended a call.
 type timeoutError time.Duration

@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Rule decides a take if the store does not respond and the client doesn't know the policy. See [WithUnavailable].
+// Rule is the outage fallback for takes whose policy the client has not cached. See [WithUnavailable].
 type Rule int
 
 const (
@@ -26,10 +26,12 @@ const (
 	Open
 )
 
-// WithUnavailable sets the failure rule for policies that the client does not know yet. The
-// default is Closed. Known policies use their own on_unavailable. During an outage, the client asks
-// all nodes for a policy that it does not know, so this option only matters if it gets no response.
-// It doesn't apply if the client can't verify the nodes' certificates.
+// WithUnavailable sets what happens to a take if the cluster is unavailable and the client has not cached the take's
+// policy yet, for example just after startup. The default is [Closed]. A cached policy always uses its own
+// on_unavailable setting.
+//
+// During an outage, the client requests an uncached policy from all nodes, so this option matters only if none of them
+// responds. It doesn't apply if the client can't verify the nodes' certificates.
 func WithUnavailable(r Rule) Option { return func(c *config) { c.defaultRule = r } }
 
 // assumedOpen stands for an unknown policy under the rule [Open]. It has no limits.
@@ -52,7 +54,7 @@ type budgetBuffer [wire.MaxBudgets]steps.Budget
 
 // namesOf returns the budgets of an item, with only their policies and keys.
 func (buffer *budgetBuffer) namesOf(item *batcher.Item) []steps.Budget {
-	budgets := buffer[:min(item.Len(), len(buffer))] // checkItem refuses more
+	budgets := buffer[:min(item.Len(), len(buffer))] // checkItem rejects more
 	for i := range budgets {
 		b := item.BudgetAt(i)
 		budgets[i] = steps.Budget{Policy: b.Policy, Key: b.Key}
@@ -60,17 +62,17 @@ func (buffer *budgetBuffer) namesOf(item *batcher.Item) []steps.Budget {
 	return budgets
 }
 
-// known returns the budgets of an item, with what the store has last said about them. If it has said nothing about a
+// known returns the budgets of an item, with what the cluster has last said about them. If it has said nothing about a
 // policy, mayAssume lets the client's own settings give that a rule.
 func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer) []steps.Budget {
 	budgets := buffer.namesOf(item)
 	for i := range budgets {
 		b := &budgets[i]
-		if b.Policy == "" { // inline limits have no failure rule
+		if b.Policy == "" { // inline limits have no outage fallback
 			continue
 		}
 		b.Set, b.Action = c.dir.Policies.Get(b.Policy), c.actions.get(b.Policy, b.Key)
-		if b.Set == nil || mayHaveLostExemption(b) { // without a set, the policy has been deleted
+		if b.Set == nil || mayHaveLostExemption(b) { // without a limit set, the policy has been deleted
 			b.Action = nil
 		}
 		if b.Set == nil && mayAssume {
@@ -80,8 +82,8 @@ func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer)
 	return budgets
 }
 
-// mayHaveLostExemption reports whether a key's policy has changed since the key was last exempt, and has no failure rule.
-// Such a policy must not let a key pass that may be banned by now.
+// mayHaveLostExemption reports whether a key's policy has changed since the key was last exempt, and has no outage
+// fallback. Such a policy must not let a key pass that may be banned by now.
 func mayHaveLostExemption(b *steps.Budget) bool {
 	isClosed := b.Set.OnUnavailable == wire.FailClosed
 	return isClosed && b.Action != nil && isExemption(b.Action) && b.Action.Revision < b.Set.Revision
@@ -159,7 +161,7 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 	}
 }
 
-// endedByFreeze reports whether a call has failed before the store had a chance to answer, because the process was
+// endedByFreeze reports whether a call has failed before the cluster had a chance to answer, because the process was
 // frozen for most of it. The caller's deadline may have passed meanwhile, or the time for safe retries.
 func (c *Client) endedByFreeze(start time.Time, err error) bool {
 	if errors.Is(err, batcher.ErrBreakerOpen) || errors.Is(err, errNoNode) || errors.Is(err, errKnownOutage) {

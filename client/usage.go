@@ -20,17 +20,18 @@ import (
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
-// usageIdleTimeout is how long a node may be silent while it lists usage. Millions of keys take several seconds.
+// usageIdleTimeout is how long a node may send nothing while it lists usage. Millions of keys take several seconds.
 const usageIdleTimeout = time.Minute
 
-// Usage lists how much each key of a policy has used, with the largest share of a limit first. It includes every
-// take that the store confirmed before the call, and those that this client or a node decided from memory.
+// Usage returns how much each key of a policy has used, for billing or reporting. Rows are sorted by the fraction of
+// the limit used, highest first. They include every take that the cluster confirmed before the call, as well as takes
+// that this client or a node served from memory.
 //
 // A large policy takes seconds to list, so the client's timeout only limits how long Usage retries while the cluster
 // is unavailable. To limit the whole call, give ctx a deadline.
 func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageList, err error) {
 	c.handOverTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
-	q.Wide = false // JSON doesn't need it, and older nodes refuse it
+	q.Wide = false // JSON doesn't need it, and older nodes reject it
 	return downloadJSON[api.UsageList](ctx, c, "/v1/usage", usageParameters(q))
 }
 
@@ -54,13 +55,14 @@ func downloadJSON[T any](ctx context.Context, c *Client, path string, query url.
 // UsageCSV is like [Client.Usage], but writes CSV to w. Without q.Limit, it writes all rows, in any order.
 //
 // If it fails, w may hold some of the rows. They look like a whole file, so discard them. The exception is an
-// [*IncompleteError]: w then holds all rows of the shards that are up.
+// [*IncompleteError]: w then holds all rows of the available shards.
 func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) error {
 	_, err := c.ExportUsage(ctx, q, w)
 	return err
 }
 
-// ExportUsage is like [Client.UsageCSV], and also returns [api.UsageList.EndedBy]. That is zero if q has neither of its times.
+// ExportUsage is like [Client.UsageCSV], but also returns [api.UsageList.EndedBy]. A recurring export can pass that
+// time as its next q.EndedAfter to receive each row once. The time is zero if q sets neither EndedAfter nor EndedBy.
 func (c *Client) ExportUsage(ctx context.Context, q api.UsageQuery, w io.Writer) (endedBy time.Time, err error) {
 	c.handOverTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
 	err = c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r *transport.Download) (bool, error) {
@@ -131,7 +133,8 @@ func usageParameters(q api.UsageQuery) url.Values {
 	return values
 }
 
-// ImportUsage sets how much keys have used in the current window. It replaces their usage, so it is safe to repeat.
+// ImportUsage sets how much keys have used in the current window, for example when you migrate from another system. It
+// replaces their usage, so it is safe to repeat.
 //
 // Check the result's Errors even if err is nil. If a row is invalid, no row is imported. Valid rows can also fail
 // one by one, for example if bucket memory is full.

@@ -13,11 +13,13 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// TakeAndWait is like [Client.Take], but it sleeps for up to maxWait, until its turn has come. [Decision.Wait] is 0. If
-// the turn is known to be too far off, it returns the denial at once.
+// TakeAndWait is like [Client.Take], but blocks for up to maxWait until the tokens are available. Use it to pace work,
+// such as calls to a rate-limited API. An allowed take can proceed immediately, so [Decision.Wait] is 0. If the wait is
+// known to exceed maxWait, TakeAndWait returns the denial without waiting.
 //
-// This client's calls for the same key and budgets wait in order, and hold turns only for about the next second. If ctx
-// ends or the client is closed first, the call gives its turn back, and fails with ctx's error or [ErrClosed].
+// This client's calls for the same key and budgets are queued in order, and reserve tokens only about one second ahead.
+// If ctx ends or the client is closed first, the call returns any tokens that it reserved, and fails with ctx's error
+// or [ErrClosed].
 func (c *Client) TakeAndWait(ctx context.Context, policy, key string, cost int64, maxWait time.Duration,
 	opts ...TakeOption) (Decision, error) {
 	opts = append(slices.Clip(opts), MaxWait(maxWait), func(item *batcher.Item) { item.Refundable = true })
@@ -48,7 +50,7 @@ type waitingTake struct {
 	policy string
 	opts   []TakeOption
 	item   batcher.Item
-	polls  bool // the store gives it no turn, as for a limit with headroom
+	polls  bool // the cluster gives it no turn, as for a limit with headroom
 }
 
 func (t *waitingTake) wait(ctx context.Context, call *line.Call[Decision]) (Decision, error) {
@@ -75,7 +77,7 @@ func (t *waitingTake) wait(ctx context.Context, call *line.Call[Decision]) (Deci
 		case d.hasFailedOpen():
 			continue
 		}
-		if d.gates != nil && len(d.gates) == 0 { // in shadow mode, the store still names a wait
+		if d.gates != nil && len(d.gates) == 0 { // in shadow mode, the cluster still names a wait
 			d.Wait = 0
 		}
 		holdsTurn := call.Allowed(d, d.answerForLine())
@@ -95,8 +97,8 @@ func (t *waitingTake) wait(ctx context.Context, call *line.Call[Decision]) (Deci
 	}
 }
 
-// ask asks for a turn. A denial with a short RetryAfter means that the turn is a little too far off, or that the store gives
-// none. A take that doesn't wait tells which, because its RetryAfter is the whole wait.
+// ask asks for a turn. A denial with a short RetryAfter means that the turn is a little too far off, or that the
+// cluster gives none. A take that doesn't wait tells which, because its RetryAfter is the whole wait.
 func (t *waitingTake) ask(ctx context.Context, left time.Duration) (Decision, error) {
 	if t.polls {
 		return t.send(ctx, time.Millisecond)
@@ -114,7 +116,7 @@ func (t *waitingTake) ask(ctx context.Context, left time.Duration) (Decision, er
 	return whole, err
 }
 
-// giveUp asks once more, because only the store can describe a denial.
+// giveUp asks once more, because only the cluster can describe a denial.
 func (t *waitingTake) giveUp(ctx context.Context, call *line.Call[Decision]) (Decision, error) {
 	_, tooFarBy := call.Expired()
 	d, err := t.send(ctx, time.Millisecond)
@@ -169,12 +171,13 @@ func (c *Client) outlookOf(ctx context.Context, item *batcher.Item) line.Outlook
 	return line.Outlook{IsKnown: isKnown, PausedFor: res.restOf(api.PauseLimit), RetryAfter: res.RetryAfter}
 }
 
-// Pause denies a key's takes, reservations and permits for d, in all processes. Use it when a provider says to try again
-// later. A take that may wait gets a turn after the pause. The calls of [Client.TakeAndWait] stop at once in this client,
-// and within two seconds in others.
+// Pause denies a key's takes, reservations and permits for d, in all processes. Use it when an upstream provider tells
+// you to retry later. A take that is allowed to wait is scheduled for after the pause. Waiting [Client.TakeAndWait]
+// calls are held back immediately in this client, and within two seconds in other clients. To end a pause early, call
+// [Client.Unblock].
 //
-// d is rounded up to milliseconds, and is at most a day. A longer pause of the key stays. The policy's mode must be strict. The
-// options are [Anonymous] and [Inline].
+// d is rounded up to milliseconds and can be at most a day. An existing pause is never shortened. The policy's mode
+// must be strict. The options are [Anonymous] and [Inline].
 func (c *Client) Pause(ctx context.Context, policy, key string, d time.Duration, opts ...TakeOption) error {
 	item := newItem(policy, wire.Op{Kind: wire.Pause, Key: key, PauseMS: api.Millis(d)}, opts)
 	if _, err := c.submit(ctx, &item); err != nil {

@@ -48,7 +48,7 @@ func (d *Decision) isRefusedFor(left time.Duration) bool {
 }
 
 // lateGates returns the limits to which time alone brings the tokens of a denied call too late. A wait of up to a
-// minute doesn't count, because the store also names that for a top-up, which may come at any time.
+// minute doesn't count, because the cluster also names that for a top-up, which may come at any time.
 func (d *Decision) lateGates(left time.Duration) []api.Gate {
 	return slices.DeleteFunc(slices.Clone(d.gates), func(g api.Gate) bool {
 		return wire.AlgorithmNamed(g.Algorithm).CountsPermits() || g.RetryAfterMS <= api.Millis(max(left, wire.DenyRetry))

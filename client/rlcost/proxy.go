@@ -19,8 +19,8 @@ import (
 // Denied is the error for a request that exceeds a limit.
 type Denied struct {
 	client.LimitState                     // the limit with the longest wait
-	Limits            []client.LimitState // all limits of its budget
-	Budget            client.Budget       // which one that is; only with [Charge.Also]
+	Limits            []client.LimitState // all limits of the budget that denied the request
+	Budget            client.Budget       // the budget that denied the request; set only with [Charge.Also]
 }
 
 // Error implements error.
@@ -64,8 +64,8 @@ type priceError struct{ error }
 
 func (e priceError) Unwrap() error { return e.error }
 
-// Handler returns an [http.Handler] that passes requests to upstream and charges them. It answers with 429 after
-// a denial, 400 if Price rejects the request or no limit can ever allow it, 503 if the store is unavailable, and 502
+// Handler returns an [http.Handler] that passes requests to upstream and charges them. It responds with 429 after
+// a denial, 400 if Price rejects the request or no limit can ever allow it, 503 if the cluster is unavailable, and 502
 // after any other error. Replace its ErrorHandler to send other responses.
 func (t *Transport) Handler(upstream *url.URL) *httputil.ReverseProxy {
 	return &httputil.ReverseProxy{

@@ -2,7 +2,7 @@
 // models. It reserves an estimate, passes the request on, reads the real cost from the response, and settles.
 //
 //   - If the request never reaches the upstream, or the status is not 2xx, nothing is charged.
-//   - If the caller hangs up, the response is read for up to 30 more seconds.
+//   - If the caller disconnects, the response is read for up to 30 more seconds to determine the cost.
 //   - If the cost stays unknown, the estimate is charged. That also happens if this process dies.
 //   - If the reservation times out, the request fails, and the client cancels a late grant in the background. The
 //     estimate stays charged if the reservation expires first, after 30 seconds, or if the client is closed.
@@ -37,20 +37,21 @@ type Costs = map[string]int64
 // Charge says who pays for a request, and how much.
 type Charge struct {
 	Policy, Key string
-	// Estimate must name at least one limit. The others are charged 1.
+	// Estimate is the cost to reserve for each limit. It must name at least one limit, and the others are charged 1.
 	Estimate Costs
 	// Relay copies the body of a successful response to w, and returns the real costs, or nil if they are unknown.
 	// It may change what it copies. Writes to w never fail. A panic counts as an error with unknown costs.
 	Relay func(w io.Writer, resp *http.Response) (Costs, error)
 
-	Also     []client.Budget // further budgets that pay, too; see [client.Also]
+	Also     []client.Budget // additional budgets to charge; see [client.Also]
 	Priority bool            // see [client.Priority]
 }
 
 // Transport is an [http.RoundTripper] that charges each request. If a budget is used up, it returns a [*Denied].
 type Transport struct {
 	Client *client.Client
-	// Price gets a copy of each request, and may change it. An error rejects the request.
+	// Price returns the [Charge] for a request, or an error to reject it. It receives a copy of the request, which it
+	// may modify.
 	Price func(*http.Request) (Charge, error)
 	Base  http.RoundTripper // default: http.DefaultTransport
 	Log   *slog.Logger      // for settlements that fail; default: slog.Default()

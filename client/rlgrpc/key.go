@@ -57,7 +57,7 @@ func ByMetadata(name string) KeyFunc {
 	}
 }
 
-// Hashed keeps secret keys out of the store. It charges the first 32 hex digits of a key's SHA-256.
+// Hashed keeps secret keys out of the cluster. It charges the first 32 hex digits of a key's SHA-256.
 func Hashed(f KeyFunc) KeyFunc {
 	return func(ctx context.Context, method string) string { return keyhash.Of(f(ctx, method)) }
 }

@@ -7,12 +7,12 @@
 // token, the call fails with ResourceExhausted. The details of the error are a google.rpc.RetryInfo
 // and a google.rpc.QuotaFailure with the name of the policy.
 //
-// Responses have header metadata about the tightest limit: ratelimit-limit, ratelimit-remaining
-// and ratelimit-reset, which is in seconds. If a call fails before anything was sent, they are in the trailer instead,
-// so that the caller's retry policy works. A denial has them in its header.
+// The response's header metadata describes the tightest limit with ratelimit-limit, ratelimit-remaining and
+// ratelimit-reset (in seconds). If a call fails before anything was sent, these entries go in the trailer instead,
+// because gRPC doesn't retry a call that has received a header. A denied call has them in its header.
 //
-// Several interceptors on one call act as one. If one denies or fails, it first refunds the earlier takes that have a
-// receipt, so nobody is billed for that call.
+// Several interceptors on the same call are coordinated. If one denies the call or fails, it first refunds the earlier
+// takes that have a receipt, so the call isn't billed.
 //
 // This is a separate package, so that other users of the client don't depend on grpc.
 package rlgrpc
@@ -34,7 +34,8 @@ import (
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 
-// Taker is implemented by [client.Client]. If you wrap a client, also pass on [client.Client.Refund].
+// Taker is the part of [client.Client] that the interceptor requires. If you wrap a client, also implement
+// [client.Client.Refund], which the interceptor needs for refunds.
 //
 // If Refund returns or wraps the client's error for an outage, it is retried in the background, without the request's
 // context or its values. A panic in a retry is logged and ends the retries.
@@ -69,8 +70,8 @@ func WithKey(f KeyFunc) Option { return func(i *Interceptor) { i.key = f } }
 // an API key is not valid. Otherwise, callers could invent keys to avoid these limits.
 func WithAnonymous(f KeyFunc) Option { return func(i *Interceptor) { i.anonymous = f } }
 
-// WithCost sets how many tokens a call costs. Calls that cost 0 or less pass without a take. By default, those
-// of grpc.health.v1.Health cost 0, so that an outage of the store fails no probe, and all others 1.
+// WithCost sets how many tokens a call costs. Calls that cost 0 or less pass without a take. By default, every call
+// costs 1, except that grpc.health.v1.Health calls are free so that health probes don't fail during a cluster outage.
 func WithCost(f func(ctx context.Context, method string) int64) Option {
 	return func(i *Interceptor) { i.cost = f }
 }
@@ -80,24 +81,25 @@ func WithOptions(f func(ctx context.Context, method string) []client.TakeOption)
 	return func(i *Interceptor) { i.options = f }
 }
 
-// RefundIf counts only some outcomes. The take is refunded if f returns true for the handler's error, which may be nil. So
-// callers that retry your own errors need not pay for each attempt. A call that its sender has ended gets no refund.
+// RefundIf refunds a call's take if f returns true for the handler's error, which may be nil. Use it so that callers
+// who retry after your server's errors don't pay for each attempt. A call that its sender has ended is not refunded.
 func RefundIf(f func(ctx context.Context, method string, err error) bool) Option {
 	return func(i *Interceptor) { i.refundIf = f }
 }
 
-// FailOpen serves calls without a limit while the store is unavailable or the policy does not exist.
-// By default, these calls fail with Unavailable and Internal. A call still fails if the store turns it away
-// because this client is over its quota, or if the client can't verify the nodes' certificates.
+// FailOpen serves calls without a limit while the cluster is unavailable or the policy does not exist.
+// By default, these calls fail with Unavailable and Internal. A call still fails if the cluster rejects its take
+// because this client has exceeded its share, or if the client can't verify the nodes' certificates.
 func FailOpen() Option { return func(i *Interceptor) { i.failOpen = true } }
 
 // OnError calls f for each call whose take failed, for example to count them. By default, one error
-// every 10 seconds is logged with [log/slog]. Once for each outage, f also learns that the client fails open.
+// every 10 seconds is logged with [log/slog]. f is also called once per outage to report that the client is failing
+// open.
 func OnError(f func(ctx context.Context, method string, err error)) Option {
 	return func(i *Interceptor) { i.onError = f }
 }
 
-// New returns an interceptor that limits calls by a policy. A call waits for the store until its
+// New returns an interceptor that limits calls by a policy. A call waits for the cluster until its
 // deadline, but no longer than [client.WithTimeout].
 func New(t Taker, policy string, opts ...Option) *Interceptor {
 	var log middleware.ErrorLog
@@ -120,7 +122,7 @@ func defaultCost(_ context.Context, method string) int64 {
 	return 1
 }
 
-// Unary is a [grpc.UnaryServerInterceptor].
+// Unary is a [grpc.UnaryServerInterceptor] that charges each call before its handler runs.
 func (i *Interceptor) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo,
 	handler grpc.UnaryHandler) (_ any, err error) {
 	m, isFirst := metadataOf(ctx)
@@ -138,7 +140,7 @@ func (i *Interceptor) Unary(ctx context.Context, req any, info *grpc.UnaryServer
 	return reply, err
 }
 
-// Stream is a [grpc.StreamServerInterceptor].
+// Stream is a [grpc.StreamServerInterceptor] that charges each stream once, when it starts.
 func (i *Interceptor) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo,
 	handler grpc.StreamHandler) (err error) {
 	m, isFirst := metadataOf(ss.Context())

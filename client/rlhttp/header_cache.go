@@ -36,7 +36,7 @@ type policyHeaders struct {
 	style    limitheader.Style
 }
 
-// styleOf returns which headers a budget of d asks for. policy is that of the first. If the store doesn't
+// styleOf returns which headers a budget of d asks for. policy is that of the first. If the cluster doesn't
 // answer, the last answer stays valid.
 func (c *headerCache) styleOf(ctx context.Context, t Taker, policy string, d *client.Decision,
 	budget int) limitheader.Style {
@@ -55,7 +55,7 @@ func (c *headerCache) styleOf(ctx context.Context, t Taker, policy string, d *cl
 		entry, _ = c.byPolicy.LoadOrStore(policy, new(policyHeaders))
 	}
 	p := entry.(*policyHeaders)
-	if d.Source != api.SourceOpen && d.Source != api.SourceLocal { // don't wait for a store that is down
+	if d.Source != api.SourceOpen && d.Source != api.SourceLocal { // don't wait for a cluster that is down
 		p.first.Do(func() { p.refresh(ctx, e, policy, d) })
 		p.refresh(ctx, e, policy, d)
 	}
@@ -64,7 +64,7 @@ func (c *headerCache) styleOf(ctx context.Context, t Taker, policy string, d *cl
 	return p.style
 }
 
-// refresh asks the store if the last answer is out of date, unless another request is already asking.
+// refresh asks the cluster if the last answer is out of date, unless another request is already asking.
 func (p *policyHeaders) refresh(ctx context.Context, e explainer, policy string, d *client.Decision) {
 	p.mu.Lock()
 	due := d.PolicyRevision > p.revision || time.Now().After(p.expires)

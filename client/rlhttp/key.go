@@ -23,7 +23,7 @@ func ByHeader(name string) KeyFunc {
 	}
 }
 
-// Hashed keeps secret keys out of the store. It replaces each key with the first 32 hex digits of
+// Hashed keeps secret keys out of the cluster. It replaces each key with the first 32 hex digits of
 // its SHA-256 hash.
 func Hashed(f KeyFunc) KeyFunc {
 	return func(r *http.Request) string { return keyhash.Of(f(r)) }

@@ -8,10 +8,11 @@
 // RateLimit and RateLimit-Policy of draft-ietf-httpapi-ratelimit-headers-11 and -12. If the policy has
 // "headers: [x-ratelimit]", they also get X-RateLimit-Limit, X-RateLimit-Remaining and X-RateLimit-Reset.
 //
-// Several middlewares on one request act as one. They decide in the order in which they run, and the headers list all their
-// limits. If one denies or fails, it first refunds the earlier permits, and the takes that have a receipt, [RefundIf]
-// or [RefundOnSuccess]. The other takes stay charged, so a limit by address counts attempts.
-// The same happens if the caller hangs up before the handler begins.
+// Several middlewares on the same request are coordinated. They decide in the order in which they run, and the headers
+// list the limits of all of them. If one denies the request or fails, it first refunds the earlier permits, as well as
+// the earlier takes that have a receipt, [RefundIf] or [RefundOnSuccess]. Other takes stay charged. For example, if a
+// per-address limit passes a request and a per-account limit denies it, the attempt still counts against the address.
+// The same refunds are made if the caller disconnects before the handler starts.
 //
 // The package imports only the standard library and other packages of rlstore.
 package rlhttp
@@ -25,9 +26,9 @@ import (
 	"github.com/rlstore/rlstore/client/internal/middleware"
 )
 
-// Taker is implemented by [client.Client]. If you wrap a client, also pass on [client.Client.Explain],
-// [client.Client.Refund] and [client.Client.Acquire]. The middleware needs them to learn whether a policy asks for the
-// X-RateLimit headers, for refunds, and for [WithPermit].
+// Taker is the part of [client.Client] that the middleware requires. If you wrap a client, also implement
+// [client.Client.Explain], [client.Client.Refund] and [client.Client.Acquire]. The middleware uses Explain to check
+// whether a policy enables the X-RateLimit headers, Refund for refunds, and Acquire for [WithPermit].
 //
 // If Refund returns or wraps the client's error for an outage, it is retried in the background, without the request's
 // context or its values. A panic in a retry is logged and ends the retries.
@@ -88,24 +89,24 @@ func WithOptions(f func(*http.Request) []client.TakeOption) Option {
 // WithSkip lets some requests pass without a take, for example health checks.
 func WithSkip(f func(*http.Request) bool) Option { return func(c *config) { c.skip = f } }
 
-// WithPermit limits the requests in flight, with a policy that has a concurrency limit. Each request holds a permit until
-// its handler returns, even if its sender hangs up. [client.TTL] in [WithOptions] sets how long the permits of a process
-// outlast it. If a key has no concurrency limit, its requests are plain takes.
+// WithPermit limits the number of requests in flight, using a policy with a concurrency limit. Each request holds a
+// permit until its handler returns, even if the caller disconnects. To set how long permits stay in use after the
+// process dies, pass [client.TTL] in [WithOptions]. If a key has no concurrency limit, its requests are ordinary takes.
 func WithPermit() Option { return func(c *config) { c.permit = true } }
 
-// RefundOnSuccess counts only failures, such as wrong passwords. The take is refunded if the handler calls
-// [MarkSuccess] before it returns, regardless of the status or of a later panic or hang-up. It is also refunded if a
-// later limit rejects the request. As with [RefundIf], no refund reaches a later window. If a limit has both options,
-// either one earns the refund.
+// RefundOnSuccess makes a limit count only failures, such as wrong passwords. The take is refunded if the handler calls
+// [MarkSuccess] before it returns, regardless of the status or of a later panic or disconnect. It is also refunded if a
+// later limit rejects the request. As with [RefundIf], a refund never adds tokens to a later window. If a limit has
+// both options, the take is refunded when either applies.
 func RefundOnSuccess() Option { return func(c *config) { c.refundOnSuccess = true } }
 
-// RefundIf refunds some outcomes, such as server errors. The take is refunded if f returns true for the handler's
-// status; that is 500 after a panic. A sender who hangs up before the status is set gets no refund. Neither does a limit
-// that has since begun a new window, or would be full again. For logins, use [RefundOnSuccess], because a status
-// doesn't show whether a password was correct.
+// RefundIf refunds a request's take if f returns true for the handler's status, which is 500 after a panic. Use it to
+// avoid charging for outcomes such as server errors. Nothing is refunded if the caller disconnects before the status is
+// set, or to a limit that has since started a new window or would have refilled completely. For logins, use
+// [RefundOnSuccess], because a status doesn't show whether a password was correct.
 //
-// A handler that writes nothing has answered 200. Behind a framework's own wrapper for middleware, an error can look
-// just like that, and so it does in gRPC. So use the adapters in docs/go-frameworks.md, or write one with
+// If a handler writes nothing, its status counts as 200. An error can look the same behind a framework's own middleware
+// wrapper, and it does in gRPC. In those cases, use the adapters in docs/go-frameworks.md, or write one with
 // [StatusReporter].
 //
 // Behind a timeout middleware, f gets 504 if the handler writes nothing and the request's deadline has passed, and 503
@@ -115,18 +116,17 @@ func RefundIf(f func(r *http.Request, status int) bool) Option {
 	return func(c *config) { c.refundIf = f }
 }
 
-// FailOpen serves requests without a limit while the store is unavailable or the policy does not exist, for example
+// FailOpen serves requests without a limit while the cluster is unavailable or the policy does not exist, for example
 // because someone deleted it. By default, these requests fail with 503 and 500.
 //
 // A cost above the burst is a 400 even with FailOpen. Otherwise, the most expensive requests would
-// have no limit. A request whose context has ended fails, too, because its sender can cause that.
-// So does a request that the store turns away because this client is over its quota, and any request while
-// the client can't verify the nodes' certificates.
+// have no limit. A request also fails if its context has ended (which its sender can cause), if the cluster rejects its
+// take because this client has exceeded its share, or if the client can't verify the nodes' certificates.
 func FailOpen() Option { return func(c *config) { c.failOpen = true } }
 
 // OnError calls f for each request whose take, refund or permit failed, for example to count them. It ignores requests
-// whose sender has disconnected. By default, one error every 10 seconds is logged with [log/slog]. Once for each outage,
-// f also learns that the client fails open.
+// whose sender has disconnected. By default, one error every 10 seconds is logged with [log/slog]. f is also called
+// once per outage to report that the client is failing open.
 func OnError(f func(*http.Request, error)) Option { return func(c *config) { c.onError = f } }
 
 // OnDenied sets the handler that responds to denied requests, instead of status 429 with a problem
@@ -139,7 +139,7 @@ func OnDenied(f func(http.ResponseWriter, *http.Request, client.Decision)) Optio
 // New returns middleware that limits requests by a policy. policy is empty if [WithPolicy] chooses one
 // for each request. New panics if there is neither.
 //
-// A request waits for the store until its context ends, but no longer than [client.WithTimeout].
+// A request waits for the cluster until its context ends, but no longer than [client.WithTimeout].
 // Choose a timeout that your callers can accept.
 func New(t Taker, policy string, opts ...Option) func(http.Handler) http.Handler {
 	var log middleware.ErrorLog

@@ -8,11 +8,12 @@ import (
 	"net/http"
 )
 
-// StatusReporter is for the adapter of a framework that responds without the middleware's writer, or only after the
-// middleware has returned. w is the writer that the middleware has passed on.
+// StatusReporter returns a function with which a framework adapter reports the response status to [RefundIf]. Use it if
+// the framework bypasses the middleware's writer, or responds only after the middleware has returned. w must be the
+// writer that the middleware passed to the next handler.
 //
-// [RefundIf] then judges the status that the adapter reports. That may happen after the middleware has returned, but
-// not concurrently with it. Without a report, or with the status 0, nothing is refunded.
+// RefundIf then uses the reported status. The adapter may call report after the middleware has returned, but not
+// concurrently with it. If it never calls report, or reports the status 0, nothing is refunded.
 func StatusReporter(w http.ResponseWriter) (report func(status int)) {
 	var recorders []*statusRecorder // an adapter may get a chain of middlewares
 	for {

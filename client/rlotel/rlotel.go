@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 )
 
-// New returns a tracer that records spans with provider.
+// New returns a tracer that records spans with provider. Pass it to [client.WithTracer].
 func New(provider trace.TracerProvider) client.Tracer {
 	tracer := provider.Tracer("github.com/rlstore/rlstore/client")
 	return func(ctx context.Context, operation, policy string) (string, func(error)) {

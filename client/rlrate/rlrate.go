@@ -21,11 +21,11 @@ import (
 
 // Limiter limits one key by one policy. Some things differ from golang.org/x/time/rate:
 //
-//   - Each method asks the store, unless the client has a lease or a soft bucket for the key.
+//   - Each method calls the cluster, unless the client has a lease or a soft bucket for the key.
 //     Methods without a context time out as set by [client.WithTimeout].
-//   - Methods ignore the time that they are passed: the store uses its own.
-//   - Wait and Reserve can reserve tokens up to a day ahead, with a single request. Waiting
-//     callers are served in turn.
+//   - Methods ignore their time argument, because the cluster uses its own clock.
+//   - Wait and Reserve can reserve tokens up to a day ahead, with a single request. Waiting callers are served in
+//     order.
 //   - If a take fails, nothing is allowed. Allow and Reserve log one such error every 10 seconds
 //     with [log/slog]. To handle errors yourself, use [client.Client.Take].
 //   - Cancel returns the tokens even after the delay has passed. If later callers are waiting, the next one gets the turn.
@@ -76,12 +76,12 @@ func (l *Limiter) Wait(ctx context.Context) error { return l.WaitN(ctx, 1) }
 // WaitN takes n tokens, and waits until the bucket has them.
 //
 // It fails at once with [context.DeadlineExceeded] if ctx would end before that, and with
-// [client.ErrCostExceedsBurst] if n exceeds the burst. If the store does not respond, a soft bucket or
+// [client.ErrCostExceedsBurst] if n exceeds the burst. If the cluster does not respond, a soft bucket or
 // the policy's on_unavailable decides. If ctx ends during the wait, WaitN tries to return the tokens. After
 // any other error, nothing is charged, unless it is [client.ErrOutcomeUnknown].
 //
 // If the key is blocked or paused, WaitN also waits until that ends. If an override denies the key, it fails at once.
-// If a limit has headroom or credits, waiting callers try again, so they are not served in turn.
+// If a limit has headroom or credits, waiting callers poll, so they are not served in order.
 func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if n <= 0 {
 		return ctx.Err()
@@ -90,7 +90,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	if err != nil {
 		return err
 	}
-	// A failure rule must not let Wait succeed after its deadline.
+	// An outage fallback must not let Wait succeed after its deadline.
 	if ctx.Err() != nil && d.Commit == (api.Commit{}) { // no shard has had a part in it
 		return fmt.Errorf("rlstore: %w: %w", ctx.Err(), client.ErrOutcomeUnknown)
 	}
@@ -104,7 +104,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 	return nil
 }
 
-// longestWait is how far ahead the store reserves tokens.
+// longestWait is how far ahead the cluster reserves tokens.
 const longestWait = api.MaxWait * time.Millisecond
 
 // Reserve reserves one token. See [Limiter.ReserveN].
@@ -125,10 +125,10 @@ func (l *Limiter) ReserveN(_ time.Time, n int) *Reservation {
 	}
 }
 
-// Burst returns the burst of the tightest limit, or 0 if the store does not respond.
+// Burst returns the burst of the tightest limit, or 0 if the cluster does not respond.
 func (l *Limiter) Burst() int { return int(min(l.peek().Limit, math.MaxInt)) }
 
-// Limit returns the rate of the tightest limit in tokens per second, or 0 if the store does not
+// Limit returns the rate of the tightest limit in tokens per second, or 0 if the cluster does not
 // respond. A month counts as 31 days.
 func (l *Limiter) Limit() float64 {
 	s := l.peek()
@@ -141,14 +141,14 @@ func (l *Limiter) Limit() float64 {
 	return float64(s.Limit) / s.Window.Seconds()
 }
 
-// Tokens returns the number of whole tokens left, or 0 if the store does not respond.
+// Tokens returns the number of whole tokens left, or 0 if the cluster does not respond.
 func (l *Limiter) Tokens() float64 { return float64(l.peek().Remaining) }
 
 // TokensAt is [Limiter.Tokens]. It ignores the time.
 func (l *Limiter) TokensAt(time.Time) float64 { return l.Tokens() }
 
-// takeInTime takes n tokens, and waits for them as long as ctx allows. The store lends nothing to a blocked key, nor from
-// a limit with headroom or credits. Then takeInTime waits first, if there is time.
+// takeInTime takes n tokens, and waits for them as long as ctx allows. The cluster lends nothing to a blocked key, nor
+// from a limit with headroom or credits. Then takeInTime waits first, if there is time.
 func (l *Limiter) takeInTime(ctx context.Context, n int) (client.Decision, error) {
 	for {
 		maxWait := longestWait
@@ -180,14 +180,14 @@ func (l *Limiter) wholeWait(ctx context.Context, d *client.Decision) time.Durati
 		return InfDuration
 	}
 	s, err := l.c.Peek(ctx, l.policy, l.key, l.optionsAnd(func(peek *batcher.Item) { peek.Cost = d.Cost })...)
-	isBehindBacklog := d.RetryAfter > s.RetryAfter+time.Second // the store doesn't know the calls that wait here
+	isBehindBacklog := d.RetryAfter > s.RetryAfter+time.Second // the cluster doesn't know the calls that wait here
 	if err != nil || isBehindBacklog {
 		return InfDuration
 	}
 	return max(s.RetryAfter, d.RetryAfter, time.Millisecond)
 }
 
-// peek returns the state of the bucket, or a zero State if the store does not respond.
+// peek returns the state of the bucket, or a zero State if the cluster does not respond.
 func (l *Limiter) peek() client.State {
 	s, err := l.c.Peek(context.Background(), l.policy, l.key, l.optionsAnd()...)
 	if err != nil {
@@ -228,8 +228,8 @@ func (r *Reservation) Delay() time.Duration {
 // DelayFrom is [Reservation.Delay]. It ignores the time.
 func (r *Reservation) DelayFrom(time.Time) time.Duration { return r.Delay() }
 
-// Cancel returns the tokens, once. It does not report errors; use [client.Client.Refund] if you need
-// them.
+// Cancel returns the reserved tokens. Further calls have no effect. It does not report errors; use
+// [client.Client.Refund] if you need them.
 func (r *Reservation) Cancel() { r.cancel() }
 
 // CancelAt is [Reservation.Cancel]. It ignores the time.

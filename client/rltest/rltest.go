@@ -13,7 +13,7 @@
 // network, log or disk. There are no events: [client.Client.Events] fails. For warnings, see
 // [Store.Warnings] and [Store.DeliverWebhooks].
 //
-// Time stands still until the test calls [Store.Advance], unless the store was opened with
+// The store's clock is frozen until the test calls [Store.Advance], unless the store was opened with
 // [Running]. The store opens no port and starts no goroutines.
 package rltest
 
@@ -71,7 +71,7 @@ func At(t time.Time) Option { return func(c *clock) { c.start = t } }
 func Running() Option { return func(c *clock) { c.runningSince = time.Now() } }
 
 // New returns a store with policies, which are YAML documents as for rlstore policy apply, and with the
-// overrides and bans that they list. The end of the test closes it.
+// overrides and bans that they list. The store is closed automatically when the test ends.
 func New(t testing.TB, policies string, opts ...Option) *Store {
 	t.Helper()
 	s, err := Open(policies, opts...)
@@ -219,7 +219,7 @@ func (s *Store) Close() {
 	s.limiter.Close()
 }
 
-// Outage is a fault of the store, for tests of error handling.
+// Outage is a simulated cluster failure for testing error handling. See [Store.SetOutage].
 type Outage int
 
 const (
@@ -229,8 +229,8 @@ const (
 	NoLeader
 	// NoAnswer applies every request, but loses the response. Calls fail with
 	// [client.ErrOutcomeUnknown] after their timeout. If the outage ends sooner, they get the response,
-	// and nothing is charged twice. A client sends no take before it has found the store, and none to a shard that has
-	// just timed out. Those takes fail with [client.ErrUnavailable].
+	// and nothing is charged twice. A client doesn't send takes before it has connected, or to a shard that has just
+	// timed out, so those takes fail with [client.ErrUnavailable].
 	NoAnswer
 )
 

@@ -32,11 +32,12 @@ func (s *Store) Warnings() (list []api.Warning) {
 	return list
 }
 
-// DeliverWebhooks passes each warning that is not delivered yet to h, as the request that a cluster would send to url.
-// That may be only a path. secret begins with whsec_. The signatures have the real time, which receivers check.
+// DeliverWebhooks tests a webhook receiver by passing each undelivered warning to h, as the signed request that a
+// cluster would send to url. url may be just a path, and secret must begin with whsec_. Signatures use the real time,
+// because receivers check it.
 //
-// It returns an error if h rejects any. The next call repeats those, with the same webhook-id. The store sends nothing
-// by itself, even if it has a webhook URL.
+// It returns an error if h rejects any warning, and the next call resends the rejected ones with the same webhook-id.
+// The store never sends webhooks automatically, even if it has a webhook URL.
 func (s *Store) DeliverWebhooks(h http.Handler, url, secret string) (rejected error) {
 	secrets, err := webhook.ParseSecrets(secret)
 	if err != nil {

@@ -1,7 +1,8 @@
-// Package directory knows the cluster: its nodes, the shard of each key, the leader of each shard, and the
-// policies. It implements [batcher.Cluster]: it sends each batch to the right node, and learns from the response.
+// Package directory holds the client's view of the cluster: its nodes, the shard of each key, the leader of each shard,
+// and the cached policies. It implements [batcher.Cluster] by sending each batch to the right node and updating this
+// view from the response, so that most batches reach their leader without a lookup.
 //
-// See package [transport] for a table of the mechanisms that judge node and shard health.
+// See package [transport] for a table of the mechanisms that track node and shard health.
 package directory
 
 import (

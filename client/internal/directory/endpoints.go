@@ -55,7 +55,7 @@ func (d *Directory) surveyIfDue() {
 	}
 }
 
-// updateEndpoints records which node has answered at an endpoint. It returns the endpoints by node id. d.mu is held.
+// updateEndpoints records which node has answered at an endpoint. It returns the endpoints by node ID. d.mu is held.
 func (d *Directory) updateEndpoints(nodeID string, from *transport.Node) map[string]*transport.Node {
 	d.seedIDs[slices.Index(d.seeds, from)] = nodeID
 	byID := map[string]*transport.Node{}
@@ -66,7 +66,7 @@ func (d *Directory) updateEndpoints(nodeID string, from *transport.Node) map[str
 }
 
 // rateEndpoint makes the client prefer other endpoints if this one answers, but can't reach the shard. Its node may
-// be cut off or stopping, or it may be a proxy whose node is gone.
+// be partitioned or stopping, or it may be a proxy whose node is gone.
 func rateEndpoint(ctx context.Context, endpoint *transport.Node, reply *wire.Reply, err error) {
 	p, _ := errors.AsType[*api.Problem](err)
 	if err == nil {

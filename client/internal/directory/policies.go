@@ -18,7 +18,7 @@ import (
 // fills up if policies were deleted without the client noticing.
 const maxPolicies = 20_000
 
-// PolicyCache holds the newest known revision of each policy, for routing and failure rules. It is safe
+// PolicyCache holds the newest known revision of each policy, for routing and outage fallbacks. It is safe
 // for concurrent use.
 type PolicyCache struct {
 	// OnOff, if set before the first use, is called when a policy turns out to be off. It must not block or use the cache.
@@ -77,8 +77,8 @@ func (c *PolicyCache) makeRoomFor(name string) {
 	}
 }
 
-// retire makes way for the policies of another cluster. That may be empty and wait for a restore, so the old failure
-// rules still apply.
+// retire makes way for the policies of another cluster. That may be empty and wait for a restore, so the old outage
+// fallbacks still apply.
 func (c *PolicyCache) retire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -134,7 +134,7 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 	case set.OnUnavailable == wire.FailClosed && set.Mode != wire.ModeSoft:
 		return set.Enforcement != known.Enforcement // the client never decides by these limits
 	}
-	// The revision doesn't reflect the cluster's enforcement, and a set doesn't say whether it comes from an
+	// The revision doesn't reflect the cluster's enforcement, and a limit set doesn't say whether it comes from an
 	// override. So nodes send the policy's own limits last (see attachPolicyLimits in limiter), and the last set wins.
 	return set.Enforcement != known.Enforcement || set.Mode != known.Mode || set.OnUnavailable != known.OnUnavailable ||
 		!slices.Equal(set.Limits, known.Limits)
@@ -194,7 +194,7 @@ type policyFetch struct {
 }
 
 // FetchPolicy asks the nodes for a policy. While a breaker is open, no takes reach the nodes, so the client has no
-// other way to learn a failure rule. Only the first takes of each outage wait for the answer.
+// other way to learn an outage fallback. Only the first takes of each outage wait for the answer.
 func (d *Directory) FetchPolicy(ctx context.Context, policy, key string) {
 	stored, asked := d.fetches.LoadOrStore(policy, policyFetch{make(chan struct{}), time.Now()})
 	f := stored.(policyFetch)

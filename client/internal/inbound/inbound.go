@@ -1,5 +1,6 @@
-// Package inbound tells the client about the incoming request for which a middleware calls it. The information travels
-// in the context, so it passes through an application's wrapper of the client.
+// Package inbound lets a middleware tell the client about the incoming request that it is limiting. For example, if a
+// take is granted after it timed out, the client must know whether the request was served before it refunds the take.
+// The information is carried in the context, so that it still arrives if the application wraps the client.
 package inbound
 
 import (
@@ -9,7 +10,7 @@ import (
 )
 
 // Request is the context for a middleware's calls. It makes the request's deadline look like a cancellation, so that no
-// failure rule decides, and the client gives back what it gets.
+// outage fallback decides, and the client gives back what it gets.
 type Request struct {
 	context.Context      // the request's own, with its deadline
 	FailsOpen       bool // the middleware has the option FailOpen

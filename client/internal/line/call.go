@@ -60,8 +60,8 @@ func (c *Call[D]) Leave() {
 	c.lines.Calls.Done()
 }
 
-// AwaitAsk waits until the call may ask the store, and returns the time that it has left. That is 0 if its time is up, or
-// its turn is known to be too far off. If it had a turn, it must have given that back.
+// AwaitAsk waits until the call may ask the cluster, and returns the time that it has left. That is 0 if its time is
+// up, or its turn is known to be too far off. If it had a turn, it must have given that back.
 func (c *Call[D]) AwaitAsk(ctx context.Context) (left time.Duration, _ error) {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()
@@ -177,7 +177,7 @@ func (c *Call[D]) putBack(askAt time.Time) {
 	}
 }
 
-// Allowed records that the store has allowed a call. If it reports true, call [Call.AwaitTurn] next.
+// Allowed records that the cluster has allowed a call. If it reports true, call [Call.AwaitTurn] next.
 func (c *Call[D]) Allowed(decision D, a Answer) (holdsTurn bool) {
 	c.lines.mu.Lock()
 	defer c.lines.mu.Unlock()

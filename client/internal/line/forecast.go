@@ -44,7 +44,7 @@ func (f *forecast) isOutdatedBy(a *Answer) bool {
 	return f.Wait > 0 && a.Revision > f.Revision && !slices.EqualFunc(a.Gates, f.Gates, isSame)
 }
 
-// isStalled reports whether the latest turn is so far off that the store would deny a take that doesn't wait.
+// isStalled reports whether the latest turn is so far off that the cluster would deny a take that doesn't wait.
 func (f *forecast) isStalled() bool { return time.Until(f.turn) > lookahead/2 }
 
 // earliest returns a time before which some more tokens can't be there. Other processes can only make that later. Without

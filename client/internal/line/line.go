@@ -1,15 +1,20 @@
-// Package line keeps the calls of a client that wait for tokens or permits. The packages for Node.js and Python follow
-// the same rules.
+// Package line queues a client's calls that are waiting for tokens or permits. The Node.js and Python SDKs follow the
+// same rules.
 //
-// A backlog waits in its own process. Calls with the same [Name] stand in one line, in order:
+// A backlog waits in its own process rather than in the cluster. Calls with the same [Name] form one line and are
+// served in order:
 //
-//  1. A call waits in the queue until it may ask the store; see [Call.AwaitAsk].
-//  2. A take that gets a turn holds it until it comes; see [Call.AwaitTurn]. A line holds turns only for about the next
-//     second, and at least one. So a pause or an edit takes effect soon, and a process that is killed wastes little.
-//  3. The store keeps no queue for reservations and permits. The first one polls; see [Call.Poll].
-//  4. In an outage that fails open, a line that a limit has held back keeps its pace; see [Call.KeepsPace].
+//  1. A call stays in the queue until it may send its request to the cluster; see [Call.AwaitAsk].
+//  2. The cluster may give a take a turn, which is the time at which it can proceed. The take holds its turn until
+//     then; see [Call.AwaitTurn]. A line holds turns only for about the next second, but always at least one, so that a
+//     pause or a policy edit takes effect quickly and a killed process wastes few tokens. For example, if 1,000 takes
+//     wait for a limit of 10 per second, only about 10 of them hold a turn at any time.
+//  3. The cluster has no queue for reservations and permits, so the first call in the line polls; see [Call.Poll].
+//  4. During an outage that fails open, a line that a limit was throttling keeps its previous pace instead of releasing
+//     the whole backlog; see [Call.KeepsPace].
 //
-// If the turns of a line are no longer good, it restarts: its calls give them back, and ask again in the same order.
+// If a line's turns become invalid, for example after a pause, the line restarts: its calls return their turns and
+// request new ones in the same order.
 package line
 
 import (
@@ -32,7 +37,7 @@ const (
 	// farOff is the wait from which on a call also peeks meanwhile, at least every rarestCheck.
 	farOff      = 3 * time.Second
 	rarestCheck = 30 * time.Second
-	// lateness is how late a call may always start. Timers and busy processors cause that much.
+	// lateness is how late a call may always start. Timers and busy CPUs cause that much.
 	lateness = 25 * time.Millisecond
 	// rounding is how far apart two answers can put the same moment.
 	rounding = 2 * time.Millisecond
@@ -48,7 +53,7 @@ type Name struct {
 	Priority bool
 }
 
-// Lines has the lines of a client. D is the store's decision. It is safe for concurrent use.
+// Lines has the lines of a client. D is the cluster's decision. It is safe for concurrent use.
 type Lines[D any] struct {
 	closing chan struct{}
 
@@ -128,7 +133,7 @@ func (ls *Lines[D]) Close() {
 	}
 }
 
-// timeOf returns when the store has made a decision. A wait counts from then: if its answer was slow, say because the
+// timeOf returns when the cluster has made a decision. A wait counts from then: if its answer was slow, say because the
 // leader has failed, the take would otherwise go ahead together with later ones. Each answer narrows down where the
 // shard's clock stands.
 func (ls *Lines[D]) timeOf(c api.Commit, sent, received time.Time) time.Time {
@@ -164,7 +169,7 @@ type line[D any] struct {
 	forecast    forecast
 	firstEnd    time.Time // no judged call in the queue runs out of time before it
 	hasUnjudged bool      // a call has joined while the forecast could say nothing
-	hasWaited   bool      // the store has made a call wait
+	hasWaited   bool      // the cluster has made a call wait
 	checkedAt   time.Time // for a pause
 
 	isInOutage   bool
@@ -188,7 +193,7 @@ func (l *line[D]) requeue(c *Call[D]) {
 	}
 }
 
-// isBehindAsk reports whether an older call still waits for the store's answer.
+// isBehindAsk reports whether an older call still waits for the cluster's answer.
 func (l *line[D]) isBehindAsk(c *Call[D]) bool {
 	return len(l.asking) > 0 && l.asking[0].number < c.number
 }

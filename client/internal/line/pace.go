@@ -15,7 +15,7 @@ type pace struct {
 	gates      []api.Gate // of the latest turn with a wait; Remaining counts down from there
 	last, paid time.Time  // the latest turn, and when the limits have regained the tokens of all turns
 
-	// In span, the store has given the line what the limits gain in earned. Other processes have got the rest.
+	// In span, the cluster has given the line what the limits gain in earned. Other processes have got the rest.
 	span, earned time.Duration
 	isUnbroken   bool // no pause and no outage has come since the latest turn
 }
@@ -41,7 +41,7 @@ func (p *pace) record(w *Wish, turn time.Time) {
 	}
 }
 
-// learn is like record for a turn from the store.
+// learn is like record for a turn from the cluster.
 func (p *pace) learn(w *Wish, turn time.Time, a *Answer) {
 	if a.Wait > 0 {
 		p.gates = slices.Clone(a.Gates)
@@ -60,7 +60,7 @@ func (p *pace) learn(w *Wish, turn time.Time, a *Answer) {
 	p.record(w, turn)
 }
 
-// next returns when a call may go ahead without the store. ok is false if the pace is unknown.
+// next returns when a call may go ahead without the cluster. ok is false if the pace is unknown.
 func (p *pace) next(w *Wish) (at time.Time, ok bool) {
 	gap, _ := p.refill(w)
 	if p.earned > 0 && p.span > p.earned {

@@ -12,7 +12,7 @@ type turn[D any] struct {
 
 // Outlook is what a peek says.
 type Outlook struct {
-	IsKnown               bool // the store has answered
+	IsKnown               bool // the cluster has answered
 	PausedFor, RetryAfter time.Duration
 }
 

@@ -16,7 +16,7 @@ func HeaderLimits(d *client.Decision) limitheader.Limits {
 	var all []limitheader.Limit
 	for i := range budgets {
 		s := &budgets[i]
-		if s.Limit == 0 && s.LimitName == "" { // a failure rule decided, without a bucket
+		if s.Limit == 0 && s.LimitName == "" { // an outage fallback decided, without a bucket
 			continue
 		}
 		for _, l := range Limits(s) {

@@ -1,4 +1,5 @@
-// Package middleware contains code shared by rlhttp, rlgrpc, rlcost and rlrate.
+// Package middleware contains the code that rlhttp, rlgrpc, rlcost and rlrate share, so that they charge and refund
+// requests, handle outages and log errors consistently.
 package middleware
 
 import (
@@ -41,7 +42,7 @@ func (l *ErrorLog) Print(err error) {
 // Seconds formats d for a header: in whole seconds, rounded up.
 func Seconds(d time.Duration) string { return strconv.FormatInt(limitheader.Seconds(d), 10) }
 
-// IsUnanswered reports whether a take failed because the store did not decide in time.
+// IsUnanswered reports whether a take failed because the cluster did not decide in time.
 func IsUnanswered(err error) bool {
 	return errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrOutcomeUnknown)
 }
@@ -55,7 +56,7 @@ func MayFailOpen(err error) bool {
 }
 
 // Limits returns the state of each enforced limit, even if there is only one. The binding limit has its current
-// values, which s.Limits lacks after a decision from memory.
+// values, which s.Limits lacks after a take served from memory.
 func Limits(s *client.State) []client.LimitState {
 	limits := slices.DeleteFunc(slices.Clone(s.Limits), func(l client.LimitState) bool { return l.Shadow })
 	if len(limits) == 0 {

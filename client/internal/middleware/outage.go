@@ -23,7 +23,7 @@ var (
 // key may just be in another shard.
 const overAfter = 5 * time.Second
 
-// Outage knows whether a middleware decides requests without the store, so that it warns only once.
+// Outage knows whether a middleware decides requests without the cluster, so that it warns only once.
 type Outage struct {
 	last atomic.Pointer[openPass] // nil outside of outages
 }

@@ -49,7 +49,7 @@ type Request struct {
 	Outage  *Outage // the same for all requests of a middleware
 }
 
-// Decide asks the store about a request, whose context is ctx. The charge may be a denial. With [client.MaxWait], it
+// Decide asks the cluster about a request, whose context is ctx. The charge may be a denial. With [client.MaxWait], it
 // sleeps until the request's turn.
 //
 // The client doesn't see the request's deadline, so the client's own timeout also applies, and a take can't use up the
@@ -99,7 +99,7 @@ func (c *Charge) ask(ctx context.Context) (err error) {
 }
 
 // acquire asks for a permit. A tier's policy or a key's override may have no concurrency limit, so it makes a take instead
-// if the store refuses the permit, or if a failure rule may apply.
+// if the cluster rejects the permit, or if an outage fallback may apply.
 func (c *Charge) acquire(ctx context.Context, opts []client.TakeOption) error {
 	r := &c.request
 	withCost := func(item *batcher.Item) { item.Cost = r.Cost }

@@ -1,4 +1,6 @@
-// Package retry repeats releases and refunds that the application has no handle for.
+// Package retry retries releases and refunds in the background. It is for those that the client or a middleware makes
+// on the application's behalf, such as the refund of a canceled take. The application has no handle with which to retry
+// them, so a short outage would otherwise leave the tokens charged.
 package retry
 
 import (

@@ -70,7 +70,7 @@ func (a *attempt) setTimer() {
 	}
 }
 
-// leave ends the attempt because its node is silent.
+// leave ends the attempt because its node is unresponsive.
 func (a *attempt) leave() {
 	a.mu.Lock()
 	a.wasLeft = true

@@ -14,8 +14,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A call is a batch, a ping or a request for routes. Clients make more of them when the store is slow, so they must not
-// cost connections: they share the node's stream, or else a small pool. See docs/decisions/0023.
+// A call is a batch, a ping or a request for routes. Clients make more of them when the cluster is slow, so they must
+// not cost connections: they share the node's stream, or else a small pool. See docs/decisions/0023.
 
 // Forwarding says whether a node may pass a batch on to the leader.
 type Forwarding = wire.CallKind

@@ -28,11 +28,11 @@ const (
 
 // distance is what the client knows about the network delay to a node.
 //
-// A slow batch doesn't show that a node is far away, because the store may be busy or have a slow disk. So it only
+// A slow batch doesn't show that a node is far away, because the cluster may be busy or have a slow disk. So it only
 // starts pings, which a node answers without its log. The fastest answer counts. A near node that answers quickly
 // gets no pings.
 //
-// A node without a free processor answers pings late, too. But its delays vary, while the network's hardly do. So a
+// A node without a free CPU answers pings late, too. But its delays vary, while the network's hardly do. So a
 // node is far only if two pings in a row take about the shortest time seen.
 type distance struct {
 	roundTrip atomic.Int64 // in nanoseconds; 0 if the node is near

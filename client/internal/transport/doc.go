@@ -1,12 +1,12 @@
-// Package transport sends requests to single nodes: binary batches, JSON requests and downloads. It adds the
-// token, and explains connection errors. It doesn't choose a node. It repeats a request only if a node has
-// rejected its token, because then nothing was applied.
+// Package transport sends binary batches, JSON requests and downloads to individual nodes. It adds the access token and
+// turns connection failures into descriptive errors. Choosing a node and retrying are left to the caller, with one
+// exception: a request is resent if the node rejected its token, which is safe because nothing was applied.
 //
-// A [Node] has one link, which holds its connections (link.go). Calls (call.go) use the link's stream (upgrade.go,
-// stream.go), or else its pool (pool.go, pooled.go).
-// distance.go detects that a node is far away.
+// Each [Node] has one link, which owns its connections (link.go). A call (call.go) uses the link's persistent stream if
+// there is one (upgrade.go, stream.go), and otherwise its connection pool (pool.go, pooled.go). distance.go detects
+// distant nodes.
 //
-// If a node explains why a request has failed, the error is an [*api.Problem].
+// If the node responds with the reason for a failure, the error is an [*api.Problem].
 //
 // # Health mechanisms
 //

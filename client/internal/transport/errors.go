@@ -36,7 +36,7 @@ func IsPermanentAtNode(err error) bool {
 	return errors.As(err, new(*NotANodeError)) || errors.As(err, new(*connerr.TLSError))
 }
 
-// Failures summarizes the errors of a request that is sent to each node in turn.
+// Failures summarizes the errors of a request that is sent to one node after another.
 type Failures struct {
 	Silent  []string // base URLs of the nodes whose last attempt got no response
 	failTLS []*Node

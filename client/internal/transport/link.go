@@ -25,7 +25,7 @@ var errDead = errors.New("its connection has been unresponsive for " + deadAfter
 //
 //	state       new calls         next state
 //	pooled      use the pool      upgrading, when the node offers a stream
-//	upgrading   wait              streaming if the node agrees, pooled if it refuses, overdue if it does neither
+//	upgrading   wait              streaming if the node agrees, pooled if it rejects, overdue if it does neither
 //	overdue     use the pool      streaming or pooled, as before
 //	streaming   use the stream    pooled, when that takes no more calls
 //	retired     get a new link    none. Every other state can lead here

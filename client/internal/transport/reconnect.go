@@ -24,8 +24,8 @@ func (n *Node) Reconnect() bool {
 	return true
 }
 
-// ReconnectIfRefusalsPersist records a refusal which suggests that the address has moved to another node. One is not
-// enough, because the right node also refuses during a leader election, when handshakes would hurt most.
+// ReconnectIfRefusalsPersist records a rejection which suggests that the address has moved to another node. One is not
+// enough, because the right node also rejects batches during a leader election, when handshakes would hurt most.
 func (n *Node) ReconnectIfRefusalsPersist() {
 	switch age := n.refusedAt.age(); {
 	case age > 3*reconnectEvery: // the last one had another cause

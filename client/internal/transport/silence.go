@@ -20,11 +20,11 @@ const (
 	// LateAfter is how long a request waits, beyond the round trip, before its node is pinged.
 	LateAfter = 100 * time.Millisecond
 	// pingPatience is how long a ping may take, beyond its round trips. The sum of both is a little less than
-	// the cluster needs to give up on a silent leader.
+	// the cluster needs to give up on an unresponsive leader.
 	pingPatience = 200 * time.Millisecond
 	// silencePoll is how often a late request looks at the ping.
 	silencePoll = 20 * time.Millisecond
-	// maxSilence is how long a silent node is pinged. After that, it gets another chance.
+	// maxSilence is how long an unresponsive node is pinged. After that, it gets another chance.
 	maxSilence = time.Minute
 	// slowMemory is for how long a slowReply adds patience.
 	slowMemory = 10 * time.Second
@@ -38,7 +38,7 @@ type pulse struct {
 	pinging   atomic.Bool
 	question  atomic.Pointer[question] // nil unless a request has been late since the last answer
 	heardAt   moment                   // of the last byte
-	unreadyAt moment                   // of the last refusal of callReady
+	unreadyAt moment                   // of the last rejection of callReady
 	isKnown   atomic.Bool              // the node has answered a batch, so its round trip is known or being measured
 
 	slow atomic.Pointer[slowReply] // the latest, if [Node.IsOnly]
@@ -54,7 +54,7 @@ type question struct {
 	patience time.Duration
 }
 
-// slowReply is a reply that took longer than a silent connection is waited for.
+// slowReply is a reply that took longer than an unresponsive connection is waited for.
 type slowReply struct {
 	at   time.Time
 	took time.Duration
@@ -70,8 +70,8 @@ func (p *pulse) recordAnswer() {
 	p.question.Store(nil)
 }
 
-// SendUnlessSilent is like [Node.Send], but gives up if the node is silent, and canLeave says that there is another
-// one. guess is the round trip to assume for a node that has not answered yet.
+// SendUnlessSilent is like [Node.Send], but gives up if the node is unresponsive, and canLeave says that there is
+// another one. guess is the round trip to assume for a node that has not answered yet.
 func (n *Node) SendUnlessSilent(ctx context.Context, batch batcher.Request, forward Forwarding, guess time.Duration,
 	canLeave func() bool) (*wire.Reply, error) {
 	a := &attempt{start: time.Now(), roundTrip: guess, tries: batch.Tries, canLeave: canLeave}

@@ -60,7 +60,7 @@ func (l *link) upgrade(via *http.Client, patience time.Duration) {
 	})
 	conn, err := l.askForStream(via)
 	late.Stop()
-	via.CloseIdleConnections() // if the node has refused
+	via.CloseIdleConnections() // if the node has rejected the upgrade
 	if err != nil {
 		n.streamFailedAt.setNow()
 		n.transport.cfg.Logger.Debug("rlstore: a node has not opened a stream", "node", n.String(), "error", err)
