@@ -31,7 +31,7 @@ type Request struct {
 
 var (
 	// ErrStopped means that [Request.Begin] has returned false.
-	ErrStopped = errors.New("a caller has left the batch")
+	ErrStopped = errors.New("a call in the batch was canceled")
 
 	errMoved          = errors.New("the keys have moved to another shard, which would not recognize a repeated batch")
 	errRetriedTooLong = errors.New("the batch was retried for too long")
