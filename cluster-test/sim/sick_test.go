@@ -89,7 +89,7 @@ func TestALeaderThatIsMuchSlowerThanItsPeersHandsOver(t *testing.T) {
 	}{
 		"slow syncs":   {syncsOf(50 * time.Millisecond), "disk", withDefaultSnapshots},
 		"lost packets": {lostPackets, "network", busy},
-		"starved":      {starved, "network or CPU", withDefaultSnapshots},
+		"starved":      {starved, "network or processor", withDefaultSnapshots},
 	} {
 		t.Run(name, func(t *testing.T) {
 			setup{nodes: 3, configure: tc.configure}.run(t, func(t *testing.T, c scene) {

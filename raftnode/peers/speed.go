@@ -43,7 +43,7 @@ const (
 // The parts that [Speed.Slow] names.
 const (
 	slowDisk    = "disk"
-	slowAnswers = "network or CPU"
+	slowAnswers = "network or processor"
 )
 
 // seconds has a bit for each of the last 64 seconds. The lowest is the newest.
