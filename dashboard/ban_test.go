@@ -99,7 +99,7 @@ func checkSupportBansAKeyAndLiftsTheBan(t *testing.T, f *fixture) {
 
 	wantInOrder(t, f.follow(page, "action=ban&reason=<i>fraud"), "The key is banned.", "Its plan is max",
 		"Now the ban, until it is lifted “<i>fraud” by root", "Beneath plan max, for another 14d", "Beneath plan pro", "Lift ban")
-	wantInOrder(t, f.follow(page, "action=ban&duration=30+days"), "keeps its ban", "unless that ends later", "until you lift")
+	wantInOrder(t, f.follow(page, "action=ban&duration=30+days"), "keeps its ban", "unless the existing ban expires later", "until you lift")
 	f.follow(page, "action=plan&plan=free")
 	testutil.Equal(t, "a take after a new plan", f.allows("ban", "acme"), false)
 
@@ -158,7 +158,7 @@ func checkNumbersBelongToTheRealPlan(t *testing.T, f *fixture) {
 			}
 			limit := tt.want[:len("5,000")]
 			text := textOf(f.page("/ui/key?policy=real&key="+key, ": 1,200 of "+limit+"</title>", ">4k</text>"))
-			wantInOrder(t, text, "Beneath plan pro", tt.want, "are kept for requests with priority")
+			wantInOrder(t, text, "Beneath plan pro", tt.want, "are reserved for priority requests")
 		}
 	}
 }
@@ -191,16 +191,16 @@ func checkTokensFromBeforeAMoveOfTheDayAreExplained(t *testing.T, f *fixture) {
 	f.override("moved", api.Override{Key: "hooli", Plan: "pro", StartsOn: dayIn(10)})
 	f.take("moved", "hooli", 290)
 	f.override("moved", api.Override{Key: "hooli", Plan: "pro", StartsOn: dayIn(20)})
-	f.page(page, "0 used, 10 left", `value="290" max="300"`, "the limit lacks 290", "billing day")
+	f.page(page, "0 used, 10 left", `value="290" max="300"`, "Another 290", "billing day")
 	f.follow(page, "action=credit&id=pay&amount=1000")
-	f.page(page, `value="290" max="1300"`, "the limit lacks 290")
+	f.page(page, `value="290" max="1300"`, "Another 290")
 }
 
 func checkAFilesBanIsMarked(t *testing.T, f *fixture) {
 	f.put("file", withPlans)
 	f.override("file", api.Override{Key: "vandelay", Action: api.ActionBan, FromFile: true})
 	wantInOrder(t, textOf(f.page("/ui/key?policy=file&key=vandelay")), "Now the ban from a policy file", "policy apply sets it again",
-		"removing it from the policy file lifts nothing")
+		"Removing it from the policy file will no longer lift it")
 }
 
 func checkThePlanFormKeepsTheDayAndSaysWhatItReplaced(t *testing.T, f *fixture) {
@@ -215,8 +215,8 @@ func checkThePlanFormKeepsTheDayAndSaysWhatItReplaced(t *testing.T, f *fixture) 
 	wantInOrder(t, f.follow(page, "action=plan&plan=max&expires="+lastDay), "Beneath plan pro",
 		"this replaces plan max (", "and plan pro.", "still replace plan max (")
 	wantInOrder(t, f.follow(page, `action=override&rate.deal=777&limits=[{"name":"deal","per":"24h"}]`),
-		"That has replaced plan max (", "left) and plan pro.")
-	wantInOrder(t, f.follow(page, "action=plan&plan=pro"), "That has replaced the override with 777 per day.")
+		"This change replaced plan max (", "left) and plan pro.")
+	wantInOrder(t, f.follow(page, "action=plan&plan=pro"), "This change replaced the override with 777 per day.")
 }
 
 func checkALargerPlanKeepsAPendingDowngrade(t *testing.T, f *fixture) {

@@ -65,7 +65,7 @@ func addCredits(req *pageRequest, policy, key string) (done string, err error) {
 	if expires := req.FormValue("expires"); expires != "" {
 		day, err := time.Parse(time.DateOnly, expires)
 		if err != nil {
-			return "", api.NewProblem(api.InvalidRequest, "the last day must be a date such as 2027-12-31")
+			return "", api.NewProblem(api.InvalidRequest, "the end date must be a date such as 2027-12-31")
 		}
 		grant.ExpiresAt = new(day.AddDate(0, 0, 1))
 	}

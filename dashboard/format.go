@@ -143,7 +143,7 @@ func periodName(d api.Duration) string { return cmp.Or(periods[d.String()], d.St
 func describeLimit(l api.Limit) string {
 	if l.Enforcement == api.EnforcementShadow {
 		l.Enforcement = ""
-		return describeLimit(l) + " (on trial)"
+		return describeLimit(l) + " (shadow mode)"
 	}
 	if l.Overage {
 		l.Overage = false

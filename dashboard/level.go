@@ -124,13 +124,13 @@ func (l level) Remark() string {
 	amount := func(n int64) string { return formatAmounts(l.Unit, n) }
 	switch lacking := l.lacking(); {
 	case lacking > 0 && l.leased: // reading the history has ended the nodes' leases
-		return fmt.Sprintf("Besides this usage, the limit lacks %s. Leases hold those, they pay a debt from an earlier window, "+
-			"or the key used them before its billing day was moved.", amount(lacking))
+		return fmt.Sprintf("Another %s are unavailable. They are leased, went toward a debt from an earlier window, "+
+			"or were used before the key's billing day changed.", amount(lacking))
 	case lacking > 0:
-		return fmt.Sprintf("Besides this usage, the limit lacks %s. Either the key used them before its billing day or its windows "+
-			"were changed, or that is a debt from an earlier window, in which it used more than its limit.", amount(lacking))
+		return fmt.Sprintf("Another %s are unavailable. Either they were used before the key's billing day or windows "+
+			"changed, or they are a debt from an earlier window in which the key exceeded its limit.", amount(lacking))
 	case l.Headroom > 0:
-		return fmt.Sprintf("The last %s are kept for requests with priority, and don't count as left.", amount(l.Headroom))
+		return fmt.Sprintf("The last %s are reserved for priority requests and don't count as left.", amount(l.Headroom))
 	case l.Own == nil || l.Credits != nil:
 		return ""
 	}
@@ -142,7 +142,7 @@ func (l level) Remark() string {
 	case over <= 0:
 		return ""
 	case l.Own.Overage:
-		return "This limit denies nothing. What it doesn't cover is overage."
+		return "This limit never denies takes. Usage beyond it is recorded as overage."
 	case traits.Resets && l.outlasts:
 		return fmt.Sprintf("That is %s over the limit, because a reservation cost more than its estimate or a take "+
 			"waits. The key has a debt, so the next window starts with less.", amount(over))
@@ -150,10 +150,10 @@ func (l level) Remark() string {
 		return fmt.Sprintf("That is %s over the limit, for example because of an overdraw or a lowered limit.",
 			amount(over))
 	case traits.Window || traits.Permits:
-		return fmt.Sprintf("That is %s over the limit. Nothing more passes until the key is below it again.",
+		return fmt.Sprintf("That is %s over the limit. Takes are denied until the key is back under the limit.",
 			amount(over))
 	default:
-		return fmt.Sprintf("The key has a debt of %s, from an overdraw, a high commit, a take that waits or a "+
-			"lowered limit. New tokens pay it off before another take can pass.", amount(over))
+		return fmt.Sprintf("The key has a debt of %s, from an overdraw, a commit above the estimate, "+
+			"a waiting take or a lowered limit. New tokens must pay it off before another take is allowed.", amount(over))
 	}
 }

@@ -15,7 +15,7 @@ func TestADebtFromAnEarlierWindowIsExplained(t *testing.T) {
 		return b.Levels()[0].Remark()
 	}
 	testutil.Equal(t, "the remark without a debt", remark(100, 4900), "")
-	testutil.Contains(t, "the remark", remark(100, 3400), "lacks 1,500", "debt", "an earlier window")
+	testutil.Contains(t, "the remark", remark(100, 3400), "Another 1,500", "debt", "an earlier window")
 	b.policy.Mode = api.ModeLeased
-	testutil.Contains(t, "the remark for a leased key", remark(100, 3400), "lacks 1,500", "Leases hold")
+	testutil.Contains(t, "the remark for a leased key", remark(100, 3400), "Another 1,500", "They are leased")
 }

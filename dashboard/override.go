@@ -81,7 +81,7 @@ func saveOverride(req *pageRequest, policy, key string) (replaced []api.Override
 		day, err := time.Parse(time.DateOnly, expires)
 		o.TTL = api.Duration(time.Until(day.AddDate(0, 0, 1)).Round(time.Second))
 		if err != nil || o.TTL <= 0 {
-			return nil, api.NewProblem(api.InvalidRequest, "the last day of the override must be today or later")
+			return nil, api.NewProblem(api.InvalidRequest, "the override's end date must be today or later")
 		}
 	}
 	if err := checkFormNumbers(req); err != nil {
@@ -156,7 +156,7 @@ func mergeOverride(req *pageRequest, policy string, o api.Override) (replaced []
 			return nil, err
 		}
 		if x.Override == nil || layers.IsShared(*x.Override) || x.Override.Limits == nil {
-			return nil, api.NewProblem(api.InvalidRequest, "nothing was saved, because you have changed no number")
+			return nil, api.NewProblem(api.InvalidRequest, "nothing was saved, because no values were changed")
 		}
 		first := x.Override.Limits[0] // the last day or the reason has changed, but a merge needs a field
 		o.LimitFields = []map[string]any{{"name": first.Name, "algorithm": first.Algorithm}}

@@ -28,7 +28,7 @@ func TestTheOverrideFormChangesOnlyWhatTheVisitorHasChanged(t *testing.T) {
 		t.Helper()
 		testutil.Contains(t, "the error", f.submit(page, form, status), want)
 	}
-	refused(form.Encode(), http.StatusBadRequest, "changed no number")
+	refused(form.Encode(), http.StatusBadRequest, "no values were changed")
 	form.Set("rate.burst", "900")
 	refused(form.Encode()+"&override_action=deny", http.StatusBadRequest, "numbers have no effect")
 	refused(form.Encode()+"&burst.burst=1e3", http.StatusBadRequest, "not a whole number")
