@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	reasonDamaged = "the compressed data is cut off or damaged here; the rest of the file is missing"
+	reasonDamaged = "the compressed data is truncated or damaged here; the rest of the file is missing"
 	reasonJoined  = "a line break is missing, so a request follows another one in the same line"
 	reasonUnended = "the file ends before the container's line does"
 )

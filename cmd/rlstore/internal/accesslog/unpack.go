@@ -12,7 +12,7 @@ import (
 	"github.com/ulikunitz/xz"
 )
 
-var errDamaged = errors.New("the compressed data is cut off or damaged")
+var errDamaged = errors.New("the compressed data is truncated or damaged")
 
 // otherCompressions has the programs that unpack a file, by its first bytes.
 var otherCompressions = map[string]string{"\x28\xb5\x2f\xfd": "zstdcat", "PK\x03\x04": "unzip -p"}

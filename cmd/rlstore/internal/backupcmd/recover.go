@@ -72,8 +72,8 @@ func runRecover(a *cli.App, o recovery.Options) error {
 	for _, g := range r.Groups[1:] {
 		writeMissing(a.Stderr, &g)
 		if g.Outdated {
-			fmt.Fprintf(a.Stderr, "Shard %d may be outdated: the node of %s was removed, or was no longer to hold it. "+
-				"Add the directory of a current holder with --from.\n", g.ID, g.From)
+			fmt.Fprintf(a.Stderr, "Shard %d may be outdated: the node that used %s was removed or is no longer "+
+				"assigned this shard. Add the directory of an assigned node with --from.\n", g.ID, g.From)
 		}
 	}
 	if slices.ContainsFunc(r.Groups, func(g recovery.Group) bool { return g.Lost }) {

@@ -71,7 +71,7 @@ the snapshot goes to stdout and isn't checked.`,
 			}
 			if s.UnconfirmedLeases > 0 {
 				fmt.Fprintf(a.Stderr, "warning: the snapshot lacks the usage of %s, whose tokens stay unconfirmed after a "+
-					"restore unless their holders report them again. If you are moving to another cluster, "+
+					"restore unless the leaseholders report them again. If you are moving to another cluster, "+
 					"stop all edges and Go clients, and save again.\n",
 					describe.Count(s.UnconfirmedLeases, "open lease", "open leases"))
 			}

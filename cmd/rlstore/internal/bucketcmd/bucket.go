@@ -94,7 +94,7 @@ that take, in the window in which it was made, and COST defaults to the take's f
 			}
 			o.checkAnonymous(ctx, a, c)
 			if r.Refunded == 0 && !r.Duplicate {
-				fmt.Fprintf(a.Stderr, "warning: no tokens went back to %q; "+
+				fmt.Fprintf(a.Stderr, "warning: no tokens were refunded to %q; "+
 					"its limits are full, or the take was refunded before or belongs to an earlier window\n", o.key)
 			}
 			o.mentionAnonymousBucket(ctx, a, c)

@@ -81,7 +81,7 @@ func (o *bucketOptions) chooseKey(ctx context.Context, a *cli.App, c *client.Cli
 	}
 	if x := o.explain(ctx, a, c); x != nil && !cli.HasRecord(x) {
 		o.anonymous = true
-		fmt.Fprintln(a.Stderr, "note: the policy knows it only as an anonymous caller, so this implies --anonymous")
+		fmt.Fprintln(a.Stderr, "note: this key only has an anonymous bucket in the policy, which implies --anonymous")
 	}
 }
 

@@ -47,9 +47,9 @@ An existing pause is never shortened. To lift a pause, use 'rlstore unblock'.`,
 			if x := o.explain(ctx, a, c); x != nil {
 				answer.PausedForMS = max(answer.PausedForMS, x.PausedForMS)
 				if x.Enforcement != api.EnforcementEnforce {
-					fmt.Fprintln(a.Stderr, "warning: the pause holds nothing back while enforcement is", x.Enforcement)
+					fmt.Fprintln(a.Stderr, "warning: the pause has no effect while enforcement is", x.Enforcement)
 				} else if x.Source == api.SourceOverride && x.Passes {
-					fmt.Fprintln(a.Stderr, "warning: the pause holds nothing back, because", reasonText(x))
+					fmt.Fprintln(a.Stderr, "warning: the pause has no effect because", reasonText(x))
 				}
 			}
 			return a.Print(answer, func(w io.Writer) {

@@ -126,9 +126,9 @@ func giveTurnBack(ctx context.Context, c *client.Client, o *bucketOptions, d *ap
 		_, err = c.RefundN(ctx, o.policy, o.key, o.cost, o.options()...)
 	}
 	if err != nil {
-		return fmt.Errorf("interrupted, and the turn could not be given back: %w", err)
+		return fmt.Errorf("interrupted, and the waiting take could not be refunded: %w", err)
 	}
-	return errors.New("interrupted; the turn was given back")
+	return errors.New("interrupted; the waiting take was refunded")
 }
 
 // isReceiptUseful reports whether a take has a turn to give back, or usage that a refund can undo.

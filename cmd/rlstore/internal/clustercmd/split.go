@@ -85,7 +85,7 @@ func runSplit(ctx context.Context, a *cli.App, c *client.Client, o *splitOptions
 		if health.LostMajority(&plan.Cluster) {
 			return cli.UnavailableError(health.Problems(&plan.Cluster)[0])
 		}
-		what := fmt.Sprintf("This adds %s to the cluster. Shards don't merge again.",
+		what := fmt.Sprintf("This adds %s to the cluster. Shards can't be merged.",
 			describe.Count(plan.NewShards, "shard", "shards"))
 		if err := a.Confirm(&o.Confirmation, what); err != nil {
 			return err
@@ -120,7 +120,8 @@ func splitAndWait(ctx context.Context, a *cli.App, c *client.Client, req api.Spl
 		}
 		return "splitting: " + describe.Count(now.PendingSplits, "shard", "shards") + " to go"
 	})()
-	defer a.ExplainInterrupt("if the cluster has got the request, it carries on. See 'rlstore status', or 'rlstore cluster cancel split'")()
+	defer a.ExplainInterrupt("if the cluster received the request, the split continues. " +
+		"See 'rlstore status', or 'rlstore cluster cancel split'")()
 	res, err := c.Split(ctx, req)
 	if err != nil {
 		return res, err

@@ -82,7 +82,8 @@ func runDenials(ctx context.Context, a *cli.App, c *client.Client, q api.DenialQ
 	switch tag := api.Tag(q.Key); {
 	case q.Key == "" || len(list.Denials) > 0:
 	case tag != q.Key:
-		defer fmt.Fprintln(a.Stderr, "note: if a further budget in 'also' has denied this key's requests, they are listed under that budget's key")
+		defer fmt.Fprintln(a.Stderr, "note: requests denied by an additional budget in 'also' "+
+			"are listed under that budget's key")
 	default:
 		defer a.MentionSecret()
 	}

@@ -110,7 +110,7 @@ func strangersWarning(found []*api.Override) string {
 	if names == nil {
 		return ""
 	}
-	return "this also removes what differs from the rest of the list in its reason or its end, " +
+	return "this also removes each entry whose reason or expiry differs from the rest of the list, " +
 		"so someone else may have set it: " + safetext.Line(describe.Some(names))
 }
 
@@ -156,7 +156,7 @@ func exemptionWarning(name string, list, overrides []api.Override) string {
 	if lost == nil {
 		return ""
 	}
-	return safetext.Line(fmt.Sprintf("this shuts out callers that policy %s exempts: %s; "+
+	return safetext.Line(fmt.Sprintf("this denies callers that policy %s exempts: %s; "+
 		"if they are your own servers, leave those entries out", name, describe.Some(lost)))
 }
 

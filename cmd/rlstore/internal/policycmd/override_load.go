@@ -52,7 +52,7 @@ func (l *overrideLoad) run(ctx context.Context) error {
 				"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", warnings.Subject(o.ID()))
 		}
 	}
-	fmt.Fprintln(l.app.Stderr, "the cluster is too old to take overrides in bulk, so they are sent one by one")
+	fmt.Fprintln(l.app.Stderr, "the cluster is too old to accept overrides in bulk, so they are sent one by one")
 	return l.putEach(ctx)
 }
 

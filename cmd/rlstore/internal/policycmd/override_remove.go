@@ -130,7 +130,7 @@ func (o *overrideRemoveOptions) confirmRemoval(ctx context.Context, a *cli.App, 
 	}
 	what := "this removes " + safetext.Line(describe.Layer(x.Override))
 	if then := x.Override.Then; then != nil {
-		what += ", so " + safetext.Line(describe.Layer(then)) + " applies at once"
+		what += ", so " + safetext.Line(describe.Layer(then)) + " applies immediately"
 	}
 	if !layers.IsTerms(x.Override) {
 		fmt.Fprintln(a.Stderr, "note:", what)

@@ -210,9 +210,9 @@ func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
 			fmt.Fprintf(w, "note: policy %s: %s: %s\n", d.Policy.Name, text, describe.Some(names))
 		}
 	}
-	note("a temporary override stays above the file's", covered)
-	note("an override that the file lacks lies beneath a temporary one, and apply removes it only after that has ended", unlisted)
-	note("someone else has already set a ban that the file lists, so apply won't lift it once the file lacks it", bans)
+	note("a temporary override takes precedence over the one in the file", covered)
+	note("an unlisted override lies beneath a temporary one, and apply can remove it only after that expires", unlisted)
+	note("someone else has already set a ban that the file lists, so removing it from the file won't lift it", bans)
 }
 
 // affectedOverrides returns the overrides of docs[i] that change. If the policy's limits change, it adds the others,

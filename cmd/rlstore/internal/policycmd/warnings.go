@@ -80,7 +80,7 @@ func warnAboutEdits(w io.Writer, before []api.Policy, after []policydoc.Doc) (re
 				old.Name, d.Revision, old.Revision, what)
 		}
 		if policy.HasCredits(old) && (old.Pool == nil) != (d.Policy.Pool == nil) {
-			fmt.Fprintf(w, "warning: policy %s has credits, so the cluster will refuse to add or remove its pool\n", old.Name)
+			fmt.Fprintf(w, "warning: policy %s has credits, so its pool can't be added or removed\n", old.Name)
 			continue
 		}
 		printWarnings(w, warnings.OfEdit(old, &d.Policy))

@@ -53,7 +53,7 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 			cfg.Logger = slog.New(slog.NewTextHandler(logqueue.New(a.Stderr), nil))
 			ctx, stop := cli.UntilSignal(cmd.Context())
 			defer stop()
-			go onEach(ctx, hangups(), func() { cfg.Logger.Info("ignoring SIGHUP; an edge reloads its files by itself") })
+			go onEach(ctx, hangups(), func() { cfg.Logger.Info("ignoring SIGHUP; files are reloaded automatically") })
 			noteAddress(a, cfg.HTTPAddr, cfg.Logger)
 			opts := []client.Option{client.WithLogger(cfg.Logger), client.WithTracer(tracing.Client)}
 			if !cmd.Flags().Changed("timeout") && a.Getenv("RLSTORE_TIMEOUT") == "" {
