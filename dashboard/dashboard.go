@@ -1,8 +1,8 @@
 // Package dashboard serves the web pages at /ui/.
 //
-// The pages are clients of the HTTP API. They call its handler with the token from the visitor's cookie, so
-// they can show and change only what that token allows, and changes appear in the audit log. Only the search reads
-// usage directly, in the policies that the API has listed for that token.
+// The pages are clients of the HTTP API. They call its handler with the access token from the visitor's cookie, so
+// they can show and change only what that token permits, and their changes appear in the audit log. The exception is
+// key search, which reads usage directly, but only for the policies that the API lists for that token.
 package dashboard
 
 import (

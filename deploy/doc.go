@@ -1,2 +1,2 @@
-// Package deploy tests the Helm chart, the packages and the workflows.
+// Package deploy contains the tests for the Helm chart, the OS packages and the workflows.
 package deploy

@@ -1,8 +1,8 @@
-// Command rlstore runs the nodes of a rate-limit store, and has commands to use and manage it.
+// Command rlstore runs a node of the replicated rate limiter, and is also the CLI for using and managing a cluster.
 //
-// This package only arranges the commands. They are defined in the internal/*cmd packages, and their shared code is
-// in internal/cli. The transcripts in testdata/script test most of them. The documentation tests and
-// cluster-test cover the rest.
+// This package only assembles the command tree. The commands are defined in the internal/*cmd packages, and their
+// shared code is in internal/cli. Most are tested by the transcripts in testdata/script, and the rest by the
+// documentation tests and cluster-test.
 package main
 
 import (

@@ -1,12 +1,12 @@
-// Package loadgen sends takes to a store and measures them, for rlstore bench.
+// Package loadgen generates load for rlstore bench, and measures throughput and latency.
 //
-// A call is one take or one batch. There are two ways to send them:
+// A call is one take or one batch. Calls are sent in one of two ways:
 //
-//   - In a closed loop (Rate is 0), each caller waits for an answer before its next call. If the store
-//     stalls, there are fewer calls, so the latencies look better than they are.
-//   - In an open loop, calls follow a schedule. Latency counts from when a call is due, even if no caller was free, so
-//     a stall affects all calls that should have been made meanwhile.
+//   - In a closed loop (Rate is 0), each caller waits for a response before making its next call. If the cluster
+//     stalls, fewer calls are made, so the results understate the latency.
+//   - In an open loop, calls follow a fixed schedule. Latency is measured from the scheduled time, even if no caller
+//     was free, so a stall affects every call that was due while it lasted.
 //
-// Latencies include only calls with a decision. Warm-up results are discarded. The run ends with
-// the last answer.
+// Latencies include only calls that received a decision, and warm-up results are discarded. The run ends when the
+// last response arrives.
 package loadgen

@@ -1,4 +1,4 @@
-// Package accesscmd has the commands that control who can use a cluster: token, auth and cert.
+// Package accesscmd implements the access control commands: token, auth and cert.
 package accesscmd
 
 import (

@@ -1,7 +1,8 @@
-// Package accesslog reads access logs, and returns their requests in the order of their times.
+// Package accesslog parses access logs and returns their requests in chronological order.
 //
-// Real logs are out of order, overlap, and come as many files. One mechanism covers all that: files are read one after
-// another, and their requests are sorted, in a temporary file if there are many. Memory grows only with the keys.
+// Real logs are out of order, overlap in time and span many files. To handle all of these cases, the package reads the
+// files one at a time and sorts their requests, using a temporary file if there are many. Memory use therefore grows
+// only with the number of distinct keys.
 package accesslog
 
 import (

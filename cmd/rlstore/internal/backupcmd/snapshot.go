@@ -1,4 +1,4 @@
-// Package backupcmd has the commands that save a cluster's data and bring it back: snapshot and recover.
+// Package backupcmd implements the backup and disaster recovery commands: snapshot and recover.
 package backupcmd
 
 import (

@@ -1,4 +1,5 @@
-// Package bucketcmd has the commands that act on one key's bucket: take, peek, explain, refund, reset, pause and unblock.
+// Package bucketcmd implements the commands that operate on a single key's bucket: take, peek, explain, refund,
+// reset, pause and unblock.
 package bucketcmd
 
 import (

@@ -1,4 +1,4 @@
-// Package clustercmd has the commands that show and change the nodes, leaders and settings of a cluster.
+// Package clustercmd implements the commands that show and change a cluster's nodes, shards, leaders and settings.
 package clustercmd
 
 import (

@@ -1,4 +1,4 @@
-// Package creditcmd has the commands that add, void and list prepaid credits.
+// Package creditcmd implements the commands that add, void and list prepaid credits.
 package creditcmd
 
 import (

@@ -1,8 +1,9 @@
-// Package discover finds the nodes that a command should talk to.
+// Package discover selects the nodes that a command connects to.
 //
-// The Go client learns about other nodes from the first one that responds, and remembers them while it runs. A
-// command is too short-lived for that: if its only endpoint is down, it needs addresses from an earlier run. It
-// also shouldn't wait for one silent endpoint after another, or trust a node that has left the cluster.
+// The Go client discovers other nodes through the first one that responds, and keeps their addresses in memory. A
+// command is too short-lived to benefit from that, so if its only endpoint is down, it needs addresses cached by an
+// earlier run. It also shouldn't wait for each unresponsive endpoint in sequence, or trust a node that has left the
+// cluster.
 package discover
 
 import (

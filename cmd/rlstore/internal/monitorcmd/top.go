@@ -1,4 +1,4 @@
-// Package monitorcmd has the commands that observe and measure a cluster: top, denials, watch and bench.
+// Package monitorcmd implements the commands that observe and measure a cluster: top, denials, watch and bench.
 package monitorcmd
 
 import (

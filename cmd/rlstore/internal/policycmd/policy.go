@@ -1,4 +1,4 @@
-// Package policycmd has the commands that show and change policies and their overrides.
+// Package policycmd implements the commands that show and change policies and their overrides.
 package policycmd
 
 import (

@@ -1,4 +1,4 @@
-// Package policyfiles finds and parses the files with policies that a command is given.
+// Package policyfiles finds and parses the policy files passed to a command, usually with -f.
 package policyfiles
 
 import (

@@ -1,4 +1,5 @@
-// Package servecmd has the commands that run servers or show their settings: serve, dev, ratelimit and config.
+// Package servecmd implements the commands that run servers, wait for them to start or show their settings: serve,
+// dev, edge, ratelimit, await-start and config.
 package servecmd
 
 import (

@@ -1,4 +1,5 @@
-// Package simulate replays a log through the real state machines, to find out what policies would have denied.
+// Package simulate replays an access log through the real state machines to determine which requests a policy
+// would have denied.
 package simulate
 
 import (

@@ -1,4 +1,4 @@
-// Package simulatecmd has the command that tries policies on an access log.
+// Package simulatecmd implements the simulate command, which evaluates policies against access logs.
 package simulatecmd
 
 import (

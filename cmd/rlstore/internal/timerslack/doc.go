@@ -1,9 +1,11 @@
-// Package timerslack lets the kernel delay a server's timers a little, which raises its throughput.
+// Package timerslack allows the kernel to delay a server's timers slightly, which increases throughput.
 //
-// The reason is a thread that Go starts before any of our code: the runtime's monitor. While a goroutine is in a
-// system call, the monitor wakes up every 20 µs. A node that syncs its log hundreds of times a second always has
-// such a goroutine. With the default slack, the monitor then interrupts other work many thousands of times a
-// second. Only exec can change the monitor's slack: threads inherit their slack, and it survives exec.
+// While any goroutine is in a system call, the Go runtime's monitor thread wakes up every 20 µs. A node that syncs its
+// log hundreds of times a second always has such a goroutine, so with the default timer slack, the monitor interrupts
+// other work many thousands of times a second.
+//
+// The monitor starts before any of our code runs, so the only way to change its slack is to re-execute the process.
+// This works because the slack survives exec and is inherited by new threads.
 //
 // See docs/decisions/0019.
 package timerslack

@@ -1,4 +1,4 @@
-// Package usagecmd has the commands that list and import how much each key has used.
+// Package usagecmd implements the commands that list and import per-key usage.
 package usagecmd
 
 import (
