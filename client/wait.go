@@ -77,9 +77,7 @@ func (t *waitingTake) wait(ctx context.Context, call *line.Call[Decision]) (Deci
 		case d.hasFailedOpen():
 			continue
 		}
-		if d.gates != nil && len(d.gates) == 0 { // in shadow mode, the cluster still names a wait
-			d.Wait = 0
-		}
+		d.Wait = d.enforcedWait()
 		holdsTurn := call.Allowed(d, d.answerForLine())
 		if !holdsTurn {
 			return d, nil

@@ -5,11 +5,24 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/inbound"
 	"github.com/rlstore/rlstore/client/internal/line"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // This file reads from a decision what a line needs to know.
+
+func init() {
+	inbound.EnforcedWait = func(decision any) time.Duration { return decision.(*Decision).enforcedWait() }
+}
+
+// enforcedWait returns how long an allowed take must sleep. In shadow mode, the cluster still reports a wait.
+func (d *Decision) enforcedWait() time.Duration {
+	if d.gates != nil && len(d.gates) == 0 {
+		return 0
+	}
+	return d.Wait
+}
 
 // mayPassIn reports whether a take is denied, but could be repeated within some time.
 func (d *Decision) mayPassIn(left time.Duration) bool {

@@ -9,6 +9,10 @@ import (
 	"time"
 )
 
+// EnforcedWait returns how long the request of a *client.Decision must sleep. Package client sets it, because the
+// result depends on unexported fields.
+var EnforcedWait func(decision any) time.Duration
+
 // Request is the context for a middleware's calls. It makes the request's deadline look like a cancellation, so that no
 // outage fallback decides, and the client gives back what it gets.
 type Request struct {

@@ -49,8 +49,8 @@ type Request struct {
 	Outage  *Outage // the same for all requests of a middleware
 }
 
-// Decide asks the cluster about a request, whose context is ctx. The charge may be a denial. With [client.MaxWait], it
-// sleeps until the request's turn.
+// Decide asks the cluster about a request, whose context is ctx. The charge may be a denial. If r.Options contain
+// [client.MaxWait], it sleeps until the request's turn. A Taker that adds MaxWait is responsible for its own waiting.
 //
 // The client doesn't see the request's deadline, so the client's own timeout also applies, and a take can't use up the
 // time that the request needs for its work.
@@ -60,8 +60,8 @@ func (r *Request) Decide(ctx context.Context) (*Charge, error) {
 	passes := false
 	defer func() { in.Decide(passes) }() // also after a panic in one of the application's functions
 	err := c.ask(in)
-	if err == nil && c.Decision.Allowed && c.Decision.Wait > 0 {
-		_ = backoff.Sleep(ctx, c.Decision.Wait) // if ctx ends first, the turn is given back below
+	if err == nil && c.Decision.Allowed && c.Decision.Wait > 0 && r.item().MaxWaitMS > 0 {
+		_ = backoff.Sleep(ctx, inbound.EnforcedWait(&c.Decision)) // if ctx ends first, the turn is given back below
 	}
 	switch ended := ctx.Err(); {
 	case ended == nil && err == nil:
