@@ -37,6 +37,7 @@ var Table = []Row{
 	{Name: "address with underscores", Request: headers("X_Forwarded_For: FORGED", "x-forwarded_for: FORGED")},
 	{Name: "address with dots", Request: headers("X.Forwarded.For: FORGED", "X_Forwarded.For: FORGED")},
 	{Name: "other address headers", Request: headers("X-Real-IP: FORGED", "Forwarded: for=FORGED")},
+	{Name: "X-Real-IP with underscores", Request: headers("X_Real_IP: FORGED")},
 	{Name: "address named by Connection", Request: headers("Connection: X-Forwarded-For, X-Real-IP")},
 
 	{Name: "key with underscores", Request: headers("Key-Name: RANDOM", "Key_Name: SPENT"), OwnKeys: true},

@@ -3,8 +3,14 @@
 package proxies
 
 import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/fcgi"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/rlstore/rlstore/cluster-test/abuse"
@@ -44,6 +50,56 @@ func TestAnAbusiveVisitorGainsNothingAndHurtsNobody(t *testing.T) {
 	}
 }
 
+func TestNginxGivesAFastCGIApplicationOnlyWhatItChecked(t *testing.T) {
+	testutil.NeedProgram(t, "nginx")
+	app, err := net.Listen("tcp", "127.0.0.1:0")
+	testutil.Must(t, err)
+	defer app.Close()
+	go fcgi.Serve(app, http.HandlerFunc(abuse.Echo))
+	c, nginx := startCluster(t), programs[0]
+	nginx.edits = append(permissive["nginx"], "proxy_pass http://127.0.0.1:3000;", `
+		fastcgi_param REQUEST_METHOD $request_method; fastcgi_param SERVER_PROTOCOL $server_protocol;
+		include rlstore/fastcgi-params.conf; fastcgi_pass `+app.Addr().String()+";")
+	p := startProxy(t, c, nginx)
+	setLimit(t, c, p, abuse.Limit)
+	for _, row := range abuse.Table {
+		if row.OwnKeys || strings.Contains(fmt.Sprint(row.Request.Headers), "FORGED") {
+			t.Run(row.Name, func(t *testing.T) {
+				abuse.Route{Site: p.addr, Path: "/search", KeyHeader: "X-Api-Key"}.Try(t, row)
+			})
+		}
+	}
+	file := func(name string) string { return testutil.ReadFile(t, shipped+"/nginx/rlstore/"+name+"-params.conf") }
+	testutil.Equal(t, "the file for uWSGI", file("uwsgi"), strings.ReplaceAll(file("fastcgi"), "fastcgi", "uwsgi"))
+}
+
+func TestNginxDoesNotBillAVisitorWhoHangsUpInAStall(t *testing.T) {
+	testutil.NeedProgram(t, "nginx")
+	c := startCluster(t)
+	var opened atomic.Int64
+	p, _ := startBehindRelays(t, c, programs[0], &opened)
+	c.putLimit(t, p, "{algorithm: fixed_window, rate: 1, per: month, keep: 1}")
+	u := newUser(p)
+	signalAll(c, syscall.SIGSTOP)
+	opened.Store(0)
+	var conns []net.Conn
+	for range 20 { // more than the pool has
+		conn, err := u.Dial()
+		testutil.Must(t, err)
+		io.WriteString(conn, u.Text(request{}))
+		conns = append(conns, conn)
+	}
+	testutil.Eventually(t, "the checks are pending", func() bool { return opened.Load() > 0 })
+	for _, conn := range conns {
+		conn.(*net.TCPConn).CloseWrite()
+		response, _ := io.ReadAll(conn) // until nginx has given up on the request
+		testutil.Equal(t, "the response to a hang-up", string(response), "")
+		conn.Close()
+	}
+	signalAll(c, syscall.SIGCONT)
+	testutil.Eventually(t, "the visitor still has its token", func() bool { return u.Send(request{}).Admitted() })
+}
+
 func TestNoSpellingOfAPathAvoidsTheLimitOfAnNginxLocation(t *testing.T) {
 	testutil.NeedProgram(t, "nginx")
 	c := startCluster(t)
@@ -72,9 +128,12 @@ func TestACeilingKeepsMadeUpKeysFromTheNodes(t *testing.T) {
 			testutil.NeedProgram(t, prog.name)
 			prog.edits = ceiling
 			p := startProxy(t, c, prog)
-			before := c.checks(t)
-			flood(t, newUser(p), headers("X-Api-Key: RANDOM"))
+			before, abuser := c.checks(t), newUser(p)
+			flood(t, abuser, headers("X-Api-Key: RANDOM"))
 			testutil.Between(t, "checks", c.checks(t)-before, 100, floodSize/2)
+			testutil.Eventually(t, "an address above the ceiling is still served", func() bool {
+				return countServed(abuser.Pipeline(headers("X-Api-Key: RANDOM"), 200)) > 0
+			})
 			testutil.Equal(t, "another visitor", newUser(p).Send(request{}).Admitted(), true)
 		})
 	}

@@ -36,13 +36,16 @@ const cachingSite = `
   proxy_buffering off;
   proxy_buffer_size 12k; # for the echoed key
   error_page 403 404 /page;
+  deny 127.0.0.1;
+  auth_basic site;
+  auth_basic_user_file none;
   limit_req_zone $binary_remote_addr zone=site_limit:1m rate=100000r/s;
   limit_req zone=site_limit burst=100000 nodelay;
 `
 
 var cacheOff = map[string][]string{
 	"nginx":   {"set $rlstore_policies web;", "set $rlstore_policies web; set $rlstore_cache off;"},
-	"haproxy": {"  lua-load", "  setenv RLSTORE_CACHE_DENIALS off\n  lua-load"},
+	"haproxy": {"haproxy/rlstore.lua", "haproxy/rlstore.lua\n  setenv RLSTORE_CACHE_DENIALS off"},
 }
 
 func TestAProxyCachesOnlyTheDenialsOfAFlood(t *testing.T) {
@@ -56,7 +59,8 @@ func TestAProxyCachesOnlyTheDenialsOfAFlood(t *testing.T) {
 			uncached := prog
 			uncached.edits = cacheOff[prog.name]
 			if prog.name == "nginx" {
-				prog.edits = []string{"  upstream rlstore {", cachingSite + "  upstream rlstore {"}
+				prog.edits = []string{"  upstream rlstore {", cachingSite + "  upstream rlstore {",
+					"listen 8080;", "listen 8080; auth_basic off;"}
 			}
 			p := startProxy(t, c, prog)
 			for name, test := range map[string]func(*testing.T, *cluster, *proxy){

@@ -292,6 +292,9 @@ func testThePolicyDecidesInAnOutage(t *testing.T, closed, open *proxy) {
 		res := newUser(closed).Send(request{})
 		testutil.Equal(t, "admitted by a closed policy", res.Admitted(), false)
 		testutil.Between(t, "the status", res.Status, 502, 504)
+		if closed.name == "haproxy" {
+			testutil.Equal(t, "the origins that can read it", res.Get("Access-Control-Allow-Origin"), "*")
+		}
 	})
 	testutil.Eventually(t, "an open policy admits", func() bool { return newUser(open).Send(request{}).Admitted() })
 }

@@ -32,6 +32,7 @@ var sites = map[string]struct {
 			location /twice { try_files $uri /try; }
 			location /named { try_files $uri @app; }
 			location @app { proxy_pass http://127.0.0.1:3000; }
+			location /own { proxy_http_version 1.1; include rlstore/request-headers.conf; proxy_pass http://127.0.0.1:3000; }
 			location /moved { rewrite ^ /try last; }
 			location /missing { error_page 404 = /page; include rlstore/error-pages.conf; }
 			location /teapot { recursive_error_pages on; error_page 418 = @app; return 418; }
@@ -44,7 +45,7 @@ var sites = map[string]struct {
 				proxy_buffering off;`},
 		paths: map[string]int{
 			"/": 200, "/try": 200, "/twice": 200, "/named": 200, "/moved": 200, "/old": 200, "/missing": 200,
-			"/accel": 200, "/teapot": 200, "/forbidden": 403, "/broken": 500,
+			"/own": 200, "/accel": 200, "/teapot": 200, "/forbidden": 403, "/broken": 500,
 		},
 	},
 	"caddy": {

@@ -1,10 +1,13 @@
 -- Checks each request with rlstore. "http-request lua.rlstore POLICIES" either responds or sets txn.rlstore_allowed.
 -- HAProxy continues with the next rule if a script fails, so that rule must deny requests without the variable.
 
-local key_header = os.getenv("RLSTORE_KEY_HEADER") or "X-Api-Key"
-local cors_origin = os.getenv("RLSTORE_CORS_ORIGIN")
-local caches_denials = os.getenv("RLSTORE_CACHE_DENIALS") ~= "off"
-local max_pending = tonumber(os.getenv("RLSTORE_MAX_PENDING") or 1000)
+local key_header, cors_origin, caches_denials, max_pending
+core.register_init(function() -- runs after every setenv, wherever it is in the configuration
+  key_header = os.getenv("RLSTORE_KEY_HEADER") or "X-Api-Key"
+  cors_origin = os.getenv("RLSTORE_CORS_ORIGIN")
+  caches_denials = os.getenv("RLSTORE_CACHE_DENIALS") ~= "off"
+  max_pending = tonumber(os.getenv("RLSTORE_MAX_PENDING") or 1000)
+end)
 
 local max_key_bytes = 8192
 local exposed_headers = "RateLimit, RateLimit-Policy, Retry-After"
@@ -16,7 +19,16 @@ local copied_headers = {["ratelimit"] = true, ["ratelimit-policy"] = true, ["ret
 -- check. It reaches the threshold only if more than three of four checks are denied, whereas a visitor that sends twice
 -- its limit has half of them denied. The denial is then repeated until the second ends, and the score starts over.
 
-local score_threshold = 20
+-- A thread sees only some of a visitor's checks, which may happen to be the denied ones. So if a limit refills in less
+-- than 10 s, the threshold also covers two seconds of denials at twice its rate. Slower limits can store their refill.
+local function score_threshold(headers)
+  local fastest = 0
+  for tokens in (headers["ratelimit-policy"] or ""):gmatch(";q=(%d+);w=%d%f[%D]") do
+    fastest = math.max(fastest, tonumber(tokens))
+  end
+  return headers["retry-after"] == "1" and 20 + 2 * fastest or 20
+end
+
 -- If the flood continues into the next second, it can fill only this much of the queue until it is cached again.
 local max_pending_in_flood = 32
 local second, entries, previous_entries = 0, {}, {}
@@ -46,7 +58,7 @@ local function record(entry, status, headers)
     entry.score = entry.score - 3
   elseif status == 429 then
     entry.score = entry.score + 1
-    if entry.score + entry.previous_score >= score_threshold then
+    if entry.score + entry.previous_score >= score_threshold(headers) then
       entry.denial, entry.score, entry.previous_score = headers, 0, 0
     end
   end
@@ -99,14 +111,13 @@ end
 
 -- CGI-style servers and PHP read X_Api_Key and X.Api.Key as X-Api-Key.
 local function canonical(name) return (name:lower():gsub("%W", "-")) end
-local replaced_headers = {
-  [canonical(key_header)] = true, ["x-forwarded-for"] = true, ["x-real-ip"] = true, ["forwarded"] = true,
-}
+local address_headers = {["x-forwarded-for"] = true, ["x-real-ip"] = true, ["forwarded"] = true}
 
 -- Gives the application only the key and the address that were checked.
 local function prepare_request(txn, key, address)
   for name in txn.sf:req_hdr_names():gmatch("[^,]+") do
-    if replaced_headers[canonical(name)] then txn.http:req_del_header(name) end
+    local spelling = canonical(name)
+    if address_headers[spelling] or spelling == canonical(key_header) then txn.http:req_del_header(name) end
   end
   if key ~= "" then txn.http:req_add_header(key_header, key) end
   txn.http:req_add_header("X-Forwarded-For", address)
@@ -141,7 +152,9 @@ core.register_action("rlstore", {"http-req"}, function(txn, policies)
     return respond(txn, 429, "Too many requests. Try again later.\n", headers)
   elseif status == 403 then
     return respond(txn, 403, "The request has no key for the rate limit, or the proxy may not use the policy.\n")
-  elseif status == 200 then
+  elseif status ~= 200 then
+    return respond(txn, 503, "The rate limit could not be checked.\n", headers)
+  else
     prepare_request(txn, key, address)
     txn:set_var("txn.rlstore_limit", headers["ratelimit"] or "")
     txn:set_var("txn.rlstore_limit_policy", headers["ratelimit-policy"] or "")

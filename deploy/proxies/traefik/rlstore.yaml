@@ -39,6 +39,7 @@ http:
           {{- range list "-_" "-." "_-" "__" "_." ".-" "._" ".." }}
           "X{{ substr 0 1 . }}Api{{ substr 1 2 . }}Key": ""
           "X{{ substr 0 1 . }}Forwarded{{ substr 1 2 . }}For": ""
+          "X{{ substr 0 1 . }}Real{{ substr 1 2 . }}IP": ""
           {{- end }}
 
   services:

@@ -16,7 +16,7 @@ http:
     limit:
       forwardAuth:
         address: http://127.0.0.1:8090/v1/check/web
-        authRequestHeaders: [X-Api-Key]
+        authRequestHeaders: [X-Api-Key, Origin]
         trustForwardHeader: false
         maxResponseBodySize: 4096
   services:
