@@ -169,6 +169,36 @@ def test_a_stream_holds_its_permit_until_it_is_closed(app, client, policy):
     assert statuses(app, "//", "HEAD") + statuses(app, "//") == [200] * 4
 
 
+@pytest.mark.parametrize("way", ["recipe", "decorator"])
+def test_a_response_can_be_reused(app, policy, limits, way):
+    hello, denial = flask.Response("hello"), flask.Response("slow down", 429)
+    limit = limits[way](policy(BILLED | {"rate": 3}, ONE_AT_A_TIME), permit=True, on_denied=lambda *_: denial)
+    app.get("/")(limit(lambda: hello))
+    responses = [app.test_client().get("/", buffered=True) for _ in range(5)]
+    assert [response.text for response in responses] == ["hello"] * 3 + ["slow down"] * 2
+    assert [len(response.headers.getlist("RateLimit")) for response in responses] == [1] * 5
+    assert "RateLimit" not in hello.headers and "Retry-After" not in denial.headers
+
+
+def test_after_request_can_substitute_a_reused_response(app, client, policy):
+    notice = flask.Response("a notice")
+    app.after_request(lambda _: notice)
+    p = policy(ONE_AT_A_TIME)
+    app.get("/")(rate_limit(client, p, key=user, permit=True)(lambda: "hello"))
+    assert [app.test_client().get("/", buffered=True).text for _ in range(2)] == ["a notice"] * 2
+    assert client.peek(p, "ann").remaining == 1
+
+
+@pytest.mark.parametrize("way", ["recipe", "decorator"])
+@pytest.mark.parametrize("app", ["alone"], indirect=True)  # a site's middleware adds all headers later
+def test_after_request_sees_the_headers(app, policy, limits, way):
+    seen = []
+    app.after_request(lambda response: seen.append(response.headers.pop("RateLimit", "")) or response)
+    app.get("/")(limits[way](policy(1))(lambda: "hello"))
+    assert ["RateLimit" in app.test_client().get("/").headers for _ in range(2)] == [False, False]
+    assert ["r=0" in header for header in seen] == [True, True]
+
+
 def test_a_file_is_sent_whole_and_closed(app, client, policy):
     file = io.BytesIO(bytes(100_000))
     app.get("/")(rate_limit(client, policy(ONE_AT_A_TIME), permit=True)(lambda: flask.send_file(file, "a/b")))

@@ -5,6 +5,7 @@ final response and the end of the request are observed through Flask's signals.
 """
 
 import contextvars
+import copy
 import functools
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -76,15 +77,25 @@ class _Limiter(RateLimitMiddleware):
 
 
 class _ViewChain(_Chain):
-    """The chain of a request without a middleware. It edits Flask's response instead of calling start_response."""
+    """The chain of a request without a middleware. It copies the response instead of calling start_response."""
 
     def __init__(self, environ: Environ) -> None:
         super().__init__(environ, cast(Any, None))
         environ[CHAIN] = self
+        self._copy: flask.Response | None = None
+        flask.after_this_request(self._with_headers)  # it runs before the after_request functions
+
+    def _with_headers(self, response: flask.Response) -> flask.Response:
+        """Return a copy, because the application may reuse its response for other requests."""
+        self._copy = copy.copy(response)
+        self._copy.headers = response.headers.copy()
+        self._copy.headers.extend(self._begin(response.status_code, list(response.headers)))
+        return self._copy
 
     def finish(self, response: flask.Response) -> None:
-        response.headers.extend(self._begin(response.status_code, list(response.headers)))
-        if self.unsent == 0:  # Flask may never read the body, as for HEAD
+        self._begin(response.status_code, list(response.headers))  # after_request may change the status and length
+        may_be_reused = response is not self._copy and response.is_sequence
+        if self.unsent == 0 or may_be_reused:  # Flask may never read an empty body, as for HEAD
             self._count(response.status_code)
             self._release()
         if self._needs_body():
