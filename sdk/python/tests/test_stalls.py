@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
+from unittest.mock import Mock
 
 import httpx
 import pytest
@@ -18,6 +19,7 @@ from conftest import BINARY, eventually, free_ports
 
 import rlstore
 from rlstore import asgi, wsgi
+from rlstore._core import Call
 from rlstore._transport import cleanup
 from rlstore._transport.batching import Lane
 from rlstore._transport.blocking import BlockingTransport
@@ -403,6 +405,22 @@ def test_a_full_queue_drops_the_replays_of_the_key_that_has_the_most(
             assert keys == ["early", "flood", "flood", "late", "holder"]
 
     asyncio.run(run(policy(RUNNING)))
+
+
+def test_a_full_queue_is_not_scanned_for_each_replay() -> None:
+    hashes = 0
+
+    class Key(str):
+        def __hash__(self) -> int:
+            nonlocal hashes
+            hashes += 1
+            return super().__hash__()
+
+    queue = cleanup.Cleanup(Mock())
+    for n in range(2000):
+        queue.add(Call("/v1/permits", {"key": Key(n)}, len), None, lambda _: True)
+    assert 900 < len(queue._pending) <= cleanup.MAX_PENDING
+    assert hashes < 100 * 2000
 
 
 @both_clients

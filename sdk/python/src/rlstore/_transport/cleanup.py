@@ -60,19 +60,29 @@ class Cleanup:
         key = call.body.get("key", call.key)
         self._pending.append(_Replay(key, call, undo, now + PAUSE, min(call.until, now + LIFETIME)))
         if len(self._pending) > MAX_PENDING:
-            self._drop_one()
+            self._trim()
         if len(self._workers) < MAX_WORKERS:
             worker = object()
             self._workers.add(worker)
             if not start(self._work(worker)):
                 self._workers.discard(worker)
 
-    def _drop_one(self) -> None:
-        """Drop the last replay of the key that has the most, so that one visitor can't crowd out the others."""
-        pending = self._pending.copy()  # other threads may change it
-        counts = Counter(replay.key for replay in pending)
-        with contextlib.suppress(ValueError):  # a worker has taken it
-            self._pending.remove(max(reversed(pending), key=lambda replay: counts[replay.key]))
+    def _trim(self) -> None:
+        """Drop the last replays of the keys that have the most, so that one visitor can't crowd out the others.
+
+        This scans the whole queue, so it frees a sixteenth at once.
+        """
+        replays: list[_Replay] = []
+        with contextlib.suppress(IndexError):  # unlike a copy, this can't duplicate a replay that a worker takes
+            for _ in range(len(self._pending)):
+                replays.append(self._pending.popleft())
+        counts: Counter[str] = Counter()
+        ranks = []  # each replay's position within its key
+        for replay in replays:
+            counts[replay.key] += 1
+            ranks.append(counts[replay.key])
+        kept = sorted(range(len(replays)), key=ranks.__getitem__)[: MAX_PENDING - MAX_PENDING // 16]
+        self._pending.extendleft([replays[i] for i in sorted(kept, reverse=True)])
 
     def _work(self, worker: object) -> Flow:
         try:
