@@ -70,7 +70,7 @@ func (call *storeCall) outlastsTimeout() bool {
 	case !call.isSingle, item.RequestID != "":
 		return false
 	case item.Kind == wire.Take:
-		failsClosed := call.request != nil && !call.request.FailsOpen && !call.hasFailureRule()
+		failsClosed := call.request != nil && !call.request.FailsOpen && !call.hasFallback()
 		return failsClosed && !item.Overdraw
 	}
 	return item.Kind.MakesHold()

@@ -16,9 +16,9 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
 	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/test/identity"
 	"github.com/rlstore/rlstore/internal/test/testutil"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -173,8 +173,8 @@ func TestOnlyTrueCancellationsLeaveTheBreakerClosedUntilTheTimeout(t *testing.T)
 		c.Adapter().Decide(ctx, identity.Admin{}, []adapter.Request{{Policy: "p", Op: op}})
 	}
 	edge := func(ctx context.Context, c *client.Client) {
-		var out whole.Writer
-		out.Add(&whole.Request{Policy: "p", Op: op})
+		var out multibudget.Writer
+		out.Add(&multibudget.Request{Policy: "p", Op: op})
 		c.Door().Do(ctx, &out.Batch)
 	}
 	for name, tc := range map[string]struct {

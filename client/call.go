@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/client/internal/inbound"
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -113,7 +113,7 @@ func (call *storeCall) connect(ctx context.Context) error {
 	if c.dir.Breaker.IsOpen() {
 		return newError(ErrUnavailable, c.dir.RefreshError(), errNoNode)
 	}
-	limited, cancel := c.untilClosed(c.withTimeoutSince(ctx, call.start, call.hasFailureRule()))
+	limited, cancel := c.untilClosed(c.withTimeoutSince(ctx, call.start, call.hasFallback()))
 	defer cancel()
 	connecting, stop := context.WithCancel(limited)
 	defer stop()
@@ -164,7 +164,7 @@ func (call *storeCall) wait(ctx context.Context) {
 			if goesOn := call.leave(ctx); goesOn {
 				return
 			}
-		case left <= 0 && timeoutApplies(ctx, call.hasFailureRule()):
+		case left <= 0 && timeoutApplies(ctx, call.hasFallback()):
 			if goesOn := call.timeOut(ctx); goesOn {
 				return
 			}
@@ -183,7 +183,7 @@ func (call *storeCall) wait(ctx context.Context) {
 // on_unavailable settings are needed as soon as the timeout expires.
 func (call *storeCall) prefetchPolicies(ctx context.Context) {
 	hasFailed := func(n *transport.Node) bool { return !n.Healthy() }
-	if !call.hasFailureRule() && !slices.ContainsFunc(call.client.dir.Nodes(), hasFailed) {
+	if !call.hasFallback() && !slices.ContainsFunc(call.client.dir.Nodes(), hasFailed) {
 		return // the cluster is only slow, and no default fallback could allow a take by mistake
 	}
 	ended, cancel := context.WithCancel(ctx)
@@ -206,9 +206,9 @@ func (call *storeCall) failsOpen() bool {
 	return !call.onlyStore && call.abandoned == nil
 }
 
-func (call *storeCall) hasFailureRule() bool {
+func (call *storeCall) hasFallback() bool {
 	for i := range call.Items {
-		if !call.onlyStore && call.client.hasFailureRule(&call.Items[i]) {
+		if !call.onlyStore && call.client.hasFallback(&call.Items[i]) {
 			return true
 		}
 	}
@@ -230,7 +230,7 @@ func (call *storeCall) firstError() error {
 
 // receive records the cluster's response to an item, and updates the client's caches from it. Senders call it
 // concurrently, but never for the same item.
-func (call *storeCall) receive(item *batcher.Item, resp whole.Response) {
+func (call *storeCall) receive(item *batcher.Item, resp multibudget.Response) {
 	c := call.client
 	if failure := resp.Failure(); failure != nil {
 		call.results[item.Index].Err = errorFromProblem(failure.Problem())
@@ -250,7 +250,7 @@ func (call *storeCall) receive(item *batcher.Item, resp whole.Response) {
 
 // learn passes the cluster's result for one budget to the in-memory buckets, and records whether an override allowed or
 // denied the key, because that must still apply during an outage.
-func (c *Client) learn(policy string, op *wire.Op, res *whole.Result) {
+func (c *Client) learn(policy string, op *wire.Op, res *multibudget.Result) {
 	c.memory.After(policy, op, res.Set, &res.Result)
 	if res.Set != nil {
 		c.actions.learn(policy, op, res.Set)

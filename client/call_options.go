@@ -6,7 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -107,9 +107,9 @@ func Atomic() BatchOption { return func(c *batchConfig) { c.atomic = true } }
 // newItem returns the item for an operation, with options applied.
 func newItem(policy string, op wire.Op, opts []TakeOption) batcher.Item {
 	if len(opts) == 0 { // passing an item to an option moves it to the heap
-		return batcher.Item{Request: whole.Request{Op: op, Policy: policy}}
+		return batcher.Item{Request: multibudget.Request{Op: op, Policy: policy}}
 	}
-	item := &batcher.Item{Request: whole.Request{Op: op, Policy: policy}}
+	item := &batcher.Item{Request: multibudget.Request{Op: op, Policy: policy}}
 	for _, o := range opts {
 		o(item)
 	}

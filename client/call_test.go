@@ -19,7 +19,7 @@ func TestEndedContextReportsWhetherTheTakeMayBeApplied(t *testing.T) {
 		fault fault
 		want  error
 	}{
-		"refused until the end": {refusal(api.Overloaded, 10*time.Second), client.ErrUnavailable},
+		"refused until the end": {rejection(api.Overloaded, 10*time.Second), client.ErrUnavailable},
 		"no answer":             {silence, client.ErrOutcomeUnknown},
 		"answers get lost":      {fault{loseReply: true}, client.ErrOutcomeUnknown},
 	} {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -63,7 +63,7 @@ func checkAlso(item *batcher.Item) error {
 	for i, b := range item.Also {
 		op := item.OpAt(1 + i)
 		if err := cmp.Or(op.Check(), checkPolicyName(b.Policy)); err != nil {
-			return whole.Blame(1+i, err)
+			return multibudget.Blame(1+i, err)
 		}
 	}
 	return nil

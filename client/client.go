@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/client/internal/transport"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/util/background"
 )
 
@@ -26,7 +26,7 @@ type Client struct {
 	dir       *directory.Directory
 	senders   *batcher.Senders
 	memory    *membucket.Table // leases, soft buckets and local buckets
-	repeater  steps.Repeater
+	repeater  localdecide.Repeater
 	actions   recentActions
 	freezes   breaker.Freezes
 	lines     *line.Lines[Decision]
@@ -38,7 +38,7 @@ type Client struct {
 
 	callPool sync.Pool // of *storeCall; without it, a take needs 1.4 to 1.9 times the CPU time
 
-	openPolicies sync.Map // name to *wire.LimitSet; see [door.AssumeOpen]
+	openPolicies sync.Map // name to *wire.LimitSet; see [entryPoint.AssumeOpen]
 }
 
 // New returns a client for a cluster. endpoints are the base URLs of some of its nodes, such

@@ -9,11 +9,11 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Single calls, batches, [Client.Adapter] and [Client.Door] all take the same path. Package steps has the rules, which
+// Single calls, batches, [Client.Adapter] and [Client.Door] all take the same path. Package localdecide has the rules, which
 // a node follows, too.
 //
 //	decideFromMemory   answers what is invalid or served from memory  memory.go
@@ -44,7 +44,7 @@ func (c *Client) submit(ctx context.Context, item *batcher.Item) (opResult, erro
 }
 
 // finishSingle is [storeCall.finish] for a call from newSingleCall, which it frees.
-func (c *Client) finishSingle(ctx context.Context, call *storeCall, waits []steps.Wait) (opResult, error) {
+func (c *Client) finishSingle(ctx context.Context, call *storeCall, waits []localdecide.Wait) (opResult, error) {
 	defer func() { // also after a panic in the application's logger
 		if call.abandoned != nil {
 			c.tasks.Go(func() { c.finishAbandoned(call) })
@@ -132,7 +132,7 @@ func checkAtomic(items []batcher.Item) error {
 }
 
 // finish decides the items that decideFromMemory has left. It returns those that it has tried to send.
-func (call *storeCall) finish(ctx context.Context, waits []steps.Wait) (sent []batcher.Item) {
+func (call *storeCall) finish(ctx context.Context, waits []localdecide.Wait) (sent []batcher.Item) {
 	call.client.freezes.Watch()
 	defer call.client.freezes.Unwatch()
 	start := call.start

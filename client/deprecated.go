@@ -68,7 +68,7 @@ func (l *Limiter) WaitN(ctx context.Context, n int) error {
 		maxWait = min(maxWait, time.Until(end))
 	}
 	d, err := l.c.TakeAndWait(ctx, l.policy, l.key, int64(n), maxWait)
-	return l.refusal(ctx, &d, err)
+	return l.rejection(ctx, &d, err)
 }
 
 // Reserve reserves one token.
@@ -86,7 +86,7 @@ func (l *Limiter) reserve(n int, maxWait time.Duration) *LimiterReservation {
 		return r
 	}
 	d, err := l.c.Take(ctx, l.policy, l.key, int64(n), MaxWait(maxWait))
-	if r.err = l.refusal(ctx, &d, err); r.err == nil {
+	if r.err = l.rejection(ctx, &d, err); r.err == nil {
 		r.readyAt = time.Now().Add(d.Wait)
 		r.cancel = sync.OnceFunc(func() { _ = l.c.Refund(ctx, d) }) // if it fails, they stay charged
 	}
@@ -94,7 +94,7 @@ func (l *Limiter) reserve(n int, maxWait time.Duration) *LimiterReservation {
 }
 
 // refusal returns why a take with this result must not go ahead, or nil.
-func (l *Limiter) refusal(ctx context.Context, d *Decision, err error) error {
+func (l *Limiter) rejection(ctx context.Context, d *Decision, err error) error {
 	switch {
 	case err != nil:
 		return err

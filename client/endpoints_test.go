@@ -49,11 +49,11 @@ func TestOnlyEndpointsNeedOneRequestAndPreferTheLeader(t *testing.T) {
 }
 
 func TestOnlyEndpointsFailOverAndRecover(t *testing.T) {
-	redirect := refusal(api.NotLeader, 0)
+	redirect := rejection(api.NotLeader, 0)
 	redirect.problem.Leader = "http://inside2"
 	for name, ft := range map[string]fault{
 		"silent": silence, "broken": {loseReply: true}, "redirects": redirect, "cut off": {refuseItems: api.NoLeader},
-		"stopping": refusal(api.Draining, 0), "bad gateway": refusal(api.OutcomeUnknown, 0),
+		"stopping": rejection(api.Draining, 0), "bad gateway": rejection(api.OutcomeUnknown, 0),
 	} {
 		runWithFake(t, name, func(t *testing.T, f *fake) {
 			c := onlyEndpoints(t, f)

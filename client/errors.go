@@ -169,8 +169,8 @@ func (c *Client) errorFromBatcher(f *batcher.Failure) error {
 	switch {
 	case f.MaybeApplied:
 		return c.outageError(ErrOutcomeUnknown, f.LastErr, stopErr)
-	case f.Refusal != nil:
-		return errorFromProblem(f.Refusal)
+	case f.Rejection != nil:
+		return errorFromProblem(f.Rejection)
 	}
 	return c.outageError(ErrUnavailable, f.LastErr, stopErr)
 }

@@ -51,7 +51,7 @@ type fault struct {
 var silence = fault{delay: time.Hour}
 
 // refusal returns a fault that refuses the whole batch.
-func refusal(code api.Code, retryAfter time.Duration) fault {
+func rejection(code api.Code, retryAfter time.Duration) fault {
 	p := api.NewProblem(code, "not now")
 	p.RetryAfter = retryAfter
 	return fault{problem: p}
@@ -206,7 +206,7 @@ func (f *fake) receive(node int, b *wire.Batch, mayForward bool) (ft fault) {
 		ft = f.fault(node, b)
 	}
 	if f.leader < 0 {
-		ft.problem = refusal(api.NoLeader, time.Second).problem
+		ft.problem = rejection(api.NoLeader, time.Second).problem
 	} else if node != f.leader && !mayForward && (ft.problem == nil || ft.problem.Leader == "") {
 		ft.problem = api.NewProblem(api.NotLeader, "ask the leader")
 		ft.problem.Leader = f.advertised[f.leader]

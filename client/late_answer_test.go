@@ -293,8 +293,8 @@ func TestLateAnswersNeedBoundedWorkInALongOutage(t *testing.T) {
 	})
 }
 
-func TestLateRefusalsAreNotRetried(t *testing.T) {
-	for name, late := range map[string]fault{"batch": refusal(api.NoLeader, 0), "items": {refuseItems: api.NoLeader}} {
+func TestLateRejectionsAreNotRetried(t *testing.T) {
+	for name, late := range map[string]fault{"batch": rejection(api.NoLeader, 0), "items": {refuseItems: api.NoLeader}} {
 		runWithFake(t, name, func(t *testing.T, f *fake) {
 			c := f.client(client.WithTimeout(time.Second))
 			wantAllowed(t, c, "k")

@@ -40,7 +40,7 @@ func TestAClientFollowsANameToAnotherNode(t *testing.T) {
 	}
 }
 
-func TestAStreamInUseOutlastsIdleTimersAndBriefRefusals(t *testing.T) {
+func TestAStreamInUseOutlastsIdleTimersAndBriefRejections(t *testing.T) {
 	withWired(t, true, func(t *testing.T, w *wired) {
 		c := w.client()
 		wantAllowed(t, c.Client, "k")

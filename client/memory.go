@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -26,10 +26,10 @@ func mayUseMemory(item *batcher.Item) bool {
 
 // decideFromMemory answers the items that are invalid or can be served from memory at once, and removes them from the
 // call. It returns what the others wait for.
-func (call *storeCall) decideFromMemory() []steps.Wait {
+func (call *storeCall) decideFromMemory() []localdecide.Wait {
 	items := call.Items
 	isMixed := slices.ContainsFunc(items[1:], func(item batcher.Item) bool { return item.Kind != items[0].Kind })
-	memory := steps.Memory{Table: call.client.memory, StoreDecides: call.Atomic || isMixed}
+	memory := localdecide.Memory{Table: call.client.memory, StoreDecides: call.Atomic || isMixed}
 	var buffer budgetBuffer
 	var mem membucket.Decision
 	left := 0
@@ -60,7 +60,7 @@ func (call *storeCall) decideFromMemory() []steps.Wait {
 
 // awaitMemory waits for leases and reports, and removes from the call the items that are then served from memory. An
 // item whose wait fails isn't sent either, because the caller's time is up.
-func (call *storeCall) awaitMemory(ctx context.Context, waits []steps.Wait) {
+func (call *storeCall) awaitMemory(ctx context.Context, waits []localdecide.Wait) {
 	items, rest := call.Items, call.Items[:0]
 	for i := range items {
 		item := &items[i]
@@ -98,7 +98,7 @@ func (call *storeCall) failAll(err error) {
 // await finishes a pending decision about an item.
 func (call *storeCall) await(ctx context.Context, item *batcher.Item, mem membucket.Decision) (membucket.Decision, error) {
 	c := call.client
-	limited, cancel := c.withTimeoutSince(ctx, call.start, !call.onlyStore && c.hasFailureRule(item))
+	limited, cancel := c.withTimeoutSince(ctx, call.start, !call.onlyStore && c.hasFallback(item))
 	defer cancel()
 	shard := c.senders.ForKey(item.Policy, item.Key)
 	var outage <-chan struct{}
@@ -112,13 +112,13 @@ func (call *storeCall) await(ctx context.Context, item *batcher.Item, mem membuc
 	return mem, nil
 }
 
-// handOver flushes the keys of one policy, or of all if the name is "": it reports what this client has spent from
+// flushKey flushes the keys of one policy, or of all if the name is "": it reports what this client has spent from
 // memory. If the cluster doesn't answer in time, the reports follow later.
-func (c *Client) handOver(ctx context.Context, policy string) { c.handOverTag(ctx, policy, "") }
+func (c *Client) flushKey(ctx context.Context, policy string) { c.flushTag(ctx, policy, "") }
 
-// handOverTag is like handOver for the keys with a tag, or for all if it is "".
-func (c *Client) handOverTag(ctx context.Context, policy, tag string) {
-	pending := c.memory.HandOverAll(policy, tag)
+// flushTag is like flushKey for the keys with a tag, or for all if it is "".
+func (c *Client) flushTag(ctx context.Context, policy, tag string) {
+	pending := c.memory.FlushAll(policy, tag)
 	if len(pending) == 0 {
 		return
 	}

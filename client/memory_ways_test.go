@@ -166,7 +166,7 @@ func TestRefundsNeverFillABucketBeyondItsBurst(t *testing.T) {
 	})
 }
 
-func TestOnlyBusyKeysAreDecidedFromMemory(t *testing.T) {
+func TestOnlyHotKeysAreDecidedFromMemory(t *testing.T) {
 	inEveryWay(t, memoryModes("{rate: 100000, per: 1s}"), func(t *testing.T, _ *rltest.Store, w way) {
 		for _, maxWait := range []time.Duration{0, time.Second} {
 			for range 10 {

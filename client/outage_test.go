@@ -124,7 +124,7 @@ func sourceInNode(t *testing.T, rule string, problem *api.Problem) string {
 func TestAnEarlierRejectionDoesNotHideAnOutage(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		c := f.client(client.WithTimeout(time.Second), client.WithUnavailable(client.Open))
-		f.next(refusal(api.PayloadTooLarge, 0))
+		f.next(rejection(api.PayloadTooLarge, 0))
 		wantError(t, "the rejected take", takeWithin(time.Hour, c, "k"), client.ErrInvalidRequest)
 		f.always(silence)
 		for range 3 { // the first one opens the breaker

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/steps"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/localdecide"
+	"github.com/rlstore/rlstore/internal/multibudget"
 )
 
 // repeatDenial answers an item with a cached denial, and reports whether it has. Otherwise, it lets the item report
@@ -15,10 +15,10 @@ func (call *storeCall) repeatDenial(item *batcher.Item) bool {
 	if !r.IsUsed() || item.Inline != "" || item.CheckAlso() != nil {
 		return false
 	}
-	var resp [1]whole.Result
+	var resp [1]multibudget.Result
 	for i := range item.Len() {
 		b, op := item.BudgetAt(i), item.OpAt(i)
-		unreported, isRepeated := r.BeforeStore(&steps.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[0])
+		unreported, isRepeated := r.BeforeStore(&localdecide.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[0])
 		if isRepeated {
 			call.setResponse(item, resp[:])
 			return true
@@ -29,13 +29,13 @@ func (call *storeCall) repeatDenial(item *batcher.Item) bool {
 }
 
 // rememberDenial learns from the cluster's response to an item.
-func (call *storeCall) rememberDenial(item *batcher.Item, resp whole.Response) {
+func (call *storeCall) rememberDenial(item *batcher.Item, resp multibudget.Response) {
 	r := &call.client.repeater
 	if resp[0].RememberMS == 0 && !r.IsUsed() || call.Atomic {
 		return
 	}
 	for i := range resp {
 		b, op := item.BudgetAt(i), item.OpAt(i)
-		r.AfterStore(&steps.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[i], time.Since(call.sent))
+		r.AfterStore(&localdecide.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[i], time.Since(call.sent))
 	}
 }

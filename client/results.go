@@ -5,16 +5,16 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/steps"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // A call keeps the outcome of each item as a [Decision], or for an entry point in the form that a node would send.
 
 // setResponse records an item's response, which has no failure. It doesn't retain resp.
-func (call *storeCall) setResponse(item *batcher.Item, resp whole.Response) {
+func (call *storeCall) setResponse(item *batcher.Item, resp multibudget.Response) {
 	if call.encodable != nil {
 		call.encodable[item.Index].copy(resp)
 		return
@@ -32,7 +32,7 @@ func (call *storeCall) setResponse(item *batcher.Item, resp whole.Response) {
 // setFromBucket records the decision of a lease, a soft bucket or a local bucket about an item.
 func (call *storeCall) setFromBucket(item *batcher.Item, mem *membucket.Decision) {
 	if call.encodable != nil {
-		answer := steps.NewAnswer(*mem, &item.Op, nil)
+		answer := localdecide.NewAnswer(*mem, &item.Op, nil)
 		call.encodable[item.Index].describe(&answer, item.Kind)
 		return
 	}
@@ -41,19 +41,19 @@ func (call *storeCall) setFromBucket(item *batcher.Item, mem *membucket.Decision
 }
 
 // setAnswers records what this client has decided about each budget of an item.
-func (call *storeCall) setAnswers(item *batcher.Item, answers []steps.Answer) {
+func (call *storeCall) setAnswers(item *batcher.Item, answers []localdecide.Answer) {
 	if answers[0].Source != wire.FromOpen { // a bucket decides only a request with one budget
 		call.setFromBucket(item, &answers[0].Decision)
 		return
 	}
-	resp := make(whole.Response, len(answers))
+	resp := make(multibudget.Response, len(answers))
 	for i := range answers {
 		answers[i].Describe(&resp[i], item.Kind)
 	}
 	call.setResponse(item, resp)
 }
 
-func (d *Decision) setFromResponse(item *batcher.Item, resp whole.Response, summary *whole.Summary) {
+func (d *Decision) setFromResponse(item *batcher.Item, resp multibudget.Response, summary *multibudget.Summary) {
 	own := &resp[0]
 	d.Cost, d.inline, d.costs = item.Cost, item.Inline, item.Costs
 	d.Duplicate, d.Receipt = own.Duplicate, resp.Receipt()
@@ -73,7 +73,7 @@ func (d *Decision) setFromResponse(item *batcher.Item, resp whole.Response, summ
 }
 
 // isAllowed reports whether an operation was granted. For a peek, it reports whether a take would be.
-func isAllowed(res *whole.Result, kind wire.Kind) bool {
+func isAllowed(res *multibudget.Result, kind wire.Kind) bool {
 	switch {
 	case res.Set == nil:
 		return false
@@ -84,7 +84,7 @@ func isAllowed(res *whole.Result, kind wire.Kind) bool {
 }
 
 // fill describes the result of one budget.
-func (s *State) fill(budget Budget, res *whole.Result, kind wire.Kind) {
+func (s *State) fill(budget Budget, res *multibudget.Result, kind wire.Kind) {
 	s.Policy, s.Key, s.Commit = budget.Policy, budget.Key, res.Commit
 	set := res.Set
 	if set == nil {

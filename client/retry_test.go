@@ -28,7 +28,7 @@ func TestRetriedTakeIsChargedOnce(t *testing.T) {
 		api.OutcomeUnknown, api.Internal,
 		api.Overloaded, api.Draining, api.NoLeader, api.NotLeader, api.TooManyRequests,
 	} {
-		faults[string(code)] = refusal(code, 0)
+		faults[string(code)] = rejection(code, 0)
 	}
 	for name, ft := range faults {
 		runWithFake(t, name, func(t *testing.T, f *fake) {
@@ -46,7 +46,7 @@ func TestRetriesEndAfterAMinuteOnlyIfTheOutcomeIsUnknown(t *testing.T) {
 		start := time.Now()
 		wantError(t, "lost replies", takeWithin(time.Hour, f.client(), "k"), client.ErrOutcomeUnknown)
 		testutil.Equal(t, "wait", time.Since(start), time.Minute)
-		f.next(refusal(api.Overloaded, 2*time.Minute))
+		f.next(rejection(api.Overloaded, 2*time.Minute))
 		testutil.Must(t, takeWithin(time.Hour, f.client(), "k"))
 	})
 }
@@ -55,7 +55,7 @@ func TestRetriesEndAfterAMinuteOnlyIfTheOutcomeIsUnknown(t *testing.T) {
 func TestRetryAfterIsObeyedAndDoesNotBlockOtherTakes(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		c, start := f.client(), time.Now()
-		f.next(fault{loseReply: true}, refusal(api.Overloaded, time.Second))
+		f.next(fault{loseReply: true}, rejection(api.Overloaded, time.Second))
 		var wg sync.WaitGroup
 		wg.Go(func() { wantAllowed(t, c, "k") })
 		time.Sleep(100 * time.Millisecond)
@@ -102,7 +102,7 @@ func TestChargesAddUpUnderFaults(t *testing.T) {
 	c := f.listen(client.WithTimeout(2 * time.Second))
 	faults := []fault{
 		{loseReply: true}, {loseRequest: true}, {refuseItems: api.Overloaded},
-		refusal(api.OutcomeUnknown, 0), refusal(api.NoLeader, 0), refusal(api.Overloaded, 0),
+		rejection(api.OutcomeUnknown, 0), rejection(api.NoLeader, 0), rejection(api.Overloaded, 0),
 	}
 	rng := rand.New(rand.NewPCG(seed, 0))
 	f.inject(func(int, *wire.Batch) fault {

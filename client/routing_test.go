@@ -38,7 +38,7 @@ func TestRedirectsInACircleLeadToARefresh(t *testing.T) {
 		wantAllowed(t, c, "k")
 		f.inject(func(node int, _ *wire.Batch) (ft fault) {
 			if node < 2 { // these two name each other
-				ft = refusal(api.NotLeader, 0)
+				ft = rejection(api.NotLeader, 0)
 				ft.problem.Leader = f.urls[1-node]
 			}
 			return ft
@@ -109,7 +109,7 @@ func TestMovedBatchIsSentAgainUnlessItsOutcomeIsUnknown(t *testing.T) {
 		newCluster string
 		want       []error
 	}{
-		"refused":    {refusal(api.NotLeader, 0), "restored", nil},
+		"refused":    {rejection(api.NotLeader, 0), "restored", nil},
 		"lost reply": {fault{loseReply: true}, "restored", []error{client.ErrOutcomeUnknown}},
 		"lost reply, but the new shard comes from a split": {fault{loseReply: true}, "", nil},
 	} {

@@ -32,7 +32,7 @@ func (c *Client) SaveSnapshotWithTokens(ctx context.Context, w io.Writer) error 
 
 func (c *Client) saveSnapshot(ctx context.Context, w io.Writer, query url.Values) error {
 	req := &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot", Query: query}
-	c.handOver(ctx, "")
+	c.flushKey(ctx, "")
 	return c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (begun bool, err error) {
 		body, err := node.Download(ctx, req, api.MediaSnapshot, snapshotIdleTimeout, snapshotIdleTimeout)
 		if err != nil {

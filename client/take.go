@@ -9,8 +9,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -50,9 +50,9 @@ func (c *Client) finishTake(ctx context.Context, item *batcher.Item, mem *membuc
 	if err := checkItem(item); err != nil {
 		return Decision{}, err
 	}
-	var waits []steps.Wait
+	var waits []localdecide.Wait
 	if mem.Verdict == membucket.Pending {
-		waits = []steps.Wait{{Decision: *mem}}
+		waits = []localdecide.Wait{{Decision: *mem}}
 	}
 	call := c.newSingleCall(item)
 	if call.repeatDenial(&call.Items[0]) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -27,7 +27,7 @@ type Request struct {
 }
 
 func (r *Request) item() batcher.Item {
-	item := batcher.Item{Request: whole.Request{Policy: r.Policy, Also: r.Also, Op: wire.Op{
+	item := batcher.Item{Request: multibudget.Request{Policy: r.Policy, Also: r.Also, Op: wire.Op{
 		Kind: wire.Take, Key: r.Key, Cost: cmp.Or(r.Cost, 1), Costs: wire.NewCosts(r.Costs),
 		RequestID: r.RequestID, MaxWaitMS: wholeMillis(r.MaxWait), Overdraw: r.Overdraw, WantsReceipt: true,
 		Priority: r.Priority,

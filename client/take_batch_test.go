@@ -79,7 +79,7 @@ func TestNoPartOfALargeBatchIsSentAfterOneHasTimedOut(t *testing.T) {
 }
 
 // The store answers each part in time, so there is no outage, even if all parts together outlast the timeout.
-func TestFailureRulesDoNotDecideALargeBatchThatTakesLong(t *testing.T) {
+func TestFallbacksDoNotDecideALargeBatchThatTakesLong(t *testing.T) {
 	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		transport := slow(store, 300*time.Millisecond)
 		c := newClient(t, []string{"n0"}, withTransport(transport), client.WithTimeout(time.Second))

@@ -11,8 +11,8 @@ import (
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -50,21 +50,21 @@ func (c *Client) assumed(kind wire.Kind, policy string) *wire.LimitSet {
 }
 
 // budgetBuffer has room for the budgets of any valid request.
-type budgetBuffer [wire.MaxBudgets]steps.Budget
+type budgetBuffer [wire.MaxBudgets]localdecide.Budget
 
 // namesOf returns the budgets of an item, with only their policies and keys.
-func (buffer *budgetBuffer) namesOf(item *batcher.Item) []steps.Budget {
+func (buffer *budgetBuffer) namesOf(item *batcher.Item) []localdecide.Budget {
 	budgets := buffer[:min(item.Len(), len(buffer))] // checkItem rejects more
 	for i := range budgets {
 		b := item.BudgetAt(i)
-		budgets[i] = steps.Budget{Policy: b.Policy, Key: b.Key}
+		budgets[i] = localdecide.Budget{Policy: b.Policy, Key: b.Key}
 	}
 	return budgets
 }
 
 // known returns the budgets of an item, with what the cluster has last said about them. If it has said nothing about a
 // policy, mayAssume lets the client's own settings give that a rule.
-func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer) []steps.Budget {
+func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer) []localdecide.Budget {
 	budgets := buffer.namesOf(item)
 	for i := range budgets {
 		b := &budgets[i]
@@ -84,7 +84,7 @@ func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer)
 
 // mayHaveLostExemption reports whether a key's policy has changed since the key was last exempt, and has no outage
 // fallback. Such a policy must not let a key pass that may be banned by now.
-func mayHaveLostExemption(b *steps.Budget) bool {
+func mayHaveLostExemption(b *localdecide.Budget) bool {
 	isClosed := b.Set.OnUnavailable == wire.FailClosed
 	return isClosed && b.Action != nil && isExemption(b.Action) && b.Action.Revision < b.Set.Revision
 }
@@ -95,23 +95,23 @@ func stillWantsDecision(err error) bool {
 		!errors.Is(err, context.Canceled) && !errors.Is(err, ErrClosed)
 }
 
-// hasFailureRule reports whether an item is a take that this client would decide in an outage.
-func (c *Client) hasFailureRule(item *batcher.Item) bool {
+// hasFallback reports whether an item is a take that this client would decide in an outage.
+func (c *Client) hasFallback(item *batcher.Item) bool {
 	if item.Kind != wire.Take {
 		return false
 	}
 	var buffer budgetBuffer
-	return steps.HasFailureRule(c.known(item, true, &buffer), membucket.CanDecide(&item.Op))
+	return localdecide.HasFallback(c.known(item, true, &buffer), membucket.CanDecide(&item.Op))
 }
 
 // failsOpen reports whether a rule decides an item in an outage without a bucket. A bucket would deny honest takes if
 // it got all those of the last seconds at once.
 func (c *Client) failsOpen(item *batcher.Item) bool {
 	var buffer budgetBuffer
-	hasBucket := func(b steps.Budget) bool {
+	hasBucket := func(b localdecide.Budget) bool {
 		return b.Set != nil && (b.Set.OnUnavailable == wire.FailLocal || b.Set.Mode == wire.ModeSoft)
 	}
-	return c.hasFailureRule(item) && !slices.ContainsFunc(c.known(item, true, &buffer), hasBucket)
+	return c.hasFallback(item) && !slices.ContainsFunc(c.known(item, true, &buffer), hasBucket)
 }
 
 // isSoftTake reports whether a soft bucket would decide an item in an outage.
@@ -123,7 +123,7 @@ func (c *Client) isSoftTake(item *batcher.Item) bool {
 func (c *Client) areUnenforced(items []batcher.Item) bool {
 	var buffer budgetBuffer
 	for i := range items {
-		if !steps.Unenforced(items[i].Kind, c.known(&items[i], false, &buffer)) {
+		if !localdecide.Unenforced(items[i].Kind, c.known(&items[i], false, &buffer)) {
 			return false
 		}
 	}
@@ -153,8 +153,8 @@ func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item
 		outage.Length = c.senders.ForKey(item.Policy, item.Key).Breaker.Outage()
 	}
 	var buffer budgetBuffer
-	var room [1]steps.Answer
-	answers := steps.InOutage(room[:0], c.memory, &item.Op, c.known(item, mayAssume, &buffer), outage)
+	var room [1]localdecide.Answer
+	answers := localdecide.InOutage(room[:0], c.memory, &item.Op, c.known(item, mayAssume, &buffer), outage)
 	if len(answers) > 0 {
 		call.results[item.Index] = BatchResult{}
 		call.setAnswers(item, answers)

@@ -42,7 +42,7 @@ limits: [{rate: 100, per: 1s}]
 mode: soft
 `
 
-func TestFailureRuleIgnoresCanceledTakes(t *testing.T) {
+func TestFallbackIgnoresCanceledTakes(t *testing.T) {
 	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		c := store.Client()
 		mustTake(t, c, "open", "k")
@@ -74,7 +74,7 @@ func duringOutage(t *testing.T, test func(*testing.T, *client.Client)) {
 	})
 }
 
-func TestFailureRulesDecideTakesDuringAnOutage(t *testing.T) {
+func TestFallbacksDecideTakesDuringAnOutage(t *testing.T) {
 	duringOutage(t, func(t *testing.T, c *client.Client) {
 		sources := map[string]string{"open": "open", "local": "local", "leased": "local", "soft": "soft"}
 		for _, key := range []string{"seen", "new"} {
@@ -97,7 +97,7 @@ func TestFailureRulesDecideTakesDuringAnOutage(t *testing.T) {
 	})
 }
 
-func TestFailureRulesDecideEachRequestOfABatch(t *testing.T) {
+func TestFallbacksDecideEachRequestOfABatch(t *testing.T) {
 	duringOutage(t, func(t *testing.T, c *client.Client) {
 		results, err := c.TakeBatch(t.Context(), []client.Request{
 			{Policy: "open", Key: "a"}, {Policy: "closed", Key: "b"},
@@ -123,7 +123,7 @@ func TestRefundsOfUnchargedTakesNeedNoStore(t *testing.T) {
 	})
 }
 
-func TestFailureRulesIgnoreResetsAndAtomicBatches(t *testing.T) {
+func TestFallbacksIgnoreResetsAndAtomicBatches(t *testing.T) {
 	duringOutage(t, func(t *testing.T, c *client.Client) {
 		if err := c.Reset(t.Context(), "open", "a"); !errors.Is(err, client.ErrUnavailable) {
 			t.Errorf("reset: got %v, want ErrUnavailable", err)
@@ -136,9 +136,9 @@ func TestFailureRulesIgnoreResetsAndAtomicBatches(t *testing.T) {
 
 // A node without a leader still sends the failure rules of policies. So they work in a client that
 // starts during an outage.
-func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
+func TestFallbacksFromNodeWithoutLeader(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
-		set := func(policy string, revision uint64, rule wire.FailureRule) wire.LimitSet {
+		set := func(policy string, revision uint64, rule wire.Fallback) wire.LimitSet {
 			return wire.LimitSet{Policy: policy, Revision: revision, OnUnavailable: rule,
 				Limits: []wire.Limit{{Name: "only", Rate: 1, PerNS: int64(time.Hour), Burst: 2}}}
 		}
@@ -177,9 +177,9 @@ func TestFailureRulesFromNodeWithoutLeader(t *testing.T) {
 	})
 }
 
-func TestAFailureRuleThatArrivesAfterTheTimeoutEndsTheWait(t *testing.T) {
+func TestAFallbackThatArrivesAfterTheTimeoutEndsTheWait(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
-		withRule := refusal(api.NoLeader, 0)
+		withRule := rejection(api.NoLeader, 0)
 		withRule.problem.Policies = wire.AppendLimitSet(nil, &wire.LimitSet{
 			Policy: "api", Revision: 9, OnUnavailable: wire.FailOpen,
 			Limits: []wire.Limit{{Name: "l", Rate: 1, PerNS: 1e9, Burst: 1}},
@@ -195,9 +195,9 @@ func TestAFailureRuleThatArrivesAfterTheTimeoutEndsTheWait(t *testing.T) {
 	})
 }
 
-func TestFailureRulesDoNotApplyToACallerOverItsQuota(t *testing.T) {
+func TestFallbacksDoNotApplyToACallerOverItsQuota(t *testing.T) {
 	for name, overQuota := range map[string]fault{
-		"batch": refusal(api.TooManyRequests, time.Second), "item": {refuseItems: api.TooManyRequests},
+		"batch": rejection(api.TooManyRequests, time.Second), "item": {refuseItems: api.TooManyRequests},
 	} {
 		runWithFake(t, name, func(t *testing.T, f *fake) {
 			c := f.client(client.WithUnavailable(client.Open))
@@ -380,7 +380,7 @@ func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
 }
 
 // Otherwise, a loop that takes until it gets an error would run forever, and without a limit.
-func TestFailureRuleDoesNotApplyIfTheContextHadAlreadyEnded(t *testing.T) {
+func TestFallbackDoesNotApplyIfTheContextHadAlreadyEnded(t *testing.T) {
 	c := rltest.New(t, rules).Client()
 	mustTake(t, c, "open", "k")
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
@@ -390,7 +390,7 @@ func TestFailureRuleDoesNotApplyIfTheContextHadAlreadyEnded(t *testing.T) {
 	}
 }
 
-func TestFailureRuleExpiresForImpatientCallers(t *testing.T) {
+func TestFallbackExpiresForImpatientCallers(t *testing.T) {
 	const policy = "{name: api, limits: [{rate: 1000, per: 1s}], mode: %s, " +
 		"on_unavailable: open, on_unavailable_for: 1s}"
 	for _, mode := range []string{"strict", "leased"} {
@@ -425,7 +425,7 @@ func TestHotKeyKeepsItsLevelInAnOutage(t *testing.T) {
 	})
 }
 
-func TestFailureRulesDecideAllPartsOfALargeBatch(t *testing.T) {
+func TestFallbacksDecideAllPartsOfALargeBatch(t *testing.T) {
 	duringOutage(t, func(t *testing.T, c *client.Client) {
 		requests := slices.Repeat([]client.Request{{Policy: "open", Key: "k"}}, api.MaxBatch+1)
 		results, err := c.TakeBatch(t.Context(), requests)

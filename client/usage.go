@@ -30,7 +30,7 @@ const usageIdleTimeout = time.Minute
 // A large policy takes seconds to list, so the client's timeout only limits how long Usage retries while the cluster
 // is unavailable. To limit the whole call, give ctx a deadline.
 func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageList, err error) {
-	c.handOverTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
+	c.flushTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
 	q.Wide = false // JSON doesn't need it, and older nodes reject it
 	return downloadJSON[api.UsageList](ctx, c, "/v1/usage", usageParameters(q))
 }
@@ -64,7 +64,7 @@ func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) er
 // ExportUsage is like [Client.UsageCSV], but also returns [api.UsageList.EndedBy]. A recurring export can pass that
 // time as its next q.EndedAfter to receive each row once. The time is zero if q sets neither EndedAfter nor EndedBy.
 func (c *Client) ExportUsage(ctx context.Context, q api.UsageQuery, w io.Writer) (endedBy time.Time, err error) {
-	c.handOverTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
+	c.flushTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
 	err = c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r *transport.Download) (bool, error) {
 		endedBy, _ = time.Parse(time.RFC3339, r.Header.Get(api.HeaderEndedBy))
 		_, err := io.Copy(w, r)
@@ -148,7 +148,7 @@ func (c *Client) ImportUsage(ctx context.Context, in api.UsageImport) (api.Usage
 		}
 	}
 	if !in.DryRun { // later reports would add to the imported numbers
-		c.handOver(ctx, in.Policy)
+		c.flushKey(ctx, in.Policy)
 	}
 	return sendAndDecode[api.UsageImportResult](ctx, c, req)
 }

@@ -17,15 +17,15 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// wayIn takes single tokens from one key, without request ids or retries.
-type wayIn struct {
+// frontEnd takes single tokens from one key, without request ids or retries.
+type frontEnd struct {
 	name string
 	take func() error
 	used func() int64
 }
 
 // The node stays frozen or dead until every caller has had more answers, so a take that waited for it would fail.
-func TestNoWayInNoticesAFailedLeader(t *testing.T) {
+func TestNoFrontEndNoticesAFailedLeader(t *testing.T) {
 	t.Parallel()
 	redisAddrs := map[*node]string{}
 	c := startCluster(t, func(n *node) {
@@ -83,7 +83,7 @@ func TestNoWayInNoticesAFailedLeader(t *testing.T) {
 const plenty = 1_000_000
 
 // waysOverHTTP returns the ways that use a policy. Those with a single endpoint call n.
-func (c *cluster) waysOverHTTP(t *testing.T, n *node, shard uint32) (ways []wayIn) {
+func (c *cluster) waysOverHTTP(t *testing.T, n *node, shard uint32) (ways []frontEnd) {
 	cl, p := c.client(t), n.putPolicy(t, api.Policy{
 		Name: "ways", Limits: oneBucket(1, year, plenty), Check: &api.Check{Key: []string{api.KeyHeader + "X-Key"}},
 	})
@@ -102,18 +102,18 @@ func (c *cluster) waysOverHTTP(t *testing.T, n *node, shard uint32) (ways []wayI
 	} {
 		key := keyIn(shard, name)
 		used := func() int64 { return plenty - n.mustPeek(t, p.Name, key).Remaining }
-		ways = append(ways, wayIn{name, func() error { return take(key) }, used})
+		ways = append(ways, frontEnd{name, func() error { return take(key) }, used})
 	}
 	return ways
 }
 
-func redisWay(t *testing.T, addr string, shard uint32) wayIn {
+func redisWay(t *testing.T, addr string, shard uint32) frontEnd {
 	r := redis.NewClient(&redis.Options{Addr: addr, MaxRetries: -1, ReadTimeout: waitTimeout})
 	t.Cleanup(func() { r.Close() })
 	limiter, key := redis_rate.NewLimiter(r), strings.TrimPrefix(keyIn(shard, "rate:k"), "rate:")
 	limit := redis_rate.Limit{Rate: 1, Period: time.Hour, Burst: 100_000}
 	take := func() error { _, err := limiter.Allow(t.Context(), key, limit); return err }
-	return wayIn{"redis", take, func() int64 {
+	return frontEnd{"redis", take, func() int64 {
 		result, err := limiter.AllowN(t.Context(), key, limit, 0)
 		testutil.Must(t, err)
 		return int64(limit.Burst - result.Remaining)
@@ -121,7 +121,7 @@ func redisWay(t *testing.T, addr string, shard uint32) wayIn {
 }
 
 // envoyWay runs Envoy's service in front of the cluster. Its limit is small, so each user is used up in turn.
-func (c *cluster) envoyWay(t *testing.T, shard uint32) wayIn {
+func (c *cluster) envoyWay(t *testing.T, shard uint32) frontEnd {
 	_, addr := startRatelimit(t, "RLSTORE_ENDPOINTS="+c.endpoints(), "RLSTORE_TIMEOUT=1m")
 	wantHit(t, addr, 0, true)
 	const limit = 100
@@ -134,7 +134,7 @@ func (c *cluster) envoyWay(t *testing.T, shard uint32) wayIn {
 		}
 		return err
 	}
-	return wayIn{"envoy", take, func() int64 {
+	return frontEnd{"envoy", take, func() int64 {
 		used := calls.Load() / limit * limit
 		for left := int64(limit); ; left-- {
 			allowed, err := hit(addr, user(used/limit), 1)

@@ -186,5 +186,5 @@ func (n *node) remembers(t testing.TB, name string) bool {
 	t.Helper()
 	var id disk.NodeState
 	testutil.Must(t, json.Unmarshal([]byte(testutil.ReadFile(t, filepath.Join(n.Dir, "node.json"))), &id))
-	return slices.ContainsFunc(id.Members, func(m member.Member) bool { return m.ID.Name() == name })
+	return slices.ContainsFunc(id.Members, func(m member.Member) bool { return m.ID.NodeID() == name })
 }

@@ -172,7 +172,7 @@ func TestAStoppingNodeReturnsItsLeases(t *testing.T) {
 }
 
 // In mode auto, nodes lease a key when its takes have to queue.
-func TestABusyKeyIsLeasedAutomatically(t *testing.T) {
+func TestAHotKeyIsLeasedAutomatically(t *testing.T) {
 	c := sharedCluster(t)
 	const burst = 10_000_000
 	name := unique("auto")

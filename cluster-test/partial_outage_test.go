@@ -112,7 +112,7 @@ func startPartialOutage(t *testing.T) (o *partialOutage, doomed, healthy []*node
 	grant := map[string]any{"policy": o.policy, "key": o.key, "id": "first-grant", "amount": 77}
 	testutil.Must(t, n1.callWithRetry("POST", "/v1/credits", grant, nil))
 
-	holders := func(shard api.ShardStatus) (nodes []*node) {
+	assignedNodes := func(shard api.ShardStatus) (nodes []*node) {
 		for _, m := range shard.Members {
 			if slices.ContainsFunc(status.Shards[0].Members, func(c api.MemberStatus) bool { return c.ID == m.ID && c.Voter }) {
 				nodes = slices.Insert(nodes, 0, o.node(m.ID))
@@ -122,7 +122,7 @@ func startPartialOutage(t *testing.T) (o *partialOutage, doomed, healthy []*node
 		}
 		return nodes
 	}
-	return o, holders(status.Shards[1]), holders(status.Shards[2])
+	return o, assignedNodes(status.Shards[1]), assignedNodes(status.Shards[2])
 }
 
 // name returns a key or a policy name whose slot is in the dead shard, or in the other one.

@@ -81,9 +81,9 @@ func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 	c.killAll()
 	// Without an id for the mount, as on macOS, a kill counts as a loss of power.
 	mark := testutil.ReadFile(t, filepath.Join(c.nodes[0].Dir, "groups/001/wal/unsynced"))
-	isUnsure := strings.TrimSpace(mark) == "unknown"
+	mayHaveLostLog := strings.TrimSpace(mark) == "unknown"
 	c.nodes[0].start(t)
-	if isUnsure {
+	if mayHaveLostLog {
 		c.nodes[1].start(t)
 		waitForN3()
 	} else {
@@ -94,7 +94,7 @@ func TestWithFsyncIntervalOnlyAMajorityWithoutPowerLosesTakes(t *testing.T) {
 	c.waitBalanced(t)
 	c.nodes[2].wantLeft(t, p.Name, key, left)
 	afterKill := warnings()
-	testutil.Equal(t, "a node warns of a loss", afterKill > 0, isUnsure)
+	testutil.Equal(t, "a node warns of a loss", afterKill > 0, mayHaveLostLog)
 
 	t.Log("the leader's machine loses power")
 	before, leader := takeTwenty(), c.leader(t, 1)

@@ -12,7 +12,7 @@ import (
 )
 
 // The subtests run in order, on one cluster. sdk/outages_test.go has the plain cases.
-func TestFailureRulesDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
+func TestFallbacksDecideWhileTwoOfThreeNodesAreDown(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, nil)
 	survivor := c.nodes[0]

@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-func TestTheTableOfShardsShowsHoldersAndMoves(t *testing.T) {
+func TestTheTableOfShardsShowsAssignedNodesAndMoves(t *testing.T) {
 	c := api.Cluster{Shards: []api.ShardStatus{{
 		ID: 1, Leader: new("n1"), MovingFrom: []string{"n2"}, MovingTo: []string{"n4"},
 		Members: []api.MemberStatus{{ID: "n1", Voter: true}, {ID: "n2", Voter: true}, {ID: "n3", Voter: true}},

@@ -120,22 +120,22 @@ func testUpgrade(t *testing.T) {
 	for i := range 3 {
 		run(t, "kubectl", "run", fmt.Sprint("rlstore-", i), "--image=rlstore")
 	}
-	for i, c := range []struct{ ready, set, refusal string }{
+	for i, c := range []struct{ ready, set, rejection string }{
 		{ready: "True True True"},
-		{ready: "False True True", refusal: "not ready: rlstore-0. "},
-		{ready: "True False True", set: "replicas=5", refusal: "--set forceRevision=3"},
+		{ready: "False True True", rejection: "not ready: rlstore-0. "},
+		{ready: "True False True", set: "replicas=5", rejection: "--set forceRevision=3"},
 		{ready: "True False True", set: "forceRevision=3"},
-		{ready: "True False True", refusal: "not ready: rlstore-1. "}, // --reuse-values doesn't force it again
-		{ready: "True True False"},                                    // as after an upgrade to a wrong image
+		{ready: "True False True", rejection: "not ready: rlstore-1. "}, // --reuse-values doesn't force it again
+		{ready: "True True False"},                                      // as after an upgrade to a wrong image
 		{ready: "False False False"},
-		{ready: "True True True", set: "replicas=1,replicationFactor=3", refusal: "cluster remove rlstore-2"},
+		{ready: "True True True", set: "replicas=1,replicationFactor=3", rejection: "cluster remove rlstore-2"},
 	} {
 		for pod, ready := range strings.Fields(c.ready) {
 			setReady(t, fmt.Sprint("rlstore-", pod), ready)
 		}
 		out, err := exec.Command("helm", "upgrade", "rlstore", "helm/rlstore", "--reuse-values",
 			fmt.Sprintf("--set=image.tag=v%d,%s", i, c.set)).CombinedOutput()
-		if (err != nil) != (c.refusal != "") || !strings.Contains(string(out), c.refusal) {
+		if (err != nil) != (c.rejection != "") || !strings.Contains(string(out), c.rejection) {
 			t.Errorf("%+v: %v\n%s", c, err, out)
 		}
 	}

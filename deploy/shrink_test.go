@@ -21,13 +21,13 @@ func (r release) command(line string) *exec.Cmd {
 }
 
 // want runs a command, and checks the replicas afterwards. It must fail if there is a refusal, and print each part.
-func (r release) want(t *testing.T, replicas int, line string, refusal ...string) {
+func (r release) want(t *testing.T, replicas int, line string, rejection ...string) {
 	t.Helper()
 	out, err := r.command(line).CombinedOutput()
-	if (err != nil) != (refusal != nil) {
+	if (err != nil) != (rejection != nil) {
 		t.Fatalf("%s: %v\n%s", line, err, out)
 	}
-	for _, part := range refusal {
+	for _, part := range rejection {
 		if !strings.Contains(string(out), part) {
 			t.Errorf("%s doesn't say %q:\n%s", line, part, out)
 		}

@@ -153,7 +153,7 @@ func TestAwayFromLoopbackAnEdgeNeedsCertificatesAndAToken(t *testing.T) {
 	const local, all = "127.0.0.1:8201", ":8201"
 	for _, c := range []struct {
 		edge.Config
-		refusal string
+		rejection string
 	}{
 		{edge.Config{HTTPAddr: local, RedisAddr: "[::1]:6379"}, ""},
 		{edge.Config{HTTPAddr: all, Insecure: true}, ""},
@@ -165,7 +165,7 @@ func TestAwayFromLoopbackAnEdgeNeedsCertificatesAndAToken(t *testing.T) {
 		{edge.Config{HTTPAddr: "8201"}, "is not host:port"},
 	} {
 		err := c.Validate()
-		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+		if (err == nil) != (c.rejection == "") || err != nil && !strings.Contains(err.Error(), c.rejection) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

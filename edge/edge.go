@@ -31,8 +31,8 @@ import (
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/util/port"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/limiter/overload"
-	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/respapi"
 )
@@ -69,7 +69,7 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	e := &edge{Config: cfg, home: home, tasks: background.NewGroup(), registry: prometheus.NewRegistry()}
 	defer e.tasks.Close()
 	e.registry.MustRegister(logqueue.Collector(), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	e.limitConns = quota.LimitConns(e.registry, e.Logger)
+	e.limitConns = fairshare.LimitConns(e.registry, e.Logger)
 	e.overload = overload.NewMonitor(e.registry, e.Logger)
 	e.tasks.Go(func() { e.overload.Run(e.tasks.Context()) })
 	if err := e.openCertificates(); err != nil {
@@ -78,7 +78,7 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	e.notReady.Store(new("the cluster has not answered yet"))
 	e.tasks.Go(func() {
 		e.connect()
-		adapter.WatchAccess(e.tasks.Context(), home.Door(), e.setRefusal)
+		adapter.WatchAccess(e.tasks.Context(), home.Door(), e.setRejection)
 	})
 	e.tasks.Go(func() { poll.Every(e.tasks.Context(), refreshRulesEvery, home.Door().RefreshRules) })
 	return e.serve(ctx)
@@ -115,7 +115,7 @@ func (e *edge) connect() {
 			err = e.home.Door().CheckAccess(ctx)
 		}
 		if err == nil {
-			e.setRefusal(nil)
+			e.setRejection(nil)
 			return
 		}
 		wasRefused = wasRefused || !isOutage(err)
@@ -126,16 +126,16 @@ func (e *edge) connect() {
 	}
 }
 
-// setRefusal records why home refuses the edge, or that it accepts it.
-func (e *edge) setRefusal(refusal error) {
-	if refusal == nil {
+// setRejection records why home refuses the edge, or that it accepts it.
+func (e *edge) setRejection(rejection error) {
+	if rejection == nil {
 		e.notReady.Store(nil)
 		e.Logger.Info("ready")
 		return
 	}
 	e.isOutage.Store(false)
-	e.notReady.Store(new(refusal.Error()))
-	e.Logger.Error("not ready", "error", refusal)
+	e.notReady.Store(new(rejection.Error()))
+	e.Logger.Error("not ready", "error", rejection)
 }
 
 // ready stays true while home is unreachable, because leases and failure rules then decide.
@@ -164,9 +164,9 @@ func (e *edge) withTLS(l net.Listener) net.Listener {
 func (e *edge) serve(ctx context.Context) error {
 	g := e.newGuard()
 	e.registry.MustRegister(g.Collectors()...)
-	d := &door{
+	d := &entryPoint{
 		edge: e, home: e.home.Door(), policies: newPolicies(e.home, e.tasks),
-		inFlight: quota.NewBudget(quota.TotalBytes),
+		inFlight: fairshare.NewBudget(fairshare.TotalBytes),
 		recorder: activity.NewRecorder(activity.Config{
 			Registerer: e.registry, OnlyMetrics: true,
 			LimitSet: func(string) (*policy.Set, bool) { return nil, false },
@@ -187,12 +187,12 @@ func (e *edge) serve(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	attrs := []any{"http", listener.Addr().String()}
 	if e.RedisAddr != "" {
-		redis := &respapi.Server{Guard: g, Store: adapter.DoFunc(d.decide), Logger: e.Logger, Refusals: respapi.NewRefusals()}
+		redis := &respapi.Server{Guard: g, Store: adapter.DoFunc(d.decide), Logger: e.Logger, Rejections: respapi.NewRejections()}
 		if redis.Listener, err = e.listen("redis", e.RedisAddr); err != nil {
 			return err
 		}
 		redis.Listener = e.withTLS(respapi.ReadAhead(redis.Listener))
-		e.registry.MustRegister(redis.Refusals)
+		e.registry.MustRegister(redis.Rejections)
 		attrs = append(attrs, "redis", redis.Listener.Addr().String())
 		group.Go(func() error { redis.Serve(ctx); return nil })
 	}

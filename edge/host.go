@@ -15,7 +15,7 @@ const routeAdvice = " on an edge, which only decides takes; " +
 	"use the cluster for everything else, and for the Go client and the command line. " + httpapi.HowToTake
 
 // WithTimeout sets a deadline only if the caller asks for one. The client has its own timeout.
-func (*door) WithTimeout(r *httpapi.Request, timeout time.Duration) (context.Context, context.CancelFunc) {
+func (*entryPoint) WithTimeout(r *httpapi.Request, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if r.Header[api.HeaderTimeout] == nil {
 		return r.Context(), func() {}
 	}
@@ -24,12 +24,12 @@ func (*door) WithTimeout(r *httpapi.Request, timeout time.Duration) (context.Con
 
 // ReadOperations accepts only JSON, because an edge couldn't recognize the retries of a session. Callers don't take
 // turns, because they all have the same token.
-func (*door) ReadOperations(r *httpapi.Request, v any, optional bool) (*wire.Batch, error) {
+func (*entryPoint) ReadOperations(r *httpapi.Request, v any, optional bool) (*wire.Batch, error) {
 	return nil, r.ReadJSON(v, optional)
 }
 
 // CheckSettings lets a check fail open without a take, because only its policy could say what its key is.
-func (d *door) CheckSettings(r *httpapi.Request, name string) (api.HTTPSettings, error) {
+func (d *entryPoint) CheckSettings(r *httpapi.Request, name string) (api.HTTPSettings, error) {
 	settings, err := d.PolicyHTTP(r.Context(), name, 0)
 	if err == errOutage && d.home.AssumesOpen(name) {
 		d.recorder.FailedOpen(name)
@@ -38,13 +38,13 @@ func (d *door) CheckSettings(r *httpapi.Request, name string) (api.HTTPSettings,
 	return settings, err
 }
 
-func (*door) LimitSet(string) (*policy.Set, bool) { return nil, false }
+func (*entryPoint) LimitSet(string) (*policy.Set, bool) { return nil, false }
 
-func (d *door) PeekHeld(r *httpapi.Request, body any, afterMS uint32) (any, error) {
+func (d *entryPoint) PeekHeld(r *httpapi.Request, body any, afterMS uint32) (any, error) {
 	return d.home.PeekHeld(r.Context(), body, int64(afterMS))
 }
 
-func (d *door) ListCredits(w http.ResponseWriter, r *httpapi.Request) error {
+func (d *entryPoint) ListCredits(w http.ResponseWriter, r *httpapi.Request) error {
 	if params := r.URL.Query(); params.Get("policy") != "" && !params.Has("key") {
 		return errOneKey
 	}
@@ -63,11 +63,11 @@ var errOneKey = api.NewProblem(api.InvalidRequest,
 	"an edge lists only the credits of one key; set key, or ask the cluster")
 
 // ReadyInOutage stands in for ready with FailOpen, so it must still stop a rollout with a wrong token or CA.
-func (d *door) ReadyInOutage() []api.ReadinessCheck {
+func (d *entryPoint) ReadyInOutage() []api.ReadinessCheck {
 	if len(d.edge.FailOpen) == 0 || d.edge.isOutage.Load() {
 		return nil
 	}
 	return d.edge.ready()
 }
 
-func (*door) ExplainNoLeader() string { return "" }
+func (*entryPoint) ExplainNoLeader() string { return "" }

@@ -20,21 +20,21 @@ import (
 // Restoring a backup takes two steps. First, its chunks are appended to each shard's log, where they have no
 // effect yet. Then one entry, made by [EncodeRestoreEnd], replaces all buckets. From format 4 on, the time in between
 // counts. Restore ids increase, and a newer restore discards the chunks of an older one.
-func EncodeRestoreChunk(stamp, id uint64, number int, chunk []byte) []byte {
+func EncodeRestoreChunk(timestamp, id uint64, number int, chunk []byte) []byte {
 	e := header.Begin(make([]byte, 0, header.Size+16+len(chunk)), kindRestoreChunk)
 	e = binary.AppendUvarint(e, id)
 	e = binary.AppendUvarint(e, uint64(number))
 	e = append(e, chunk...)
-	return header.Seal(e, stamp)
+	return header.Seal(e, timestamp)
 }
 
 // EncodeRestoreEnd returns an entry that ends a restore. If replace is true, its chunks become the state of the
 // shard.
-func EncodeRestoreEnd(stamp, id uint64, replace bool) []byte {
+func EncodeRestoreEnd(timestamp, id uint64, replace bool) []byte {
 	e := header.Begin(nil, kindRestoreEnd)
 	e = binary.AppendUvarint(e, id)
 	e = append(e, codec.FlagIf(replace, 1))
-	return header.Seal(e, stamp)
+	return header.Seal(e, timestamp)
 }
 
 // pendingRestore is a restore from a backup that hasn't ended.
@@ -77,8 +77,8 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 	clear(facts.Cursors[:])
 
 	sr := snapshotReader{state: m.newState()}
-	start := facts.Now().ShiftTo(facts.Stamp - timeSince(chunks, &facts))
-	sr.state.store.Stamp = start.Stamp
+	start := facts.Now().ShiftTo(facts.Timestamp - timeSince(chunks, &facts))
+	sr.state.store.Timestamp = start.Timestamp
 	for _, chunk := range chunks {
 		if err := sr.readChunk(chunk, start.Wall); err != nil {
 			return err
@@ -89,7 +89,7 @@ func (m *Machine) applyRestoreEnd(body []byte) error {
 	st.store.Facts, st.webhook, st.restore = facts, m.webhook, pendingRestore{}
 	sr.keepOutbox(m.outbox)
 	if formats.ErasedSpans.In(facts.Format) {
-		st.books.Erased = st.books.Erased.RestoredAt(facts.Now().Wall)
+		st.accounting.Erased = st.accounting.Erased.RestoredAt(facts.Now().Wall)
 	}
 	st.upgrade()
 	m.state = *st
@@ -101,7 +101,7 @@ func timeSince(chunks [][]byte, shard *store.Facts) uint64 {
 	if !formats.TimelyRestores.In(shard.Format) {
 		return 0
 	}
-	since := shard.Stamp // cluster time has no earlier moments
+	since := shard.Timestamp // cluster time has no earlier moments
 	for _, chunk := range chunks {
 		if _, saved, err := openChunk(chunk); err == nil { // readChunk reports the error
 			since = min(since, uint64(max(0, shard.Now().Wall-saved)))
@@ -124,7 +124,7 @@ func openChunk(chunk []byte) (in *snapshot.Reader, wall int64, err error) {
 	if err != nil || typ != recMeta {
 		return nil, 0, errors.Join(err, errors.New("a chunk doesn't begin with its time"))
 	}
-	facts := store.Facts{Stamp: h.TimeNS}
+	facts := store.Facts{Timestamp: h.TimeNS}
 	err = readMeta(codec.NewReader(meta), &facts)
 	return in, facts.Now().Wall, err
 }
@@ -139,6 +139,6 @@ func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	sr.backupAge = uint64(max(0, wall-saved))
 	sr.format = uint8(in.Header().Version)
 	sr.store = store.Reader{Store: sr.state.store}
-	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.store.Stamp, Merge: true, Format: sr.format}
+	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: sr.state.store.Timestamp, Merge: true, Format: sr.format}
 	return in.Each(sr.readRecord)
 }

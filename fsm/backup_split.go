@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/algorithm"
-	"github.com/rlstore/rlstore/fsm/books"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
@@ -36,7 +36,7 @@ const chunkBytes = 256 << 10
 //     spent.
 //   - Of the overflow buckets with the same number that a shard gets, the emptiest counts.
 //   - Rows of usage stay as they are. Those for overflow are added up in one shard.
-//   - Every shard learns which time the restore erases; see erased.go in package books.
+//   - Every shard learns which time the restore erases; see erased.go in package accounting.
 func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk []byte) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -44,10 +44,10 @@ func (m *Machine) Split(routes *[api.Slots]uint32, send func(shard uint32, chunk
 	for shard := range to.chunks {
 		to.chunks[shard] = to.newChunk()
 	}
-	erased := m.books.ErasedBetween(m.store.Now().Wall, books.UntilRestored)
+	erased := m.accounting.ErasedBetween(m.store.Now().Wall, accounting.UntilRestored)
 	for _, shard := range routes {
-		to.chunks[shard].books.Erased = erased
-		to.chunks[shard].books.Inherited = m.books.Inherited.With(m.store.Secret)
+		to.chunks[shard].accounting.Erased = erased
+		to.chunks[shard].accounting.Inherited = m.accounting.Inherited.With(m.store.Secret)
 	}
 	if err := m.divide(routes, to); err != nil {
 		return err
@@ -76,7 +76,7 @@ type chunk struct {
 // newChunk returns an empty chunk with the same format and time as the source.
 func (to *backupHeirs) newChunk() chunk {
 	from, m := to.from.store, New(0, Options{})
-	m.store.Facts = store.Facts{Format: from.Format, Stamp: from.Stamp, WallOffset: from.WallOffset}
+	m.store.Facts = store.Facts{Format: from.Format, Timestamp: from.Timestamp, WallOffset: from.WallOffset}
 	m.store.TagsOverflowed = from.TagsOverflowed
 	return chunk{Machine: m}
 }
@@ -117,14 +117,14 @@ func (to *backupHeirs) bringToPresent(shelf store.Shelf, b *bucket.Bucket) {
 	from := to.from.store
 	switch {
 	case b.Set.IsTally:
-		b.At.Stamp = from.Stamp
+		b.At.Timestamp = from.Timestamp
 	case shelf == store.Parked:
 		b.Advance(from.Now())
 	default:
 		from.Advance(b, from.Now())
 		for i := range b.Set.Limits {
 			if l := &b.Set.Limits[i]; l.Algorithm == algorithm.WeightedWindow {
-				l.MergeWeighted(&b.Levels[i], b.At.Stamp)
+				l.MergeWeighted(&b.Levels[i], b.At.Timestamp)
 			}
 		}
 	}
@@ -159,8 +159,8 @@ func (to *backupHeirs) takeHold(shard uint32, old *bucket.Hold) error {
 	}
 	c, h := &to.chunks[shard], *old
 	h.Set = c.adopt(old.Set)
-	h.Expires = max(h.Expires, from.Stamp)
-	h.CreatedAt = from.Stamp - ageInBackup(old, from.Stamp) // may be before cluster time began
+	h.Expires = max(h.Expires, from.Timestamp)
+	h.CreatedAt = from.Timestamp - ageInBackup(old, from.Timestamp) // may be before cluster time began
 	c.store.AddHold(&h)
 	if h.Role == holds.Lease && store.IsOverflowKey(h.Key) { // the buckets of all shards are merged
 		c.store.EndLease(&h)
@@ -202,7 +202,7 @@ func (to *backupHeirs) flushIfFull(shard uint32) error {
 func (to *backupHeirs) flush(shard uint32) error {
 	c := to.chunks[shard]
 	records := c.store.Len() + c.ledger.Len() + c.outbox.Backlog().Len
-	if records+c.store.Holds.Len()+c.decider.Settled.Len()+len(c.books.Erased) == 0 {
+	if records+c.store.Holds.Len()+c.decider.Settled.Len()+len(c.accounting.Erased) == 0 {
 		return nil
 	}
 	to.chunks[shard] = to.newChunk()

@@ -19,7 +19,7 @@ import (
 // restoreBackup restores m into a new cluster, and returns a rig for each shard, indexed by shard number. The
 // cluster's time starts at stamp, and its time of day is wall. To simulate failures, it randomly repeats
 // chunks and restarts replicas.
-func restoreBackup(t testing.TB, rng *rand.Rand, m *Machine, shards int, stamp uint64, wall int64) []*rig {
+func restoreBackup(t testing.TB, rng *rand.Rand, m *Machine, shards int, timestamp uint64, wall int64) []*rig {
 	t.Helper()
 	slots := api.EvenSlotMap(uint32(shards))
 	table := must(slots.Table())
@@ -27,18 +27,18 @@ func restoreBackup(t testing.TB, rng *rand.Rand, m *Machine, shards int, stamp u
 	rigs := make([]*rig, shards+1)
 	for i := 1; i <= shards; i++ {
 		rigs[i] = &rig{t: t, m: New(uint32(i), Options{})}
-		own := EncodeSlots(stamp, 1, slots.Ranges)
+		own := EncodeSlots(timestamp, 1, slots.Ranges)
 		header.SetFormat(own, header.Newest)
 		rigs[i].apply(own)
-		rigs[i].applyOp(stamp, testSet("old", 1, 1, maxPer, 5), take(keyIn(table, i), 1)) // to be replaced
-		rigs[i].apply(EncodeRestoreChunk(stamp, id, 0, nil))
+		rigs[i].applyOp(timestamp, testSet("old", 1, 1, maxPer, 5), take(keyIn(table, i), 1)) // to be replaced
+		rigs[i].apply(EncodeRestoreChunk(timestamp, id, 0, nil))
 	}
 	chunks := make([]int, shards+1)
 	err := m.Split(table, func(shard uint32, chunk []byte) error {
 		chunks[shard]++
 		for range 1 + rng.IntN(2) {
-			stamp += rng.Uint64N(100 * second)
-			rigs[shard].apply(EncodeRestoreChunk(stamp, id, chunks[shard], chunk))
+			timestamp += rng.Uint64N(100 * second)
+			rigs[shard].apply(EncodeRestoreChunk(timestamp, id, chunks[shard], chunk))
 		}
 		if rng.IntN(2) == 0 {
 			rigs[shard].m = cloneMachine(t, rigs[shard].m)
@@ -50,7 +50,7 @@ func restoreBackup(t testing.TB, rng *rand.Rand, m *Machine, shards int, stamp u
 		if got := r.m.Stats().RestoreChunks; got != chunks[i+1] {
 			t.Fatalf("shard %d has %d of %d chunks", i+1, got, chunks[i+1])
 		}
-		for _, entry := range [][]byte{EncodeClock(stamp, wall), EncodeRestoreEnd(stamp, id, true)} {
+		for _, entry := range [][]byte{EncodeClock(timestamp, wall), EncodeRestoreEnd(timestamp, id, true)} {
 			r.apply(entry)
 			if got := r.m.NewestCatalogRevision(); got < id {
 				t.Fatalf("got revision %d, so a recovered catalog could reuse the restore id %d", got, id)

@@ -25,7 +25,7 @@ type account struct {
 func listUsage(s *policy.Set, rigs ...*rig) map[account]int64 {
 	all := map[account]int64{}
 	for _, r := range rigs {
-		reader := r.m.ReadUsage(s, "", r.m.store.Stamp)
+		reader := r.m.ReadUsage(s, "", r.m.store.Timestamp)
 		for rows, ok := reader.Next(); ok; rows, ok = reader.Next() {
 			for _, u := range rows {
 				all[account{u.Key, u.Start}] += u.Used

@@ -111,7 +111,7 @@ func (s *shop) restore(saved *Machine, shards int) {
 	testutil.Must(s.t, saved.PassTime(nil, wall))
 	rigs := restoreBackup(s.t, rand.New(rand.NewPCG(1, 2)), saved, shards, s.now, wall)
 	s.rig = rigs[must(api.EvenSlotMap(uint32(shards)).Table())[api.Slot("k")]]
-	s.now = s.m.store.Stamp
+	s.now = s.m.store.Timestamp
 }
 
 // wantBill compares all rows except those of the limit "hour", as "key first-day: used", in order.

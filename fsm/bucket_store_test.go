@@ -15,7 +15,7 @@ import (
 func TestACorruptBucketIsReplaced(t *testing.T) {
 	set := testSet("p", 1, 1, second, 5)
 	const key = "k"
-	const offStamp, offWords, levels = 4, 13, 15 + len(key) // see table.Record
+	const offTimestamp, offWords, levels = 4, 13, 15 + len(key) // see table.Record
 	put32, put64 := binary.LittleEndian.PutUint32, binary.LittleEndian.PutUint64
 	for _, tt := range []struct {
 		name   string
@@ -24,7 +24,7 @@ func TestACorruptBucketIsReplaced(t *testing.T) {
 	}{
 		{"an unknown set", func(r []byte) { put32(r, 99) }, "bad_set"},
 		{"a size that doesn't match the set", func(r []byte) { r[offWords] = 5 << 4 }, "bad_set"},
-		{"a stamp ahead of the log", func(r []byte) { put64(r[offStamp:], 1<<40) }, "future_stamp"},
+		{"a stamp ahead of the log", func(r []byte) { put64(r[offTimestamp:], 1<<40) }, "future_stamp"},
 		{"more tokens than the burst", func(r []byte) { put64(r[levels:], 6) }, "bad_tokens"},
 		{"too large a debt", func(r []byte) { put64(r[levels:], 1<<63) }, "bad_tokens"},
 		{"a whole token in the fraction", func(r []byte) { put64(r[levels+8:], second) }, "bad_fraction"},

@@ -45,9 +45,9 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 	for name, batch := range quotaFillers {
 		t.Run(name, func(t *testing.T) {
 			r := newRigWithOptions(t, Options{CallerMemory: total})
-			send := func(caller uint64, stamp uint64, b *wire.Batch) wire.Result {
+			send := func(caller uint64, timestamp uint64, b *wire.Batch) wire.Result {
 				b.CallerID = caller
-				res, _ := r.applyBatch(stamp, b, set)
+				res, _ := r.applyBatch(timestamp, b, set)
 				return res[0]
 			}
 			first := quotaFillers["request ids"](0)
@@ -73,7 +73,7 @@ func TestACallerOverItsQuotaDoesNotAffectOthers(t *testing.T) {
 				}
 			}
 			for range 2 { // the first tick settles the reservations, and the second forgets them
-				r.apply(EncodeTick(r.m.store.Stamp + retries.SessionWindow))
+				r.apply(EncodeTick(r.m.store.Timestamp + retries.SessionWindow))
 			}
 			if used := r.m.callerMemory.Used(); used != 0 {
 				t.Errorf("%d bytes are still used after everything has expired", used)

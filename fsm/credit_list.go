@@ -52,7 +52,7 @@ func (m *Machine) appendCredits(list *api.CreditList, p *policy.Set, q CreditQue
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 
-	at := store.MomentAt(max(now, m.store.Stamp), m.store.WallOffset)
+	at := store.MomentAt(max(now, m.store.Timestamp), m.store.WallOffset)
 	for _, pooled := range [...]bool{false, true} {
 		account, keys := ledger.Account{Policy: p.Policy, Pooled: pooled}, []string{q.Key}
 		switch {
@@ -84,13 +84,13 @@ func (st *state) debtOf(k ledger.Key, w *ledger.Wallet, p *policy.Set, at algori
 		return w.Debt()
 	}
 	var b bucket.Bucket
-	st.books.View(&b, e, k.Name, k.Hash)
+	st.accounting.View(&b, e, k.Name, k.Hash)
 	if !b.Credits.Open {
 		return w.Debt()
 	}
 	if windows := b.Set.Limits[b.Set.CreditLimit].Calendar(); windows.Count(b.At.Wall, at.Wall) > 0 { // the shard was idle
 		b.Refill(at)
-		st.books.AttachCredits(&b)
+		st.accounting.AttachCredits(&b)
 	}
 	return b.Credits.Debt
 }

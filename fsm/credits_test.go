@@ -94,7 +94,7 @@ func (s *customers) step(apply func(entry []byte) []byte) {
 // totals are sums over all keys of a policy.
 type totals struct{ used, fromCredits, spent, remaining, balance, debt, grants int64 }
 
-func booksOf(set *policy.Set, machines ...*Machine) (b totals) {
+func accountsOf(set *policy.Set, machines ...*Machine) (b totals) {
 	for _, m := range machines {
 		for stripe := range UsageStripes {
 			list := m.ReadCredits(set, "", 0, stripe)
@@ -103,7 +103,7 @@ func booksOf(set *policy.Set, machines ...*Machine) (b totals) {
 				b.spent, b.remaining, b.grants = b.spent+g.Spent, b.remaining+max(0, g.Remaining), b.grants+1
 			}
 		}
-		reader := m.ReadUsage(set, "", m.store.Stamp)
+		reader := m.ReadUsage(set, "", m.store.Timestamp)
 		for rows, ok := reader.Next(); ok; rows, ok = reader.Next() {
 			for _, u := range rows {
 				if u.LimitName == "day" {
@@ -138,7 +138,7 @@ func TestEveryServedTokenIsPaidOrOwed(t *testing.T) {
 			testutil.Equal(t, "the replicas are equal", bytes.Equal(takeSnapshot(t, r.m), takeSnapshot(t, restarted.m)), true)
 			testutil.Equal(t, "memory", restarted.m.Stats().BucketMemory, r.m.Stats().BucketMemory)
 
-			org, users := booksOf(s.org, r.m), booksOf(s.user, r.m)
+			org, users := accountsOf(s.org, r.m), accountsOf(s.user, r.m)
 			if org.used != org.spent+org.debt || org.used != users.used || org.balance != org.remaining ||
 				org.fromCredits != org.spent {
 				t.Fatalf("round %d, entry %d: the organizations have %+v, and their users %+v", round, r.index, org, users)
@@ -155,18 +155,18 @@ func TestCreditsSurviveARestoreAndAForkButNotAPurge(t *testing.T) {
 	for i := range 1000 { // more than fit into a chunk
 		r.applyBatch(s.now, batchOf(grantOp("regular", fmt.Sprint(strings.Repeat("x", 250), i), 2), take("regular", 2)), s.org)
 	}
-	want := booksOf(s.org, r.m)
+	want := accountsOf(s.org, r.m)
 
 	restored := restoreBackup(t, s.Rand, r.m, 2, 0, int64(s.now))
-	testutil.Equal(t, "after a restore", booksOf(s.org, restored[1].m, restored[2].m), want)
+	testutil.Equal(t, "after a restore", accountsOf(s.org, restored[1].m, restored[2].m), want)
 
 	slot := api.Slot("{1}")
 	r.apply(EncodeFork(s.now, Fork{Version: 2, Child: 9, From: slot, To: slot}))
-	testutil.Equal(t, "after a fork", booksOf(s.org, r.m, r.last.Forked.Machine), want)
-	testutil.Equal(t, "the child has grants", booksOf(s.org, r.last.Forked.Machine).grants > 0, true)
+	testutil.Equal(t, "after a fork", accountsOf(s.org, r.m, r.last.Forked.Machine), want)
+	testutil.Equal(t, "the child has grants", accountsOf(s.org, r.last.Forked.Machine).grants > 0, true)
 
 	r.apply(EncodePurge(s.now, "org", 1))
-	testutil.Equal(t, "after a purge", booksOf(s.org, r.m), totals{})
+	testutil.Equal(t, "after a purge", accountsOf(s.org, r.m), totals{})
 	testutil.Equal(t, "its memory", r.m.PolicyMemory()["org"], 0)
 }
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/ledger"
@@ -39,7 +39,7 @@ func (st *state) divide(routes *[api.Slots]uint32, to heirs) error {
 			return err
 		}
 	}
-	shardOf := func(a ledger.Account, key string) uint32 { return routes[books.SlotOf(a, key)] }
+	shardOf := func(a ledger.Account, key string) uint32 { return routes[accounting.SlotOf(a, key)] }
 	if err := to.takeLedger(shardOf); err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (r *recordRouter) shardsOf(s *bucket.Set, key string) []uint32 {
 	}
 	_, slot := s.KeyHashAndSlot(key)
 	if int(s.ID) < len(r.hidden) && r.hidden[s.ID] != nil { // see [Machine.Footprints] for newer sets
-		slot = books.SlotOf(*r.hidden[s.ID], key)
+		slot = accounting.SlotOf(*r.hidden[s.ID], key)
 	}
 	return r.routes[slot : slot+1]
 }

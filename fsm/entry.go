@@ -159,7 +159,7 @@ func (w *EntryWriter) Ops() int { return w.ops }
 
 // Seal returns the entry with its stamp. The caller owns it. At least one batch must have been
 // added.
-func (w *EntryWriter) Seal(stamp uint64) []byte {
+func (w *EntryWriter) Seal(timestamp uint64) []byte {
 	kind := uint8(kindOps)
 	if w.mustSync {
 		kind = kindSyncedOps
@@ -168,12 +168,12 @@ func (w *EntryWriter) Seal(stamp uint64) []byte {
 	e = binary.AppendUvarint(e, uint64(len(w.index)))
 	e = append(e, w.sets...)
 	e = append(e, w.batches...)
-	return header.Seal(e, stamp)
+	return header.Seal(e, timestamp)
 }
 
 // EncodeSlots returns an entry that sets which slots the shard owns. The shard ignores ranges that belong to
 // other shards. version is the slot map's version.
-func EncodeSlots(stamp, version uint64, ranges []api.SlotRange) []byte {
+func EncodeSlots(timestamp, version uint64, ranges []api.SlotRange) []byte {
 	e := header.Begin(nil, kindSlots)
 	e = binary.AppendUvarint(e, version)
 	e = binary.AppendUvarint(e, uint64(len(ranges)))
@@ -182,29 +182,31 @@ func EncodeSlots(stamp, version uint64, ranges []api.SlotRange) []byte {
 		e = binary.LittleEndian.AppendUint16(e, r.To)
 		e = binary.LittleEndian.AppendUint32(e, r.Shard)
 	}
-	return header.Seal(e, stamp)
+	return header.Seal(e, timestamp)
 }
 
 // EncodeTick returns an entry that has only a stamp.
-func EncodeTick(stamp uint64) []byte {
-	return header.Seal(header.Begin(nil, kindTick), stamp)
+func EncodeTick(timestamp uint64) []byte {
+	return header.Seal(header.Begin(nil, kindTick), timestamp)
 }
 
 const maxWallOffset = 1<<62 - 1 // so that its sum with a stamp fits in 64 bits
 
 // EncodeClock returns an entry that sets the time of day to wall, in nanoseconds since
 // 1970.
-func EncodeClock(stamp uint64, wall int64) []byte { return encodeTimeOfDay(kindClock, stamp, wall) }
+func EncodeClock(timestamp uint64, wall int64) []byte {
+	return encodeTimeOfDay(kindClock, timestamp, wall)
+}
 
 // EncodeGap is like [EncodeClock], but also says that the log lacks whatever happened between its last entry and wall.
 // Receipts and leases from that time then count as erased.
-func EncodeGap(stamp uint64, wall int64) []byte { return encodeTimeOfDay(kindGap, stamp, wall) }
+func EncodeGap(timestamp uint64, wall int64) []byte { return encodeTimeOfDay(kindGap, timestamp, wall) }
 
-func encodeTimeOfDay(kind uint8, stamp uint64, wall int64) []byte {
-	offset := algorithm.ClampWall(wall) - int64(min(stamp, calendar.MaxTime))
+func encodeTimeOfDay(kind uint8, timestamp uint64, wall int64) []byte {
+	offset := algorithm.ClampWall(wall) - int64(min(timestamp, calendar.MaxTime))
 	e := header.Begin(nil, kind)
 	e = binary.LittleEndian.AppendUint64(e, uint64(min(max(offset, -maxWallOffset), maxWallOffset)))
-	return header.Seal(e, stamp)
+	return header.Seal(e, timestamp)
 }
 
 // MaxMemoryLimit is the highest limit on bucket memory. Its product with a number of slots fits in 64 bits.
@@ -212,8 +214,8 @@ const MaxMemoryLimit = 1 << 51
 
 // EncodeMemoryLimit returns an entry that limits the cluster's bucket memory, in bytes.
 // 0 means no limit.
-func EncodeMemoryLimit(stamp uint64, limit int64) []byte {
+func EncodeMemoryLimit(timestamp uint64, limit int64) []byte {
 	e := header.Begin(nil, kindMemoryLimit)
 	e = binary.AppendUvarint(e, uint64(min(max(limit, 0), MaxMemoryLimit)))
-	return header.Seal(e, stamp)
+	return header.Seal(e, timestamp)
 }

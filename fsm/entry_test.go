@@ -92,8 +92,8 @@ func TestTheEntryWriterKeepsEqualSetsOnce(t *testing.T) {
 		if n := w.Size() - len(e); n < 0 || n > 3 {
 			t.Fatalf("Size is %d, the entry has %d bytes", w.Size(), len(e))
 		}
-		if _, stamp, _, err := header.Open(e); err != nil || stamp != 42 {
-			t.Fatalf("got stamp %d and error %v, want stamp 42", stamp, err)
+		if _, timestamp, _, err := header.Open(e); err != nil || timestamp != 42 {
+			t.Fatalf("got stamp %d and error %v, want stamp 42", timestamp, err)
 		}
 		keep := bytes.Clone(e)
 		w.Reset()

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
@@ -81,7 +81,7 @@ func (c *census) countStripe(st *state, stripe int) {
 		}
 	}
 	st.ledger.Sizes(stripe, func(a ledger.Account, key string, bytes int) {
-		c.tallyOf(a.Policy, c.router.routes[books.SlotOf(a, key)]).add(key, bytes)
+		c.tallyOf(a.Policy, c.router.routes[accounting.SlotOf(a, key)]).add(key, bytes)
 	})
 }
 

@@ -38,7 +38,7 @@ type Forked struct {
 }
 
 // EncodeFork returns the entry for a fork. It needs format 4.
-func EncodeFork(stamp uint64, f Fork) []byte {
+func EncodeFork(timestamp uint64, f Fork) []byte {
 	e := header.Begin(nil, kindFork)
 	limit := uint64(min(f.MemoryLimit, MaxMemoryLimit))
 	for _, n := range [...]uint64{f.Version, uint64(f.Child), uint64(f.From), uint64(f.To), limit} {
@@ -47,7 +47,7 @@ func EncodeFork(stamp uint64, f Fork) []byte {
 	for _, founder := range f.Founders {
 		e = codec.AppendString(e, founder)
 	}
-	return header.Seal(e, stamp)
+	return header.Seal(e, timestamp)
 }
 
 func decodeFork(body []byte) (f Fork, err error) {
@@ -112,7 +112,7 @@ func (m *Machine) newChild(f *Fork) *Machine {
 	child := New(f.Child, options)
 	child.store.Facts, child.store.TagsOverflowed = m.store.Facts, m.store.TagsOverflowed
 	child.store.MemoryLimit = f.MemoryLimit
-	child.books.Erased, child.books.Inherited = m.books.Erased, m.books.Inherited
+	child.accounting.Erased, child.accounting.Inherited = m.accounting.Erased, m.accounting.Inherited
 	child.restore = pendingRestore{m.restore.id, slices.Clone(m.restore.chunks)}
 	child.webhook = WebhookState{Revision: m.webhook.Revision, Seed: m.webhook.Seed} // the parent reports the drops
 	return child
@@ -165,7 +165,7 @@ func (f forkHeirs) takeHold(side uint32, h *bucket.Hold) error {
 	moved := *h
 	moved.Set, _ = f.child.store.Sets.Adopt(h.Set)
 	f.child.store.AddHold(&moved)
-	f.parent.books.HandOver(&moved, f.child.books)
+	f.parent.accounting.MoveHold(&moved, f.child.accounting)
 	return nil
 }
 

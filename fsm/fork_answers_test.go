@@ -253,8 +253,8 @@ func TestClosedSessionsAreNeverChargedAgain(t *testing.T) {
 	}
 
 	r := f[f.owner(0)]
-	isRefused := func(stamp uint64, session int) bool {
-		results, _ := r.applyBatch(stamp, numbered(batchOf(take(keys[0], 1)), "", session, 2), set)
+	isRefused := func(timestamp uint64, session int) bool {
+		results, _ := r.applyBatch(timestamp, numbered(batchOf(take(keys[0], 1)), "", session, 2), set)
 		return results[0].Code == api.SessionStale
 	}
 	testutil.Equal(t, "an old session is closed", isRefused(0, 2), true)

@@ -80,7 +80,7 @@ func TestReplicasAndTheOracleAgreeAcrossForks(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range testutil.SoakRounds(3, 9) {
 		log, format := newLogMaker(seed+round, []int{4, 20, 300}[(round+round/3)%3]), header.Newest
-		if log.noBooks = round%3 != 1; round%3 == 0 {
+		if log.noAccounts = round%3 != 1; round%3 == 0 {
 			format = 4
 		}
 		log.format5, log.format8 = format >= 5, format >= 8

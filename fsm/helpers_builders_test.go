@@ -64,10 +64,10 @@ func takesOf(n int, cost int64, key func(i int) string) *wire.Batch {
 	return b
 }
 
-func entryOf(stamp uint64, b *wire.Batch, sets ...*policy.Set) []byte {
+func entryOf(timestamp uint64, b *wire.Batch, sets ...*policy.Set) []byte {
 	var w EntryWriter
 	w.Add(b, sets)
-	return w.Seal(stamp)
+	return w.Seal(timestamp)
 }
 
 // ownAllSlots returns an entry that assigns every slot to the test shard, and raises its format.

@@ -16,19 +16,19 @@ import (
 // request ids, sessions, atomic batches, jumps of time, changes of slots, and invalid limits.
 type logMaker struct {
 	*rand.Rand
-	now      uint64
-	revision uint64
-	sets     []*policy.Set
-	keys     int
-	large    bool // numbers near their bounds
-	format3  bool // billing, blocks, actions and shadow limits
-	format4  bool // with format3: meters, receipts, late reports, unblocks and purges
-	noBooks  bool // no keep, meters or receipts, because the oracle believes those policies
-	format5  bool // with format4: recalls, skips, and a key's billing day often moves, also by a plan
-	format8  bool // with format5: first-use windows, and syncs with costs
-	format9  bool // with format8: named keys
-	seqs     [4]uint64
-	w        EntryWriter
+	now        uint64
+	revision   uint64
+	sets       []*policy.Set
+	keys       int
+	large      bool // numbers near their bounds
+	format3    bool // billing, blocks, actions and shadow limits
+	format4    bool // with format3: meters, receipts, late reports, unblocks and purges
+	noAccounts bool // no keep, meters or receipts, because the oracle believes those policies
+	format5    bool // with format4: recalls, skips, and a key's billing day often moves, also by a plan
+	format8    bool // with format5: first-use windows, and syncs with costs
+	format9    bool // with format8: named keys
+	seqs       [4]uint64
+	w          EntryWriter
 
 	wallOffset int64         // time of day minus now
 	sent       []*wire.Batch // in the last entry
@@ -194,7 +194,7 @@ func (l *logMaker) editPolicy() {
 	if l.format3 {
 		l.sets[i] = l.withCallerRules(l.sets[i])
 	}
-	if l.extended() && numbers[2] <= maxBurst && l.IntN(3) == 0 && !l.noBooks {
+	if l.extended() && numbers[2] <= maxBurst && l.IntN(3) == 0 && !l.noAccounts {
 		l.sets[i] = l.withMeter(l.sets[i])
 	}
 }
@@ -220,7 +220,7 @@ func (l *logMaker) moveBillingDay() {
 
 // keep returns the keep of a limit, unless the log has none.
 func (l *logMaker) keep(windows int64) int64 {
-	if l.noBooks {
+	if l.noAccounts {
 		return 0
 	}
 	return windows
@@ -431,7 +431,7 @@ func (l *logMaker) extend(op *wire.Op) {
 			op.Costs = wire.NewCosts(map[string]int64{meters[l.IntN(len(meters))].Name: l.cost()})
 		}
 	case wire.Refund:
-		if !l.noBooks {
+		if !l.noAccounts {
 			l.addReceipt(op, earlier)
 		}
 	}

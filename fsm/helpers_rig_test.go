@@ -38,8 +38,8 @@ func (r *rig) apply(entry []byte) [][]byte {
 }
 
 // applyBatch applies an entry with one batch and decodes its reply.
-func (r *rig) applyBatch(stamp uint64, b *wire.Batch, sets ...*policy.Set) ([]wire.Result, *wire.Reply) {
-	return decodeReply(r.apply(entryOf(stamp, b, sets...))[0])
+func (r *rig) applyBatch(timestamp uint64, b *wire.Batch, sets ...*policy.Set) ([]wire.Result, *wire.Reply) {
+	return decodeReply(r.apply(entryOf(timestamp, b, sets...))[0])
 }
 
 func decodeReply(b []byte) (results []wire.Result, reply *wire.Reply) {
@@ -59,8 +59,8 @@ func must[T any](v T, err error) T {
 }
 
 // applyOp applies an entry with one operation and returns its result.
-func (r *rig) applyOp(stamp uint64, s *policy.Set, op wire.Op) wire.Result {
-	res, _ := r.applyBatch(stamp, batchOf(op), s)
+func (r *rig) applyOp(timestamp uint64, s *policy.Set, op wire.Op) wire.Result {
+	res, _ := r.applyBatch(timestamp, batchOf(op), s)
 	return res[0]
 }
 

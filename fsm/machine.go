@@ -102,12 +102,12 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 	if index <= facts.Index {
 		return nil, fmt.Errorf("fsm: the entries up to index %d have been applied already", facts.Index)
 	}
-	kind, stamp, body, err := header.Open(entry)
+	kind, timestamp, body, err := header.Open(entry)
 	if err != nil {
 		return nil, err
 	}
 	previous := facts.Now().Wall
-	facts.Index, facts.Stamp = index, max(facts.Stamp, stamp)
+	facts.Index, facts.Timestamp = index, max(facts.Timestamp, timestamp)
 	if format := header.Format(entry); format > facts.Format {
 		facts.Format = format
 		m.upgrade()
@@ -127,7 +127,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Applied, error) {
 		facts.WallOffset, err = decodeClock(body)
 	case kindGap:
 		facts.WallOffset, err = decodeClock(body)
-		m.books.Erased = m.books.ErasedBetween(previous, facts.Now().Wall)
+		m.accounting.Erased = m.accounting.ErasedBetween(previous, facts.Now().Wall)
 	case kindMemoryLimit:
 		facts.MemoryLimit, err = decodeMemoryLimit(body)
 	case kindRestoreChunk:
@@ -190,9 +190,9 @@ func (m *Machine) applyOps(body []byte) (replies [][]byte, err error) {
 }
 
 // Last returns the timestamp and the index of the last applied entry.
-func (m *Machine) Last() (stamp, index uint64) {
+func (m *Machine) Last() (timestamp, index uint64) {
 	s := m.Stats()
-	return s.Stamp, s.Index
+	return s.Timestamp, s.Index
 }
 
 // StalePeek answers a peek without going through the log, so the result reflects only the entries that this replica has

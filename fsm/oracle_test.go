@@ -27,7 +27,7 @@ func TestTheOracleAgrees(t *testing.T) {
 			{6, 6}, {6, 6}, {6, 6}, {5, 6}, {2, 6}, {8, 8}, {8, 8}, {8, 8}, {8, 8}, {7, 8}, {2, 8},
 			{9, 9}, {9, 9}, {9, 9}, {9, 9}, {8, 9},
 		}[round%30]
-		log.noBooks = true
+		log.noAccounts = true
 		entry := ownAllSlots(formats[0])
 		for format := formats[0]; r.index < 1000; entry = log.entry() {
 			header.SetFormat(entry, format)
@@ -95,7 +95,7 @@ func TestADeniedTakePassesAtItsRetryAfter(t *testing.T) {
 			if entry := log.entry(); entry[1] != kindClock { // corrections change when a window begins
 				r.apply(entry)
 			}
-			now := max(log.now, r.m.store.Stamp)
+			now := max(log.now, r.m.store.Timestamp)
 			set, op := log.sets[log.IntN(len(log.sets))], take(fmt.Sprint("key", log.IntN(3)), 1+log.Int64N(8))
 			if log.IntN(2) == 0 {
 				op.MaxWaitMS = log.Int64N(5000)

@@ -64,7 +64,7 @@ func (st *state) enqueue(message outbox.Message) {
 
 func (st *state) countDrop() {
 	if w := &st.webhook; w.IsOn() {
-		w.dropped, w.droppedAt = w.Dropped(st.store.Stamp)+1, st.store.Stamp
+		w.dropped, w.droppedAt = w.Dropped(st.store.Timestamp)+1, st.store.Timestamp
 	}
 }
 
@@ -72,9 +72,9 @@ var errWebhookFormat = errors.New("webhooks need format 4")
 
 // EncodeWebhook returns an entry that sets the fields of [WebhookState], unless the shard has a newer revision. The seed
 // 0 also empties the outbox.
-func EncodeWebhook(stamp, revision, seed uint64) []byte {
+func EncodeWebhook(timestamp, revision, seed uint64) []byte {
 	e := binary.AppendUvarint(header.Begin(nil, kindWebhook), revision)
-	return header.Seal(binary.AppendUvarint(e, seed), stamp)
+	return header.Seal(binary.AppendUvarint(e, seed), timestamp)
 }
 
 func (st *state) applyWebhook(body []byte) error {
@@ -100,12 +100,12 @@ type Ack struct {
 }
 
 // EncodeAcks returns the entry for some acks. It is safe to repeat.
-func EncodeAcks(stamp uint64, acks []Ack) []byte {
+func EncodeAcks(timestamp uint64, acks []Ack) []byte {
 	e := header.Begin(nil, kindAcks)
 	for _, a := range acks {
 		e = append(append(e, a.ID[:]...), codec.FlagIf(a.Dropped, 1))
 	}
-	return header.Seal(e, stamp)
+	return header.Seal(e, timestamp)
 }
 
 func (st *state) applyAcks(body []byte) error {

@@ -33,7 +33,7 @@ func (r *rig) wantOutbox(pending int, dropped int64) {
 	r.t.Helper()
 	stats := r.m.Stats()
 	testutil.Equal(r.t, "pending", stats.Outbox.Len, pending)
-	testutil.Equal(r.t, "dropped", stats.Webhook.Dropped(stats.Stamp), dropped)
+	testutil.Equal(r.t, "dropped", stats.Webhook.Dropped(stats.Timestamp), dropped)
 }
 
 func TestWarningsAreKeptOnlyWhileThereIsAURL(t *testing.T) {

@@ -27,7 +27,7 @@ func (m *Machine) PassTime(changes []policy.Change, now int64) error {
 	defer m.mu.Unlock()
 	// A restore counts all buckets as just used, so the full ones would hold on to their places under max_keys.
 	m.store.Sweep(m.store.Len() + 1)
-	m.ledger.Sweep(m.store.Now(), m.ledger.Len()+1, m.books.IsReserved)
+	m.ledger.Sweep(m.store.Now(), m.ledger.Len()+1, m.accounting.IsReserved)
 	m.store.Sets.RemoveUnused()
 	m.publishStats()
 	return nil
@@ -38,17 +38,17 @@ func (m *Machine) idleUntil(wall int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	st := m.store
-	knowsTimeOfDay := st.WallOffset != 0 && st.Stamp <= calendar.MaxTime
+	knowsTimeOfDay := st.WallOffset != 0 && st.Timestamp <= calendar.MaxTime
 	if !knowsTimeOfDay || wall <= st.Now().Wall {
 		return
 	}
-	m.books.Erased = m.books.ErasedBetween(st.Now().Wall, wall+1)
-	end := st.Stamp + uint64(wall-st.Now().Wall)
+	m.accounting.Erased = m.accounting.ErasedBetween(st.Now().Wall, wall+1)
+	end := st.Timestamp + uint64(wall-st.Now().Wall)
 	for h := st.Holds.FirstExpired(end); h != nil; h = st.Holds.FirstExpired(end) {
-		st.Stamp = max(st.Stamp, h.Expires)
+		st.Timestamp = max(st.Timestamp, h.Expires)
 		m.decider.ExpireHold(h)
 	}
-	st.Stamp = end
+	st.Timestamp = end
 	m.decider.Settled.Expire(end, m.decider.Settled.Len())
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// These tests cover the parts of the books that internal/test/laws can't reach through the HTTP API.
+// These tests cover the parts of the books that internal/test/invariants can't reach through the HTTP API.
 
 // paid says how a row was paid.
 type paid struct{ included, credits, owed, overage int64 }
@@ -81,7 +81,7 @@ func (s *shop) restoreElsewhere(shards int, secret wire.Secret) family {
 		r.apply(EncodeSecret(0, secret))
 	}
 	s.useShardOf("k", all)
-	s.now = s.m.store.Stamp + second
+	s.now = s.m.store.Timestamp + second
 	return all
 }
 
@@ -377,7 +377,7 @@ var upgradesToFormat5 = map[string]func(s *shop){
 	},
 }
 
-func TestTheBooksSurviveTheUpgradeToFormat5(t *testing.T) {
+func TestTheAccountsSurviveTheUpgradeToFormat5(t *testing.T) {
 	for name, run := range upgradesToFormat5 {
 		for _, keep := range []int64{12, 0} {
 			t.Run(fmt.Sprint(name, ", keep ", keep), func(t *testing.T) {
@@ -388,16 +388,16 @@ func TestTheBooksSurviveTheUpgradeToFormat5(t *testing.T) {
 }
 
 // The upgrade comes in the middle of random requests, so that grants, debts, reservations and receipts are from both formats.
-func TestReplicasAgreeAndTheBooksAddUpAcrossTheUpgradeToFormat5(t *testing.T) {
+func TestReplicasAgreeAndTheAccountsAddUpAcrossTheUpgradeToFormat5(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range testutil.SoakRounds(2, 6) {
 		s, steady, restarting := newCustomers(seed+round), newShop(t, 4), newShop(t, 4)
 		for step := range 400 {
 			if step == 150 {
-				before := booksOf(s.org, steady.m)
+				before := accountsOf(s.org, steady.m)
 				steady.upgrade(5)
 				restarting.upgrade(5)
-				testutil.Equal(t, "the books after the upgrade", booksOf(s.org, steady.m), before)
+				testutil.Equal(t, "the books after the upgrade", accountsOf(s.org, steady.m), before)
 			}
 			s.step(func(entry []byte) []byte {
 				reply := steady.apply(entry)[0]
@@ -414,7 +414,7 @@ func TestReplicasAgreeAndTheBooksAddUpAcrossTheUpgradeToFormat5(t *testing.T) {
 				t.Fatalf("round %d, step %d: the snapshots differ", round, step)
 			}
 			testutil.Equal(t, "memory", restarting.m.Stats().BucketMemory, steady.m.Stats().BucketMemory)
-			if org := booksOf(s.org, steady.m); org.used != org.spent+org.debt || org.fromCredits != org.spent {
+			if org := accountsOf(s.org, steady.m); org.used != org.spent+org.debt || org.fromCredits != org.spent {
 				t.Fatalf("round %d, step %d: the organizations have %+v", round, step, org)
 			}
 		}

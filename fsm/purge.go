@@ -13,9 +13,9 @@ import (
 // EncodePurge returns an entry that deletes the buckets, the holds and the ledger of a deleted policy, including its
 // anonymous part. revision is one at which the catalog didn't have the policy. If a bucket has a newer one, the policy
 // was created again, and the entry has no effect. It needs format 4.
-func EncodePurge(stamp uint64, policy string, revision uint64) []byte {
+func EncodePurge(timestamp uint64, policy string, revision uint64) []byte {
 	e := codec.AppendString(header.Begin(nil, kindPurge), policy)
-	return header.Seal(binary.AppendUvarint(e, revision), stamp)
+	return header.Seal(binary.AppendUvarint(e, revision), timestamp)
 }
 
 func (st *state) applyPurge(body []byte) error {

@@ -37,11 +37,11 @@ func (r *Replay) Take(now uint64, limits *policy.Set, key string, cost int64) (*
 	m, st, e := r.m, r.m.store, r.intern(limits)
 	// Deleting full buckets only matters if it makes room for other keys, or if rows would pile up.
 	sweeps := e.Set.MaxKeys != 0 || e.Set.Meters != nil
-	if idle := now - min(now, st.Stamp); sweeps && idle >= TickAfter {
-		st.Stamp = now - idle%TickAfter
+	if idle := now - min(now, st.Timestamp); sweeps && idle >= TickAfter {
+		st.Timestamp = now - idle%TickAfter
 		_ = m.applyTick(nil) // it has no body
 	}
-	st.Stamp, st.NewBuckets, m.events = max(st.Stamp, now), 0, nil
+	st.Timestamp, st.NewBuckets, m.events = max(st.Timestamp, now), 0, nil
 	res, problem := m.decider.Take(e, key, cost)
 	if sweeps {
 		m.sweepAfter(1, 0)

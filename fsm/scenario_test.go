@@ -366,7 +366,7 @@ func formatLimits(r *wire.Result, set *wire.LimitSet) string {
 }
 
 func formatStats(st Stats) string {
-	out := fmt.Sprint("time ", time.Duration(st.Stamp))
+	out := fmt.Sprint("time ", time.Duration(st.Timestamp))
 	names := []string{"buckets", "sets", "ids", "sessions", "holds", "settled", "leases", "leased tokens"}
 	counts := []int{st.Buckets, st.Sets, st.RequestIDs, st.Sessions, st.Holds, st.SettledHolds, st.Leases}
 	for i, n := range append(counts, int(st.LeasedTokens)) {

@@ -16,8 +16,8 @@ import (
 //
 // It needs format 5, and must come before the shard's first operation in that format. Until then, the shard seals its
 // receipts with zeros, and it rejects those afterwards.
-func EncodeSecret(stamp uint64, secret wire.Secret) []byte {
-	return header.Seal(append(header.Begin(nil, kindSecret), secret[:]...), stamp)
+func EncodeSecret(timestamp uint64, secret wire.Secret) []byte {
+	return header.Seal(append(header.Begin(nil, kindSecret), secret[:]...), timestamp)
 }
 
 func (st *state) applySecret(body []byte) error {
@@ -47,6 +47,6 @@ func (sr *snapshotReader) readSecrets(r *codec.Reader) {
 	for r.Len() > 0 && r.Err() == nil {
 		var secret wire.Secret
 		copy(secret[:], r.Bytes(uint64(len(secret))))
-		st.books.Inherited = st.books.Inherited.With(secret)
+		st.accounting.Inherited = st.accounting.Inherited.With(secret)
 	}
 }

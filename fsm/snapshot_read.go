@@ -35,7 +35,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	}
 	sr := snapshotReader{state: m.newState(), format: uint8(h.Version)}
 	st := sr.state.store
-	st.Format, st.Index, st.Stamp = sr.format, h.Index, h.TimeNS
+	st.Format, st.Index, st.Timestamp = sr.format, h.Index, h.TimeNS
 	sr.store = store.Reader{Store: st}
 	sr.ledger = ledger.Reader{Ledger: sr.state.ledger, Now: h.TimeNS, Format: sr.format}
 	if err := in.Each(sr.readRecord); err != nil {
@@ -100,7 +100,7 @@ func (sr *snapshotReader) readRecord(typ uint8, payload []byte) error {
 	case recRestore:
 		st.store.LastRestore, st.restore.id = r.Uvarint(), r.Uvarint()
 	case recErased:
-		st.books.Erased = st.books.Erased.Read(r)
+		st.accounting.Erased = st.accounting.Erased.Read(r)
 	case recTagsOverflowed:
 		st.store.TagsOverflowed = true
 	case recSecrets:
@@ -149,7 +149,7 @@ func (sr *snapshotReader) itemReader(typ uint8) func(*codec.Reader) {
 	case recHolds:
 		return func(r *codec.Reader) { sr.store.ReadHold(r, sr.backupAge) }
 	case recSettled:
-		return func(r *codec.Reader) { sr.state.decider.Settled.Load(r, sr.state.store.Stamp, sr.format) }
+		return func(r *codec.Reader) { sr.state.decider.Settled.Load(r, sr.state.store.Timestamp, sr.format) }
 	}
 	return nil
 }

@@ -6,7 +6,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/queue"
 	"github.com/rlstore/rlstore/fsm/ledger"
@@ -92,8 +92,8 @@ type Capture struct {
 
 	store      *store.Capture
 	ledger     *ledger.Capture
-	erased     books.ErasedSpans
-	secrets    books.Secrets
+	erased     accounting.ErasedSpans
+	secrets    accounting.Secrets
 	outbox     []outbox.Item
 	webhook    WebhookState
 	restore    pendingRestore
@@ -113,8 +113,8 @@ func (m *Machine) Capture() *Capture {
 		broken:     m.broken,
 		store:      m.store.Capture(),
 		ledger:     m.ledger.Capture(),
-		erased:     m.books.Erased,
-		secrets:    m.books.Inherited,
+		erased:     m.accounting.Erased,
+		secrets:    m.accounting.Inherited,
 		outbox:     m.outbox.All(),
 		webhook:    m.webhook,
 		restore:    m.restore,
@@ -138,7 +138,7 @@ func (c *Capture) Release() {
 func (c *Capture) WriteTo(w io.Writer) (int64, error) {
 	sw := snapshot.NewWriter(w, snapshot.Header{
 		Kind: snapshot.KindBuckets, Version: uint16(c.store.Format),
-		Group: c.m.shard, Index: c.store.Index, TimeNS: c.store.Stamp,
+		Group: c.m.shard, Index: c.store.Index, TimeNS: c.store.Timestamp,
 	})
 	err := c.write(sw)
 	return sw.Size(), err
@@ -183,7 +183,7 @@ func (c *Capture) writeFormat4(w *snapshot.Writer) error {
 		return err
 	}
 	out := &itemWriter{typ: recLedger, w: w}
-	if err := c.ledger.Write(c.store.Stamp, out.add); err != nil {
+	if err := c.ledger.Write(c.store.Timestamp, out.add); err != nil {
 		return err
 	}
 	out.flush()
@@ -274,7 +274,7 @@ func (c *Capture) writeHolds(w *snapshot.Writer) {
 
 	out.typ = recSettled
 	for h := range c.settled.All {
-		out.buf = h.Append(out.buf, c.store.Stamp)
+		out.buf = h.Append(out.buf, c.store.Timestamp)
 		out.endItem()
 	}
 	out.flush()

@@ -3,7 +3,7 @@ package fsm
 import (
 	"cmp"
 
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/decide"
 	"github.com/rlstore/rlstore/fsm/ledger"
@@ -21,7 +21,7 @@ import (
 type state struct {
 	store        *store.Store // also has the format, the time and the slots
 	ledger       *ledger.Ledger
-	books        *books.Books
+	accounting   *accounting.Accounts
 	decider      *decide.Decider
 	callerMemory *fair.Share // memory used by request ids, sessions and holds; see package retries
 	outbox       *outbox.Queue
@@ -39,9 +39,9 @@ func (m *Machine) newState() state {
 	st.store = store.New(store.Config{
 		Decode: legacy.DecodeSet, Ledger: st.ledger, CallerMemory: st.callerMemory, Reports: &m.reports,
 	})
-	st.books = books.New(st.store, st.ledger, legacy.NewKeeper(st.store), m.emit)
+	st.accounting = accounting.New(st.store, st.ledger, legacy.NewKeeper(st.store), m.emit)
 	st.decider = decide.New(decide.Config{
-		Shard: m.shard, Store: st.store, Books: st.books, Ledger: st.ledger, CallerMemory: st.callerMemory,
+		Shard: m.shard, Store: st.store, Accounts: st.accounting, Ledger: st.ledger, CallerMemory: st.callerMemory,
 		NoShortcut: m.options.noShortcut,
 	})
 	return st

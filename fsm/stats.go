@@ -18,9 +18,9 @@ const (
 
 // Stats describes the state of a machine after its last entry.
 type Stats struct {
-	Format uint8
-	Index  uint64 // of the last entry applied
-	Stamp  uint64 // cluster time, nanoseconds
+	Format    uint8
+	Index     uint64 // of the last entry applied
+	Timestamp uint64 // cluster time, nanoseconds
 
 	Buckets            int   // including parked levels and the records of the ledger
 	OverflowBuckets    int   // how many of Buckets are overflow buckets
@@ -65,7 +65,7 @@ func (m *Machine) publishStats() {
 	m.stats = Stats{
 		Format:             st.Format,
 		Index:              st.Index,
-		Stamp:              st.Stamp,
+		Timestamp:          st.Timestamp,
 		Buckets:            st.Len() + m.ledger.Len(),
 		OverflowBuckets:    st.OverflowBuckets(),
 		TableBytes:         m.tableBytes(),

@@ -28,7 +28,7 @@ const TickAfter = uint64(5000 * bucket.Millisecond)
 // sweepAfter sweeps the buckets and the ledger after an entry with some operations, which has added records to the ledger.
 func (st *state) sweepAfter(ops, newRecords int) {
 	st.store.Sweep(sweepPerEntry + ops/opsPerSweep + st.store.NewBuckets*sweepPerNewBucket)
-	st.ledger.Sweep(st.store.Now(), sweepPerEntry+newRecords*sweepPerNewBucket, st.books.IsReserved)
+	st.ledger.Sweep(st.store.Now(), sweepPerEntry+newRecords*sweepPerNewBucket, st.accounting.IsReserved)
 }
 
 func (st *state) applyTick(body []byte) error {
@@ -37,6 +37,6 @@ func (st *state) applyTick(body []byte) error {
 	}
 	st.decider.Expire(expirePerTick)
 	st.store.Sweep(SweepPerTick)
-	st.ledger.Sweep(st.store.Now(), SweepPerTick, st.books.IsReserved)
+	st.ledger.Sweep(st.store.Now(), SweepPerTick, st.accounting.IsReserved)
 	return nil
 }

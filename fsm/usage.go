@@ -39,8 +39,8 @@ type Usage struct {
 }
 
 // TimeOfDay returns the shard's time of day at a cluster time, in nanoseconds since 1970.
-func (m *Machine) TimeOfDay(stamp uint64) int64 {
-	return store.MomentAt(stamp, m.Stats().WallOffset).Wall
+func (m *Machine) TimeOfDay(timestamp uint64) int64 {
+	return store.MomentAt(timestamp, m.Stats().WallOffset).Wall
 }
 
 // UsageReader reads all usage of a policy, in any order. It changes nothing, and may run in any goroutine.
@@ -155,7 +155,7 @@ func (r *UsageReader) owedInWallet(row *ledger.Row) int64 {
 	if w == nil || w.Debt() == 0 {
 		return 0
 	}
-	debt := r.m.debtOf(k, w, r.policy, store.MomentAt(max(r.now, st.Stamp), st.WallOffset))
+	debt := r.m.debtOf(k, w, r.policy, store.MomentAt(max(r.now, st.Timestamp), st.WallOffset))
 	s := r.limitsOf(row.Key).Set
 	hasCredits := s != nil && s.CreditLimit >= 0 && s.LimitOfMeter(row.Meter) == s.CreditLimit
 	return w.OwedFor(row, hasCredits, max(0, w.Debt()-debt))
@@ -174,9 +174,9 @@ func (r *UsageReader) readParked(key string, parked *bucket.Set) {
 	if b.Place.Found || !newest.Set.HasLimitOf(parked, 0) {
 		return
 	}
-	b.Init(newest, store.MomentAt(max(r.now, st.Stamp), st.WallOffset))
+	b.Init(newest, store.MomentAt(max(r.now, st.Timestamp), st.WallOffset))
 	st.Unpark(b, nil)
-	r.m.books.AttachCredits(b)
+	r.m.accounting.AttachCredits(b)
 	r.addLevel(b.Set.IndexOf(parked.Names[0]), b.Set)
 }
 
@@ -210,13 +210,13 @@ func (r *UsageReader) readBucket(rec table.Record, stored *bucket.Set) {
 	if st.Unpack(b, rec) != store.Intact {
 		return
 	}
-	st.Advance(b, store.MomentAt(max(r.now, b.At.Stamp), st.WallOffset))
+	st.Advance(b, store.MomentAt(max(r.now, b.At.Timestamp), st.WallOffset))
 	if newest.Set != nil {
 		b.Place.Hash = b.Set.BucketHashOf(b.Key)
 		st.Adopt(b, newest)
 	}
 	st.AttachPermits(b)
-	r.m.books.AttachCredits(b)
+	r.m.accounting.AttachCredits(b)
 	for i := range b.Set.KeyLimits {
 		r.addLevel(i, stored)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 func (r *rig) readRows(q UsageQuery) (all []Usage) {
-	reader := r.m.ReadUsageFrom(q, r.m.store.Stamp, 0)
+	reader := r.m.ReadUsageFrom(q, r.m.store.Timestamp, 0)
 	for rows, ok := reader.Next(); ok; rows, ok = reader.Next() {
 		all = append(all, rows...)
 	}

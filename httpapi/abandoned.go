@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 // isAbandoned reports whether a batch must not be decided, because its caller has hung up and may have sent it again.
@@ -14,5 +14,5 @@ func isAbandoned(r *request, takes []takeBody) bool {
 	mustCount := func(take takeBody) bool { // a take that overdraws reports a cost, so its caller needn't wait
 		return take.Overdraw || !strings.HasPrefix(valueOr(take.RequestID, ""), api.DisposableID)
 	}
-	return !slices.ContainsFunc(takes, mustCount) && quota.HasHungUp(r.Request.Context())
+	return !slices.ContainsFunc(takes, mustCount) && fairshare.HasHungUp(r.Request.Context())
 }

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
 )
@@ -47,7 +47,7 @@ func (h *Handler) takeBatch(w http.ResponseWriter, r *request) error {
 
 // section is a run of requests that fits in one binary batch. Only requests with several budgets need more than one.
 type section struct {
-	whole.Writer
+	multibudget.Writer
 	results []api.BatchResult // those of invalid takes already contain their errors
 }
 
@@ -60,7 +60,7 @@ func (body *batchBody) parse(results []api.BatchResult) ([]*section, error) {
 	var s *section
 	var start int // of s in results
 	for i := range body.Requests {
-		op := whole.Request{Op: wire.Op{Kind: wire.Take}}
+		op := multibudget.Request{Op: wire.Op{Kind: wire.Take}}
 		if err := parseOp(&op, &body.Requests[i]); err != nil {
 			p := api.AsProblem(err)
 			if body.Atomic {
@@ -105,7 +105,7 @@ func (h *Handler) fillResults(r *request, b *wire.Batch, opts limiter.Options, r
 	}
 	i := 0
 	var res result
-	for res.op = range whole.Requests(b) {
+	for res.op = range multibudget.Requests(b) {
 		for results[i].Error != nil {
 			i++
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 // mediaType returns the request's content type, which must be one of allowed, and whether it names the charset Latin-1.
@@ -93,7 +93,7 @@ func readBody(r *request, in io.Reader, length int64) ([]byte, error) {
 	body := make([]byte, 0, initialSize)
 	for {
 		if len(body) == cap(body) {
-			if err := r.reserve(quota.BodyFactor * cap(body)); err != nil {
+			if err := r.reserve(fairshare.BodyFactor * cap(body)); err != nil {
 				return nil, err
 			}
 			body = slices.Grow(body, cap(body))

@@ -2,7 +2,7 @@ package httpapi
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -18,7 +18,7 @@ type alsoBody struct {
 	Key    *string `json:"key,omitempty"`
 }
 
-func (b *budgetsBody) fill(op *whole.Request) error {
+func (b *budgetsBody) fill(op *multibudget.Request) error {
 	op.Priority, op.WantsReceipt = b.Priority, true
 	if err := b.keyBody.fill(op); err != nil || len(b.Also) == 0 {
 		return err
@@ -28,13 +28,13 @@ func (b *budgetsBody) fill(op *whole.Request) error {
 	}
 	op.Also = make([]api.Budget, len(b.Also))
 	for i, also := range b.Also {
-		var parsed whole.Request
+		var parsed multibudget.Request
 		err := (&keyBody{Policy: also.Policy, Key: also.Key}).fill(&parsed)
 		if err == nil {
 			err = api.CheckKey(parsed.Key)
 		}
 		if err != nil {
-			return whole.Blame(1+i, err)
+			return multibudget.Blame(1+i, err)
 		}
 		op.Also[i] = parsed.BudgetAt(0)
 	}

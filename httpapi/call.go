@@ -67,7 +67,7 @@ func (c *call) run() (_ []byte, err error) {
 		return encode(routingInfo(new(h.reports.get(h.Cluster)))), nil
 	}
 	var batch *wire.Batch
-	err = h.Limiter.InTurn(c.ctx, c.Caller(), len(c.body), func() (err error) {
+	err = h.Limiter.RunQueued(c.ctx, c.Caller(), len(c.body), func() (err error) {
 		batch, err = wire.DecodeBatch(c.body)
 		return err
 	})

@@ -13,9 +13,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 type voidBody struct {
@@ -24,7 +24,7 @@ type voidBody struct {
 	ID     string  `json:"id"`
 }
 
-func (b *voidBody) fill(op *whole.Request) error {
+func (b *voidBody) fill(op *multibudget.Request) error {
 	op.Grant = &wire.Grant{ID: b.ID}
 	return (&keyBody{Policy: b.Policy, Key: b.Key}).fill(op)
 }
@@ -36,7 +36,7 @@ type creditBody struct {
 	Reason    string         `json:"reason"`
 }
 
-func (b *creditBody) fill(op *whole.Request) error {
+func (b *creditBody) fill(op *multibudget.Request) error {
 	if err := b.voidBody.fill(op); err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (n nodeHost) ListCredits(w http.ResponseWriter, r *request) error {
 	}
 	size := listingBytes
 	if q.Key != "" {
-		size = quota.RequestBytes
+		size = fairshare.RequestBytes
 	}
 	defer r.release()
 	if err := cmp.Or(r.reserve(size), n.awaitCatalog(r)); err != nil {

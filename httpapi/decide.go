@@ -8,7 +8,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
 )
@@ -92,11 +92,11 @@ func checkRoute(b *wire.Batch, kind wire.Kind, hold *wire.HoldArgs) error {
 // is set, the operation is a peek that reads a replica instead of going through the log.
 func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*result, error) {
 	op.WantsUsed = op.Kind == wire.Peek
-	res := &result{op: whole.Request{Op: op}}
+	res := &result{op: multibudget.Request{Op: op}}
 	if err := parseOp(&res.op, body); err != nil {
 		return nil, err
 	}
-	var b whole.Writer
+	var b multibudget.Writer
 	b.Add(&res.op)
 
 	opts := limiter.Options{WantsHeld: op.WantsHeld, AfterMS: op.AfterMS}

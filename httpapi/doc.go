@@ -20,8 +20,8 @@
 // parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go. The other routes are grouped
 // by resource; routes.go lists them all.
 //
-// An edge serves a subset of the same routes. The differences between a node and an edge are hidden behind [Door] and
-// [Host] (door.go).
+// An edge serves a subset of the same routes. The differences between a node and an edge are hidden behind [EntryPoint] and
+// [Host] (entry_point.go).
 //
 // The Go client upgrades its connection to a stream. stream.go reads and writes its frames, and call.go answers them.
 // old_stream.go serves the clients up to 0.9.0.

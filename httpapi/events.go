@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/observe/events"
 )
 
@@ -23,7 +23,7 @@ func (h *Handler) streamEvents(w http.ResponseWriter, r *request) error {
 	if q.err != nil {
 		return q.err
 	}
-	if err := r.reserve(quota.RequestBytes); err != nil {
+	if err := r.reserve(fairshare.RequestBytes); err != nil {
 		return err
 	}
 	defer r.release()

@@ -15,7 +15,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/observe/events"
 )
 
@@ -192,7 +192,7 @@ func TestSlowReaderGetsASlowEvent(t *testing.T) {
 }
 
 func TestStreamsCountAgainstTheMemoryQuota(t *testing.T) {
-	node := newTestNode(t, withMemory(quota.RequestBytes))
+	node := newTestNode(t, withMemory(fairshare.RequestBytes))
 	wantProblem(t, node.get("/v1/events"), api.TooManyRequests, "wait")
 }
 

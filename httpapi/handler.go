@@ -13,7 +13,7 @@ import (
 // Handler routes and answers the requests of the API. A [Server] manages the connections that they arrive on.
 type Handler struct {
 	Config
-	door        Door
+	entryPoint  EntryPoint
 	host        Host
 	httpMetrics *metrics
 	router      *mux.Router
@@ -29,15 +29,15 @@ var noRoute = &Route{Name: "none", Role: api.RoleNone}
 // New returns a handler with all routes in [Routes].
 func New(c Config) *Handler {
 	h := newHandler(c, func(Route) bool { return true })
-	h.door, h.host = c.Limiter, nodeHost{h}
+	h.entryPoint, h.host = c.Limiter, nodeHost{h}
 	h.addCallRoutes()
 	return h
 }
 
 // NewEdge returns a handler with the routes that decide takes. Of c, it needs only Guard, Ready and Metrics.
-func NewEdge(c Config, door Door, host Host) *Handler {
+func NewEdge(c Config, entryPoint EntryPoint, host Host) *Handler {
 	h := newHandler(c, func(r Route) bool { return r.atEdge })
-	h.door, h.host = door, host
+	h.entryPoint, h.host = entryPoint, host
 	return h
 }
 

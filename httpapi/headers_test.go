@@ -13,9 +13,9 @@ import (
 	"github.com/dunglas/httpsfv"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -24,7 +24,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 	seed := testutil.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 2000 {
-		res := whole.Result{Set: &wire.LimitSet{}, Result: wire.Result{Status: wire.StatusAllowed}}
+		res := multibudget.Result{Set: &wire.LimitSet{}, Result: wire.Result{Status: wire.StatusAllowed}}
 		var policies, states httpsfv.List
 		for i := range 1 + rng.IntN(4) {
 			limit := wire.Limit{
@@ -60,7 +60,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			policies, states = append(policies, p), append(states, s)
 		}
 		h := http.Header{}
-		whole.Response{res}.HeaderLimits(nil).AddTo(h)
+		multibudget.Response{res}.HeaderLimits(nil).AddTo(h)
 		for name, list := range map[string]httpsfv.List{"RateLimit-Policy": policies, "RateLimit": states} {
 			want, err := httpsfv.Marshal(list)
 			testutil.Must(t, err)

@@ -19,9 +19,9 @@ import (
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/memnode"
-	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/observe/events"
@@ -30,7 +30,7 @@ import (
 // testNode is a [memnode.Node] with two shards and faults, behind the real limiter and a Handler. Cluster time
 // only changes if a test changes it.
 type testNode struct {
-	memory *quota.Budget // for requests in flight
+	memory *fairshare.Budget // for requests in flight
 	*memnode.Node
 	t       testing.TB
 	handler *Handler
@@ -62,7 +62,7 @@ limits: [{name: hourly, rate: 2, per: 1h}]
 func withMemory(bytes int) func(*Config) {
 	return func(c *Config) {
 		node := c.Catalog.(*testNode)
-		node.memory = quota.NewBudget(bytes)
+		node.memory = fairshare.NewBudget(bytes)
 		c.Limiter = limiter.New(limiter.Config{Catalog: node, Shards: node, Logger: c.Logger, Memory: node.memory})
 		node.t.Cleanup(c.Limiter.Close)
 	}
@@ -78,7 +78,7 @@ func newTestNode(t testing.TB, change ...func(*Config)) *testNode {
 	node.reset()
 	logger, registry := slog.New(slog.DiscardHandler), prometheus.NewRegistry()
 	recorder := activity.NewRecorder(activity.Config{LimitSet: node.LimitSet})
-	node.memory = quota.NewBudget(quota.TotalBytes)
+	node.memory = fairshare.NewBudget(fairshare.TotalBytes)
 	l := limiter.New(limiter.Config{
 		Catalog: node, Shards: node, AllowInline: true, Logger: logger, Recorder: recorder, Memory: node.memory,
 	})

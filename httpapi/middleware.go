@@ -16,8 +16,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/limiter/guard"
-	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/tracing"
 )
 
@@ -125,7 +125,7 @@ func (h *Handler) runRoute(w *statusRecorder, r *request, f routeFunc) (err erro
 // headers that set its deadline and forbid forwarding.
 func bounded(f routeFunc) routeFunc {
 	return func(h *Handler, w http.ResponseWriter, r *request) error {
-		bytes := quota.RequestBytes
+		bytes := fairshare.RequestBytes
 		if isBinaryBatch(r.Request, r.route) {
 			bytes = bytesForBinary(r.ContentLength)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
@@ -20,7 +20,7 @@ func TestBugsAre500sAndDoNotBlockOtherRequests(t *testing.T) {
 		"another kind of result": replyWith(reset),
 	} {
 		t.Log(name)
-		node := newTestNode(t, withMemory(2*quota.RequestBytes))
+		node := newTestNode(t, withMemory(2*fairshare.RequestBytes))
 		node.onSubmit(shard)
 		for range 2 {
 			wantProblem(t, node.post("/v1/take", `{"policy":"api","key":"k"}`), api.Internal, "")

@@ -23,7 +23,7 @@ func (n nodeHost) ReadOperations(r *request, v any, optional bool) (binary *wire
 	if err != nil || media == "" {
 		return nil, err
 	}
-	err = n.Limiter.InTurn(r.Context(), r.Caller(), len(body), func() error {
+	err = n.Limiter.RunQueued(r.Context(), r.Caller(), len(body), func() error {
 		if media == api.MediaJSON {
 			return decodeJSON(body, v)
 		}

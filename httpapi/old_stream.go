@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 // serveOldStream answers the batches of [wire.StreamProtocol] until the connection ends. The handler gets each batch as
@@ -29,12 +29,12 @@ func (s *Server) serveOldStream(r *http.Request, conn net.Conn, in *bufio.Reader
 		if s.stopping.Err() != nil { // the line above may have replaced Shutdown's deadline
 			return
 		}
-		quota.SetIdle(conn, true)
+		fairshare.SetIdle(conn, true)
 		frame, err := wire.ReadFrameHeader(in)
 		if err != nil {
 			return
 		}
-		quota.SetIdle(conn, false)
+		fairshare.SetIdle(conn, false)
 		conn.SetReadDeadline(time.Now().Add(readTimeout))
 		out.batch.N, r.ContentLength = int64(frame.Length), int64(frame.Length)
 		s.handler.ServeHTTP(out, r)

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 // testStream is the client's end of a stream.
@@ -124,7 +124,7 @@ func TestAnUnreadReplyCountsAgainstTheMemoryQuota(t *testing.T) {
 	s.send(takeBatch)
 	_, err := wire.ReadFrameHeader(s.in)
 	testutil.Must(t, err)
-	testutil.Equal(t, "the bytes in flight", node.memory.Used(), quota.TakeBytes)
+	testutil.Equal(t, "the bytes in flight", node.memory.Used(), fairshare.TakeBytes)
 }
 
 // gate makes the node announce each batch on the returned channel, and then wait for a signal on it.

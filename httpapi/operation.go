@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // parseOp completes op from body and checks it.
-func parseOp(op *whole.Request, body opBody) error {
+func parseOp(op *multibudget.Request, body opBody) error {
 	if err := body.fill(op); err != nil {
 		return err
 	}
@@ -23,7 +23,7 @@ func parseOp(op *whole.Request, body opBody) error {
 // from an empty one, and package policydoc needs the raw text of the limits to report their errors.
 type opBody interface {
 	// fill copies the fields to op, which already has its kind and the hold in the URL.
-	fill(op *whole.Request) error
+	fill(op *multibudget.Request) error
 }
 
 func newOpBody(kind wire.Kind) opBody {
@@ -63,7 +63,7 @@ type keyBody struct {
 	Anonymous bool            `json:"anonymous"`
 }
 
-func (b *keyBody) fill(op *whole.Request) error {
+func (b *keyBody) fill(op *multibudget.Request) error {
 	switch {
 	case b.Policy != nil && b.Limits != nil:
 		return api.NewProblem(api.InvalidRequest, "set either policy or limits, not both")
@@ -91,7 +91,7 @@ type resetBody struct {
 	KeepUsage bool `json:"keep_usage"`
 }
 
-func (b *resetBody) fill(op *whole.Request) error {
+func (b *resetBody) fill(op *multibudget.Request) error {
 	op.KeepUsage = b.KeepUsage
 	return b.keyBody.fill(op)
 }
@@ -101,7 +101,7 @@ type pauseBody struct {
 	Duration *string `json:"duration"`
 }
 
-func (b *pauseBody) fill(op *whole.Request) error {
+func (b *pauseBody) fill(op *multibudget.Request) error {
 	if b.Duration == nil {
 		return api.NewProblem(api.InvalidRequest, `duration is required, such as "20s"`)
 	}
@@ -120,7 +120,7 @@ type costBody struct {
 	RequestID *string          `json:"request_id"`
 }
 
-func (b *costBody) fill(op *whole.Request) error {
+func (b *costBody) fill(op *multibudget.Request) error {
 	if b.RequestID != nil && *b.RequestID == "" {
 		return api.NewProblem(api.InvalidRequest, "request_id is empty; set it or remove the field")
 	}
@@ -136,7 +136,7 @@ type takeBody struct {
 	RepeatedDenials int64 `json:"repeated_denials"`
 }
 
-func (b *takeBody) fill(op *whole.Request) error {
+func (b *takeBody) fill(op *multibudget.Request) error {
 	if b.RepeatedDenials < 0 || b.RepeatedDenials > math.MaxUint32 {
 		return api.NewProblem(api.InvalidRequest, "repeated_denials must be 0 to %d", math.MaxUint32)
 	}
@@ -149,7 +149,7 @@ type refundBody struct {
 	Receipt *string `json:"receipt"`
 }
 
-func (b *refundBody) fill(op *whole.Request) error {
+func (b *refundBody) fill(op *multibudget.Request) error {
 	if err := b.costBody.fill(op); err != nil || b.Receipt == nil {
 		return err
 	}
@@ -175,7 +175,7 @@ type permitBody struct {
 	renewBody
 }
 
-func (b *permitBody) fill(op *whole.Request) error {
+func (b *permitBody) fill(op *multibudget.Request) error {
 	if err := b.costBody.fill(op); err != nil {
 		return err
 	}
@@ -188,7 +188,7 @@ type reservationBody struct {
 	OnExpiry *string `json:"on_expiry"`
 }
 
-func (b *reservationBody) fill(op *whole.Request) error {
+func (b *reservationBody) fill(op *multibudget.Request) error {
 	if err := b.permitBody.fill(op); err != nil {
 		return err
 	}
@@ -206,7 +206,7 @@ type commitBody struct {
 	Costs map[string]int64 `json:"costs"`
 }
 
-func (b *commitBody) fill(op *whole.Request) error {
+func (b *commitBody) fill(op *multibudget.Request) error {
 	if b.Cost == nil && len(b.Costs) == 0 {
 		return api.NewProblem(api.InvalidRequest, "cost or costs is required")
 	}
@@ -218,7 +218,7 @@ type renewBody struct {
 	TTL *string `json:"ttl"`
 }
 
-func (b *renewBody) fill(op *whole.Request) error {
+func (b *renewBody) fill(op *multibudget.Request) error {
 	if b.TTL == nil {
 		op.Hold.TTLMS = api.DefaultTTL
 		return nil
@@ -233,7 +233,7 @@ func (b *renewBody) fill(op *whole.Request) error {
 
 type emptyBody struct{}
 
-func (*emptyBody) fill(*whole.Request) error { return nil }
+func (*emptyBody) fill(*multibudget.Request) error { return nil }
 
 // valueOr returns an optional field, or fallback if it is missing.
 func valueOr[T any](field *T, fallback T) T {

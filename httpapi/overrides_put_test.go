@@ -132,10 +132,10 @@ func TestTheAdviceOfARefusedMergeKeepsThePlansAndTheirEnds(t *testing.T) {
 			return o
 		}
 		old := store(`{` + has + `}`)
-		refusal := wantProblem(t, put(`{"key":"k",`+raiseBurst+`}`), api.Conflict, "nothing was changed")
-		said := advice.FindStringSubmatch(refusal.Detail)
+		rejection := wantProblem(t, put(`{"key":"k",`+raiseBurst+`}`), api.Conflict, "nothing was changed")
+		said := advice.FindStringSubmatch(rejection.Detail)
 		if said == nil {
-			t.Fatalf("no advice in %q", refusal.Detail)
+			t.Fatalf("no advice in %q", rejection.Detail)
 		}
 		terms, want := raiseBurst, "give it"
 		if old.Key == "k" && old.Plan != "" { // with limits, its plan would read as the one that follows
@@ -145,7 +145,7 @@ func TestTheAdviceOfARefusedMergeKeepsThePlansAndTheirEnds(t *testing.T) {
 		moved := time.Duration(got.ExpiresInMS-old.ExpiresInMS) * time.Millisecond
 		keepsRest := old.Key != "k" || reflect.DeepEqual(got.Then, old.Then)
 		if said[1] != want || moved.Abs() > time.Minute || got.Until != old.Until || !keepsRest {
-			t.Errorf("%q turns %+v into %+v", refusal.Detail, old, got)
+			t.Errorf("%q turns %+v into %+v", rejection.Detail, old, got)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func (h *Handler) purgePolicy(w http.ResponseWriter, r *request) error {
 	if err != nil && api.AsProblem(err).Code != api.UnknownPolicy {
 		return err
 	}
-	h.Limiter.HandOverPolicy(r.Context(), e.policy)
+	h.Limiter.FlushPolicy(r.Context(), e.policy)
 	if err := h.Catalog.PurgePolicy(r.Context(), e.policy, res.Revision); err != nil {
 		return api.NewProblem(api.OutcomeUnknown,
 			"policy %s is deleted, but some of its buckets, usage and credits may be left: "+

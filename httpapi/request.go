@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/limiter/guard"
-	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/observe/audit"
 	"github.com/rlstore/rlstore/observe/tracing"
 )
@@ -39,7 +39,7 @@ func (r *request) Context() context.Context { return r.ctx }
 
 // reserve charges n more bytes to the caller's memory quota, or fails if the quota is used up.
 func (r *request) reserve(n int) error {
-	err := r.handler.door.Reserve(r.Caller(), n)
+	err := r.handler.entryPoint.Reserve(r.Caller(), n)
 	if err == nil {
 		r.reserved += n
 	}
@@ -51,22 +51,22 @@ func (r *request) reserve(n int) error {
 func bytesForBinary(length int64) int {
 	const small = 512 // bytes
 	if 0 <= length && length <= small {
-		return quota.TakeBytes
+		return fairshare.TakeBytes
 	}
-	return quota.RequestBytes
+	return fairshare.RequestBytes
 }
 
 // release gives back what the request has reserved.
-func (r *request) release() { r.handler.door.Release(r.Caller(), r.reserved) }
+func (r *request) release() { r.handler.entryPoint.Release(r.Caller(), r.reserved) }
 
 // releaseSurplus gives back what a small request no longer needs once it is decoded to b. Otherwise, the takes that
 // wait in an outage would fill the quota, and later ones would never reach their failure rule.
 func (r *request) releaseSurplus(b *wire.Batch) {
-	if r.reserved != quota.RequestBytes || r.route.Name == "take-batch" {
+	if r.reserved != fairshare.RequestBytes || r.route.Name == "take-batch" {
 		return
 	}
 	r.reserved = limiter.WaitingBytes(b)
-	r.handler.door.Release(r.Caller(), quota.RequestBytes-r.reserved)
+	r.handler.entryPoint.Release(r.Caller(), fairshare.RequestBytes-r.reserved)
 }
 
 // do passes a batch through the limiter's door.
@@ -74,7 +74,7 @@ func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
 	o.Began = r.start
 	r.releaseSurplus(b)
-	reply, err := r.handler.door.Do(r.Context(), &r.Identity, b, o)
+	reply, err := r.handler.entryPoint.Do(r.Context(), &r.Identity, b, o)
 	r.handler.auditKeyEdits(r, b, reply, err)
 	r.handler.auditImports(r, b, reply, err)
 	return reply, err

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/observe/events"
 )
 
@@ -151,7 +151,7 @@ func TestStalledRequestsDoNotBlockOtherCallers(t *testing.T) {
 		return node.postFrom(fmt.Sprintf("192.0.2.%d:1", host), "/v1/take", `{"policy":"api","key":"k"}`, jsonType)
 	}
 	testutil.Eventually(t, "the attacker has used up its share", func() bool {
-		return node.memory.Used() >= quota.TotalBytes/2
+		return node.memory.Used() >= fairshare.TotalBytes/2
 	})
 	wantProblem(t, take(1), api.TooManyRequests, "memory")
 	top := node.get("/v1/top")

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 )
 
 // respondError answers with err as a problem document.
@@ -37,7 +37,7 @@ func (h *Handler) respondError(w *statusRecorder, r *request, err error) {
 
 // problemFor returns the problem document for a request that has failed with err. It also counts and logs the failure.
 func (h *Handler) problemFor(r *request, err error) *api.Problem {
-	p := *whole.WithAdvice(api.AsProblem(err))
+	p := *multibudget.WithAdvice(api.AsProblem(err))
 	if p.Code == api.TooManyRequests {
 		h.httpMetrics.rejected.Inc()
 	}

@@ -5,22 +5,22 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // result is the response to a request, which will be sent as JSON.
 type result struct {
 	budgetResult // the tightest budget, or the one that says why the request has failed
-	op           whole.Request
-	budgets      whole.Response
-	summary      whole.Summary
+	op           multibudget.Request
+	budgets      multibudget.Response
+	summary      multibudget.Summary
 	ageMS        *int64 // only for a stale peek
 
-	onlyBudget [1]whole.Result // saves an allocation for most requests
+	onlyBudget [1]multibudget.Result // saves an allocation for most requests
 }
 
 // budgetResult is the result of one budget.

@@ -19,7 +19,7 @@ type Route struct {
 	Role   api.Role // the role that an access token needs
 	Scope  access.Scope
 	serve  routeFunc
-	atEdge bool // it needs nothing but a [Door] and a [Host]
+	atEdge bool // it needs nothing but a [EntryPoint] and a [Host]
 }
 
 // forProxies reports whether end users control the route's requests and see its responses.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/util/poll"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 const (
@@ -78,7 +78,7 @@ func NewServer(handler http.Handler, logger *slog.Logger) *Server {
 		DisableGeneralOptionsHandler: true,
 		ErrorLog:                     slog.NewLogLogger(logger.Handler(), slog.LevelDebug),
 	}
-	quota.TrackIdle(s.http)
+	fairshare.TrackIdle(s.http)
 	return s
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 // crowd is a listener whose connections come from one address, until one of them is refused.
@@ -39,7 +39,7 @@ func TestOnlyAnIdleStreamMakesRoomEvenWhileTLSMigrates(t *testing.T) {
 	node := newTestNode(t, func(c *Config) { c.RequestTimeout = time.Minute })
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
-	limit := quota.LimitConns(nil, slog.New(slog.DiscardHandler))
+	limit := fairshare.LimitConns(nil, slog.New(slog.DiscardHandler))
 	server := NewServer(node.handler, slog.New(slog.DiscardHandler))
 	server.Calls, node.addr = node.handler, l.Addr().String()
 	go server.Serve(certs.Listen(limit(l), nil, true))

@@ -19,7 +19,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 // callStream is the client's end of a stream of calls.
@@ -189,11 +189,11 @@ func TestACallCountsAgainstTheQuotaFromItsFirstByteToItsAnswersLast(t *testing.T
 	s.write(callFrame(1, wire.CallBatch, takeBatch))
 	_, err := wire.ReadAnswerHeader(s.in)
 	testutil.Must(t, err)
-	testutil.Equal(t, "the bytes in flight", node.memory.Used(), quota.TakeBytes)
+	testutil.Equal(t, "the bytes in flight", node.memory.Used(), fairshare.TakeBytes)
 }
 
 func TestOneStreamCannotExceedItsCallersQuota(t *testing.T) {
-	node := newTestNode(t, withMemory(8*quota.TakeBytes))
+	node := newTestNode(t, withMemory(8*fairshare.TakeBytes))
 	node.onSubmit(func(uint32, *limiter.Proposal) {})
 	s := node.openCalls(t, "Accept: */*")
 	for id := range uint64(5) {

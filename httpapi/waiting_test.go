@@ -12,11 +12,11 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/limiter"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 // The node has a hundredth of the usual memory, so 30 requests a second stand for 3,000.
-func TestOnlyAnOutageLetsABusyCallerPassByTheFailureRule(t *testing.T) {
+func TestOnlyAnOutageLetsABusyCallerPassByTheFallback(t *testing.T) {
 	const requests = 120
 	for _, tc := range []struct {
 		name, path         string
@@ -38,10 +38,10 @@ func TestOnlyAnOutageLetsABusyCallerPassByTheFailureRule(t *testing.T) {
 		})
 		synctest.Test(t, func(t *testing.T) {
 			defer time.Sleep(time.Minute) // combined takes outlast their callers
-			memory := quota.NewBudget(quota.TotalBytes / 100)
+			memory := fairshare.NewBudget(fairshare.TotalBytes / 100)
 			h := node.handler
 			h.Limiter = limiter.New(limiter.Config{Catalog: node, Shards: node, Logger: h.Logger, Memory: memory})
-			h.door = h.Limiter
+			h.entryPoint = h.Limiter
 			defer h.Limiter.Close()
 			var responses [requests]httptest.ResponseRecorder
 			var callers sync.WaitGroup

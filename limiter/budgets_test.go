@@ -31,7 +31,7 @@ func (c *fakeCluster) putBudgetPolicies() {
 	}
 }
 
-func TestEachRequestForAKeyKeepsItsOwnFailureRule(t *testing.T) {
+func TestEachRequestForAKeyKeepsItsOwnFallback(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.putBudgetPolicies()
 		c.removeLeaders()

@@ -43,7 +43,7 @@ func (l *Limiter) decide(ctx context.Context, b *wire.Batch, opts Options) ([]by
 
 		// Resolve the requests that the shards left undecided, either because of an outage (unavailable.go) or because
 		// their keys have moved (pool_change.go).
-		l.applyFailureRules(pl)
+		l.applyFallbacks(pl)
 		l.planAgain(ctx, pl, opts)
 
 		// Assemble the results in request order (reply.go).

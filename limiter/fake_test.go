@@ -113,10 +113,10 @@ func newFakeCluster(t testing.TB) *fakeCluster {
 		n.Limiter = New(Config{
 			Catalog: n, Shards: n, AllowInline: true, Logger: slog.New(slog.DiscardHandler), Registerer: n.registry,
 			Recorder: activity.NewRecorder(activity.Config{LimitSet: n.LimitSet, Registerer: n.registry}),
-			HandOverOnPeers: func(ctx context.Context, keys []Key) {
+			FlushOnPeers: func(ctx context.Context, keys []Key) {
 				for _, peer := range c.nodes {
 					if peer != n {
-						peer.HandOver(ctx, keys)
+						peer.Flush(ctx, keys)
 					}
 				}
 			},
@@ -262,11 +262,11 @@ type machine struct {
 	largest int // bytes of an entry
 }
 
-const stamp = 1e9
+const timestamp = 1e9
 
 func newMachine(shard uint32) *machine {
 	m := &machine{Machine: fsm.New(shard, fsm.Options{}), format: header.Newest}
-	m.entry(fsm.EncodeSlots(stamp, 1, api.EvenSlotMap(3).Ranges))
+	m.entry(fsm.EncodeSlots(timestamp, 1, api.EvenSlotMap(3).Ranges))
 	return m
 }
 
@@ -294,7 +294,7 @@ func (m *machine) refuse(p *Proposal, code api.Code) []byte {
 func (m *machine) apply(p *Proposal) []byte {
 	var w fsm.EntryWriter
 	w.Add(p.Batch(), p.Sets())
-	reply := m.entry(w.Seal(stamp))[0]
+	reply := m.entry(w.Seal(timestamp))[0]
 	r, err := wire.DecodeReply(reply)
 	if err != nil {
 		panic(err)

@@ -11,12 +11,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/steps"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/observe/activity"
 )
 
@@ -30,10 +30,10 @@ type Config struct {
 	Clock       membucket.Clock       // default: membucket.MachineClock()
 	TimeOfDay   func() int64          // in nanoseconds since 1970; default: the machine's clock
 	Recorder    *activity.Recorder    // records every result; can be nil
-	Memory      *quota.Budget         // for requests in flight; default: quota.TotalBytes
+	Memory      *fairshare.Budget     // for requests in flight; default: quota.TotalBytes
 
-	// HandOverOnPeers calls [Limiter.HandOver] on the other nodes, and waits for them until ctx ends. It can be nil.
-	HandOverOnPeers func(ctx context.Context, keys []Key)
+	// FlushOnPeers calls [Limiter.Flush] on the other nodes, and waits for them until ctx ends. It can be nil.
+	FlushOnPeers func(ctx context.Context, keys []Key)
 	// CheckDataLoss returns a problem if unknown policies may have been lost with all disks. It can be nil.
 	CheckDataLoss func() error
 	// LeastCommitTime returns how long the disks and the network need for one log entry. It can be nil.
@@ -47,19 +47,19 @@ type Limiter struct {
 	resolver resolver
 	clock    membucket.Clock
 
-	inFlight *quota.Budget // bytes for requests in flight
+	inFlight *fairshare.Budget // bytes for requests in flight
 	delivery *delivery.Sender
 	load     loadMonitor
 
 	// For decisions without a shard.
 	memory   *membucket.Table // leases and buckets for callers without a session; the Go client has its own
-	hot      hotKeys
-	repeater steps.Repeater
+	promoted promotedKeys
+	repeater localdecide.Repeater
 	senders  *batcher.Senders // for lease requests and syncs; they also own the breakers
 	tasks    *background.Group
 
-	handOverOnPeers func(context.Context, []Key) // can be nil
-	checkDataLoss   func() error                 // can be nil
+	flushOnPeers  func(context.Context, []Key) // can be nil
+	checkDataLoss func() error                 // can be nil
 
 	logger   *slog.Logger
 	recorder *activity.Recorder // can be nil
@@ -70,12 +70,12 @@ func New(c Config) *Limiter {
 	l := &Limiter{
 		catalog: c.Catalog, shards: c.Shards, resolver: newResolver(c.Catalog, c.AllowInline),
 		clock: cmp.Or(c.Clock, membucket.MachineClock()), logger: cmp.Or(c.Logger, slog.Default()),
-		recorder: c.Recorder, handOverOnPeers: c.HandOverOnPeers, checkDataLoss: c.CheckDataLoss,
+		recorder: c.Recorder, flushOnPeers: c.FlushOnPeers, checkDataLoss: c.CheckDataLoss,
 	}
 	l.repeater.Clock = l.clock
-	l.inFlight = cmp.Or(c.Memory, quota.NewBudget(quota.TotalBytes))
+	l.inFlight = cmp.Or(c.Memory, fairshare.NewBudget(fairshare.TotalBytes))
 	l.delivery = delivery.New(delivery.Config{
-		Shards: c.Shards, Routes: c.Catalog, LaneSize: int64(runtime.GOMAXPROCS(0)) * turnsPerCPU,
+		Shards: c.Shards, Routes: c.Catalog, QueueUnits: int64(runtime.GOMAXPROCS(0)) * queueUnitsPerCPU,
 		ProbeOp:   func(shard uint32) wire.Op { return batcher.ProbeOp(loopback{l}, shard) },
 		Settle:    func(shard uint32, lost batcher.Lost) { l.senders.ForShard(shard).Settle(lost) },
 		Recovered: l.asProblem, CollectSpent: l.collectSpent, BeforeCommit: l.beforeCommit, AfterCommit: l.afterCommit,

@@ -21,7 +21,7 @@ func TestResultsAreInRequestOrderAcrossShards(t *testing.T) {
 	for i, res := range a.results {
 		testutil.Equal(t, "status", res.Status, wire.StatusAllowed)
 		testutil.Equal(t, "has its own commit", res.OwnCommit, true)
-		commit := api.Commit{Shard: uint32(i%3) + 1, Index: 2, Offset: uint32(i / 3), TimeNS: stamp}
+		commit := api.Commit{Shard: uint32(i%3) + 1, Index: 2, Offset: uint32(i / 3), TimeNS: timestamp}
 		testutil.Equal(t, "commit", res.Commit, commit)
 		testutil.Equal(t, "policy", a.Sets[res.SetIndex].Policy, ops[i].policy)
 	}

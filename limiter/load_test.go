@@ -15,11 +15,11 @@ import (
 func TestAnOverloadNamesItsCause(t *testing.T) {
 	const ms = time.Millisecond
 	for _, tc := range []struct {
-		name        string
-		every, wait time.Duration
-		hotInFour   int
-		pool        bool
-		want        []api.Overload
+		name           string
+		every, wait    time.Duration
+		promotedInFour int
+		pool           bool
+		want           []api.Overload
 	}{
 		{"short waits", 10 * ms, ms, 4, false, nil},
 		{"waits for a few commits", 2 * ms, 4 * ms, 1, false, nil},
@@ -36,7 +36,7 @@ func TestAnOverloadNamesItsCause(t *testing.T) {
 		}
 		for i := 0; now <= loadWindow; i, now = i+1, now+tc.every {
 			op := wire.Op{Kind: wire.Take, Key: fmt.Sprint("k", i), Cost: 1}
-			if i%4 < tc.hotInFour {
+			if i%4 < tc.promotedInFour {
 				op.Key = "hot"
 			}
 			part := &delivery.Part{Destination: delivery.Destination{Shard: 2}, SlotMapVersion: 1, Batch: &wire.Batch{}}

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/steps"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -26,10 +26,10 @@ func (l *Limiter) usesMemory(s *policy.Set) bool {
 
 // decideFromMemory is the step before the shards.
 func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
-	memory := steps.Memory{Table: l.memory, StoreDecides: pl.batch.Atomic || !pl.oneKind}
+	memory := localdecide.Memory{Table: l.memory, StoreDecides: pl.batch.Atomic || !pl.oneKind}
 	var buffer budgetBuffer
 	var d membucket.Decision
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		r := &pl.requests[i]
 		if !r.needsShard() || r.kind.ActsOnHold() {
 			continue
@@ -37,7 +37,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 		known := pl.known(r, ops, &buffer)
 		for j, b := range pl.budgetsOf(r) {
 			if isAuto(b.set) { // the shard's leader says whether the key is hot
-				known[j].Set = &b.set.Hot.LimitSet
+				known[j].Set = &b.set.Promoted.LimitSet
 			}
 		}
 		if memory.BeforeStore(i, &ops[0], known, &d) {
@@ -51,16 +51,16 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 
 // awaitMemory finishes the step before the shards. If a wait fails, the shard gets a try. But a request that would wait
 // for its shard throughout an outage must not overtake the takes of a soft bucket when that ends.
-func (l *Limiter) awaitMemory(ctx context.Context, pl *plan, waits []steps.Wait) {
+func (l *Limiter) awaitMemory(ctx context.Context, pl *plan, waits []localdecide.Wait) {
 	start := time.Now()
 	short, cancel := context.WithTimeout(ctx, shardTimeoutWithin(ctx))
 	defer cancel()
 	var buffer budgetBuffer
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		r := &pl.requests[i]
 		for ; len(waits) > 0 && waits[0].Request == i; waits = waits[1:] {
 			d := waits[0].Decision
-			if d.AwaitsSoftTakes() && !steps.HasFailureRule(pl.rulesOf(r, &buffer), membucket.CanDecide(&ops[0])) {
+			if d.AwaitsSoftTakes() && !localdecide.HasFallback(pl.rulesOf(r, &buffer), membucket.CanDecide(&ops[0])) {
 				_, _ = d.Await(ctx) // if ctx ends, the request isn't sent
 			} else if d, _ = l.senders.ForShard(r.Shard).Await(short, start, d); d.Decided() {
 				pl.setAnswer(r, &ops[0], d)
@@ -72,7 +72,7 @@ func (l *Limiter) awaitMemory(ctx context.Context, pl *plan, waits []steps.Wait)
 // setAnswer records that a bucket in memory has decided a request. Such a request has one budget.
 func (pl *plan) setAnswer(r *plannedRequest, op *wire.Op, d membucket.Decision) {
 	r.fromMemory, r.firstAnswer = true, uint16(len(pl.answers))
-	pl.answers = append(pl.answers, steps.NewAnswer(d, op, nil))
+	pl.answers = append(pl.answers, localdecide.NewAnswer(d, op, nil))
 }
 
 // learnReplies is the step after the shards, for those that have answered.

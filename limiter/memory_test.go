@@ -207,7 +207,7 @@ func TestARefundInAMixedBatchSeesTakesFromMemory(t *testing.T) {
 	})
 }
 
-func TestFailureRuleDecidesWhenALeaseIsEmpty(t *testing.T) {
+func TestFallbackDecidesWhenALeaseIsEmpty(t *testing.T) {
 	for _, rule := range []string{"open", "local"} {
 		runInBubble(t, rule, func(t *testing.T, c *fakeCluster) {
 			const leased = "limits: [{rate: 1000, per: 1h}], mode: leased, lease_ttl: 5s"

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/localdecide"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/steps"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
@@ -26,16 +26,16 @@ type plan struct {
 
 	overridden []*policy.Set // the sets that an override replaces for at least one budget
 
-	hasMoved   map[int]bool           // by index in sets; see [Catalog.HasMoved]. Usually nil, like delegated
-	delegated  map[int]whole.Response // by request: the answer of another plan, or a remembered denial
-	isReplayed bool                   // that is the stored reply to the session's number
+	hasMoved   map[int]bool                 // by index in sets; see [Catalog.HasMoved]. Usually nil, like delegated
+	delegated  map[int]multibudget.Response // by request: the answer of another plan, or a remembered denial
+	isReplayed bool                         // that is the stored reply to the session's number
 
 	slotMapVersion uint64       // by which the requests were routed
 	straddles      *api.Problem // if set, a single part has keys of several shards; see [plan.straddle]
 
-	parts          []*batchPart   // for the shards
-	wholeInOnePart bool           // parts[0] is the entire batch, in order
-	answers        []steps.Answer // for the budgets of the requests that are fromMemory
+	parts          []*batchPart         // for the shards
+	wholeInOnePart bool                 // parts[0] is the entire batch, in order
+	answers        []localdecide.Answer // for the budgets of the requests that are fromMemory
 
 	smallEntries bool // see smallEntryOps
 	oneKind      bool // all requests are of the same kind
@@ -66,7 +66,7 @@ type plannedRequest struct {
 	firstAnswer  uint16 // index in plan.answers, if fromMemory
 	kind         wire.Kind
 	wantsReceipt bool // and the cluster's format has receipts
-	unenforced   bool // see [steps.Unenforced]
+	unenforced   bool // see [localdecide.Unenforced]
 	fromMemory   bool // a lease, a soft bucket or a failure rule has decided it
 	isDelegated  bool // its response is in plan.delegated
 	isSkipped    bool // its shard gets it as [wire.Op.Skipped]; see recall.go
@@ -84,35 +84,35 @@ type plannedBudget struct {
 
 // isOverridden reports whether the key has an override.
 func (b *plannedBudget) isOverridden() bool {
-	return b.set != b.policySet && b.set != b.policySet.Hot
+	return b.set != b.policySet && b.set != b.policySet.Promoted
 }
 
 func (pl *plan) budgetsOf(r *plannedRequest) []plannedBudget { return pl.budgets[r.from:r.to] }
 
 // budgetBuffer has room for the budgets of any request.
-type budgetBuffer [wire.MaxBudgets]steps.Budget
+type budgetBuffer [wire.MaxBudgets]localdecide.Budget
 
-// rulesOf returns the budgets of a valid request as package steps needs them, except for their keys. Those are still
+// rulesOf returns the budgets of a valid request as package localdecide needs them, except for their keys. Those are still
 // encoded in the batch.
-func (pl *plan) rulesOf(r *plannedRequest, buffer *budgetBuffer) []steps.Budget {
+func (pl *plan) rulesOf(r *plannedRequest, buffer *budgetBuffer) []localdecide.Budget {
 	for i, b := range pl.budgetsOf(r) {
 		buffer[i] = b.rules()
 	}
 	return buffer[:r.to-r.from]
 }
 
-func (b *plannedBudget) rules() steps.Budget {
+func (b *plannedBudget) rules() localdecide.Budget {
 	switch {
 	case b.set == nil:
-		return steps.Budget{}
+		return localdecide.Budget{}
 	case b.set.Action != wire.NoAction:
-		return steps.Budget{Policy: b.set.Policy, Set: &b.policySet.LimitSet, Action: &b.set.LimitSet}
+		return localdecide.Budget{Policy: b.set.Policy, Set: &b.policySet.LimitSet, Action: &b.set.LimitSet}
 	}
-	return steps.Budget{Policy: b.set.Policy, Set: &b.set.LimitSet}
+	return localdecide.Budget{Policy: b.set.Policy, Set: &b.set.LimitSet}
 }
 
 // known is like rulesOf, but adds the keys from the request's operations.
-func (pl *plan) known(r *plannedRequest, ops []wire.Op, buffer *budgetBuffer) []steps.Budget {
+func (pl *plan) known(r *plannedRequest, ops []wire.Op, buffer *budgetBuffer) []localdecide.Budget {
 	budgets := pl.rulesOf(r, buffer)
 	for i := range budgets {
 		budgets[i].Key = ops[i].Key
@@ -146,7 +146,7 @@ func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*p
 		return nil, err
 	}
 	pl.allowUnenforced()
-	l.leaseHotKeys(pl)
+	l.leasePromotedKeys(pl)
 	l.repeatDenials(pl, opts)
 	isCaller := opts.origin.isCaller()
 	pl.usesMemory = isCaller && b.Session.Seq == 0 && slices.ContainsFunc(pl.sets, l.usesMemory)
@@ -157,7 +157,7 @@ func (l *Limiter) makePlan(ctx context.Context, b *wire.Batch, opts Options) (*p
 	onlyTakes := pl.oneKind && pl.requests[0].kind == wire.Take
 	mayHaveRules := pl.usesMemory || opts.origin == fromAdapter && pl.anyIsOff() // Envoy peeks at those, too
 	if mayHaveRules && !b.Atomic && (onlyTakes || opts.origin == fromAdapter) {
-		pl.markFailureRules()
+		pl.markFallbacks()
 	}
 	if isCaller && pl.hasMoved != nil {
 		if err := l.recall(ctx, pl, opts); err != nil {
@@ -193,7 +193,7 @@ func (pl *plan) allowUnenforced() {
 	allPass := true
 	for i := range pl.requests {
 		r := &pl.requests[i]
-		r.unenforced = r.problem == nil && steps.Unenforced(r.kind, pl.rulesOf(r, &buffer))
+		r.unenforced = r.problem == nil && localdecide.Unenforced(r.kind, pl.rulesOf(r, &buffer))
 		allPass = allPass && r.unenforced
 	}
 	if pl.mustStayWhole() && !allPass {
@@ -210,28 +210,28 @@ func (pl *plan) anyIsOff() bool {
 	})
 }
 
-// leaseHotKeys switches the budgets with hot keys to leased mode.
-func (l *Limiter) leaseHotKeys(pl *plan) {
+// leasePromotedKeys switches the budgets with hot keys to leased mode.
+func (l *Limiter) leasePromotedKeys(pl *plan) {
 	if !slices.ContainsFunc(pl.sets, isAuto) {
 		return
 	}
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		r := &pl.requests[i]
 		if !r.needsShard() {
 			continue
 		}
 		budgets := pl.budgetsOf(r)
 		for j := range budgets {
-			if set := budgets[j].set; isAuto(set) && l.isHot(set, ops[j].Key) {
-				budgets[j].set, pl.needsRewrite = set.Hot, true
+			if set := budgets[j].set; isAuto(set) && l.isPromoted(set, ops[j].Key) {
+				budgets[j].set, pl.needsRewrite = set.Promoted, true
 			}
 		}
 	}
 }
 
-func (l *Limiter) isHot(set *policy.Set, key string) bool {
-	return set.HotKeys[key] || l.hot.isHot(l.clock.Now(), bucketID{set.Policy, key})
+func (l *Limiter) isPromoted(set *policy.Set, key string) bool {
+	return set.HotKeys[key] || l.promoted.isPromoted(l.clock.Now(), bucketID{set.Policy, key})
 }
 
 // isAuto reports whether the policy's keys can become hot.
-func isAuto(s *policy.Set) bool { return s != nil && s.Hot != nil }
+func isAuto(s *policy.Set) bool { return s != nil && s.Promoted != nil }

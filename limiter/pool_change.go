@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
@@ -30,7 +30,7 @@ func (l *Limiter) planAgain(ctx context.Context, pl *plan, opts Options) {
 	}
 	opts.ErrorsAsResults = true
 	encoded, err := l.decide(ctx, pl.fill(new(wire.Batch), indexes), opts)
-	var responses []whole.Response
+	var responses []multibudget.Response
 	if err == nil {
 		responses, _, err = pl.responsesIn(encoded, indexes)
 	}

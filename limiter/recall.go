@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
@@ -31,7 +31,7 @@ func (l *Limiter) recall(ctx context.Context, pl *plan, opts Options) error {
 	}
 	var all, movedIDs []int
 	firstHasMoved, hasIDs := false, false
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		op := &ops[0]
 		if !pl.requests[i].needsShard() {
 			continue
@@ -65,7 +65,7 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 	b.Recall = true
 	ask := l.planRecall(pl.fill(&b, indexes))
 	for n, i := range indexes {
-		ask.requests[n].HasFailureRule = pl.requests[i].HasFailureRule
+		ask.requests[n].HasFallback = pl.requests[i].HasFallback
 	}
 	if err := ask.split(); err != nil {
 		return err
@@ -73,7 +73,7 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 	var encoded []byte
 	err := l.askShards(ctx, ask, Options{origin: opts.origin})
 	if err == nil {
-		l.applyFailureRules(ask)
+		l.applyFallbacks(ask)
 		encoded, err = ask.reply(Options{ErrorsAsResults: !ask.mustStayWhole()})
 	}
 	switch {
@@ -115,7 +115,7 @@ func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b
 func (l *Limiter) planRecall(b *wire.Batch) *plan {
 	pl := newPlan(b, Options{})
 	l.resolver.resolveRequests(pl)
-	for i, ops := range whole.Split(b) {
+	for i, ops := range multibudget.Split(b) {
 		if r := &pl.requests[i]; i > 0 && pl.mustStayWhole() {
 			r.slot = pl.requests[0].slot
 		} else if r.needsShard() {

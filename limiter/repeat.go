@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -22,16 +22,16 @@ func (l *Limiter) repeatDenials(pl *plan, opts Options) {
 	pl.began = time.Now()
 	pl.repeats = opts.origin.isCaller() && !opts.Hints && pl.batch.Session.Seq == 0
 	var buffer budgetBuffer
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		r := &pl.requests[i]
 		if !r.needsShard() || r.kind.ActsOnHold() || r.kind == wire.Take && !pl.repeats {
 			continue
 		}
 		for j, b := range pl.known(r, ops, &buffer) {
-			var res whole.Result
+			var res multibudget.Result
 			b.Policy = pl.batch.Policies[ops[j].PolicyIndex].Name
 			if _, isRepeated := l.repeater.BeforeStore(&b, &ops[j], &res); isRepeated {
-				r.isDelegated, pl.delegated = true, with(pl.delegated, i, whole.Response{res})
+				r.isDelegated, pl.delegated = true, with(pl.delegated, i, multibudget.Response{res})
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func (l *Limiter) rememberDenials(pl *plan, reply []byte) {
 		}
 		b := planned.rules()
 		b.Policy, b.Key = pl.batch.Policies[res.Op.PolicyIndex].Name, res.Op.Key
-		result := whole.Result{Result: res.Result, Set: res.LimitSet}
+		result := multibudget.Result{Result: res.Result, Set: res.LimitSet}
 		if res.LimitSet != nil {
 			result.RememberMS = res.CapRemembering(res.LimitSet, uint16(planned.policySet.RememberDenials.Milliseconds()))
 		}

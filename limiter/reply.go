@@ -2,8 +2,8 @@ package limiter
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/steps"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/localdecide"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -57,7 +57,7 @@ func mergeReplies(pl *plan) []byte {
 			case r.problem != nil:
 				dst = wire.AppendError(dst, r.problem)
 			case r.unenforced:
-				steps.DescribeUnenforced(&rb.res, &b.set.LimitSet, r.wantsReceipt)
+				localdecide.DescribeUnenforced(&rb.res, &b.set.LimitSet, r.wantsReceipt)
 				dst = rb.appendDescribed(dst)
 			case r.isDelegated:
 				rb.res = pl.delegated[i][j]
@@ -83,7 +83,7 @@ func mergeReplies(pl *plan) []byte {
 // replyBuilder encodes the results of a plan.
 type replyBuilder struct {
 	wire.ReplyBuilder
-	res whole.Result // reused for each result
+	res multibudget.Result // reused for each result
 }
 
 // appendDescribed appends rb.res with its set, and with a commit of its own.
@@ -115,8 +115,8 @@ func (rb *replyBuilder) appendNext(dst []byte, part *batchPart, r *wire.Reply, r
 
 // appendSkipped appends a recalled result in place of the next one in r. But if an earlier attempt has not skipped the
 // operation, r has its first answer.
-func (rb *replyBuilder) appendSkipped(dst []byte, r *wire.Reply, recalled *whole.Result) []byte {
-	var stored whole.Response
+func (rb *replyBuilder) appendSkipped(dst []byte, r *wire.Reply, recalled *multibudget.Result) []byte {
+	var stored multibudget.Response
 	if err := stored.Read(r, 1); err != nil {
 		return wire.AppendError(dst, malformedReply(err))
 	}

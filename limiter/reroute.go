@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
@@ -37,7 +37,7 @@ func (pl *plan) reroute(c Catalog) (parts []*batchPart, _ error) {
 		part.full = true
 	}
 	pl.straddle()
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		r := &pl.requests[i]
 		if !r.needsShard() {
 			continue
@@ -75,7 +75,7 @@ func (pl *plan) straddle() {
 	}
 	var a, b wire.Op
 	mayBeRetry := pl.batch.Session.MayRepeat()
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		mayBeRetry = mayBeRetry || pl.batch.Atomic && ops[0].RequestID != ""
 		switch i {
 		case first:

@@ -17,14 +17,14 @@ func TestAnAtomicRetryGetsItsAnswerAfterASplitAndADeletion(t *testing.T) {
 			return atomically(batchOf(take("api", k1).id(id+"1"), take("api", k2).id(id+"2")))
 		}
 		parent := &machine{Machine: fsm.New(1, fsm.Options{}), format: header.Newest}
-		parent.entry(fsm.EncodeSlots(stamp, 1, api.EvenSlotMap(1).Ranges))
+		parent.entry(fsm.EncodeSlots(timestamp, 1, api.EvenSlotMap(1).Ranges))
 		var w fsm.EntryWriter
 		c.n1.run(take("api", k3))
 		first := batch("r")
 		first.CallerID = c.last.Batch().CallerID // request ids belong to a caller
 		w.Add(first, []*policy.Set{c.sets["api"]})
-		parent.entry(w.Seal(stamp))
-		parent.entry(fsm.EncodeFork(stamp, fsm.Fork{Version: 2, Child: 2, From: api.EvenSlotMap(3).Ranges[1].From, To: api.Slots - 1}))
+		parent.entry(w.Seal(timestamp))
+		parent.entry(fsm.EncodeFork(timestamp, fsm.Fork{Version: 2, Child: 2, From: api.EvenSlotMap(3).Ranges[1].From, To: api.Slots - 1}))
 		c.machines[1] = parent
 		c.splits.Add(1)
 		delete(c.sets, "api")

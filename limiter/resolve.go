@@ -10,10 +10,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/localdecide"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/policydoc"
-	"github.com/rlstore/rlstore/internal/steps"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -52,18 +52,18 @@ func (r *resolver) resolveRequests(pl *plan) {
 			pl.hasMoved = with(pl.hasMoved, i, true)
 		}
 	}
-	for _, ops := range whole.Split(b) {
+	for _, ops := range multibudget.Split(b) {
 		own, from := &ops[0], len(pl.budgets)
 		pl.requests = append(pl.requests, plannedRequest{kind: own.Kind, from: uint16(from), to: uint16(from + len(ops))})
 		request := &pl.requests[len(pl.requests)-1]
 		for i := range ops {
 			if p := pl.addBudget(&ops[i], problems); p != nil && request.problem == nil {
-				request.problem = whole.Blame(i, p)
+				request.problem = multibudget.Blame(i, p)
 			}
 		}
 		if request.problem == nil && len(ops) > 1 && !pl.mayPrecedePool(ops) {
 			var buffer budgetBuffer
-			request.problem = steps.CheckTogether(pl.known(request, ops, &buffer))
+			request.problem = localdecide.CheckTogether(pl.known(request, ops, &buffer))
 		}
 		request.wantsReceipt = own.WantsReceipt
 		pl.oneKind = pl.oneKind && own.Kind == pl.requests[0].kind

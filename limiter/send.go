@@ -14,9 +14,9 @@ import (
 const (
 	// defaultTimeout is for callers whose context has no deadline. It is long enough for a few elections.
 	defaultTimeout = 5 * time.Second
-	// turnsPerCPU is the size of a lane, per processor. This many small requests keep a processor busy during disk
+	// queueUnitsPerCPU is the size of a lane, per processor. This many small requests keep a processor busy during disk
 	// waits; more would delay other callers.
-	turnsPerCPU = 32
+	queueUnitsPerCPU = 32
 	// syncTimeout is for lease requests and syncs. They need their replies even if commits are slow.
 	syncTimeout = 5 * time.Second
 )
@@ -66,7 +66,7 @@ func (l *Limiter) sendPart(ctx context.Context, part *batchPart, opts Options) {
 		}
 	}()
 	var err error
-	if part.HasFailureRule {
+	if part.HasFallback {
 		part.reply, err = l.sendWithBreaker(ctx, part, opts)
 	} else {
 		part.reply, err = l.delivery.Send(ctx, &part.Part, opts.forDelivery())
@@ -104,7 +104,7 @@ func atomicError(reply []byte) error {
 // beforeCommit and afterCommit watch the load of the shards that this node leads.
 func (l *Limiter) beforeCommit(part *delivery.Part) (start time.Duration) {
 	if slices.ContainsFunc(part.Sets, isAuto) && l.shards.QueueLength(part.Shard)+part.Batch.N >= busyQueueLength {
-		l.hot.countTakes(l.clock.Now(), part)
+		l.promoted.countTakes(l.clock.Now(), part)
 	}
 	return l.clock.Now()
 }

@@ -6,8 +6,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
@@ -42,7 +42,7 @@ func (pl *plan) split() error {
 		}}}
 		return nil
 	}
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		if r := &pl.requests[i]; r.needsShard() {
 			pl.addToPart(r, ops)
 		}
@@ -66,7 +66,7 @@ func (pl *plan) addToPart(r *plannedRequest, ops []wire.Op) *batchPart {
 		part.Add(&ops[i], b.set, pl.batch.Policies)
 	}
 	// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
-	smallEntryFull := pl.smallEntries && !part.HasFailureRule && part.Batch.N >= smallEntryOps
+	smallEntryFull := pl.smallEntries && !part.HasFallback && part.Batch.N >= smallEntryOps
 	entryFull := !pl.mustStayWhole() && part.Bytes() >= maxPartBytes
 	part.full = smallEntryFull || entryFull
 	return part

@@ -93,7 +93,7 @@ func TestBatchOfOneShardIsSentUnchanged(t *testing.T) {
 	a := c.n1.ask(b).want("allowed 99, allowed 18, state 99")
 	testutil.Equal(t, "the operations in the log", &c.last.Batch().Ops[0], &b.Ops[0])
 	testutil.Equal(t, "its operations", string(b.Ops), before)
-	testutil.Equal(t, "commit", a.Commit, api.Commit{Shard: 1, Index: 2, TimeNS: stamp})
+	testutil.Equal(t, "commit", a.Commit, api.Commit{Shard: 1, Index: 2, TimeNS: timestamp})
 	testutil.Equal(t, "a result has its own commit", a.results[0].OwnCommit, false)
 	c.wantCounts(1, 0)
 }

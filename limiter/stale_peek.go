@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -13,7 +13,7 @@ var errNotASinglePeek = api.NewProblem(api.InvalidRequest, "only a single peek c
 
 // stalePeek answers a batch of one peek from any replica. It reads several budgets one after the other.
 func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) ([]byte, error) {
-	for i, ops := range whole.Split(b) {
+	for i, ops := range multibudget.Split(b) {
 		if i > 0 || ops[0].Kind != wire.Peek {
 			return nil, errNotASinglePeek
 		}
@@ -49,7 +49,7 @@ func (l *Limiter) stalePeek(ctx context.Context, b *wire.Batch, opts Options) ([
 // joinReplies makes one reply from replies that have one result each.
 func joinReplies(replies [][]byte) ([]byte, error) {
 	var rb replyBuilder
-	var resp whole.Response
+	var resp multibudget.Response
 	dst := wire.BeginReply(nil, len(replies), api.Commit{})
 	for _, encoded := range replies {
 		reply, err := wire.DecodeReply(encoded)

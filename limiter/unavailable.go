@@ -9,9 +9,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/steps"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
@@ -19,9 +19,9 @@ import (
 // shardTimeout is how long a take waits for its shard before the failure rule decides. Most elections are faster.
 const shardTimeout = 2 * time.Second
 
-// markFailureRules marks the requests that a failure rule or a soft bucket may decide in an outage. It treats all
+// markFallbacks marks the requests that a failure rule or a soft bucket may decide in an outage. It treats all
 // requests for a key alike, so that they stay in one part and keep their order.
-func (pl *plan) markFailureRules() {
+func (pl *plan) markFallbacks() {
 	if !slices.ContainsFunc(pl.requests, func(r plannedRequest) bool { return r.needsShard() }) {
 		return
 	}
@@ -29,11 +29,11 @@ func (pl *plan) markFailureRules() {
 	var buffer budgetBuffer
 	for i := range pl.requests {
 		if r := &pl.requests[i]; r.needsShard() {
-			r.HasFailureRule = steps.HasFailureRule(pl.rulesOf(r, &buffer), fitsSoft)
+			r.HasFallback = localdecide.HasFallback(pl.rulesOf(r, &buffer), fitsSoft)
 		}
 	}
 	if pl.batch.HasBudgets() {
-		pl.shareFailureRules(fitsSoft)
+		pl.shareFallbacks(fitsSoft)
 	}
 }
 
@@ -47,9 +47,9 @@ func (pl *plan) anyFitsSoft() bool {
 	return false
 }
 
-// shareFailureRules corrects the marks where two requests for one key can disagree, because one has further budgets.
+// shareFallbacks corrects the marks where two requests for one key can disagree, because one has further budgets.
 // If any request for their slot is marked, all are.
-func (pl *plan) shareFailureRules(fitsSoft bool) {
+func (pl *plan) shareFallbacks(fitsSoft bool) {
 	var disputed, marked [api.Slots]bool
 	var buffer budgetBuffer
 	for i := range pl.requests {
@@ -57,16 +57,16 @@ func (pl *plan) shareFailureRules(fitsSoft bool) {
 		if !r.needsShard() {
 			continue
 		}
-		marked[r.slot] = marked[r.slot] || r.HasFailureRule
+		marked[r.slot] = marked[r.slot] || r.HasFallback
 		budgets := pl.rulesOf(r, &buffer)
 		for j := range budgets {
-			alone := steps.HasFailureRule(budgets[j:j+1], fitsSoft)
-			disputed[r.slot] = disputed[r.slot] || alone != r.HasFailureRule
+			alone := localdecide.HasFallback(budgets[j:j+1], fitsSoft)
+			disputed[r.slot] = disputed[r.slot] || alone != r.HasFallback
 		}
 	}
 	for i := range pl.requests {
 		if r := &pl.requests[i]; disputed[r.slot] {
-			r.HasFailureRule = marked[r.slot]
+			r.HasFallback = marked[r.slot]
 		}
 	}
 }
@@ -109,15 +109,15 @@ func shardTimeoutWithin(ctx context.Context) time.Duration {
 	return shardTimeout
 }
 
-// applyFailureRules decides the requests that were left to their failure rules. If no rule decides a request, it
+// applyFallbacks decides the requests that were left to their failure rules. If no rule decides a request, it
 // keeps its part's error. So does a soft take whose caller has left, but memory takes note of it.
-func (l *Limiter) applyFailureRules(pl *plan) {
+func (l *Limiter) applyFallbacks(pl *plan) {
 	isUndecided := func(part *batchPart) bool { return part.inOutage || part.err != nil && part.LostOp.Outcome != nil }
 	if !slices.ContainsFunc(pl.parts, isUndecided) {
 		return
 	}
 	var buffer budgetBuffer
-	for i, ops := range whole.Split(pl.batch) {
+	for i, ops := range multibudget.Split(pl.batch) {
 		r := &pl.requests[i]
 		if !r.needsShard() || !isUndecided(pl.parts[r.partIndex]) {
 			continue
@@ -137,7 +137,7 @@ func (l *Limiter) applyFailureRules(pl *plan) {
 			continue
 		}
 		first := len(pl.answers)
-		pl.answers = steps.InOutage(pl.answers, l.memory, &ops[0], budgets, outage)
+		pl.answers = localdecide.InOutage(pl.answers, l.memory, &ops[0], budgets, outage)
 		r.fromMemory, r.firstAnswer = len(pl.answers) > first, uint16(first)
 	}
 }

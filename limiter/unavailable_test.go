@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/identity"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 const allowedByRule = "allowed 3 by open"
@@ -75,7 +75,7 @@ func TestADrainedNodeStillHasLocalBuckets(t *testing.T) {
 	}
 }
 
-func TestFailureRuleExpires(t *testing.T) {
+func TestFallbackExpires(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.putPolicy("open", "{limits: [{rate: 3, per: 1s}], on_unavailable: open, on_unavailable_for: 10s}")
 		c.removeLeaders()
@@ -89,7 +89,7 @@ func TestFailureRuleExpires(t *testing.T) {
 	})
 }
 
-func TestFailureRulesApplyOnlyToTakes(t *testing.T) {
+func TestFallbacksApplyOnlyToTakes(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.removeLeaders()
 		open := take("open", k1)
@@ -111,7 +111,7 @@ func TestFailureRulesApplyOnlyToTakes(t *testing.T) {
 }
 
 // Envoy peeks before it takes, and a Redis pipeline may mix both.
-func TestFailureRulesApplyToPeeksAndTakesOfAdapters(t *testing.T) {
+func TestFallbacksApplyToPeeksAndTakesOfAdapters(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.removeLeaders()
 		for policy, want := range map[string][]bool{
@@ -149,7 +149,7 @@ func TestClientsGetPoliciesWithTheError(t *testing.T) {
 	})
 }
 
-func TestFailureRuleDecidesAfterAnyOutage(t *testing.T) {
+func TestFallbackDecidesAfterAnyOutage(t *testing.T) {
 	outages := []fault{refusedOverloaded, refusedDraining, unknownLost, unknownApplied, neverClaimed, claimedForever}
 	for _, f := range outages {
 		runInBubble(t, string(f), func(t *testing.T, c *fakeCluster) {
@@ -248,7 +248,7 @@ func TestARedirectIsNoOutage(t *testing.T) {
 // The node has a hundredth of the usual memory, so 30 takes a second stand for 3,000.
 func TestTakesThatWaitInAnOutageDoNotFillTheQuota(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
-		c.n1.inFlight = quota.NewBudget(quota.TotalBytes / 100)
+		c.n1.inFlight = fairshare.NewBudget(fairshare.TotalBytes / 100)
 		c.removeLeaders()
 		answers := make(chan string, 90)
 		for range cap(answers) {

@@ -18,18 +18,18 @@ import (
 // needsApproval reports whether an operator has to let a node join. That is always the case if its name is
 // taken: only the operator knows whether the old node has lost its disk or is just down.
 func (n *Node) needsApproval(catalog *group.Catalog, m member.Member) bool {
-	_, taken := catalog.MemberNamed(m.ID.Name())
+	_, taken := catalog.MemberNamed(m.ID.NodeID())
 	return !catalog.Replica.IsMember(m.ID) && (!n.cfg.AutoApprove || taken)
 }
 
 // approvalMessage tells the operator how to approve this node.
 func (n *Node) approvalMessage() string {
-	if slices.ContainsFunc(n.peers.Others(), func(m member.Member) bool { return m.ID.Name() == n.self.ID.Name() }) {
+	if slices.ContainsFunc(n.peers.Others(), func(m member.Member) bool { return m.ID.NodeID() == n.self.ID.NodeID() }) {
 		return fmt.Sprintf("there is already a node %s in this cluster, and this node's data directory was empty; "+
-			"if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID.Name())
+			"if this node replaces it, run 'rlstore cluster replace %[1]s'", n.self.ID.NodeID())
 	}
 	return fmt.Sprintf("this node is waiting for approval; to let it join, run 'rlstore cluster approve %s'",
-		n.self.ID.Name())
+		n.self.ID.NodeID())
 }
 
 // awaitsApproval reports whether this node can't join its cluster until an operator approves it.
@@ -83,14 +83,14 @@ func (n *Node) findNewNode(ctx context.Context, want api.MemberRequest) (m membe
 	if m, err = n.awaitNodeAt(ctx, want.Raft); err == nil && m.ToAPI() != want {
 		err = api.NewProblem(api.InvalidRequest,
 			"the node at %s has a different id or address: it is %s at %s and %s",
-			want.Raft, m.ID.Name(), m.Raft, m.HTTP)
+			want.Raft, m.ID.NodeID(), m.Raft, m.HTTP)
 	}
 	return m, err
 }
 
 // joinersNamed returns the nodes with this name that have recently asked to join.
 func (n *Node) joinersNamed(name string) []member.Member {
-	return slices.DeleteFunc(n.peers.Joiners(), func(m member.Member) bool { return m.ID.Name() != name })
+	return slices.DeleteFunc(n.peers.Joiners(), func(m member.Member) bool { return m.ID.NodeID() != name })
 }
 
 // awaitJoinRequest waits until exactly one node with this name asks to join, and returns it.

@@ -42,7 +42,7 @@ func (n *Node) checkNoRootToken() error {
 		if s, _ := n.statusOf(m.ID); s.RootTokenFingerprint != "" {
 			return api.NewProblem(api.Conflict,
 				"auth can't be disabled, because node %s has a root token; "+
-					"restart all nodes without --root-token-file first", m.ID.Name())
+					"restart all nodes without --root-token-file first", m.ID.NodeID())
 		}
 	}
 	return nil

@@ -40,14 +40,14 @@ func (n *Node) planRepairs(c *api.Cluster, members []member.Member) (plans []api
 		}
 		after, _ := time.ParseDuration(view.Settings.AutoRepair) // 0 if it is off
 		node := health.SilentNode{
-			ID: m.ID.Name(), Silence: silence, RepairAfter: after, HasCertificates: n.cfg.AutoApprove, IsAway: view.IsAway(string(m.ID)),
+			ID: m.ID.NodeID(), Silence: silence, RepairAfter: after, HasCertificates: n.cfg.AutoApprove, IsAway: view.IsAway(string(m.ID)),
 		}
 		if plan, ok := health.PlanRepair(c, node); ok {
 			plans = append(plans, n.withFailure(plan))
 		}
 	}
 	if awaitsSuccessor(view, members) {
-		plans = append(plans, api.Repair{Node: member.ID(view.Repair.Member).Name(), Action: api.RepairJoining})
+		plans = append(plans, api.Repair{Node: member.ID(view.Repair.Member).NodeID(), Action: api.RepairJoining})
 	}
 	return plans
 }
@@ -58,7 +58,7 @@ func awaitsSuccessor(view *catalogfsm.View, members []member.Member) bool {
 	if view.Repair.Action != api.RepairReplace || view.Settings.AutoRepair == "" {
 		return false
 	}
-	isSuccessor := func(id string) bool { return member.ID(id) != old && member.ID(id).Name() == old.Name() }
+	isSuccessor := func(id string) bool { return member.ID(id) != old && member.ID(id).NodeID() == old.NodeID() }
 	removedSince := view.RemovedMembers[slices.Index(view.RemovedMembers, string(old))+1:]
 	return !slices.ContainsFunc(removedSince, isSuccessor) &&
 		!slices.ContainsFunc(members, func(m member.Member) bool { return isSuccessor(string(m.ID)) })
@@ -144,7 +144,7 @@ func (n *Node) beginRepair(ctx context.Context, plan api.Repair) error {
 func (n *Node) wasReplacedByRepair(name string) bool {
 	catalog, err := n.groups.Catalog()
 	last := n.CatalogView().Repair
-	if err != nil || last.Action != api.RepairReplace || member.ID(last.Member).Name() != name {
+	if err != nil || last.Action != api.RepairReplace || member.ID(last.Member).NodeID() != name {
 		return false
 	}
 	m, isMember := catalog.MemberNamed(name)

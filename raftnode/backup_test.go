@@ -225,8 +225,8 @@ func TestASaveDuringARestoreFails(t *testing.T) {
 // applyTo applies a command to a catalog that is not part of a node.
 func applyTo(t *testing.T, m *catalogfsm.Machine, cmd catalogfsm.Command) {
 	t.Helper()
-	stamp, index := m.Last()
-	entry, err := catalogfsm.Encode(stamp, cmd)
+	timestamp, index := m.Last()
+	entry, err := catalogfsm.Encode(timestamp, cmd)
 	testutil.Must(t, err)
 	res, err := m.Apply(index+1, entry)
 	if err != nil || res.Err != nil {
@@ -295,8 +295,8 @@ func TestARestartedFollowerDatesABackupByTheLeadersTime(t *testing.T) {
 		return at >= 0
 	})
 	leader := c.nodes[at]
-	stamp, _ := leader.catalogMachine.Last()
-	testutil.Eventually(t, "the catalog is idle", func() bool { return leader.CatalogTime() > stamp+2e9 })
+	timestamp, _ := leader.catalogMachine.Last()
+	testutil.Eventually(t, "the catalog is idle", func() bool { return leader.CatalogTime() > timestamp+2e9 })
 	follower := (at + 1) % 3
 	c.close(follower)
 	c.open(follower)
@@ -310,8 +310,8 @@ func TestARestartedFollowerDatesABackupByTheLeadersTime(t *testing.T) {
 		return err
 	})
 	testutil.Must(t, err)
-	if got, _ := saved.Last(); got < stamp+1e9 { // a change of leader may lose a little
-		t.Errorf("the backup is dated %v after the last entry, but 2s had passed before the restart", time.Duration(got-stamp))
+	if got, _ := saved.Last(); got < timestamp+1e9 { // a change of leader may lose a little
+		t.Errorf("the backup is dated %v after the last entry, but 2s had passed before the restart", time.Duration(got-timestamp))
 	}
 }
 

@@ -47,8 +47,8 @@ func (n *Node) CatalogTime() uint64 {
 	if catalog, err := n.groups.Catalog(); err == nil {
 		return catalog.Time()
 	}
-	stamp, _ := n.catalogMachine.Last()
-	return stamp
+	timestamp, _ := n.catalogMachine.Last()
+	return timestamp
 }
 
 func (n *Node) learnCatalogTime(peer *peers.Status) {

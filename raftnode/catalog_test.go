@@ -220,8 +220,8 @@ func TestARestartedNodeLearnsTheCatalogsTimeWithoutALeader(t *testing.T) {
 	catalog, err = survivor.groups.Catalog()
 	testutil.Must(t, err)
 	testutil.Eventually(t, "the catalog is idle, and has no leader", func() bool {
-		stamp, _ := survivor.catalogMachine.Last()
-		return !catalog.Serving() && survivor.CatalogTime() > stamp+2e9
+		timestamp, _ := survivor.catalogMachine.Last()
+		return !catalog.Serving() && survivor.CatalogTime() > timestamp+2e9
 	})
 	restarted := c.open(1)
 	testutil.EventuallyOK(t, "both nodes have about the same time", func() error {

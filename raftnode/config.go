@@ -100,8 +100,8 @@ type Handlers struct {
 	Forward func(context.Context, group.Forwarded) ([]byte, error)
 	// Query answers another node's [Node.QueryPeers] call. The answer is sent as JSON.
 	Query func(ctx context.Context, query json.RawMessage) (any, error)
-	// HandOver answers another node's [Node.HandOverOnPeers] call.
-	HandOver func(ctx context.Context, keys json.RawMessage) (any, error)
+	// Flush answers another node's [Node.FlushOnPeers] call.
+	Flush func(ctx context.Context, keys json.RawMessage) (any, error)
 }
 
 // Health is what operators should know about a node, apart from its groups and its disk.

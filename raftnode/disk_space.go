@@ -105,7 +105,7 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.logger.Error("the disk is almost full; "+
 			"until there is space, this node will transfer leadership of its shards or reject takes",
 			"free_mib", free>>20, "needed_mib", (space.minFree()+forCopies)>>20)
-		n.startHandOver(ctx)
+		n.startLeadershipTransfer(ctx)
 	}
 	for _, s := range n.groups.Shards() {
 		// If this node is elected although another can lead, it hands over at once, and the reserve lasts until then.
@@ -125,14 +125,14 @@ func (n *Node) peerDisksFull(s *group.Shard) bool {
 	return diskspace.TooManyFull(len(voters), up)
 }
 
-// startHandOver starts to hand over this node's groups. It waits for them for at most a second, because
+// startLeadershipTransfer starts to hand over this node's groups. It waits for them for at most a second, because
 // takes keep filling the disk meanwhile. yieldToFitter retries handovers that fail.
-func (n *Node) startHandOver(ctx context.Context) {
+func (n *Node) startLeadershipTransfer(ctx context.Context) {
 	wait, done := context.WithTimeout(ctx, time.Second)
 	n.tasks.Go(func() {
 		defer done()
 		n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
-		n.groups.TryHandOver(ctx)
+		n.groups.TryTransferLeadership(ctx)
 	})
 	<-wait.Done()
 }

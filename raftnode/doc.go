@@ -1,5 +1,5 @@
 // Package raftnode runs one node of a cluster. Call [Open] and [Node.Start], and poll [Node.ReadinessChecks]. Stop it
-// with [Node.HandOver] and [Node.Close].
+// with [Node.TransferLeadership] and [Node.Close].
 //
 // The subpackages do most of the work. From the top down:
 //

@@ -21,17 +21,17 @@ func (n *Node) Transfer(ctx context.Context, groupID uint32, to string) (leader 
 	return n.groups.Transfer(ctx, groupID, to)
 }
 
-// HandOver transfers leadership of all groups away from a node that is about to stop. From then on, it accepts
-// no transfers, and forwards new takes to the new leaders. HandOver returns when this node has handed over all that it
+// TransferLeadership transfers leadership of all groups away from a node that is about to stop. From then on, it accepts
+// no transfers, and forwards new takes to the new leaders. TransferLeadership returns when this node has handed over all that it
 // can and the others follow the new leaders, or when ctx ends. If it is a group's only voter, it serves that group until
 // Close.
-func (n *Node) HandOver(ctx context.Context) error {
+func (n *Node) TransferLeadership(ctx context.Context) error {
 	n.leadershipBlocks.Add(1)
 	n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
 	defer n.awaitFollowers(ctx)
 	var led, stuck int
 	err := poll.Until(ctx, 20*time.Millisecond, func() bool {
-		led, stuck = n.groups.TryHandOver(ctx)
+		led, stuck = n.groups.TryTransferLeadership(ctx)
 		return led == stuck
 	})
 	switch {
@@ -63,7 +63,7 @@ func (n *Node) awaitFollowers(ctx context.Context) {
 	})
 }
 
-// Drain is HandOver for a node that keeps running. Until it restarts, the node answers, forwards
+// Drain is TransferLeadership for a node that keeps running. Until it restarts, the node answers, forwards
 // and replicates, but leads nothing. If it is elected because the others have failed, it hands over
 // again as soon as one of them can lead. If no other node can lead, or one that is needed is
 // behind, Drain fails and changes nothing. Its errors are *api.Problem.
@@ -76,10 +76,10 @@ func (n *Node) Drain(ctx context.Context) error {
 		case !g.Replica.IsMember(n.self.ID):
 		case len(successors) == 0:
 			return api.NewProblem(api.Conflict,
-				"node %s is not drained: no other healthy node can become leader of %s", n.self.ID.Name(), g)
+				"node %s is not drained: no other healthy node can become leader of %s", n.self.ID.NodeID(), g)
 		case !n.isDrainedOrFull() && g.Fitness(successors[0]).HasFewerCallers(g.Fitness(n.self.ID)):
 			return api.NewProblem(api.Conflict, "node %s is not drained: the others have a broken link, so takes would fail; "+
-				"first fix the link shown by 'rlstore status'", n.self.ID.Name())
+				"first fix the link shown by 'rlstore status'", n.self.ID.NodeID())
 		}
 	}
 	if n.laggardsNeededToStop() != nil { // one may have caught up since its last status
@@ -87,11 +87,11 @@ func (n *Node) Drain(ctx context.Context) error {
 	}
 	if behind := n.laggardsNeededToStop(); behind != nil {
 		return api.NewProblem(api.Conflict, "node %s is not drained: takes would stall if it stopped; "+
-			"first let %s catch up", n.self.ID.Name(), describe.And(behind))
+			"first let %s catch up", n.self.ID.NodeID(), describe.And(behind))
 	}
-	if err := n.HandOver(ctx); err != nil {
+	if err := n.TransferLeadership(ctx); err != nil {
 		n.leadershipBlocks.Add(-1) // balancing will bring the groups back
-		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID.Name(), err)
+		return api.NewProblem(api.Conflict, "node %s is not drained: %v", n.self.ID.NodeID(), err)
 	}
 	n.logger.Info("this node is drained; until it restarts, it leads only if no other node can")
 	return nil

@@ -36,7 +36,7 @@ func TestANodeDoesNotDrainForeverAfterFailedTransfers(t *testing.T) {
 	_, leader := startCluster(t, 3, noTransfers).leader(1)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := leader.HandOver(ctx); err == nil || ctx.Err() != nil {
+	if err := leader.TransferLeadership(ctx); err == nil || ctx.Err() != nil {
 		t.Errorf("got %v; want an error at once, because no transfer is possible", err)
 	}
 }
@@ -63,7 +63,7 @@ func TestADrainedNodeThatIsElectedHandsOverAgain(t *testing.T) {
 func TestTheOnlyNodeServesUntilItIsClosed(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	if err := c.nodes[0].HandOver(t.Context()); err != nil {
+	if err := c.nodes[0].TransferLeadership(t.Context()); err != nil {
 		t.Error(err)
 	}
 	c.mustTake(1)

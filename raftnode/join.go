@@ -26,13 +26,13 @@ import (
 func (n *Node) handleClusterInfo(context.Context, member.Member) (any, error) {
 	catalog, err := n.groups.Catalog()
 	if err != nil {
-		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID.Name())
+		return nil, api.NewProblem(api.NoLeader, "node %s is still starting", n.self.ID.NodeID())
 	}
 	members := catalog.Members()
 	if len(members) == 0 {
 		return nil, api.NewProblem(api.NoLeader,
 			"node %s has just joined and does not know the members yet. %s",
-			n.self.ID.Name(), health.AdviseOnLoss(n.anyDamagedFiles()))
+			n.self.ID.NodeID(), health.AdviseOnLoss(n.anyDamagedFiles()))
 	}
 	state := n.nodeFile.Get()
 	return bootstrap.ClusterInfo{

@@ -89,7 +89,7 @@ func TestALeaderWithAWrongClockDoesNotChangeTheTimeOfDay(t *testing.T) {
 		for _, n := range c.nodes {
 			testutil.Eventually(t, "the shard has the time of the majority", func() bool {
 				s := n.groups.Shard(1).Machine.Stats()
-				off := time.Duration(int64(s.Stamp) + s.WallOffset - time.Now().UnixNano())
+				off := time.Duration(int64(s.Timestamp) + s.WallOffset - time.Now().UnixNano())
 				return off.Abs() < time.Hour
 			})
 		}
@@ -119,8 +119,8 @@ func TestAnEntryIsNotDoneWhileOnlyOneDiskHasIt(t *testing.T) {
 	testutil.Eventually(t, "the library counts it as committed", func() bool { return leader.Dispatched() >= first })
 	// The next entry would carry the new commit index to the followers.
 	second := leader.LastIndex() + 1
-	stamp, _ := leader.LastCommand()
-	leader.Propose(fsm.EncodeTick(stamp))
+	timestamp, _ := leader.LastCommand()
+	leader.Propose(fsm.EncodeTick(timestamp))
 	for _, n := range c.nodes[:2] {
 		r := n.groups.Shard(1).Replica
 		testutil.Eventually(t, "the node has the next entry", func() bool { return r.LastIndex() >= second })

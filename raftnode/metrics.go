@@ -75,13 +75,13 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	failedCheck := map[string]float64{}
 	for _, p := range c.node.peers.Others() {
 		if c.node.peers.HasFailedCheck(p.ID) {
-			failedCheck[p.ID.Name()] = 1
+			failedCheck[p.ID.NodeID()] = 1
 		}
-		value := reachable[p.ID.Name()]
+		value := reachable[p.ID.NodeID()]
 		if _, ok := c.node.peers.Status(p.ID); ok {
 			value = 1
 		}
-		reachable[p.ID.Name()] = value
+		reachable[p.ID.NodeID()] = value
 	}
 	needsRepair := map[string]float64{}
 	isCutOff := !slices.Contains(slices.Collect(maps.Values(reachable)), 1) // then the others may be fine

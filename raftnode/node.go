@@ -168,7 +168,7 @@ func (n *Node) Start(h Handlers) {
 		rpc.MethodEvents:      rpc.Handler(n.handleEvents),
 		rpc.MethodForward:     group.ForwardHandler(h.Forward),
 		rpc.MethodQuery:       n.queryHandler(h.Query),
-		rpc.MethodHandOver:    n.queryHandler(h.HandOver),
+		rpc.MethodFlush:       n.queryHandler(h.Flush),
 		rpc.MethodSignWebhook: n.queryHandler(n.handleSignWebhook),
 	})
 	n.starting.Go(func() { n.enterCluster(n.ctx) })
@@ -280,7 +280,7 @@ func (n *Node) updateNodeFile() {
 func (n *Node) Groups() *group.Groups { return n.groups }
 
 // Name returns this node's name.
-func (n *Node) Name() string { return n.self.ID.Name() }
+func (n *Node) Name() string { return n.self.ID.NodeID() }
 
 // fail reports an error after which the process must end.
 func (n *Node) fail(err error) {
@@ -292,7 +292,7 @@ func (n *Node) fail(err error) {
 	})
 }
 
-// Close stops the node at once. If it was started, call HandOver first.
+// Close stops the node at once. If it was started, call Flush first.
 //
 // Workaround "stuck shutdown": Raft's Shutdown waits for a stuck disk, and so does Close. The caller
 // must be able to give up and end the process.

@@ -25,10 +25,10 @@ func (n *Node) QueryPeers(ctx context.Context, query any) (answers map[string]js
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				missing = append(missing, m.ID.Name())
+				missing = append(missing, m.ID.NodeID())
 				return
 			}
-			answers[m.ID.Name()] = answer
+			answers[m.ID.NodeID()] = answer
 		})
 	}
 	wg.Wait()
@@ -36,19 +36,19 @@ func (n *Node) QueryPeers(ctx context.Context, query any) (answers map[string]js
 	return answers, missing
 }
 
-// HandOverOnPeers sends keys to Handlers.HandOver on every other member that is not silent. It waits for them until
+// FlushOnPeers sends keys to Handlers.TransferLeadership on every other member that is not silent. It waits for them until
 // ctx ends, and ignores their errors.
-func (n *Node) HandOverOnPeers(ctx context.Context, keys any) {
+func (n *Node) FlushOnPeers(ctx context.Context, keys any) {
 	var wg sync.WaitGroup
 	for _, m := range n.peers.Others() {
 		if !n.peers.IsSilent(m.ID) {
-			wg.Go(func() { _ = rpc.Call(ctx, n.port, m, rpc.MethodHandOver, keys, nil) })
+			wg.Go(func() { _ = rpc.Call(ctx, n.port, m, rpc.MethodFlush, keys, nil) })
 		}
 	}
 	wg.Wait()
 }
 
-// queryHandler returns the receiving side of [Node.QueryPeers] or [Node.HandOverOnPeers].
+// queryHandler returns the receiving side of [Node.QueryPeers] or [Node.FlushOnPeers].
 func (n *Node) queryHandler(answer func(context.Context, json.RawMessage) (any, error)) mesh.Handler {
 	handle := rpc.Handler(answer)
 	return func(ctx context.Context, from mesh.Identity, req []byte) ([]byte, error) {

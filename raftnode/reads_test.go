@@ -105,7 +105,7 @@ func TestListingsAndBackupsHaveEachKeyOnceWhileShardsForkAndMove(t *testing.T) {
 	wantListed(t, n, keys, func() {})
 }
 
-func TestAStalePeekAsksAHolderEvenWithoutALeader(t *testing.T) {
+func TestAStalePeekAsksAnAssignedNodeEvenWithoutALeader(t *testing.T) {
 	t.Parallel()
 	c, i := startWithOutsider(t)
 	n := c.nodes[i]
@@ -126,10 +126,10 @@ func TestAStalePeekAsksAHolderEvenWithoutALeader(t *testing.T) {
 	for _, n := range c.nodes {
 		peek(n)
 	}
-	holders := slices.Delete([]int{0, 1, 2, 3}, i, i+1)
-	c.close(holders[0])
-	c.close(holders[1])
-	survivor := c.nodes[holders[2]]
+	assignedNodes := slices.Delete([]int{0, 1, 2, 3}, i, i+1)
+	c.close(assignedNodes[0])
+	c.close(assignedNodes[1])
+	survivor := c.nodes[assignedNodes[2]]
 	testutil.Eventually(t, "the age grows", func() bool {
 		own := peek(survivor)
 		return own > time.Second && peek(n) >= own

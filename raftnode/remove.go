@@ -75,7 +75,7 @@ func (n *Node) remove(ctx context.Context, name string, expected member.ID, hasV
 		return err
 	}
 	if id == "" {
-		hasName := func(id string) bool { return member.ID(id).Name() == name }
+		hasName := func(id string) bool { return member.ID(id).NodeID() == name }
 		if slices.ContainsFunc(n.CatalogView().RemovedMembers, hasName) {
 			return nil
 		}
@@ -147,17 +147,17 @@ func (n *Node) stillRunningProblem(running member.Member) error {
 	advice := "if you have already replaced it, there is nothing left to do. " +
 		"Otherwise, stop it and start the new node first"
 	isReplacement := func(m member.Member) bool { return m.ID != running.ID }
-	if slices.ContainsFunc(n.joinersNamed(running.ID.Name()), isReplacement) {
+	if slices.ContainsFunc(n.joinersNamed(running.ID.NodeID()), isReplacement) {
 		advice = "to replace it, stop it first"
 	}
 	return api.NewProblem(api.Conflict,
-		"node %s is a member and is responding at %s; %s", running.ID.Name(), running.Raft, advice)
+		"node %s is a member and is responding at %s; %s", running.ID.NodeID(), running.Raft, advice)
 }
 
 // unfinishedProblem is the error for a membership change that failed after some of its steps were applied.
 func unfinishedProblem(id member.ID, change string, cause error) error {
 	return api.NewProblem(api.OutcomeUnknown, "node %s is only partly %s; repeat the request to finish. Last error: %s",
-		id.Name(), change, api.AsProblem(cause).Detail)
+		id.NodeID(), change, api.AsProblem(cause).Detail)
 }
 
 // removedMessage is what a removed node logs, and reports in its readiness check.

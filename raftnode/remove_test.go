@@ -20,7 +20,7 @@ func (c *testCluster) awaitForgotten(i int, name string) {
 	c.t.Helper()
 	testutil.Eventually(c.t, name+" is forgotten", func() bool {
 		known := slices.Concat(c.nodes[i].peers.Members(), c.nodes[i].nodeFile.Get().Members)
-		return !slices.ContainsFunc(known, func(m member.Member) bool { return m.ID.Name() == name })
+		return !slices.ContainsFunc(known, func(m member.Member) bool { return m.ID.NodeID() == name })
 	})
 }
 

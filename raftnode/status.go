@@ -120,7 +120,7 @@ func (n *Node) ClusterID() string { return n.nodeFile.Get().ClusterID }
 func (n *Node) Cluster() api.Cluster {
 	usable, view := n.CatalogUsable(), n.CatalogView()
 	cluster := api.Cluster{
-		ClusterID: n.ClusterID(), NodeID: n.self.ID.Name(),
+		ClusterID: n.ClusterID(), NodeID: n.self.ID.NodeID(),
 		Nodes: []api.ClusterNode{}, Shards: []api.ShardStatus{}, SlotMap: view.SlotMap,
 		Removed: n.removalBegun(n.self.ID), ReplicationFactor: view.Settings.ReplicationFactor, PendingSplits: len(view.Splits),
 		CancelableSplits: view.CancelableSplits(), SplitWaitsFor: n.groups.SplitWaitsFor(view),
@@ -195,7 +195,7 @@ func (n *Node) describeMember(m member.Member) api.ClusterNode {
 	}
 	s.Problem = cmp.Or(s.Problem, n.linkProblem(m.ID, ok))
 	return api.ClusterNode{
-		ID: m.ID.Name(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
+		ID: m.ID.NodeID(), HTTP: m.HTTP, Raft: m.Raft, Reachable: ok, Draining: s.MustNotLead,
 		Version: s.Version, Warnings: s.Warnings, Problem: s.Problem, Host: s.Host, Load: s.Load,
 		Zone: s.Zone, Leaving: n.isLeaving(m.ID), Backups: s.Backups,
 		BrokenLinks: len(n.peers.Unreached(m.ID)) + len(n.peers.FailedChecks(m.ID)),
@@ -223,7 +223,7 @@ func (n *Node) linkProblem(id member.ID, isReachable bool) string {
 func (n *Node) warningsAbout(s *peers.Status) (list []string) {
 	if s.RootTokenFingerprint != n.cfg.RootTokenFingerprint {
 		list = append(list, fmt.Sprintf("its root token differs from the one on %s; "+
-			"use the same --root-token-file on all nodes", n.self.ID.Name()))
+			"use the same --root-token-file on all nodes", n.self.ID.NodeID()))
 	}
 	if s.Backups != nil && s.Backups.Problem != "" {
 		list = append(list, s.Backups.Problem)

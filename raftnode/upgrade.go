@@ -28,7 +28,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 		if err != nil {
 			return api.NewProblem(api.Conflict,
 				"node %s is not responding and may still be running an old version, so nothing was changed; "+
-					"start or remove it first", m.ID.Name())
+					"start or remove it first", m.ID.NodeID())
 		}
 		newest = min(newest, s.NewestFormat)
 	}

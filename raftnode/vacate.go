@@ -73,7 +73,7 @@ func (n *Node) isVacant(ctx context.Context, id member.ID) bool {
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
 	for shard := uint32(1); shard < n.groups.Count(); shard++ {
-		if found, err := n.groups.CheckRemoval(ctx, shard, id.Name()); err != nil || found == id {
+		if found, err := n.groups.CheckRemoval(ctx, shard, id.NodeID()); err != nil || found == id {
 			return false
 		}
 	}
@@ -92,7 +92,7 @@ func (n *Node) removeVacant(ctx context.Context) {
 	for _, s := range catalog.Replica.Servers() {
 		if id := s.ID; catalog.Serving() && n.isLeaving(id) && n.isVacant(ctx, id) {
 			ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
-			if err := n.remove(ctx, id.Name(), id, true); err != nil {
+			if err := n.remove(ctx, id.NodeID(), id, true); err != nil {
 				n.logger.Debug("could not remove a node whose shards have moved; trying again", "error", err)
 			}
 			cancel()

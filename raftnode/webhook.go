@@ -80,7 +80,7 @@ func (n *Node) webhookWarnings(s *peers.Status) (list []string) {
 			"restart it with --webhook-secret-file")
 	case own != "" && s.WebhookFingerprint != own:
 		list = append(list, fmt.Sprintf("its webhook secret differs from the one on %s; "+
-			"use the same --webhook-secret-file on all nodes", n.self.ID.Name()))
+			"use the same --webhook-secret-file on all nodes", n.self.ID.NodeID()))
 	}
 	w, age := s.Webhook, time.Duration(s.Webhook.OldestMS)*time.Millisecond
 	if age >= backlogAfter || age >= failingBacklogAfter && w.LastError != "" {

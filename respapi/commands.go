@@ -53,10 +53,10 @@ func (c *conn) run(words []string) any {
 	name, args := strings.ToUpper(words[0]), words[1:]
 	reply := c.dispatch(name, words)
 	if p, ok := reply.(*api.Problem); ok && p.Code == api.InvalidRequest {
-		reply = refusal{error: p, reason: reasonArguments}
+		reply = rejection{error: p, reason: reasonArguments}
 	}
-	if r, ok := reply.(refusal); ok {
-		c.noteRefusal(name, args, r)
+	if r, ok := reply.(rejection); ok {
+		c.noteRejection(name, args, r)
 	}
 	return reply
 }
@@ -71,10 +71,10 @@ func (c *conn) dispatch(name string, words []string) any {
 	case c.transaction.refuses(name):
 		return errTransaction
 	case !known:
-		return refusal{reason: reasonCommand, error: fmt.Errorf(
+		return rejection{reason: reasonCommand, error: fmt.Errorf(
 			"ERR unknown command '%.40s'; rlstore supports %s", words[0], strings.Join(commandNames, ", "))}
 	case len(args) < cmd.minArgs || len(args) > cmd.maxArgs:
-		return refusal{reason: reasonArguments, error: fmt.Errorf(
+		return rejection{reason: reasonArguments, error: fmt.Errorf(
 			"ERR wrong number of arguments for '%s' command", strings.ToLower(name))}
 	case !cmd.public:
 		if err := c.authorize(); err != nil {

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/limiter/guard"
-	"github.com/rlstore/rlstore/limiter/quota"
 )
 
 // conn is a client's connection. Commands that arrive together are decided in one batch.
@@ -74,9 +74,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		c.dismiss()
 		return 0, io.EOF
 	}
-	quota.SetIdle(c.socket, !c.midCommand)
+	fairshare.SetIdle(c.socket, !c.midCommand)
 	n, err := c.socket.Read(p)
-	quota.SetIdle(c.socket, false)
+	fairshare.SetIdle(c.socket, false)
 	if err == nil {
 		n += c.readWaiting(p[n:])
 	}
@@ -102,7 +102,7 @@ func (c *conn) flush() error {
 
 // queue adds a request to the batch. The command must return queue's result as its reply.
 func (c *conn) queue(req adapter.Request, reply pendingReply) any {
-	if err := (&whole.Request{Op: req.Op}).Check(); err != nil {
+	if err := (&multibudget.Request{Op: req.Op}).Check(); err != nil {
 		return err
 	}
 	c.requests = append(c.requests, req)

@@ -76,7 +76,7 @@ func (*conn) ping(args []string) any {
 
 func (*conn) selectDB(args []string) any {
 	if args[0] != "0" {
-		return refusal{
+		return rejection{
 			reason: reasonArguments, error: errors.New("ERR DB index is out of range; rlstore only has database 0"),
 		}
 	}

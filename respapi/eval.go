@@ -77,7 +77,7 @@ func (s *Server) findScript(sha string) *script {
 func (s *Server) loadScript(source string) (sha string, err error) {
 	sha = fmt.Sprintf("%x", sha1.Sum([]byte(source)))
 	if s.findScript(sha) == nil {
-		err = refusal{reason: reasonScript, script: sha, error: fmt.Errorf("ERR rlstore doesn't run Lua, and doesn't "+
+		err = rejection{reason: reasonScript, script: sha, error: fmt.Errorf("ERR rlstore doesn't run Lua, and doesn't "+
 			"know the script %s. If it is from a new version of redis_rate, Spring Cloud Gateway or Traefik, "+
 			"add it with 'rlstore serve --redis-script'; otherwise, use RL.TAKE or CL.THROTTLE", sha)}
 	}
@@ -98,12 +98,12 @@ func (c *conn) evalSHA(args []string) any {
 	sha := strings.ToLower(args[0])
 	s := c.findScript(sha)
 	if s == nil {
-		return refusal{
+		return rejection{
 			reason: reasonScript, script: sha1Pattern.FindString(sha), error: errors.New("NOSCRIPT No matching script"),
 		}
 	}
 	if args[1] != strconv.Itoa(s.keys) || len(args) != 2+s.keys+s.args {
-		return refusal{reason: reasonArguments, script: sha, error: api.NewProblem(api.InvalidRequest,
+		return rejection{reason: reasonArguments, script: sha, error: api.NewProblem(api.InvalidRequest,
 			"wrong number of keys or arguments; this script needs %d and %d", s.keys, s.args)}
 	}
 	return s.run(c, args[2], args[2+s.keys:])

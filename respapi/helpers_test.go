@@ -51,7 +51,7 @@ func startServer(t *testing.T, changes ...func(*respapi.Server)) (addr string, a
 	}
 	logger := slog.New(slog.DiscardHandler)
 	s := &respapi.Server{Listener: l, Guard: guard.New(node, nil), Store: storeFunc(decide), Logger: logger}
-	s.Refusals = respapi.NewRefusals()
+	s.Rejections = respapi.NewRejections()
 	for _, change := range changes {
 		change(s)
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 )
 
 // Limits on the size of a command. They leave room for the source of a script.
@@ -128,7 +128,7 @@ func errorText(err error) string {
 	case p.Retryable:
 		return fmt.Sprint("TRYAGAIN ", p.Code, " ", p.Detail)
 	default:
-		return fmt.Sprint("ERR ", p.Code, " ", whole.WithAdvice(p).Detail)
+		return fmt.Sprint("ERR ", p.Code, " ", multibudget.WithAdvice(p).Detail)
 	}
 }
 

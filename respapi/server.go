@@ -28,12 +28,12 @@ const (
 
 // Server is the Redis port of a node.
 type Server struct {
-	Listener net.Listener
-	Guard    *guard.Guard
-	Store    adapter.Store
-	Logger   *slog.Logger
-	Refusals *Refusals
-	Scripts  Scripts // in addition to the built-in ones; may be nil
+	Listener   net.Listener
+	Guard      *guard.Guard
+	Store      adapter.Store
+	Logger     *slog.Logger
+	Rejections *Rejections
+	Scripts    Scripts // in addition to the built-in ones; may be nil
 	// CanServe reports whether the node can decide any take; see dismiss.go. It may be nil.
 	CanServe func() bool
 

@@ -6,7 +6,7 @@ import "errors"
 // commands that a client has already sent after it. So MULTI succeeds, and every command up to EXEC is refused. Clients
 // know this sequence from Redis, which aborts a transaction if it can't queue a command.
 
-var errTransaction = refusal{
+var errTransaction = rejection{
 	reason: reasonTransaction,
 	error:  errors.New("ERR rlstore has no transactions, so this command did not run; send it without MULTI"),
 }

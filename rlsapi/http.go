@@ -28,8 +28,8 @@ func (s *service) httpRoutes() http.Handler {
 	mux.HandleFunc("/healthcheck", func(w http.ResponseWriter, r *http.Request) {
 		resp, _ := s.health.Check(r.Context(), &healthpb.HealthCheckRequest{})
 		if resp.GetStatus() != healthpb.HealthCheckResponse_SERVING {
-			if refusal := s.refusal.Load(); refusal != nil {
-				http.Error(w, (*refusal).Error(), http.StatusInternalServerError)
+			if rejection := s.rejection.Load(); rejection != nil {
+				http.Error(w, (*rejection).Error(), http.StatusInternalServerError)
 			} else {
 				w.WriteHeader(http.StatusInternalServerError)
 			}

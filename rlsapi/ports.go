@@ -17,7 +17,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
 
-	"github.com/rlstore/rlstore/limiter/quota"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
 // shutdownTimeout is how long calls may continue after a signal. Health watches never end by themselves.
@@ -43,7 +43,7 @@ func (s *service) serve(ctx context.Context) error {
 	}
 	rpc := s.grpcServer()
 	failed := make(chan error, 1+len(web))
-	limit := quota.LimitConns(nil, s.Log)
+	limit := fairshare.LimitConns(nil, s.Log)
 	// A gRPC connection never counts as idle: Envoy keeps only a few, and expects a GOAWAY before one ends.
 	go func() { failed <- rpc.Serve(limit(rpcListener)) }()
 	for i, server := range web {
@@ -52,7 +52,7 @@ func (s *service) serve(ctx context.Context) error {
 		server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr()})
 		}
-		quota.TrackIdle(server)
+		fairshare.TrackIdle(server)
 		go func() { failed <- server.Serve(limit(listeners[i])) }()
 	}
 	s.Log.Info("serving", "grpc", rpcListener.Addr().String(), "http", s.httpAddr, "debug", s.debugAddr)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -17,8 +17,8 @@ const localCacheDuration = time.Second
 
 func (s *service) now() time.Duration { return time.Since(s.started) }
 
-func (c *check) take() steps.Take {
-	return steps.Take{Policy: c.policy, Key: c.key, Cost: c.descriptor.hits}
+func (c *check) take() localdecide.Take {
+	return localdecide.Take{Policy: c.policy, Key: c.key, Cost: c.descriptor.hits}
 }
 
 // mayRepeat reports whether a denial of c can do without the store. Hits that are served or must count can't.
@@ -65,7 +65,7 @@ func (s *service) rememberDenials(checks []*check, sent time.Duration) {
 		case rememberFor > 0 && !c.Allowed && c.Err == nil && s.mayRepeat(c):
 			answer := c.Result
 			answer.Charged, answer.Receipt = false, ""
-			s.denials.Add(c.take(), steps.Denial[adapter.Result]{
+			s.denials.Add(c.take(), localdecide.Denial[adapter.Result]{
 				Answer: answer, Sent: sent, Received: now, Wait: c.ResetAfter.Duration(), RememberFor: rememberFor,
 			})
 		}

@@ -24,7 +24,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/steps"
+	"github.com/rlstore/rlstore/internal/localdecide"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -60,9 +60,9 @@ type service struct {
 	stats         *stats.Stats
 	health        *health.Server
 	started       time.Time
-	denials       steps.Denials[adapter.Result]
+	denials       localdecide.Denials[adapter.Result]
 	healthMu      sync.Mutex            // held in updateHealth
-	refusal       atomic.Pointer[error] // why a remote cluster refuses the service; nil if it doesn't
+	rejection     atomic.Pointer[error] // why a remote cluster refuses the service; nil if it doesn't
 	tracer        trace.TracerProvider  // may be nil
 	logThrottle   rate.Sometimes        // throttles errors that every request would log
 
@@ -120,7 +120,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	}
 	background.Go(func() { s.checkPolicies(running) })
 	if remote, ok := store.(adapter.AccessChecker); ok {
-		background.Go(func() { adapter.WatchAccess(running, remote, s.setRefusal) })
+		background.Go(func() { adapter.WatchAccess(running, remote, s.setRejection) })
 	}
 	defer s.repeating.Wait()
 	return s.serve(ctx)
@@ -202,14 +202,14 @@ func (s *service) loadConfig(docs []rules.Document, err error) error {
 	return nil
 }
 
-// setRefusal records why the cluster refuses the service, or that it accepts it again.
-func (s *service) setRefusal(refusal error) {
-	if refusal == nil {
-		s.refusal.Store(nil)
+// setRejection records why the cluster refuses the service, or that it accepts it again.
+func (s *service) setRejection(rejection error) {
+	if rejection == nil {
+		s.rejection.Store(nil)
 		s.Log.Info("the cluster accepts this process again")
 	} else {
-		s.refusal.Store(&refusal)
-		s.Log.Error("health checks fail; check RLSTORE_TOKEN and RLSTORE_TLS_CA", "error", refusal)
+		s.rejection.Store(&rejection)
+		s.Log.Error("health checks fail; check RLSTORE_TOKEN and RLSTORE_TLS_CA", "error", rejection)
 	}
 	s.updateHealth()
 }
@@ -218,7 +218,7 @@ func (s *service) updateHealth() {
 	s.healthMu.Lock()
 	defer s.healthMu.Unlock()
 	status, config := healthpb.HealthCheckResponse_SERVING, s.config.Load()
-	if s.refusal.Load() != nil || s.healthNeedsDomain && (config == nil || len(*config) == 0) {
+	if s.rejection.Load() != nil || s.healthNeedsDomain && (config == nil || len(*config) == 0) {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
 	}
 	s.health.SetServingStatus("", status)

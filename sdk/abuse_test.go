@@ -72,7 +72,7 @@ var variants = []variant{
 }
 
 func TestTheApplicationWithstandsAnAbusiveVisitor(t *testing.T) {
-	takeTurns(t)
+	runSerially(t)
 	needPython(t, "fastapi")
 	// With t.Parallel, a subtest could wait forever for the slots of tests that wait for their turn.
 	var languages sync.WaitGroup

@@ -71,7 +71,7 @@ var (
 type application struct{ name, url, address string }
 
 func TestTheApplicationAnswersAlikeInEachLanguage(t *testing.T) {
-	takeTurns(t)
+	runSerially(t)
 	needPython(t, "fastapi")
 	g := openGuide(t, "limit-an-application.md", 3)
 	apps := startApplications(t, g)

@@ -31,15 +31,15 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// takeTurns runs t next to the linters and installers, but not next to another test that calls takeTurns. Those
+// runSerially runs t next to the linters and installers, but not next to another test that calls runSerially. Those
 // tests have timeouts.
-func takeTurns(t *testing.T) {
+func runSerially(t *testing.T) {
 	t.Parallel()
-	turn.Lock()
-	t.Cleanup(turn.Unlock)
+	serial.Lock()
+	t.Cleanup(serial.Unlock)
 }
 
-var turn sync.Mutex
+var serial sync.Mutex
 
 // command runs a program in dir, with more environment variables. Its error includes the output.
 //

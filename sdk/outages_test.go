@@ -63,7 +63,7 @@ type outage struct {
 	listing   sync.Mutex // nodes refuse many listings at once
 }
 
-func TestEveryWayInFollowsTheTableOfOutages(t *testing.T) {
+func TestEveryFrontEndFollowsTheTableOfOutages(t *testing.T) {
 	programs := driverPrograms(t)
 	for _, down := range []int{2, 3} {
 		for _, fault := range []string{"killed", "frozen"} {

@@ -74,7 +74,7 @@ type step struct {
 }
 
 func TestScenarios(t *testing.T) {
-	takeTurns(t)
+	runSerially(t)
 	var scenarios []scenario
 	table := json.NewDecoder(strings.NewReader(testutil.ReadFile(t, "scenarios.json")))
 	table.DisallowUnknownFields()

@@ -21,9 +21,9 @@ import (
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/limiter"
+	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/limiter/guard"
 	"github.com/rlstore/rlstore/limiter/overload"
-	"github.com/rlstore/rlstore/limiter/quota"
 	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/activity"
 	"github.com/rlstore/rlstore/observe/activity/denials"
@@ -91,7 +91,7 @@ func New(cfg config.Config, opts ...Option) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, feed: events.NewFeed(), refusals: respapi.NewRefusals(),
+		cfg: cfg, log: cfg.Logger, feed: events.NewFeed(), rejections: respapi.NewRejections(),
 		ready: make(chan struct{}), fatal: make(chan error, 1),
 	}
 	s.watcher = events.NewWatcher(s.publish)
@@ -107,7 +107,7 @@ func New(cfg config.Config, opts ...Option) (*Server, error) {
 	}
 	b.addLimiter()
 	b.addAPI()
-	s.node.Start(raftnode.Handlers{Forward: s.decideForwarded, Query: b.activity.Answer, HandOver: s.handOver})
+	s.node.Start(raftnode.Handlers{Forward: s.decideForwarded, Query: b.activity.Answer, Flush: s.flush})
 	return s, nil
 }
 
@@ -231,7 +231,7 @@ func (b *builder) addLimiter() {
 	b.limiter = limiter.New(limiter.Config{
 		Catalog: catalog{b.node}, Shards: nodeShards{b.node.Groups(), b.node.Reads},
 		AllowInline: b.cfg.AllowInlineLimits, Logger: b.log, Registerer: b.registry, Recorder: b.recorder,
-		HandOverOnPeers: b.Server.handOverOnPeers, LeastCommitTime: b.node.LeastCommitTime,
+		FlushOnPeers: b.Server.flushOnPeers, LeastCommitTime: b.node.LeastCommitTime,
 		CheckDataLoss: b.node.CheckDataLoss,
 	})
 	b.node.Backups.CollectSpent = b.limiter.CollectAllSpent
@@ -260,7 +260,7 @@ func (b *builder) addAPI() {
 		Clock: b.node,
 	})
 	b.overload = overload.NewMonitor(b.registry, b.log)
-	limit := quota.LimitConns(b.registry, b.log)
+	limit := fairshare.LimitConns(b.registry, b.log)
 	bounded := func(l net.Listener) net.Listener { return limit(b.overload.Protect(l)) }
 	withTLS := func(l net.Listener) net.Listener {
 		if conf := b.certs.APITLS(); conf != nil {
@@ -273,12 +273,12 @@ func (b *builder) addAPI() {
 	b.http = httpapi.NewServer(b.overload.CountHangUps(withPages), b.log)
 	b.http.IdleTimeout, b.http.CanServe = b.cfg.HTTPIdleTimeout, b.canServe
 	b.http.Calls = handler
-	b.registry.MustRegister(b.refusals)
+	b.registry.MustRegister(b.rejections)
 	if b.redisListener != nil {
 		scripts, _ := respapi.ParseScripts(b.cfg.RedisScripts) // New has validated them
 		b.redis = &respapi.Server{
 			Listener: withTLS(respapi.ReadAhead(bounded(b.redisListener))), Guard: g, Logger: b.log,
-			Store: b.audit.WatchResets(b.limiter.Adapter()), Refusals: b.refusals, Scripts: scripts,
+			Store: b.audit.WatchResets(b.limiter.Adapter()), Rejections: b.rejections, Scripts: scripts,
 			CanServe: b.canServe,
 		}
 	}

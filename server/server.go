@@ -54,20 +54,20 @@ const (
 
 // Server is one node.
 type Server struct {
-	cfg      config.Config
-	log      *slog.Logger
-	node     *raftnode.Node
-	limiter  *limiter.Limiter
-	guard    *guard.Guard
-	recorder *activity.Recorder
-	denials  *denials.Log // nil if none are recorded
-	http     *httpapi.Server
-	listener net.Listener    // accepts HTTP connections
-	redis    *respapi.Server // nil without --redis-addr
-	refusals *respapi.Refusals
-	certs    *certs.Store // nil without TLS
-	ready    chan struct{}
-	fatal    chan error // capacity 1
+	cfg        config.Config
+	log        *slog.Logger
+	node       *raftnode.Node
+	limiter    *limiter.Limiter
+	guard      *guard.Guard
+	recorder   *activity.Recorder
+	denials    *denials.Log // nil if none are recorded
+	http       *httpapi.Server
+	listener   net.Listener    // accepts HTTP connections
+	redis      *respapi.Server // nil without --redis-addr
+	rejections *respapi.Rejections
+	certs      *certs.Store // nil without TLS
+	ready      chan struct{}
+	fatal      chan error // capacity 1
 
 	pprofListener net.Listener // nil without --pprof-addr
 	portWarnings  []string
@@ -95,7 +95,7 @@ func (s *Server) health() raftnode.Health {
 	}
 	h.Warnings = append(h.Warnings, s.cfg.Warnings()...)
 	h.Warnings = append(h.Warnings, s.portWarnings...)
-	h.Warnings = append(h.Warnings, s.refusals.Warnings()...)
+	h.Warnings = append(h.Warnings, s.rejections.Warnings()...)
 	if s.guard != nil {
 		h.Warnings = append(h.Warnings, s.guard.Warnings()...)
 	}
@@ -241,7 +241,7 @@ func (s *Server) shutdown() error {
 	cancel()
 	s.log.Info("stopping; transferring leadership")
 	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
-	if err := s.node.HandOver(drainCtx); err != nil {
+	if err := s.node.TransferLeadership(drainCtx); err != nil {
 		s.log.Info("could not transfer leadership of all shards; the other nodes will elect new leaders", "error", err)
 	}
 	cancel()

@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/server/servertest"
 )
 
-func TestTheStatusNamesUnknownPoliciesFromEveryWayIn(t *testing.T) {
+func TestTheStatusNamesUnknownPoliciesFromEveryFrontEnd(t *testing.T) {
 	t.Parallel()
 	node := servertest.Start(t, 1, config.Config{RedisAddr: "127.0.0.1:0"})[0]
 	c, ctx := servertest.Client(t, node), t.Context()

@@ -60,17 +60,17 @@ func (c catalog) OverrideEndsWithin(policy, key string, d time.Duration) bool {
 	return c.CatalogView().OverrideEndsBy(policy, key, c.CatalogTime()+uint64(d))
 }
 
-func (s *Server) handOverOnPeers(ctx context.Context, keys []limiter.Key) {
-	s.node.HandOverOnPeers(ctx, keys)
+func (s *Server) flushOnPeers(ctx context.Context, keys []limiter.Key) {
+	s.node.FlushOnPeers(ctx, keys)
 }
 
-// handOver is the receiving side of handOverOnPeers.
-func (s *Server) handOver(ctx context.Context, request json.RawMessage) (any, error) {
+// flush is the receiving side of flushOnPeers.
+func (s *Server) flush(ctx context.Context, request json.RawMessage) (any, error) {
 	var keys []limiter.Key
 	if err := json.Unmarshal(request, &keys); err != nil {
 		return nil, err
 	}
-	s.limiter.HandOver(ctx, keys)
+	s.limiter.Flush(ctx, keys)
 	return nil, nil
 }
 

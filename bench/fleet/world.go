@@ -37,13 +37,13 @@ type world struct {
 func newWorld(seed uint64, p *api.Policy) *world {
 	w := &world{rng: rand.New(rand.NewPCG(seed, 0)), set: policy.Resolve(p), shard: fsm.New(1, fsm.Options{})}
 	slots := api.EvenSlotMap(1)
-	w.apply(fsm.EncodeSlots(w.stamp(), slots.Version, slots.Ranges))
-	w.apply(fsm.EncodeClock(w.stamp(), epoch.UnixNano()))
+	w.apply(fsm.EncodeSlots(w.timestamp(), slots.Version, slots.Ranges))
+	w.apply(fsm.EncodeClock(w.timestamp(), epoch.UnixNano()))
 	return w
 }
 
 // stamp returns the cluster time. It starts at one hour, because 0 means "never".
-func (w *world) stamp() uint64 { return uint64(time.Hour + w.now) }
+func (w *world) timestamp() uint64 { return uint64(time.Hour + w.now) }
 
 func (w *world) apply(entry []byte) *fsm.Applied {
 	w.index++
@@ -60,7 +60,7 @@ func (w *world) decide(ops []wire.Op) []wire.Result {
 	}
 	var entry fsm.EntryWriter
 	entry.Add(&batch, []*policy.Set{w.set})
-	reply := must(wire.DecodeReply(w.apply(entry.Seal(w.stamp())).Answer(0)))
+	reply := must(wire.DecodeReply(w.apply(entry.Seal(w.timestamp())).Answer(0)))
 	results := make([]wire.Result, len(ops))
 	for i := range results {
 		must(reply.Next(&results[i]))

@@ -46,7 +46,7 @@ func (a aged) makeBackup(ctx context.Context, c *client.Client) ([]byte, error) 
 	now := time.Now()
 	h := newHistory(now.Add(-agedDays * day))
 	for range agedDays {
-		h.stamp += uint64(day)
+		h.timestamp += uint64(day)
 		h.take(setOf(0), customerKey, 0, a.customers)
 	}
 	const shares = agedPolicies - 1
@@ -87,9 +87,9 @@ func (a aged) makeCatalog(ctx context.Context, c *client.Client) (*catalogfsm.Ma
 
 // history applies entries to a shard that owns all slots.
 type history struct {
-	machine      *fsm.Machine
-	index, stamp uint64
-	err          error // the first one
+	machine          *fsm.Machine
+	index, timestamp uint64
+	err              error // the first one
 }
 
 func newHistory(start time.Time) *history {
@@ -115,6 +115,6 @@ func (h *history) take(set *limits.Set, keyOf func(int) string, first, end int) 
 		}
 		var w fsm.EntryWriter
 		w.Add(&b, []*limits.Set{set})
-		h.apply(w.Seal(h.stamp))
+		h.apply(w.Seal(h.timestamp))
 	}
 }

@@ -221,7 +221,7 @@ func TestByPeerUsesTheAddressOrIPv6Network(t *testing.T) {
 
 // If the policy has on_unavailable: open, calls pass without FailOpen. There is no bucket, so there
 // is no header metadata.
-func TestOpenFailureRulePassesWithoutHeaders(t *testing.T) {
+func TestOpenFallbackPassesWithoutHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, "name: public\nlimits: [{rate: 2, per: 1s}]\non_unavailable: open\n")
 		c := serve(t, charging(s.Client(client.WithTimeout(100*time.Millisecond)), "public", byKey))

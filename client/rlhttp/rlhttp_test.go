@@ -231,7 +231,7 @@ func TestOnDeniedReplacesTheResponse(t *testing.T) {
 
 // If the policy has on_unavailable: open, requests pass without FailOpen. There is no bucket, so
 // there are no RateLimit headers.
-func TestOpenFailureRulePassesWithoutHeaders(t *testing.T) {
+func TestOpenFallbackPassesWithoutHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, "{name: public, limits: [{rate: 2, per: 1s}], on_unavailable: open}", rltest.Running())
 		defer s.Close()
@@ -289,7 +289,7 @@ func TestCanceledRequestDoesNotFailOpen(t *testing.T) {
 	wantStatus(t, w.Result(), 499)
 }
 
-func TestRequestPastItsDeadlineDoesNotPassByAFailureRule(t *testing.T) {
+func TestRequestPastItsDeadlineDoesNotPassByAFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, "{name: open, on_unavailable: open, limits: [{rate: 1, per: 1h}]}")
 		h := rlhttp.New(s.Client(), "open")(hello)

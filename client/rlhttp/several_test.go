@@ -329,7 +329,7 @@ func TestARequestWithAnIDIsBilledOnce(t *testing.T) {
 	wantLeft(t, c, "quota", 99)
 }
 
-func TestWithPermitKeepsTheFailureRuleOfAPolicyWithoutPermits(t *testing.T) {
+func TestWithPermitKeepsTheFallbackOfAPolicyWithoutPermits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, application, rltest.Running())
 		c, quiet := s.Client(), rlhttp.OnError(func(*http.Request, error) {})

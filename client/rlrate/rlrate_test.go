@@ -217,7 +217,7 @@ mode: soft
 	})
 }
 
-func TestWaitFailsAtItsDeadlineDespiteAFailureRule(t *testing.T) {
+func TestWaitFailsAtItsDeadlineDespiteAFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := rltest.New(t, "{name: open, on_unavailable: open, limits: [{rate: 1, per: 1h}]}")
 		l := rlrate.New(s.Client(), "open", "k")

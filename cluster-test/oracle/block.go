@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models block_for, and overrides that deny. The rules are in fsm/books/blocks.go.
+// This file models block_for, and overrides that deny. The rules are in fsm/accounting/blocks.go.
 
 // block is the last block of a key.
 type block struct {

@@ -163,7 +163,7 @@ func (c *Catalog) Apply(entry []byte) error {
 	if err != nil {
 		return err
 	}
-	c.now = max(c.now, e.stamp)
+	c.now = max(c.now, e.timestamp)
 	policy := c.current[cmp.Or(body.Name, body.Policy.Name)]
 	if !body.meets(policy) && !c.onlyOthersChanged(policy, &body) {
 		return nil

@@ -37,17 +37,17 @@ const slotCount = 4096
 
 // logEntry is a decoded entry. Its kind decides which of the last fields are set.
 type logEntry struct {
-	format   byte
-	kind     byte
-	stamp    uint64
-	batches  []logBatch
-	own      []slotRange // for a fork, those of the child
-	version  uint64      // of the slot map
-	offset   int64       // of the leader's wall clock
-	memory   int64       // the limit for buckets
-	body     []byte
-	policy   string // to purge
-	revision uint64 // at which it was deleted
+	format    byte
+	kind      byte
+	timestamp uint64
+	batches   []logBatch
+	own       []slotRange // for a fork, those of the child
+	version   uint64      // of the slot map
+	offset    int64       // of the leader's wall clock
+	memory    int64       // the limit for buckets
+	body      []byte
+	policy    string // to purge
+	revision  uint64 // at which it was deleted
 }
 
 // logBatch is what one caller sent to one shard.
@@ -111,7 +111,7 @@ func decode(data []byte, sets map[string]*LimitSet, format byte) (*logEntry, err
 		e.kind = entryOps
 	}
 	r.Bytes(6) // reserved bytes and the checksum
-	e.stamp = r.Fixed(8)
+	e.timestamp = r.Fixed(8)
 	switch e.kind {
 	case entryOps:
 		e.batches = readBatches(r, sets, max(format, e.format))

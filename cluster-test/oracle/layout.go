@@ -23,20 +23,20 @@ type layout struct {
 
 // layoutBody has the fields of the commands that change a layout.
 type layoutBody struct {
-	SlotMap api.SlotMap       `json:"slot_map"`
-	Memory  string            `json:"bucket_memory"`
-	Factor  string            `json:"replication_factor"`
-	Webhook string            `json:"webhook_url"`
-	Repair  string            `json:"auto_repair"`
-	Version uint64            `json:"version"`
-	Holders [][]string        `json:"holders"`
-	Zones   map[string]string `json:"zones"`
-	Leaving []string          `json:"leaving"`
-	To      int               `json:"to"`
-	Slot    *uint16           `json:"slot"`
-	Child   int               `json:"child"`
-	Parent  int               `json:"parent"`
-	From    int               `json:"from"`
+	SlotMap       api.SlotMap       `json:"slot_map"`
+	Memory        string            `json:"bucket_memory"`
+	Factor        string            `json:"replication_factor"`
+	Webhook       string            `json:"webhook_url"`
+	Repair        string            `json:"auto_repair"`
+	Version       uint64            `json:"version"`
+	AssignedNodes [][]string        `json:"holders"`
+	Zones         map[string]string `json:"zones"`
+	Leaving       []string          `json:"leaving"`
+	To            int               `json:"to"`
+	Slot          *uint16           `json:"slot"`
+	Child         int               `json:"child"`
+	Parent        int               `json:"parent"`
+	From          int               `json:"from"`
 }
 
 func newLayout(b *catalogBody) layout {
@@ -57,8 +57,8 @@ func (l *layout) apply(command string, b *catalogBody) bool {
 		}
 		l.webhook, l.autoRepair = cmp.Or(b.Webhook, l.webhook), cmp.Or(b.Repair, l.autoRepair)
 		return l.webhook != old.webhook || l.factor != old.factor || l.memory != old.memory || l.autoRepair != old.autoRepair
-	case command == "set_placement" && b.Version == l.version && (b.Holders == nil || len(b.Holders) == l.shards+1):
-		l.version, l.placed, l.leaving = l.version+1, b.Holders != nil, b.Leaving
+	case command == "set_placement" && b.Version == l.version && (b.AssignedNodes == nil || len(b.AssignedNodes) == l.shards+1):
+		l.version, l.placed, l.leaving = l.version+1, b.AssignedNodes != nil, b.Leaving
 	case command == "vacate" && !slices.Contains(l.leaving, b.ID):
 		l.version, l.leaving = l.version+1, append(l.leaving, b.ID)
 	case command == "begin_split" && b.To > l.planned:

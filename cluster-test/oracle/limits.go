@@ -22,7 +22,7 @@ type LimitSet struct {
 	Limits      []Limit
 	Meters      []Meter     // from format 4 on
 	minBurst    int64       // the smallest burst, which is the largest cost that can pass
-	refusal     api.Code    // the error for every operation if the limits are invalid
+	rejection   api.Code    // the error for every operation if the limits are invalid
 	shadow      bool        // denied takes are allowed anyway
 	Off         bool        // a take passes, and is not charged
 	hasTurns    bool        // see turns.go
@@ -89,15 +89,15 @@ func (s *LimitSet) complete() {
 			s.minBurst = min(s.minBurst, l.Burst)
 		}
 		if !l.valid() || names[l.Name] {
-			s.refusal = api.InvalidRequest
+			s.rejection = api.InvalidRequest
 		}
 		names[l.Name] = true
 	}
 	switch {
 	case len(s.Limits) == 0:
-		s.refusal = api.UnknownPolicy
+		s.rejection = api.UnknownPolicy
 	case len(s.Limits) > maxLimits, !slices.ContainsFunc(s.Limits, Limit.decides):
-		s.refusal = api.InvalidRequest
+		s.rejection = api.InvalidRequest
 	}
 }
 

@@ -108,7 +108,7 @@ func (m *model) own(ranges []slotRange) {
 
 // begin does what the store does before the operations of an entry.
 func (m *model) begin(e *logEntry) {
-	m.format, m.now = max(m.format, e.format), max(m.now, e.stamp)
+	m.format, m.now = max(m.format, e.format), max(m.now, e.timestamp)
 	switch e.kind {
 	case entryOwn:
 		m.own(e.own)
@@ -170,7 +170,7 @@ func (m *model) recall(op *Op) (out outcome, ok bool) {
 	case first != nil:
 		return outcome{verdict: Repeated, first: first}, true
 	}
-	return fail(op.Set.refusal), op.Set.refusal != ""
+	return fail(op.Set.rejection), op.Set.rejection != ""
 }
 
 // apply applies an operation that is not in an atomic batch.

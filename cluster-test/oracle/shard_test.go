@@ -50,9 +50,9 @@ var tenTokens = policy.NewSet(wire.LimitSet{
 
 // takes is an entry with two takes from tenTokens.
 type takes struct {
-	stamp uint64
-	batch wire.Batch
-	op    wire.Op
+	timestamp uint64
+	batch     wire.Batch
+	op        wire.Op
 }
 
 func (e takes) encode() []byte {
@@ -61,7 +61,7 @@ func (e takes) encode() []byte {
 	e.batch.Add(e.op)
 	var w fsm.EntryWriter
 	w.Add(&e.batch, []*policy.Set{tenTokens})
-	return w.Seal(e.stamp)
+	return w.Seal(e.timestamp)
 }
 
 // The same entry is logged twice, but the machine gets a changed one the second time.
@@ -77,7 +77,7 @@ func TestWrongRepliesAreRejected(t *testing.T) {
 	}{
 		{"charges too little", takes{op: take}, func(e *takes) { e.op.Cost-- }},
 		{"uses another bucket", takes{op: take}, func(e *takes) { e.op.Key = "other" }},
-		{"refills too early", takes{op: take}, func(e *takes) { e.stamp++ }},
+		{"refills too early", takes{op: take}, func(e *takes) { e.timestamp++ }},
 		{"fails", takes{op: take}, func(e *takes) { e.op.Cost = 11 }},
 		{"ignores request ids", takes{op: withID}, func(e *takes) { e.op = take }},
 		{"ignores sessions", takes{op: take, batch: wire.Batch{Session: session}}, plainBatch},
@@ -98,10 +98,10 @@ func TestWrongRepliesAreRejected(t *testing.T) {
 func TestAWrongSweepIsRejected(t *testing.T) {
 	entry := takes{op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}}.encode()
 	for _, test := range []struct {
-		bucket string
-		key    string
-		stamp  uint64
-		ok     bool
+		bucket    string
+		key       string
+		timestamp uint64
+		ok        bool
 	}{
 		{"is full again", "k", 2e9, true},
 		{"is not full yet", "k", 2e9 - 1, false},
@@ -111,7 +111,7 @@ func TestAWrongSweepIsRejected(t *testing.T) {
 		_, err := r.apply(entry, entry)
 		testutil.Must(t, err)
 		r.model.Swept(tenTokens.Encoded, test.key)
-		_, err = r.model.Apply(r.index+1, fsm.EncodeTick(test.stamp), nil)
+		_, err = r.model.Apply(r.index+1, fsm.EncodeTick(test.timestamp), nil)
 		testutil.Equal(t, "the oracle lets the sweep delete a bucket that "+test.bucket, err == nil, test.ok)
 	}
 }

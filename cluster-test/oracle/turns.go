@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file models the turns of takes that wait, from format 6 on. The rules are in fsm/books/turns.go. Only a receipt can free a
+// This file models the turns of takes that wait, from format 6 on. The rules are in fsm/accounting/turns.go. Only a receipt can free a
 // turn in the middle of a queue, and the model believes those policies. internal/test/promises checks them.
 
 // turn is when a take that waits goes ahead.

@@ -84,7 +84,7 @@ func testADenialNeedsNoRateLimitHeader(t *testing.T, c *cluster, p *proxy) {
 	u := newUser(p)
 	allowed, denied := u.Send(request{}), u.Send(request{})
 	testutil.Equal(t, "the first is admitted", allowed.Admitted(), true)
-	wantRefusal(t, denied, http.StatusTooManyRequests)
+	wantRejection(t, denied, http.StatusTooManyRequests)
 	testutil.Equal(t, "RateLimit", allowed.Get("RateLimit")+denied.Get("RateLimit"), "")
 	testutil.Contains(t, "Retry-After, of about a year", denied.Get("Retry-After"), "3153")
 }
@@ -98,7 +98,7 @@ func testHeadersReachTheUser(t *testing.T, c *cluster, p *proxy) {
 	testutil.Equal(t, "its Retry-After", allowed.Get("Retry-After"), "")
 	testutil.Equal(t, "it has RateLimit", strings.Contains(allowed.Get("RateLimit"), ";r=0"), p.headersIfAllowed)
 	testutil.Equal(t, "it has a quota", strings.Contains(allowed.Get("RateLimit-Policy"), ";q=1"), p.headersIfAllowed)
-	wantRefusal(t, denied, http.StatusTooManyRequests)
+	wantRejection(t, denied, http.StatusTooManyRequests)
 	testutil.Contains(t, "RateLimit", denied.Get("RateLimit"), ";r=0")
 	testutil.Contains(t, "RateLimit-Policy", denied.Get("RateLimit-Policy"), ";q=1")
 	testutil.Contains(t, "Retry-After, of about a year", denied.Get("Retry-After"), "3153")
@@ -220,13 +220,13 @@ func testThePolicyChoosesTheKey(t *testing.T, c *cluster, p *proxy) {
 
 	setLimit(t, c, p, 1, both, "[secret:X-Api-Key]")
 	testutil.Equal(t, "with a key", newUser(p).WithKey(rand.Text()).Statuses(request{}, 2), "[200 429]")
-	wantRefusal(t, newUser(p).Send(request{}), http.StatusForbidden)
-	wantRefusal(t, newUser(p).Send(headers("X-Api-Key:")), http.StatusForbidden)
+	wantRejection(t, newUser(p).Send(request{}), http.StatusForbidden)
+	wantRejection(t, newUser(p).Send(headers("X-Api-Key:")), http.StatusForbidden)
 }
 
 func testAnUnknownPolicyAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
 	testutil.Must(t, c.admin.DeletePolicy(t.Context(), p.policy()))
-	waitForRefusal(t, p, p.unknownPolicy)
+	waitForRejection(t, p, p.unknownPolicy)
 }
 
 // Only the requests in flight can lose their token when the leader dies, and the other nodes carry on.
@@ -278,11 +278,11 @@ func testAKilledLeaderAdmitsNoMore(t *testing.T, c *cluster, proxies []*proxy) {
 func testARevokedTokenAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
 	p = startProxy(t, c, p.program) // later steps need the other one's token
 	testutil.Must(t, c.admin.RevokeToken(t.Context(), p.id))
-	waitForRefusal(t, p, p.badToken)
+	waitForRejection(t, p, p.badToken)
 }
 
 func testAnInsufficientTokenAdmitsNothing(t *testing.T, c *cluster, p *proxy) {
-	wantRefusal(t, newUser(startProxy(t, c, p.program, "other")).Send(request{}), http.StatusForbidden)
+	wantRejection(t, newUser(startProxy(t, c, p.program, "other")).Send(request{}), http.StatusForbidden)
 }
 
 func testThePolicyDecidesInAnOutage(t *testing.T, closed, open *proxy) {
@@ -305,19 +305,19 @@ func testNoNodeAdmitsNothing(t *testing.T, _ *cluster, p *proxy) {
 	testutil.Between(t, "the status", res.Status, 502, 504)
 }
 
-func wantRefusal(t *testing.T, res response, status int) {
+func wantRejection(t *testing.T, res response, status int) {
 	t.Helper()
 	testutil.Equal(t, "admitted", res.Admitted(), false)
 	testutil.Equal(t, "the status", res.Status, status)
 }
 
-// waitForRefusal waits until a change has reached the node that the proxy asks.
-func waitForRefusal(t *testing.T, p *proxy, status int) {
+// waitForRejection waits until a change has reached the node that the proxy asks.
+func waitForRejection(t *testing.T, p *proxy, status int) {
 	t.Helper()
 	var res response
 	testutil.Eventually(t, "a request is refused", func() bool {
 		res = newUser(p).WithKey(rand.Text()).Send(request{})
 		return !res.Admitted()
 	})
-	wantRefusal(t, res, status)
+	wantRejection(t, res, status)
 }

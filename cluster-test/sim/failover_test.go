@@ -114,7 +114,7 @@ func TestCallersDoNotNoticeThatAFollowersDiskHangs(t *testing.T) {
 func (c scene) failUnderLoad(victim *node, f failure) {
 	leader, healthy := c.leaderOf(1), without(c.nodes, victim)
 	through := pick(c.w.rng, healthy)
-	if others := without(healthy, c.holders(1)...); len(others) > 0 {
+	if others := without(healthy, c.assignedNodes(1)...); len(others) > 0 {
 		through = others[0]
 	}
 	endpoints := append([]*node{victim}, healthy...)

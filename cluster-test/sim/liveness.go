@@ -87,7 +87,7 @@ func (w *world) runningReplicas() map[uint32][]runningReplica {
 			isIntact := !slices.ContainsFunc(state.Repairs, func(r disk.RepairState) bool { return r.Group == g.ID })
 			groups[g.ID] = append(groups[g.ID], runningReplica{
 				Group: g, node: n, id: state.MemberID, last: n.proc.mount.lastEntry(g.ID),
-				mayVote: isIntact && !g.Replica.Unsure() && !n.gone,
+				mayVote: isIntact && !g.Replica.MayHaveLostLog() && !n.gone,
 			})
 		}
 	}

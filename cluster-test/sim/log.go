@@ -174,8 +174,8 @@ func (l *openLog) DeferSyncs() error {
 // Sync implements disk.Entries.
 func (l *openLog) Sync() error { return l.change(true, l.WAL.Sync) }
 
-// Unsure implements disk.Entries.
-func (l *openLog) Unsure() bool { return l.WAL.Unsure() && !withoutVotingRule() }
+// MayHaveLostLog implements disk.Entries.
+func (l *openLog) MayHaveLostLog() bool { return l.WAL.MayHaveLostLog() && !withoutVotingRule() }
 
 // Set implements raft.StableStore.
 func (l *openLog) Set(key, val []byte) error {

@@ -70,8 +70,8 @@ func TestAGroupSurvivesLosingItsLeaderIfAHalfRemovedVoterHasTheBestLog(t *testin
 
 func TestARemovalThatCantFinishCanBeCanceled(t *testing.T) {
 	setup{nodes: 4, factor: "3"}.run(t, func(t *testing.T, c scene) {
-		holders := c.voting(1)
-		leaving, lost := holders[0], without(c.nodes, holders...)[0]
+		assignedNodes := c.voting(1)
+		leaving, lost := assignedNodes[0], without(c.nodes, assignedNodes...)[0]
 		c.down(lost, false)
 		ended := c.beginRemoval(leaving)
 		c.await("status says what the removal waits for", func() bool {
@@ -84,7 +84,7 @@ func TestARemovalThatCantFinishCanBeCanceled(t *testing.T) {
 		testutil.Equal(t, "the nodes that stay", fmt.Sprint(res.Staying), "["+leaving.id+"]")
 		testutil.Contains(t, "the answer to the removal", fmt.Sprint(<-ended), "its removal was canceled")
 		// A node may have found it vacant just before the cancel.
-		_, err = holders[1].proc.srv.Node().ChangeCatalog(t.Context(), leaving.removalRecord())
+		_, err = assignedNodes[1].proc.srv.Node().ChangeCatalog(t.Context(), leaving.removalRecord())
 		testutil.Contains(t, "the answer to a late record", fmt.Sprint(err), "its removal was canceled")
 
 		lost.gone = true
@@ -137,7 +137,7 @@ func (n *node) removalRecord() (cmd catalogfsm.Command) {
 }
 
 func (n *node) isAmong(members []member.ID) bool {
-	return slices.ContainsFunc(members, func(id member.ID) bool { return id.Name() == n.id })
+	return slices.ContainsFunc(members, func(id member.ID) bool { return id.NodeID() == n.id })
 }
 
 // voting returns the voters of a group, as its leader knows them.

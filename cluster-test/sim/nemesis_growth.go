@@ -53,7 +53,7 @@ func (n *nemesis) splitTo() func() {
 }
 
 func (n *nemesis) splitKey() func() {
-	policy, key := n.op.BusyKey()
+	policy, key := n.op.HotKey()
 	return n.splitShards(api.SplitRequest{Key: key, Policy: policy})
 }
 
@@ -105,7 +105,7 @@ var missedGrowth = fault{"missed-growth", func(n *nemesis) func() {
 		return hasMoved && !c.Moving
 	})
 	// It is hardest for the first new shard if only the newest node is left to vote with the absent one.
-	others := without(n.w.holders(uint32(firstNew)), absent, n.w.nodes[len(n.w.nodes)-1])
+	others := without(n.w.assignedNodes(uint32(firstNew)), absent, n.w.nodes[len(n.w.nodes)-1])
 	if len(others) == 0 {
 		others = without(n.w.members(), absent)
 	}
@@ -175,20 +175,20 @@ func (n *nemesis) atRest(node *node) error {
 	}
 	var errs []error
 	for _, s := range c.Shards[1:] {
-		holders := n.w.holders(s.ID)
+		assignedNodes := n.w.assignedNodes(s.ID)
 		isMember := slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == node.id && m.Voter })
-		if len(s.Members) != want || isMember != slices.Contains(holders, node) {
-			errs = append(errs, fmt.Errorf("shard %d has the members %+v and files on %v, want %d", s.ID, s.Members, ids(holders), want))
+		if len(s.Members) != want || isMember != slices.Contains(assignedNodes, node) {
+			errs = append(errs, fmt.Errorf("shard %d has the members %+v and files on %v, want %d", s.ID, s.Members, ids(assignedNodes), want))
 		}
-		if zones := countZones(holders); zones < min(want, countZones(n.w.members())) {
-			errs = append(errs, fmt.Errorf("shard %d is on %v, which have only %d zones", s.ID, ids(holders), zones))
+		if zones := countZones(assignedNodes); zones < min(want, countZones(n.w.members())) {
+			errs = append(errs, fmt.Errorf("shard %d is on %v, which have only %d zones", s.ID, ids(assignedNodes), zones))
 		}
 	}
 	return errors.Join(errs...)
 }
 
 // holders returns the members that have files of a group.
-func (w *world) holders(group uint32) []*node {
+func (w *world) assignedNodes(group uint32) []*node {
 	return slices.DeleteFunc(w.members(), func(n *node) bool { return !slices.Contains(n.disk.groups(), group) })
 }
 

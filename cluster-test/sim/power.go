@@ -158,7 +158,7 @@ func (w *world) forgetLostEntries() (answers int) {
 	if factor := w.voters.factor; factor > 0 {
 		w.power.fewestVoters = min(w.power.fewestVoters, factor)
 	}
-	stamps := map[logPlace][]uint64{}
+	timestamps := map[logPlace][]uint64{}
 	for _, r := range w.replicas {
 		tainted := map[uint32]entryID{} // by group: a lost entry in this process's state
 		r.Entries = slices.DeleteFunc(r.Entries, func(e check.Entry) bool {
@@ -167,8 +167,8 @@ func (w *world) forgetLostEntries() (answers int) {
 			}
 			if _, isLost := lost[idOf(e)]; isLost {
 				tainted[e.Group] = idOf(e)
-				_, stamp, _, _ := header.Open(e.Data)
-				stamps[logPlace{e.Group, e.Index}] = append(stamps[logPlace{e.Group, e.Index}], stamp)
+				_, timestamp, _, _ := header.Open(e.Data)
+				timestamps[logPlace{e.Group, e.Index}] = append(timestamps[logPlace{e.Group, e.Index}], timestamp)
 				return true
 			}
 			if id, ok := tainted[e.Group]; ok {
@@ -191,7 +191,7 @@ func (w *world) forgetLostEntries() (answers int) {
 		w.load.Journal.History().Reported = 0
 	}
 	for _, op := range w.load.Journal.History().Ops {
-		if op.Outcome == check.Done && isFromLostEntry(op, stamps, times) {
+		if op.Outcome == check.Done && isFromLostEntry(op, timestamps, times) {
 			op.Outcome, op.Answer, op.Return = check.Unknown, nil, check.Forever
 			answers++
 		}
@@ -206,7 +206,7 @@ type logPlace struct {
 
 // isFromLostEntry reports whether an answer may come from one of the lost entries, which have these stamps and were
 // applied at these times.
-func isFromLostEntry(op *check.Op, stamps map[logPlace][]uint64, times []int64) bool {
+func isFromLostEntry(op *check.Op, timestamps map[logPlace][]uint64, times []int64) bool {
 	if op.Kind.ChangesCredits() { // it has waited for the disks
 		return false
 	}
@@ -214,6 +214,6 @@ func isFromLostEntry(op *check.Op, stamps map[logPlace][]uint64, times []int64) 
 	if c == nil || op.Kind == wire.Reset { // the answer names no place
 		return slices.ContainsFunc(times, func(at int64) bool { return op.Call <= at && at <= op.Return })
 	}
-	lost := stamps[logPlace{c.Shard, c.Index}]
+	lost := timestamps[logPlace{c.Shard, c.Index}]
 	return slices.Contains(lost, c.TimeNS) || op.Stale && len(lost) > 0
 }

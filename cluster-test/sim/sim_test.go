@@ -101,7 +101,7 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// The rule is in raftnode/replica/unsure.go.
+// The rule is in raftnode/replica/log_loss.go.
 func TestTheSimulationFailsWithoutTheVotingRule(t *testing.T) {
 	testutil.SoakOnly(t)
 	t.Setenv(noVotingRuleEnv, "1")

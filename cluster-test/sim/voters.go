@@ -28,7 +28,7 @@ func (v *voterRecord) excuse(n *node) { v.change(func() { v.excused = append(v.e
 func votersOf(c raft.Configuration) (names []string) {
 	for _, s := range c.Servers {
 		if s.Suffrage == raft.Voter {
-			names = append(names, member.ID(s.ID).Name())
+			names = append(names, member.ID(s.ID).NodeID())
 		}
 	}
 	return names
@@ -82,7 +82,7 @@ func (w *world) hasJoined(n *node) bool {
 	last := w.power.lastOfCatalog.Load()
 	for id, c := range w.voters.configs {
 		if id.group == 0 && id.index < last.index && w.power.hasEntry(last.term, id) &&
-			slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return member.ID(s.ID).Name() == n.id }) {
+			slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return member.ID(s.ID).NodeID() == n.id }) {
 			return true
 		}
 	}

@@ -98,8 +98,8 @@ const tags = 6
 
 func taggedKey(tag, n int) string { return fmt.Sprintf("{t%d}-%d", tag, n) }
 
-// BusyKey returns a random key that callers use, and its policy.
-func (c *Caller) BusyKey() (policy, key string) {
+// HotKey returns a random key that callers use, and its policy.
+func (c *Caller) HotKey() (policy, key string) {
 	return pick(c.rng, []string{c.anyPolicy(), billed}), taggedKey(c.rng.IntN(tags/2), 0)
 }
 

@@ -54,8 +54,8 @@ func (c *Caller) takeAfterRecovery(policy, key string, cost int64) (answer *orac
 		op.Left = ctx.Err() != nil
 		return answer, err
 	})
-	byFailureRule := answer.Source == api.SourceOpen || answer.Source == api.SourceLocal
-	if err != nil || op.Left || byFailureRule {
+	byFallback := answer.Source == api.SourceOpen || answer.Source == api.SourceLocal
+	if err != nil || op.Left || byFallback {
 		c.w.Errorf("the client of caller %d has not recovered at %s: a take of %s %s has source %q and error %v",
 			c.id, time.Now().Format("15:04:05.000"), policy, key, answer.Source, err)
 		return nil

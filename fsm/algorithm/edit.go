@@ -37,7 +37,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	case to.cutsShort(l, &v, at):
 		return l.convertMoved(v, at, to)
 	case !to.continues(l, at) || l.CountsPermits():
-		used := min(max(l.Used(&v, at.Stamp), 0), MaxBurst)
+		used := min(max(l.Used(&v, at.Timestamp), 0), MaxBurst)
 		if to.Algorithm == wire.FirstUseWindow && used > 0 {
 			return l.convertToFirstUse(&v, used, at, to)
 		}
@@ -51,7 +51,7 @@ func (l *Limit) Convert(v Level, at Moment, to *Limit) Level {
 	case wire.FixedWindow, wire.FirstUseWindow:
 		to.resize(&v, l)
 	case wire.SlidingWindow:
-		return to.convertSliding(v, at.Stamp)
+		return to.convertSliding(v, at.Timestamp)
 	}
 	return v
 }
@@ -72,7 +72,7 @@ func (l *Limit) WithUsed(tokens int64, at Moment) Level {
 	v := l.Fresh(at)
 	switch l.Algorithm {
 	case wire.SlidingWindow:
-		l.record(&v, at.Stamp, 0, tokens)
+		l.record(&v, at.Timestamp, 0, tokens)
 	case WeightedWindow:
 		v.Current = uint64(tokens)
 	case wire.TokenBucket, wire.FixedWindow, wire.FirstUseWindow:
@@ -88,7 +88,7 @@ func (l *Limit) WithUsed(tokens int64, at Moment) Level {
 func (l *Limit) Upgrade(v Level, at Moment) Level {
 	switch l.Algorithm {
 	case wire.SlidingWindow:
-		return l.fromWeighted(v, at.Stamp)
+		return l.fromWeighted(v, at.Timestamp)
 	case wire.Concurrency:
 		return v
 	case wire.FixedWindow:

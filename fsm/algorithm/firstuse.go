@@ -53,7 +53,7 @@ func (l *Limit) windowsAhead(v *Level, nanos uint64) int64 {
 
 // isBeforeFirstUse reports whether a charge at a cluster time belongs to an earlier window than that of v.
 func isBeforeFirstUse(v *Level, at Moment, chargedAt uint64) bool {
-	return int64(at.Stamp-chargedAt) > max(0, v.Age) && at.ShiftTo(chargedAt).Wall < v.WindowStart
+	return int64(at.Timestamp-chargedAt) > max(0, v.Age) && at.ShiftTo(chargedAt).Wall < v.WindowStart
 }
 
 // convertToFirstUse is [Limit.Convert] for a window that an edit begins. What l has counted can still be refunded.

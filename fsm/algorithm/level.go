@@ -52,7 +52,7 @@ func (l *Limit) Words() int {
 }
 
 // Pack stores a level in dst, which has exactly its size. stamp is the cluster time of the level.
-func (l *Limit) Pack(v *Level, stamp uint64, dst []byte) {
+func (l *Limit) Pack(v *Level, timestamp uint64, dst []byte) {
 	first, second := uint64(v.Tokens), v.Fraction
 	if v.Waiting && v.Tokens < 0 {
 		first -= waitingOffset
@@ -66,7 +66,7 @@ func (l *Limit) Pack(v *Level, stamp uint64, dst []byte) {
 	case wire.Concurrency:
 		second = v.NextPermit
 	case wire.SlidingWindow:
-		l.packSliding(v, stamp, dst)
+		l.packSliding(v, timestamp, dst)
 		return
 	case WeightedWindow:
 		first, second = v.Current, v.Previous
@@ -78,7 +78,7 @@ func (l *Limit) Pack(v *Level, stamp uint64, dst []byte) {
 }
 
 // Unpack is the inverse of [Limit.Pack]. If src may be corrupt, call [Limit.Check] afterwards.
-func (l *Limit) Unpack(v *Level, stamp uint64, src []byte) {
+func (l *Limit) Unpack(v *Level, timestamp uint64, src []byte) {
 	first, second := word(src, 0), word(src, 1)
 	switch l.Algorithm {
 	case wire.TokenBucket:
@@ -90,7 +90,7 @@ func (l *Limit) Unpack(v *Level, stamp uint64, src []byte) {
 	case wire.Concurrency:
 		*v = Level{Tokens: int64(first), NextPermit: second}
 	case wire.SlidingWindow:
-		*v = Level{groups: l.unpackSliding(src, stamp)}
+		*v = Level{groups: l.unpackSliding(src, timestamp)}
 	case WeightedWindow:
 		*v = Level{Current: first, Previous: second, Next: word(src, 2)}
 	}

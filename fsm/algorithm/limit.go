@@ -113,7 +113,7 @@ func (l *Limit) Check(v *Level, now uint64) error {
 func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 	switch l.Algorithm {
 	case wire.TokenBucket:
-		l.refill(v, at.Stamp-from)
+		l.refill(v, at.Timestamp-from)
 	case wire.FixedWindow:
 		if v.HasMoves() {
 			l.advanceMoved(v, from, at, leasedTokens)
@@ -121,11 +121,11 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 			l.advanceFixed(v, from, at, leasedTokens)
 		}
 	case wire.FirstUseWindow:
-		l.advanceFirstUse(v, at.Stamp-from, at, leasedTokens)
+		l.advanceFirstUse(v, at.Timestamp-from, at, leasedTokens)
 	case wire.SlidingWindow:
-		l.advanceSliding(v, from, at.Stamp, leasedTokens)
+		l.advanceSliding(v, from, at.Timestamp, leasedTokens)
 	case WeightedWindow:
-		l.advanceWeighted(v, from, at.Stamp, leasedTokens)
+		l.advanceWeighted(v, from, at.Timestamp, leasedTokens)
 	}
 	v.Waiting = v.Waiting && v.Tokens < 0
 }
@@ -133,10 +133,10 @@ func (l *Limit) Advance(v *Level, from uint64, at Moment, leasedTokens int64) {
 // IsFresh reports whether a level has fully recovered by the given moment. from is the cluster time of its last update.
 func (l *Limit) IsFresh(v Level, from uint64, at Moment) bool {
 	if l.Algorithm == wire.FixedWindow {
-		return l.isFreshFixed(&v, at.Stamp-from)
+		return l.isFreshFixed(&v, at.Timestamp-from)
 	}
 	l.Advance(&v, from, at, 0)
-	return l.Used(&v, at.Stamp) == 0
+	return l.Used(&v, at.Timestamp) == 0
 }
 
 // Left returns how many whole tokens are left. A negative result is a debt.
@@ -171,14 +171,14 @@ func (l *Limit) Wait(v *Level, at Moment, cost, leasedTokens int64) uint64 {
 	case wire.FirstUseWindow:
 		return l.waitFirstUse(v, cost, leasedTokens)
 	case wire.SlidingWindow:
-		return l.waitSliding(v, at.Stamp, cost, leasedTokens)
+		return l.waitSliding(v, at.Timestamp, cost, leasedTokens)
 	case WeightedWindow:
-		return l.waitWeighted(v, at.Stamp, cost, leasedTokens)
+		return l.waitWeighted(v, at.Timestamp, cost, leasedTokens)
 	}
 	if v.Tokens >= 1 { // a permit is available
 		return 0
 	}
-	return v.NextPermit - at.Stamp
+	return v.NextPermit - at.Timestamp
 }
 
 // UntilFresh returns the nanoseconds until the level is fresh, if nobody takes tokens. It is 0 for
@@ -195,9 +195,9 @@ func (l *Limit) UntilFresh(v *Level, at Moment) uint64 {
 	case wire.FirstUseWindow:
 		return l.waitFirstUse(v, l.Burst, 0)
 	case wire.SlidingWindow:
-		return l.untilFreshSliding(v, at.Stamp)
+		return l.untilFreshSliding(v, at.Timestamp)
 	case WeightedWindow:
-		return l.untilFreshWeighted(v, at.Stamp)
+		return l.untilFreshWeighted(v, at.Timestamp)
 	}
 	return 0
 }
@@ -211,9 +211,9 @@ func (l *Limit) Charge(v *Level, at Moment, cost int64, wait uint64) bool {
 	case wire.FirstUseWindow:
 		return wait <= calendar.MaxTime && l.chargeAhead(v, cost, l.windowsAhead(v, wait))
 	case wire.SlidingWindow:
-		return l.chargeSliding(v, at.Stamp, cost, wait)
+		return l.chargeSliding(v, at.Timestamp, cost, wait)
 	case WeightedWindow:
-		return l.chargeWeighted(v, at.Stamp, cost, wait)
+		return l.chargeWeighted(v, at.Timestamp, cost, wait)
 	case wire.Concurrency:
 		return true // counted by its permits
 	}
@@ -289,9 +289,9 @@ func (l *Limit) UndoCharge(v *Level, at Moment, tokens int64, oldLimit *Limit, c
 			return 0
 		}
 	case wire.SlidingWindow:
-		return l.undoChargeSliding(v, at.Stamp, tokens, chargedAt, per)
+		return l.undoChargeSliding(v, at.Timestamp, tokens, chargedAt, per)
 	case WeightedWindow:
-		return l.undoChargeWeighted(v, at.Stamp, tokens, chargedAt)
+		return l.undoChargeWeighted(v, at.Timestamp, tokens, chargedAt)
 	}
 	return l.Refund(v, tokens)
 }
@@ -310,7 +310,7 @@ func (l *Limit) counts(chargedAt uint64, at Moment) bool {
 	case wire.FixedWindow:
 		return l.Calendar().Start(at.ShiftTo(chargedAt).Wall) == l.Calendar().Start(at.Wall)
 	case wire.SlidingWindow, wire.FirstUseWindow:
-		return at.Stamp-chargedAt < l.Per
+		return at.Timestamp-chargedAt < l.Per
 	}
 	return !l.CountsPermits()
 }
@@ -324,14 +324,14 @@ func (l *Limit) MaxCharge(v *Level, now uint64) int64 {
 // MaxChargeAfter is like [Limit.MaxCharge] for a level whose last turn comes in queuedFor nanoseconds. Only what it will
 // still owe then counts as debt.
 func (l *Limit) MaxChargeAfter(v *Level, at Moment, queuedFor uint64) int64 {
-	most := l.MaxCharge(v, at.Stamp)
+	most := l.MaxCharge(v, at.Timestamp)
 	if queuedFor == 0 {
 		return most
 	}
-	later, end := *v, at.ShiftTo(at.Stamp+queuedFor)
-	l.Advance(&later, at.Stamp, end, 0)
-	storable := l.Left(v, at.Stamp) - (l.Burst - MaxBurst)
-	return max(most, min(storable, l.MaxCharge(&later, end.Stamp)))
+	later, end := *v, at.ShiftTo(at.Timestamp+queuedFor)
+	l.Advance(&later, at.Timestamp, end, 0)
+	storable := l.Left(v, at.Timestamp) - (l.Burst - MaxBurst)
+	return max(most, min(storable, l.MaxCharge(&later, end.Timestamp)))
 }
 
 // InBounds reports whether the arithmetic of this package can handle l.
@@ -354,13 +354,13 @@ func InBounds(l wire.Limit) bool {
 // the time of day, which is cluster time plus an offset. The leader corrects the offset, in either
 // direction, when a majority of the members' clocks disagree with the time of day.
 type Moment struct {
-	Stamp uint64
-	Wall  int64 // from 0 to calendar.MaxTime
+	Timestamp uint64
+	Wall      int64 // from 0 to calendar.MaxTime
 }
 
 // ShiftTo returns the moment at another cluster time, assuming no clock correction in between.
-func (m Moment) ShiftTo(stamp uint64) Moment {
-	return Moment{stamp, ClampWall(m.Wall + int64(stamp-m.Stamp))}
+func (m Moment) ShiftTo(timestamp uint64) Moment {
+	return Moment{timestamp, ClampWall(m.Wall + int64(timestamp-m.Timestamp))}
 }
 
 // ClampWall limits a time of day to the range of the calendar.

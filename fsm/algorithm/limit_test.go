@@ -17,13 +17,13 @@ func TestATakePassesAfterItsWaitAndNotANanosecondSooner(t *testing.T) {
 		rate := 1 + r.Int64N(1000)
 		l := Limit{Rate: uint64(rate), Burst: rate, Per: minPer + r.Uint64N(uint64(time.Hour))}
 		l.Algorithm = []wire.Algorithm{wire.TokenBucket, wire.FixedWindow, wire.SlidingWindow}[r.IntN(3)]
-		at := Moment{Stamp: r.Uint64N(maxPer), Wall: r.Int64N(maxPer)}
+		at := Moment{Timestamp: r.Uint64N(maxPer), Wall: r.Int64N(maxPer)}
 		level := l.Fresh(at)
 		leftAfter := func(d uint64) int64 {
-			later := at.ShiftTo(at.Stamp + d)
-			l.Advance(&level, at.Stamp, later, 0)
+			later := at.ShiftTo(at.Timestamp + d)
+			l.Advance(&level, at.Timestamp, later, 0)
 			at = later
-			return l.Left(&level, at.Stamp)
+			return l.Left(&level, at.Timestamp)
 		}
 		for range 100 {
 			cost := 1 + r.Int64N(rate)

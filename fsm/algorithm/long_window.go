@@ -72,14 +72,14 @@ func (v *Level) HasLog() bool {
 }
 
 // AppendLog appends the uvarints of v's log. stamp is the cluster time of v.
-func (l *Limit) AppendLog(dst []byte, v *Level, stamp uint64) []byte {
+func (l *Limit) AppendLog(dst []byte, v *Level, timestamp uint64) []byte {
 	if g := v.lingering; g == nil {
 		dst = append(dst, 0)
 	} else {
-		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(g.tokens)), l.expiresIn(*g, stamp))
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(g.tokens)), l.expiresIn(*g, timestamp))
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(v.groups)))
-	previous := stamp - l.Per
+	previous := timestamp - l.Per
 	for _, g := range v.groups {
 		dst = binary.AppendUvarint(dst, uint64(g.tokens))
 		dst = binary.AppendUvarint(dst, g.at-previous)
@@ -90,8 +90,8 @@ func (l *Limit) AppendLog(dst []byte, v *Level, stamp uint64) []byte {
 }
 
 // ReadLog is the inverse of [Limit.AppendLog]. Call it after [Limit.Unpack].
-func (l *Limit) ReadLog(r *codec.Reader, v *Level, stamp uint64) {
-	at := stamp - l.Per
+func (l *Limit) ReadLog(r *codec.Reader, v *Level, timestamp uint64) {
+	at := timestamp - l.Per
 	if tokens := r.Number(0, MaxBurst); tokens > 0 {
 		v.lingering = &group{at: at + uint64(r.Number(1, 2*maxPer)), tokens: tokens}
 	}
@@ -105,10 +105,10 @@ func (l *Limit) ReadLog(r *codec.Reader, v *Level, stamp uint64) {
 }
 
 // PackLog stores v's log, or the lack of one, at the start of dst, and returns the rest.
-func (l *Limit) PackLog(dst []byte, v *Level, stamp uint64) (rest []byte) {
+func (l *Limit) PackLog(dst []byte, v *Level, timestamp uint64) (rest []byte) {
 	size := 0
 	if v.HasLog() {
-		size = len(l.AppendLog(dst[wordSize:wordSize], v, stamp))
+		size = len(l.AppendLog(dst[wordSize:wordSize], v, timestamp))
 	}
 	words := wordsForLog(size)
 	binary.LittleEndian.PutUint64(dst, uint64(words-1))
@@ -117,14 +117,14 @@ func (l *Limit) PackLog(dst []byte, v *Level, stamp uint64) (rest []byte) {
 }
 
 // CutLog is the inverse of [Limit.PackLog].
-func (l *Limit) CutLog(src []byte, v *Level, stamp uint64) (rest []byte, ok bool) {
+func (l *Limit) CutLog(src []byte, v *Level, timestamp uint64) (rest []byte, ok bool) {
 	if len(src) < wordSize || word(src, 0) >= uint64(len(src)/wordSize) {
 		return nil, false
 	}
 	end := (1 + int(word(src, 0))) * wordSize
 	r := codec.NewReader(src[wordSize:end])
 	if r.Len() > 0 {
-		l.ReadLog(r, v, stamp)
+		l.ReadLog(r, v, timestamp)
 	}
 	return src[end:], r.Err() == nil
 }
@@ -136,9 +136,9 @@ func wordsForLog(bytes int) int {
 
 // FitLog merges groups until [Limit.PackLog] needs at most some words, and returns how many it needs. Only a key with more than
 // two busy sliding windows, or one with a long queue, can lack the room.
-func (l *Limit) FitLog(v *Level, stamp uint64, most int) (words int) {
+func (l *Limit) FitLog(v *Level, timestamp uint64, most int) (words int) {
 	for v.HasLog() {
-		if words = wordsForLog(l.logBytes(v, stamp)); words <= most {
+		if words = wordsForLog(l.logBytes(v, timestamp)); words <= most {
 			return words
 		}
 		v.groups = slices.Clone(v.groups)
@@ -155,11 +155,11 @@ func (l *Limit) FitLog(v *Level, stamp uint64, most int) (words int) {
 }
 
 // logBytes returns the size of [Limit.AppendLog].
-func (l *Limit) logBytes(v *Level, stamp uint64) int {
+func (l *Limit) logBytes(v *Level, timestamp uint64) int {
 	size := func(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
-	bytes, previous := 1+size(uint64(len(v.groups))), stamp-l.Per
+	bytes, previous := 1+size(uint64(len(v.groups))), timestamp-l.Per
 	if g := v.lingering; g != nil {
-		bytes += size(uint64(g.tokens)) - 1 + size(l.expiresIn(*g, stamp))
+		bytes += size(uint64(g.tokens)) - 1 + size(l.expiresIn(*g, timestamp))
 	}
 	for _, g := range v.groups {
 		bytes += size(uint64(g.tokens)) + size(g.at-previous) + size(g.span)

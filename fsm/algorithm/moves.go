@@ -74,7 +74,7 @@ func (l *Limit) convertMoved(v Level, at Moment, to *Limit) Level {
 	debt := max(0, -v.Tokens)
 	cut := move{from: l.Calendar().Start(at.Wall), at: max(1, at.Wall), until: l.Calendar().WindowAt(at.Wall).End}
 	cut.from = max(cut.from, v.moves.lastAt())
-	cut.tokens = max(0, min(l.Used(&v, at.Stamp), MaxBurst)-debt-v.moves.tokens())
+	cut.tokens = max(0, min(l.Used(&v, at.Timestamp), MaxBurst)-debt-v.moves.tokens())
 
 	moved := to.Fresh(at)
 	returns := !l.IsOfPlan && v.moves.have(to.Calendar().WindowAt(at.Wall)) // as after a trial, to a period that has begun already
@@ -84,7 +84,7 @@ func (l *Limit) convertMoved(v Level, at Moment, to *Limit) Level {
 		moved.moves = slices.DeleteFunc(append(moves{cut}, v.moves...), func(m move) bool { return m.until <= at.Wall })
 	}
 	to.debit(&moved, moved.moves.tokens())
-	moved.Tokens -= min(debt, to.MaxCharge(&moved, at.Stamp))
+	moved.Tokens -= min(debt, to.MaxCharge(&moved, at.Timestamp))
 	return moved
 }
 
@@ -125,16 +125,16 @@ func (l *Limit) waitMoved(v Level, at Moment, cost, leasedTokens int64) uint64 {
 		if next <= now.Wall || next > calendar.MaxTime {
 			return Never
 		}
-		later := Moment{now.Stamp + uint64(next-now.Wall), next}
-		l.advanceMoved(&v, now.Stamp, later, leasedTokens)
-		l.Clamp(&v, later.Stamp, leasedTokens)
+		later := Moment{now.Timestamp + uint64(next-now.Wall), next}
+		l.advanceMoved(&v, now.Timestamp, later, leasedTokens)
+		l.Clamp(&v, later.Timestamp, leasedTokens)
 		now = later
 	}
 	rest := l.waitFixed(&v, now.Wall, cost, leasedTokens)
 	if rest == Never {
 		return Never
 	}
-	return now.Stamp - at.Stamp + rest
+	return now.Timestamp - at.Timestamp + rest
 }
 
 // IsBeforeMove reports whether a time of day belongs to a window that an edit has cut short, or to an earlier one.

@@ -210,25 +210,25 @@ func (l *Limit) convertSliding(v Level, now uint64) Level {
 // A sliding window stores two words for each of its maxGroups: the tokens, and the nanoseconds from the bucket's
 // stamp until they stop counting. Both are 0 for a group that it doesn't have, and for all if it has a log.
 
-func (l *Limit) packSliding(v *Level, stamp uint64, dst []byte) {
+func (l *Limit) packSliding(v *Level, timestamp uint64, dst []byte) {
 	clear(dst)
 	if v.HasLog() {
 		return
 	}
 	for i, g := range v.groups {
 		binary.LittleEndian.PutUint64(dst[2*i*wordSize:], uint64(g.tokens))
-		binary.LittleEndian.PutUint64(dst[(2*i+1)*wordSize:], l.expiresIn(g, stamp))
+		binary.LittleEndian.PutUint64(dst[(2*i+1)*wordSize:], l.expiresIn(g, timestamp))
 	}
 }
 
-func (l *Limit) unpackSliding(src []byte, stamp uint64) (gs groups) {
+func (l *Limit) unpackSliding(src []byte, timestamp uint64) (gs groups) {
 	n := 0
 	for n < maxGroups && word(src, 2*n) != 0 {
 		n++
 	}
 	gs = make(groups, n)
 	for i := range gs {
-		gs[i] = group{at: stamp + word(src, 2*i+1) - l.Per, tokens: int64(word(src, 2*i))}
+		gs[i] = group{at: timestamp + word(src, 2*i+1) - l.Per, tokens: int64(word(src, 2*i))}
 	}
 	return gs
 }

@@ -34,7 +34,7 @@ func (l *Limit) WaitForTurn(v *Level, now uint64, cost int64) (wait uint64) {
 // AllowsTurn reports whether a take may go ahead after wait, even if others wait for longer. Nothing may be leased.
 func (l *Limit) AllowsTurn(v *Level, at Moment, cost int64, wait uint64) bool {
 	fitsAtAnyTime := l.isLong && v.groups.sum()+cost <= l.Burst
-	return (fitsAtAnyTime || l.Wait(v, at, cost, 0) <= wait) && l.WaitForTurn(v, at.Stamp, cost) <= wait
+	return (fitsAtAnyTime || l.Wait(v, at, cost, 0) <= wait) && l.WaitForTurn(v, at.Timestamp, cost) <= wait
 }
 
 // ChargeTurn is like [Limit.Charge], but a token bucket can't fill beyond its burst before the turn. For example, one with 5 tokens
@@ -75,7 +75,7 @@ func (l *Limit) ReturnSkipped(v *Level, at Moment, skipped int64, turn uint64) {
 	switch {
 	case l.Algorithm == wire.TokenBucket:
 		l.refill(v, uint64(skipped))
-	case l.resets() && !l.IsSameWindow(v, at, at.Stamp, turn):
+	case l.resets() && !l.IsSameWindow(v, at, at.Timestamp, turn):
 		l.Refund(v, skipped)
 	}
 }
@@ -83,7 +83,7 @@ func (l *Limit) ReturnSkipped(v *Level, at Moment, skipped int64, turn uint64) {
 // IsSameWindow reports whether two cluster times are in one fixed or first-use window. Only early may be in the past.
 func (l *Limit) IsSameWindow(v *Level, at Moment, early, late uint64) bool {
 	if l.Algorithm == wire.FirstUseWindow {
-		return !isBeforeFirstUse(v, at, early) && l.windowsAhead(v, early-at.Stamp) == l.windowsAhead(v, late-at.Stamp)
+		return !isBeforeFirstUse(v, at, early) && l.windowsAhead(v, early-at.Timestamp) == l.windowsAhead(v, late-at.Timestamp)
 	}
 	return l.Calendar().Start(at.ShiftTo(early).Wall) == l.Calendar().Start(at.ShiftTo(late).Wall)
 }
@@ -113,10 +113,10 @@ func (l *Limit) SpareTokens(v Level, at Moment, tokens int64, turn uint64, later
 		case l.resets(): // the level would give them to its last window
 			return allIf(l.IsSameWindow(&v, at, turn, laterTurn))
 		case l.isLong: // always right, but of no use to a new take if they stop counting before it
-			return allIf(int64(turn-at.Stamp) <= 0 || laterTurn-turn < l.Per)
+			return allIf(int64(turn-at.Timestamp) <= 0 || laterTurn-turn < l.Per)
 		default: // with these tokens, the bucket must not be full before a later turn
 			v.Tokens += laterTokens
-			if tokens = min(tokens, l.roomUntil(v, laterTurn-at.Stamp)); tokens == 0 {
+			if tokens = min(tokens, l.roomUntil(v, laterTurn-at.Timestamp)); tokens == 0 {
 				return 0
 			}
 		}

@@ -173,15 +173,15 @@ func (l *Limit) UntilLends(now, wait uint64) uint64 {
 
 // fromWeighted returns the level of a sliding window that continues a weighted one. The previous window's tokens
 // are spread over that window, as the weight assumes.
-func (l *Limit) fromWeighted(old Level, stamp uint64) (v Level) {
+func (l *Limit) fromWeighted(old Level, timestamp uint64) (v Level) {
 	const parts = maxGroups - 2
-	start := stamp - stamp%l.Per
+	start := timestamp - timestamp%l.Per
 	for i := range uint64(parts) {
-		if at := start - l.Per + (i+1)*l.Per/parts - 1; stamp-at < l.Per {
+		if at := start - l.Per + (i+1)*l.Per/parts - 1; timestamp-at < l.Per {
 			l.record(&v, at, 0, int64(old.Previous*(i+1)/parts-old.Previous*i/parts))
 		}
 	}
-	l.record(&v, stamp, 0, int64(old.Current))
+	l.record(&v, timestamp, 0, int64(old.Current))
 	l.record(&v, start+l.Per, 0, int64(old.Next))
 	return v
 }

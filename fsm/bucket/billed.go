@@ -40,7 +40,7 @@ func (b *Bucket) cover(i int, tokens int64) {
 // ChargeAllowance charges limit i as many of some tokens as its level has, and returns how many.
 func (b *Bucket) ChargeAllowance(i int, tokens int64) int64 {
 	l, level := &b.Set.Limits[i], &b.Levels[i]
-	tokens = min(tokens, max(0, l.Left(level, b.At.Stamp)))
+	tokens = min(tokens, max(0, l.Left(level, b.At.Timestamp)))
 	if tokens > 0 {
 		l.Charge(level, b.At, tokens, 0)
 	}

@@ -56,8 +56,8 @@ type Change struct {
 }
 
 // Begin sets b's limits and time, and detaches its leases. The caller must set the levels.
-func (b *Bucket) Begin(e Edition, stamp uint64) {
-	b.Edition, b.At.Stamp = e, stamp
+func (b *Bucket) Begin(e Edition, timestamp uint64) {
+	b.Edition, b.At.Timestamp = e, timestamp
 	b.leases, b.leasedTokens, b.QueuedFor = nil, 0, 0
 }
 
@@ -80,7 +80,7 @@ func (b *Bucket) CopyFrom(other *Bucket) {
 
 // Init gives b the levels of a new, full bucket.
 func (b *Bucket) Init(e Edition, at algorithm.Moment) {
-	b.Begin(e, at.Stamp)
+	b.Begin(e, at.Timestamp)
 	b.At = at
 	for i := range e.Set.Limits {
 		b.Levels[i] = e.Set.Limits[i].Fresh(at)
@@ -89,7 +89,7 @@ func (b *Bucket) Init(e Edition, at algorithm.Moment) {
 
 // Advance moves b forward to the given moment, which must not be before b.At. It stops at each lease's expiry.
 func (b *Bucket) Advance(to algorithm.Moment) {
-	for b.leasedTokens != 0 && b.leases[0].Expires <= to.Stamp {
+	for b.leasedTokens != 0 && b.leases[0].Expires <= to.Timestamp {
 		b.Refill(to.ShiftTo(b.leases[0].Expires))
 		b.dropExpiredLeases()
 	}
@@ -99,7 +99,7 @@ func (b *Bucket) Advance(to algorithm.Moment) {
 // Refill is like Advance, but all leases last all the way.
 func (b *Bucket) Refill(to algorithm.Moment) {
 	for i := range b.Set.Limits {
-		b.Set.Limits[i].Advance(&b.Levels[i], b.At.Stamp, to, b.leasedTokens)
+		b.Set.Limits[i].Advance(&b.Levels[i], b.At.Timestamp, to, b.leasedTokens)
 	}
 	b.At = to
 	b.Clamp()
@@ -108,7 +108,7 @@ func (b *Bucket) Refill(to algorithm.Moment) {
 // IsFresh reports whether b is equivalent to a new bucket at the given moment, ignoring its holds.
 func (b *Bucket) IsFresh(at algorithm.Moment) bool {
 	for i := range b.Set.Limits {
-		if !b.Set.Limits[i].IsFresh(b.Levels[i], b.At.Stamp, at) {
+		if !b.Set.Limits[i].IsFresh(b.Levels[i], b.At.Timestamp, at) {
 			return false
 		}
 	}
@@ -117,7 +117,7 @@ func (b *Bucket) IsFresh(at algorithm.Moment) bool {
 
 // Left returns the tokens of limit i, including its credits and its headroom. A negative result is a debt.
 func (b *Bucket) Left(i int) int64 {
-	return b.withCredits(i, b.Set.Limits[i].Left(&b.Levels[i], b.At.Stamp))
+	return b.withCredits(i, b.Set.Limits[i].Left(&b.Levels[i], b.At.Timestamp))
 }
 
 // withCredits adds the credits of limit i to what its level has left, and subtracts the debt.
@@ -138,7 +138,7 @@ func (b *Bucket) Total(i int) int64 {
 
 // UsedOf returns how many tokens limit i counts as used.
 func (b *Bucket) UsedOf(i int) int64 {
-	used := b.Set.Limits[i].Used(&b.Levels[i], b.At.Stamp)
+	used := b.Set.Limits[i].Used(&b.Levels[i], b.At.Timestamp)
 	if b.DrawsOnCredits(i) {
 		used += b.Credits.Spent + b.Credits.Debt
 	}
@@ -157,8 +157,8 @@ func (b *Bucket) Measure(by *PerLimit, change func()) {
 	}
 }
 
-// MeasureForBooks is like Measure, but leaves by alone unless b has tallies or billed limits, because nothing else needs it.
-func (b *Bucket) MeasureForBooks(by *PerLimit, change func()) {
+// MeasureForAccounting is like Measure, but leaves by alone unless b has tallies or billed limits, because nothing else needs it.
+func (b *Bucket) MeasureForAccounting(by *PerLimit, change func()) {
 	if b.Set.HasTallies() || b.Set.Billed != 0 {
 		b.Measure(by, change)
 	} else {
@@ -183,9 +183,9 @@ func (b *Bucket) UndoCharge(i int, tokens int64, charged *algorithm.Limit, charg
 func (b *Bucket) UndoChargeAt(i int, tokens, wall int64) (given int64) {
 	if l := &b.Set.Limits[i]; l.IsLong() && wall > b.At.Wall {
 		const rounding = 999 // a wait is stated in microseconds
-		return l.ReturnTurn(&b.Levels[i], tokens, b.At.Stamp+uint64(wall-b.At.Wall)-rounding) - b.clampLimit(i)
+		return l.ReturnTurn(&b.Levels[i], tokens, b.At.Timestamp+uint64(wall-b.At.Wall)-rounding) - b.clampLimit(i)
 	}
-	return b.UndoCharge(i, tokens, &b.Set.Limits[i], b.At.Stamp-uint64(max(0, b.At.Wall-wall)))
+	return b.UndoCharge(i, tokens, &b.Set.Limits[i], b.At.Timestamp-uint64(max(0, b.At.Wall-wall)))
 }
 
 // chargeSpent charges every limit for tokens that were already spent, at the given time of day or, if that is 0, just
@@ -204,7 +204,7 @@ func (b *Bucket) chargeSpent(p Price, spentAt int64) {
 		case b.Set.Billed.Has(i) && l.Algorithm.Traits().Calendar:
 			b.ChargeAllowance(i, cost)
 		default:
-			l.ChargeSpent(&b.Levels[i], b.At.Stamp, cost)
+			l.ChargeSpent(&b.Levels[i], b.At.Timestamp, cost)
 		}
 	}
 }

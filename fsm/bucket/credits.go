@@ -58,7 +58,7 @@ func (b *Bucket) SpendAllowance(tokens int64) int64 {
 // AllowanceUsed returns what the limit with credits has used of its allowance, or 0 if there is no such limit.
 func (b *Bucket) AllowanceUsed() int64 {
 	if i := b.Set.CreditLimit; i >= 0 {
-		return b.Set.Limits[i].Used(&b.Levels[i], b.At.Stamp)
+		return b.Set.Limits[i].Used(&b.Levels[i], b.At.Timestamp)
 	}
 	return 0
 }

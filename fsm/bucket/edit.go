@@ -74,7 +74,7 @@ func (b *Bucket) Upgrade(now algorithm.Moment) {
 	b.MetersEdited = b.MetersEdited || old.IsShared() && len(b.Set.Meters) > len(old.Meters) // see meter.Brief
 	for i := range b.Set.Limits {
 		if old.Limits[i].Legacy {
-			b.Levels[i] = b.Set.Limits[i].Upgrade(b.Levels[i], now.ShiftTo(b.At.Stamp))
+			b.Levels[i] = b.Set.Limits[i].Upgrade(b.Levels[i], now.ShiftTo(b.At.Timestamp))
 		}
 	}
 }

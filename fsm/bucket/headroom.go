@@ -46,7 +46,7 @@ func (v View) reserved(i int) int64 {
 
 // left returns the part of [Bucket.Left] that the operation may use.
 func (v View) left(i int) int64 {
-	return v.withCredits(i, v.Set.Limits[i].Left(&v.Levels[i], v.At.Stamp)) - v.reserved(i)
+	return v.withCredits(i, v.Set.Limits[i].Left(&v.Levels[i], v.At.Timestamp)) - v.reserved(i)
 }
 
 // hasHeadroom reports whether the headroom is still there after the bucket was charged p.

@@ -278,7 +278,7 @@ func (v View) Peek(op *Op, res *Result) *api.Problem {
 }
 
 // Sync charges tokens that a caller has already spent from memory, and describes the bucket in res. It reports whether
-// the bucket has changed, and then sets charged as [Bucket.MeasureForBooks] does.
+// the bucket has changed, and then sets charged as [Bucket.MeasureForAccounting] does.
 func (v View) Sync(op *Op, res *Result, charged *PerLimit) (changed bool, _ *api.Problem) {
 	s := v.Set
 	if !s.Off && (s.NeedsPermit || s.Pooled) {
@@ -286,7 +286,7 @@ func (v View) Sync(op *Op, res *Result, charged *PerLimit) (changed bool, _ *api
 	}
 	changed = op.Cost > 0 && !s.Off
 	if changed {
-		v.MeasureForBooks(charged, func() { v.chargeSpent(op.Price(), op.SpentAt) })
+		v.MeasureForAccounting(charged, func() { v.chargeSpent(op.Price(), op.SpentAt) })
 	}
 	res.Status = wire.StatusState
 	v.DescribeForCost(res, 1)

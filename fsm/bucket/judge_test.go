@@ -126,7 +126,7 @@ func TestJudgingChangesNothingAndADeniedTakePassesAfterItsWait(t *testing.T) {
 				continue
 			}
 			denials++
-			b.Advance(b.At.ShiftTo(b.At.Stamp + res.Limits[res.BindingIndex].RetryAfterUS*1000))
+			b.Advance(b.At.ShiftTo(b.At.Timestamp + res.Limits[res.BindingIndex].RetryAfterUS*1000))
 			verdict, _, _ = decide(v, ask)
 			testutil.Equal(t, fmt.Sprintf("%+v under %+v after its wait", ask, set.Limits), verdict.Outcome, Passed)
 		}

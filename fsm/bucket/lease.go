@@ -72,7 +72,7 @@ func (v View) RetryIfLeasesReturn(denial *Result, p Price) (longest uint64) {
 		wait, missing := denial.Limits[i].RetryAfterUS, p.required(v.Set, i)-v.left(i)
 		for _, lease := range v.leases {
 			if missing -= lease.Cost; missing <= 0 {
-				wait = min(wait, wire.CeilMicros(lease.Expires-v.At.Stamp))
+				wait = min(wait, wire.CeilMicros(lease.Expires-v.At.Timestamp))
 				break
 			}
 		}
@@ -111,7 +111,7 @@ func (b *Bucket) SetLeases(leases []*Hold, tokens int64) {
 
 // dropExpiredLeases removes b's leases that have expired by b.At.
 func (b *Bucket) dropExpiredLeases() {
-	n := holds.CountExpired(b.leases, b.At.Stamp)
+	n := holds.CountExpired(b.leases, b.At.Timestamp)
 	for _, dead := range b.leases[:n] {
 		b.leasedTokens -= dead.Cost
 	}
@@ -127,7 +127,7 @@ func (b *Bucket) Clamp() {
 
 func (b *Bucket) clampAll() {
 	for i := range b.Set.Limits {
-		b.Set.Limits[i].Clamp(&b.Levels[i], b.At.Stamp, b.leasedTokens)
+		b.Set.Limits[i].Clamp(&b.Levels[i], b.At.Timestamp, b.leasedTokens)
 	}
 }
 
@@ -136,5 +136,5 @@ func (b *Bucket) clampLimit(i int) int64 {
 	if b.leasedTokens == 0 {
 		return 0
 	}
-	return b.Set.Limits[i].Clamp(&b.Levels[i], b.At.Stamp, b.leasedTokens)
+	return b.Set.Limits[i].Clamp(&b.Levels[i], b.At.Timestamp, b.leasedTokens)
 }

@@ -52,7 +52,7 @@ func (b *Bucket) countPermit(expires uint64) {
 // permitWait returns the nanoseconds until fewer than some permits are held, or none.
 func (b *Bucket) permitWait(permits int64) uint64 {
 	if over := int64(len(b.permits)) - max(1, permits); over >= 0 {
-		return b.permits[over].Expires - b.At.Stamp
+		return b.permits[over].Expires - b.At.Timestamp
 	}
 	return 0
 }
@@ -60,13 +60,13 @@ func (b *Bucket) permitWait(permits int64) uint64 {
 // describePermits sets ResetAfter for the concurrency limits, which are fully available again once the
 // last permit has expired. newPermit is the expiry of one that b.permits lacks, or 0.
 func (b *Bucket) describePermits(res *Result, newPermit uint64) {
-	last := max(b.At.Stamp, newPermit)
+	last := max(b.At.Timestamp, newPermit)
 	if n := len(b.permits); n > 0 {
 		last = max(last, b.permits[n-1].Expires)
 	}
 	for i := range b.Set.Limits {
 		if b.Set.Limits[i].CountsPermits() {
-			res.Limits[i].ResetAfterUS = wire.CeilMicros(last - b.At.Stamp)
+			res.Limits[i].ResetAfterUS = wire.CeilMicros(last - b.At.Timestamp)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func (v View) WaitForTurn(p Price) uint64 { return max(v.wait(p), v.exactWait(p)
 func (v View) exactWait(p Price) (longest uint64) {
 	for i := range v.Set.Limits {
 		if !v.Set.neverDenies(i) {
-			longest = max(longest, v.Set.Limits[i].WaitForTurn(&v.Levels[i], v.At.Stamp, p.ForLimit(v.Set, i)))
+			longest = max(longest, v.Set.Limits[i].WaitForTurn(&v.Levels[i], v.At.Timestamp, p.ForLimit(v.Set, i)))
 		}
 	}
 	return longest
@@ -37,7 +37,7 @@ func (v View) AllowsTurn(t Turn) bool {
 		isPlain := v.Set.FollowsTurns(i) && !v.Set.HasHeadroom(i) && v.leasedTokens == 0
 		switch {
 		case v.Set.neverDenies(i), isPlain && l.AllowsTurn(&v.Levels[i], v.At, cost, t.Wait):
-		case max(v.limitWait(i, cost), l.WaitForTurn(&v.Levels[i], v.At.Stamp, cost)) > t.Wait:
+		case max(v.limitWait(i, cost), l.WaitForTurn(&v.Levels[i], v.At.Timestamp, cost)) > t.Wait:
 			return false
 		}
 	}

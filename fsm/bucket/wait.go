@@ -68,14 +68,14 @@ func (v View) wait(p Price) (longest uint64) {
 // If the tokens arrive in 23s and the take may wait for 20s, it can retry in 3s. But that needs a loan, which a
 // limit may refuse. If no loan is possible, the result is the whole wait.
 func (v View) retryAfter(wait uint64, p Price, maxWaitMS int64) uint64 {
-	isEndless := wait > calendar.MaxTime || v.At.Stamp+wait < wait
+	isEndless := wait > calendar.MaxTime || v.At.Timestamp+wait < wait
 	if isEndless || !v.canLend(p) {
 		return wait
 	}
 	retry := wait - min(wait, uint64(maxWaitMS)*Millisecond)
 	for i := range v.Set.Limits {
 		if !v.Set.IsShadow(i) {
-			retry = max(retry, v.Set.Limits[i].UntilLends(v.At.Stamp, wait))
+			retry = max(retry, v.Set.Limits[i].UntilLends(v.At.Timestamp, wait))
 		}
 	}
 	switch {
@@ -85,7 +85,7 @@ func (v View) retryAfter(wait uint64, p Price, maxWaitMS int64) uint64 {
 		return retry
 	}
 	later := *v.Bucket // try it, because the debt may still be too large
-	later.Refill(v.At.ShiftTo(v.At.Stamp + retry))
+	later.Refill(v.At.ShiftTo(v.At.Timestamp + retry))
 	if _, ok := (View{Bucket: &later, Priority: v.Priority, IsShared: v.IsShared}).canBorrow(p, maxWaitMS); !ok {
 		return wait
 	}
@@ -110,7 +110,7 @@ func (b *Bucket) countsAlike(first int, shorter, longer int64) bool {
 		if traits.Calendar {
 			isAlike = l.Calendar().Count(early, late) <= 0
 		} else if traits.Resets {
-			isAlike = l.IsSameWindow(&b.Levels[i], b.At, b.At.Stamp+uint64(shorter), b.At.Stamp+uint64(longer))
+			isAlike = l.IsSameWindow(&b.Levels[i], b.At, b.At.Timestamp+uint64(shorter), b.At.Timestamp+uint64(longer))
 		}
 		if !isAlike {
 			return false
@@ -139,7 +139,7 @@ func (v View) limitWait(i int, cost int64) uint64 {
 	}
 	f := v.forecast(i)
 	for _, lease := range v.leases {
-		if w := l.Wait(&f.level, f.at, cost, f.leasedTokens); w < lease.Expires-f.at.Stamp {
+		if w := l.Wait(&f.level, f.at, cost, f.leasedTokens); w < lease.Expires-f.at.Timestamp {
 			return f.waitFrom(v.At, w)
 		}
 		f.expire(lease)
@@ -188,8 +188,8 @@ func (b *Bucket) forecast(i int) forecast {
 // expire advances the level to the expiry of the next lease, and removes that lease.
 func (f *forecast) expire(lease *Hold) {
 	at := f.at.ShiftTo(lease.Expires)
-	f.limit.Advance(&f.level, f.at.Stamp, at, f.leasedTokens)
-	f.limit.Clamp(&f.level, at.Stamp, f.leasedTokens)
+	f.limit.Advance(&f.level, f.at.Timestamp, at, f.leasedTokens)
+	f.limit.Clamp(&f.level, at.Timestamp, f.leasedTokens)
 	f.at = at
 	f.leasedTokens -= lease.Cost
 }
@@ -199,5 +199,5 @@ func (f *forecast) waitFrom(start algorithm.Moment, wait uint64) uint64 {
 	if wait == algorithm.Never {
 		return wait
 	}
-	return f.at.Stamp - start.Stamp + wait
+	return f.at.Timestamp - start.Timestamp + wait
 }

@@ -129,7 +129,7 @@ func (c *Command) unwrap() (command, error) {
 
 // Encode returns the log entry for a command. stamp is cluster time in nanoseconds. Encode returns
 // an error for a command that would stop the machine.
-func Encode(stamp uint64, c Command) ([]byte, error) {
+func Encode(timestamp uint64, c Command) ([]byte, error) {
 	cmd, err := c.unwrap()
 	if err != nil {
 		return nil, err
@@ -142,12 +142,12 @@ func Encode(stamp uint64, c Command) ([]byte, error) {
 		return nil, err
 	}
 	e := append(header.Begin(make([]byte, 0, header.Size+len(b)), entryKind), b...)
-	return header.Seal(e, stamp), nil
+	return header.Seal(e, timestamp), nil
 }
 
 // decode is the inverse of [Encode]. It doesn't check the values of the fields.
-func decode(entry []byte) (stamp uint64, c Command, err error) {
-	k, stamp, body, err := header.Open(entry)
+func decode(entry []byte) (timestamp uint64, c Command, err error) {
+	k, timestamp, body, err := header.Open(entry)
 	if err != nil {
 		return 0, c, err
 	}
@@ -157,7 +157,7 @@ func decode(entry []byte) (stamp uint64, c Command, err error) {
 	if err := decodeStrict(body, &c); err != nil {
 		return 0, c, fmt.Errorf("the catalog entry is malformed, or was written by a newer rlstore: %w", err)
 	}
-	return stamp, c, nil
+	return timestamp, c, nil
 }
 
 // decodeStrict decodes JSON and rejects unknown fields. A replica that ignored them would diverge from newer

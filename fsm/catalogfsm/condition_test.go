@@ -39,7 +39,7 @@ func TestALateChangeOfAnOverrideConflictsOnlyWithChangesOfItsOwn(t *testing.T) {
 			Condition: Condition{IfRevision: new(m.View().Revision), IgnoreOthers: true},
 		}
 		for _, cmd := range c.meanwhile {
-			testutil.Equal(t, name, applyNext(t, m, m.stamp+1, cmd).Err, nil)
+			testutil.Equal(t, name, applyNext(t, m, m.timestamp+1, cmd).Err, nil)
 		}
 		problem := applyNext(t, restart(t, m), 0, Command{PutOverride: late}).Err
 		if (problem != nil) != c.conflicts || problem != nil && problem.Code != api.RevisionConflict {

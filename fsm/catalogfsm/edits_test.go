@@ -20,7 +20,7 @@ func TestAViewKnowsWhatHasChanged(t *testing.T) {
 	editsOf := func(commands ...Command) string {
 		old := m.View()
 		for _, cmd := range commands {
-			applyNext(t, m, m.stamp+1, cmd)
+			applyNext(t, m, m.timestamp+1, cmd)
 		}
 		if edits := m.View().EditsSince(old); edits != nil {
 			return fmt.Sprint(edits)

@@ -23,17 +23,17 @@ func testPolicy(t testing.TB, name string, rate int) api.Policy {
 	return p
 }
 
-func encode(t testing.TB, stamp uint64, cmd Command) []byte {
+func encode(t testing.TB, timestamp uint64, cmd Command) []byte {
 	t.Helper()
-	e, err := Encode(stamp, cmd)
+	e, err := Encode(timestamp, cmd)
 	testutil.Must(t, err)
 	return e
 }
 
 // applyNext applies a command as the next entry of the log.
-func applyNext(t testing.TB, m *Machine, stamp uint64, cmd Command) *Result {
+func applyNext(t testing.TB, m *Machine, timestamp uint64, cmd Command) *Result {
 	t.Helper()
-	res, err := m.Apply(m.index+1, encode(t, stamp, cmd))
+	res, err := m.Apply(m.index+1, encode(t, timestamp, cmd))
 	testutil.Must(t, err)
 	return res
 }

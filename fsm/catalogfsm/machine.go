@@ -29,9 +29,9 @@ const maxRemoved = 1_000
 type Machine struct {
 	view atomic.Pointer[View]
 
-	mu    sync.Mutex // guards the rest; held by Apply for a whole entry
-	stamp uint64     // cluster time, nanoseconds; never goes back
-	index uint64     // of the last entry applied, even if it changed nothing
+	mu        sync.Mutex // guards the rest; held by Apply for a whole entry
+	timestamp uint64     // cluster time, nanoseconds; never goes back
+	index     uint64     // of the last entry applied, even if it changed nothing
 }
 
 // New returns the machine of a new, empty catalog.
@@ -46,10 +46,10 @@ func (m *Machine) View() *View { return m.view.Load() }
 
 // Last returns the cluster time and the Raft index of the last entry applied. View may already
 // be newer.
-func (m *Machine) Last() (stamp, index uint64) {
+func (m *Machine) Last() (timestamp, index uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.stamp, m.index
+	return m.timestamp, m.index
 }
 
 // Result is the result of a command.
@@ -91,7 +91,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 	if index <= m.index {
 		return nil, fmt.Errorf("the entries up to index %d have been applied already", m.index)
 	}
-	stamp, c, err := decode(entry)
+	timestamp, c, err := decode(entry)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	now := max(m.stamp, stamp)
+	now := max(m.timestamp, timestamp)
 	next := m.view.Load().cloneForEntry(index)
 	res := &Result{Err: next.authorize(&c, now)}
 	if res.Err == nil {
@@ -112,6 +112,6 @@ func (m *Machine) apply(index uint64, entry []byte) (*Result, error) {
 		m.view.Store(next)
 	}
 	res.Revision = m.view.Load().Revision
-	m.stamp, m.index = now, index
+	m.timestamp, m.index = now, index
 	return res, nil
 }

@@ -36,7 +36,7 @@ func (v *View) BucketMemoryOf(memberID string) api.Bytes {
 	if v.sizedFor == nil {
 		return v.Settings.BucketMemory
 	}
-	load, _ := v.loads(v.Placement.Holders)
+	load, _ := v.loads(v.Placement.AssignedNodes)
 	_, most := v.loads(v.sizedFor)
 	return v.Settings.BucketMemory * api.Bytes(max(most, load[memberID])) / api.Bytes(most)
 }
@@ -46,7 +46,7 @@ func (v *View) sizing() [][]string {
 	if v.sizedFor != nil {
 		return v.sizedFor
 	}
-	return v.Placement.Holders
+	return v.Placement.AssignedNodes
 }
 
 // sizingAfter returns the holders that the limits keep following once next is the placement, or nil if they follow next.
@@ -55,12 +55,12 @@ func (v *View) sizing() [][]string {
 // takes over uses its spare memory instead. A removal or a higher factor does lower the limits.
 func (v *View) sizingAfter(next *Placement) [][]string {
 	old := v.sizing()
-	if !formats.KeptRoom.In(v.Format) || old == nil || next.Holders == nil {
+	if !formats.KeptRoom.In(v.Format) || old == nil || next.AssignedNodes == nil {
 		return nil
 	}
 	_, before := v.loads(old)
-	_, after := v.loads(next.Holders)
-	isRequested := len(next.Leaving) > 0 || copies(next.Holders) > copies(old)
+	_, after := v.loads(next.AssignedNodes)
+	isRequested := len(next.Leaving) > 0 || copies(next.AssignedNodes) > copies(old)
 	if after <= before || isRequested {
 		return nil
 	}
@@ -68,8 +68,8 @@ func (v *View) sizingAfter(next *Placement) [][]string {
 }
 
 // copies returns the most holders that any shard has.
-func copies(holders [][]string) (n int) {
-	for _, nodes := range holders[1:] {
+func copies(assignedNodes [][]string) (n int) {
+	for _, nodes := range assignedNodes[1:] {
 		n = max(n, len(nodes))
 	}
 	return n
@@ -77,13 +77,13 @@ func copies(holders [][]string) (n int) {
 
 // loads adds up the [View.memoryWeights] of each node's shards, and returns the highest sum, too. If holders is nil, every
 // node has all shards.
-func (v *View) loads(holders [][]string) (load map[string]int64, most int64) {
+func (v *View) loads(assignedNodes [][]string) (load map[string]int64, most int64) {
 	weights := v.memoryWeights(v.SlotCounts())
 	load, most = map[string]int64{}, 1
 	for id := 1; id < len(weights); id++ {
 		nodes := []string{"every node"}
-		if holders != nil {
-			nodes = holders[id]
+		if assignedNodes != nil {
+			nodes = assignedNodes[id]
 		}
 		for _, node := range nodes {
 			load[node] += int64(weights[id])

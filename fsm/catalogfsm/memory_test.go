@@ -11,9 +11,9 @@ import (
 
 // place returns a placement. Each letter is a node, and each word a shard.
 func place(shards string, leaving ...string) *SetPlacement {
-	p := Placement{Holders: [][]string{{"a"}}, Leaving: leaving}
+	p := Placement{AssignedNodes: [][]string{{"a"}}, Leaving: leaving}
 	for _, nodes := range strings.Fields(shards) {
-		p.Holders = append(p.Holders, strings.Split(nodes, ""))
+		p.AssignedNodes = append(p.AssignedNodes, strings.Split(nodes, ""))
 	}
 	return &SetPlacement{p}
 }

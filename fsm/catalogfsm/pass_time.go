@@ -22,16 +22,16 @@ const maxChanges = 64
 func (m *Machine) PassTime(from, to int64) []policy.Change {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	v, start := m.view.Load(), m.stamp
+	v, start := m.view.Load(), m.timestamp
 	if logged, ok := v.TimeOfDay(start); ok && min(from, to) < logged { // or an until would end before its time
 		v = new(*v)
 		v.followClock(Clock{Wall: min(from, to)}, start)
 	}
 	if from < to {
-		m.stamp = max(start, expiresAt(start, api.Duration(to-from)))
+		m.timestamp = max(start, expiresAt(start, api.Duration(to-from)))
 	}
 	changes := []policy.Change{{At: from, LimitsOf: v.LimitSet}}
-	for _, now := range append(v.overrideExpiries(m.stamp), m.stamp) {
+	for _, now := range append(v.overrideExpiries(m.timestamp), m.timestamp) {
 		now = max(now, start)
 		if next := v.cloneForEntry(v.Index); !new(Expire).apply(next, now).Unchanged {
 			changes = append(changes, policy.Change{

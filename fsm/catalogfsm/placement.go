@@ -10,20 +10,20 @@ import (
 // format 4.
 type Placement struct {
 	Version uint64 `json:"version"` // increases with every change
-	// Holders has a list for each group, with its preferred leader first. For the catalog, it lists the voters. If
-	// Holders is nil, every node holds and votes on everything.
-	Holders [][]string        `json:"holders,omitempty"`
-	Zones   map[string]string `json:"zones,omitempty"`   // also of the nodes that are down
-	Leaving []string          `json:"leaving,omitempty"` // they are removed once they hold nothing
+	// AssignedNodes has a list for each group, with its preferred leader first. For the catalog, it lists the voters. If
+	// AssignedNodes is nil, every node holds and votes on everything.
+	AssignedNodes [][]string        `json:"holders,omitempty"`
+	Zones         map[string]string `json:"zones,omitempty"`   // also of the nodes that are down
+	Leaving       []string          `json:"leaving,omitempty"` // they are removed once they hold nothing
 }
 
 // Holds reports whether a node should be a voter of a group.
 func (v *View) Holds(memberID string, group uint32) bool {
-	return int(group) <= v.Shards() && (!v.IsPlaced() || slices.Contains(v.Placement.Holders[group], memberID))
+	return int(group) <= v.Shards() && (!v.IsPlaced() || slices.Contains(v.Placement.AssignedNodes[group], memberID))
 }
 
 // IsPlaced reports whether groups have their own holders, rather than all nodes.
-func (v *View) IsPlaced() bool { return v.Placement.Holders != nil }
+func (v *View) IsPlaced() bool { return v.Placement.AssignedNodes != nil }
 
 // HasGrown reports whether the cluster has ever had a placement or a split. Until then, every node has every shard.
 func (v *View) HasGrown() bool {
@@ -34,7 +34,7 @@ func (v *View) HasGrown() bool {
 type SetPlacement struct{ Placement }
 
 func (cmd *SetPlacement) apply(v *View, _ uint64) *Result {
-	if cmd.Version != v.Placement.Version || cmd.Holders != nil && len(cmd.Holders) != v.Shards()+1 {
+	if cmd.Version != v.Placement.Version || cmd.AssignedNodes != nil && len(cmd.AssignedNodes) != v.Shards()+1 {
 		return rejected(api.Conflict, "the placement of the shards has changed meanwhile")
 	}
 	v.sizedFor = v.sizingAfter(&cmd.Placement)

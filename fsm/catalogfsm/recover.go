@@ -96,7 +96,7 @@ func (m *Machine) Recover(c Recovery) (reverted []string, err error) {
 		doc := p.Doc
 		doc.Revision = v.Revision
 		v.storePolicy(doc, p.exceptions, p.history.with(&api.PolicyRevision{
-			Revision: v.Revision, Change: api.PolicyReverted, RevertedTo: survived, TimeNS: m.stamp, Document: &doc,
+			Revision: v.Revision, Change: api.PolicyReverted, RevertedTo: survived, TimeNS: m.timestamp, Document: &doc,
 			At: c.At, Author: "rlstore recover", Reason: "later changes were lost",
 		}))
 		reverted = append(reverted, name)

@@ -15,9 +15,9 @@ type restartingCatalog struct {
 	m *Machine
 }
 
-func (r *restartingCatalog) apply(stamp uint64, cmd Command) *Result {
+func (r *restartingCatalog) apply(timestamp uint64, cmd Command) *Result {
 	r.t.Helper()
-	res := applyNext(r.t, r.m, stamp, cmd)
+	res := applyNext(r.t, r.m, timestamp, cmd)
 	r.m = restart(r.t, r.m)
 	return res
 }

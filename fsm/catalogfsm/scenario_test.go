@@ -54,10 +54,10 @@ func TestScenarios(t *testing.T) {
 }
 
 type scenario struct {
-	t     *testing.T
-	m     *Machine
-	stamp uint64
-	by    *Credential
+	t         *testing.T
+	m         *Machine
+	timestamp uint64
+	by        *Credential
 }
 
 func (s *scenario) run(d *datadriven.TestData) string {
@@ -75,7 +75,7 @@ func (s *scenario) run(d *datadriven.TestData) string {
 	case "stamp":
 		by, err := time.ParseDuration(arg(0))
 		testutil.Must(s.t, err)
-		s.stamp = uint64(by)
+		s.timestamp = uint64(by)
 		return ""
 	case "init":
 		m := api.EvenSlotMap(uint32(s.number(arg(2))))
@@ -164,7 +164,7 @@ func (s *scenario) number(text string) uint64 {
 
 func (s *scenario) apply(cmd Command) string {
 	cmd.By = s.by
-	res := applyNext(s.t, s.m, s.stamp, cmd)
+	res := applyNext(s.t, s.m, s.timestamp, cmd)
 	if res.Err != nil {
 		return fmt.Sprintf("%d %v\ncatalog at revision %d\n", res.Err.Status, res.Err, res.Revision)
 	}
@@ -250,10 +250,10 @@ func (s *scenario) listHistory(name string) string {
 
 func (s *scenario) listCatalog() string {
 	v := s.m.View()
-	stamp, index := s.m.Last()
+	timestamp, index := s.m.Last()
 	var b strings.Builder
 	fmt.Fprintf(&b, "cluster %q, revision %d, changed at %d, slot map %d; last entry %d at %v\n",
-		v.ClusterID, v.Revision, v.Index, v.SlotMapVersion(), index, time.Duration(stamp))
+		v.ClusterID, v.Revision, v.Index, v.SlotMapVersion(), index, time.Duration(timestamp))
 	for _, p := range v.Documents() {
 		set, _ := v.LimitSet(p.Name)
 		fmt.Fprintf(&b, "%s@%d: %d/s\n", set.Policy, set.Revision, set.Limits[0].Rate)

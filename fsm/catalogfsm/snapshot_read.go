@@ -23,7 +23,7 @@ func (m *Machine) LoadSnapshot(r io.Reader) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.view.Store(v)
-	m.stamp, m.index = h.TimeNS, h.Index
+	m.timestamp, m.index = h.TimeNS, h.Index
 	return nil
 }
 

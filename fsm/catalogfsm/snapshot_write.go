@@ -76,15 +76,15 @@ type storedHead struct {
 
 // Capture is the catalog as of one entry. Apply may run at the same time.
 type Capture struct {
-	view         *View
-	stamp, index uint64
+	view             *View
+	timestamp, index uint64
 }
 
 // Capture returns the current state.
 func (m *Machine) Capture() *Capture {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return &Capture{m.view.Load(), m.stamp, m.index}
+	return &Capture{m.view.Load(), m.timestamp, m.index}
 }
 
 // ForBackup removes unfinished restores, and all that concerns tokens. now is the cluster time at which the backup
@@ -101,7 +101,7 @@ func (c *Capture) ForBackupWithTokens(now uint64) *Capture {
 	v := *c.view
 	v.pendingRestore, v.pastPools = pendingRestore{}, sortedMap[pastPools]{}
 	v.Settings.WebhookURL = "" // it may have a password, and a restore ignores the settings
-	c.view, c.stamp = &v, now
+	c.view, c.timestamp = &v, now
 	return c
 }
 
@@ -109,7 +109,7 @@ func (c *Capture) ForBackupWithTokens(now uint64) *Capture {
 func (c *Capture) WriteTo(out io.Writer) (int64, error) {
 	w := &snapshotWriter{format: c.view.Format, termsNumbers: map[terms]uint64{}}
 	w.Writer = snapshot.NewWriter(out, snapshot.Header{
-		Kind: snapshot.KindCatalog, Version: uint16(c.view.Format), Index: c.index, TimeNS: c.stamp,
+		Kind: snapshot.KindCatalog, Version: uint16(c.view.Format), Index: c.index, TimeNS: c.timestamp,
 	})
 	v := c.view
 	head := storedHead{

@@ -154,7 +154,7 @@ func (v *View) finishSplit() {
 	v.SlotMap, v.routes, v.Splits = SlotMapOf(&routes, v.SlotMap.Version+1), &routes, v.Splits[1:]
 	v.splitCommitted = false
 	if p := &v.Placement; v.IsPlaced() {
-		p.Holders = append(slices.Clip(p.Holders), p.Holders[s.Parent])
+		p.AssignedNodes = append(slices.Clip(p.AssignedNodes), p.AssignedNodes[s.Parent])
 		p.Version++
 	}
 	if v.sizedFor != nil {

@@ -58,6 +58,6 @@ func TestBucketMemoryIsALimitPerNode(t *testing.T) {
 	wantMiB(v, 511, 511)
 	v = splitView(t, BeginSplit{To: 3})
 	wantMiB(v, 256, 512, 256)
-	v.Placement.Holders = [][]string{{"a"}, {"a"}, {"b"}, {"a"}}
+	v.Placement.AssignedNodes = [][]string{{"a"}, {"a"}, {"b"}, {"a"}}
 	wantMiB(v, 512, 1024, 512)
 }

@@ -150,7 +150,7 @@ func (p *Policy) successorOf(o *override, key string) (next *override, isKnown b
 
 // withEnd returns s with the limits that follow it, if a window of s ends at until. That may be 0.
 func (p *Policy) withEnd(s *policy.Set, until int64, next *override) *policy.Set {
-	if until == 0 || s.Hot != nil || s.Mode != wire.ModeStrict {
+	if until == 0 || s.Promoted != nil || s.Mode != wire.ModeStrict {
 		return s
 	}
 	if end, _ := renewalOf(s, 0, until-1); end != until {

@@ -15,9 +15,9 @@ func TestUntilGoesByTheTimeOfDay(t *testing.T) {
 	noon := time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC).UnixNano()
 	until := noon + 60*minute
 	m := New()
-	send := func(stamp int64, clock Clock, cmd Command) {
+	send := func(timestamp int64, clock Clock, cmd Command) {
 		t.Helper()
-		if res := applyNext(t, m, uint64(stamp), cmd.WithClock(m.View(), clock)); res.Err != nil {
+		if res := applyNext(t, m, uint64(timestamp), cmd.WithClock(m.View(), clock)); res.Err != nil {
 			t.Fatal(res.Err)
 		}
 		m = restart(t, m)

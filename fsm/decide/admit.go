@@ -2,7 +2,7 @@ package decide
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
@@ -22,7 +22,7 @@ func (r *request) admit(s *step) *api.Problem {
 	if problem := r.checkOp(op); problem != nil {
 		return r.unlessRetryFromBeforeFork(s, problem)
 	}
-	if op.Kind == wire.Sync && op.Receipt != "" && !r.Books.ReportsErasedLease(op) {
+	if op.Kind == wire.Sync && op.Receipt != "" && !r.Accounts.ReportsErasedLease(op) {
 		op.Cost = 0
 	}
 	if op.RequestID != "" {
@@ -30,7 +30,7 @@ func (r *request) admit(s *step) *api.Problem {
 			return problem
 		}
 	}
-	if op.Kind == wire.Sync && r.Books.RecordStranded(op) {
+	if op.Kind == wire.Sync && r.Accounts.RecordStranded(op) {
 		s.res.Status = wire.StatusReset // without limits, so that the sender stops spending
 		return nil
 	}
@@ -39,7 +39,7 @@ func (r *request) admit(s *step) *api.Problem {
 	}
 	mayHaveTypos := op.Costs != "" && op.Kind != wire.Sync // its names may be from before an edit
 	if mayHaveTypos && !r.isGroup && !op.Set.Off {         // for budgets, see checkLimitsOfBudgets
-		if problem := bucket.CheckNames(op.Costs, r.Books.NamesInReceipt(op), op.Set); problem != nil {
+		if problem := bucket.CheckNames(op.Costs, r.Accounts.NamesInReceipt(op), op.Set); problem != nil {
 			return problem
 		}
 	}
@@ -63,7 +63,7 @@ var (
 		"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy")
 )
 
-func refused(r retries.Refusal) *api.Problem { return api.NewProblem(r.Code, "%s", r.Detail) }
+func refused(r retries.Rejection) *api.Problem { return api.NewProblem(r.Code, "%s", r.Detail) }
 
 // checkOp returns a problem for an operation that would fail regardless of its bucket's state.
 func (d *Decider) checkOp(op *bucket.Op) *api.Problem {
@@ -124,10 +124,10 @@ func (r *request) draftFor(op *bucket.Op) *draft {
 		}
 	}
 	d := r.drafts.spare()
-	blockedFor, isOverflow := r.chooseBucket(&d.Bucket, op, (*books.Books).Load)
-	d.blockedFor, d.pausedFor = blockedFor, r.Books.PausedFor(op, d.Set)
+	blockedFor, isOverflow := r.chooseBucket(&d.Bucket, op, (*accounting.Accounts).Load)
+	d.blockedFor, d.pausedFor = blockedFor, r.Accounts.PausedFor(op, d.Set)
 	if op.Overdraw {
-		d.QueuedFor = r.Books.QueuedFor(&d.Bucket)
+		d.QueuedFor = r.Accounts.QueuedFor(&d.Bucket)
 	}
 	if isOverflow {
 		r.countOverflow(op)
@@ -146,19 +146,19 @@ func (d *Decider) countOverflow(op *bucket.Op) {
 	}
 }
 
-// reader is [books.Books.Load] or [books.Books.View].
-type reader func(bk *books.Books, b *bucket.Bucket, e bucket.Edition, key string, hash uint64)
+// reader is [accounting.Books.Load] or [accounting.Books.View].
+type reader func(bk *accounting.Accounts, b *bucket.Bucket, e bucket.Edition, key string, hash uint64)
 
 // chooseBucket reads the bucket of op's key into b, or an overflow bucket if there is no room for that. A key that is blocked
 // needs none.
 func (d *Decider) chooseBucket(b *bucket.Bucket, op *bucket.Op, read reader) (blockedFor uint64, isOverflow bool) {
-	read(d.Books, b, op.Edition, op.Key, op.BucketHash)
-	blockedFor = d.Books.BlockedFor(op, b.Set)
+	read(d.Accounts, b, op.Edition, op.Key, op.BucketHash)
+	blockedFor = d.Accounts.BlockedFor(op, b.Set)
 	if blockedFor > 0 || !d.Store.NeedsOverflowBucket(b) {
 		return blockedFor, false
 	}
 	key := store.OverflowKey(op.Set, op.KeyHash)
-	read(d.Books, b, op.Edition, key, op.Set.BucketHashOf(key))
+	read(d.Accounts, b, op.Edition, key, op.Set.BucketHashOf(key))
 	return 0, true
 }
 
@@ -170,11 +170,11 @@ func (r *request) admitHoldID(s *step) *api.Problem {
 	op, id := s.op, holdID(s.op)
 	if op.Kind == wire.Lease && r.forgetEndedLease(id) {
 		b := &s.draft.Bucket
-		r.Books.Load(b, op.Edition, b.Key, b.Place.Hash)
+		r.Accounts.Load(b, op.Edition, b.Key, b.Place.Hash)
 	}
 	if live := r.Store.Holds.Get(id); live != nil { // compare kinds too, because an attacker can craft equal fingerprints
 		s.isRetry = live.Kind == op.Kind && fingerprintOfHold(live) == fingerprintOf(op)
-	} else if ended := r.Settled.Find(id, r.Store.Stamp); ended != nil {
+	} else if ended := r.Settled.Find(id, r.Store.Timestamp); ended != nil {
 		s.isRetry = op.Kind != wire.Lease && ended.Fingerprint == fingerprintOf(op) // settled leases are never remembered
 	} else {
 		return nil

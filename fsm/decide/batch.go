@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/retries"
@@ -191,10 +191,10 @@ func (d *Decider) applyOutsideRequest(op *bucket.Op, res *bucket.Result) *api.Pr
 	case op.Kind == wire.SetUsed:
 		return d.setUsed(op, res)
 	case op.Kind.ChangesCredits():
-		return d.Books.ChangeCredits(op, d.loadOwn(op), res)
+		return d.Accounts.ChangeCredits(op, d.loadOwn(op), res)
 	case op.Kind == wire.Unblock:
-		d.Books.Keeper().Unblock(op.Set, op.Key)
-		d.Books.EndPause(op)
+		d.Accounts.Keeper().Unblock(op.Set, op.Key)
+		d.Accounts.EndPause(op)
 	case op.Kind == wire.Pause:
 		return d.pause(op, res)
 	case op.Kind == wire.Reset:
@@ -208,11 +208,11 @@ func (d *Decider) applyOutsideRequest(op *bucket.Op, res *bucket.Result) *api.Pr
 
 // pause pauses op's key, and describes it as a peek would.
 func (d *Decider) pause(op *bucket.Op, res *bucket.Result) *api.Problem {
-	if problem := d.Books.Pause(op); problem != nil {
+	if problem := d.Accounts.Pause(op); problem != nil {
 		return problem
 	}
-	d.Books.View(&d.bucket, op.Edition, op.Key, op.BucketHash)
-	v := bucket.View{Bucket: &d.bucket, PausedFor: d.Ledger.PausedFor(books.KeyOf(op.Set, op.Key), d.Store.Stamp)}
+	d.Accounts.View(&d.bucket, op.Edition, op.Key, op.BucketHash)
+	v := bucket.View{Bucket: &d.bucket, PausedFor: d.Ledger.PausedFor(accounting.KeyOf(op.Set, op.Key), d.Store.Timestamp)}
 	beginResult(res, wire.StatusState, v.Bucket)
 	v.DescribeForCost(res, 1)
 	v.DescribeObstacle(res, 0)
@@ -222,6 +222,6 @@ func (d *Decider) pause(op *bucket.Op, res *bucket.Result) *api.Problem {
 
 // loadOwn loads the bucket of op's key into d.bucket.
 func (d *Decider) loadOwn(op *bucket.Op) *bucket.Bucket {
-	d.Books.Load(&d.bucket, op.Edition, op.Key, op.BucketHash)
+	d.Accounts.Load(&d.bucket, op.Edition, op.Key, op.BucketHash)
 	return &d.bucket
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
@@ -69,7 +69,7 @@ func (d *Decider) holdsWith(h *bucket.Hold) []*bucket.Hold {
 // cost, and one without tokens reports nothing of use.
 func rank(h *bucket.Hold, ended *holds.Settled) [4]int64 {
 	return [...]int64{
-		int64(codec.FlagIf(books.IsBilled(h), 1)),
+		int64(codec.FlagIf(accounting.IsBilled(h), 1)),
 		int64(codec.FlagIf(h.Set.HasTokens, 1)),
 		ended.Committed + ended.Refunded,
 		ended.Refunded,
@@ -153,7 +153,7 @@ func (d *Decider) checkLimitsOfBudgets(ops []bucket.Op) *api.Problem {
 		return nil
 	}
 	for i := range ops {
-		if checked := d.Books.NamesInReceipt(&ops[i]); checked != "" {
+		if checked := d.Accounts.NamesInReceipt(&ops[i]); checked != "" {
 			return bucket.CheckNames(op.Costs, checked, sets...)
 		}
 	}

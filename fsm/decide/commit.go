@@ -79,7 +79,7 @@ func (r *request) commit(steps []step, drafts []*draft, atOnce bool) {
 		if d.chargedBy != nil {
 			r.save(d, atOnce)
 		} else if !atOnce && r.savesEdit(steps[0].op, d) {
-			r.Books.SaveIfEdited(&d.Bucket)
+			r.Accounts.SaveIfEdited(&d.Bucket)
 		}
 	}
 	if r.batch != nil && !r.withdrawn {
@@ -95,15 +95,15 @@ func (r *request) pay(s *step) {
 	op, d := s.op, s.draft
 	switch op.Kind {
 	case wire.Take:
-		if s.isForBooks() {
+		if s.isForAccounting() {
 			s.ClearPayment()
-			r.Books.Cashier().PayTake(op, &d.Bucket, &s.Take, &s.res)
+			r.Accounts.Cashier().PayTake(op, &d.Bucket, &s.Take, &s.res)
 		}
 		if s.Verdict.Wait > 0 {
-			r.Books.AddTurn(&d.Bucket, &s.Take)
+			r.Accounts.AddTurn(&d.Bucket, &s.Take)
 		}
 	case wire.Sync:
-		r.Books.Cashier().RecordSync(op, &d.Bucket, &s.moved, &s.res)
+		r.Accounts.Cashier().RecordSync(op, &d.Bucket, &s.moved, &s.res)
 	case wire.Refund:
 		r.refund(s)
 	case wire.Reserve, wire.Acquire, wire.Lease:
@@ -118,7 +118,7 @@ func (r *request) pay(s *step) {
 func (r *request) refund(s *step) {
 	v := s.view()
 	var given bucket.PerLimit
-	v.MeasureForBooks(&s.moved, func() { s.charges = r.Books.Cashier().Refund(s.op, v.Bucket, &given) })
+	v.MeasureForAccounting(&s.moved, func() { s.charges = r.Accounts.Cashier().Refund(s.op, v.Bucket, &given) })
 	s.res.Status = wire.StatusRefunded
 	v.DescribeForCost(&s.res, 1)
 	s.res.Refunded = given[s.res.BindingIndex]
@@ -139,7 +139,7 @@ func (r *request) grantHold(s *step) {
 	res.HoldResult.ID = op.Hold.ID
 	if op.Kind == wire.Lease {
 		res.HoldResult.Granted = h.Cost
-		r.Books.DescribeLease(op, h, res)
+		r.Accounts.DescribeLease(op, h, res)
 	}
 }
 
@@ -152,7 +152,7 @@ func (r *request) addHold(s *step) *bucket.Hold {
 	} else {
 		h.Cost = s.Verdict.Price.Cost // a lease may get less than it wants
 	}
-	r.Books.Cashier().RecordHold(op, b, &s.Take, h)
+	r.Accounts.Cashier().RecordHold(op, b, &s.Take, h)
 	r.Store.AddHold(h)
 	if s.charges && h.Kind == wire.Lease {
 		r.Store.AttachLeases(b)
@@ -205,12 +205,12 @@ func (r *request) save(d *draft, atOnce bool) {
 		r.Store.Relocate(b) // saving the others may have moved it
 	}
 	if d.pool != nil {
-		r.Books.SaveWithoutPool(b)
+		r.Accounts.SaveWithoutPool(b)
 	} else {
-		r.Books.Save(b)
+		r.Accounts.Save(b)
 	}
 	if b.Set.HasTallies() {
-		r.Books.Keeper().NoteChange(b, d.change(atOnce))
+		r.Accounts.Keeper().NoteChange(b, d.change(atOnce))
 	}
 	d.chargedBy = nil
 }
@@ -238,8 +238,8 @@ func (r *request) savesEdit(op *bucket.Op, d *draft) bool {
 func (r *request) post(s *step, atOnce bool) {
 	op, res, b := s.op, &s.res, &s.draft.Bucket
 	switch {
-	case op.Kind == wire.Take && s.isForBooks():
-		r.Books.Cashier().RecordTake(op, &s.Take, res)
+	case op.Kind == wire.Take && s.isForAccounting():
+		r.Accounts.Cashier().RecordTake(op, &s.Take, res)
 	case op.Kind == wire.Peek:
 		r.completePeek(op, b, res)
 	}
@@ -249,7 +249,7 @@ func (r *request) post(s *step, atOnce bool) {
 		r.startBlock(s)
 	}
 	if s.exhausted != 0 && s.draft.blockedFor == 0 && s.draft.pausedFor == 0 {
-		r.Books.WarnOfDenial(b, s.exhausted)
+		r.Accounts.WarnOfDenial(b, s.exhausted)
 	}
 }
 
@@ -259,13 +259,13 @@ func (d *Decider) completePeek(op *bucket.Op, b *bucket.Bucket, res *bucket.Resu
 		res.Receipt = new(wire.Charge).Receipt("", "") // it only says that takes get one
 	}
 	if op.WantsUsed {
-		d.Books.DescribeUsed(op, b, res)
+		d.Accounts.DescribeUsed(op, b, res)
 	}
 }
 
 // startBlock blocks the key of s, and adds that to its result.
 func (r *request) startBlock(s *step) {
-	wait := r.Books.StartBlock(s.res.Set, s.op.Key)
+	wait := r.Accounts.StartBlock(s.res.Set, s.op.Key)
 	s.res.DescribeBlock(wait, false)
 	if r.batch == nil {
 		return

@@ -10,12 +10,12 @@
 // many verdicts they commit. Peeks, refunds and syncs follow the same path because they need the same bucket.
 // shortcut.go is a fast path for the most common kind of take, and TestTheShortcutChangesNothing verifies that it gives
 // the same answers. No operation is judged twice, except for some budgets that share an overflow bucket; see
-// format4.go.
+// group_commit.go.
 //
 // These files explain the other rules:
 //
 //	budgets.go       requests with several budgets
-//	format4.go       unintended behavior that released formats must preserve
+//	group_commit.go       unintended behavior that released formats must preserve
 //	holds.go         renewing and ending reservations, permits and leases
 //	recall.go        retries whose keys have moved to another slot
 //	reset.go         resets; import.go sets what a key has used
@@ -25,7 +25,7 @@ package decide
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/ledger"
@@ -60,7 +60,7 @@ type Decider struct {
 type Config struct {
 	Shard        uint32
 	Store        *store.Store
-	Books        *books.Books
+	Accounts     *accounting.Accounts
 	Ledger       *ledger.Ledger // only to prefetch its rows
 	CallerMemory *fair.Share    // that of the store's holds; saved answers count against it, too
 	NoShortcut   bool           // for tests
@@ -82,7 +82,7 @@ func New(c Config) *Decider {
 // is malformed.
 func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 	start := len(dst)
-	session, stored, refusal := d.beginSession(in)
+	session, stored, rejection := d.beginSession(in)
 	if stored != nil {
 		dst = append(dst, stored...)
 		wire.MarkReplayed(dst[start:])
@@ -90,8 +90,8 @@ func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 	}
 	d.reply.begin(dst, in.N, d.position(in.Offset))
 	switch {
-	case refusal.Code != "":
-		d.reply.addProblem(refused(refusal), in.N)
+	case rejection.Code != "":
+		d.reply.addProblem(refused(rejection), in.N)
 	case in.Recall:
 		err = d.recall(in)
 	case in.Atomic:
@@ -107,11 +107,11 @@ func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 }
 
 // beginSession is [retries.Sessions.Begin], except that a recall leaves the session as it is.
-func (d *Decider) beginSession(in *Batch) (*retries.Session, []byte, retries.Refusal) {
+func (d *Decider) beginSession(in *Batch) (*retries.Session, []byte, retries.Rejection) {
 	if in.Recall {
-		return nil, d.Sessions.Reply(&in.Session, d.Store.Stamp), retries.Refusal{}
+		return nil, d.Sessions.Reply(&in.Session, d.Store.Timestamp), retries.Rejection{}
 	}
-	return d.Sessions.Begin(&in.Session, in.CallerID, d.Store.Stamp, d.Store.Format)
+	return d.Sessions.Begin(&in.Session, in.CallerID, d.Store.Timestamp, d.Store.Format)
 }
 
 // Take decides a single take without a batch. The result is valid until the next call.
@@ -131,19 +131,19 @@ const forgetPerEntry = 1024
 func (d *Decider) Expire(budget int) {
 	st := d.Store
 	for range budget {
-		h := st.Holds.FirstExpired(st.Stamp)
+		h := st.Holds.FirstExpired(st.Timestamp)
 		if h == nil {
 			break
 		}
 		d.ExpireHold(h)
 	}
 	budget += forgetPerEntry
-	d.RequestIDs.Expire(st.Stamp, budget, func(l retries.Limits) { st.Sets.Unref(st.Sets.Get(l.SetID)) })
-	d.Sessions.Expire(st.Stamp, budget)
-	d.Settled.Expire(st.Stamp, budget)
+	d.RequestIDs.Expire(st.Timestamp, budget, func(l retries.Limits) { st.Sets.Unref(st.Sets.Get(l.SetID)) })
+	d.Sessions.Expire(st.Timestamp, budget)
+	d.Settled.Expire(st.Timestamp, budget)
 }
 
 // position returns where an operation is in the log. offset is its number in the entry.
 func (d *Decider) position(offset uint32) api.Commit {
-	return api.Commit{Shard: d.Shard, Index: d.Store.Index, Offset: offset, TimeNS: d.Store.Stamp}
+	return api.Commit{Shard: d.Shard, Index: d.Store.Index, Offset: offset, TimeNS: d.Store.Timestamp}
 }

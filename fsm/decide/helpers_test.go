@@ -15,7 +15,7 @@ type rig struct {
 
 func newRig() *rig {
 	s := shardtest.New(header.Newest)
-	return &rig{s, New(Config{Store: s.Store, Books: s.Books, Ledger: s.Ledger, CallerMemory: s.CallerMemory})}
+	return &rig{s, New(Config{Store: s.Store, Accounts: s.Accounts, Ledger: s.Ledger, CallerMemory: s.CallerMemory})}
 }
 
 func (r *rig) applyBatch(atomic bool, ops []wire.Op, sets ...bucket.Edition) (results []wire.Result) {

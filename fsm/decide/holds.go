@@ -21,7 +21,7 @@ func (d *Decider) newHold(op *bucket.Op, b *bucket.Bucket) *bucket.Hold {
 		Kind: op.Kind, CancelOnExpiry: op.Hold.CancelOnExpiry, Budget: op.Budget,
 		Edition: b.Edition, KeyHash: op.KeyHash,
 		Costs:     wire.Costs(strings.Clone(string(op.Costs))),
-		CreatedAt: b.At.Stamp, Wall: b.At.Wall, Caller: op.Caller,
+		CreatedAt: b.At.Timestamp, Wall: b.At.Wall, Caller: op.Caller,
 	}
 	if h.Kind == wire.Reserve && store.IsOverflowKey(b.Key) && formats.SealedReceipts.In(d.Store.Format) {
 		h.CallersKey = strings.Clone(op.Key)
@@ -34,7 +34,7 @@ func (d *Decider) newHold(op *bucket.Op, b *bucket.Bucket) *bucket.Hold {
 
 // expiryAfter returns the stamp at which a hold that begins now expires.
 func (d *Decider) expiryAfter(ttlMS int64) uint64 {
-	now := d.Store.Stamp
+	now := d.Store.Timestamp
 	return now + min(uint64(ttlMS)*bucket.Millisecond, math.MaxUint64-now)
 }
 
@@ -47,7 +47,7 @@ func (d *Decider) applyToHold(op *bucket.Op, res *bucket.Result) *api.Problem {
 		return d.errNotOwned(slot)
 	}
 	live := d.firstHold(op.Hold.ID)
-	for live != nil && live.Expires <= d.Store.Stamp { // a lease may lapse first
+	for live != nil && live.Expires <= d.Store.Timestamp { // a lease may lapse first
 		d.ExpireHold(live)
 		live = d.firstHold(op.Hold.ID)
 	}
@@ -97,7 +97,7 @@ func (d *Decider) checkFinalPrice(op *bucket.Op, live *bucket.Hold) *api.Problem
 // applyToSettled applies an operation to a hold that has ended. It succeeds only if it repeats the operation
 // that ended the hold.
 func (d *Decider) applyToSettled(op *bucket.Op, res *bucket.Result) *api.Problem {
-	ended := d.Settled.Find(op.Hold.ID, d.Store.Stamp)
+	ended := d.Settled.Find(op.Hold.ID, d.Store.Timestamp)
 	if ended == nil || ended.IsPermit() != op.Kind.ActsOnPermit() {
 		return errUnknownHold(op)
 	}

@@ -28,7 +28,7 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 	s := b.Set
 	_, leased := b.Leases()
 	for name, tokens := range op.Costs.All() {
-		tokens, isChanged := d.Books.CorrectRow(op, b, name, tokens)
+		tokens, isChanged := d.Accounts.CorrectRow(op, b, name, tokens)
 		i := importedLimit(s, name)
 		if i < 0 || !isChanged {
 			continue
@@ -52,9 +52,9 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 		}
 	}
 	d.Store.AttachLeases(b)
-	d.Books.AttachAfterImport(b)
-	d.Books.Save(b)
-	d.Books.Keeper().ImportUsage(op, b)
+	d.Accounts.AttachAfterImport(b)
+	d.Accounts.Save(b)
+	d.Accounts.Keeper().ImportUsage(op, b)
 
 	d.Store.AttachPermits(b) // saving has cleared them
 	beginResult(res, wire.StatusState, b)
@@ -66,14 +66,14 @@ func (d *Decider) setUsed(op *bucket.Op, res *bucket.Result) *api.Problem {
 func (d *Decider) checkImport(op *bucket.Op, b *bucket.Bucket) *api.Problem {
 	s := b.Set
 	for name, tokens := range op.Costs.All() {
-		if problem := d.Books.CheckImport(b, name, tokens); problem != nil {
+		if problem := d.Accounts.CheckImport(b, name, tokens); problem != nil {
 			return problem
 		}
 		if importedLimit(s, name) < 0 && !s.HasMeter(name) {
 			return bucket.Invalidf("policy %q has no limit %q with tokens for this key", s.Policy, name)
 		}
 	}
-	if !d.Books.Keeper().HasRoomToImport(op, b) {
+	if !d.Accounts.Keeper().HasRoomToImport(op, b) {
 		return api.NewProblem(api.Conflict, "policy %q has no room for another key; raise its max_keys or bucket-memory", s.Policy)
 	}
 	return nil

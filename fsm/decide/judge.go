@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/formats"
@@ -24,7 +24,7 @@ func (r *request) judge(s *step) (problem *api.Problem) {
 	case wire.Sync:
 		s.charges, problem = v.Sync(op, &s.res, &s.moved)
 	case wire.Refund: // what it gives back depends on the ledger, so the rest is up to commit
-		return r.Books.Cashier().CheckRefund(op)
+		return r.Accounts.Cashier().CheckRefund(op)
 	default:
 		problem = r.judgeHold(s)
 	}
@@ -63,10 +63,10 @@ func (r *request) judgeTake(s *step) *api.Problem {
 func (r *request) askForTurn(s *step) {
 	s.ClearTurn()
 	switch v := s.view(); {
-	case !r.Books.HasRoomForTurn(v.Bucket):
+	case !r.Accounts.HasRoomForTurn(v.Bucket):
 		s.Ask.MaxWaitMS = 0
 	case !r.isGroup:
-		r.Books.OfferFreeTurn(v, &s.Take)
+		r.Accounts.OfferFreeTurn(v, &s.Take)
 	}
 }
 
@@ -96,7 +96,7 @@ func (s *step) addToGroup() {
 // apply charges the draft of s as its verdict says.
 func (s *step) apply() {
 	var charged *bucket.PerLimit
-	if s.isForBooks() || s.draft.Set.HasTallies() {
+	if s.isForAccounting() || s.draft.Set.HasTallies() {
 		charged = &s.Charged
 	}
 	s.charges = s.view().Apply(&s.Verdict, charged)
@@ -172,7 +172,7 @@ func (r *request) noteDenial(s *step) {
 		return
 	}
 	s.exhausted = res.Exhausted
-	s.startsBlock = !isHeldBack && books.StartsBlock(s.op, res)
+	s.startsBlock = !isHeldBack && accounting.StartsBlock(s.op, res)
 	if r.isGroup && res.Status == wire.StatusDenied {
 		stopsOverdraw := res.Set.Denies && !formats.Postings.In(r.Store.Format) // up to format 4, a banned key spares all budgets
 		s.lacks = !s.Ask.Overdraw || stopsOverdraw

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/store"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -50,9 +50,9 @@ type atomicBatch struct {
 // step is one operation of a request, along with its intermediate results.
 type step struct {
 	progress
-	books.Take // also used for holds
-	res        bucket.Result
-	moved      bucket.PerLimit // what a refund or a sync has charged each limit; see bucket.Bucket.MeasureForBooks
+	accounting.Take // also used for holds
+	res             bucket.Result
+	moved           bucket.PerLimit // what a refund or a sync has charged each limit; see bucket.Bucket.MeasureForAccounting
 }
 
 // progress is the part of a step that is zeroed for each request. The other fields are reused to avoid allocations, and
@@ -147,8 +147,8 @@ func (s *step) viewOf(b *bucket.Bucket) bucket.View {
 	}
 }
 
-// isForBooks reports whether the take of s must be recorded or needs a receipt.
-func (s *step) isForBooks() bool {
+// isForAccounting reports whether the take of s must be recorded or needs a receipt.
+func (s *step) isForAccounting() bool {
 	return s.res.Set.HasReceipts() || s.op.SharesReceipt || s.op.AsksForTurn() && s.Verdict.Outcome == bucket.Passed
 }
 

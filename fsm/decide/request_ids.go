@@ -32,7 +32,7 @@ func fingerprintOfHold(h *bucket.Hold) uint64 {
 
 // replay answers op with its saved result, if its request id has one.
 func (d *Decider) replay(op *bucket.Op, res *bucket.Result) (found bool, _ *api.Problem) {
-	saved := d.RequestIDs.Find(op.Caller, savedID(op), d.Store.Stamp)
+	saved := d.RequestIDs.Find(op.Caller, savedID(op), d.Store.Timestamp)
 	if saved == nil {
 		return false, nil
 	}

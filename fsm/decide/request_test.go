@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/internal/shardtest"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -54,11 +54,11 @@ func TestALoneTakeABudgetAndAnAtomicBatchGetTheSameAnswers(t *testing.T) {
 			op.Priority = op.Kind != wire.AddCredits && rng.IntN(3) == 0
 			passed := rng.Uint64N(shardtest.Hour / 5)
 			answer := func(r *rig, atomic bool, ops ...wire.Op) string {
-				r.Stamp += passed
+				r.Timestamp += passed
 				r.d.Expire(100)
 				res := r.applyBatch(atomic, ops, r.Intern(set), r.Intern(roomy))[0]
 				statuses[res.Status]++
-				used := r.Ledger.Used(books.KeyOf(r.Intern(set).Set, "k"), "a", r.Now().Wall)
+				used := r.Ledger.Used(accounting.KeyOf(r.Intern(set).Set, "k"), "a", r.Now().Wall)
 				return fmt.Sprint(res.Status, res.Shadowed, res.WaitUS, res.BindingIndex, res.Limits, res.Credits, used, len(r.Warnings))
 			}
 
@@ -125,6 +125,6 @@ func TestLeasesOfOneBucketAreBounded(t *testing.T) {
 	}
 	r.applyBatch(false, leases, e)
 	testutil.Equal(t, "one lease too many", r.apply(e, holdOp(wire.Lease, 1, 1)).Code, api.Overloaded)
-	r.Stamp = shardtest.Second
+	r.Timestamp = shardtest.Second
 	testutil.Equal(t, "after the leases expired", r.apply(e, holdOp(wire.Lease, 1, 1)).Status, wire.StatusLeased)
 }

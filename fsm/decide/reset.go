@@ -17,23 +17,23 @@ func (d *Decider) reset(op *bucket.Op) {
 	st, b := d.Store, d.loadOwn(op)
 	all := store.SortedByID(st.Holds.Of(op.Set.NameOf(op.Key)))
 	cancelled := slices.DeleteFunc(slices.Clone(all), func(h *bucket.Hold) bool { return outlivesReset(h, op) })
-	d.Books.Cashier().PrepareReset(b, cancelled)
+	d.Accounts.Cashier().PrepareReset(b, cancelled)
 
 	st.Delete(b)
 	st.ForgetParked(b, func(*bucket.Set) bool { return true })
-	d.Books.ResetWarnings(b)
-	d.Books.ForgetTurns(b)
-	d.Books.EndPause(op)
+	d.Accounts.ResetWarnings(b)
+	d.Accounts.ForgetTurns(b)
+	d.Accounts.EndPause(op)
 	if !op.KeepUsage {
-		d.Books.Keeper().Unblock(op.Set, op.Key)
-		d.Books.Keeper().ResetUsage(op, b, all)
+		d.Accounts.Keeper().Unblock(op.Set, op.Key)
+		d.Accounts.Keeper().ResetUsage(op, b, all)
 	}
 	for _, h := range all {
 		d.resetHold(h, op)
 	}
 	if b.Credits.Debt > 0 { // the new allowance pays it now, because the key may not return in this window
-		d.Books.Load(b, b.Edition, b.Key, b.Place.Hash)
-		d.Books.Save(b)
+		d.Accounts.Load(b, b.Edition, b.Key, b.Place.Hash)
+		d.Accounts.Save(b)
 	}
 }
 

@@ -19,7 +19,7 @@ func (d *Decider) settle(live *bucket.Hold, by wire.Kind, final bucket.Price) *h
 	for _, h := range d.holdsWith(live) {
 		ended := holds.Settled{
 			ID: h.ID, EndedBy: by, Fingerprint: fingerprintOfHold(h), FinalPrice: final.ID(),
-			EndedAt: d.Store.Stamp, Caller: h.Caller,
+			EndedAt: d.Store.Timestamp, Caller: h.Caller,
 		}
 		if all == nil {
 			ended.ID = callersID(h)
@@ -27,7 +27,7 @@ func (d *Decider) settle(live *bucket.Hold, by wire.Kind, final bucket.Price) *h
 		d.Store.RemoveHold(h)
 		if h.Kind == wire.Reserve {
 			var r wire.HoldResult
-			r, receipts[h.Budget.Index] = d.Books.Cashier().Settle(h, final)
+			r, receipts[h.Budget.Index] = d.Accounts.Cashier().Settle(h, final)
 			ended.Committed, ended.Refunded, ended.Charged = r.Committed, r.Refunded, r.Charged
 			isShared := h.Set.HasReceipts() || h.Set.Shadow // as for a take; see checkRequest
 			needsReceipt = needsReceipt || isShared || h.Budget.Count == 0
@@ -52,16 +52,16 @@ func (d *Decider) settle(live *bucket.Hold, by wire.Kind, final bucket.Price) *h
 func (d *Decider) settleLease(h *bucket.Hold, spent int64) wire.HoldResult {
 	if h.Uncharged {
 		d.Store.RemoveHold(h)
-		return d.Books.RecordEnd(h, bucket.Uniform(spent), wire.HoldResult{})
+		return d.Accounts.RecordEnd(h, bucket.Uniform(spent), wire.HoldResult{})
 	}
 	b, settlement := &d.bucket, &d.settlement
-	d.Books.Load(b, h.Edition, h.Key, h.BucketHash())
+	d.Accounts.Load(b, h.Edition, h.Key, h.BucketHash())
 	d.Store.RemoveHold(h)
 	d.Store.AttachLeases(b)
 	b.SettleLease(h, spent, settlement)
-	d.Books.Save(b)
-	d.Books.Keeper().NoteChange(b, &settlement.Change)
-	return d.Books.RecordEnd(h, bucket.Uniform(spent), settlement.HoldResult)
+	d.Accounts.Save(b)
+	d.Accounts.Keeper().NoteChange(b, &settlement.Change)
+	return d.Accounts.RecordEnd(h, bucket.Uniform(spent), settlement.HoldResult)
 }
 
 // expireLease ends an expired lease. It first advances the stored bucket past the expiry, because the
@@ -74,7 +74,7 @@ func (d *Decider) expireLease(h *bucket.Hold) {
 		if b.Place.Found && st.Unpack(b, st.Record(b.Place)) == store.Intact {
 			st.Advance(b, st.Now())
 			b.EndLease(h, h.Cost)
-			d.Books.Save(b)
+			d.Accounts.Save(b)
 		}
 	}
 	st.EndLease(h)
@@ -86,7 +86,7 @@ func (d *Decider) forgetEndedLease(id wire.HoldID) bool {
 	if h == nil || h.Kind != wire.Lease {
 		return false
 	}
-	if h.Expires > d.Store.Stamp && !h.Lapsed {
+	if h.Expires > d.Store.Timestamp && !h.Lapsed {
 		return false
 	}
 	for ; h != nil; h = d.Store.Holds.Get(id) { // it may lapse first

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/store"
@@ -73,7 +73,7 @@ func (d *Decider) tryPlain(t *plainTake, hash uint64) bool {
 	if t.Cost > l.Burst || t.Key[0] < ' ' || !st.Owned.Has(t.slot) {
 		return false
 	}
-	if d.Ledger.HasPauses() && d.Ledger.PausedFor(books.KeyOf(s, t.Key), st.Stamp) > 0 {
+	if d.Ledger.HasPauses() && d.Ledger.PausedFor(accounting.KeyOf(s, t.Key), st.Timestamp) > 0 {
 		return false
 	}
 	buckets := st.Table(store.Buckets)
@@ -87,13 +87,13 @@ func (d *Decider) tryPlain(t *plainTake, hash uint64) bool {
 		}
 	}
 	rec := buckets.Get(place)
-	words, stamp := rec.Words(), rec.Stamp()
-	if len(words) != levelSize+table.WordSize || stamp > st.Stamp {
+	words, timestamp := rec.Words(), rec.Timestamp()
+	if len(words) != levelSize+table.WordSize || timestamp > st.Timestamp {
 		return false
 	}
 	revision, ok := binary.LittleEndian.Uint64(words[levelSize:]), false
 	t.place, t.level = place, [levelSize]byte(words)
-	t.left, t.retry, t.reset, ok = l.TakePacked(&t.level, st.Stamp-stamp, t.Cost)
+	t.left, t.retry, t.reset, ok = l.TakePacked(&t.level, st.Timestamp-timestamp, t.Cost)
 	if t.retry != 0 { // a denial stores nothing here, so it can't apply a policy edit to the bucket
 		return ok && revision == t.Revision
 	}
@@ -105,7 +105,7 @@ func (d *Decider) finishPlain(t *plainTake) {
 	status := wire.StatusDenied
 	if t.retry == 0 {
 		rec := d.Store.Table(store.Buckets).Edit(t.place)
-		rec.PutHeader(t.Set.ID, d.Store.Stamp)
+		rec.PutHeader(t.Set.ID, d.Store.Timestamp)
 		words := rec.Words()
 		status, *(*[levelSize]byte)(words) = wire.StatusAllowed, t.level
 		binary.LittleEndian.PutUint64(words[levelSize:], t.Revision)

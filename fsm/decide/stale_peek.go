@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -44,15 +44,15 @@ func (d *Decider) stalePeek(op *bucket.Op, limits []byte, res *bucket.Result) *a
 	}
 	b := peekBuckets.Get().(*bucket.Bucket)
 	defer peekBuckets.Put(b)
-	blockedFor, _ := d.chooseBucket(b, op, (*books.Books).View)
+	blockedFor, _ := d.chooseBucket(b, op, (*accounting.Accounts).View)
 	if op.AfterMS > 0 {
-		b.Advance(b.At.ShiftTo(b.At.Stamp + uint64(op.AfterMS)*bucket.Millisecond))
+		b.Advance(b.At.ShiftTo(b.At.Timestamp + uint64(op.AfterMS)*bucket.Millisecond))
 	}
 	beginResult(res, wire.StatusState, b)
 	bucket.View{Bucket: b, Priority: op.Priority}.DescribePeek(op, res, 1)
-	bucket.View{BlockedFor: blockedFor, PausedFor: d.Books.PausedFor(op, b.Set)}.DescribeObstacle(res, 0)
+	bucket.View{BlockedFor: blockedFor, PausedFor: d.Accounts.PausedFor(op, b.Set)}.DescribeObstacle(res, 0)
 	if op.WantsUsed {
-		d.Books.DescribeUsed(op, b, res)
+		d.Accounts.DescribeUsed(op, b, res)
 	}
 	if op.WantsHeld {
 		res.Held = d.heldOf(b)

@@ -40,8 +40,8 @@ func Begin(dst []byte, kind uint8) []byte {
 
 // Seal writes the stamp and the checksum to the header, and returns the entry. From then on, only [SetFormat]
 // may change it.
-func Seal(entry []byte, stamp uint64) []byte {
-	binary.LittleEndian.PutUint64(entry[8:], stamp)
+func Seal(entry []byte, timestamp uint64) []byte {
+	binary.LittleEndian.PutUint64(entry[8:], timestamp)
 	binary.LittleEndian.PutUint32(entry[4:], checksum(entry))
 	return entry
 }
@@ -75,7 +75,7 @@ func CheckFormat(format uint8) error {
 }
 
 // Open checks the format and the checksum of an entry, but not its kind. body aliases entry.
-func Open(entry []byte) (kind uint8, stamp uint64, body []byte, err error) {
+func Open(entry []byte) (kind uint8, timestamp uint64, body []byte, err error) {
 	if len(entry) < Size {
 		return 0, 0, nil, fmt.Errorf("fsm: the entry has only %d bytes, fewer than a header", len(entry))
 	}

@@ -7,8 +7,8 @@ import (
 
 func TestOpenDetectsEveryFlippedBitAndTruncation(t *testing.T) {
 	entry := Seal(append(Begin(nil, 3), "a body"...), 7)
-	if kind, stamp, body, err := Open(entry); kind != 3 || stamp != 7 || string(body) != "a body" {
-		t.Fatalf("got kind %d, stamp %d, body %q: %v", kind, stamp, body, err)
+	if kind, timestamp, body, err := Open(entry); kind != 3 || timestamp != 7 || string(body) != "a body" {
+		t.Fatalf("got kind %d, stamp %d, body %q: %v", kind, timestamp, body, err)
 	}
 	for bit := range 8 * len(entry) {
 		bad := bytes.Clone(entry)

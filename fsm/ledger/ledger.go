@@ -34,9 +34,9 @@ type Ledger struct {
 	// search through them.
 	latest, archive shelf
 
-	wallets cabinet[Wallet, *Wallet]
-	refunds cabinet[refundLog, *refundLog]
-	queues  cabinet[Queue, *Queue] // it goes by cluster time
+	wallets objectStore[Wallet, *Wallet]
+	refunds objectStore[refundLog, *refundLog]
+	queues  objectStore[Queue, *Queue] // it goes by cluster time
 	labels  labels
 	bytes   int
 	shared  table.KeyCounts   // rows for the keys that found no room, by Account.owner
@@ -106,7 +106,7 @@ func (l *Ledger) Sweep(now algorithm.Moment, budget int, isReserved func(a Accou
 		})
 		l.wallets.sweep(l, now.Wall, budget)
 		l.refunds.sweep(l, now.Wall, budget)
-		l.queues.sweep(l, int64(now.Stamp), budget)
+		l.queues.sweep(l, int64(now.Timestamp), budget)
 	}
 }
 

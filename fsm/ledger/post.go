@@ -126,7 +126,7 @@ func (l *Ledger) postInPlace(k *Key, m *meter.Meter, now int64, p *Posting) (_ m
 	}
 
 	mark := markOf(value(rowMark))
-	r.PutHeader(r.SetID(), uint64(min(int64(r.Stamp())+p.Tokens, api.MaxCost)))
+	r.PutHeader(r.SetID(), uint64(min(int64(r.Timestamp())+p.Tokens, api.MaxCost)))
 	if p.Beyond > 0 {
 		p.Wallet.pay(lab.debtOf(mark.Number, p, p.Beyond), false, now)
 		binary.LittleEndian.PutUint64(word(rowFromCredits), uint64(min(value(rowFromCredits)+p.Beyond, api.MaxCost)))

@@ -35,7 +35,7 @@ type Turn struct {
 
 // Queue has the turns of a key that haven't come yet. A restore leaves it out, because it has cluster times.
 type Queue struct {
-	folder
+	objectHeader
 	turns []Turn // sorted by time
 	free  int    // how many of them
 	texts int    // the length of all costs

@@ -43,7 +43,7 @@ func (lab *label) usesClusterTime() bool { return lab.Until == 0 }
 // isOver reports whether a record with this label may be deleted.
 func (lab *label) isOver(r table.Record, now algorithm.Moment) bool {
 	if lab.usesClusterTime() {
-		return now.Stamp >= r.Stamp()
+		return now.Timestamp >= r.Timestamp()
 	}
 	return now.Wall >= lab.Until
 }
@@ -55,7 +55,7 @@ type values [rowValues]int64
 const wordsPerRecord = 5
 
 func valuesOf(r table.Record) (v values) {
-	v[0] = int64(r.Stamp())
+	v[0] = int64(r.Timestamp())
 	words := r.Words()
 	if n := len(words) / table.WordSize; wordsPerRecord <= n && n < len(v) {
 		for i := range n {

@@ -37,7 +37,7 @@ type Refunded struct {
 
 // refundLog has a key's latest refunds.
 type refundLog struct {
-	folder
+	objectHeader
 	refunds []Refunded // in the order of their last change
 	texts   int        // the length of all costs
 	horizon TakeID     // the latest take whose refund it has forgotten early

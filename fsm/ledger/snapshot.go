@@ -64,9 +64,9 @@ type Capture struct {
 	labels  labels // only byID
 	shelves [2]*table.Capture
 	cursors [2]uint64
-	wallets cabinetCapture[Wallet, *Wallet]
-	refunds cabinetCapture[refundLog, *refundLog]
-	queues  cabinetCapture[Queue, *Queue]
+	wallets objectStoreCapture[Wallet, *Wallet]
+	refunds objectStoreCapture[refundLog, *refundLog]
+	queues  objectStoreCapture[Queue, *Queue]
 }
 
 // Capture freezes the ledger until [Capture.Release], which needs the same lock.

@@ -123,7 +123,7 @@ func (l *Ledger) recordInPlace(k *Key, m *meter.Meter, now, used int64) (_ meter
 	if value(rowLimit) != m.Limit || now < Origin(value(rowOrigin)).Since() {
 		return meter.Mark{}, false
 	}
-	r.PutHeader(r.SetID(), uint64(min(int64(r.Stamp())+used, api.MaxCost)))
+	r.PutHeader(r.SetID(), uint64(min(int64(r.Timestamp())+used, api.MaxCost)))
 	return markOf(value(rowMark)), true
 }
 

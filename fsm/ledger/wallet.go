@@ -18,7 +18,7 @@ import (
 //
 // Only a wallet from [Ledger.OpenWallet] may be changed.
 type Wallet struct {
-	folder
+	objectHeader
 
 	live    []grant   // in the order in which they are spent
 	ended   []grant   // in the order in which they ended

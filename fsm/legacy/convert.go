@@ -45,7 +45,7 @@ func convert(l *ledger.Ledger, account ledger.Account, b *bucket.Bucket, now alg
 		convertTally(l, account, b, now)
 	case b.Set.Owner != "":
 		if block := asBlock(b, now); block.Remembered > 0 {
-			l.SetBlock(account.Key(b.Key), now.Stamp, block)
+			l.SetBlock(account.Key(b.Key), now.Timestamp, block)
 		}
 	default:
 		convertWarning(l, account.Key(b.Key), b, now)
@@ -74,6 +74,6 @@ func convertWarning(l *ledger.Ledger, k ledger.Key, b *bucket.Bucket, now algori
 	b.Advance(now)
 	// A limit that was edited has a warning for each size. The largest counts, in whatever order they come.
 	if hasWarned(b) && burst > l.WarnedTotal(k, w) {
-		l.SetWarned(k, w, burst, now.Stamp, ledger.QuietAfter(&b.Set.Limits[0], now, b.UntilFresh(0)))
+		l.SetWarned(k, w, burst, now.Timestamp, ledger.QuietAfter(&b.Set.Limits[0], now, b.UntilFresh(0)))
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/internal/shardtest"
@@ -15,15 +15,15 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-var _ books.Keeper = (*legacy.Keeper)(nil)
+var _ accounting.Keeper = (*legacy.Keeper)(nil)
 
 func format3() *shardtest.Shard { return shardtest.New(formats.Ledger.Since() - 1) }
 
 func take(s *shardtest.Shard, e bucket.Edition, key string, cost int64) {
 	b := s.Bucket(e, key)
 	shardtest.Charge(b, cost)
-	s.Books.Save(b)
-	s.Books.Keeper().NoteChange(b, &bucket.Change{Price: bucket.Uniform(cost)})
+	s.Accounts.Save(b)
+	s.Accounts.Keeper().NoteChange(b, &bucket.Change{Price: bucket.Uniform(cost)})
 }
 
 // tallies returns what each key has used, by the hour of its window.
@@ -42,14 +42,14 @@ func TestATallyCountsWhatTheLevelWasChargedAndARefundReachesEarlierWindows(t *te
 	s := format3()
 	e := s.Limits(1, shardtest.Kept("a", 10))
 	take(s, e, "k", 6)
-	s.Stamp = shardtest.Hour
+	s.Timestamp = shardtest.Hour
 	take(s, e, "k", 3)
 	testutil.Equal(t, "tallies", tallies(s), `map["k"@0:6 "k"@1:3]`)
 
-	s.Books.Keeper().NoteChange(s.Bucket(e, "k"), &bucket.Change{Levels: &bucket.PerLimit{-5}})
+	s.Accounts.Keeper().NoteChange(s.Bucket(e, "k"), &bucket.Change{Levels: &bucket.PerLimit{-5}})
 	testutil.Equal(t, "after a refund", tallies(s), `map["k"@0:4]`)
 
-	s.Stamp = 3 * shardtest.Hour
+	s.Timestamp = 3 * shardtest.Hour
 	s.Sweep(100)
 	testutil.Equal(t, "once the window is no longer kept", tallies(s), "map[]")
 }
@@ -71,7 +71,7 @@ func TestHiddenBucketsMoveToTheLedger(t *testing.T) {
 	set := wire.LimitSet{Limits: []wire.Limit{l}, BlockForMS: []int64{1000}}
 	old := s.Intern(set)
 	take(s, old, "k", 6)
-	s.Books.StartBlock(old.Set, "k")
+	s.Accounts.StartBlock(old.Set, "k")
 	testutil.Equal(t, "records in format 3", s.Len(), 4)
 
 	s.Format = header.Newest
@@ -79,8 +79,8 @@ func TestHiddenBucketsMoveToTheLedger(t *testing.T) {
 	s.Sets.Upgrade(s.Format)
 	e := s.Intern(set)
 	testutil.Equal(t, "records afterwards", s.Len(), 1)
-	testutil.Equal(t, "row", s.Ledger.Used(books.KeyOf(e.Set, "k"), "a", 0), 6)
-	testutil.Equal(t, "block", s.Books.BlockedFor(shardtest.Op(e, wire.Op{Kind: wire.Take, Key: "k"}), e.Set), shardtest.Second)
+	testutil.Equal(t, "row", s.Ledger.Used(accounting.KeyOf(e.Set, "k"), "a", 0), 6)
+	testutil.Equal(t, "block", s.Accounts.BlockedFor(shardtest.Op(e, wire.Op{Kind: wire.Take, Key: "k"}), e.Set), shardtest.Second)
 	take(s, e, "k", 1)
 	testutil.Equal(t, "warnings", len(s.Warnings), 1)
 }

@@ -135,7 +135,7 @@ func findTally(st *store.Store, s *bucket.Set, key string) (table.Place, int64) 
 // putTally replaces the tally at a place. The places of other records are invalid afterwards.
 func (k *Keeper) putTally(s *bucket.Set, key string, place table.Place, tokens int64) {
 	t := &k.tally
-	t.Begin(bucket.Edition{Set: s}, k.store.Stamp)
+	t.Begin(bucket.Edition{Set: s}, k.store.Timestamp)
 	t.Key, t.Place = key, place
 	t.Levels[0].Tokens = min(tokens, algorithm.MaxBurst)
 	if tokens == 0 {

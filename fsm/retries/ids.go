@@ -60,9 +60,9 @@ type savedResults struct {
 // Saved is an encoded result, plus the fields needed to look it up and expire it.
 type Saved struct {
 	Limits
-	Encoded string
-	caller  uint64
-	stamp   uint64
+	Encoded   string
+	caller    uint64
+	timestamp uint64
 }
 
 // Limits says which limits a result describes. Only the caller knows what the numbers mean.
@@ -105,7 +105,7 @@ func (saved *Saved) isOver(now uint64) bool {
 			window = min(notes.LifeUS, window/1000) * 1000
 		}
 	}
-	return expired(saved.stamp, now, window)
+	return expired(saved.timestamp, now, window)
 }
 
 // slots returns [Request.Slot] and [Request.FirstSlot], or anySlot twice.
@@ -280,7 +280,7 @@ func (ids *IDs) disposableWindow() uint64 {
 }
 
 func (q *savedResults) hasOlder(now, window uint64) bool {
-	return q.Len() > 0 && expired(q.Oldest().stamp, now, window)
+	return q.Len() > 0 && expired(q.Oldest().timestamp, now, window)
 }
 
 func (ids *IDs) forgetOldest(q *savedResults, release func(Limits)) {

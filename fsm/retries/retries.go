@@ -25,15 +25,15 @@ const (
 	idBytes      = 128 // without the id
 )
 
-// Refusal says why an operation was not applied. The zero value means that it may be.
-type Refusal struct {
+// Rejection says why an operation was not applied. The zero value means that it may be.
+type Rejection struct {
 	Code   api.Code
 	Detail string
 }
 
 // OverQuota refuses a caller that has used up its share of the memory.
-var OverQuota = Refusal{api.TooManyRequests, "your sessions, reservations, " +
+var OverQuota = Rejection{api.TooManyRequests, "your sessions, reservations, " +
 	"permits and request ids have used up your share of this shard's memory; wait until some have expired"}
 
 // expired reports whether an answer saved at stamp has outlived its window.
-func expired(stamp, now, window uint64) bool { return now-stamp >= window }
+func expired(timestamp, now, window uint64) bool { return now-timestamp >= window }

@@ -75,14 +75,14 @@ func (ss *Sessions) Len() int { return len(ss.byID) }
 
 // Begin finds or creates a batch's session. It returns one of three things: the stored answer to a retried
 // batch, an error, or the session in which to store the answer. A batch without a session gets none of them.
-func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (*Session, []byte, Refusal) {
+func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (*Session, []byte, Rejection) {
 	if req.Seq == 0 {
-		return nil, nil, Refusal{}
+		return nil, nil, Rejection{}
 	}
 	elem := ss.byID[req.ID]
 	if elem == nil || ss.dropIfExpired(elem, now) {
 		if req.MayRepeat() && ss.mayBeClosed(req.ID) {
-			return nil, nil, Refusal{api.SessionStale, "a split has closed the session; start a new one"}
+			return nil, nil, Rejection{api.SessionStale, "a split has closed the session; start a new one"}
 		}
 		if !ss.memory.Fits(caller, sessionBytes) {
 			return nil, nil, OverQuota
@@ -94,23 +94,23 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (
 	s.lastUsed = now
 	ss.ack(s, req.Acked)
 	if req.Seq <= s.acked {
-		return nil, nil, Refusal{api.SessionStale, "the session has acknowledged the answer to this sequence number"}
+		return nil, nil, Rejection{api.SessionStale, "the session has acknowledged the answer to this sequence number"}
 	}
 	i, found := s.search(req.Seq)
 	if found {
-		return nil, s.replies[i].reply, Refusal{}
+		return nil, s.replies[i].reply, Rejection{}
 	}
 	if s.wasAnswered(req.Seq) { // a pool has changed the slot of its first key
-		return nil, nil, Refusal{api.SessionStale, "a split has moved the answer to this sequence number to another shard"}
+		return nil, nil, Rejection{api.SessionStale, "a split has moved the answer to this sequence number to another shard"}
 	}
 	if len(s.replies) >= maxSessionReplies {
-		return nil, nil, Refusal{api.TooManyRequests,
+		return nil, nil, Rejection{api.TooManyRequests,
 			"the client has not acknowledged the results of too many earlier batches"}
 	}
 	if !ss.memory.Fits(s.caller, replyBytes) { // the reply's size isn't known yet, so it may exceed the quota
 		return nil, nil, OverQuota
 	}
-	return s, nil, Refusal{}
+	return s, nil, Rejection{}
 }
 
 // Reply returns the stored answer to a batch, or nil.

@@ -42,8 +42,8 @@ func (st *Store) View(b *bucket.Bucket, e bucket.Edition, key string, hash uint6
 // passEnd switches a bucket that was just unpacked to the limits that follow its own, in the last moment of those. So the window that
 // begins then never has their allowance.
 func (st *Store) passEnd(b *bucket.Bucket, now algorithm.Moment) {
-	last := now.Stamp - min(now.Stamp, uint64(now.Wall-b.Set.Until)+1)
-	st.Advance(b, now.ShiftTo(max(last, b.At.Stamp)))
+	last := now.Timestamp - min(now.Timestamp, uint64(now.Wall-b.Set.Until)+1)
+	st.Advance(b, now.ShiftTo(max(last, b.At.Timestamp)))
 	st.Adopt(b, b.Edition.At(now.Wall))
 	b.Edit, b.Ended = bucket.Renumbered, new(*b)
 }

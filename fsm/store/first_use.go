@@ -39,7 +39,7 @@ func (st *Store) endedTokens(parked *bucket.Bucket, meanwhile *bucket.Set, now u
 	if !st.keepsEnds() || meanwhile == nil {
 		return 0
 	}
-	i, dt := meanwhile.IndexOf(parked.Set.Names[0]), now-parked.At.Stamp
+	i, dt := meanwhile.IndexOf(parked.Set.Names[0]), now-parked.At.Timestamp
 	if i < 0 {
 		return 0
 	}

@@ -88,7 +88,7 @@ func (c *Capture) appendHold(dst []byte, h *bucket.Hold) []byte {
 		dst = binary.LittleEndian.AppendUint64(dst, h.KeyHash)
 	}
 	dst = binary.AppendUvarint(dst, uint64(h.Cost))
-	dst = binary.AppendUvarint(dst, c.Stamp-h.CreatedAt)
+	dst = binary.AppendUvarint(dst, c.Timestamp-h.CreatedAt)
 	dst = binary.AppendUvarint(dst, h.Expires-h.CreatedAt)
 	dst = codec.AppendUnlessZero(dst, h.Caller)
 	if h.Set.ShadowLimits != 0 {
@@ -163,7 +163,7 @@ func (sr *Reader) ReadHold(r *codec.Reader, olderBy uint64) {
 		h.KeyHash = r.Fixed(8)
 	}
 	h.Cost = int64(r.Uvarint())
-	h.CreatedAt = sr.Store.Stamp - r.Uvarint()
+	h.CreatedAt = sr.Store.Timestamp - r.Uvarint()
 	h.Expires = h.CreatedAt + r.Uvarint()
 	h.CreatedAt -= olderBy
 	if flags&flagHasCaller != 0 {

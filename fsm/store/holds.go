@@ -61,7 +61,7 @@ func (st *Store) EndLease(h *bucket.Hold) {
 	}
 	st.ReplaceHold(h, func(h *bucket.Hold) {
 		h.Lapsed, h.Uncharged = true, true
-		h.Expires = min(h.Expires, st.Stamp) + uint64(wire.LateReports)
+		h.Expires = min(h.Expires, st.Timestamp) + uint64(wire.LateReports)
 	})
 }
 
@@ -92,7 +92,7 @@ func (st *Store) AttachPermits(b *bucket.Bucket) {
 }
 
 func (st *Store) attachPermits(b *bucket.Bucket) {
-	b.SetPermits(st.Holds.Permits(b.Set.NameOf(b.Key), b.At.Stamp))
+	b.SetPermits(st.Holds.Permits(b.Set.NameOf(b.Key), b.At.Timestamp))
 }
 
 // AttachLeases gives b its live leases after they have changed, or after b was initialized, and makes room for them.

@@ -105,7 +105,7 @@ func (st *Store) MergeOverflow(b *bucket.Bucket) {
 	}
 	for i := range b.Set.Limits {
 		l := &b.Set.Limits[i]
-		if l.Left(&old.Levels[i], b.At.Stamp) < l.Left(&b.Levels[i], b.At.Stamp) {
+		if l.Left(&old.Levels[i], b.At.Timestamp) < l.Left(&b.Levels[i], b.At.Timestamp) {
 			b.Levels[i] = old.Levels[i]
 		}
 	}

@@ -51,12 +51,12 @@ func (st *Store) Unpark(b *bucket.Bucket, old *bucket.Set) (changed bool) {
 		if parked == nil {
 			continue
 		}
-		if ended := st.endedTokens(parked, old, b.At.Stamp); ended > 0 {
-			l.Forget(&b.Levels[i], ended, b.At, parked.At.Stamp)
+		if ended := st.endedTokens(parked, old, b.At.Timestamp); ended > 0 {
+			l.Forget(&b.Levels[i], ended, b.At, parked.At.Timestamp)
 		}
 		parked.Advance(b.At)
 		level := parked.ConvertedLevel(b.Set, i)
-		more := l.Used(&level, b.At.Stamp) - l.Used(&b.Levels[i], b.At.Stamp)
+		more := l.Used(&level, b.At.Timestamp) - l.Used(&b.Levels[i], b.At.Timestamp)
 		winsTie := old != nil && old.IsClosed(b.Set.Names[i]) // a closed level has the same tokens, but not their debt
 		winsTie = winsTie || level.Age > 0                    // the edit would begin a first-use window anew
 		if more > 0 || more == 0 && winsTie {

@@ -20,7 +20,7 @@ const _ = uint(table.MaxPayload - (api.MaxKey + bucket.MaxLimits*(algorithm.MaxW
 
 // Unpack reads b's set, stamp and levels from a record. If the record is corrupt, it returns why, and b is invalid.
 func (st *Store) Unpack(b *bucket.Bucket, rec table.Record) Corruption {
-	return unpack(b, rec, st.Sets.Get(rec.SetID()), st.Stamp)
+	return unpack(b, rec, st.Sets.Get(rec.SetID()), st.Timestamp)
 }
 
 // unpack is like [Store.Unpack]. s is the record's set, or nil if that is unknown.
@@ -37,14 +37,14 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 	default:
 		return badSet
 	}
-	stamp := rec.Stamp()
-	b.Begin(bucket.Edition{Set: s, Revision: RevisionIn(s, words)}, stamp)
-	if stamp > now {
-		return futureStamp
+	timestamp := rec.Timestamp()
+	b.Begin(bucket.Edition{Set: s, Revision: RevisionIn(s, words)}, timestamp)
+	if timestamp > now {
+		return futureTimestamp
 	}
 	for i := range s.Limits {
 		l, level := &s.Limits[i], &b.Levels[i]
-		l.Unpack(level, stamp, words)
+		l.Unpack(level, timestamp, words)
 		words = words[l.Words()*wordSize:]
 		if len(excess) != 0 {
 			level.Excess = int64(binary.LittleEndian.Uint64(excess[i*wordSize:]))
@@ -55,12 +55,12 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 		case l.IsMovable():
 			tail, ok = level.CutMoves(tail)
 		case l.IsLong():
-			tail, ok = l.CutLog(tail, level, stamp)
+			tail, ok = l.CutLog(tail, level, timestamp)
 		}
 		if !ok {
 			return badField
 		}
-		switch l.Check(level, stamp) {
+		switch l.Check(level, timestamp) {
 		case nil:
 		case algorithm.ErrTokensOutOfRange:
 			return badTokens
@@ -76,11 +76,11 @@ func unpack(b *bucket.Bucket, rec table.Record, s *bucket.Set, now uint64) Corru
 
 // pack is the inverse of unpack. words are those of rec.
 func pack(b *bucket.Bucket, rec table.Record, words []byte) {
-	rec.PutHeader(b.Set.ID, b.At.Stamp)
+	rec.PutHeader(b.Set.ID, b.At.Timestamp)
 	for i := range b.Set.Limits {
 		l := &b.Set.Limits[i]
 		size := l.Words() * wordSize
-		l.Pack(&b.Levels[i], b.At.Stamp, words[:size])
+		l.Pack(&b.Levels[i], b.At.Timestamp, words[:size])
 		words = words[size:]
 	}
 	if b.Set.IsShared() {
@@ -102,7 +102,7 @@ func packExtras(b *bucket.Bucket, words []byte) {
 		case l.IsMovable():
 			tail = tail[len(level.AppendMoves(tail[:0])):]
 		case l.IsLong():
-			tail = l.PackLog(tail, level, b.At.Stamp)
+			tail = l.PackLog(tail, level, b.At.Timestamp)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func fitTail(b *bucket.Bucket) (words int) {
 	}
 	for i, left := 0, s.LongWindows; left > 0; i++ {
 		if l := &s.Limits[i]; l.IsLong() {
-			words += l.FitLog(&b.Levels[i], b.At.Stamp, (room-words)/left)
+			words += l.FitLog(&b.Levels[i], b.At.Timestamp, (room-words)/left)
 			left--
 		}
 	}

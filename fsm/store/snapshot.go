@@ -108,14 +108,14 @@ func (c *Capture) WriteRecords(shelf Shelf, write func(item []byte)) error {
 	for _, stripe := range c.tables[shelf].Stripes {
 		records = records[:0]
 		for rec := range stripe.Records {
-			if unpack(&b, rec, sets.Get(rec.SetID()), c.Stamp) == Intact {
+			if unpack(&b, rec, sets.Get(rec.SetID()), c.Timestamp) == Intact {
 				records = append(records, capturedRecord{b.Set.BucketHashOf(rec.Key()), b.Set, rec})
 			}
 		}
 		slices.SortFunc(records, compareRecords)
 		intact += len(records)
 		for _, r := range records {
-			unpack(&b, r.rec, r.set, c.Stamp)
+			unpack(&b, r.rec, r.set, c.Timestamp)
 			buf = c.appendRecord(buf[:0], &b, r.rec)
 			write(buf)
 		}
@@ -129,7 +129,7 @@ func (c *Capture) WriteRecords(shelf Shelf, write func(item []byte)) error {
 // appendRecord appends a record that was unpacked into b.
 func (c *Capture) appendRecord(dst []byte, b *bucket.Bucket, rec table.Record) []byte {
 	dst = binary.AppendUvarint(dst, uint64(c.numbers[b.Set.ID]))
-	dst = binary.AppendUvarint(dst, c.Stamp-b.At.Stamp)
+	dst = binary.AppendUvarint(dst, c.Timestamp-b.At.Timestamp)
 	dst = codec.AppendString(dst, rec.Key())
 	words := rec.Words()
 	for i := range b.Set.Limits {
@@ -146,7 +146,7 @@ func (c *Capture) appendRecord(dst []byte, b *bucket.Bucket, rec table.Record) [
 			dst = appendMoves(dst, &b.Levels[i])
 		}
 		if l.IsLong() && b.Levels[i].HasLog() {
-			dst = l.AppendLog(append(dst, 1), &b.Levels[i], b.At.Stamp)
+			dst = l.AppendLog(append(dst, 1), &b.Levels[i], b.At.Timestamp)
 		} else if l.IsLong() {
 			dst = append(dst, 0)
 		}
@@ -211,7 +211,7 @@ func readRevision(r *codec.Reader, s *bucket.Set) bucket.Edition {
 
 // ReadRecord reads what [Capture.WriteRecords] has written into b, and reports whether it is valid. The caller stores it.
 func (sr *Reader) ReadRecord(r *codec.Reader, shelf Shelf, b *bucket.Bucket) (ok bool) {
-	s, stamp, key := sr.set(r.Uvarint()), sr.Store.Stamp-r.Uvarint(), r.Text()
+	s, timestamp, key := sr.set(r.Uvarint()), sr.Store.Timestamp-r.Uvarint(), r.Text()
 	if !isStorable(s, key) || shelf == Parked && IsOverflowKey(key) {
 		r.Fail(codec.ErrMalformed)
 		return false
@@ -223,7 +223,7 @@ func (sr *Reader) ReadRecord(r *codec.Reader, shelf Shelf, b *bucket.Bucket) (ok
 		for range l.Words() - 1 {
 			words = binary.LittleEndian.AppendUint64(words, r.Uvarint())
 		}
-		l.Unpack(level, stamp, words)
+		l.Unpack(level, timestamp, words)
 		if !l.Legacy {
 			level.Excess = r.Number(0, algorithm.MaxBurst)
 		}
@@ -231,10 +231,10 @@ func (sr *Reader) ReadRecord(r *codec.Reader, shelf Shelf, b *bucket.Bucket) (ok
 			readMoves(r, level)
 		}
 		if l.IsLong() && r.Number(0, 1) == 1 {
-			l.ReadLog(r, level, stamp)
+			l.ReadLog(r, level, timestamp)
 		}
 	}
-	b.Begin(readRevision(r, s), stamp)
+	b.Begin(readRevision(r, s), timestamp)
 	b.Key, b.Place = key, table.Place{Hash: s.BucketHashOf(key)}
 	return r.Err() == nil
 }

@@ -62,7 +62,7 @@ type Config struct {
 type Facts struct {
 	Format      uint8  // the newest format of any applied entry
 	Index       uint64 // of the last entry applied
-	Stamp       uint64 // cluster time, nanoseconds
+	Timestamp   uint64 // cluster time, nanoseconds
 	WallOffset  int64  // time of day minus cluster time; see algorithm.Moment
 	Owned       Slots
 	MemoryLimit int64           // for the buckets of all shards, in bytes; 0 means no limit
@@ -98,10 +98,10 @@ func New(c Config) *Store {
 func (st *Store) Table(shelf Shelf) *table.Table { return &st.tables[shelf] }
 
 // Now returns the moment of the last entry.
-func (f *Facts) Now() algorithm.Moment { return MomentAt(f.Stamp, f.WallOffset) }
+func (f *Facts) Now() algorithm.Moment { return MomentAt(f.Timestamp, f.WallOffset) }
 
 // MomentAt returns the moment of a stamp.
-func MomentAt(stamp uint64, wallOffset int64) algorithm.Moment {
-	wall := int64(min(stamp, calendar.MaxTime)) + wallOffset
-	return algorithm.Moment{Stamp: stamp, Wall: algorithm.ClampWall(wall)}
+func MomentAt(timestamp uint64, wallOffset int64) algorithm.Moment {
+	wall := int64(min(timestamp, calendar.MaxTime)) + wallOffset
+	return algorithm.Moment{Timestamp: timestamp, Wall: algorithm.ClampWall(wall)}
 }

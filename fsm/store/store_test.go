@@ -30,11 +30,11 @@ func TestABucketRefillsWhileItIsStoredAndIsSweptOnceItIsFull(t *testing.T) {
 	e := s.Limits(1, shardtest.Tokens("a", 10))
 	take(s, e, "k", 10)
 
-	s.Stamp = shardtest.Hour - 1
+	s.Timestamp = shardtest.Hour - 1
 	s.Sweep(100)
 	testutil.Equal(t, "tokens just before the hour", s.Bucket(e, "k").Left(0), 9)
 
-	s.Stamp = shardtest.Hour
+	s.Timestamp = shardtest.Hour
 	s.Sweep(100)
 	s.Sets.RemoveUnused()
 	testutil.Equal(t, "buckets", s.Len(), 0)
@@ -48,7 +48,7 @@ func TestAHoldKeepsItsBucketAndItsCallersMemory(t *testing.T) {
 	take(s, e, "k", 1)
 	h := &bucket.Hold{Entry: holds.Entry{Bucket: e.Set.NameOf("k"), Cost: 1}, Edition: e, Kind: wire.Reserve}
 	s.AddHold(h)
-	s.Stamp = shardtest.Hour
+	s.Timestamp = shardtest.Hour
 	s.Sweep(100)
 	testutil.Equal(t, "buckets with the hold", s.Len(), 1)
 	testutil.Equal(t, "its memory", s.CallerMemory.Used(), store.HoldBytes("k", ""))

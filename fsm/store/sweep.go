@@ -35,7 +35,7 @@ func (st *Store) Sweep(budget int) {
 
 func (st *Store) isInGrace(rec table.Record) bool {
 	s := st.Sets.Get(rec.SetID())
-	return st.Stamp-rec.Stamp() < SweepGrace && s != nil && s.MaxKeys == 0
+	return st.Timestamp-rec.Timestamp() < SweepGrace && s != nil && s.MaxKeys == 0
 }
 
 // sweepRecord reports whether a record is corrupt or sweeps says so, and then prepares for its deletion.
@@ -81,11 +81,11 @@ func (st *Store) endDebt(s *bucket.Set, key string) bool {
 
 // sweepsParked is like sweepsBucket for a parked level.
 func (st *Store) sweepsParked(b *bucket.Bucket, key string) bool {
-	if !b.Set.Limits[0].IsFresh(b.Levels[0], b.At.Stamp, st.Now()) {
+	if !b.Set.Limits[0].IsFresh(b.Levels[0], b.At.Timestamp, st.Now()) {
 		return false
 	}
 	meanwhile := st.SetAt(st.Find(b.Set, key, b.Set.BucketHashOf(key)))
-	if st.endedTokens(b, meanwhile, st.Stamp) > 0 {
+	if st.endedTokens(b, meanwhile, st.Timestamp) > 0 {
 		return false
 	}
 	if o := st.config.Reports.Observer; o != nil {

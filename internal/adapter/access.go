@@ -41,7 +41,7 @@ const checkAccessEvery = 2 * time.Second
 
 // WatchAccess calls changed with the reason when the cluster begins to refuse this process, and with nil when it
 // accepts it again. An outage changes nothing. WatchAccess returns when ctx ends.
-func WatchAccess(ctx context.Context, store AccessChecker, changed func(refusal error)) {
+func WatchAccess(ctx context.Context, store AccessChecker, changed func(rejection error)) {
 	last := ""
 	poll.Every(ctx, checkAccessEvery, func(ctx context.Context) {
 		switch err := store.CheckAccess(ctx); {

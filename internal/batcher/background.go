@@ -8,7 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -37,10 +37,10 @@ func (s *Sender) AwaitUntil(ctx context.Context, start time.Time, d membucket.De
 
 // SendInBackground sends a lease request or a sync, without waiting for it. It is for [membucket.Config.Send].
 func (senders *Senders) SendInBackground(req *membucket.Request) {
-	c := &Call{Receive: func(item *Item, resp whole.Response) { req.SetResult(item.Index, resp[0].Set, &resp[0].Result) }}
+	c := &Call{Receive: func(item *Item, resp multibudget.Response) { req.SetResult(item.Index, resp[0].Set, &resp[0].Result) }}
 	c.ignoreBreaker = req.Final
 	for i, op := range req.Ops {
-		c.Items = append(c.Items, Item{Request: whole.Request{Op: op, Policy: req.Policy}, Index: i})
+		c.Items = append(c.Items, Item{Request: multibudget.Request{Op: op, Policy: req.Policy}, Index: i})
 	}
 	senders.Freezes.Watch()
 	senders.Start(c, time.Now()) // not in the goroutine, so that requests keep their order
@@ -56,7 +56,7 @@ func (senders *Senders) SendInBackground(req *membucket.Request) {
 			c.Stop(context.DeadlineExceeded)
 		}
 		for i, item := range c.Items {
-			if f := item.Failure; f != nil && f.Refusal != nil && IsAuthError(f.Refusal) {
+			if f := item.Failure; f != nil && f.Rejection != nil && IsAuthError(f.Rejection) {
 				// Later takes must ask the store, and get this error.
 				req.SetResult(i, nil, &wire.Result{Status: wire.StatusError, Code: api.Unauthorized})
 			}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -113,7 +113,7 @@ func (b *batch) waitingParts(yield func(*part) bool) {
 // encode encodes the request, without the parts that were withdrawn from the queue.
 func (b *batch) encode(session wire.Session) {
 	b.parts = slices.DeleteFunc(b.parts, isPlaceholder)
-	out := whole.Writer{Batch: wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}}
+	out := multibudget.Writer{Batch: wire.Batch{Atomic: b.atomic, Session: session, Ops: make([]byte, 0, b.bytes)}}
 	for _, p := range b.parts {
 		p.offset = out.N
 		for _, item := range p.items {
@@ -157,7 +157,7 @@ func (b *batch) deliver(r *wire.Reply, earlierUnknown, fromOwnShard bool) (deliv
 	if r.N != b.ops {
 		return 0, errWrongReply
 	}
-	var resp whole.Response
+	var resp multibudget.Response
 	for _, p := range b.parts {
 		if isPlaceholder(p) {
 			for range p.ops {
@@ -176,13 +176,13 @@ func (b *batch) deliver(r *wire.Reply, earlierUnknown, fromOwnShard bool) (deliv
 			if failure := resp.Failure(); failure != nil {
 				problem := failure.Problem()
 				isTrusted := !earlierUnknown || fromOwnShard
-				if !isTrusted || !isPermanentRefusal(problem) || problem.Code == api.SessionStale {
+				if !isTrusted || !isPermanentRejection(problem) || problem.Code == api.SessionStale {
 					err = worseError(err, problem)
 					continue
 				}
 				if earlierUnknown && problem.Code == api.UnknownPolicy {
 					// The policy may have had a pool until now. Then a node has passed that attempt to the pool's shard.
-					item.answered, item.Failure = true, &Failure{MaybeApplied: true, Refusal: problem, LastErr: problem}
+					item.answered, item.Failure = true, &Failure{MaybeApplied: true, Rejection: problem, LastErr: problem}
 					continue
 				}
 			}

@@ -9,12 +9,12 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 )
 
 // Item is a request on its way to the store.
 type Item struct {
-	whole.Request
+	multibudget.Request
 	Index int // for the caller's use
 	// Refundable is for the caller's use, too. It marks a take that is undone if nobody waits for its answer.
 	Refundable bool
@@ -47,7 +47,7 @@ func (item *Item) Size() int {
 // Failure says why an item has no result.
 type Failure struct {
 	MaybeApplied bool         // the shard may have applied it, or may still do so
-	Refusal      *api.Problem // a refusal that a retry would also get; may be nil
+	Rejection    *api.Problem // a refusal that a retry would also get; may be nil
 	LastErr      error        // what went wrong in the last attempt; may be nil
 	StopErr      error        // why the retries stopped, if Refusal is nil
 }
@@ -67,7 +67,7 @@ type Call struct {
 
 	// Receive gets each item's final response, which may be a failure. Senders call it concurrently for different
 	// items, with their lock held, so it must not block or call back into a sender. It must not retain the response.
-	Receive func(*Item, whole.Response)
+	Receive func(*Item, multibudget.Response)
 
 	// IsCanceled may be set before the call is stopped. It tells the breaker that the caller has not run out of time.
 	IsCanceled bool
@@ -225,7 +225,7 @@ func (c *Call) handleReturned(p *part) {
 	rest := slices.DeleteFunc(slices.Clone(p.items), func(item *Item) bool { return item.answered })
 	f := p.failure
 	f.StopErr = cmp.Or(f.StopErr, c.stopErr, c.senders.Tasks.Context().Err())
-	if f.MaybeApplied || f.Refusal != nil || f.StopErr != nil {
+	if f.MaybeApplied || f.Rejection != nil || f.StopErr != nil {
 		for _, item := range rest {
 			item.Failure = &f
 		}

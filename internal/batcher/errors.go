@@ -6,19 +6,19 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// isRefusal reports whether err says that an attempt was not applied.
-func isRefusal(err error) bool {
+// isRejection reports whether err says that an attempt was not applied.
+func isRejection(err error) bool {
 	p, ok := errors.AsType[*api.Problem](err)
 	return ok && p.Outcome == api.NotApplied
 }
 
-// isPermanentRefusal reports whether err is a refusal that the same batch would get again.
-func isPermanentRefusal(err error) bool { return isRefusal(err) && !api.AsProblem(err).Retryable }
+// isPermanentRejection reports whether err is a refusal that the same batch would get again.
+func isPermanentRejection(err error) bool { return isRejection(err) && !api.AsProblem(err).Retryable }
 
 // worseError returns the more serious of two errors in one batch. An unknown outcome beats a permanent
 // refusal, which beats a temporary one.
 func worseError(a error, b *api.Problem) error {
-	if a == nil || isRefusal(a) && (!isRefusal(b) || isPermanentRefusal(b)) {
+	if a == nil || isRejection(a) && (!isRejection(b) || isPermanentRejection(b)) {
 		return b
 	}
 	return a

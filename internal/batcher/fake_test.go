@@ -12,9 +12,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/background"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -140,8 +140,8 @@ func (r response) reply(b *wire.Batch) []byte {
 // take starts a take. The function that it returns waits for at most d, and describes the outcome.
 func (f *fakeCluster) take(key string) (outcome func(d time.Duration) string) {
 	result, cost := "", int64(len(key))
-	c := &Call{Items: []Item{{Request: whole.Request{Policy: "p", Op: wire.Op{Key: key, Cost: cost}}}}}
-	c.Receive = func(_ *Item, resp whole.Response) {
+	c := &Call{Items: []Item{{Request: multibudget.Request{Policy: "p", Op: wire.Op{Key: key, Cost: cost}}}}}
+	c.Receive = func(_ *Item, resp multibudget.Response) {
 		res := &resp[0]
 		if result = string(res.Code); res.Status == wire.StatusAllowed && res.Limits[0].Remaining == cost {
 			result = "allowed"
@@ -157,7 +157,7 @@ func (f *fakeCluster) take(key string) (outcome func(d time.Duration) string) {
 			return result
 		case failure.MaybeApplied:
 			return "unknown"
-		case failure.Refusal != nil:
+		case failure.Rejection != nil:
 			return "rejected"
 		}
 		return "not applied"

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/connerr"
-	"github.com/rlstore/rlstore/internal/whole"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -51,8 +51,8 @@ func (s *Sender) probeOnce() error {
 		b.probedPolicy = s.senders.ProbePolicy()
 	}
 	s.encode(b, wire.Session{})
-	refusal, stopErr := s.sendProbe(s.senders.Tasks.Context(), b)
-	if p.items[0].answered || refusal != nil {
+	rejection, stopErr := s.sendProbe(s.senders.Tasks.Context(), b)
+	if p.items[0].answered || rejection != nil {
 		return nil
 	}
 	if errors.Is(stopErr, errMoved) {
@@ -63,16 +63,16 @@ func (s *Sender) probeOnce() error {
 
 // newProbe returns a batch that has op n times, and no caller.
 func newProbe(op wire.Op, n int) *batch {
-	p := &part{call: &Call{Receive: func(*Item, whole.Response) {}, returned: make(chan *part, 1)}, ops: n}
+	p := &part{call: &Call{Receive: func(*Item, multibudget.Response) {}, returned: make(chan *part, 1)}, ops: n}
 	for range n {
-		p.items = append(p.items, &Item{Request: whole.Request{Op: op}})
+		p.items = append(p.items, &Item{Request: multibudget.Request{Op: op}})
 	}
 	b := &batch{isProbe: true}
 	b.add(p, n*p.items[0].Size())
 	return b
 }
 
-func (s *Sender) sendProbe(ctx context.Context, b *batch) (refusal *api.Problem, stopErr error) {
+func (s *Sender) sendProbe(ctx context.Context, b *batch) (rejection *api.Problem, stopErr error) {
 	ctx, b.cancel = context.WithTimeout(ctx, backgroundTimeout)
 	defer b.cancel()
 	return s.send(ctx, b, s.senders.RetryFor)

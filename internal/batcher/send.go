@@ -70,7 +70,7 @@ func (r *retryBounds) context() context.Context {
 //	nil, errRetriedTooLong  the retries ran out, or ctx was canceled
 //
 // In the last three cases, the batch's state says whether the items may have been applied; see [Sender.returnParts].
-func (s *Sender) send(ctx context.Context, b *batch, retryFor time.Duration) (refusal *api.Problem, stopErr error) {
+func (s *Sender) send(ctx context.Context, b *batch, retryFor time.Duration) (rejection *api.Problem, stopErr error) {
 	var retries backoff.Backoff
 	bounds := retryBounds{callers: ctx}
 	start := time.Now()
@@ -81,15 +81,15 @@ func (s *Sender) send(ctx context.Context, b *batch, retryFor time.Duration) (re
 			return nil, nil
 		case errors.Is(err, ErrStopped):
 			return nil, errResubmit
-		case isPermanentRefusal(err) && state == maybeApplied:
+		case isPermanentRejection(err) && state == maybeApplied:
 			// An earlier attempt may have been applied, so a new batch could apply the items twice.
 			return api.AsProblem(err), nil
-		case isPermanentRefusal(err) && !needsNewBatch(b, api.AsProblem(err)):
+		case isPermanentRejection(err) && !needsNewBatch(b, api.AsProblem(err)):
 			// A new batch would be rejected for the same reason.
 			return api.AsProblem(err), nil
 		case state == discarded:
 			// The calls resubmit their items immediately, so back off before returning.
-			s.prepareRetry(bounds.context(), b, &s.refusalBackoff, err)
+			s.prepareRetry(bounds.context(), b, &s.rejectionBackoff, err)
 			return nil, errResubmit
 		}
 		if tries == 0 {
@@ -162,7 +162,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	if batchErr == nil {
 		var delivered int
 		if delivered, itemErr = b.deliver(reply, earlierUnknown, fromShard && knowsBatch); delivered > 0 {
-			s.refusalBackoff = backoff.Backoff{}
+			s.rejectionBackoff = backoff.Backoff{}
 		}
 	}
 	err := cmp.Or(batchErr, itemErr)
@@ -172,10 +172,10 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 	case earlierUnknown && !replayed:
 		// The outcome stays unknown, because only the shard's saved reply can show what happened to the earlier
 		// attempt.
-	case isRefusal(batchErr) && !isPermanentRefusal(batchErr):
+	case isRejection(batchErr) && !isPermanentRejection(batchErr):
 		// Retry with the same sequence number, in case a proxy also sent the batch to another node.
 		b.state = sendable
-	case isRefusal(err):
+	case isRejection(err):
 		b.state, b.refusedByShard = discarded, fromShard
 	}
 	if err == nil {
@@ -205,12 +205,12 @@ func (s *Sender) handleError(b *batch, err error) {
 		}
 	}
 	s.lastErr = err
-	if isPermanentRefusal(err) { // it concerns only this batch, so don't report it as the cause of a later outage
+	if isPermanentRejection(err) { // it concerns only this batch, so don't report it as the cause of a later outage
 		s.lastErr = nil
 	}
 	problem, ok := errors.AsType[*api.Problem](err)
-	s.lacksLeader = ok && problem.Code == api.NoLeader && !isPermanentRefusal(err)
-	if isRefusal(err) && problem.Code == api.SessionStale {
+	s.lacksLeader = ok && problem.Code == api.NoLeader && !isPermanentRejection(err)
+	if isRejection(err) && problem.Code == api.SessionStale {
 		s.numbers.drop(b.session.ID)
 	}
 	if b.partsLeft == 0 { // no caller is waiting for a retry
@@ -227,7 +227,7 @@ func (s *Sender) handleError(b *batch, err error) {
 // Otherwise it waits briefly and then looks up the leader again, because a new one is often elected within a second.
 func (s *Sender) prepareRetry(ctx context.Context, b *batch, wait *backoff.Backoff, err error) {
 	p := api.AsProblem(err)
-	busy := isRefusal(err) && p.Retryable && p.Code != api.NotLeader && p.Code != api.NoLeader && p.Code != api.Draining
+	busy := isRejection(err) && p.Retryable && p.Code != api.NotLeader && p.Code != api.NoLeader && p.Code != api.Draining
 	var atLeast time.Duration
 	if busy {
 		atLeast = p.RetryAfter
@@ -311,7 +311,7 @@ func (s *Sender) hasMoved(b *batch) bool {
 // returnParts returns a batch's remaining parts to their calls, along with the results of [Sender.send]. Unless they
 // were permanently rejected, items that were not applied may be submitted again, so stopErr is passed on only if the
 // batch may have been applied.
-func (s *Sender) returnParts(b *batch, refusal *api.Problem, stopErr error) {
+func (s *Sender) returnParts(b *batch, rejection *api.Problem, stopErr error) {
 	s.mu.Lock()
 	parts := slices.DeleteFunc(b.parts, isPlaceholder)
 	b.parts = nil
@@ -319,7 +319,7 @@ func (s *Sender) returnParts(b *batch, refusal *api.Problem, stopErr error) {
 		stopErr = nil // nothing was applied, so the calls can submit their items again
 	}
 	for _, p := range parts {
-		p.failure.Refusal, p.failure.StopErr = refusal, stopErr
+		p.failure.Rejection, p.failure.StopErr = rejection, stopErr
 		s.noteDoubts(b, p)
 		b.detach(p)
 	}

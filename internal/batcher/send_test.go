@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/test/testutil"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -146,9 +146,9 @@ func TestAnItemFollowsItsKeyOnlyIfItWasNotApplied(t *testing.T) {
 func TestACallSendsOneBatchToEachShard(t *testing.T) {
 	withCluster(t, nil, func(t *testing.T, f *fakeCluster) {
 		f.move("b", 2)
-		c := &Call{Receive: func(*Item, whole.Response) {}}
+		c := &Call{Receive: func(*Item, multibudget.Response) {}}
 		for _, key := range []string{"a", "b", "c"} {
-			c.Items = append(c.Items, Item{Request: whole.Request{Policy: "p", Op: wire.Op{Key: key, Cost: 1}}})
+			c.Items = append(c.Items, Item{Request: multibudget.Request{Policy: "p", Op: wire.Op{Key: key, Cost: 1}}})
 		}
 		f.Start(c, time.Now())
 		testutil.Equal(t, "the call has ended", c.Wait(t.Context(), time.Hour), true)
@@ -159,9 +159,9 @@ func TestACallSendsOneBatchToEachShard(t *testing.T) {
 }
 
 // The pauses must grow, even if each refusal sends the items back to their calls.
-func TestRefusalsBackOff(t *testing.T) {
-	for _, refusal := range []response{{batch: api.NoLeader}, {items: api.NoLeader}} {
-		withCluster(t, slices.Repeat(script{refusal}, 1000), func(t *testing.T, f *fakeCluster) {
+func TestRejectionsBackOff(t *testing.T) {
+	for _, rejection := range []response{{batch: api.NoLeader}, {items: api.NoLeader}} {
+		withCluster(t, slices.Repeat(script{rejection}, 1000), func(t *testing.T, f *fakeCluster) {
 			testutil.Equal(t, "outcome", f.take("k")(time.Second), "not applied")
 			if n := len(f.sent); n > 15 {
 				t.Errorf("%d attempts in a second, want at most 15", n)

@@ -120,15 +120,15 @@ type Sender struct {
 	senders *Senders
 	shard   uint32
 
-	mu              sync.Mutex      // also guards the batches
-	queue           []*batch        // oldest first; calls may still add to the last one
-	inFlight        []*batch        // workers are sending these
-	startingWorkers int             // workers that have not taken their first batch yet
-	numbers         Numbers         // a batch is open while it has callers or doubts
-	lost            []Lost          // oldest first; see settleLost
-	refusalBackoff  backoff.Backoff // the pause before refused items are submitted again; any result resets it
-	lastErr         error           // for error reports and the breaker
-	spare           struct {        // see reclaimContext
+	mu               sync.Mutex      // also guards the batches
+	queue            []*batch        // oldest first; calls may still add to the last one
+	inFlight         []*batch        // workers are sending these
+	startingWorkers  int             // workers that have not taken their first batch yet
+	numbers          Numbers         // a batch is open while it has callers or doubts
+	lost             []Lost          // oldest first; see settleLost
+	rejectionBackoff backoff.Backoff // the pause before refused items are submitted again; any result resets it
+	lastErr          error           // for error reports and the breaker
+	spare            struct {        // see reclaimContext
 		ctx    context.Context // nil if there is none
 		cancel context.CancelFunc
 	}
@@ -192,8 +192,8 @@ func (s *Sender) work() {
 		s.schedule(false) // for the rest of the queue
 		s.mu.Unlock()
 
-		refusal, stopErr := s.send(ctx, b, retryFor)
-		s.returnParts(b, refusal, stopErr)
+		rejection, stopErr := s.send(ctx, b, retryFor)
+		s.returnParts(b, rejection, stopErr)
 
 		s.settleDoubts(b, sent)
 		// Let the callers that just received their results run first, so that their next takes get into the

@@ -42,7 +42,7 @@ long: ## test the checkers, and run the random searches at their full length wit
 # are applied.
 .PHONY: soakrace
 soakrace:
-	$(RACE_TEST) ./dashboard ./internal/test/ways ./respapi
+	$(RACE_TEST) ./dashboard ./internal/test/frontends ./respapi
 	$(RACE_TEST) -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: lint
@@ -97,7 +97,7 @@ sdk: ## lint and test the packages for Node.js and Python
 
 # Their calls must be on time, so nothing else may run.
 PROVIDER_TEST = TestWorkersShareA(Provider|Model)
-OUTAGE_TEST   = TestEveryWayInFollowsTheTableOfOutages
+OUTAGE_TEST   = TestEveryFrontEndFollowsTheTableOfOutages
 .PHONY: provider
 provider: ## let workers in three languages share a strict provider
 	$(TEST) -tags check -count 1 -run '^$(PROVIDER_TEST)$$' ./sdk

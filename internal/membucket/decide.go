@@ -84,7 +84,7 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 	now := t.now()
 	switch {
 	case set != nil && !e.follows(set):
-		return e.handOver(now)
+		return e.flushKey(now)
 	case op.Kind == wire.Take && CanDecide(op) && t.attempts.before(policy, op) == nil:
 		e.countTake()
 		if !storeDenies(op) {
@@ -106,20 +106,20 @@ func (t *Table) LeaveToStore(policy, key string, op *wire.Op, set *wire.LimitSet
 	case e == nil:
 		return Decision{Verdict: Undecided}
 	case set != nil && !e.follows(set):
-		return e.handOver(t.now())
+		return e.flushKey(t.now())
 	}
 	return e.leaveToStore(t.now(), op)
 }
 
-// HandOver tells the store what this process has spent of a key's tokens, and leaves the key to the store until it is
+// Flush tells the store what this process has spent of a key's tokens, and leaves the key to the store until it is
 // busy again. Call it if somebody else is about to refund or reset the key. The verdict is Pending or Undecided.
-func (t *Table) HandOver(policy, key string) Decision {
+func (t *Table) Flush(policy, key string) Decision {
 	return t.LeaveToStore(policy, key, &wire.Op{Kind: wire.Reset}, nil)
 }
 
-// HandOverAll calls HandOver for all keys of a policy and its anonymous part, or of all policies if the name is "". It
+// FlushAll calls Flush for all keys of a policy and its anonymous part, or of all policies if the name is "". It
 // returns the decisions that are pending. If tag isn't "", it leaves out the keys without that tag.
-func (t *Table) HandOverAll(policy, tag string) (pending []Decision) {
+func (t *Table) FlushAll(policy, tag string) (pending []Decision) {
 	policy, _ = api.CutAnonymous(policy)
 	for id, e := range t.entries.Range {
 		if name, _ := api.CutAnonymous(id.(entryID).policy); name != policy && policy != "" {
@@ -128,7 +128,7 @@ func (t *Table) HandOverAll(policy, tag string) (pending []Decision) {
 		if tag != "" && api.Tag(id.(entryID).key) != tag {
 			continue
 		}
-		if d := e.(*entry).handOver(t.now()); d.Verdict == Pending {
+		if d := e.(*entry).flushKey(t.now()); d.Verdict == Pending {
 			pending = append(pending, d)
 		}
 	}
@@ -178,7 +178,7 @@ func (d Decision) Poll() Decision {
 			d = e.awaitLease(cost)
 		}
 	default:
-		d = e.handOver(e.table.now())
+		d = e.flushKey(e.table.now())
 	}
 	d.waits = waits
 	returnsLeases := d.cost == 0 && !d.AwaitsSoftTakes()
@@ -211,7 +211,7 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 	if e := t.find(policy, op.Key); e != nil {
 		e.learn(t.now(), op, set, res)
 	} else if set != nil && t.spendsFromMemory(set) && gainsFromMemory(op, set, res) {
-		if now := t.now(); t.recent.isBusy(now, entryID{policy, op.Key}, set) {
+		if now := t.now(); t.recent.isHot(now, entryID{policy, op.Key}, set) {
 			t.add(now, policy, op.Key, newBucketState(set, res))
 		}
 	}

@@ -16,10 +16,10 @@ func localSet() *wire.LimitSet {
 	return &set
 }
 
-func TestFailureRules(t *testing.T) {
+func TestFallbacks(t *testing.T) {
 	const decidedByNobody = wire.FromStore
 	for name, c := range map[string]struct {
-		rule        wire.FailureRule
+		rule        wire.Fallback
 		enforcement wire.Enforcement
 		kind        wire.Kind
 		outage      time.Duration

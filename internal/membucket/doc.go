@@ -11,7 +11,7 @@
 //     [Table.AfterOutage].
 //  4. Call [Table.Close] to return all leases.
 //
-// The cluster decides a key's takes until the key becomes hot (busy.go).
+// The cluster decides a key's takes until the key becomes hot (hot.go).
 //
 // # Guarantees
 //
@@ -50,7 +50,7 @@
 // # Structure
 //
 //	Table                 all keys of a process (table.go); decide.go has its entry points
-//	├ recentTakes         finds the hot keys (busy.go)
+//	├ recentTakes         finds the hot keys (hot.go)
 //	├ roundTrip           measures how far away the cluster is (roundtrip.go)
 //	├ storeClock          estimates the cluster's time of day (meters.go)
 //	├ policyMeters        tracks which policies have meters, for an outage (meters.go)

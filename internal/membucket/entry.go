@@ -31,7 +31,7 @@ type entry struct {
 	fast     fastPath                      // spends from the lease or the soft bucket
 	revision atomic.Uint64                 // of state.Set
 	current  atomic.Pointer[wire.LimitSet] // the catalog's newest set that is known to say the same; see follows
-	takes    atomic.Int32                  // since countedSince; stops at about busyTakes
+	takes    atomic.Int32                  // since countedSince; stops at about hotTakes
 
 	mu           sync.Mutex
 	retired      bool
@@ -74,7 +74,7 @@ func (e *entry) take(now instant, cost int64, storeDenies bool) (d Decision) {
 				return Decision{Verdict: Pending, request: r, cost: cost, storeDenies: true}
 			}
 		}
-		return e.handOver(now)
+		return e.flushKey(now)
 	}
 	return d
 }
@@ -144,8 +144,8 @@ func highestCost(op *wire.Op) int64 {
 	return cost
 }
 
-// handOver is like retire, but locks e.mu.
-func (e *entry) handOver(now instant) Decision {
+// flushKey is like retire, but locks e.mu.
+func (e *entry) flushKey(now instant) Decision {
 	e.mu.Lock()
 	defer e.unlockAndSend()
 	return e.retire(now)
@@ -236,7 +236,7 @@ func (e *entry) runMaintenance() {
 	now := e.table.now()
 	if now.sub(e.countedSince) >= 2*reportInterval(e.state.Set) {
 		e.countedSince = now
-		if e.takes.Swap(0) < busyTakes {
+		if e.takes.Swap(0) < hotTakes {
 			e.retire(now)
 		}
 	}
@@ -245,7 +245,7 @@ func (e *entry) runMaintenance() {
 
 // countTake writes only until the key is known to be busy, so that concurrent takes don't contend for the counter.
 func (e *entry) countTake() {
-	if e.takes.Load() < busyTakes {
+	if e.takes.Load() < hotTakes {
 		e.takes.Add(1)
 	}
 }

@@ -247,7 +247,7 @@ func TestTheRequestForALeaseDoesNotOvertakeTheReturnOfTheLast(t *testing.T) {
 	table.sent[0].Finish()
 
 	takeSome := func() {
-		for range busyTakes {
+		for range hotTakes {
 			table.Before("p", takeOp(1), &set)
 		}
 	}

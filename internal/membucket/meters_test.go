@@ -190,7 +190,7 @@ func TestALongOutageIsReportedInSeveralSyncs(t *testing.T) {
 		table.at(instant(i)*minute + 1)
 		table.mustTake(t, 1)
 	}
-	table.HandOver("p", "k")
+	table.Flush("p", "k")
 	wantSyncs(t, slices.Concat(table.answer(), table.answer()), want...)
 }
 
@@ -229,7 +229,7 @@ func TestUsageSurvivesARejectedAccessToken(t *testing.T) {
 	table := newMeteredTable(wire.ModeSoft)
 	table.start()
 	table.mustTake(t, 30)
-	table.HandOver("p", "k")
+	table.Flush("p", "k")
 	r := table.sent[len(table.sent)-1]
 	r.SetResult(0, nil, &wire.Result{Status: wire.StatusError, Code: api.Unauthorized})
 	r.Finish()
@@ -237,8 +237,8 @@ func TestUsageSurvivesARejectedAccessToken(t *testing.T) {
 	wantSyncs(t, table.answer(), 30)
 }
 
-func TestFailureRulesGiveReceiptsOnlyIfThePolicyHasMeters(t *testing.T) {
-	for _, rule := range []wire.FailureRule{wire.FailOpen, wire.FailLocal} {
+func TestFallbacksGiveReceiptsOnlyIfThePolicyHasMeters(t *testing.T) {
+	for _, rule := range []wire.Fallback{wire.FailOpen, wire.FailLocal} {
 		for _, receipt := range []wire.Receipt{"", forNothing[wire.FromStore].issue(0).receipt} {
 			table := newMeteredTable(wire.ModeStrict)
 			table.set.OnUnavailable = rule

@@ -67,9 +67,9 @@ func (s *modelStore) advance(now int64) {
 }
 
 func (s *modelStore) refill(now int64) {
-	at := algorithm.Moment{Stamp: uint64(now), Wall: now}
-	s.limit.Advance(&s.level, s.at.Stamp, at, s.outstanding)
-	s.limit.Clamp(&s.level, at.Stamp, s.outstanding)
+	at := algorithm.Moment{Timestamp: uint64(now), Wall: now}
+	s.limit.Advance(&s.level, s.at.Timestamp, at, s.outstanding)
+	s.limit.Clamp(&s.level, at.Timestamp, s.outstanding)
 	s.at = at
 }
 
@@ -78,13 +78,13 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 	s.index++
 	s.advance(now)
 	res := &wire.Result{Commit: api.Commit{Index: s.index}}
-	cost, have := op.Cost, s.limit.Left(&s.level, s.at.Stamp)
+	cost, have := op.Cost, s.limit.Left(&s.level, s.at.Timestamp)
 	switch op.Kind {
 	case wire.Take:
 		res.Status = wire.StatusDenied
 		if have >= cost {
 			res.Status = wire.StatusAllowed
-			s.limit.ChargeSpent(&s.level, s.at.Stamp, cost)
+			s.limit.ChargeSpent(&s.level, s.at.Timestamp, cost)
 			cost = 0
 		}
 	case wire.Lease:
@@ -95,7 +95,7 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 			l := &modelLease{granted: granted, expires: now + op.Hold.TTLMS*1_000_000}
 			s.nextExpiry = min(s.nextExpiry, l.expires)
 			s.leases[op.Hold.ID], s.byIndex[s.index] = l, l
-			s.limit.ChargeSpent(&s.level, s.at.Stamp, granted)
+			s.limit.ChargeSpent(&s.level, s.at.Timestamp, granted)
 			s.charged += granted
 			s.outstanding += granted
 			res.Status, res.Hold = wire.StatusLeased, &wire.HoldResult{ID: op.Hold.ID, Granted: granted}
@@ -116,13 +116,13 @@ func (s *modelStore) apply(now int64, op *wire.Op) *wire.Result {
 		s.spent += op.Cost
 		s.returned += l.granted - op.Cost
 		s.limit.ReturnLeased(&s.level, l.granted-op.Cost)
-		s.limit.Clamp(&s.level, s.at.Stamp, s.outstanding)
+		s.limit.Clamp(&s.level, s.at.Timestamp, s.outstanding)
 		res.Status, res.Hold = wire.StatusSettled, &wire.HoldResult{Committed: op.Cost, Refunded: l.granted - op.Cost}
 		return res
 	case wire.Sync:
 		res.Status = wire.StatusState
 		s.synced += cost
-		s.limit.ChargeSpent(&s.level, s.at.Stamp, min(cost, op.Costs.Of(s.set.Limits[0].Name, cost)))
+		s.limit.ChargeSpent(&s.level, s.at.Timestamp, min(cost, op.Costs.Of(s.set.Limits[0].Name, cost)))
 		cost = 1
 	}
 	s.checkBalance()
@@ -137,7 +137,7 @@ func (s *modelStore) values(cost int64) wire.LimitValues {
 		retry = second / 1000 // leases have to end first
 	}
 	return wire.LimitValues{
-		Remaining:    max(0, s.limit.Left(&s.level, s.at.Stamp)),
+		Remaining:    max(0, s.limit.Left(&s.level, s.at.Timestamp)),
 		RetryAfterUS: wire.CeilMicros(retry),
 		ResetAfterUS: wire.CeilMicros(s.limit.UntilFresh(&s.level, s.at)),
 	}

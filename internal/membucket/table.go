@@ -153,7 +153,7 @@ func (t *Table) StopSpending(ctx context.Context) {
 	t.mu.Unlock()
 	for range stopAttempts {
 		for _, e := range t.entries.Range {
-			e.(*entry).handOver(t.now())
+			e.(*entry).flushKey(t.now())
 		}
 		if t.AwaitRequests(ctx); ctx.Err() != nil || !t.SpendsUsage() {
 			return

@@ -59,46 +59,46 @@ func (t *Table) addReady(set *wire.LimitSet) *entry {
 	return e
 }
 
-// makeBusy tells the table that the store has decided many takes of a key.
-func (t *testTable) makeBusy(policy, key string, set *wire.LimitSet) {
-	for range busyTakes {
+// makeHot tells the table that the store has decided many takes of a key.
+func (t *testTable) makeHot(policy, key string, set *wire.LimitSet) {
+	for range hotTakes {
 		res := wire.Result{Status: wire.StatusAllowed, Limits: []wire.LimitValues{{Remaining: 9}}}
 		t.After(policy, &wire.Op{Kind: wire.Take, Key: key, Cost: 1}, set, &res)
 	}
 }
 
-func TestBusyKeysAreFoundAmongManyQuietOnes(t *testing.T) {
-	const quietKeys, busyKeys, takesPerSecond = 100_000, 500, 30_000 // a third of them for the busy keys
+func TestHotKeysAreFoundAmongManyQuietOnes(t *testing.T) {
+	const quietKeys, hotKeys, takesPerSecond = 100_000, 500, 30_000 // a third of them for the busy keys
 	table, set := newTestTable(), softSet(10, 10)
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	res := wire.Result{Status: wire.StatusAllowed, Limits: []wire.LimitValues{{Remaining: 9}}}
 	for i := range 3 * takesPerSecond {
 		key := fmt.Sprint("quiet", rng.IntN(quietKeys))
 		if i%3 == 0 {
-			key = fmt.Sprint("busy", i/3%busyKeys)
+			key = fmt.Sprint("busy", i/3%hotKeys)
 		}
 		table.at(table.time+second/takesPerSecond).After("p", &wire.Op{Kind: wire.Take, Key: key, Cost: 1}, &set, &res)
 	}
 	found := 0
-	for i := range busyKeys {
+	for i := range hotKeys {
 		if table.find("p", fmt.Sprint("busy", i)) != nil {
 			found++
 		}
 	}
-	testutil.Between(t, "busy keys in memory", found, busyKeys*95/100, busyKeys)
+	testutil.Between(t, "busy keys in memory", found, hotKeys*95/100, hotKeys)
 	testutil.Between(t, "quiet keys in memory", table.Stats().Keys-found, 0, quietKeys/1000)
 }
 
 func TestEachPolicyKeepsAShareOfTheTable(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
 	for i := range maxKeys/2 + 1 {
-		table.makeBusy("greedy", fmt.Sprint(i), &set)
+		table.makeHot("greedy", fmt.Sprint(i), &set)
 	}
 	testutil.Equal(t, "keys", table.Stats().Keys, maxKeys/2)
 	testutil.Equal(t, "a further key", table.AfterOutage("greedy", takeOp(1), &set, Outage{}).Verdict, Undecided)
-	table.makeBusy("soft", "k", &set)
+	table.makeHot("soft", "k", &set)
 	testutil.Equal(t, "another soft policy", table.Before("soft", takeOp(1), &set).Verdict, Pending)
-	table.makeBusy("local", "k", localSet())
+	table.makeHot("local", "k", localSet())
 	testutil.Equal(t, "another local policy", table.AfterOutage("local", takeOp(10), localSet(), Outage{}).Verdict, Denied)
 	testutil.Equal(t, "full policies", fmt.Sprint(table.Stats().FullPolicies), "[greedy]")
 
@@ -110,9 +110,9 @@ func TestEachPolicyKeepsAShareOfTheTable(t *testing.T) {
 func TestAClosedTableStaysEmpty(t *testing.T) {
 	table, set := newTestTable(), softSet(10, 10)
 	set.OnUnavailable = wire.FailLocal
-	table.makeBusy("p", "k", &set)
+	table.makeHot("p", "k", &set)
 	table.Close(noWait())
-	table.makeBusy("p", "k", &set)
+	table.makeHot("p", "k", &set)
 	testutil.Equal(t, "verdict", table.AfterOutage("p", takeOp(1), &set, Outage{}).Verdict, Undecided)
 	testutil.Equal(t, "keys", table.Stats().Keys, 0)
 }
@@ -138,7 +138,7 @@ func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	} {
 		set := leasedSet(10, 10)
 		change(&set)
-		table.makeBusy("p", name, &set)
+		table.makeHot("p", name, &set)
 		testutil.Equal(t, name+": keys", table.Stats().Keys, 0)
 	}
 }

@@ -62,7 +62,7 @@ func TestAnOverrideReplacesOnlyTheLimits(t *testing.T) {
 		p.ZoneRules, err = policydoc.ZoneRules(p.TimeZone, time.Now())
 		testutil.Must(t, err)
 		got, own := policy.ResolveOverride(*p, o, 4), policy.Resolve(p)
-		for ; own != nil; got, own = got.Hot, own.Hot {
+		for ; own != nil; got, own = got.Promoted, own.Promoted {
 			want := own.LimitSet
 			want.Limits = append([]wire.Limit{got.Limits[0]}, own.Limits[1:]...)
 			want.Meters = []wire.Meter{{Name: "default", Keep: 2, Limit: 5}}

@@ -27,9 +27,9 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 	const limits = "name: a\nlimits: [{rate: 5, per: 1m}]\n"
 	type numbers struct {
 		mode              wire.Mode
-		unavailable       wire.FailureRule
+		unavailable       wire.Fallback
 		ttl, sync, atMost int64
-		hot               bool
+		promoted          bool
 	}
 	for doc, want := range map[string]numbers{
 		limits: {},
@@ -39,16 +39,16 @@ func TestResolveTurnsModesIntoNumbers(t *testing.T) {
 		limits + "mode: soft\nsync_interval: 250ms\non_unavailable: local\non_unavailable_for: 1m": {
 			mode: wire.ModeSoft, sync: 250, unavailable: wire.FailLocal, atMost: 60000,
 		},
-		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]": {hot: true},
+		limits + "mode: auto\nlease_ttl: 2s\nhot_keys: [x]": {promoted: true},
 	} {
 		s := policy.Resolve(mustParse(t, doc))
-		got := numbers{s.Mode, s.OnUnavailable, s.LeaseTTLMS, s.SyncIntervalMS, s.UnavailableForMS, s.Hot != nil}
+		got := numbers{s.Mode, s.OnUnavailable, s.LeaseTTLMS, s.SyncIntervalMS, s.UnavailableForMS, s.Promoted != nil}
 		if got != want {
 			t.Errorf("%s\ngot  %+v\nwant %+v", doc, got, want)
 		}
-		if want.hot {
-			testutil.Equal(t, "the mode of hot keys", s.Hot.Mode, wire.ModeLeased)
-			testutil.Equal(t, "their leases' TTL", s.Hot.LeaseTTLMS, 2000)
+		if want.promoted {
+			testutil.Equal(t, "the mode of hot keys", s.Promoted.Mode, wire.ModeLeased)
+			testutil.Equal(t, "their leases' TTL", s.Promoted.LeaseTTLMS, 2000)
 			testutil.Equal(t, "the listed keys", fmt.Sprint(s.HotKeys), "map[x:true]")
 		}
 	}
@@ -59,7 +59,7 @@ func TestOverridesWithConcurrencyLimitsIgnoreTheMode(t *testing.T) {
 		p := mustParse(t, "name: a\nlimits: [{rate: 5, per: 1m}]\non_unavailable: open\nmode: "+mode)
 		p.Limits = []api.Limit{{Name: "c", Algorithm: api.AlgorithmConcurrency, Max: 3}}
 		s := policy.Resolve(p)
-		if s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || s.Hot != nil {
+		if s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || s.Promoted != nil {
 			t.Errorf("%s: got %+v, want strict and closed", mode, s.LimitSet)
 		}
 		p.Limits = []api.Limit{{Name: "d", Algorithm: api.AlgorithmTokenBucket, Rate: 1, Per: minute, Burst: 1}}

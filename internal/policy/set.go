@@ -29,8 +29,8 @@ type Set struct {
 
 	// With mode auto, hot keys use the set Hot, whose mode is leased. HotKeys are the ones
 	// listed in the policy. Otherwise, both are nil.
-	Hot     *Set
-	HotKeys map[string]bool
+	Promoted *Set
+	HotKeys  map[string]bool
 
 	// RememberDenials is the policy's field. Only its own set is sure to have it. It is not encoded.
 	RememberDenials time.Duration
@@ -103,8 +103,8 @@ func resolve(p *api.Policy, inherited inheritance) *Set {
 	if p.Mode == api.ModeAuto {
 		q := *p
 		q.Mode = api.ModeLeased
-		if hot := resolve(&q, inherited); hot.Mode == wire.ModeLeased { // see resolveModes
-			s.Hot, s.HotKeys = hot, make(map[string]bool, len(p.HotKeys))
+		if promoted := resolve(&q, inherited); promoted.Mode == wire.ModeLeased { // see resolveModes
+			s.Promoted, s.HotKeys = promoted, make(map[string]bool, len(p.HotKeys))
 			for _, k := range p.HotKeys {
 				s.HotKeys[k] = true
 			}
@@ -229,7 +229,7 @@ func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	case p.Mode == api.ModeSoft:
 		set.Mode, set.SyncIntervalMS = wire.ModeSoft, millis(p.SyncInterval)
 	}
-	set.OnUnavailable = wire.FailureRule(FailureRules.number(p.OnUnavailable))
+	set.OnUnavailable = wire.Fallback(FailureRules.number(p.OnUnavailable))
 	if set.OnUnavailable != wire.FailClosed {
 		set.UnavailableForMS = millis(p.OnUnavailableFor)
 	}

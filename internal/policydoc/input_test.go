@@ -90,7 +90,7 @@ func TestAdviceForUnclearValuesWorks(t *testing.T) {
 	}
 }
 
-func TestARefusalSaysWhatToUseInstead(t *testing.T) {
+func TestARejectionSaysWhatToUseInstead(t *testing.T) {
 	const fixed, firstUse = "limits: [{algorithm: fixed_window, rate: 1, ", "limits: [{algorithm: first_use_window, rate: 1, "
 	for doc, want := range map[string]string{
 		fixed + "per: 5h}]":                                  "algorithm: first_use_window",

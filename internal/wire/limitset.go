@@ -31,14 +31,14 @@ const (
 	ModeSoft   Mode = 2 // tokens are spent from memory first, then charged
 )
 
-// FailureRule says what happens to takes while the store is unavailable.
-type FailureRule uint8
+// Fallback says what happens to takes while the store is unavailable.
+type Fallback uint8
 
-// The values of [FailureRule].
+// The values of [Fallback].
 const (
-	FailClosed FailureRule = 0 // they fail
-	FailOpen   FailureRule = 1 // they are allowed
-	FailLocal  FailureRule = 2 // a local bucket decides
+	FailClosed Fallback = 0 // they fail
+	FailOpen   Fallback = 1 // they are allowed
+	FailLocal  Fallback = 2 // a local bucket decides
 )
 
 // Source says what made a decision.
@@ -150,7 +150,7 @@ type LimitSet struct {
 	PoolLimits  int             // the last PoolLimits entries of Limits are shared by all keys
 
 	Mode          Mode
-	OnUnavailable FailureRule
+	OnUnavailable Fallback
 
 	LeaseTTLMS       int64 // only with ModeLeased
 	SyncIntervalMS   int64 // only with ModeSoft

@@ -351,7 +351,7 @@ func readLimitSet(r *codec.Reader, spare []Limit) (s LimitSet) {
 func readModes(r *codec.Reader, s *LimitSet) {
 	b := r.Byte()
 	s.Mode = Mode(b & 0x0f)
-	s.OnUnavailable = FailureRule(b >> 4)
+	s.OnUnavailable = Fallback(b >> 4)
 	if s.Mode > ModeSoft || s.OnUnavailable > FailLocal || s.Mode == ModeStrict && s.OnUnavailable == FailClosed {
 		r.Fail(fmt.Errorf("invalid mode %d with on_unavailable %d", s.Mode, s.OnUnavailable))
 	}

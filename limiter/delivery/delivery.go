@@ -49,8 +49,8 @@ type Routes interface {
 type Config struct {
 	Shards Shards
 	Routes Routes
-	// LaneSize is how many small requests a caller may have on their way to a shard, while the node has several callers.
-	LaneSize int64
+	// QueueUnits is how many small requests a caller may have on their way to a shard, while the node has several callers.
+	QueueUnits int64
 	// ProbeOp returns an operation that fails in a shard, and changes nothing.
 	ProbeOp func(shard uint32) wire.Op
 	// Settle is [batcher.Sender.Settle] for a shard.
@@ -67,8 +67,8 @@ type Config struct {
 // Sender sends parts. It is safe for concurrent use.
 type Sender struct {
 	Config
-	lanes    lanes
-	sessions sessions
+	forwardQueues forwardQueues
+	sessions      sessions
 
 	forwarded prometheus.Counter
 	retried   *prometheus.CounterVec
@@ -78,8 +78,8 @@ type Sender struct {
 func New(c Config, r prometheus.Registerer) *Sender {
 	auto := promauto.With(r)
 	return &Sender{
-		Config: c,
-		lanes:  lanes{byID: map[laneID]*lane{}, meters: map[uint32]*pace.Meter{}},
+		Config:        c,
+		forwardQueues: forwardQueues{byID: map[queueID]*forwardQueue{}, meters: map[uint32]*pace.Meter{}},
 		forwarded: auto.NewCounter(prometheus.CounterOpts{
 			Name: "rlstore_operations_forwarded_total",
 			Help: "Operations that this node forwarded to the leader of their shard.",

@@ -25,8 +25,8 @@ type Part struct {
 
 // Destination is what operations must have in common to travel together.
 type Destination struct {
-	Shard          uint32
-	HasFailureRule bool // the policies' failure rules decide if the shard can't
+	Shard       uint32
+	HasFallback bool // the policies' failure rules decide if the shard can't
 }
 
 // Add appends op with its limits. It changes op.PolicyIndex from an index in refs to an index in part.Sets.
@@ -50,7 +50,7 @@ func (part *Part) Add(op *wire.Op, set *policy.Set, refs []wire.PolicyRef) {
 // hasSoftTakes reports whether a soft bucket of this node may decide takes of the part in an outage.
 func (part *Part) hasSoftTakes() bool {
 	isSoft := func(s *policy.Set) bool { return s.Mode == wire.ModeSoft }
-	return part.HasFailureRule && slices.ContainsFunc(part.Sets, isSoft)
+	return part.HasFallback && slices.ContainsFunc(part.Sets, isSoft)
 }
 
 // Bytes returns the size of what has been added.

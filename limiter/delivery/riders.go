@@ -37,61 +37,61 @@ func (part *Part) canCombine() bool {
 
 // startOrRide returns nil if the lane lets a part start at once, and [Sender.finish] must then follow. Otherwise, the part
 // will be sent together with the others that wait, and the proposal gets its answer.
-func (s *Sender) startOrRide(ctx context.Context, ln *lane, part *Part) *Proposal {
-	s.lanes.mu.Lock()
-	defer s.lanes.mu.Unlock()
-	if ln.waiting == nil && s.tryToStart(ln) {
+func (s *Sender) startOrRide(ctx context.Context, fq *forwardQueue, part *Part) *Proposal {
+	s.forwardQueues.mu.Lock()
+	defer s.forwardQueues.mu.Unlock()
+	if fq.waiting == nil && s.tryToStart(fq) {
 		return nil
 	}
 	proposal := newProposal(part)
-	ln.waiting = append(ln.waiting, rider{proposal, ctx, part.hasSoftTakes()})
+	fq.waiting = append(fq.waiting, rider{proposal, ctx, part.hasSoftTakes()})
 	return proposal
 }
 
 // finish starts the riders that have waited for a part.
-func (s *Sender) finish(ln *lane, started time.Time, wasAnswered bool) {
+func (s *Sender) finish(fq *forwardQueue, started time.Time, wasAnswered bool) {
 	if wasAnswered {
-		s.measure(ln, started)
+		s.measure(fq, started)
 	}
-	if riders := s.nextRiders(ln, 1); riders != nil {
-		go s.drain(ln, riders)
+	if riders := s.nextRiders(fq, 1); riders != nil {
+		go s.drain(fq, riders)
 	}
 }
 
 // tryToStart counts another part as in flight, unless it has to wait. lanes.mu is held.
-func (s *Sender) tryToStart(ln *lane) bool {
-	if ln.inFlight > 0 {
-		trip := ln.meter.Trip()
-		if trip == 0 || !ln.gate.IsDue(trip, ln.inFlight, func() { s.drain(ln, s.nextRiders(ln, 0)) }) {
+func (s *Sender) tryToStart(fq *forwardQueue) bool {
+	if fq.inFlight > 0 {
+		trip := fq.meter.Trip()
+		if trip == 0 || !fq.gate.IsDue(trip, fq.inFlight, func() { s.drain(fq, s.nextRiders(fq, 0)) }) {
 			return false
 		}
 	}
-	ln.inFlight++
-	ln.gate.Start()
+	fq.inFlight++
+	fq.gate.Start()
 	return true
 }
 
 // nextRiders records that some parts have ended, and returns those that wait, if they may start now.
-func (s *Sender) nextRiders(ln *lane, ended int) (riders []rider) {
-	s.lanes.mu.Lock()
-	defer s.lanes.mu.Unlock()
-	ln.inFlight -= ended
-	if ln.waiting != nil && s.tryToStart(ln) {
-		riders, ln.waiting = ln.waiting, nil
+func (s *Sender) nextRiders(fq *forwardQueue, ended int) (riders []rider) {
+	s.forwardQueues.mu.Lock()
+	defer s.forwardQueues.mu.Unlock()
+	fq.inFlight -= ended
+	if fq.waiting != nil && s.tryToStart(fq) {
+		riders, fq.waiting = fq.waiting, nil
 	}
 	return riders
 }
 
 // drain sends riders, and then those that have arrived meanwhile, for as long as they may start.
-func (s *Sender) drain(ln *lane, riders []rider) {
-	for ; riders != nil; riders = s.nextRiders(ln, 1) {
+func (s *Sender) drain(fq *forwardQueue, riders []rider) {
+	for ; riders != nil; riders = s.nextRiders(fq, 1) {
 		var full sync.WaitGroup
 		for len(riders) > 0 {
-			part, claimed, rest := combine(ln.id, riders)
+			part, claimed, rest := combine(fq.id, riders)
 			if riders = rest; len(rest) > 0 {
-				full.Go(func() { s.sendCombined(ln, part, claimed) })
+				full.Go(func() { s.sendCombined(fq, part, claimed) })
 			} else if claimed != nil {
-				s.sendCombined(ln, part, claimed)
+				s.sendCombined(fq, part, claimed)
 			}
 		}
 		full.Wait()
@@ -99,14 +99,14 @@ func (s *Sender) drain(ln *lane, riders []rider) {
 }
 
 // measure tells the lane's meter how long the shard has needed for an answer.
-func (s *Sender) measure(ln *lane, started time.Time) {
-	s.lanes.mu.Lock()
-	defer s.lanes.mu.Unlock()
-	ln.meter.Record(time.Since(started))
+func (s *Sender) measure(fq *forwardQueue, started time.Time) {
+	s.forwardQueues.mu.Lock()
+	defer s.forwardQueues.mu.Unlock()
+	fq.meter.Record(time.Since(started))
 }
 
 // combine fills a part with the first riders. It skips those that have given up.
-func combine(id laneID, riders []rider) (part *Part, claimed, rest []rider) {
+func combine(id queueID, riders []rider) (part *Part, claimed, rest []rider) {
 	ops := make([]byte, 0, min(combinedBytes, len(riders)*(len(riders[0].batch.Ops)+8)))
 	part = &Part{
 		Destination: id.Destination, SlotMapVersion: math.MaxUint64, Batch: &wire.Batch{CallerID: id.caller, Ops: ops},
@@ -132,7 +132,7 @@ func combine(id laneID, riders []rider) (part *Part, claimed, rest []rider) {
 }
 
 // sendCombined sends a part for as long as any of its riders waits, and gives each its own results.
-func (s *Sender) sendCombined(ln *lane, part *Part, riders []rider) {
+func (s *Sender) sendCombined(fq *forwardQueue, part *Part, riders []rider) {
 	var p *api.Problem
 	defer func() {
 		if panicked := s.Recovered(recover()); panicked != nil {
@@ -157,7 +157,7 @@ func (s *Sender) sendCombined(ln *lane, part *Part, riders []rider) {
 	if p != nil {
 		return
 	}
-	s.measure(ln, started)
+	s.measure(fq, started)
 	reply, err := wire.DecodeReply(encoded)
 	for err == nil && len(riders) > 0 {
 		var own []byte

@@ -70,20 +70,20 @@ func (s *Sender) attempt(
 	tried.nextLeader = leader.Next
 
 	if opts.Origin == FromCaller && leader.Known {
-		// Wait for capacity in the caller's forwarding queue, so that no caller crowds out the others (lanes.go).
-		ln := s.enter(laneID{part.Batch.CallerID, part.Destination, leader.MemberID})
-		defer func() { s.leave(ln, reply != nil) }()
+		// Wait for capacity in the caller's forwarding queue, so that no caller crowds out the others (forward_queues.go).
+		fq := s.enter(queueID{part.Batch.CallerID, part.Destination, leader.MemberID})
+		defer func() { s.leave(fq, reply != nil) }()
 		start := time.Now()
-		turns, ok := s.awaitTurns(ctx, ln, len(part.Batch.Ops))
+		units, ok := s.acquireUnits(ctx, fq, len(part.Batch.Ops))
 		if !ok {
-			return nil, s.noTurn(ln, start, tried)
+			return nil, s.queueTimeout(fq, start, tried)
 		}
-		defer ln.turns.Release(turns)
+		defer fq.units.Release(units)
 
 		// If the queue is busy, combine the part with others (riders.go). A retry is sent alone, because another part
 		// in the combined batch may have caused the failure.
 		if !tried.failed && !opts.NoForward && part.canCombine() {
-			if rider := s.startOrRide(ctx, ln, part); rider != nil {
+			if rider := s.startOrRide(ctx, fq, part); rider != nil {
 				reply, p = rider.await(ctx, nil, part.Shard)
 				if p != nil && p.Code == api.OutcomeUnknown { // so it has been combined
 					tried.doubt = rider.doubt
@@ -91,7 +91,7 @@ func (s *Sender) attempt(
 				return reply, p
 			}
 			started := time.Now()
-			defer func() { s.finish(ln, started, reply != nil) }()
+			defer func() { s.finish(fq, started, reply != nil) }()
 		}
 	}
 

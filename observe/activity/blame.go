@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/tokenmath"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -72,7 +72,7 @@ func blameBudgets(b *wire.Batch, reply []byte) blame {
 		takes = append(takes, suspect{evidence: evidenceAgainstBudget(res)})
 	}
 	rest := takes[:b.N] // a replayed reply has no results, and blames nobody
-	for _, ops := range whole.Split(b) {
+	for _, ops := range multibudget.Split(b) {
 		request := rest[:len(ops)]
 		rest = rest[len(ops):]
 		strongest := notEnforced

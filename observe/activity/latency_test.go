@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/multibudget"
 	"github.com/rlstore/rlstore/internal/test/testutil"
-	"github.com/rlstore/rlstore/internal/whole"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -78,10 +78,10 @@ func TestPercentilesAreThoseOfAllTakesOfAllNodes(t *testing.T) {
 func TestOnlyTakesFailAndOnlyIfTheClusterIsToBlame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, n2 := threeNodes(t)
-		var w whole.Writer
+		var w multibudget.Writer
 		holds := map[wire.Kind]*wire.HoldArgs{wire.Lease: {ID: wire.RandomHoldID("k"), TTLMS: 1000}}
 		for _, kind := range []wire.Kind{wire.Take, wire.Peek, wire.Refund, wire.Lease} {
-			w.Add(&whole.Request{Op: wire.Op{Kind: kind, Key: "k", Cost: 1, Hold: holds[kind]}, Policy: "api"})
+			w.Add(&multibudget.Request{Op: wire.Op{Kind: kind, Key: "k", Cost: 1, Hold: holds[kind]}, Policy: "api"})
 		}
 		b := w.Batch
 		for _, code := range []api.Code{api.NoLeader, api.Overloaded, api.OutcomeUnknown,
@@ -108,8 +108,8 @@ func TestOnlyTakesFailAndOnlyIfTheClusterIsToBlame(t *testing.T) {
 func TestABatchThatAGoClientRepeatsFailsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, _ := threeNodes(t)
-		var w whole.Writer
-		w.Add(&whole.Request{Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}, Policy: "api"})
+		var w multibudget.Writer
+		w.Add(&multibudget.Request{Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}, Policy: "api"})
 		for _, w.Session.Seq = range []uint64{1, 2, 1, 2, 1} {
 			n1.Recorder.Failed(api.Caller{}, &w.Batch, api.NewProblem(api.NoLeader, ""))
 		}

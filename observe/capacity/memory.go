@@ -50,17 +50,17 @@ func (r *Report) checkMemory(f *Facts, s *Shard, advice func() string) {
 		return
 	}
 	r.ShortOfMemory = true
-	var holders, crowded []string
+	var assignedNodes, crowded []string
 	largest := s.largest()
 	for name, size := range s.Policies {
 		isShort, isLarge := s.policyFill(size.Bytes, limit) >= warnAt, size.Bytes >= s.BucketMemory/5
 		if size.Bytes == largest || isShort && isLarge {
-			holders = append(holders, name)
+			assignedNodes = append(assignedNodes, name)
 		} else if isShort {
 			crowded = append(crowded, describePolicy(name))
 		}
 	}
-	for _, name := range holders {
+	for _, name := range assignedNodes {
 		size, todo := s.Policies[name], advice()
 		if _, exists := f.View.LimitSet(name); !exists && name != wire.AdHocPrefix {
 			policy, _ := api.CutAnonymous(name)

@@ -14,9 +14,9 @@ func TestStatusNamesANodeThatNeedsMoreMemoryAfterARepair(t *testing.T) {
 	m := catalogfsm.New()
 	for i, cmd := range []catalogfsm.Command{
 		{Init: &catalogfsm.Init{ClusterID: "c", SlotMap: api.EvenSlotMap(2), BucketMemory: 1 << 30, Format: 5, Secret: make([]byte, 16)}},
-		{SetPlacement: &catalogfsm.SetPlacement{Placement: catalogfsm.Placement{Holders: [][]string{{"a"}, {"a", "b"}, {"c", "d"}}}}},
+		{SetPlacement: &catalogfsm.SetPlacement{Placement: catalogfsm.Placement{AssignedNodes: [][]string{{"a"}, {"a", "b"}, {"c", "d"}}}}},
 		{SetPlacement: &catalogfsm.SetPlacement{Placement: catalogfsm.Placement{
-			Version: 1, Holders: [][]string{{"a"}, {"a", "b"}, {"a", "d"}}}}},
+			Version: 1, AssignedNodes: [][]string{{"a"}, {"a", "b"}, {"a", "d"}}}}},
 	} {
 		entry, err := catalogfsm.Encode(1, cmd)
 		testutil.Must(t, err)

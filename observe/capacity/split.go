@@ -197,11 +197,11 @@ func retryMemoryWarnings(before, after *catalogfsm.View, raise string) (warnings
 	}
 	byNode := map[string]int{}
 	for id, bytes := range gets {
-		holders := []string{"every node"}
+		assignedNodes := []string{"every node"}
 		if after.IsPlaced() {
-			holders = after.Placement.Holders[id]
+			assignedNodes = after.Placement.AssignedNodes[id]
 		}
-		for _, node := range holders {
+		for _, node := range assignedNodes {
 			byNode[node] += bytes
 		}
 	}

@@ -35,7 +35,7 @@ func TestTheSummarySaysHowManyZonesCanFail(t *testing.T) {
 	}
 }
 
-func TestMovesAreNoProblemButLostHoldersAre(t *testing.T) {
+func TestMovesAreNoProblemButLostAssignedNodesAre(t *testing.T) {
 	c := placedCluster("abcabc")
 	s := &c.Shards[1]
 	s.Members, s.MovingFrom, s.MovingTo = append(s.Members, api.MemberStatus{ID: "n6"}), []string{"n3"}, []string{"n6"}

@@ -50,18 +50,18 @@ func afterMoves(c *api.Cluster, removed string) *api.Cluster {
 			after.Nodes, everyone = append(after.Nodes, n), append(everyone, n.ID)
 		}
 	}
-	var holders [][]string
+	var assignedNodes [][]string
 	for _, s := range c.Shards {
 		holdsNothing := func(id string) bool { return c.ReplicationFactor != "" && !isVoter(&s, id) }
-		holders = append(holders, slices.DeleteFunc(slices.Clone(everyone), holdsNothing))
+		assignedNodes = append(assignedNodes, slices.DeleteFunc(slices.Clone(everyone), holdsNothing))
 		plan.Slots = append(plan.Slots, SlotCount(c, s.ID))
 	}
 	if plan.Factor, _ = strconv.Atoi(c.ReplicationFactor); plan.Factor > 0 && everyone != nil {
-		holders = plan.Balance(holders)
+		assignedNodes = plan.Balance(assignedNodes)
 	}
 	for i, s := range c.Shards {
 		shard := api.ShardStatus{ID: s.ID}
-		for _, id := range holders[i] {
+		for _, id := range assignedNodes[i] {
 			m := api.MemberStatus{ID: id}
 			if j := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.ID == id }); j >= 0 {
 				m = s.Members[j] // it may be repairing or catching up

@@ -119,7 +119,7 @@ func (c *Client) post(ctx context.Context, to string, m outbox.Message, now time
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
-	return refusalOf(resp, now)
+	return rejectionOf(resp, now)
 }
 
 func isDialError(err error) bool {

@@ -180,7 +180,7 @@ func (s *Sender) try(ctx context.Context, a attempt, tk ticket, err error) {
 	a.delay = min(max(2*a.delay, minDelay), maxDelay)
 	// Without jitter, warnings that have failed together would come back together.
 	jittered := max(minDelay, a.delay-rand.N(a.delay/4))
-	a.due = time.Now().Add(refusalIn(err).retryAfter + jittered) // so that others go first after a rest
+	a.due = time.Now().Add(rejectionIn(err).retryAfter + jittered) // so that others go first after a rest
 	s.failed = append(s.failed, a)
 }
 

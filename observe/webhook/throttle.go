@@ -112,7 +112,7 @@ func (t *throttle) tryEnter(url string, l lane) (_ ticket, orWaitFor <-chan stru
 func (t *throttle) leave(tk ticket, err error, wasRefused *bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch r := refusalIn(err); {
+	switch r := rejectionIn(err); {
 	case tk.url != t.url:
 	case err == nil:
 		t.isFailing = false

@@ -109,8 +109,8 @@ func (s *schedule) isInSetup(c Cluster) bool {
 // isDue reports whether this node should save a backup now. The node that saved the newest one goes on time. The others wait
 // for their turns, within half an interval, so a shared destination gets about one backup in each.
 func (s *schedule) isDue(c Cluster) bool {
-	turn := s.cfg.Interval / time.Duration(2*c.Nodes)
-	stagger := time.Duration(c.Rank) * min(turn, maxStagger)
+	step := s.cfg.Interval / time.Duration(2*c.Nodes)
+	stagger := time.Duration(c.Rank) * min(step, maxStagger)
 	isTooSoon := c.Now.Sub(s.neededSince) < stagger || c.Now.Sub(s.changedAt) < afterChange+stagger
 	awaitsClocks := c.IsUnconfirmed && time.Since(s.startedAt) < awaitClocks
 	if s.isReadOnly || !c.HasPolicies || isTooSoon || awaitsClocks {
@@ -122,7 +122,7 @@ func (s *schedule) isDue(c Cluster) bool {
 	}
 	newest, wait := own[len(own)-1], s.cfg.Interval
 	if newest.Name != s.saved {
-		wait += time.Duration(c.Rank+1) * turn
+		wait += time.Duration(c.Rank+1) * step
 	}
 	return c.Now.Sub(newest.SavedAt) >= wait
 }

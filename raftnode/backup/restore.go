@@ -95,13 +95,13 @@ func (s *Service) Restore(ctx context.Context, r io.Reader, by *catalogfsm.Crede
 	}
 	s.progress.Store("step 4 of 4, the shards are loading the data")
 	finish.ID = id
-	s.handOver(ctx)
+	s.transferLeadership(ctx)
 	restored.RevokedTokens = s.CatalogMachine.View().TokensRevokedBy(asSaved)
 	if err := s.retryChange(ctx, catalogfsm.Command{By: by, FinishRestore: &finish}); err != nil {
 		return restored, err
 	}
 	s.Logger.Info("a snapshot is replacing all policies and buckets", "saved", time.Unix(0, saved.savedAt).UTC())
-	defer s.handOver(ctx)
+	defer s.transferLeadership(ctx)
 	if !awaitLoad(ctx, func() bool { return s.isRestored(ctx, id) }, s.hasLeaders) {
 		return restored, api.NewProblem(api.OutcomeUnknown,
 			"the policies are restored, but not all shards have replaced their buckets yet; "+
@@ -164,8 +164,8 @@ func (s *Service) isRestored(ctx context.Context, id uint64) bool {
 	return err == nil && !slices.ContainsFunc(scan.Shards, func(s reads.ShardSummary) bool { return s.LastRestoreID < id })
 }
 
-// handOver makes all nodes report and give up what they hold in memory.
-func (s *Service) handOver(ctx context.Context) {
+// transferLeadership makes all nodes report and give up what they hold in memory.
+func (s *Service) transferLeadership(ctx context.Context) {
 	if s.CollectSpent != nil {
 		s.CollectSpent(ctx)
 	}

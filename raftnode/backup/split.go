@@ -39,7 +39,7 @@ func check(file io.Reader, clusterID string) (contents, error) {
 // Time passes here and not in the state machines, so that it does so in clusters of every format.
 func (c *contents) split(file io.Reader, routes *[api.Slots]uint32, now func() int64,
 	send func(group uint32, chunk []byte) error) error {
-	from, began := stampTime(c.catalog, c.savedAt), now()
+	from, began := timestampTime(c.catalog, c.savedAt), now()
 	changes := c.catalog.PassTime(from, began)
 	_, err := read(file, func(shard *fsm.Machine) error {
 		if err := shard.PassTime(changes, began); err != nil {
@@ -63,21 +63,21 @@ func (c *contents) split(file io.Reader, routes *[api.Slots]uint32, now func() i
 	return nil
 }
 
-// stampTime returns the time of day of the stamp of a backup's catalog. savedAt is when the backup was saved.
+// timestampTime returns the time of day of the stamp of a backup's catalog. savedAt is when the backup was saved.
 //
 // Usually, they are the same. But before format 4, a backup without tokens had the stamp of the last entry, which is up to
 // [catalogfsm.TickEvery] older. The last edit tells by how much, because it has both kinds of time.
-func stampTime(m *catalogfsm.Machine, savedAt int64) int64 {
+func timestampTime(m *catalogfsm.Machine, savedAt int64) int64 {
 	v, lag, newest := m.View(), time.Duration(0), uint64(0)
 	if formats.TimelyRestores.In(v.Format) || len(v.Tokens(0)) > 0 {
 		return savedAt
 	}
-	stamp, _ := m.Last()
+	timestamp, _ := m.Last()
 	for _, p := range v.Policies() {
 		for _, r := range p.Revisions() {
 			if at, err := time.Parse(time.RFC3339, r.At); err == nil && r.Revision > newest {
 				at = at.Add(time.Second) // it was rounded down
-				lag, newest = time.Duration(savedAt-at.UnixNano())-time.Duration(stamp-r.TimeNS), r.Revision
+				lag, newest = time.Duration(savedAt-at.UnixNano())-time.Duration(timestamp-r.TimeNS), r.Revision
 			}
 		}
 	}

@@ -19,7 +19,7 @@ func TestTheTimeOfAnOldBackupCountsFromItsLastEntry(t *testing.T) {
 	_, err = catalog.Apply(1, entry)
 	testutil.Must(t, err)
 	for saved, want := range map[time.Duration]time.Duration{0: 0, 40 * time.Second: time.Second, time.Hour: 59 * time.Minute} {
-		got := time.Unix(0, stampTime(catalog, edited.Add(saved).UnixNano())).Sub(edited)
+		got := time.Unix(0, timestampTime(catalog, edited.Add(saved).UnixNano())).Sub(edited)
 		testutil.Equal(t, "the stamp of a backup after "+saved.String(), got, want)
 	}
 }

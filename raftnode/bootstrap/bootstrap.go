@@ -53,12 +53,12 @@ func LoadOrCreate(data disk.Disk, cfg Config) (*disk.NodeFile, error) {
 	}
 	state, name := file.Get(), cfg.Name
 	switch {
-	case state.MemberID != "" && name != "" && state.MemberID.Name() != name:
+	case state.MemberID != "" && name != "" && state.MemberID.NodeID() != name:
 		return nil, fmt.Errorf("data directory %s belongs to node %s, but --node-id is %s; "+
 			"use --node-id %[2]s or an empty directory",
-			cfg.DataDir, state.MemberID.Name(), name)
+			cfg.DataDir, state.MemberID.NodeID(), name)
 	case state.Removed:
-		return nil, fmt.Errorf("node %s was removed from its cluster; %s", state.MemberID.Name(), member.ReuseHint)
+		return nil, fmt.Errorf("node %s was removed from its cluster; %s", state.MemberID.NodeID(), member.ReuseHint)
 	case state.ClusterID == "" && cfg.Expect == 0 && len(cfg.Join) == 0:
 		return nil, errors.New("this node is not in a cluster yet; to join one, use --join; " +
 			"to start an N-node cluster, use --bootstrap-expect N, plus --join if N is more than 1")
@@ -90,7 +90,7 @@ func New(cfg Config, nodeFile *disk.NodeFile, port *mesh.Port, tracker *peers.Tr
 func (b *Bootstrap) Handlers() mesh.Handlers {
 	accept := func(_ context.Context, p member.Plan) (any, error) {
 		if doubt := b.Doubt(); doubt != "" { // it is new, or the coordinator's version ignores it
-			return nil, api.NewProblem(api.NoLeader, "%v", doubtError(b.cfg.Self.ID.Name(), doubt))
+			return nil, api.NewProblem(api.NoLeader, "%v", doubtError(b.cfg.Self.ID.NodeID(), doubt))
 		}
 		return nil, b.acceptPlan(&p)
 	}
@@ -140,11 +140,11 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 		Member: b.cfg.Self, NewestFormat: header.Newest,
 		BootstrapExpect: b.cfg.Expect, Shards: b.cfg.Shards, Memory: b.cfg.Memory,
 	}
-	nodes := map[string]peers.Status{self.ID.Name(): self}
+	nodes := map[string]peers.Status{self.ID.NodeID(): self}
 	var inCluster []peers.Status
 	for _, s := range answers {
-		name := s.ID.Name()
-		if name == self.ID.Name() && s.Raft != self.Raft {
+		name := s.ID.NodeID()
+		if name == self.ID.NodeID() && s.Raft != self.Raft {
 			if s.ClusterID != "" {
 				return &fatalError{fmt.Errorf("the node at %s has the same id as this one, %s, and is in a cluster. "+
 					"To add this node to that cluster, start it with another --node-id and an empty data directory. "+
@@ -173,7 +173,7 @@ func (b *Bootstrap) joinOrStart(ctx context.Context) error {
 		return fmt.Errorf("--bootstrap-expect is 1, but --join lists other nodes, which may be in a cluster%s",
 			b.missingNodesHint(failures))
 	case doubt != "":
-		return doubtError(self.ID.Name(), doubt)
+		return doubtError(self.ID.NodeID(), doubt)
 	}
 	return b.startIfCoordinator(ctx, nodes)
 }

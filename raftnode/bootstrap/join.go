@@ -46,9 +46,9 @@ func (b *Bootstrap) join(ctx context.Context, nodes []peers.Status) error {
 		return fmt.Errorf("join the cluster of %s: %w", first.Raft, err)
 	}
 	for _, m := range cluster.Members {
-		if m.Raft == b.cfg.Self.Raft && m.ID.Name() != b.cfg.Self.ID.Name() {
+		if m.Raft == b.cfg.Self.Raft && m.ID.NodeID() != b.cfg.Self.ID.NodeID() {
 			return fmt.Errorf("can't join the cluster: %s is the raft address of its member %s; "+
-				"remove that node first, or use another --raft-advertise", m.Raft, m.ID.Name())
+				"remove that node first, or use another --raft-advertise", m.Raft, m.ID.NodeID())
 		}
 	}
 	b.peers.Track(cluster.Members)

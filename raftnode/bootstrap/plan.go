@@ -74,7 +74,7 @@ func (b *Bootstrap) coordinate(ctx context.Context, p *member.Plan) error {
 		err := rpc.Call(ctx, b.port, m, rpc.MethodAcceptPlan, p, nil)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("start the cluster with node %s: %w", m.ID.Name(), err)
+			return fmt.Errorf("start the cluster with node %s: %w", m.ID.NodeID(), err)
 		}
 	}
 	return b.enterPlannedCluster(p)
@@ -87,18 +87,18 @@ func (b *Bootstrap) acceptPlan(p *member.Plan) error {
 	}
 	if !p.Has(b.cfg.Self.ID) {
 		return api.NewProblem(api.InvalidRequest,
-			"node %s is not in the plan for the new cluster", b.cfg.Self.ID.Name())
+			"node %s is not in the plan for the new cluster", b.cfg.Self.ID.NodeID())
 	}
 	return b.nodeFile.Update(func(state *disk.NodeState) error {
 		switch {
 		case state.ClusterID != "":
 			return api.NewProblem(api.InvalidRequest,
 				"node %s is already in a cluster; to use it in a new one, start it with an empty data directory",
-				b.cfg.Self.ID.Name())
+				b.cfg.Self.ID.NodeID())
 		case state.Plan != nil && state.Plan.ClusterID != p.ClusterID:
 			return api.NewProblem(api.InvalidRequest,
 				"node %s has agreed to start another cluster; "+
-					"if that one will never start, empty the node's data directory", b.cfg.Self.ID.Name())
+					"if that one will never start, empty the node's data directory", b.cfg.Self.ID.NodeID())
 		}
 		state.Plan = p
 		return nil

@@ -46,31 +46,31 @@ func (t *Timekeeper) RecordArrival() {
 
 // RecordAge notes what a member has said: its cluster time was age ahead of a stamp. heardAt is the steady clock's
 // reading when that message arrived. It corrects the arrival of a stamp that this node got late, or before a restart.
-func (t *Timekeeper) RecordAge(stamp, age uint64, heardAt int64) {
+func (t *Timekeeper) RecordAge(timestamp, age uint64, heardAt int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if at := heardAt - int64(age); stamp > t.dated || stamp == t.dated && at < t.datedAt {
-		t.dated, t.datedAt = stamp, at
+	if at := heardAt - int64(age); timestamp > t.dated || timestamp == t.dated && at < t.datedAt {
+		t.dated, t.datedAt = timestamp, at
 	}
 }
 
 // arrivalOf returns the earliest reading of steady at which the last stamp is known to have existed.
-func (t *Timekeeper) arrivalOf(lastStamp uint64) int64 {
-	if lastStamp != 0 && lastStamp == t.dated {
+func (t *Timekeeper) arrivalOf(lastTimestamp uint64) int64 {
+	if lastTimestamp != 0 && lastTimestamp == t.dated {
 		return min(t.arrivedAt, t.datedAt)
 	}
 	return t.arrivedAt
 }
 
-// BecomeLeader starts cluster time on a new leader, after its Barrier. lastStamp is the last stamp
+// BecomeLeader starts cluster time on a new leader, after its Barrier. lastTimestamp is the last stamp
 // that the state machine has applied.
 //
 // [Timekeeper.Now] may then return less than in an earlier term of this node, if the last
 // stamps of that term were lost. So an entry must be proposed in the term of its stamp.
-func (t *Timekeeper) BecomeLeader(lastStamp uint64) {
+func (t *Timekeeper) BecomeLeader(lastTimestamp uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.base, t.baseAt = lastStamp, t.arrivalOf(lastStamp)
+	t.base, t.baseAt = lastTimestamp, t.arrivalOf(lastTimestamp)
 }
 
 // Now returns the cluster time in nanoseconds. Only a leader may call it, after
@@ -81,11 +81,11 @@ func (t *Timekeeper) Now() uint64 {
 	return t.base + uint64(t.steady.Now()-t.baseAt)
 }
 
-// Estimate returns the approximate cluster time, on any node. lastStamp is the last stamp that the
+// Estimate returns the approximate cluster time, on any node. lastTimestamp is the last stamp that the
 // state machine has applied. The result is briefly too low when a newer stamp has
 // arrived but is not applied yet. After a restart, it is too low until the next stamp or [Timekeeper.RecordAge].
-func (t *Timekeeper) Estimate(lastStamp uint64) uint64 {
+func (t *Timekeeper) Estimate(lastTimestamp uint64) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return lastStamp + uint64(t.steady.Now()-t.arrivalOf(lastStamp))
+	return lastTimestamp + uint64(t.steady.Now()-t.arrivalOf(lastTimestamp))
 }

@@ -47,10 +47,10 @@ func TestANewLeaderContinuesTheTime(t *testing.T) {
 
 // simNode is a node whose clock jumps, and whose process is sometimes paused.
 type simNode struct {
-	clock  fakeClock
-	time   *Timekeeper
-	paused bool // nobody reads its clock
-	stamps int  // how many of the log's stamps it has
+	clock      fakeClock
+	time       *Timekeeper
+	paused     bool // nobody reads its clock
+	timestamps int  // how many of the log's stamps it has
 }
 
 func (n *simNode) restart() { n.time = NewTimekeeper(NewSteadyClock(n.clock.read)) }
@@ -77,10 +77,10 @@ func TestClusterTimeIsNeverFasterThanRealTimeAndNeverGoesBack(t *testing.T) {
 	for _, n := range nodes {
 		n.restart()
 	}
-	type entry struct{ stamp, realTime time.Duration }
+	type entry struct{ timestamp, realTime time.Duration }
 	log, now, leader := []entry{{}}, time.Duration(0), nodes[0]
 	leader.time.BecomeLeader(0)
-	leader.stamps = 1
+	leader.timestamps = 1
 	for range 100_000 {
 		switch n := nodes[rng.IntN(len(nodes))]; {
 		case rng.IntN(2) == 0:
@@ -94,25 +94,25 @@ func TestClusterTimeIsNeverFasterThanRealTimeAndNeverGoesBack(t *testing.T) {
 		case n.paused:
 		case n == leader:
 			last, next := log[len(log)-1], entry{time.Duration(n.time.Now()), now}
-			if grown := next.stamp - last.stamp; grown < 0 || grown > now-last.realTime {
+			if grown := next.timestamp - last.timestamp; grown < 0 || grown > now-last.realTime {
 				t.Fatalf("cluster time grew by %v in %v", grown, now-last.realTime)
 			}
-			log, n.stamps = append(log, next), len(log)+1
+			log, n.timestamps = append(log, next), len(log)+1
 			n.time.RecordArrival()
 		case rng.IntN(10) == 0:
 			n.restart()
 		case rng.IntN(10) == 0 && !leader.paused:
-			last := uint64(log[len(log)-1].stamp)
+			last := uint64(log[len(log)-1].timestamp)
 			n.time.RecordAge(last, leader.time.Now()-last, n.time.steady.Now())
-		case n.stamps < len(log) && rng.IntN(2) == 0:
-			n.stamps += 1 + rng.IntN(len(log)-n.stamps)
+		case n.timestamps < len(log) && rng.IntN(2) == 0:
+			n.timestamps += 1 + rng.IntN(len(log)-n.timestamps)
 			n.time.RecordArrival()
-		case n.stamps > 0 && rng.IntN(4) == 0: // it is elected, and the entries that it lacks were not committed
-			log, leader = log[:n.stamps], n
+		case n.timestamps > 0 && rng.IntN(4) == 0: // it is elected, and the entries that it lacks were not committed
+			log, leader = log[:n.timestamps], n
 			for _, other := range nodes {
-				other.stamps = min(other.stamps, len(log))
+				other.timestamps = min(other.timestamps, len(log))
 			}
-			n.time.BecomeLeader(uint64(log[len(log)-1].stamp))
+			n.time.BecomeLeader(uint64(log[len(log)-1].timestamp))
 		}
 	}
 }

@@ -17,24 +17,24 @@ const (
 // fairQueue holds one shard's proposals. Callers take turns, so that each can write the same number
 // of bytes to the log. Each caller's proposals stay in order.
 type fairQueue struct {
-	waiting  []queued       // sorted by turn
-	turn     int            // the turn of the last proposal popped
-	lastTurn map[uint64]int // by caller: the turn of its newest proposal
-	bytes    int            // total size of the queued operations
-	ops      int            // their number
-	memory   fair.Share
+	waiting      []queued       // sorted by turn
+	position     int            // the turn of the last proposal popped
+	lastPosition map[uint64]int // by caller: the turn of its newest proposal
+	bytes        int            // total size of the queued operations
+	ops          int            // their number
+	memory       fair.Share
 }
 
 // queued is a proposal in the queue. Its turn is a virtual finish time: its size, plus the turn of the
 // caller's previous proposal or, if there is none, the queue's current turn.
 type queued struct {
 	Proposal
-	size int // counts against its caller
-	turn int
+	size     int // counts against its caller
+	position int
 }
 
 func newQueue() fairQueue {
-	return fairQueue{lastTurn: map[uint64]int{}, memory: fair.Share{Total: maxQueueBytes}}
+	return fairQueue{lastPosition: map[uint64]int{}, memory: fair.Share{Total: maxQueueBytes}}
 }
 
 // push adds p. It returns false if the caller already uses as much of the queue as is still free.
@@ -49,10 +49,10 @@ func (q *fairQueue) push(p Proposal) bool {
 	}
 	q.bytes += len(b.Ops)
 	q.ops += b.N
-	turn := max(q.turn, q.lastTurn[b.CallerID]) + size
-	q.lastTurn[b.CallerID] = turn
-	i, _ := slices.BinarySearchFunc(q.waiting, turn+1, func(w queued, turn int) int { return w.turn - turn })
-	q.waiting = slices.Insert(q.waiting, i, queued{p, size, turn})
+	position := max(q.position, q.lastPosition[b.CallerID]) + size
+	q.lastPosition[b.CallerID] = position
+	i, _ := slices.BinarySearchFunc(q.waiting, position+1, func(w queued, position int) int { return w.position - position })
+	q.waiting = slices.Insert(q.waiting, i, queued{p, size, position})
 	return true
 }
 
@@ -62,11 +62,11 @@ func (q *fairQueue) pop() {
 	q.waiting[0] = queued{}
 	q.waiting = q.waiting[1:]
 	b := first.Batch()
-	q.turn = first.turn
+	q.position = first.position
 	q.bytes -= len(b.Ops)
 	q.ops -= b.N
 	q.memory.Add(b.CallerID, -first.size)
-	if q.lastTurn[b.CallerID] == first.turn {
-		delete(q.lastTurn, b.CallerID)
+	if q.lastPosition[b.CallerID] == first.position {
+		delete(q.lastPosition, b.CallerID)
 	}
 }

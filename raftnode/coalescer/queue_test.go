@@ -49,9 +49,9 @@ func TestCallersTakeTurns(t *testing.T) {
 	for len(q.waiting) > 0 {
 		q.pop()
 	}
-	if q.bytes != 0 || q.memory.Used() != 0 || len(q.lastTurn) != 0 {
+	if q.bytes != 0 || q.memory.Used() != 0 || len(q.lastPosition) != 0 {
 		t.Errorf("an empty queue has %d bytes, uses %d, and knows %d callers",
-			q.bytes, q.memory.Used(), len(q.lastTurn))
+			q.bytes, q.memory.Used(), len(q.lastPosition))
 	}
 }
 

@@ -12,24 +12,24 @@ import (
 
 // restartAndKill opens the log of shard 1 in dir, appends an entry without a sync, and leaves the files as a killed
 // process would. It returns whether the log was unsure, and how many entries it had.
-func restartAndKill(t *testing.T, dir string) (unsure bool, entries uint64) {
+func restartAndKill(t *testing.T, dir string) (mayHaveLostLog bool, entries uint64) {
 	t.Helper()
 	d, err := Open(dir)
 	testutil.Must(t, err)
 	log, err := d.OpenLog(1, true)
 	testutil.Must(t, err)
 	l := log.(*groupLog)
-	unsure = l.Unsure()
+	mayHaveLostLog = l.MayHaveLostLog()
 	entries, err = l.LastIndex()
 	testutil.Must(t, errors.Join(err, l.DeferSyncs(), l.MarkCaughtUp(), l.StoreLogs(commands(entries+1, 1, 8)),
 		l.wal.Close(), l.voteStore.Close(), d.Close()))
-	return unsure, entries
+	return mayHaveLostLog, entries
 }
 
-func wantUnsure(t *testing.T, after, dir string, want bool) {
+func wantPossibleLogLoss(t *testing.T, after, dir string, want bool) {
 	t.Helper()
-	unsure, _ := restartAndKill(t, dir)
-	testutil.Equal(t, "unsure after "+after, unsure, want)
+	mayHaveLostLog, _ := restartAndKill(t, dir)
+	testutil.Equal(t, "unsure after "+after, mayHaveLostLog, want)
 }
 
 func mustRun(t *testing.T, dir, script string) {
@@ -41,7 +41,7 @@ func mustRun(t *testing.T, dir, script string) {
 	}
 }
 
-func TestALogIsUnsureIfACopyOfItWasPutBack(t *testing.T) {
+func TestLogLossIsPossibleIfACopyOfItWasPutBack(t *testing.T) {
 	for name, putBack := range map[string]string{
 		"a new directory":    "rm -r data; cp -a copy data",
 		"the same files":     "cp -r copy/. data",
@@ -54,7 +54,7 @@ func TestALogIsUnsureIfACopyOfItWasPutBack(t *testing.T) {
 		}
 		restartAndKill(t, data)
 		mustRun(t, root, "cp -a data copy")
-		wantUnsure(t, "a kill", data, false)
+		wantPossibleLogLoss(t, "a kill", data, false)
 		anchor, err := os.Stat(filepath.Join(data, "groups/001/wal", anchorFile))
 		testutil.Must(t, err)
 		testutil.Eventually(t, "the file system's coarse clock has advanced", func() bool {
@@ -63,7 +63,7 @@ func TestALogIsUnsureIfACopyOfItWasPutBack(t *testing.T) {
 			return err == nil && now.ModTime().After(anchor.ModTime())
 		})
 		mustRun(t, root, putBack)
-		wantUnsure(t, name, data, true)
-		wantUnsure(t, "the next kill", data, false)
+		wantPossibleLogLoss(t, name, data, true)
+		wantPossibleLogLoss(t, "the next kill", data, false)
 	}
 }

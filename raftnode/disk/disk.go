@@ -53,9 +53,9 @@ type Entries interface {
 	DeferSyncs() error
 	// Sync returns when all earlier writes are on disk.
 	Sync() error
-	// Unsure reports whether the log may have lost entries at its end, because the kernel or the volume went away
+	// MayHaveLostLog reports whether the log may have lost entries at its end, because the kernel or the volume went away
 	// while syncs were deferred. That stays so, also after a restart, until MarkCaughtUp.
-	Unsure() bool
+	MayHaveLostLog() bool
 	MarkCaughtUp() error
 	Close() error
 }

@@ -38,7 +38,7 @@ func (f *fakeLog) DeleteRange(a, b uint64) error {
 
 func (f *fakeLog) DeferSyncs() error              { return nil }
 func (f *fakeLog) Sync() error                    { return f.sync() }
-func (f *fakeLog) Unsure() bool                   { return false }
+func (f *fakeLog) MayHaveLostLog() bool           { return false }
 func (f *fakeLog) MarkCaughtUp() error            { return nil }
 func (f *fakeLog) Close() error                   { return nil }
 func (f *fakeLog) Set([]byte, []byte) error       { return f.write() }

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-func TestALogIsUnsureAfterItsVolumeWasMountedAgain(t *testing.T) {
+func TestLogLossIsPossibleAfterItsVolumeWasMountedAgain(t *testing.T) {
 	t.Run("ext4", func(t *testing.T) {
 		root := privateMounts(t)
 		const mount = "mount -o loop,commit=600 image volume"
@@ -27,7 +27,7 @@ func TestALogIsUnsureAfterItsVolumeWasMountedAgain(t *testing.T) {
 		restartAndKill(t, data)
 		if _, err := os.Stat("/sys/fs/ext4"); err == nil {
 			mustRun(t, root, "mount --bind volume container")
-			wantUnsure(t, "a restart in a new container", filepath.Join(root, "container/data"), false)
+			wantPossibleLogLoss(t, "a restart in a new container", filepath.Join(root, "container/data"), false)
 			mustRun(t, root, "umount container")
 		}
 		// The image has only what has reached the device, like a volume that is detached by force.
@@ -35,9 +35,9 @@ func TestALogIsUnsureAfterItsVolumeWasMountedAgain(t *testing.T) {
 		mustRun(t, root, "fsfreeze -f volume; cp image detached; fsfreeze -u volume")
 		restartAndKill(t, data)
 		mustRun(t, root, "umount volume; mv detached image; "+mount)
-		unsure, entries := restartAndKill(t, data)
+		mayHaveLostLog, entries := restartAndKill(t, data)
 		testutil.Equal(t, "the entries that are left", entries, before+1)
-		testutil.Equal(t, "unsure after the loss", unsure, true)
+		testutil.Equal(t, "unsure after the loss", mayHaveLostLog, true)
 	})
 	t.Run("tmpfs", func(t *testing.T) {
 		root := privateMounts(t)
@@ -47,9 +47,9 @@ func TestALogIsUnsureAfterItsVolumeWasMountedAgain(t *testing.T) {
 		}
 		restartAndKill(t, data)
 		mustRun(t, root, "cp -a volume/data copy")
-		wantUnsure(t, "a kill", data, false)
+		wantPossibleLogLoss(t, "a kill", data, false)
 		mustRun(t, root, "umount volume; mount -t tmpfs none volume; cp -a copy volume/data")
-		wantUnsure(t, "a new mount", data, true)
+		wantPossibleLogLoss(t, "a new mount", data, true)
 	})
 }
 

@@ -26,7 +26,7 @@ func TestACleanStopPutsADeferredLogOnDisk(t *testing.T) {
 		m.cutPower(rng)
 		w = m.open(t)
 		wantLastIndex(t, w, 2)
-		testutil.Equal(t, "it is unsure", w.Unsure(), false)
+		testutil.Equal(t, "it is unsure", w.MayHaveLostLog(), false)
 	}
 }
 

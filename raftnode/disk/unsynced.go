@@ -42,7 +42,7 @@ func (w *WAL) updateMark(deferred bool) error {
 func (w *WAL) DeferSyncs() error {
 	w.syncing.Lock()
 	defer w.syncing.Unlock()
-	if !w.Unsure() {
+	if !w.MayHaveLostLog() {
 		if err := w.updateMark(true); err != nil {
 			return err
 		}
@@ -73,8 +73,8 @@ func (w *WAL) spoilMark() {
 	}
 }
 
-// Unsure implements [Entries].
-func (w *WAL) Unsure() bool { return w.unsure.Load() }
+// MayHaveLostLog implements [Entries].
+func (w *WAL) MayHaveLostLog() bool { return w.mayHaveLostLog.Load() }
 
 // MarkCaughtUp implements [Entries].
 func (w *WAL) MarkCaughtUp() error {
@@ -83,7 +83,7 @@ func (w *WAL) MarkCaughtUp() error {
 	if err := w.updateMark(w.files.on.Load()); err != nil {
 		return err
 	}
-	w.unsure.Store(false)
+	w.mayHaveLostLog.Store(false)
 	return nil
 }
 
@@ -94,7 +94,7 @@ func (w *WAL) Close() error {
 	}
 	w.syncing.Lock()
 	defer w.syncing.Unlock()
-	if !w.files.on.Swap(false) || w.Unsure() {
+	if !w.files.on.Swap(false) || w.MayHaveLostLog() {
 		return nil
 	}
 	return w.updateMark(false)

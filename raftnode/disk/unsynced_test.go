@@ -94,8 +94,8 @@ func TestALogLosesOnlyItsUnsyncedEndAndOnlyWithThePower(t *testing.T) {
 				t.Fatalf("round %d, power cut %v: entry %d is missing or wrong; %d were synced", round, cut, i, synced)
 			}
 		}
-		if w.Unsure() != cut {
-			t.Fatalf("round %d: power cut %v, but unsure %v", round, cut, w.Unsure())
+		if w.MayHaveLostLog() != cut {
+			t.Fatalf("round %d: power cut %v, but unsure %v", round, cut, w.MayHaveLostLog())
 		}
 		last, _ := w.LastIndex()
 		if last < stored {
@@ -112,35 +112,35 @@ func TestALogLosesOnlyItsUnsyncedEndAndOnlyWithThePower(t *testing.T) {
 	}
 }
 
-func TestALogStaysUnsureUntilItHasCaughtUp(t *testing.T) {
+func TestLogLossStaysPossibleUntilTheLogHasCaughtUp(t *testing.T) {
 	rng, m := newRand(t), &machine{}
 	testutil.Must(t, m.start(t).Close())
 	m.cutPower(rng)
 	w := m.open(t)
-	if w.Unsure() {
+	if w.MayHaveLostLog() {
 		t.Fatal("it is unsure after a clean stop")
 	}
 	testutil.Must(t, w.DeferSyncs())
 	m.cutPower(rng)
 	for range 2 {
-		if w = m.open(t); !w.Unsure() {
+		if w = m.open(t); !w.MayHaveLostLog() {
 			t.Fatal("a restart made it sure")
 		}
 		testutil.Must(t, errors.Join(w.DeferSyncs(), w.Close()))
 	}
 	w = m.open(t)
 	testutil.Must(t, errors.Join(w.MarkCaughtUp(), w.Close()))
-	if m.open(t).Unsure() {
+	if m.open(t).MayHaveLostLog() {
 		t.Fatal("it is unsure after it has caught up")
 	}
 }
 
-func TestAFailedSyncMakesTheNextStartUnsure(t *testing.T) {
+func TestAFailedSyncMeansPossibleLogLossAtTheNextStart(t *testing.T) {
 	m := &machine{}
 	w := m.start(t)
 	testutil.Must(t, errors.Join(w.StoreLogs(commands(1, 1, 8)), w.StoreLogs(commands(2, 1, 8))))
 	m.fs.FailSyncs(true)
-	if w.Close() == nil || !m.open(t).Unsure() {
+	if w.Close() == nil || !m.open(t).MayHaveLostLog() {
 		t.Error("the failure was forgotten")
 	}
 }
@@ -148,13 +148,13 @@ func TestAFailedSyncMakesTheNextStartUnsure(t *testing.T) {
 func TestWithoutABootIDEveryKillCountsAsAPowerCut(t *testing.T) {
 	m := &machine{}
 	testutil.Must(t, CreateWAL(m.config()))
-	for _, wantUnsure := range []bool{false, true} {
+	for _, wantPossibleLogLoss := range []bool{false, true} {
 		c := m.config()
 		c.BootID = ""
 		w, err := OpenWAL(c)
 		testutil.Must(t, errors.Join(err, w.DeferSyncs()))
-		if w.Unsure() != wantUnsure {
-			t.Errorf("unsure is %v", w.Unsure())
+		if w.MayHaveLostLog() != wantPossibleLogLoss {
+			t.Errorf("unsure is %v", w.MayHaveLostLog())
 		}
 		m.fs.Kill()
 		_ = w.Close()

@@ -24,10 +24,10 @@ const segmentSize = 4 << 20
 // WAL holds the entries of one group in raft-wal. It adds a checksum to each entry, because raft-wal doesn't
 // verify its own checksums on reads.
 type WAL struct {
-	wal    *wal.WAL
-	files  *deferredFiles
-	boot   string // see markFile
-	unsure atomic.Bool
+	wal            *wal.WAL
+	files          *deferredFiles
+	boot           string // see markFile
+	mayHaveLostLog atomic.Bool
 
 	syncing sync.Mutex // held during a sync, and while the mark changes
 	syncErr error      // of the first sync that failed
@@ -56,10 +56,10 @@ func OpenWAL(c WALConfig) (_ *WAL, err error) {
 	if err != nil {
 		return nil, err
 	}
-	unsure := marked && (c.BootID == "" || writtenIn != c.BootID)
-	list := segmentList{files: c.FS, dir: c.Dir, fileSize: c.SegmentSize, unsynced: marked, holes: unsure}
+	mayHaveLostLog := marked && (c.BootID == "" || writtenIn != c.BootID)
+	list := segmentList{files: c.FS, dir: c.Dir, fileSize: c.SegmentSize, unsynced: marked, holes: mayHaveLostLog}
 	w := &WAL{files: &deferredFiles{FS: c.FS, segmentList: list}, boot: cmp.Or(c.BootID, noBoot)}
-	w.unsure.Store(unsure)
+	w.mayHaveLostLog.Store(mayHaveLostLog)
 	reads := &shortReads{VFS: w.files}
 	w.wal, err = wal.Open(c.Dir, wal.WithMetaStore(w.files), wal.WithSegmentFiler(segment.NewFiler(c.Dir, reads)),
 		wal.WithSegmentSize(c.SegmentSize), wal.WithLogger(hclog.NewNullLogger()))
@@ -67,9 +67,9 @@ func OpenWAL(c WALConfig) (_ *WAL, err error) {
 		return nil, asDamage(err)
 	}
 	reads.on.Store(true)
-	if marked && !unsure {
+	if marked && !mayHaveLostLog {
 		err = w.updateMark(false)
-	} else if unsure { // raft-wal may have deleted files whose names it will use again
+	} else if mayHaveLostLog { // raft-wal may have deleted files whose names it will use again
 		err = c.FS.Sync(c.Dir)
 	}
 	if err != nil {

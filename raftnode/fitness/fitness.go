@@ -7,7 +7,7 @@ import "cmp"
 
 // Facts is what a node knows about a candidate, which may be the node itself. The zero value is a healthy voter.
 type Facts struct {
-	Silent, Removed, UnderRepair, Unsure, LacksVote bool
+	Silent, Removed, UnderRepair, MayHaveLostLog, LacksVote bool
 
 	CallsNoMajority bool // of the group's voters, although it may hear them
 
@@ -57,7 +57,7 @@ func Of(f Facts) Fitness {
 		return Fitness{Obstacle: "is not responding", grade: barred}
 	case f.UnderRepair:
 		return Fitness{Obstacle: "has lost its data", grade: barred}
-	case f.Unsure: // it could win only with every vote
+	case f.MayHaveLostLog: // it could win only with every vote
 		return Fitness{Obstacle: "may have lost the end of its log", grade: barred}
 	case f.LacksVote:
 		return Fitness{Obstacle: "has no vote", grade: barred}

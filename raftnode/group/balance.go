@@ -81,7 +81,7 @@ func (gs *Groups) BalanceLeaders(ctx context.Context) {
 // preferredLeader returns the node that the placement names, if none is fitter. Otherwise, it chooses among the voters
 // that stay.
 func (g *Group) preferredLeader() member.ID {
-	goal, voters := holders(g.catalogView(), g.ID), g.Replica.Voters()
+	goal, voters := assignedNodes(g.catalogView(), g.ID), g.Replica.Voters()
 	isFittest := func(id member.ID) bool {
 		own := g.Fitness(id)
 		return own.AcceptsHandovers() && !slices.ContainsFunc(voters, func(other member.ID) bool { return g.Fitness(other).Beats(own) })
@@ -112,9 +112,9 @@ func preferredLeader(group uint32, voters []member.ID, canLead func(member.ID) b
 	return ""
 }
 
-// TryHandOver tries once to hand over each group that this node leads, unless it is the only voter. led
+// TryTransferLeadership tries once to hand over each group that this node leads, unless it is the only voter. led
 // counts these groups, and stuck counts the ones that no peer can take over soon.
-func (gs *Groups) TryHandOver(ctx context.Context) (led, stuck int) {
+func (gs *Groups) TryTransferLeadership(ctx context.Context) (led, stuck int) {
 	for _, g := range gs.All() {
 		if !g.Replica.IsLeader() || len(g.Replica.Voters()) == 1 {
 			continue

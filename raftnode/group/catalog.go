@@ -55,7 +55,7 @@ func startCatalog(g *Group) *Catalog {
 }
 
 // FirstEntry returns the entry that sets the cluster's id, slot map and format.
-func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
+func (c *Catalog) FirstEntry(timestamp uint64) ([]byte, error) {
 	if c.catalogView().SlotMapVersion() > 0 {
 		return nil, nil
 	}
@@ -69,7 +69,7 @@ func (c *Catalog) FirstEntry(stamp uint64) ([]byte, error) {
 		init.CreatedAt = c.TimeOfDay(c.cfg.WallClock()).Estimate / int64(time.Second)
 	}
 	init.Secret = access.NewReceiptSecret(init.Format)
-	return catalogfsm.Encode(stamp, catalogfsm.Command{Init: init})
+	return catalogfsm.Encode(timestamp, catalogfsm.Command{Init: init})
 }
 
 // Serve accepts changes, and removes what has expired.
@@ -117,18 +117,18 @@ func (c *Catalog) Pause(ctx context.Context) (resume func(), err error) {
 // [catalogfsm.TickEvery]. It is never ahead, except after a start: until the copy is first current, it includes the time
 // for which the node was down.
 func (c *Catalog) Time() uint64 {
-	stamp, _ := c.cfg.CatalogMachine.Last()
+	timestamp, _ := c.cfg.CatalogMachine.Last()
 	if !c.wasCurrent() {
-		return max(c.clusterTime.Estimate(stamp), c.timeAfterDowntime())
+		return max(c.clusterTime.Estimate(timestamp), c.timeAfterDowntime())
 	}
-	return c.clusterTime.Estimate(stamp)
+	return c.clusterTime.Estimate(timestamp)
 }
 
 // LearnTime takes the time since the last stamp from any member, unless the leader has lately told it. A node that has
 // restarted may become the leader before it has asked one, and would then set the time back for all nodes.
 func (c *Catalog) LearnTime(peer *peers.Status) {
 	if r, ok := peer.Replica(CatalogID); ok && c.Age() >= peerApplyTimeout {
-		c.clusterTime.RecordAge(r.Stamp, r.StampAge, c.cfg.SteadyClock.Now())
+		c.clusterTime.RecordAge(r.Timestamp, r.TimestampAge, c.cfg.SteadyClock.Now())
 	}
 }
 
@@ -147,8 +147,8 @@ func (c *Catalog) expire(ctx context.Context) {
 		return
 	}
 	now := c.clusterTime.Now()
-	stamp, _ := c.cfg.CatalogMachine.Last()
-	if now < next && now < stamp+catalogfsm.TickEvery && !c.catalogView().HasDrifted(c.clock().Wall, now) {
+	timestamp, _ := c.cfg.CatalogMachine.Last()
+	if now < next && now < timestamp+catalogfsm.TickEvery && !c.catalogView().HasDrifted(c.clock().Wall, now) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
@@ -200,7 +200,7 @@ func (c *Catalog) changeAsLeader(ctx context.Context, cmd catalogfsm.Command) (c
 		return changeReply{}, replica.NotLeader(CatalogID)
 	}
 	if cmd.RemoveMember != nil && c.mustStay(ctx, member.ID(cmd.RemoveMember.ID)) {
-		return changeReply{}, api.RemovalCanceled(member.ID(cmd.RemoveMember.ID).Name())
+		return changeReply{}, api.RemovalCanceled(member.ID(cmd.RemoveMember.ID).NodeID())
 	}
 	entry, err := catalogfsm.Encode(c.clusterTime.Now(), cmd.WithClock(c.catalogView(), c.clock()))
 	if err != nil {
@@ -282,7 +282,7 @@ func (c *Catalog) RefreshAge() {
 		leader, _ := c.peers.Status(cmp.Or(c.newerLeader(), c.Replica.Leader()))
 		r, _ := leader.Replica(CatalogID)
 		if _, applied := c.cfg.CatalogMachine.Last(); provesCurrent(&leader, applied) {
-			c.clusterTime.RecordAge(r.Stamp, r.StampAge, leader.HeardAt)
+			c.clusterTime.RecordAge(r.Timestamp, r.TimestampAge, leader.HeardAt)
 			c.markVerified(leader.AskedAt.Add(-r.Unconfirmed))
 		} else if r.Serving {
 			behind = !c.cfg.NodeFile.Get().Removed // a removed node must still be able to say that it was removed

@@ -30,7 +30,7 @@ func (g *Group) facts(id member.ID) (f fitness.Facts) {
 		s, ok := g.peers.Status(id)
 		r, _ := s.Replica(g.ID)
 		f = fitness.Facts{
-			Silent: !ok, Removed: g.cfg.RemovalBegun(id), UnderRepair: r.AwaitsDemotion, Unsure: r.Unsure,
+			Silent: !ok, Removed: g.cfg.RemovalBegun(id), UnderRepair: r.AwaitsDemotion, MayHaveLostLog: r.MayHaveLostLog,
 			LacksVote: !g.Replica.IsVoter(id), DrainedOrFull: s.MustNotLead, LacksCatalog: s.LacksCatalog,
 			SlowDisk: slices.ContainsFunc(s.Replicas, func(r peers.ReplicaStatus) bool { return r.SlowDisk }),
 

@@ -54,7 +54,7 @@ func decodeForwarded(b []byte) (f Forwarded, ok bool) {
 func (gs *Groups) Forward(ctx context.Context, leader member.ID, f Forwarded) ([]byte, error) {
 	m, ok := gs.cfg.Peers.Member(leader)
 	if !ok {
-		return nil, api.NewProblem(api.NoLeader, "the address of node %s is unknown", leader.Name())
+		return nil, api.NewProblem(api.NoLeader, "the address of node %s is unknown", leader.NodeID())
 	}
 	reply, err := gs.cfg.Port.Call(ctx, mesh.AddrOf(string(m.ID), m.Raft), rpc.MethodForward, f.encode())
 	return reply, callProblem(f.Shard, leader, err)

@@ -126,7 +126,7 @@ func callLeader(ctx context.Context, cfg *Config, group uint32, findLeader func(
 			call := rpc.GroupCall[any]{Group: group, Request: req}
 			err = callProblem(group, leader, rpc.Call(ctx, cfg.Port, m, method, call, resp))
 			if err != nil && onlyReads(method) && api.AsProblem(err).Outcome == api.Unknown {
-				err = api.NewProblem(api.NoLeader, "node %s, the leader of %s, did not respond", leader.Name(), name)
+				err = api.NewProblem(api.NoLeader, "node %s, the leader of %s, did not respond", leader.NodeID(), name)
 			}
 		default:
 			err = api.NewProblem(api.NoLeader, "%s has no leader at the moment", name)
@@ -177,11 +177,11 @@ func callProblem(group uint32, leader member.ID, err error) error {
 		return p
 	case errors.Is(err, mesh.ErrNotSent):
 		return api.NewProblem(api.NoLeader,
-			"node %s, the leader of %s, is not responding: %v", leader.Name(), describe.ShardName(group), err)
+			"node %s, the leader of %s, is not responding: %v", leader.NodeID(), describe.ShardName(group), err)
 	}
 	return api.NewProblem(api.OutcomeUnknown,
 		"node %s, the leader of %s, may have applied the request but did not respond: %v",
-		leader.Name(), describe.ShardName(group), err)
+		leader.NodeID(), describe.ShardName(group), err)
 }
 
 // catchUpTimeout is how long CatchUp waits for this node's replica.
@@ -237,6 +237,6 @@ func (g *Group) lastCommandAsLeader(ctx context.Context, _ struct{}) (index uint
 }
 
 // awaitIndex waits until a state machine has applied its log up to index. last is the machine's Last.
-func awaitIndex(ctx context.Context, last func() (stamp, index uint64), index uint64) error {
+func awaitIndex(ctx context.Context, last func() (timestamp, index uint64), index uint64) error {
 	return poll.Until(ctx, time.Millisecond, func() bool { _, applied := last(); return applied >= index })
 }

@@ -30,7 +30,7 @@ func (g *Group) Members() []member.Member {
 // MemberNamed returns the member with this name.
 func (g *Group) MemberNamed(name string) (m member.Member, ok bool) {
 	for _, m := range g.Members() {
-		if m.ID.Name() == name {
+		if m.ID.NodeID() == name {
 			return m, true
 		}
 	}
@@ -67,10 +67,10 @@ func (g *Group) addMemberAsLeader(ctx context.Context, m member.Member) (none st
 	if g.cfg.RemovalBegun(m.ID) {
 		return none, RemovedProblem(m.ID)
 	}
-	if _, ok := g.MemberNamed(m.ID.Name()); ok {
+	if _, ok := g.MemberNamed(m.ID.NodeID()); ok {
 		return none, api.NewProblem(api.Conflict,
 			"there is already a node %s in this cluster; if it has lost its disk, run 'rlstore cluster replace %[1]s'",
-			m.ID.Name())
+			m.ID.NodeID())
 	}
 	g.logger.Info("a new node is joining", "peer", m.ID, "raft", m.Raft)
 	return none, g.Replica.AddNonvoter(ctx, m)
@@ -155,17 +155,17 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 	down := slices.DeleteFunc(slices.Clone(remaining), responds)
 	switch {
 	case len(remaining) == 0:
-		return id, api.NewProblem(api.Conflict, "node %s is the only voter in %s", id.Name(), g)
+		return id, api.NewProblem(api.Conflict, "node %s is the only voter in %s", id.NodeID(), g)
 	case len(remaining)-len(down) <= len(remaining)/2:
 		return id, api.NewProblem(api.Conflict, "without node %s, %s would lose its majority: "+
 			"of the other %d voters, these are not responding: %s; start or remove them first",
-			id.Name(), g, len(remaining), member.Names(down))
+			id.NodeID(), g, len(remaining), member.Names(down))
 	case len(remaining)-len(down)-len(full) <= len(remaining)/2:
 		return id, api.NewProblem(api.Conflict, "without node %s, too few nodes could store the entries of %s; "+
-			"first free some disk space on %s", id.Name(), g, member.Names(full))
+			"first free some disk space on %s", id.NodeID(), g, member.Names(full))
 	case len(remaining)-len(down)-len(full)-len(behind) <= len(remaining)/2:
 		return id, api.NewProblem(api.Conflict, "without node %s, %s would stall; first let %s catch up",
-			id.Name(), g, member.Names(behind))
+			id.NodeID(), g, member.Names(behind))
 	}
 	return id, nil
 }
@@ -182,7 +182,7 @@ func (g *Group) removeMemberAsLeader(ctx context.Context, id member.ID) (none st
 		return none, err
 	}
 	defer unlock()
-	if found, err := g.checkRemovalAsLeader(ctx, id.Name()); err != nil || found != id {
+	if found, err := g.checkRemovalAsLeader(ctx, id.NodeID()); err != nil || found != id {
 		return none, err
 	}
 	if id == g.self {
@@ -228,5 +228,5 @@ func (g *Group) StandOnlyIfNeeded() {
 
 // RemovedProblem is the error for a change that would bring a removed node back.
 func RemovedProblem(id member.ID) error {
-	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id.Name(), member.ReuseHint)
+	return api.NewProblem(api.Conflict, "node %s was removed from this cluster; %s", id.NodeID(), member.ReuseHint)
 }

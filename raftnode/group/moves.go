@@ -26,9 +26,9 @@ func (g *Group) followPlacement(ctx context.Context) {
 }
 
 // holders returns the nodes that should be a group's voters, its preferred leader first. It returns nil if all should.
-func holders(view *catalogfsm.View, group uint32) (ids []member.ID) {
-	if int(group) < len(view.Placement.Holders) {
-		for _, id := range view.Placement.Holders[group] {
+func assignedNodes(view *catalogfsm.View, group uint32) (ids []member.ID) {
+	if int(group) < len(view.Placement.AssignedNodes) {
+		for _, id := range view.Placement.AssignedNodes[group] {
 			ids = append(ids, member.ID(id))
 		}
 	}
@@ -37,7 +37,7 @@ func holders(view *catalogfsm.View, group uint32) (ids []member.ID) {
 
 // move takes the steps that are possible now. A voter goes only if there are more than the placement has.
 func (g *Group) move(ctx context.Context) error {
-	goal := holders(g.catalogView(), g.ID)
+	goal := assignedNodes(g.catalogView(), g.ID)
 	if goal == nil || g.makeWay(ctx, goal) {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (g *Group) shed(ctx context.Context, goal []member.ID, promoted bool) error
 		if id == "" {
 			return nil
 		}
-		if _, err := g.checkRemovalAsLeader(ctx, id.Name()); err != nil {
+		if _, err := g.checkRemovalAsLeader(ctx, id.NodeID()); err != nil {
 			return err
 		}
 		remove := g.Replica.Remove

@@ -106,5 +106,5 @@ func (c *Catalog) timeAfterDowntime() uint64 {
 	if resumed == nil || resumed.AppendedAt.IsZero() {
 		return 0
 	}
-	return resumed.Stamp + uint64(max(0, c.openedAt.Sub(resumed.AppendedAt))+time.Since(c.openedAt))
+	return resumed.Timestamp + uint64(max(0, c.openedAt.Sub(resumed.AppendedAt))+time.Since(c.openedAt))
 }

@@ -66,10 +66,10 @@ func (c *Catalog) nextPlacement(view *catalogfsm.View) catalogfsm.Placement {
 			next.Zones[n.ID] = n.Zone
 		}
 	}
-	next.Holders = old.Holders
-	actual, stuck := c.actualHolders(view, cluster.Nodes)
-	if actual != nil && (stuck || !view.IsPlaced() || !reflect.DeepEqual(cluster.Balance(old.Holders), old.Holders)) {
-		next.Holders = cluster.Balance(actual)
+	next.AssignedNodes = old.AssignedNodes
+	actual, stuck := c.actualAssignedNodes(view, cluster.Nodes)
+	if actual != nil && (stuck || !view.IsPlaced() || !reflect.DeepEqual(cluster.Balance(old.AssignedNodes), old.AssignedNodes)) {
+		next.AssignedNodes = cluster.Balance(actual)
 	}
 	return next
 }
@@ -95,12 +95,12 @@ func (c *Catalog) placementNodes(view *catalogfsm.View) (nodes []placement.Node)
 	return nodes
 }
 
-// actualHolders returns the voters of each group in the order of the placement, or nil if some are unknown. stuck says
+// actualAssignedNodes returns the voters of each group in the order of the placement, or nil if some are unknown. stuck says
 // that a move depends on a node that is not up.
-func (c *Catalog) actualHolders(view *catalogfsm.View, nodes []placement.Node) (actual [][]string, stuck bool) {
+func (c *Catalog) actualAssignedNodes(view *catalogfsm.View, nodes []placement.Node) (actual [][]string, stuck bool) {
 	actual = make([][]string, view.Shards()+1)
 	for group := range uint32(len(actual)) {
-		goal, voters := holders(view, group), c.groups.membership(group).Voters
+		goal, voters := assignedNodes(view, group), c.groups.membership(group).Voters
 		if voters == nil { // they are all down
 			voters = goal
 		}
@@ -125,7 +125,7 @@ func (c *Catalog) isInPlace(view *catalogfsm.View, group uint32, now peers.Repli
 	if now.Voters == nil { // the status then lists the holders, if there are any
 		return view.IsPlaced()
 	}
-	goal := holders(view, group)
+	goal := assignedNodes(view, group)
 	if !view.IsPlaced() {
 		for _, s := range c.Replica.Servers() {
 			goal = append(goal, s.ID)
@@ -151,7 +151,7 @@ func (c *Catalog) isPlanFinal(view *catalogfsm.View) bool {
 		}
 	}
 	hasFactor := view.Settings.ReplicationFactor != ""
-	return hasFactor == view.IsPlaced() && reflect.DeepEqual(c.nextPlacement(view).Holders, view.Placement.Holders)
+	return hasFactor == view.IsPlaced() && reflect.DeepEqual(c.nextPlacement(view).AssignedNodes, view.Placement.AssignedNodes)
 }
 
 // HeldBy returns how many groups need a node as a voter, now or according to the placement.

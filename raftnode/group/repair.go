@@ -142,7 +142,7 @@ func (g *Group) demoteAsLeader(ctx context.Context, id member.ID) (state disk.Re
 		return state, RemovedProblem(id)
 	case id == g.self:
 		return state, api.NewProblem(api.InvalidRequest,
-			"node %s is the leader of %s, so it has not lost its data", id.Name(), g)
+			"node %s is the leader of %s, so it has not lost its data", id.NodeID(), g)
 	}
 	term := g.Replica.Term()
 	if g.Replica.IsVoter(id) {

@@ -47,7 +47,7 @@ func (s *Shard) addChunkAsLeader(ctx context.Context, chunk restoreChunk) (none 
 	}
 	if s.cfg.DiskFull() {
 		return none, api.NewProblem(api.DiskFull,
-			"node %s does not have enough disk space for the snapshot", s.self.Name())
+			"node %s does not have enough disk space for the snapshot", s.self.NodeID())
 	}
 	entry := fsm.EncodeRestoreChunk(s.clusterTime.Now(), chunk.ID, chunk.Number, chunk.Data)
 	if _, _, err := s.Replica.Apply(ctx, entry); err != nil {

@@ -49,7 +49,7 @@ const (
 )
 
 // FirstEntry returns the entry that assigns the shard its slots.
-func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
+func (s *Shard) FirstEntry(timestamp uint64) ([]byte, error) {
 	if s.Machine.Stats().SlotMapVersion > 0 {
 		return nil, nil
 	}
@@ -59,7 +59,7 @@ func (s *Shard) FirstEntry(stamp uint64) ([]byte, error) {
 	}
 	others := func(r api.SlotRange) bool { return r.Shard != s.ID }
 	owned := slices.DeleteFunc(slices.Clone(view.SlotMap.Ranges), others)
-	return fsm.EncodeSlots(stamp, view.SlotMapVersion(), owned), nil
+	return fsm.EncodeSlots(timestamp, view.SlotMapVersion(), owned), nil
 }
 
 // secretEntry returns the entry that gives a shard the cluster's secret, or nil if the shard has it or the format has
@@ -116,7 +116,7 @@ func (s *Shard) Serve(ctx context.Context) {
 func (s *Shard) Pause(ctx context.Context) (resume func(), err error) { return s.coalescer.Pause(ctx) }
 
 // Time returns the approximate cluster time of the shard.
-func (s *Shard) Time() uint64 { return s.clusterTime.Estimate(s.Machine.Stats().Stamp) }
+func (s *Shard) Time() uint64 { return s.clusterTime.Estimate(s.Machine.Stats().Timestamp) }
 
 // SetDiskLow starts or stops rejecting takes because they could fill the disk.
 func (s *Shard) SetDiskLow(low bool) { s.coalescer.SetDiskLow(low) }
@@ -134,16 +134,16 @@ func (s *Shard) syncMemoryLimit() {
 // it in the log.
 func (s *Shard) correctTimeOfDay() {
 	clocks, members := s.memberClocks()
-	offset, stamp := s.Machine.Stats().WallOffset, s.clusterTime.Now()
+	offset, timestamp := s.Machine.Stats().WallOffset, s.clusterTime.Now()
 	if offset == 0 { // never set, so any clock is better than none
 		members = len(clocks)
 	} else {
 		clocks = clustertime.WithoutUnset(clocks)
 	}
-	current := int64(stamp) + offset
+	current := int64(timestamp) + offset
 	agreed := clustertime.MajorityTime(current, clocks, members)
 	if time.Duration(agreed-current).Abs() > clustertime.Tolerance {
 		s.logger.Info("setting the date and time for calendar windows", "to", time.Unix(0, agreed).UTC())
-		s.Replica.Propose(fsm.EncodeClock(stamp, agreed))
+		s.Replica.Propose(fsm.EncodeClock(timestamp, agreed))
 	}
 }

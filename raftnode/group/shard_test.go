@@ -19,8 +19,8 @@ func TestAnIdleShardTicksOnlyIfThatChangesSomething(t *testing.T) {
 		want  bool
 	}{
 		"empty":              {fsm.Stats{Format: format}, false},
-		"in an older format": {fsm.Stats{Format: format - 1, Stamp: now}, true},
-		"not idle for long":  {fsm.Stats{Format: format, Stamp: 1, Buckets: 1}, false},
+		"in an older format": {fsm.Stats{Format: format - 1, Timestamp: now}, true},
+		"not idle for long":  {fsm.Stats{Format: format, Timestamp: 1, Buckets: 1}, false},
 		"with a bucket":      {fsm.Stats{Format: format, Buckets: 1}, true},
 		"with a request id":  {fsm.Stats{Format: format, RequestIDs: 1}, true},
 		"with a session":     {fsm.Stats{Format: format, Sessions: 1}, true},

@@ -17,18 +17,18 @@ func (gs *Groups) TakeDueSnapshots(ctx context.Context, every, trailing uint64) 
 		early := replica.CheapEarly
 		if gs.isSplitting(g.catalogView()) {
 			early = replica.NoEarly
-		} else if !tookOne && hasTurn(g.self, g.Replica.Voters(), time.Now()) {
+		} else if !tookOne && maySnapshot(g.self, g.Replica.Voters(), time.Now()) {
 			early = replica.AnyEarly
 		}
 		tookOne = g.Replica.SnapshotIfDue(ctx, every, trailing, early) || tookOne
 	}
 }
 
-// turnSeconds is long enough for one call of TakeDueSnapshots, even if that is late.
-const turnSeconds = 2
+// snapshotWindowSeconds is long enough for one call of TakeDueSnapshots, even if that is late.
+const snapshotWindowSeconds = 2
 
-// hasTurn is true for one voter at a time, if their clocks agree. No take waits for the other replicas.
-func hasTurn(id member.ID, voters []member.ID, now time.Time) bool {
+// maySnapshot is true for one voter at a time, if their clocks agree. No take waits for the other replicas.
+func maySnapshot(id member.ID, voters []member.ID, now time.Time) bool {
 	rank := slices.Index(voters, id)
-	return rank < 0 || now.Unix()/turnSeconds%int64(len(voters)) == int64(rank)
+	return rank < 0 || now.Unix()/snapshotWindowSeconds%int64(len(voters)) == int64(rank)
 }

@@ -10,13 +10,13 @@ import (
 
 func TestVotersTakeTurnsAtEarlySnapshots(t *testing.T) {
 	voters := []member.ID{"a", "b", "c"}
-	var turns member.ID
+	var order member.ID
 	for second := range int64(8) {
 		for _, id := range voters {
-			if hasTurn(id, voters, time.Unix(second, 0)) {
-				turns += id
+			if maySnapshot(id, voters, time.Unix(second, 0)) {
+				order += id
 			}
 		}
 	}
-	testutil.Equal(t, "the turns in eight seconds", turns, "aabbccaa")
+	testutil.Equal(t, "the turns in eight seconds", order, "aabbccaa")
 }

@@ -69,7 +69,7 @@ func (gs *Groups) SplitWaitsFor(view *catalogfsm.View) string {
 	parent := view.Splits[0].Parent
 	voters := gs.membership(parent).Voters
 	if i := slices.IndexFunc(voters, gs.cfg.RemovalBegun); i >= 0 {
-		return "the removal of " + voters[i].Name()
+		return "the removal of " + voters[i].NodeID()
 	}
 	// The keys that leave are out of reach until a majority has the child and the catalog publishes it.
 	unfit := slices.DeleteFunc(slices.Clone(voters), gs.canFound)

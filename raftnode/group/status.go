@@ -14,26 +14,26 @@ import (
 // ReplicaStatus returns the state of this node's replica.
 func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 	serving := g.Serving() // read this first, so that command includes the entries of earlier leaders
-	stamp, command := g.Replica.LastCommand()
+	timestamp, command := g.Replica.LastCommand()
 	commit := g.Replica.Committed()
 	r := peers.ReplicaStatus{
 		Group: g.ID, Term: g.Replica.Term(), Leader: g.Replica.Leader(),
 		Commit: commit, Applied: min(g.Replica.Applied(), commit), Replaying: g.Replica.Replaying(),
 		LastCommand: command, Serving: serving,
 		AwaitsDemotion: g.repairState().AwaitsDemotion(), Repairing: g.repairing.Load(),
-		Unsure: g.Replica.Unsure(), Incomplete: g.repairState() != nil,
+		MayHaveLostLog: g.Replica.MayHaveLostLog(), Incomplete: g.repairState() != nil,
 		SlowDisk: g.Replica.DiskStuck() || g.groups.hasSlowDisk(),
 	}
 	if g.catalogView().HasGrown() {
 		r.Voters, r.Nonvoters = g.Replica.Membership()
 	}
 	if g.ID == CatalogID { // a shard gets a new stamp every few seconds
-		now := g.clusterTime.Estimate(stamp)
+		now := g.clusterTime.Estimate(timestamp)
 		if serving {
-			now = max(stamp, g.clusterTime.Now())
+			now = max(timestamp, g.clusterTime.Now())
 			r.Unconfirmed = min(time.Since(g.Replica.ConfirmedAt()), peerApplyTimeout)
 		}
-		r.Stamp, r.StampAge = stamp, now-stamp
+		r.Timestamp, r.TimestampAge = timestamp, now-timestamp
 	}
 	return r
 }
@@ -59,7 +59,7 @@ func (gs *Groups) membership(id uint32) peers.ReplicaStatus {
 func (c *Catalog) ShardStatuses(view *catalogfsm.View) (shards []api.ShardStatus, moving bool) {
 	for id := range c.groups.Count() {
 		known := c.groups.membership(id) // only once, as it can change at any time
-		shards = append(shards, c.groups.shardStatus(id, known, holders(view, id)))
+		shards = append(shards, c.groups.shardStatus(id, known, assignedNodes(view, id)))
 		moving = moving || !c.isInPlace(view, id, known)
 	}
 	return shards, moving || !c.isPlanFinal(view)
@@ -71,7 +71,7 @@ func (gs *Groups) shardStatus(id uint32, known peers.ReplicaStatus, goal []membe
 	}
 	s := api.ShardStatus{ID: id, Term: known.Term, Members: []api.MemberStatus{}}
 	if leader := gs.FindLeader(id); leader != "" {
-		s.Leader = new(leader.Name())
+		s.Leader = new(leader.NodeID())
 		if serving, _ := gs.cfg.Peers.ServingLeader(id); serving == leader { // that news comes before its membership
 			s.Term = max(s.Term, gs.cfg.Peers.ServingTerm(id))
 		}
@@ -89,10 +89,10 @@ func (gs *Groups) shardStatus(id uint32, known peers.ReplicaStatus, goal []membe
 				reported, ok, isBehind = g.ReplicaStatus(), true, g.isBehind()
 			}
 		}
-		m := api.MemberStatus{ID: node.Name(), Voter: slices.Contains(known.Voters, node)}
+		m := api.MemberStatus{ID: node.NodeID(), Voter: slices.Contains(known.Voters, node)}
 		if ok {
 			m.CommitIndex, m.AppliedIndex, m.Repairing = reported.Commit, reported.Applied, reported.Repairing
-			m.MayHaveLostEntries, m.Behind = reported.Unsure, isBehind
+			m.MayHaveLostEntries, m.Behind = reported.MayHaveLostLog, isBehind
 			commit = max(commit, reported.Commit)
 		}
 		s.Members = append(s.Members, m)
@@ -106,7 +106,7 @@ func (gs *Groups) shardStatus(id uint32, known peers.ReplicaStatus, goal []membe
 func namesNotIn(ids, others []member.ID) (names []string) {
 	for _, id := range ids {
 		if !slices.Contains(others, id) {
-			names = append(names, id.Name())
+			names = append(names, id.NodeID())
 		}
 	}
 	slices.Sort(names)
@@ -141,8 +141,8 @@ func (g *Group) whyNotReady() string {
 	}
 	_, knowsCommit := g.peers.LeaderCommit(g.ID)
 	switch leader := g.Replica.Leader(); {
-	case g.Replica.Unsure():
-		return unsureDetail
+	case g.Replica.MayHaveLostLog():
+		return logLossDetail
 	case leader == "":
 		return "no leader is known"
 	case leader == g.self && !g.Serving():

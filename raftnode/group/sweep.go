@@ -35,7 +35,7 @@ func (s *Shard) sweep(ctx context.Context) {
 // what has expired, and switches them to the cluster's format.
 func needsTick(s fsm.Stats, now uint64, format uint8) bool {
 	mayExpire := s.Buckets > 0 || s.RequestIDs > 0 || s.Sessions > 0 || s.Holds > 0 || s.SettledHolds > 0
-	return s.Format < format || mayExpire && now >= s.Stamp+fsm.TickAfter
+	return s.Format < format || mayExpire && now >= s.Timestamp+fsm.TickAfter
 }
 
 // sweepPace decides how many ticks a shard gets.

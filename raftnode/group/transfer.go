@@ -28,10 +28,10 @@ func (gs *Groups) Transfer(ctx context.Context, group uint32, to string) (leader
 		return "", err
 	}
 	if _, err := onLeaderOf(ctx, gs, group, rpc.MethodPin, id, gs.Group, (*Group).pinAsLeader); err != nil {
-		return id.Name(), api.NewProblem(api.OutcomeUnknown,
-			"node %s was asked to lead %s, but is not serving yet", id.Name(), describe.ShardName(group))
+		return id.NodeID(), api.NewProblem(api.OutcomeUnknown,
+			"node %s was asked to lead %s, but is not serving yet", id.NodeID(), describe.ShardName(group))
 	}
-	return id.Name(), nil
+	return id.NodeID(), nil
 }
 
 // transferAsLeader is Transfer on the leader. It does not wait until the new leader is serving.
@@ -74,7 +74,7 @@ func (g *Group) transferAsLeader(ctx context.Context, to string) (leader member.
 			return "", p
 		}
 		return "", api.NewProblem(api.OutcomeUnknown,
-			"node %s may or may not have become leader of %s: %v", id.Name(), g, err)
+			"node %s may or may not have become leader of %s: %v", id.NodeID(), g, err)
 	}
 	return "", err
 }
@@ -85,22 +85,22 @@ func (g *Group) checkSuccessor(ctx context.Context, id member.ID) error {
 	switch rank := g.Fitness(id); {
 	case g.catalogView().IsPlaced() && !g.Replica.IsVoter(id):
 		return api.NewProblem(api.Conflict, "node %s has no vote in %s; its voters are %s",
-			id.Name(), g, member.Names(g.Replica.Voters()))
+			id.NodeID(), g, member.Names(g.Replica.Voters()))
 	case !g.Replica.IsVoter(id):
 		return api.NewProblem(api.Conflict,
-			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id.Name(), g)
+			"node %s has no vote in %s yet; it will get one after it has caught up with every shard", id.NodeID(), g)
 	case !rank.AcceptsHandovers():
-		return api.NewProblem(api.Conflict, "node %s %s, so it can't lead %s", id.Name(), rank.Obstacle, g)
+		return api.NewProblem(api.Conflict, "node %s %s, so it can't lead %s", id.NodeID(), rank.Obstacle, g)
 	case rank.HasFewerCallers(g.Fitness(g.self)): // it would hand back at once. Other flaws may be over already
 		return api.NewProblem(api.Conflict, "node %s %s, so node %s is better suited to lead %s",
-			id.Name(), rank.Flaw(), g.self.Name(), g)
+			id.NodeID(), rank.Flaw(), g.self.NodeID(), g)
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
 		_, _ = g.peers.Ask(ctx, s.Member) // it may have caught up since its last status
 	}
 	if !g.peers.IsCaughtUp(id, g.ID) {
 		return api.NewProblem(api.Conflict,
-			"node %s has not caught up with %s yet; try again when its lag is small", id.Name(), g)
+			"node %s has not caught up with %s yet; try again when its lag is small", id.NodeID(), g)
 	}
 	return nil
 }

@@ -83,16 +83,16 @@ func alignmentEntries(c snapshot.Capture) ([][]byte, error) {
 	if err := s.flush(); err != nil {
 		return nil, err
 	}
-	stamp := s.header.TimeNS
+	timestamp := s.header.TimeNS
 	entries := [][]byte{
-		fsm.EncodeClock(stamp, int64(stamp)+s.wallOffset), // a restore keeps each replica's time of day
-		fsm.EncodeRestoreEnd(stamp, restoreID, false),     // discards the chunks of an earlier leader
-		fsm.EncodeRestoreChunk(stamp, restoreID, 0, nil),
+		fsm.EncodeClock(timestamp, int64(timestamp)+s.wallOffset), // a restore keeps each replica's time of day
+		fsm.EncodeRestoreEnd(timestamp, restoreID, false),         // discards the chunks of an earlier leader
+		fsm.EncodeRestoreChunk(timestamp, restoreID, 0, nil),
 	}
 	for i, chunk := range s.chunks {
-		entries = append(entries, fsm.EncodeRestoreChunk(stamp, restoreID, i+1, chunk))
+		entries = append(entries, fsm.EncodeRestoreChunk(timestamp, restoreID, i+1, chunk))
 	}
-	return append(entries, fsm.EncodeRestoreEnd(stamp, restoreID, true)), nil
+	return append(entries, fsm.EncodeRestoreEnd(timestamp, restoreID, true)), nil
 }
 
 // splitter splits a snapshot into chunks. Each is a snapshot with the meta record, all sets, and some other records.

@@ -70,7 +70,7 @@ func TestReplicasFromDifferentSnapshotsGetOneStateEvenIfTheFirstLeaderFails(t *t
 	testutil.Between(t, "the entries", committed, 7, 12)
 	testutil.Equal(t, "they agree", stateOf(t, replicas[0]) == stateOf(t, replicas[1]), true)
 	count := func(s fsm.Stats) string {
-		return fmt.Sprint(s.Stamp, s.Buckets, s.RequestIDs, s.Sessions, s.Holds, s.SettledHolds)
+		return fmt.Sprint(s.Timestamp, s.Buckets, s.RequestIDs, s.Sessions, s.Holds, s.SettledHolds)
 	}
 	testutil.Equal(t, "what they hold", count(replicas[0].Stats()), count(before))
 

@@ -49,7 +49,7 @@ func Migrate(path string, logger *slog.Logger) error {
 	case errors.Is(err, fs.ErrNotExist) && exists(path, newDir, "node.json"):
 		logger.Info("finishing an interrupted migration of the data directory", "dir", path)
 	case err != nil && exists(path, "logs.db"): // later layouts have no such file
-		return refusal(path, fmt.Errorf("node.json is unreadable: %w", err))
+		return rejection(path, fmt.Errorf("node.json is unreadable: %w", err))
 	case err != nil || node.Layout != 2:
 		return nil // package disk reports what is wrong with the file
 	default:
@@ -57,7 +57,7 @@ func Migrate(path string, logger *slog.Logger) error {
 			"nodes of the old version can't talk to this one, so upgrade them all", "dir", path)
 		start := time.Now()
 		if err := writeNewFiles(path, node, b, logger); err != nil {
-			return errors.Join(refusal(path, err), os.RemoveAll(filepath.Join(path, newDir)))
+			return errors.Join(rejection(path, err), os.RemoveAll(filepath.Join(path, newDir)))
 		}
 		logger.Info("the new files are complete", "took", time.Since(start).Round(time.Millisecond))
 	}
@@ -72,7 +72,7 @@ func Migrate(path string, logger *slog.Logger) error {
 	return os.RemoveAll(filepath.Join(path, newDir))
 }
 
-func refusal(path string, cause error) error {
+func rejection(path string, cause error) error {
 	return fmt.Errorf("cannot migrate data directory %s from file layout 2: %w. "+
 		"The version that wrote it can still run on it. If files are damaged, let that version repair them, "+
 		"or start with an empty directory and run 'rlstore cluster replace'. %s", path, cause, disk.Layout2Export)

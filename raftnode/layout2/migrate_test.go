@@ -111,7 +111,7 @@ func TestADamagedDirectoryIsRefusedAndLeftAsItIs(t *testing.T) {
 			b = bytes.ReplaceAll(b, []byte(c.damaged), []byte("X"+c.damaged[1:]))
 			testutil.Must(t, os.WriteFile(file, b, 0o600))
 		}
-		wantRefusal(t, path, c.want)
+		wantRejection(t, path, c.want)
 	}
 }
 
@@ -121,14 +121,14 @@ func TestALogThatWouldGoBackByOneWriteIsRefused(t *testing.T) {
 		b := []byte(testutil.ReadFile(t, filepath.Join(path, "logs.db")))
 		b[page*4096+64] ^= 1
 		testutil.Must(t, os.WriteFile(filepath.Join(path, "logs.db"), b, 0o600))
-		wantRefusal(t, path, "has a wrong checksum")
+		wantRejection(t, path, "has a wrong checksum")
 	}
 }
 
 func TestTheFilesOfAnEarlierMigrationAreNotOverwritten(t *testing.T) {
 	path := oldNode(t)
 	testutil.Must(t, os.CopyFS(filepath.Join(path, oldDir), os.DirFS("testdata/node")))
-	wantRefusal(t, path, "move it away")
+	wantRejection(t, path, "move it away")
 }
 
 func TestOtherErrorsAboutLayout2PointToTheScript(t *testing.T) {
@@ -148,7 +148,7 @@ func TestOtherErrorsAboutLayout2PointToTheScript(t *testing.T) {
 
 const script = "deploy/migrate-layout2/migrate.sh"
 
-func wantRefusal(t *testing.T, path, want string) {
+func wantRejection(t *testing.T, path, want string) {
 	t.Helper()
 	before := readTree(t, path)
 	err := Migrate(path, discard)

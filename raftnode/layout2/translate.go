@@ -34,14 +34,14 @@ var commandNames = map[uint8]string{
 
 // translateCommand translates an entry of the catalog. Each command had its own kind, and the same JSON as today.
 func translateCommand(entry []byte) ([]byte, error) {
-	kind, stamp, body, err := header.Open(entry)
+	kind, timestamp, body, err := header.Open(entry)
 	if err != nil {
 		return nil, err
 	}
 	if commandNames[kind] == "" {
 		return nil, fmt.Errorf("unknown kind %d", kind)
 	}
-	return header.Seal(fmt.Appendf(header.Begin(nil, kindCatalog), `{%q:%s}`, commandNames[kind], body), stamp), nil
+	return header.Seal(fmt.Appendf(header.Begin(nil, kindCatalog), `{%q:%s}`, commandNames[kind], body), timestamp), nil
 }
 
 // shardTranslator translates the entries and the snapshot of a shard.
@@ -55,7 +55,7 @@ type shardTranslator struct {
 
 // translateEntry translates an entry of a shard. Its layout is that of format 1, so only the sets change.
 func (t *shardTranslator) translateEntry(entry []byte) ([]byte, error) {
-	kind, stamp, body, err := header.Open(entry)
+	kind, timestamp, body, err := header.Open(entry)
 	if err != nil || kind != kindOps {
 		return entry, err
 	}
@@ -69,7 +69,7 @@ func (t *shardTranslator) translateEntry(entry []byte) ([]byte, error) {
 		}
 		out = codec.AppendBytes(out, wire.AppendLimitSet(nil, &set))
 	}
-	return header.Seal(append(out, r.Rest()...), stamp), r.Err()
+	return header.Seal(append(out, r.Rest()...), timestamp), r.Err()
 }
 
 func (t *shardTranslator) translateSet(encoded []byte) (wire.LimitSet, error) {
@@ -169,7 +169,7 @@ func (t *shardTranslator) translateSnapshot(old []byte) ([]byte, error) {
 }
 
 // translateMeta drops six counts of records, and two numbers that the clock needed to change gradually.
-func (t *shardTranslator) translateMeta(r *codec.Reader, stamp uint64) []byte {
+func (t *shardTranslator) translateMeta(r *codec.Reader, timestamp uint64) []byte {
 	out := copyUvarints(nil, r, 2)
 	ranges := r.Uvarint()
 	out = append(binary.AppendUvarint(out, ranges), r.Bytes(4*ranges)...)
@@ -179,7 +179,7 @@ func (t *shardTranslator) translateMeta(r *codec.Reader, stamp uint64) []byte {
 		offset = r.Varint()
 		copyUvarints(nil, r, 2)
 	}
-	t.wall = int64(stamp) + offset
+	t.wall = int64(timestamp) + offset
 	return binary.AppendVarint(out, offset)
 }
 

@@ -20,7 +20,7 @@ const MaxInitialShards = 16
 
 const clusterIDBytes = 16
 
-// ID is a member id: the node's name, "#", and random digits that each data directory gets at the first
+// ID is a member id: the node ID, "#", and random digits that each data directory gets at the first
 // start. A node with an empty directory gets a new member id, because it no longer knows how it voted.
 type ID string
 
@@ -29,19 +29,19 @@ const maxIDLength = api.MaxNodeID + len("#01234567")
 // NewID returns the id of an empty data directory.
 func NewID(name string) ID { return ID(fmt.Sprintf("%s#%08x", name, mathrand.Uint32())) }
 
-// Name returns the node's name, which users know as its node id. A node that replaces another has the same
-// name, but a different member id. Use the name in messages.
-func (id ID) Name() string {
+// NodeID returns the part that users know, such as "n1". A node that replaces another has the same node ID, but a
+// different member ID. Use the node ID in messages.
+func (id ID) NodeID() string {
 	name, _, _ := strings.Cut(string(id), "#")
 	return name
 }
 
-// LogValue returns the name, because logs are for people.
-func (id ID) LogValue() slog.Value { return slog.StringValue(id.Name()) }
+// LogValue returns the node ID, because logs are for people.
+func (id ID) LogValue() slog.Value { return slog.StringValue(id.NodeID()) }
 
 // Check validates an id from another node.
 func (id ID) Check() error {
-	if api.CheckNodeID(id.Name()) != nil || len(id) > maxIDLength {
+	if api.CheckNodeID(id.NodeID()) != nil || len(id) > maxIDLength {
 		return fmt.Errorf("%.80q is not a node id", string(id))
 	}
 	return nil
@@ -51,7 +51,7 @@ func (id ID) Check() error {
 func Names(ids []ID) string {
 	var list []string
 	for _, id := range ids {
-		list = append(list, id.Name())
+		list = append(list, id.NodeID())
 	}
 	return strings.Join(list, ", ")
 }
@@ -59,7 +59,7 @@ func Names(ids []ID) string {
 // ReuseHint tells the operator how to reuse a removed node.
 const ReuseHint = "to use it again, start it with an empty data directory"
 
-// ErrDuplicate means that a process must stay stopped, because an older one runs as the same member. The node's name
+// ErrDuplicate means that a process must stay stopped, because an older one runs as the same member. The node ID
 // follows its text.
 var ErrDuplicate = errors.New("two processes are running as node")
 
@@ -72,7 +72,7 @@ type Member struct {
 
 // ToAPI returns the member's API representation, with its name instead of its member id.
 func (m Member) ToAPI() api.MemberRequest {
-	return api.MemberRequest{ID: m.ID.Name(), Raft: m.Raft, HTTP: m.HTTP}
+	return api.MemberRequest{ID: m.ID.NodeID(), Raft: m.Raft, HTTP: m.HTTP}
 }
 
 // Plan describes a new cluster before it starts.
@@ -120,10 +120,10 @@ func CheckCluster(id string, shards int, members []Member) error {
 			return err
 		}
 		if m.Raft == "" {
-			return fmt.Errorf("member %s has no address", m.ID.Name())
+			return fmt.Errorf("member %s has no address", m.ID.NodeID())
 		}
 		if seen[m.ID] {
-			return fmt.Errorf("member %s appears twice", m.ID.Name())
+			return fmt.Errorf("member %s appears twice", m.ID.NodeID())
 		}
 		seen[m.ID] = true
 	}

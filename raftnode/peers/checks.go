@@ -74,7 +74,7 @@ func (t *Tracker) FailedChecks(from member.ID) (list []string) {
 	checks := t.links.reportOf(from).Checks
 	for _, to := range slices.Sorted(maps.Keys(checks)) {
 		if c := checks[to]; c.hasFailed() {
-			list = append(list, to.Name()+" ("+c.Cause+")")
+			list = append(list, to.NodeID()+" ("+c.Cause+")")
 		}
 	}
 	return list

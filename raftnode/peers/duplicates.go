@@ -20,7 +20,7 @@ const duplicateMemory = 10 * time.Minute
 // duplicateNodeError returns the error for a newer process, when an older one at addr is running as the same node.
 func duplicateNodeError(newer member.Member, addr string) error {
 	return fmt.Errorf("%w %s: the one at %s must stop, because the other is responding at %s. %s",
-		member.ErrDuplicate, newer.ID.Name(), newer.Raft, addr, duplicateAdvice)
+		member.ErrDuplicate, newer.ID.NodeID(), newer.Raft, addr, duplicateAdvice)
 }
 
 // noteDuplicate records that this node has rejected a newer process, because an older one responds at addr.
@@ -33,7 +33,7 @@ func (t *Tracker) noteDuplicate(newer member.Member, addr string) {
 	defer t.mu.Unlock()
 	t.rejected, t.rejectedAt = newer, time.Now()
 	t.rejection = fmt.Sprintf("two processes have run as node %s, and the one at %s was rejected in favor of the one "+
-		"at %s. %s", newer.ID.Name(), newer.Raft, addr, duplicateAdvice)
+		"at %s. %s", newer.ID.NodeID(), newer.Raft, addr, duplicateAdvice)
 }
 
 // DuplicateWarning describes the last process that this node has rejected, if that was recently, and the member

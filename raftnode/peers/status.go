@@ -105,15 +105,15 @@ type ReplicaStatus struct {
 	// LastCommand is the index of the last command that the state machine has applied.
 	LastCommand uint64 `json:"command"`
 	Serving     bool   `json:"serving,omitempty"` // it is the leader and is serving
-	// Stamp is that of LastCommand, and StampAge is the cluster time since then. Only the catalog's replicas set them.
-	Stamp    uint64 `json:"stamp,omitempty"`
-	StampAge uint64 `json:"stamp_age,omitempty"`
+	// Timestamp is that of LastCommand, and TimestampAge is the cluster time since then. Only the catalog's replicas set them.
+	Timestamp    uint64 `json:"stamp,omitempty"`
+	TimestampAge uint64 `json:"stamp_age,omitempty"`
 	// AwaitsDemotion says that the replica has lost its data, and that the leader has yet to take its vote away.
 	AwaitsDemotion bool `json:"lost,omitempty"`
 	// Repairing says that the replica has lost its data and has yet to get its vote back.
 	Repairing bool `json:"repairing,omitempty"`
-	// Unsure says that the replica may have lost the end of its log, and has yet to catch up.
-	Unsure bool `json:"unsure,omitempty"`
+	// MayHaveLostLog says that the replica may have lost the end of its log, and has yet to catch up.
+	MayHaveLostLog bool `json:"unsure,omitempty"`
 	// Incomplete says that the replica lacks entries that this node confirmed before it lost or dropped its files.
 	Incomplete bool `json:"incomplete,omitempty"`
 	// SlowDisk says that a write of entries is stuck, or was lately.
@@ -126,7 +126,7 @@ type ReplicaStatus struct {
 }
 
 // CanVote reports whether the replica's vote would count, if it is a voter.
-func (r ReplicaStatus) CanVote() bool { return !r.AwaitsDemotion && !r.Unsure }
+func (r ReplicaStatus) CanVote() bool { return !r.AwaitsDemotion && !r.MayHaveLostLog }
 
 // CanStore reports whether a group can count on the node's replica: it is open and intact, keeps up, and has
 // disk space.

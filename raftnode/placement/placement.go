@@ -40,23 +40,23 @@ type Cluster struct {
 //
 // Balance doesn't change its own result, so a cluster comes to rest.
 func (c Cluster) Balance(current [][]string) [][]string {
-	holders := make([][]int, len(current))
+	assignedNodes := make([][]int, len(current))
 	for group, ids := range current {
 		for _, id := range ids {
 			if i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.ID == id }); i >= 0 {
-				holders[group] = append(holders[group], i)
+				assignedNodes[group] = append(assignedNodes[group], i)
 			}
 		}
 	}
-	s := newSearch(c.zones(), c.weights(), holders, func(_, n int) bool { return c.Nodes[n].hasRoom() })
-	for group := range holders {
+	s := newSearch(c.zones(), c.weights(), assignedNodes, func(_, n int) bool { return c.Nodes[n].hasRoom() })
+	for group := range assignedNodes {
 		c.resize(s, group)
 	}
 	s.improve()
 
 	result := make([][]string, len(current))
-	for group, leader := range c.leaders(s.holders) {
-		for _, n := range slices.Concat(leader, s.holders[group]) {
+	for group, leader := range c.leaders(s.assignedNodes) {
+		for _, n := range slices.Concat(leader, s.assignedNodes[group]) {
 			if id := c.Nodes[n].ID; !slices.Contains(result[group], id) {
 				result[group] = append(result[group], id)
 			}
@@ -118,7 +118,7 @@ func (c Cluster) resize(s *search, group int) {
 	}
 	outsiders := func(qualifies func(n int) bool) (list []int) {
 		for n := range c.Nodes {
-			if !slices.Contains(s.holders[group], n) && qualifies(n) {
+			if !slices.Contains(s.assignedNodes[group], n) && qualifies(n) {
 				list = append(list, n)
 			}
 		}
@@ -129,10 +129,10 @@ func (c Cluster) resize(s *search, group int) {
 			s.remove(group, n)
 		}
 	}
-	for len(s.holders[group]) > size {
-		s.remove(group, slices.MaxFunc(s.holders[group], fitsWorse))
+	for len(s.assignedNodes[group]) > size {
+		s.remove(group, slices.MaxFunc(s.assignedNodes[group], fitsWorse))
 	}
-	for len(s.holders[group]) < size {
+	for len(s.assignedNodes[group]) < size {
 		candidates := outsiders(func(n int) bool {
 			return c.Nodes[n].Up && !c.Nodes[n].Leaving || slices.Contains(s.before[group], n)
 		})
@@ -141,7 +141,7 @@ func (c Cluster) resize(s *search, group int) {
 		}
 		s.add(group, slices.MinFunc(candidates, fitsWorse))
 	}
-	for _, full := range slices.Clone(s.holders[group]) {
+	for _, full := range slices.Clone(s.assignedNodes[group]) {
 		if !c.Nodes[full].Full {
 			continue
 		}
@@ -153,16 +153,16 @@ func (c Cluster) resize(s *search, group int) {
 }
 
 // leaders returns a list with the leader of each group. It ignores which nodes are up, so a restart changes nothing.
-func (c Cluster) leaders(holders [][]int) [][]int {
-	leaders := make([][]int, len(holders))
-	for group, list := range holders {
+func (c Cluster) leaders(assignedNodes [][]int) [][]int {
+	leaders := make([][]int, len(assignedNodes))
+	for group, list := range assignedNodes {
 		leaders[group] = list[:min(1, len(list))]
 	}
 	s := newSearch(c.zones(), c.weights(), leaders, func(group, n int) bool {
-		return slices.Contains(holders[group], n) && !c.Nodes[n].Leaving
+		return slices.Contains(assignedNodes[group], n) && !c.Nodes[n].Leaving
 	})
 	s.improve()
-	return s.holders
+	return s.assignedNodes
 }
 
 func count(b bool) int {

@@ -47,9 +47,9 @@ func TestSixNodesEachHoldHalfOfTwelveShardsAndLeadASixth(t *testing.T) {
 			for _, start := range []int{3, 6} {
 				c := cluster(6, zones, slots...)
 				held, led := map[string]int{}, map[string]int{}
-				for i, holders := range c.Balance(c.onFirst(start))[1:] {
-					led[holders[0]] += slots[i]
-					for _, id := range holders {
+				for i, assignedNodes := range c.Balance(c.onFirst(start))[1:] {
+					led[assignedNodes[0]] += slots[i]
+					for _, id := range assignedNodes {
 						held[id] += slots[i]
 					}
 				}
@@ -65,26 +65,26 @@ func TestSixNodesEachHoldHalfOfTwelveShardsAndLeadASixth(t *testing.T) {
 }
 
 func TestOnlyTheNodeThatComesOrGoesCausesCopies(t *testing.T) {
-	holders := cluster(3, 0, twelve...).onFirst(3)
+	assignedNodes := cluster(3, 0, twelve...).onFirst(3)
 	for nodes := 4; nodes <= 12; nodes++ {
-		next := cluster(nodes, 0, twelve...).Balance(holders)
-		if got := copies(holders, next); got != 36/nodes {
+		next := cluster(nodes, 0, twelve...).Balance(assignedNodes)
+		if got := copies(assignedNodes, next); got != 36/nodes {
 			t.Errorf("node %d causes %d copies, want %d", nodes, got, 36/nodes)
 		}
-		holders = next
+		assignedNodes = next
 	}
 	for nodes := 12; nodes > 3; nodes-- {
 		c := cluster(nodes, 0, twelve...)
 		c.Nodes[nodes-1].Leaving = true
 		held := 0
-		for _, list := range holders[1:] {
+		for _, list := range assignedNodes[1:] {
 			held += count(slices.Contains(list, c.Nodes[nodes-1].ID))
 		}
-		next := c.Balance(holders)
-		if got := copies(holders, next); got != held {
+		next := c.Balance(assignedNodes)
+		if got := copies(assignedNodes, next); got != held {
 			t.Errorf("node %d held %d shards, and causes %d copies", nodes, held, got)
 		}
-		holders = next
+		assignedNodes = next
 	}
 }
 
@@ -103,8 +103,8 @@ func TestAPlacementRestsAndSurvivesAZone(t *testing.T) {
 			zoneOf[c.Nodes[i].ID] = c.Nodes[i].Zone
 		}
 		rng.Shuffle(len(c.Nodes), reflect.Swapper(c.Nodes))
-		holders := c.Balance(c.onFirst(1 + rng.IntN(len(c.Nodes))))
-		for group, list := range holders {
+		assignedNodes := c.Balance(c.onFirst(1 + rng.IntN(len(c.Nodes))))
+		for group, list := range assignedNodes {
 			inZone := map[string]int{}
 			for _, id := range list {
 				inZone[zoneOf[id]]++
@@ -115,8 +115,8 @@ func TestAPlacementRestsAndSurvivesAZone(t *testing.T) {
 			}
 		}
 		c.Nodes[0].Up = rng.IntN(2) == 0
-		if again := c.Balance(holders); !reflect.DeepEqual(again, holders) {
-			t.Fatalf("%+v: %v became %v", c, holders, again)
+		if again := c.Balance(assignedNodes); !reflect.DeepEqual(again, assignedNodes) {
+			t.Fatalf("%+v: %v became %v", c, assignedNodes, again)
 		}
 	}
 }
@@ -144,13 +144,13 @@ func TestAFullNodeKeepsOnlyWhatNoOtherHasRoomFor(t *testing.T) {
 		c := cluster(4, 4, 4096)
 		c.Nodes[1].Up, c.Nodes[1].Full = false, true
 		c.Nodes[3], c.Nodes[3].ID = tt.fourth, "n3"
-		for _, holders := range c.Balance(c.onFirst(3)) {
-			testutil.Equal(t, tt.name, fmt.Sprint(slices.Sorted(slices.Values(holders))), tt.want)
+		for _, assignedNodes := range c.Balance(c.onFirst(3)) {
+			testutil.Equal(t, tt.name, fmt.Sprint(slices.Sorted(slices.Values(assignedNodes))), tt.want)
 		}
 	}
 }
 
-func TestNoPlacementHasFewerHealthyHoldersThanItCouldKeep(t *testing.T) {
+func TestNoPlacementHasFewerHealthyAssignedNodesThanItCouldKeep(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	for range 1000 {
 		c := cluster(3+rng.IntN(5), rng.IntN(4), slices.Repeat([]int{256}, 1+rng.IntN(6))...)
@@ -160,8 +160,8 @@ func TestNoPlacementHasFewerHealthyHoldersThanItCouldKeep(t *testing.T) {
 			n.Up, n.Cramped = rng.IntN(3) > 0, rng.IntN(4) == 0
 			n.Full, isUp[n.ID] = !n.Up && rng.IntN(2) == 0, n.Up
 		}
-		healthy := func(holders []string) (n int) {
-			for _, id := range holders {
+		healthy := func(assignedNodes []string) (n int) {
+			for _, id := range assignedNodes {
 				n += count(isUp[id])
 			}
 			return n

@@ -8,10 +8,10 @@ import (
 // search improves an assignment of groups to nodes step by step. Each step lowers the number of holders that share a
 // zone, or else the sum of the squares of the loads, so the search ends.
 type search struct {
-	zones, load     []int   // by node
-	weights         []int   // by group
-	before, holders [][]int // by group: its nodes at the start, and now
-	allowed         func(group, node int) bool
+	zones, load           []int   // by node
+	weights               []int   // by group
+	before, assignedNodes [][]int // by group: its nodes at the start, and now
+	allowed               func(group, node int) bool
 }
 
 func newSearch(zones, weights []int, before [][]int, allowed func(group, node int) bool) *search {
@@ -25,18 +25,18 @@ func newSearch(zones, weights []int, before [][]int, allowed func(group, node in
 }
 
 func (s *search) add(group, node int) {
-	s.holders[group] = append(s.holders[group], node)
+	s.assignedNodes[group] = append(s.assignedNodes[group], node)
 	s.load[node] += s.weights[group]
 }
 
 func (s *search) remove(group, node int) {
-	s.holders[group] = slices.DeleteFunc(s.holders[group], func(n int) bool { return n == node })
+	s.assignedNodes[group] = slices.DeleteFunc(s.assignedNodes[group], func(n int) bool { return n == node })
 	s.load[node] -= s.weights[group]
 }
 
 // neighbors counts a group's holders in the zone of a node, apart from one.
 func (s *search) neighbors(group, node, except int) (n int) {
-	for _, other := range s.holders[group] {
+	for _, other := range s.assignedNodes[group] {
 		n += count(other != except && s.zones[other] == s.zones[node])
 	}
 	return n
@@ -63,13 +63,13 @@ func (s *search) improve() {
 // moves lists the moves that crowd no zone, by the node that they relieve.
 func (s *search) moves(maxCopies int) [][]move {
 	moves := make([][]move, len(s.load))
-	for group, holders := range s.holders {
+	for group, assignedNodes := range s.assignedNodes {
 		w := s.weights[group]
 		for to := range s.load {
-			if slices.Contains(holders, to) || !s.allowed(group, to) {
+			if slices.Contains(assignedNodes, to) || !s.allowed(group, to) {
 				continue
 			}
-			for _, from := range holders {
+			for _, from := range assignedNodes {
 				m := move{
 					group: group, from: from, to: to,
 					crowding: s.neighbors(group, to, from) - s.neighbors(group, from, from),

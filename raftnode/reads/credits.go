@@ -64,7 +64,7 @@ func (r *Reader) fetchCredits(ctx context.Context, id uint32, req creditRequest)
 		page = creditPage{}
 		return json.Unmarshal(b.Bytes(), &page)
 	}
-	err := r.tryHolders(id, leaderLast, local, remote)
+	err := r.tryAssignedNodes(id, leaderLast, local, remote)
 	return page, err
 }
 
@@ -80,7 +80,7 @@ func (r *Reader) readCredits(s Shard, req creditRequest) (creditPage, error) {
 	return creditPage{CreditList: list, Next: next}, r.check(s, req.expectation)
 }
 
-func (r *Reader) readCreditsAsHolder(_ context.Context, s Shard, req creditRequest) (content, error) {
+func (r *Reader) readCreditsAsAssignedNode(_ context.Context, s Shard, req creditRequest) (content, error) {
 	page, err := r.readCredits(s, req)
 	if err != nil {
 		return nil, err

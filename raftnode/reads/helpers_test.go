@@ -29,7 +29,7 @@ import (
 // The tests in this package have real state machines and ports, but no Raft. So they can put each replica into any state.
 // Those with Raft are in package raftnode.
 
-const stamp = uint64(time.Hour)
+const timestamp = uint64(time.Hour)
 
 // cluster has the nodes n1 to n4, two shards and the policy p. Both shards are on n2, n3 and n4, and n2 leads them.
 type cluster struct {
@@ -68,23 +68,23 @@ func (*fakeReplica) ConfirmLeader(context.Context) error { return nil }
 func (r *fakeReplica) IsVoter() bool                     { return !r.arriving }
 func (r *fakeReplica) IsLeaving() bool                   { return r.leaving }
 func (r *fakeReplica) Staleness() (time.Duration, bool)  { return r.age, r.age >= 0 }
-func (*fakeReplica) Time() uint64                        { return stamp }
+func (*fakeReplica) Time() uint64                        { return timestamp }
 
 func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, down: map[uint32]bool{}}
 	c.n1, c.n2, c.n3, c.n4 = c.addNode("n1"), c.addNode("n2"), c.addNode("n3"), c.addNode("n4")
-	slots, holders := api.EvenSlotMap(2), []string{"n2", "n3", "n4"}
+	slots, assignedNodes := api.EvenSlotMap(2), []string{"n2", "n3", "n4"}
 	init := &catalogfsm.Init{ClusterID: "c", SlotMap: slots, Format: header.Newest, Secret: access.NewReceiptSecret(header.Newest)}
 	c.change(catalogfsm.Command{Init: init})
-	placement := catalogfsm.Placement{Holders: [][]string{holders, holders, holders}}
+	placement := catalogfsm.Placement{AssignedNodes: [][]string{assignedNodes, assignedNodes, assignedNodes}}
 	c.change(catalogfsm.Command{SetPlacement: &catalogfsm.SetPlacement{Placement: placement}})
 	c.change(putPolicy())
 	for _, owned := range slots.Ranges {
 		for _, n := range c.nodes[1:] {
 			n.shards[owned.Shard] = &fakeReplica{machine: fsm.New(owned.Shard, fsm.Options{})}
 		}
-		c.apply(owned.Shard, fsm.EncodeSlots(stamp, slots.Version, []api.SlotRange{owned}))
-		c.apply(owned.Shard, fsm.EncodeClock(stamp, time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC).UnixNano()))
+		c.apply(owned.Shard, fsm.EncodeSlots(timestamp, slots.Version, []api.SlotRange{owned}))
+		c.apply(owned.Shard, fsm.EncodeClock(timestamp, time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC).UnixNano()))
 	}
 	return c
 }
@@ -217,7 +217,7 @@ func (c *cluster) change(cmd catalogfsm.Command, nodes ...*node) (revision uint6
 	if nodes == nil {
 		nodes = c.nodes
 	}
-	entry, err := catalogfsm.Encode(stamp, cmd)
+	entry, err := catalogfsm.Encode(timestamp, cmd)
 	testutil.Must(c.t, err)
 	c.index++
 	for _, n := range nodes {
@@ -253,7 +253,7 @@ func (c *cluster) apply(shard uint32, entry []byte) {
 func (c *cluster) fork() (finish func()) {
 	c.change(catalogfsm.Command{BeginSplit: &catalogfsm.BeginSplit{To: 3}})
 	split := c.n1.CatalogView().Splits[0]
-	c.apply(split.Parent, fsm.EncodeFork(stamp, fsm.Fork{Version: 2, Child: split.Child, From: split.From, To: split.To}))
+	c.apply(split.Parent, fsm.EncodeFork(timestamp, fsm.Fork{Version: 2, Child: split.Child, From: split.From, To: split.To}))
 	return func() { c.change(catalogfsm.Command{FinishSplit: &catalogfsm.FinishSplit{Child: split.Child}}) }
 }
 
@@ -283,7 +283,7 @@ func (c *cluster) fill(shard uint32, n int) []string {
 		}
 		var entry fsm.EntryWriter
 		entry.Add(&b, []*policy.Set{c.set()})
-		c.apply(shard, entry.Seal(stamp))
+		c.apply(shard, entry.Seal(timestamp))
 	}
 	return keys
 }

@@ -49,11 +49,11 @@ func (r *Reader) policyMemoryOf(ctx context.Context, id uint32) (memory map[stri
 		defer cancel()
 		return rpc.Call(ctx, r.cfg.Port, m, rpc.MethodPolicyMemory, rpc.GroupCall[struct{}]{Group: id}, &memory)
 	}
-	_ = r.tryHolders(id, leaderFirst, local, remote)
+	_ = r.tryAssignedNodes(id, leaderFirst, local, remote)
 	return memory
 }
 
-func policyMemoryAsHolder(s Shard, _ struct{}) (map[string]int, error) {
+func policyMemoryAsAssignedNode(s Shard, _ struct{}) (map[string]int, error) {
 	return s.Machine.PolicyMemory(), nil
 }
 
@@ -74,17 +74,17 @@ func (r *Reader) Footprints(ctx context.Context, future api.SlotMap) ([]fsm.Foot
 
 func (r *Reader) footprintsOf(ctx context.Context, id uint32, future api.SlotMap) (footprints []fsm.Footprint, err error) {
 	local := func(s Shard) (err error) {
-		footprints, err = footprintsAsHolder(s, future)
+		footprints, err = footprintsAsAssignedNode(s, future)
 		return err
 	}
 	remote := func(m member.Member) error {
 		return rpc.Call(ctx, r.cfg.Port, m, rpc.MethodFootprints, rpc.GroupCall[api.SlotMap]{Group: id, Request: future}, &footprints)
 	}
-	err = r.tryHolders(id, leaderLast, local, remote)
+	err = r.tryAssignedNodes(id, leaderLast, local, remote)
 	return footprints, err
 }
 
-func footprintsAsHolder(s Shard, future api.SlotMap) ([]fsm.Footprint, error) {
+func footprintsAsAssignedNode(s Shard, future api.SlotMap) ([]fsm.Footprint, error) {
 	routes, err := future.Table()
 	if err != nil {
 		return nil, err

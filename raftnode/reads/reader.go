@@ -50,18 +50,18 @@ func (r *Reader) Handlers() mesh.Handlers {
 		rpc.MethodSummarize: rpc.Handler(func(ctx context.Context, call rpc.GroupCall[string]) (any, error) {
 			return r.summarizeAsLeader(ctx, call.Group, call.Request)
 		}),
-		rpc.MethodStalePeek:    holderHandler(r, r.stalePeekAsHolder),
-		rpc.MethodPolicyMemory: holderHandler(r, policyMemoryAsHolder),
-		rpc.MethodFootprints:   holderHandler(r, footprintsAsHolder),
-		rpc.MethodReadUsage:    downloadHandler(r, r.readUsageAsHolder),
-		rpc.MethodReadCredits:  downloadHandler(r, r.readCreditsAsHolder),
+		rpc.MethodStalePeek:    assignedNodeHandler(r, r.stalePeekAsAssignedNode),
+		rpc.MethodPolicyMemory: assignedNodeHandler(r, policyMemoryAsAssignedNode),
+		rpc.MethodFootprints:   assignedNodeHandler(r, footprintsAsAssignedNode),
+		rpc.MethodReadUsage:    downloadHandler(r, r.readUsageAsAssignedNode),
+		rpc.MethodReadCredits:  downloadHandler(r, r.readCreditsAsAssignedNode),
 		rpc.MethodSaveShard:    downloadHandler(r, r.save),
 		rpc.MethodPage:         rpc.BytesHandler(r.downloads.handlePage),
 	}
 }
 
-// holderHandler answers a call by running read on this node's replica of the shard that the call is about.
-func holderHandler[Req, Resp any](r *Reader, read func(Shard, Req) (Resp, error)) mesh.Handler {
+// assignedNodeHandler answers a call by running read on this node's replica of the shard that the call is about.
+func assignedNodeHandler[Req, Resp any](r *Reader, read func(Shard, Req) (Resp, error)) mesh.Handler {
 	return rpc.Handler(func(_ context.Context, call rpc.GroupCall[Req]) (any, error) {
 		s, err := r.readable(call.Group)
 		if err != nil {
@@ -71,7 +71,7 @@ func holderHandler[Req, Resp any](r *Reader, read func(Shard, Req) (Resp, error)
 	})
 }
 
-// downloadHandler is like [holderHandler], for the receiving side of [Reader.download].
+// downloadHandler is like [assignedNodeHandler], for the receiving side of [Reader.download].
 func downloadHandler[Req any](r *Reader, read func(context.Context, Shard, Req) (content, error)) mesh.Handler {
 	return rpc.BytesHandler(func(ctx context.Context, call rpc.GroupCall[Req]) ([]byte, error) {
 		s, err := r.readable(call.Group)

@@ -23,7 +23,7 @@ func (sc *Scan) SaveShards(ctx context.Context, add func(shard uint32, file io.W
 			file, err = r.download(ctx, m, id, rpc.MethodSaveShard, st.expectation)
 			return err
 		}
-		return saved, r.tryHolders(id, leaderLast, local, remote)
+		return saved, r.tryAssignedNodes(id, leaderLast, local, remote)
 	}
 	use := func(id uint32) error { return add(id, file) }
 	return sc.walk(ctx, saved, read, use)

@@ -69,7 +69,7 @@ func (list listing) want(t *testing.T, n *node, key string, midway func(), want 
 	}
 }
 
-func TestAListingContinuesOnAnotherHolder(t *testing.T) {
+func TestAListingContinuesOnAnotherAssignedNode(t *testing.T) {
 	forBothListings(t, func(t *testing.T, c *cluster, list listing) {
 		keys := c.fill(1, manyKeys)
 		dropOwnReplica := func() {
@@ -108,7 +108,7 @@ func TestAListingSkipsAReplicaThatLags(t *testing.T) {
 	})
 }
 
-func TestAListingSkipsAHolderWithAnOlderCatalog(t *testing.T) {
+func TestAListingSkipsAnAssignedNodeWithAnOlderCatalog(t *testing.T) {
 	forBothListings(t, func(t *testing.T, c *cluster, list listing) {
 		keys := c.fill(1, 1)
 		other := putPolicy()
@@ -151,7 +151,7 @@ func TestAListingOfUsageSaysWhichShardItLeftOut(t *testing.T) {
 	}
 }
 
-func TestAListingOfUsageFailsIfAHolderNoLongerHasThePolicy(t *testing.T) {
+func TestAListingOfUsageFailsIfAnAssignedNodeNoLongerHasThePolicy(t *testing.T) {
 	deletion := catalogfsm.Command{DeletePolicy: &catalogfsm.DeletePolicy{Name: "p"}}
 	pool := api.Limit{Name: "pool", Algorithm: "token_bucket", Rate: 1, Per: api.Duration(time.Hour), Burst: 1}
 	for name, commands := range map[string][]catalogfsm.Command{
@@ -205,7 +205,7 @@ func TestAScanDoesNotBeginBetweenAForkAndTheNewSlotMap(t *testing.T) {
 // beginRestore begins a restore in the catalog and in shard 1, and returns its id.
 func (c *cluster) beginRestore() uint64 {
 	id := c.change(catalogfsm.Command{BeginRestore: &catalogfsm.BeginRestore{}})
-	c.apply(1, fsm.EncodeRestoreChunk(stamp, id, 0, nil))
+	c.apply(1, fsm.EncodeRestoreChunk(timestamp, id, 0, nil))
 	return id
 }
 
@@ -213,14 +213,14 @@ func (c *cluster) beginRestore() uint64 {
 func (c *cluster) finishRestore(id uint64) {
 	var saved bytes.Buffer
 	capture := c.n1.cfg.CatalogMachine.Capture()
-	capture.ForBackup(stamp)
+	capture.ForBackup(timestamp)
 	_, err := capture.WriteTo(&saved)
 	testutil.Must(c.t, err)
 	c.change(catalogfsm.Command{AddRestoreChunk: &catalogfsm.AddRestoreChunk{ID: id, Data: saved.Bytes()}})
 	c.change(catalogfsm.Command{FinishRestore: &catalogfsm.FinishRestore{ID: id, Replace: true}})
 }
 
-func TestAnOldHolderNeverHidesTheOtherPoliciesOfASearch(t *testing.T) {
+func TestAnOldAssignedNodeNeverHidesTheOtherPoliciesOfASearch(t *testing.T) {
 	c := newCluster(t)
 	key := c.fill(1, 50)[49]
 	search := func(old ...*node) (found string, err error) {

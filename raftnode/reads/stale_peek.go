@@ -60,12 +60,12 @@ func (r *Reader) StalePeek(ctx context.Context, shard uint32, op wire.Op,
 		if view.SlotMapVersion() > 1 {
 			shard = view.Route(slot)
 		}
-		return r.tryHolders(shard, order, local, remote)
+		return r.tryAssignedNodes(shard, order, local, remote)
 	})
 	return resp.Reply, resp.Age, err
 }
 
-func (r *Reader) stalePeekAsHolder(s Shard, req peekRequest) (peekReply, error) {
+func (r *Reader) stalePeekAsAssignedNode(s Shard, req peekRequest) (peekReply, error) {
 	op, _, err := wire.CutOp(req.Op)
 	if err != nil || req.Slot >= api.Slots {
 		return peekReply{}, api.NewProblem(api.InvalidRequest, "a forwarded peek is malformed")
@@ -78,11 +78,11 @@ func (r *Reader) stalePeekAsHolder(s Shard, req peekRequest) (peekReply, error) 
 func (r *Reader) stalePeek(s Shard, op wire.Op, set *policy.Set, slot uint16) (peekReply, error) {
 	age, known := s.Replica.Staleness()
 	if !known {
-		return peekReply{}, api.NewProblem(api.NoLeader, "node %s does not know of a leader for %s yet", r.cfg.Self.Name(), s)
+		return peekReply{}, api.NewProblem(api.NoLeader, "node %s does not know of a leader for %s yet", r.cfg.Self.NodeID(), s)
 	}
 	if s.Machine.Owns(slot) {
 		if op.WantsHeld && age > 0 { // a client must not give up because a follower has missed a reservation
-			return peekReply{}, api.NewProblem(api.NoLeader, "node %s does not lead %s", r.cfg.Self.Name(), s)
+			return peekReply{}, api.NewProblem(api.NoLeader, "node %s does not lead %s", r.cfg.Self.NodeID(), s)
 		}
 		reply := s.Machine.StalePeek(op, set)
 		if s.Machine.Owns(slot) { // or else it has forked meanwhile

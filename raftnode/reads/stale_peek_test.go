@@ -60,7 +60,7 @@ func TestAMalformedPeekIsRefused(t *testing.T) {
 	var b wire.Batch
 	b.Add(wire.Op{Kind: wire.Peek, Key: "k", Cost: 1})
 	for _, req := range []peekRequest{{Op: b.Ops[:1]}, {Op: b.Ops, Slot: api.Slots}} {
-		_, err := c.n2.stalePeekAsHolder(s, req)
+		_, err := c.n2.stalePeekAsAssignedNode(s, req)
 		wantProblem(t, err, api.InvalidRequest, "malformed")
 	}
 }

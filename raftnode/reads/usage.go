@@ -116,11 +116,11 @@ func (sc *Scan) listUsage(ctx context.Context, q fsm.UsageQuery, visit func([]fs
 			got = usageRows{}
 			err = gob.NewDecoder(b).Decode(&got)
 			if err == nil && got.Others != len(q.Others) {
-				return api.NewProblem(api.Conflict, "node %s is too old to read several policies at once", m.ID.Name())
+				return api.NewProblem(api.Conflict, "node %s is too old to read several policies at once", m.ID.NodeID())
 			}
 			return err
 		}
-		err := r.tryHolders(id, leaderLast, local, remote)
+		err := r.tryAssignedNodes(id, leaderLast, local, remote)
 		return got.Next, err
 	}
 	use := func(uint32) error { return visit(got.Rows) }
@@ -145,7 +145,7 @@ func (r *Reader) readUsage(ctx context.Context, s Shard, stripes *fsm.UsageReade
 	return r.check(s, e)
 }
 
-func (r *Reader) readUsageAsHolder(ctx context.Context, s Shard, req usageRequest) (content, error) {
+func (r *Reader) readUsageAsAssignedNode(ctx context.Context, s Shard, req usageRequest) (content, error) {
 	view := r.CatalogView()
 	if view.Revision < req.Revision {
 		return nil, r.errNotCurrent(s)

@@ -172,8 +172,8 @@ func TestACopyOfASnapshotKeepsItsTime(t *testing.T) {
 	s := newState(1)
 	damage, err := s.load(&source{Dir: d})
 	testutil.Must(t, errors.Join(append(damage, err)...))
-	if s.stampedAt.Before(before) || s.stampedAt.After(after) {
-		t.Errorf("the snapshot is dated %v, but was taken between %v and %v", s.stampedAt, before, after)
+	if s.timestampedAt.Before(before) || s.timestampedAt.After(after) {
+		t.Errorf("the snapshot is dated %v, but was taken between %v and %v", s.timestampedAt, before, after)
 	}
 }
 

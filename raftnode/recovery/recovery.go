@@ -61,8 +61,8 @@ type Group struct {
 	From string `json:"from,omitempty"`
 	// Parent is set if no directory has the shard's own files. Its keys then come from this shard, as of a split or earlier.
 	Parent uint32 `json:"parent,omitempty"`
-	// Holders names the nodes that should have had the shard. It is empty if all did, or if the catalog doesn't tell.
-	Holders []string `json:"holders,omitempty"`
+	// AssignedNodes names the nodes that should have had the shard. It is empty if all did, or if the catalog doesn't tell.
+	AssignedNodes []string `json:"holders,omitempty"`
 	// Index and Term identify the last entry. Time is when its leader appended it, according to
 	// the leader's clock. It is zero if the entry is only in a snapshot.
 	Index uint64    `json:"index"`
@@ -88,9 +88,9 @@ func Recover(o Options) (*Report, error) {
 		return nil, err
 	}
 	node := sources[0].node
-	r := &Report{DataDir: o.DataDir, NodeID: node.MemberID.Name(), ClusterID: node.ClusterID}
+	r := &Report{DataDir: o.DataDir, NodeID: node.MemberID.NodeID(), ClusterID: node.ClusterID}
 	for _, m := range node.Members {
-		r.Members = append(r.Members, m.ID.Name())
+		r.Members = append(r.Members, m.ID.NodeID())
 	}
 	now := time.Now()
 	if o.Now != nil {
@@ -173,7 +173,7 @@ func (r *Report) read(sources []*source, now time.Time, use func(*state) error) 
 	if err != nil {
 		return err
 	}
-	changes := catalog.catalog.PassTime(cmp.Or(catalog.stampedAt, now).UnixNano(), now.UnixNano())
+	changes := catalog.catalog.PassTime(cmp.Or(catalog.timestampedAt, now).UnixNano(), now.UnixNano())
 	recovery := catalogfsm.Recovery{
 		ClusterID: r.NewClusterID, MemberID: string(old.MemberID), AuthEnabled: old.AuthEnabled,
 		SlotMap: catalogfsm.SlotMapOf(&slots.routes, slots.version()), Format: old.ClusterFormat,
@@ -190,7 +190,7 @@ func (r *Report) read(sources []*source, now time.Time, use func(*state) error) 
 		if err := slots.fit(s, found.LastRestoreID, copies); err != nil {
 			return err
 		}
-		s.Buckets, s.Holders = s.shard.Stats().Buckets, holdersOf(slots.plan, id)
+		s.Buckets, s.AssignedNodes = s.shard.Stats().Buckets, assignedNodesOf(slots.plan, id)
 		s.Outdated = !s.Lost && found.IsPlaced() && int(id) <= found.Shards() && !slices.ContainsFunc(sources, func(src *source) bool {
 			return found.Holds(string(src.node.MemberID), id)
 		})
@@ -229,11 +229,11 @@ func learnFrom(shard *fsm.Machine, c *catalogfsm.Recovery) {
 	c.Format = max(c.Format, shard.Stats().Format)
 }
 
-// holdersOf returns [Group.Holders].
-func holdersOf(catalog *catalogfsm.View, shard uint32) (names []string) {
-	if holders := catalog.WithSplitsUpTo(shard).Placement.Holders; int(shard) < len(holders) {
-		for _, id := range holders[shard] {
-			names = append(names, member.ID(id).Name())
+// assignedNodesOf returns [Group.AssignedNodes].
+func assignedNodesOf(catalog *catalogfsm.View, shard uint32) (names []string) {
+	if assignedNodes := catalog.WithSplitsUpTo(shard).Placement.AssignedNodes; int(shard) < len(assignedNodes) {
+		for _, id := range assignedNodes[shard] {
+			names = append(names, member.ID(id).NodeID())
 		}
 	}
 	slices.Sort(names)

@@ -125,7 +125,7 @@ func (l *layout) fit(s *state, lastRestoreID uint64, copies *finder) error {
 	}
 	if stats := s.shard.Stats(); lastRestoreID != 0 && stats.PendingRestoreID == lastRestoreID {
 		s.Index++ // end the restore first, because its chunks can't be divided
-		if _, err := s.shard.Apply(s.Index, fsm.EncodeRestoreEnd(stats.Stamp, lastRestoreID, true)); err != nil {
+		if _, err := s.shard.Apply(s.Index, fsm.EncodeRestoreEnd(stats.Timestamp, lastRestoreID, true)); err != nil {
 			return err
 		}
 	}

@@ -52,7 +52,7 @@ func splitLogs(t *testing.T) (catalog, shards [][]byte) {
 		{Init: &catalogfsm.Init{
 			ClusterID: oldCluster, SlotMap: api.EvenSlotMap(1), Format: 5, BucketMemory: 1 << 30, Secret: access.NewReceiptSecret(5),
 		}},
-		{SetPlacement: &catalogfsm.SetPlacement{Placement: catalogfsm.Placement{Holders: [][]string{{"a"}, {"c", "b"}}}}},
+		{SetPlacement: &catalogfsm.SetPlacement{Placement: catalogfsm.Placement{AssignedNodes: [][]string{{"a"}, {"c", "b"}}}}},
 		{BeginSplit: &catalogfsm.BeginSplit{Slot: new(api.Slot(keyOfShard1()))}}, {BeginSplit: &catalogfsm.BeginSplit{To: 3}},
 		{Cancel: &catalogfsm.Cancel{Splits: true}},
 		{BeginSplit: &catalogfsm.BeginSplit{To: 2}}, {BeginSplit: &catalogfsm.BeginSplit{Slot: new(uint16(slot))}},
@@ -152,7 +152,7 @@ func TestEachSlotIsRecoveredOnceAtEveryStepOfASplit(t *testing.T) {
 			for _, g := range report.Groups[1:] {
 				switch {
 				case g.Lost:
-					origins = append(origins, fmt.Sprint("lost", g.Holders))
+					origins = append(origins, fmt.Sprint("lost", g.AssignedNodes))
 				case g.Parent != 0:
 					origins = append(origins, fmt.Sprint(g.Parent))
 				default:
@@ -161,7 +161,7 @@ func TestEachSlotIsRecoveredOnceAtEveryStepOfASplit(t *testing.T) {
 			}
 			testutil.Equal(t, "the shards", fmt.Sprint(origins), test.want)
 			first := report.Groups[1] // no directory is from one of the holders
-			testutil.Equal(t, "shard 1 may be outdated", first.Outdated, first.Holders != nil)
+			testutil.Equal(t, "shard 1 may be outdated", first.Outdated, first.AssignedNodes != nil)
 			wantConsistent(t, report)
 		})
 	}

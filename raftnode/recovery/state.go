@@ -23,8 +23,8 @@ type state struct {
 	catalog *catalogfsm.Machine // nil for a shard
 	shard   *fsm.Machine        // nil for the catalog
 
-	stampedAt time.Time // the time of day of the machine's stamp, or later; zero if unknown
-	children  []*state  // from the forks in the log
+	timestampedAt time.Time // the time of day of the machine's stamp, or later; zero if unknown
+	children      []*state  // from the forks in the log
 }
 
 func newState(group uint32) *state {
@@ -59,7 +59,7 @@ func (s *state) load(src *source) (damage []error, err error) {
 			damage = append(damage, fmt.Errorf("%s: %w", f.StatePath(), err))
 			continue
 		}
-		s.Index, s.Term, s.stampedAt = f.Index, f.Term, f.TakenAt()
+		s.Index, s.Term, s.timestampedAt = f.Index, f.Term, f.TakenAt()
 		break
 	}
 	if s.Index == 0 {
@@ -82,7 +82,7 @@ func (s *state) load(src *source) (damage []error, err error) {
 					"use the newest version of rlstore that ran in this cluster",
 					l.Index, describe.ShardName(s.ID), src.path, err)
 			}
-			s.stampedAt = l.AppendedAt
+			s.timestampedAt = l.AppendedAt
 			if a, ok := result.(*fsm.Applied); ok && a.Forked != nil {
 				s.children = append(s.children, s.child(a.Forked.Child, a.Forked.Machine))
 			}

@@ -12,7 +12,7 @@
 //   - followers.go: what a leader knows about its followers.
 //   - cover.go: when the followers' disks stand in for the leader's.
 //   - diverged.go: detecting that a committed entry has been replaced.
-//   - unsure.go: elections with possible log loss, after a power failure with --fsync-interval.
+//   - log_loss.go: elections with possible log loss, after a power failure with --fsync-interval.
 //   - borrow.go: commands from another replica, while Raft delivers none.
 //   - snapshots.go, space.go: when it takes a snapshot, and whether that fits on the disk.
 //   - outgoing.go, pipeline.go: the calls with which a leader replicates its log.

@@ -53,7 +53,7 @@ func timeoutNow() *raft.TimeoutNowRequest {
 func (r *Replica) Facts() fitness.Facts {
 	timeout, _ := r.Timeouts()
 	return fitness.Facts{
-		UnderRepair: r.cfg.RepairState() != nil, Unsure: r.Unsure(), LacksVote: timeout == NoTimeout || !r.IsVoter(r.cfg.MemberID),
+		UnderRepair: r.cfg.RepairState() != nil, MayHaveLostLog: r.MayHaveLostLog(), LacksVote: timeout == NoTimeout || !r.IsVoter(r.cfg.MemberID),
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 // StateMachine is what the state machines of a shard and of the catalog have in common.
 type StateMachine struct {
 	Apply        func(index uint64, entry []byte) (result any, err error)
-	Last         func() (stamp, index uint64) // of the last applied entry
+	Last         func() (timestamp, index uint64) // of the last applied entry
 	Capture      func() snapshot.Capture
 	LoadSnapshot func(io.Reader) error
 }
@@ -26,7 +26,7 @@ type StateMachine struct {
 // Adapt returns m as a [StateMachine]. An interface won't do, because the machines return different types.
 func Adapt[R any, S snapshot.Capture](m interface {
 	Apply(index uint64, entry []byte) (R, error)
-	Last() (stamp, index uint64)
+	Last() (timestamp, index uint64)
 	Capture() S
 	LoadSnapshot(io.Reader) error
 }) StateMachine {

@@ -32,16 +32,16 @@ func commands(first, last uint64) (logs []*raft.Log) {
 // memoryLog is a log in memory. If it has channels, each write of entries waits for the test.
 type memoryLog struct {
 	*raft.InmemStore
-	begun  chan bool  // gets a value when a write begins
-	result chan error // ends the write
-	unsure bool
+	begun          chan bool  // gets a value when a write begins
+	result         chan error // ends the write
+	mayHaveLostLog bool
 }
 
-func (l memoryLog) Close() error        { return nil }
-func (l memoryLog) DeferSyncs() error   { return nil }
-func (l memoryLog) Sync() error         { return nil }
-func (l memoryLog) Unsure() bool        { return l.unsure }
-func (l memoryLog) MarkCaughtUp() error { return nil }
+func (l memoryLog) Close() error         { return nil }
+func (l memoryLog) DeferSyncs() error    { return nil }
+func (l memoryLog) Sync() error          { return nil }
+func (l memoryLog) MayHaveLostLog() bool { return l.mayHaveLostLog }
+func (l memoryLog) MarkCaughtUp() error  { return nil }
 
 func (l memoryLog) StoreLogs(logs []*raft.Log) error {
 	if l.begun != nil {

@@ -225,9 +225,9 @@ func (t *transport) lastEntry() (position, error) {
 
 var (
 	// Other nodes recognize these errors by their text, so it must not change.
-	errUnsure      = errors.New("this replica may have lost the end of its log")
-	errUnderRepair = errors.New("this replica has lost its data and can't answer yet")
-	errDiskFull    = errors.New("this node's disk is almost full")
+	errPossibleLogLoss = errors.New("this replica may have lost the end of its log")
+	errUnderRepair     = errors.New("this replica has lost its data and can't answer yet")
+	errDiskFull        = errors.New("this node's disk is almost full")
 )
 
 // checkCall returns why the replica must not answer a call from another node, or nil.

@@ -18,7 +18,7 @@ import (
 // LeaderHooks defines what the catalog or a shard does while its replica is the leader.
 type LeaderHooks interface {
 	// FirstEntry returns the first entry of a new group, or nil if it has already been applied.
-	FirstEntry(stamp uint64) ([]byte, error)
+	FirstEntry(timestamp uint64) ([]byte, error)
 	// Serve runs while this node is the leader and has applied all entries of earlier leaders.
 	Serve(ctx context.Context)
 	// Pause waits until no entry is in progress, and allows no new ones until resume is called. If Pause
@@ -128,8 +128,8 @@ func (r *Replica) prepare(ctx context.Context) error {
 	if err := layout2.Align(r.log, r.cfg.Machine.Capture, commit, r.cfg.Logger); err != nil {
 		return err
 	}
-	stamp, _ := r.cfg.Machine.Last()
-	r.cfg.ClusterTime.BecomeLeader(stamp)
+	timestamp, _ := r.cfg.Machine.Last()
+	r.cfg.ClusterTime.BecomeLeader(timestamp)
 	first, err := r.hooks.FirstEntry(r.cfg.ClusterTime.Now())
 	if err == nil && first != nil {
 		err = Await(ctx, r.raft.Apply(first, enqueueTimeout)) // not Propose: every group begins in format 1
@@ -161,14 +161,14 @@ func (r *Replica) TransferTo(ctx context.Context, target member.ID) error {
 	defer r.transferring.Release(1)
 	if failed, ok := r.failedTransfers[target]; ok && time.Since(failed) < retryTransferAfter {
 		return fmt.Errorf("node %s %w: the last attempt failed less than %v ago",
-			target.Name(), ErrCantLead, retryTransferAfter)
+			target.NodeID(), ErrCantLead, retryTransferAfter)
 	}
 	addr, err := r.cfg.Addresses.ServerAddr(raft.ServerID(target))
 	if err != nil {
-		return fmt.Errorf("node %s %w: it is no longer a member", target.Name(), ErrCantLead)
+		return fmt.Errorf("node %s %w: it is no longer a member", target.NodeID(), ErrCantLead)
 	}
 	if !r.storesEntries(ctx, target) {
-		return fmt.Errorf("node %s %w: it does not confirm new entries", target.Name(), ErrCantLead)
+		return fmt.Errorf("node %s %w: it does not confirm new entries", target.NodeID(), ErrCantLead)
 	}
 	resume, err := r.pause(ctx)
 	if err != nil {

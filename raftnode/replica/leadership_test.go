@@ -69,7 +69,7 @@ func TestASlowNewLeaderSurvivesATransferThatFails(t *testing.T) {
 		hooks := &slowStart{r: r}
 		r.log, r.hooks = emptyLog(t), hooks
 		r.cfg.OnFatal = func(err error) { t.Error(err) }
-		r.cfg.Machine.Last = func() (stamp, index uint64) { return 0, 0 }
+		r.cfg.Machine.Last = func() (timestamp, index uint64) { return 0, 0 }
 		r.cfg.Format = func() uint8 { return 1 }
 		r.cfg.ClusterTime = clustertime.NewTimekeeper(clustertime.NewSteadyClock(clustertime.WallClock))
 		r.lead(t.Context())
@@ -82,7 +82,7 @@ func TestANewLeaderServesOnlyAfterItHasAppliedItsLog(t *testing.T) {
 		machine := &slowMachine{}
 		r := leaderWithMachine(t, machine)
 		r.log = emptyLog(t)
-		r.cfg.Machine.Last = func() (stamp, index uint64) { return 0, 0 }
+		r.cfg.Machine.Last = func() (timestamp, index uint64) { return 0, 0 }
 		r.cfg.Format = func() uint8 { return 1 }
 		r.cfg.ClusterTime = clustertime.NewTimekeeper(clustertime.NewSteadyClock(clustertime.WallClock))
 		applied := 0

@@ -124,7 +124,7 @@ func (r *Replica) Applied() uint64 {
 func (r *Replica) Replaying() bool { return min(r.Committed(), r.lastAtOpen) > r.Applied() }
 
 // LastCommand returns the stamp and index of the last command that the state machine has applied.
-func (r *Replica) LastCommand() (stamp, index uint64) { return r.cfg.Machine.Last() }
+func (r *Replica) LastCommand() (timestamp, index uint64) { return r.cfg.Machine.Last() }
 
 // AppendedBytes returns the size of the log when it was opened, plus everything appended since then.
 func (r *Replica) AppendedBytes() uint64 { return r.log.AppendedBytes() }

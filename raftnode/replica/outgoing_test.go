@@ -50,10 +50,10 @@ func TestAFullDiskCountsAsOneFailure(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := openTransport(t, "a", emptyLog(t)), openTransport(t, "b", emptyLog(t))
-			var refusals atomic.Int64
+			var rejections atomic.Int64
 			const untilFreed = 4 // refusals
 			b.checkCall = func(command any) error {
-				if needsSpace(command) && refusals.Add(1) <= untilFreed {
+				if needsSpace(command) && rejections.Add(1) <= untilFreed {
 					return errDiskFull
 				}
 				return nil
@@ -66,7 +66,7 @@ func TestAFullDiskCountsAsOneFailure(t *testing.T) {
 				return len(ended) > 0
 			})
 			testutil.Equal(t, "the call fails for lack of space", isRemote(<-ended, errDiskFull), true)
-			if n := refusals.Load(); n <= untilFreed {
+			if n := rejections.Load(); n <= untilFreed {
 				t.Fatalf("the call has ended after %d refusals, while the disk is still full", n)
 			}
 			testutil.Must(t, call(a, b))

@@ -32,7 +32,7 @@ type savedProgress struct {
 
 // Resumed describes the state that a replica has got back from its own files.
 type Resumed struct {
-	Stamp uint64 // of the last command
+	Timestamp uint64 // of the last command
 	// AppendedAt is when a leader wrote that command, by its clock. It is zero if the log lacks it.
 	AppendedAt time.Time
 
@@ -95,8 +95,8 @@ func (r *Replica) resume(m *raftFSM, covered uint64) error {
 		}
 		m.aheadUntil.Store(i)
 	}
-	stamp, last := m.Last()
-	r.progress.saved, r.progress.begun, r.progress.resumed = saved, true, &Resumed{Stamp: stamp, index: saved}
+	timestamp, last := m.Last()
+	r.progress.saved, r.progress.begun, r.progress.resumed = saved, true, &Resumed{Timestamp: timestamp, index: saved}
 	if r.log.GetLog(last, &entry) == nil {
 		r.progress.resumed.AppendedAt = entry.AppendedAt
 	}

@@ -169,5 +169,5 @@ type storedLog interface {
 	Flush(ctx context.Context) error
 	DefersSyncs() bool
 	Sync() error
-	Unsure() bool
+	MayHaveLostLog() bool
 }

@@ -12,7 +12,7 @@ func TestTheNumbersOfTheMethodsNeverChange(t *testing.T) {
 	testutil.Equal(t, "the numbers of the methods", fmt.Sprint([]uint8{
 		MethodStatus, MethodForward, MethodAcceptPlan, MethodClusterInfo, MethodChangeCatalog, MethodAwaitCatalog,
 		MethodJoin, MethodQuery, MethodTransfer, MethodPin, MethodAddMember, MethodCheckRemoval, MethodRemoveMember,
-		MethodDemote, MethodLastCommand, MethodAddRestoreChunk, MethodHandOver, MethodBarrier, MethodLendCatalog,
+		MethodDemote, MethodLastCommand, MethodAddRestoreChunk, MethodFlush, MethodBarrier, MethodLendCatalog,
 		MethodPing,
 	}), "[1 2 3 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 22 23]")
 	testutil.Equal(t, "the numbers of the reads", fmt.Sprint([]uint8{

@@ -22,7 +22,7 @@ const (
 	MethodAwaitCatalog uint8 = 7  // index of the catalog's log -> nothing, once it is applied
 	MethodJoin         uint8 = 8  // member.Member -> all members if it needs approval, else nothing
 	MethodQuery        uint8 = 9  // see raftnode.Node.QueryPeers
-	MethodHandOver     uint8 = 18 // []limiter.Key -> nothing; older nodes answer that they have no such method
+	MethodFlush        uint8 = 18 // []limiter.Key -> nothing; older nodes answer that they have no such method
 
 	MethodLendCatalog uint8 = 22 // an index -> the next committed commands, from any node; unknown up to 0.4.0
 	MethodPing        uint8 = 23 // peers.report -> peers.report; unknown up to 0.5.0

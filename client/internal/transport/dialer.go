@@ -31,16 +31,16 @@ type dialer struct {
 	names     *lookup.Names
 	headStart time.Duration // of an address before the next one is tried too, beyond the time that the winner took
 
-	usesSOCKS atomic.Bool   // such a proxy would not understand a ping
-	turn      atomic.Uint32 // counts the calls of moveOn
-	winners   sync.Map      // "host:port" to winner
+	usesSOCKS  atomic.Bool   // such a proxy would not understand a ping
+	generation atomic.Uint32 // counts the calls of moveOn
+	winners    sync.Map      // "host:port" to winner
 }
 
 // winner is the address of a name that has answered last. New connections try it first.
 type winner struct {
-	ip   string
-	took time.Duration // to connect and to answer
-	turn uint32        // when the connection began
+	ip         string
+	took       time.Duration // to connect and to answer
+	generation uint32        // when the connection began
 }
 
 type proxyFunc = func(*http.Request) (*url.URL, error)
@@ -63,7 +63,7 @@ func withoutHTTP2(shared *tls.Config) *tls.Config {
 }
 
 // moveOn prefers the address after the winner. Many requests may fail at once, so a second call skips no further one.
-func (d *dialer) moveOn() { d.turn.Add(1) }
+func (d *dialer) moveOn() { d.generation.Add(1) }
 
 // proxy returns the proxy that choose has for a request. It is called before each new connection.
 func (d *dialer) proxy(choose proxyFunc) proxyFunc {
@@ -112,13 +112,13 @@ func (d *dialer) connect(ctx context.Context, address string, useTLS bool) (net.
 
 // race returns the first connection that opens, and remembers its address.
 func (d *dialer) race(ctx context.Context, address string, ips []string, open lookup.OpenFunc) (net.Conn, error) {
-	turn := d.turn.Load()
+	generation := d.generation.Load()
 	ips, patience := d.plan(address, ips)
 	first, err := lookup.Race(ctx, ips, patience, open)
 	if err != nil {
 		return nil, err
 	}
-	d.winners.Store(address, winner{first.IP, first.Took, turn})
+	d.winners.Store(address, winner{first.IP, first.Took, generation})
 	return first.Conn, nil
 }
 
@@ -131,7 +131,7 @@ func (d *dialer) plan(address string, ips []string) (ordered []string, patience 
 	}
 	ips = slices.Sorted(slices.Values(ips)) // name servers shuffle them
 	first, found := slices.BinarySearch(ips, last.ip)
-	if found && last.turn != d.turn.Load() {
+	if found && last.generation != d.generation.Load() {
 		first++
 	}
 	return slices.Concat(ips[first:], ips[:first]), d.headStart + min(last.took, maxUsualTime)

@@ -32,7 +32,7 @@
 //	  no bytes after a ping or other       2 s                         close the node's connections and fail their
 //	  non-batch call                                                   calls
 //
-//	ReconnectIfRefusalsPersist (TestAClientFollowsANameToAnotherNode)
+//	ReconnectIfRejectionsPersist (TestAClientFollowsANameToAnotherNode)
 //	  Draining, or a redirect to the same  recurs after 1 to 3 s with  reconnect (not with OnlyEndpoints)
 //	  address                              no batch accepted
 //

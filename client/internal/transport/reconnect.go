@@ -24,9 +24,9 @@ func (n *Node) Reconnect() bool {
 	return true
 }
 
-// ReconnectIfRefusalsPersist records a rejection which suggests that the address has moved to another node. One is not
+// ReconnectIfRejectionsPersist records a rejection which suggests that the address has moved to another node. One is not
 // enough, because the right node also rejects batches during a leader election, when handshakes would hurt most.
-func (n *Node) ReconnectIfRefusalsPersist() {
+func (n *Node) ReconnectIfRejectionsPersist() {
 	switch age := n.refusedAt.age(); {
 	case age > 3*reconnectEvery: // the last one had another cause
 		n.refusedAt.setNow()

@@ -237,7 +237,7 @@ func (s *stream) readAnswers(in *bufio.Reader) error {
 				return errBadFrame
 			}
 			p.RetryAfter = time.Duration(header.RetryAfter) * time.Second
-			s.deliver(header.ID, answer{err: s.refusal(p)})
+			s.deliver(header.ID, answer{err: s.rejection(p)})
 		}
 	}
 }
@@ -256,7 +256,7 @@ func readFull(in io.Reader, length int) (body []byte, err error) {
 }
 
 // refusal returns the error for a call that the node has answered with p.
-func (s *stream) refusal(p *api.Problem) error {
+func (s *stream) rejection(p *api.Problem) error {
 	if p.Code != api.Unauthorized {
 		return p
 	}

@@ -50,12 +50,12 @@ func (g *generator) restoreBackup() {
 	}
 	replace := !g.oneIn(10)
 	for _, s := range g.shards {
-		g.apply(s, fsm.EncodeRestoreEnd(g.stamp(s), id, replace))
+		g.apply(s, fsm.EncodeRestoreEnd(g.timestamp(s), id, replace))
 		g.snapshot(s.machine)
 	}
 	if g.oneIn(5) { // it must have no effect
 		s := g.busyShard()
-		g.apply(s, fsm.EncodeRestoreEnd(g.stamp(s), pick(g, id, 0), true))
+		g.apply(s, fsm.EncodeRestoreEnd(g.timestamp(s), pick(g, id, 0), true))
 	}
 }
 
@@ -66,7 +66,7 @@ func (g *generator) catchUp(machine int) {
 }
 
 func (g *generator) sendChunks(s *shard, id uint64, chunks []script.Fact) {
-	g.apply(s, fsm.EncodeRestoreChunk(g.stamp(s), id, 0, nil))
+	g.apply(s, fsm.EncodeRestoreChunk(g.timestamp(s), id, 0, nil))
 	number := 0
 	for _, chunk := range chunks {
 		if chunk.Shard != s.id {
@@ -74,7 +74,7 @@ func (g *generator) sendChunks(s *shard, id uint64, chunks []script.Fact) {
 		}
 		number++
 		for range pick(g, 1, 1, 1, 2) { // a repeated chunk must have no effect
-			g.apply(s, fsm.EncodeRestoreChunk(g.stamp(s), id, number, chunk.Data))
+			g.apply(s, fsm.EncodeRestoreChunk(g.timestamp(s), id, number, chunk.Data))
 		}
 	}
 }
@@ -91,7 +91,7 @@ func (g *generator) meanwhile() {
 func (g *generator) forkCopy() {
 	s, child := g.copyOfShard(), g.newMachine()
 	fork := fsm.Fork{Version: g.version + 1, Child: maxShards + 1, To: api.Slot(g.busyKey())}
-	if !failed(g.applyInto(s, fsm.EncodeFork(g.stamp(s), fork), child)) {
+	if !failed(g.applyInto(s, fsm.EncodeFork(g.timestamp(s), fork), child)) {
 		g.snapshot(child)
 	}
 }

@@ -70,11 +70,11 @@ func (g *generator) send(s *shard, batches ...*batch) {
 	for _, b := range batches {
 		w.Add(&b.Batch, b.sets)
 	}
-	stamp := g.stamp(s)
-	if g.uses(lateStamps) {
-		stamp -= min(stamp, uint64(g.unit))
+	timestamp := g.timestamp(s)
+	if g.uses(lateTimestamps) {
+		timestamp -= min(timestamp, uint64(g.unit))
 	}
-	for i, reply := range named(script.Reply, g.apply(s, w.Seal(stamp))) {
+	for i, reply := range named(script.Reply, g.apply(s, w.Seal(timestamp))) {
 		g.learn(batches[i], reply.Data)
 	}
 }

@@ -208,7 +208,7 @@ func (g *generator) purge() {
 	name, _ := api.CutAnonymous(pick(g, g.policies...).doc.Name)
 	revision := pick(g, g.revision, g.revision, g.Uint64N(g.revision))
 	for _, s := range g.shards {
-		g.apply(s, fsm.EncodePurge(g.stamp(s), name, revision))
+		g.apply(s, fsm.EncodePurge(g.timestamp(s), name, revision))
 	}
 }
 
@@ -241,7 +241,7 @@ func (g *generator) resolve(p *namedPolicy) {
 
 // endingSoon returns a set like that of a plan with until, which next follows. Only strict sets can end by themselves.
 func (g *generator) endingSoon(set, next *policy.Set) *policy.Set {
-	if set.Mode != wire.ModeStrict || set.Hot != nil || set.Action != 0 {
+	if set.Mode != wire.ModeStrict || set.Promoted != nil || set.Action != 0 {
 		return set
 	}
 	ending, following := set.LimitSet, next.LimitSet
@@ -274,7 +274,7 @@ func (g *generator) switchBuckets(change script.Change) {
 	for _, s := range g.shards {
 		facts := g.play(script.Step{Action: script.Switches, Machine: s.machine, Changes: []script.Change{change}})
 		for _, entry := range named(script.SwitchEntry, facts) {
-			g.apply(s, header.Seal(slices.Clone(entry.Data), g.stamp(s)))
+			g.apply(s, header.Seal(slices.Clone(entry.Data), g.timestamp(s)))
 		}
 	}
 }

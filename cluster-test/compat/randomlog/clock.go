@@ -69,20 +69,20 @@ func (g *generator) recently() int64 {
 
 func (g *generator) tick() {
 	s := pick(g, g.shards...)
-	g.apply(s, fsm.EncodeTick(g.stamp(s)))
+	g.apply(s, fsm.EncodeTick(g.timestamp(s)))
 }
 
 // setClock makes the time of day jump.
 func (g *generator) setClock() {
 	g.wall += pick(g, 1, -1, g.unit, -g.unit, -3*g.unit, g.longPause(), -g.longPause())
 	for _, s := range g.shards {
-		g.apply(s, fsm.EncodeClock(g.stamp(s), g.wall))
+		g.apply(s, fsm.EncodeClock(g.timestamp(s), g.wall))
 	}
 }
 
 func (g *generator) skipGap() {
 	g.wall += pick(g, 0, g.pace, g.unit, 5*g.unit, -g.unit)
 	for _, s := range g.shards {
-		g.apply(s, fsm.EncodeGap(g.stamp(s), g.wall))
+		g.apply(s, fsm.EncodeGap(g.timestamp(s), g.wall))
 	}
 }

@@ -35,7 +35,7 @@ func (g *generator) newMachine() int {
 	return g.machines
 }
 
-func (g *generator) stamp(s *shard) uint64 { return uint64(s.epoch + g.elapsed) }
+func (g *generator) timestamp(s *shard) uint64 { return uint64(s.epoch + g.elapsed) }
 
 // busyShard returns the shard of a random bucket.
 func (g *generator) busyShard() *shard { return g.shardOf(g.randomTarget().slot()) }
@@ -90,9 +90,9 @@ func (g *generator) createCluster(routes []api.SlotRange) {
 			s.epoch = pick(g, 0, second, g.between(0, hour), 400*day) - g.elapsed
 			g.shards = append(g.shards, s)
 			g.play(script.Step{Action: script.Create, Machine: s.machine, Shard: s.id, CallerMemory: callerMemory})
-			g.apply(s, fsm.EncodeSlots(g.stamp(s), g.version, routes))
+			g.apply(s, fsm.EncodeSlots(g.timestamp(s), g.version, routes))
 			if knowsTimeOfDay {
-				g.apply(s, fsm.EncodeClock(g.stamp(s), g.wall))
+				g.apply(s, fsm.EncodeClock(g.timestamp(s), g.wall))
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func (g *generator) setSecret() {
 	}
 	secret := wire.Secret{byte(g.between(1, 3))} // so that a restore may bring another one
 	for _, s := range g.shards {
-		g.apply(s, fsm.EncodeSecret(g.stamp(s), secret))
+		g.apply(s, fsm.EncodeSecret(g.timestamp(s), secret))
 	}
 }
 
@@ -154,7 +154,7 @@ func (g *generator) fork() {
 	fork.MemoryLimit = pick(g, 0, 0, g.memoryLimit())
 
 	machine := g.newMachine()
-	g.applyInto(parent, fsm.EncodeFork(g.stamp(parent), fork), machine)
+	g.applyInto(parent, fsm.EncodeFork(g.timestamp(parent), fork), machine)
 	if g.player.Machine(machine) == nil {
 		return
 	}
@@ -163,7 +163,7 @@ func (g *generator) fork() {
 	g.snapshot(parent.machine)
 	g.snapshot(machine)
 	if g.oneIn(4) { // it must have no effect
-		g.applyInto(parent, fsm.EncodeFork(g.stamp(parent), fork), g.newMachine())
+		g.applyInto(parent, fsm.EncodeFork(g.timestamp(parent), fork), g.newMachine())
 	}
 }
 
@@ -172,9 +172,9 @@ func (g *generator) disownSlots() {
 	slot := g.randomTarget().slot()
 	s := g.shardOf(slot)
 	others := []api.SlotRange{{From: 0, To: max(slot, 1) - 1, Shard: s.id}, {From: slot, To: slot, Shard: s.id + 1}}
-	g.apply(s, fsm.EncodeSlots(g.stamp(s), g.version, others))
+	g.apply(s, fsm.EncodeSlots(g.timestamp(s), g.version, others))
 	g.sendOperations(s)
-	g.apply(s, fsm.EncodeSlots(g.stamp(s), g.version, g.routes))
+	g.apply(s, fsm.EncodeSlots(g.timestamp(s), g.version, g.routes))
 }
 
 func (g *generator) memoryLimit() int64 { return pick(g, 1, g.between(1, 3000), g.between(1, 12000)) }
@@ -182,7 +182,7 @@ func (g *generator) memoryLimit() int64 { return pick(g, 1, g.between(1, 3000), 
 func (g *generator) limitMemory() {
 	limit := pick(g, 0, g.memoryLimit(), g.memoryLimit())
 	for _, s := range g.shards {
-		g.apply(s, fsm.EncodeMemoryLimit(g.stamp(s), limit))
+		g.apply(s, fsm.EncodeMemoryLimit(g.timestamp(s), limit))
 	}
 }
 
@@ -194,7 +194,7 @@ func (g *generator) setWebhook() {
 	revision := pick(g, g.revision, g.revision, g.revision, 1)
 	seed := pick(g, 0, g.Uint64(), g.Uint64(), g.Uint64())
 	for _, s := range g.shards {
-		g.apply(s, fsm.EncodeWebhook(g.stamp(s), revision, seed))
+		g.apply(s, fsm.EncodeWebhook(g.timestamp(s), revision, seed))
 	}
 }
 
@@ -209,7 +209,7 @@ func (g *generator) acknowledge() {
 			acks = append(acks, fsm.Ack{ID: item.ID(), Dropped: g.oneIn(3)})
 		}
 	}
-	g.apply(s, fsm.EncodeAcks(g.stamp(s), acks))
+	g.apply(s, fsm.EncodeAcks(g.timestamp(s), acks))
 }
 
 func (g *generator) reload() {

@@ -34,7 +34,7 @@ func (g *generator) applyDamagedEntry() {
 	default:
 		entry = append(entry[:header.Size], g.damaged(entry[header.Size:])...)
 	}
-	entry = header.Seal(entry, g.stamp(s))
+	entry = header.Seal(entry, g.timestamp(s))
 	if g.oneIn(10) {
 		entry = g.damaged(entry)
 	}
@@ -58,7 +58,7 @@ func (g *generator) loadForgedSnapshot() {
 	}
 	g.listOn(s, g.busyPolicy(), "")
 	g.sendOperations(s)
-	g.apply(s, fsm.EncodeTick(g.stamp(s)))
+	g.apply(s, fsm.EncodeTick(g.timestamp(s)))
 	g.snapshot(s.machine)
 }
 
@@ -68,7 +68,7 @@ func (g *generator) restoreForgedChunk(id uint64, chunks []script.Fact) {
 	}
 	s := g.copyOfShard()
 	g.sendChunks(s, id, []script.Fact{{Shard: s.id, Data: g.forged(pick(g, chunks...).Data)}})
-	g.apply(s, fsm.EncodeRestoreEnd(g.stamp(s), id, true))
+	g.apply(s, fsm.EncodeRestoreEnd(g.timestamp(s), id, true))
 	g.snapshot(s.machine)
 }
 

@@ -93,7 +93,7 @@ var (
 	atomicBatches  = sometimes(15, 1)
 	sessions       = sometimes(15, 1)
 	longBatches    = sometimes(1, 1)
-	lateStamps     = sometimes(2, 1)
+	lateTimestamps = sometimes(2, 1)
 	longPauses     = sometimes(2, 1)
 	boundaries     = sometimes(4, 1)
 	littleMemory   = sometimes(20, 1)

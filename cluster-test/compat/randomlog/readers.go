@@ -31,14 +31,14 @@ func (g *generator) list() {
 }
 
 func (g *generator) listOn(s *shard, p *namedPolicy, key string) {
-	stamp := g.stamp(s) + uint64(pick(g, 0, 0, g.unit, g.longPause()))
-	g.play(script.Step{Action: script.List, Machine: s.machine, Policy: g.editionOf(p).encode(), Key: key, Stamp: stamp})
+	timestamp := g.timestamp(s) + uint64(pick(g, 0, 0, g.unit, g.longPause()))
+	g.play(script.Step{Action: script.List, Machine: s.machine, Policy: g.editionOf(p).encode(), Key: key, Timestamp: timestamp})
 }
 
 func (g *generator) inspect() { g.inspectShard(g.busyShard()) }
 
 func (g *generator) inspectShard(s *shard) {
-	g.play(script.Step{Action: script.Inspect, Machine: s.machine, Stamp: g.stamp(s)})
+	g.play(script.Step{Action: script.Inspect, Machine: s.machine, Timestamp: g.timestamp(s)})
 }
 
 func (g *generator) replayTake() {
@@ -49,7 +49,7 @@ func (g *generator) replayTake() {
 		return
 	}
 	limits := &script.Policy{Set: t.limits().Encoded}
-	g.play(script.Step{Action: script.ReplayTake, Policy: limits, Key: t.key, Cost: g.cost(), Stamp: uint64(g.wall)})
+	g.play(script.Step{Action: script.ReplayTake, Policy: limits, Key: t.key, Cost: g.cost(), Timestamp: uint64(g.wall)})
 }
 
 // readEverything ends a log.

@@ -75,11 +75,11 @@ func (p *Policy) describe() string {
 }
 
 func describeEntry(entry []byte) string {
-	kind, stamp, body, err := header.Open(entry)
+	kind, timestamp, body, err := header.Open(entry)
 	if err != nil {
 		return fmt.Sprintf("%v: %x", err, entry)
 	}
-	text := fmt.Sprintf("%s in format %d at stamp %d", entryKinds[kind], header.Format(entry), stamp)
+	text := fmt.Sprintf("%s in format %d at stamp %d", entryKinds[kind], header.Format(entry), timestamp)
 	if !strings.HasSuffix(entryKinds[kind], "ops") {
 		return fmt.Sprintf("%s: %.200x", text, body)
 	}

@@ -200,7 +200,7 @@ func (p *Player) replayTake(s *Step) {
 	if p.replaySets[encoded] == nil {
 		p.replaySets[encoded] = s.Policy.decode()
 	}
-	result, set := p.replay.Take(s.Stamp, p.replaySets[encoded], s.Key, s.Cost)
+	result, set := p.replay.Take(s.Timestamp, p.replaySets[encoded], s.Key, s.Cost)
 	p.add("result", []byte(describeResult(result)))
 	p.addJSON("set", set)
 }
@@ -218,7 +218,7 @@ func (p *Player) addJSON(name string, value any) {
 	if err != nil {
 		panic(err)
 	}
-	p.add(name, data)
+	p.add(name, bytes.ReplaceAll(data, []byte(`"Stamp":`), []byte(`"Timestamp":`))) // the field's name up to 0.14.0
 }
 
 func (p *Player) addChunk(shard uint32, chunk []byte) error {

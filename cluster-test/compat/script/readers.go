@@ -21,12 +21,12 @@ func (p *Player) peek(m *machine, s *Step) error {
 
 func (p *Player) listUsage(m *machine, s *Step) {
 	set := s.Policy.decode()
-	p.addRows("usage", m.ReadUsage(set, s.Key, s.Stamp))
+	p.addRows("usage", m.ReadUsage(set, s.Key, s.Timestamp))
 
 	const firstStripe = 16
 	query := fsm.UsageQuery{Set: set, Key: s.Key, Parts: true}
-	p.addRows("parts of usage", m.ReadUsageFrom(query, s.Stamp, firstStripe))
-	p.addJSON("summary of usage", m.SummarizeUsage(set.Policy, s.Stamp))
+	p.addRows("parts of usage", m.ReadUsageFrom(query, s.Timestamp, firstStripe))
+	p.addJSON("summary of usage", m.SummarizeUsage(set.Policy, s.Timestamp))
 }
 
 // addRows sorts the rows, because a reader may return them in any order.
@@ -51,7 +51,7 @@ func (p *Player) listCredits(m *machine, s *Step) {
 	for _, query := range []fsm.CreditQuery{{Key: s.Key}, {Tag: api.Tag(s.Key)}} {
 		for stripe := 0; stripe < fsm.UsageStripes; {
 			var list api.CreditList
-			list, stripe = m.ReadCreditsFrom(set, query, s.Stamp, stripe)
+			list, stripe = m.ReadCreditsFrom(set, query, s.Timestamp, stripe)
 			p.addJSON("credits", list)
 		}
 	}
@@ -65,12 +65,12 @@ func (p *Player) inspect(m *machine, s *Step) {
 	p.addJSON("slots", m.Slots())
 	p.addJSON("owns slot 0", m.Owns(0))
 	p.addJSON("unconfirmed leases", m.UnconfirmedLeases())
-	p.addJSON("time of day", m.TimeOfDay(s.Stamp))
+	p.addJSON("time of day", m.TimeOfDay(s.Timestamp))
 
-	stamp, index := m.Last()
-	p.printf("last entry", "stamp %d, index %d", stamp, index)
+	timestamp, index := m.Last()
+	p.printf("last entry", "stamp %d, index %d", timestamp, index)
 	webhook := m.Stats().Webhook
-	p.printf("webhook", "on %t, dropped %d", webhook.IsOn(), webhook.Dropped(s.Stamp))
+	p.printf("webhook", "on %t, dropped %d", webhook.IsOn(), webhook.Dropped(s.Timestamp))
 	for _, item := range m.Outbox().All() {
 		p.printf("outbox", "%s, slot %d, at %d: %+v", item.ID(), item.Slot(), item.Wall(), item.Warning())
 	}

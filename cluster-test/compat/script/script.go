@@ -44,14 +44,14 @@ type Step struct {
 	Index        uint64
 	Data         []byte
 
-	Policy  *Policy
-	Key     string
-	Cost    int64
-	Stamp   uint64 // cluster time
-	Wall    int64  // time of day
-	Changes []Change
-	Routes  []api.SlotRange
-	Version uint64 // of the slot map
+	Policy    *Policy
+	Key       string
+	Cost      int64
+	Timestamp uint64 // cluster time
+	Wall      int64  // time of day
+	Changes   []Change
+	Routes    []api.SlotRange
+	Version   uint64 // of the slot map
 }
 
 // Policy is a [policy.Set] with its overrides. The sets are encoded.

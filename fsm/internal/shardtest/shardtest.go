@@ -6,7 +6,7 @@ import (
 	"cmp"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/fsm/books"
+	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/legacy"
@@ -26,7 +26,7 @@ const (
 type Shard struct {
 	*store.Store
 	Ledger       *ledger.Ledger
-	Books        *books.Books
+	Accounts     *accounting.Accounts
 	CallerMemory *fair.Share
 	Warnings     []api.Event
 }
@@ -39,7 +39,7 @@ func New(format uint8) *Shard {
 	})
 	s.Format = format
 	_ = s.Owned.AddRange(0, api.Slots-1, true) // these slots exist
-	s.Books = books.New(s.Store, s.Ledger, legacy.NewKeeper(s.Store), func(_ *bucket.Set, e api.Event) {
+	s.Accounts = accounting.New(s.Store, s.Ledger, legacy.NewKeeper(s.Store), func(_ *bucket.Set, e api.Event) {
 		s.Warnings = append(s.Warnings, e)
 	})
 	return s
@@ -59,7 +59,7 @@ func (s *Shard) Limits(revision uint64, limits ...wire.Limit) bucket.Edition {
 // Bucket loads the bucket of a key.
 func (s *Shard) Bucket(e bucket.Edition, key string) *bucket.Bucket {
 	b := new(bucket.Bucket)
-	s.Books.Load(b, e, key, e.Set.BucketHashOf(key))
+	s.Accounts.Load(b, e, key, e.Set.BucketHashOf(key))
 	return b
 }
 
@@ -71,8 +71,8 @@ func Op(e bucket.Edition, op wire.Op) *bucket.Op {
 }
 
 // Charge charges a take to a bucket in memory, and panics unless it passes.
-func Charge(b *bucket.Bucket, cost int64) *books.Take {
-	t, v := &books.Take{Ask: bucket.Ask{Price: bucket.Uniform(cost)}}, bucket.View{Bucket: b}
+func Charge(b *bucket.Bucket, cost int64) *accounting.Take {
+	t, v := &accounting.Take{Ask: bucket.Ask{Price: bucket.Uniform(cost)}}, bucket.View{Bucket: b}
 	if v.Judge(&t.Ask, &t.Verdict) != nil || !v.Apply(&t.Verdict, &t.Charged) {
 		panic("the take doesn't pass")
 	}

@@ -49,7 +49,7 @@ func (t *Table) Divide(to *Table, decide func(Record) (setID uint32, _ Fate)) {
 			r, hash := from.record(l.Value()), uint64(i)<<32|uint64(l.Tag())
 			added := to.add(hash, min(r.size(), len(r)), (*hashindex.Index).Stage) // its size may be corrupt
 			copy(added, r)
-			added.PutHeader(l.setID, r.Stamp())
+			added.PutHeader(l.setID, r.Timestamp())
 			if l.fate == Moves {
 				t.markDead(from, l.Value())
 			}

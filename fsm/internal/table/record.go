@@ -15,10 +15,10 @@ import (
 type Record []byte
 
 const (
-	offStamp   = 4
-	offLengths = 12
-	offDead    = 14
-	offKey     = 15
+	offTimestamp = 4
+	offLengths   = 12
+	offDead      = 14
+	offKey       = 15
 
 	deadFlag = 0x80
 )
@@ -57,13 +57,13 @@ func (r Record) withKey(key string, words int) Record {
 // SetID returns the id of the bucket's limits.
 func (r Record) SetID() uint32 { return binary.LittleEndian.Uint32(r.head()[:]) }
 
-// Stamp returns the time of the last change.
-func (r Record) Stamp() uint64 { return binary.LittleEndian.Uint64(r.head()[offStamp:]) }
+// Timestamp returns the time of the last change.
+func (r Record) Timestamp() uint64 { return binary.LittleEndian.Uint64(r.head()[offTimestamp:]) }
 
 // PutHeader changes what SetID and Stamp return.
-func (r Record) PutHeader(setID uint32, stamp uint64) {
+func (r Record) PutHeader(setID uint32, timestamp uint64) {
 	binary.LittleEndian.PutUint32(r.head()[:], setID)
-	binary.LittleEndian.PutUint64(r.head()[offStamp:], stamp)
+	binary.LittleEndian.PutUint64(r.head()[offTimestamp:], timestamp)
 }
 
 // Key returns the key, or "" if its length is corrupt. It needs no copy, because the table never overwrites a key.

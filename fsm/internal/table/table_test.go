@@ -20,20 +20,20 @@ func TestTheTableAndItsCapturesAgreeWithAMap(t *testing.T) {
 		want map[string]uint64
 	}
 	var captures []frozen
-	for stamp := range uint64(20_000) {
+	for timestamp := range uint64(20_000) {
 		n := rng.Uint64N(500)
 		key, hash := fmt.Sprint(n), n%2<<32|n%100
 		at := tab.Find(hash, key, anySet)
-		if want, exists := model[key]; at.Found != exists || exists && tab.Get(at).Stamp() != want {
-			t.Fatalf("step %d: key %s is wrong; found: %v, want %v", stamp, key, at.Found, exists)
+		if want, exists := model[key]; at.Found != exists || exists && tab.Get(at).Timestamp() != want {
+			t.Fatalf("step %d: key %s is wrong; found: %v, want %v", timestamp, key, at.Found, exists)
 		}
 		switch {
 		case !at.Found:
-			tab.Insert(hash, key, rng.IntN(9)).PutHeader(0, stamp)
-			model[key] = stamp
+			tab.Insert(hash, key, rng.IntN(9)).PutHeader(0, timestamp)
+			model[key] = timestamp
 		case rng.IntN(2) == 0:
-			tab.Edit(at).PutHeader(0, stamp)
-			model[key] = stamp
+			tab.Edit(at).PutHeader(0, timestamp)
+			model[key] = timestamp
 		default:
 			tab.Delete(at)
 			delete(model, key)
@@ -45,8 +45,8 @@ func TestTheTableAndItsCapturesAgreeWithAMap(t *testing.T) {
 		}
 		if len(captures) > 0 && rng.IntN(90) == 0 {
 			i := rng.IntN(len(captures))
-			if c := captures[i]; !maps.Equal(stampsOf(c.Capture), c.want) {
-				t.Fatalf("step %d: a capture has changed", stamp)
+			if c := captures[i]; !maps.Equal(timestampsOf(c.Capture), c.want) {
+				t.Fatalf("step %d: a capture has changed", timestamp)
 			}
 			captures[i].Release()
 			captures = slices.Delete(captures, i, i+1)
@@ -66,7 +66,7 @@ func TestStagedRecordsSurviveACompaction(t *testing.T) {
 	}
 	tab.Flush()
 	for i := range uint64(records) {
-		if at := tab.Find(hashOf(i), fmt.Sprint(i), anySet); !at.Found || tab.Get(at).Stamp() != i {
+		if at := tab.Find(hashOf(i), fmt.Sprint(i), anySet); !at.Found || tab.Get(at).Timestamp() != i {
 			t.Fatalf("record %d is lost", i)
 		}
 	}
@@ -107,14 +107,14 @@ func TestASweepDoesNotDependOnTheLayout(t *testing.T) {
 
 func anySet(Record) bool { return true }
 
-func stampsOf(c *Capture) map[string]uint64 {
-	stamps := map[string]uint64{}
+func timestampsOf(c *Capture) map[string]uint64 {
+	timestamps := map[string]uint64{}
 	for _, pages := range c.Stripes {
 		for r := range pages.Records {
-			stamps[r.Key()] = r.Stamp()
+			timestamps[r.Key()] = r.Timestamp()
 		}
 	}
-	return stamps
+	return timestamps
 }
 
 // Each round replaces all records with new ones of another size.
@@ -124,7 +124,7 @@ func TestTheTableIsCompacted(t *testing.T) {
 	hashOf := func(i uint64) uint64 { return i * 0x9e3779b97f4a7c15 >> (64 - HashBits) }
 	find := func(i uint64) Place {
 		at := tab.Find(hashOf(i), fmt.Sprint(i), anySet)
-		if !at.Found || tab.Get(at).Stamp() != i {
+		if !at.Found || tab.Get(at).Timestamp() != i {
 			t.Fatalf("record %d is lost", i)
 		}
 		return at

@@ -29,11 +29,11 @@ var layers = []string{
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm limiter client",
 	"internal/warnings",
 	"internal/layers limiter/delivery",
-	"internal/batcher internal/steps observe/health observe/activity observe/audit internal/policydoc",
-	"raftnode/member raftnode/fitness raftnode/placement internal/access internal/adapter internal/membucket internal/policy internal/whole observe/tracing",
+	"internal/batcher internal/localdecide observe/health observe/activity observe/audit internal/policydoc",
+	"raftnode/member raftnode/fitness raftnode/placement internal/access internal/adapter internal/membucket internal/policy internal/multibudget observe/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
 	"internal/describe internal/settings internal/yamltext",
-	"internal/breaker internal/diskspace limiter/overload limiter/quota internal/wire internal/usagecsv internal/test/identity",
+	"internal/breaker internal/diskspace limiter/overload limiter/fairshare internal/wire internal/usagecsv internal/test/identity",
 	"api snapshot fsm/header",
 	"internal",
 	".",
@@ -100,10 +100,10 @@ func TestTheClientNeedsNoOtherModule(t *testing.T) {
 
 func TestTheRoomsOfTheStateMachineKnowOnlyLowerOnes(t *testing.T) {
 	for room, unknown := range map[string]string{
-		"bucket": "ledger store books legacy decide",
-		"store":  "books legacy decide",
-		"legacy": "books decide",
-		"books":  "legacy decide",
+		"bucket": "ledger store accounting legacy decide",
+		"store":  "accounting legacy decide",
+		"legacy": "accounting decide",
+		"accounting":  "legacy decide",
 		"decide": "legacy",
 	} {
 		deps := dependencies(t, "./fsm/"+room)

@@ -99,7 +99,7 @@ func runRecover(a *cli.App, o recovery.Options) error {
 	fmt.Fprintln(a.Stderr, "Recent changes may be missing if they reached only the other nodes.")
 	if o.Write {
 		created := "Created "
-		if slices.ContainsFunc(r.Groups, func(g recovery.Group) bool { return (g.Lost || g.Outdated) && g.Holders != nil }) {
+		if slices.ContainsFunc(r.Groups, func(g recovery.Group) bool { return (g.Lost || g.Outdated) && g.AssignedNodes != nil }) {
 			created += "an incomplete "
 		}
 		fmt.Fprintf(a.Stderr, created+`cluster %s in %s, with %s as its only member. Next:
@@ -127,8 +127,8 @@ func writeMissing(w io.Writer, g *recovery.Group) {
 	default:
 		return
 	}
-	if len(g.Holders) > 0 {
-		fmt.Fprintf(w, " It was on %s; add the data directory of one of them with --from.", strings.Join(g.Holders, ", "))
+	if len(g.AssignedNodes) > 0 {
+		fmt.Fprintf(w, " It was on %s; add the data directory of one of them with --from.", strings.Join(g.AssignedNodes, ", "))
 	}
 	fmt.Fprintln(w)
 }

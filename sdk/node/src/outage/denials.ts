@@ -1,4 +1,4 @@
-// Implements a policy's `remember_denials` (cached denials). The Go client's internal/steps/denials.go explains the
+// Implements a policy's `remember_denials` (cached denials). The Go client's internal/localdecide/denials.go explains the
 // rule.
 import { afterThisTurn, performance } from "../timers.js";
 import { type Decision, toDecision, type WireDecision, wireOf } from "../types/decision.js";

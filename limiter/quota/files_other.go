@@ -1,8 +1,0 @@
-//go:build !unix
-
-package quota
-
-import "math"
-
-// maxOpenFiles imposes no limit here. Nodes run only on Unix, but package rltest needs this package on every OS.
-func maxOpenFiles() int { return math.MaxInt32 }
