@@ -37,7 +37,7 @@ type Choices []string
 var (
 	Headers      = Choices{limitheader.XRateLimit, limitheader.XRateLimitUnix, limitheader.None}
 	Modes        = Choices{api.ModeStrict, api.ModeLeased, api.ModeSoft, api.ModeAuto}
-	FailureRules    = Choices{api.FailClosed, api.FailOpen, api.FailLocal}
+	FailureRules = Choices{api.FailClosed, api.FailOpen, api.FailLocal}
 	Enforcements = Choices{api.EnforcementEnforce, api.EnforcementShadow, api.EnforcementOff} // strictest first
 	Actions      = Choices{api.ActionAllow, api.ActionDeny, api.ActionBan}
 	Algorithms   = algorithmNames()

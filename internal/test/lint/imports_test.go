@@ -100,11 +100,11 @@ func TestTheClientNeedsNoOtherModule(t *testing.T) {
 
 func TestTheRoomsOfTheStateMachineKnowOnlyLowerOnes(t *testing.T) {
 	for room, unknown := range map[string]string{
-		"bucket": "ledger store accounting legacy decide",
-		"store":  "accounting legacy decide",
-		"legacy": "accounting decide",
-		"accounting":  "legacy decide",
-		"decide": "legacy",
+		"bucket":     "ledger store accounting legacy decide",
+		"store":      "accounting legacy decide",
+		"legacy":     "accounting decide",
+		"accounting": "legacy decide",
+		"decide":     "legacy",
 	} {
 		deps := dependencies(t, "./fsm/"+room)
 		for other := range strings.FieldsSeq(unknown) {
