@@ -10,10 +10,12 @@ import { text } from "node:stream/consumers";
 import { after, mock, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
-import { Client } from "rlstore";
+import { Client, NotAppliedError } from "rlstore";
+import { Clock } from "../dist/transport/clock.js";
 import { Cluster } from "../dist/transport/cluster.js";
 import { Endpoint } from "../dist/transport/endpoint.js";
 import { Health } from "../dist/transport/health.js";
+import { ConnectionQueue } from "../dist/transport/queue.js";
 import { binary, eventually, freeAddress, listen, startNode } from "./node.mjs";
 import { gate } from "./serve.mjs";
 
@@ -120,6 +122,26 @@ test("time in the queue is no outage while the cluster answers", async (t) => {
   const flooder = randomUUID();
   assert.deepEqual(new Set(await times(100, () => visit(client, flooder))), new Set(["store"]));
   assert.equal(timedOut.mock.callCount(), 0);
+});
+
+test("before any answer, only the first attempt gets its time in the queue back", async (t) => {
+  let [now, hasRoom] = [0, false];
+  t.mock.method(Clock.prototype, "now", () => now);
+  t.mock.getter(Endpoint.prototype, "hasRoom", () => hasRoom);
+  const { wake } = ConnectionQueue.prototype;
+  t.mock.method(ConnectionQueue.prototype, "wake", function () {
+    [now, hasRoom] = [now + 400, true]; // each attempt waits for other calls' handshakes
+    wake.call(this);
+  });
+  const cluster = new Cluster([node.url], 900, {});
+  t.after(() => cluster.close());
+  const timesLeft = [];
+  const attempt = async (deadline) => {
+    hasRoom = false;
+    if (timesLeft.push(deadline - now) === 1) throw new NotAppliedError("no-leader", "try again", { retryable: true });
+  };
+  await cluster.retry("idempotent", attempt, Infinity, '{"key":"k"}');
+  assert.deepEqual(timesLeft, [900, 500]);
 });
 
 test("queued calls fail open in a real outage, and the client recovers", async (t) => {

@@ -143,7 +143,7 @@ export class Cluster {
         const began = this.clock.now();
         try {
           if (queuedBody === undefined) return await attempt(deadline, sendBy, failures - 1);
-          return await this.#queue.run(queuedBody, deadline, sendBy, (extended) => {
+          return await this.#queue.run(queuedBody, deadline, sendBy, failures > 1, (extended) => {
             deadline = extended;
             return attempt(deadline, sendBy, failures - 1);
           });

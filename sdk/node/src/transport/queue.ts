@@ -7,6 +7,7 @@ import type { Clock } from "./clock.js";
 const MAX_PER_TURN = 16;
 
 type Waiter = () => void;
+type Send<T> = (deadline: number) => Promise<T>;
 
 /**
  * Holds back calls that would each need a TLS handshake, because hundreds at once block the event loop for seconds.
@@ -26,9 +27,10 @@ export class ConnectionQueue {
 
   /**
    * Calls `send` when there is room, with a deadline that may be later. While the cluster answers other calls, the wait
-   * doesn't count toward the timeout, or a flood would look like an outage and fail open.
+   * doesn't count toward the timeout, or a flood would look like an outage and fail open. A first attempt is sent with
+   * its whole timeout, because a new client has had no answer yet. Retries aren't, so that the total time is bounded.
    */
-  run<T>(body: string, deadline: number, sendBy: number, send: (deadline: number) => Promise<T>): Promise<T> {
+  run<T>(body: string, deadline: number, sendBy: number, isRetry: boolean, send: Send<T>): Promise<T> {
     const hasBacklog = this.#byKey.size > 0 && this.#byKey.has(keyIn(body));
     if (!hasBacklog && this.#hasRoom()) return send(deadline);
     const [key, since] = [keyIn(body), this.#clock.now()];
@@ -37,7 +39,7 @@ export class ConnectionQueue {
       let cancelCheck: Cancel | undefined;
       const waiter = () => {
         cancelCheck?.();
-        resolve(send(extended()));
+        resolve(send(isRetry ? extended() : deadline + this.#clock.now() - since));
       };
       const checkTime = () => {
         cancelCheck?.();
