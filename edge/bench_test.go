@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// BenchmarkLeasedTake sends JSON takes on a busy key. The caller allocates nothing, so all allocations are the edge's.
+// BenchmarkLeasedTake sends JSON takes on a hot key. The caller allocates nothing, so all allocations are the edge's.
 func BenchmarkLeasedTake(b *testing.B) {
 	h := startHome(b)
 	h.mustPut(b, "busy", "{mode: leased, limits: [{rate: 1000000000, per: 1s}]}")

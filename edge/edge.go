@@ -37,13 +37,13 @@ import (
 	"github.com/rlstore/rlstore/respapi"
 )
 
-// HomeTimeout is how long a take waits for home before its failure rule decides, as in a node.
+// HomeTimeout is how long a take waits for home before its outage fallback decides, as in a node.
 const HomeTimeout = 2 * time.Second
 
-// refreshRulesEvery bounds how long an edge may keep a failure rule that an edit has tightened.
+// refreshRulesEvery bounds how long an edge may keep an on_unavailable setting that an edit has tightened.
 const refreshRulesEvery = 5 * time.Second
 
-// finishTimeout is how long open requests may take once the edge stops. It exceeds the time in which a failure rule
+// finishTimeout is how long open requests may take once the edge stops. It exceeds the time in which an outage fallback
 // decides.
 const finishTimeout = 3 * time.Second
 
@@ -57,8 +57,8 @@ type edge struct {
 	limitConns func(net.Listener) net.Listener
 	tls        *tls.Config // nil without certificates
 
-	notReady atomic.Pointer[string] // why home has never answered, or refuses the edge; otherwise nil
-	isOutage atomic.Bool            // and not a refusal or a wrong CA
+	notReady atomic.Pointer[string] // why home has never answered, or rejects the edge; otherwise nil
+	isOutage atomic.Bool            // and not a rejection or a wrong CA
 }
 
 // Run serves until ctx ends, and then answers the open requests. Close home afterwards, which returns the leases.
@@ -126,7 +126,7 @@ func (e *edge) connect() {
 	}
 }
 
-// setRejection records why home refuses the edge, or that it accepts it.
+// setRejection records why home rejects the edge, or that it accepts it.
 func (e *edge) setRejection(rejection error) {
 	if rejection == nil {
 		e.notReady.Store(nil)
@@ -138,7 +138,7 @@ func (e *edge) setRejection(rejection error) {
 	e.Logger.Error("not ready", "error", rejection)
 }
 
-// ready stays true while home is unreachable, because leases and failure rules then decide.
+// ready stays true while home is unreachable, because leases and outage fallbacks then decide.
 func (e *edge) ready() []api.ReadinessCheck {
 	if why := e.notReady.Load(); why != nil {
 		return []api.ReadinessCheck{{Name: "cluster", Detail: *why}}

@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/observe/activity"
 )
 
-// door implements httpapi.Door with the Go client, and httpapi.Host in host.go. All callers have the rights of the
-// client's token, except that nobody may edit anything.
+// entryPoint implements httpapi.EntryPoint with the Go client, and httpapi.Host in host.go. All callers have the
+// rights of the client's token, except that nobody may edit anything.
 type entryPoint struct {
 	*policies
 	edge     *edge

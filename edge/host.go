@@ -22,8 +22,8 @@ func (*entryPoint) WithTimeout(r *httpapi.Request, timeout time.Duration) (conte
 	return context.WithTimeout(r.Context(), timeout)
 }
 
-// ReadOperations accepts only JSON, because an edge couldn't recognize the retries of a session. Callers don't take
-// turns, because they all have the same token.
+// ReadOperations accepts only JSON, because an edge couldn't recognize the retries of a session. Callers are never
+// queued, because they all have the same token.
 func (*entryPoint) ReadOperations(r *httpapi.Request, v any, optional bool) (*wire.Batch, error) {
 	return nil, r.ReadJSON(v, optional)
 }

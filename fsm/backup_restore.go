@@ -129,7 +129,7 @@ func openChunk(chunk []byte) (in *snapshot.Reader, wall int64, err error) {
 	return in, facts.Now().Wall, err
 }
 
-// readChunk adds one chunk of a backup to the new state. wall is the time of day at the state's stamp.
+// readChunk adds one chunk of a backup to the new state. wall is the time of day at the state's timestamp.
 func (sr *snapshotReader) readChunk(chunk []byte, wall int64) error {
 	in, saved, err := openChunk(chunk)
 	if err != nil {

@@ -25,7 +25,7 @@ const chunkBytes = 256 << 10
 // passes them to send in chunks for [EncodeRestoreChunk]. routes maps each slot to its new shard; see divide.go.
 //
 // The shards of the other cluster have their own cluster times. So Split advances every bucket to the shard's
-// stamp, which [Machine.PassTime] has brought to the present, and the restore resumes from there:
+// timestamp, which [Machine.PassTime] has brought to the present, and the restore resumes from there:
 //
 //   - A token bucket keeps its tokens.
 //   - Fixed windows keep their time of day, so none is granted twice.
@@ -112,7 +112,7 @@ func (to *backupHeirs) takeRecords(shelf store.Shelf, shardsOf func(*bucket.Set,
 	return nil
 }
 
-// bringToPresent advances a record that was just unpacked to the stamp of its shard.
+// bringToPresent advances a record that was just unpacked to the timestamp of its shard.
 func (to *backupHeirs) bringToPresent(shelf store.Shelf, b *bucket.Bucket) {
 	from := to.from.store
 	switch {

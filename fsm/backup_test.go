@@ -17,7 +17,7 @@ import (
 )
 
 // restoreBackup restores m into a new cluster, and returns a rig for each shard, indexed by shard number. The
-// cluster's time starts at stamp, and its time of day is wall. To simulate failures, it randomly repeats
+// cluster's time starts at timestamp, and its time of day is wall. To simulate failures, it randomly repeats
 // chunks and restarts replicas.
 func restoreBackup(t testing.TB, rng *rand.Rand, m *Machine, shards int, timestamp uint64, wall int64) []*rig {
 	t.Helper()
@@ -104,7 +104,7 @@ func TestARestoredBucketDecidesLikeTheOriginal(t *testing.T) {
 	}
 }
 
-// Each override has its own limits, which can be much larger than its bucket.
+// Each override has custom limits, which can be much larger than its bucket.
 func TestTheSizeOfAChunkIncludesItsLimits(t *testing.T) {
 	r := newRig(t)
 	for i := range 5000 {

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// quotaFillers lists the ways in which a caller can use up its quota. Each function returns the ith batch.
+// quotaFillers lists the ways in which a caller can use up its share. Each function returns the ith batch.
 var quotaFillers = map[string]func(i int) *wire.Batch{
 	"new sessions": func(i int) *wire.Batch {
 		b := &wire.Batch{Session: wire.Session{ID: [16]byte{byte(i), byte(i >> 8)}, Seq: 1}}

@@ -192,8 +192,8 @@ func TestAGrantWaitsForTheDiskEvenIfTakesDoNot(t *testing.T) {
 	testutil.Equal(t, "a grant", MustSync(entryOf(0, batchOf(take("k", 1), grantOp("k", "a", 1)), set)), true)
 }
 
-// BenchmarkApplyBudgets compares credits and three budgets with single takes. The cases take turns, so that the machine's
-// noise affects all alike.
+// BenchmarkApplyBudgets compares credits and three budgets with single takes. The cases alternate, so that the
+// machine's noise affects all alike.
 func BenchmarkApplyBudgets(b *testing.B) {
 	bucket := wire.Limit{Name: "l", Rate: 1, PerNS: day, Burst: 1e12}
 	kept := wire.Limit{Name: "l", Algorithm: wire.FixedWindow, Rate: 1e12, PerNS: day, Burst: 1e12, Keep: 12}

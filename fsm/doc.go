@@ -59,11 +59,11 @@
 //
 // The rules are split into packages that can be read independently. Each imports only those listed after it:
 //
-//	decide    the path of an operation: admit, judge, commit; start at its package comment to follow a take
-//	books     what an operation does to usage, credits, blocks and warnings
-//	legacy    what formats 1 to 3 do instead
-//	store     the records of buckets and holds, their memory, and the sweep
-//	bucket    one key's limits: prices, verdicts and edits
+//	decide      the path of an operation: admit, judge, commit; start at its package comment to follow a take
+//	accounting  what an operation does to usage, credits, blocks and warnings
+//	legacy      what formats 1 to 3 do instead
+//	store       the records of buckets and holds, their memory, and the sweep
+//	bucket      one key's limits: prices, verdicts and edits
 //
 // Beneath these, package algorithm provides the arithmetic, and packages ledger, retries, holds and outbox each own
 // their data. The transcripts in testdata/scenarios demonstrate every feature.

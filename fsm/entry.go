@@ -37,11 +37,11 @@ import (
 //
 // Ranges of other shards are ignored.
 //
-// Kind 3, tick: no body, only the stamp of the header.
+// Kind 3, tick: no body, only the timestamp of the header.
 //
 // Kind 4, clock: sets the time of day.
 //
-//	i64      time of day minus the stamp of the header, nanoseconds
+//	i64      time of day minus the timestamp of the header, nanoseconds
 //
 // Kind 5, memory limit: limits the memory for the buckets of the cluster.
 //
@@ -157,7 +157,7 @@ func (w *EntryWriter) Size() int { return header.Size + 3 + len(w.sets) + len(w.
 // Ops returns the number of operations added.
 func (w *EntryWriter) Ops() int { return w.ops }
 
-// Seal returns the entry with its stamp. The caller owns it. At least one batch must have been
+// Seal returns the entry with its timestamp. The caller owns it. At least one batch must have been
 // added.
 func (w *EntryWriter) Seal(timestamp uint64) []byte {
 	kind := uint8(kindOps)
@@ -185,12 +185,12 @@ func EncodeSlots(timestamp, version uint64, ranges []api.SlotRange) []byte {
 	return header.Seal(e, timestamp)
 }
 
-// EncodeTick returns an entry that has only a stamp.
+// EncodeTick returns an entry that has only a timestamp.
 func EncodeTick(timestamp uint64) []byte {
 	return header.Seal(header.Begin(nil, kindTick), timestamp)
 }
 
-const maxWallOffset = 1<<62 - 1 // so that its sum with a stamp fits in 64 bits
+const maxWallOffset = 1<<62 - 1 // so that its sum with a timestamp fits in 64 bits
 
 // EncodeClock returns an entry that sets the time of day to wall, in nanoseconds since
 // 1970.

@@ -82,7 +82,7 @@ var fillers = []struct {
 	}, 240, 0},
 }
 
-// fullShard returns a shard that has some bytes for saved answers, and refuses further batches.
+// fullShard returns a shard that has some bytes for saved answers, and rejects further batches.
 func fullShard(t testing.TB, bytes int, batch func(i int) *wire.Batch) family {
 	set, r := testSet("p", 1, 1, day, maxBurst), newRigWithOptions(t, Options{CallerMemory: bytes})
 	for i := 0; ; i++ {

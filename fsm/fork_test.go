@@ -20,7 +20,7 @@ import (
 // family is a shard and its descendants, in the order of their ids. All have the same log index.
 type family []*rig
 
-// apply gives an entry to all shards. Each refuses the keys of the others.
+// apply gives an entry to all shards. Each rejects the keys of the others.
 func (f family) apply(entry []byte) {
 	for _, r := range f {
 		r.apply(entry)

@@ -12,7 +12,7 @@ import (
 // The fuzzer makes kinds and bodies of entries, and the tests add a valid header. Whatever an entry
 // contains, no replica may panic, and all replicas must agree.
 
-// FuzzEntry applies a body twice, at two stamps, to two new machines. One of them loads
+// FuzzEntry applies a body twice, at two timestamps, to two new machines. One of them loads
 // a snapshot in between.
 func FuzzEntry(f *testing.F) {
 	log := newLogMaker(1, 5)

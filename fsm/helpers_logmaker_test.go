@@ -70,7 +70,7 @@ func (l *logMaker) entry() []byte {
 		}
 	case 1:
 		if l.now > second {
-			return EncodeTick(l.now - second) // a stamp that goes back
+			return EncodeTick(l.now - second) // a timestamp that goes back
 		}
 	case 2:
 		return EncodeTick(l.now)

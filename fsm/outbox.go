@@ -21,7 +21,7 @@ type WebhookState struct {
 	Seed uint64
 
 	dropped   int64
-	droppedAt uint64 // the stamp of the last drop
+	droppedAt uint64 // the timestamp of the last drop
 }
 
 // forgetDropsAfter is a day, in nanoseconds.

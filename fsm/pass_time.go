@@ -52,7 +52,7 @@ func (m *Machine) idleUntil(wall int64) {
 	m.decider.Settled.Expire(end, m.decider.Settled.Len())
 }
 
-// applyWithoutLog applies an entry of operations, but keeps the index and the stamp.
+// applyWithoutLog applies an entry of operations, but keeps the index and the timestamp.
 func (m *Machine) applyWithoutLog(entry []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// These tests cover the parts of the books that internal/test/invariants can't reach through the HTTP API.
+// These tests cover the parts of accounting that internal/test/invariants can't reach through the HTTP API.
 
 // paid says how a row was paid.
 type paid struct{ included, credits, owed, overage int64 }

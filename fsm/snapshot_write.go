@@ -18,7 +18,7 @@ import (
 )
 
 // A snapshot of a bucket shard uses the snapshot package's file format. Its header holds
-// the index and the stamp of the last entry. Equal states have equal snapshots. The records, in
+// the index and the timestamp of the last entry. Equal states have equal snapshots. The records, in
 // this order:
 //
 //	1 meta, once:
@@ -48,7 +48,7 @@ import (
 //	15 the ledger, many items per record: see package ledger
 //	16 the erased spans, if there are any; each: uvarint first slot, last slot, from, until
 //	17 empty, if a key with a tag may have used an overflow bucket
-//	18 the [WebhookState], unless it is zero: uvarint revision, seed, dropped warnings, stamp of the last drop
+//	18 the [WebhookState], unless it is zero: uvarint revision, seed, dropped warnings, timestamp of the last drop
 //	19 the outbox, many per record, in its order; each: uvarint length, [outbox.Message]
 //
 // From format 5 on:

@@ -42,7 +42,7 @@ type Stats struct {
 	RestoreChunks      int    // chunks of that restore received so far
 	SlotMapVersion     uint64 // version of the slot map, or 0 if the shard owns no slots yet
 	Slots              int    // how many the shard owns
-	WallOffset         int64  // time of day minus Stamp, nanoseconds; 0 if it was never set
+	WallOffset         int64  // time of day minus Timestamp, nanoseconds; 0 if it was never set
 
 	HasSecret bool `json:",omitempty"` // see [EncodeSecret]
 

@@ -12,7 +12,7 @@ import (
 )
 
 // call is a request that arrives on a Go client's stream. It stands in for an HTTP route and is subject to that route's
-// checks, quotas, deadline and metrics.
+// checks, caller shares, deadline and metrics.
 type call struct {
 	request
 	header wire.CallHeader

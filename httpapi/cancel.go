@@ -68,7 +68,8 @@ func (h *Handler) cancelRemovals(w http.ResponseWriter, r *request, view *catalo
 	return respondOK(w, res)
 }
 
-// earlySplitProblem refuses to cancel in format 4. Its first split may have forked, so it stays committed in any format.
+// earlySplitProblem rejects a cancellation in format 4. Its first split may have forked, so it stays committed in
+// any format.
 func earlySplitProblem(view *catalogfsm.View) *api.Problem {
 	others := ""
 	if len(view.Splits) > 1 {

@@ -137,7 +137,7 @@ func TestABatchHasTheHeadersForMiddlewareOnRequest(t *testing.T) {
 	wantWithout(t, node.post("/v1/take/batch", batch), "headers")
 }
 
-// startingCatalog becomes usable after it has refused to check a token.
+// startingCatalog becomes usable after it has rejected a token check.
 type startingCatalog struct {
 	*testNode
 	refused atomic.Bool

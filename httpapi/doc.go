@@ -15,10 +15,10 @@
 //  5. Body size, request duration and the number of requests in flight are all bounded.
 //
 // A [Server] manages connections (server.go and upgrade.go), and passes each request to the [Handler] (handler.go
-// and middleware.go). Package guard admits the request, and package quota limits what it may use. The route's function
-// parses the request with query.go, body.go and json.go, and replies with respond.go. Takes and other operations are
-// parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go. The other routes are grouped
-// by resource; routes.go lists them all.
+// and middleware.go). Package guard admits the request, and package fairshare limits what it may use. The route's
+// function parses the request with query.go, body.go and json.go, and replies with respond.go. Takes and other
+// operations are parsed in operation.go, run in decide.go or batch.go, and turned into JSON in result.go. The other
+// routes are grouped by resource; routes.go lists them all.
 //
 // An edge serves a subset of the same routes. The differences between a node and an edge are hidden behind [EntryPoint] and
 // [Host] (entry_point.go).

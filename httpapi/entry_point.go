@@ -31,7 +31,7 @@ type Host interface {
 	CheckSettings(r *Request, name string) (api.HTTPSettings, error)
 	// PolicyHTTP looks up a policy. revision is the newest one that the caller has seen in a decision, or 0.
 	PolicyHTTP(ctx context.Context, name string, revision uint64) (api.HTTPSettings, error)
-	// LimitSet returns a policy's own limits and failure rule, if the host has them.
+	// LimitSet returns a policy's own limits and on_unavailable setting, if the host has them.
 	LimitSet(name string) (*policy.Set, bool)
 
 	// PeekHeld and ListCredits answer the reads that don't fit into a batch.

@@ -66,7 +66,7 @@ func (h *Handler) explain(w http.ResponseWriter, r *request) error {
 	case api.PauseLimit:
 		out.PausedForMS = last.ResetAfterMS
 	}
-	if res.set.Enforcement == wire.EnforceShadow { // also if all of the key's limits are on trial
+	if res.set.Enforcement == wire.EnforceShadow { // also if all of the key's limits are in shadow mode
 		out.Enforcement = policy.MoreLenient(out.Enforcement, api.EnforcementShadow)
 	}
 	p.Explain(*req.Key, h.Catalog.CatalogTime(), &out)

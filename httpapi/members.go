@@ -28,7 +28,7 @@ type Members interface {
 	ReplaceMember(ctx context.Context, id string) error
 	// FinalizeUpgrade switches the cluster to the newest format that all members support.
 	FinalizeUpgrade(ctx context.Context) error
-	// Drain makes this node hand over the shards that it leads. Until it restarts, it leads a shard
+	// Drain makes this node transfer leadership of the shards that it leads. Until it restarts, it leads a shard
 	// only if no other node can.
 	Drain(ctx context.Context) error
 }

@@ -121,7 +121,7 @@ func (h *Handler) runRoute(w *statusRecorder, r *request, f routeFunc) (err erro
 	return f(h, w, r)
 }
 
-// bounded wraps the handlers of boundedRoutes. It charges a request to the caller's memory quota, and applies the
+// bounded wraps the handlers of boundedRoutes. It charges a request to the caller's memory share, and applies the
 // headers that set its deadline and forbid forwarding.
 func bounded(f routeFunc) routeFunc {
 	return func(h *Handler, w http.ResponseWriter, r *request) error {

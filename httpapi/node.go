@@ -44,7 +44,7 @@ func (n nodeHost) CheckSettings(r *request, name string) (settings api.HTTPSetti
 	}
 	settings, err = n.PolicyHTTP(r.Context(), name, 0)
 	if err == errNoPolicy {
-		// A peek waits for a node that was cut off, and says why if there is no policy.
+		// A peek waits for a node that was partitioned, and says why if there is no policy.
 		_, peekErr := n.runOne(r, wire.Op{Kind: wire.Peek}, &keyBody{Policy: &name, Key: &name}, false)
 		if settings, err = n.PolicyHTTP(r.Context(), name, 0); err != nil {
 			return settings, cmp.Or(peekErr, err)

@@ -15,7 +15,7 @@ import (
 )
 
 // serveOldStream answers the batches of [wire.StreamProtocol] until the connection ends. The handler gets each batch as
-// the body of a copy of r, so access tokens, quotas and metrics work just as they do without a stream.
+// the body of a copy of r, so access tokens, caller shares and metrics work just as they do without a stream.
 func (s *Server) serveOldStream(r *http.Request, conn net.Conn, in *bufio.Reader) {
 	// Server.Shutdown lets the current batch finish.
 	stop := context.AfterFunc(s.stopping, func() { conn.SetReadDeadline(time.Now()) })
@@ -57,7 +57,7 @@ type frameWriter struct {
 func (w *frameWriter) Header() http.Header    { return w.header }
 func (w *frameWriter) WriteHeader(status int) { w.status = status }
 
-// Write doesn't buffer, so that a reply counts against its caller's memory quota until the caller has read it.
+// Write doesn't buffer, so that a reply counts against its caller's memory share until the caller has read it.
 func (w *frameWriter) Write(body []byte) (int, error) {
 	if w.batch.N > 0 { // the batch was cut off; without an answer, the client will retry it
 		w.err = io.ErrUnexpectedEOF

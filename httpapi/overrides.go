@@ -58,7 +58,7 @@ func (l *policyLookup) get() *api.Policy {
 }
 
 func (l *policyLookup) resolveUntil(o *api.Override) error {
-	if o.Until == "" || l.get() == nil { // the catalog refuses an unknown policy
+	if o.Until == "" || l.get() == nil { // the catalog rejects an unknown policy
 		return l.err
 	}
 	resolve := func(now time.Time) error {

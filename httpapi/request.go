@@ -27,7 +27,7 @@ type request struct {
 	id        string        // X-Request-Id
 	noForward bool          // fail instead of forwarding to a leader
 	change    *audit.Change // for the audit log; nil if the request changes nothing
-	reserved  int           // bytes of the caller's memory quota
+	reserved  int           // bytes of the caller's memory share
 
 	start   time.Time
 	spans   tracing.Spans
@@ -37,7 +37,7 @@ type request struct {
 // Context returns the context with the request's spans and deadline. Putting it into Request would copy that.
 func (r *request) Context() context.Context { return r.ctx }
 
-// reserve charges n more bytes to the caller's memory quota, or fails if the quota is used up.
+// reserve charges n more bytes to the caller's memory share, or fails if the share is used up.
 func (r *request) reserve(n int) error {
 	err := r.handler.entryPoint.Reserve(r.Caller(), n)
 	if err == nil {
@@ -47,7 +47,8 @@ func (r *request) reserve(n int) error {
 }
 
 // bytesForBinary returns what to reserve at first for a call or a binary batch. A small one needs no more than a single
-// take. In a stall, a thousand Go clients with one token have several each, and must still get to their failure rule.
+// take. In a stall, a thousand Go clients with one token have several each, and must still get to their outage
+// fallback.
 func bytesForBinary(length int64) int {
 	const small = 512 // bytes
 	if 0 <= length && length <= small {
@@ -60,7 +61,7 @@ func bytesForBinary(length int64) int {
 func (r *request) release() { r.handler.entryPoint.Release(r.Caller(), r.reserved) }
 
 // releaseSurplus gives back what a small request no longer needs once it is decoded to b. Otherwise, the takes that
-// wait in an outage would fill the quota, and later ones would never reach their failure rule.
+// wait in an outage would fill the caller's share, and later ones would never reach their outage fallback.
 func (r *request) releaseSurplus(b *wire.Batch) {
 	if r.reserved != fairshare.RequestBytes || r.route.Name == "take-batch" {
 		return
@@ -69,7 +70,7 @@ func (r *request) releaseSurplus(b *wire.Batch) {
 	r.handler.entryPoint.Release(r.Caller(), fairshare.RequestBytes-r.reserved)
 }
 
-// do passes a batch through the limiter's door.
+// do passes a batch through the limiter's entry point.
 func (r *request) do(b *wire.Batch, o limiter.Options) ([]byte, error) {
 	o.NoForward, o.Reserved = r.noForward, true
 	o.Began = r.start

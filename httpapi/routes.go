@@ -56,7 +56,7 @@ const (
 // Routes lists all routes.
 var Routes = slices.Concat(boundedRoutes, unboundedRoutes)
 
-// boundedRoutes are the routes whose requests have a deadline and count against the caller's memory quota.
+// boundedRoutes are the routes whose requests have a deadline and count against the caller's memory share.
 // The router tries them in order, so the busiest come first.
 var boundedRoutes = []Route{
 	opRoute("take", "POST /v1/take?deny_status", wire.Take),

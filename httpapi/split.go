@@ -109,7 +109,7 @@ func batchWarnings(c *api.Cluster) []string {
 		"After a split, they can fail with cross-shard; to keep keys together, give them the same {tag}"}
 }
 
-// secretWarnings says if the key to set apart may be the value of a header, of which the store only sees the hash.
+// secretWarnings says if the key to set apart may be the value of a header, of which the cluster only sees the hash.
 func secretWarnings(view *catalogfsm.View, req *api.SplitRequest) []string {
 	if hash, err := hex.DecodeString(req.Key); req.Key == "" || err == nil && len(hash) == 16 {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 
-// crowd is a listener whose connections come from one address, until one of them is refused.
+// crowd is a listener whose connections come from one address, until one of them is rejected.
 type crowd struct {
 	net.Listener
 	isRefused bool

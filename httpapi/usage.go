@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/limiter/usage"
 )
 
-// listingBytes is what a listing is charged to its caller's quota for the rows of one stripe of buckets. A sorted one
+// listingBytes is what a listing is charged to its caller's share for the rows of one stripe of buckets. A sorted one
 // is also charged for the rows that it holds.
 const listingBytes = 4 << 20
 

@@ -37,7 +37,7 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkPlanBudgets plans a batch of 1,000 takes with three budgets each, without and with failure rules.
+// BenchmarkPlanBudgets plans a batch of 1,000 takes with three budgets each, without and with outage fallbacks.
 func BenchmarkPlanBudgets(b *testing.B) {
 	c := newFakeCluster(b)
 	c.putBudgetPolicies()
@@ -59,7 +59,7 @@ func BenchmarkPlanBudgets(b *testing.B) {
 	}
 }
 
-// BenchmarkDecideFromMemory compares takes that are decided from memory with strict ones. The fake log answers at once.
+// BenchmarkDecideFromMemory compares takes that are served from memory with strict ones. The fake log answers at once.
 func BenchmarkDecideFromMemory(b *testing.B) {
 	c := newFakeCluster(b)
 	for _, mode := range []string{"strict", "leased", "soft"} {

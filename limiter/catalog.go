@@ -31,7 +31,7 @@ type Catalog interface {
 }
 
 // AwaitCatalog waits until the node may decide by its catalog. With noForward it fails at once, because the caller can
-// ask another node. [Limiter.Do] calls it, so a way in needs it only if it reads the catalog first.
+// ask another node. [Limiter.Do] calls it, so a front end needs it only if it reads the catalog first.
 func (l *Limiter) AwaitCatalog(ctx context.Context, noForward bool) error {
 	if l.catalog.CatalogUsable() {
 		return nil
@@ -41,8 +41,8 @@ func (l *Limiter) AwaitCatalog(ctx context.Context, noForward bool) error {
 	return l.awaitCopy(ctx, noForward, l.catalog.CatalogUsable)
 }
 
-// awaitPolicies is like [Limiter.AwaitCatalog], but also waits if b names an unknown policy. A node that was cut off
-// must not claim that a policy doesn't exist. On a removed node it always fails.
+// awaitPolicies is like [Limiter.AwaitCatalog], but also waits if b names an unknown policy. A node that was
+// partitioned must not claim that a policy doesn't exist. On a removed node it always fails.
 func (l *Limiter) awaitPolicies(ctx context.Context, b *wire.Batch, opts Options) error {
 	if l.catalog.CheckMembership() == nil && l.catalog.CatalogUsable() && l.canResolve(b, opts.forbidden) {
 		return nil
@@ -56,7 +56,8 @@ func (l *Limiter) awaitPolicies(ctx context.Context, b *wire.Batch, opts Options
 	return l.checkDataLoss()
 }
 
-// onlyEdits reports whether b has nothing but an operator's changes. Clients refresh their failure rules with peeks.
+// onlyEdits reports whether b has nothing but an operator's changes. Clients refresh their on_unavailable settings
+// with peeks.
 func onlyEdits(b *wire.Batch) bool {
 	for kind := range b.Kinds() {
 		if kind.Traits().Role != api.RoleWrite {

@@ -36,7 +36,7 @@ func (pl *plan) attachPolicyLimits(reply []byte) []byte {
 const maxPolicyBytes = 16 << 10
 
 // attachPolicies attaches a batch's policies to its error if the shard is unavailable or the batch was
-// misrouted. Clients need them to apply failure rules, and to route the keys of pools.
+// misrouted. Clients need them to apply outage fallbacks, and to route the keys of pools.
 func (l *Limiter) attachPolicies(b *wire.Batch, forbidden forbidden, err error) error {
 	if !breaker.IsOutage(err) || !l.catalog.CatalogUsable() {
 		return err
@@ -45,7 +45,7 @@ func (l *Limiter) attachPolicies(b *wire.Batch, forbidden forbidden, err error) 
 	misrouted := p.Code == api.NotLeader || p.Code == api.CrossShard
 	var encoded []byte
 	for i := range b.Policies {
-		// The client uses these limits for all keys, so overrides and hot keys don't matter here.
+		// The client uses these limits for all keys, so overrides and promoted keys don't matter here.
 		ref := &b.Policies[i]
 		s, ok := l.catalog.LimitSet(ref.Name)
 		if !ok && misrouted && !wire.IsExternal(ref.Name) {

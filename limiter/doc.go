@@ -3,8 +3,8 @@
 //
 // Callers enter through [Limiter.Do], and other nodes through [Limiter.DoForwarded]. Both lead to the function in
 // decide.go that runs the steps. Package delivery sends the parts of a batch to their leaders. The rules for serving
-// from memory and for outages are in package steps, which the Go client shares. docs/ARCHITECTURE.md describes the full
-// request path.
+// from memory and for outages are in package localdecide, which the Go client shares. docs/ARCHITECTURE.md describes
+// the full request path.
 //
 // Callers can rely on the following:
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
-// A shard cuts a refund short if it doesn't know about the take, and any node may have decided that take from memory.
+// A shard cuts a refund short if it doesn't know about the take, and any node may have served that take from memory.
 // Takes that are reported after a reset would be charged to the new bucket. So before a refund or a reset of a leased
 // or soft key, the shard's leader makes all nodes report what they have spent.
 
@@ -23,12 +23,12 @@ const flushTimeout = 500 * time.Millisecond
 type Key struct {
 	Policy string `json:"policy"` // "" stands for all policies
 	Key    string `json:"key"`    // "" stands for all keys
-	// Tag narrows all keys to those with this tag. Older nodes ignore it, and hand over more than they need to.
+	// Tag narrows all keys to those with this tag. Older nodes ignore it, and flush more than they need to.
 	Tag string `json:"tag,omitempty"`
 }
 
 // Flush reports what this node has spent of the keys' tokens, and leaves the keys to their shards until they are
-// busy again. It returns when the shards have answered, or when ctx ends.
+// hot again. It returns when the shards have answered, or when ctx ends.
 func (l *Limiter) Flush(ctx context.Context, keys []Key) {
 	var pending []membucket.Decision
 	for _, k := range keys {

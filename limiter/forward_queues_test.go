@@ -31,7 +31,7 @@ func TestRequestsThatWaitShareAHopAndKeepTheirOwnResults(t *testing.T) {
 		first := c.n2.start(time.Second, take("api", k1))
 		pair := c.n2.start(time.Second, take("small", k1), take("api", k1))
 		late := c.n2.start(time.Millisecond, take("api", k1))
-		unknown := c.n2.start(time.Second, take("deleted", k1).id("id")) // only the shard can refuse it
+		unknown := c.n2.start(time.Second, take("deleted", k1).id("id")) // only the shard can reject it
 		last := c.n2.start(time.Second, take("two", k1))
 
 		first().want("allowed 99")
@@ -135,7 +135,8 @@ func TestAGreedyCallerWaitsAloneAndGainsNothing(t *testing.T) {
 	})
 }
 
-// A take that has lost most of its time to an outage gets its failure rule, even if it ends up waiting for a turn.
+// A take that has lost most of its time to an outage gets its outage fallback, even if it ends up waiting in a
+// forwarding queue.
 func TestACallerIsBlamedOnlyIfItsOwnRequestsTookMostOfTheTime(t *testing.T) {
 	for name, test := range map[string]struct {
 		leaderless time.Duration

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// The quiet key waits for its shard, and so holds back the answer for the busy one.
+// The quiet key waits for its shard, and so holds back the answer for the hot one.
 func TestASoftBatchCountsOnceIfItsCallerHangsUpAndSendsItAgain(t *testing.T) {
 	for _, f := range []fault{claimedForever, appliedInSilence} {
 		for hangUps := 1; hangUps <= 3; hangUps++ {

@@ -158,7 +158,7 @@ func (a answer) want(text string) answer {
 	return a
 }
 
-// warm lets the store charge 10 tokens, so that the node decides the next takes of the key from memory.
+// warm lets the cluster charge 10 tokens, so that the node serves the next takes of the key from memory.
 func (n *fakeNode) warm(policy, key string) {
 	n.t.Helper()
 	n.run(slices.Repeat([]namedOp{take(policy, key)}, 10)...)

@@ -30,7 +30,7 @@ type Config struct {
 	Clock       membucket.Clock       // default: membucket.MachineClock()
 	TimeOfDay   func() int64          // in nanoseconds since 1970; default: the machine's clock
 	Recorder    *activity.Recorder    // records every result; can be nil
-	Memory      *fairshare.Budget     // for requests in flight; default: quota.TotalBytes
+	Memory      *fairshare.Budget     // for requests in flight; default: fairshare.TotalBytes
 
 	// FlushOnPeers calls [Limiter.Flush] on the other nodes, and waits for them until ctx ends. It can be nil.
 	FlushOnPeers func(ctx context.Context, keys []Key)

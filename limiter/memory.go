@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// StopSpending returns all leases and tells the store what soft buckets have spent. From then on,
+// StopSpending returns all leases and tells the cluster what soft buckets have spent. From then on,
 // all policies are strict. If ctx ends first, it keeps trying until Close.
 func (l *Limiter) StopSpending(ctx context.Context) { l.memory.StopSpending(ctx) }
 
@@ -36,7 +36,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 		}
 		known := pl.known(r, ops, &buffer)
 		for j, b := range pl.budgetsOf(r) {
-			if isAuto(b.set) { // the shard's leader says whether the key is hot
+			if isAuto(b.set) { // the shard's leader says whether the key is promoted
 				known[j].Set = &b.set.Promoted.LimitSet
 			}
 		}

@@ -27,7 +27,7 @@ type plan struct {
 	overridden []*policy.Set // the sets that an override replaces for at least one budget
 
 	hasMoved   map[int]bool                 // by index in sets; see [Catalog.HasMoved]. Usually nil, like delegated
-	delegated  map[int]multibudget.Response // by request: the answer of another plan, or a remembered denial
+	delegated  map[int]multibudget.Response // by request: the answer of another plan, or a cached denial
 	isReplayed bool                         // that is the stored reply to the session's number
 
 	slotMapVersion uint64       // by which the requests were routed
@@ -67,7 +67,7 @@ type plannedRequest struct {
 	kind         wire.Kind
 	wantsReceipt bool // and the cluster's format has receipts
 	unenforced   bool // see [localdecide.Unenforced]
-	fromMemory   bool // a lease, a soft bucket or a failure rule has decided it
+	fromMemory   bool // a lease, a soft bucket or an outage fallback has decided it
 	isDelegated  bool // its response is in plan.delegated
 	isSkipped    bool // its shard gets it as [wire.Op.Skipped]; see recall.go
 }
@@ -120,13 +120,13 @@ func (pl *plan) known(r *plannedRequest, ops []wire.Op, buffer *budgetBuffer) []
 	return budgets
 }
 
-// makePlan checks b, decides what it can from memory, and splits the rest by shard. It charges the takes from memory,
+// makePlan checks b, serves what it can from memory, and splits the rest by shard. It charges the takes from memory,
 // unless it returns an error.
 //
 // The kind of batch determines who may decide instead of a shard. The first row that matches applies. Where memory has
 // "reports", it decides nothing, but the shard first learns what it holds.
 //
-//	batch                memory   failure rules  because
+//	batch                memory   fallbacks      because
 //	fromPeer             no       no             the first node does both
 //	fromSelf             no       no             it needs the shard's own answer
 //	in a session         no       no             the Go client does both itself
@@ -210,7 +210,7 @@ func (pl *plan) anyIsOff() bool {
 	})
 }
 
-// leasePromotedKeys switches the budgets with hot keys to leased mode.
+// leasePromotedKeys switches the budgets with promoted keys to leased mode.
 func (l *Limiter) leasePromotedKeys(pl *plan) {
 	if !slices.ContainsFunc(pl.sets, isAuto) {
 		return
@@ -233,5 +233,5 @@ func (l *Limiter) isPromoted(set *policy.Set, key string) bool {
 	return set.HotKeys[key] || l.promoted.isPromoted(l.clock.Now(), bucketID{set.Policy, key})
 }
 
-// isAuto reports whether the policy's keys can become hot.
+// isAuto reports whether the policy's keys can be promoted.
 func isAuto(s *policy.Set) bool { return s != nil && s.Promoted != nil }

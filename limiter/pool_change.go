@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
-// An edit can give a policy a pool, or take it away, while batches for its keys are on their way. Their leader then refuses
+// An edit can give a policy a pool, or take it away, while batches for its keys are on their way. Their leader then rejects
 // them for good. Unlike after a split, they need new limits, and so a new plan.
 
 // poolHasChanged reports whether a request has failed for that reason, in its part or in its recall.

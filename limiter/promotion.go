@@ -16,21 +16,22 @@ const (
 	// callers into one batch.
 	busyQueueLength = 32
 	busyBatches     = 4
-	// While its shard is overloaded, a key with takesToPromote takes in a second becomes hot.
+	// While its shard is overloaded, a key with takesToPromote takes in a second is promoted.
 	takesToPromote = 100
-	// A key is hot for promotionDuration. Then it is strict again, because only that shows whether it still needs leases.
+	// A key stays promoted for promotionDuration. Then it is strict again, because only that shows whether it still
+	// needs leases.
 	promotionDuration = 30 * time.Second
-	// maxPromotedKeys is how many keys can be hot at the same time.
+	// maxPromotedKeys is how many keys can be promoted at the same time.
 	maxPromotedKeys = 1024
-	// maxCountedKeys is how many keys are counted each second. A busy key is almost certainly among the first.
+	// maxCountedKeys is how many keys are counted each second. A hot key is almost certainly among the first.
 	maxCountedKeys = 8192
 )
 
-// promotedKeys tracks the hot keys of policies in auto mode, on the leader of their shard. Its replies say that those keys
-// are leased. Nodes and clients then lease them, until a reply says that they are strict.
+// promotedKeys tracks the promoted keys of policies in auto mode, on the leader of their shard. Its replies say that
+// those keys are leased. Nodes and clients then lease them, until a reply says that they are strict.
 type promotedKeys struct {
 	mu      sync.Mutex                 // guards the fields below
-	until   map[bucketID]time.Duration // when each key stops being hot
+	until   map[bucketID]time.Duration // when each key stops being promoted
 	sweptAt time.Duration              // when expired keys were last deleted
 
 	// These count what has met a long queue in the current second.
@@ -50,7 +51,7 @@ func (h *promotedKeys) isPromoted(now time.Duration, id bucketID) bool {
 	return now < h.until[id]
 }
 
-// mark makes a key hot. It doesn't retain id. The caller must hold h.mu.
+// mark promotes a key. It doesn't retain id. The caller must hold h.mu.
 func (h *promotedKeys) mark(now time.Duration, id bucketID) {
 	if now-h.sweptAt >= time.Second {
 		maps.DeleteFunc(h.until, func(_ bucketID, until time.Duration) bool { return now >= until })
@@ -65,7 +66,7 @@ func (h *promotedKeys) mark(now time.Duration, id bucketID) {
 	h.until[id.clone()] = now + promotionDuration
 }
 
-// countTakes counts the takes for each key, and marks the busy keys as hot. A shard's leader calls it
+// countTakes counts the takes for each key, and promotes the hot keys. A shard's leader calls it
 // while many operations are waiting.
 func (h *promotedKeys) countTakes(now time.Duration, part *delivery.Part) {
 	h.mu.Lock()

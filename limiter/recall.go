@@ -60,7 +60,7 @@ var errNoRecall = delivery.TryLater(api.NoLeader,
 	"timed out checking the key's former shard for an earlier attempt")
 
 // recallRequests sends the requests with the given indexes in b, which is still empty. If a former shard doesn't answer,
-// nobody knows whether they have been charged. So they fail, or their failure rules decide.
+// nobody knows whether they have been charged. So they fail, or their outage fallbacks decide.
 func (l *Limiter) recallRequests(ctx context.Context, pl *plan, indexes []int, b wire.Batch, opts Options) error {
 	b.Recall = true
 	ask := l.planRecall(pl.fill(&b, indexes))

@@ -114,7 +114,7 @@ func TestARetryIsNotChargedAgainWhileAForkDividesItsSlots(t *testing.T) {
 		c.n1.run(take("api", key).id("r")).want("allowed 99")
 		c.putPolicy("api", withPool)
 		c.n1.run(take("api", key).id("r")).want("allowed 99 again")
-		if !c.last.Batch().Recall { // the log refuses those after a fork; see group.Shard.admit
+		if !c.last.Batch().Recall { // the log rejects those after a fork; see group.Shard.admit
 			t.Error("the retry went straight to the slot of the pool")
 		}
 	})

@@ -14,7 +14,7 @@ import (
 
 func remembersDenials(s *policy.Set) bool { return s != nil && s.RememberDenials > 0 }
 
-// repeatDenials answers the takes of a plan that the store has just denied again and again.
+// repeatDenials answers the takes of a plan that the cluster has just denied again and again.
 func (l *Limiter) repeatDenials(pl *plan, opts Options) {
 	if pl.batch.Atomic || !slices.ContainsFunc(pl.sets, remembersDenials) {
 		return

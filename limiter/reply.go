@@ -13,7 +13,7 @@ func (pl *plan) reply(opts Options) ([]byte, error) {
 	if len(pl.parts) == 1 && (len(pl.answers)+len(pl.delegated) == 0 || pl.mustStayWhole()) {
 		part := pl.parts[0]
 		if pl.straddles != nil && part.reply != nil && part.err != nil && part.err.Code == api.NotLeader {
-			return nil, pl.straddles // the shard has refused an atomic batch
+			return nil, pl.straddles // the shard has rejected an atomic batch
 		}
 		if part.err == nil && pl.wholeInOnePart && pl.delegated == nil {
 			return part.reply, nil

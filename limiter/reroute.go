@@ -56,7 +56,7 @@ func (pl *plan) reroute(c Catalog) (parts []*batchPart, _ error) {
 }
 
 // straddle sends a batch that must stay whole to the shard of its first key, if a split or a pool may have divided its keys
-// since an earlier attempt. That shard has the saved answer. If there is none, it refuses the keys of other shards.
+// since an earlier attempt. That shard has the saved answer. If there is none, it rejects the keys of other shards.
 func (pl *plan) straddle() {
 	pl.straddles = nil
 	if !pl.mustStayWhole() || pl.slotMapVersion <= 1 && pl.hasMoved == nil {

@@ -149,7 +149,7 @@ func errUnknownPolicy(name string) *api.Problem {
 // isDeleted reports whether s is [policy.Unknown].
 func isDeleted(s *policy.Set) bool { return s != nil && len(s.Limits) == 0 }
 
-// ifFormatAllows refuses ad hoc limits that need a newer format. The catalog does that for its own policies.
+// ifFormatAllows rejects ad hoc limits that need a newer format. The catalog does that for its own policies.
 func (r *resolver) ifFormatAllows(s *policy.Set, problem *api.Problem) (*policy.Set, *api.Problem) {
 	if problem == nil {
 		problem = policy.CheckFormat(s, r.catalog.ActiveFormat())

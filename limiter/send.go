@@ -14,7 +14,7 @@ import (
 const (
 	// defaultTimeout is for callers whose context has no deadline. It is long enough for a few elections.
 	defaultTimeout = 5 * time.Second
-	// queueUnitsPerCPU is the size of a lane, per processor. This many small requests keep a processor busy during disk
+	// queueUnitsPerCPU is the size of a forwarding queue, per CPU. This many small requests keep a CPU busy during disk
 	// waits; more would delay other callers.
 	queueUnitsPerCPU = 32
 	// syncTimeout is for lease requests and syncs. They need their replies even if commits are slow.
@@ -84,7 +84,7 @@ func (l *Limiter) sendPart(ctx context.Context, part *batchPart, opts Options) {
 	}
 }
 
-// atomicError returns the error of an atomic batch that the shard refused. The first result has the batch's first
+// atomicError returns the error of an atomic batch that the shard rejected. The first result has the batch's first
 // error.
 func atomicError(reply []byte) error {
 	var res wire.Result

@@ -130,7 +130,7 @@ func TestUnknownOutcomeStaysUnknown(t *testing.T) {
 	}
 }
 
-// If the first attempt to change a hold had an unknown outcome and the second one is refused,
+// If the first attempt to change a hold had an unknown outcome and the second one is rejected,
 // the first one may still have been applied.
 func TestRefusedRetryOfAHoldIsUnknown(t *testing.T) {
 	hold := &wire.HoldArgs{ID: wire.NewHoldID(k1, [14]byte{1}), TTLMS: 1000}

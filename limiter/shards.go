@@ -20,8 +20,8 @@ type (
 // Shards is what the limiter needs from the logs.
 type Shards interface {
 	delivery.Shards
-	// QueueLength returns how many operations are waiting for a shard's next log entry. In auto mode, keys become
-	// hot while that queue is long.
+	// QueueLength returns how many operations are waiting for a shard's next log entry. In auto mode, keys are
+	// promoted while that queue is long.
 	QueueLength(shard uint32) int
 	// StalePeek answers one peek from a replica, this node's if possible. age is the time since it last heard from
 	// the shard's leader. The answer may not include takes made since then.

@@ -20,7 +20,7 @@ type batchPart struct {
 	// The outcome, once known.
 	reply    []byte
 	err      *api.Problem
-	inOutage bool // err is an outage, so failure rules apply
+	inOutage bool // err is an outage, so outage fallbacks apply
 }
 
 // maxPartBytes is the size in bytes at which a part is full. The last request can exceed it, and the
@@ -61,11 +61,11 @@ func (pl *plan) addToPart(r *plannedRequest, ops []wire.Op) *batchPart {
 	for i, b := range pl.budgetsOf(r) {
 		ops[i].Skipped = ops[i].Skipped || r.isSkipped
 		if pl.format < batcher.NewestFormat {
-			_ = batcher.Downgrade(&ops[i], pl.format) // addBudget has refused what it can't fit
+			_ = batcher.Downgrade(&ops[i], pl.format) // addBudget has rejected what it can't fit
 		}
 		part.Add(&ops[i], b.set, pl.batch.Policies)
 	}
-	// Don't split takes with a failure rule into small entries: the last ones would time out and pass unchecked.
+	// Don't split takes with an outage fallback into small entries: the last ones would time out and pass unchecked.
 	smallEntryFull := pl.smallEntries && !part.HasFallback && part.Batch.N >= smallEntryOps
 	entryFull := !pl.mustStayWhole() && part.Bytes() >= maxPartBytes
 	part.full = smallEntryFull || entryFull

@@ -16,10 +16,10 @@ import (
 	"github.com/rlstore/rlstore/limiter/delivery"
 )
 
-// shardTimeout is how long a take waits for its shard before the failure rule decides. Most elections are faster.
+// shardTimeout is how long a take waits for its shard before the outage fallback decides. Most elections are faster.
 const shardTimeout = 2 * time.Second
 
-// markFallbacks marks the requests that a failure rule or a soft bucket may decide in an outage. It treats all
+// markFallbacks marks the requests that an outage fallback or a soft bucket may decide in an outage. It treats all
 // requests for a key alike, so that they stay in one part and keep their order.
 func (pl *plan) markFallbacks() {
 	if !slices.ContainsFunc(pl.requests, func(r plannedRequest) bool { return r.needsShard() }) {
@@ -71,7 +71,7 @@ func (pl *plan) shareFallbacks(fitsSoft bool) {
 	}
 }
 
-// sendWithBreaker sends a part that has failure rules. If the shard is down or doesn't answer in time, it leaves
+// sendWithBreaker sends a part that has outage fallbacks. If the shard is down or doesn't answer in time, it leaves
 // the part to those rules.
 func (l *Limiter) sendWithBreaker(ctx context.Context, part *batchPart, opts Options) ([]byte, error) {
 	shardBreaker, timeout := l.senders.ForShard(part.Shard).Breaker, shardTimeoutWithin(ctx)
@@ -109,7 +109,7 @@ func shardTimeoutWithin(ctx context.Context) time.Duration {
 	return shardTimeout
 }
 
-// applyFallbacks decides the requests that were left to their failure rules. If no rule decides a request, it
+// applyFallbacks decides the requests that were left to their outage fallbacks. If no fallback decides a request, it
 // keeps its part's error. So does a soft take whose caller has left, but memory takes note of it.
 func (l *Limiter) applyFallbacks(pl *plan) {
 	isUndecided := func(part *batchPart) bool { return part.inOutage || part.err != nil && part.LostOp.Outcome != nil }

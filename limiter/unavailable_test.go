@@ -133,7 +133,7 @@ func TestFallbacksApplyToPeeksAndTakesOfAdapters(t *testing.T) {
 	})
 }
 
-// A client applies failure rules itself, so it must get the policies even if the store is unavailable
+// A client applies outage fallbacks itself, so it must get the policies even if the cluster is unavailable
 // when it uses them for the first time.
 func TestClientsGetPoliciesWithTheError(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
@@ -222,7 +222,7 @@ func TestABreakerStaysOpenForItsOwnShardEvenIfThePolicyIsDeleted(t *testing.T) {
 	})
 }
 
-// A leader refuses a policy that it doesn't know, until its catalog is current. The shard works all the same.
+// A leader rejects a policy that it doesn't know, until its catalog is current. The shard works all the same.
 func TestARefusedSyncDoesNotKeepTheBreakerOpen(t *testing.T) {
 	inBubble(t, func(t *testing.T, c *fakeCluster) {
 		c.n2.outdated.Store(true)
@@ -233,7 +233,7 @@ func TestARefusedSyncDoesNotKeepTheBreakerOpen(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			byRule += c.n1.sources(take("open", k2), 1, 0)["open"]
 		}
-		if byRule > 5 { // each refusal may open the breaker until the next probe
+		if byRule > 5 { // each rejection may open the breaker until the next probe
 			t.Errorf("the failure rule decided %d of 20 takes, want at most 5", byRule)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// needsApproval reports whether an operator has to let a node join. That is always the case if its name is
+// needsApproval reports whether an operator has to let a node join. That is always the case if its node ID is
 // taken: only the operator knows whether the old node has lost its disk or is just down.
 func (n *Node) needsApproval(catalog *group.Catalog, m member.Member) bool {
 	_, taken := catalog.MemberNamed(m.ID.NodeID())

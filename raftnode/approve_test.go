@@ -77,7 +77,7 @@ func TestANodeWaitsUntilItIsApproved(t *testing.T) {
 	}
 }
 
-// Otherwise a stranger could get in under the name of the node that the operator expects.
+// Otherwise a stranger could get in under the ID of the node that the operator expects.
 func TestNobodyIsApprovedIfTwoWaitingNodesHaveTheSameName(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, needsApproval)

@@ -50,7 +50,7 @@ var (
 )
 
 // CheckDataLoss returns a problem if the cluster may have lost its policies and tokens. It must not call one unknown
-// then, because callers would drop their failure rules.
+// then, because callers would drop their on_unavailable settings.
 func (n *Node) CheckDataLoss() error {
 	view := n.CatalogView()
 	if view.PolicyCount() > 0 || view.LastRestoreID != 0 {

@@ -30,7 +30,7 @@ func (n *Node) silenceOf(id member.ID) time.Duration {
 	return silence
 }
 
-// planRepairs says what the cluster will do about each silent member.
+// planRepairs says what the cluster will do about each unresponsive member.
 func (n *Node) planRepairs(c *api.Cluster, members []member.Member) (plans []api.Repair) {
 	view := n.CatalogView()
 	for _, m := range members {
@@ -52,7 +52,7 @@ func (n *Node) planRepairs(c *api.Cluster, members []member.Member) (plans []api
 	return plans
 }
 
-// awaitsSuccessor reports whether auto-repair has removed a member, and no node with its name has been one since.
+// awaitsSuccessor reports whether auto-repair has removed a member, and no node with its node ID has been one since.
 func awaitsSuccessor(view *catalogfsm.View, members []member.Member) bool {
 	old := member.ID(view.Repair.Member)
 	if view.Repair.Action != api.RepairReplace || view.Settings.AutoRepair == "" {

@@ -73,7 +73,7 @@ func (c *testCluster) wantTokens(keys int, tokens int64) {
 	}
 }
 
-// This test and the next keep the processors busy, so they don't run in parallel with others.
+// This test and the next keep the CPUs busy, so they don't run in parallel with others.
 func TestARestoreReplacesEverythingOrNothing(t *testing.T) {
 	const keys = 40_000 // several chunks for each shard
 	file := makeBackup(t, keys)

@@ -124,7 +124,7 @@ func TestNodesFindEachOtherThroughASharedJoinAddress(t *testing.T) {
 func TestANodeThatOnlyJoinsDoesNotBlockANewCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
-	c.open(0, joining(c.addrs[1:3]...)) // its name comes first
+	c.open(0, joining(c.addrs[1:3]...)) // its node ID comes first
 	c.open(1, founding(2), joining(c.addrs[:3]...))
 	c.open(2, founding(2), joining(c.addrs[:3]...))
 	c.awaitVoters(0, "n1, n2, n3")
@@ -144,7 +144,7 @@ func TestNodesThatEachExpectOneNodeStartOnlyOneCluster(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, founding(1))
 	both := joining(c.addrs[:2]...)
-	second := c.open(0, both, func(cfg *Config) { cfg.Name = "z" }) // the other node's name sorts first
+	second := c.open(0, both, func(cfg *Config) { cfg.Name = "z" }) // the other node's ID sorts first
 	testutil.Eventually(t, "it waits for the other node", func() bool {
 		return strings.Contains(second.Cluster().NoCluster, "--join lists other nodes")
 	})

@@ -48,7 +48,7 @@ func TestAnInvalidCatalogWriteReturnsItsProblem(t *testing.T) {
 	})
 }
 
-// A policy may be created without waiting for a node that is cut off.
+// A policy may be created without waiting for a node that is partitioned.
 func TestTheCatalogOfANodeWithoutContactIsNotCurrent(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2)

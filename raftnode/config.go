@@ -62,7 +62,7 @@ type Config struct {
 	Clock clustertime.Clock
 	// WallClock is the source of the time of day. The default is clustertime.WallClock.
 	WallClock clustertime.Clock
-	// CPUTime returns the processor time that the node has used. Without it, the node never counts as busy.
+	// CPUTime returns the CPU time that the node has used. Without it, the node never counts as busy.
 	CPUTime func() time.Duration
 	// Memory is how much memory the node may use, in bytes. A new cluster chooses its bucket memory
 	// accordingly. The default is the machine's or container's limit.

@@ -12,7 +12,7 @@ import (
 
 // A node whose disk fills up stops writing before a write fails, because a failed write is fatal:
 //
-//  1. If less than a reserve is free, it hands over the groups it leads. It rejects takes for shards that
+//  1. If less than a reserve is free, it transfers leadership of the groups it leads. It rejects takes for shards that
 //     no other node can lead. With a replication factor, its replicas move to nodes with room.
 //  2. If less than half of that is free, it also accepts no entries from other leaders. It still
 //     votes, which needs little space. A leader that needs it for a majority rejects takes.
@@ -108,7 +108,8 @@ func (n *Node) checkSpace(ctx context.Context) {
 		n.startLeadershipTransfer(ctx)
 	}
 	for _, s := range n.groups.Shards() {
-		// If this node is elected although another can lead, it hands over at once, and the reserve lasts until then.
+		// If this node is elected although another can lead, it transfers leadership at once, and the reserve lasts
+		// until then.
 		s.SetDiskLow(space.isFull() || space.isLow() && len(s.Successors()) == 0 || n.peerDisksFull(s))
 	}
 }
@@ -125,8 +126,8 @@ func (n *Node) peerDisksFull(s *group.Shard) bool {
 	return diskspace.TooManyFull(len(voters), up)
 }
 
-// startLeadershipTransfer starts to hand over this node's groups. It waits for them for at most a second, because
-// takes keep filling the disk meanwhile. yieldToFitter retries handovers that fail.
+// startLeadershipTransfer starts to transfer leadership of this node's groups. It waits for them for at most a
+// second, because takes keep filling the disk meanwhile. yieldToFitter retries transfers that fail.
 func (n *Node) startLeadershipTransfer(ctx context.Context) {
 	wait, done := context.WithTimeout(ctx, time.Second)
 	n.tasks.Go(func() {

@@ -104,7 +104,7 @@ func TestAStuckHandoverDoesNotLetTakesFillTheDisk(t *testing.T) {
 	var free atomic.Uint64
 	free.Store(enough)
 	c := startCluster(t, 2, hookedDisk{free: free.Load}.use, func(cfg *Config) {
-		cfg.Health = func() Health { // blocks the status exchange that precedes a handover
+		cfg.Health = func() Health { // blocks the status exchange that precedes a leadership transfer
 			if free.Load() == low {
 				<-t.Context().Done()
 			}

@@ -42,7 +42,8 @@ func TestFollowersSendNoTakesToASilentLeader(t *testing.T) {
 	g.Replica.StopElections()
 	testutil.Must(t, c.nodes[2].groups.All()[1].Replica.Close())
 	testutil.Must(t, silent.groups.All()[1].Replica.Close()) // its port stays open
-	// A leader isn't silent while its status says that it serves. The last such status may be newer than its last heartbeat.
+	// A leader isn't unresponsive while its status says that it serves. The last such status may be newer than its last
+	// heartbeat.
 	testutil.Eventually(t, "the follower misses its leader", func() bool {
 		return time.Since(g.Replica.LastContact()) > slowTimeout && n.peers.LeaderSince(1, 0) == ""
 	})

@@ -74,7 +74,7 @@ func TestADroppedShardComesBackWithoutAVote(t *testing.T) {
 	if reopened.Load() {
 		t.Error("the restart has created a replica")
 	}
-	for _, g := range c.nodes[1].groups.All() { // or the removal is refused
+	for _, g := range c.nodes[1].groups.All() { // or the removal is rejected
 		testutil.Eventually(t, "it has replayed its log", func() bool { return g.Replica.Applied() >= g.Replica.LastIndex() })
 	}
 

@@ -22,9 +22,9 @@ func (n *Node) Transfer(ctx context.Context, groupID uint32, to string) (leader 
 }
 
 // TransferLeadership transfers leadership of all groups away from a node that is about to stop. From then on, it accepts
-// no transfers, and forwards new takes to the new leaders. TransferLeadership returns when this node has handed over all that it
-// can and the others follow the new leaders, or when ctx ends. If it is a group's only voter, it serves that group until
-// Close.
+// no transfers, and forwards new takes to the new leaders. TransferLeadership returns when this node has transferred
+// leadership wherever it can and the others follow the new leaders, or when ctx ends. If it is a group's only voter,
+// it serves that group until Close.
 func (n *Node) TransferLeadership(ctx context.Context) error {
 	n.leadershipBlocks.Add(1)
 	n.peers.AskAll(ctx) // so that no peer transfers leadership to this node
@@ -64,7 +64,7 @@ func (n *Node) awaitFollowers(ctx context.Context) {
 }
 
 // Drain is TransferLeadership for a node that keeps running. Until it restarts, the node answers, forwards
-// and replicates, but leads nothing. If it is elected because the others have failed, it hands over
+// and replicates, but leads nothing. If it is elected because the others have failed, it transfers leadership
 // again as soon as one of them can lead. If no other node can lead, or one that is needed is
 // behind, Drain fails and changes nothing. Its errors are *api.Problem.
 func (n *Node) Drain(ctx context.Context) error {
@@ -114,7 +114,7 @@ func (n *Node) laggardsNeededToStop() (names []string) {
 // isDrainedOrFull reports whether this node should lead only what no other can.
 func (n *Node) isDrainedOrFull() bool { return n.leadershipBlocks.Load() > 0 || n.DiskLow() }
 
-// yieldToFitter hands over what other nodes can lead better.
+// yieldToFitter transfers leadership of the groups that other nodes can lead better.
 func (n *Node) yieldToFitter(ctx context.Context) {
 	if n.groups.YieldToFitter(ctx) {
 		n.awaitNewLeaders(ctx)

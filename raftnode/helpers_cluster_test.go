@@ -25,7 +25,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The tests mostly wait for timers, so the default of one test per processor is too low. But with many more,
+	// The tests mostly wait for timers, so the default of one test per CPU is too low. But with many more,
 	// a busy machine can't keep up with their heartbeats. The command line can still override this.
 	if err := flag.Set("test.parallel", "5"); err != nil {
 		panic(err)

@@ -279,7 +279,7 @@ func (n *Node) updateNodeFile() {
 // Groups returns this node's Raft groups.
 func (n *Node) Groups() *group.Groups { return n.groups }
 
-// Name returns this node's name.
+// Name returns this node's ID.
 func (n *Node) Name() string { return n.self.ID.NodeID() }
 
 // fail reports an error after which the process must end.

@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// QueryPeers sends a query to Handlers.Query on every other member. It returns the answers by node name, and
-// the sorted names of the nodes that did not answer before ctx ended.
+// QueryPeers sends a query to Handlers.Query on every other member. It returns the answers by node ID, and
+// the sorted IDs of the nodes that did not answer before ctx ended.
 func (n *Node) QueryPeers(ctx context.Context, query any) (answers map[string]json.RawMessage, missing []string) {
 	answers = map[string]json.RawMessage{}
 	var mu sync.Mutex // guards answers and missing
@@ -36,7 +36,7 @@ func (n *Node) QueryPeers(ctx context.Context, query any) (answers map[string]js
 	return answers, missing
 }
 
-// FlushOnPeers sends keys to Handlers.TransferLeadership on every other member that is not silent. It waits for them until
+// FlushOnPeers sends keys to Handlers.Flush on every other member, except unresponsive ones. It waits for them until
 // ctx ends, and ignores their errors.
 func (n *Node) FlushOnPeers(ctx context.Context, keys any) {
 	var wg sync.WaitGroup

@@ -22,7 +22,7 @@ import (
 //     again or get a vote, and leads only if no other can. The node itself learns it from the
 //     catalog, or from the next status of a peer.
 //  3. It asks each group's leader to remove the node from the group, the catalog last. If the
-//     node itself is the leader, it hands over first.
+//     node itself is the leader, it transfers leadership first.
 //
 // Each step can be repeated, so a new request completes an interrupted removal. So do the leaders, by themselves.
 //
@@ -30,7 +30,8 @@ import (
 // has the node.
 //
 // [Node.removalBegun] is true from step 2 on. Within a second, the removed node notes that in node.json and stops
-// working for the cluster ([Node.Removed]). Until then it still decides takes, so that few fail while it hands over.
+// working for the cluster ([Node.Removed]). Until then it still decides takes, so that few fail while it transfers
+// leadership.
 
 // RemoveMember removes a node from every group permanently. Its errors are *api.Problem.
 func (n *Node) RemoveMember(ctx context.Context, name string) error {

@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode/peers"
 )
 
-// busyCPUTime returns how much processor time in a tick shows that a process is busy, and not starved: a sixth of its
-// processors, but at least a third of one.
+// busyCPUTime returns how much CPU time in a tick shows that a process is busy, and not starved: a sixth of its
+// CPUs, but at least a third of one.
 func busyCPUTime() time.Duration {
 	return peers.SpeedTick * time.Duration(max(2, runtime.GOMAXPROCS(0))) / 6
 }

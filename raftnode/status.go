@@ -68,7 +68,7 @@ func (n *Node) ownStatus() peers.Status {
 	}
 }
 
-// catalogProblem says if this node refuses takes because it has missed a change of the catalog.
+// catalogProblem says if this node rejects takes because it has missed a change of the catalog.
 func (n *Node) catalogProblem() string {
 	if catalog, err := n.groups.Catalog(); err != nil || !catalog.FellBehind() {
 		return ""

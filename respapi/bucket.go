@@ -20,9 +20,9 @@ type redisBucket struct {
 func newRedisBucket(key string, burst int64, rate, period float64) redisBucket {
 	const year = 366 * 24 * 3600
 	if rate != math.Trunc(rate) || rate > 1e15 || period < 0.001 || period > year {
-		// The store needs whole tokens and nanoseconds. So keep the interval, but use the shortest period that is at
+		// The cluster needs whole tokens and nanoseconds. So keep the interval, but use the shortest period that is at
 		// least a second and has a whole number of tokens. Rounding that period to nanoseconds is harmless.
-		interval := min(max(period/rate, 1e-15), year+1) // the store rejects more than a year
+		interval := min(max(period/rate, 1e-15), year+1) // the cluster rejects more than a year
 		rate = math.Ceil(1 / interval)
 		period = rate * interval
 	}

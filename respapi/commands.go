@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// Whether a command works before AUTH. The store checks what a token may do.
+// Whether a command works before AUTH. The cluster checks what a token may do.
 const public, private = true, false
 
 // commands lists the supported commands. run returns a reply for [appendReply], or a [pendingReply].
@@ -37,7 +37,7 @@ var commands = map[string]struct {
 	"COMMAND": {private, 0, maxWords, (*conn).listCommands},
 	"INFO":    {private, 0, maxWords, (*conn).info},
 
-	// These only refuse transactions. They are public, so that MULTI can't fail and let the next commands run.
+	// These only reject transactions. They are public, so that MULTI can't fail and let the next commands run.
 	"MULTI":   {public, 0, maxWords, (*conn).multi},
 	"EXEC":    {public, 0, 0, (*conn).exec},
 	"DISCARD": {public, 0, 0, (*conn).discard},

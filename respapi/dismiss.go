@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/breaker"
 )
 
-// A Kubernetes Service leaves a connection with its node, even if that node is cut off. So such a node dismisses the
-// clients whose takes fail, and they connect to another.
+// A Kubernetes Service leaves a connection with its node, even if that node is partitioned. So such a node
+// dismisses the clients whose takes fail, and they connect to another.
 //
 // The protocol can't announce that, so some clients fail their next command. That is why a client stays while
 // on_unavailable decides its takes.

@@ -73,7 +73,7 @@ func (s *Server) findScript(sha string) *script {
 	return s.Scripts[sha]
 }
 
-// loadScript returns the hash of a script's source, and a refusal if the script is unknown.
+// loadScript returns the hash of a script's source, and a rejection if the script is unknown.
 func (s *Server) loadScript(source string) (sha string, err error) {
 	sha = fmt.Sprintf("%x", sha1.Sum([]byte(source)))
 	if s.findScript(sha) == nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Why a command was refused. These are the values of the metric's label.
+// Why a command was rejected. These are the values of the metric's label.
 const (
 	reasonCommand     = "command"
 	reasonScript      = "script"
@@ -21,11 +21,11 @@ const (
 )
 
 const (
-	warnFor        = 10 * time.Minute // after the last refusal
+	warnFor        = 10 * time.Minute // after the last rejection
 	linesPerMinute = 10               // in the log
 )
 
-// refusal is an error reply that no retry can fix.
+// rejection is an error reply that no retry can fix.
 type rejection struct {
 	error
 	reason string
@@ -50,7 +50,7 @@ func isProbe(name string, args []string) bool {
 // commandName matches what is safe to show. Other text could be a token that was sent in the wrong place.
 var commandName = regexp.MustCompile(`^[A-Z][A-Z._]{0,18}$`)
 
-// noteRejection tells the operator about a refused command. Callers without a valid token can't raise the warning; the
+// noteRejection tells the operator about a rejected command. Callers without a valid token can't raise the warning; the
 // guard keeps track of them.
 func (c *conn) noteRejection(name string, args []string, r rejection) {
 	if c.closing || isProbe(name, args) || c.authorize() != nil {
@@ -65,7 +65,7 @@ func (c *conn) noteRejection(name string, args []string, r rejection) {
 	})
 }
 
-// refused describes who was refused what. It has no keys or other arguments.
+// refused describes the caller and the rejected command. It has no keys or other arguments.
 type refused struct{ reason, command, script, token, host string }
 
 func (r refused) String() string {
@@ -97,7 +97,7 @@ type Rejections struct {
 	loggedAt time.Time
 }
 
-// NewRejections returns a Refusals that has seen none.
+// NewRejections returns a [Rejections] that has seen none.
 func NewRejections() *Rejections {
 	total := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "rlstore_redis_commands_refused_total",
@@ -132,7 +132,7 @@ func (rs *Rejections) remember(r refused) bool {
 	return true
 }
 
-// Warnings describes the last refusal, if it was recent.
+// Warnings describes the last rejection, if it was recent.
 func (rs *Rejections) Warnings() []string {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()

@@ -3,8 +3,8 @@ package respapi
 import "errors"
 
 // Transactions can't work, because their keys may be on different shards. But an error for MULTI would not stop the
-// commands that a client has already sent after it. So MULTI succeeds, and every command up to EXEC is refused. Clients
-// know this sequence from Redis, which aborts a transaction if it can't queue a command.
+// commands that a client has already sent after it. So MULTI succeeds, and every command up to EXEC is
+// rejected. Clients know this sequence from Redis, which aborts a transaction if it can't queue a command.
 
 var errTransaction = rejection{
 	reason: reasonTransaction,

@@ -19,7 +19,7 @@ import (
 const (
 	// reportTimeout allows for an election.
 	reportTimeout = 5 * time.Second
-	// maxReports bounds the calls that may outlive their caller, and so the backlog after a pause of the store.
+	// maxReports bounds the calls that may outlive their caller, and so the backlog after a pause of the cluster.
 	maxReports = 4096
 	// Envoy also cancels the calls of users who leave. So the log gives advice only beyond usualCancels, and one more
 	// for each second.
@@ -27,14 +27,14 @@ const (
 )
 
 // isReport reports whether d's hits must count even if Envoy stops waiting. A policy needs count_denied for that, or it
-// could bill a request that Envoy has refused.
+// could bill a request that Envoy has rejected.
 func (d *descriptor) isReport() bool {
 	return d.isCharge() && (d.CountDenied || d.hasOwnAddend && d.Policy == "")
 }
 
 func (d *descriptor) isCharge() bool { return d.hits > 0 && !d.refund }
 
-// send lets the store decide one request for each check.
+// send lets the cluster decide one request for each check.
 func (s *service) send(ctx context.Context, checks []*check, requests []adapter.Request) []adapter.Result {
 	type bucket struct{ policy, key string }
 	reported := map[bucket]bool{} // the requests for one bucket stay together, and so in order
@@ -97,8 +97,8 @@ func (s *service) sendReports(ctx context.Context, reports []adapter.Request, in
 	return results
 }
 
-// repeatRefused repeats what an outage has kept from the store, until ctx ends. After a second of silence, the store's
-// breaker refuses requests at once, without sending them.
+// repeatRefused repeats what an outage has kept from the cluster, until ctx ends. After a second of silence, the
+// client's breaker rejects requests at once, without sending them.
 func (s *service) repeatRefused(ctx context.Context, requests []adapter.Request) {
 	for i := range requests {
 		for isRefused := true; isRefused; {

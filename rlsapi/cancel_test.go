@@ -23,7 +23,7 @@ import (
 )
 
 // pausedStore allows everything after a quarter of a second, unless the call is canceled first. The key "down"
-// is refused three times, "unknown" gets no clear answer, and "quick" is billed at once. So is "late", but its answer
+// is rejected three times, "unknown" gets no clear answer, and "quick" is billed at once. So is "late", but its answer
 // comes after the timeout.
 type pausedStore struct {
 	mu      sync.Mutex

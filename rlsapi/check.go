@@ -24,11 +24,11 @@ type descriptor struct {
 // isOver reports whether the descriptor's code is OVER_LIMIT.
 func (d *descriptor) isOver() bool { return d.binding != nil && !d.binding.Allowed && !d.ShadowMode }
 
-// check is one limit that applies to a descriptor, with the store's answer.
+// check is one limit that applies to a descriptor, with the cluster's answer.
 type check struct {
 	descriptor     *descriptor
 	limit          *rules.Limit // nil for a policy
-	policy, key    string       // the bucket in the store
+	policy, key    string       // the bucket in the cluster
 	unreported     uint32       // see [wire.Op.RepeatedDenials]
 	adapter.Result              // Remaining is negative if a counter is over its limit
 }
@@ -40,7 +40,7 @@ func (c *check) request(kind wire.Kind) adapter.Request {
 	}}
 }
 
-// record translates the store's answer into Envoy's terms, and updates the descriptor's binding check.
+// record translates the cluster's answer into Envoy's terms, and updates the descriptor's binding check.
 func (c *check) record(kind wire.Kind, a adapter.Result) error {
 	if a.Err != nil && api.AsProblem(a.Err).Code != api.CostExceedsBurst { // which counts as a denial
 		return a.Err
@@ -48,7 +48,7 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 	c.Result = a
 	c.Charged = a.Charged && kind == wire.Take
 	if c.isCounter() {
-		// The store counts down from a huge limit, so only the difference matters. For example, with a rule of 10
+		// The cluster counts down from a huge limit, so only the difference matters. For example, with a rule of 10
 		// and 8 used, 2 remain. A peek for 3 hits makes that -1, just as a take would, so the peek is denied.
 		used := a.Limit - a.Remaining
 		c.Limit = int64(c.limit.Requests)
@@ -58,7 +58,7 @@ func (c *check) record(kind wire.Kind, a adapter.Result) error {
 		}
 		c.Allowed = c.Remaining >= 0
 		if c.ResetAfter == 0 {
-			// The store reports no reset time for an unused counter, so work out when the window ends. The local
+			// The cluster reports no reset time for an unused counter, so work out when the window ends. The local
 			// clock is good enough: the result is only shown to the caller, and no decision depends on it.
 			c.ResetAfter = wire.SpanOf(c.limit.UntilReset(time.Now()))
 		}

@@ -137,7 +137,7 @@ func replacedNames(descriptors []descriptor) (names []string) {
 	return names
 }
 
-// askStore sends the checks to the store as takes or as peeks, and records the results. A take of negative hits
+// askStore sends the checks to the cluster as takes or as peeks, and records the results. A take of negative hits
 // is a refund.
 func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []*check) (err error) {
 	if len(checks) == 0 {
@@ -241,7 +241,7 @@ func partition[T any](list []T, f func(T) bool) (yes, no []T) {
 }
 
 // takeDenied sends a take to each policy whose peek has denied the request, because only a denied take starts a block.
-// The request stays denied, whatever the store says.
+// The request stays denied, whatever the cluster says.
 func (s *service) takeDenied(ctx context.Context, checks []*check) {
 	var denied []*check
 	var takes []adapter.Request
@@ -268,7 +268,7 @@ func (s *service) takeDenied(ctx context.Context, checks []*check) {
 	}
 }
 
-// refundCharged gives back the hits that the store has taken since began, except those that count as usage.
+// refundCharged gives back the hits that the cluster has taken since began, except those that count as usage.
 func (s *service) refundCharged(ctx context.Context, checks []*check, began time.Time) {
 	var refunds []adapter.Request
 	for _, c := range checks {

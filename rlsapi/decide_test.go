@@ -21,7 +21,7 @@ import (
 //
 //	start [VARIABLE[=VALUE]…]   starts a new service, with a rule for each line of the input
 //	ask DESCRIPTOR…             sends a request; see [parseRequest] and [formatResponse]
-//	advance DURATION            moves the store's clock
+//	advance DURATION            moves the cluster's clock
 //
 // -rewrite updates the results in testdata/own. It leaves testdata/original alone: envoyproxy/ratelimit
 // defines those responses, so a difference is a bug.
@@ -154,7 +154,7 @@ func TestAMultiplierLengthensTheWindow(t *testing.T) {
 		testutil.Must(t, err)
 		testutil.Equal(t, "the multiplier", resp.Statuses[0].CurrentLimit.UnitMultiplier.GetValue(), c.multiplier)
 
-		// The service works out the end of an unused window itself, and must agree with the store.
+		// The service works out the end of an unused window itself, and must agree with the cluster.
 		config, err := rules.Build([]rules.Document{{Domain: "shop"}}, rules.Options{})
 		testutil.Must(t, err)
 		match, err := config["shop"].Match(parseRequest(descriptor).Descriptors[0])

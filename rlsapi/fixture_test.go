@@ -43,7 +43,7 @@ type fixture struct {
 	conn *grpc.ClientConn
 	stop func() // like a signal
 
-	refused atomic.Bool // the store says that it refuses the service
+	refused atomic.Bool // the cluster says that it rejects the service
 
 	http, grpc, debug, metrics string // the addresses of the ports
 }

@@ -21,14 +21,14 @@ func (c *check) take() localdecide.Take {
 	return localdecide.Take{Policy: c.policy, Key: c.key, Cost: c.descriptor.hits}
 }
 
-// mayRepeat reports whether a denial of c can do without the store. Hits that are served or must count can't.
+// mayRepeat reports whether a denial of c can do without the cluster. Hits that are served or must count can't.
 func (s *service) mayRepeat(c *check) bool {
 	d := c.descriptor
 	mayBeUsage := c.limit == nil && s.mayPassIfDenied(c)
 	return d.hits > 0 && !d.refund && !d.CountDenied && !mayBeUsage
 }
 
-// repeatDenials decides the descriptors that have a remembered denial, and returns the checks of the others.
+// repeatDenials decides the descriptors that have a cached denial, and returns the checks of the others.
 func (s *service) repeatDenials(checks []*check) []*check {
 	if !s.denials.IsUsed() {
 		return checks

@@ -62,7 +62,7 @@ type service struct {
 	started       time.Time
 	denials       localdecide.Denials[adapter.Result]
 	healthMu      sync.Mutex            // held in updateHealth
-	rejection     atomic.Pointer[error] // why a remote cluster refuses the service; nil if it doesn't
+	rejection     atomic.Pointer[error] // why a remote cluster rejects the service; nil if it doesn't
 	tracer        trace.TracerProvider  // may be nil
 	logThrottle   rate.Sometimes        // throttles errors that every request would log
 
@@ -126,7 +126,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	return s.serve(ctx)
 }
 
-// awaitStore waits until the store responds. A wrong address or access token must stall the rollout, because Envoy
+// awaitStore waits until the cluster responds. A wrong address or access token must stall the rollout, because Envoy
 // allows everything while it gets errors.
 func (s *service) awaitStore(ctx context.Context) {
 	limit, advice := wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1}, ""
@@ -171,7 +171,7 @@ func (s *service) checkPolicies(ctx context.Context) {
 	}
 }
 
-// probe returns an error if the store can't decide takes for a policy.
+// probe returns an error if the cluster can't decide takes for a policy.
 func (s *service) probe(ctx context.Context, policy string) error {
 	peek := adapter.Request{Policy: policy, Op: wire.Op{Kind: wire.Peek, Key: "probe"}}
 	return s.store.Decide(ctx, proxy{ctx}, []adapter.Request{peek})[0].Err
@@ -202,7 +202,7 @@ func (s *service) loadConfig(docs []rules.Document, err error) error {
 	return nil
 }
 
-// setRejection records why the cluster refuses the service, or that it accepts it again.
+// setRejection records why the cluster rejects the service, or that it accepts it again.
 func (s *service) setRejection(rejection error) {
 	if rejection == nil {
 		s.rejection.Store(nil)

@@ -28,12 +28,12 @@ func (s *service) takeFor(c *check) adapter.Request {
 	return take
 }
 
-// mayPassIfDenied reports whether a request can pass although the store denies c.
+// mayPassIfDenied reports whether a request can pass although the cluster denies c.
 func (s *service) mayPassIfDenied(c *check) bool {
 	return s.shadowMode || c.descriptor.ShadowMode || c.descriptor.quota
 }
 
-// isMetered reports whether the store's last answer has shown that the key's usage is recorded.
+// isMetered reports whether the cluster's last answer has shown that the key's usage is recorded.
 func (c *check) isMetered() bool { return c.Receipt != "" }
 
 // peekAtOversized repeats, without a cost, the peeks whose hits exceed a burst, because an error has no receipt.

@@ -102,7 +102,7 @@ func TestEnvoyRulesAreDecidedFromMemory(t *testing.T) {
 	}
 }
 
-// house is a node with all ways in. Each token's secret is its name.
+// house is a node with all front ends. Each token's secret is its name.
 type house struct {
 	*memnode.Node
 	t           *testing.T
@@ -233,7 +233,7 @@ func (h *house) send(r *http.Request) (resp *http.Response, body []byte) {
 	return resp, body
 }
 
-// The ways in return "allowed", or the text of an error.
+// The front ends return "allowed", or the text of an error.
 
 func (h *house) viaJSON(token, policy string) string {
 	take := fmt.Appendf(nil, `{"policy":%q,"key":"k"}`, policy)

@@ -58,7 +58,7 @@ func TestNodesAgreeOnWhatIsLeft(t *testing.T) {
 	c := servertest.Client(t, nodes[0])
 	for _, mode := range []string{api.ModeLeased, api.ModeSoft} {
 		mustPut(t, c, mode, mode, 1000)
-		// spend takes tokens until the node has decided some takes from memory.
+		// spend takes tokens until the node has served some takes from memory.
 		spend := func(t *testing.T, s *server.Server, key string) (taken int64) {
 			for fromMemory := 0; fromMemory < 3; taken += 10 {
 				d := mustTake(t, s, mode, key, 10)

@@ -67,12 +67,12 @@ func WithNode(change func(*raftnode.Config)) Option {
 	return func(b *builder) { b.nodeChanges = append(b.nodeChanges, change) }
 }
 
-// WithOwnProcess says that no other node runs in this process, so all its processor time is that of the node.
+// WithOwnProcess says that no other node runs in this process, so all its CPU time is that of the node.
 func WithOwnProcess() Option {
 	return WithNode(func(c *raftnode.Config) { c.CPUTime = processCPUTime })
 }
 
-// WithOverloadMonitor makes the node watch for a lack of processor time; see package overload. Tests leave it out if
+// WithOverloadMonitor makes the node watch for a lack of CPU time; see package overload. Tests leave it out if
 // they run in virtual time, or keep the node's process busy themselves.
 func WithOverloadMonitor() Option {
 	return func(b *builder) { b.watchesOverload = true }

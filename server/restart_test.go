@@ -126,7 +126,7 @@ func TestAReplayingNodeWithoutAuthOnlyReportsItsStatus(t *testing.T) {
 	}
 }
 
-// wantAllRefused checks that no way in decides or shows anything about the policy p.
+// wantAllRefused checks that no front end decides or shows anything about the policy p.
 func wantAllRefused(t *testing.T, s *Server, token string) {
 	t.Helper()
 	const take = `{"policy":"p","key":"k"}`

@@ -33,7 +33,7 @@ import (
 )
 
 const (
-	// drainTimeout is for handing over leaderships. This takes milliseconds, but it is
+	// drainTimeout is for transferring leadership. This takes milliseconds, but it is
 	// impossible without a quorum.
 	drainTimeout = 10 * time.Second
 	// returnLeasesTimeout is for returning leases. This takes one or two commits. Leases that are
@@ -118,7 +118,7 @@ func (s *Server) health() raftnode.Health {
 // Ready returns a channel that is closed once all the checks of /readyz have passed.
 func (s *Server) Ready() <-chan struct{} { return s.ready }
 
-// Store returns the node's door, for a service in the same process.
+// Store returns the node's entry point, for a service in the same process.
 func (s *Server) Store() adapter.Store { return s.limiter.Adapter() }
 
 // HTTPURL returns the URL of the node's API.
@@ -147,7 +147,7 @@ func (s *Server) canServe() bool {
 // Node returns the Raft node. Only simulations need it.
 func (s *Server) Node() *raftnode.Node { return s.node }
 
-// Run serves until ctx ends. Then it hands over the leaderships, answers the open requests and
+// Run serves until ctx ends. Then it transfers leadership, answers the open requests and
 // stops. After a fatal error it stops at once and returns the error.
 func (s *Server) Run(ctx context.Context) error {
 	defer s.stopTracer()
@@ -234,7 +234,7 @@ func (s *Server) Abort(err error) {
 	}
 }
 
-// shutdown stops the node cleanly. The API still answers while leaderships are handed over.
+// shutdown stops the node cleanly. The API still answers while leadership is transferred.
 func (s *Server) shutdown() error {
 	ctx, cancel := context.WithTimeout(context.Background(), returnLeasesTimeout)
 	s.limiter.StopSpending(ctx)

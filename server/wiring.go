@@ -22,7 +22,7 @@ type members struct {
 	limiter *limiter.Limiter
 }
 
-// Drain hands over the node's leaderships. It also returns its leases, because the node
+// Drain transfers leadership of the node's groups. It also returns its leases, because the node
 // will probably be stopped.
 func (m members) Drain(ctx context.Context) error {
 	if err := m.Node.Drain(ctx); err != nil {

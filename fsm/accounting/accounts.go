@@ -56,7 +56,8 @@ type Accounts struct {
 // Emitter publishes a warning of a key with these limits. The event shares no memory with the entry.
 type Emitter func(*bucket.Set, api.Event)
 
-// New returns the books of a shard. beforeLedger stands in for the ledger while the store has one of the formats 1 to 3.
+// New returns the accounts of a shard. beforeLedger stands in for the ledger while the store has one of the
+// formats 1 to 3.
 func New(st *store.Store, l *ledger.Ledger, beforeLedger Keeper, emit Emitter) *Accounts {
 	return &Accounts{store: st, ledger: l, beforeLedger: beforeLedger, emit: emit}
 }

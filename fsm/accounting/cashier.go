@@ -7,8 +7,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Cashier is the part of the books that moves tokens into rows and wallets, and out of them. Formats up to 4 do that in
-// another way; see format4.go.
+// Cashier is the part of [Accounts] that moves tokens into rows and wallets, and out of them. Formats up to 4
+// do that in another way; see format4.go.
 //
 // A method that gets a bucket may change its levels, so the caller must save it afterwards.
 type Cashier interface {

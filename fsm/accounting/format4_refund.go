@@ -120,7 +120,7 @@ func (bk format4) undoTake(op *bucket.Op, b *bucket.Bucket, given *bucket.PerLim
 func (bk format4) undoUsage(op *bucket.Op, b *bucket.Bucket, c *wire.Charge) (erased bool) {
 	bk.followEdit(b)
 	s, isFromMemory := b.Set, c.Marks == nil
-	k := bk.rowsOf(op, isFromMemory && store.IsOverflowKey(b.Key)) // only the store knows where that was recorded
+	k := bk.rowsOf(op, isFromMemory && store.IsOverflowKey(b.Key)) // only the shard knows where that was recorded
 	if c.AsOverflow {
 		k.Name = ""
 	}

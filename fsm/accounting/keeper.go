@@ -6,7 +6,7 @@ import (
 	"github.com/rlstore/rlstore/internal/formats"
 )
 
-// Keeper is the part of the books that formats 1 to 3 do in another way, because they have no ledger. Package legacy
+// Keeper is the part of [Accounts] that formats 1 to 3 do in another way, because they have no ledger. Package legacy
 // implements it for them. Their sets have no meters and no credits, so the rest of this package does nothing there.
 //
 // A method that stores something invalidates the places of other buckets.

@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// The store seals its receipts, and remembers what each has refunded. So together, their refunds return no more than their
-// takes have cost.
+// A shard seals its receipts, and remembers what each has refunded. So together, their refunds return no more
+// than their takes have cost.
 //
 // A receipt from memory or from format 4 has no seal, so anybody can make one up. It only reaches tokens of the same kind; see
 // [ledger.Refund].

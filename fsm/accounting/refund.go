@@ -130,7 +130,7 @@ func (p poster) undoTake(op *bucket.Op, b *bucket.Bucket, u *undo, given *bucket
 func (p poster) undoRows(op *bucket.Op, b *bucket.Bucket, u *undo) (rows []undoneRow) {
 	s, now := b.Set, b.At.Wall
 	isMarked := u.Marks != nil
-	k := p.rowsOf(op, !isMarked && store.IsOverflowKey(b.Key)) // otherwise, only the store knows where it was recorded
+	k := p.rowsOf(op, !isMarked && store.IsOverflowKey(b.Key)) // otherwise, only the shard knows where it was recorded
 	if u.AsOverflow {
 		k.Name = ""
 	}

@@ -131,8 +131,8 @@ func isMarkedFor(h *bucket.Hold, mt *meter.Meter) bool {
 	return h.Usage != nil && (h.Set.HasMeter(mt.Name) || h.Set.MeterOf(h.Set.IndexOf(mt.Follows)) != nil)
 }
 
-// MoveHold tells another shard's books that it has got a hold. If that is a lease which was recorded in the rows that many
-// keys share, its unconfirmed tokens go along, because those rows stay.
+// MoveHold tells another shard's accounts that the shard has got a hold. If that is a lease which was recorded in the
+// rows that many keys share, its unconfirmed tokens go along, because those rows stay.
 func (bk *Accounts) MoveHold(h *bucket.Hold, to *Accounts) {
 	if !h.IsUnconfirmed() || h.Usage.Key != "" || h.Set.Pooled {
 		return

@@ -19,12 +19,12 @@ type Level struct {
 	Fraction    uint64 // token bucket: part of another token, in units of 1/per
 	WindowStart int64  // fixed and first-use window: the time of day at which it started; may be before 1970
 	Age         int64  // first-use window: nanoseconds since it began; 0 while it is full, and negative before a turn
-	NextPermit  uint64 // concurrency: if no permit is left, the stamp at which the next one is free
+	NextPermit  uint64 // concurrency: if no permit is left, the timestamp at which the next one is free
 	groups      groups // sliding window
 	lingering   *group // sliding window: merged tokens that count only for takes that wait; never changed in place
 	moves       moves  // monthly window
 
-	// Weighted window: the tokens charged to each window. The current one contains the bucket's stamp.
+	// Weighted window: the tokens charged to each window. The current one contains the bucket's timestamp.
 	Previous, Current, Next uint64
 }
 
@@ -51,7 +51,7 @@ func (l *Limit) Words() int {
 	return 2
 }
 
-// Pack stores a level in dst, which has exactly its size. stamp is the cluster time of the level.
+// Pack stores a level in dst, which has exactly its size. timestamp is the cluster time of the level.
 func (l *Limit) Pack(v *Level, timestamp uint64, dst []byte) {
 	first, second := uint64(v.Tokens), v.Fraction
 	if v.Waiting && v.Tokens < 0 {

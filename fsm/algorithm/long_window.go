@@ -25,7 +25,7 @@ func (l *Limit) IsLong() bool { return l.isLong }
 func (g group) last() uint64 { return g.at + g.span }
 
 // stillLingering returns the merged tokens that have stopped counting by their first time, but not by their last. The first
-// expired groups of v stop counting between the two stamps.
+// expired groups of v stop counting between the two timestamps.
 func (l *Limit) stillLingering(v *Level, expired int, from, now uint64) *group {
 	g := v.lingering
 	if expired > 0 && v.groups[expired-1].span > 0 {
@@ -61,7 +61,8 @@ func postponeOne(gs groups, now uint64, n int) groups {
 //
 //	tokens that linger; if there are any, the nanoseconds until they stop counting
 //	number of groups
-//	for each: tokens; nanoseconds from the end of the previous one, or from the bucket's stamp, until it stops counting; span
+//	for each: tokens; nanoseconds from the end of the previous one, or from the bucket's timestamp,
+//	          until it stops counting; span
 
 // HasLog reports whether v doesn't fit into its own words.
 func (v *Level) HasLog() bool {
@@ -71,7 +72,7 @@ func (v *Level) HasLog() bool {
 	return slices.ContainsFunc(v.groups, func(g group) bool { return g.span > 0 })
 }
 
-// AppendLog appends the uvarints of v's log. stamp is the cluster time of v.
+// AppendLog appends the uvarints of v's log. timestamp is the cluster time of v.
 func (l *Limit) AppendLog(dst []byte, v *Level, timestamp uint64) []byte {
 	if g := v.lingering; g == nil {
 		dst = append(dst, 0)

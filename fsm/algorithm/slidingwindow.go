@@ -60,7 +60,7 @@ func (l *Limit) expiresIn(g group, now uint64) uint64 { return g.at + l.Per - no
 // alignedWindow returns the number of the window of cluster time that contains t.
 func (l *Limit) alignedWindow(t uint64) int64 { return int64(t) / int64(l.Per) }
 
-// expired returns how many groups stop counting between two stamps.
+// expired returns how many groups stop counting between two timestamps.
 func (l *Limit) expired(gs groups, from, to uint64) (n int) {
 	for n < len(gs) && l.expiresIn(gs[n], from) <= to-from {
 		n++
@@ -68,7 +68,7 @@ func (l *Limit) expired(gs groups, from, to uint64) (n int) {
 	return n
 }
 
-// advanceSliding advances a level between two stamps. Leased tokens may be spent at any time, so they don't age.
+// advanceSliding advances a level between two timestamps. Leased tokens may be spent at any time, so they don't age.
 func (l *Limit) advanceSliding(v *Level, from, now uint64, leasedTokens int64) {
 	if leasedTokens > 0 {
 		refundSliding(v, leasedTokens)
@@ -208,7 +208,7 @@ func (l *Limit) convertSliding(v Level, now uint64) Level {
 }
 
 // A sliding window stores two words for each of its maxGroups: the tokens, and the nanoseconds from the bucket's
-// stamp until they stop counting. Both are 0 for a group that it doesn't have, and for all if it has a log.
+// timestamp until they stop counting. Both are 0 for a group that it doesn't have, and for all if it has a log.
 
 func (l *Limit) packSliding(v *Level, timestamp uint64, dst []byte) {
 	clear(dst)

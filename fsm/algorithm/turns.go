@@ -10,7 +10,7 @@ import (
 )
 
 // A take that waits gets a turn, and its limits are charged at once for that time. This file has the arithmetic for turns, from
-// format 6 on. Package books remembers them.
+// format 6 on. Package accounting remembers them.
 
 // WaitForTurn returns how long a take must wait so that it is certain to obey a sliding window whose groups were merged. It is 0
 // for other limits, because [Limit.Wait] is exact for those.

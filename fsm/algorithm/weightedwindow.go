@@ -28,7 +28,7 @@ func (l *Limit) checkWeighted(v *Level) error {
 	return nil
 }
 
-// advanceWeighted advances a level between two stamps. Leased tokens carry over to the current window.
+// advanceWeighted advances a level between two timestamps. Leased tokens carry over to the current window.
 func (l *Limit) advanceWeighted(v *Level, from, now uint64, leasedTokens int64) {
 	leased := uint64(leasedTokens)
 	switch now/l.Per - from/l.Per {

@@ -3,8 +3,8 @@ package bucket
 import "github.com/rlstore/rlstore/internal/formats"
 
 // From format 5 on, a limit that a meter follows is billed. Its level is the allowance, and it is charged for all that
-// the key is served, even if shadow mode or an overdraw has got that past a denial. What the level can't cover is left to package
-// books, so it never holds more than the allowance has paid.
+// the key is served, even if shadow mode or an overdraw has got that past a denial. What the level can't cover is
+// left to package accounting, so it never holds more than the allowance has paid.
 
 // IsBilled reports whether limit i is billed. i may be -1.
 func (s *Set) IsBilled(i int) bool { return i >= 0 && s.Billed.Has(i) }
@@ -98,5 +98,5 @@ func (s *Set) ChargesAtOnce(i int) bool {
 	return i >= 0 && (i == s.CreditLimit || s.neverDenies(i))
 }
 
-// neverDenies reports whether limit i is on trial, or has overage.
+// neverDenies reports whether limit i is in shadow mode, or has overage.
 func (s *Set) neverDenies(i int) bool { return (s.ShadowLimits | s.Overage).Has(i) }

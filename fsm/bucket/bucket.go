@@ -14,7 +14,7 @@ type Bucket struct {
 	Place table.Place // of its record; storing or deleting any bucket makes it invalid
 
 	Edition
-	At algorithm.Moment // the time of the levels; a record stores only At.Stamp
+	At algorithm.Moment // the time of the levels; a record stores only At.Timestamp
 
 	// These say how it differs from its record.
 	Edit         EditKind // of its limits, or those of its pool

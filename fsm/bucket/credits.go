@@ -19,8 +19,8 @@ type Wallet interface {
 	Balance(at int64) int64
 }
 
-// Credits is a bucket's copy of the numbers in its key's wallet. An operation decides on these, and package books then
-// changes the wallet.
+// Credits is a bucket's copy of the numbers in its key's wallet. An operation decides on these, and package
+// accounting then changes the wallet.
 type Credits struct {
 	Open   bool   // the bucket has a limit with credits, and is a key's own
 	Wallet Wallet // nil if the key has none

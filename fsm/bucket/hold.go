@@ -34,7 +34,7 @@ type Hold struct {
 	KeyHash     uint64      // api.Hash of the key that the caller asked for, which may have no bucket
 	CallersKey  string      // that key, for the receipt of a reservation on an overflow bucket; from format 5 on
 	Costs       wire.Costs  // per-limit costs, which override Cost
-	CreatedAt   uint64      // stamp
+	CreatedAt   uint64      // timestamp
 	Wall        int64       // the same as a time of day; a snapshot has it only if CountsByWindow
 	Caller      uint64      // who made it
 	Usage       *HoldUsage  // nil unless the ledger has recorded it

@@ -23,8 +23,8 @@ type Ask struct {
 	Rejects   bool  // likewise
 	MayReject bool  // its sender is too old to say whether it serves a denied overdraw
 
-	// PermitExpires is the stamp until which it counts against a concurrency limit. If it is 0, it can't count, and such a
-	// limit refuses it.
+	// PermitExpires is the timestamp until which it counts against a concurrency limit. If it is 0, it can't count,
+	// and such a limit rejects it.
 	PermitExpires uint64
 
 	// The takes of an atomic batch must not exceed a burst together. So there, these are the costs of the earlier takes.

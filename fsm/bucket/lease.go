@@ -40,9 +40,9 @@ import (
 //   - The policy may limit how long a lease lives.
 //   - A repeated request gets the same tokens again while the lease lives.
 //   - A reset of the bucket removes the lease, but its holder may still spend the tokens.
-//   - If its tokens are unconfirmed usage (see package books), it expires with the window of that usage. And when it
-//     expires or is removed, it lapses: it no longer counts against the limits, but stays for [wire.LateReports], so
-//     that its report is still recorded, and only once.
+//   - If its tokens are unconfirmed usage (see package accounting), it expires with the window of that usage.
+//     And when it expires or is removed, it lapses: it no longer counts against the limits, but stays for
+//     [wire.LateReports], so that its report is still recorded, and only once.
 
 // JudgeLease is like [View.Judge] for a lease. It passes if a take of need would, and its price is then what it is granted.
 func (v View) JudgeLease(need, want int64, verdict *Verdict) *api.Problem {

@@ -36,7 +36,7 @@ func (b *Bucket) ClearPermits() {
 	}
 }
 
-// countPermit makes the levels count one more permit, which expires at a stamp.
+// countPermit makes the levels count one more permit, which expires at a timestamp.
 func (b *Bucket) countPermit(expires uint64) {
 	for i := range b.Set.Limits {
 		if l, level := &b.Set.Limits[i], &b.Levels[i]; l.CountsPermits() {

@@ -129,5 +129,5 @@ func (s *Set) isCoveredBy(costs wire.Costs) bool {
 	return true
 }
 
-// enforcesTokens reports whether limit i is neither a concurrency limit nor on trial.
+// enforcesTokens reports whether limit i is neither a concurrency limit nor in shadow mode.
 func (s *Set) enforcesTokens(i int) bool { return !s.Limits[i].CountsPermits() && !s.IsShadow(i) }

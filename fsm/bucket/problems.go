@@ -41,7 +41,7 @@ func (s *Set) errExceedsBurst(e excess) *api.Problem {
 		s.Names[e.limit], e.cost, s.headroom[e.limit], e.burst)
 }
 
-// errNotFromMemory is the problem of a lease or a sync with limits that need the store.
+// errNotFromMemory is the problem of a lease or a sync with limits that need the cluster.
 func (s *Set) errNotFromMemory() *api.Problem {
 	switch {
 	case s.NeedsPermit:

@@ -12,7 +12,7 @@ type Settlement struct {
 	Changed         bool  // any level has; only for a reservation
 	Due             int64 // what the key's wallet must pay
 
-	// Package books settles the billed limits first, and says here what each has got back or was charged.
+	// Package accounting settles the billed limits first, and says here what each has got back or was charged.
 	Refunds, Charges PerLimit
 
 	SparedParked bool // a parked level had no room for all of a higher cost

@@ -2,10 +2,11 @@ package bucket
 
 import "github.com/rlstore/rlstore/internal/wire"
 
-// A shadow limit is on trial. The other limits decide as if it weren't there, and it never binds. It is charged for each
-// take that passes, if it has the tokens. Otherwise, the result is shadowed, and only that limit has a wait.
+// A shadow limit is a single limit in shadow mode. The other limits decide as if it weren't there, and it never binds.
+// It is charged for each take that passes, if it has the tokens. Otherwise, the result is shadowed, and only that limit
+// has a wait.
 //
-// If all limits are on trial, package policy puts the whole set in shadow mode instead.
+// If all limits are shadow limits, package policy puts the whole set in shadow mode instead.
 
 // LimitMask has a bit for each limit of a set.
 type LimitMask uint32
@@ -13,7 +14,7 @@ type LimitMask uint32
 // Has reports whether the bit of limit i is set.
 func (m LimitMask) Has(i int) bool { return m>>i&1 != 0 }
 
-// IsShadow reports whether limit i is on trial.
+// IsShadow reports whether limit i is in shadow mode.
 func (s *Set) IsShadow(i int) bool { return s.ShadowLimits.Has(i) }
 
 // unpaid returns the shadow limits that can't pay p.

@@ -4,7 +4,8 @@ import "github.com/rlstore/rlstore/internal/wire"
 
 // In strict mode, a take that waits gets a turn: the time at which it obeys all of its key's own limits, and no pause holds it back.
 // Each limit is charged for that time, so later takes come after it. The token buckets that other keys share are charged at once
-// instead, so that one key's wait doesn't delay the others. Package books remembers the turns, to free those that are abandoned.
+// instead, so that one key's wait doesn't delay the others. Package accounting remembers the turns, to free those that
+// are abandoned.
 
 // Turn is a time that was chosen for a take.
 type Turn struct {

@@ -66,7 +66,7 @@ func (v View) wait(p Price) (longest uint64) {
 // retryAfter returns the nanoseconds after which a denied take passes, possibly with a wait. wait is v.wait(p).
 //
 // If the tokens arrive in 23s and the take may wait for 20s, it can retry in 3s. But that needs a loan, which a
-// limit may refuse. If no loan is possible, the result is the whole wait.
+// limit may not allow. If no loan is possible, the result is the whole wait.
 func (v View) retryAfter(wait uint64, p Price, maxWaitMS int64) uint64 {
 	isEndless := wait > calendar.MaxTime || v.At.Timestamp+wait < wait
 	if isEndless || !v.canLend(p) {

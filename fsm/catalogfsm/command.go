@@ -127,7 +127,7 @@ func (c *Command) unwrap() (command, error) {
 	return set[0], nil
 }
 
-// Encode returns the log entry for a command. stamp is cluster time in nanoseconds. Encode returns
+// Encode returns the log entry for a command. timestamp is cluster time in nanoseconds. Encode returns
 // an error for a command that would stop the machine.
 func Encode(timestamp uint64, c Command) ([]byte, error) {
 	cmd, err := c.unwrap()

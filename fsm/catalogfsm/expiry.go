@@ -62,7 +62,7 @@ func (v *View) NextExpiry() uint64 {
 	return cmp.Or(next, math.MaxUint64)
 }
 
-// Expire removes all overrides, tokens and restores that have expired by the entry's stamp, in a single
+// Expire removes all overrides, tokens and restores that have expired by the entry's timestamp, in a single
 // revision.
 type Expire struct {
 	Clock Clock `json:"clock,omitzero"` // see [Command.WithClock]

@@ -41,7 +41,7 @@ func (v *View) BucketMemoryOf(memberID string) api.Bytes {
 	return v.Settings.BucketMemory * api.Bytes(max(most, load[memberID])) / api.Bytes(most)
 }
 
-// sizing returns the holders by which bucket-memory is shared out.
+// sizing returns the assigned nodes by which bucket-memory is shared out.
 func (v *View) sizing() [][]string {
 	if v.sizedFor != nil {
 		return v.sizedFor
@@ -49,7 +49,8 @@ func (v *View) sizing() [][]string {
 	return v.Placement.AssignedNodes
 }
 
-// sizingAfter returns the holders that the limits keep following once next is the placement, or nil if they follow next.
+// sizingAfter returns the assigned nodes that the limits keep following once next is the placement, or nil if they
+// follow next.
 //
 // A move that nobody has asked for never lowers a limit, because new keys would be billed to (overflow). The node that
 // takes over uses its spare memory instead. A removal or a higher factor does lower the limits.
@@ -67,7 +68,7 @@ func (v *View) sizingAfter(next *Placement) [][]string {
 	return old
 }
 
-// copies returns the most holders that any shard has.
+// copies returns the most assigned nodes that any shard has.
 func copies(assignedNodes [][]string) (n int) {
 	for _, nodes := range assignedNodes[1:] {
 		n = max(n, len(nodes))
@@ -75,8 +76,8 @@ func copies(assignedNodes [][]string) (n int) {
 	return n
 }
 
-// loads adds up the [View.memoryWeights] of each node's shards, and returns the highest sum, too. If holders is nil, every
-// node has all shards.
+// loads adds up the [View.memoryWeights] of each node's shards, and returns the highest sum, too. If assignedNodes is
+// nil, every node has all shards.
 func (v *View) loads(assignedNodes [][]string) (load map[string]int64, most int64) {
 	weights := v.memoryWeights(v.SlotCounts())
 	load, most = map[string]int64{}, 1

@@ -114,7 +114,7 @@ func (o *override) document() api.Override {
 func (o *override) toAPI(now uint64) api.Override {
 	doc := o.document()
 	doc.TTL, doc.ExpiresInMS = 0, expiresIn(o.expires, now)
-	if doc.Plan == "" { // a program that writes it back would be refused
+	if doc.Plan == "" { // a program that writes it back would be rejected
 		doc.StartsOn = 0
 	}
 	if o.then != nil {

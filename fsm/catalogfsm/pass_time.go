@@ -16,7 +16,7 @@ const TickEvery = 60 * 1_000_000_000
 const maxChanges = 64
 
 // PassTime brings a catalog from a backup or a stopped node forward in time, and removes what expires on the way. from is
-// the time of day of its stamp, and to the one to reach. The result is for the PassTime of the shards.
+// the time of day of its timestamp, and to the one to reach. The result is for the PassTime of the shards.
 //
 // It goes around the log, so the machine must not be a replica.
 func (m *Machine) PassTime(from, to int64) []policy.Change {

@@ -22,7 +22,7 @@ func (v *View) Holds(memberID string, group uint32) bool {
 	return int(group) <= v.Shards() && (!v.IsPlaced() || slices.Contains(v.Placement.AssignedNodes[group], memberID))
 }
 
-// IsPlaced reports whether groups have their own holders, rather than all nodes.
+// IsPlaced reports whether groups have their own assigned nodes, rather than all nodes.
 func (v *View) IsPlaced() bool { return v.Placement.AssignedNodes != nil }
 
 // HasGrown reports whether the cluster has ever had a placement or a split. Until then, every node has every shard.

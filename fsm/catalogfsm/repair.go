@@ -11,7 +11,7 @@ type Repair struct {
 	Revision uint64 `json:"revision"`
 }
 
-// IsAway reports whether a member's replicas belong on other nodes, because it has been silent for too long.
+// IsAway reports whether a member's replicas belong on other nodes, because it has been unresponsive for too long.
 func (v *View) IsAway(memberID string) bool {
 	return v.Repair.Member == memberID && v.Repair.Action == api.RepairMove
 }

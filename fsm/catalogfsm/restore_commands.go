@@ -117,8 +117,8 @@ func (cmd *FinishRestore) apply(v *View, now uint64) *Result {
 	return &Result{}
 }
 
-// restoredOverrides returns the overrides of a policy from a catalog with the stamp savedAt. Each keeps the lifetime
-// that it had left at that point, so the caller of a restore first calls [Machine.PassTime].
+// restoredOverrides returns the overrides of a policy from a catalog with the timestamp savedAt. Each keeps the
+// lifetime that it had left at that point, so the caller of a restore first calls [Machine.PassTime].
 func restoredOverrides(e exceptions, savedAt, now uint64) exceptions {
 	var restored func(*override) *override
 	restored = func(old *override) *override {

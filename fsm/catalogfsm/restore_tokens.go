@@ -73,7 +73,7 @@ func (v *View) revokedSet() map[[32]byte]bool {
 //   - tokens whose name or secret is in use
 //   - tokens that have expired since the backup
 type RestoreTokens struct {
-	// Age is the time since the stamp of the backup's catalog, in nanoseconds. It is 0 after [Machine.PassTime].
+	// Age is the time since the timestamp of the backup's catalog, in nanoseconds. It is 0 after [Machine.PassTime].
 	Age uint64 `json:"age_ns"`
 }
 

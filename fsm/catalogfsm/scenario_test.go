@@ -16,7 +16,7 @@ import (
 
 // TestScenarios runs the transcripts in testdata/scenarios. Commands:
 //
-//	stamp DURATION               sets the stamp of the next entries; may go back
+//	stamp DURATION               sets the timestamp of the next entries; may go back
 //	init CLUSTER VERSION SHARDS
 //	put NAME RATE [match=REVISION|any|none]
 //	delete NAME [match=REVISION|any]

@@ -88,8 +88,8 @@ func (m *Machine) Capture() *Capture {
 }
 
 // ForBackup removes unfinished restores, and all that concerns tokens. now is the cluster time at which the backup
-// counts as saved: the last entry's stamp doesn't tell how long things have left. Call it before [Capture.WriteTo]. It
-// returns c.
+// counts as saved: the last entry's timestamp doesn't tell how long things have left. Call it before
+// [Capture.WriteTo]. It returns c.
 func (c *Capture) ForBackup(now uint64) *Capture {
 	v := c.ForBackupWithTokens(now).view
 	v.tokens, v.revoked = nil, nil

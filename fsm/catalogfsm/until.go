@@ -26,7 +26,7 @@ const maxDrift = 50_000_000
 // unknownOffset is a [View.clockOffset] that no clock has.
 const unknownOffset = 1
 
-// Clock is the leader's time of day at a command's stamp. It needs format 6.
+// Clock is the leader's time of day at a command's timestamp. It needs format 6.
 type Clock struct {
 	Wall int64 `json:"wall"`          // nanoseconds since 1970
 	Lag  int64 `json:"lag,omitempty"` // how far a shard or most clocks may be behind that; an until waits for them

@@ -38,7 +38,7 @@ type View struct {
 	pastPools      sortedMap[pastPools] // by the name of the policy; from format 5 on
 	log            editLog
 	pendingRestore pendingRestore
-	sizedFor       [][]string          // an earlier Placement.Holders, or nil; see [View.sizingAfter]
+	sizedFor       [][]string          // an earlier Placement.AssignedNodes, or nil; see [View.sizingAfter]
 	splitCommitted bool                // see [View.SplitCommitted]; from format 5 on, and only if there are Splits
 	tokens         map[[32]byte]*Token // by SHA-256 of the secret; a command must clone it before a change
 	revoked        [][32]byte          // the same for revoked tokens, oldest first; from format 4 on

@@ -146,7 +146,7 @@ func (d *Decider) countOverflow(op *bucket.Op) {
 	}
 }
 
-// reader is [accounting.Books.Load] or [accounting.Books.View].
+// reader is [accounting.Accounts.Load] or [accounting.Accounts.View].
 type reader func(bk *accounting.Accounts, b *bucket.Bucket, e bucket.Edition, key string, hash uint64)
 
 // chooseBucket reads the bucket of op's key into b, or an overflow bucket if there is no room for that. A key that is blocked

@@ -59,8 +59,8 @@ func (r *request) commitAlone(s *step) {
 	r.commit(r.steps[s.index:s.index+1], []*draft{s.draft}, false)
 }
 
-// commit pays for some steps, saves their drafts, and then tells the books what was served and denied. For atOnce, see
-// [request.commitsAtOnce].
+// commit pays for some steps, saves their drafts, and then tells the accounts what was served and denied. For
+// atOnce, see [request.commitsAtOnce].
 func (r *request) commit(steps []step, drafts []*draft, atOnce bool) {
 	if len(drafts) == 0 { // all steps are retries
 		return
@@ -114,7 +114,7 @@ func (r *request) pay(s *step) {
 	}
 }
 
-// refund applies the refund of s to its draft and to the books, and describes it.
+// refund applies the refund of s to its draft and to the accounts, and describes it.
 func (r *request) refund(s *step) {
 	v := s.view()
 	var given bucket.PerLimit
@@ -253,7 +253,7 @@ func (r *request) post(s *step, atOnce bool) {
 	}
 }
 
-// completePeek adds what a peek learns from the books.
+// completePeek adds what a peek learns from the accounts.
 func (d *Decider) completePeek(op *bucket.Op, b *bucket.Bucket, res *bucket.Result) {
 	if op.WantsReceipt && b.Set.HasReceipts() {
 		res.Receipt = new(wire.Charge).Receipt("", "") // it only says that takes get one

@@ -15,7 +15,7 @@
 // These files explain the other rules:
 //
 //	budgets.go       requests with several budgets
-//	group_commit.go       unintended behavior that released formats must preserve
+//	group_commit.go  unintended behavior that released formats must preserve
 //	holds.go         renewing and ending reservations, permits and leases
 //	recall.go        retries whose keys have moved to another slot
 //	reset.go         resets; import.go sets what a key has used
@@ -35,8 +35,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Decider applies operations to the store and the books of one shard. It owns the answers that the shard remembers for
-// retries.
+// Decider applies operations to the store and the accounts of one shard. It owns the answers that the shard
+// remembers for retries.
 type Decider struct {
 	RequestIDs *retries.IDs
 	Sessions   *retries.Sessions
@@ -78,8 +78,8 @@ func New(c Config) *Decider {
 	return d
 }
 
-// ApplyBatch applies a batch at the store's index and stamp, and appends its reply to dst. It fails only if an operation
-// is malformed.
+// ApplyBatch applies a batch at the store's index and timestamp, and appends its reply to dst. It fails only if an
+// operation is malformed.
 func (d *Decider) ApplyBatch(dst []byte, in *Batch) (_ []byte, err error) {
 	start := len(dst)
 	session, stored, rejection := d.beginSession(in)

@@ -32,7 +32,7 @@ func (d *Decider) newHold(op *bucket.Op, b *bucket.Bucket) *bucket.Hold {
 	return h
 }
 
-// expiryAfter returns the stamp at which a hold that begins now expires.
+// expiryAfter returns the timestamp at which a hold that begins now expires.
 func (d *Decider) expiryAfter(ttlMS int64) uint64 {
 	now := d.Store.Timestamp
 	return now + min(uint64(ttlMS)*bucket.Millisecond, math.MaxUint64-now)

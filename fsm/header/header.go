@@ -38,7 +38,7 @@ func Begin(dst []byte, kind uint8) []byte {
 	return append(dst, formats.First, kind, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0)
 }
 
-// Seal writes the stamp and the checksum to the header, and returns the entry. From then on, only [SetFormat]
+// Seal writes the timestamp and the checksum to the header, and returns the entry. From then on, only [SetFormat]
 // may change it.
 func Seal(entry []byte, timestamp uint64) []byte {
 	binary.LittleEndian.PutUint64(entry[8:], timestamp)

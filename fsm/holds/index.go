@@ -19,7 +19,7 @@ type Entry struct {
 	Bucket
 	Role    Role
 	Cost    int64
-	Expires uint64 // the first stamp at which it is expired
+	Expires uint64 // the first timestamp at which it is expired
 
 	hold       any    // the H that embeds it
 	heapIndex  int    // in Index.byExpiry

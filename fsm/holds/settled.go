@@ -15,7 +15,7 @@ import (
 const (
 	// settledWindow is how long a settled hold is remembered: 5 minutes of cluster time, in nanoseconds.
 	settledWindow = 5 * 60 * 1_000_000_000
-	// settledBytes is how much of its caller's quota it uses.
+	// settledBytes is how much of its caller's share it uses.
 	settledBytes = 128
 )
 
@@ -26,7 +26,7 @@ type Settled struct {
 	Expired     bool
 	Fingerprint uint64 // of the operation that made it
 	FinalPrice  int64  // the cost that the commit asked for, or a negative hash of its costs
-	EndedAt     uint64 // stamp
+	EndedAt     uint64 // timestamp
 	Caller      uint64 // who made it
 
 	Committed, Refunded, Charged int64        // see wire.HoldResult
@@ -104,7 +104,7 @@ const (
 	flagHasReceipt = 1 << 6
 )
 
-// Append appends h as a snapshot with the stamp now has it:
+// Append appends h as a snapshot with the timestamp now has it:
 //
 //	16 bytes id
 //	u8       bits 0-3: kind of the operation that settled it; bit 4: it expired;

@@ -94,7 +94,7 @@ func (l *Ledger) BytesByPolicy() iter.Seq2[string, Memory] {
 	return maps.All(l.bytesBy) // order-free: only for statistics
 }
 
-// Prefetch brings the latest records of some keys into the processor's cache; see [table.Table.Prefetch].
+// Prefetch brings the latest records of some keys into the CPU's cache; see [table.Table.Prefetch].
 func (l *Ledger) Prefetch(hashes []uint64) { l.latest.Prefetch(hashes) }
 
 // Sweep checks about budget of the latest records, and as many archived ones. It deletes those whose time is up,

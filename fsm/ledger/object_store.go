@@ -12,16 +12,16 @@ import (
 
 // Wallets, logs of refunds and queues vary in size, so they are Go objects rather than records. A key has at most one of each.
 
-// folder is what a [objectStore] needs to know about an object.
+// objectHeader is what an [objectStore] needs to know about an object.
 type objectHeader struct {
 	key   Key
-	epoch uint64 // see cabinet.epoch
+	epoch uint64 // see objectStore.epoch
 	bytes int    // as last counted
 }
 
 func (f *objectHeader) head() *objectHeader { return f }
 
-// filed is a pointer to an object in a [objectStore].
+// storedObject is a pointer to an object in an [objectStore].
 type storedObject[T any] interface {
 	*T
 	head() *objectHeader
@@ -34,7 +34,7 @@ type storedObject[T any] interface {
 	items(yield func([]byte) bool)
 }
 
-// cabinet holds the objects of one kind that are not empty.
+// objectStore holds the objects of one kind that are not empty.
 type objectStore[T any, P storedObject[T]] struct {
 	// Their order depends only on the log, and snapshots keep it. So all replicas sweep alike.
 	stripes [table.Stripes][]P
@@ -135,7 +135,7 @@ func (c *objectStore[T, P]) sweep(l *Ledger, now int64, budget int) {
 	}
 }
 
-// divide moves the objects of some keys from c, which is part of one ledger, to an empty cabinet of another.
+// divide moves the objects of some keys from c, which is part of one ledger, to an empty object store of another.
 func (c *objectStore[T, P]) divide(from, to *Ledger, empty *objectStore[T, P], moves func(a Account, key string) bool) {
 	empty.epoch = c.epoch
 	c.removeIf(from, func(p P) bool {
@@ -162,7 +162,7 @@ func (c *objectStore[T, P]) eachItem(visit func(k Key, item []byte) error) error
 	return nil
 }
 
-// objectStoreCapture is the part of a [Capture] for a cabinet.
+// objectStoreCapture is the part of a [Capture] for an object store.
 type objectStoreCapture[T any, P storedObject[T]] struct {
 	all                     []P
 	sweptStripe, sweptPlace int
@@ -173,7 +173,7 @@ func (c *objectStore[T, P]) capture() objectStoreCapture[T, P] {
 	return objectStoreCapture[T, P]{slices.Concat(c.stripes[:]...), c.sweptStripe, c.sweptPlace}
 }
 
-// isUnused reports whether a snapshot can leave the cabinet out.
+// isUnused reports whether a snapshot can leave the object store out.
 func (c *objectStoreCapture[T, P]) isUnused() bool {
 	return len(c.all) == 0 && c.sweptStripe == 0 && c.sweptPlace == 0
 }

@@ -25,7 +25,8 @@ type Posting struct {
 
 	Priority bool // see rowPriority
 	Unsealed bool // see rowUnsealed
-	// FirstAt is when the first of the tokens was spent from memory, as a time of day. It is 0 for the store's own takes.
+	// FirstAt is when the first of the tokens was spent from memory, as a time of day. It is 0 for the shard's
+	// own takes.
 	FirstAt int64
 }
 

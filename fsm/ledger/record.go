@@ -48,7 +48,7 @@ func (lab *label) isOver(r table.Record, now algorithm.Moment) bool {
 	return now.Wall >= lab.Until
 }
 
-// values are a record's own numbers. The first takes the place of a bucket's stamp.
+// values are a record's own numbers. The first takes the place of a bucket's timestamp.
 type values [rowValues]int64
 
 // wordsPerRecord is how many further values a record has. Only a row with parts can have more.

@@ -30,7 +30,7 @@ func (id TakeID) compare(other TakeID) int {
 // Refunded is the sum of the refunds of one take.
 type Refunded struct {
 	TakeID
-	Expires int64 // the time of day from which its receipt is refused
+	Expires int64 // the time of day from which its receipt is rejected
 	Cost    int64
 	Costs   wire.Costs
 }

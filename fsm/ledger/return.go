@@ -15,7 +15,7 @@ import (
 //  3. There, undo the most expensive tokens first: overage, then debts, then credits, the grant that has paid last first
 //     (return_wallet.go), and then the allowance. It doesn't matter how the tokens themselves were paid, so neither do the order and
 //     the size of refunds.
-//  4. Tell the caller what the allowances get back. Their levels are in buckets, which package books changes.
+//  4. Tell the caller what the allowances get back. Their levels are in buckets, which package accounting changes.
 
 // Refund is some tokens that come back to one window of one meter: by a refund, a cancel or a lower commit.
 type Refund struct {

@@ -16,7 +16,7 @@ const (
 	salvagedLast
 )
 
-// maxSalvaged bounds a key's records. Further reports widen the latest, so none of their refunds is refused.
+// maxSalvaged bounds a key's records. Further reports widen the latest, so none of their refunds is rejected.
 const maxSalvaged = 64
 
 // Salvage notes that a key's takes between two times of day were reported. The note is kept until a time of day. It

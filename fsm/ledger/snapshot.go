@@ -22,7 +22,7 @@ import (
 //	1 label     uvarint kind; uvarint length, policy; u8 1 if pooled; uvarint length, name;
 //	            varint start, end, next end, until, percent, per
 //	2 latest    uvarint number of its label; uvarint length, key; 6 varints, its values.
-//	            A cluster time is stored as the difference from the snapshot's stamp
+//	            A cluster time is stored as the difference from the snapshot's timestamp
 //	3 archived  the same
 //	4 cursor    u8 stripe, uvarint place of the sweep in the wallets
 //	5 wallet    see wallet_snapshot.go
@@ -84,7 +84,7 @@ func (c *Capture) Release() {
 	c.shelves[1].Release()
 }
 
-// Write passes each item to write, which must copy it. now is the snapshot's stamp.
+// Write passes each item to write, which must copy it. now is the snapshot's timestamp.
 func (c *Capture) Write(now uint64, write func(item []byte)) error {
 	item := binary.AppendUvarint(binary.AppendUvarint([]byte{itemCursors}, c.cursors[0]), c.cursors[1])
 	write(item)
@@ -194,7 +194,7 @@ func appendVarints(dst []byte, numbers ...int64) []byte {
 type Reader struct {
 	Ledger *Ledger
 	Format uint8  // of the file
-	Now    uint64 // the cluster time that stands for the snapshot's stamp
+	Now    uint64 // the cluster time that stands for the snapshot's timestamp
 	Merge  bool   // it reads a chunk, so the ledger may have the same keys' rows already
 
 	labels []loadedLabel

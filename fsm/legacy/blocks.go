@@ -34,7 +34,7 @@ func becomeBlockSet(s *bucket.Set) {
 // newBlockProbe returns a set that is only good for finding the blocks of s.
 func newBlockProbe(s *bucket.Set) *bucket.Set { return bucket.Probe(blockMark+s.Keyspace, false) }
 
-// Block implements books.Keeper.
+// Block implements accounting.Keeper.
 func (k *Keeper) Block(s *bucket.Set, key string) ledger.Block {
 	blocks := infoOf(s).blocks
 	place := k.store.Find(blocks, key, blocks.BucketHashOf(key))
@@ -56,7 +56,7 @@ func asBlock(b *bucket.Bucket, now algorithm.Moment) ledger.Block {
 	return block
 }
 
-// SetBlock implements books.Keeper.
+// SetBlock implements accounting.Keeper.
 func (k *Keeper) SetBlock(owner *bucket.Set, key string, block ledger.Block) bool {
 	name := fmt.Sprintf(blockName, block.Number, block.MS, block.Shadow)
 	countdown := []wire.Limit{{Name: name, Rate: 1, PerNS: bucket.Millisecond, Burst: algorithm.MaxBurst}}
@@ -71,7 +71,7 @@ func (k *Keeper) SetBlock(owner *bucket.Set, key string, block ledger.Block) boo
 	return true
 }
 
-// Unblock implements books.Keeper.
+// Unblock implements accounting.Keeper.
 func (k *Keeper) Unblock(s *bucket.Set, key string) {
 	if formats.Blocks.In(k.store.Format) {
 		blocks := newBlockProbe(s)

@@ -2,7 +2,7 @@
 // blocks and warnings as hidden buckets, whose limit sets encode their purpose in the policy name.
 //
 // Nothing here may change, even if it looks like a mistake, because replicas running released versions apply the same
-// logs. A shard in one of these formats uses [Keeper] as its books.Keeper and [DecodeSet] for its limit sets.
+// logs. A shard in one of these formats uses [Keeper] as its accounting.Keeper and [DecodeSet] for its limit sets.
 // [MoveToLedger] converts the hidden buckets when the shard enters format 4.
 //
 // The old arithmetic of single limits is in package algorithm; see [algorithm.Limit.Legacy].

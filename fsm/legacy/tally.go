@@ -25,7 +25,7 @@ import (
 //     charged, the window's overflow tally counts the tokens.
 //   - The sweep deletes a tally once its window is no longer kept. See tally_set.go.
 
-// NoteChange implements books.Keeper.
+// NoteChange implements accounting.Keeper.
 func (k *Keeper) NoteChange(b *bucket.Bucket, c *bucket.Change) {
 	limits := len(b.Set.Keeps)
 	if c.Hold != nil { // its own set may have tallies
@@ -43,7 +43,7 @@ func (k *Keeper) NoteChange(b *bucket.Bucket, c *bucket.Change) {
 	}
 }
 
-// RecordEnd implements books.Keeper. Only what the levels were charged counts, and NoteChange has seen that.
+// RecordEnd implements accounting.Keeper. Only what the levels were charged counts, and NoteChange has seen that.
 func (*Keeper) RecordEnd(*bucket.Hold, bucket.Price) (billed bool) { return false }
 
 // debtWindows is how many finished windows a refund searches for the take that has left a debt.
@@ -110,7 +110,7 @@ func (k *Keeper) giveBack(b *bucket.Bucket, i int, h *bucket.Hold, tokens, refun
 	k.subtract(h.Set, j, OverflowTally, chargedAt, tokens)
 }
 
-// ResetUsage implements books.Keeper.
+// ResetUsage implements accounting.Keeper.
 func (k *Keeper) ResetUsage(_ *bucket.Op, b *bucket.Bucket, _ []*bucket.Hold) {
 	for i := range b.Set.Keeps {
 		k.subtract(b.Set, i, b.Key, b.At.Wall, algorithm.MaxBurst)
@@ -132,7 +132,7 @@ func (k *Keeper) importedTallies(op *bucket.Op, b *bucket.Bucket) iter.Seq2[*buc
 	}
 }
 
-// HasRoomToImport implements books.Keeper.
+// HasRoomToImport implements accounting.Keeper.
 func (k *Keeper) HasRoomToImport(op *bucket.Op, b *bucket.Bucket) bool {
 	for tallies := range k.importedTallies(op, b) {
 		place, _ := findTally(k.store, tallies, b.Key)
@@ -143,7 +143,7 @@ func (k *Keeper) HasRoomToImport(op *bucket.Op, b *bucket.Bucket) bool {
 	return !k.store.NeedsOverflowBucket(b)
 }
 
-// ImportUsage implements books.Keeper.
+// ImportUsage implements accounting.Keeper.
 func (k *Keeper) ImportUsage(op *bucket.Op, b *bucket.Bucket) {
 	for tallies, tokens := range k.importedTallies(op, b) {
 		place, _ := findTally(k.store, tallies, b.Key)
@@ -151,7 +151,7 @@ func (k *Keeper) ImportUsage(op *bucket.Op, b *bucket.Bucket) {
 	}
 }
 
-// DescribeUsage implements books.Keeper.
+// DescribeUsage implements accounting.Keeper.
 func (k *Keeper) DescribeUsage(_ *bucket.Op, b *bucket.Bucket, res *bucket.Result) {
 	unswitched := b.MetersEdited && b.Edit == bucket.Renumbered // the tallies may be missing, or in another window
 	if unswitched || store.IsOverflowKey(b.Key) {
@@ -165,7 +165,7 @@ func (k *Keeper) DescribeUsage(_ *bucket.Op, b *bucket.Bucket, res *bucket.Resul
 	}
 }
 
-// FollowEdit implements books.Keeper.
+// FollowEdit implements accounting.Keeper.
 //
 // A limit that begins to keep usage starts with what its level has used. One that stops leaves the current window to
 // its level, unless it is no longer a fixed window.

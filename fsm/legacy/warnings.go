@@ -37,7 +37,7 @@ func encodeWarningSet(set *wire.LimitSet, l *wire.Limit) string {
 	return string(wire.AppendLimitSet(nil, &once))
 }
 
-// ClaimWarning implements books.Keeper.
+// ClaimWarning implements accounting.Keeper.
 func (k *Keeper) ClaimWarning(b *bucket.Bucket, w *bucket.Warning, _ uint8, key string, _ int64) bool {
 	e := k.store.Sets.MustIntern(infoOf(b.Set).warningSets[w.Limit], k.store.Format)
 	var once bucket.Bucket

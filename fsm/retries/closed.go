@@ -10,8 +10,8 @@ import (
 	"github.com/rlstore/rlstore/internal/codec"
 )
 
-// After a fork, a side may need a session only to refuse its used numbers. If there are many such sessions, it closes the
-// oldest: it refuses all their batches, and their clients start new sessions. That takes 2 bytes instead of 256.
+// After a fork, a side may need a session only to reject its used numbers. If there are many such sessions, it closes the
+// oldest: it rejects all their batches, and their clients start new sessions. That takes 2 bytes instead of 256.
 
 const (
 	// maxBareSessions is how many sessions without a reply each side keeps open. In an open one, a batch whose attempt was
@@ -29,7 +29,7 @@ const (
 
 // Closed is a Bloom filter of the sessions that one fork has closed. It never changes, so shards and captures share it.
 type Closed struct {
-	lastUsed uint64 // the latest stamp of its sessions
+	lastUsed uint64 // the latest timestamp of its sessions
 	bits     []byte
 }
 
@@ -91,7 +91,7 @@ func (ss *Sessions) CaptureClosed() []Closed { return slices.Clone(ss.closed) }
 
 // Pieces iterates over the filter as a snapshot has it. Each piece is valid until the next one:
 //
-//	uvarint stamp of the last use; uvarint offset in the filter; at most size bytes of it
+//	uvarint timestamp of the last use; uvarint offset in the filter; at most size bytes of it
 func (c *Closed) Pieces(size int) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		var piece []byte

@@ -125,10 +125,10 @@ func readSlots(r *codec.Reader, binding byte) (own, first uint16) {
 	return own, uint16(r.Fixed(2)) % api.Slots
 }
 
-// IDBytes returns how much of its caller's quota a result without a receipt uses.
+// IDBytes returns how much of its caller's share a result without a receipt uses.
 func IDBytes(id string) int { return idBytes + len(id) }
 
-// bytes returns how much of its caller's quota the result uses.
+// bytes returns how much of its caller's share the result uses.
 func (saved *Saved) bytes() int {
 	if id := saved.requestID(); saved.Encoded[savedIDOffset+len(id)+3]&savedHasReceipt == 0 {
 		return IDBytes(id)
@@ -136,7 +136,7 @@ func (saved *Saved) bytes() int {
 	return idBytes + len(saved.Encoded) // a receipt can be long
 }
 
-// The index maps a hash of the caller and the id to the low bits of a number in the queue. The quota keeps the
+// The index maps a hash of the caller and the id to the low bits of a number in the queue. The callers' shares keep the
 // queue much shorter than 2³¹.
 func indexTag(caller uint64, id string) uint32 { return uint32((api.Hash(id) ^ caller) >> 32) }
 func low31(number uint64) uint32               { return uint32(number % (1 << 31)) }

@@ -31,9 +31,9 @@ type Rejection struct {
 	Detail string
 }
 
-// OverQuota refuses a caller that has used up its share of the memory.
+// OverQuota rejects a caller that has used up its share of the memory.
 var OverQuota = Rejection{api.TooManyRequests, "your sessions, reservations, " +
 	"permits and request ids have used up your share of this shard's memory; wait until some have expired"}
 
-// expired reports whether an answer saved at stamp has outlived its window.
+// expired reports whether an answer saved at timestamp has outlived its window.
 func expired(timestamp, now, window uint64) bool { return now-timestamp >= window }

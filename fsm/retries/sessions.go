@@ -25,21 +25,21 @@ const (
 )
 
 // Session remembers the answers to one client, as in section 6.3 of Ongaro's dissertation. Its id is a
-// secret: any caller who knows it can read and acknowledge the answers, and use the owner's quota.
+// secret: any caller who knows it can read and acknowledge the answers, and use the owner's share.
 //
 // Invariant: acked < replies[0].seq < replies[1].seq and so on.
 type Session struct {
 	captured bool // a capture may be reading the other fields; see Sessions.makeWritable
 	id       [16]byte
 	caller   uint64 // the owner, who created it
-	lastUsed uint64 // stamp of the last use
+	lastUsed uint64 // timestamp of the last use
 	acked    uint64 // the client has all answers up to this number
 	replies  []storedReply
 	regions  regions // has the keys of all its batches
 	answered []span  // sorted, and never changed in place. A fork may have given these batches' replies to another shard
 }
 
-// bytes returns how much of its caller's quota the session uses.
+// bytes returns how much of its caller's share the session uses.
 func (s *Session) bytes() int {
 	n := sessionBytes + len(s.answered)*spanBytes
 	for _, r := range s.replies {
@@ -107,7 +107,7 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (
 		return nil, nil, Rejection{api.TooManyRequests,
 			"the client has not acknowledged the results of too many earlier batches"}
 	}
-	if !ss.memory.Fits(s.caller, replyBytes) { // the reply's size isn't known yet, so it may exceed the quota
+	if !ss.memory.Fits(s.caller, replyBytes) { // the reply's size isn't known yet, so it may exceed the caller's share
 		return nil, nil, OverQuota
 	}
 	return s, nil, Rejection{}
@@ -226,7 +226,7 @@ func (ss *Sessions) Capture() []*Session {
 
 // Append appends a captured session without its replies, as a snapshot has it:
 //
-//	16 bytes id; uvarint stamp of the last use; uvarint acked
+//	16 bytes id; uvarint timestamp of the last use; uvarint acked
 //	from format 5 on: u64 regions; uvarint number of answered spans, each uvarint first, last
 //	u64 caller, unless that is 0
 func (s *Session) Append(dst []byte, format uint8) []byte {

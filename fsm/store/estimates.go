@@ -23,7 +23,7 @@ type estimate struct {
 	charges []charge // those tokens that a sliding or first-use window was charged, oldest first
 }
 
-// charge is what the reservations with one stamp were charged.
+// charge is what the reservations with one timestamp were charged.
 type charge struct {
 	at     uint64 // after a restore it may wrap below 0, so only compare differences
 	tokens int64

@@ -24,7 +24,7 @@ import (
 //	uvarint  length of the key, and its bytes
 //	u64      hash of the key that the caller asked for, if it uses an overflow bucket
 //	uvarint  cost
-//	uvarint  age: the stamp of the header minus createdAt
+//	uvarint  age: the timestamp of the header minus createdAt
 //	uvarint  time from then until it expires, nanoseconds
 //	u64      caller, if it has one
 //	uvarint  a bit for each shadow limit that it wasn't charged to, if its set has shadow limits

@@ -19,7 +19,7 @@ type holdSums struct {
 // Leases returns the number of live leases, and the tokens that they were charged.
 func (st *Store) Leases() (n int, tokens uint64) { return st.holdSums.leases, st.holdSums.leasedTokens }
 
-// HoldBytes returns how much of its caller's quota a hold needs before it is recorded and paid.
+// HoldBytes returns how much of its caller's share a hold needs before it is recorded and paid.
 func HoldBytes(key string, costs wire.Costs) int { return 448 + len(key) + len(costs) }
 
 func quotaOf(h *bucket.Hold) int {

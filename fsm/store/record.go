@@ -18,7 +18,7 @@ const wordSize = table.WordSize
 // The largest bucket must fit into a record. If it doesn't, this won't compile.
 const _ = uint(table.MaxPayload - (api.MaxKey + bucket.MaxLimits*(algorithm.MaxWords+2)*wordSize + wordSize))
 
-// Unpack reads b's set, stamp and levels from a record. If the record is corrupt, it returns why, and b is invalid.
+// Unpack reads b's set, timestamp and levels from a record. If the record is corrupt, it returns why, and b is invalid.
 func (st *Store) Unpack(b *bucket.Bucket, rec table.Record) Corruption {
 	return unpack(b, rec, st.Sets.Get(rec.SetID()), st.Timestamp)
 }

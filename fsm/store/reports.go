@@ -43,7 +43,7 @@ type Corruption uint8
 const (
 	Intact          Corruption = iota
 	badSet                     // its limits are unknown, or don't match its size
-	futureTimestamp            // its stamp is later than the last entry
+	futureTimestamp            // its timestamp is later than the last entry
 	badTokens                  // more tokens than the burst, or too large a debt
 	badField                   // a part of a level other than its tokens is out of range
 	CorruptionKinds            // the number of kinds, including Intact

@@ -17,7 +17,7 @@ import (
 // A snapshot numbers its sets from 0, sorted by their bytes and their format. A bucket or a parked level in it:
 //
 //	uvarint  number of its set
-//	uvarint  age: the stamp of the header minus the bucket's stamp
+//	uvarint  age: the timestamp of the header minus the bucket's timestamp
 //	uvarint  length of the key, and its bytes
 //	for each limit:
 //	           the words of algorithm.Limit.Pack, the first as a varint and the others as uvarints

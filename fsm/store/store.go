@@ -100,7 +100,7 @@ func (st *Store) Table(shelf Shelf) *table.Table { return &st.tables[shelf] }
 // Now returns the moment of the last entry.
 func (f *Facts) Now() algorithm.Moment { return MomentAt(f.Timestamp, f.WallOffset) }
 
-// MomentAt returns the moment of a stamp.
+// MomentAt returns the moment of a timestamp.
 func MomentAt(timestamp uint64, wallOffset int64) algorithm.Moment {
 	wall := int64(min(timestamp, calendar.MaxTime)) + wallOffset
 	return algorithm.Moment{Timestamp: timestamp, Wall: algorithm.ClampWall(wall)}

@@ -12,20 +12,20 @@ import (
 	"github.com/rlstore/rlstore/internal/pace"
 )
 
-// A lane is one caller's way to one shard's leader. It does two things:
+// A forwarding queue is one caller's path to one shard's leader. It does two things:
 //
 //   - It combines the small parts that arrive while one is on its way, so that they share the costs of a hop and of a
 //     log entry. If that one only waits for the network or a disk, they don't wait for it; see package pace.
 //   - While the node has several callers, it limits how much one of them has in progress, so that the others get
-//     processor time. Its units are called turns.
+//     CPU time. It counts the work in units.
 //
-// Nothing waits in a lane for anything but that leader. So a stuck shard holds up only its own keys, and only until it
-// has a new leader.
+// Nothing waits in a forwarding queue for anything but that leader. So a stuck shard holds up only its own keys, and
+// only until it has a new leader.
 
 const (
-	// A request takes one turn, and one more for each bytesPerUnit.
+	// A request takes one unit, and one more for each bytesPerUnit.
 	bytesPerUnit = 1 << 10
-	// aloneAfter is how long a node must have had a single caller before that caller needs no turns.
+	// aloneAfter is how long a node must have had a single caller before that caller needs no units.
 	aloneAfter = time.Minute
 )
 
@@ -33,17 +33,17 @@ const (
 var ErrQueueTimeout = api.NewProblem(api.TooManyRequests,
 	"your other requests kept this node busy for too long; send fewer at a time, or put several takes into a batch")
 
-// lanes holds the lanes that are in use.
+// forwardQueues holds the forwarding queues that are in use.
 type forwardQueues struct {
 	mu     sync.Mutex
 	byID   map[queueID]*forwardQueue
-	meters map[uint32]*pace.Meter // by shard; they outlast the lanes
+	meters map[uint32]*pace.Meter // by shard; they outlast the queues
 
 	lastCaller  atomic.Uint64
 	sharedUntil atomic.Pointer[time.Time] // until then, the node has several callers
 }
 
-// queueID identifies a lane. Only the caller is set for work that needs no shard.
+// queueID identifies a forwarding queue. Only the caller is set for work that needs no shard.
 type queueID struct {
 	caller uint64
 	Destination
@@ -54,7 +54,7 @@ type forwardQueue struct {
 	id    queueID
 	units *semaphore.Weighted
 
-	// These are guarded by lanes.mu.
+	// These are guarded by forwardQueues.mu.
 	users      int
 	answeredAt time.Time // when the shard last answered a part
 	inFlight   int       // small parts, or groups of riders
@@ -70,13 +70,13 @@ func (s *Sender) NoteCaller(caller uint64) {
 	}
 }
 
-// HasSeveralCallers reports whether callers have to take turns.
+// HasSeveralCallers reports whether callers have to acquire units.
 func (s *Sender) HasSeveralCallers() bool {
 	until := s.forwardQueues.sharedUntil.Load()
 	return until != nil && time.Now().Before(*until)
 }
 
-// enter returns a lane. It exists until all who have entered it leave.
+// enter returns a forwarding queue. It exists until all who have entered it leave.
 func (s *Sender) enter(id queueID) *forwardQueue {
 	s.forwardQueues.mu.Lock()
 	defer s.forwardQueues.mu.Unlock()
@@ -103,8 +103,9 @@ func (s *Sender) leave(fq *forwardQueue, wasAnswered bool) {
 	}
 }
 
-// acquireUnits acquires the turns for a request of the given size, and returns their number. It waits for at most half
-// of the time that ctx leaves. Otherwise, a caller could cause timeouts and bypass a limit whose failure rule is open.
+// acquireUnits acquires the units for a request of the given size, and returns their number. It waits for at most half
+// of the time that ctx leaves. Otherwise, a caller could cause timeouts and bypass a limit whose on_unavailable setting
+// is open.
 func (s *Sender) acquireUnits(ctx context.Context, fq *forwardQueue, bytes int) (units int64, ok bool) {
 	if !s.HasSeveralCallers() {
 		return 0, true
@@ -119,8 +120,9 @@ func (s *Sender) acquireUnits(ctx context.Context, fq *forwardQueue, bytes int) 
 	return units, fq.units.Acquire(ctx, units) == nil
 }
 
-// queueTimeout returns the problem of a part that has waited in ln since start, and got no turn. The caller is to blame only
-// if its own requests took most of the part's time. Otherwise an outage did, and the failure rule must apply.
+// queueTimeout returns the problem of a part that has waited in fq since start, and got no units. The caller is to
+// blame only if its own requests took most of the part's time. Otherwise an outage did, and the outage fallback
+// must apply.
 func (s *Sender) queueTimeout(fq *forwardQueue, start time.Time, tried *attempts) *api.Problem {
 	s.forwardQueues.mu.Lock()
 	tried.queued += max(0, fq.answeredAt.Sub(start))
@@ -131,7 +133,7 @@ func (s *Sender) queueTimeout(fq *forwardQueue, start time.Time, tried *attempts
 	return TryLater(api.NoLeader, "shard %d has had no working leader for most of this request's time", fq.id.Shard)
 }
 
-// RunQueued runs work that keeps a processor busy without waiting for anything, such as decoding a body of the given
+// RunQueued runs work that keeps a CPU busy without waiting for anything, such as decoding a body of the given
 // size. If the caller has too much such work, it has to wait, and may get [ErrQueueTimeout].
 func (s *Sender) RunQueued(ctx context.Context, caller uint64, bytes int, work func() error) error {
 	if bytes < bytesPerUnit {

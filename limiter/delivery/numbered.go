@@ -95,7 +95,7 @@ func (s *Sender) probeFor(part *Part) *Part {
 	return probe
 }
 
-// refusesSession reports whether a shard has refused a batch without using up its number.
+// refusesSession reports whether a shard has rejected a batch without using up its number.
 func refusesSession(reply []byte) bool {
 	if !wire.BeginsWithError(reply) { // the usual case, which needs no decoding
 		return false

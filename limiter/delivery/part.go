@@ -26,7 +26,7 @@ type Part struct {
 // Destination is what operations must have in common to travel together.
 type Destination struct {
 	Shard       uint32
-	HasFallback bool // the policies' failure rules decide if the shard can't
+	HasFallback bool // the policies' outage fallbacks decide if the shard can't
 }
 
 // Add appends op with its limits. It changes op.PolicyIndex from an index in refs to an index in part.Sets.

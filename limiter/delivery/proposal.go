@@ -13,7 +13,7 @@ import (
 
 // Proposal is a batch that waits for a log entry of one shard.
 //
-// The log calls Claim right before it puts the batch into an entry or refuses it. If Claim returns true, the
+// The log calls Claim right before it puts the batch into an entry or rejects it. If Claim returns true, the
 // log must call Done once.
 type Proposal struct {
 	batch   *wire.Batch

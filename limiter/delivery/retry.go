@@ -51,7 +51,7 @@ func isRepeatable(b *wire.Batch) bool {
 	return true
 }
 
-// refusesRetry reports whether the reply refuses an operation that an earlier attempt may
+// refusesRetry reports whether the reply rejects an operation that an earlier attempt may
 // have applied. This happens to operations on holds and grants: between the attempts, the policy may
 // have been deleted, or the hold may have ended. With a request id or a session, the shard
 // returns the first answer before it checks anything else.

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/observe/tracing"
 )
 
-// This file combines the small parts in a lane.
+// This file combines the small parts in a forwarding queue.
 
 // combinedBytes is the size of the operations and limits at which a combined part is full. Only smaller parts are
 // combined, so the result has fewer than [api.MaxBatch] operations: each needs at least four bytes.
@@ -35,8 +35,8 @@ func (part *Part) canCombine() bool {
 	return !hasOwnRules && !needsSpent(b) && EntrySize(b, part.Sets) < combinedBytes
 }
 
-// startOrRide returns nil if the lane lets a part start at once, and [Sender.finish] must then follow. Otherwise, the part
-// will be sent together with the others that wait, and the proposal gets its answer.
+// startOrRide returns nil if the forwarding queue lets a part start at once, and [Sender.finish] must then follow.
+// Otherwise, the part will be sent together with the others that wait, and the proposal gets its answer.
 func (s *Sender) startOrRide(ctx context.Context, fq *forwardQueue, part *Part) *Proposal {
 	s.forwardQueues.mu.Lock()
 	defer s.forwardQueues.mu.Unlock()
@@ -58,7 +58,7 @@ func (s *Sender) finish(fq *forwardQueue, started time.Time, wasAnswered bool) {
 	}
 }
 
-// tryToStart counts another part as in flight, unless it has to wait. lanes.mu is held.
+// tryToStart counts another part as in flight, unless it has to wait. forwardQueues.mu is held.
 func (s *Sender) tryToStart(fq *forwardQueue) bool {
 	if fq.inFlight > 0 {
 		trip := fq.meter.Trip()
@@ -98,7 +98,7 @@ func (s *Sender) drain(fq *forwardQueue, riders []rider) {
 	}
 }
 
-// measure tells the lane's meter how long the shard has needed for an answer.
+// measure tells the forwarding queue's meter how long the shard has needed for an answer.
 func (s *Sender) measure(fq *forwardQueue, started time.Time) {
 	s.forwardQueues.mu.Lock()
 	defer s.forwardQueues.mu.Unlock()

@@ -55,14 +55,14 @@ func (c *spyConn) Close() error               { c.closed = true; return nil }
 
 func isClosed(c net.Conn) bool { return c.(*limitedConn).Conn.(*spyConn).closed }
 
-// connect returns nil if the connection is refused.
+// connect returns nil if the connection is rejected.
 func (p *port) connect(host int) net.Conn {
 	p.next = &spyConn{fakeConn: fakeConn{address: fmt.Sprintf("192.0.2.%d:1", host)}}
 	c, _ := p.limited.Accept()
 	return c
 }
 
-// fill connects one host after another, until one is refused.
+// fill connects one host after another, until one is rejected.
 func (p *port) fill() (conns []net.Conn) {
 	for c := p.connect(0); c != nil; c = p.connect(len(conns)) {
 		conns = append(conns, c)

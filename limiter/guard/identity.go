@@ -42,7 +42,7 @@ func stripPort(address string) string {
 	return address
 }
 
-// Caller returns the caller's name for quotas and /v1/top.
+// Caller returns the caller's name for its shares and /v1/top.
 func (id *Identity) Caller() api.Caller {
 	if id.Token != nil {
 		return api.Caller{Token: id.Token.Name}

@@ -38,7 +38,7 @@ func withProcess(t *testing.T, test func(*testing.T, *process)) {
 	})
 }
 
-// serve has traffic for some time, in which input waits so long for a processor.
+// serve has traffic for some time, in which input waits so long for a CPU.
 func (p *process) serve(length, wait time.Duration) {
 	p.wait.Store(int64(wait))
 	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {

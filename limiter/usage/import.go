@@ -64,8 +64,8 @@ func limitOf(s *policy.Set, row api.UsageRow) (string, error) {
 	return row.LimitName, nil
 }
 
-// BelowCredits returns the rows of a valid import that say less than grants have paid. So a file is refused as a whole. The shards
-// check that again, and thus it doesn't matter if some can't be read now.
+// BelowCredits returns the rows of a valid import that say less than grants have paid. So a file is rejected as a
+// whole. The shards check that again, and thus it doesn't matter if some can't be read now.
 func (r *Reporter) BelowCredits(ctx context.Context, s *policy.Set, rows []api.UsageRow) (errs []api.UsageRowError) {
 	if !slices.ContainsFunc(s.Limits, func(l wire.Limit) bool { return l.Credits }) || !formats.Stretches.In(r.node.CatalogView().Format) {
 		return nil

@@ -223,7 +223,7 @@ func (r *Recorder) FailedOpen(policy string) {
 	r.decisions.WithLabelValues(policy, api.SourceOpen, resultNames[resultAllowed]).Inc()
 }
 
-// Rejected records that the node rejected a request because its caller is over quota.
+// Rejected records that the node rejected a request because its caller has exceeded its share.
 func (r *Recorder) Rejected(caller api.Caller) {
 	r.top.addCaller(r.elapsed(), caller, counts{rejected: 1})
 }

@@ -19,7 +19,7 @@ const (
 const (
 	taken    = iota // tokens of a key, or takes of a caller
 	denied          // takes
-	rejected        // requests of a caller that was over quota
+	rejected        // requests of a caller that had exceeded its share
 	kinds
 )
 

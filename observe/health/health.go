@@ -121,7 +121,7 @@ func reportedProblems(c *api.Cluster) (list []string) {
 
 // nodeProblems describes the nodes that don't respond.
 func nodeProblems(c *api.Cluster) (list []string) {
-	var down, silent, joining []string // silent nodes are down for an unknown reason
+	var down, silent, joining []string // unresponsive nodes are down for an unknown reason
 	for _, n := range c.Nodes {
 		switch {
 		case n.Reachable && AwaitsVote(c, n.ID) && !HasSpareNode(c):
@@ -176,7 +176,7 @@ func adviseOnLostMajority(c *api.Cluster, down, silent []string) string {
 	return askToRestart(down, silent) + " If the data is lost, see 'rlstore recover --help'."
 }
 
-// askToRestart is the advice that does no harm if the others serve, and only the responding node is cut off.
+// askToRestart is the advice that does no harm if the others serve, and only the responding node is partitioned.
 func askToRestart(down, silent []string) string {
 	if len(silent) < len(down) { // Problems gives the reason
 		return notResponding(down) + "."

@@ -15,7 +15,7 @@ import (
 // outsiderProblems says why the responding node can't judge the cluster at all, or returns nil if it can.
 func outsiderProblems(c *api.Cluster) []string {
 	hasName := func(n api.ClusterNode) bool { return n.ID == c.NodeID }
-	isWaiting := AwaitsApproval(c, c.NodeID) && !Reachable(c, c.NodeID) // or else another node with its name is
+	isWaiting := AwaitsApproval(c, c.NodeID) && !Reachable(c, c.NodeID) // or else another node with its node ID is
 	unknown := slices.IndexFunc(c.Shards, func(s api.ShardStatus) bool { return len(votersOf(&s)) == 0 })
 	var why string
 	switch {
@@ -35,7 +35,7 @@ func outsiderProblems(c *api.Cluster) []string {
 }
 
 // mayBeOutdated reports whether the shards that seem to lack a majority may have one. The responding node may have missed
-// changes of their members if its disk is full, and it may just be cut off if they all have a leader.
+// changes of their members if its disk is full, and it may just be partitioned if they all have a leader.
 func mayBeOutdated(c *api.Cluster) bool {
 	isFullSelf := func(n api.ClusterNode) bool { return n.ID == c.NodeID && diskspace.Full(n.DiskFree, n.DiskSize) }
 	hasStopped := func(s api.ShardStatus) bool {

@@ -103,7 +103,7 @@ func (s Spans) TraceID() string {
 	return s[0].SpanContext().TraceID().String()
 }
 
-// Client is a tracer for the Go client that continues the current spans in the store. It also passes on that a trace
+// Client is a tracer for the Go client that continues the current spans in the cluster. It also passes on that a trace
 // isn't sampled, or the node would start one of its own.
 func Client(ctx context.Context, _, _ string) (traceparent string, end func(error)) {
 	for _, span := range From(ctx) {

@@ -10,14 +10,14 @@ import (
 
 const maxRetryAfter = time.Hour
 
-// refusal is a failed attempt that says something about the receiver's load.
+// rejection is a failed attempt that says something about the receiver's load.
 type rejection struct {
 	error
 	isOverload, isTimeout bool
 	retryAfter            time.Duration // 0 to maxRetryAfter
 }
 
-// rejectionIn returns the zero value if err is no refusal.
+// rejectionIn returns the zero value if err is no rejection.
 func rejectionIn(err error) rejection {
 	r, _ := errors.AsType[rejection](err)
 	return r

@@ -23,7 +23,7 @@ const (
 	minDelay    = time.Second      // before the first retry; it doubles with each one
 	maxDelay    = 30 * time.Second // with requestTimeout, less than a minute
 
-	// A sender is just fast enough to try its whole backlog within roundTime. That leaves the processor to the takes.
+	// A sender is just fast enough to try its whole backlog within roundTime. That leaves the CPU to the takes.
 	roundTime = 50 * time.Second
 	minRate   = 500 // attempts per second
 	burst     = 8   // attempts that start together

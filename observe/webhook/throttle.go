@@ -33,18 +33,19 @@ const (
 )
 
 // throttle finds out how many requests the receiver can handle, much like TCP. Nodes don't tell each other, because all
-// of them see the same delays and refusals.
+// of them see the same delays and rejections.
 //
 //   - Each success raises the limit, and the faster it is, the more. So it doubles with each round trip of a fast receiver.
 //   - An overload cuts it. It then rises by only one with each round trip.
 //   - Retry-After stops all requests.
-//   - None of that follows from a warning that is refused again, right after another one has arrived. Only that one waits.
+//   - None of that follows from a warning that is rejected again, right after another one has arrived. Only that
+//     one waits.
 type throttle struct {
-	refusedFirst atomic.Uint64 // counts the first attempts that were refused
+	refusedFirst atomic.Uint64 // counts the first attempts that were rejected
 
 	mu        sync.Mutex
 	open      [2]int // by lane
-	isFailing bool   // there was a refusal since the last success
+	isFailing bool   // there was a rejection since the last success
 	cuts      uint64
 	freed     chan struct{} // closed when a request ends; nil if nobody waits
 	receiver

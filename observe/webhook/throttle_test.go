@@ -122,7 +122,7 @@ func TestAReceiverWithOneWorkerWastesLittle(t *testing.T) {
 					c.requests.Store(0)
 					c.add(1000, "flood")
 					maxTime, maxRequests := 102*time.Second, int64(1000)
-					if whileBusy != 0 { // only a refusal can tell that one more is too many
+					if whileBusy != 0 { // only a rejection can tell that one more is too many
 						maxTime, maxRequests = 4*time.Minute, 1600
 					}
 					testutil.Between(t, "the time", c.timeUntil(0), 100*time.Second, maxTime)

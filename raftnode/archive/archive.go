@@ -38,7 +38,7 @@ type Config struct {
 	To       string // see [CheckDestination]
 	Interval time.Duration
 	Keep     time.Duration
-	Node     string // this node's name
+	Node     string // this node's ID
 	// Cluster describes the cluster. ok is false while this node doesn't know it, or is no member.
 	Cluster func() (c Cluster, ok bool)
 	// Save writes a checked backup to a temporary file, and passes that to use.

@@ -107,7 +107,7 @@ func (s *schedule) isInSetup(c Cluster) bool {
 }
 
 // isDue reports whether this node should save a backup now. The node that saved the newest one goes on time. The others wait
-// for their turns, within half an interval, so a shared destination gets about one backup in each.
+// in order of rank, for at most half an interval, so a shared destination gets about one backup in each.
 func (s *schedule) isDue(c Cluster) bool {
 	step := s.cfg.Interval / time.Duration(2*c.Nodes)
 	stagger := time.Duration(c.Rank) * min(step, maxStagger)
@@ -197,7 +197,7 @@ func (s *schedule) readBack(ctx context.Context, c Cluster) error {
 	return nil
 }
 
-// maxFailedRemovals ends a round of pruning, because a bucket that refuses all of them gathers thousands of backups.
+// maxFailedRemovals ends a round of pruning, because a bucket that rejects all of them gathers thousands of backups.
 const maxFailedRemovals = 5
 
 func (s *schedule) prune(ctx context.Context, c Cluster) (firstErr error) {

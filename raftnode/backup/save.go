@@ -28,7 +28,7 @@ type Service struct {
 	TempDir       string // holds a backup on its way in or out
 	Logger        *slog.Logger
 
-	// CollectSpent makes all nodes report the takes that they have decided from memory. It can be nil.
+	// CollectSpent makes all nodes report the takes that they have served from memory. It can be nil.
 	CollectSpent func(ctx context.Context)
 
 	progress atomic.Value // a string; see Progress

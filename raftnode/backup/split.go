@@ -63,10 +63,10 @@ func (c *contents) split(file io.Reader, routes *[api.Slots]uint32, now func() i
 	return nil
 }
 
-// timestampTime returns the time of day of the stamp of a backup's catalog. savedAt is when the backup was saved.
+// timestampTime returns the time of day of the timestamp of a backup's catalog. savedAt is when the backup was saved.
 //
-// Usually, they are the same. But before format 4, a backup without tokens had the stamp of the last entry, which is up to
-// [catalogfsm.TickEvery] older. The last edit tells by how much, because it has both kinds of time.
+// Usually, they are the same. But before format 4, a backup without tokens had the timestamp of the last entry, which
+// is up to [catalogfsm.TickEvery] older. The last edit tells by how much, because it has both kinds of time.
 func timestampTime(m *catalogfsm.Machine, savedAt int64) int64 {
 	v, lag, newest := m.View(), time.Duration(0), uint64(0)
 	if formats.TimelyRestores.In(v.Format) || len(v.Tokens(0)) > 0 {

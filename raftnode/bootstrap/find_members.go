@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/mesh"
 )
 
-// The wait between two rounds of [Bootstrap.FindMembers] doubles while a member stays silent.
+// The wait between two rounds of [Bootstrap.FindMembers] doubles while a member stays unresponsive.
 const (
 	minFindWait = time.Second
 	maxFindWait = 8 * time.Second

@@ -50,7 +50,7 @@ type simNode struct {
 	clock      fakeClock
 	time       *Timekeeper
 	paused     bool // nobody reads its clock
-	timestamps int  // how many of the log's stamps it has
+	timestamps int  // how many of the log's timestamps it has
 }
 
 func (n *simNode) restart() { n.time = NewTimekeeper(NewSteadyClock(n.clock.read)) }

@@ -14,19 +14,19 @@ const (
 	proposalBytes = 256
 )
 
-// fairQueue holds one shard's proposals. Callers take turns, so that each can write the same number
+// fairQueue holds one shard's proposals. Callers are interleaved, so that each can write the same number
 // of bytes to the log. Each caller's proposals stay in order.
 type fairQueue struct {
-	waiting      []queued       // sorted by turn
-	position     int            // the turn of the last proposal popped
-	lastPosition map[uint64]int // by caller: the turn of its newest proposal
+	waiting      []queued       // sorted by position
+	position     int            // the position of the last proposal popped
+	lastPosition map[uint64]int // by caller: the position of its newest proposal
 	bytes        int            // total size of the queued operations
 	ops          int            // their number
 	memory       fair.Share
 }
 
-// queued is a proposal in the queue. Its turn is a virtual finish time: its size, plus the turn of the
-// caller's previous proposal or, if there is none, the queue's current turn.
+// queued is a proposal in the queue. Its position is a virtual finish time: its size, plus the position of the
+// caller's previous proposal or, if there is none, the queue's current position.
 type queued struct {
 	Proposal
 	size     int // counts against its caller

@@ -48,7 +48,7 @@ func statAnchor(dir string) (anchor unix.Stat_t, err error) {
 		return anchor, nil
 	}
 	_ = os.Remove(path)
-	if err := os.WriteFile(path, nil, 0o600); err != nil { // no sync: losing it only makes the log unsure
+	if err := os.WriteFile(path, nil, 0o600); err != nil { // no sync: losing it only signals possible log loss
 		return anchor, err
 	}
 	err = unix.Stat(path, &anchor)

@@ -11,7 +11,7 @@ import (
 )
 
 // restartAndKill opens the log of shard 1 in dir, appends an entry without a sync, and leaves the files as a killed
-// process would. It returns whether the log was unsure, and how many entries it had.
+// process would. It returns whether the log reported possible loss, and how many entries it had.
 func restartAndKill(t *testing.T, dir string) (mayHaveLostLog bool, entries uint64) {
 	t.Helper()
 	d, err := Open(dir)

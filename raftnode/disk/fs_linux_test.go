@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// Only the kernel can refuse a sync, as Linux does for a device.
+// Only the kernel can reject a sync, as Linux does for a device.
 func TestTheRealFileSystemAsksTheKernelToSync(t *testing.T) {
 	f, err := newOSFiles().OpenWriter(filepath.Split(os.DevNull))
 	testutil.Must(t, err)

@@ -64,8 +64,8 @@ func (w *WAL) Sync() error {
 	return w.syncErr
 }
 
-// spoilMark makes the next start unsure, because the kernel may drop the pages that it failed to write. It needs no
-// sync, which would fail again: in another boot, the old mark has the same effect.
+// spoilMark makes the next start assume possible log loss, because the kernel may drop the pages that it failed to
+// write. It needs no sync, which would fail again: in another boot, the old mark has the same effect.
 func (w *WAL) spoilMark() {
 	if f, err := w.files.FS.OpenWriter(w.files.dir, markFile); err == nil {
 		_, _ = f.WriteAt([]byte(noBoot), 0)

@@ -12,7 +12,7 @@ type Facts struct {
 	CallsNoMajority bool // of the group's voters, although it may hear them
 
 	DrainedOrFull   bool // it is drained, stopping or low on disk space
-	LacksCatalog    bool // so it refuses takes
+	LacksCatalog    bool // so it rejects takes
 	BrokenLinks     Links
 	SlowDisk        bool // a write is stuck, or was lately
 	SlowerThanPeers bool // much slower, and for long; see raftnode/peers/speed.go

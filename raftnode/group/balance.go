@@ -13,7 +13,8 @@ import (
 
 // A leader leaves quickly if another node is fitter, and comes back slowly. So a link that flaps moves nothing back and forth.
 
-// YieldToFitter hands over each group that another node is fitter to lead, and reports whether there was any.
+// YieldToFitter transfers leadership of each group that another node is fitter to lead, and reports whether there
+// was any.
 func (gs *Groups) YieldToFitter(ctx context.Context) bool {
 	var (
 		transfers sync.WaitGroup // at once, because a node that can't be called takes a heartbeat to notice each one's end
@@ -49,7 +50,8 @@ func (gs *Groups) YieldToFitter(ctx context.Context) bool {
 	return moved.Load()
 }
 
-// BalanceLeaders spreads the leaders evenly over the fittest nodes. Each call hands over at most one group.
+// BalanceLeaders spreads the leaders evenly over the fittest nodes. Each call transfers leadership of at most
+// one group.
 func (gs *Groups) BalanceLeaders(ctx context.Context) {
 	for _, g := range gs.All() {
 		if !g.Serving() || g.isPinned() || g.isForking() {
@@ -112,8 +114,8 @@ func preferredLeader(group uint32, voters []member.ID, canLead func(member.ID) b
 	return ""
 }
 
-// TryTransferLeadership tries once to hand over each group that this node leads, unless it is the only voter. led
-// counts these groups, and stuck counts the ones that no peer can take over soon.
+// TryTransferLeadership tries once to transfer leadership of each group that this node leads, unless it is the only
+// voter. led counts these groups, and stuck counts the ones that no peer can take over soon.
 func (gs *Groups) TryTransferLeadership(ctx context.Context) (led, stuck int) {
 	for _, g := range gs.All() {
 		if !g.Replica.IsLeader() || len(g.Replica.Voters()) == 1 {

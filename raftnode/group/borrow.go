@@ -14,7 +14,7 @@ import (
 const BorrowEvery = 200 * time.Millisecond
 
 // Borrow gets the commands that other nodes have applied, if Raft doesn't deliver them. Otherwise, each change of the
-// catalog would make a node with a hanging disk refuse takes.
+// catalog would make a node with a hanging disk reject takes.
 func (c *Catalog) Borrow(ctx context.Context) {
 	isStranded := c.Replica.Resumed() != nil && (!c.hasLeader() || c.Replica.LeaderlessFor() > c.cfg.ElectionTimeout)
 	hasCopy := c.wasCurrent() || isStranded

@@ -124,8 +124,8 @@ func (c *Catalog) Time() uint64 {
 	return c.clusterTime.Estimate(timestamp)
 }
 
-// LearnTime takes the time since the last stamp from any member, unless the leader has lately told it. A node that has
-// restarted may become the leader before it has asked one, and would then set the time back for all nodes.
+// LearnTime takes the time since the last timestamp from any member, unless the leader has lately told it. A node
+// that has restarted may become the leader before it has asked one, and would then set the time back for all nodes.
 func (c *Catalog) LearnTime(peer *peers.Status) {
 	if r, ok := peer.Replica(CatalogID); ok && c.Age() >= peerApplyTimeout {
 		c.clusterTime.RecordAge(r.Timestamp, r.TimestampAge, c.cfg.SteadyClock.Now())
@@ -240,7 +240,8 @@ func (c *Catalog) awaitApplied(ctx context.Context, members []member.Member, ind
 }
 
 // awaitPeer waits until a peer has applied the catalog up to index. It retries failed calls, because the peer
-// may still trust its copy (see Current). It gives up if the peer's process has ended or the peer has gone silent.
+// may still trust its copy (see Current). It gives up if the peer's process has ended or the peer has become
+// unresponsive.
 func (c *Catalog) awaitPeer(ctx context.Context, m member.Member, index uint64) (err error) {
 	_ = poll.Until(ctx, 20*time.Millisecond, func() bool {
 		err = rpc.Call(ctx, c.cfg.Port, m, rpc.MethodAwaitCatalog, index, nil)
@@ -266,7 +267,7 @@ func (c *Catalog) Current() bool {
 //
 // The cluster may have changed the catalog while the node was down. So after a start, the copy becomes usable only when
 // it is first current, or when there is no leader to compare it with; see [Catalog.Resume]. It then stays usable without
-// a leader, because healthy shards and failure rules need it, until a leader shows that it has missed a change.
+// a leader, because healthy shards and outage fallbacks need it, until a leader shows that it has missed a change.
 func (c *Catalog) Usable() bool { return c.usable.Load() || c.Current() }
 
 // FellBehind reports whether the copy was usable, but is no longer.

@@ -38,7 +38,7 @@ func TestAChangeWaitsForEveryNodeThatMayTrustItsCopy(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, start := testCatalog(t, tt.dialErr), time.Now()
-			c.peers.MarkDown("n1") // a node never hears from itself, so it looks silent after 3 s
+			c.peers.MarkDown("n1") // a node never hears from itself, so it looks unresponsive after 3 s
 			c.awaitApplied(t.Context(), c.peers.Members(), tt.index)
 			testutil.Equal(t, name, time.Since(start), tt.want)
 		})

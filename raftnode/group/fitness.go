@@ -43,7 +43,7 @@ func (g *Group) facts(id member.ID) (f fitness.Facts) {
 	return f
 }
 
-// LacksCatalog reports whether this node refuses takes because it has no usable copy of the catalog.
+// LacksCatalog reports whether this node rejects takes because it has no usable copy of the catalog.
 func (gs *Groups) LacksCatalog() bool {
 	c, err := gs.Catalog()
 	return err != nil || !c.Usable()

@@ -121,7 +121,7 @@ func (gs *Groups) Open() error {
 	}
 	state := gs.cfg.NodeFile.Get()
 	// Most of the work is reading snapshots and logs, so open as many groups at once as there are
-	// processors.
+	// CPUs.
 	ids := state.Groups()
 	all := make([]*Group, len(ids))
 	shardMachines := make([]*fsm.Machine, len(ids))

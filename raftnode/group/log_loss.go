@@ -49,8 +49,8 @@ func (g *Group) RegainVote(ctx context.Context) {
 }
 
 // recordGap tells the operator and the state machine that takes may be lost, so that refunds of them lower no bill. It
-// fails only if ctx ends. It must come before [Group.Serving], because replicas then stop being unsure, and a later
-// leader would no longer know of the loss.
+// fails only if ctx ends. It must come before [Group.Serving], because replicas then stop reporting possible log loss,
+// and a later leader would no longer know of the loss.
 func (s *Shard) recordGap(ctx context.Context) error {
 	s.logger.Warn("takes may be lost: most machines or volumes stopped before their logs were synced. " +
 		"The shard continues from the best log, which lacks at most the last --fsync-interval")

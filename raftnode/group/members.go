@@ -170,7 +170,7 @@ func (g *Group) checkRemovalAsLeader(ctx context.Context, name string) (id membe
 	return id, nil
 }
 
-// RemoveMember removes a node from a group. If that node is the leader, it hands over first.
+// RemoveMember removes a node from a group. If that node is the leader, it transfers leadership first.
 func (gs *Groups) RemoveMember(ctx context.Context, group uint32, id member.ID) error {
 	_, err := onLeaderOf(ctx, gs, group, rpc.MethodRemoveMember, id, gs.Group, (*Group).removeMemberAsLeader)
 	return err
@@ -214,7 +214,7 @@ func (c *Catalog) mustStay(ctx context.Context, id member.ID) bool {
 }
 
 // StandOnlyIfNeeded keeps a removed node out of elections, unless the others have no leader and may still count its
-// vote. If it has the best log, none of them can win. It hands over afterwards.
+// vote. If it has the best log, none of them can win. It transfers leadership afterwards.
 func (g *Group) StandOnlyIfNeeded() {
 	voters := g.Replica.Voters()
 	responds := func(id member.ID) bool { _, ok := g.peers.Status(id); return ok }

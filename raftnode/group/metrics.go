@@ -27,7 +27,7 @@ func (gs *Groups) Collect(ch chan<- prometheus.Metric) {
 		g.collect(ch)
 	}
 	for id := range gs.Count() {
-		if !held[id] { // otherwise, no alert would fire for a shard whose holders are all down
+		if !held[id] { // otherwise, no alert would fire for a shard whose assigned nodes are all down
 			reporter(ch, id)("leader", 0, leaderHelp)
 		}
 	}

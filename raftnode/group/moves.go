@@ -25,7 +25,8 @@ func (g *Group) followPlacement(ctx context.Context) {
 	})
 }
 
-// holders returns the nodes that should be a group's voters, its preferred leader first. It returns nil if all should.
+// assignedNodes returns the nodes that should be a group's voters, its preferred leader first. It returns nil if
+// all should.
 func assignedNodes(view *catalogfsm.View, group uint32) (ids []member.ID) {
 	if int(group) < len(view.Placement.AssignedNodes) {
 		for _, id := range view.Placement.AssignedNodes[group] {
@@ -42,13 +43,13 @@ func (g *Group) move(ctx context.Context) error {
 		return nil
 	}
 	err := g.changeMembers(ctx, goal)
-	if len(g.Replica.Voters()) > len(goal) { // it may be this node's turn to go
+	if len(g.Replica.Voters()) > len(goal) { // this node may be the next to go
 		g.makeWay(ctx, goal)
 	}
 	return err
 }
 
-// makeWay hands the group to one of its holders, if this node is none. It reports whether it has.
+// makeWay transfers leadership to one of the group's assigned nodes, if this node is none. It reports whether it has.
 func (g *Group) makeWay(ctx context.Context, goal []member.ID) bool {
 	return !slices.Contains(goal, g.self) && slices.ContainsFunc(goal, func(id member.ID) bool {
 		return g.Replica.IsVoter(id) && g.checkSuccessor(ctx, id) == nil && g.Replica.TransferTo(ctx, id) == nil

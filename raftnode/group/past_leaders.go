@@ -13,7 +13,8 @@ import (
 const (
 	// firstRetryAfter is the least time between the first and the second time that balancing hands a group to a node.
 	firstRetryAfter = 10 * time.Second
-	// A node that loses a group by its silence twice within silenceMemory stays a follower for silencePenalty, at first.
+	// A node that loses a group by being unresponsive twice within silenceMemory stays a follower for silencePenalty,
+	// at first.
 	silenceMemory  = 30 * time.Minute
 	silencePenalty = 10 * time.Minute
 )

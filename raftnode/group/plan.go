@@ -122,7 +122,7 @@ func (c *Catalog) actualAssignedNodes(view *catalogfsm.View, nodes []placement.N
 
 // isInPlace reports whether a group has the members that view wants. now is its [Groups.membership].
 func (c *Catalog) isInPlace(view *catalogfsm.View, group uint32, now peers.ReplicaStatus) bool {
-	if now.Voters == nil { // the status then lists the holders, if there are any
+	if now.Voters == nil { // the status then lists the assigned nodes, if there are any
 		return view.IsPlaced()
 	}
 	goal := assignedNodes(view, group)

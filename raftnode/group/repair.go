@@ -36,7 +36,7 @@ import (
 // After a crash, the node resumes from the step recorded in node.json. If too few healthy replicas remain
 // to form a majority, there is no leader, and the replica waits.
 
-// setAside records that a group is lost, and moves its damaged files aside. It refuses if no other node has the data.
+// setAside records that a group is lost, and moves its damaged files aside. It fails if no other node has the data.
 func (gs *Groups) setAside(group uint32, cause error) error {
 	if len(gs.cfg.Peers.Others()) == 0 {
 		return fmt.Errorf("%w. This is the only node in its cluster, so no other node has the data: "+

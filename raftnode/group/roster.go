@@ -55,7 +55,7 @@ func (r roster) redundancy(id member.ID) (n int) {
 			n += 2
 		}
 	}
-	if id == r.self { // it would have to hand over first, so it loses a tie
+	if id == r.self { // it would have to transfer leadership first, so it loses a tie
 		n--
 	}
 	return n

@@ -10,7 +10,8 @@ import (
 )
 
 // TakeDueSnapshots calls [replica.Replica.SnapshotIfDue] for one group at a time, to limit the load on memory and disk.
-// A quiet second makes early snapshots due everywhere, so voters take turns, and each call begins at most one for that.
+// A quiet second makes early snapshots due everywhere, so only one voter at a time takes them, and each call begins
+// at most one for that.
 func (gs *Groups) TakeDueSnapshots(ctx context.Context, every, trailing uint64) {
 	tookOne := false
 	for _, g := range gs.All() {

@@ -150,7 +150,7 @@ func (s *Shard) fork(ctx context.Context, view *catalogfsm.View) error {
 	return err
 }
 
-// admit refuses a proposal with a key that a fork has taken away since its caller chose the shard. The log would refuse
+// admit rejects a proposal with a key that a fork has taken away since its caller chose the shard. The log would reject
 // that key alone, and the caller could no longer repeat the rest.
 func (s *Shard) admit(p coalescer.Proposal) error {
 	if version := s.slotMapVersion(); version <= 1 || version <= p.SlotMapVersion() {

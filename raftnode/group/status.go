@@ -27,7 +27,7 @@ func (g *Group) ReplicaStatus() peers.ReplicaStatus {
 	if g.catalogView().HasGrown() {
 		r.Voters, r.Nonvoters = g.Replica.Membership()
 	}
-	if g.ID == CatalogID { // a shard gets a new stamp every few seconds
+	if g.ID == CatalogID { // a shard gets a new timestamp every few seconds
 		now := g.clusterTime.Estimate(timestamp)
 		if serving {
 			now = max(timestamp, g.clusterTime.Now())

@@ -54,7 +54,7 @@ func (p *sweepPace) run(m *fsm.Machine, isDue bool, tick func() error) {
 		ticks = max(ticks, 1)
 	}
 	for range ticks {
-		if tick() != nil { // as during a handover; the next second tries again
+		if tick() != nil { // as during a leadership transfer; the next second tries again
 			return
 		}
 	}

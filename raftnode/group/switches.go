@@ -45,7 +45,7 @@ const (
 	// pauseRatio is the pause after each further batch, as a multiple of its time, until no take has come for quietAfter.
 	pauseRatio = 1.8
 	quietAfter = time.Second
-	// searchRatio keeps the search for buckets at a fifth of a processor, however often policies change.
+	// searchRatio keeps the search for buckets at a fifth of a CPU, however often policies change.
 	searchRatio = 5
 )
 
@@ -161,6 +161,6 @@ type ownProposal struct {
 
 func (p *ownProposal) Batch() *wire.Batch       { return p.batch }
 func (p *ownProposal) Sets() []*policy.Set      { return p.sets }
-func (p *ownProposal) SlotMapVersion() uint64   { return math.MaxUint64 } // the log may refuse its keys
+func (p *ownProposal) SlotMapVersion() uint64   { return math.MaxUint64 } // the log may reject its keys
 func (p *ownProposal) Claim() bool              { return true }
 func (p *ownProposal) Done(_ []byte, err error) { p.done <- err }

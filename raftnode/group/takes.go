@@ -50,7 +50,7 @@ func (gs *Groups) readyLeader(shard uint32) leader.Info {
 	local := id == s.self
 	ready := s.Serving()
 	if !local {
-		// Raft can take three times as long to give up on a silent leader. Takes sent there would time out.
+		// Raft can take three times as long to give up on an unresponsive leader. Takes sent there would time out.
 		isHeard := time.Since(s.Replica.LastContact()) <= s.cfg.ElectionTimeout
 		ready = isHeard || !s.getsHeartbeats() || id == s.newerLeader()
 	}

@@ -59,7 +59,7 @@ func Align(
 }
 
 // alignmentEntries returns the entries that give any replica the captured state, or none if that state already comes
-// from a restore. They have the state's own stamp, so no time passes. It releases the capture.
+// from a restore. They have the state's own timestamp, so no time passes. It releases the capture.
 func alignmentEntries(c snapshot.Capture) ([][]byte, error) {
 	defer c.Release()
 	var file bytes.Buffer

@@ -92,7 +92,7 @@ func (g *group) translateShard(logger *slog.Logger) (err error) {
 	return err
 }
 
-// countOverQuota counts the operations that failed for lack of memory. The old version had no such quota.
+// countOverQuota counts the operations that failed for lack of memory. The old version had no such limit.
 func countOverQuota(replies [][]byte) (n int) {
 	var res wire.Result
 	for _, b := range replies {

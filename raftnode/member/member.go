@@ -70,7 +70,7 @@ type Member struct {
 	HTTP string `json:"http"` // base URL of the API
 }
 
-// ToAPI returns the member's API representation, with its name instead of its member id.
+// ToAPI returns the member's API representation, with its node ID instead of its member id.
 func (m Member) ToAPI() api.MemberRequest {
 	return api.MemberRequest{ID: m.ID.NodeID(), Raft: m.Raft, HTTP: m.HTTP}
 }

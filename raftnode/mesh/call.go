@@ -21,7 +21,7 @@ var (
 	ErrNoReply = errors.New("no reply")
 )
 
-// pingTimeout is how long a peer may be silent while calls wait for it. After that, the peer is pinged and has
+// pingTimeout is how long a peer may be unresponsive while calls wait for it. After that, the peer is pinged and has
 // the same amount of time to answer.
 const pingTimeout = 3 * time.Second
 

@@ -52,9 +52,9 @@ func explainReadError(err error) error {
 	return err
 }
 
-// RefusedError says why a node refused a connection.
+// RefusedError says why a node rejected a connection.
 type RefusedError struct {
-	Reason    string // about the node that refused, such as "belongs to another cluster"
+	Reason    string // about the node that rejected it, such as "belongs to another cluster"
 	Retryable bool   // it may accept later, for example after it has joined a cluster
 }
 

@@ -133,7 +133,7 @@ const (
 // accepted is the whole answer to an accepted hello.
 var accepted = []byte{statusAccepted, 0}
 
-// answer encodes the refusal.
+// answer encodes the rejection.
 func (e *RefusedError) answer() []byte {
 	reason := e.Reason[:min(len(e.Reason), 255)]
 	status := byte(statusRefused)

@@ -6,11 +6,11 @@ import (
 	"github.com/rlstore/rlstore/raftnode/member"
 )
 
-// absentTicks is how long a member must be silent before the log says so. A restart usually needs less. Ticks stop
-// while this process is paused, so its own pause blames nobody.
+// absentTicks is how long a member must be unresponsive before the log says so. A restart usually needs less.
+// Ticks stop while this process is paused, so its own pause blames nobody.
 const absentTicks = int(10 * time.Second / LinkTick)
 
-// logAbsence logs one line when a member has gone silent, and one when it is back.
+// logAbsence logs one line when a member has become unresponsive, and one when it is back.
 func (t *Tracker) logAbsence(id member.ID) {
 	if t.cfg.RemovalBegun(id) || t.cfg.RemovalBegun(t.cfg.Self.ID) {
 		return

@@ -69,7 +69,7 @@ type link struct {
 	downFor   int // without evidence that it is up
 	unsettled int // counts down to 0
 
-	absentSince time.Time // zero unless the log says that it is silent
+	absentSince time.Time // zero unless the log says that it is unresponsive
 }
 
 // links has this node's links to the other members.

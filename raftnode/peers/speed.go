@@ -43,7 +43,7 @@ const (
 // The parts that [Speed.Slow] names.
 const (
 	slowDisk    = "disk"
-	slowAnswers = "network or processor"
+	slowAnswers = "network or processor" // nodes of different versions compare this text, so it must not change
 )
 
 // seconds has a bit for each of the last 64 seconds. The lowest is the newest.
@@ -62,7 +62,7 @@ func (s seconds) recent() int { return (s & (1<<recentSeconds - 1)).count() }
 // Speed is what a node has measured, and its verdict on itself.
 type Speed struct {
 	// Write is its fastest write to a log, in the last second that had any. Slower ones may have waited for a
-	// processor.
+	// CPU.
 	Write time.Duration `json:"write_ns,omitempty"`
 	// Late has the seconds in which a peer answered a ping late.
 	Late map[member.ID]seconds `json:"late,omitempty"`
@@ -194,7 +194,7 @@ func (p *speedometer) estimateCommit(peers map[member.ID]*Speed) time.Duration {
 }
 
 // JudgeSpeed updates [Tracker.Speed]. write is this node's fastest write since the last call, or 0. isBusy says that
-// the process has had plenty of processor time, so any other leader would answer as late.
+// the process has had plenty of CPU time, so any other leader would answer as late.
 func (t *Tracker) JudgeSpeed(write time.Duration, isBusy bool) {
 	peers, hasOldNode := map[member.ID]*Speed{}, false
 	for _, m := range t.Others() {

@@ -29,7 +29,7 @@ type Status struct {
 	DamagedFiles bool `json:"damaged_files,omitempty"`
 	// Cramped says that the disk has been low, and would soon be again if replicas moved back.
 	Cramped bool `json:"cramped,omitempty"`
-	// LacksCatalog says that the node refuses takes, because its copy of the catalog isn't usable. Nodes up to 0.5.0 don't send it.
+	// LacksCatalog says that the node rejects takes, because its copy of the catalog isn't usable. Nodes up to 0.5.0 don't send it.
 	LacksCatalog bool `json:"lacks_catalog,omitempty"`
 	// RootTokenFingerprint is empty if the node has no root token.
 	RootTokenFingerprint string `json:"root_token,omitempty"`

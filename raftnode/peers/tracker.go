@@ -222,7 +222,7 @@ func (t *Tracker) Status(id member.ID) (s Status, ok bool) {
 }
 
 // IsCaughtUp reports whether another member has recently caught up with a group, and [Status.CanStore] it.
-// Promotions and handovers need that.
+// Promotions and leadership transfers need that.
 func (t *Tracker) IsCaughtUp(id member.ID, group uint32) bool {
 	s, _ := t.Status(id)
 	return slices.Contains(s.caughtUp, group)
@@ -242,7 +242,7 @@ func (t *Tracker) LeaderOf(group uint32) (id member.ID) {
 }
 
 // IsSilent reports whether a member has sent neither a request nor an answer recently. A member that this node has
-// only just learned of is not silent.
+// only just learned of does not count as unresponsive.
 func (t *Tracker) IsSilent(id member.ID) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -252,7 +252,7 @@ func (t *Tracker) IsSilent(id member.ID) bool {
 
 func (p *peer) isSilent() bool { return p.isDown || !isRecent(p.lastHeard) }
 
-// Silences says for how long each silent member has been so, or since this process knows it.
+// Silences says for how long each unresponsive member has been so, or since this process knows it.
 func (t *Tracker) Silences() map[member.ID]time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -265,7 +265,7 @@ func (t *Tracker) Silences() map[member.ID]time.Duration {
 	return silences
 }
 
-// Unheard returns the silent members that this process has never heard from.
+// Unheard returns the unresponsive members that this process has never heard from.
 func (t *Tracker) Unheard() (ids []member.ID) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -28,13 +28,13 @@ type Cluster struct {
 	Slots  []int // how many each group has, by id; 0 for the catalog
 }
 
-// Balance returns the holders that each group should have, with its leader first. For the catalog, they are the voters.
-// The goals are, in this order:
+// Balance returns the assigned nodes that each group should have, with its leader first. For the catalog, they are
+// the voters. The goals are, in this order:
 //
-//  1. Each shard has Factor holders, or all nodes that stay if there are fewer. A leaving node keeps a shard only if
-//     no other can take it.
+//  1. Each shard has Factor assigned nodes, or all nodes that stay if there are fewer. A leaving node keeps a
+//     shard only if no other can take it.
 //  2. A full node keeps a group only if no other has room for it.
-//  3. As few holders of a group as possible share a zone.
+//  3. As few of a group's assigned nodes as possible share a zone.
 //  4. The nodes hold and lead about the same number of slots.
 //  5. As little as possible differs from current.
 //
@@ -90,8 +90,8 @@ func (c Cluster) weights() []int {
 	return weights
 }
 
-// size returns how many holders a group should have. The catalog gets five voters if that is safer than three: with
-// four, or with three of five in one zone, it could not lose that zone.
+// size returns how many assigned nodes a group should have. The catalog gets five voters if that is safer than
+// three: with four, or with three of five in one zone, it could not lose that zone.
 func (c Cluster) size(group int, zones []int) int {
 	staying, twoPerZone, inZone := 0, 0, map[int]int{}
 	for i, n := range c.Nodes {
@@ -108,7 +108,7 @@ func (c Cluster) size(group int, zones []int) int {
 	return max(1, min(c.Factor, staying))
 }
 
-// resize gives a group its number of holders, and replaces those that are leaving or full.
+// resize gives a group its number of assigned nodes, and replaces those that are leaving or full.
 func (c Cluster) resize(s *search, group int) {
 	size := c.size(group, s.zones)
 	fitsWorse := func(a, b int) int {

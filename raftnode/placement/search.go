@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// search improves an assignment of groups to nodes step by step. Each step lowers the number of holders that share a
-// zone, or else the sum of the squares of the loads, so the search ends.
+// search improves an assignment of groups to nodes step by step. Each step lowers the number of assigned nodes
+// that share a zone, or else the sum of the squares of the loads, so the search ends.
 type search struct {
 	zones, load           []int   // by node
 	weights               []int   // by group
@@ -34,7 +34,7 @@ func (s *search) remove(group, node int) {
 	s.load[node] -= s.weights[group]
 }
 
-// neighbors counts a group's holders in the zone of a node, apart from one.
+// neighbors counts a group's assigned nodes in the zone of a node, apart from one.
 func (s *search) neighbors(group, node, except int) (n int) {
 	for _, other := range s.assignedNodes[group] {
 		n += count(other != except && s.zones[other] == s.zones[node])
@@ -42,7 +42,7 @@ func (s *search) neighbors(group, node, except int) (n int) {
 	return n
 }
 
-// move replaces one holder of a group. Its other fields say what that adds to each cost.
+// move replaces one node assigned to a group. Its other fields say what that adds to each cost.
 type move struct {
 	group, from, to           int
 	crowding, squares, copies int

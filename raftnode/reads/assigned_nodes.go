@@ -56,8 +56,8 @@ func (r *Reader) otherAssignedNodes(id uint32, order assignedNodeOrder) (list []
 	return list
 }
 
-// tryAssignedNodes reads from this node's replica or from the other holders, until one succeeds. A replica that is leaving this
-// node comes last. If all fail, tryAssignedNodes returns the last error.
+// tryAssignedNodes reads from this node's replica or from the other assigned nodes, until one succeeds. A replica that
+// is leaving this node comes last. If all fail, tryAssignedNodes returns the last error.
 func (r *Reader) tryAssignedNodes(id uint32, order assignedNodeOrder, local func(Shard) error, remote func(member.Member) error) error {
 	s, err := r.readable(id)
 	isHere := err == nil

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// creditRequest is a [fsm.CreditQuery] for a holder, which uses its own catalog.
+// creditRequest is a [fsm.CreditQuery] for an assigned node, which uses its own catalog.
 type creditRequest struct {
 	step
 	Query    fsm.CreditQuery `json:"query"`
@@ -50,7 +50,7 @@ func (r *Reader) ReadCredits(ctx context.Context, q fsm.CreditQuery, visit func(
 	return sc.checkNotRestored(ctx)
 }
 
-// fetchCredits reads one step from any holder of a shard.
+// fetchCredits reads one step from any node assigned to a shard.
 func (r *Reader) fetchCredits(ctx context.Context, id uint32, req creditRequest) (page creditPage, _ error) {
 	local := func(s Shard) (err error) {
 		page, err = r.readCredits(s, req)

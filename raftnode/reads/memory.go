@@ -34,7 +34,7 @@ func (r *Reader) PolicyMemory(ctx context.Context) map[string]int {
 	return total
 }
 
-// policyMemoryOf returns nil if no holder of the shard answers.
+// policyMemoryOf returns nil if no node assigned to the shard answers.
 func (r *Reader) policyMemoryOf(ctx context.Context, id uint32) (memory map[string]int) {
 	local := func(s Shard) error {
 		// A status must not wait for a replica that is loading a restore.

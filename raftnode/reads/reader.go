@@ -32,7 +32,7 @@ type Peers interface {
 type Reader struct {
 	cfg          Config
 	downloads    downloads
-	readingUsage *semaphore.Weighted // so that all listings together use one processor for reading
+	readingUsage *semaphore.Weighted // so that all listings together use one CPU for reading
 }
 
 // New returns a reader. It starts nothing, and the groups need not be open yet.
@@ -41,7 +41,7 @@ func New(cfg Config) *Reader { return &Reader{cfg: cfg, readingUsage: semaphore.
 // CatalogView returns this node's copy of the catalog.
 func (r *Reader) CatalogView() *catalogfsm.View { return r.cfg.CatalogMachine.View() }
 
-// Close ends the downloads of other nodes, and refuses new ones.
+// Close ends the downloads of other nodes, and rejects new ones.
 func (r *Reader) Close() { r.downloads.close() }
 
 // Handlers returns the handlers for the reads of other nodes.

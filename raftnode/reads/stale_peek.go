@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/rpc"
 )
 
-// stalePeekTimeout is how long a stale peek waits for one holder, or for a fork's child to get a leader.
+// stalePeekTimeout is how long a stale peek waits for one assigned node, or for a fork's child to get a leader.
 const stalePeekTimeout = time.Second
 
 type peekRequest struct {

@@ -38,7 +38,7 @@ type usageRequest struct {
 type usageRows struct {
 	Rows   []fsm.Usage
 	Next   int // stripe
-	Others int // how many of the request's other policies a holder has read
+	Others int // how many of the request's other policies an assigned node has read
 }
 
 // ScanUsage gives access to a policy's usage, with all that was confirmed before the call. With a key or a tag, it needs
@@ -170,7 +170,8 @@ func (r *Reader) readUsageAsAssignedNode(ctx context.Context, s Shard, req usage
 	return b.WriteTo, err
 }
 
-// query rebuilds the caller's query from a holder's catalog. It fails if the policy now keeps its rows elsewhere.
+// query rebuilds the caller's query from an assigned node's catalog. It fails if the policy now keeps its rows
+// elsewhere.
 func (req usageRequest) query(view *catalogfsm.View) (fsm.UsageQuery, error) {
 	q := fsm.UsageQuery{Key: string(req.Key), Parts: req.Parts, OnlyKey: req.OnlyKey, Search: string(req.Search)}
 	for _, name := range req.Others {

@@ -70,7 +70,8 @@ type Group struct {
 	Time  time.Time `json:"time,omitzero"`
 	// CutOff says that more entries may follow, but the next one can't be read.
 	CutOff bool `json:"cut_off,omitempty"`
-	// Outdated says that no directory is from one of the shard's holders, so the copy may have missed any number of entries.
+	// Outdated says that no directory is from one of the shard's assigned nodes, so the copy may have missed any number
+	// of entries.
 	Outdated bool `json:"outdated,omitempty"`
 
 	Buckets  int `json:"buckets,omitempty"`

@@ -160,7 +160,7 @@ func TestEachSlotIsRecoveredOnceAtEveryStepOfASplit(t *testing.T) {
 				}
 			}
 			testutil.Equal(t, "the shards", fmt.Sprint(origins), test.want)
-			first := report.Groups[1] // no directory is from one of the holders
+			first := report.Groups[1] // no directory is from one of the assigned nodes
 			testutil.Equal(t, "shard 1 may be outdated", first.Outdated, first.AssignedNodes != nil)
 			wantConsistent(t, report)
 		})

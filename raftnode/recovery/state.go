@@ -23,7 +23,7 @@ type state struct {
 	catalog *catalogfsm.Machine // nil for a shard
 	shard   *fsm.Machine        // nil for the catalog
 
-	timestampedAt time.Time // the time of day of the machine's stamp, or later; zero if unknown
+	timestampedAt time.Time // the time of day of the machine's timestamp, or later; zero if unknown
 	children      []*state  // from the forks in the log
 }
 

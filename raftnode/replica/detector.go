@@ -46,14 +46,14 @@ func (d *detector) recordHeartbeat(term uint64) {
 	d.heartbeatAt, d.leaderTerm = time.Now(), term
 }
 
-// patience returns how long a leader may be silent: 350 ms on a quiet network with the default timeout.
+// patience returns how long a leader may be unresponsive: 350 ms on a quiet network with the default timeout.
 func (d *detector) patience() time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return min(d.timeout, max(d.longGap, d.timeout/5)*7/4)
 }
 
-// recordSilence records that the leader has been silent for too long since its last contact.
+// recordSilence records that the leader has been unresponsive for too long since its last contact.
 func (d *detector) recordSilence(lastContact time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -74,7 +74,7 @@ func (d *detector) verdict(term uint64, lastContact time.Time) Cause {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
-	case term == d.exitedTerm && time.Since(d.exitedAt) < d.timeout: // by then it is silent, or it was a mistake
+	case term == d.exitedTerm && time.Since(d.exitedAt) < d.timeout: // by then it is unresponsive, or it was a mistake
 		return LeaderExited
 	case !lastContact.IsZero() && lastContact.Equal(d.silentSince):
 		return LeaderSilent

@@ -71,7 +71,7 @@ func (r *Replica) AllowElections() { r.setTimeouts(r.cfg.ElectionTimeout) }
 // StopElections keeps the replica from asking for votes.
 func (r *Replica) StopElections() {
 	if r.IsLeader() {
-		return // it needs the timeout for its heartbeats, and hands over soon
+		return // it needs the timeout for its heartbeats, and transfers leadership soon
 	}
 	r.setTimeouts(NoTimeout)
 }

@@ -16,7 +16,7 @@ import (
 
 // The library replaces a leader after one to three election timeouts. A follower does it sooner:
 //
-//  1. Its [detector] finds that the leader has exited, or has been silent for too long.
+//  1. Its [detector] finds that the leader has exited, or has been unresponsive for too long.
 //  2. It asks the other voters for a pre-vote. They agree only if they have lost the leader too, and know no better
 //     candidate. So neither a node that wakes up nor a single broken link causes an election.
 //  3. Once a majority agrees, it stands for election.
@@ -53,7 +53,7 @@ func (r *Replica) lostLeader() Cause {
 	return r.detector.verdict(r.Term(), r.LastContact())
 }
 
-// watchForSilence replaces a leader that has been silent for too long, until ctx ends.
+// watchForSilence replaces a leader that has been unresponsive for too long, until ctx ends.
 func (r *Replica) watchForSilence(ctx context.Context) {
 	var handled time.Time
 	for ctx.Err() == nil {
@@ -138,7 +138,7 @@ func (r *Replica) canvass(ctx context.Context, term uint64, self candidate, lead
 		if voter.ID == self.id || voter.ID == leader {
 			continue
 		}
-		go poll.Until(ctx, canvassEvery, func() bool { // a call to a silent voter outlasts the canvass
+		go poll.Until(ctx, canvassEvery, func() bool { // a call to an unresponsive voter outlasts the canvass
 			if !goOn() {
 				cancel()
 			} else if r.transport.askPreVote(voter, term, self) {
@@ -172,7 +172,7 @@ func (r *Replica) reviewCandidate(command any) error {
 	case *raft.RequestPreVoteRequest:
 		c := candidate{raft.ServerID(args.ID), position{args.LastLogTerm, args.LastLogIndex}}
 		if own, err := r.transport.lastEntry(); err != nil || c.last.compare(own) < 0 {
-			return err // the library refuses a shorter log
+			return err // the library rejects a shorter log
 		}
 		if !r.favorite.support(c, r.detector.patience()) {
 			return errBetterCandidate

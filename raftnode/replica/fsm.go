@@ -113,7 +113,7 @@ func (m *raftFSM) applyTimed(l *raft.Log) (any, error) {
 	return result, err
 }
 
-// StoreConfiguration makes the library count a change of members as applied. Otherwise, it would refuse to take a
+// StoreConfiguration makes the library count a change of members as applied. Otherwise, it would decline to take a
 // snapshot until the next command.
 func (m *raftFSM) StoreConfiguration(uint64, raft.Configuration) {}
 

@@ -115,7 +115,7 @@ func (t *transport) deliver(rpc raft.RPC) bool {
 // acceptAfterSnapshot turns off the check of the previous entry, if the log begins right after it. It is in
 // a snapshot, so it is committed, and the leader has the same one.
 //
-// Workaround "first entries": the library would look for that entry in the log, and refuse the call. A leader that has
+// Workaround "first entries": the library would look for that entry in the log, and reject the call. A leader that has
 // no earlier entries, as in a new shard, would send its snapshot and the same call forever.
 func (t *transport) acceptAfterSnapshot(args *raft.AppendEntriesRequest) {
 	first, err := t.store.FirstIndex()

@@ -84,7 +84,7 @@ func spawn(ctx context.Context, f func(context.Context)) (stop func()) {
 func (r *Replica) lead(ctx context.Context) {
 	defer spawn(ctx, r.watchDisk)()
 	const pause = 50 * time.Millisecond
-	var refusedFor time.Duration // it counts the pauses, so that a process that is short of processors doesn't give up
+	var refusedFor time.Duration // it counts the pauses, so that a process that is short of CPUs doesn't give up
 	stuck := false
 	err := poll.Until(ctx, pause, func() bool {
 		err := r.prepare(ctx)
@@ -195,7 +195,7 @@ func (r *Replica) storesEntries(ctx context.Context, id member.ID) bool {
 		defer time.AfterFunc(r.stuckAfter()/3, r.AnnounceCommit).Stop()
 	}
 	return poll.Within(ctx, r.cfg.ElectionTimeout, time.Millisecond, func() bool {
-		return r.transport.followers.in(term, raft.ServerID(id)).stored > last || !r.IsLeader() // the library then refuses
+		return r.transport.followers.in(term, raft.ServerID(id)).stored > last || !r.IsLeader() // the transfer then fails
 	})
 }
 

@@ -17,7 +17,7 @@ type libraryLog struct {
 // GetLog pretends that an empty log begins with an entry of term 0, which conflicts with that of any leader.
 //
 // Workaround "emptied logs": after a snapshot, the library empties the log, but keeps its old last index. If that is
-// beyond the snapshot, it compares the leader's next entry with its own, and refuses the call if it finds none. A
+// beyond the snapshot, it compares the leader's next entry with its own, and rejects the call if it finds none. A
 // conflict makes it store the leader's entries, and correct its last index. It has no other reason to read that entry.
 func (l libraryLog) GetLog(index uint64, entry *raft.Log) error {
 	err := l.LogStore.GetLog(index, entry)

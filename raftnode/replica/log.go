@@ -123,7 +123,7 @@ func (r *Replica) Applied() uint64 {
 // Replaying reports whether the replica has yet to apply entries from before its start that it knows to be committed.
 func (r *Replica) Replaying() bool { return min(r.Committed(), r.lastAtOpen) > r.Applied() }
 
-// LastCommand returns the stamp and index of the last command that the state machine has applied.
+// LastCommand returns the timestamp and index of the last command that the state machine has applied.
 func (r *Replica) LastCommand() (timestamp, index uint64) { return r.cfg.Machine.Last() }
 
 // AppendedBytes returns the size of the log when it was opened, plus everything appended since then.

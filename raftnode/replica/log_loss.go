@@ -8,11 +8,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A replica is unsure if its machine stopped, or its volume was detached, while the end of its log was unsynced. It may
-// have lost entries that it confirmed, so its vote doesn't show that a candidate has them. Until it has caught up, one
-// rule applies:
+// A replica has possible log loss if its machine stopped, or its volume was detached, while the end of its log was
+// unsynced. It may have lost entries that it confirmed, so its vote doesn't show that a candidate has them. Until it
+// has caught up, one rule applies:
 //
-//	The vote of an unsure replica, even for itself, counts only if every voter agrees.
+//	The vote of a replica with possible log loss, even for itself, counts only if every voter agrees.
 //
 // If there is a majority without it, the replica has no say. Otherwise, the group waits for all its voters, and only
 // the best log can win. See docs/decisions/0028.
@@ -24,8 +24,8 @@ func (r *Replica) MayHaveLostLog() bool { return r.log.MayHaveLostLog() }
 // start, because it then has all earlier ones.
 func (r *Replica) MarkCaughtUp() error { return r.log.MarkCaughtUp() }
 
-// qualifyVote makes an unsure replica answer a candidate with errPossibleLogLoss if it agrees. A candidate that doesn't know
-// the rule takes that for a refusal.
+// qualifyVote makes a replica with possible log loss answer a candidate with errPossibleLogLoss if it agrees. A
+// candidate that doesn't know the rule takes that for a rejection.
 func (t *transport) qualifyVote(rpc *raft.RPC) {
 	if !t.store.MayHaveLostLog() {
 		return
@@ -88,8 +88,8 @@ func (t *transport) electionOf(request any) *election {
 	return e
 }
 
-// ask runs call, which asks one voter and sets granted. If that voter or this replica is unsure, ask holds the vote
-// back until all voters have agreed, and fails if they don't.
+// ask runs call, which asks one voter and sets granted. If that voter or this replica has possible log loss, ask holds
+// the vote back until all voters have agreed, and fails if they don't.
 func (e *election) ask(ctx context.Context, granted *bool, call func() error) error {
 	switch err := retryIfClosed(call); {
 	case isRemote(err, errPossibleLogLoss):

@@ -129,7 +129,7 @@ func nextCallBytes(args *raft.AppendEntriesRequest, took time.Duration) int {
 // follower, because a change of members counts as soon as the leader has appended it.
 //
 // Workaround "dropped voters": a replica doesn't stand for election once its log says that it has no vote. If the leader
-// fails and no other voter has that entry, they still need the replica's vote, and it refuses their shorter logs.
+// fails and no other voter has that entry, they still need the replica's vote, and it rejects their shorter logs.
 func (t *transport) holdBackLossOfVote(id raft.ServerID, args *raft.AppendEntriesRequest) error {
 	isFollower := func(s raft.Server) bool { return s.ID == id }
 	for _, e := range args.Entries {
@@ -167,7 +167,7 @@ func (t *transport) awaitFollower(id raft.ServerID, target raft.ServerAddress, t
 	})
 }
 
-// lacksSpace reports whether a follower refuses entries because its disk is full. If it has space, its library rejects
+// lacksSpace reports whether a follower rejects entries because its disk is full. If it has space, its library rejects
 // the call for its version, so nothing is stored.
 func (t *transport) lacksSpace(id raft.ServerID, target raft.ServerAddress, term uint64) bool {
 	probe := &raft.AppendEntriesRequest{RPCHeader: invalidHeader, Term: term, Entries: []*raft.Log{{}}}

@@ -51,7 +51,7 @@ func TestAFullDiskCountsAsOneFailure(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a, b := openTransport(t, "a", emptyLog(t)), openTransport(t, "b", emptyLog(t))
 			var rejections atomic.Int64
-			const untilFreed = 4 // refusals
+			const untilFreed = 4 // rejections
 			b.checkCall = func(command any) error {
 				if needsSpace(command) && rejections.Add(1) <= untilFreed {
 					return errDiskFull

@@ -20,8 +20,8 @@ const (
 	minRoundTrip = time.Millisecond
 	// A round trip must also be at least this part of a call with entries. Otherwise, that mostly waits for the disk.
 	minWireShare = 0.2
-	// pipelineWindow is how many calls may be unanswered. Empty ones count, because a handover sends them without a
-	// pause.
+	// pipelineWindow is how many calls may be unanswered. Empty ones count, because a leadership transfer sends them
+	// without a pause.
 	pipelineWindow = 16
 	// minGap is the shortest pause between two calls. Timers are no more precise.
 	minGap = time.Millisecond
@@ -36,7 +36,7 @@ var (
 // and reads the answers in another. After any error, it goes on with single calls from the last entry that was
 // confirmed.
 //
-// Workaround "stuck pipelines": the library stops reading answers at the first refusal. Its own pipeline then blocks
+// Workaround "stuck pipelines": the library stops reading answers at the first rejection. Its own pipeline then blocks
 // the sender for good, while heartbeats go on. This one ends.
 type pipeline struct {
 	t     *transport
@@ -91,7 +91,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest,
 		p.t.followers.recordAnswer(p.id, args, time.Time{}, resp, err)
 		return nil, err
 	}
-	if len(args.Entries) == 0 { // it needs no sync. An error would make a handover fail
+	if len(args.Entries) == 0 { // it needs no sync. An error would make a leadership transfer fail
 		return future, p.await(p.hasRoom, nil)
 	}
 

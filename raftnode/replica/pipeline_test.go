@@ -70,7 +70,7 @@ func TestAPipelineEndsAtTheFirstFailure(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p, a, b := openPipeline(t, emptyLog(t))
 			sent := make(chan error)
-			go func() { // as a handover does
+			go func() { // as a leadership transfer does
 				var err error
 				for err == nil {
 					err = send(p, 2, 1)

@@ -64,7 +64,7 @@ type Config struct {
 	MustSync  func(command []byte) bool
 	// SyncsEachWrite reports whether another node has said, after some time, that it runs without SyncEvery.
 	SyncsEachWrite func(id member.ID, after time.Time) bool
-	// OnSilentLeader gets each leader that was replaced because it had gone silent.
+	// OnSilentLeader gets each leader that was replaced because it had become unresponsive.
 	OnSilentLeader func(member.ID)
 	// ElectionTimeout is how long a follower waits for its leader.
 	ElectionTimeout time.Duration

@@ -51,7 +51,7 @@ type transportConfig struct {
 	onStored        func(term, index uint64) // a follower has confirmed entries
 	onHeartbeat     func(term uint64)
 	onTimeout       func()                  // the library has started an election by itself
-	reviewCandidate func(command any) error // may change a request for a vote, or refuse it
+	reviewCandidate func(command any) error // may change a request for a vote, or reject it
 }
 
 var (
@@ -111,7 +111,8 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress,
 	})
 }
 
-// askPreVote reports whether a voter would vote for a candidate in a term. An unsure voter counts as a no.
+// askPreVote reports whether a voter would vote for a candidate in a term. A voter with possible log loss counts
+// as a no.
 func (t *transport) askPreVote(voter raft.Server, term uint64, c candidate) bool {
 	args := &raft.RequestPreVoteRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(c.id), Addr: t.EncodePeer(c.id, "")},
@@ -130,7 +131,7 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress,
 	return retryIfClosed(func() error { return t.NetworkTransport.TimeoutNow(id, target, args, resp) })
 }
 
-// addressWithID adds the member id to an address, so that any other node there refuses the call.
+// addressWithID adds the member id to an address, so that any other node there rejects the call.
 //
 // Workaround "reused addresses": if a node's address is not known, for example because the node
 // was just removed, the library uses the address at which it joined. Another node may have it

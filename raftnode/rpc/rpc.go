@@ -29,10 +29,10 @@ const (
 
 	// Calls to the leader of a group. The request comes with the group's id.
 	MethodChangeCatalog   uint8 = 6  // catalogfsm.Command -> its index and result
-	MethodTransfer        uint8 = 10 // name of a node, or "" for any -> member id of the new leader
+	MethodTransfer        uint8 = 10 // node ID, or "" for any -> member id of the new leader
 	MethodPin             uint8 = 11 // member id of the new leader -> nothing
 	MethodAddMember       uint8 = 12 // member.Member -> nothing
-	MethodCheckRemoval    uint8 = 13 // name of a node -> its member id, or "" if it is not a member
+	MethodCheckRemoval    uint8 = 13 // node ID -> its member id, or "" if it is not a member
 	MethodRemoveMember    uint8 = 14 // member id -> nothing
 	MethodDemote          uint8 = 15 // member id -> disk.RepairState
 	MethodLastCommand     uint8 = 16 // nothing -> index of the last applied command

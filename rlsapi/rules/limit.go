@@ -33,7 +33,7 @@ var unitLengths = map[Unit]time.Duration{
 // UnitOf returns the unit that is as long as a window, or UNKNOWN.
 func UnitOf(window time.Duration) Unit {
 	for unit, length := range unitLengths {
-		if length == window || length == 30*day && window == 31*day { // the store counts a month as 31 days
+		if length == window || length == 30*day && window == 31*day { // the cluster counts a month as 31 days
 			return unit
 		}
 	}
@@ -72,7 +72,7 @@ type Limit struct {
 	KeySuffix string                           `yaml:"-"` // appended to keys, so that each limit gets its own bucket
 }
 
-// IsCounter reports whether l is a fixed window. The store only counts the hits of such a limit, down from
+// IsCounter reports whether l is a fixed window. The cluster only counts the hits of such a limit, down from
 // [api.MaxCost], and the service compares the count with the limit. This keeps the count exact far above the
 // limit, and when the limit changes.
 func (l *Limit) IsCounter() bool { return l.Algorithm != api.AlgorithmTokenBucket }
@@ -131,13 +131,13 @@ func (l *Limit) prepare(options Options) error {
 	return nil
 }
 
-// UntilReset returns the time from now to the end of a counter's window in the store.
+// UntilReset returns the time from now to the end of a counter's window in the cluster.
 func (l *Limit) UntilReset(now time.Time) time.Duration {
 	if l.window == 0 {
 		year, month, _ := now.UTC().Date()
 		return time.Date(year, month+1, 1, 0, 0, 0, 0, time.UTC).Sub(now)
 	}
-	elapsed := time.Duration(now.UnixNano()) + l.shift - 4*day // the store counts from the first Monday of 1970
+	elapsed := time.Duration(now.UnixNano()) + l.shift - 4*day // the cluster counts from the first Monday of 1970
 	return l.window - elapsed%l.window
 }
 

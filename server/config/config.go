@@ -92,7 +92,7 @@ type Config struct {
 	// this node. "-" is stdout. Default: no audit log.
 	AuditLog string
 
-	// AllowInlineLimits accepts takes that have their own limits instead of a policy. It is
+	// AllowInlineLimits accepts takes that have custom limits instead of a policy. It is
 	// off by default, because callers could then choose any limits. Envoy and Redis limits don't
 	// need this setting, even if they arrive in a binary batch.
 	AllowInlineLimits bool

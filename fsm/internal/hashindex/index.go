@@ -163,7 +163,7 @@ func (x *Index) AppendRange(dst []Entry, lo, hi uint32) []Entry {
 	return dst
 }
 
-// Prefetch reads the first cell that a lookup of tag would read, to bring it into the processor's cache.
+// Prefetch reads the first cell that a lookup of tag would read, to bring it into the CPU's cache.
 func (x *Index) Prefetch(tag uint32) Entry {
 	if x.n == 0 {
 		return 0

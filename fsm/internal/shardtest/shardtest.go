@@ -22,7 +22,7 @@ const (
 	Hour   = 3600 * Second
 )
 
-// Shard is a store with its books. It owns all slots, and its time of day is its cluster time.
+// Shard is a store with its accounts. It owns all slots, and its time of day is its cluster time.
 type Shard struct {
 	*store.Store
 	Ledger       *ledger.Ledger

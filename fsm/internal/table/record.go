@@ -9,7 +9,7 @@ import (
 // little-endian:
 //
 //	 0  u32  id of the set of limits, only on this replica
-//	 4  u64  stamp of the last change
+//	 4  u64  timestamp of the last change
 //	12  u24  bits 0-11: length of the key; bits 12-22: number of 64-bit words after it; bit 23: the record is dead
 //	15       key, then the words
 type Record []byte
@@ -60,7 +60,7 @@ func (r Record) SetID() uint32 { return binary.LittleEndian.Uint32(r.head()[:]) 
 // Timestamp returns the time of the last change.
 func (r Record) Timestamp() uint64 { return binary.LittleEndian.Uint64(r.head()[offTimestamp:]) }
 
-// PutHeader changes what SetID and Stamp return.
+// PutHeader changes what SetID and Timestamp return.
 func (r Record) PutHeader(setID uint32, timestamp uint64) {
 	binary.LittleEndian.PutUint32(r.head()[:], setID)
 	binary.LittleEndian.PutUint64(r.head()[offTimestamp:], timestamp)

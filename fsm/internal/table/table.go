@@ -177,10 +177,10 @@ func (t *Table) compact(s *stripe) {
 // MaxPrefetch is how many records can be prefetched at once.
 const MaxPrefetch = 32
 
-// Prefetch brings the records with these hashes into the processor's cache. Ignore its result.
+// Prefetch brings the records with these hashes into the CPU's cache. Ignore its result.
 //
 // A lookup spends most of its time waiting for memory: first for the index, then for the record. In
-// these short loops, the processor waits for many of them at the same time. Go has no prefetch
+// these short loops, the CPU waits for many of them at the same time. Go has no prefetch
 // instruction, so the loops add up what they read, and noinline keeps the compiler from dropping the sum. Without
 // this, batches reach 0.7 to 0.9 of their speed.
 //

@@ -14,7 +14,7 @@ import (
 func TestTheTableAndItsCapturesAgreeWithAMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	var tab Table
-	model := map[string]uint64{} // stamps by key
+	model := map[string]uint64{} // timestamps by key
 	type frozen struct {
 		*Capture
 		want map[string]uint64

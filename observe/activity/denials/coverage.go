@@ -147,7 +147,7 @@ func (l *Log) NoteRemoved(now time.Time, ids []string) map[string]time.Time {
 	return maps.Clone(l.coverage.Removed)
 }
 
-// Gaps returns a sentence for each cause of gaps in the period of q. node is this node's name.
+// Gaps returns a sentence for each cause of gaps in the period of q. node is this node's ID.
 func (l *Log) Gaps(node string, q api.DenialQuery) (sentences []string) {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
