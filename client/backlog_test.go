@@ -94,7 +94,7 @@ func (w *workshop) wantAllInOrder(jobs int) {
 	}
 }
 
-// requestsDuring counts the requests to the store.
+// requestsDuring counts the requests to the cluster.
 func (w *workshop) requestsDuring(f func()) int64 {
 	before := w.link.requests.Load()
 	f()
@@ -358,7 +358,7 @@ func TestAReservationIsDeniedOnlyForItsOwnReasons(t *testing.T) {
 	})
 }
 
-// BenchmarkBacklog reports the requests to the store for each job, which must not grow with the backlog.
+// BenchmarkBacklog reports the requests to the cluster for each job, which must not grow with the backlog.
 func BenchmarkBacklog(b *testing.B) {
 	for _, jobs := range []int{500, 5000, 50_000} {
 		b.Run(fmt.Sprint(jobs, " jobs"), func(b *testing.B) {

@@ -23,7 +23,7 @@ import (
 )
 
 // In an outage, the first call waits for its timeout, and the others fail at once. After the outage, the
-// client finds the store by itself.
+// client finds the cluster by itself.
 func TestBreakerFailsCallsAtOnce(t *testing.T) {
 	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		c := store.Client(client.WithTimeout(2 * time.Second))

@@ -108,7 +108,7 @@ func TestRejectedTokenIsReportedAtOnce(t *testing.T) {
 			}
 			return up.RoundTrip(r)
 		})
-		// The failure rule must not hide the mistake, even if another node is down.
+		// The outage fallback must not hide the mistake, even if another node is down.
 		c := newClient(t, []string{"https://up", "https://down"}, withTransport(nodes),
 			client.WithToken("rls_wrong"), client.WithUnavailable(client.Open))
 		for i := range int64(10) {

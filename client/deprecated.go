@@ -93,7 +93,7 @@ func (l *Limiter) reserve(n int, maxWait time.Duration) *LimiterReservation {
 	return r
 }
 
-// refusal returns why a take with this result must not go ahead, or nil.
+// rejection returns why a take with this result must not go ahead, or nil.
 func (l *Limiter) rejection(ctx context.Context, d *Decision, err error) error {
 	switch {
 	case err != nil:

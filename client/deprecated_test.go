@@ -90,7 +90,7 @@ func TestWithMaxInFlightLimitsTheBatchesOfAShard(t *testing.T) {
 			link := slow(s, 10*time.Millisecond)
 			c := newClient(t, []string{"n0"}, client.WithMaxInFlight(limit), withTransport(link))
 			mustTake(t, c, "api", "k")
-			time.Sleep(time.Second) // the client finds that the store is far away, but keeps to the limit
+			time.Sleep(time.Second) // the client finds that the cluster is far away, but keeps to the limit
 			before := link.requests.Load()
 			large := slices.Repeat([]client.Request{{Policy: "api", Key: "k"}}, 1000) // small ones would wait anyway
 			var wg sync.WaitGroup

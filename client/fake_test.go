@@ -23,7 +23,7 @@ import (
 // fake is a cluster for tests of routing and retries. It puts three nodes, a leader and faults in front of an
 // rltest store with apiPolicy. It is an [http.RoundTripper].
 type fake struct {
-	clusterID string // "" is that of the store
+	clusterID string // "" is that of the cluster
 	t         *testing.T
 	store     *rltest.Store
 	urls      [3]string // of the nodes
@@ -50,7 +50,7 @@ type fault struct {
 
 var silence = fault{delay: time.Hour}
 
-// refusal returns a fault that refuses the whole batch.
+// rejection returns a fault that rejects the whole batch.
 func rejection(code api.Code, retryAfter time.Duration) fault {
 	p := api.NewProblem(code, "not now")
 	p.RetryAfter = retryAfter
@@ -194,7 +194,7 @@ func (f *fake) serveBatch(node int, r *http.Request) (*http.Response, error) {
 	return nil, io.ErrUnexpectedEOF
 }
 
-// receive records a batch, and returns its fault. A node that can't reach the leader refuses the batch.
+// receive records a batch, and returns its fault. A node that can't reach the leader rejects the batch.
 func (f *fake) receive(node int, b *wire.Batch, mayForward bool) (ft fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

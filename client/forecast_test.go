@@ -25,7 +25,7 @@ func randomLimits(rng *rand.Rand) string {
 	return "{name: p, limits: [" + strings.Join(limits, ", ") + "]}"
 }
 
-// The same calls stand in a line for one key, and get their turns straight from the store for another.
+// The same calls stand in a line for one key, and get their turns straight from the cluster for another.
 func TestALineGivesEachCallTheTurnThatTheStoreWould(t *testing.T) {
 	seed := testutil.Seed(t)
 	for round := range testutil.SoakRounds(100, 2000) {

@@ -140,7 +140,7 @@ func (p *taker) take(policy string, deadline time.Duration) string {
 	return strings.TrimSpace(line)
 }
 
-// wantNoOutage checks that the store decides the next take, and that no breaker has ever opened.
+// wantNoOutage checks that the cluster decides the next take, and that no breaker has ever opened.
 func (p *taker) wantNoOutage() {
 	p.t.Helper()
 	testutil.Equal(p.t, "frozen", p.wasFrozen(), true)

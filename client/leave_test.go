@@ -152,7 +152,7 @@ func TestADenialByAnotherLimitDoesNotCostASoftWindowItsPace(t *testing.T) {
 		w.delayBytes(func() time.Duration { return time.Millisecond })
 		c := w.client(client.WithClock(virtualClock{start: time.Now()}))
 		steadyTakes(t, c, 8, 70)
-		steadyTakes(t, c, 200, 2) // long enough for the store's burst limit to be empty, too
+		steadyTakes(t, c, 200, 2) // long enough for the cluster's burst limit to be empty, too
 		time.Sleep(100 * time.Millisecond)
 		steadyTakes(t, c, 8, 5)
 		w.leader.Store(-1)

@@ -21,7 +21,7 @@ import (
 type link struct {
 	next        http.RoundTripper
 	there, back atomic.Int64  // the delays of a request and of its response
-	busy        time.Duration // the store needs this long for a batch
+	busy        time.Duration // the cluster needs this long for a batch
 	busyKey     string        // if set, only for a batch with this key
 	cancelable  bool          // a delay ends when the client gives up, and the request or response is lost
 	outage      atomic.Pointer[outage]

@@ -49,7 +49,7 @@ func plainClient(tb testing.TB) *client.Client {
 	return newClient(tb, []string{"http://store"}, withTransport(store))
 }
 
-// warm takes tokens until the client decides from memory.
+// warm takes tokens until the client serves them from memory.
 func warm(tb testing.TB, c *client.Client, policy string) {
 	for range 100_000 {
 		if mustTake(tb, c, policy, "k").Source != "store" {
@@ -94,7 +94,7 @@ func BenchmarkTakeLeasedOfTwo(b *testing.B) { benchTake(b, "leased") }
 func BenchmarkTakeSoft(b *testing.B)        { benchTake(b, "soft") }
 
 // Many goroutines of several clients share a bucket. They never get more tokens than it has, and most
-// takes don't need the store.
+// takes don't need the cluster.
 func TestManyGoroutinesShareALease(t *testing.T) {
 	store := rltest.New(t, modes) // time stands still, so there are only 100 tokens
 	var allowed, fromStore atomic.Int64
@@ -183,7 +183,7 @@ func TestIdleClientSendsNothing(t *testing.T) {
 	})
 }
 
-// The number of requests for a busy key depends on the time, not on the number of takes.
+// The number of requests for a hot key depends on the time, not on the number of takes.
 func TestLeasesNeedFewRequests(t *testing.T) {
 	withStore(t, modes, func(t *testing.T, store *rltest.Store) {
 		counting := &link{next: store}
@@ -228,7 +228,7 @@ func TestBatchUsesLeasesUnlessAtomic(t *testing.T) {
 	}
 }
 
-// A refund goes to the lease if the client still has it, else to the store.
+// A refund goes to the lease if the client still has it, else to the cluster.
 func TestLeasedTakesCanBeRefunded(t *testing.T) {
 	store := rltest.New(t, modes)
 	c, other := store.Client(), store.Client()
@@ -297,7 +297,7 @@ func TestDeletedPolicyFailsAfterLease(t *testing.T) {
 	})
 }
 
-// A take may wait for three leases that other callers spend, and then go to the store.
+// A take may wait for three leases that other callers spend, and then go to the cluster.
 func TestTheTimeoutIncludesWaitingForLeases(t *testing.T) {
 	for _, roundTrip := range []time.Duration{300 * time.Millisecond, 600 * time.Millisecond} {
 		withStore(t, modes, func(t *testing.T, store *rltest.Store) {

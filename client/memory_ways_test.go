@@ -109,7 +109,7 @@ func inEveryWay(t *testing.T, policies map[string]string, test func(*testing.T, 
 	}
 }
 
-// memoryModes returns a policy with these limits for each mode that decides from memory.
+// memoryModes returns a policy with these limits for each mode that serves takes from memory.
 func memoryModes(limits string) map[string]string {
 	limits = "limits: [" + limits + "], "
 	return map[string]string{
@@ -188,7 +188,7 @@ func TestOnlyHotKeysAreDecidedFromMemory(t *testing.T) {
 	})
 }
 
-// When the key becomes busy, many takes are still on their way to the store.
+// When the key becomes hot, many takes are still on their way to the cluster.
 func TestOneProcessStaysWithinItsLimit(t *testing.T) {
 	for mode, fields := range memoryModes("{rate: 100, per: 24h}") {
 		withStore(t, "{name: p, "+fields+"}", func(t *testing.T, store *rltest.Store) {

@@ -24,8 +24,8 @@ import (
 	"github.com/rlstore/rlstore/limiter/memnode"
 )
 
-// A shard refuses every take with the same code. Whether the take passes anyway must not depend on who applies
-// the failure rule.
+// A shard rejects every take with the same code. Whether the take passes anyway must not depend on who applies
+// the outage fallback.
 func TestClientNodeAndMiddlewareAgreeOnOutages(t *testing.T) {
 	outages := []api.Code{
 		api.NoLeader, api.Overloaded, api.Draining, api.DiskFull, api.OutcomeUnknown, api.Internal,

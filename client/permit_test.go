@@ -122,7 +122,7 @@ func TestKeepAliveAssumesThatAnUnansweredRenewalShortenedTheTTL(t *testing.T) {
 	})
 }
 
-// Otherwise, the client could believe in a long renewal although the store has applied a short one after it.
+// Otherwise, the client could believe in a long renewal although the cluster has applied a short one after it.
 func TestRenewalsOfAPermitTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := rltest.New(t, "{name: jobs, limits: [{algorithm: concurrency, max: 1}]}")

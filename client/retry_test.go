@@ -51,7 +51,7 @@ func TestRetriesEndAfterAMinuteOnlyIfTheOutcomeIsUnknown(t *testing.T) {
 	})
 }
 
-// The other take must not acknowledge the first batch, or the store would forget its reply.
+// The other take must not acknowledge the first batch, or the cluster would forget its reply.
 func TestRetryAfterIsObeyedAndDoesNotBlockOtherTakes(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
 		c, start := f.client(), time.Now()

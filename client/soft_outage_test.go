@@ -149,7 +149,7 @@ func (l *silentLink) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, cmp.Or(r.Context().Err(), io.ErrUnexpectedEOF)
 }
 
-// softQuota is a client of a soft quota of 20, whose link falls silent at once.
+// softQuota is a client of a soft quota of 20, whose link becomes unresponsive at once.
 type softQuota struct {
 	*client.Client
 	t       *testing.T
@@ -196,8 +196,8 @@ func (q *softQuota) billed() int64 {
 
 func TestASoftTakeThatTimesOutCountsOnce(t *testing.T) {
 	for _, losesReply := range []bool{false, true} {
-		// Without a gap, the store and the bucket see the takes in different orders. With the longest, later takes pass
-		// those that still wait.
+		// Without a gap, the cluster and the bucket see the takes in different orders. With the longest, later takes
+		// pass those that still wait.
 		for _, gap := range []time.Duration{0, 30 * time.Millisecond, 120 * time.Millisecond} {
 			for _, takes := range []int{7, 40} {
 				t.Run(fmt.Sprintf("losesReply=%v/gap=%v/takes=%d", losesReply, gap, takes), func(t *testing.T) {

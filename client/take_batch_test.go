@@ -78,7 +78,7 @@ func TestNoPartOfALargeBatchIsSentAfterOneHasTimedOut(t *testing.T) {
 	})
 }
 
-// The store answers each part in time, so there is no outage, even if all parts together outlast the timeout.
+// The cluster answers each part in time, so there is no outage, even if all parts together outlast the timeout.
 func TestFallbacksDoNotDecideALargeBatchThatTakesLong(t *testing.T) {
 	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		transport := slow(store, 300*time.Millisecond)

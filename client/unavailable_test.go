@@ -60,7 +60,7 @@ func TestFallbackIgnoresCanceledTakes(t *testing.T) {
 	})
 }
 
-// duringOutage runs test with a client that used the key "seen" before the store lost its leader.
+// duringOutage runs test with a client that used the key "seen" before the cluster lost its leader.
 func duringOutage(t *testing.T, test func(*testing.T, *client.Client)) {
 	withStore(t, rules, func(t *testing.T, store *rltest.Store) {
 		c := store.Client(client.WithTimeout(time.Second))
@@ -134,7 +134,7 @@ func TestFallbacksIgnoreResetsAndAtomicBatches(t *testing.T) {
 	})
 }
 
-// A node without a leader still sends the failure rules of policies. So they work in a client that
+// A node without a leader still sends the on_unavailable settings of policies. So they work in a client that
 // starts during an outage.
 func TestFallbacksFromNodeWithoutLeader(t *testing.T) {
 	withFake(t, func(t *testing.T, f *fake) {
@@ -322,7 +322,7 @@ func TestSoftBucketDoesNotDecideTakesWithOptions(t *testing.T) {
 				t.Errorf("%s: got %+v, %v; want ErrUnavailable", name, d, err)
 			}
 		}
-		for _, want := range []error{nil, client.ErrUnavailable} { // only the store can charge a denial
+		for _, want := range []error{nil, client.ErrUnavailable} { // only the cluster can charge a denial
 			if d, err := c.Take(t.Context(), "api", "k", 60, client.Overdraw()); !errors.Is(err, want) {
 				t.Errorf("Overdraw: got %+v, %v; want the error %v", d, err, want)
 			}

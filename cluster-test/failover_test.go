@@ -82,7 +82,7 @@ func TestNoFrontEndNoticesAFailedLeader(t *testing.T) {
 
 const plenty = 1_000_000
 
-// waysOverHTTP returns the ways that use a policy. Those with a single endpoint call n.
+// waysOverHTTP returns the front ends that use a policy. Those with a single endpoint call n.
 func (c *cluster) waysOverHTTP(t *testing.T, n *node, shard uint32) (ways []frontEnd) {
 	cl, p := c.client(t), n.putPolicy(t, api.Policy{
 		Name: "ways", Limits: oneBucket(1, year, plenty), Check: &api.Check{Key: []string{api.KeyHeader + "X-Key"}},

@@ -75,8 +75,8 @@ var (
 )
 
 // sharedCluster returns the cluster that most tests use, with all nodes ready. Each test must use its own policies,
-// and a test that disturbs the nodes must not be parallel. A backup disturbs them: they hand over all keys that they
-// decide from memory. After a failure, the next test gets a new cluster.
+// and a test that disturbs the nodes must not be parallel. A backup disturbs them: they flush all keys that they
+// serve from memory. After a failure, the next test gets a new cluster.
 func sharedCluster(t testing.TB) *cluster {
 	t.Helper()
 	sharedMu.Lock()

@@ -88,7 +88,7 @@ func throttle(ctx context.Context, n *node) {
 	}
 }
 
-// scrapeWithoutPause costs the node much more processor time than it costs the test.
+// scrapeWithoutPause costs the node much more CPU time than it costs the test.
 func scrapeWithoutPause(ctx context.Context, n *node) {
 	conn, err := net.Dial("tcp", n.HTTP)
 	if err != nil {

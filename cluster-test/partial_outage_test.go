@@ -54,8 +54,8 @@ func TestAPartialOutageStaysPartial(t *testing.T) {
 	o.check(t, "the others have restarted", false, doomed[2], healthy[1])
 }
 
-// startPartialOutage also returns the holders of both shards. The first two of doomed and the first of healthy vote on the
-// catalog.
+// startPartialOutage also returns the assigned nodes of both shards. The first two of doomed and the first of healthy
+// vote on the catalog.
 func startPartialOutage(t *testing.T) (o *partialOutage, doomed, healthy []*node) {
 	o = &partialOutage{cluster: &cluster{root: newDir(t)}, redis: map[*node]string{}, dead: 1}
 	for _, member := range process.NewCluster(rlstoreBinary(), o.root, 3, "--shards=2") {

@@ -14,7 +14,7 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// A shard that decided a take before it had the cluster's secret would refuse the receipt afterwards.
+// A shard that decided a take before it had the cluster's secret would reject the receipt afterwards.
 func TestTheFirstReceiptsOfFormat5Refund(t *testing.T) {
 	t.Parallel()
 	limit := api.Limit{Algorithm: api.AlgorithmFixedWindow, Rate: 1_000_000, Per: api.Month, Keep: 2}

@@ -217,7 +217,7 @@ func (c *cluster) waitAtRest(t *testing.T, shards int) {
 	for _, n := range c.nodes {
 		n.waitForStatus(t, "the cluster is at rest", func(s api.Cluster) bool {
 			if s.Moving || len(s.Nodes) != len(c.nodes) || len(s.Shards) != shards+1 {
-				time.Sleep(100 * time.Millisecond) // moves take seconds, and each status costs processor time
+				time.Sleep(100 * time.Millisecond) // moves take seconds, and each status costs CPU time
 				return false
 			}
 			held := 0

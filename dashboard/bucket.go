@@ -97,7 +97,7 @@ func (b *bucket) lastDenial() (last time.Time) {
 // Refill returns how many tokens of a limit a reset gives the key.
 func (b *bucket) Refill(l level) int64 { return describe.Refill(&b.Explanation, l.LimitState) }
 
-// HasShadowLimit reports whether one of the key's limits is on trial.
+// HasShadowLimit reports whether one of the key's limits is in shadow mode.
 func (b *bucket) HasShadowLimit() bool {
 	return slices.ContainsFunc(b.Limits, func(l api.LimitState) bool { return l.Shadow })
 }

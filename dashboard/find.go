@@ -28,8 +28,8 @@ func findPage(req *pageRequest) (any, error) {
 	return redirect("/ui/key?key=" + url.QueryEscape(key)), nil
 }
 
-// pageOfHash returns the page of a secret's hash, if the store has a record of that hash, and otherwise "". It ignores errors,
-// because the page that the visitor gets instead shows them.
+// pageOfHash returns the page of a secret's hash, if the cluster has a record of that hash, and otherwise "". It
+// ignores errors, because the page that the visitor gets instead shows them.
 func pageOfHash(req *pageRequest, secret string, list api.PolicyList) redirect {
 	hash := keyhash.Of(strings.TrimSpace(secret))
 	if hash == "" || !isKnown(req, hash, list) {
@@ -38,7 +38,7 @@ func pageOfHash(req *pageRequest, secret string, list api.PolicyList) redirect {
 	return redirect("/ui/key?hashed=true&key=" + hash)
 }
 
-// isKnown reports whether the store has a record of a key in some policies.
+// isKnown reports whether the cluster has a record of a key in some policies.
 func isKnown(req *pageRequest, key string, list api.PolicyList) bool {
 	var known atomic.Bool
 	var calls errgroup.Group

@@ -18,7 +18,7 @@ import (
 // maxPolicies limits how many policies a page searches for a key. Each costs a peek.
 const maxPolicies = 200
 
-// hasTraces reports whether the store shows that the key was used. A pool or an overflow bucket only shows that some
+// hasTraces reports whether the cluster shows that the key was used. A pool or an overflow bucket only shows that some
 // key was.
 func (b *bucket) hasTraces() bool {
 	spent := b.Source != api.SourceOverflow && slices.ContainsFunc(b.Levels(), func(l level) bool {
@@ -79,7 +79,7 @@ func keyPage(req *pageRequest) (any, error) {
 
 	var calls, listings errgroup.Group
 	calls.SetLimit(16)
-	listings.SetLimit(4) // each reserves megabytes of the visitor's memory quota
+	listings.SetLimit(4) // each reserves megabytes of the visitor's memory share
 	for _, b := range buckets {
 		calls.Go(func() error {
 			b.explain(req, data.Key)

@@ -67,8 +67,8 @@ func (b *bucket) hasOwnKeep(i int) bool {
 	return base != nil && i < len(base.Limits) && base.Limits[i].Keep > 0
 }
 
-// HasOtherLevels reports whether the store's numbers belong to other limits than the key's. Before format 5, those under a
-// temporary action are the policy's.
+// HasOtherLevels reports whether the cluster's numbers belong to other limits than the key's. Before format 5, those
+// under a temporary action are the policy's.
 func (b *bucket) HasOtherLevels() bool {
 	if b.LimitsFrom == nil {
 		return false

@@ -33,7 +33,7 @@ func (req *pageRequest) loadStatus() error {
 // ShardCount returns the number of shards, without the catalog.
 func (s clusterStatus) ShardCount() int { return len(s.Shards) - 1 }
 
-// RuleOf returns what p does in any outage. It mirrors steps.InOutage for a plain take without an override.
+// RuleOf returns what p does in any outage. It mirrors localdecide.InOutage for a plain take without an override.
 func (s clusterStatus) RuleOf(p api.Policy) *fallback {
 	enforcement := policy.MoreLenient(p.Enforcement, s.Enforcement)
 	isEnforced := enforcement == api.EnforcementEnforce

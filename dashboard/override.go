@@ -108,7 +108,7 @@ func saveOverride(req *pageRequest, policy, key string) (replaced []api.Override
 	return stored.Replaced, err
 }
 
-// checkFormNumbers refuses what [pageRequest.formInt] would take for an empty field.
+// checkFormNumbers rejects what [pageRequest.formInt] would take for an empty field.
 func checkFormNumbers(req *pageRequest) error {
 	for name := range req.Form {
 		field, _, _ := strings.Cut(name, ".")
@@ -199,7 +199,7 @@ func formLimits(req *pageRequest, policyName string) (limits []api.Limit, err er
 	return limits, checkNoneClosed(req, policyName, limits)
 }
 
-// checkNoneClosed refuses limits with the rate 0, because an override with one would deny all takes.
+// checkNoneClosed rejects limits with the rate 0, because an override with one would deny all takes.
 func checkNoneClosed(req *pageRequest, policyName string, limits []api.Limit) error {
 	if !slices.ContainsFunc(limits, isClosed) {
 		return nil

@@ -30,7 +30,8 @@ type match struct {
 	FoundIn     []string // such as "usage"
 }
 
-// search finds keys by a part of their name. The store has no list of all keys, so it asks everything that knows some.
+// search finds keys by a part of their name. The cluster has no list of all keys, so it asks everything that knows
+// some.
 type search struct {
 	Text       string
 	Matches    []match  // the shortest keys first, because they are closest to Text

@@ -12,7 +12,7 @@ import (
 
 // entry is one line of a key's timeline. It has one of Change, Layer, Grant and Denial.
 type entry struct {
-	At       time.Time // zero if the store doesn't have it
+	At       time.Time // zero if the cluster doesn't have it
 	Policy   string
 	IsEnd    bool // of Layer or Grant, rather than its start
 	IsFuture bool
@@ -28,7 +28,7 @@ type entry struct {
 	revision uint64 // orders the changes of one second
 }
 
-// newTimeline returns all that the store knows about a key, newest first. Entries without a time come last.
+// newTimeline returns all that the cluster knows about a key, newest first. Entries without a time come last.
 func newTimeline(key string, buckets []*bucket, denials denialTable, now time.Time) (entries []entry) {
 	bans := map[string]*api.Override{} // by policy
 	for _, b := range buckets {
@@ -100,7 +100,8 @@ func hasSet(r api.PolicyRevision, o api.Override) bool {
 	return sets && hasTerms && r.At == o.At && target.ID() == o.ID()
 }
 
-// grantEntries returns the key's grants, newest first, and their expiries. The store doesn't record when one was added.
+// grantEntries returns the key's grants, newest first, and their expiries. The cluster doesn't record when one was
+// added.
 func (b *bucket) grantEntries(now time.Time) (entries []entry) {
 	for _, g := range slices.Backward(b.Wallet.Grants) {
 		e := entry{Policy: b.Name, Grant: &g, Unit: b.CreditUnit()}

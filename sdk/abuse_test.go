@@ -74,7 +74,7 @@ var variants = []variant{
 func TestTheApplicationWithstandsAnAbusiveVisitor(t *testing.T) {
 	runSerially(t)
 	needPython(t, "fastapi")
-	// With t.Parallel, a subtest could wait forever for the slots of tests that wait for their turn.
+	// With t.Parallel, a subtest could wait forever for the slots of tests that wait to run serially.
 	var languages sync.WaitGroup
 	for _, v := range variants {
 		languages.Go(func() { t.Run(v.name, func(t *testing.T) { startSite(t, v).tryAllRows(t) }) })

@@ -1,3 +1,3 @@
-// Package sdk tests the packages for Node.js and Python against real nodes, and compares them with the Go client.
+// Package sdk tests the Node.js and Python SDKs against real nodes, and compares them with the Go client.
 // See TESTING.md.
 package sdk

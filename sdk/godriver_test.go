@@ -56,7 +56,7 @@ func runGoDriver() error {
 	for input.More() {
 		var call goCall
 		err := input.Decode(&call)
-		if errors.As(err, new(*json.UnmarshalTypeError)) { // in Go, the compiler refuses such a call
+		if errors.As(err, new(*json.UnmarshalTypeError)) { // in Go, the compiler rejects such a call
 			call.report(answer{}, client.ErrInvalidRequest)
 			continue
 		}
@@ -109,7 +109,7 @@ func (call goCall) report(a answer, err error) {
 	_ = json.NewEncoder(os.Stdout).Encode(a) // the test notices a missing answer
 }
 
-// codeOf returns the packages' name for an error.
+// codeOf returns the SDKs' name for an error.
 func codeOf(err error) string {
 	var problem *api.Problem
 	switch {
@@ -281,7 +281,7 @@ func (call goCall) edit(ctx context.Context, c *client.Client) (api.Override, er
 		return c.Ban(ctx, call.Policy, call.Key, opts...)
 	case call.Op == "lift_ban":
 		return api.Override{}, c.LiftBan(ctx, call.Policy, call.Key)
-	case call.Op == "set_plan" && isPattern: // only SetPlan refuses it, but only PutOverride says what it has replaced
+	case call.Op == "set_plan" && isPattern: // only SetPlan rejects it, but only PutOverride says what it has replaced
 		return api.Override{}, c.SetPlan(ctx, call.Policy, call.Key, call.Plan, 0, opts...)
 	}
 	return c.PutOverride(ctx, call.Policy, api.Override{Key: call.Key, Plan: call.Plan, Action: call.Action}, opts...)

@@ -25,7 +25,7 @@ func (c *cluster) startEdge(t *testing.T) string {
 	return "http://" + addr
 }
 
-// testLeases checks that the packages' own request ids don't keep takes from leases.
+// testLeases checks that the SDKs' own request ids don't keep takes from leases.
 func testLeases(t *testing.T, c *cluster, programs []program) {
 	c.must(t, "PUT", "/v1/policies/leased",
 		json.RawMessage(`{"mode": "leased", "limits": [{"rate": 100000, "per": "1s"}]}`), nil)

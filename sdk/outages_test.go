@@ -60,7 +60,7 @@ type outage struct {
 	bills sync.Map // the bill of each usedKey
 
 	redisAddr string     // of the last node
-	listing   sync.Mutex // nodes refuse many listings at once
+	listing   sync.Mutex // nodes reject many listings at once
 }
 
 func TestEveryFrontEndFollowsTheTableOfOutages(t *testing.T) {
@@ -90,7 +90,7 @@ func TestEveryFrontEndFollowsTheTableOfOutages(t *testing.T) {
 				o.forEach(func(c cell) {
 					var first bill
 					if fault == "frozen" && !o.isTotal() && c.row == packagesRow {
-						// They try each silent node once, and leave it long before their timeout. It may
+						// They try each unresponsive node once, and leave it long before their timeout. It may
 						// count that take when it wakes up.
 						first.most = int64(down)
 					}
@@ -207,7 +207,7 @@ func (o *outage) await(c cell, want string, b bill) {
 		if time.Since(start) > callersTimeout/2 {
 			got += ", slowly"
 		}
-		if got != want || b.least > 0 && o.usage(c.rule)[key] != b.least { // a local bucket gives the same answers as the store
+		if got != want || b.least > 0 && o.usage(c.rule)[key] != b.least { // a local bucket answers as the cluster does
 			o.bills.Store(usedKey{c.String(), key}, bill{0, undenied})
 			return false
 		}

@@ -83,7 +83,7 @@ func TestThePythonPackageInstalls(t *testing.T) {
 	})
 }
 
-// release returns the version of rlstore, which the packages must have too.
+// release returns the version of rlstore, which the SDKs must have too.
 func release(t *testing.T) string {
 	return firstMatch(t, "../server/version.go", `const release = "(.*)"`)
 }

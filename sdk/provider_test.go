@@ -98,7 +98,7 @@ type provider struct {
 	work time.Duration // for each call
 
 	mu               sync.Mutex
-	calls            []time.Time // also those that it has refused
+	calls            []time.Time // also those that it has rejected
 	served           map[string]int
 	wantsPause       bool
 	refusesUntil     time.Time

@@ -30,7 +30,7 @@ type relay struct {
 	cut     atomic.Bool             // no request passes, and its connection is closed
 	slow    atomic.Bool             // each answer to a call takes relayDelay longer
 	late    atomic.Bool             // each answer to a call takes lateDelay longer
-	refuses atomic.Bool             // each call is refused for a second
+	refuses atomic.Bool             // each call is rejected for a second
 	trips   trips
 
 	calls, conns atomic.Int64 // that have arrived; probes are no calls
@@ -38,7 +38,7 @@ type relay struct {
 
 const (
 	relayDelay = 250 * time.Millisecond
-	lateDelay  = 1200 * time.Millisecond // more than the packages give an attempt at first
+	lateDelay  = 1200 * time.Millisecond // more than the SDKs give an attempt at first
 )
 
 // trips counts delayed answers, but those that overlap only once. Unlike a clock, it stops while the machine stalls.

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// cpuPeriod is a tenth of the kernel's default, so that a limited process resembles one on a slow processor.
+// cpuPeriod is a tenth of the kernel's default, so that a limited process resembles one on a slow CPU.
 const cpuPeriod = 10 * time.Millisecond
 
-// limitProcessor moves a process into a new cgroup with a share of one processor. Remove that directory once the
+// limitProcessor moves a process into a new cgroup with a share of one CPU. Remove that directory once the
 // process has ended, even after an error.
 func limitProcessor(pid int, share float64) (dir string, _ error) {
 	const minQuota = 1000 // µs, the kernel's minimum

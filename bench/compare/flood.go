@@ -58,7 +58,7 @@ func (r *run) measureFlood(ctx context.Context, out io.Writer) error {
 	return table.Flush()
 }
 
-// sendFlood returns the median wait of an honest take in ms, and the ms of processor time per second of load.
+// sendFlood returns the median wait of an honest take in ms, and the ms of CPU time per second of load.
 func (r *run) sendFlood(ctx context.Context, urls []string, f flood) (wait, processor float64, _ error) {
 	file := filepath.Join(r.lab.dir, "policy.yaml")
 	doc := fmt.Appendf(nil, "name: %s\nlimits: [{rate: 1, per: 1h}]\n", f.policy())

@@ -64,7 +64,7 @@ func (r *run) measureLoads(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// measureOnDisk lets the stores take turns.
+// measureOnDisk alternates between the stores.
 func (r *run) measureOnDisk(ctx context.Context, disk string, rows []load, columns []store) error {
 	r.figures, r.promising = figures{}, nil
 	defer func() { r.volumes = nil }()

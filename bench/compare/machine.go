@@ -25,7 +25,7 @@ func version(ctx context.Context, name string, args ...string) string {
 
 func ms(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// processor returns the name of the processor's model.
+// processor returns the name of the CPU model.
 func processor() string {
 	text, _ := os.ReadFile("/proc/cpuinfo")
 	for line := range strings.Lines(string(text)) {
@@ -36,7 +36,7 @@ func processor() string {
 	return runtime.GOARCH
 }
 
-// startSteal starts to measure the share of processor time that the host of a virtual
+// startSteal starts to measure the share of CPU time that the host of a virtual
 // machine uses for others.
 func startSteal() (share func() float64) {
 	read := func() (steal, all float64) {

@@ -116,7 +116,7 @@ type run struct {
 	volumes   []*volume // one for each of three servers, or nil
 	figures   figures
 	promising map[string][]setting // by figure; see [run.keepBest]
-	steal     float64              // share of the processors that the host took
+	steal     float64              // share of the CPUs that the host took
 }
 
 func (r *run) all(dir string) (err error) {

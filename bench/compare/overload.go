@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	nodeShare      = 0.15 // of a processor, so that the callers are faster than the nodes, as a fleet is
+	nodeShare      = 0.15 // of a CPU, so that the callers are faster than the nodes, as a fleet is
 	bestCallers    = 256  // so many callers, each with one take at a time, reach the best rate
 	floodFactor    = 1.5  // times the best rate
 	normalFactor   = 0.1

@@ -50,7 +50,7 @@ var sites = []site{
 	{name: "traefik-new-keys-ceiling", program: "traefik", makesUpKey: true, hasCeiling: true},
 }
 
-// share returns the part of a processor that each node gets. Caddy and Traefik need so much processor time that one
+// share returns the part of a CPU that each node gets. Caddy and Traefik need so much CPU time that one
 // machine can send only a smaller flood through them.
 func (s site) share() float64 {
 	if s.program == "caddy" || s.program == "traefik" {

@@ -80,7 +80,7 @@ func (r *run) cluster(ctx context.Context) ([]string, error) {
 	return s.trio.cluster.URLs(), err
 }
 
-// profile starts a processor profile of the leader, if the flags ask for one.
+// profile starts a CPU profile of the leader, if the flags ask for one.
 func (r *run) profile(ctx context.Context, name string, s *servers) (wait func()) {
 	var done sync.WaitGroup
 	if r.profiles != "" && !s.isRedis {

@@ -78,7 +78,7 @@ func (s etcdTrio) leaders(ctx context.Context) (func(string) int, error) {
 	return nil, errors.New("etcd has no leader")
 }
 
-// shutDown relies on etcd, which hands over the leadership when it gets SIGTERM.
+// shutDown relies on etcd, which transfers leadership when it gets SIGTERM.
 func (s etcdTrio) shutDown(ctx context.Context, node int) error {
 	return terminate(ctx, s.cluster[node])
 }

@@ -57,7 +57,7 @@ func (s *rlstoreTrio) start(ctx context.Context) (err error) {
 
 // waitForRest waits until the cluster has stopped moving its leaders.
 func (s *rlstoreTrio) waitForRest(ctx context.Context) error {
-	const rest = 3 * time.Second // nodes balance the leaders every two seconds, and a handover takes a moment
+	const rest = 3 * time.Second // nodes balance the leaders every two seconds, and a transfer takes a moment
 	var last []uint64
 	var since time.Time
 	return eventually(ctx, "the balance of leaders", func() bool {

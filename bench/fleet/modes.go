@@ -17,7 +17,7 @@ type load struct {
 	processes int
 	perSecond float64 // takes of all processes
 
-	far       bool          // the store is 80 ms away instead of 2
+	far       bool          // the cluster is 80 ms away instead of 2
 	uneven    bool          // each process gets half the takes of the one before
 	maxCost   int64         // costs are random up to this; 0 means 1
 	calmFor   time.Duration // at first, there are only a fifth as many takes
@@ -110,7 +110,7 @@ type outcome struct {
 	allowed  []int64 // tokens, by slot
 	requests int64
 	denied   float64 // the share of takes, without those of a job
-	waited   float64 // the share of takes that waited for the store
+	waited   float64 // the share of takes that waited for the cluster
 }
 
 // worldWith returns a world whose policy has one limit.

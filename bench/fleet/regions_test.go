@@ -42,7 +42,7 @@ func newRegions(t *testing.T, p *api.Policy, demand [6]float64) *regions {
 	return r
 }
 
-// meter checks admitted takes against a limit, without the store's code.
+// meter checks admitted takes against a limit, without the cluster's code.
 type meter struct {
 	limit api.Limit
 	last  time.Time
@@ -164,7 +164,7 @@ func TestTwoHundredTakesASecondAreAnsweredLocally(t *testing.T) {
 
 func TestASuddenCrowdGetsTheWholeBurst(t *testing.T) {
 	r := newRegions(t, leasedPolicy(tokenBucket(100, 100)), [6]float64{})
-	for _, takes := range []int{10, 500} { // the first make the key busy
+	for _, takes := range []int{10, 500} { // the first make the key hot
 		for range takes {
 			r.edges[0].take("k", 1)
 		}
@@ -173,7 +173,7 @@ func TestASuddenCrowdGetsTheWholeBurst(t *testing.T) {
 	atLeast(t, "the tokens admitted", float64(r.admitted), 110)
 }
 
-// Leases can't carry the rate of such a policy, so they must not stand in the way of the store.
+// Leases can't carry the rate of such a policy, so they must not stand in the way of the cluster.
 func TestSmallBurstsAndShortLeasesWasteLittle(t *testing.T) {
 	short := leasedPolicy(tokenBucket(300, 300))
 	short.LeaseTTL = api.Duration(100 * time.Millisecond)

@@ -42,7 +42,7 @@ func newWorld(seed uint64, p *api.Policy) *world {
 	return w
 }
 
-// stamp returns the cluster time. It starts at one hour, because 0 means "never".
+// timestamp returns the cluster time. It starts at one hour, because 0 means "never".
 func (w *world) timestamp() uint64 { return uint64(time.Hour + w.now) }
 
 func (w *world) apply(entry []byte) *fsm.Applied {

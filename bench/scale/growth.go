@@ -155,7 +155,7 @@ func (g *growth) cpuTimes() (times []time.Duration, _ error) {
 	return times, nil
 }
 
-// measureCost divides each node's processor time by the takes of the whole cluster.
+// measureCost divides each node's CPU time by the takes of the whole cluster.
 func (g *growth) measureCost(ctx context.Context) error {
 	before, errBefore := g.cpuTimes()
 	takes, rate, err := g.load(ctx, *window)

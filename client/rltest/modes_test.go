@@ -63,7 +63,7 @@ func TestLeasesUseTheStoresTime(t *testing.T) {
 	})
 }
 
-// Nodes also decide from memory, for callers of the HTTP API.
+// Nodes also serve takes from memory, for callers of the HTTP API.
 func TestNodeUsesTheStoresTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // only for synctest.Wait
 		store := rltest.New(t, modes)
@@ -94,7 +94,7 @@ func TestNodeUsesTheStoresTime(t *testing.T) {
 		}
 		allowed, sources := take("soft")
 		testutil.Equal(t, "soft: allowed", allowed, 100)
-		testutil.Equal(t, "soft: decisions from memory", sources["soft"], 105) // five make the key busy
+		testutil.Equal(t, "soft: decisions from memory", sources["soft"], 105) // five make the key hot
 		for range 10 {
 			advance(100 * time.Millisecond)
 		}

@@ -19,7 +19,7 @@ import (
 //
 // It expects exactly one number for each row, with these exceptions:
 //
-//   - A sale that may or may not have reached the store by then gives a range.
+//   - A sale that may or may not have reached the cluster by then gives a range.
 //   - So does one whose time is not known well enough to choose a window. The key's total is still exact.
 //   - The tokens of a key without usage may be in the row for overflow. The policy's total is still exact.
 type BillingChecker struct {
@@ -27,20 +27,21 @@ type BillingChecker struct {
 	all   []*Sale
 }
 
-// Sale is an operation that may change a key's usage. A peek only tells the till that the key has these meters.
+// Sale is an operation that may change a key's usage. A peek only tells the billing checker that the key has these
+// meters.
 type Sale struct {
-	*Op                   // without an Answer, it may have been decided from memory
+	*Op                   // without an Answer, it may have been served from memory
 	Meters []oracle.Meter // of its key
 	Limits []oracle.Limit // of its key, and then those of the pool
-	// It was decided between these times of day, by the store's clock.
+	// It was decided between these times of day, by the cluster's clock.
 	From, To int64
-	// The store has learned of it between these times, by the recorder's clock. Late is Forever if it may never have.
+	// The cluster has learned of it between these times, by the recorder's clock. Late is Forever if it may never have.
 	Early, Late int64
 	// Off means that enforcement was off, or that the key's override had an action, except deny for a refund.
 	// Only the answer to a take always
 	// says so.
 	Off bool
-	// MayOverflow means that the store may have had no room for its key.
+	// MayOverflow means that the cluster may have had no room for its key.
 	MayOverflow bool
 	HasAlso     bool // it is one of several budgets
 	Shadow      bool // its policy is in shadow mode; only for [BillingChecker.CheckAdmissions]
@@ -71,12 +72,12 @@ func (p Parts) predates(row *api.Usage) bool {
 	return mayBeOld && row.Included == 0 && row.Owed == 0 && row.Overage == 0
 }
 
-// Add adds a sale. The sales that the store has decided must be added in that order.
+// Add adds a sale. The sales that the cluster has decided must be added in that order.
 func (t *BillingChecker) Add(s *Sale) {
 	if t.sales == nil {
 		t.sales = map[string][]*Sale{}
 	}
-	if s.Meters == nil && len(s.Limits) > 0 && s.Limits[0].Credits { // it has books even without keep
+	if s.Meters == nil && len(s.Limits) > 0 && s.Limits[0].Credits { // it has accounts even without keep
 		s.Meters = []oracle.Meter{s.Limits[0].AsMeter()}
 	}
 	t.sales[s.Key], t.all = append(t.sales[s.Key], s), append(t.all, s)
@@ -85,7 +86,7 @@ func (t *BillingChecker) Add(s *Sale) {
 // Keys returns the keys that have sales, sorted.
 func (t *BillingChecker) Keys() []string { return slices.Sorted(maps.Keys(t.sales)) }
 
-// Check returns what is wrong with a listing. latest is the latest time of day that the store has had, because that
+// Check returns what is wrong with a listing. latest is the latest time of day that the cluster has had, because that
 // decides which windows it may have dropped.
 func (t *BillingChecker) Check(l *Listing, latest int64) (found Violations) {
 	report := func(key, what string) {

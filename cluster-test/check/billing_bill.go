@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file has the till's rules for one key.
+// This file has the billing checker's rules for one key.
 
 // bill is the usage of a key.
 type bill struct {
@@ -29,7 +29,7 @@ type account struct {
 	calendars []calendar // never empty
 	postings  []*posting
 	bySale    map[*Sale]*posting
-	latest    int64        // time of day of the store's sales
+	latest    int64        // time of day of the cluster's sales
 	used      oracle.Meter // of the last sale that has recorded or lowered anything
 	tangled   bool         // a clock was set back, or a take waited, across an edit: the rows are not in the order of the sales
 }
@@ -52,14 +52,15 @@ type posting struct {
 
 	// What a reset or an import has done to it since. If its row or its time is not certain, neither is that.
 	reset, imported, unsure bool
-	// Refunds may have brought its row to 0 since. The store needn't keep such a row, nor refund the posting a second time.
+	// Refunds may have brought its row to 0 since. The cluster needn't keep such a row, nor refund the posting a second
+	// time.
 	emptied bool
 
 	refunded int64 // with the receipt of its sale, from format 5 on
 	leased   int64 // tokens that a listing must show as unconfirmed, unless they are used
 }
 
-// fromMemory reports whether the store learns of the sale from a later report, if at all.
+// fromMemory reports whether the cluster learns of the sale from a later report, if at all.
 func (s *Sale) fromMemory() bool {
 	return s.Answer == nil || s.Answer.Source == api.SourceLease || s.Answer.Source == api.SourceSoft
 }
@@ -147,7 +148,7 @@ func (b *bill) reset(s *Sale) {
 	}
 }
 
-// follow notes the windows of a sale's meters. Only the store moves them, and only to a newer revision.
+// follow notes the windows of a sale's meters. Only the cluster moves them, and only to a newer revision.
 func (b *bill) follow(s *Sale) {
 	moves := !s.fromMemory() && s.Answer.Revision >= b.revision
 	if moves {
@@ -175,7 +176,7 @@ func (a *account) follow(m oracle.Meter, now int64, uses bool) {
 			if p.from == now { // it came first within the same log entry
 				p.from--
 			}
-			// A take that waits has begun a later row. The store ends that one, but only at a sale within it.
+			// A take that waits has begun a later row. The cluster ends that one, but only at a sale within it.
 			a.tangled = a.tangled || p.from > now && p.sale.Answer != nil && p.sale.Answer.WaitMS > 0
 		}
 	}
@@ -438,7 +439,7 @@ func (a *account) sum(start, end int64, tokens func(*posting) span) (sum span) {
 	return sum
 }
 
-// keeps reports whether the store must still have a posting at a time of day.
+// keeps reports whether the cluster must still have a posting at a time of day.
 func (a *account) keeps(p *posting, now int64) bool {
 	return !slices.ContainsFunc(a.calendars, func(c calendar) bool { return !c.Keeps(max(0, p.from), now) })
 }

@@ -13,10 +13,10 @@ import (
 )
 
 // This file fills a [BillingChecker] from a run with faults. The logs add only what callers can't know: the order and the time of
-// day of the store's decisions, and the answers that were lost. checkOwners makes sure that each of those belongs to a
-// request with an unknown outcome, or to a take that was then decided elsewhere.
+// day of the cluster's decisions, and the answers that were lost. checkOwners makes sure that each of those belongs to
+// a request with an unknown outcome, or to a take that was then decided elsewhere.
 
-// checkUsage compares each listing with the till of its policy, and checks credits and headroom.
+// checkUsage compares each listing with the billing checker of its policy, and checks credits and headroom.
 func (c *checker) checkUsage() {
 	billingCheckers := map[string]*BillingChecker{}
 	billingCheckerOf := func(policy string) *BillingChecker {
@@ -68,7 +68,7 @@ func (c *checker) newBillingChecker(policy string) *BillingChecker {
 	return billingChecker
 }
 
-// salesOfStore returns what the store has decided for a policy, in the order of each shard.
+// salesOfStore returns what the cluster has decided for a policy, in the order of each shard.
 func (c *checker) salesOfStore(policy string) (sales []*Sale) {
 	reserved := map[[16]byte]string{} // keys, by the id of their reservation or permit
 	for _, p := range c.places {
@@ -125,7 +125,7 @@ func (p *place) told(set *oracle.LimitSet) *Op {
 	return op
 }
 
-// salesFromMemory returns the takes and refunds that were decided from memory, or may have been, by their calls.
+// salesFromMemory returns the takes and refunds that were served from memory, or may have been, by their calls.
 func (c *checker) salesFromMemory(policy string) (sales []*Sale) {
 	if !c.catalog.HadMemoryMode(policy) {
 		return nil
@@ -139,7 +139,7 @@ func (c *checker) salesFromMemory(policy string) (sales []*Sale) {
 	}
 	leases := c.leases()
 	for _, op := range c.History.Ops {
-		// A process only estimates the store's time of day.
+		// A process only estimates the cluster's time of day.
 		s := &Sale{Op: op, From: earliest, To: c.latestTimeOfDay, Early: op.Call, Late: Forever}
 		s.MayOverflow = overflowed[op.Key]
 		if op.Policy != policy || op.Kind != wire.Take && op.Kind != wire.Refund ||
@@ -165,8 +165,8 @@ func (c *checker) salesFromMemory(policy string) (sales []*Sale) {
 	return c.withoutAttempts(policy, sales)
 }
 
-// withoutAttempts lets the store's charge for a take that timed out stand for the sale of a soft bucket. If it is certain
-// which sale that is, the till forgets it. Otherwise, so many of the key's tokens may go unreported.
+// withoutAttempts lets the cluster's charge for a take that timed out stand for the sale of a soft bucket. If it is
+// certain which sale that is, the billing checker forgets it. Otherwise, so many of the key's tokens may go unreported.
 func (c *checker) withoutAttempts(policy string, sales []*Sale) []*Sale {
 	isSoft := func(op *Op) bool {
 		return op.Kind == wire.Take && op.Answer != nil && op.Answer.Source == api.SourceSoft

@@ -31,8 +31,9 @@ type Statement struct {
 // RowsKept is how long the policies of a [Statement] must keep their usage.
 const RowsKept = 30 * time.Minute
 
-// Check returns what is wrong with the statement. ops is what callers were told, and till has the policy's sales. The
-// store's time of day has stayed between earliest and latest; a wrong clock may have made it forget rows and grants.
+// Check returns what is wrong with the statement. ops is what callers were told, and billingChecker has the policy's
+// sales. The cluster's time of day has stayed between earliest and latest; a wrong clock may have made it forget rows
+// and grants.
 func (s *Statement) Check(billingChecker *BillingChecker, ops []*Op, earliest, latest int64) (found Violations) {
 	report := func(format string, args ...any) {
 		found.add(WrongCredits, "in the statement of %s at %v, "+format, append([]any{s.Policy, time.Duration(s.Call)}, args...)...)

@@ -139,7 +139,7 @@ func TestTheBillingCheckerFindsWrongSpendingWithoutKeep(t *testing.T) {
 	wantViolation(t, b.check(), "29 tokens were served, but 28 are spent or owed")
 }
 
-// admit returns what the till finds if all these requests were allowed.
+// admit returns what the billing checker finds if all these requests were allowed.
 func admit(p api.Policy, ops ...check.Op) error {
 	set := oracle.Overrides{}.Set(&p, "", 5)
 	var billingChecker check.BillingChecker

@@ -153,7 +153,7 @@ func (n *count) admit(p *place) (excess int64) {
 	if p.Op.Kind == wire.Lease {
 		tokens = a.Granted
 	}
-	if tokens == 0 || n.Shadow || n.Credits || n.Overage { // the limit is skipped, denies nothing, or is left to the till
+	if tokens == 0 || n.Shadow || n.Credits || n.Overage { // skipped, never denies, or left to the billing checker
 		return 0
 	}
 	if n.Algorithm != wire.TokenBucket {

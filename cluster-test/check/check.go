@@ -16,7 +16,7 @@ type Input struct {
 	// Slack is how far cluster time may run ahead of the recorder's clock, in total.
 	Slack time.Duration
 	// Instances is how many processes of nodes and callers may have spent soft buckets. Each of them may have
-	// been cut off from the store for the whole run.
+	// been partitioned from the cluster for the whole run.
 	Instances int
 	// CallerMemory is what the nodes had in their [fsm.Options].
 	CallerMemory int

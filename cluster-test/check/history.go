@@ -44,7 +44,7 @@ type Op struct {
 	Also []*Op
 	// Costs overrides Cost for the named limits. Check supports it only for takes, refunds and imports.
 	Costs map[string]int64
-	// Hold is the 16-byte id of the hold. It is nil if the store chose it; then the answer has it.
+	// Hold is the 16-byte id of the hold. It is nil if the cluster chose it; then the answer has it.
 	Hold           []byte
 	Need           int64 // of a lease: the minimum number of tokens
 	TTLMS          int64 // of the hold that it makes or renews; 0 means 30 s
@@ -52,14 +52,14 @@ type Op struct {
 	// Atomic is the number of an atomic batch, above 0. Its takes are in the order of the batch, with the same
 	// Client, Call, Return and Outcome.
 	Atomic int64
-	// Greedy means that the caller takes as much as it can, so the store may reject it with too-many-requests.
+	// Greedy means that the caller takes as much as it can, so the cluster may reject it with too-many-requests.
 	Greedy bool
 	// Left means that the caller's context ended during a call of the Go client, which then undoes a hold by itself.
 	Left bool
 	// Stale means that a peek did not use the log.
 	Stale bool
 	// Node is the address of the only node that got the request, or "". If that node decides it from memory and then
-	// dies, the store may never hear of it.
+	// dies, the cluster may never hear of it.
 	Node string
 
 	Outcome Outcome
@@ -90,7 +90,7 @@ type History struct {
 	Listings   []*Listing
 	Statements []*Statement
 
-	// Reported is a time by which all living processes had reported what they had decided from memory, or 0.
+	// Reported is a time by which all living processes had reported what they had served from memory, or 0.
 	Reported int64
 	// Started says when the last process of each node was started, by the node's address. The default is 0.
 	Started map[string]int64

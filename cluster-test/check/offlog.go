@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file checks takes that were decided without the log: from a lease, a soft bucket, or by a failure rule.
+// This file checks takes that were decided without the log: from a lease, a soft bucket, or by an outage fallback.
 
 // mayHaveBeenSent reports whether a take that was decided elsewhere may also be in the log. Takes from a lease are
 // never sent.

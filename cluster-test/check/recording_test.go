@@ -18,7 +18,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// recording is a correct history with its logs. It runs the store's state machines for the catalog and one shard.
+// recording is a correct history with its logs. It runs the cluster's state machines for the catalog and one shard.
 type recording struct {
 	check.Input
 	t       *testing.T

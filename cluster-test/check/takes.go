@@ -8,7 +8,7 @@ import (
 )
 
 // Takes checks a history without the logs, and still compares every answer with the oracle's. The history must have
-// only takes, all with an answer from the store, and one edit that created each policy. slack is [Input.Slack].
+// only takes, all with an answer from the cluster, and one edit that created each policy. slack is [Input.Slack].
 func Takes(h *History, slack time.Duration) Violations {
 	c := newChecker(Input{History: h, Slack: slack})
 	if !c.index() {

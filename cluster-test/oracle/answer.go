@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Answer is the store's answer. It has the fields of the HTTP API.
+// Answer is the cluster's answer. It has the fields of the HTTP API.
 type Answer struct {
 	Allowed      bool
 	Limit        int64

@@ -8,8 +8,8 @@ import (
 )
 
 // This file follows the policies with keep or credits. The model believes their numbers, because a copy
-// of the books would only repeat their mistakes. It still checks retries, and how each hold ends. For that, it keeps
-// their buckets and holds, but the levels mean nothing.
+// of the accounting code would only repeat its mistakes. It still checks retries, and how each hold ends. For that, it
+// keeps their buckets and holds, but the levels mean nothing.
 
 // hasBooks reports whether a limit has keep or credits, or has inherited a meter.
 func (s *LimitSet) hasBooks() bool {
@@ -21,7 +21,7 @@ func (m *model) believes(policy string) bool {
 	return m.hasBooks[strings.TrimSuffix(policy, poolSuffix)]
 }
 
-// noteBooks notes the policies of a request that have books, and reports whether the model must believe its results.
+// noteBooks notes the policies of a request that have accounts, and reports whether the model must believe its results.
 // It then no longer knows the other policies of the request either.
 func (m *model) noteBooks(request []Op) (believed bool) {
 	for _, op := range request {

@@ -235,7 +235,7 @@ func (b *bucket) untilRetry(wait uint64, cost Price, most int64) uint64 {
 		l := &b.set.Limits[i]
 		if n := l.windowNumber(b.at.now + wait); n > 0 && (n-1)*uint64(l.Per) > b.at.now {
 			tries = append(tries, (n-1)*uint64(l.Per)-b.at.now)
-			if cost.Of(l) == 0 { // the store waits for a sliding window to lend even if the take skips it
+			if cost.Of(l) == 0 { // the cluster waits for a sliding window to lend even if the take skips it
 				earliest = max(earliest, tries[len(tries)-1])
 			}
 		}

@@ -17,11 +17,11 @@ type hold struct {
 	id        [16]byte
 	kind      wire.Kind
 	cost      int64  // what was charged to each limit that has tokens; for a lease, the tokens granted
-	expires   uint64 // the first stamp at which it is expired
+	expires   uint64 // the first timestamp at which it is expired
 	uncharged bool   // the limits were not enforced, so it costs nothing and is not a permit
 	unpaid    []int  // the limits in set that it can give nothing back to
 	lapsed    bool   // it is a lease that has ended, and waits for its report
-	made      uint64 // stamp
+	made      uint64 // timestamp
 	bucket    BucketName
 	set       *LimitSet // that it was charged to
 	op        *Op       // that made it

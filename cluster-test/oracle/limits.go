@@ -48,7 +48,7 @@ type Limit struct {
 	Algorithm wire.Algorithm
 	Rate, Per int64 // rate tokens every per nanoseconds; per is 0 for a monthly window
 	Burst     int64 // capacity; a window's rate, or a concurrency limit's permits
-	Shadow    bool  // it is on trial
+	Shadow    bool  // it is in shadow mode
 	Credits   bool
 	Overage   bool
 	headroom  uint8           // percent

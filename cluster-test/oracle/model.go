@@ -15,7 +15,7 @@ import (
 type model struct {
 	shard    uint32
 	format   byte   // the highest so far
-	now      uint64 // cluster time: the highest stamp so far
+	now      uint64 // cluster time: the highest timestamp so far
 	offset   int64  // wall time minus cluster time; only fixed windows use it
 	owned    [slotCount]bool
 	version  uint64                 // of the slot map
@@ -106,7 +106,7 @@ func (m *model) own(ranges []slotRange) {
 	}
 }
 
-// begin does what the store does before the operations of an entry.
+// begin does what the cluster does before the operations of an entry.
 func (m *model) begin(e *logEntry) {
 	m.format, m.now = max(m.format, e.format), max(m.now, e.timestamp)
 	switch e.kind {

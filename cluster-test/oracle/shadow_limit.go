@@ -6,7 +6,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// This file models limits on trial. The rules are in fsm/bucket/shadow_limit.go.
+// This file models limits in shadow mode. The rules are in fsm/bucket/shadow_limit.go.
 
 // unpaid returns the shadow limits that lack the tokens for cost.
 func (b *bucket) unpaid(cost Price) (limits []int) {

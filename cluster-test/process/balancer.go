@@ -30,7 +30,7 @@ func StartBalancer(ctx context.Context, dir string, targets ...string) (p *Proce
 	for i, target := range targets {
 		config += fmt.Sprintf("  server n%d %s\n", i, target)
 	}
-	readyAddr := FreeAddr() // a connection to addr would use up the first target's turn
+	readyAddr := FreeAddr() // a connection to addr would skip the first target in the rotation
 	config += fmt.Sprintf("frontend ready\n  bind %s\n", readyAddr)
 	file := filepath.Join(dir, "haproxy.cfg")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {

@@ -131,7 +131,7 @@ func (p *Process) WaitFor(ctx context.Context, timeout time.Duration, ready func
 	return err
 }
 
-// CPUTime returns the processor time that the process has used. It needs /proc.
+// CPUTime returns the CPU time that the process has used. It needs /proc.
 func (p *Process) CPUTime() (time.Duration, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
 	if err != nil {

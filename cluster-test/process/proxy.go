@@ -51,7 +51,7 @@ func StartLossyProxy(loss Loss) *LossyProxy {
 		}
 		lose := r.URL.Path == "/v1/take/batch" && broken.Err() == nil
 		if !lose || loss == LoseReply {
-			// A refusal passes, so that the caller finds the leader.
+			// A rejection passes, so that the caller finds the leader.
 			if reply := send(); !lose || reply.Code != http.StatusOK {
 				maps.Copy(w.Header(), reply.Header())
 				w.WriteHeader(reply.Code)

@@ -202,7 +202,7 @@ func testOddKeysGainNothing(t *testing.T, c *cluster, p *proxy) {
 	for _, odd := range []string{strings.Repeat("k", 2000), "a b\t\"c\", %00 {env.HOME} \xff"} {
 		testutil.Equal(t, fmt.Sprintf("the key %.20q", odd), u.WithKey(odd).Statuses(request{}, 2), "[200 429]")
 	}
-	// rlstore refuses these before the proxy has sent all of them, which a proxy must not take for a yes.
+	// rlstore rejects these before the proxy has sent all of them, which a proxy must not take for a yes.
 	for _, size := range append(slices.Repeat([]int{100_000}, 60), 2_000_000) {
 		if u.WithKey(strings.Repeat("k", size)).Send(request{}).Admitted() {
 			t.Errorf("a key of %d bytes is admitted", size)
@@ -256,7 +256,7 @@ func testAKilledLeaderAdmitsNoMore(t *testing.T, c *cluster, proxies []*proxy) {
 						admitted[i].Add(1)
 					case res.Status != http.StatusTooManyRequests:
 						failed[i].Add(1)
-						time.Sleep(10 * time.Millisecond) // leaves the processor to the election
+						time.Sleep(10 * time.Millisecond) // leaves the CPU to the election
 					case n > 15:
 						return
 					}

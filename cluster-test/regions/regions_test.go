@@ -160,7 +160,7 @@ type lease struct {
 	spent       int64
 }
 
-// getLease makes a new key busy until the edge has unspent tokens of it.
+// getLease makes a new key hot until the edge has unspent tokens of it.
 func (w *world) getLease(t *testing.T, edge *process.Node, policy string) (l *lease) {
 	t.Helper()
 	testutil.EventuallyOK(t, edge.ID+" has a lease of "+policy, func() error {
@@ -190,7 +190,7 @@ func (w *world) unspent(t *testing.T, l *lease) int64 {
 	return steadyBurst - state.Remaining - l.spent
 }
 
-// spend uses up the lease of an edge that is cut off, and returns the first answer after that.
+// spend uses up the lease of a partitioned edge, and returns the first answer after that.
 func (w *world) spend(t *testing.T, l *lease) answer {
 	t.Helper()
 	for before, unspent := l.spent, w.unspent(t, l); ; l.spent++ {

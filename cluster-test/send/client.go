@@ -95,7 +95,7 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error)
 func (c *Client) useReservation(ctx context.Context, op *check.Op) (*oracle.Answer, error) {
 	r, err := c.Reservation(wire.HoldID(op.Hold).Reservation())
 	if err != nil {
-		panic(err) // the id came from the store
+		panic(err) // the id came from the cluster
 	}
 	if op.Kind == wire.RenewReservation {
 		return &oracle.Answer{}, r.Renew(ctx, millis(op.TTLMS))

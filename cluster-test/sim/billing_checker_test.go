@@ -25,8 +25,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// These tests have no faults and one caller, so the till needs no logs, and knows the window of each take from memory.
-// They add what the oracle has no model of: restores into other numbers of shards, and full memory.
+// These tests have no faults and one caller, so the billing checker needs no logs, and knows the window of each take
+// from memory. They add what the oracle has no model of: restores into other numbers of shards, and full memory.
 
 func TestBillsAreRightAcrossRestoresAndFullMemory(t *testing.T) {
 	seed := testutil.Seed(t)
@@ -74,7 +74,7 @@ func useFormat(format uint8) (undo func()) {
 	return func() { header.Newest = newest }
 }
 
-// rules says what the till expects, and so which requests the caller sends.
+// rules says what the billing checker expects, and so which requests the caller sends.
 type rules int
 
 const (
@@ -94,7 +94,7 @@ func TestTheBillingCheckerFailsOnFormat3(t *testing.T) {
 }
 
 const (
-	// clockError is how far the store's time of day may be from the test's, apart from the lag that was measured.
+	// clockError is how far the cluster's time of day may be from the test's, apart from the lag that was measured.
 	clockError = 20 * time.Millisecond
 	// maxLag is the lag at which a leader corrects its shard's time of day.
 	maxLag = time.Second
@@ -102,7 +102,7 @@ const (
 	memoryTime = 2500 * time.Millisecond
 )
 
-// shop is one caller with a till for each policy, and a cluster that is replaced again and again.
+// shop is one caller with a billing checker for each policy, and a cluster that is replaced again and again.
 type shop struct {
 	t      *testing.T
 	rng    *rand.Rand
@@ -114,7 +114,7 @@ type shop struct {
 	http   http.Client
 
 	policies   map[string]*shopPolicy
-	seen       int                    // operations of the history that the tills have
+	seen       int                    // operations of the history that the billing checkers have
 	unreported []*check.Sale          // from memory
 	expiring   map[string]*check.Sale // what the expiry of each reservation will cancel, by its id
 	reserved   map[string]*check.Op   // likewise
@@ -193,7 +193,7 @@ func (s *shop) runCluster(seed uint64, backup []byte, shards int, fill bool) []b
 		}
 	}
 	s.expire()
-	for id, cancel := range s.expiring { // the till would not learn when it expires during the restore
+	for id, cancel := range s.expiring { // the billing checker would not learn when it expires during the restore
 		call := s.load.Journal.Now()
 		a, err := s.client.Send(ctx, cancel.Op)
 		send.Conclude(cancel.Op, a, err)
@@ -332,7 +332,7 @@ func (s *shop) noteOverride(e workload.OverrideEdit) {
 	}
 }
 
-// format returns the format whose limits the till expects. It knows none before 4.
+// format returns the format whose limits the billing checker expects. It knows none before 4.
 func (s *shop) format() int {
 	if s.upgrades || header.Newest < 5 {
 		return 4
@@ -359,7 +359,7 @@ func (s *shop) checkBan(sale *check.Sale) {
 	}
 }
 
-// readPolicy tells the till about an edit.
+// readPolicy tells the billing checker about an edit.
 func (s *shop) readPolicy(name string) {
 	p, edited := s.policies[name], s.load.Journal.Now()
 	time.Sleep(200 * time.Millisecond) // until all nodes and shards know it
@@ -389,7 +389,7 @@ func (s *shop) newSale(op *check.Op) *check.Sale {
 	}
 }
 
-// addSales passes the caller's latest operations to the tills.
+// addSales passes the caller's latest operations to the billing checkers.
 func (s *shop) addSales() {
 	for _, op := range s.load.Journal.History().Ops[s.seen:] {
 		s.seen++
@@ -437,7 +437,8 @@ func (s *shop) addSale(op *check.Op) {
 	s.addToBillingCheckers(sale)
 }
 
-// addToBillingCheckers adds a sale to the till of its policy. The end of a reservation concerns all its budgets.
+// addToBillingCheckers adds a sale to the billing checker of its policy. The end of a reservation concerns all its
+// budgets.
 func (s *shop) addToBillingCheckers(sale *check.Sale) {
 	if sale.Also != nil && sale.Answer.Hold != nil {
 		s.reserved[string(sale.Answer.Hold)] = sale.Op
@@ -469,7 +470,7 @@ func (s *shop) expire() {
 	}
 }
 
-// reported notes that the store has learned of some sales from memory by a time.
+// reported notes that the cluster has learned of some sales from memory by a time.
 func (s *shop) reported(which func(*check.Sale) bool, at int64) {
 	s.unreported = slices.DeleteFunc(s.unreported, func(sale *check.Sale) bool {
 		if which(sale) {
@@ -479,7 +480,7 @@ func (s *shop) reported(which func(*check.Sale) bool, at int64) {
 	})
 }
 
-// audit checks everything that the store lists.
+// audit checks everything that the cluster lists.
 func (s *shop) audit() {
 	if s.list(slices.Concat(s.load.Policies.Billed(), s.customers)); s.customers == nil {
 		return
@@ -497,7 +498,7 @@ func (s *shop) audit() {
 	}
 }
 
-// list compares the usage of some policies with their tills.
+// list compares the usage of some policies with their billing checkers.
 func (s *shop) list(policies []api.Policy) {
 	collected := func(sale *check.Sale) bool { return sale.Node != "" && s.policies[sale.Policy].spendsFromMemory() }
 	s.reported(collected, s.load.Journal.Now())

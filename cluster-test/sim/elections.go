@@ -115,7 +115,7 @@ func (e *elector) force(n int, d time.Duration) {
 	}
 }
 
-// campaign reports whether a replica stands for election. It refuses if it leads, or must not stand.
+// campaign reports whether a replica stands for election. It declines if it leads, or must not stand.
 func campaign(r *replica.Replica) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

@@ -79,7 +79,8 @@ func TestCallersHardlyNoticeThatALeaderFails(t *testing.T) {
 	}
 }
 
-// Under a light load, entries could still flow when the leader hands over. Its successor would lose to a longer log.
+// Under a light load, entries could still flow when the leader transfers leadership. Its successor would lose to a
+// longer log.
 func TestALeaderInZonesWhoseDiskHangsIsReplacedInOneElection(t *testing.T) {
 	for seed := range uint64(6) { // that depends on when the takes arrive
 		s := inZones
@@ -278,7 +279,7 @@ func (c scene) checkTakes(tk *taker, longestWait time.Duration) {
 }
 
 // load makes each taker send takes without waiting for earlier ones: 200 a second while it is busy. Otherwise, it saves
-// processor time, and sends 20.
+// CPU time, and sends 20.
 type load struct {
 	busy atomic.Bool
 	stop func() // waits for the answers; later calls do nothing

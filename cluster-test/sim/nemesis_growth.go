@@ -187,7 +187,7 @@ func (n *nemesis) atRest(node *node) error {
 	return errors.Join(errs...)
 }
 
-// holders returns the members that have files of a group.
+// assignedNodes returns the members that have files of a group.
 func (w *world) assignedNodes(group uint32) []*node {
 	return slices.DeleteFunc(w.members(), func(n *node) bool { return !slices.Contains(n.disk.groups(), group) })
 }

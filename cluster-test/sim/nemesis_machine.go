@@ -56,8 +56,8 @@ func (n *nemesis) cutPower(nodes ...*node) func() {
 	return func() { n.begin(last) }
 }
 
-// loseOneOfTwoCopies causes what the voting rule is for. A leader commits entries with one follower, and is cut off. That
-// follower loses power, and then meets a node that never had them.
+// loseOneOfTwoCopies causes what the voting rule is for. A leader commits entries with one follower, and is
+// partitioned. That follower loses power, and then meets a node that never had them.
 func (n *nemesis) loseOneOfTwoCopies() {
 	i := slices.IndexFunc(n.w.members(), func(m *node) bool { return m.running() && m.proc.srv.Node().CheckLeader(1) == nil })
 	if i < 0 {
@@ -85,7 +85,7 @@ func (n *nemesis) restart() func() {
 	return nil
 }
 
-// pause makes a node silent. It keeps its state and its connections.
+// pause makes a node unresponsive. It keeps its state and its connections.
 func (n *nemesis) pause(node *node) func() {
 	n.w.logf("pause %s", node.id)
 	n.w.net.pauseHost(node.id)
@@ -167,7 +167,7 @@ func (n *nemesis) fullDisk() func() {
 	return func() { node.disk.change(func(d *drive) { d.full = false }) }
 }
 
-// almostFullDisk makes a node refuse entries, once it has noticed.
+// almostFullDisk makes a node reject entries, once it has noticed.
 func (n *nemesis) almostFullDisk() func() {
 	node := n.anyNode()
 	n.w.logf("the disk of %s is almost full", node.id)

@@ -24,8 +24,8 @@ const fullCallEntries = 512
 
 // pipelineRecord counts calls in the pipelines of all nodes.
 type pipelineRecord struct {
-	refuseEvery int64       // one of so many overlapping calls is refused; with 0, no connection is tapped
-	spared      atomic.Bool // none is refused for now
+	refuseEvery int64       // one of so many overlapping calls is rejected; with 0, no connection is tapped
+	spared      atomic.Bool // none is rejected for now
 
 	overlapping atomic.Int64
 	full        atomic.Int64 // large calls that succeeded, and with which the leader ended the pipeline
@@ -70,7 +70,7 @@ func (c *tappedConn) Write(b []byte) (int, error) {
 	return c.conn.Write(b)
 }
 
-// withoutPreviousTerm makes a call follow an entry of term 0, which no log has. Without this help, a follower refuses a
+// withoutPreviousTerm makes a call follow an entry of term 0, which no log has. Without this help, a follower rejects a
 // call in its own term only if it loses entries just before the pipeline connects.
 func withoutPreviousTerm(call []byte) []byte {
 	call = bytes.Clone(call)

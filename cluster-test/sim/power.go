@@ -204,7 +204,7 @@ type logPlace struct {
 	index uint64
 }
 
-// isFromLostEntry reports whether an answer may come from one of the lost entries, which have these stamps and were
+// isFromLostEntry reports whether an answer may come from one of the lost entries, which have these timestamps and were
 // applied at these times.
 func isFromLostEntry(op *check.Op, timestamps map[logPlace][]uint64, times []int64) bool {
 	if op.Kind.ChangesCredits() { // it has waited for the disks

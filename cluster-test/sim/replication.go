@@ -45,7 +45,7 @@ func (w *world) countOverlaps(p *process) {
 
 // backlog holds up a follower until more entries wait than fit into a call. They are empty, so they are cheap to check.
 var backlog = fault{"backlog", func(n *nemesis) func() {
-	n.w.pipelines.spared.Store(true) // a refusal would end the pipeline first
+	n.w.pipelines.spared.Store(true) // a rejection would end the pipeline first
 	defer n.w.pipelines.spared.Store(false)
 	for _, r := range n.w.runningReplicas()[1] {
 		if !r.leads() {

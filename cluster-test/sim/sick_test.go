@@ -45,7 +45,7 @@ func lostPackets(ctx context.Context, c scene, nodes []*node) {
 	c.delay(c.nodes, c.nodes, 0)
 }
 
-// starved lets the first node talk for only 10 ms in 100, like a container with a tenth of a processor.
+// starved lets the first node talk for only 10 ms in 100, like a container with a tenth of a CPU.
 func starved(ctx context.Context, c scene, nodes []*node) {
 	for pause(ctx, 10*time.Millisecond) == nil {
 		wake := c.pause(nodes[0])
@@ -72,7 +72,7 @@ func (c scene) infect(s sickness, nodes ...*node) (cure func()) {
 	}
 }
 
-// busy makes a node report that it uses all its processors.
+// busy makes a node report that it uses all its CPUs.
 func busy(c *raftnode.Config) {
 	withDefaultSnapshots(c)
 	start, processors := time.Now(), time.Duration(runtime.GOMAXPROCS(0))

@@ -136,7 +136,7 @@ func runInChild(ctx context.Context, seed uint64) (s Summary, err error) {
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // prints all goroutines
 	cmd.WaitDelay = 10 * time.Second
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", seedEnv, seed))
-	// A second processor or garbage collection would make the run unrepeatable; see the overlay.
+	// A second CPU or garbage collection would make the run unrepeatable; see the overlay.
 	cmd.Env = append(cmd.Env, "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=1500MiB")
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -43,7 +43,7 @@ func TestNoTakeWaitsForOneStalledDisk(t *testing.T) {
 	}
 }
 
-// The leader's disk stalls, and some followers are cut off. Then all lose power, and the shortest logs start first.
+// The leader's disk stalls, and some followers are partitioned. Then all lose power, and the shortest logs start first.
 func TestTakesDuringAStallSurviveLostPower(t *testing.T) {
 	for _, tc := range []struct{ nodes, cutOff int }{{3, 0}, {3, 1}, {5, 1}, {5, 2}} {
 		t.Run(fmt.Sprintf("%d of %d are cut off", tc.cutOff, tc.nodes), func(t *testing.T) {
@@ -100,7 +100,7 @@ func (c scene) losePowerInStall(cutOff int) {
 	time.Sleep(2 * failureTime) // until the retries inside the killed nodes have ended
 }
 
-// These need the leader's own disk, so it hands over.
+// These need the leader's own disk, so it transfers leadership.
 func TestChangesDuringAStallLoseNoTake(t *testing.T) {
 	for name, change := range map[string]func(scene){
 		"a split":      func(c scene) { c.splitInto(2) },

@@ -17,7 +17,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode"
 )
 
-// An hour of an idle cluster costs 12 s of processor time. Package webhook tests that long without Raft.
+// An hour of an idle cluster costs 12 s of CPU time. Package webhook tests that long without Raft.
 var receiverDown = flag.Duration("receiver-down", 12*time.Minute, "how long the webhook receiver is down; at least 12m")
 
 func TestAReceiverThatWasDownWhileLeadersChangedGetsEveryWarning(t *testing.T) {
@@ -56,7 +56,7 @@ func TestAReceiverThatWasDownWhileLeadersChangedGetsEveryWarning(t *testing.T) {
 			id := *status().Shards[1].Leader
 			leader := w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id })]
 			leader.kill(false)
-			// A node that has had many 503s makes one retry in 8 s, and after the split two shards take turns.
+			// A node that has had many 503s makes one retry in 8 s, and after the split two shards alternate.
 			latest := time.Now().Add(30*time.Second + time.Duration(warnings)*2*8*time.Second)
 			time.Sleep(*receiverDown / 6)
 			for receiver.Seen() < warnings && time.Now().Before(latest) {

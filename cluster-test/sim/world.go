@@ -105,7 +105,7 @@ func (w *world) grows() bool { return w.firstFactor != "" }
 func (w *world) planGrowth(rng *rand.Rand) (nodes int) {
 	w.maxFaults, w.zones = 1+rng.IntN(3), pick(rng, []int{0, 2, 3, 3})
 	w.firstFactor = pick(rng, []string{"3", "3", "3", "3", "3", "3", "5", api.ReplicateToAll})
-	// It has more nodes and shards, and needs time to come to rest, so it saves processor time elsewhere.
+	// It has more nodes and shards, and needs time to come to rest, so it saves CPU time elsewhere.
 	w.load.Pace, w.greedy, w.faults = 2*w.load.Pace, w.greedy/2, w.faults*2/3
 	if w.firstFactor == "5" {
 		return 5

@@ -23,7 +23,7 @@ const (
 	keptName = "bill"   // of their limit with keep
 )
 
-// billedKeys are few, so that they are busy. Only the last one is reset or imported: with faults, nobody knows which of
+// billedKeys are few, so that they are hot. Only the last one is reset or imported: with faults, nobody knows which of
 // the takes from memory that erases.
 var billedKeys = []string{"{t0}-0", "{t1}-0", "{t2}-0"}
 
@@ -85,7 +85,7 @@ func (c *Caller) Bill() {
 	}
 }
 
-// sell sends a take. If its policy can decide from memory, it sends several, because only busy keys get there.
+// sell sends a take. If its policy can be served from memory, it sends several, because only hot keys get there.
 func (c *Caller) sell(take *check.Op) {
 	take.Kind = wire.Take
 	if take.Policy != billed {
@@ -131,7 +131,7 @@ func (c *Caller) undo() {
 	c.sendBilled(op)
 }
 
-// refundsAgain decides whether to keep a receipt after its refund. Only those that the store has issued in
+// refundsAgain decides whether to keep a receipt after its refund. Only those that the cluster has issued in
 // format 5 refund at most once.
 func (c *Caller) refundsAgain(take *check.Op) bool {
 	fromMemory := take.Answer.Source == api.SourceLease || take.Answer.Source == api.SourceSoft

@@ -44,7 +44,7 @@ var billingChanges = []change{
 	},
 }
 
-// mayDelete reports whether the editor may delete such a policy. The others can be soft, and the store can record
+// mayDelete reports whether the editor may delete such a policy. The others can be soft, and the cluster can record
 // the report of a soft bucket for a deleted policy only if the key still has a bucket.
 func mayDelete(policy string) bool { return policy == billed }
 

@@ -46,7 +46,7 @@ func (c *Caller) Shop() {
 	}
 }
 
-// anyTag returns the tag of an organization, which is also its key. They are few, so that they are busy.
+// anyTag returns the tag of an organization, which is also its key. They are few, so that they are hot.
 func (c *Caller) anyTag() string { return fmt.Sprintf("{t%d}", c.rng.IntN(2)) }
 
 // anyMember returns a key of the policy with a pool. It needs no tag.
@@ -181,7 +181,7 @@ func (c *Caller) revise() {
 		op.Kind, op.Cost = wire.CommitHold, c.rng.Int64N(pick(c.rng, []int64{of.Cost + 1, 30}))
 	}
 	c.sendBudgets(op)
-	// A duplicate may repeat the expiry of its reservation, and the till doesn't learn of that.
+	// A duplicate may repeat the expiry of its reservation, and the billing checker doesn't learn of that.
 	if a := op.Answer; op.Kind == wire.CommitHold && op.Cost > 0 && a != nil && a.Receipt != "" && !a.Duplicate {
 		commit := *op
 		commit.Also = of.Also

@@ -75,7 +75,7 @@ var customerChanges = []change{
 	},
 }
 
-// postingChanges are like customerChanges, but the books of format 4 don't add up with them.
+// postingChanges are like customerChanges, but the accounts of format 4 don't add up with them.
 var postingChanges = []change{
 	func(rng *rand.Rand, p *api.Policy) { p.Enforcement = pick(rng, []string{"", "shadow"}) },
 	func(rng *rand.Rand, p *api.Policy) { p.BlockFor = []api.Duration{millis(rng, 10, 1000)} },
@@ -132,7 +132,7 @@ func (ps Policies) customer(name string) api.Policy {
 	return ps.customers[slices.IndexFunc(ps.customers, func(p api.Policy) bool { return p.Name == name })]
 }
 
-// withStatements has the policies whose credits the till checks.
+// withStatements has the policies whose credits the billing checker checks.
 var withStatements = []string{prepaid, tab, shared, worker, user}
 
 // listCredits records the grants of a policy, as seen by a node. If no caller is running, it can add the usage.

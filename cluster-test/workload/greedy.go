@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// RunGreedy takes as much as the store allows, until ctx ends. Each session, reservation, request id
+// RunGreedy takes as much as the cluster allows, until ctx ends. Each session, reservation, request id
 // and key is new, and as large as possible.
 func (c *Caller) RunGreedy(ctx context.Context) {
 	for pause(ctx, upTo(c.rng, c.w.Pace)) {

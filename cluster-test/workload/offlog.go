@@ -31,7 +31,7 @@ func (c *Caller) RunOffLog(ctx context.Context) {
 	}
 }
 
-// spend repeats such a take a few times, because only busy buckets get leases.
+// spend repeats such a take a few times, because only hot keys get leases.
 func (c *Caller) spend() {
 	take := c.offLogTake()
 	for range 1 + c.rng.IntN(12) {

@@ -13,7 +13,7 @@ type Policies struct {
 	general []api.Policy // for all kinds of operations
 	permits api.Policy
 	plain   []api.Policy // never edited; see [Caller.plainOp]
-	offLog  []api.Policy // their takes can be decided from leases or soft buckets, or by failure rules
+	offLog  []api.Policy // their takes can be decided from leases or soft buckets, or by outage fallbacks
 	billed  []api.Policy // they keep their usage
 
 	customers []api.Policy

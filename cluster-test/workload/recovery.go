@@ -12,7 +12,7 @@ import (
 )
 
 // CheckRecovery checks that the caller's Go client works like a new one: each shard allows and denies its takes, and no
-// failure rule decides for the keys that it may have in memory. Call it once, a few seconds after the last fault.
+// fallback decides for the keys that it may have in memory. Call it once, a few seconds after the last fault.
 func (c *Caller) CheckRecovery(slots api.SlotMap) {
 	for shard, key := range c.newKeysByShard(slots) {
 		for _, wantAllowed := range []bool{true, false} {

@@ -72,7 +72,7 @@ func (r *policyRepo) mustRun(wantCode int, command string) string {
 	return stdout.String() + stderr.String()
 }
 
-// state returns the store's policies and overrides, as "policy" or "policy key" with their contents.
+// state returns the cluster's policies and overrides, as "policy" or "policy key" with their contents.
 func (r *policyRepo) state() map[string]string {
 	state := map[string]string{}
 	list, err := r.client.Policies(r.t.Context())

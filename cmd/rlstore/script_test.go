@@ -32,7 +32,7 @@ import (
 //	dev [ARGS…]                starts rlstore dev on free ports and waits until it is ready;
 //	                           sets $RLSTORE_ENDPOINTS, and $HTTP3 to the port of n3
 //	exec await-leaders         waits until its leaders stay put; needed before takes are counted, because a
-//	                           take that a handover repeats is a duplicate, which top and denials leave out
+//	                           take that a leader change repeats is a duplicate, which top and denials leave out
 //	post PATH JSON             sends it to n3, for what no command does, and expects status 200
 //	stopdev                    stops it with SIGTERM, and expects exit code 0
 func TestTranscripts(t *testing.T) {
@@ -130,7 +130,7 @@ func startDev(ts *testscript.TestScript, _ bool, args []string) {
 }
 
 // awaitLeaders is a program that waits until the three nodes at $RLSTORE_ENDPOINTS have spread their leaders. While a
-// shard is handed over, it has no leader, and no node is ready.
+// shard changes leaders, it has no leader, and no node is ready.
 func awaitLeaders() {
 	urls := strings.Split(os.Getenv("RLSTORE_ENDPOINTS"), ",")
 	mayMove := func(s api.ShardStatus) bool { return s.Leader == nil || *s.Leader != fmt.Sprint("n", s.ID%3+1) }

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/util/poll"
 )
 
-// ErrRefused means that the cluster refuses this process's access token, or that one side rejects the other's
+// ErrRefused means that the cluster rejects this process's access token, or that one side rejects the other's
 // certificate. Unlike an outage, that lasts until somebody corrects it.
 var ErrRefused = errors.New("this process has no access to the cluster")
 
@@ -39,7 +39,7 @@ type AccessChecker interface {
 // checkAccessEvery bounds how long an idle process takes to notice that it has lost or regained its access.
 const checkAccessEvery = 2 * time.Second
 
-// WatchAccess calls changed with the reason when the cluster begins to refuse this process, and with nil when it
+// WatchAccess calls changed with the reason when the cluster begins to reject this process, and with nil when it
 // accepts it again. An outage changes nothing. WatchAccess returns when ctx ends.
 func WatchAccess(ctx context.Context, store AccessChecker, changed func(rejection error)) {
 	last := ""

@@ -16,15 +16,15 @@ import (
 // Store decides the requests of an adapter. Both a node's limiter and the Go client provide one.
 type Store interface {
 	// Decide returns one result per request. Requests with the same key are applied in order. There is one exception:
-	// if a batch has only takes, those decided from memory come first.
+	// if a batch has only takes, those served from memory come first.
 	//
-	// The Go client ignores who: the nodes apply the permissions and quotas of its own access token.
+	// The Go client ignores who: the nodes apply the permissions and shares of its own access token.
 	Decide(ctx context.Context, who Identity, requests []Request) []Result
 }
 
 // Identity is who sent a request.
 type Identity interface {
-	// Caller names it in quotas and rankings.
+	// Caller names it in shares and rankings.
 	Caller() api.Caller
 	// AdmitRole returns a problem if it lacks a role.
 	AdmitRole(api.Role) *api.Problem
@@ -63,7 +63,7 @@ func (r *Result) Recorded() bool {
 	if r.Receipt == "" {
 		return false
 	}
-	charge, _ := r.Receipt.Charge() // it comes from the store
+	charge, _ := r.Receipt.Charge() // it comes from the cluster
 	return charge.Recorded || charge.Charged && r.Credits
 }
 

@@ -28,7 +28,7 @@ type Remote interface {
 	AssumesOpen(policy string) bool
 	// KnownPolicy returns what the client has learned about a policy, or nil.
 	KnownPolicy(policy string) *wire.LimitSet
-	// AskForHTTPSettings asks all nodes in the background, because most may be silent. receive gets each answer.
+	// AskForHTTPSettings asks all nodes in the background, because most may be unresponsive. receive gets each answer.
 	AskForHTTPSettings(policy string, receive func(api.HTTPSettings))
 
 	// Credits lists the credits of a key.
@@ -39,7 +39,7 @@ type Remote interface {
 	Do(ctx context.Context, b *wire.Batch) ([]byte, error)
 }
 
-// DoFunc is a [Store] that passes its 1 to [api.MaxBatch] requests to a door as one batch.
+// DoFunc is a [Store] that passes its 1 to [api.MaxBatch] requests to an entry point as one batch.
 type DoFunc func(ctx context.Context, who Identity, b *wire.Batch) (reply []byte, err error)
 
 // Decide implements [Store].

@@ -12,8 +12,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// backgroundTimeout is for lease requests, syncs and probes. It leaves time to give up on a silent leader and find
-// the new one, however short the callers' timeouts are.
+// backgroundTimeout is for lease requests, syncs and probes. It leaves time to give up on an unresponsive leader and
+// find the new one, however short the callers' timeouts are.
 const backgroundTimeout = 5 * time.Second
 
 // Await finishes a decision that is pending on a request to this shard. If the shard is down, the verdict is Undecided
@@ -57,7 +57,7 @@ func (senders *Senders) SendInBackground(req *membucket.Request) {
 		}
 		for i, item := range c.Items {
 			if f := item.Failure; f != nil && f.Rejection != nil && IsAuthError(f.Rejection) {
-				// Later takes must ask the store, and get this error.
+				// Later takes must ask the cluster, and get this error.
 				req.SetResult(i, nil, &wire.Result{Status: wire.StatusError, Code: api.Unauthorized})
 			}
 		}

@@ -51,14 +51,14 @@ type batch struct {
 	isWatched      bool // it is slow if it is still in flight at Sender.watchEnd
 	hasFailed      bool // an attempt has failed, so it is canceled as soon as its last caller leaves
 	isContextSpent bool // its context may be canceled, even after it ends, so no other batch can use it
-	refusedByShard bool // the shard itself has refused items, so it is not down
+	refusedByShard bool // the shard itself has rejected items, so it is not down
 }
 
 // batchState says whether the shard may have applied the items that have no result yet. See the tables in doc.go.
 type batchState int
 
 const (
-	sendable     batchState = iota // not sent yet, or refused for now
+	sendable     batchState = iota // not sent yet, or rejected for now
 	maybeApplied                   // sent, and the outcome is unknown
 	discarded                      // not applied; callers may already know that, so it must never go out again
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/internal/multibudget"
 )
 
-// Item is a request on its way to the store.
+// Item is a request on its way to the cluster.
 type Item struct {
 	multibudget.Request
 	Index int // for the caller's use
@@ -47,9 +47,9 @@ func (item *Item) Size() int {
 // Failure says why an item has no result.
 type Failure struct {
 	MaybeApplied bool         // the shard may have applied it, or may still do so
-	Rejection    *api.Problem // a refusal that a retry would also get; may be nil
+	Rejection    *api.Problem // a rejection that a retry would also get; may be nil
 	LastErr      error        // what went wrong in the last attempt; may be nil
-	StopErr      error        // why the retries stopped, if Refusal is nil
+	StopErr      error        // why the retries stopped, if Rejection is nil
 }
 
 // ErrBreakerOpen is the [Failure.StopErr] of items that were not sent because their shard is down.

@@ -36,7 +36,7 @@ type response struct {
 	wait     time.Duration // passes after it
 	noConn   bool          // nothing goes out
 	lost     bool          // there is no response
-	batch    api.Code      // a node refuses the batch
+	batch    api.Code      // a node rejects the batch
 	items    api.Code      // each operation gets this error
 	byNode   bool          // that reply doesn't come from the shard
 	replayed bool          // that reply is the stored one

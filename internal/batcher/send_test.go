@@ -17,7 +17,7 @@ type script = []response
 
 var lost = response{lost: true}
 
-// An operation gets a new sequence number only if it was certainly not applied. A refusal of the whole batch is not
+// An operation gets a new sequence number only if it was certainly not applied. A rejection of the whole batch is not
 // certain enough, because a proxy may have sent the request to another node first.
 func TestWhatFollowsAnAttempt(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -158,7 +158,7 @@ func TestACallSendsOneBatchToEachShard(t *testing.T) {
 	})
 }
 
-// The pauses must grow, even if each refusal sends the items back to their calls.
+// The pauses must grow, even if each rejection sends the items back to their calls.
 func TestRejectionsBackOff(t *testing.T) {
 	for _, rejection := range []response{{batch: api.NoLeader}, {items: api.NoLeader}} {
 		withCluster(t, slices.Repeat(script{rejection}, 1000), func(t *testing.T, f *fakeCluster) {

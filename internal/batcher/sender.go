@@ -22,7 +22,7 @@ type Cluster interface {
 	Shard(policy string, op *wire.Op) uint32
 	// Home returns where an operation belongs, whichever shard has that place.
 	Home(policy string, op *wire.Op) Home
-	// Send makes one attempt to send a batch. If a node refuses the batch, the error is an [*api.Problem].
+	// Send makes one attempt to send a batch. If a node rejects the batch, the error is an [*api.Problem].
 	Send(ctx context.Context, shard uint32, r Request) (*wire.Reply, error)
 	// Reroute looks for the shard's leader, after an attempt has failed with err. In a long outage, it should
 	// spare the nodes.
@@ -54,8 +54,8 @@ type Senders struct {
 	// Format returns the format of the cluster, or 0 if that is unknown.
 	Format func() uint8
 
-	// ProbePolicy, if set, returns a policy for probes to name, or "". A cluster that has lost its policies refuses such
-	// a probe as it refuses takes, so the outage goes on.
+	// ProbePolicy, if set, returns a policy for probes to name, or "". A cluster that has lost its policies rejects such
+	// a probe as it rejects takes, so the outage goes on.
 	ProbePolicy func() string
 
 	// HasHealthyNode is set if the shards are across a network. The retries and probes of an outage are then spaced,
@@ -126,7 +126,7 @@ type Sender struct {
 	startingWorkers  int             // workers that have not taken their first batch yet
 	numbers          Numbers         // a batch is open while it has callers or doubts
 	lost             []Lost          // oldest first; see settleLost
-	rejectionBackoff backoff.Backoff // the pause before refused items are submitted again; any result resets it
+	rejectionBackoff backoff.Backoff // the pause before rejected items are submitted again; any result resets it
 	lastErr          error           // for error reports and the breaker
 	spare            struct {        // see reclaimContext
 		ctx    context.Context // nil if there is none
@@ -154,7 +154,7 @@ func (s *Sender) LastError() error {
 
 // enqueue adds a part to the last batch in the queue, or to a new one.
 func (s *Sender) enqueue(p *part) {
-	// Atomic items and inline limits can make a node refuse the whole batch, so they don't share one.
+	// Atomic items and inline limits can make a node reject the whole batch, so they don't share one.
 	exclusive, bytes := p.call.Atomic, 0
 	for _, item := range p.items {
 		exclusive = exclusive || item.Inline != ""

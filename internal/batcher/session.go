@@ -9,7 +9,7 @@ import (
 )
 
 // maxUnacked is how far a session may get ahead of a batch that is stuck. The shard stores all replies since that
-// one, and refuses batches once it has 1,024.
+// one, and rejects batches once it has 1,024.
 const maxUnacked = 512
 
 // Numbers numbers the batches for one shard. It is safe for concurrent use.

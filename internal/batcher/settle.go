@@ -10,9 +10,9 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A soft bucket must know whether the store has charged a take that timed out. So the batch's number stays open, and once
-// the shard is back, it gets a probe with that number. It answers with the saved reply. If there is none, the probe uses
-// up the number, so that the batch never will be applied.
+// A soft bucket must know whether the cluster has charged a take that timed out. So the batch's number stays open, and
+// once the shard is back, it gets a probe with that number. It answers with the saved reply. If there is none, the
+// probe uses up the number, so that the batch never will be applied.
 
 const (
 	// maxLost bounds the batches of a shard that wait for their probe. The first timeout of an outage leaves a few in a

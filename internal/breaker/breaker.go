@@ -20,11 +20,11 @@ import (
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
 
-// IsOutage reports whether a take failed with err because it didn't reach a working shard. Only then may a failure
-// rule decide it. Nodes, the Go client and its middleware all ask this function, so that they agree.
+// IsOutage reports whether a take failed with err because it didn't reach a working shard. Only then may an outage
+// fallback decide it. Nodes, the Go client and its middleware all ask this function, so that they agree.
 //
-// A rejection is not an outage, even if the caller is only over its quota. Otherwise, a caller could bypass an
-// "open" policy by flooding the store.
+// A rejection is not an outage, even if the caller is only over its share. Otherwise, a caller could bypass an
+// "open" policy by flooding the cluster.
 func IsOutage(err error) bool {
 	p, responded := errors.AsType[*api.Problem](err)
 	if !responded {
@@ -42,7 +42,7 @@ func ProbeInterval() time.Duration { return 300*time.Millisecond + rand.N(150*ti
 
 // Config configures a breaker. All fields but the last two are required.
 type Config struct {
-	// Delay is how long the shard must be silent before a failure opens the breaker.
+	// Delay is how long the shard must be unresponsive before a failure opens the breaker.
 	Delay time.Duration
 	// Probe returns nil if the shard answers.
 	Probe func() error

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// lookEvery is how often a process that waits for the store checks that it is running.
+	// lookEvery is how often a process that waits for the cluster checks that it is running.
 	lookEvery = 20 * time.Millisecond
 	// minFreeze is how late that check must be. A process that is only busy is less late.
 	minFreeze = 250 * time.Millisecond
@@ -19,7 +19,7 @@ const (
 )
 
 // Freezes measures time without the periods in which the process was frozen, such as by SIGSTOP or by a serverless
-// platform. The process could not hear the store then, so they are no evidence of an outage.
+// platform. The process could not hear the cluster then, so they are no evidence of an outage.
 //
 // It notices freezes only while somebody watches, so an idle process has no timer. It is safe for concurrent use. The
 // zero value is ready, and nil notices nothing.

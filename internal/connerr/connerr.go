@@ -31,7 +31,7 @@ func (e *TLSError) Error() string { return e.text }
 
 func (e *TLSError) Unwrap() error { return e.err }
 
-// ErrMostFailTLS is added to the error of silent nodes if more nodes have a [TLSError].
+// ErrMostFailTLS is added to the error of unresponsive nodes if more nodes have a [TLSError].
 var ErrMostFailTLS = errors.New("most nodes are up, but TLS fails")
 
 // BlamesTLS reports whether certificates, and not an outage, keep the client from the cluster.

@@ -7,7 +7,8 @@ import "github.com/rlstore/rlstore/api"
 // Reserve returns how many bytes of a disk must stay free.
 func Reserve(size uint64) uint64 { return min(size/10, 512<<20) }
 
-// Low reports whether a node has so little space that it hands over its shards, and rejects takes until it has done so.
+// Low reports whether a node has so little space that it transfers leadership of its shards, and rejects takes until it
+// has done so.
 func Low(free, size uint64) bool { return free < Reserve(size) }
 
 // CanStore reports whether the cluster can count on a node to store entries. If not, its replicas add no safety, get no

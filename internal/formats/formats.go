@@ -98,7 +98,8 @@ const (
 const (
 	// Postings: each token that is served is posted to one window, and paid in one way. A refund comes off that window.
 	Postings Rule = 5
-	// SealedReceipts: the store seals its receipts with the cluster's secret, and each refunds its take once. A commit has one.
+	// SealedReceipts: the cluster seals its receipts with the cluster's secret, and each refunds its take once. A
+	// commit has one.
 	SealedReceipts Rule = 5
 	// PlansBeneathActions: under a temporary action, a key keeps the limits of its plan.
 	PlansBeneathActions Rule = 5

@@ -20,7 +20,7 @@ var (
 	withoutGroups = strings.NewReplacer(" ", "", "'", "", ",", "", ".", "")
 )
 
-// Int is like [PaddedInt], for a number in YAML. It refuses 010, which other YAML tools read as eight. 07 and 08 have only
+// Int is like [PaddedInt], for a number in YAML. It rejects 010, which other YAML tools read as eight. 07 and 08 have only
 // one meaning.
 func Int(text string) (int64, error) {
 	n, err := PaddedInt(text)

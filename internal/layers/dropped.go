@@ -31,7 +31,7 @@ func Dropped(p *api.Policy, before, after *api.Override) []string {
 		return nil
 	case after.Merge:
 		limits, err := Merge(p, before, 0, after)
-		if err != nil { // it will be refused
+		if err != nil { // it will be rejected
 			return nil
 		}
 		after = &api.Override{Limits: limits}

@@ -25,7 +25,7 @@ func MayBeAnonymous(p *api.Policy, id api.OverrideID) bool {
 }
 
 // PartOf returns p or its anonymous part, whichever limits an id that has no override. An override replaces the limits
-// of both, so a wrong guess would change all numbers. In doubt, it returns the problem that refuses a merge.
+// of both, so a wrong guess would change all numbers. In doubt, it returns the problem that rejects a merge.
 func PartOf(p *api.Policy, merge *api.Override, hasSpent func(part *api.Policy, key string) bool) (*api.Policy, error) {
 	anonymous, id := policy.AnonymousPart(p), merge.ID()
 	if anonymous == nil || slices.Equal(anonymous.Limits, p.Limits) {
@@ -87,7 +87,7 @@ func obstacle(current, merge *api.Override) string {
 	return ""
 }
 
-// MayRefuseMerge reports whether a temporary or a permanent merge for a key would be refused. current may be nil.
+// MayRefuseMerge reports whether a temporary or a permanent merge for a key would be rejected. current may be nil.
 func MayRefuseMerge(current *api.Override, key string) bool {
 	permanent, temporary := api.Override{Key: key}, api.Override{Key: key, TTL: 1}
 	return current != nil && (obstacle(current, &permanent) != "" || obstacle(current, &temporary) != "")

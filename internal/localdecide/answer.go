@@ -6,7 +6,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Answer is the result of a budget that this process has decided instead of the store.
+// Answer is the result of a budget that this process has decided instead of the cluster.
 type Answer struct {
 	membucket.Decision
 	set     *wire.LimitSet // only needed if no bucket has decided

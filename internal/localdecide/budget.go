@@ -26,14 +26,14 @@ import (
 // Budget is a policy and a key, with what this process knows about them.
 type Budget struct {
 	Policy, Key string
-	// Set has the key's limits and its failure rule. If the key has an Action, they are its policy's. Set is nil if they
-	// are unknown.
+	// Set has the key's limits and its on_unavailable setting. If the key has an Action, they are its policy's. Set is
+	// nil if they are unknown.
 	Set *wire.LimitSet
 	// Action is the set of an override that allows or denies all takes of the key, or nil.
 	Action *wire.LimitSet
 }
 
-// limits returns the set with which the store decides the budget, or nil if that is unknown.
+// limits returns the set with which the cluster decides the budget, or nil if that is unknown.
 func (b *Budget) limits() *wire.LimitSet { return cmp.Or(b.Action, b.Set) }
 
 // isExempt reports whether an override allows all takes of the key.
@@ -62,7 +62,7 @@ func withBudgets(op *wire.Op, budgets []Budget) *wire.Op {
 
 // Unenforced reports whether a request passes without being counted, because each budget is off or exempt.
 //
-// A node then doesn't ask the store. A client's knowledge may be out of date, so it relies on this only in an outage.
+// A node then doesn't ask the cluster. A client's knowledge may be out of date, so it relies on this only in an outage.
 func Unenforced(kind wire.Kind, budgets []Budget) bool {
 	for i := range budgets {
 		if !budgets[i].isUnenforced() {
@@ -100,7 +100,8 @@ func CheckTogether(budgets []Budget) *api.Problem {
 // haveSameSlot compares the tags first, which is faster than hashing them.
 func haveSameSlot(a, b string) bool { return api.Tag(a) == api.Tag(b) || api.Slot(a) == api.Slot(b) }
 
-// name returns the store's name for the policy. An anonymous take uses the policy itself if that has no anonymous part.
+// name returns the cluster's name for the policy. An anonymous take uses the policy itself if that has no anonymous
+// part.
 func (b *Budget) name() string {
 	if set := b.limits(); set != nil {
 		return cmp.Or(set.Policy, b.Policy)

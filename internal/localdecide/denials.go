@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// denialsToRemember is how often the store must deny a take within the policy's duration.
+	// denialsToRemember is how often the cluster must deny a take within the policy's duration.
 	denialsToRemember = 5
-	// maxDeniedKeys and maxTakesOfKey bound the memory. Further ones go to the store.
+	// maxDeniedKeys and maxTakesOfKey bound the memory. Further ones go to the cluster.
 	maxDeniedKeys = 1 << 14
 	maxTakesOfKey = 4
 	// sweepEvery is how often a full table looks for keys that are over, which takes about a millisecond.
@@ -24,11 +24,11 @@ const (
 	reportWithin = 30 * time.Second
 )
 
-// Denials remembers the takes that the store denies again and again, so that a flood needn't reach it. V is the answer.
+// Denials caches the takes that the cluster denies again and again, so that a flood needn't reach it. V is the answer.
 // Its times are those of one steady clock. The zero value is empty, and it is safe for concurrent use.
 //
-// Once the store has denied the same take five times within a duration, the process repeats that until the denial's wait
-// or the duration ends. Then the store decides again, and one more denial renews the memory.
+// Once the cluster has denied the same take five times within a duration, the process repeats that until the denial's
+// wait or the duration ends. Then the cluster decides again, and one more denial renews the cached one.
 type Denials[V any] struct {
 	isUsed atomic.Bool
 
@@ -48,7 +48,7 @@ func (t *Take) budget() api.Budget {
 	return api.Budget{Policy: name, Key: t.Key}
 }
 
-// Denial is an answer of the store.
+// Denial is an answer of the cluster.
 type Denial[V any] struct {
 	Answer         V
 	Sent, Received time.Duration

@@ -5,7 +5,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Memory is the step before the store for the requests of one batch.
+// Memory is the step before the cluster for the requests of one batch.
 //
 // It blocks nowhere. Pass all requests to [Memory.BeforeStore] first, and then await each of Waits, so that their leases
 // and reports travel together.
@@ -18,14 +18,14 @@ type Memory struct {
 	Waits []Wait
 }
 
-// Wait is a request that waits for a lease, or for the store to learn what memory holds. A request can have one for
+// Wait is a request that waits for a lease, or for the cluster to learn what memory holds. A request can have one for
 // each budget. If it has several budgets, its waits decide nothing.
 type Wait struct {
 	Request int // as passed to BeforeStore
 	membucket.Decision
 }
 
-// BeforeStore lets memory decide a request, and reports whether it has. If so, it has set d. Otherwise, the store
+// BeforeStore lets memory decide a request, and reports whether it has. If so, it has set d. Otherwise, the cluster
 // decides, once it knows what this process holds of each budget: tokens in a lease, or takes from a soft bucket.
 //
 // The budgets need a Set only if that is certain to be up to date.

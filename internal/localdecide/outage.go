@@ -32,15 +32,15 @@ func (b *Budget) hasRule(fitsSoft bool) bool {
 	return b.Set != nil && (b.Set.OnUnavailable != wire.FailClosed || b.Set.Mode == wire.ModeSoft && fitsSoft)
 }
 
-// InOutage decides a request that the store has not answered. It appends an answer for each budget to
+// InOutage decides a request that the cluster has not answered. It appends an answer for each budget to
 // answers. If the request must fail, it appends nothing.
 //
 // The first row that matches applies:
 //
 //	request                            answer             because
-//	neither a take nor a single peek   none               only the store can keep or change anything
-//	can't be together                  none               the store would refuse it
-//	has no failure rule                none               see HasFallback
+//	neither a take nor a single peek   none               only the cluster can keep or change anything
+//	can't be together                  none               the cluster would reject it
+//	has no fallback                    none               see HasFallback
 //	a budget is banned                 denied             a proxy that fails open would let an error pass
 //	any other                          by each budget     see answerByRule
 func InOutage(answers []Answer, t *membucket.Table, op *wire.Op, budgets []Budget, outage membucket.Outage) []Answer {
@@ -78,7 +78,7 @@ func hasBan(budgets []Budget) bool {
 	return false
 }
 
-// answerByRule lets a soft bucket or the failure rule decide one budget. If a request has several, that charges nothing,
+// answerByRule lets a soft bucket or the fallback decide one budget. If a request has several, that charges nothing,
 // because each is open, off or exempt.
 func answerByRule(t *membucket.Table, op *wire.Op, b *Budget, outage membucket.Outage) Answer {
 	if b.isUnenforced() {

@@ -59,7 +59,8 @@ func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *multibudget.Result) 
 	return 0, true
 }
 
-// AfterStore learns from the store's answer to an operation on b, which took some time. It retains none of its memory.
+// AfterStore learns from the cluster's answer to an operation on b, which took some time. It retains none of its
+// memory.
 func (r *Repeater) AfterStore(b *Budget, op *wire.Op, res *multibudget.Result, took time.Duration) {
 	if r.IsUsed() && op.Kind.Traits().GivesTokens { // a denial may have overtaken it
 		r.Forget(b.Policy, b.Key, r.Clock.Now())
@@ -76,7 +77,7 @@ func (r *Repeater) AfterStore(b *Budget, op *wire.Op, res *multibudget.Result, t
 	now, waitUS := r.Clock.Now(), res.Limits[res.BindingIndex].RetryAfterUS
 	r.Add(Take{b.Policy, b.Key, op.Cost}, Denial[storeDenial]{
 		Answer: storeDenial{kept, b.limits()}, Sent: now - took, Received: now,
-		Wait:        wire.FromMicros(max(waitUS, 1) - 1), // the store rounds the wait up
+		Wait:        wire.FromMicros(max(waitUS, 1) - 1), // the cluster rounds the wait up
 		RememberFor: time.Duration(res.RememberMS) * time.Millisecond,
 	})
 }

@@ -49,10 +49,10 @@ export PATH := $(PATH):/usr/sbin
 MEMORY = $(shell awk '$$2 == "/dev/shm" && $$4 !~ /noexec/' /proc/mounts 2>/dev/null | grep -q . && \
 	df -Pk /dev/shm | awk 'NR == 2 && $$4 > 4 * 2^20 {print $$6}')
 test check repeat soak long: export TMPDIR := $(or $(TMPDIR),$(MEMORY),/tmp)
-# Work that never waits lets clusters go first, because they cost processor time for as long as they run. Any nicer,
+# Work that never waits lets clusters go first, because they cost CPU time for as long as they run. Any nicer,
 # and it would starve on a busy machine.
 NICE = nice -n 5
-# How many packages make race tests at once. It exceeds the processors, because many tests wait.
+# How many packages make race tests at once. It exceeds the CPUs, because many tests wait.
 PACKAGES = $$(($$(getconf _NPROCESSORS_ONLN) + 1))
 
 MAKEFLAGS += --no-print-directory

@@ -9,7 +9,7 @@ only = -tags check -run "^($$(sed -nE 's/^func ((Test|Fuzz|Example)[[:alnum:]_]*
 # Their tests mostly wait for elections.
 NODES = ./cmd/rlstore ./raftnode ./server ./edge
 # In these packages, goroutines share memory. The tests of ./server also run the ports and the recorders of a whole node.
-# Those that mostly wait come first, so that the processors are busy until the end.
+# Those that mostly wait come first, so that the CPUs are busy until the end.
 RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./limiter ./rlsapi ./raftnode/reads \
        ./raftnode/mesh ./raftnode/bootstrap ./raftnode/clustertime ./raftnode/coalescer ./raftnode/group \
        ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \

@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A caller can hang up while its soft take is on the way to the store, and send it again with the same disposable id.
-// The store would recognize that id, so the retry goes there. If a soft bucket must decide it after all, the earlier
+// A caller can hang up while its soft take is on the way to the cluster, and send it again with the same disposable id.
+// The cluster would recognize that id, so the retry goes there. If a soft bucket must decide it after all, the earlier
 // attempts join its doubt.
 
 const (
@@ -33,7 +33,7 @@ type attempts struct {
 	since instant                // when byID was created
 }
 
-// NoteAttempt records a soft take that the store may have charged, but whose caller has left without an answer.
+// NoteAttempt records a soft take that the cluster may have charged, but whose caller has left without an answer.
 func (t *Table) NoteAttempt(policy string, op *wire.Op, doubt LostOp) {
 	if op.RequestID == "" || doubt.Outcome == nil {
 		return
@@ -64,7 +64,7 @@ func (a *attempts) before(policy string, op *wire.Op) []LostOp {
 }
 
 // NoteUnheard records that the caller of b has left without the reply, while other takes of b were waiting for the
-// store. Soft buckets then leave what they have charged out of their next syncs, because the retries spend it again.
+// cluster. Soft buckets then leave what they have charged out of their next syncs, because the retries spend it again.
 func (t *Table) NoteUnheard(b *wire.Batch, reply []byte) {
 	for res := range b.Results(reply) {
 		isRetried := res.Op.Kind == wire.Take && res.Op.RequestID != "" && !res.Op.Overdraw

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// bucket holds the limits of a policy for one key in this process, for soft mode and for the "local" failure rule.
+// bucket holds the limits of a policy for one key in this process, for soft mode and for the "local" fallback.
 //
 // Takes spend from the allowance in its fast path. When that is empty or old, the next take refills the levels,
 // subtracts what was spent, and puts all their tokens into a new allowance. Refilling comes first, so an allowance
@@ -58,7 +58,7 @@ func (b *bucket) hasMeters() bool {
 	return b.step != 0
 }
 
-// timeOfDay returns the store's time of day, or 0 if the key has no meters. b.mu is held.
+// timeOfDay returns the cluster's time of day, or 0 if the key has no meters. b.mu is held.
 func (b *bucket) timeOfDay(now instant) int64 {
 	if b.step == 0 {
 		return 0
@@ -103,7 +103,7 @@ func (b *bucket) takeAtMost(now instant, cost, most int64) (d Decision) {
 		return d
 	}
 	if cost > b.state.minBurst {
-		return Decision{Verdict: Undecided} // the store explains why a cost is too high
+		return Decision{Verdict: Undecided} // the cluster explains why a cost is too high
 	}
 	b.used = true
 	b.advance(now)
@@ -115,7 +115,7 @@ func (b *bucket) takeAtMost(now instant, cost, most int64) (d Decision) {
 	return b.newAllowance(now, cost, max(cost, most))
 }
 
-// decide decides a take or a peek without the store, so a take may also wait here.
+// decide decides a take or a peek without the cluster, so a take may also wait here.
 func (b *bucket) decide(now instant, op *wire.Op) Decision {
 	if op.Kind == wire.Peek {
 		return b.peek(now, op.Cost)
@@ -345,7 +345,7 @@ func (b *bucket) isFull(now instant) bool {
 	return !slices.ContainsFunc(b.currentState(now).Values, func(v wire.LimitValues) bool { return v.ResetAfterUS > 0 })
 }
 
-// currentState describes the bucket as the store would.
+// currentState describes the bucket as the cluster would.
 func (b *bucket) currentState(now instant) *BucketState {
 	b.lockAt(now)
 	defer b.mu.Unlock()
@@ -356,15 +356,15 @@ func (b *bucket) currentState(now instant) *BucketState {
 	return state
 }
 
-// update sets the levels from the store's response, which describes the store's bucket at some time
-// between asked and now. Tokens spent here that the store does not know of are subtracted.
+// update sets the levels from the cluster's response, which describes the cluster's bucket at some time
+// between asked and now. Tokens spent here that the cluster does not know of are subtracted.
 //
-// The true level is at least what the store said, and at most that plus the refill since
+// The true level is at least what the cluster said, and at most that plus the refill since
 // asked. If the local level is in that range, update keeps it: it is exact if nobody else spends,
-// however slow the store is.
+// however slow the cluster is.
 func (b *bucket) update(now, asked instant, state *BucketState) { b.adopt(now, asked, asked, state) }
 
-// adopt is like update, but the store's level may lack the refill since an earlier time than asked.
+// adopt is like update, but the cluster's level may lack the refill since an earlier time than asked.
 func (b *bucket) adopt(now, asked, since instant, state *BucketState) {
 	b.lockAt(now)
 	defer b.mu.Unlock()
@@ -398,7 +398,7 @@ func (b *bucket) adopt(now, asked, since instant, state *BucketState) {
 }
 
 // refund returns tokens that were spent here: those of the take with charge c, or of the current window if c is nil.
-// The verdict is Undecided if they were already reported to the store.
+// The verdict is Undecided if they were already reported to the cluster.
 func (b *bucket) refund(now instant, tokens int64, c *wire.Charge) Decision {
 	b.lockAt(now)
 	defer b.mu.Unlock()
@@ -452,7 +452,7 @@ func (b *bucket) keepFromStore(now instant, tokens int64) (kept int64) {
 	return kept
 }
 
-// capAt lowers the levels to what the store has left, in an answer that may or may not include the last sync.
+// capAt lowers the levels to what the cluster has left, in an answer that may or may not include the last sync.
 func (b *bucket) capAt(now instant, state *BucketState) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -471,7 +471,7 @@ func (b *bucket) capAt(now instant, state *BucketState) {
 // maxFlush bounds the operations of a sync after a long outage.
 const maxFlush = 256
 
-// flushSpent returns the oldest spent tokens, which the caller charges in the store, and whether
+// flushSpent returns the oldest spent tokens, which the caller charges in the cluster, and whether
 // there was a take since the last call.
 func (b *bucket) flushSpent(now instant) (spent unsynced, used bool) {
 	b.lockAt(now)
@@ -483,7 +483,7 @@ func (b *bucket) flushSpent(now instant) (spent unsynced, used bool) {
 	return spent, used
 }
 
-// restoreSpent undoes flushSpent for tokens that the store has not charged.
+// restoreSpent undoes flushSpent for tokens that the cluster has not charged.
 func (b *bucket) restoreSpent(failed unsynced) {
 	if len(failed) == 0 {
 		return

@@ -48,7 +48,7 @@ func TestALocalBucketIsExact(t *testing.T) {
 	}
 }
 
-// A local window begins with the first take, or ends when the store says.
+// A local window begins with the first take, or ends when the cluster says.
 func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 	set := &wire.LimitSet{Limits: []wire.Limit{{Algorithm: wire.FixedWindow, Rate: 10, PerNS: second, Burst: 10}}}
 	b := newBucket(wire.FromSoft, new(fastPath), newBucketState(set, nil), 1)
@@ -75,11 +75,11 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 		{at: start + second, want: 10},
 		{at: start + 5*second + second/2, want: 10},
 		{at: start + 6*second, want: 10}, // the windows still begin at the same times
-		// In the store, the window ends in 300 ms and has 4 tokens left.
+		// In the cluster, the window ends in 300 ms and has 4 tokens left.
 		{at: start + 6*second + 1, store: &wire.LimitValues{Remaining: 4, ResetAfterUS: 300_000}, want: 4},
 		{at: start + 6*second + 300_000_000, want: 0},
 		{at: start + 6*second + 300_000_001, want: 10},
-		// The store's bucket is in debt, and has a token again in 1.5 seconds.
+		// The cluster's bucket is in debt, and has a token again in 1.5 seconds.
 		{at: start + 10*second, store: &wire.LimitValues{RetryAfterUS: 1_500_000, ResetAfterUS: 2_500_000}, want: 0},
 		{at: start + 11*second + second/2, want: 1},
 		{at: start + 12*second + second/2, want: 10},

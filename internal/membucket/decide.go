@@ -14,10 +14,10 @@ type Verdict uint8
 
 // The verdicts.
 const (
-	Undecided Verdict = iota // only the store can decide, for example because the key is quiet
+	Undecided Verdict = iota // only the cluster can decide, for example because the key is quiet
 	Allowed                  // the tokens were spent, or refunded
 	Denied                   // there were too few tokens
-	Pending                  // the table is asking the store for something; call [Decision.Await]
+	Pending                  // the table is asking the cluster for something; call [Decision.Await]
 )
 
 // Decision is the result of an operation.
@@ -34,12 +34,12 @@ type Decision struct {
 	Wait       time.Duration // how long an allowed take must wait; 0 without [wire.Op.MaxWaitMS]
 	LastState  *BucketState
 	receipts   *receipts // nil if the key has no meters
-	guessed    bool      // the store may have the tokens of this denied take
+	guessed    bool      // the cluster may have the tokens of this denied take
 
 	// For Pending.
 	request     *Request
 	overdue     chan struct{} // if not nil, memory decides alone once this is closed, or the request fails
-	cost        int64         // of the take; 0 if the operation goes to the store in any case
+	cost        int64         // of the take; 0 if the operation goes to the cluster in any case
 	storeDenies bool          // see [storeDenies]
 	waits       uint8         // requests that it has already waited for
 }
@@ -52,14 +52,15 @@ func (d *Decision) isCharged() bool {
 	return d.Verdict == Allowed || d.receipts != nil && d.receipts.charge.Charged
 }
 
-// AwaitsSoftTakes reports whether the operation waits until the store knows of takes from a soft bucket. If it went ahead
-// without them, the store could allow more than the limit.
+// AwaitsSoftTakes reports whether the operation waits until the cluster knows of takes from a soft bucket. If it went
+// ahead without them, the cluster could allow more than the limit.
 func (d *Decision) AwaitsSoftTakes() bool {
 	return d.Verdict == Pending && d.cost == 0 && d.request.entry.mode == wire.ModeSoft
 }
 
 // CanDecide reports whether a lease or a soft bucket can decide op. They handle takes, peeks and refunds, but not
-// Costs or several budgets, nor request ids unless a take's is disposable. They leave invalid operations to the store, too.
+// Costs or several budgets, nor request ids unless a take's is disposable. They leave invalid operations to the
+// cluster, too.
 func CanDecide(op *wire.Op) bool {
 	withoutID := op.RequestID == "" || op.Kind == wire.Take && strings.HasPrefix(op.RequestID, api.DisposableID)
 	return (op.Kind == wire.Peek || (op.Kind == wire.Take || op.Kind == wire.Refund) && op.Cost > 0) &&
@@ -68,13 +69,13 @@ func CanDecide(op *wire.Op) bool {
 		(!op.Overdraw || op.Kind == wire.Take && op.MaxWaitMS == 0)
 }
 
-// storeDenies reports whether a take that lacks tokens must go to the store, because it then waits or overdraws.
+// storeDenies reports whether a take that lacks tokens must go to the cluster, because it then waits or overdraws.
 func storeDenies(op *wire.Op) bool { return op.MaxWaitMS != 0 || op.Overdraw }
 
-// Before is the step before the store. It doesn't block. set holds the key's current limits, or is nil if the caller
+// Before is the step before the cluster. It doesn't block. set holds the key's current limits, or is nil if the caller
 // doesn't know them.
 //
-// It decides the takes of busy keys, and refunds of tokens that the store doesn't know to be spent. For other
+// It decides the takes of hot keys, and refunds of tokens that the cluster doesn't know to be spent. For other
 // operations, it is like [Table.LeaveToStore].
 func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision {
 	e := t.find(policy, op.Key)
@@ -97,8 +98,8 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 	return e.leaveToStore(now, op)
 }
 
-// LeaveToStore is like Before if the store must decide op for a key, which needn't be op.Key. If the store's answer
-// could depend on what this process holds of that key, the verdict is Pending until the store knows. Otherwise, it is
+// LeaveToStore is like Before if the cluster must decide op for a key, which needn't be op.Key. If the cluster's answer
+// could depend on what this process holds of that key, the verdict is Pending until the cluster knows. Otherwise, it is
 // Undecided.
 func (t *Table) LeaveToStore(policy, key string, op *wire.Op, set *wire.LimitSet) Decision {
 	e := t.find(policy, key)
@@ -111,8 +112,8 @@ func (t *Table) LeaveToStore(policy, key string, op *wire.Op, set *wire.LimitSet
 	return e.leaveToStore(t.now(), op)
 }
 
-// Flush tells the store what this process has spent of a key's tokens, and leaves the key to the store until it is
-// busy again. Call it if somebody else is about to refund or reset the key. The verdict is Pending or Undecided.
+// Flush tells the cluster what this process has spent of a key's tokens, and leaves the key to the cluster until it is
+// hot again. Call it if somebody else is about to refund or reset the key. The verdict is Pending or Undecided.
 func (t *Table) Flush(policy, key string) Decision {
 	return t.LeaveToStore(policy, key, &wire.Op{Kind: wire.Reset}, nil)
 }
@@ -136,7 +137,7 @@ func (t *Table) FlushAll(policy, tag string) (pending []Decision) {
 }
 
 // maxWaits is how many requests an operation waits for. If other callers spend the lease each time, a take goes to
-// the store. The return of leases can need more, and ends by itself, because a retired entry asks for no new ones.
+// the cluster. The return of leases can need more, and ends by itself, because a retired entry asks for no new ones.
 const maxWaits = 3
 
 // Await finishes an operation whose verdict was Pending. It fails only if ctx ends.
@@ -173,7 +174,7 @@ func (d Decision) Poll() Decision {
 		return Decision{Verdict: Undecided}
 	case cost > 0:
 		d = e.take(e.table.now(), cost, d.storeDenies)
-		// A take that is waiting anyway needn't be denied in a shortage while the store still has its tokens.
+		// A take that is waiting anyway needn't be denied in a shortage while the cluster still has its tokens.
 		if d.Verdict == Denied && d.Source == wire.FromLease && !d.guessed && d.LastState.available() >= cost {
 			d = e.awaitLease(cost)
 		}
@@ -188,7 +189,7 @@ func (d Decision) Poll() Decision {
 	return d
 }
 
-// After is the step after the store, if it has answered op. That is how the table finds busy keys and edited
+// After is the step after the cluster, if it has answered op. That is how the table finds hot keys and edited
 // policies. After doesn't retain set or res, and never calls [Config.Send].
 func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.Result) {
 	if res.Duplicate || op.Kind.ActsOnHold() {
@@ -217,9 +218,9 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 	}
 }
 
-// Outage describes how the store has failed to answer an operation.
+// Outage describes how the cluster has failed to answer an operation.
 type Outage struct {
-	Length       time.Duration // how long the store has been unresponsive
+	Length       time.Duration // how long the cluster has been unresponsive
 	MayBeApplied bool          // the operation's outcome is unknown
 	LostOp       LostOp        // may resolve that later
 }
@@ -229,7 +230,7 @@ func IsSoftTake(op *wire.Op, set *wire.LimitSet) bool {
 	return op.Kind == wire.Take && set != nil && set.Mode == wire.ModeSoft && CanDecide(op)
 }
 
-// AfterOutage is the step after the store, if it has not answered op.
+// AfterOutage is the step after the cluster, if it has not answered op.
 // A soft bucket decides if it can, and otherwise the policy's on_unavailable. If the verdict is Undecided, the
 // operation must fail.
 func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outage Outage) Decision {
@@ -270,7 +271,7 @@ func (t *Table) AllowUncharged(policy string, set *wire.LimitSet) Decision {
 	return Decision{Verdict: Allowed, Source: wire.FromOpen, receipts: forNothingIf(hasReceipts, wire.FromOpen)}
 }
 
-// RefundLocal returns tokens that the "local" failure rule has granted. The store never charges those.
+// RefundLocal returns tokens that the "local" fallback has granted. The cluster never charges those.
 func (t *Table) RefundLocal(policy, key string, tokens int64) {
 	if l := t.findLocal(policy, key); l != nil {
 		l.refund(t.now(), tokens, nil)

@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// localSet returns a strict policy with 10 tokens per second and the failure rule local.
+// localSet returns a strict policy with 10 tokens per second and on_unavailable: local.
 func localSet() *wire.LimitSet {
 	set := leasedSet(10, 10)
 	set.Mode, set.OnUnavailable = wire.ModeStrict, wire.FailLocal

@@ -8,13 +8,13 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A take can time out on its way to the store, and then be decided by a soft bucket. The store may have charged it all
-// the same. So the bucket doesn't sync until it knows, and then leaves out what the store has charged.
+// A take can time out on its way to the cluster, and then be decided by a soft bucket. The cluster may have charged it
+// all the same. So the bucket doesn't sync until it knows, and then leaves out what the cluster has charged.
 //
 // Only the sums of a key count, because the two may have seen its takes in a different order. With one token left, the
-// store may allow Ann's take, and the bucket Bob's. Then there is nothing to report.
+// cluster may allow Ann's take, and the bucket Bob's. Then there is nothing to report.
 
-// Outcome is what the store has done with a batch. It is safe for concurrent use.
+// Outcome is what the cluster has done with a batch. It is safe for concurrent use.
 type Outcome struct {
 	mu       sync.Mutex // is locked after entry.mu
 	isFinal  bool
@@ -65,9 +65,9 @@ func statusesOf(reply wire.Reply) (statuses []wire.Status, isKnown bool) {
 	return statuses, true
 }
 
-// doubtfulTake is a take that a soft bucket has decided, although the store may have done so, too.
+// doubtfulTake is a take that a soft bucket has decided, although the cluster may have done so, too.
 type doubtfulTake struct {
-	attempts  []LostOp // the store charges at most one of them, because they have the same id
+	attempts  []LostOp // the cluster charges at most one of them, because they have the same id
 	cost      int64
 	spent     int64 // by the bucket: its cost, or 0
 	overdraws bool  // even a denial charges it
@@ -77,7 +77,7 @@ func (t *doubtfulTake) isFinal() bool {
 	return !slices.ContainsFunc(t.attempts, func(d LostOp) bool { return !d.Outcome.IsFinal() })
 }
 
-// charged returns the tokens that the store has charged for the take.
+// charged returns the tokens that the cluster has charged for the take.
 func (t *doubtfulTake) charged() (tokens int64, isKnown bool) {
 	isKnown = true
 	for _, attempt := range t.attempts {
@@ -102,7 +102,7 @@ func (d LostOp) isCharged(overdraws bool) (isCharged, isKnown bool) {
 }
 
 // addDoubt keeps the bucket from syncing until it knows what has become of a take that it has just decided. It does
-// nothing if the take can't have reached the store. s.mu is held.
+// nothing if the take can't have reached the cluster. s.mu is held.
 func (s *soft) addDoubt(now instant, op *wire.Op, d Decision, outage Outage) {
 	attempts := s.table.attempts.before(s.policy, op)
 	switch {
@@ -134,7 +134,7 @@ func (s *soft) addDoubt(now instant, op *wire.Op, d Decision, outage Outage) {
 	s.settleDoubts(now)
 }
 
-// settleDoubts takes what the store has charged off the next sync. It reports whether that has ended the last doubt.
+// settleDoubts takes what the cluster has charged off the next sync. It reports whether that has ended the last doubt.
 // s.mu is held.
 func (s *soft) settleDoubts(now instant) bool {
 	if len(s.doubts) == 0 {

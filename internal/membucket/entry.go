@@ -17,9 +17,9 @@ func newEntryID(policy, key string) entryID {
 	return entryID{strings.Clone(policy), strings.Clone(key)}
 }
 
-// entry is one busy key of one policy. It holds what both modes share, and is safe for concurrent use.
+// entry is one hot key of one policy. It holds what both modes share, and is safe for concurrent use.
 //
-// An entry retires when its key is no longer busy, its policy is edited, or the store must know what it has spent. It
+// An entry retires when its key is no longer hot, its policy is edited, or the cluster must know what it has spent. It
 // then spends nothing more, and leaves the table once it has reported everything.
 //
 // Lock order: entry.mu, then Table.mu, then bucket.mu.
@@ -36,7 +36,7 @@ type entry struct {
 	mu           sync.Mutex
 	retired      bool
 	removed      bool         // no longer in the table; implies retired
-	state        *BucketState // as the store last reported it
+	state        *BucketState // as the cluster last reported it
 	usedAt       instant      // when a take was last noticed
 	countedSince instant
 	open         []*Request // not finished, oldest first
@@ -52,17 +52,17 @@ type spender interface {
 	take(now instant, cost int64) Decision
 
 	// These are called with entry.mu held.
-	refund(now instant, tokens int64, c *wire.Charge) Decision // Undecided if the store must refund them
-	hasPlenty(now instant, cost int64) bool                    // the store can allow cost without knowing more
-	expect(now instant, cost int64)                            // the store is about to charge cost
-	makeWay(now instant) Decision                              // begins to hand the key over, because tokens are short
-	learn(instant, *wire.Op, *wire.LimitSet, *wire.Result)     // from the store's answer to another operation
+	refund(now instant, tokens int64, c *wire.Charge) Decision // Undecided if the cluster must refund them
+	hasPlenty(now instant, cost int64) bool                    // the cluster can allow cost without knowing more
+	expect(now instant, cost int64)                            // the cluster is about to charge cost
+	makeWay(now instant) Decision                              // begins to flush the key, because tokens are short
+	learn(instant, *wire.Op, *wire.LimitSet, *wire.Result)     // from the cluster's answer to another operation
 	maintain(now instant) (next instant)
 	handleResult(now instant, r *Request)
-	stop(now instant) // ends all spending, and tells the store what it doesn't know yet
+	stop(now instant) // ends all spending, and tells the cluster what it doesn't know yet
 	hasUnreported() bool
 	unreportedTokens() int64 // spent, and in no open request
-	hasMeters() bool         // the store records the key's usage
+	hasMeters() bool         // the cluster records the key's usage
 }
 
 // take decides a take; see [storeDenies].
@@ -70,7 +70,7 @@ func (e *entry) take(now instant, cost int64, storeDenies bool) (d Decision) {
 	d = e.spender.take(now, cost)
 	if d.storeDenies = storeDenies; storeDenies && (d.Verdict == Denied || d.Verdict == Undecided) {
 		if s, isSoft := e.spender.(*soft); isSoft {
-			if r := s.overdueSync(now); r != nil { // a handover would make the key's other takes wait for it, too
+			if r := s.overdueSync(now); r != nil { // a flush would make the key's other takes wait for it, too
 				return Decision{Verdict: Pending, request: r, cost: cost, storeDenies: true}
 			}
 		}
@@ -79,7 +79,7 @@ func (e *entry) take(now instant, cost int64, storeDenies bool) (d Decision) {
 	return d
 }
 
-// awaitLease makes a take wait for the lease that is on its way. If there is none, the store decides.
+// awaitLease makes a take wait for the lease that is on its way. If there is none, the cluster decides.
 func (e *entry) awaitLease(cost int64) Decision {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -89,8 +89,8 @@ func (e *entry) awaitLease(cost int64) Decision {
 	return Decision{Verdict: Pending, request: e.pending, cost: cost}
 }
 
-// refund takes back tokens that the store doesn't know to be spent. Other refunds go to the store, which would cut them
-// short if it didn't know about all takes.
+// refund takes back tokens that the cluster doesn't know to be spent. Other refunds go to the cluster, which would cut
+// them short if it didn't know about all takes.
 func (e *entry) refund(now instant, op *wire.Op) Decision {
 	e.mu.Lock()
 	defer e.unlockAndSend()
@@ -98,7 +98,7 @@ func (e *entry) refund(now instant, op *wire.Op) Decision {
 	if op.Receipt != "" {
 		c, err := op.Receipt.Charge()
 		if err != nil || !c.Charged && !c.Recorded || !op.Receipt.IsFor(e.state.Set.Policy, e.key) {
-			return Decision{Verdict: Undecided} // the store will change nothing
+			return Decision{Verdict: Undecided} // the cluster will change nothing
 		}
 		tokens, charge = min(tokens, c.Cost), &c
 	}
@@ -110,7 +110,7 @@ func (e *entry) refund(now instant, op *wire.Op) Decision {
 	return e.retire(now)
 }
 
-// leaveToStore hands the key over if the store's answer to op could depend on this entry. Otherwise, the store would
+// leaveToStore flushes the key if the cluster's answer to op could depend on this entry. Otherwise, the cluster would
 // allow tokens that a soft bucket has spent, deny tokens that wait in a lease, or cut a refund short.
 //
 // A single peek changes nothing, so it doesn't end the entry either. Envoy may peek before each take. One with several
@@ -151,8 +151,8 @@ func (e *entry) flushKey(now instant) Decision {
 	return e.retire(now)
 }
 
-// retire ends all spending. It returns the decision for an operation that the store must decide once it knows what was
-// spent. e.mu is held.
+// retire ends all spending. It returns the decision for an operation that the cluster must decide once it knows what
+// was spent. e.mu is held.
 func (e *entry) retire(now instant) Decision {
 	if !e.removed {
 		e.retired = true
@@ -191,7 +191,7 @@ func differOnlyInRevision(a, b wire.LimitSet) bool {
 	return reflect.DeepEqual(a, b)
 }
 
-// isOutdatedBy reports whether the key's policy has changed since the store last answered this entry.
+// isOutdatedBy reports whether the key's policy has changed since the cluster last answered this entry.
 func (e *entry) isOutdatedBy(set *wire.LimitSet) bool {
 	return !e.hasModeOf(set) || set.Revision > e.revision.Load()
 }
@@ -200,11 +200,11 @@ func (e *entry) hasModeOf(set *wire.LimitSet) bool {
 	return set.Mode == e.mode && e.table.spendsFromMemory(set)
 }
 
-// learn records the store's answer to an operation that did not come from this entry. set is nil after a reset.
+// learn records the cluster's answer to an operation that did not come from this entry. set is nil after a reset.
 func (e *entry) learn(now instant, op *wire.Op, set *wire.LimitSet, res *wire.Result) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	// A busy key can get a new entry while a refund or a reset is on its way. That entry doesn't know about it.
+	// A hot key can get a new entry while a refund or a reset is on its way. That entry doesn't know about it.
 	if set == nil || op.Kind == wire.Refund || e.isOutdatedBy(set) {
 		e.retireWithoutSending(now)
 	} else {
@@ -212,7 +212,7 @@ func (e *entry) learn(now instant, op *wire.Op, set *wire.LimitSet, res *wire.Re
 	}
 }
 
-// setState stores what the store said. e.mu is held.
+// setState stores what the cluster said. e.mu is held.
 func (e *entry) setState(state *BucketState) {
 	e.state = state
 	e.revision.Store(state.Set.Revision)
@@ -243,7 +243,7 @@ func (e *entry) runMaintenance() {
 	e.scheduleMaintenance(now, e.spender.maintain(now))
 }
 
-// countTake writes only until the key is known to be busy, so that concurrent takes don't contend for the counter.
+// countTake writes only until the key is known to be hot, so that concurrent takes don't contend for the counter.
 func (e *entry) countTake() {
 	if e.takes.Load() < hotTakes {
 		e.takes.Add(1)

@@ -7,14 +7,14 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file has what a leased entry does differently if the store is far away, so that takes don't wait for it:
+// This file has what a leased entry does differently if the cluster is far away, so that takes don't wait for it:
 //
 //   - It requests the next lease while it still has a reserve: the tokens for a few round trips. That lease becomes the
 //     spare, and is spent after the current one.
-//   - It claims enough tokens to last until the next answer, even if that is more than the store's fair share.
-//   - If the store has less than a reserve, there is a shortage. The entry then denies the takes that its leases can't
-//     cover, and keeps asking in the background.
-//   - If the burst is too small for all that, takes that find no tokens go to the store.
+//   - It claims enough tokens to last until the next answer, even if that is more than the cluster's fair share.
+//   - If the cluster has less than a reserve, there is a shortage. The entry then denies the takes that its leases
+//     can't cover, and keeps asking in the background.
+//   - If the burst is too small for all that, takes that find no tokens go to the cluster.
 //
 // None of this affects the limit: every token that is spent comes from a lease, before that lease's deadline.
 
@@ -26,8 +26,8 @@ const (
 	minFillTrips = 3
 )
 
-// reserve returns how many tokens callers will request in the next reserveTrips. It is 0 if the store is near. l.mu is
-// held.
+// reserve returns how many tokens callers will request in the next reserveTrips. It is 0 if the cluster is near. l.mu
+// is held.
 func (l *leased) reserve(now instant) int64 {
 	return l.recentDemand.forecast(now, reserveTrips*l.table.trip.ifFar())
 }
@@ -69,18 +69,18 @@ func (l *leased) shrinkIfHoarding(now instant, a *allowance) bool {
 	return true
 }
 
-// burstIsSmall reports whether the store is so far away that leases alone can't admit the policy's full rate. Takes
-// that find no tokens then go to the store, which is better than denying them below the limit. l.mu is held.
+// burstIsSmall reports whether the cluster is so far away that leases alone can't admit the policy's full rate. Takes
+// that find no tokens then go to the cluster, which is better than denying them below the limit. l.mu is held.
 func (l *leased) burstIsSmall() bool {
 	return fillTime(l.state.Set) < minFillTrips*l.table.trip.ifFar()
 }
 
 // leaseIfPlenty follows a take that found no tokens, if the burst is small. The take doesn't wait for the lease,
-// because waiting takes would reach the store in clumps that are larger than the burst. l.mu is held.
+// because waiting takes would reach the cluster in clumps that are larger than the burst. l.mu is held.
 func (l *leased) leaseIfPlenty(now instant, cost int64) {
 	l.closeLease(now)
 	tokens := l.state.available()
-	if now.sub(l.askedAt) >= l.quarterTTL() { // the store may have more by now
+	if now.sub(l.askedAt) >= l.quarterTTL() { // the cluster may have more by now
 		tokens = l.state.minBurst
 	}
 	if l.pending == nil && l.isPlenty(now, tokens, cost) {
@@ -109,8 +109,8 @@ func fillTime(set *wire.LimitSet) time.Duration {
 	return shortest
 }
 
-// shortage returns the denial for takes that find no tokens after the store has answered r. It returns nil if they
-// should wait, because the store has enough. l.mu is held.
+// shortage returns the denial for takes that find no tokens after the cluster has answered r. It returns nil if they
+// should wait, because the cluster has enough. l.mu is held.
 func (l *leased) shortage(now instant, r *Request) *denial {
 	trip := l.table.trip.ifFar()
 	l.countDemand(now, 0)
@@ -122,7 +122,7 @@ func (l *leased) shortage(now instant, r *Request) *denial {
 		return nil
 	}
 	// Ask so that the answer arrives at the retry time, and well before the denial ends. If no answer comes, takes
-	// wait for the store again, and so find out that it is unavailable.
+	// wait for the cluster again, and so find out that it is unavailable.
 	d := newDenial(now, r, retry)
 	d.until = now.add(min(capped(retry)+reserveTrips*trip, maxDenialAge))
 	d.askAt = min(now.add(capped(retry)-trip), max(now, d.until.add(-reserveTrips*trip)))

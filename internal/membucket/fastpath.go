@@ -28,7 +28,7 @@ func (f *fastPath) take(now instant, cost int64, d *Decision) bool {
 	return false
 }
 
-// allowance holds tokens that may be spent from memory until a certain time. They come from a lease, which the store
+// allowance holds tokens that may be spent from memory until a certain time. They come from a lease, which the cluster
 // has already charged, or from a bucket, which later subtracts what was spent. Concurrent takes share only an atomic
 // counter, not a lock.
 type allowance struct {
@@ -46,7 +46,7 @@ type allowance struct {
 	receipts   *receipts // nil if the key has no meters
 
 	// If nobody spends from the allowance, the bucket is full at resetAt. Each token spent adds
-	// perToken. For a lease, perToken is 0: the store has already charged all its
+	// perToken. For a lease, perToken is 0: the cluster has already charged all its
 	// tokens, so resetAt counts them as spent.
 	resetAt  countdown
 	perToken wire.Span
@@ -112,7 +112,7 @@ type denial struct {
 	binding  int
 	state    *BucketState
 	receipts *receipts // for nothing; nil if the key has no meters
-	gathers  bool      // the store may have the tokens; see scarce.go
+	gathers  bool      // the cluster may have the tokens; see scarce.go
 
 	// Only in a shortage; see far.go.
 	askAt instant // from then on, a denied take requests a lease

@@ -13,7 +13,7 @@ import (
 
 const milli = second / 1000
 
-// stateAt returns an answer of the store, in which all limits are full again a second later.
+// stateAt returns an answer of the cluster, in which all limits are full again a second later.
 func stateAt(now instant, set *wire.LimitSet, remaining ...int64) *BucketState {
 	res := wire.Result{Commit: api.Commit{Index: uint64(now), TimeNS: uint64(now)}}
 	for _, n := range remaining {
@@ -26,7 +26,7 @@ func windowSet(algorithm wire.Algorithm, perSecond int64) *wire.LimitSet {
 	return new(asWindow(softSet(perSecond, perSecond), algorithm, second))
 }
 
-// newTestSoft returns an entry that is in touch with the store.
+// newTestSoft returns an entry that is in touch with the cluster.
 func newTestSoft(set *wire.LimitSet) (*testTable, *soft) {
 	table := newTestTable()
 	s := table.addReady(set).spender.(*soft)
@@ -137,7 +137,7 @@ func TestTheLateSyncsOfOthersAreNoFlood(t *testing.T) {
 	testutil.Equal(t, "spent", spentBetween(stateAt(1, set, 15, 9000), stateAt(1, set, 12, 8000), 0), 3)
 }
 
-// newTestLeased returns an entry, and a request to which the store has said that it has no tokens.
+// newTestLeased returns an entry, and a request to which the cluster has said that it has no tokens.
 func newTestLeased(set wire.LimitSet) (*leased, *Request) {
 	set.Mode = wire.ModeLeased
 	set.LeaseTTLMS = 5000

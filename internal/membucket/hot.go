@@ -10,14 +10,14 @@ import (
 )
 
 // hotTakes is how many takes a key needs within one sync interval, or within a quarter of a lease's lifetime, to be
-// decided from memory. For fewer takes, the requests for a lease or a sync cost more than they save. A key stays
+// served from memory. For fewer takes, the requests for a lease or a sync cost more than they save. A key stays
 // in memory while it gets that many in twice the time.
 const hotTakes = 5
 
-// recentTakes counts the takes that the store has decided, to find the busy keys. It is safe for concurrent use.
+// recentTakes counts the takes that the cluster has decided, to find the hot keys. It is safe for concurrent use.
 //
 // Every take of a quiet key pays for it, so it is a cache of 32 KiB without a lock. Concurrent takes may count as
-// one, and other keys may evict a count. So under heavy load, a key needs more takes to be busy. That is useful:
+// one, and other keys may evict a count. So under heavy load, a key needs more takes to be hot. That is useful:
 // batches are large then, and a take in a large batch costs far less than a lease or a sync.
 type recentTakes struct {
 	seed   maphash.Seed
@@ -31,7 +31,7 @@ const (
 	untilShift = 3 // hotTakes must fit below it
 )
 
-// isHot counts a take, and reports whether its key is busy.
+// isHot counts a take, and reports whether its key is hot.
 func (r *recentTakes) isHot(now instant, id entryID, set *wire.LimitSet) bool {
 	hash := maphash.String(r.seed, id.key) + 3*maphash.String(r.seed, id.policy)
 	group, millis := &r.groups[hash%uint64(len(r.groups))], uint64(now)/1e6
@@ -53,7 +53,7 @@ func (r *recentTakes) isHot(now instant, id entryID, set *wire.LimitSet) bool {
 	return false
 }
 
-// reportInterval returns how often a key in memory needs the store.
+// reportInterval returns how often a key in memory needs the cluster.
 func reportInterval(set *wire.LimitSet) time.Duration {
 	if set.Mode == wire.ModeSoft {
 		return fromMillis(set.SyncIntervalMS)
@@ -61,7 +61,8 @@ func reportInterval(set *wire.LimitSet) time.Duration {
 	return fromMillis(set.LeaseTTLMS) / 4
 }
 
-// gainsFromMemory reports whether op, which the store has answered with res, is a take that memory could have decided.
+// gainsFromMemory reports whether op, which the cluster has answered with res, is a take that memory could have
+// decided.
 func gainsFromMemory(op *wire.Op, set *wire.LimitSet, res *wire.Result) bool {
 	if op.Kind != wire.Take || !CanDecide(op) {
 		return false

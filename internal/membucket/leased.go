@@ -19,17 +19,17 @@ import (
 // lease. In that case the old lease is returned first, in the same batch, so that its tokens
 // can be part of the new one.
 //
-// If a lease expires before the store learns what was spent, all of it stays charged. So the entry ends
+// If a lease expires before the cluster learns what was spent, all of it stays charged. So the entry ends
 // each lease early. Times are fractions of the TTL:
 //
 //	0    the entry requests as many tokens as it expects to need until 1/4
 //	1/2  it replaces the lease, or returns it
 //	3/4  it stops spending from the lease, even if the next one is late
-//	1    the lease expires in the store
+//	1    the lease expires in the cluster
 //
 // If the key has meters, a lease also ends with their window, and a late report still counts as usage.
 //
-// If the store is far away, the entry plans ahead: see far.go. If it is near and short of tokens, see scarce.go.
+// If the cluster is far away, the entry plans ahead: see far.go. If it is near and short of tokens, see scarce.go.
 type leased struct {
 	*entry // its mu guards the other fields
 
@@ -45,14 +45,15 @@ type leased struct {
 	askedAt instant     // when the last lease was requested
 	spare   *spareLease // if set, there is an allowance, and no denial in the fast path
 
-	// The tokens that the store has beside the leases: those of its last answer, less what it is expected to have charged since.
+	// The tokens that the cluster has beside the leases: those of its last answer, less what it is expected to have
+	// charged since.
 	storeHas int64
 
 	scarcity
 	demand       demand
-	recentDemand demand       // of the last few round trips; only if the store is far away
+	recentDemand demand       // of the last few round trips; only if the cluster is far away
 	denied       atomic.Int64 // tokens denied in a shortage, and not yet added to the demand
-	unreported   []endedLease // leases whose spending the store doesn't know about yet
+	unreported   []endedLease // leases whose spending the cluster doesn't know about yet
 }
 
 // spareLease is a lease that waits until the current one is used up.
@@ -70,10 +71,10 @@ type endedLease struct {
 	expires instant // when to stop reporting it
 
 	receipts *receipts // of its takes, or nil
-	unknown  bool      // the store doesn't have it, so a restore may have erased it
+	unknown  bool      // the cluster doesn't have it, so a restore may have erased it
 }
 
-// endedLeaseOf returns a lease for the next report. The store may have granted it late, so it may last for twice its
+// endedLeaseOf returns a lease for the next report. The cluster may have granted it late, so it may last for twice its
 // TTL.
 func endedLeaseOf(id wire.HoldID, spent int64, requestedAt instant, ttl time.Duration, metered bool) endedLease {
 	e := endedLease{id: id, spent: spent, expires: requestedAt.add(2 * ttl)}
@@ -164,9 +165,9 @@ func (l *leased) refund(now instant, tokens int64, c *wire.Charge) (d Decision) 
 	return d
 }
 
-// hasPlenty reports whether the store has so many tokens for a take that it won't miss those in the lease. Returning the
-// lease for each such take would leave a busy key to the store. Half the burst must remain, because other processes may
-// have taken tokens since the store's last answer. l.mu is held.
+// hasPlenty reports whether the cluster has so many tokens for a take that it won't miss those in the lease. Returning
+// the lease for each such take would leave a hot key to the cluster. Half the burst must remain, because other
+// processes may have taken tokens since the cluster's last answer. l.mu is held.
 func (l *leased) hasPlenty(_ instant, cost int64) bool {
 	plenty := l.storeHas - l.state.minBurst/2
 	if l.pending != nil {
@@ -177,8 +178,8 @@ func (l *leased) hasPlenty(_ instant, cost int64) bool {
 
 func (l *leased) expect(_ instant, cost int64) { l.storeHas -= cost }
 
-// makeWay first finds out whether the store answers, because a lease that has ended is of no use in an outage. The
-// decision then hands the key over. l.mu is held.
+// makeWay first finds out whether the cluster answers, because a lease that has ended is of no use in an outage. The
+// decision then flushes the key. l.mu is held.
 func (l *leased) makeWay(now instant) Decision {
 	if l.fast.allowance.Load() == nil {
 		return l.retire(now)
@@ -268,8 +269,8 @@ func (l *leased) newReport(now instant) *Request {
 	return r
 }
 
-// reportOf returns the operation that reports a lease. For one that the store doesn't know, that is a sync, which the
-// store ignores unless a restore has erased the lease. So a commit whose answer was lost doesn't count twice.
+// reportOf returns the operation that reports a lease. For one that the cluster doesn't know, that is a sync, which the
+// cluster ignores unless a restore has erased the lease. So a commit whose answer was lost doesn't count twice.
 func (l *leased) reportOf(e *endedLease) wire.Op {
 	if !e.unknown {
 		return wire.Op{Kind: wire.CommitHold, Cost: e.spent, Hold: &wire.HoldArgs{ID: e.id}}
@@ -280,7 +281,7 @@ func (l *leased) reportOf(e *endedLease) wire.Op {
 	}
 }
 
-// dropExpired forgets the unreported leases that have expired in the store. l.mu is held.
+// dropExpired forgets the unreported leases that have expired in the cluster. l.mu is held.
 func (l *leased) dropExpired(now instant) {
 	l.unreported = slices.DeleteFunc(l.unreported, func(e endedLease) bool {
 		if now >= e.expires {
@@ -345,7 +346,7 @@ func (l *leased) handleResult(now instant, r *Request) {
 	l.table.addToStats(&l.table.stats.Granted, r.granted)
 	hold := r.lease()
 	ttl := fromMillis(hold.TTLMS)
-	if r.granted > 0 { // the store cuts a lease to the policy's lease_ttl, which an edit may have lowered
+	if r.granted > 0 { // the cluster cuts a lease to the policy's lease_ttl, which an edit may have lowered
 		ttl = min(ttl, cmp.Or(fromMillis(r.state.Set.LeaseTTLMS), ttl))
 		l.metered = r.state.hasMeters()
 	}
@@ -357,7 +358,7 @@ func (l *leased) handleResult(now instant, r *Request) {
 	usable := r.granted > 0 && now < min(spendUntil(r.createdAt, ttl), windowEndOf(r)) && !l.retired &&
 		l.hasModeOf(r.state.Set)
 	if !usable && (r.granted > 0 || failed && !r.notApplied) {
-		// The store may have granted the lease; nothing was spent from it.
+		// The cluster may have granted the lease; nothing was spent from it.
 		l.unreported = append(l.unreported, endedLeaseOf(hold.ID, 0, r.createdAt, ttl, l.metered))
 	}
 	switch {
@@ -399,7 +400,7 @@ func (l *leased) renewAt() instant {
 	return min(l.requestedAt.add(l.ttl/2), spendUntil(l.requestedAt, l.ttl).add(-2*l.table.trip.ifFar()))
 }
 
-// addLease replaces the current lease with a new one. If the store is far away and the current lease is still good,
+// addLease replaces the current lease with a new one. If the cluster is far away and the current lease is still good,
 // the new one becomes the spare instead. l.mu is held.
 func (l *leased) addLease(now instant, s *spareLease) {
 	a := l.fast.allowance.Load()
@@ -437,7 +438,7 @@ func (l *leased) startLease(now instant, s *spareLease) {
 	l.fast.denial.Store(s.shortage)
 }
 
-// denialAfter returns the denial for takes that find no tokens after the store has answered r, or nil. l.mu is held.
+// denialAfter returns the denial for takes that find no tokens after the cluster has answered r, or nil. l.mu is held.
 func (l *leased) denialAfter(now instant, r *Request) (d *denial) {
 	switch far := l.table.trip.ifFar() != 0; {
 	case far && !l.burstIsSmall():

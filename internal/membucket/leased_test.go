@@ -16,7 +16,7 @@ func leasedSet(rate, burst int64) wire.LimitSet {
 }
 
 // Hundreds of processes take leases on one bucket. Their clocks drift; they crash, lose their
-// connection, and lose messages. After every step of the store, charged = spent + returned +
+// connection, and lose messages. After every step of the cluster, charged = spent + returned +
 // expired + outstanding. Each lease is settled for exactly what was spent, and nothing is
 // spent from it afterwards. No period or window admits more than the limit allows.
 func TestNothingIsSpentTwice(t *testing.T) {
@@ -153,7 +153,7 @@ func TestALeaseEndsWithTheLifetimeThatTheStoreGaveIt(t *testing.T) {
 	testutil.Equal(t, "after 800 ms", e.spender.take(second/10*8, 1).Verdict, Pending)
 }
 
-// A denial applies to takes of at least the same cost, until the store's retry time, but for at
+// A denial applies to takes of at least the same cost, until the cluster's retry time, but for at
 // most a second.
 func TestADenialIsRemembered(t *testing.T) {
 	table := newTestTable()
@@ -236,7 +236,7 @@ func TestAHandoverWaitsUntilALeaseOnItsWayIsReturned(t *testing.T) {
 	testutil.Equal(t, "the verdict in the end", d.Verdict, Undecided)
 }
 
-// The store would otherwise deny the new lease, while the old one still holds the tokens.
+// The cluster would otherwise deny the new lease, while the old one still holds the tokens.
 func TestTheRequestForALeaseDoesNotOvertakeTheReturnOfTheLast(t *testing.T) {
 	table, set := newTestTable(), leasedSet(1, 100)
 	table.addReady(&set)

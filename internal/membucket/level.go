@@ -11,20 +11,20 @@ import (
 // level is the state of one limit of a soft or local bucket.
 //
 // For a token bucket, tokens counts whole tokens, and frac the fraction, in units of 1/per
-// token, as in the store. For a window, tokens counts those left in the window that ends at
+// token, as in the cluster. For a window, tokens counts those left in the window that ends at
 // windowEnd. If that is 0, no window has begun, and the next take begins one. Negative tokens are a
 // debt, which is paid by the refill or by later windows.
 //
-// Between responses from the store, a sliding window is treated as a fixed one. Only the store knows when its tokens
-// come back, so in an outage, [soft.keepPace] guesses.
+// Between responses from the cluster, a sliding window is treated as a fixed one. Only the cluster knows when its
+// tokens come back, so in an outage, [soft.keepPace] guesses.
 type level struct {
 	tokens      int64
 	frac        uint64
 	windowEnd   instant
 	windowStart instant // 0 unless this level has seen the previous window end
 	ranOutUntil instant // a soft bucket has denied a take because of this window, less than a period before that
-	deniedUntil instant // the store has said that a window has no token until then, and none was spent since
-	forgiven    int64   // unsynced tokens that no longer counted at the store's last answer
+	deniedUntil instant // the cluster has said that a window has no token until then, and none was spent since
+	forgiven    int64   // unsynced tokens that no longer counted at the cluster's last answer
 	excused     int64   // unsynced tokens that a window needn't pay; see outage.go
 }
 
@@ -133,7 +133,7 @@ func (v *level) timeUntil(l *wire.Limit, now instant, want int64) wire.Span {
 	return wire.SpanOf(v.windowEnd.sub(now)).Plus(wire.SpanOf(l.Window()).Times(uint64(n - 1)))
 }
 
-// values describes v as the store would.
+// values describes v as the cluster would.
 func (v *level) values(l *wire.Limit, now instant) wire.LimitValues {
 	return wire.LimitValues{
 		Remaining:    max(0, v.tokens),
@@ -160,12 +160,12 @@ func (v level) convert(from, to *wire.Limit, now instant) level {
 	return next
 }
 
-// setTo sets v to the level in the store's response, as of now. It is never
-// fuller than the store's bucket, because the store rounds against the caller.
+// setTo sets v to the level in the cluster's response, as of now. It is never
+// fuller than the cluster's bucket, because the cluster rounds against the caller.
 func (v *level) setTo(l *wire.Limit, now instant, a wire.LimitValues) {
 	if !isWindow(l) {
 		*v = levelFullAfter(l, wire.SpanOfMicros(a.ResetAfterUS))
-		// If rounding moved the level across a whole token, trust the store's count. That count shows a debt as 0.
+		// If rounding moved the level across a whole token, trust the cluster's count. That count shows a debt as 0.
 		if max(v.tokens, 0) != a.Remaining {
 			*v = level{tokens: a.Remaining}
 		}

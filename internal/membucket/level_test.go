@@ -9,7 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A level computed from an answer of the store is never fuller than the store's bucket, even
+// A level computed from an answer of the cluster is never fuller than the cluster's bucket, even
 // one in debt. It lacks at most a token and the refill of a microsecond.
 func TestALevelFromTheStoreIsNeverTooFull(t *testing.T) {
 	seed := testutil.Seed(t)

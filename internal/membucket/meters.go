@@ -10,17 +10,17 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// A key has meters if the store records its usage. The answers to its leases and syncs say so. This file has what a
+// A key has meters if the cluster records its usage. The answers to its leases and syncs say so. This file has what a
 // table remembers from all answers, so that it can also record a key that first appears in an outage.
 
 // storeKnows reports whether the cluster's format has a rule.
 func (t *Table) storeKnows(r formats.Rule) bool { return t.cfg.Format == nil || r.In(t.cfg.Format()) }
 
-// storeHasMeters reports whether the store understands [wire.Op.WantsReceipt].
+// storeHasMeters reports whether the cluster understands [wire.Op.WantsReceipt].
 func (t *Table) storeHasMeters() bool { return t.storeKnows(formats.Ledger) }
 
-// noticeRestore retires all entries if an answer has another [wire.Windows.Restore] than the last one, because the store
-// may no longer know their leases. It never calls [Config.Send].
+// noticeRestore retires all entries if an answer has another [wire.Windows.Restore] than the last one, because the
+// cluster may no longer know their leases. It never calls [Config.Send].
 func (t *Table) noticeRestore(id uint64) {
 	if t.restore.Load() == id || t.restore.Swap(id) == id {
 		return
@@ -33,13 +33,14 @@ func (t *Table) noticeRestore(id uint64) {
 	}
 }
 
-// storeClock estimates the store's time of day. It is safe for concurrent use, but concurrent samples may count as one.
+// storeClock estimates the cluster's time of day. It is safe for concurrent use, but concurrent samples may count as
+// one.
 type storeClock struct {
-	own    func() int64 // this machine's time of day, for as long as the store hasn't told its own
-	offset atomic.Int64 // the store's time of day minus the instant; 0 if unknown
+	own    func() int64 // this machine's time of day, for as long as the cluster hasn't told its own
+	offset atomic.Int64 // the cluster's time of day minus the instant; 0 if unknown
 }
 
-// timeOfDay returns the store's time of day, in nanoseconds. now must be recent unless the store has answered.
+// timeOfDay returns the cluster's time of day, in nanoseconds. now must be recent unless the cluster has answered.
 func (c *storeClock) timeOfDay(now instant) int64 {
 	if offset := c.offset.Load(); offset != 0 {
 		return int64(now) + offset
@@ -50,7 +51,7 @@ func (c *storeClock) timeOfDay(now instant) int64 {
 // plausibleDelay is how old an answer may be if the table doesn't know when it was asked for.
 const plausibleDelay = 250 * time.Millisecond
 
-// observe notes that the store's clock has shown storeTime between asked and now. asked is 0 if it is unknown. The
+// observe notes that the cluster's clock has shown storeTime between asked and now. asked is 0 if it is unknown. The
 // estimate moves only as far as it must, so a late answer doesn't spoil it.
 func (c *storeClock) observe(asked, now instant, storeTime int64) {
 	lowest, old := storeTime-int64(now), c.offset.Load()
@@ -109,8 +110,8 @@ func (p *policyMeters) learn(policy string, set *wire.LimitSet, res *wire.Result
 	p.byName.Store(strings.Clone(policy), next)
 }
 
-// guessStep returns [wire.Windows.Step] for a key that the store can't be asked about, or 0 if it has no meters. set is
-// as in [Table.AfterOutage]. If in doubt, it assumes that each fixed window has a meter.
+// guessStep returns [wire.Windows.Step] for a key that the cluster can't be asked about, or 0 if it has no meters. set
+// is as in [Table.AfterOutage]. If in doubt, it assumes that each fixed window has a meter.
 func (t *Table) guessStep(policy string, set *wire.LimitSet) int64 {
 	if !t.storeHasMeters() || wire.IsExternal(policy) {
 		return 0

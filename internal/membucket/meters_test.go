@@ -13,7 +13,7 @@ import (
 
 const (
 	minute = 60 * second
-	// storeStart is the store's time of day when a test's clock shows 1. A window starts then.
+	// storeStart is the cluster's time of day when a test's clock shows 1. A window starts then.
 	storeStart = 29_000_000 * minute
 )
 
@@ -36,7 +36,7 @@ func newMeteredTable(mode wire.Mode) meteredTable {
 
 func (t meteredTable) storeTime() int64 { return storeStart + int64(t.time) - 1 }
 
-// result returns the store's answer now, for a key that has spent little.
+// result returns the cluster's answer now, for a key that has spent little.
 func (t meteredTable) result(status wire.Status) *wire.Result {
 	now := t.storeTime()
 	left := minute - now%minute

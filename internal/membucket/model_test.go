@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// modelStore is a model of the store with one key and one limit. It uses the store's own arithmetic.
+// modelStore is a model of the cluster with one key and one limit. It uses the cluster's own arithmetic.
 type modelStore struct {
 	t           *testing.T
 	set         wire.LimitSet
@@ -29,7 +29,7 @@ type modelStore struct {
 	synced      int64 // tokens charged by syncs
 }
 
-// modelLease is a lease as the store knows it, and the tokens really spent from it.
+// modelLease is a lease as the cluster knows it, and the tokens really spent from it.
 type modelLease struct {
 	granted, expires int64
 	settled          bool // nobody may spend from it any more
@@ -152,7 +152,7 @@ func (s *modelStore) checkBalance() {
 }
 
 // meter measures how far the admitted takes exceed a token bucket over any period, or a window limit in any
-// of the store's windows.
+// of the cluster's windows.
 type meter struct {
 	limit         wire.Limit
 	at, used      int64 // used is in units of 1/per token

@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// others estimates what other processes spend of a soft key, from how the store's level falls between two syncs. It
+// others estimates what other processes spend of a soft key, from how the cluster's level falls between two syncs. It
 // underestimates rather than guesses, so a process that is alone never sees any.
 //
 // For example, this process reports 4 tokens, and the level has fallen by 40. It then expects the others to spend 9 for
@@ -17,7 +17,7 @@ type others struct {
 	own, theirs float64      // tokens in the recent syncs' time, fading
 	alone       bool         // the last answer has shown no others, nor have the recent ones
 	calm        bool         // by the last answer, tokens won't soon run out
-	shortUntil  instant      // the store has recently been almost out of tokens
+	shortUntil  instant      // the cluster has recently been almost out of tokens
 }
 
 const (
@@ -35,7 +35,7 @@ func (o *others) ratio() float64 { return min(max(0, o.theirs)/(o.own+1), maxRat
 // compete reports whether several processes want more than there is.
 func (o *others) compete(now instant) bool { return now < o.shortUntil && o.ratio() >= 0.25 }
 
-// observe learns from the answer to a sync that has reported some tokens. The store is short of tokens if the others
+// observe learns from the answer to a sync that has reported some tokens. The cluster is short of tokens if the others
 // will have spent them soon.
 func (o *others) observe(now instant, state *BucketState, reported int64, soon time.Duration) {
 	last := o.last
@@ -65,7 +65,7 @@ func (o *others) observe(now instant, state *BucketState, reported int64, soon t
 	}
 }
 
-// excludeOwn follows an operation of this process that the store has decided.
+// excludeOwn follows an operation of this process that the cluster has decided.
 func (o *others) excludeOwn(op *wire.Op, res *wire.Result) {
 	switch {
 	case op.Kind == wire.Peek:
@@ -77,7 +77,7 @@ func (o *others) excludeOwn(op *wire.Op, res *wire.Result) {
 	}
 }
 
-// spentBetween returns how many tokens the store has charged at least between two answers. It goes by the limit with
+// spentBetween returns how many tokens the cluster has charged at least between two answers. It goes by the limit with
 // the fewest tokens, because a quota also falls by all that others report after an outage.
 func spentBetween(first, second *BucketState, elapsed time.Duration) int64 {
 	const start, rounding = instant(1), 2 * time.Microsecond

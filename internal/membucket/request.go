@@ -8,7 +8,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Request asks the store to apply operations on one key: in this order, in one batch.
+// Request asks the cluster to apply operations on one key: in this order, in one batch.
 // Retry it only within a session, which makes sure that it is applied once.
 //
 // The caller passes each answer to SetResult, and then calls Finish once, even if some operations
@@ -27,16 +27,16 @@ type Request struct {
 
 	// If it requests a lease.
 	cost            int64 // of the take that caused it
-	availableBefore int64 // tokens in the store, according to its previous answer
+	availableBefore int64 // tokens in the cluster, according to its previous answer
 
 	// The answers.
-	answered []bool       // per operation: the store applied it, or rejected it permanently
+	answered []bool       // per operation: the cluster applied it, or rejected it permanently
 	state    *BucketState // from the answer to the lease or the last sync
 	granted  int64        // tokens of the new lease
 	receipts *receipts    // for the takes from that lease
-	unknown  []endedLease // reported leases that the store doesn't have, and whose tokens are usage
+	unknown  []endedLease // reported leases that the cluster doesn't have, and whose tokens are usage
 	restore  *uint64      // see [wire.Windows]; nil if no answer has said
-	rejected bool         // the store rejected the lease or a sync permanently
+	rejected bool         // the cluster rejected the lease or a sync permanently
 
 	unauthorized bool // it was rejected because of the access token, so a later request may succeed
 	notApplied   bool // the operations without an answer were certainly not applied
@@ -50,7 +50,7 @@ func (e *entry) newRequest(now instant) *Request {
 	return r
 }
 
-// SetResult records the final result of operation i: the store applied it, or rejected it in a
+// SetResult records the final result of operation i: the cluster applied it, or rejected it in a
 // way that a retry would not change. set describes the policy and may be nil. SetResult doesn't retain set or res.
 // Calls must not overlap.
 func (r *Request) SetResult(i int, set *wire.LimitSet, res *wire.Result) {

@@ -5,7 +5,7 @@ import "github.com/rlstore/rlstore/internal/wire"
 // Describe writes d to res as a shard would, for an operation of this kind, and returns the set for the reply. Only the
 // binding limit is up to date; the others show the last values from the shard.
 //
-// policy is only needed if a failure rule has allowed the operation without a bucket.
+// policy is only needed if a fallback has allowed the operation without a bucket.
 func (d *Decision) Describe(res *wire.Result, kind wire.Kind, policy *wire.LimitSet) *wire.LimitSet {
 	*res = wire.Result{Status: wire.StatusDenied, OwnCommit: true, Limits: res.Limits[:0], Refunded: d.Refunded}
 	switch {

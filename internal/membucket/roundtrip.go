@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// farAway is the shortest round trip that leases plan for. If the store is nearer, a take that finds no tokens may as
+// farAway is the shortest round trip that leases plan for. If the cluster is nearer, a take that finds no tokens may as
 // well wait for it, and get an exact answer.
 const farAway = 20 * time.Millisecond
 
-// roundTrip estimates how long the store takes to answer a request for a lease. It is safe for concurrent use, but
+// roundTrip estimates how long the cluster takes to answer a request for a lease. It is safe for concurrent use, but
 // concurrent samples may count as one.
 //
-// The estimate falls at once and rises slowly, so an election or a slow disk doesn't make a near store seem far away.
+// The estimate falls at once and rises slowly, so an election or a slow disk doesn't make a near cluster seem far.
 type roundTrip struct {
 	nanos      atomic.Int64 // 0 until the first answer
 	measuredAt atomic.Int64 // an instant
@@ -26,7 +26,7 @@ func (t *roundTrip) add(now instant, sample time.Duration) {
 	t.measuredAt.Store(int64(now))
 }
 
-// ifFar returns the estimate, or 0 if the store is near.
+// ifFar returns the estimate, or 0 if the cluster is near.
 func (t *roundTrip) ifFar() time.Duration {
 	if d := time.Duration(t.nanos.Load()); d >= farAway {
 		return d

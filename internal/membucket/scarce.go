@@ -6,11 +6,11 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// This file has what a leased entry does differently while a near store is short of tokens:
+// This file has what a leased entry does differently while a nearby cluster is short of tokens:
 //
 //   - A lease that is open when a fixed window ends counts in the next one, too. So it ends just before, and is only
 //     as large as the process is likely to spend until then.
-//   - If other processes get the tokens that a denial has promised, each take would ask the store, for one
+//   - If other processes get the tokens that a denial has promised, each take would ask the cluster, for one
 //     token at best. So the process lets tokens gather, and asks for several.
 
 const (
@@ -23,7 +23,7 @@ const (
 
 // scarcity is what a leased entry knows for that.
 type scarcity struct {
-	scarceUntil instant // the store has recently had less than a quarter of the burst
+	scarceUntil instant // the cluster has recently had less than a quarter of the burst
 
 	window       time.Duration // of the binding limit; 0 unless that is a fixed one
 	windowEndsAt instant       // or one of its earlier ends
@@ -33,7 +33,7 @@ type scarcity struct {
 	racesUntil instant // another process has recently got a token that a denial had promised
 }
 
-// noteScarcity learns from the store's answer to r. l.mu is held.
+// noteScarcity learns from the cluster's answer to r. l.mu is held.
 func (l *leased) noteScarcity(now instant, r *Request) {
 	if r.state.available() < r.state.minBurst/4+1 {
 		l.scarceUntil = now.add(3 * min(fillTime(r.state.Set), time.Hour))

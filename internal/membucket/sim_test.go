@@ -74,7 +74,7 @@ func (w *world) run(end int64) {
 type peer struct {
 	w           *world
 	table       *Table
-	isClient    bool  // unlike a node, it learns the policy from the store's answers
+	isClient    bool  // unlike a node, it learns the policy from the cluster's answers
 	clockRate   int64 // microseconds on its clock per real second
 	offset      int64
 	delay       int64 // one way, at most
@@ -197,7 +197,7 @@ func (p *peer) resume(r *Request) {
 	}
 }
 
-// askStore lets the store decide a take.
+// askStore lets the cluster decide a take.
 func (p *peer) askStore(op *wire.Op) {
 	if p.lost() {
 		return

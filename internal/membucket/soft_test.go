@@ -99,7 +99,7 @@ func TestTheSoftBoundIsReached(t *testing.T) {
 	}
 }
 
-// An instance's windows need not match the store's. It can use up two consecutive windows almost at once.
+// An instance's windows need not match the cluster's. It can use up two consecutive windows almost at once.
 func TestTheSoftBoundOfAWindowIsReached(t *testing.T) {
 	const n, rate, per = 10, 100, second / 5
 	w := newWorld(t, 1, asWindow(softSet(rate, rate), wire.FixedWindow, per))
@@ -148,7 +148,7 @@ func TestADebtIsPaidBeforeAnythingIsAdmitted(t *testing.T) {
 }
 
 // Takes that pass while a sync is under way are charged, too, even if the bucket ends before
-// the store answers. If there is no answer, one more sync charges everything.
+// the cluster answers. If there is no answer, one more sync charges everything.
 func TestClosingDuringASyncChargesEverything(t *testing.T) {
 	for _, lost := range []bool{false, true} {
 		table := newTestTable()
@@ -181,7 +181,7 @@ func TestClosingDuringASyncChargesEverything(t *testing.T) {
 	}
 }
 
-// A single instance never exceeds the limit. However slow the store is, it falls short by no more than
+// A single instance never exceeds the limit. However slow the cluster is, it falls short by no more than
 // the refill of one sync interval, unless its bucket refills in less than twice minSyncInterval.
 func TestASingleSoftInstanceAdmitsAlmostTheLimit(t *testing.T) {
 	const rate, duration = 1000, 20 * second

@@ -8,12 +8,12 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// BucketState is a bucket as the store last reported it. It never changes.
+// BucketState is a bucket as the cluster last reported it. It never changes.
 type BucketState struct {
 	Set        *wire.LimitSet     // the policy
 	Values     []wire.LimitValues // one per limit
 	Binding    int                // index of the binding limit
-	Commit     api.Commit         // zero if the store has not answered yet
+	Commit     api.Commit         // zero if the cluster has not answered yet
 	minBurst   int64
 	windows    wire.Windows // Step is 0 unless the answer has shown that the key has meters
 	overridden bool         // see [wire.Result.Overridden]
@@ -37,7 +37,7 @@ func newBucketState(set *wire.LimitSet, res *wire.Result) *BucketState {
 
 func (s *BucketState) hasMeters() bool { return s.windows.Step != 0 }
 
-// available returns the largest cost that the store would have allowed.
+// available returns the largest cost that the cluster would have allowed.
 func (s *BucketState) available() int64 {
 	tokens := s.minBurst
 	for _, v := range s.Values {

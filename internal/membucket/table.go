@@ -17,7 +17,7 @@ import (
 // Config configures a table. Clock and Send are required.
 type Config struct {
 	Clock Clock
-	// Send sends a request to the store. It must not block. The table calls it without holding
+	// Send sends a request to the cluster. It must not block. The table calls it without holding
 	// a lock, so it may call back into the table.
 	Send func(*Request)
 	// Policy returns the limits that the caller would pass to [Table.AfterOutage], or nil. Set it if the caller doesn't
@@ -25,7 +25,7 @@ type Config struct {
 	Policy func(name string) *wire.LimitSet
 	// Format returns the format that the cluster uses. If it is nil, that is the newest one.
 	Format func() uint8
-	// TimeOfDay returns the nanoseconds since 1970. It is used until the store has told its own time. The default is
+	// TimeOfDay returns the nanoseconds since 1970. It is used until the cluster has told its own time. The default is
 	// the machine's clock.
 	TimeOfDay func() int64
 	// Random returns 64 random bits. Only simulations set it.
@@ -91,7 +91,7 @@ func (t *Table) Holds(policy string) bool {
 	return t.room.held(policy) > 0
 }
 
-// spendsFromMemory reports whether busy keys with these limits get an entry.
+// spendsFromMemory reports whether hot keys with these limits get an entry.
 func (t *Table) spendsFromMemory(set *wire.LimitSet) bool {
 	return set.Mode != wire.ModeStrict && reportInterval(set) > 0 && set.Enforcement == wire.EnforceFully &&
 		len(set.Limits) > 0 && !t.stopped.Load()
@@ -143,10 +143,10 @@ func (t *Table) remove(e *entry) {
 	t.room.release(e.policy)
 }
 
-// StopSpending returns every lease, and charges spent tokens that the store does not know about. From then on, the
+// StopSpending returns every lease, and charges spent tokens that the cluster does not know about. From then on, the
 // table treats all policies as strict. Local buckets stay, because a new one would start full.
 //
-// StopSpending waits until the store has answered. If ctx ends first, the table keeps trying in the background.
+// StopSpending waits until the cluster has answered. If ctx ends first, the table keeps trying in the background.
 func (t *Table) StopSpending(ctx context.Context) {
 	t.mu.Lock()
 	t.stopped.Store(true)
@@ -164,7 +164,7 @@ func (t *Table) StopSpending(ctx context.Context) {
 // stopAttempts is how often StopSpending reports usage. A request from before may be just about to fail.
 const stopAttempts = 3
 
-// SpendsUsage reports whether the table may have spent tokens that the store has yet to record as usage.
+// SpendsUsage reports whether the table may have spent tokens that the cluster has yet to record as usage.
 func (t *Table) SpendsUsage() bool {
 	for _, stored := range t.entries.Range {
 		e := stored.(*entry)

@@ -59,7 +59,7 @@ func (t *Table) addReady(set *wire.LimitSet) *entry {
 	return e
 }
 
-// makeHot tells the table that the store has decided many takes of a key.
+// makeHot tells the table that the cluster has decided many takes of a key.
 func (t *testTable) makeHot(policy, key string, set *wire.LimitSet) {
 	for range hotTakes {
 		res := wire.Result{Status: wire.StatusAllowed, Limits: []wire.LimitValues{{Remaining: 9}}}
@@ -68,7 +68,7 @@ func (t *testTable) makeHot(policy, key string, set *wire.LimitSet) {
 }
 
 func TestHotKeysAreFoundAmongManyQuietOnes(t *testing.T) {
-	const quietKeys, hotKeys, takesPerSecond = 100_000, 500, 30_000 // a third of them for the busy keys
+	const quietKeys, hotKeys, takesPerSecond = 100_000, 500, 30_000 // a third of them for the hot keys
 	table, set := newTestTable(), softSet(10, 10)
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	res := wire.Result{Status: wire.StatusAllowed, Limits: []wire.LimitValues{{Remaining: 9}}}
@@ -127,7 +127,7 @@ func TestKeysFromBeforeAnOutageLeaveRoomForOthers(t *testing.T) {
 	testutil.Equal(t, "verdict for a new key", table.AfterOutage("p", takeOp(1), set, Outage{}).Verdict, Allowed)
 }
 
-// The store decides takes of strict policies, and of those that are not enforced.
+// The cluster decides takes of strict policies, and of those that are not enforced.
 func TestStrictAndShadowPoliciesHaveNoEntry(t *testing.T) {
 	table := newTestTable()
 	for name, change := range map[string]func(*wire.LimitSet){

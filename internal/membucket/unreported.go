@@ -18,7 +18,7 @@ func (t *Table) giveUpOn(policy string, tokens int64, metered bool) {
 	t.unreported[policy] += min(tokens, math.MaxInt64-t.unreported[policy])
 }
 
-// WarnOfUnreported logs for each policy how many spent tokens the store has not confirmed. Call it after
+// WarnOfUnreported logs for each policy how many spent tokens the cluster has not confirmed. Call it after
 // [Table.Close], once no request is open.
 func (t *Table) WarnOfUnreported(log *slog.Logger) {
 	t.mu.Lock()

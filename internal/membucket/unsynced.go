@@ -9,7 +9,7 @@ import (
 // spending is some tokens that a bucket has spent. If its key has meters, they all belong to the same window.
 type spending struct {
 	tokens      int64
-	first, last int64 // the store's time of day when they were spent; 0 if the key has no meters
+	first, last int64 // the cluster's time of day when they were spent; 0 if the key has no meters
 }
 
 // unsynced lists what a bucket has spent and no sync has reported, oldest first. It has more than two elements only in

@@ -14,7 +14,7 @@ package pace
 import "time"
 
 const (
-	// minTrip is the lowest floor at which batches overlap. Below it, a batch mostly needs processors.
+	// minTrip is the lowest floor at which batches overlap. Below it, a batch mostly needs CPUs.
 	minTrip = 2 * time.Millisecond
 	// maxTrip is the highest. No healthy store needs longer, and more batches would add to the load of another.
 	maxTrip = 250 * time.Millisecond
@@ -27,7 +27,7 @@ const (
 	perTrip = 10
 	// Usual is how many batches a busy [Gate] has in flight at most, while they all take about the floor.
 	Usual = eager + perTrip
-	// Max is how many it allows. It only gets there if the store is slow, and then larger batches help.
+	// Max is how many it allows. It only gets there if the cluster is slow, and then larger batches help.
 	Max = 2 * perTrip
 )
 

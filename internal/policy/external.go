@@ -14,7 +14,7 @@ import (
 //   - limiter/resolve.go calls [ParseExternal] instead of asking the catalog, and caches the result.
 //   - fsm/store/overflow.go counts their memory together with that of inline limits.
 //   - Metrics and rankings show them as [AdHocLabel].
-//   - client/unavailable.go doesn't ask for their failure rule, because they have no policy.
+//   - client/unavailable.go doesn't ask for their on_unavailable setting, because they have no policy.
 //   - httpapi/operation.go and respapi/takes.go reject their names. That is not a security boundary, because a
 //     binary batch accepts them.
 

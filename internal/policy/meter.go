@@ -9,7 +9,7 @@ import (
 // overrideMeters returns the meters of a key whose override has the given limits.
 //
 // The policy's meters stay, so that no override takes tokens off the bill or moves them to other windows. The override
-// can only choose a billing day, keep the rows longer, and have meters for limits of its own.
+// can only choose a billing day, keep the rows longer, and have meters for its custom limits.
 func overrideMeters(inherited []wire.Meter, override *wire.LimitSet) []wire.Meter {
 	meters := slices.Clone(inherited)
 	for i := range meters {

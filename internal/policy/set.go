@@ -27,7 +27,7 @@ type Set struct {
 	// Overrides is nil if the policy has no overrides. It is not encoded.
 	Overrides Overrides
 
-	// With mode auto, hot keys use the set Hot, whose mode is leased. HotKeys are the ones
+	// With mode auto, promoted keys use the set Promoted, whose mode is leased. HotKeys are the ones
 	// listed in the policy. Otherwise, both are nil.
 	Promoted *Set
 	HotKeys  map[string]bool
@@ -210,7 +210,7 @@ func limitSetOf(p *api.Policy) wire.LimitSet {
 }
 
 // resolveModes fills in the fields of mode and on_unavailable. They stay zero with a
-// concurrency limit, which an override can add to any policy: then only the store decides. Memory
+// concurrency limit, which an override can add to any policy: then only the cluster decides. Memory
 // knows nothing of shadow limits, credits, overage, headroom and closed limits either, but may fail open.
 func resolveModes(p *api.Policy, set *wire.LimitSet) {
 	if slices.ContainsFunc(set.Limits, func(l wire.Limit) bool { return l.Algorithm.Traits().Permits }) {
@@ -241,7 +241,7 @@ func resolveModes(p *api.Policy, set *wire.LimitSet) {
 // For a token bucket, the bound holds in any interval. An instance learns of the others' spending within two syncs.
 // Until then, all instances but one may overspend by the burst and the refill.
 //
-// For a window, the bound holds in each of the store's windows. Two of an instance's own windows can overlap it, so
+// For a window, the bound holds in each of the cluster's windows. Two of an instance's own windows can overlap it, so
 // each instance may spend twice the rate.
 func SoftBound(l *wire.Limit, syncInterval time.Duration, instances int) int64 {
 	each, times := uint64(l.Burst), 2*instances-1

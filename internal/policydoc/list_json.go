@@ -81,7 +81,7 @@ func findArrays(found map[string]string, path []string, value string) error {
 	return nil
 }
 
-// joinArrays refuses arrays whose names differ by more than the IP version, because they may mean different things.
+// joinArrays rejects arrays whose names differ by more than the IP version, because they may mean different things.
 func joinArrays(text string, arrays map[string]string) (rows []listRow, _ error) {
 	names := slices.Sorted(maps.Keys(arrays))
 	for _, name := range names {

@@ -95,8 +95,8 @@ func (c *checker) readBlockFor(n *yaml.Node) (list []api.Duration) {
 	return list
 }
 
-// checkLocalDecisions rejects a setting that decides takes outside the store if p has a concurrency limit or
-// a pool. Only the store knows how many permits are held, and what other keys have used.
+// checkLocalDecisions rejects a setting that decides takes outside the cluster if p has a concurrency limit or
+// a pool. Only the cluster knows how many permits are held, and what other keys have used.
 func (c *checker) checkLocalDecisions(n *yaml.Node, path string, p *api.Policy) {
 	switch {
 	case policy.HasPermits(p):

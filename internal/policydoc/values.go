@@ -82,7 +82,7 @@ func isZero(n *yaml.Node) bool {
 	return err == nil && v == 0
 }
 
-// unlimited matches how people write that there is no limit. readWholeNumber refuses all of them.
+// unlimited matches how people write that there is no limit. readWholeNumber rejects all of them.
 var unlimited = regexp.MustCompile(`(?i)^(-1|unlimited|no.?limit|none|null|off|false|\.?inf|infinite|infinity|∞)$`)
 
 // adviceFor returns the cause of a [human.Unclear] error with the options that fit the field, or with fallback if

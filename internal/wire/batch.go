@@ -90,7 +90,7 @@ type Batch struct {
 	repeats bool   // one has RepeatedDenials
 }
 
-// CallerID returns the number that identifies a caller in quotas and in the log.
+// CallerID returns the number that identifies a caller in shares and in the log.
 func CallerID(c api.Caller) uint64 { return api.Hash(c.Token + c.Address) }
 
 // Add appends an operation.

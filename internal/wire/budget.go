@@ -16,7 +16,7 @@ import (
 //   - All have the same id of a hold. It settles them together.
 //   - If one take has a receipt, all do.
 //
-// Above the log, only package whole uses the fields to find where a request begins and ends.
+// Above the log, only package multibudget uses the fields to find where a request begins and ends.
 type Budget struct {
 	Index uint8 // 0 for the request's own
 	Count uint8 // 2 to [MaxBudgets]

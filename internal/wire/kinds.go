@@ -55,7 +55,7 @@ type KindTraits struct {
 	Retry       Retry
 	AtEdge      bool // an edge accepts it
 	Audit       Audit
-	GivesTokens bool // its key may have more tokens afterwards, so remembered denials end
+	GivesTokens bool // its key may have more tokens afterwards, so cached denials end
 	Since       formats.Rule
 	Feature     string // what a cluster with an older format says that it lacks
 }

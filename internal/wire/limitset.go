@@ -31,7 +31,7 @@ const (
 	ModeSoft   Mode = 2 // tokens are spent from memory first, then charged
 )
 
-// Fallback says what happens to takes while the store is unavailable.
+// Fallback says what happens to takes while the cluster is unavailable.
 type Fallback uint8
 
 // The values of [Fallback].
@@ -49,12 +49,12 @@ const (
 	FromStore Source = 0
 	FromLease Source = 1
 	FromSoft  Source = 2
-	FromOpen  Source = 3 // the store was unavailable, and on_unavailable is open
-	FromLocal Source = 4 // the store was unavailable, and on_unavailable is local
+	FromOpen  Source = 3 // the cluster was unavailable, and on_unavailable is open
+	FromLocal Source = 4 // the cluster was unavailable, and on_unavailable is local
 
-	FromOverflow Source = 5 // the store, from a bucket that many keys share
+	FromOverflow Source = 5 // the cluster, from a bucket that many keys share
 
-	// FromRemembered is a denial of the store that a process repeats. Older clients would reject it, so it is never sent
+	// FromRemembered is a denial that a process has cached. Older clients would reject it, so it is never sent
 	// in the binary form.
 	FromRemembered Source = 6
 
@@ -337,7 +337,7 @@ func (s *LimitSet) UsageLimit() *Limit {
 func (s *LimitSet) ModeName() string { return modeNames[s.Mode] }
 
 // StoreSourceName returns the source of a bucket's state, rather than of a decision. That is "override", "overflow"
-// or "store", unless a failure rule has made the state up.
+// or "store", unless an outage fallback has made the state up.
 func (s *LimitSet) StoreSourceName() string {
 	switch {
 	case s.IsFromAction():

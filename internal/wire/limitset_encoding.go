@@ -29,7 +29,7 @@ import (
 //	        if soft: uvarint sync interval, from 1
 //	        if open or local: uvarint on_unavailable_for, 0 for no limit
 //	source: u8 what made the decision: 1 a lease, 2 a soft bucket,
-//	        3 on_unavailable open, 4 on_unavailable local, 5 an overflow bucket, 6 a remembered denial
+//	        3 on_unavailable open, 4 on_unavailable local, 5 an overflow bucket, 6 a cached denial
 //	keys:   uvarint maximum number of live buckets, from 1
 //	pool:   u8 how many of the last limits belong to the pool, from 1, but not all
 //	units:  for each limit: uvarint length, unit; u8 warn_at in percent or 127 for a limit with

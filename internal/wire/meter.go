@@ -51,7 +51,7 @@ func WindowStep(meters []Meter) int64 {
 // Windows tells a process that decides takes from memory when the windows of a key's usage end. Times of day and
 // durations are in nanoseconds.
 type Windows struct {
-	Now  int64 // the store's time at the result's commit
+	Now  int64 // the cluster's time at the result's commit
 	End  int64 // when the first of the current windows ends; a lease ends with it
 	Step int64 // every window ends at a multiple of this, so tokens between two multiples belong together
 

@@ -32,7 +32,7 @@ type Op struct {
 	// The fields below need format 4; see extension.go.
 
 	Receipt Receipt // for a Refund: undo only this take. For a Sync: count only if a restore has erased this lease
-	SpentAt int64   // for a Sync: the store's time of day when the tokens were spent, in nanoseconds; 0 means now
+	SpentAt int64   // for a Sync: the cluster's time of day when the tokens were spent, in nanoseconds; 0 means now
 	// If the key can no longer spend from memory, a Sync with SpentAt may only be recorded, and then has [StatusReset].
 
 	SpentOverNS int64 // for a Sync: how long before SpentAt its first token was spent

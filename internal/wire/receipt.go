@@ -11,7 +11,7 @@ import (
 )
 
 // Receipt is an encoded [Charge]. The caller keeps it, so that a refund can undo one take without the shard having to
-// remember every take. From format 5 on, the store adds a [Seal] to its own receipts.
+// remember every take. From format 5 on, the cluster adds a [Seal] to its own receipts.
 //
 //	u8       bits 0-2: the source; 8 charged, 16 recorded, 32 as overflow, 64 has details, 128 pooled
 //	         The rest is only there if the take was charged or recorded:
@@ -30,7 +30,7 @@ type Charge struct {
 	AsOverflow bool   // that usage is in the row for overflow
 	Pooled     bool   // the policy had a pool
 
-	At     int64 // the store's time of day, in nanoseconds
+	At     int64 // the cluster's time of day, in nanoseconds
 	WaitNS int64 // how long the take had to wait after that
 	Cost   int64
 	Costs  Costs
@@ -42,7 +42,8 @@ type Charge struct {
 	Draws     []Draw
 }
 
-// IsFromMemory reports whether the take was decided by a lease or a soft bucket, so that the store learns of it later.
+// IsFromMemory reports whether the take was decided by a lease or a soft bucket, so that the cluster learns of it
+// later.
 func (c *Charge) IsFromMemory() bool { return c.Source == FromLease || c.Source == FromSoft }
 
 // Mark identifies a row of usage. A reset renumbers the row, so that earlier marks no longer match.

@@ -13,7 +13,7 @@ import (
 // remember_denials of a policy.
 //
 // Older clients reject any addition, except in four spare bytes of the header. So the reply gets the shortest duration
-// among its first 16 sets. That only makes a process ask the store sooner.
+// among its first 16 sets. That only makes a process ask the cluster sooner.
 func WithRemembering(reply []byte, durationOf func(policy string) time.Duration) []byte {
 	r, err := DecodeReply(reply)
 	if err != nil {

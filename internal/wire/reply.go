@@ -171,7 +171,7 @@ func (r *Result) ClearRetriesIfExempt(set *LimitSet) {
 	}
 }
 
-// Used returns how many tokens limit i has used. Unless the store has said so, it is what is missing from the limit.
+// Used returns how many tokens limit i has used. Unless the cluster has said so, it is what is missing from the limit.
 func (r *Result) Used(set *LimitSet, i int) int64 {
 	if r.HasUsed {
 		return r.Limits[i].Used
@@ -198,7 +198,7 @@ func (r *Result) BindingUsed(set *LimitSet) int64 {
 	return r.Used(set, tightest)
 }
 
-// HasCredits reports whether r.Credits is a balance. Only a shard knows that, and no failure rule.
+// HasCredits reports whether r.Credits is a balance. Only a shard knows that, and no outage fallback.
 func (r *Result) HasCredits(set *LimitSet) bool { return r.Commit.Shard != 0 && set.CreditLimit() >= 0 }
 
 // Problem returns the error of a result with [StatusError].

@@ -7,8 +7,9 @@ import (
 	"github.com/rlstore/rlstore/internal/codec"
 )
 
-// From format 5 on, the store seals its receipts. Released clients reject a receipt with a layout that they don't know. So
-// a seal takes the place of the allowance and the draws, which the store no longer needs. Real draws never have a debt first:
+// From format 5 on, the cluster seals its receipts. Released clients reject a receipt with a layout that they don't
+// know. So a seal takes the place of the allowance and the draws, which the cluster no longer needs. Real draws never
+// have a debt first:
 //
 //	uvarint  serial
 //	u8       3 draws, of two uvarints each:
@@ -25,7 +26,7 @@ type Signer interface {
 	Sign(message []byte) uint64
 }
 
-// Seal is the part of a receipt that proves that the store has issued it, and tells it from all others.
+// Seal is the part of a receipt that proves that the cluster has issued it, and tells it from all others.
 type Seal struct {
 	Serial  int64 // with Charge.At, it is unique for a key
 	Minutes int64 // for how long after Charge.At it can be used

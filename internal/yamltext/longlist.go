@@ -37,8 +37,8 @@ func splitRoot(d document) []document {
 
 func isTooLong(d document) bool { return len(d.text) > MaxDocumentBytes }
 
-// split returns a refused document without the items of its list, and those in pieces. If that doesn't make all parts
-// short enough, it returns the refused document.
+// split returns a rejected document without the items of its list, and those in pieces. If that doesn't make all parts
+// short enough, it returns the rejected document.
 func (l *LongList) split(refused *parsed) (*parsed, []document) {
 	text := refused.tooLong
 	if l.Field == "" {

@@ -30,7 +30,7 @@ type parsed struct {
 	roots []*yaml.Node
 	err   *api.FieldError // the syntax error after roots, if any
 
-	tooLong []byte // the text, if it was refused for its size
+	tooLong []byte // the text, if it was rejected for its size
 }
 
 func (p *parsed) check(check Check, trial bool) (r result) {

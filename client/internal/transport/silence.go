@@ -174,7 +174,7 @@ func (n *Node) leaveSilentConnections(waiting []*attempt) {
 	}
 }
 
-// expectAnswer pings the node until it answers or refuses, unless it has only just answered.
+// expectAnswer pings the node until it answers or refuses the connection, unless it has only just answered.
 func (n *Node) expectAnswer(roundTrip time.Duration) {
 	if n.pulse.heardAt.age() < LateAfter {
 		return

@@ -255,7 +255,7 @@ func readFull(in io.Reader, length int) (body []byte, err error) {
 	return body, err
 }
 
-// refusal returns the error for a call that the node has answered with p.
+// rejection returns the error for a call that the node has answered with p.
 func (s *stream) rejection(p *api.Problem) error {
 	if p.Code != api.Unauthorized {
 		return p

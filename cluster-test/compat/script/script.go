@@ -23,13 +23,13 @@ const (
 	Copy       Action = "copy"       // loads a snapshot into a new machine with the number Into
 	Backup     Action = "backup"     // like Copy, with only what a backup contains
 	Peek       Action = "stale peek" // Data is the operation, Policy
-	List       Action = "list"       // Policy, Key, Stamp; lists usage and credits
-	Inspect    Action = "inspect"    // Stamp; calls the readers that need no policy
+	List       Action = "list"       // Policy, Key, Timestamp; lists usage and credits
+	Inspect    Action = "inspect"    // Timestamp; calls the readers that need no policy
 	Switches   Action = "switches"   // Changes has one element
 	PassTime   Action = "pass time"  // Changes, Wall
 	Split      Action = "split"      // Routes
 	Reassign   Action = "reassign"   // Routes, Version; each child gets the number Into plus its shard
-	ReplayTake Action = "replay"     // Policy, Key, Cost, Stamp; uses fsm.Replay instead of a machine
+	ReplayTake Action = "replay"     // Policy, Key, Cost, Timestamp; uses fsm.Replay instead of a machine
 )
 
 // Step is one use of a machine.

@@ -77,7 +77,7 @@ func unixTime(digits, fraction string, marked bool) (time.Time, error) {
 	return time.Unix(seconds, ns).UTC(), nil
 }
 
-// checkCompactDate refuses a date without hyphens, such as 2026013112, which is also a number of seconds.
+// checkCompactDate rejects a date without hyphens, such as 2026013112, which is also a number of seconds.
 func checkCompactDate(digits string) error {
 	const layout = "20060102150405"
 	if len(digits) < len("20060102") || len(digits) > len(layout) || !strings.HasPrefix(digits, "20") {

@@ -15,7 +15,7 @@ import (
 
 // eachWay runs test for each way at the same time, each with a cluster of its own.
 func eachWay(t *testing.T, frontends []way, test func(*testing.T, way, *cluster, func(call) answer)) {
-	var tests sync.WaitGroup // unlike t.Parallel, this doesn't make them take turns while they wait for a timeout
+	var tests sync.WaitGroup // unlike t.Parallel, this lets all of them wait for a timeout at once
 	for _, w := range frontends {
 		tests.Go(func() {
 			t.Run(w.name, func(t *testing.T) {
@@ -37,7 +37,7 @@ func want(t *testing.T, what string, got answer, text string) {
 	}
 }
 
-// takesOf returns the takes of a case that a way in can send.
+// takesOf returns the takes of a case that a front end can send.
 func takesOf(budgets string, w way) (takes []call) {
 	var all []api.Budget
 	for text := range strings.FieldsSeq(budgets) {
@@ -76,7 +76,7 @@ func TestAllFrontEndsFollowTheSameRules(t *testing.T) {
 	}
 }
 
-// A client that has met only an exempt key has never seen its policy's failure rule.
+// A client that has met only an exempt key has never seen its policy's on_unavailable setting.
 func TestAnExemptBudgetNeedsNoFallback(t *testing.T) {
 	t.Parallel()
 	eachWay(t, waysWithAlso, func(t *testing.T, w way, c *cluster, send func(call) answer) {
@@ -158,7 +158,8 @@ func TestARequestThatFailsInAnOutageLeavesMemoryAsItWas(t *testing.T) {
 	})
 }
 
-// memoryCases are calls that the store decides, after memory has spent some of a key's tokens. "*" is that key's policy.
+// memoryCases are calls that the cluster decides, after memory has spent some of a key's tokens. "*" is that key's
+// policy.
 var memoryCases = []struct {
 	spent   int64
 	route   string
@@ -202,7 +203,7 @@ func TestTheStoreKnowsWhatMemoryHasSpent(t *testing.T) {
 				}
 				fromMemory := false
 				for range tc.spent / 10 {
-					var a answer // on a slow machine, the store counts as far away, and a lease that runs short denies for a moment
+					var a answer // on a slow machine, the cluster seems far, and a short lease briefly denies
 					testutil.Eventually(t, what+": a take before passes", func() bool {
 						a = take(10)
 						return a.verdict != "denied"

@@ -32,7 +32,7 @@ type fieldCase struct {
 	credits bool // the key has a grant
 }
 
-// takesOfACase makes a key busy. The response to the last take counts.
+// takesOfACase makes a key hot. The response to the last take counts.
 const takesOfACase = 30
 
 const (
@@ -70,7 +70,7 @@ var unsetFields = []string{
 	"adapter.Result.Err",
 }
 
-// In a decision from memory, these fields have what the store last reported, which may be 0.
+// In a decision from memory, these fields have what the cluster last reported, which may be 0.
 var staleFields = []string{
 	"client.Decision.Limits.Remaining", "client.Decision.Limits.RetryAfter", "client.Decision.Limits.ResetAfter",
 	"api.Decision.Limits.Remaining", "api.Decision.Limits.ResetAfterMS",
@@ -127,7 +127,7 @@ func startBuilders(t *testing.T, c *cluster) []builder {
 	}
 }
 
-// respond makes a key busy, and returns a response. Unless the mode is strict, it comes from memory.
+// respond makes a key hot, and returns a response. Unless the mode is strict, it comes from memory.
 func (b builder) respond(t *testing.T, c fieldCase, mode, key string) (response any) {
 	policy := c.name + "-" + mode
 	for range takesOfACase - 1 {

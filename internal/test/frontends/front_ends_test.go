@@ -38,7 +38,7 @@ import (
 	"github.com/rlstore/rlstore/rlsapi"
 )
 
-// This file starts a cluster and the ways in. cases_test.go has the cases that run through them.
+// This file starts a cluster and the front ends. cases_test.go has the cases that run through them.
 
 // A call is what a caller asks for.
 type call struct {
@@ -48,10 +48,10 @@ type call struct {
 	budgets []api.Budget // its own comes first
 }
 
-// An answer is what all ways in can say about a call.
+// An answer is what all front ends can say about a call.
 type answer struct {
 	verdict string // "allowed", "denied" or "failed"; for a peek or a refund, the tokens left
-	source  string // "" if the way in doesn't say
+	source  string // "" if the front end doesn't say
 }
 
 var failed = answer{verdict: "failed"}

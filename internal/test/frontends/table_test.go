@@ -36,7 +36,7 @@ func readTable(t *testing.T) table {
 	return scenarios[i]
 }
 
-// putPolicies creates the policies of the table, and "auto", in which the keys of memoryCases are hot.
+// putPolicies creates the policies of the table, and "auto", in which the keys of memoryCases are promoted.
 func (c *cluster) putPolicies(t *testing.T) {
 	admin, table := c.client(t), readTable(t)
 	var hotKeys []string
@@ -59,7 +59,7 @@ func (c *cluster) putPolicies(t *testing.T) {
 	}
 }
 
-// check sends the calls of a row that a way in offers.
+// check sends the calls of a row that a front end offers.
 func (r row) check(t *testing.T, w way, send func(call) answer, when, text string) {
 	if w.onlyTakes && r.Op != "" {
 		return

@@ -5,5 +5,5 @@
 // numbers, invariants_test.go checks the invariants on the random requests from random_test.go, and random_days_test.go
 // compares billing day changes with a model. For a longer search, run:
 //
-//	TEST_SEED=1000 go test ./internal/test/invariants -run "Laws|ThroughMoves" -seeds 500
+//	TEST_SEED=1000 go test ./internal/test/invariants -run "Invariants|ThroughMoves" -seeds 500
 package invariants

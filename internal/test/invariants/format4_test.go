@@ -9,7 +9,8 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
-// This shows that the laws can find something. Rows of format 4 have no parts, so it leaves out the laws about those.
+// This shows that the invariants can find something. Rows of format 4 have no parts, so it leaves out the invariants
+// about parts.
 func TestFormat4BreaksTheInvariants(t *testing.T) {
 	testutil.SoakOnly(t)
 	unbroken := map[invariant]bool{toldInvariant: true, madeUpInvariant: true, partsInvariant: true, repeatInvariant: true}

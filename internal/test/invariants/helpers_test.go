@@ -333,7 +333,7 @@ func (a account) madeUpReceipts(at time.Time, cost int64) (receipts []string) {
 	return receipts
 }
 
-// tryRefund sends a refund with a receipt that the store may refuse.
+// tryRefund sends a refund with a receipt that the shard may reject.
 func (a account) tryRefund(receipt string) {
 	a.t.Helper()
 	if _, problem := try[any](a.store, "POST /v1/refund", a.request("receipt", receipt)); problem != nil {

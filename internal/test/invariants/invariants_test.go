@@ -34,7 +34,7 @@ const (
 	servedInvariant invariant = "a banned key is never served"
 )
 
-// twins are the laws that compare two runs with the same seed.
+// twins are the invariants that compare two runs with the same seed.
 var twins = map[invariant]variant{
 	partsInvariant:  {refundsInParts: true},
 	repeatInvariant: {refundsTwice: true},
@@ -55,7 +55,7 @@ func TestTheInvariantsHold(t *testing.T) {
 	}
 }
 
-// violations returns the first violation of each law for a seed.
+// violations returns the first violation of each invariant for a seed.
 func violations(t *testing.T, format uint8, seed uint64, twins map[invariant]variant) map[invariant]string {
 	plain := newSeller(t, format, seed, variant{})
 	for range stepsPerSeed {
@@ -83,7 +83,7 @@ func (s *seller) violate(l invariant, format string, args ...any) {
 	}
 }
 
-// stepAndCheck makes one step, checks the books, and logs those that have changed.
+// stepAndCheck makes one step, checks the accounts, and logs those that have changed.
 func (s *seller) stepAndCheck() {
 	s.line = fmt.Sprint(len(s.log), ": ")
 	s.step()

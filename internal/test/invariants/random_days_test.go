@@ -90,7 +90,7 @@ type subscriber struct {
 	story            []string
 }
 
-// subscribe makes random steps, and compares the store with the model.
+// subscribe makes random steps, and compares the shard with the model.
 func subscribe(t *testing.T, seed uint64) {
 	s := &subscriber{
 		account: newStore(t, header.Newest).account("p", "{acme}ann"), Rand: rand.New(rand.NewPCG(seed, 1)),
@@ -275,7 +275,7 @@ func (s *subscriber) revise() {
 		s.refund("receipt", p.receipt, "cost", p.tokens-cost)
 	}
 	if cost > p.tokens {
-		if !s.hasRows { // only the books know the month of a reservation
+		if !s.hasRows { // only the accounts know the month of a reservation
 			p.month = s.months[len(s.months)-1]
 		}
 		s.charge(p.month, cost-p.tokens)

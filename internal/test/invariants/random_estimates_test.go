@@ -16,7 +16,7 @@ func (s *seller) wouldBeServed(sale *sale, take object) bool {
 	})
 }
 
-// serveNothing cancels a reservation or refunds a take, and compares the books with those before.
+// serveNothing cancels a reservation or refunds a take, and compares the accounts with those before.
 func (s *seller) serveNothing() {
 	sale, isTake := s.newSale(), s.oneIn(2)
 	body := s.request(sale, "cost", sale.tokens, "priority", s.oneIn(3))

@@ -22,9 +22,9 @@ type seller struct {
 	sales     []*sale // that have a receipt
 	open      []*sale // reservations
 
-	log        []string             // one line for each step, with the books after it
+	log        []string             // one line for each step, with the accounts after it
 	line       string               // of the current step
-	violations map[invariant]string // the first of each law
+	violations map[invariant]string // the first of each invariant
 }
 
 // variant is a way to make the same requests that must not change any answer.
@@ -95,7 +95,7 @@ func newSeller(t testing.TB, format uint8, seed uint64, v variant) *seller {
 	return s
 }
 
-// resettable is the only key that is ever reset or imported, so that all laws apply to the other.
+// resettable is the only key that is ever reset or imported, so that all invariants apply to the other.
 const resettable = "{t}b"
 
 func pick[T any](s *seller, choices ...T) T { return choices[s.IntN(len(choices))] }
@@ -517,7 +517,7 @@ func (s *seller) reset() {
 			if r.window == windowAt(s.now) {
 				used = max(used, r.credits)
 				isOpen := func(open *sale) bool { return slices.Contains(open.customers, c) }
-				if r.credits > 0 && slices.ContainsFunc(s.open, isOpen) { // any other count is refused
+				if r.credits > 0 && slices.ContainsFunc(s.open, isOpen) { // any other count is rejected
 					used = r.used
 				}
 			}

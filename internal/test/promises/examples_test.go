@@ -191,7 +191,7 @@ func TestSoftTakesDoNotCountInTheNextWindow(t *testing.T) {
 	})
 }
 
-// The store counts soft takes from their sync on, so this caller, who uses 91% of the rate, meets the limit.
+// The cluster counts soft takes from their sync on, so this caller, who uses 91% of the rate, meets the limit.
 func TestASoftSlidingWindowSaysWhenItsTokensComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

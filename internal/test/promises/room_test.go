@@ -42,7 +42,7 @@ func TestAPolicyWithManyKeysLeavesRoomForOthers(t *testing.T) {
 	put(api.Policy{Name: "greedy", Mode: api.ModeSoft, SyncInterval: api.Duration(time.Minute)})
 	for first := 0; first < 70_000; first += 500 {
 		var requests []adapter.Request
-		for i := range 500 * 8 { // enough for each key to be busy
+		for i := range 500 * 8 { // enough for each key to be hot
 			op := wire.Op{Kind: wire.Take, Key: fmt.Sprint(first + i/8), Cost: 1}
 			requests = append(requests, adapter.Request{Policy: "greedy", Op: op})
 		}

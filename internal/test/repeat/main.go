@@ -91,7 +91,7 @@ func output(dir, program string, args ...string) (string, error) {
 	return string(out), nil
 }
 
-// keepBusy starts loops that each want a whole processor, until the process ends.
+// keepBusy starts loops that each want a whole CPU, until the process ends.
 func keepBusy(loops int) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + loops)
 	for range loops {

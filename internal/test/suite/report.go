@@ -68,7 +68,7 @@ func (r *report) handle(e event, running map[testID][]string) {
 		r.running = append(r.running, id.String())
 	case e.Action == "run" || e.Action == "cont":
 		running[id] = append(output, "")
-	case e.Action == "pause": // it waits for its turn, so no failure is its fault
+	case e.Action == "pause": // it waits to be run, so no failure is its fault
 		delete(running, id)
 	case e.Action == "build-output":
 		r.print(e.Output)

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// CPUTime returns the processor time that this process has used. Unlike the clock, it stands still while other
+// CPUTime returns the CPU time that this process has used. Unlike the clock, it stands still while other
 // programs run.
 func CPUTime(t testing.TB) time.Duration {
 	t.Helper()

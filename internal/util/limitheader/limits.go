@@ -29,7 +29,7 @@ type Limit struct {
 	IsFixed bool          // it is a fixed window
 	ResetAt int64         // the Unix time at which WaitSeconds are over; set by [Report.With]
 
-	Binding       bool // the store has named it as the tightest of its budget
+	Binding       bool // the cluster has named it as the tightest of its budget
 	DeniesNothing bool // it is a shadow limit, or has overage
 	Unenforced    bool // its whole budget denies nothing for now: it is in shadow mode, off or exempt
 }

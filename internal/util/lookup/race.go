@@ -47,7 +47,7 @@ func Race(ctx context.Context, ips []string, headStart time.Duration, open OpenF
 		select {
 		case <-late:
 		case r := <-results:
-			isWrongCertificate := errors.As(r.err, new(*tls.CertificateVerificationError)) // no silent address may hide it
+			isWrongCertificate := errors.As(r.err, new(*tls.CertificateVerificationError)) // no hang may hide it
 			if r.err == nil || isWrongCertificate {
 				return r.Winner, r.err
 			}

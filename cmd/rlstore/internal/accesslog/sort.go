@@ -46,7 +46,7 @@ func (s *sorter) writeRun() (err error) {
 		if s.file, err = os.CreateTemp("", "rlstore-simulate-"); err != nil {
 			return sortError(err)
 		}
-		os.Remove(s.file.Name()) // so that Ctrl-C leaves nothing behind; if the system refuses, close does it
+		os.Remove(s.file.Name()) // so that Ctrl-C leaves nothing behind; if that fails, close does it
 	}
 	s.sortPending()
 	w, previous := bufio.NewWriterSize(s.file, 64<<10), int64(0)

@@ -144,8 +144,8 @@ func writeExplanation(w io.Writer, x *api.Explanation) {
 	cli.WriteRow(w, "as of", fmt.Sprintf("log entry %d", x.Commit.Index))
 }
 
-// isNew reports whether the store would have a record of the key if it were in use, and has none. An override for some
-// keys shows that this one has the form that the application uses.
+// isNew reports whether the cluster would have a record of the key if it were in use, and has none. An override for
+// some keys shows that this one has the form that the application uses.
 func isNew(x *api.Explanation) bool {
 	isCounted := x.Source == api.SourceStore && x.Enforcement != api.EnforcementOff
 	return isCounted && !cli.HasRecord(x) && (x.Override == nil || x.Override.Key == "*")

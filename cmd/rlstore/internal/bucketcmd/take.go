@@ -123,7 +123,7 @@ func giveTurnBack(ctx context.Context, c *client.Client, o *bucketOptions, d *ap
 	switch {
 	case d.Receipt != "":
 		_, err = c.RefundReceipt(ctx, o.policy, o.key, d.Receipt, o.options()...)
-	case d.WaitMS > 0 && d.Source != api.SourceLocal: // the store knows nothing of a node's local bucket
+	case d.WaitMS > 0 && d.Source != api.SourceLocal: // the cluster knows nothing of a node's local bucket
 		_, err = c.RefundN(ctx, o.policy, o.key, o.cost, o.options()...)
 	}
 	if err != nil {
@@ -169,7 +169,7 @@ func verdictText(d *api.Decision) string {
 	return verdict
 }
 
-// sourceNotes explain decisions that did not come from the key's own bucket in the store.
+// sourceNotes explain decisions that did not come from the key's own bucket in the cluster.
 var sourceNotes = map[string]string{
 	api.SourceOverflow: "too many keys, so this one shares a bucket",
 	api.SourceOpen:     "the cluster is unavailable; on_unavailable is open",

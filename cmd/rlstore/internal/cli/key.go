@@ -135,8 +135,8 @@ func (a *App) MentionSecret() {
 	}
 }
 
-// HasRecord reports whether the store holds anything for exactly this key. A pool or an overflow bucket only shows that
-// some key was used.
+// HasRecord reports whether the cluster holds anything for exactly this key. A pool or an overflow bucket only shows
+// that some key was used.
 func HasRecord(x *api.Explanation) bool {
 	isOwn := func(o *api.Override) bool { return o != nil && o.Key == x.Key }
 	hasBalance := x.Debt > 0 || x.Credits != nil && *x.Credits > 0

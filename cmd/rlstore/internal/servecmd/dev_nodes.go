@@ -67,7 +67,7 @@ func (o *devOptions) config(index int) config.Config {
 	}
 }
 
-// checkDataDir refuses the data of a cluster of another size. Too few nodes would wait forever for a majority, and
+// checkDataDir rejects the data of a cluster of another size. Too few nodes would wait forever for a majority, and
 // additional ones for an approval.
 func (o *devOptions) checkDataDir() error {
 	had := 0

@@ -28,7 +28,7 @@ func prepareProcess(a *cli.App) {
 	limitMemory(a, os.DirFS("/"))
 }
 
-// hangups catches SIGHUP until the process ends, or one could cut its last handover short.
+// hangups catches SIGHUP until the process ends, or one could cut its shutdown short.
 func hangups() <-chan os.Signal {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGHUP)

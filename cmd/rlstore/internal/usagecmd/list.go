@@ -113,7 +113,7 @@ func printCSV(ctx context.Context, c *client.Client, q api.UsageQuery, a *cli.Ap
 	if err != nil {
 		return fmt.Errorf("can't create a temporary file; set TMPDIR to a writable directory: %w", err)
 	}
-	if os.Remove(f.Name()) != nil { // at once, so that Ctrl-C leaves nothing behind; Windows refuses that
+	if os.Remove(f.Name()) != nil { // at once, so that Ctrl-C leaves nothing behind; Windows rejects that
 		defer os.Remove(f.Name())
 	}
 	defer f.Close()
@@ -150,7 +150,7 @@ func downloadWide(ctx context.Context, c *client.Client, q api.UsageQuery, w io.
 	wide.Wide = true
 	endedBy, err = c.ExportUsage(ctx, wide, w)
 	if p, ok := errors.AsType[*api.Problem](err); ok && p.Code == api.InvalidRequest && !q.Wide {
-		return c.ExportUsage(ctx, q, w) // nodes before 0.5.0 refuse the parameter
+		return c.ExportUsage(ctx, q, w) // nodes before 0.5.0 reject the parameter
 	}
 	return endedBy, err
 }
