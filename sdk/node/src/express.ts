@@ -28,13 +28,13 @@ export function rateLimit<R extends AnyRequest = Request>(client: Client, option
   return (routed: AnyRequest, response: Response, next) => {
     const request = routed as R;
     admit(limiter, request, response)
-      .then((refusal) => {
-        if (!refusal) return next();
+      .then((rejection) => {
+        if (!rejection) return next();
         if (response.writableEnded) return;
-        response.statusCode = refusal.status;
-        if (refusal.denial && onDenied) return onDenied(refusal.denial, request, response, next);
-        setResponseHeaders(response, refusal.headers);
-        response.end(refusal.body);
+        response.statusCode = rejection.status;
+        if (rejection.denial && onDenied) return onDenied(rejection.denial, request, response, next);
+        setResponseHeaders(response, rejection.headers);
+        response.end(rejection.body);
       })
       .catch(next); // Express 4 ignores promises
   };

@@ -24,14 +24,14 @@ export function rateLimit(client: Client, options: RateLimitOptions): (...args: 
   const limiter = new Limiter<Args>(client, options, ipOf);
   const { onDenied } = options;
   return async (request, reply) => {
-    const refusal = await admit(limiter, request, reply);
-    if (!refusal || reply.sent) return;
-    reply.code(refusal.status);
-    if (refusal.denial && onDenied) {
-      const payload = await onDenied(refusal.denial, request, reply);
+    const rejection = await admit(limiter, request, reply);
+    if (!rejection || reply.sent) return;
+    reply.code(rejection.status);
+    if (rejection.denial && onDenied) {
+      const payload = await onDenied(rejection.denial, request, reply);
       if (payload !== undefined) reply.send(payload);
     } else {
-      reply.headers(refusal.headers).send(refusal.body);
+      reply.headers(rejection.headers).send(rejection.body);
     }
     await reply;
     // If the caller hangs up during an `onSend` hook, the reply counts as unsent, and Fastify would run the handler.

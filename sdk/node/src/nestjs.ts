@@ -28,12 +28,12 @@ export function rateLimit(client: Client, options: RateLimitOptions): CanActivat
         throw new TypeError("this guard needs an HTTP route; let skip return true here, and use client.take");
       }
       const [request, response] = context.getArgs<[unknown, AnyResponse]>();
-      const refusal = await admit(limiter, request, response);
-      if (!refusal) return true;
-      const own = refusal.denial && (await onDenied?.(refusal.denial, request, response));
-      if (own) throw new HttpException(own, refusal.status);
-      setResponseHeaders(response, refusal.headers);
-      throw new HttpException(JSON.parse(refusal.body) as object, refusal.status);
+      const rejection = await admit(limiter, request, response);
+      if (!rejection) return true;
+      const own = rejection.denial && (await onDenied?.(rejection.denial, request, response));
+      if (own) throw new HttpException(own, rejection.status);
+      setResponseHeaders(response, rejection.headers);
+      throw new HttpException(JSON.parse(rejection.body) as object, rejection.status);
     },
   };
 }

@@ -51,6 +51,6 @@ export function sleep(ms: number, options?: { keepsAlive?: boolean }): Promise<v
 }
 
 /** Like `setImmediate`, which fake timers replace. */
-export function afterThisTurn(callback: () => unknown): void {
+export function afterThisIteration(callback: () => unknown): void {
   void scheduler.yield().then(callback);
 }

@@ -21,7 +21,7 @@ import pytest
 from conftest import eventually
 
 import rlstore.limits
-from rlstore._transport.batching import BATCHES_IN_FLIGHT, Lane
+from rlstore._transport.batching import BATCHES_IN_FLIGHT, BatchQueue
 from rlstore._transport.nodes import chance
 from rlstore._transport.pace import Pace
 from rlstore._transport.slot import slot
@@ -273,8 +273,8 @@ def test_takes_wait_while_batches_are_much_slower_than_before(usual_ms, seconds,
 
 def count_calls(monkeypatch):
     """Return a list of the calls that get into a lane from now on."""
-    added, add = [], Lane.add
-    monkeypatch.setattr(Lane, "add", lambda *args: (add(*args), added.append(args)))
+    added, add = [], BatchQueue.add
+    monkeypatch.setattr(BatchQueue, "add", lambda *args: (add(*args), added.append(args)))
     return added
 
 

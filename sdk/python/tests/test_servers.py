@@ -98,12 +98,12 @@ def block():
 """,
     "a signal handler": """
 import signal
-from rlstore._transport.batching import Lane
-def add(*args, add=Lane.add):
-    Lane.add = add
+from rlstore._transport.batching import BatchQueue
+def add(*args, add=BatchQueue.add):
+    BatchQueue.add = add
     signal.raise_signal(signal.SIGALRM)  # while this thread holds the lock
     add(*args)
-Lane.add = add
+BatchQueue.add = add
 signal.signal(signal.SIGALRM, lambda *_: client.take(policy, "k"))
 client.take(policy, "other")
 """,

@@ -21,7 +21,7 @@ import rlstore
 from rlstore import asgi, wsgi
 from rlstore._core import Call
 from rlstore._transport import cleanup
-from rlstore._transport.batching import Lane
+from rlstore._transport.batching import BatchQueue
 from rlstore._transport.blocking import BlockingTransport
 
 MONTH = {"name": "month", "algorithm": "fixed_window", "rate": 9, "per": "month", "keep": 1}
@@ -472,7 +472,9 @@ def test_a_log_handler_that_raises_stops_neither_calls_nor_probes(kind: type, re
     asyncio.run(run())
 
 
-@pytest.mark.parametrize(("owner", "method"), [(Lane, "_exchange"), (BlockingTransport, "_send"), (Lane, "settle")])
+@pytest.mark.parametrize(
+    ("owner", "method"), [(BatchQueue, "_exchange"), (BlockingTransport, "_send"), (BatchQueue, "settle")]
+)
 def test_close_returns_after_ctrl_c(
     owner: type, method: str, endpoints: list[str], client: rlstore.Client, policy: Policy, monkeypatch: Any
 ) -> None:

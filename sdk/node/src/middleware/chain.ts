@@ -42,7 +42,7 @@ export interface MiddlewareOptions<Args extends unknown[]> {
 }
 
 /** The response to a request that must not reach its handler. */
-export interface Refusal {
+export interface Rejection {
   status: number;
   headers: HeaderValues;
   body: string;
@@ -50,10 +50,10 @@ export interface Refusal {
   denial?: Decision;
 }
 
-/** A request passes unless it has a `refusal`. It has no `charge` if the middleware has skipped it. */
+/** A request passes unless it has a `rejection`. It has no `charge` if the middleware has skipped it. */
 export interface Verdict {
   charge?: Charge;
-  refusal?: Refusal;
+  rejection?: Rejection;
 }
 
 /** What the middlewares of one request share, so that they act as one. */
@@ -88,13 +88,13 @@ export class Stack {
 export const STACK: symbol = Symbol.for("rlstore.stack");
 
 /** Nobody reads this response, but a log may show nginx's status for a caller who has hung up. */
-export const LEFT: Refusal = refusal(499, "The caller has hung up");
+export const LEFT: Rejection = rejection(499, "The caller has hung up");
 
-const INVALID = refusal(400, "The request has an invalid rate limit key or cost");
-const UNIDENTIFIED = refusal(400, "The request does not identify its sender");
-const MISCONFIGURED = refusal(500, "Rate limiting is misconfigured");
-const UNAVAILABLE = refusal(503, "Rate limiting is unavailable; retry later", { "Retry-After": "1" });
-const DENIED = refusal(429, "Quota exceeded", {}, "https://iana.org/assignments/http-problem-types#quota-exceeded");
+const INVALID = rejection(400, "The request has an invalid rate limit key or cost");
+const UNIDENTIFIED = rejection(400, "The request does not identify its sender");
+const MISCONFIGURED = rejection(500, "Rate limiting is misconfigured");
+const UNAVAILABLE = rejection(503, "Rate limiting is unavailable; retry later", { "Retry-After": "1" });
+const DENIED = rejection(429, "Quota exceeded", {}, "https://iana.org/assignments/http-problem-types#quota-exceeded");
 const UNKNOWN_SENDER = "unknown"; // the key of all requests that have neither a key nor an address
 
 const OPTIONS = ["policy", "key", "cost", "also", "priority", "skip", "refundIf", "permit", "onDenied"];
@@ -138,7 +138,7 @@ export class Limiter<Args extends unknown[]> {
     return keepOpen(this.#client, async () => {
       try {
         const verdict = await this.#decide(stack, args, forwardedFor);
-        if (verdict.refusal) await stack.giveBack();
+        if (verdict.rejection) await stack.giveBack();
         return verdict;
       } catch (error) {
         await stack.giveBack();
@@ -156,10 +156,10 @@ export class Limiter<Args extends unknown[]> {
     if (tokens === 0) return {};
     const identity = await key?.(...args);
     const anonymous = isMissing(identity);
-    if (anonymous && !this.#address) return { refusal: UNIDENTIFIED };
+    if (anonymous && !this.#address) return { rejection: UNIDENTIFIED };
     const lacksAddress = anonymous && !(await address);
     const evadesLimit = () => lacksAddress && stack.hasLeft(); // a reset erases the address before Node.js reports it
-    if (evadesLimit()) return { refusal: LEFT };
+    if (evadesLimit()) return { rejection: LEFT };
     const wish = {
       id: anonymous ? this.#senderAt(await address) : identity,
       anonymous,
@@ -175,15 +175,15 @@ export class Limiter<Args extends unknown[]> {
     try {
       const { take, hold } = await this.#take(wish);
       stack.headers.add(take.policy, take.decision);
-      if (!take.decision.allowed) return { refusal: { ...DENIED, denial: take.decision } };
+      if (!take.decision.allowed) return { rejection: { ...DENIED, denial: take.decision } };
       const charge = new Charge(this.#client, take, hold, refundIf && ((status) => refundIf(status, args[0])));
       stack.charges.push(charge);
-      return stack.isAbandoned || evadesLimit() ? { refusal: LEFT } : { charge };
+      return stack.isAbandoned || evadesLimit() ? { rejection: LEFT } : { charge };
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
       const advice = `policy ${JSON.stringify(wish.policy)} has a concurrency limit; its middleware needs permit: true`;
       this.#client.onError?.(error.code === "permit-required" ? reworded(error, advice) : error);
-      return { refusal: refusalFor(error) };
+      return { rejection: rejectionFor(error) };
     }
   }
 
@@ -251,13 +251,13 @@ function keyOf(id: unknown): string {
   throw new NotAppliedError("invalid-request", `a key must be text, bytes, an integer or an id object, not ${found}`);
 }
 
-function refusalFor(error: RlstoreError): Refusal {
+function rejectionFor(error: RlstoreError): Rejection {
   if (error instanceof SendersError || error.code === "cost-exceeds-burst") return INVALID;
   return error.retryable || error.code === "closed" ? UNAVAILABLE : MISCONFIGURED;
 }
 
 /** Returns a problem document (RFC 9457). End users see it, so it names no key or policy. */
-function refusal(status: number, title: string, headers: HeaderValues = {}, type?: string): Refusal {
+function rejection(status: number, title: string, headers: HeaderValues = {}, type?: string): Rejection {
   return {
     status,
     headers: { ...headers, "Content-Type": "application/problem+json", "Cache-Control": "no-store" },

@@ -2,7 +2,7 @@
 // already have read it.
 import type { ServerResponse } from "node:http";
 import { Socket } from "node:net";
-import { after, afterThisTurn } from "../timers.js";
+import { after, afterThisIteration } from "../timers.js";
 import { intercept, type Method } from "./intercept.js";
 
 const INPUT = Symbol.for("rlstore.input");
@@ -29,7 +29,7 @@ class Input {
     return decision.finally(() => {
       this.#deciding--;
       // By then, a parser has the body, or the next limit has begun.
-      if (this.hasEnded) afterThisTurn(() => this.#deciding === 0 && this.#tellServer());
+      if (this.hasEnded) afterThisIteration(() => this.#deciding === 0 && this.#tellServer());
     });
   }
 
@@ -54,7 +54,9 @@ export function repeatClose(response: ServerResponse & { stream?: Socket }): voi
   for (const emitter of [response, req, stream ?? req?.socket]) {
     emitter?.on?.("newListener", (event: string, listener: Method) => {
       if (event !== "close" || !req?.socket?.destroyed) return;
-      afterThisTurn(() => emitter.listeners(event).includes(listener) && listener.call(emitter.off(event, listener)));
+      afterThisIteration(
+        () => emitter.listeners(event).includes(listener) && listener.call(emitter.off(event, listener)),
+      );
     });
   }
 }

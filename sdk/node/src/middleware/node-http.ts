@@ -1,6 +1,6 @@
 // Middleware logic shared by all frameworks built on node:http.
 import type { ServerResponse } from "node:http";
-import { type Limiter, type Refusal, Stack, STACK } from "./chain.js";
+import { type Limiter, type Rejection, Stack, STACK } from "./chain.js";
 import type { Charge } from "./charge.js";
 import { type HeaderValues, setHeaders } from "./headers.js";
 import { delayHangUp, hasHungUp, repeatClose } from "./node-hang-ups.js";
@@ -20,19 +20,19 @@ const rawOf = (response: AnyResponse) => ("writeHead" in response ? response : r
 export async function admit<Args extends [request: unknown, response: AnyResponse]>(
   limiter: Limiter<Args>,
   ...args: Args
-): Promise<Refusal | undefined> {
+): Promise<Rejection | undefined> {
   const response = rawOf(args[1]);
   const isOver = () => hasHungUp(response) || response.writableEnded; // say, a timeout has answered meanwhile
   const stack = (Reflect.get(response, STACK) as Stack | undefined) ?? new Stack(isOver);
   Reflect.set(response, STACK, stack);
   if (response.headersSent) stack.charges.length = 0; // a handler has served the request, and then called next()
   const forwardedFor = () => response.req?.headers?.["x-forwarded-for"]; // a mock may have no request
-  const { charge, refusal } = await delayHangUp(response, limiter.decide(stack, args, forwardedFor));
-  if (!refusal && hasHungUp(response)) repeatClose(response);
+  const { charge, rejection } = await delayHangUp(response, limiter.decide(stack, args, forwardedFor));
+  if (!rejection && hasHungUp(response)) repeatClose(response);
   if (charge?.wantsStatus) followStatus(charge, response);
   if (charge?.hasPermit) releaseAtEnd(charge, response);
   setResponseHeaders(args[1], stack.headers.flush());
-  return refusal;
+  return rejection;
 }
 
 export function setResponseHeaders(response: AnyResponse, headers: HeaderValues): void {

@@ -5,7 +5,7 @@ import { DEFAULT_TTL_MS } from "../transport/hold.js";
 import type { Decision } from "../types/decision.js";
 import { warnOnce } from "../types/options.js";
 import {
-  type Getter, LEFT, Limiter, type MiddlewareOptions, type Refusal, requirePolicy, Stack, STACK,
+  type Getter, LEFT, Limiter, type MiddlewareOptions, type Rejection, requirePolicy, Stack, STACK,
 } from "./chain.js";
 import { type Charge, waitAtMost, type Store } from "./charge.js";
 import { setHeaders } from "./headers.js";
@@ -62,13 +62,13 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
 
   async #serve(stack: Stack, request: Request, args: Args, handler: Handler): Promise<Answer> {
     const forwardedFor = () => request.headers?.get?.("X-Forwarded-For"); // a mock may have no headers
-    const { charge, refusal } = await this.#limiter.decide(stack, args, forwardedFor).catch((error: unknown) => {
+    const { charge, rejection } = await this.#limiter.decide(stack, args, forwardedFor).catch((error: unknown) => {
       stack.refusedWith = 500;
       throw error;
     });
-    if (refusal) {
-      stack.refusedWith = refusal.status;
-      const response = await this.#refuse(refusal, args);
+    if (rejection) {
+      stack.refusedWith = rejection.status;
+      const response = await this.#refuse(rejection, args);
       stack.refusedWith = response.status;
       return response;
     }
@@ -82,7 +82,7 @@ export class Wrapper<Args extends [object, ...unknown[]]> {
     return charge ? run(charge, stack, request, handler) : handler();
   }
 
-  #refuse({ status, headers, body, denial }: Refusal, args: Args): Response | Promise<Response> {
+  #refuse({ status, headers, body, denial }: Rejection, args: Args): Response | Promise<Response> {
     return denial && this.#onDenied ? this.#onDenied(denial, ...args) : new Response(body, { status, headers });
   }
 }
@@ -104,8 +104,8 @@ async function run(charge: Charge, stack: Stack, request: Request, handler: Hand
     throw error;
   } finally {
     const lowest = stack.refusedWith === 500 ? 300 : 400; // an inner error may become a redirect, as to a login page
-    const isRefusal = stack.refusedWith !== undefined && (status >= lowest || status === stack.refusedWith);
-    if (isRefusal) await charge.giveBack();
+    const isRejection = stack.refusedWith !== undefined && (status >= lowest || status === stack.refusedWith);
+    if (isRejection) await charge.giveBack();
     const answered = !request.signal?.aborted && charge.answered(status);
     await waitAtMost([Promise.all([answered, !streams && charge.release()])]);
   }

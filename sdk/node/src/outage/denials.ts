@@ -1,6 +1,6 @@
-// Implements a policy's `remember_denials` (cached denials). The Go client's internal/localdecide/denials.go explains the
-// rule.
-import { afterThisTurn, performance } from "../timers.js";
+// Implements a policy's `remember_denials` (cached denials). The Go client's internal/localdecide/denials.go explains
+// the rule.
+import { afterThisIteration, performance } from "../timers.js";
 import { type Decision, toDecision, type WireDecision, wireOf } from "../types/decision.js";
 import { isDisposable, type TakeOptions } from "../types/request.js";
 
@@ -44,7 +44,7 @@ const nameOf = ({ anonymous, cost = 1 }: TakeOptions): string => `${anonymous ==
 export class Denials {
   readonly #keys = new Map<string, DeniedKey>();
   #sweptAt = 0;
-  #nextTurn?: Promise<void>;
+  #nextIteration?: Promise<void>;
 
   /**
    * Returns a cached denial, if there is one. It resolves in the next event loop iteration, so a loop of takes blocks
@@ -57,8 +57,8 @@ export class Denials {
     const now = performance.now();
     if (now >= take.until || (options.headers && !take.wire.headers)) return undefined;
     [entry.unreported, entry.repeatedAt] = [entry.unreported + 1, now];
-    this.#nextTurn ??= new Promise((resolve) => afterThisTurn(() => resolve((this.#nextTurn = undefined))));
-    return this.#nextTurn.then(() => toDecision(countDown(take.wire, Math.floor(now - take.received))));
+    this.#nextIteration ??= new Promise((resolve) => afterThisIteration(() => resolve((this.#nextIteration = undefined))));
+    return this.#nextIteration.then(() => toDecision(countDown(take.wire, Math.floor(now - take.received))));
   }
 
   /** Returns how often it has repeated a denial of a key since the last call. */

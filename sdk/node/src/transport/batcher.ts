@@ -1,5 +1,5 @@
 import { fromProblem, isOutage, NotAppliedError, OutcomeUnknownError, type Problem, RlstoreError } from "../errors.js";
-import { afterThisTurn } from "../timers.js";
+import { afterThisIteration } from "../timers.js";
 import { type Decision, toDecision, type WireDecision } from "../types/decision.js";
 import { ATTEMPT_MS, type Cluster, MIN_ATTEMPT_MS } from "./cluster.js";
 import type { Target } from "./leaders.js";
@@ -65,7 +65,7 @@ export class Batcher {
     tries: number,
   ): Promise<Decision> {
     return new Promise((resolve, reject) => {
-      if (this.#waiting.length === 0) afterThisTurn(() => this.#flush());
+      if (this.#waiting.length === 0) afterThisIteration(() => this.#flush());
       const since = this.#cluster.clock.now();
       this.#waiting.push({ target, json, wantsHeaders, since, deadline, sendBy, tries, passes, resolve, reject });
     });
@@ -136,7 +136,7 @@ export class Batcher {
     }
     this.#batchesInFlight--;
     this.#takesInFlight -= takes.length;
-    afterThisTurn(() => this.#flush()); // by then, the cluster knows whether these takes have found no leader
+    afterThisIteration(() => this.#flush()); // by then, the cluster knows whether these takes have found no leader
   }
 
   async #post(

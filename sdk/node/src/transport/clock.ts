@@ -1,7 +1,7 @@
-import { after, afterThisTurn, performance } from "../timers.js";
+import { after, afterThisIteration, performance } from "../timers.js";
 
 // A call gets at least this many event loop iterations, however long they take. Connecting with TLS needs about six.
-const MIN_TURNS = 20;
+const MIN_ITERATIONS = 20;
 
 /**
  * Measures the time that counts against the cluster. While this process blocks its event loop, it can neither send a
@@ -18,7 +18,7 @@ export class Clock {
 
   /** `shortestMs` is the shortest timeout that the clock must measure. */
   constructor(shortestMs: number) {
-    this.#maxStepMs = Math.max(shortestMs / MIN_TURNS, 2);
+    this.#maxStepMs = Math.max(shortestMs / MIN_ITERATIONS, 2);
   }
 
   /** Keeps the clock running until the matching {@link release}. An idle client has no timer. */
@@ -46,7 +46,7 @@ export class Clock {
     const check = () => {
       const leftMs = end - this.now();
       if (leftMs > 0) stop = after(Math.ceil(leftMs), check);
-      else afterThisTurn(() => canceled || expire()); // timers run before the loop reads what has arrived
+      else afterThisIteration(() => canceled || expire()); // timers run before the loop reads what has arrived
     };
     let stop = after(ms, check);
     return () => {

@@ -15,7 +15,7 @@ export const MIN_ATTEMPT_MS = 100; // a shorter retry would likely turn "not app
 const SLOW_MS = 300; // an attempt that waits longer may be the first of an outage
 const MAX_PAUSE_MS = 250; // between attempts; short, so that calls go on soon after an election
 const QUICK_ATTEMPTS = 6; // they outlast a failover. After them, a rejection's Retry-After of a second is honored
-const REFUSAL_INTERVAL_MS = 1200;
+const REJECTION_INTERVAL_MS = 1200;
 
 // A shard forgets a request id after five minutes, and maybe a disposable one after 30 seconds. Retries must end first.
 export const MAX_TIMEOUT_MS = 240_000;
@@ -203,7 +203,7 @@ export class Cluster {
     const quickMs = Math.min(5 * 2 ** failures, MAX_PAUSE_MS);
     if (isUnanswered(error)) return failures < this.#endpoints.length ? 0 : quickMs;
     if (failures < QUICK_ATTEMPTS) return quickMs;
-    const dueAt = Math.min(began + REFUSAL_INTERVAL_MS * (1 + Math.random() / 8), deadline - MAX_PAUSE_MS);
+    const dueAt = Math.min(began + REJECTION_INTERVAL_MS * (1 + Math.random() / 8), deadline - MAX_PAUSE_MS);
     return Math.max(quickMs, dueAt - this.clock.now());
   }
 

@@ -1,5 +1,5 @@
 import { OutcomeUnknownError, type RlstoreError } from "../errors.js";
-import { after, afterThisTurn, type Cancel, performance } from "../timers.js";
+import { after, afterThisIteration, type Cancel, performance } from "../timers.js";
 import type { Decision } from "../types/decision.js";
 import type { Budget, Costs } from "../types/request.js";
 import type { Cleanup } from "./cleanup.js";
@@ -165,7 +165,7 @@ export class Hold {
     if (this.#ended) return;
     const leftMs = since + this.#ttlMs - performance.now();
     // The TTL also passes while the event loop is blocked. But a renewal's answer may have arrived, so read it first.
-    const expire = () => afterThisTurn(() => {
+    const expire = () => afterThisIteration(() => {
       if (this.#renewedAt !== since) return;
       this.#lose(new OutcomeUnknownError("unavailable", "no renewal succeeded within the TTL"));
     });

@@ -1,5 +1,5 @@
 import { NotAppliedError } from "../errors.js";
-import { afterThisTurn, type Cancel, performance } from "../timers.js";
+import { afterThisIteration, type Cancel, performance } from "../timers.js";
 import { keyIn, NO_KEY } from "../types/request.js";
 import type { Clock } from "./clock.js";
 
@@ -66,7 +66,7 @@ export class ConnectionQueue {
   wake(): void {
     if (this.#isFlushDue || this.#byKey.size === 0) return;
     this.#isFlushDue = true;
-    afterThisTurn(() => this.#flush());
+    afterThisIteration(() => this.#flush());
   }
 
   #flush(): void {

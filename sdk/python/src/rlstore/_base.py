@@ -84,7 +84,7 @@ class BaseClient(ABC, Generic[C]):
 
     def _submit(self, *calls: Call[Any]) -> None:
         for call in calls:
-            if call.lane is None and not call.follow_up:
+            if call.batch_queue is None and not call.follow_up:
                 self._calls.check_open()
             disposable = call.body.get("request_id", "").startswith(DISPOSABLE)
             call.id_lifetime = DISPOSABLE_TIMEOUT if disposable else MAX_TIMEOUT

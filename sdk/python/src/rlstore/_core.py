@@ -66,7 +66,7 @@ class Call(Generic[T]):
     on_unknown: "Callable[[Call[T], RlstoreError], None] | None" = None  # if it times out, but may have been applied
     is_dropped: Callable[[], bool] = lambda: False  # ends it even in the middle of an attempt
 
-    lane: object = None  # where the transport has put it
+    batch_queue: object = None  # where the transport has put it
     waiter: Waiter = field(init=False)
     id_lifetime: float = math.inf  # seconds after the first attempt in which a shard surely recognizes a retry
     id_expiry: float = math.inf  # in time.monotonic, because a shard doesn't wait for a busy process

@@ -81,7 +81,7 @@ class _Scope(Generic[H]):
 
     @property
     def _may_hold(self) -> bool:
-        return self._id is not None or bool(self._begun and self._begun.lane and not self._begun.finished)
+        return self._id is not None or bool(self._begun and self._begun.batch_queue and not self._begun.finished)
 
     @property
     def _ended(self) -> bool:

@@ -45,9 +45,9 @@ def rate_limit(client: Client, policy: str | Callable[[flask.Request], Any], **o
             state: _State = getattr(request, _STATE)
             state.running += 1
             try:
-                refusal = limiter._admit(request.environ, request)
-                if refusal is not None:
-                    return flask.make_response(refusal)
+                rejection = limiter._admit(request.environ, request)
+                if rejection is not None:
+                    return flask.make_response(rejection)
                 return flask.current_app.ensure_sync(view)(*args, **kwargs)
             finally:
                 state.running -= 1

@@ -20,7 +20,7 @@ from ._middleware.chain import (
     Chain,
     Link,
     Middleware,
-    Refusal,
+    Rejection,
     WrongType,
     caller_left,
     checked_response,
@@ -55,8 +55,8 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
         return _Chain(environ, start_response).serve(self._limited)
 
     def _limited(self, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-        refusal = self._admit(environ, environ)
-        return (self._app if refusal is None else refusal)(environ, start_response)
+        rejection = self._admit(environ, environ)
+        return (self._app if rejection is None else rejection)(environ, start_response)
 
     def _admit(self, environ: Environ, request: Any) -> App | None:
         """Return what answers instead of the application, if anything. `request` goes to the callbacks."""
@@ -73,7 +73,7 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
                 decision, permit = self._decide(charge)
             except RlstoreError as error:
                 self._refund_later(error)
-                raise (caller_left() if chain.is_abandoned() else self._refusal_for(error)) from error
+                raise (caller_left() if chain.is_abandoned() else self._rejection_for(error)) from error
             chain.add(self._link(charge, decision, permit, request))
             if decision.allowed:
                 if chain.is_abandoned():
@@ -86,9 +86,9 @@ class RateLimitMiddleware(Middleware[App, Client, Environ]):
             return response
         except Exception as error:
             chain.give_back()
-            if not isinstance(error, Refusal | WrongType):
+            if not isinstance(error, Rejection | WrongType):
                 raise
-            return functools.partial(_refuse, self._refusal_for(error))
+            return functools.partial(_refuse, self._rejection_for(error))
         except BaseException:  # such as gevent.Timeout
             chain.abandon()
             raise
@@ -265,7 +265,7 @@ def _plain(value: Any) -> Any:
     return value
 
 
-def _refuse(refusal: Refusal, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
-    phrase = responses.get(refusal.status, "Client Closed Request")
-    start_response(f"{refusal.status} {phrase}", list(refusal.headers.items()))
-    return [] if environ["REQUEST_METHOD"] == "HEAD" else [refusal.body]
+def _refuse(rejection: Rejection, environ: Environ, start_response: StartResponse) -> Iterable[bytes]:
+    phrase = responses.get(rejection.status, "Client Closed Request")
+    start_response(f"{rejection.status} {phrase}", list(rejection.headers.items()))
+    return [] if environ["REQUEST_METHOD"] == "HEAD" else [rejection.body]

@@ -36,7 +36,7 @@ _NOT_IN_KEYS = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 log = logging.getLogger("rlstore")
 
 
-class Refusal(Exception):
+class Rejection(Exception):
     """The response to a request that must not reach the application. It names no key and no policy."""
 
     def __init__(self, status: int, title: str, headers: dict[str, str] | None = None, **fields: str) -> None:
@@ -54,13 +54,13 @@ class WrongType(TypeError):
     """One of the application's functions has returned something that the middleware can't use."""
 
 
-def quota_exceeded() -> Refusal:
-    return Refusal(429, "Quota exceeded", type="https://iana.org/assignments/http-problem-types#quota-exceeded")
+def quota_exceeded() -> Rejection:
+    return Rejection(429, "Quota exceeded", type="https://iana.org/assignments/http-problem-types#quota-exceeded")
 
 
-def caller_left() -> Refusal:
+def caller_left() -> Rejection:
     """Nobody reads it, but servers need a response, and their logs must not show an error."""
-    return Refusal(499, "The caller has hung up")
+    return Rejection(499, "The caller has hung up")
 
 
 @dataclass(eq=False)
@@ -187,7 +187,7 @@ class Middleware(Generic[A, C, R]):
     def _charge_for(self, address: str | None, cost: Any, values: Mapping[str, Any]) -> Charge:
         """`values` has the result of each of `_functions`. Only what a sender can cause gets status 400."""
         if _wire.is_number(cost) and not 0 <= cost <= _wire.MAX_COST:
-            raise Refusal(400, BAD_INPUT)
+            raise Rejection(400, BAD_INPUT)
         policy, key = values.get("policy", self._policy), _key(values.get("key"))
         also = values.get("also")
         if isinstance(also, Iterable):
@@ -263,31 +263,31 @@ class Middleware(Generic[A, C, R]):
         """Return whether the cluster has recovered between a failed permit and the take that replaced it."""
         return self._permit and error.code == "permit-required"
 
-    def _refusal_for(self, error: Refusal | WrongType | RlstoreError) -> Refusal:
-        if isinstance(error, Refusal):
+    def _rejection_for(self, error: Rejection | WrongType | RlstoreError) -> Rejection:
+        if isinstance(error, Rejection):
             return error
-        refusal, cause = Refusal(500, "Rate limiting is misconfigured"), str(error)
+        rejection, cause = Rejection(500, "Rate limiting is misconfigured"), str(error)
         if not isinstance(error, RlstoreError):
             cause = repr(error)
         elif error.unavailable or error.code in ("too-many-requests", "closed"):
-            refusal = Refusal(503, "Rate limiting is unavailable; retry later", {"Retry-After": "1"})
+            rejection = Rejection(503, "Rate limiting is unavailable; retry later", {"Retry-After": "1"})
         elif error.code == "cost-exceeds-burst":
-            refusal = Refusal(400, BAD_INPUT)
+            rejection = Rejection(400, BAD_INPUT)
         elif error.code == "permit-required":
             cause = "permit-required: the policy has a concurrency limit; pass permit=True to the middleware"
         now = time.monotonic()
-        if now >= self._quiet_until.get(refusal.status, 0.0):  # an outage must not flood the log
-            self._quiet_until[refusal.status] = now + 1
+        if now >= self._quiet_until.get(rejection.status, 0.0):  # an outage must not flood the log
+            self._quiet_until[rejection.status] = now + 1
             trace = None if isinstance(error, RlstoreError) else error
             log.error("rejecting requests because a take of policy %r failed: %s", self._policy, cause, exc_info=trace)
-        return refusal
+        return rejection
 
 
 def checked_response(response: Any) -> Any:
     if hasattr(response, "content") and not callable(response):  # Django's responses are no applications
-        refusal = Refusal(response.status_code, "")
-        refusal.body, refusal.headers = response.content, dict(response.items())
-        raise refusal
+        rejection = Rejection(response.status_code, "")
+        rejection.body, rejection.headers = response.content, dict(response.items())
+        raise rejection
     if not callable(response):
         raise WrongType(
             f"on_denied must return an application, or a framework's response, not {type(response).__name__}"
@@ -310,7 +310,7 @@ def _key(value: object) -> str:
     if not isinstance(value, str):
         raise WrongType(f"a key must be text, bytes, an integer, a UUID or an ObjectId, not {type(value).__name__}")
     if _NOT_IN_KEYS.search(value) or len(value.encode()) > _wire.MAX_KEY:
-        raise Refusal(400, BAD_INPUT)
+        raise Rejection(400, BAD_INPUT)
     return value
 
 

@@ -12,7 +12,7 @@ Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 
 READ_AHEAD = 4  # messages; an upload that nobody reads must not fill the memory
-TURNS = 20  # event loop iterations; a server needs five to notice a hang-up, and each middleware a few to pass it on
+ITERATIONS = 20  # of the event loop; a server needs five to notice a hang-up, and each middleware a few to pass it on
 
 
 def _untraced(receive: Any) -> Any:
@@ -55,7 +55,7 @@ class Inbox:
 
     async def _look(self, last: int) -> bool:
         """Read what has arrived, up to the message with the number `last`. Return whether there was a disconnect."""
-        for _ in range(TURNS):
+        for _ in range(ITERATIONS):
             if self._has_left or self.received >= last:
                 break
             if not self._readers:

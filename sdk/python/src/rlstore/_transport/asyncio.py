@@ -16,7 +16,7 @@ import h11
 
 from .._core import Call, Problem
 from .._wire import Json
-from .batching import BATCHES_IN_FLIGHT, Attempt, Core, Lane, S
+from .batching import BATCHES_IN_FLIGHT, Attempt, BatchQueue, Core, S
 from .http import FAILURES, MAX_IDLE, Exchange, refuse_http2, reuse
 from .lookup import POLL, Trial
 from .nodes import Config, Node
@@ -64,7 +64,7 @@ class AsyncTransport(Core, Generic[S]):
         super().__init__(config, outage)
         self.waiting = waiting
         self._loop = loop
-        self._takes, self._others = Lane(self, BATCHES_IN_FLIGHT), Lane(self, OTHERS_IN_FLIGHT)
+        self._takes, self._others = BatchQueue(self, BATCHES_IN_FLIGHT), BatchQueue(self, OTHERS_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
         self._tasks: set[asyncio.Task[Any]] = set()  # the loop only has weak references
@@ -75,11 +75,11 @@ class AsyncTransport(Core, Generic[S]):
 
     def start(self, calls: Sequence[Call[Any]]) -> asyncio.Future[None]:
         """Return a future that is done when the calls have finished. Cancel it to drop those that aren't sent yet."""
-        if calls[0].lane is not None and isinstance(calls[0].waiter, _Waiter) and not calls[0].waiter.gone():
+        if calls[0].batch_queue is not None and isinstance(calls[0].waiter, _Waiter) and not calls[0].waiter.gone():
             return calls[0].waiter.future
         waiter = _Waiter(self._loop.create_future(), len(calls))
         for call in calls:
-            if call.lane is None:
+            if call.batch_queue is None:
                 (self._others if call.path else self._takes).add(call, waiter)
             call.waiter = waiter
         self._dispatch_soon()
@@ -107,11 +107,11 @@ class AsyncTransport(Core, Generic[S]):
 
     def _dispatch(self) -> None:
         self._due = False
-        for lane in (self._takes, self._others):
-            lane.advance()
-            while attempt := lane.next_attempt():
+        for batch_queue in (self._takes, self._others):
+            batch_queue.advance()
+            while attempt := batch_queue.next_attempt():
                 task = self.spawn(self._send(attempt.exchange))
-                task.add_done_callback(functools.partial(self._settle, lane, attempt))
+                task.add_done_callback(functools.partial(self._settle, batch_queue, attempt))
         if self._takes.busy or self._others.busy:
             self._timer = self._timer or self._loop.call_later(self.clock.tick, self._tick)
         elif self._closed:  # a scope may outlive its client
@@ -140,7 +140,7 @@ class AsyncTransport(Core, Generic[S]):
         await self._send(probe)
         ended(probe)
 
-    def _settle(self, lane: Lane, attempt: Attempt, task: asyncio.Task[Json | Problem]) -> None:
+    def _settle(self, batch_queue: BatchQueue, attempt: Attempt, task: asyncio.Task[Json | Problem]) -> None:
         if task.cancelled() or task.exception():  # usually, the loop is shutting down; nobody may wait forever
             why = "it was canceled" if task.cancelled() else repr(task.exception())
             answer: Json | Problem = Problem(
@@ -148,7 +148,7 @@ class AsyncTransport(Core, Generic[S]):
             )
         else:
             answer = task.result()
-        lane.settle(attempt, answer)
+        batch_queue.settle(attempt, answer)
         self._dispatch_soon()
 
     async def exchange(self, exchange: Exchange, pooled: bool = True) -> AsyncGenerator[None, None]:

@@ -1,7 +1,7 @@
 """The transport of `Client`, which uses blocking sockets on the callers' own threads.
 
 It has no event loop and no long-lived thread, so forks, gevent and process exit need little special handling. A thread
-that finds spare capacity in its `Lane` sends the calls of all threads waiting there and delivers their results. Only
+that finds spare capacity in its queue sends the calls of all threads waiting there and delivers their results. Only
 name lookups and probes get their own threads, and no caller has to wait for those.
 
 gevent may patch `socket`, `threading` and `time` after this module is imported, so their names are looked up late.
@@ -22,7 +22,7 @@ import h11
 
 from .._core import Call, Problem
 from .._wire import Json
-from .batching import BATCHES_IN_FLIGHT, Attempt, Core, Lane, S
+from .batching import BATCHES_IN_FLIGHT, Attempt, BatchQueue, Core, S
 from .http import FAILURES, MAX_IDLE, Exchange, refuse_http2, reuse
 from .lookup import POLL, Address, Trial, start_thread
 from .nodes import Config, Node
@@ -30,7 +30,7 @@ from .watch import Health
 
 T = TypeVar("T")
 
-DOZE = 0.25  # seconds after which a thread looks at its `Lane` although nobody has woken it
+DOZE = 0.25  # seconds after which a thread looks at its `BatchQueue` although nobody has woken it
 LONGEST_NAP = 1.0  # seconds; the handler of a signal that comes just before a sleep runs only after it
 FRESH = 0.05  # seconds in which a connection is reused without the system calls that show whether it is still open
 IDLE_CONNECTIONS = 32  # for each node
@@ -49,7 +49,7 @@ class _Waiter:
         return self._asleep.acquire(True, seconds)
 
     def wake(self) -> None:
-        if self._asleep.locked():  # the `Lane`'s lock keeps out other wakers
+        if self._asleep.locked():  # the `BatchQueue`'s lock keeps out other wakers
             self._asleep.release()
 
     def gone(self) -> bool:
@@ -75,13 +75,13 @@ class Bell:
         self._silent.acquire(True, min(max(seconds, 0), LONGEST_NAP))
 
 
-class _Lane(Lane):
+class _BatchQueue(BatchQueue):
     def __init__(self, core: Core, width: int) -> None:
         super().__init__(core, width)
         self.lock = threading.Lock()  # never held during I/O
 
     def wake_next(self, me: _Waiter) -> bool:
-        """Make sure that a thread attends to the `Lane`, and return whether that is this one."""
+        """Make sure that a thread attends to the `BatchQueue`, and return whether that is this one."""
         call = self.next_up()
         if call is not None and call.waiter is not me:
             call.waiter.wake()
@@ -97,7 +97,7 @@ class BlockingTransport(Core, Generic[S]):
         self.on_close: set[Callable[[], None]] = set()  # each ends some work in the background
         self._workers: set[threading.Thread] = set()
         self.waiting = waiting
-        self._takes = _Lane(self, BATCHES_IN_FLIGHT)
+        self._takes = _BatchQueue(self, BATCHES_IN_FLIGHT)
         self._idle: dict[Node, list[_Connection]] = {node: [] for node in config.nodes}
         self._tls: ssl.SSLContext | None = None
         self._closed = False
@@ -105,45 +105,45 @@ class BlockingTransport(Core, Generic[S]):
     def run(self, calls: Sequence[Call[Any]], nested: bool) -> None:
         """Return when the calls have finished. They are takes, or a single other call, which may have begun.
 
-        A nested call has interrupted its own thread, which may hold the shared `Lane`'s lock.
+        A nested call has interrupted its own thread, which may hold the shared `BatchQueue`'s lock.
         """
-        lane = calls[0].lane
-        is_resumed = lane is not None  # after an interruption, so no sender may be left to advance the clock
-        if not isinstance(lane, _Lane):
-            lane = _Lane(self, 1) if calls[0].path or nested else self._takes
+        batch_queue = calls[0].batch_queue
+        is_resumed = batch_queue is not None  # after an interruption, so no sender may be left to advance the clock
+        if not isinstance(batch_queue, _BatchQueue):
+            batch_queue = _BatchQueue(self, 1) if calls[0].path or nested else self._takes
         me = _Waiter()
         try:
-            with lane.lock:
+            with batch_queue.lock:
                 for call in calls:
-                    if call.lane is None:
-                        lane.add(call, me)
+                    if call.batch_queue is None:
+                        batch_queue.add(call, me)
                     call.waiter = me
             for call in calls:
                 while not call.finished:
-                    self._step(lane, call, me, is_resumed)
+                    self._step(batch_queue, call, me, is_resumed)
         except BaseException:  # such as KeyboardInterrupt or gevent.Timeout
             me.interrupted = True
-            if lane is self._takes:
-                with lane.lock:
-                    lane.advance()
-                    lane.wake_next(me)
+            if batch_queue is self._takes:
+                with batch_queue.lock:
+                    batch_queue.advance()
+                    batch_queue.wake_next(me)
             raise
 
-    def _step(self, lane: _Lane, call: Call[Any], me: _Waiter, is_resumed: bool) -> None:
-        with lane.lock:
-            lane.advance()
-            attempt = lane.next_attempt() if call.queued else None
-            attends = lane.wake_next(me) or is_resumed
+    def _step(self, batch_queue: _BatchQueue, call: Call[Any], me: _Waiter, is_resumed: bool) -> None:
+        with batch_queue.lock:
+            batch_queue.advance()
+            attempt = batch_queue.next_attempt() if call.queued else None
+            attends = batch_queue.wake_next(me) or is_resumed
         if attempt is not None:
-            self._send(lane, attempt, me)
+            self._send(batch_queue, attempt, me)
         elif not call.finished:
             woken = me.sleep(self.clock.tick if attends else DOZE)
             if (attends or not woken) and not call.finished:
                 self.clock.advance()
-                with lane.lock:
-                    lane.reclaim(call)
+                with batch_queue.lock:
+                    batch_queue.reclaim(call)
 
-    def _send(self, lane: _Lane, attempt: Attempt, me: _Waiter) -> None:
+    def _send(self, batch_queue: _BatchQueue, attempt: Attempt, me: _Waiter) -> None:
         answer: Json | Problem | None = None
         try:
             for _ in self.exchange(attempt.exchange):
@@ -154,9 +154,9 @@ class BlockingTransport(Core, Generic[S]):
         finally:
             if answer is None:  # the other threads retry
                 answer = attempt.exchange.unanswered(InterruptedError("the sending thread was interrupted"))
-            with lane.lock:
-                lane.settle(attempt, answer)
-                lane.wake_next(me)
+            with batch_queue.lock:
+                batch_queue.settle(attempt, answer)
+                batch_queue.wake_next(me)
 
     def spawn(self, work: Callable[[], None]) -> threading.Thread:
         """Start a thread that `close` and the end of the process wait for."""

@@ -20,7 +20,7 @@ MEMORY = 16  # batches after which one has lost about two thirds of its weight
 
 
 class Pace:
-    """Its `Lane`'s lock guards it. All times are in time.monotonic."""
+    """Its `BatchQueue`'s lock guards it. All times are in time.monotonic."""
 
     def __init__(self) -> None:
         self._arrivals: deque[float] = deque(maxlen=MANY_TAKES)
