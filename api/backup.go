@@ -44,7 +44,8 @@ type BackupStatus struct {
 const AwaitsRestore = "the cluster is waiting for a restore"
 
 // PreferBackup is a Prefer header value that makes a forced restore fail if the node can't first back up the current
-// data. The resulting problem is a [Conflict] whose detail begins with [NoBackupFirst].
+// data. The resulting problem is a [Conflict] whose detail begins with [NoBackupFirst]. It has no effect on a node that
+// saves no backups.
 const PreferBackup = "handling=strict"
 
 // NoBackupFirst begins the detail of the problem returned when a restore with [PreferBackup] can't save its backup.

@@ -49,7 +49,7 @@ type Policy struct {
 	// that differ: Rate, Burst or Max.
 	Plans map[string][]Limit `json:"plans,omitempty"`
 
-	// Pool lists the limits that all keys of the policy share. Anonymous takes have a separate pool; see Anonymous.
+	// Pool lists the limits that all keys of the policy share. If Anonymous is set, anonymous takes use its Pool.
 	Pool []Limit `json:"pool,omitempty"`
 
 	// MaxKeys limits how many keys can have a bucket of their own. 0 means no limit.

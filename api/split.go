@@ -30,7 +30,7 @@ func (r *SplitRequest) Check() error {
 // the cluster finishes the splits in the background.
 type SplitResponse struct {
 	Cluster
-	NewShards int      `json:"new_shards"`          // number of shards added; 0 for a repeated request
+	NewShards int      `json:"new_shards"`          // shards that the request adds; 0 if it is repeated
 	KeyShard  uint32   `json:"key_shard,omitempty"` // where the key lives after the split
 	Warnings  []string `json:"warnings,omitempty"`  // what the split may break
 }

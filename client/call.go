@@ -148,8 +148,8 @@ var errKnownOutage = errors.New("the shard is not responding, so the call has st
 // wait blocks until the call finishes, and stops the call when ctx ends or the client's timeout passes.
 //
 // If ctx has a later deadline, the timeout applies only to takes with an outage fallback. For example, with a 5 s
-// timeout and a 30 s deadline, a take with on_unavailable: open is allowed after 5 s, while one with closed can wait
-// for the full 30 s. The response to any other call may add the policy to the cache, so wait keeps checking for a
+// timeout and a 30 s deadline, a take with on_unavailable: open is allowed after 5 s, while a strict one with closed can
+// wait for the full 30 s. The response to any other call may add the policy to the cache, so wait keeps checking for a
 // fallback.
 //
 // Takes that fail open also stop as soon as the outage is detected, because newer takes are then allowed without

@@ -19,9 +19,8 @@ func (c *Client) Transfer(ctx context.Context, shard uint32, to string) (leader 
 	return answer.Leader, err
 }
 
-// Drain transfers the leadership of all shards away from a node. Call it before you stop the node for maintenance. The
-// node keeps serving requests, but until it restarts, it leads a shard only if no other node can. Drain returns that
-// node's view of the cluster afterwards.
+// Drain transfers the leadership of all shards away from a node. The node keeps serving requests, but until it
+// restarts, it leads a shard only if no other node can. Drain returns that node's view of the cluster afterwards.
 func (c *Client) Drain(ctx context.Context, id string) (api.Cluster, error) {
 	before, err := c.Cluster(ctx)
 	if err != nil {

@@ -83,5 +83,6 @@ func WithClock(clock Clock) Option { return func(c *config) { c.clock = clock } 
 // the span as a W3C traceparent, and a function that ends it. Package rlotel has one for OpenTelemetry.
 type Tracer func(ctx context.Context, operation, policy string) (traceparent string, end func(error))
 
-// WithTracer records a span with t for each call that goes to the cluster, as part of the caller's trace.
+// WithTracer records a span with t, as part of the caller's trace, for each take, peek, refund, reservation or permit
+// that goes to the cluster. Administrative calls get no span.
 func WithTracer(t Tracer) Option { return func(c *config) { c.tracer = t } }

@@ -62,8 +62,9 @@ type Restore struct {
 	// Force allows the restore to replace the data of a cluster that is in use. If the node is configured to save
 	// backups, it first backs up the current data.
 	Force bool
-	// NeedsBackup makes the restore fail with [ErrConflict] if the current data can't be backed up. Otherwise, the
-	// restore proceeds and reports the failure in [api.Snapshot.BackupError].
+	// NeedsBackup makes the restore fail with [ErrConflict] if the current data can't be backed up. Without it, the
+	// restore proceeds and reports the failure in [api.Snapshot.BackupError]. It has no effect on a node that saves no
+	// backups.
 	NeedsBackup bool
 }
 
