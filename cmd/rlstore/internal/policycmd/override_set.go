@@ -72,7 +72,7 @@ then the longest pattern. A ban takes precedence over all of them.
 With -f, overrides are read from a YAML file with the fields key or network, limits or action
 or plan, starts_on, reason, ttl or until, and then. Separate multiple overrides with "---".
 With -f and --action, the file is a block list with one address or network per line, in a table
-column or in JSON. Comments start with # or ;. Banning an IPv6 address bans its whole /64.
+column or in JSON. Comments start with # or ;. An IPv6 address in the list bans its whole /64.
 
 In a terminal, the command prompts for confirmation if the change would drop a billed limit, end a
 trial, cancel a pending plan change, replace custom limits, change when an earlier merge expires, or
