@@ -22,7 +22,7 @@ import (
 //
 // A call with a request id keeps what it gets, because its caller can ask for the answer again.
 //
-// The client's timeout ends the call, unless [storeCall.outlastsTimeout]. Such a call goes on whether or not its caller has
+// The client's timeout ends the call, unless [clusterCall.outlastsTimeout]. Such a call goes on whether or not its caller has
 // waited that long, and [Client.Close] no longer waits for it. Only sent calls go on, so the batches in flight bound
 // their number.
 
@@ -41,7 +41,7 @@ func givesBack(item *batcher.Item, ctxErr error) bool {
 }
 
 // leave stops a call whose context has ended, unless it must go on without its caller. It reports whether it must.
-func (call *storeCall) leave(ctx context.Context) (goesOn bool) {
+func (call *clusterCall) leave(ctx context.Context) (goesOn bool) {
 	ctxErr := ctx.Err()
 	call.request = inbound.From(ctx)
 	call.IsCanceled = call.isTrueCancel(ctx)
@@ -64,7 +64,7 @@ func (call *storeCall) leave(ctx context.Context) (goesOn bool) {
 
 // outlastsTimeout reports whether a grant must be given back even if it arrives after the client's timeout. A take needs
 // a middleware that will reject its request, because any other caller may go ahead.
-func (call *storeCall) outlastsTimeout() bool {
+func (call *clusterCall) outlastsTimeout() bool {
 	item := &call.Items[0]
 	switch {
 	case !call.isSingle, item.RequestID != "":
@@ -76,8 +76,8 @@ func (call *storeCall) outlastsTimeout() bool {
 	return item.Kind.MakesHold()
 }
 
-// timeOut is like [storeCall.leave] for the client's timeout. Either way, the breaker records the failure immediately.
-func (call *storeCall) timeOut(ctx context.Context) (goesOn bool) {
+// timeOut is like [clusterCall.leave] for the client's timeout. Either way, the breaker records the failure immediately.
+func (call *clusterCall) timeOut(ctx context.Context) (goesOn bool) {
 	timeout := timeoutError(call.client.timeout)
 	call.request = cmp.Or(call.request, inbound.From(ctx))
 	if !call.outlastsTimeout() {
@@ -95,7 +95,7 @@ func (call *storeCall) timeOut(ctx context.Context) (goesOn bool) {
 }
 
 // finishAbandoned waits for the answer to an abandoned call, and undoes it.
-func (c *Client) finishAbandoned(call *storeCall) {
+func (c *Client) finishAbandoned(call *clusterCall) {
 	defer c.freeCall(call)
 	c.freezes.Watch()
 	defer c.freezes.Unwatch()
@@ -119,7 +119,7 @@ func (c *Client) finishAbandoned(call *storeCall) {
 
 // awaitLateAnswer ends a call that has timed out: with its answer, once it is known not to be applied, or after
 // lateAnswerWait.
-func (call *storeCall) awaitLateAnswer() {
+func (call *clusterCall) awaitLateAnswer() {
 	timeout := timeoutError(call.client.timeout)
 	for start := time.Now(); !call.Wait(context.Background(), recheckInterval); {
 		if call.client.freezes.Since(start) < lateAnswerWait {
@@ -131,7 +131,7 @@ func (call *storeCall) awaitLateAnswer() {
 }
 
 // giveBack undoes an abandoned call that has ended. If its request was served anyway, the tokens stay charged.
-func (c *Client) giveBack(call *storeCall, wasServed bool) {
+func (c *Client) giveBack(call *clusterCall, wasServed bool) {
 	item, d, sent := &call.Items[0], call.results[0].Decision, call.sent
 	policy := item.Policy // the retries outlive the call, which is reused
 	warn := func(err error) {

@@ -13,10 +13,10 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// storeCall tracks one caller's items until each has a result or an error. decide.go lists the steps of a call, and
+// clusterCall tracks one caller's items until each has a result or an error. decide.go lists the steps of a call, and
 // this file implements the step that sends items to the cluster. Package batcher does the batching and retries, while
-// storeCall adds the client's timeout, tracing and error conversion.
-type storeCall struct {
+// clusterCall adds the client's timeout, tracing and error conversion.
+type clusterCall struct {
 	batcher.Call
 	client    *Client
 	start     time.Time           // when the client's timeout started
@@ -44,10 +44,10 @@ type storeCall struct {
 }
 
 // newCall returns a call with n items, which the caller must set. Pass it to freeCall afterwards.
-func (c *Client) newCall(n int) *storeCall {
-	call, _ := c.callPool.Get().(*storeCall)
+func (c *Client) newCall(n int) *clusterCall {
+	call, _ := c.callPool.Get().(*clusterCall)
 	if call == nil {
-		call = &storeCall{client: c}
+		call = &clusterCall{client: c}
 		call.Receive = call.receive
 	}
 	call.itemBuffer = slices.Grow(call.itemBuffer[:0], n)[:n]
@@ -56,7 +56,7 @@ func (c *Client) newCall(n int) *storeCall {
 }
 
 // freeCall resets a call and returns it to the pool. The call must not be used afterwards.
-func (c *Client) freeCall(call *storeCall) {
+func (c *Client) freeCall(call *clusterCall) {
 	call.Atomic, call.onlyStore, call.encodable = false, false, nil
 	call.results, call.singleResult = nil, [1]BatchResult{}
 	call.refunded, call.hold = 0, wire.HoldResult{}
@@ -72,7 +72,7 @@ const untraced = ""
 
 // run sends the items to the cluster and records a result or an error for each. If the caller stops waiting and the
 // call continues in the background, run sets call.abandoned and returns without the results.
-func (call *storeCall) run(ctx context.Context) {
+func (call *clusterCall) run(ctx context.Context) {
 	if tracer := call.client.tracer; tracer != nil && call.operation != untraced {
 		var end func(error)
 		call.Trace, end = tracer(ctx, call.operation, call.Items[0].Policy)
@@ -105,7 +105,7 @@ var errNoNode = errors.New("no node is responding; calls fail immediately until 
 // connect waits until a node has sent the routes, without which no item can be assigned to a shard. It fails
 // immediately if the directory's circuit breaker is open. A call that fails open also stops waiting when the breaker
 // opens, because new takes are already being allowed by then.
-func (call *storeCall) connect(ctx context.Context) error {
+func (call *clusterCall) connect(ctx context.Context) error {
 	c := call.client
 	if err := c.checkOpen(ctx); err != nil || c.dir.Connected() {
 		return err
@@ -154,7 +154,7 @@ var errKnownOutage = errors.New("the shard is not responding, so the call has st
 //
 // Takes that fail open also stop as soon as the outage is detected, because newer takes are then allowed without
 // waiting.
-func (call *storeCall) wait(ctx context.Context) {
+func (call *clusterCall) wait(ctx context.Context) {
 	nextCheck := call.client.timeout - time.Since(call.start)
 	for !call.Wait(ctx, min(nextCheck, recheckInterval)) {
 		nextCheck = recheckInterval
@@ -181,7 +181,7 @@ func (call *storeCall) wait(ctx context.Context) {
 
 // prefetchPolicies fetches the call's uncached policies in the background. It runs before the timeout, because their
 // on_unavailable settings are needed as soon as the timeout expires.
-func (call *storeCall) prefetchPolicies(ctx context.Context) {
+func (call *clusterCall) prefetchPolicies(ctx context.Context) {
 	hasFailed := func(n *transport.Node) bool { return !n.Healthy() }
 	if !call.hasFallback() && !slices.ContainsFunc(call.client.dir.Nodes(), hasFailed) {
 		return // the cluster is only slow, and no default fallback could allow a take by mistake
@@ -197,7 +197,7 @@ func (call *storeCall) prefetchPolicies(ctx context.Context) {
 }
 
 // failsOpen reports whether all items would fail open in an outage and their caller is still waiting.
-func (call *storeCall) failsOpen() bool {
+func (call *clusterCall) failsOpen() bool {
 	for i := range call.Items {
 		if !call.client.failsOpen(&call.Items[i]) {
 			return false
@@ -206,7 +206,7 @@ func (call *storeCall) failsOpen() bool {
 	return !call.onlyStore && call.abandoned == nil
 }
 
-func (call *storeCall) hasFallback() bool {
+func (call *clusterCall) hasFallback() bool {
 	for i := range call.Items {
 		if !call.onlyStore && call.client.hasFallback(&call.Items[i]) {
 			return true
@@ -216,7 +216,7 @@ func (call *storeCall) hasFallback() bool {
 }
 
 // firstError returns the first error among the results, or nil.
-func (call *storeCall) firstError() error {
+func (call *clusterCall) firstError() error {
 	if call.abandoned != nil {
 		return call.abandoned
 	}
@@ -230,7 +230,7 @@ func (call *storeCall) firstError() error {
 
 // receive records the cluster's response to an item, and updates the client's caches from it. Senders call it
 // concurrently, but never for the same item.
-func (call *storeCall) receive(item *batcher.Item, resp multibudget.Response) {
+func (call *clusterCall) receive(item *batcher.Item, resp multibudget.Response) {
 	c := call.client
 	if failure := resp.Failure(); failure != nil {
 		call.results[item.Index].Err = errorFromProblem(failure.Problem())

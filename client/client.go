@@ -36,7 +36,7 @@ type Client struct {
 
 	watching atomic.Bool // see [Client.watchUnenforced]
 
-	callPool sync.Pool // of *storeCall; without it, a take needs 1.4 to 1.9 times the CPU time
+	callPool sync.Pool // of *clusterCall; without it, a take needs 1.4 to 1.9 times the CPU time
 
 	openPolicies sync.Map // name to *wire.LimitSet; see [entryPoint.AssumeOpen]
 }

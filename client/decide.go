@@ -43,8 +43,8 @@ func (c *Client) submit(ctx context.Context, item *batcher.Item) (opResult, erro
 	return c.finishSingle(ctx, call, call.decideFromMemory())
 }
 
-// finishSingle is [storeCall.finish] for a call from newSingleCall, which it frees.
-func (c *Client) finishSingle(ctx context.Context, call *storeCall, waits []localdecide.Wait) (opResult, error) {
+// finishSingle is [clusterCall.finish] for a call from newSingleCall, which it frees.
+func (c *Client) finishSingle(ctx context.Context, call *clusterCall, waits []localdecide.Wait) (opResult, error) {
 	defer func() { // also after a panic in the application's logger
 		if call.abandoned != nil {
 			c.tasks.Go(func() { c.finishAbandoned(call) })
@@ -59,7 +59,7 @@ func (c *Client) finishSingle(ctx context.Context, call *storeCall, waits []loca
 	return opResult{call.results[0].Decision, call.refunded, call.hold}, call.results[0].Err
 }
 
-func (c *Client) newSingleCall(item *batcher.Item) *storeCall {
+func (c *Client) newSingleCall(item *batcher.Item) *clusterCall {
 	call := c.newCall(1)
 	call.Items[0], call.results = *item, call.singleResult[:]
 	call.start, call.operation, call.isSingle = time.Now(), item.Kind.String(), true
@@ -68,7 +68,7 @@ func (c *Client) newSingleCall(item *batcher.Item) *storeCall {
 }
 
 // begin prepares a call whose caller keeps the results.
-func (call *storeCall) begin() {
+func (call *clusterCall) begin() {
 	for i := range call.Items {
 		call.Items[i].Index = i
 	}
@@ -76,7 +76,7 @@ func (call *storeCall) begin() {
 }
 
 // decideEach decides the requests of a call independently of each other.
-func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult, error) {
+func (c *Client) decideEach(ctx context.Context, call *clusterCall) ([]BatchResult, error) {
 	if len(call.Items) == 0 {
 		return nil, nil
 	}
@@ -96,7 +96,7 @@ func (c *Client) decideEach(ctx context.Context, call *storeCall) ([]BatchResult
 const maxAtomicBytes = 2 << 20
 
 // takeAtomically is TakeBatch with [Atomic].
-func (c *Client) takeAtomically(ctx context.Context, call *storeCall) ([]BatchResult, error) {
+func (c *Client) takeAtomically(ctx context.Context, call *clusterCall) ([]BatchResult, error) {
 	if err := c.checkOpen(ctx); err != nil {
 		return nil, err
 	}
@@ -132,7 +132,7 @@ func checkAtomic(items []batcher.Item) error {
 }
 
 // finish decides the items that decideFromMemory has left. It returns those that it has tried to send.
-func (call *storeCall) finish(ctx context.Context, waits []localdecide.Wait) (sent []batcher.Item) {
+func (call *clusterCall) finish(ctx context.Context, waits []localdecide.Wait) (sent []batcher.Item) {
 	call.client.freezes.Watch()
 	defer call.client.freezes.Unwatch()
 	start := call.start
@@ -161,7 +161,7 @@ func (call *storeCall) finish(ctx context.Context, waits []localdecide.Wait) (se
 }
 
 // itemsThatFit returns how many of the items go into the next batch.
-func (call *storeCall) itemsThatFit(items []batcher.Item) int {
+func (call *clusterCall) itemsThatFit(items []batcher.Item) int {
 	if len(items) == 1 || call.Atomic {
 		return len(items)
 	}

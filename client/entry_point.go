@@ -139,7 +139,7 @@ type encodableResult struct {
 }
 
 // makeEncodable makes room for the responses of a call whose items have this many budgets in all.
-func (call *storeCall) makeEncodable(budgets int) {
+func (call *clusterCall) makeEncodable(budgets int) {
 	if budgets == 1 { // most have, so their memory is used again
 		call.encodable = call.singleEncodable[:]
 		call.encodable[0] = slices.Grow(call.encodable[0][:0], 1)[:1]

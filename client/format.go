@@ -10,7 +10,7 @@ import (
 
 // fitToFormat removes what the cluster's nodes may not understand, because an older node would reject the whole batch.
 // Items that need a newer format get their error, and leave the call.
-func (call *storeCall) fitToFormat(ctx context.Context) {
+func (call *clusterCall) fitToFormat(ctx context.Context) {
 	c := call.client
 	for i := range call.Items {
 		call.Items[i].WantsUsed = call.Items[i].Kind == wire.Peek

@@ -26,7 +26,7 @@ func mayUseMemory(item *batcher.Item) bool {
 
 // decideFromMemory answers the items that are invalid or can be served from memory at once, and removes them from the
 // call. It returns what the others wait for.
-func (call *storeCall) decideFromMemory() []localdecide.Wait {
+func (call *clusterCall) decideFromMemory() []localdecide.Wait {
 	items := call.Items
 	isMixed := slices.ContainsFunc(items[1:], func(item batcher.Item) bool { return item.Kind != items[0].Kind })
 	memory := localdecide.Memory{Table: call.client.memory, StoreDecides: call.Atomic || isMixed}
@@ -39,7 +39,7 @@ func (call *storeCall) decideFromMemory() []localdecide.Wait {
 			continue
 		}
 		// This comes before the check, which takes longer than a take from memory.
-		if mayUseMemory(item) && memory.BeforeStore(item.Index, &item.Op, buffer.namesOf(item), &mem) {
+		if mayUseMemory(item) && memory.BeforeCluster(item.Index, &item.Op, buffer.namesOf(item), &mem) {
 			call.setFromBucket(item, &mem)
 			continue
 		}
@@ -60,7 +60,7 @@ func (call *storeCall) decideFromMemory() []localdecide.Wait {
 
 // awaitMemory waits for leases and reports, and removes from the call the items that are then served from memory. An
 // item whose wait fails isn't sent either, because the caller's time is up.
-func (call *storeCall) awaitMemory(ctx context.Context, waits []localdecide.Wait) {
+func (call *clusterCall) awaitMemory(ctx context.Context, waits []localdecide.Wait) {
 	items, rest := call.Items, call.Items[:0]
 	for i := range items {
 		item := &items[i]
@@ -88,7 +88,7 @@ func (call *storeCall) awaitMemory(ctx context.Context, waits []localdecide.Wait
 }
 
 // failAll ends the call before anything is sent.
-func (call *storeCall) failAll(err error) {
+func (call *clusterCall) failAll(err error) {
 	for i := range call.results {
 		call.results[i].Err = err
 	}
@@ -96,7 +96,7 @@ func (call *storeCall) failAll(err error) {
 }
 
 // await finishes a pending decision about an item.
-func (call *storeCall) await(ctx context.Context, item *batcher.Item, mem membucket.Decision) (membucket.Decision, error) {
+func (call *clusterCall) await(ctx context.Context, item *batcher.Item, mem membucket.Decision) (membucket.Decision, error) {
 	c := call.client
 	limited, cancel := c.withTimeoutSince(ctx, call.start, !call.onlyStore && c.hasFallback(item))
 	defer cancel()

@@ -28,7 +28,7 @@ func (c *Client) refreshPolicies(ctx context.Context, names []string) {
 
 // forgetDeletedPolicies makes the client forget the policies that the cluster has called unknown, so that their outage
 // fallbacks no longer apply.
-func (call *storeCall) forgetDeletedPolicies(ctx context.Context, items []batcher.Item) {
+func (call *clusterCall) forgetDeletedPolicies(ctx context.Context, items []batcher.Item) {
 	c := call.client
 	var suspects []string
 	for i := range items {

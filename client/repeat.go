@@ -10,7 +10,7 @@ import (
 
 // repeatDenial answers an item with a cached denial, and reports whether it has. Otherwise, it lets the item report
 // the earlier ones.
-func (call *storeCall) repeatDenial(item *batcher.Item) bool {
+func (call *clusterCall) repeatDenial(item *batcher.Item) bool {
 	r := &call.client.repeater
 	if !r.IsUsed() || item.Inline != "" || item.CheckAlso() != nil {
 		return false
@@ -18,7 +18,7 @@ func (call *storeCall) repeatDenial(item *batcher.Item) bool {
 	var resp [1]multibudget.Result
 	for i := range item.Len() {
 		b, op := item.BudgetAt(i), item.OpAt(i)
-		unreported, isRepeated := r.BeforeStore(&localdecide.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[0])
+		unreported, isRepeated := r.BeforeCluster(&localdecide.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[0])
 		if isRepeated {
 			call.setResponse(item, resp[:])
 			return true
@@ -29,13 +29,13 @@ func (call *storeCall) repeatDenial(item *batcher.Item) bool {
 }
 
 // rememberDenial learns from the cluster's response to an item.
-func (call *storeCall) rememberDenial(item *batcher.Item, resp multibudget.Response) {
+func (call *clusterCall) rememberDenial(item *batcher.Item, resp multibudget.Response) {
 	r := &call.client.repeater
 	if resp[0].RememberMS == 0 && !r.IsUsed() || call.Atomic {
 		return
 	}
 	for i := range resp {
 		b, op := item.BudgetAt(i), item.OpAt(i)
-		r.AfterStore(&localdecide.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[i], time.Since(call.sent))
+		r.AfterCluster(&localdecide.Budget{Policy: b.Policy, Key: b.Key}, &op, &resp[i], time.Since(call.sent))
 	}
 }

@@ -14,7 +14,7 @@ import (
 // A call keeps the outcome of each item as a [Decision], or for an entry point in the form that a node would send.
 
 // setResponse records an item's response, which has no failure. It doesn't retain resp.
-func (call *storeCall) setResponse(item *batcher.Item, resp multibudget.Response) {
+func (call *clusterCall) setResponse(item *batcher.Item, resp multibudget.Response) {
 	if call.encodable != nil {
 		call.encodable[item.Index].copy(resp)
 		return
@@ -30,7 +30,7 @@ func (call *storeCall) setResponse(item *batcher.Item, resp multibudget.Response
 }
 
 // setFromBucket records the decision of a lease, a soft bucket or a local bucket about an item.
-func (call *storeCall) setFromBucket(item *batcher.Item, mem *membucket.Decision) {
+func (call *clusterCall) setFromBucket(item *batcher.Item, mem *membucket.Decision) {
 	if call.encodable != nil {
 		answer := localdecide.NewAnswer(*mem, &item.Op, nil)
 		call.encodable[item.Index].describe(&answer, item.Kind)
@@ -41,7 +41,7 @@ func (call *storeCall) setFromBucket(item *batcher.Item, mem *membucket.Decision
 }
 
 // setAnswers records what this client has decided about each budget of an item.
-func (call *storeCall) setAnswers(item *batcher.Item, answers []localdecide.Answer) {
+func (call *clusterCall) setAnswers(item *batcher.Item, answers []localdecide.Answer) {
 	if answers[0].Source != wire.FromOpen { // a bucket decides only a request with one budget
 		call.setFromBucket(item, &answers[0].Decision)
 		return

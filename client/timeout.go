@@ -46,7 +46,7 @@ func timeoutApplies(ctx context.Context, hasRule bool) bool {
 const deadlineSlack = 20 * time.Millisecond
 
 // isTrueCancel reports whether the caller has canceled ctx for a reason other than a timeout.
-func (call *storeCall) isTrueCancel(ctx context.Context) bool {
+func (call *clusterCall) isTrueCancel(ctx context.Context) bool {
 	if call.forProxy || ctx.Err() != context.Canceled {
 		return false
 	}

@@ -132,7 +132,7 @@ func (c *Client) areUnenforced(items []batcher.Item) bool {
 
 // decideInOutage replaces the error of an item if that is an outage, and a rule decides the item. The call began at
 // start.
-func (call *storeCall) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item) {
+func (call *clusterCall) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item) {
 	c, err := call.client, call.results[item.Index].Err
 	mayHaveRule := !call.onlyStore && (item.Kind == wire.Take || item.Kind == wire.Peek)
 	if errors.Is(err, context.Canceled) {

@@ -150,8 +150,8 @@ func usagePage(req *pageRequest) (any, error) {
 	return data, nil
 }
 
-// KeepsBooks reports whether rows can say how their tokens were paid.
-func (d usageData) KeepsBooks() bool {
+// KeepsAccounts reports whether rows can say how their tokens were paid.
+func (d usageData) KeepsAccounts() bool {
 	return slices.ContainsFunc(d.Limits(), func(l api.Limit) bool { return l.Keep > 0 || l.Credits }) ||
 		slices.ContainsFunc(d.Rows, func(u usageRow) bool { return u.Overage > 0 }) // an override has keep of its own
 }

@@ -40,7 +40,7 @@ func (l *Limiter) decideFromMemory(ctx context.Context, pl *plan) {
 				known[j].Set = &b.set.Promoted.LimitSet
 			}
 		}
-		if memory.BeforeStore(i, &ops[0], known, &d) {
+		if memory.BeforeCluster(i, &ops[0], known, &d) {
 			pl.setAnswer(r, &ops[0], d)
 		}
 	}

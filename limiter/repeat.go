@@ -30,7 +30,7 @@ func (l *Limiter) repeatDenials(pl *plan, opts Options) {
 		for j, b := range pl.known(r, ops, &buffer) {
 			var res multibudget.Result
 			b.Policy = pl.batch.Policies[ops[j].PolicyIndex].Name
-			if _, isRepeated := l.repeater.BeforeStore(&b, &ops[j], &res); isRepeated {
+			if _, isRepeated := l.repeater.BeforeCluster(&b, &ops[j], &res); isRepeated {
 				r.isDelegated, pl.delegated = true, with(pl.delegated, i, multibudget.Response{res})
 			}
 		}
@@ -55,7 +55,7 @@ func (l *Limiter) rememberDenials(pl *plan, reply []byte) {
 		if res.LimitSet != nil {
 			result.RememberMS = res.CapRemembering(res.LimitSet, uint16(planned.policySet.RememberDenials.Milliseconds()))
 		}
-		l.repeater.AfterStore(&b, &res.Op, &result, took)
+		l.repeater.AfterCluster(&b, &res.Op, &result, took)
 	}
 }
 

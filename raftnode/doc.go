@@ -17,7 +17,7 @@
 // This package connects them (node.go), and handles what concerns the node as a whole:
 //
 //   - join.go, approve.go, remove.go, vacate.go: how a node joins and leaves all groups.
-//   - handover.go, failover.go, disk_space.go: transferring leadership, and replacing a dead leader.
+//   - leadership_transfer.go, failover.go, disk_space.go: transferring leadership, and replacing a dead leader.
 //   - catalog.go, auth.go, upgrade.go: its copy of the catalog, whether tokens are required, and upgrades.
 //   - status.go, metrics.go, query.go: what operators see.
 //

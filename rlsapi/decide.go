@@ -36,7 +36,7 @@ func (s *service) decide(ctx context.Context, req *rls.RateLimitRequest) (*rls.R
 	if s.chargeOnlyIfAllowed {
 		err = s.chargeIfAllowed(ctx, descriptors, checks)
 	} else {
-		err = s.askStore(ctx, wire.Take, checks)
+		err = s.askCluster(ctx, wire.Take, checks)
 	}
 	if err != nil {
 		s.stats.Add(callStats, "redis_error", 1) // existing alerts use this name
@@ -137,9 +137,9 @@ func replacedNames(descriptors []descriptor) (names []string) {
 	return names
 }
 
-// askStore sends the checks to the cluster as takes or as peeks, and records the results. A take of negative hits
+// askCluster sends the checks to the cluster as takes or as peeks, and records the results. A take of negative hits
 // is a refund.
-func (s *service) askStore(ctx context.Context, kind wire.Kind, checks []*check) (err error) {
+func (s *service) askCluster(ctx context.Context, kind wire.Kind, checks []*check) (err error) {
 	if len(checks) == 0 {
 		return nil
 	}
@@ -189,10 +189,10 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 	// These apply even if the request is denied.
 	always, checks := partition(checks, func(c *check) bool { return c.descriptor.refund || c.descriptor.CountDenied })
 	s.warnOfEndlessBudgets(checks)
-	if err := s.askStore(ctx, wire.Take, always); err != nil {
+	if err := s.askCluster(ctx, wire.Take, always); err != nil {
 		return err
 	}
-	if err := s.askStore(ctx, wire.Peek, checks); err != nil {
+	if err := s.askCluster(ctx, wire.Peek, checks); err != nil {
 		return err
 	}
 	if err := s.peekAtOversized(ctx, checks); err != nil {
@@ -206,9 +206,9 @@ func (s *service) chargeIfAllowed(ctx context.Context, descriptors []descriptor,
 		}
 		s.takeDenied(ctx, checks)
 		s.refundCharged(ctx, checks, began)
-		return s.askStore(ctx, wire.Take, billed)
+		return s.askCluster(ctx, wire.Take, billed)
 	}
-	err := s.askStore(ctx, wire.Take, checks)
+	err := s.askCluster(ctx, wire.Take, checks)
 	if err != nil || s.isOverLimit(descriptors) {
 		s.refundCharged(ctx, checks, began)
 	}

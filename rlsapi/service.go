@@ -114,7 +114,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	if !s.startWithoutConfig {
 		<-firstConfig.Done()
 	}
-	s.awaitStore(ctx)
+	s.awaitCluster(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -126,9 +126,9 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 	return s.serve(ctx)
 }
 
-// awaitStore waits until the cluster responds. A wrong address or access token must stall the rollout, because Envoy
+// awaitCluster waits until the cluster responds. A wrong address or access token must stall the rollout, because Envoy
 // allows everything while it gets errors.
-func (s *service) awaitStore(ctx context.Context) {
+func (s *service) awaitCluster(ctx context.Context) {
 	limit, advice := wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1}, ""
 	if s.options.CalendarMonths { // older nodes reject such a limit
 		limit.Algorithm, limit.PerNS = wire.FixedWindow, 0

@@ -15,13 +15,13 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// books is what a customer was told. Their allowance is 10, with 2 as headroom.
-type books struct {
+// accounts is what a customer was told. Their allowance is 10, with 2 as headroom.
+type accounts struct {
 	check.Statement
 	grant, duplicate, first, ordinary, urgent, tooMuch *check.Op
 }
 
-func newBooks() *books {
+func newAccounts() *accounts {
 	told := func(op check.Op, a oracle.Answer) *check.Op {
 		op.Policy, op.Key, op.Outcome, op.Answer = "p", "{acme}ann", check.Done, &a
 		return &op
@@ -30,7 +30,7 @@ func newBooks() *books {
 		return []api.Usage{{Key: key, Used: used, FromCredits: fromCredits, WindowStart: new(time.Unix(0, 0))}}
 	}
 	add := check.Op{Kind: wire.AddCredits, Grant: &wire.Grant{ID: "a", Amount: 20}}
-	return &books{
+	return &accounts{
 		grant:     told(add, oracle.Answer{Credits: 20}),
 		duplicate: told(add, oracle.Answer{Credits: 20, Duplicate: true}),
 		first:     told(check.Op{Kind: wire.Take, Cost: 15}, oracle.Answer{Allowed: true, Credits: 15}),
@@ -45,7 +45,7 @@ func newBooks() *books {
 	}
 }
 
-func (b *books) check() error {
+func (b *accounts) check() error {
 	set := oracle.Overrides{}.Set(&api.Policy{Limits: []api.Limit{
 		{Algorithm: "fixed_window", Rate: 10, Per: api.Month, Keep: 1, Credits: true, Headroom: "20%"},
 	}}, "", 5)
@@ -58,35 +58,35 @@ func (b *books) check() error {
 }
 
 func TestTheBillingCheckerFindsWrongCreditsAndBudgets(t *testing.T) {
-	testutil.Must(t, newBooks().check())
+	testutil.Must(t, newAccounts().check())
 	for _, c := range []struct {
 		name, want string
-		change     func(b *books, g *api.Grant)
+		change     func(b *accounts, g *api.Grant)
 	}{
-		{"a grant loses a token", "doesn't add up", func(_ *books, g *api.Grant) { g.Remaining-- }},
-		{"a grant is overspent", "doesn't add up", func(_ *books, g *api.Grant) { g.Remaining, g.Spent = -1, 21 }},
-		{"the balance differs", "the balance is 2", func(b *books, _ *api.Grant) { b.Credits.Balance++ }},
-		{"a lasting grant expires", "too early", func(_ *books, g *api.Grant) { g.Remaining, g.Expired = 0, 1 }},
-		{"nobody has voided it", "no request explains", func(_ *books, g *api.Grant) { g.Remaining, g.Voided = 0, 1 }},
-		{"nobody has added it", "no request explains", func(_ *books, g *api.Grant) { g.ID = "b" }},
-		{"a grant is lost", "was confirmed", func(b *books, _ *api.Grant) { b.Credits = api.CreditList{} }},
-		{"a void is lost", "was confirmed", func(b *books, _ *api.Grant) { b.duplicate.Kind = wire.VoidCredits }},
-		{"two shards list it", "listed twice", func(b *books, g *api.Grant) { b.Credits.Grants = []api.Grant{*g, *g} }},
-		{"an id counts twice", "added twice", func(b *books, _ *api.Grant) { b.duplicate.Answer.Duplicate = false }},
-		{"a spent token stays", "want at most 15", func(b *books, _ *api.Grant) { b.first.Answer.Credits++ }},
-		{"a spent token returns", "want at most 1", func(b *books, _ *api.Grant) { b.tooMuch.Answer.Credits++ }},
-		{"too much passes", "at most 1 tokens", func(b *books, _ *api.Grant) { b.tooMuch.Answer.Allowed = true }},
-		{"the headroom is eaten", "2 are headroom", func(b *books, _ *api.Grant) { b.urgent.Priority = false }},
-		{"from_credits is too low", "from_credits is", func(b *books, _ *api.Grant) { b.Usage[0].FromCredits-- }},
-		{"from_credits exceeds used", "but 19 from", func(b *books, _ *api.Grant) { b.Usage[0].Used = 18 }},
-		{"a debt is forgotten", "the debt is 0", func(b *books, _ *api.Grant) { b.NoAllowance = true }},
-		{"a debt is made up", "the debt is 14", func(b *books, _ *api.Grant) { b.Credits.Debt = 14 }},
-		{"only the user is charged", "their organizations", func(b *books, _ *api.Grant) { b.Usage[1].Used++ }},
-		{"the organization pays later", "their organizations", func(b *books, _ *api.Grant) {
+		{"a grant loses a token", "doesn't add up", func(_ *accounts, g *api.Grant) { g.Remaining-- }},
+		{"a grant is overspent", "doesn't add up", func(_ *accounts, g *api.Grant) { g.Remaining, g.Spent = -1, 21 }},
+		{"the balance differs", "the balance is 2", func(b *accounts, _ *api.Grant) { b.Credits.Balance++ }},
+		{"a lasting grant expires", "too early", func(_ *accounts, g *api.Grant) { g.Remaining, g.Expired = 0, 1 }},
+		{"nobody has voided it", "no request explains", func(_ *accounts, g *api.Grant) { g.Remaining, g.Voided = 0, 1 }},
+		{"nobody has added it", "no request explains", func(_ *accounts, g *api.Grant) { g.ID = "b" }},
+		{"a grant is lost", "was confirmed", func(b *accounts, _ *api.Grant) { b.Credits = api.CreditList{} }},
+		{"a void is lost", "was confirmed", func(b *accounts, _ *api.Grant) { b.duplicate.Kind = wire.VoidCredits }},
+		{"two shards list it", "listed twice", func(b *accounts, g *api.Grant) { b.Credits.Grants = []api.Grant{*g, *g} }},
+		{"an id counts twice", "added twice", func(b *accounts, _ *api.Grant) { b.duplicate.Answer.Duplicate = false }},
+		{"a spent token stays", "want at most 15", func(b *accounts, _ *api.Grant) { b.first.Answer.Credits++ }},
+		{"a spent token returns", "want at most 1", func(b *accounts, _ *api.Grant) { b.tooMuch.Answer.Credits++ }},
+		{"too much passes", "at most 1 tokens", func(b *accounts, _ *api.Grant) { b.tooMuch.Answer.Allowed = true }},
+		{"the headroom is eaten", "2 are headroom", func(b *accounts, _ *api.Grant) { b.urgent.Priority = false }},
+		{"from_credits is too low", "from_credits is", func(b *accounts, _ *api.Grant) { b.Usage[0].FromCredits-- }},
+		{"from_credits exceeds used", "but 19 from", func(b *accounts, _ *api.Grant) { b.Usage[0].Used = 18 }},
+		{"a debt is forgotten", "the debt is 0", func(b *accounts, _ *api.Grant) { b.NoAllowance = true }},
+		{"a debt is made up", "the debt is 14", func(b *accounts, _ *api.Grant) { b.Credits.Debt = 14 }},
+		{"only the user is charged", "their organizations", func(b *accounts, _ *api.Grant) { b.Usage[1].Used++ }},
+		{"the organization pays later", "their organizations", func(b *accounts, _ *api.Grant) {
 			b.ParentUsage[0].WindowStart = new(time.Unix(2, 0))
 		}},
 	} {
-		b := newBooks()
+		b := newAccounts()
 		c.change(b, &b.Credits.Grants[0])
 		if err := b.check(); !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: the till says %v, want %q", c.name, err, c.want)
@@ -95,8 +95,8 @@ func TestTheBillingCheckerFindsWrongCreditsAndBudgets(t *testing.T) {
 }
 
 func TestTheBillingCheckerFindsWrongPartsOfRows(t *testing.T) {
-	inFormat5 := func() *books {
-		b := newBooks()
+	inFormat5 := func() *accounts {
+		b := newAccounts()
 		b.Postings, b.NoOverage = true, true
 		b.Usage[0].Included, b.Usage[1].Included = 10, 3
 		return b
@@ -104,14 +104,14 @@ func TestTheBillingCheckerFindsWrongPartsOfRows(t *testing.T) {
 	testutil.Must(t, inFormat5().check())
 	for _, c := range []struct {
 		name, want string
-		change     func(b *books, row *api.Usage)
+		change     func(b *accounts, row *api.Usage)
 	}{
-		{"nothing pays a token", "don't add up", func(_ *books, r *api.Usage) { r.Included-- }},
-		{"a part is negative", "don't add up", func(_ *books, r *api.Usage) { r.Included, r.Overage = 11, -1 }},
-		{"a debt is forgotten", "the rows owe 1, but the debt is 0", func(_ *books, r *api.Usage) { r.Included, r.Owed = 9, 1 }},
-		{"a debt is made up", "the rows owe 0, but the debt is 1", func(b *books, _ *api.Usage) { b.Credits.Debt = 1 }},
-		{"a token is free", "has no allowance", func(b *books, _ *api.Usage) { b.NoAllowance = true }},
-		{"a token is billed", "always enforced", func(_ *books, r *api.Usage) { r.Included, r.Overage = 9, 1 }},
+		{"nothing pays a token", "don't add up", func(_ *accounts, r *api.Usage) { r.Included-- }},
+		{"a part is negative", "don't add up", func(_ *accounts, r *api.Usage) { r.Included, r.Overage = 11, -1 }},
+		{"a debt is forgotten", "the rows owe 1, but the debt is 0", func(_ *accounts, r *api.Usage) { r.Included, r.Owed = 9, 1 }},
+		{"a debt is made up", "the rows owe 0, but the debt is 1", func(b *accounts, _ *api.Usage) { b.Credits.Debt = 1 }},
+		{"a token is free", "has no allowance", func(b *accounts, _ *api.Usage) { b.NoAllowance = true }},
+		{"a token is billed", "always enforced", func(_ *accounts, r *api.Usage) { r.Included, r.Overage = 9, 1 }},
 	} {
 		b := inFormat5()
 		c.change(b, &b.Usage[0])
@@ -122,7 +122,7 @@ func TestTheBillingCheckerFindsWrongPartsOfRows(t *testing.T) {
 }
 
 func TestOnlyRowsFromBeforeTheUpgradeMayLackTheirParts(t *testing.T) {
-	b := newBooks()
+	b := newAccounts()
 	b.Parts = check.Parts{Postings: true, Since: time.Unix(1, 0)}
 	testutil.Must(t, b.check())
 	b.Since = time.Unix(0, 0)
@@ -130,7 +130,7 @@ func TestOnlyRowsFromBeforeTheUpgradeMayLackTheirParts(t *testing.T) {
 }
 
 func TestTheBillingCheckerFindsWrongSpendingWithoutKeep(t *testing.T) {
-	b := newBooks()
+	b := newAccounts()
 	b.NoKeep, b.Usage, b.Credits.Debt = true, nil, 11
 	wantViolation(t, b.check(), "29 tokens were served, but 30 are spent or owed")
 	b.Credits.Debt = 9

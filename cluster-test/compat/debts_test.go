@@ -39,27 +39,27 @@ func TestTheDebtsReservationsAndReceiptsOfEachReleaseCarryOverWhole(t *testing.T
 			refund := func(key string, cost int, receipt any) {
 				callFor(t, n, "refund", key, fmt.Sprintf(`"cost": %d, "receipt": %q`, cost, receipt))
 			}
-			wantBooks(t, n, "pays", "used 200, from credits 50, spent 50, balance 0, debt 50")
+			wantAccounts(t, n, "pays", "used 200, from credits 50, spent 50, balance 0, debt 50")
 			callFor(t, n, "credits", "pays", `"id": "second", "amount": 80`)
-			wantBooks(t, n, "pays", "used 200, from credits 100, spent 100, balance 30, debt 0")
+			wantAccounts(t, n, "pays", "used 200, from credits 100, spent 100, balance 30, debt 0")
 
 			refund("refunds", 70, receipt)
-			wantBooks(t, n, "refunds", "used 130, from credits 30, spent 30, balance 20, debt 0")
+			wantAccounts(t, n, "refunds", "used 130, from credits 30, spent 30, balance 20, debt 0")
 			refund("refunds", 130, receipt)
 			callFor(t, n, "take", "refunds", `"cost": 120`)
 			refund("refunds", 200, receipt) // it can't reach the new take
-			wantBooks(t, n, "refunds", "used 120, from credits 20, spent 20, balance 30, debt 0")
+			wantAccounts(t, n, "refunds", "used 120, from credits 20, spent 20, balance 30, debt 0")
 
-			wantBooks(t, n, "commits", "used 130, from credits 30, spent 30, balance 20, debt 0")
+			wantAccounts(t, n, "commits", "used 130, from credits 30, spent 30, balance 20, debt 0")
 			ofCommit := settle("commits", "commit", `{"cost": 110}`)["receipt"]
-			wantBooks(t, n, "commits", "used 110, from credits 10, spent 10, balance 40, debt 0")
+			wantAccounts(t, n, "commits", "used 110, from credits 10, spent 10, balance 40, debt 0")
 			refund("commits", 110, ofCommit)
-			wantBooks(t, n, "commits", "used 0, from credits 0, spent 0, balance 50, debt 0")
+			wantAccounts(t, n, "commits", "used 0, from credits 0, spent 0, balance 50, debt 0")
 
 			settle("cancels", "cancel", "{}")
-			wantBooks(t, n, "cancels", "used 0, from credits 0, spent 0, balance 50, debt 0")
+			wantAccounts(t, n, "cancels", "used 0, from credits 0, spent 0, balance 50, debt 0")
 			settle("exceeds", "commit", `{"cost": 180}`)
-			wantBooks(t, n, "exceeds", "used 180, from credits 50, spent 50, balance 0, debt 30")
+			wantAccounts(t, n, "exceeds", "used 180, from credits 50, spent 50, balance 0, debt 30")
 		}
 		t.Run("upgrade", func(t *testing.T) {
 			restartAs(t, n, current)
@@ -81,7 +81,7 @@ func callFor(t *testing.T, n *process.Node, endpoint, key, fields string) map[st
 	return mustCall(t, n, "POST /v1/"+endpoint, fmt.Sprintf(`{"policy": "paid", "key": %q, %s}`, key, fields))
 }
 
-func wantBooks(t *testing.T, n *process.Node, key, want string) {
+func wantAccounts(t *testing.T, n *process.Node, key, want string) {
 	t.Helper()
 	var used, fromCredits, spent int64
 	for _, row := range getAs[api.UsageList](t, n, "GET /v1/usage?policy=paid", "").Usage {

@@ -11,29 +11,29 @@ import (
 // of the accounting code would only repeat its mistakes. It still checks retries, and how each hold ends. For that, it
 // keeps their buckets and holds, but the levels mean nothing.
 
-// hasBooks reports whether a limit has keep or credits, or has inherited a meter.
-func (s *LimitSet) hasBooks() bool {
+// hasAccounts reports whether a limit has keep or credits, or has inherited a meter.
+func (s *LimitSet) hasAccounts() bool {
 	return len(s.Meters) > 0 || slices.ContainsFunc(s.Limits, func(l Limit) bool { return l.keep > 0 || l.Credits })
 }
 
 // believes reports whether the model lacks the levels of a policy. The name can be that of a bucket's policy.
 func (m *model) believes(policy string) bool {
-	return m.hasBooks[strings.TrimSuffix(policy, poolSuffix)]
+	return m.hasAccounts[strings.TrimSuffix(policy, poolSuffix)]
 }
 
-// noteBooks notes the policies of a request that have accounts, and reports whether the model must believe its results.
+// noteAccounts notes the policies of a request that have accounts, and reports whether the model must believe its results.
 // It then no longer knows the other policies of the request either.
-func (m *model) noteBooks(request []Op) (believed bool) {
+func (m *model) noteAccounts(request []Op) (believed bool) {
 	for _, op := range request {
 		mayLackTurn := op.maxWait != 0 && op.Set.hasTurns && m.mayLackRoom(0)
-		if op.Set.hasBooks() || op.Receipt != "" || mayLackTurn {
-			m.hasBooks[op.Set.Policy] = true
+		if op.Set.hasAccounts() || op.Receipt != "" || mayLackTurn {
+			m.hasAccounts[op.Set.Policy] = true
 		}
 		believed = believed || m.believes(op.Set.Policy)
 	}
 	for _, op := range request {
 		if believed && op.Set != noLimits {
-			m.hasBooks[op.Set.Policy] = true
+			m.hasAccounts[op.Set.Policy] = true
 		}
 	}
 	return believed
@@ -42,7 +42,7 @@ func (m *model) noteBooks(request []Op) (believed bool) {
 // noteLongWindows makes the model believe a policy from format 6 on, once a sliding window may have to merge its takes.
 func (m *model) noteLongWindows(b *bucket) {
 	if slices.ContainsFunc(b.levels, func(v *level) bool { return len(v.takes) >= 128 }) {
-		m.hasBooks[b.set.Policy] = true
+		m.hasAccounts[b.set.Policy] = true
 	}
 }
 

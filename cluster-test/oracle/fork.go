@@ -93,7 +93,7 @@ func (m *model) clone(shard uint32) *model {
 	c := newModel(shard)
 	c.format, c.now, c.offset = m.format, m.now, m.offset
 	c.keys, c.blocks = maps.Clone(m.keys), maps.Clone(m.blocks)
-	c.endings, c.ids, c.hasBooks = maps.Clone(m.endings), maps.Clone(m.ids), maps.Clone(m.hasBooks)
+	c.endings, c.ids, c.hasAccounts = maps.Clone(m.endings), maps.Clone(m.ids), maps.Clone(m.hasAccounts)
 	c.returned, c.canceled = slices.Clone(m.returned), slices.Clone(m.canceled)
 	for name, b := range m.buckets {
 		c.buckets[name] = b.clone()

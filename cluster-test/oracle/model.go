@@ -13,30 +13,30 @@ import (
 
 // model is the state of a shard.
 type model struct {
-	shard    uint32
-	format   byte   // the highest so far
-	now      uint64 // cluster time: the highest timestamp so far
-	offset   int64  // wall time minus cluster time; only fixed windows use it
-	owned    [slotCount]bool
-	version  uint64                 // of the slot map
-	memory   int64                  // the limit for buckets, or 0
-	buckets  map[BucketName]*bucket // as they were last stored
-	keys     map[string]int         // buckets by policy, without shared ones
-	blocks   map[BucketName]block
-	parked   map[BucketName]parkedLevels
-	hasBooks map[string]bool // by policy; see [model.believes]
-	holds    holdIndex
-	endings  map[[16]byte]*ending // of holds, by id
-	returned []Returned           // by expired reservations, until a [Place] collects them
-	canceled [][16]byte           // likewise
-	ids      idMemory
-	sessions sessionMemory
+	shard       uint32
+	format      byte   // the highest so far
+	now         uint64 // cluster time: the highest timestamp so far
+	offset      int64  // wall time minus cluster time; only fixed windows use it
+	owned       [slotCount]bool
+	version     uint64                 // of the slot map
+	memory      int64                  // the limit for buckets, or 0
+	buckets     map[BucketName]*bucket // as they were last stored
+	keys        map[string]int         // buckets by policy, without shared ones
+	blocks      map[BucketName]block
+	parked      map[BucketName]parkedLevels
+	hasAccounts map[string]bool // by policy; see [model.believes]
+	holds       holdIndex
+	endings     map[[16]byte]*ending // of holds, by id
+	returned    []Returned           // by expired reservations, until a [Place] collects them
+	canceled    [][16]byte           // likewise
+	ids         idMemory
+	sessions    sessionMemory
 }
 
 func newModel(shard uint32) *model {
 	return &model{
 		shard: shard, buckets: map[BucketName]*bucket{}, keys: map[string]int{}, blocks: map[BucketName]block{},
-		parked: map[BucketName]parkedLevels{}, hasBooks: map[string]bool{},
+		parked: map[BucketName]parkedLevels{}, hasAccounts: map[string]bool{},
 		holds:   holdIndex{byID: map[[16]byte]*hold{}, byBucket: map[BucketName][]*hold{}},
 		endings: map[[16]byte]*ending{}, ids: idMemory{}, sessions: sessionMemory{},
 	}

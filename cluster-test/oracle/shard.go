@@ -226,7 +226,7 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 		for _, p := range places {
 			p.Batch = places
 		}
-		if s.m.noteBooks(in.ops) {
+		if s.m.noteAccounts(in.ops) {
 			return s.agreeAll(places, results, s.m.believeAll(in.ops, results))
 		}
 		return s.agreeAll(places, results, s.m.applyAtomic(in.ops))
@@ -244,7 +244,7 @@ func (s *Shard) applyBatch(in *logBatch, places []*Place, reply []byte) error {
 		case !inQuota(results[i]):
 		case p.Op.Kind.ActsOnHold():
 			outcomes[0] = s.m.believeEnding(p.Op, results[i])
-		case s.m.noteBooks(in.ops[i:end]):
+		case s.m.noteAccounts(in.ops[i:end]):
 			outcomes = s.m.believeAll(in.ops[i:end], results[i:end])
 		case len(outcomes) > 1:
 			outcomes = s.m.applyBudgets(in.ops[i:end])
@@ -339,7 +339,7 @@ func (r result) diff(out *outcome, now uint64) string {
 
 // DiffPeek returns how the answer to a stale peek differs from the state of its bucket, or "".
 func (s *Shard) DiffPeek(set *LimitSet, key string, a *Answer) string {
-	if s.m.believes(set.Policy) || set.hasBooks() {
+	if s.m.believes(set.Policy) || set.hasAccounts() {
 		return ""
 	}
 	name := set.bucket(key)

@@ -39,7 +39,7 @@ func TestBillsAreRightAcrossRestoresAndFullMemory(t *testing.T) {
 
 func TestBillsAreRightInFormat4(t *testing.T) {
 	defer useFormat(4)()
-	testutil.Must(t, runShop(t, testutil.Seed(t), 4, oldBooks).Err())
+	testutil.Must(t, runShop(t, testutil.Seed(t), 4, oldAccounts).Err())
 }
 
 func TestBillsAreRightAcrossAnUpgrade(t *testing.T) {
@@ -78,15 +78,15 @@ func useFormat(format uint8) (undo func()) {
 type rules int
 
 const (
-	oldBooks rules = iota // those of format 4
-	postings              // those of format 5
-	upgrade               // first the one, and then the other
+	oldAccounts rules = iota // those of format 4
+	postings                 // those of format 5
+	upgrade                  // first the one, and then the other
 )
 
 func TestTheBillingCheckerFailsOnFormat3(t *testing.T) {
 	testutil.SoakOnly(t)
 	defer useFormat(3)()
-	found := runShop(t, testutil.Seed(t), 1, oldBooks)
+	found := runShop(t, testutil.Seed(t), 1, oldAccounts)
 	if len(found) == 0 {
 		t.Fatal("the till agrees with all listings")
 	}
@@ -148,7 +148,7 @@ func runShop(t *testing.T, seed uint64, clusters int, expected rules) check.Viol
 		s.t, s.start = t, time.Now()
 		s.load = &workload.Workload{
 			Policies: workload.NewPolicies(s.rng), Journal: workload.NewJournal(), Errorf: t.Errorf, Patient: true,
-			Nodes: func() []string { return s.w.known() }, OldBooks: expected != postings, OnOverrideEdit: s.noteOverride,
+			Nodes: func() []string { return s.w.known() }, OldAccounts: expected != postings, OnOverrideEdit: s.noteOverride,
 		}
 		s.caller = s.load.NewCaller(1, s.rng, &s.client, &s.http)
 		if header.Newest >= 4 {
@@ -383,7 +383,7 @@ func (s *shop) newSale(op *check.Op) *check.Sale {
 	start, set := s.start.UnixNano(), s.limits(s.policies[op.Policy], op.Key)
 	return &check.Sale{
 		Op: op, Meters: set.Meters, Limits: set.Limits, Early: op.Call, Late: op.Return,
-		Off: s.policies[op.Policy].isOff(op), Shadow: set.IsShadow(), Postings: !s.load.OldBooks,
+		Off: s.policies[op.Policy].isOff(op), Shadow: set.IsShadow(), Postings: !s.load.OldAccounts,
 		Banned: set.Action == wire.Deny, Restores: s.restores,
 		From: start + op.Call - int64(s.lag+clockError), To: start + op.Return + int64(clockError),
 	}

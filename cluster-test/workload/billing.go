@@ -135,7 +135,7 @@ func (c *Caller) undo() {
 // format 5 refund at most once.
 func (c *Caller) refundsAgain(take *check.Op) bool {
 	fromMemory := take.Answer.Source == api.SourceLease || take.Answer.Source == api.SourceSoft
-	return !c.w.OldBooks && take.Call >= c.w.upgraded && !fromMemory && c.rng.IntN(2) == 0
+	return !c.w.OldAccounts && take.Call >= c.w.upgraded && !fromMemory && c.rng.IntN(2) == 0
 }
 
 // support does what a support team does to a key.

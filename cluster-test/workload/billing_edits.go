@@ -89,7 +89,7 @@ func (c *Caller) overrideBilled(p *api.Policy) {
 	if o.Action == "" {
 		o.Limits = []api.Limit{own}
 	}
-	if !c.w.OldBooks {
+	if !c.w.OldAccounts {
 		o.TTL = c.drawTTL()
 	}
 	c.putOverride(p.Name, o)

@@ -86,7 +86,7 @@ var postingChanges = []change{
 func (c *Caller) EditCustomers() string {
 	key := c.anyTag() + pick(c.rng, append(slices.Clip(userNames), "*"))
 	changes, choices := slices.Concat(customerChanges, postingChanges), 14
-	if c.w.OldBooks {
+	if c.w.OldAccounts {
 		changes, choices = customerChanges, 8
 	}
 	switch k := c.rng.IntN(choices); {
@@ -112,7 +112,7 @@ func (c *Caller) EditCustomers() string {
 func (c *Caller) drawPlan(key string) api.Override {
 	plans := []string{"free", "pro"}
 	o := api.Override{Key: key, Plan: pick(c.rng, plans), TTL: c.drawTTL()}
-	if o.TTL != 0 && !c.w.OldBooks && c.rng.IntN(2) == 0 {
+	if o.TTL != 0 && !c.w.OldAccounts && c.rng.IntN(2) == 0 {
 		o.Then = &api.Override{Plan: pick(c.rng, plans)}
 	}
 	return o

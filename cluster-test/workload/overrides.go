@@ -45,7 +45,7 @@ func (c *Caller) lift(policy string, ban api.OverrideID) {
 
 // banOrLift bans one of some keys, or lifts all of their bans, so that most takes are still served.
 func (c *Caller) banOrLift(policy string, keys ...string) {
-	if c.w.OldBooks {
+	if c.w.OldAccounts {
 		return
 	}
 	if len(c.banned[policy]) == 0 || c.rng.IntN(4) == 0 {

@@ -58,7 +58,7 @@ func (r *request) admit(s *step) *api.Problem {
 }
 
 var (
-	errOverQuota = refused(retries.OverQuota)
+	errOverShare = refused(retries.OverShare)
 	errAdHocFull = api.NewProblem(api.TooManyRequests,
 		"inline limits have used up their share of the bucket memory; use fewer different limits, or a policy")
 )
@@ -109,8 +109,8 @@ func (r *request) admitRequestID(s *step) (problem *api.Problem) {
 		r.batch.requestIDs[op.RequestID] = true
 	}
 	s.isRetry, problem = r.replay(op, &s.res)
-	if !s.isRetry && !r.fitsQuota(op, retries.IDBytes(op.RequestID)) {
-		return errOverQuota
+	if !s.isRetry && !r.fitsShare(op, retries.IDBytes(op.RequestID)) {
+		return errOverShare
 	}
 	return problem
 }

@@ -82,9 +82,9 @@ func (r *request) recheckBlock(d *draft, op *bucket.Op) *draft {
 	return d
 }
 
-// fitsQuota reports whether op's caller has room for some more bytes. A group adds up all that it needs, but a lone hold
+// fitsShare reports whether op's caller has room for some more bytes. A group adds up all that it needs, but a lone hold
 // with a request id needs room only for the larger of the two.
-func (r *request) fitsQuota(op *bucket.Op, bytes int) bool {
+func (r *request) fitsShare(op *bucket.Op, bytes int) bool {
 	if r.judgesAgain {
 		return true
 	}

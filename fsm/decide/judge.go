@@ -120,15 +120,15 @@ func (r *request) judgeHold(s *step) *api.Problem {
 		return nil
 	}
 
-	fitsQuota := r.fitsQuota(op, store.HoldBytes(v.Key, op.Costs))
+	fitsShare := r.fitsShare(op, store.HoldBytes(v.Key, op.Costs))
 	if problem := r.judgeNewHold(s); problem != nil {
 		return problem
 	}
 	isGranted := s.Verdict.Outcome != bucket.Denied || v.Set.Shadow
 	leases, _ := v.Leases()
 	switch {
-	case isGranted && !fitsQuota:
-		return errOverQuota
+	case isGranted && !fitsShare:
+		return errOverShare
 	case isGranted && op.Kind == wire.Lease && leases >= maxLeases:
 		return api.NewProblem(api.Overloaded, "the bucket has as many leases as it can store")
 	}

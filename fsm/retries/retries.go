@@ -31,8 +31,8 @@ type Rejection struct {
 	Detail string
 }
 
-// OverQuota rejects a caller that has used up its share of the memory.
-var OverQuota = Rejection{api.TooManyRequests, "your sessions, reservations, " +
+// OverShare rejects a caller that has used up its share of the memory.
+var OverShare = Rejection{api.TooManyRequests, "your sessions, reservations, " +
 	"permits and request ids have used up your share of this shard's memory; wait until some have expired"}
 
 // expired reports whether an answer saved at timestamp has outlived its window.

@@ -85,7 +85,7 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (
 			return nil, nil, Rejection{api.SessionStale, "a split has closed the session; start a new one"}
 		}
 		if !ss.memory.Fits(caller, sessionBytes) {
-			return nil, nil, OverQuota
+			return nil, nil, OverShare
 		}
 		elem = ss.add(newSession(req.ID, caller, format))
 	}
@@ -108,7 +108,7 @@ func (ss *Sessions) Begin(req *wire.Session, caller, now uint64, format uint8) (
 			"the client has not acknowledged the results of too many earlier batches"}
 	}
 	if !ss.memory.Fits(s.caller, replyBytes) { // the reply's size isn't known yet, so it may exceed the caller's share
-		return nil, nil, OverQuota
+		return nil, nil, OverShare
 	}
 	return s, nil, Rejection{}
 }

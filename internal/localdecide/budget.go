@@ -5,7 +5,7 @@
 //	CheckTogether   may its budgets be combined in one request?                            budget.go
 //	Unenforced      does it pass without being counted?                                    budget.go
 //	Repeater        is there a cached denial for it?                                       repeat.go
-//	BeforeStore     can it be served from memory? If not, report what memory holds         memory.go
+//	BeforeCluster     can it be served from memory? If not, report what memory holds         memory.go
 //	HasFallback  does it have an outage fallback? If so, it needn't wait long           outage.go
 //	InOutage        the fallback's answer, if the cluster hasn't responded                 outage.go
 //

@@ -15,10 +15,10 @@ import (
 // Repeater is [Denials] for the operations of a node or the Go client.
 type Repeater struct {
 	Clock membucket.Clock
-	Denials[storeDenial]
+	Denials[clusterDenial]
 }
 
-type storeDenial struct {
+type clusterDenial struct {
 	multibudget.Result
 	limits *wire.LimitSet // see [Budget.limits]; a node notices an edit by it
 }
@@ -30,9 +30,9 @@ func isPlainTake(op *wire.Op) bool {
 	return op.Kind == wire.Take && !hasOwnID && !hasOptions
 }
 
-// BeforeStore repeats a denial for an operation on b, and reports whether it has. If not, it returns how many earlier
+// BeforeCluster repeats a denial for an operation on b, and reports whether it has. If not, it returns how many earlier
 // repetitions the operation should report.
-func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *multibudget.Result) (unreported uint32, isRepeated bool) {
+func (r *Repeater) BeforeCluster(b *Budget, op *wire.Op, res *multibudget.Result) (unreported uint32, isRepeated bool) {
 	if !r.IsUsed() {
 		return 0, false
 	}
@@ -43,7 +43,7 @@ func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *multibudget.Result) 
 	if !isPlainTake(op) {
 		return 0, false
 	}
-	isValid := func(d *storeDenial) bool { return d.limits == b.limits() }
+	isValid := func(d *clusterDenial) bool { return d.limits == b.limits() }
 	d, unreported, ok := r.Repeat(Take{b.Policy, b.Key, op.Cost}, now, 1+int64(op.RepeatedDenials), isValid)
 	if !ok {
 		return uint32(min(uint64(unreported)+uint64(op.RepeatedDenials), math.MaxUint32)), false
@@ -59,9 +59,9 @@ func (r *Repeater) BeforeStore(b *Budget, op *wire.Op, res *multibudget.Result) 
 	return 0, true
 }
 
-// AfterStore learns from the cluster's answer to an operation on b, which took some time. It retains none of its
+// AfterCluster learns from the cluster's answer to an operation on b, which took some time. It retains none of its
 // memory.
-func (r *Repeater) AfterStore(b *Budget, op *wire.Op, res *multibudget.Result, took time.Duration) {
+func (r *Repeater) AfterCluster(b *Budget, op *wire.Op, res *multibudget.Result, took time.Duration) {
 	if r.IsUsed() && op.Kind.Traits().GivesTokens { // a denial may have overtaken it
 		r.Forget(b.Policy, b.Key, r.Clock.Now())
 	}
@@ -75,8 +75,8 @@ func (r *Repeater) AfterStore(b *Budget, op *wire.Op, res *multibudget.Result, t
 	kept.Set.Source = wire.FromRemembered
 	kept.Limits, kept.Receipt = slices.Clone(res.Limits), wire.Receipt(strings.Clone(string(res.Receipt)))
 	now, waitUS := r.Clock.Now(), res.Limits[res.BindingIndex].RetryAfterUS
-	r.Add(Take{b.Policy, b.Key, op.Cost}, Denial[storeDenial]{
-		Answer: storeDenial{kept, b.limits()}, Sent: now - took, Received: now,
+	r.Add(Take{b.Policy, b.Key, op.Cost}, Denial[clusterDenial]{
+		Answer: clusterDenial{kept, b.limits()}, Sent: now - took, Received: now,
 		Wait:        wire.FromMicros(max(waitUS, 1) - 1), // the cluster rounds the wait up
 		RememberFor: time.Duration(res.RememberMS) * time.Millisecond,
 	})

@@ -63,7 +63,7 @@ func (b *bucket) timeOfDay(now instant) int64 {
 	if b.step == 0 {
 		return 0
 	}
-	return b.entry.table.storeClock.timeOfDay(now)
+	return b.entry.table.clusterClock.timeOfDay(now)
 }
 
 // windowStart returns the time of day at which the current window of level i began, or 0 if that is unknown or doesn't
@@ -437,8 +437,8 @@ func (b *bucket) lower(now instant, tokens int64) {
 	}
 }
 
-// keepFromStore leaves up to so many of the oldest tokens out of the next sync. It returns how many.
-func (b *bucket) keepFromStore(now instant, tokens int64) (kept int64) {
+// keepFromCluster leaves up to so many of the oldest tokens out of the next sync. It returns how many.
+func (b *bucket) keepFromCluster(now instant, tokens int64) (kept int64) {
 	b.lockAt(now)
 	defer b.mu.Unlock()
 	kept = min(tokens, b.spent.since(0))

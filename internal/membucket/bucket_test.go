@@ -58,7 +58,7 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 		}
 		return n
 	}
-	updateFromStore := func(now instant, v wire.LimitValues) {
+	updateFromCluster := func(now instant, v wire.LimitValues) {
 		state := newBucketState(set, nil)
 		state.Values = []wire.LimitValues{v}
 		b.flushSpent(now)
@@ -85,7 +85,7 @@ func TestALocalWindowFollowsTheFirstTakeOrTheStore(t *testing.T) {
 		{at: start + 12*second + second/2, want: 10},
 	} {
 		if step.store != nil {
-			updateFromStore(step.at, *step.store)
+			updateFromCluster(step.at, *step.store)
 		}
 		if n := takeAll(step.at); n != step.want {
 			t.Errorf("at %v: %d pass, want %d", step.at, n, step.want)

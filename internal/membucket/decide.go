@@ -37,11 +37,11 @@ type Decision struct {
 	guessed    bool      // the cluster may have the tokens of this denied take
 
 	// For Pending.
-	request     *Request
-	overdue     chan struct{} // if not nil, memory decides alone once this is closed, or the request fails
-	cost        int64         // of the take; 0 if the operation goes to the cluster in any case
-	storeDenies bool          // see [storeDenies]
-	waits       uint8         // requests that it has already waited for
+	request       *Request
+	overdue       chan struct{} // if not nil, memory decides alone once this is closed, or the request fails
+	cost          int64         // of the take; 0 if the operation goes to the cluster in any case
+	clusterDenies bool          // see [clusterDenies]
+	waits         uint8         // requests that it has already waited for
 }
 
 // Decided reports whether the operation was allowed or denied.
@@ -69,14 +69,14 @@ func CanDecide(op *wire.Op) bool {
 		(!op.Overdraw || op.Kind == wire.Take && op.MaxWaitMS == 0)
 }
 
-// storeDenies reports whether a take that lacks tokens must go to the cluster, because it then waits or overdraws.
-func storeDenies(op *wire.Op) bool { return op.MaxWaitMS != 0 || op.Overdraw }
+// clusterDenies reports whether a take that lacks tokens must go to the cluster, because it then waits or overdraws.
+func clusterDenies(op *wire.Op) bool { return op.MaxWaitMS != 0 || op.Overdraw }
 
 // Before is the step before the cluster. It doesn't block. set holds the key's current limits, or is nil if the caller
 // doesn't know them.
 //
 // It decides the takes of hot keys, and refunds of tokens that the cluster doesn't know to be spent. For other
-// operations, it is like [Table.LeaveToStore].
+// operations, it is like [Table.LeaveToCluster].
 func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision {
 	e := t.find(policy, op.Key)
 	if e == nil {
@@ -88,20 +88,20 @@ func (t *Table) Before(policy string, op *wire.Op, set *wire.LimitSet) Decision 
 		return e.flushKey(now)
 	case op.Kind == wire.Take && CanDecide(op) && t.attempts.before(policy, op) == nil:
 		e.countTake()
-		if !storeDenies(op) {
+		if !clusterDenies(op) {
 			return e.spender.take(now, op.Cost) // saves a slow copy of the decision
 		}
 		return e.take(now, op.Cost, true)
 	case op.Kind == wire.Refund && CanDecide(op):
 		return e.refund(now, op)
 	}
-	return e.leaveToStore(now, op)
+	return e.leaveToCluster(now, op)
 }
 
-// LeaveToStore is like Before if the cluster must decide op for a key, which needn't be op.Key. If the cluster's answer
+// LeaveToCluster is like Before if the cluster must decide op for a key, which needn't be op.Key. If the cluster's answer
 // could depend on what this process holds of that key, the verdict is Pending until the cluster knows. Otherwise, it is
 // Undecided.
-func (t *Table) LeaveToStore(policy, key string, op *wire.Op, set *wire.LimitSet) Decision {
+func (t *Table) LeaveToCluster(policy, key string, op *wire.Op, set *wire.LimitSet) Decision {
 	e := t.find(policy, key)
 	switch {
 	case e == nil:
@@ -109,13 +109,13 @@ func (t *Table) LeaveToStore(policy, key string, op *wire.Op, set *wire.LimitSet
 	case set != nil && !e.follows(set):
 		return e.flushKey(t.now())
 	}
-	return e.leaveToStore(t.now(), op)
+	return e.leaveToCluster(t.now(), op)
 }
 
 // Flush tells the cluster what this process has spent of a key's tokens, and leaves the key to the cluster until it is
 // hot again. Call it if somebody else is about to refund or reset the key. The verdict is Pending or Undecided.
 func (t *Table) Flush(policy, key string) Decision {
-	return t.LeaveToStore(policy, key, &wire.Op{Kind: wire.Reset}, nil)
+	return t.LeaveToCluster(policy, key, &wire.Op{Kind: wire.Reset}, nil)
 }
 
 // FlushAll calls Flush for all keys of a policy and its anonymous part, or of all policies if the name is "". It
@@ -173,7 +173,7 @@ func (d Decision) Poll() Decision {
 	case d.overdue == nil && !d.AwaitsSoftTakes() && r.failed():
 		return Decision{Verdict: Undecided}
 	case cost > 0:
-		d = e.take(e.table.now(), cost, d.storeDenies)
+		d = e.take(e.table.now(), cost, d.clusterDenies)
 		// A take that is waiting anyway needn't be denied in a shortage while the cluster still has its tokens.
 		if d.Verdict == Denied && d.Source == wire.FromLease && !d.guessed && d.LastState.available() >= cost {
 			d = e.awaitLease(cost)
@@ -196,7 +196,7 @@ func (t *Table) After(policy string, op *wire.Op, set *wire.LimitSet, res *wire.
 		return
 	}
 	if res.Windows.Step != 0 {
-		t.storeClock.observe(0, t.now(), res.Windows.Now)
+		t.clusterClock.observe(0, t.now(), res.Windows.Now)
 		t.noticeRestore(res.Windows.Restore)
 	}
 	// One of several budgets can have a receipt without having meters.

@@ -5,7 +5,7 @@
 // To use it:
 //
 //  1. Create a [Table], with a function that sends each [Request] to the cluster.
-//  2. Call [Table.Before] for each operation, or [Table.LeaveToStore] if the cluster must decide it, and act on the
+//  2. Call [Table.Before] for each operation, or [Table.LeaveToCluster] if the cluster must decide it, and act on the
 //     [Verdict].
 //  3. If the cluster decides an operation, pass its response to [Table.After]. If it doesn't respond, call
 //     [Table.AfterOutage].
@@ -52,7 +52,7 @@
 //	Table                 all keys of a process (table.go); decide.go has its entry points
 //	├ recentTakes         finds the hot keys (hot.go)
 //	├ roundTrip           measures how far away the cluster is (roundtrip.go)
-//	├ storeClock          estimates the cluster's time of day (meters.go)
+//	├ clusterClock          estimates the cluster's time of day (meters.go)
 //	├ policyMeters        tracks which policies have meters, for an outage (meters.go)
 //	├ room                gives each policy a fair share of the table (room.go)
 //	├ localBucket         a key's last known level, for an outage (local.go)

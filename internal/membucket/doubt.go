@@ -150,7 +150,7 @@ func (s *soft) settleDoubts(now instant) bool {
 			charged = take.spent
 			s.table.giveUpOn(s.policy, take.spent, s.hasMeters())
 		}
-		s.bucket.keepFromStore(now, charged)
+		s.bucket.keepFromCluster(now, charged)
 		s.inDoubt -= take.spent
 	}
 	s.open = slices.DeleteFunc(s.open, func(r *Request) bool { return r == s.standIn })

@@ -65,13 +65,13 @@ type spender interface {
 	hasMeters() bool         // the cluster records the key's usage
 }
 
-// take decides a take; see [storeDenies].
-func (e *entry) take(now instant, cost int64, storeDenies bool) (d Decision) {
+// take decides a take; see [clusterDenies].
+func (e *entry) take(now instant, cost int64, clusterDenies bool) (d Decision) {
 	d = e.spender.take(now, cost)
-	if d.storeDenies = storeDenies; storeDenies && (d.Verdict == Denied || d.Verdict == Undecided) {
+	if d.clusterDenies = clusterDenies; clusterDenies && (d.Verdict == Denied || d.Verdict == Undecided) {
 		if s, isSoft := e.spender.(*soft); isSoft {
 			if r := s.overdueSync(now); r != nil { // a flush would make the key's other takes wait for it, too
-				return Decision{Verdict: Pending, request: r, cost: cost, storeDenies: true}
+				return Decision{Verdict: Pending, request: r, cost: cost, clusterDenies: true}
 			}
 		}
 		return e.flushKey(now)
@@ -110,12 +110,12 @@ func (e *entry) refund(now instant, op *wire.Op) Decision {
 	return e.retire(now)
 }
 
-// leaveToStore flushes the key if the cluster's answer to op could depend on this entry. Otherwise, the cluster would
+// leaveToCluster flushes the key if the cluster's answer to op could depend on this entry. Otherwise, the cluster would
 // allow tokens that a soft bucket has spent, deny tokens that wait in a lease, or cut a refund short.
 //
 // A single peek changes nothing, so it doesn't end the entry either. Envoy may peek before each take. One with several
 // budgets predicts its take.
-func (e *entry) leaveToStore(now instant, op *wire.Op) Decision {
+func (e *entry) leaveToCluster(now instant, op *wire.Op) Decision {
 	charges := op.Kind == wire.Take || op.Kind == wire.Reserve || op.Kind == wire.Acquire
 	asksForTokens := charges || op.Kind == wire.Peek && op.HasAlso()
 	if !asksForTokens && op.Kind != wire.Refund && !op.Kind.Overwrites() {

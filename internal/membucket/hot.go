@@ -67,7 +67,7 @@ func gainsFromMemory(op *wire.Op, set *wire.LimitSet, res *wire.Result) bool {
 	if op.Kind != wire.Take || !CanDecide(op) {
 		return false
 	}
-	if !storeDenies(op) {
+	if !clusterDenies(op) {
 		return true
 	}
 	// A lease would keep later takes from waiting for the next window.

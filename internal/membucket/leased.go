@@ -47,7 +47,7 @@ type leased struct {
 
 	// The tokens that the cluster has beside the leases: those of its last answer, less what it is expected to have
 	// charged since.
-	storeHas int64
+	clusterHas int64
 
 	scarcity
 	demand       demand
@@ -89,7 +89,7 @@ func endedLeaseOf(id wire.HoldID, spent int64, requestedAt instant, ttl time.Dur
 const maxDenialAge = time.Second
 
 func newLeased(e *entry, now instant) (_ *leased, firstMaintenance instant) {
-	l := &leased{entry: e, metered: e.state.hasMeters(), storeHas: e.state.available()}
+	l := &leased{entry: e, metered: e.state.hasMeters(), clusterHas: e.state.available()}
 	l.demand.add(now, l.quarterTTL(), 1)
 	return l, now.add(l.quarterTTL())
 }
@@ -169,14 +169,14 @@ func (l *leased) refund(now instant, tokens int64, c *wire.Charge) (d Decision) 
 // the lease for each such take would leave a hot key to the cluster. Half the burst must remain, because other
 // processes may have taken tokens since the cluster's last answer. l.mu is held.
 func (l *leased) hasPlenty(_ instant, cost int64) bool {
-	plenty := l.storeHas - l.state.minBurst/2
+	plenty := l.clusterHas - l.state.minBurst/2
 	if l.pending != nil {
 		plenty -= l.pending.leaseOp().Cost
 	}
 	return cost <= plenty
 }
 
-func (l *leased) expect(_ instant, cost int64) { l.storeHas -= cost }
+func (l *leased) expect(_ instant, cost int64) { l.clusterHas -= cost }
 
 // makeWay first finds out whether the cluster answers, because a lease that has ended is of no use in an outage. The
 // decision then flushes the key. l.mu is held.
@@ -193,7 +193,7 @@ func (l *leased) makeWay(now instant) Decision {
 // is held.
 func (l *leased) learn(_ instant, _ *wire.Op, _ *wire.LimitSet, res *wire.Result) {
 	for _, v := range res.Limits {
-		l.storeHas = min(l.storeHas, v.Remaining)
+		l.clusterHas = min(l.clusterHas, v.Remaining)
 	}
 	if a := l.fast.allowance.Load(); a != nil && a.binding < len(res.Limits) {
 		a.otherTokens.Store(min(a.otherTokens.Load(), res.Limits[a.binding].Remaining))
@@ -250,7 +250,7 @@ func (l *leased) requestLease(now instant, cost int64) {
 	want, need := l.leaseSize(now, cost)
 	r := l.newReport(now)
 	r.Ops = append(r.Ops, wire.Op{
-		Kind: wire.Lease, Key: l.key, Cost: want, WantsReceipt: l.table.storeHasMeters(),
+		Kind: wire.Lease, Key: l.key, Cost: want, WantsReceipt: l.table.clusterHasMeters(),
 		Hold: &wire.HoldArgs{ID: l.table.newLeaseID(l.key), TTLMS: l.state.Set.LeaseTTLMS, Need: need},
 	})
 	r.cost, r.availableBefore = cost, l.state.available()
@@ -371,7 +371,7 @@ func (l *leased) handleResult(now instant, r *Request) {
 			l.closeLease(now)
 		}
 		l.setState(r.state)
-		l.storeHas = r.state.available()
+		l.clusterHas = r.state.available()
 		denial := l.denialAfter(now, r)
 		if usable {
 			l.addLease(now, &spareLease{r, ttl, now, denial})

@@ -227,7 +227,7 @@ func TestAHandoverWaitsUntilALeaseOnItsWayIsReturned(t *testing.T) {
 	answerNewest()
 	askForLease()
 
-	d := table.LeaveToStore("p", "k", takeOp(120), nil)
+	d := table.LeaveToCluster("p", "k", takeOp(120), nil)
 	for _, request := range []string{"a peek", "the first lease's return", "the second lease", "its return"} {
 		testutil.Equal(t, "the verdict before "+request, d.Verdict, Pending)
 		answerNewest()

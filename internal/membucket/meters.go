@@ -13,11 +13,11 @@ import (
 // A key has meters if the cluster records its usage. The answers to its leases and syncs say so. This file has what a
 // table remembers from all answers, so that it can also record a key that first appears in an outage.
 
-// storeKnows reports whether the cluster's format has a rule.
-func (t *Table) storeKnows(r formats.Rule) bool { return t.cfg.Format == nil || r.In(t.cfg.Format()) }
+// clusterKnows reports whether the cluster's format has a rule.
+func (t *Table) clusterKnows(r formats.Rule) bool { return t.cfg.Format == nil || r.In(t.cfg.Format()) }
 
-// storeHasMeters reports whether the cluster understands [wire.Op.WantsReceipt].
-func (t *Table) storeHasMeters() bool { return t.storeKnows(formats.Ledger) }
+// clusterHasMeters reports whether the cluster understands [wire.Op.WantsReceipt].
+func (t *Table) clusterHasMeters() bool { return t.clusterKnows(formats.Ledger) }
 
 // noticeRestore retires all entries if an answer has another [wire.Windows.Restore] than the last one, because the
 // cluster may no longer know their leases. It never calls [Config.Send].
@@ -33,15 +33,15 @@ func (t *Table) noticeRestore(id uint64) {
 	}
 }
 
-// storeClock estimates the cluster's time of day. It is safe for concurrent use, but concurrent samples may count as
+// clusterClock estimates the cluster's time of day. It is safe for concurrent use, but concurrent samples may count as
 // one.
-type storeClock struct {
+type clusterClock struct {
 	own    func() int64 // this machine's time of day, for as long as the cluster hasn't told its own
 	offset atomic.Int64 // the cluster's time of day minus the instant; 0 if unknown
 }
 
 // timeOfDay returns the cluster's time of day, in nanoseconds. now must be recent unless the cluster has answered.
-func (c *storeClock) timeOfDay(now instant) int64 {
+func (c *clusterClock) timeOfDay(now instant) int64 {
 	if offset := c.offset.Load(); offset != 0 {
 		return int64(now) + offset
 	}
@@ -51,10 +51,10 @@ func (c *storeClock) timeOfDay(now instant) int64 {
 // plausibleDelay is how old an answer may be if the table doesn't know when it was asked for.
 const plausibleDelay = 250 * time.Millisecond
 
-// observe notes that the cluster's clock has shown storeTime between asked and now. asked is 0 if it is unknown. The
+// observe notes that the cluster's clock has shown clusterTime between asked and now. asked is 0 if it is unknown. The
 // estimate moves only as far as it must, so a late answer doesn't spoil it.
-func (c *storeClock) observe(asked, now instant, storeTime int64) {
-	lowest, old := storeTime-int64(now), c.offset.Load()
+func (c *clusterClock) observe(asked, now instant, clusterTime int64) {
+	lowest, old := clusterTime-int64(now), c.offset.Load()
 	offset := old
 	if old == 0 {
 		if offset = c.own() - int64(now); offset > lowest+int64(plausibleDelay) {
@@ -62,7 +62,7 @@ func (c *storeClock) observe(asked, now instant, storeTime int64) {
 		}
 	}
 	if offset = max(offset, lowest); asked != 0 {
-		offset = min(offset, storeTime-int64(asked))
+		offset = min(offset, clusterTime-int64(asked))
 	}
 	if offset == 0 { // that would mean unknown
 		offset = 1
@@ -113,7 +113,7 @@ func (p *policyMeters) learn(policy string, set *wire.LimitSet, res *wire.Result
 // guessStep returns [wire.Windows.Step] for a key that the cluster can't be asked about, or 0 if it has no meters. set
 // is as in [Table.AfterOutage]. If in doubt, it assumes that each fixed window has a meter.
 func (t *Table) guessStep(policy string, set *wire.LimitSet) int64 {
-	if !t.storeHasMeters() || wire.IsExternal(policy) {
+	if !t.clusterHasMeters() || wire.IsExternal(policy) {
 		return 0
 	}
 	if t.cfg.Policy == nil { // the set is from the catalog

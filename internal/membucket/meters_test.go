@@ -13,8 +13,8 @@ import (
 
 const (
 	minute = 60 * second
-	// storeStart is the cluster's time of day when a test's clock shows 1. A window starts then.
-	storeStart = 29_000_000 * minute
+	// clusterStart is the cluster's time of day when a test's clock shows 1. A window starts then.
+	clusterStart = 29_000_000 * minute
 )
 
 // meteredTable is a client's table for a policy that keeps the usage of each minute.
@@ -30,15 +30,15 @@ func newMeteredTable(mode wire.Mode) meteredTable {
 	}
 	t := meteredTable{newTestTable(), set}
 	t.cfg.Policy = func(string) *wire.LimitSet { return set }
-	t.storeClock.own = func() int64 { return t.storeTime() + 5*minute + 20*second } // this machine's clock is wrong
+	t.clusterClock.own = func() int64 { return t.clusterTime() + 5*minute + 20*second } // this machine's clock is wrong
 	return t
 }
 
-func (t meteredTable) storeTime() int64 { return storeStart + int64(t.time) - 1 }
+func (t meteredTable) clusterTime() int64 { return clusterStart + int64(t.time) - 1 }
 
 // result returns the cluster's answer now, for a key that has spent little.
 func (t meteredTable) result(status wire.Status) *wire.Result {
-	now := t.storeTime()
+	now := t.clusterTime()
 	left := minute - now%minute
 	return &wire.Result{
 		Status: status, Limits: []wire.LimitValues{{Remaining: 900, ResetAfterUS: wire.CeilMicros(uint64(left))}},
@@ -53,7 +53,7 @@ func (t meteredTable) answer() []wire.Op {
 		res := t.result(wire.StatusState)
 		if op.Kind == wire.Lease {
 			charge := wire.Charge{
-				Source: wire.FromLease, Charged: true, Recorded: true, At: t.storeTime(), Marks: []wire.Mark{{Row: 7}},
+				Source: wire.FromLease, Charged: true, Recorded: true, At: t.clusterTime(), Marks: []wire.Mark{{Row: 7}},
 			}
 			res.Status, res.Hold, res.Receipt = wire.StatusLeased, &wire.HoldResult{Granted: 100}, charge.Receipt("p", "k")
 		}
@@ -94,7 +94,7 @@ func wantSyncs(t *testing.T, ops []wire.Op, want ...int64) {
 	t.Helper()
 	got := make([]int64, len(want))
 	for _, op := range ops {
-		i := (op.SpentAt - storeStart) / minute
+		i := (op.SpentAt - clusterStart) / minute
 		if i < 0 || i >= int64(len(got)) {
 			t.Fatalf("%d tokens were reported for minute %d", op.Cost, i)
 		}
@@ -252,18 +252,18 @@ func TestFallbacksGiveReceiptsOnlyIfThePolicyHasMeters(t *testing.T) {
 }
 
 func TestALateAnswerDoesNotSpoilTheStoresTime(t *testing.T) {
-	c := storeClock{own: func() int64 { return 0 }}
-	c.observe(1, 1, storeStart)
-	c.observe(second, minute, storeStart+second)
-	testutil.Equal(t, "after a late answer", time.Duration(c.timeOfDay(minute+1)-storeStart), time.Minute)
-	c.observe(minute, minute, storeStart)
-	testutil.Equal(t, "after the store's clock was set back", c.timeOfDay(minute), storeStart)
+	c := clusterClock{own: func() int64 { return 0 }}
+	c.observe(1, 1, clusterStart)
+	c.observe(second, minute, clusterStart+second)
+	testutil.Equal(t, "after a late answer", time.Duration(c.timeOfDay(minute+1)-clusterStart), time.Minute)
+	c.observe(minute, minute, clusterStart)
+	testutil.Equal(t, "after the store's clock was set back", c.timeOfDay(minute), clusterStart)
 }
 
 func TestARestoreEndsALeaseAndItsTokensAreSynced(t *testing.T) {
 	table := newMeteredTable(wire.ModeLeased)
 	table.start()
-	grantedAt := table.storeTime()
+	grantedAt := table.clusterTime()
 	table.mustTake(t, 20)
 	table.time += second
 	other := table.result(wire.StatusAllowed)

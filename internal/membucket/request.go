@@ -103,7 +103,7 @@ func (r *Request) Finish() {
 	}
 	now := e.table.now()
 	if r.state != nil && r.state.hasMeters() {
-		e.table.storeClock.observe(r.createdAt, now, r.state.windows.Now)
+		e.table.clusterClock.observe(r.createdAt, now, r.state.windows.Now)
 	}
 	if r.restore != nil {
 		e.table.noticeRestore(*r.restore)

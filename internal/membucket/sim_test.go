@@ -176,7 +176,7 @@ func (p *peer) handle(d Decision, cost int64) {
 	case Pending:
 		p.waiting = append(p.waiting, waitingTake{d, cost})
 	case Undecided:
-		p.askStore(takeOp(cost))
+		p.askCluster(takeOp(cost))
 	}
 }
 
@@ -190,15 +190,15 @@ func (p *peer) resume(r *Request) {
 		case take.d.request != r:
 			p.waiting = append(p.waiting, take)
 		case r.failed():
-			p.askStore(takeOp(take.cost))
+			p.askCluster(takeOp(take.cost))
 		default:
 			p.handle(r.entry.take(p.table.now(), take.cost, false), take.cost)
 		}
 	}
 }
 
-// askStore lets the cluster decide a take.
-func (p *peer) askStore(op *wire.Op) {
+// askCluster lets the cluster decide a take.
+func (p *peer) askCluster(op *wire.Op) {
 	if p.lost() {
 		return
 	}

@@ -46,9 +46,9 @@ type Table struct {
 	stopped  atomic.Bool // StopSpending was called; set with mu held
 	gaveUp   atomic.Bool // Close has stopped waiting, so failed reports are not repeated
 
-	meters     policyMeters // only with cfg.Policy
-	storeClock storeClock
-	restore    atomic.Uint64 // see [wire.Windows]; from the last answer
+	meters       policyMeters // only with cfg.Policy
+	clusterClock clusterClock
+	restore      atomic.Uint64 // see [wire.Windows]; from the last answer
 
 	mu         sync.Mutex
 	closed     bool
@@ -68,7 +68,7 @@ func NewTable(cfg Config) *Table {
 		cfg.TimeOfDay = func() int64 { return time.Now().UnixNano() }
 	}
 	return &Table{
-		cfg: cfg, instance: cfg.Random(), storeClock: storeClock{own: cfg.TimeOfDay},
+		cfg: cfg, instance: cfg.Random(), clusterClock: clusterClock{own: cfg.TimeOfDay},
 		recent: recentTakes{seed: maphash.MakeSeed()}, unreported: map[string]int64{},
 		room: room{share: fair.Share{Total: maxKeys}, refusedAt: map[string]instant{}},
 	}

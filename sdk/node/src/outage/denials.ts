@@ -57,7 +57,9 @@ export class Denials {
     const now = performance.now();
     if (now >= take.until || (options.headers && !take.wire.headers)) return undefined;
     [entry.unreported, entry.repeatedAt] = [entry.unreported + 1, now];
-    this.#nextIteration ??= new Promise((resolve) => afterThisIteration(() => resolve((this.#nextIteration = undefined))));
+    this.#nextIteration ??= new Promise((resolve) =>
+      afterThisIteration(() => resolve((this.#nextIteration = undefined))),
+    );
     return this.#nextIteration.then(() => toDecision(countDown(take.wire, Math.floor(now - take.received))));
   }
 
