@@ -18,14 +18,14 @@ import (
 // clusterCall adds the client's timeout, tracing and error conversion.
 type clusterCall struct {
 	batcher.Call
-	client    *Client
-	start     time.Time           // when the client's timeout started
-	sent      time.Time           // no later than the request was sent; constant while senders own the call
-	results   []BatchResult       // indexed by Item.Index
-	encodable []encodableResponse // indexed like results; used only for [Client.Door]
-	operation string              // the operation name that is passed to the tracer
-	onlyStore bool                // only the cluster may decide, so there is no outage fallback
-	forProxy  bool                // from Door or Adapter, where a proxy's timeout arrives as a cancellation
+	client      *Client
+	start       time.Time           // when the client's timeout started
+	sent        time.Time           // no later than the request was sent; constant while senders own the call
+	results     []BatchResult       // indexed by Item.Index
+	encodable   []encodableResponse // indexed like results; used only for [Client.Door]
+	operation   string              // the operation name that is passed to the tracer
+	onlyCluster bool                // only the cluster may decide, so there is no outage fallback
+	forProxy    bool                // from Door or Adapter, where a proxy's timeout arrives as a cancellation
 
 	// The following fields are used only by calls with a single item.
 	isSingle bool // see [Client.newSingleCall]
@@ -57,7 +57,7 @@ func (c *Client) newCall(n int) *clusterCall {
 
 // freeCall resets a call and returns it to the pool. The call must not be used afterwards.
 func (c *Client) freeCall(call *clusterCall) {
-	call.Atomic, call.onlyStore, call.encodable = false, false, nil
+	call.Atomic, call.onlyCluster, call.encodable = false, false, nil
 	call.results, call.singleResult = nil, [1]BatchResult{}
 	call.refunded, call.hold = 0, wire.HoldResult{}
 	call.isSingle, call.abandoned = false, nil
@@ -172,7 +172,7 @@ func (call *clusterCall) wait(ctx context.Context) {
 			call.Stop(errKnownOutage)
 		case left > 0:
 			nextCheck = left
-			if left < call.client.timeout/2 && !call.onlyStore {
+			if left < call.client.timeout/2 && !call.onlyCluster {
 				call.prefetchPolicies(ctx)
 			}
 		}
@@ -203,12 +203,12 @@ func (call *clusterCall) failsOpen() bool {
 			return false
 		}
 	}
-	return !call.onlyStore && call.abandoned == nil
+	return !call.onlyCluster && call.abandoned == nil
 }
 
 func (call *clusterCall) hasFallback() bool {
 	for i := range call.Items {
-		if !call.onlyStore && call.client.hasFallback(&call.Items[i]) {
+		if !call.onlyCluster && call.client.hasFallback(&call.Items[i]) {
 			return true
 		}
 	}

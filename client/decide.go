@@ -63,7 +63,7 @@ func (c *Client) newSingleCall(item *batcher.Item) *clusterCall {
 	call := c.newCall(1)
 	call.Items[0], call.results = *item, call.singleResult[:]
 	call.start, call.operation, call.isSingle = time.Now(), item.Kind.String(), true
-	call.onlyStore = item.Kind != wire.Take // [Client.Peek] promises the cluster's own state
+	call.onlyCluster = item.Kind != wire.Take // [Client.Peek] promises the cluster's own state
 	return call
 }
 
@@ -104,7 +104,7 @@ func (c *Client) takeAtomically(ctx context.Context, call *clusterCall) ([]Batch
 		return nil, err
 	}
 	call.begin()
-	call.Atomic, call.onlyStore = true, !c.areUnenforced(call.Items)
+	call.Atomic, call.onlyCluster = true, !c.areUnenforced(call.Items)
 	call.finish(ctx, call.decideFromMemory())
 	if err := call.results[0].Err; !c.dir.Connected() || errors.Is(err, ErrCrossShard) { // it concerns the whole batch
 		return nil, err

@@ -98,11 +98,11 @@ func (call *clusterCall) failAll(err error) {
 // await finishes a pending decision about an item.
 func (call *clusterCall) await(ctx context.Context, item *batcher.Item, mem membucket.Decision) (membucket.Decision, error) {
 	c := call.client
-	limited, cancel := c.withTimeoutSince(ctx, call.start, !call.onlyStore && c.hasFallback(item))
+	limited, cancel := c.withTimeoutSince(ctx, call.start, !call.onlyCluster && c.hasFallback(item))
 	defer cancel()
 	shard := c.senders.ForKey(item.Policy, item.Key)
 	var outage <-chan struct{}
-	if !call.onlyStore && c.failsOpen(item) {
+	if !call.onlyCluster && c.failsOpen(item) {
 		outage = shard.Breaker.Opened()
 	}
 	mem, err := shard.AwaitUntil(limited, call.start, mem, outage)

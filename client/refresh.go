@@ -22,7 +22,7 @@ func (c *Client) refreshPolicies(ctx context.Context, names []string) {
 		// Any key will do but the policy's name, which a node would report as a failed take if the policy is deleted.
 		call.Items[i] = newItem(name, wire.Op{Kind: wire.Peek, Key: name + "?"}, nil)
 	}
-	call.operation, call.onlyStore = untraced, true
+	call.operation, call.onlyCluster = untraced, true
 	_, _ = c.decideEach(ctx, call)
 }
 

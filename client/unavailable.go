@@ -134,7 +134,7 @@ func (c *Client) areUnenforced(items []batcher.Item) bool {
 // start.
 func (call *clusterCall) decideInOutage(ctx context.Context, start time.Time, item *batcher.Item) {
 	c, err := call.client, call.results[item.Index].Err
-	mayHaveRule := !call.onlyStore && (item.Kind == wire.Take || item.Kind == wire.Peek)
+	mayHaveRule := !call.onlyCluster && (item.Kind == wire.Take || item.Kind == wire.Peek)
 	if errors.Is(err, context.Canceled) {
 		c.memory.NoteAttempt(item.Policy, &item.Op, item.LostOp)
 	}

@@ -43,7 +43,7 @@ func TestRequestsThatWaitShareAHopAndKeepTheirOwnResults(t *testing.T) {
 		testutil.Equal(t, "charges", c.applied(1), 4)
 		testutil.Equal(t, "the sets in the last reply", len(last().Sets), 1)
 		testutil.Equal(t, "the offset of the last take", last().results[0].Commit.Offset, 3)
-		forwardQueues := reflect.ValueOf(c.n2.delivery).Elem().FieldByName("lanes").FieldByName("byID")
+		forwardQueues := reflect.ValueOf(c.n2.delivery).Elem().FieldByName("forwardQueues").FieldByName("byID")
 		testutil.Equal(t, "lanes that are left", forwardQueues.Len(), 0)
 	})
 }

@@ -42,16 +42,16 @@ type batch struct {
 
 	outcome atomic.Pointer[membucket.Outcome] // set once an item has a [Item.LostOp]
 
-	shard          uint32 // where its next attempt goes; only its worker uses it
-	probedPolicy   string // see [Senders.ProbePolicy]
-	isProbe        bool
-	wasHurried     bool // the probe's last retry came without the usual pause
-	state          batchState
-	mayBePassed    bool // the queue doesn't wait for it, because it has failed, is slow, or has no callers
-	isWatched      bool // it is slow if it is still in flight at Sender.watchEnd
-	hasFailed      bool // an attempt has failed, so it is canceled as soon as its last caller leaves
-	isContextSpent bool // its context may be canceled, even after it ends, so no other batch can use it
-	refusedByShard bool // the shard itself has rejected items, so it is not down
+	shard           uint32 // where its next attempt goes; only its worker uses it
+	probedPolicy    string // see [Senders.ProbePolicy]
+	isProbe         bool
+	wasHurried      bool // the probe's last retry came without the usual pause
+	state           batchState
+	mayBePassed     bool // the queue doesn't wait for it, because it has failed, is slow, or has no callers
+	isWatched       bool // it is slow if it is still in flight at Sender.watchEnd
+	hasFailed       bool // an attempt has failed, so it is canceled as soon as its last caller leaves
+	isContextSpent  bool // its context may be canceled, even after it ends, so no other batch can use it
+	rejectedByShard bool // the shard itself has rejected items, so it is not down
 }
 
 // batchState says whether the shard may have applied the items that have no result yet. See the tables in doc.go.

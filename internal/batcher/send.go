@@ -176,7 +176,7 @@ func (s *Sender) attempt(ctx context.Context, b *batch, tries int) (batchState, 
 		// Retry with the same sequence number, in case a proxy also sent the batch to another node.
 		b.state = sendable
 	case isRejection(err):
-		b.state, b.refusedByShard = discarded, fromShard
+		b.state, b.rejectedByShard = discarded, fromShard
 	}
 	if err == nil {
 		s.lastErr = nil

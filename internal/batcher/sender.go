@@ -262,7 +262,7 @@ func (s *Sender) withdraw(p *part, evenIfSent bool) (ok, isFailure bool) {
 	if b.partsLeft == 0 {
 		s.cancelBatch(b)
 	}
-	isFailure = !b.refusedByShard && !p.lingers // a lingering part has been recorded already
+	isFailure = !b.rejectedByShard && !p.lingers // a lingering part has been recorded already
 	s.mu.Unlock()
 	p.call.returned <- p
 	return true, isFailure
