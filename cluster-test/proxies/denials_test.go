@@ -87,7 +87,7 @@ func testAFloodCostsFewChecks(t *testing.T, c *cluster, p *proxy) {
 	for limit, key := range map[string]string{
 		"{rate: 5, per: 1h}":  strings.Repeat("k", 8000),
 		"{rate: 60, per: 1m}": "",
-		"{rate: 10, per: 1s}": rand.Text(),
+		"{name: a, rate: 10, per: 1s}\n  - {name: b, rate: 5000, per: 1s}": rand.Text(),
 	} {
 		c.putLimit(t, p, limit)
 		before := c.checks(t)

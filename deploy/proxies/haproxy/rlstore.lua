@@ -19,12 +19,13 @@ local copied_headers = {["ratelimit"] = true, ["ratelimit-policy"] = true, ["ret
 -- check. It reaches the threshold only if more than three of four checks are denied, whereas a visitor that sends twice
 -- its limit has half of them denied. The denial is then repeated until the second ends, and the score starts over.
 
--- A thread sees only some of a visitor's checks, which may happen to be the denied ones. So if a limit refills in less
--- than 10 s, the threshold also covers two seconds of denials at twice its rate. Slower limits can store their refill.
+-- A thread sees only some of a visitor's checks, which may happen to be the denied ones. So if an empty limit refills in
+-- less than 10 s, the threshold also covers two seconds of denials at twice its rate. Slower limits store their refill.
 local function score_threshold(headers)
   local fastest = 0
-  for tokens in (headers["ratelimit-policy"] or ""):gmatch(";q=(%d+);w=%d%f[%D]") do
-    fastest = math.max(fastest, tonumber(tokens))
+  for name, tokens in (headers["ratelimit-policy"] or ""):gmatch('("[^"]+");q=(%d+);w=%d%f[%D]') do
+    local is_empty = headers["ratelimit"]:find(name .. ";r=0;", 1, true)
+    if is_empty then fastest = math.max(fastest, tonumber(tokens)) end
   end
   return headers["retry-after"] == "1" and 20 + 2 * fastest or 20
 end
