@@ -159,7 +159,7 @@ func (o *outage) want(c cell) string {
 	case o.isTotal():
 		column = 3
 	}
-	rows := doctest.TableRows(o.T, "../docs/outages.md", "who asks")
+	rows := doctest.TableRows(o.T, "../docs/outages.md", "Caller")
 	row := rows[slices.IndexFunc(rows, func(r doctest.Row) bool { return r[0] == c.row })]
 	if slices.Contains(followedRules[row[column]], c.rule) {
 		return inOutage[c.rule]
