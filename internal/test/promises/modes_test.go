@@ -55,7 +55,7 @@ func takeWith(opts ...client.TakeOption) func(*world) (string, error) {
 func TestTheTableOfModesSaysWhoDecides(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/modes.md")
 	testutil.Must(t, err)
-	_, table, _ := strings.Cut(string(page), "| decided by |\n")
+	_, table, _ := strings.Cut(string(page), "| Decision source |\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	rows := strings.Split(table, "\n")[1:]
 	testutil.Equal(t, "rows", len(rows), len(requests))
