@@ -101,7 +101,12 @@ func httpNames(t *testing.T, v *version) (names []string) {
 
 // metrics lists each metric with its type, and with each of its labels.
 func metrics(t *testing.T, v *version) (names []string) {
-	for _, row := range doctest.TableRows(t, filepath.Join(v.src, "docs/metrics.md"), "metric") {
+	page := filepath.Join(v.src, "docs/metrics.md")
+	head := "Metric"
+	if strings.Contains(testutil.ReadFile(t, page), "\n| metric |") { // up to 0.14.0
+		head = "metric"
+	}
+	for _, row := range doctest.TableRows(t, page, head) {
 		for _, name := range row.Code(0) {
 			names = append(names, row[1]+" "+name)
 			for _, label := range row.Code(2) {

@@ -66,7 +66,7 @@ func loseTheMajority(t *testing.T, o *operator, nodes []*machine, c *caller) {
 // wantScraped runs Prometheus with the configuration in metrics.md.
 func wantScraped(t *testing.T, o *operator) {
 	const often = "global: {scrape_interval: 2s}\n"
-	o.write(t, "/root/prometheus.yml", often+code(t, "metrics.md", "Scrape them", "scrape_configs"))
+	o.write(t, "/root/prometheus.yml", often+code(t, "metrics.md", "Configure Prometheus", "scrape_configs"))
 	o.mustRun(t, "cp certs/ca/ca.crt .")
 	cmd := exec.Command("prometheus", "--config.file", o.root+"/root/prometheus.yml",
 		"--storage.tsdb.path", t.TempDir(), "--web.listen-address", "127.0.0.1:9090")

@@ -41,7 +41,7 @@ touch `+regexp.MustCompile(`\S+\.deb`).FindString(doctest.Code(t, productionPage
 }
 
 func TestTheScrapeTargetsAreInTheGuidesCertificates(t *testing.T) {
-	scrape := doctest.Code(t, "../../docs/metrics.md", "Scrape them", "targets")
+	scrape := doctest.Code(t, "../../docs/metrics.md", "Configure Prometheus", "targets")
 	targets := regexp.MustCompile(`"([^"]+):8101"`).FindAllStringSubmatch(scrape, -1)
 	testutil.Equal(t, "targets", len(targets), 3)
 	for _, target := range targets {

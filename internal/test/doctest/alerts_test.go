@@ -49,7 +49,7 @@ func TestEachAlertHasATestAndARunbook(t *testing.T) {
 // This relies on the metrics page, which TestReferenceHasEveryMetric keeps accurate.
 func TestAlertsAndDashboardUseMetricsThatExist(t *testing.T) {
 	exists := map[string]bool{}
-	for _, row := range TableRows(t, metricsPage, "metric") {
+	for _, row := range TableRows(t, metricsPage, "Metric") {
 		name := row.Code(0)[0]
 		if row[1] == "histogram" {
 			name += "_bucket"

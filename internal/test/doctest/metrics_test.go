@@ -36,14 +36,14 @@ func TestReferenceHasEveryMetric(t *testing.T) {
 	}
 	for name, kind := range scrapedMetrics(t) {
 		have[name] = true
-		for _, row := range TableRows(t, metricsPage, "metric") {
+		for _, row := range TableRows(t, metricsPage, "Metric") {
 			if row[0] == "`"+name+"`" && row[1] != kind {
 				t.Errorf("%s says that %s is a %s, not a %s", metricsPage, name, row[1], kind)
 			}
 		}
 	}
 	var documented []string
-	for _, row := range TableRows(t, metricsPage, "metric") {
+	for _, row := range TableRows(t, metricsPage, "Metric") {
 		documented = append(documented, row.Code(0)...)
 	}
 	CheckDocumented(t, metricsPage, "metric", slices.Sorted(maps.Keys(have)), documented)
