@@ -29,7 +29,7 @@ func (r Row) Code(cell int) []string {
 	return out
 }
 
-// TableRows returns the body rows of all tables on a page whose first column is named head.
+// TableRows returns the body rows of all tables on a page whose first column is named head, ignoring case.
 func TableRows(t *testing.T, page, head string) []Row {
 	t.Helper()
 	var rows []Row
@@ -47,7 +47,7 @@ func TableRows(t *testing.T, page, head string) []Row {
 		switch {
 		case first == "":
 			first = row[0]
-		case first == head && !strings.HasPrefix(row[0], "---"):
+		case strings.EqualFold(first, head) && !strings.HasPrefix(row[0], "---"):
 			rows = append(rows, row)
 		}
 	}
