@@ -87,7 +87,7 @@ func TestReferenceHasEveryCommandAndFlag(t *testing.T) {
 		})
 		listed := row.Code(2)
 		if c.Name() == "bench" { // its flags have their own table
-			listed = flagsInTable(t, "flag of bench")
+			listed = flagsInTable(t, "Benchmark flag")
 		}
 		doctest.CheckDocumented(t, commandsPage, "flag of "+c.CommandPath(), flags, listed)
 	}
