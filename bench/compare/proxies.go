@@ -191,7 +191,7 @@ func (r *run) startProxySite(ctx context.Context, s site, cluster *servers, addr
 
 func (r *run) startEnvoySite(s site, cluster *servers, addr, app string) error {
 	config, errConfig := manual.Block("envoy.yaml")
-	local, errLocal := manual.Block("the local filter")
+	local, errLocal := manual.Block("Local rate limit filter")
 	rules, errRules := manual.Block("config/site.yaml")
 	dir, errDir := r.newDir("envoy")
 	if err := errors.Join(errConfig, errLocal, errRules, errDir); err != nil {

@@ -34,13 +34,13 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 	service := startRateLimit(t, c)
 
 	page := pageFile(t, "envoy.yaml")
-	config := addItem(t, page, "- actions: [{remote_address", "the budget's descriptors")
-	config = addItem(t, config, "- name: ratelimit", "the local filter")
+	config := addItem(t, page, "- actions: [{remote_address", "Budget descriptors")
+	config = addItem(t, config, "- name: ratelimit", "Local rate limit filter")
 	envoy := startEnvoy(t, c, service, config)
 
 	config = page[:strings.Index(page, "- name: ratelimit")] + page[strings.Index(page, "- name: router"):]
-	config = addItem(t, config, "- name: router", "the check's filter")
-	config = addItem(t, config, "- name: app", "the check's cluster")
+	config = addItem(t, config, "- name: router", "Check filter")
+	config = addItem(t, config, "- name: app", "Check cluster")
 	direct := startEnvoy(t, c, service, replace(t, config, "TOKEN", c.createToken(t, "direct", nil)))
 
 	billed := func(user string) (sum int64) {
@@ -78,7 +78,7 @@ func TestEnvoyWorksAsThePageSays(t *testing.T) {
 	})
 	t.Run("canceled charges are billed", func(t *testing.T) {
 		hasty := startEnvoy(t, c, service, replace(t,
-			addItem(t, page, "- actions: [{remote_address", "the budget's descriptors"), " timeout: 1s", " timeout: 0.2s"))
+			addItem(t, page, "- actions: [{remote_address", "Budget descriptors"), " timeout: 1s", " timeout: 0.2s"))
 		signalAll(c, syscall.SIGSTOP)
 		var users sync.WaitGroup
 		for range 4 {
@@ -152,7 +152,7 @@ type rateLimit struct {
 
 func startRateLimit(t *testing.T, c *cluster) rateLimit {
 	dir, addr := t.TempDir(), process.FreeAddr()
-	rules := addItem(t, pageFile(t, "config/site.yaml"), "- key", "the budget's rule")
+	rules := addItem(t, pageFile(t, "config/site.yaml"), "- key", "Budget rule")
 	testutil.Must(t, os.Mkdir(dir+"/config", 0o700))
 	testutil.Must(t, os.WriteFile(dir+"/config/site.yaml", []byte(replace(t, rules, "minute", "year")), 0o600))
 	testutil.Must(t, certs.CreateNode(c.certs, "service", "rlstore", []string{"ratelimit"}))
