@@ -201,10 +201,10 @@ func startGateway(t *testing.T, c *cluster, otherRedis string) *gateway {
 	settings := replace(t, pageFile(t, "application.yml"),
 		"rlstore.limits.svc", "127.0.0.1", "6379", portOf(startLoadBalancer(t, c, c.redis)),
 		"/etc/rlstore", c.certs+"/ca")
-	routes := addItem(t, replace(t, source("routes.yml"), "APP", app.URL), "- PreserveHostHeader", "the route's filter")
-	snippets := replace(t, pageFile(t, "beans for Redis"), `"redis", 6379`, `"127.0.0.1", `+portOf(otherRedis))
-	snippets += replace(t, pageFile(t, "the limiter's bean"), "rlstore.limits.svc:8101", service.addr)
-	snippets += pageFile(t, "a take with Lettuce")
+	routes := addItem(t, replace(t, source("routes.yml"), "APP", app.URL), "- PreserveHostHeader", "Route filter")
+	snippets := replace(t, pageFile(t, "Redis beans"), `"redis", 6379`, `"127.0.0.1", `+portOf(otherRedis))
+	snippets += replace(t, pageFile(t, "Limiter bean"), "rlstore.limits.svc:8101", service.addr)
+	snippets += pageFile(t, "Take with Lettuce")
 	hostname, err := os.Hostname()
 	testutil.Must(t, err)
 	dir := t.TempDir()
