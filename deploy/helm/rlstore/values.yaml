@@ -43,7 +43,7 @@ forceRevision: 0
 # ValidatingAdmissionPolicies.
 shrinkPolicy: false
 
-# A secret with the key "token": a random admin token of at least 32 characters.
+# A secret with the key "token": a random admin token of at least 20 characters.
 rootTokenSecret: rlstore-root
 
 # A secret with the key "secret", which signs webhooks: whsec_ followed by base64. Pods read it when they start.
