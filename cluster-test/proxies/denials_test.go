@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
@@ -178,13 +179,16 @@ func testTwiceTheLimitLosesNothing(t *testing.T, c *cluster, p *proxy) {
 
 	// This one can, so after a cached second the visitor gets the tokens late.
 	c.putLimit(t, p, "{rate: 50, per: 1s, burst: 500}")
-	u, start := newUser(p), time.Now()
-	served := countServed(u.Pipeline(request{}, 500))
-	_, more := sendSteadily(u, 100, 3*time.Second)
+	u := newUser(p)
+	_, err := c.admin.Take(t.Context(), p.policy(), u.IP.String(), 500, client.Anonymous())
+	testutil.Must(t, err)
+	start := time.Now() // a full bucket doesn't refill, so the time before doesn't count
+	_, served := sendSteadily(u, 100, 3*time.Second)
 	testutil.Eventually(t, "the visitor gets all that has refilled", func() bool {
 		refilled := int(50 * time.Since(start).Seconds())
-		more += countAdmitted(u, request{}, 5)
-		return served+more >= 500+refilled-25
+		_, more := sendSteadily(u, 100, 100*time.Millisecond)
+		served += more
+		return served >= refilled-5
 	})
 }
 
