@@ -29,6 +29,9 @@ func TestAnAbusiveVisitorGainsNothingAndHurtsNobody(t *testing.T) {
 		t.Run(prog.name, func(t *testing.T) {
 			testutil.NeedProgram(t, prog.name)
 			prog.edits = permissive[prog.name]
+			if prog.name == "traefik" { // each of its health checks has a new connection, so they bypass the relays
+				prog.edits = []string{"healthCheck: {", "healthCheck: {port: " + portOf(c.addrs[0]) + ", "}
+			}
 			var opened atomic.Int64
 			p, _ := startBehindRelays(t, c, prog, &opened)
 			setLimit(t, c, p, abuse.Limit)
