@@ -72,9 +72,7 @@ var variants = []variant{
 }
 
 func TestTheApplicationWithstandsAnAbusiveVisitor(t *testing.T) {
-	runSerially(t)
 	needPython(t, "fastapi")
-	// With t.Parallel, a subtest could wait forever for the slots of tests that wait to run serially.
 	var languages sync.WaitGroup
 	for _, v := range variants {
 		languages.Go(func() { t.Run(v.name, func(t *testing.T) { startSite(t, v).tryAllRows(t) }) })
@@ -233,7 +231,9 @@ func (s *site) wantOthersServed(t *testing.T, abuser abuse.Visitor, path string,
 // tryMadeUpUsers has a new user for each request, so only the site-wide limit can stop it.
 func (s *site) tryMadeUpUsers(t *testing.T) {
 	abuser := abuse.NewVisitor(s.addr)
-	abuser.Pipeline(getAs("RANDOM", "/search"), 2*siteLimit)
+	for range 12 { // a connection times out after a minute, which a busy machine would need for all of them
+		abuser.Pipeline(getAs("RANDOM", "/search"), siteLimit/6)
+	}
 	_, byAddress := s.reached(t, "served")
 	testutil.Equal(t, "requests served to the abuser", byAddress[abuser.IP.String()], siteLimit)
 	got := abuse.NewVisitor(s.addr).Statuses(getAs(rand.Text(), "/search"), abuse.Limit+1)

@@ -71,7 +71,6 @@ var (
 type application struct{ name, url, address string }
 
 func TestTheApplicationAnswersAlikeInEachLanguage(t *testing.T) {
-	runSerially(t)
 	needPython(t, "fastapi")
 	g := openGuide(t, "limit-an-application.md", 3)
 	apps := startApplications(t, g)

@@ -26,7 +26,6 @@ const (
 )
 
 func TestTheExampleSellsAnAPIWhileANodeIsKilled(t *testing.T) {
-	runSerially(t)
 	s := startShop(t)
 
 	// The trial has 1,000 tokens. A short prompt reserves 100 for its answer, but pays less.

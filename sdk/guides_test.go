@@ -147,7 +147,6 @@ wsgiref.simple_server.make_server("127.0.0.1", int(sys.argv[1]), application, Se
 )
 
 func TestPagesFromOtherOriginsCanCallEachMiddleware(t *testing.T) {
-	runSerially(t)
 	page, g := browser.NewPage(t), openGuide(t, "browsers.md", 1)
 	g.page = strings.NewReplacer(`{"https://app.example.com"}`, "{origin}", "https://app.example.com", page.Origin).Replace(g.page)
 	g.wantGoIn("guides_test.go")
@@ -200,7 +199,6 @@ func serveWithCORS(t *testing.T, c *client.Client, origin string) (url string) {
 }
 
 func TestOnlyWrongPasswordsLockALoginOut(t *testing.T) {
-	runSerially(t)
 	g := openGuide(t, "choose-a-policy.md", 1)
 	g.apply(g.blocks("yaml", "# logins.yaml"))
 	// No password is checked before the test opens the gate, so that attempts overlap.

@@ -26,20 +26,11 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
-	// The tests mostly wait, so run more of them than a small machine has cores.
+	// The scenarios mostly wait, so run more of them than a small machine has cores. Top-level tests with timeouts
+	// don't call t.Parallel.
 	flag.Set("test.parallel", "8")
 	m.Run()
 }
-
-// runSerially runs t next to the linters and installers, but not next to another test that calls runSerially. Those
-// tests have timeouts.
-func runSerially(t *testing.T) {
-	t.Parallel()
-	serial.Lock()
-	t.Cleanup(serial.Unlock)
-}
-
-var serial sync.Mutex
 
 // command runs a program in dir, with more environment variables. Its error includes the output.
 //

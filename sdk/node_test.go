@@ -25,7 +25,6 @@ func needNodePackage(t *testing.T) {
 }
 
 func TestTheNodePackagePassesItsOwnTests(t *testing.T) {
-	runSerially(t)
 	needNodePackage(t)
 	mustRun(t, "node", []string{"RLSTORE_BIN=" + needBinary(t)}, "npm", "test", "--ignore-scripts")
 }

@@ -15,14 +15,12 @@ import (
 )
 
 func TestThePythonPackagePassesItsOwnTests(t *testing.T) {
-	runSerially(t)
 	python := needPython(t, "pytest", "h11", "httpx", "limits", "flask_limiter", "starlette", "uvicorn",
 		"django", "gevent", "gunicorn", "fastapi", "slowapi", "mypy", "django_stubs_ext", "opentelemetry.sdk")
 	runPytest(t, python)
 }
 
 func TestThePythonPackagePassesItsOwnTestsOnANewPython(t *testing.T) {
-	runSerially(t)
 	python := os.Getenv("NEW_PYTHON")
 	if _, err := command(".", nil, python, "-c", "import pytest, sys; assert sys.version_info >= (3, 13)"); err != nil {
 		testutil.SkipOrFail(t, "this needs Python 3.13 or newer with the package's tools; set NEW_PYTHON: %v", err)

@@ -294,7 +294,6 @@ func watchForStalls() (longest func() time.Duration) {
 }
 
 func TestWorkersShareAProvidersPermits(t *testing.T) {
-	runSerially(t)
 	g := openGuide(t, "call-a-provider.md", 1)
 	g.apply(g.blocks("yaml", "# quota.yaml") + "---\n" + g.blocks("yaml", "# calls.yaml"))
 	p := startProvider(t, 200*time.Millisecond)

@@ -74,7 +74,6 @@ type step struct {
 }
 
 func TestScenarios(t *testing.T) {
-	runSerially(t)
 	var scenarios []scenario
 	table := json.NewDecoder(strings.NewReader(testutil.ReadFile(t, "scenarios.json")))
 	table.DisallowUnknownFields()

@@ -56,7 +56,6 @@ var tlsCases = []struct {
 var asksAnAddressOnce = mark{"node python", "a new Go client takes an address for one node"}
 
 func TestATLSMistakeIsNoOutage(t *testing.T) {
-	runSerially(t)
 	programs, c := driverPrograms(t), startCluster(t, 1, false)
 	c.must(t, "PUT", "/v1/policies/api", json.RawMessage(`{"limits": [{"rate": 2, "per": "24h"}]}`), nil)
 	ports := newTLSPorts(t, strings.TrimPrefix(c.nodes[0].URL(), "http://"))
