@@ -171,33 +171,6 @@ describe("client", { concurrency: 3 }, () => {
     await eventually(() => assert.deepEqual(names, ["timeout", ...methods, ...ofPolicy, "atomc", "price", "follow"]));
   });
 
-  test("options that aren't an object get one warning in each method, and a take still fails open", async (t) => {
-    const owners = [];
-    const ownerIn = (message) => /^the options of (\w+) .*\{ cost: 50 \}/.exec(message)?.[1] ?? message;
-    const collect = ({ code, message }) => code === "unknown-option" && owners.push(ownerIn(message));
-    process.on("warning", collect);
-    t.after(() => process.off("warning", collect));
-    assert.equal((await client.take("ten", "positional", 5)).remaining, 9);
-
-    const relay = Object.assign(await startRelay(t, node), { mode: "silent" });
-    const stalled = new Client({ endpoints: [relay.url], timeoutMs: 200, onUnavailable: "open", onError() {} });
-    assert.equal((await stalled.take("ten", "k", 50)).source, "open");
-    await stalled.close();
-
-    const ofKey = ["peek", "refund", "reset", "pause", "unblock", "ban", "addCredits", "withReservation", "withPermit"];
-    const ofPolicy = ["usage", "setOverride", "removeOverride"];
-    for (const value of [50, "50", true]) {
-      await Promise.allSettled([
-        ...ofKey.map((name) => stalled[name]("ten", "k", value)),
-        ...ofPolicy.map((name) => stalled[name]("ten", value)),
-        stalled.setPlan("ten", "k", "pro", value),
-        stalled.takeBatch([], value),
-        stalled.events(value).next(),
-      ]);
-    }
-    await eventually(() => assert.deepEqual(owners, ["take", ...ofKey, ...ofPolicy, "setPlan", "takeBatch", "events"]));
-  });
-
   test("a commit has a result, and a denial names its policy", async () => {
     const settle = (policy, cost) => client.withReservation(policy, "sum", { cost: 4 }, ({ commit }) => commit(cost));
     const numbers = ({ committed, refunded, charged }) => [committed, refunded, charged];
@@ -677,4 +650,32 @@ test("a node that lacks priority fails only the takes that have it", async (t) =
   const takes = [true, false].map((priority) => ({ policy: "ten", key: "old node", also: [], priority }));
   const [urgent, plain] = await old.takeBatch(takes);
   assert.deepEqual([urgent.code, plain.allowed], ["invalid-request", true]);
+});
+
+// It listens to the process's warnings, so it can't run concurrently with another test that does.
+test("options that aren't an object get one warning in each method, and a take still fails open", async (t) => {
+  const owners = [];
+  const ownerIn = (message) => /^the options of (\w+) .*\{ cost: 50 \}/.exec(message)?.[1] ?? message;
+  const collect = ({ code, message }) => code === "unknown-option" && owners.push(ownerIn(message));
+  process.on("warning", collect);
+  t.after(() => process.off("warning", collect));
+  assert.equal((await client.take("ten", "positional", 5)).remaining, 9);
+
+  const relay = Object.assign(await startRelay(t, node), { mode: "silent" });
+  const stalled = new Client({ endpoints: [relay.url], timeoutMs: 200, onUnavailable: "open", onError() {} });
+  assert.equal((await stalled.take("ten", "k", 50)).source, "open");
+  await stalled.close();
+
+  const ofKey = ["peek", "refund", "reset", "pause", "unblock", "ban", "addCredits", "withReservation", "withPermit"];
+  const ofPolicy = ["usage", "setOverride", "removeOverride"];
+  for (const value of [50, "50", true]) {
+    await Promise.allSettled([
+      ...ofKey.map((name) => stalled[name]("ten", "k", value)),
+      ...ofPolicy.map((name) => stalled[name]("ten", value)),
+      stalled.setPlan("ten", "k", "pro", value),
+      stalled.takeBatch([], value),
+      stalled.events(value).next(),
+    ]);
+  }
+  await eventually(() => assert.deepEqual(owners, ["take", ...ofKey, ...ofPolicy, "setPlan", "takeBatch", "events"]));
 });
