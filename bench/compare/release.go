@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	releaseCommit    = "eac5e045945d358ac28439f5080e4434de2fb52a"
+	releaseCommit    = "ed0cc875903448261daf1d10164aadd107f8ebfd"
 	goClientsPackage = "bench/compare/goclients"
 )
 
