@@ -6,10 +6,24 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/rlstore/rlstore/cluster-test/process"
 )
 
 // cpuPeriod is a tenth of the kernel's default, so that a limited process resembles one on a slow CPU.
 const cpuPeriod = 10 * time.Millisecond
+
+// limitNodes gives each node its own share of one CPU.
+func (l *lab) limitNodes(nodes process.Cluster, share float64) error {
+	for _, n := range nodes {
+		dir, err := limitProcessor(n.Proc.PID(), share)
+		l.cgroups = append(l.cgroups, dir)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // limitProcessor moves a process into a new cgroup with a share of one CPU. Remove that directory once the
 // process has ended, even after an error.

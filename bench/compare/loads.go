@@ -80,6 +80,9 @@ func (r *run) measureOnDisk(ctx context.Context, disk string, rows []load, colum
 	var running []*servers
 	for _, kind := range columns {
 		s, err := r.startStore(ctx, kind)
+		if err == nil && !s.isRedis && r.nodeCPUs > 0 {
+			err = r.limitNodes(s.trio.cluster, r.nodeCPUs)
+		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", kind, err)
 		}

@@ -7,7 +7,6 @@ import (
 	"log"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -78,13 +77,8 @@ func (r *run) overloadRound(ctx context.Context, kind store) ([]float64, error) 
 		return nil, err
 	}
 	nodes := s.trio
-	for _, n := range nodes.cluster {
-		cgroup, err := limitProcessor(n.Proc.PID(), nodeShare)
-		defer os.Remove(cgroup)
-		defer n.Proc.Kill()
-		if err != nil {
-			return nil, err
-		}
+	if err := r.limitNodes(nodes.cluster, nodeShare); err != nil {
+		return nil, err
 	}
 	pool := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: bestCallers}}
 	defer pool.CloseIdleConnections()

@@ -17,10 +17,11 @@ import (
 
 // lab has the files and processes of the servers.
 type lab struct {
-	dir   string
-	procs []*process.Process
-	trios []trio
-	n     int // numbers the logs
+	dir     string
+	procs   []*process.Process
+	trios   []trio
+	cgroups []string // directories
+	n       int      // numbers the logs
 }
 
 // newDir creates a directory for a server.
@@ -47,7 +48,10 @@ func (l *lab) stop() {
 	for _, t := range l.trios {
 		t.close()
 	}
-	l.procs, l.trios = nil, nil
+	for _, dir := range l.cgroups {
+		os.Remove(dir)
+	}
+	l.procs, l.trios, l.cgroups = nil, nil, nil
 }
 
 // output runs a program and returns its output.

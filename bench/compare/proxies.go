@@ -134,13 +134,8 @@ func (r *run) withSite(ctx context.Context, s site, share float64, app string, u
 	if err := eventually(ctx, s.program, func() bool { return visitOnce(s, addr) }); err != nil {
 		return err
 	}
-	for _, n := range cluster.trio.cluster {
-		cgroup, err := limitProcessor(n.Proc.PID(), share)
-		defer os.Remove(cgroup)
-		defer n.Proc.Kill()
-		if err != nil {
-			return err
-		}
+	if err := r.limitNodes(cluster.trio.cluster, share); err != nil {
+		return err
 	}
 	use(addr)
 	return ctx.Err()
