@@ -37,9 +37,14 @@ func (c Cluster) RequireTokens(t testing.TB, root string) {
 
 // UseTLS creates certificates in dir for the nodes' next start. It returns the path of the CA's certificate.
 func (c Cluster) UseTLS(t testing.TB, dir string) (caFile string) {
+	return c.UseTLSWithName(t, dir, "rlstore")
+}
+
+// UseTLSWithName is [Cluster.UseTLS] for nodes that have the given --cluster-name.
+func (c Cluster) UseTLSWithName(t testing.TB, dir, clusterName string) (caFile string) {
 	testutil.Must(t, certs.CreateCA(dir))
 	for _, n := range c {
-		testutil.Must(t, certs.CreateNode(dir, n.ID, "rlstore", nil))
+		testutil.Must(t, certs.CreateNode(dir, n.ID, clusterName, nil))
 		n.Args = append(n.Args, "--certs-dir="+filepath.Join(dir, n.ID))
 		n.TLS = true
 	}

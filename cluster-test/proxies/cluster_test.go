@@ -29,7 +29,9 @@ type cluster struct {
 	each       []*client.Client // one for each node
 }
 
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T) *cluster { return startNamedCluster(t, "rlstore") }
+
+func startNamedCluster(t *testing.T, name string) *cluster {
 	dir, root := t.TempDir(), rand.Text()+rand.Text()
 	bin := os.Getenv("RLSTORE_BIN")
 	if bin == "" {
@@ -37,9 +39,10 @@ func startCluster(t *testing.T) *cluster {
 		bin, err = process.Build("cmd/rlstore")
 		testutil.Must(t, err)
 	}
-	c := &cluster{bin: bin, certs: dir + "/certs", nodes: process.NewCluster(bin, dir, 3, "--shards=1")}
+	nodes := process.NewCluster(bin, dir, 3, "--shards=1", "--cluster-name="+name)
+	c := &cluster{bin: bin, certs: dir + "/certs", nodes: nodes}
 	c.nodes.RequireTokens(t, root)
-	c.ca = testutil.ReadFile(t, c.nodes.UseTLS(t, c.certs))
+	c.ca = testutil.ReadFile(t, c.nodes.UseTLSWithName(t, c.certs, name))
 	for i, n := range c.nodes {
 		c.addrs = append(c.addrs, n.HTTP)
 		c.redis = append(c.redis, process.FreeAddr())

@@ -65,7 +65,7 @@ http:
       {{- with env "RLSTORE_TLS_CA" }}
       rootCAs: ["{{ . }}"]
       {{- end }}
-      serverName: node.rlstore
+      serverName: {{ env "RLSTORE_TLS_NAME" | default "node.rlstore" }}
       disableHTTP2: true
       maxIdleConnsPerHost: {{ $pending }}
       forwardingTimeouts: {dialTimeout: 1s, responseHeaderTimeout: 6s}
