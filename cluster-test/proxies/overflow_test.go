@@ -17,10 +17,13 @@ import (
 
 const smallPool = 6 // connections
 
-// smallPoolEdits also keep checks pending while the nodes are frozen, and add an error page that would allow a
-// request if it answered the check.
+// smallPoolEdits also keep checks pending while the nodes are frozen, and add an error page and a server that would
+// allow a request if they answered the check.
 var smallPoolEdits = []string{
-	"max_conns=50", "max_conns=1",
+	"max_conns=90;", "max_conns=1;",
+	"max_conns=10 ", "max_conns=1 ",
+	"1% rlstore_overflow;", "",
+	"include rlstore/http.conf;", "server { listen 127.0.0.1:8090; return 200; } include rlstore/http.conf;",
 	"proxy_connect_timeout 1s", "proxy_connect_timeout 1m",
 	"proxy_read_timeout 6s", "proxy_read_timeout 1m",
 	"listen 8080;", "listen 8080; error_page 401 418 502 503 =200 /ok; location = /ok { return 200; }",
@@ -33,6 +36,7 @@ func TestNginxLetsOneVisitorOpenOnlyAFewConnections(t *testing.T) {
 		"a flood":         testAFloodWaitsForItsTurns,
 		"a burst":         testChecksThatOverflowAreDecidedOnce,
 		"a revoked token": testAnErrorPageDoesNotAnswerTheCheck,
+		"light traffic":   testTheOverflowPoolStaysWarm,
 	} {
 		t.Run(name, func(t *testing.T) {
 			defer signalAll(c, syscall.SIGCONT)
@@ -51,7 +55,7 @@ func startSmallPool(t *testing.T, c *cluster, edits ...string) (p *proxy, opened
 func testAFloodWaitsForItsTurns(t *testing.T, c *cluster) {
 	const sent, waiting = 50, 10
 	// The first turn is immediate, and the second doesn't come during the test.
-	p, opened := startSmallPool(t, c, "rate=1000r/s", "rate=1r/m", "burst=1000", fmt.Sprint("burst=", waiting))
+	p, opened := startSmallPool(t, c, "rate=1000r/s", "rate=1r/m", "burst=3000", fmt.Sprint("burst=", waiting))
 	before := c.checks(t)
 	signalAll(c, syscall.SIGSTOP)
 	flood := sendAtOnce(t, newUser(p), sent)
@@ -81,6 +85,18 @@ func testAnErrorPageDoesNotAnswerTheCheck(t *testing.T, c *cluster) {
 	testutil.Must(t, c.admin.RevokeToken(t.Context(), p.id))
 	testutil.Eventually(t, "every node rejects the token", func() bool {
 		return newUser(p).Statuses(request{}, 3) == "[503 503 503]"
+	})
+}
+
+// Without TLS sessions to resume, the handshakes after a short stall would prolong it.
+func testTheOverflowPoolStaysWarm(t *testing.T, c *cluster) {
+	var opened atomic.Int64
+	p, _ := startBehindRelays(t, c, programs[0], &opened)
+	testutil.Eventually(t, "both pools have a connection to each node", func() bool {
+		for range 50 {
+			newUser(p).Send(request{})
+		}
+		return opened.Load() >= 2*int64(len(c.nodes))
 	})
 }
 
