@@ -3,8 +3,9 @@
 #
 #	old-tests.sh [COMMIT]
 #
-# The default is the last release. A test may fail only if excused.txt names it, with words from the changelog's newest
-# section. The expectations first get the changes in reworded.txt. PYTHON needs uWSGI, and the group dev of sdk/python/pyproject.toml.
+# The default is the last release. The tests read that release's manual and examples, so its recipes run against the new
+# code. Both first get the changes in reworded.txt. A test may fail only if excused.txt names it, with words from the
+# changelog's newest section. PYTHON needs uWSGI, and the group dev of sdk/python/pyproject.toml.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 root=$PWD
@@ -13,11 +14,13 @@ tree=${XDG_CACHE_HOME:-$HOME/.cache}/rlstore-old-tests # always the same path, f
 export RLSTORE_BIN=$root/bin/rlstore
 
 tests='^(client/(rl[a-z]+/)?[^/]*_test\.go|cmd/rlstore/([^/]*_test\.go|testdata/)|sdk/(node/test|python/tests)/|sdk/scenarios\.json)'
+manual='^((docs/.*|README|sdk/(node|python)/README)\.md$|examples/)'
+old="$tests|$manual"
 rm -rf "$tree"
 mkdir -p "$tree"
-git ls-files --cached --others --exclude-standard | grep -vE "$tests" | tar -cT - | tar -xC "$tree"
-git ls-tree -r --name-only "$release" | grep -E "$tests" | xargs git archive "$release" | tar -xC "$tree"
-git ls-tree -r --name-only "$release" | grep -E "$tests" | (cd "$tree" && xargs perl -pi -e '
+git ls-files --cached --others --exclude-standard | grep -vE "$old" | tar -cT - | tar -xC "$tree"
+git ls-tree -r --name-only "$release" | grep -E "$old" | xargs git archive "$release" | tar -xC "$tree"
+git ls-tree -r --name-only "$release" | grep -E "$old" | (cd "$tree" && xargs perl -pi -e '
 	BEGIN { open my $list, "<", "cluster-test/compat/reworded.txt" or die; @pairs = map { chomp; [split /\t/] } grep { !/^#/ } <$list> }
 	for my $pair (@pairs) { s/\Q$pair->[0]\E/$pair->[1]/g }')
 ln -s "$root/sdk/node/node_modules" "$tree/sdk/node/"
@@ -38,10 +41,10 @@ node_failures='/^ *not ok [0-9]+ - /{s///;h;}; /^ *failureType: /{/subtestsFaile
 	node --test --test-reporter=tap --test-concurrency=1 --test-timeout=300000 test/*.test.mjs) &
 node=$!
 go_failures='s/^ *--- FAIL: ([^ ]+).*/\1/p; /^panic: |\[(build|setup) failed\]/p'
-run go "$go_failures" go test -vet=off ./client ./client/rl*/ ./cmd/rlstore
+run go "$go_failures" go test -v -vet=off ./client ./client/rl*/ ./cmd/rlstore
 (cd sdk/python && PYTHONPATH=src run python 's/ - .*//; s/^(FAILED|ERROR) tests.//p' "${PYTHON:-python3}" -m pytest -rfE)
 wait $node
-run scenarios "$go_failures" go test -vet=off -tags check -run Scenarios ./sdk
+run scenarios "$go_failures" go test -v -vet=off -tags check -run Scenarios ./sdk
 
 news=$(awk '/^## /{n++} n == 1' CHANGELOG.md)
 status=0
