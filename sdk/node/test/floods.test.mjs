@@ -124,7 +124,7 @@ test("time in the queue is no outage while the cluster answers", async (t) => {
   assert.equal(timedOut.mock.callCount(), 0);
 });
 
-test("before any answer, only the first attempt gets its time in the queue back", async (t) => {
+test("while the cluster is unresponsive, time in the queue counts toward the timeout", async (t) => {
   let [now, hasRoom] = [0, false];
   t.mock.method(Clock.prototype, "now", () => now);
   t.mock.getter(Endpoint.prototype, "hasRoom", () => hasRoom);
@@ -141,7 +141,19 @@ test("before any answer, only the first attempt gets its time in the queue back"
     if (timesLeft.push(deadline - now) === 1) throw new NotAppliedError("no-leader", "try again", { retryable: true });
   };
   await cluster.retry("idempotent", attempt, Infinity, '{"key":"k"}');
-  assert.deepEqual(timesLeft, [900, 500]);
+  assert.deepEqual(timesLeft, [500, 100]);
+});
+
+test("a completed handshake shows that the cluster responds, as a new client needs in a burst", async (t) => {
+  const [hasArrived, mayAnswer] = [gate(), gate()];
+  const proxy = await startProxy(t, { beforeCall: () => Promise.all([hasArrived.open(), mayAnswer]) });
+  const answered = t.mock.method(ConnectionQueue.prototype, "answered");
+  const visited = visit(connect(t, [proxy.url]), randomUUID());
+  await hasArrived;
+  const beforeTheAnswer = answered.mock.callCount();
+  mayAnswer.open();
+  assert.equal(await visited, "store");
+  assert.ok(beforeTheAnswer > 0);
 });
 
 test("queued calls fail open in a real outage, and the client recovers", async (t) => {

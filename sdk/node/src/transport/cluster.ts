@@ -54,7 +54,7 @@ export class Cluster {
   constructor(urls: readonly string[], timeoutMs: number, options: ConnectionOptions) {
     this.clock = new Clock(Math.min(timeoutMs, ATTEMPT_MS));
     this.#queue = new ConnectionQueue(this.clock, () => this.#usable()?.hasRoom ?? true);
-    this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock, () => this.#queue.wake()));
+    this.#endpoints = urls.map((url) => new Endpoint(url, options, this.clock, this.#queue));
     this.#watch = new Watch(this.#endpoints, this.clock);
     this.leaders = new Leaders(this.#endpoints);
     this.health = new Health(this.#endpoints, this.clock);
@@ -143,7 +143,7 @@ export class Cluster {
         const began = this.clock.now();
         try {
           if (queuedBody === undefined) return await attempt(deadline, sendBy, failures - 1);
-          return await this.#queue.run(queuedBody, deadline, sendBy, failures > 1, (extended) => {
+          return await this.#queue.run(queuedBody, deadline, sendBy, (extended) => {
             deadline = extended;
             return attempt(deadline, sendBy, failures - 1);
           });

@@ -6,6 +6,7 @@ import { fromProblem, NotAppliedError, OutcomeUnknownError, type Problem, type R
 import { after, performance } from "../timers.js";
 import type { Clock } from "./clock.js";
 import { Lookup } from "./lookup.js";
+import type { ConnectionQueue } from "./queue.js";
 import { adviceFor, Failures, isPlainText, isTlsError } from "./tls.js";
 
 export interface ConnectionOptions {
@@ -64,15 +65,15 @@ export class Endpoint {
   readonly #lookup = new Lookup((address, signal) => this.#ping(address, signal));
   readonly #answeredAt = new WeakMap<object, number>(); // by socket, on the clock
   #staleUntil = -Infinity; // a connection whose last answer isn't newer gets no more requests
-  readonly #onRoom: () => void;
+  readonly #queue: ConnectionQueue;
   readonly #handshakes = new Set<object>(); // in progress, including those that still connect
   #hasAnswered = false; // so its scheme is right
   readonly #routes = new Set<string>(); // on which a node has answered
   #isEmptyGateway = false; // one of them has got a plain 404 since the last answer of a node
   readonly #headers: OutgoingHttpHeaders = { "Content-Type": "application/json" };
 
-  /** It calls `onRoom` whenever {@link hasRoom} may have become true. */
-  constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock, onRoom: () => void) {
+  /** It wakes the `queue` whenever {@link hasRoom} may have become true. */
+  constructor(endpoint: string, { token, ca, plainToken }: ConnectionOptions, clock: Clock, queue: ConnectionQueue) {
     if (!/^https?:\/\//.test(endpoint)) throw new TypeError("an endpoint must be a URL such as http://127.0.0.1:8101");
     this.#url = new URL(endpoint);
     this.#clock = clock;
@@ -80,8 +81,8 @@ export class Endpoint {
     this.#trust = ca ? { ca, allowPartialTrustChain: true } : {}; // ignored before Node.js 20.18 and 22.9
     const pool = { keepAlive: true, timeout: 30_000 }; // drop idle connections before a node or a NAT does
     this.#agent = this.#secure ? new https.Agent({ ...pool, ...this.#trust }) : new http.Agent(pool);
-    this.#onRoom = onRoom;
-    this.#agent.on("free", onRoom);
+    this.#queue = queue;
+    this.#agent.on("free", () => queue.wake());
     if (!token) return;
     if (!/^[ -~]+$/.test(token.trim())) throw new TypeError("the token must be printable ASCII");
     if (!this.#secure && !plainToken && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(this.#url.hostname)) {
@@ -155,7 +156,7 @@ export class Endpoint {
     const handshake = {};
     this.#handshakes.add(handshake);
     return () => {
-      if (this.#handshakes.delete(handshake)) this.#onRoom();
+      if (this.#handshakes.delete(handshake)) this.#queue.wake();
     };
   }
 
@@ -237,6 +238,7 @@ export class Endpoint {
         if (!socket.connecting || !isOurs()) send();
         else if (!this.#secure) socket.once("connect", send);
         else socket.once("connect", () => (phase = "handshake")).once("secureConnect", send);
+        if (endHandshake) socket.once("secureConnect", () => this.#queue.answered());
       });
       request.on("response", (response) => {
         response.on("error", fail);

@@ -27,10 +27,9 @@ export class ConnectionQueue {
 
   /**
    * Calls `send` when there is room, with a deadline that may be later. While the cluster answers other calls, the wait
-   * doesn't count toward the timeout, or a flood would look like an outage and fail open. A first attempt is sent with
-   * its whole timeout, because a new client has had no answer yet. Retries aren't, so that the total time is bounded.
+   * doesn't count toward the timeout, or a flood would look like an outage and fail open.
    */
-  run<T>(body: string, deadline: number, sendBy: number, isRetry: boolean, send: Send<T>): Promise<T> {
+  run<T>(body: string, deadline: number, sendBy: number, send: Send<T>): Promise<T> {
     const hasBacklog = this.#byKey.size > 0 && this.#byKey.has(keyIn(body));
     if (!hasBacklog && this.#hasRoom()) return send(deadline);
     const [key, since] = [keyIn(body), this.#clock.now()];
@@ -39,7 +38,7 @@ export class ConnectionQueue {
       let cancelCheck: Cancel | undefined;
       const waiter = () => {
         cancelCheck?.();
-        resolve(send(isRetry ? extended() : deadline + this.#clock.now() - since));
+        resolve(send(extended()));
       };
       const checkTime = () => {
         cancelCheck?.();
@@ -57,7 +56,7 @@ export class ConnectionQueue {
     });
   }
 
-  /** A node has answered a call, other than with an outage. */
+  /** A node has completed a handshake, or answered a call other than with an outage. */
   answered(): void {
     this.#answeredAt = this.#clock.now();
   }
