@@ -44,7 +44,7 @@ func givesBack(item *batcher.Item, ctxErr error) bool {
 func (call *clusterCall) leave(ctx context.Context) (goesOn bool) {
 	ctxErr := ctx.Err()
 	call.request = inbound.From(ctx)
-	call.IsCanceled = call.isTrueCancel(ctx)
+	call.IsCanceled, call.PassesInOutage = call.isTrueCancel(ctx), call.passesInOutage(ctx)
 	mayGoOn := call.isSingle && givesBack(&call.Items[0], ctxErr) && call.client.abandoned.add()
 	if !mayGoOn {
 		call.Stop(ctxErr)
@@ -60,6 +60,12 @@ func (call *clusterCall) leave(ctx context.Context) (goesOn bool) {
 	}
 	call.abandoned = newError(ErrOutcomeUnknown, nil, ctxErr)
 	return true
+}
+
+// passesInOutage reports whether a fallback or the middleware's FailOpen option would decide the call.
+func (call *clusterCall) passesInOutage(ctx context.Context) bool {
+	request := inbound.From(ctx)
+	return call.hasFallback() || request != nil && request.FailsOpen
 }
 
 // outlastsTimeout reports whether a grant must be given back even if it arrives after the client's timeout. A take needs

@@ -289,7 +289,10 @@ func TestAProxysTimeoutOpensTheBreakerEarlyOnlyIfTheShardIsDown(t *testing.T) {
 }
 
 func TestPatientCallersOutlastAnElectionInWhichOthersHangUp(t *testing.T) {
-	for _, rule := range []string{"open", "closed"} {
+	for rule, patience := range map[string]time.Duration{
+		"open":   300 * time.Millisecond,
+		"closed": time.Second, // like a proxy's timeout, but an open breaker would only fail the others sooner
+	} {
 		t.Run(rule, func(t *testing.T) {
 			withWired(t, true, func(t *testing.T, w *wired) {
 				policy := "{on_unavailable: " + rule + ", limits: [{rate: 1, per: 24h}]}"
@@ -299,7 +302,7 @@ func TestPatientCallersOutlastAnElectionInWhichOthersHangUp(t *testing.T) {
 				time.AfterFunc(2*time.Second, func() { w.leader.Store(1) })
 				var visits sync.WaitGroup
 				for range 80 {
-					visits.Go(func() { visit(canceledAfter(t.Context(), 300*time.Millisecond), c) })
+					visits.Go(func() { visit(canceledAfter(t.Context(), patience), c) })
 					visits.Go(func() {
 						testutil.Equal(t, "the status", visit(t.Context(), c), http.StatusTooManyRequests)
 					})

@@ -132,7 +132,7 @@ func (call *clusterCall) connect(ctx context.Context) error {
 		return newError(ErrUnavailable, c.dir.RefreshError(), errNoNode)
 	}
 	if call.isTrueCancel(ctx) {
-		c.dir.Breaker.RecordCancel(call.start, c.dir.RefreshError())
+		c.dir.Breaker.RecordCancel(call.start, c.dir.RefreshError(), call.passesInOutage(ctx))
 	} else {
 		c.dir.Breaker.RecordFailure(call.start, c.dir.RefreshError())
 	}

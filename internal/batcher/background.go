@@ -30,7 +30,7 @@ func (s *Sender) AwaitUntil(ctx context.Context, start time.Time, d membucket.De
 	}
 	d, err := d.AwaitUntil(ctx, outage)
 	if errors.Is(err, context.DeadlineExceeded) {
-		s.recordFailure(start, err, false)
+		s.recordFailure(start, err, false, false)
 	}
 	return d, err
 }

@@ -71,6 +71,8 @@ type Call struct {
 
 	// IsCanceled may be set before the call is stopped. It tells the breaker that the caller has not run out of time.
 	IsCanceled bool
+	// PassesInOutage is set with IsCanceled. It says that a fallback would have decided the call in an outage.
+	PassesInOutage bool
 
 	ignoreBreaker bool // send even if the breaker is open, because this is a key's last sync or returned lease
 
@@ -184,7 +186,7 @@ func (c *Call) stop(stopErr error, evenIfSent bool) bool {
 			return false
 		}
 		if isFailure { // deferred, so that the call can be reused even if the application's logger panics
-			defer p.sender.recordFailure(c.began, cmp.Or(p.failure.LastErr, stopErr), c.IsCanceled)
+			defer p.sender.recordFailure(c.began, cmp.Or(p.failure.LastErr, stopErr), c.IsCanceled, c.PassesInOutage)
 		}
 	}
 	c.awaitParts(stopErr)
@@ -205,7 +207,7 @@ func (c *Call) Linger(stopErr error) *Failure {
 
 // RecordFailure passes the result of [Call.Linger] to the breaker.
 func (c *Call) RecordFailure(f *Failure) {
-	c.pending[0].sender.recordFailure(c.began, cmp.Or(f.LastErr, f.StopErr), c.IsCanceled)
+	c.pending[0].sender.recordFailure(c.began, cmp.Or(f.LastErr, f.StopErr), c.IsCanceled, c.PassesInOutage)
 }
 
 // awaitParts waits until the senders have handed back all parts. It doesn't submit any items again.

@@ -131,9 +131,10 @@ func (b *Breaker) RecordFailure(start time.Time, cause error) { b.record(failedC
 //
 // The exception is a caller that has waited about [Config.Delay] for a shard that is down rather than slow, which is
 // how a proxy's timeout appears. It may have waited a little less, because the proxy's timer starts first.
-func (b *Breaker) RecordCancel(start time.Time, cause error) {
+// The exception needs passesInOutage, because other calls gain nothing from an open breaker.
+func (b *Breaker) RecordCancel(start time.Time, cause error, passesInOutage bool) {
 	hasWaited := b.cfg.Freezes.Since(start) >= b.cfg.Delay*4/5
-	if hasWaited && isDown(cause) {
+	if passesInOutage && hasWaited && isDown(cause) {
 		b.record(failedCall, start, cause)
 	} else {
 		b.record(canceledCall, start, cause)
