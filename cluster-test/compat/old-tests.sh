@@ -41,7 +41,7 @@ node_failures='/^ *not ok [0-9]+ - /{s///;h;}; /^ *failureType: /{/subtestsFaile
 	node --test --test-reporter=tap --test-concurrency=1 --test-timeout=300000 test/*.test.mjs) &
 node=$!
 go_failures='s/^ *--- FAIL: ([^ ]+).*/\1/p; /^panic: |\[(build|setup) failed\]/p'
-run go "$go_failures" go test -v -vet=off ./client ./client/rl*/ ./cmd/rlstore
+run go "$go_failures" go test -v -vet=off -tags check ./client ./client/rl*/ ./cmd/rlstore
 (cd sdk/python && PYTHONPATH=src run python 's/ - .*//; s/^(FAILED|ERROR) tests.//p' "${PYTHON:-python3}" -m pytest -rfE)
 wait $node
 run scenarios "$go_failures" go test -v -vet=off -tags check -run Scenarios ./sdk
