@@ -222,7 +222,7 @@ describe("after a stall", { concurrency: true }, () => {
     relay.mode = "silent";
     await assert.rejects(client.take("billed", key, { signal: AbortSignal.timeout(1) }), { name: "TimeoutError" });
     await eventually(() => assert.ok(relay.calls > 1));
-    await assert.rejects(client.refund("billed", key, { withinMs: 1 }), /within \d ms|time to send/);
+    await assert.rejects(client.refund("billed", key, { withinMs: 1 }), /within \d ms|not sent before its deadline/);
     const patient = client.take("billed", key);
     relay.mode = "working";
     assert.equal((await patient).source, "store");
