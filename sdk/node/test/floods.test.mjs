@@ -156,6 +156,15 @@ test("a completed handshake shows that the cluster responds, as a new client nee
   assert.ok(beforeTheAnswer > 0);
 });
 
+test("after a failure, a load balancer's handshakes no longer extend the wait", async (t) => {
+  const proxy = await startProxy(t, { beforeCall: () => Promise.reject(new Error("no node is up")) });
+  const answered = t.mock.method(ConnectionQueue.prototype, "answered");
+  const client = connect(t, [proxy.url]);
+  visit(client, randomUUID()).catch(() => {}); // it retries until the client is closed
+  await eventually(() => assert.ok(proxy.connections > 4));
+  assert.equal(answered.mock.callCount(), 1);
+});
+
 test("queued calls fail open in a real outage, and the client recovers", async (t) => {
   const proxy = await startProxy(t, { beforeHandshake: never });
   const client = connect(t, [proxy.url], { timeoutMs: 500, onUnavailable: "open" });

@@ -103,7 +103,8 @@ export class Cluster {
     } catch (error) {
       if (!(error instanceof RlstoreError)) throw error;
       if (error.retryable) this.leaders.forget(endpoint);
-      if (!isOutage(error) && !isUnanswered(error)) this.#queue.answered();
+      if (isOutage(error) || isUnanswered(error)) this.#queue.failed();
+      else this.#queue.answered();
       if (isUnanswered(error)) {
         watch.failed(endpoint);
         // The next attempt will be long, and a firewall may have forgotten the other nodes' connections too.

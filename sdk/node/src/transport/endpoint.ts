@@ -238,7 +238,7 @@ export class Endpoint {
         if (!socket.connecting || !isOurs()) send();
         else if (!this.#secure) socket.once("connect", send);
         else socket.once("connect", () => (phase = "handshake")).once("secureConnect", send);
-        if (endHandshake) socket.once("secureConnect", () => this.#queue.answered());
+        if (endHandshake) socket.once("secureConnect", () => this.#queue.connected());
       });
       request.on("response", (response) => {
         response.on("error", fail);

@@ -18,6 +18,7 @@ export class ConnectionQueue {
   readonly #hasRoom: () => boolean;
   readonly #byKey = new Map<string, Set<Waiter>>(); // in round-robin order
   #answeredAt = -Infinity; // on the clock
+  #isFailing = false;
   #isFlushDue = false;
 
   constructor(clock: Clock, hasRoom: () => boolean) {
@@ -56,9 +57,20 @@ export class ConnectionQueue {
     });
   }
 
-  /** A node has completed a handshake, or answered a call other than with an outage. */
+  /** A node has answered a call, other than with an outage. */
   answered(): void {
     this.#answeredAt = this.#clock.now();
+    this.#isFailing = false;
+  }
+
+  /** An attempt got no answer, or an outage. */
+  failed(): void {
+    this.#isFailing = true;
+  }
+
+  /** A handshake is complete. That proves nothing after a failure, because a load balancer needs no node for it. */
+  connected(): void {
+    if (!this.#isFailing) this.answered();
   }
 
   /** There may be room. The flush waits until the cluster knows whether a failed attempt makes it change nodes. */
