@@ -1,13 +1,11 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/client/internal/inbound"
 	"github.com/rlstore/rlstore/client/internal/retry"
 	"github.com/rlstore/rlstore/internal/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -43,8 +41,7 @@ func givesBack(item *batcher.Item, ctxErr error) bool {
 // leave stops a call whose context has ended, unless it must go on without its caller. It reports whether it must.
 func (call *clusterCall) leave(ctx context.Context) (goesOn bool) {
 	ctxErr := ctx.Err()
-	call.request = inbound.From(ctx)
-	call.IsCanceled, call.PassesInOutage = call.isTrueCancel(ctx), call.passesInOutage(ctx)
+	call.IsCanceled = call.isTrueCancel(ctx)
 	mayGoOn := call.isSingle && givesBack(&call.Items[0], ctxErr) && call.client.abandoned.add()
 	if !mayGoOn {
 		call.Stop(ctxErr)
@@ -62,12 +59,6 @@ func (call *clusterCall) leave(ctx context.Context) (goesOn bool) {
 	return true
 }
 
-// passesInOutage reports whether a fallback or the middleware's FailOpen option would decide the call.
-func (call *clusterCall) passesInOutage(ctx context.Context) bool {
-	request := inbound.From(ctx)
-	return call.hasFallback() || request != nil && request.FailsOpen
-}
-
 // outlastsTimeout reports whether a grant must be given back even if it arrives after the client's timeout. A take needs
 // a middleware that will reject its request, because any other caller may go ahead.
 func (call *clusterCall) outlastsTimeout() bool {
@@ -76,8 +67,7 @@ func (call *clusterCall) outlastsTimeout() bool {
 	case !call.isSingle, item.RequestID != "":
 		return false
 	case item.Kind == wire.Take:
-		failsClosed := call.request != nil && !call.request.FailsOpen && !call.hasFallback()
-		return failsClosed && !item.Overdraw
+		return call.request != nil && call.failsClosed() && !item.Overdraw
 	}
 	return item.Kind.MakesHold()
 }
@@ -85,7 +75,6 @@ func (call *clusterCall) outlastsTimeout() bool {
 // timeOut is like [clusterCall.leave] for the client's timeout. Either way, the breaker records the failure immediately.
 func (call *clusterCall) timeOut(ctx context.Context) (goesOn bool) {
 	timeout := timeoutError(call.client.timeout)
-	call.request = cmp.Or(call.request, inbound.From(ctx))
 	if !call.outlastsTimeout() {
 		call.Stop(timeout)
 		return false

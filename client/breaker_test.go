@@ -313,3 +313,45 @@ func TestPatientCallersOutlastAnElectionInWhichOthersHangUp(t *testing.T) {
 		})
 	}
 }
+
+func TestAHangUpUnderAnOpenPolicyDoesNotFailAClosedOne(t *testing.T) {
+	withWired(t, true, func(t *testing.T, w *wired) {
+		w.putPolicy("login", "{limits: [{rate: 1000, per: 1s}]}")
+		c := stalledClient(w, "{on_unavailable: open, limits: [{rate: 1, per: 24h}]}", 0, client.WithTimeout(5*time.Second))
+		mustTake(t, c.Client, "p", "k")
+		mustTake(t, c.Client, "login", "k")
+		w.leader.Store(-1)
+		time.AfterFunc(3*time.Second, func() { w.leader.Store(1) })
+		var visits sync.WaitGroup
+		var failedOpen atomic.Int64
+		for range 50 {
+			visits.Go(func() {
+				if visit(canceledAfter(t.Context(), time.Second), c) == http.StatusOK {
+					failedOpen.Add(1)
+				}
+			})
+			visits.Go(func() {
+				_, err := c.Take(t.Context(), "login", "k", 1)
+				testutil.Equal(t, "the error under the closed policy", err, nil)
+			})
+			time.Sleep(50 * time.Millisecond)
+		}
+		visits.Wait()
+		testutil.Between(t, "requests that failed open", failedOpen.Load(), 25, 50)
+	})
+}
+
+func TestAClosedPolicyFailsImmediatelyOnceAnOutageOutlastsTheTimeout(t *testing.T) {
+	withWired(t, true, func(t *testing.T, w *wired) {
+		w.putPolicy("login", "{limits: [{rate: 1000, per: 1s}]}")
+		c := stalledClient(w, "{on_unavailable: open, limits: [{rate: 1, per: 24h}]}", 0, client.WithTimeout(5*time.Second))
+		mustTake(t, c.Client, "login", "k")
+		w.leader.Store(-1)
+		visit(canceledAfter(t.Context(), time.Second), c)
+		time.Sleep(5 * time.Second)
+		start := time.Now()
+		_, err := c.Take(t.Context(), "login", "k", 1)
+		testutil.Equal(t, "unavailable", errors.Is(err, client.ErrUnavailable), true)
+		testutil.Equal(t, "the wait", time.Since(start), 0)
+	})
+}

@@ -33,7 +33,7 @@ type clusterCall struct {
 	// is separate from results, because senders may still be writing to those.
 	abandoned error
 	timedOut  bool             // the call continues after the client's timeout
-	request   *inbound.Request // set when the caller stops waiting, if the caller is a middleware
+	request   *inbound.Request // set if the caller is a middleware
 	refunded  int64
 	hold      wire.HoldResult
 
@@ -48,7 +48,7 @@ func (c *Client) newCall(n int) *clusterCall {
 	call, _ := c.callPool.Get().(*clusterCall)
 	if call == nil {
 		call = &clusterCall{client: c}
-		call.Receive = call.receive
+		call.Receive, call.FailsClosed = call.receive, call.failsClosed
 	}
 	call.itemBuffer = slices.Grow(call.itemBuffer[:0], n)[:n]
 	call.Items, call.operation = call.itemBuffer, "batch"
@@ -78,6 +78,7 @@ func (call *clusterCall) run(ctx context.Context) {
 		call.Trace, end = tracer(ctx, call.operation, call.Items[0].Policy)
 		defer func() { end(call.firstError()) }()
 	}
+	call.request = inbound.From(ctx)
 	if err := call.connect(ctx); err != nil {
 		for _, item := range call.Items {
 			call.results[item.Index].Err = err
@@ -110,7 +111,7 @@ func (call *clusterCall) connect(ctx context.Context) error {
 	if err := c.checkOpen(ctx); err != nil || c.dir.Connected() {
 		return err
 	}
-	if c.dir.Breaker.IsOpen() {
+	if call.IsStoppedBy(c.dir.Breaker) {
 		return newError(ErrUnavailable, c.dir.RefreshError(), errNoNode)
 	}
 	limited, cancel := c.untilClosed(c.withTimeoutSince(ctx, call.start, call.hasFallback()))
@@ -132,7 +133,7 @@ func (call *clusterCall) connect(ctx context.Context) error {
 		return newError(ErrUnavailable, c.dir.RefreshError(), errNoNode)
 	}
 	if call.isTrueCancel(ctx) {
-		c.dir.Breaker.RecordCancel(call.start, c.dir.RefreshError(), call.passesInOutage(ctx))
+		c.dir.Breaker.RecordCancel(call.start, c.dir.RefreshError(), call.failsClosed())
 	} else {
 		c.dir.Breaker.RecordFailure(call.start, c.dir.RefreshError())
 	}
@@ -169,6 +170,7 @@ func (call *clusterCall) wait(ctx context.Context) {
 				return
 			}
 		case call.WaitsInOutage() && call.failsOpen():
+			call.IsCanceled = true // it hasn't run out of time
 			call.Stop(errKnownOutage)
 		case left > 0:
 			nextCheck = left
@@ -204,6 +206,11 @@ func (call *clusterCall) failsOpen() bool {
 		}
 	}
 	return !call.onlyCluster && call.abandoned == nil
+}
+
+// failsClosed reports whether neither a fallback nor the middleware's FailOpen option would decide the call.
+func (call *clusterCall) failsClosed() bool {
+	return !call.hasFallback() && (call.request == nil || !call.request.FailsOpen)
 }
 
 func (call *clusterCall) hasFallback() bool {

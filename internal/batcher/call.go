@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/breaker"
 	"github.com/rlstore/rlstore/internal/membucket"
 	"github.com/rlstore/rlstore/internal/multibudget"
 )
@@ -71,8 +72,8 @@ type Call struct {
 
 	// IsCanceled may be set before the call is stopped. It tells the breaker that the caller has not run out of time.
 	IsCanceled bool
-	// PassesInOutage is set with IsCanceled. It says that a fallback would have decided the call in an outage.
-	PassesInOutage bool
+	// FailsClosed reports whether an outage would give the caller an error instead of a fallback. It may be nil.
+	FailsClosed func() bool
 
 	ignoreBreaker bool // send even if the breaker is open, because this is a key's last sync or returned lease
 
@@ -113,7 +114,7 @@ func (senders *Senders) Start(c *Call, began time.Time) {
 		c.itemPointers = append(c.itemPointers, &c.Items[i])
 	}
 	for _, p := range c.addParts(c.itemPointers) {
-		if p.sender.Breaker.IsOpen() && !c.ignoreBreaker {
+		if c.IsStoppedBy(p.sender.Breaker) {
 			p.failure = Failure{LastErr: p.sender.LastError(), StopErr: ErrBreakerOpen}
 			c.returned <- p
 		} else {
@@ -121,6 +122,13 @@ func (senders *Senders) Start(c *Call, began time.Time) {
 		}
 	}
 }
+
+// IsStoppedBy reports whether the call should fail without being sent.
+func (c *Call) IsStoppedBy(b *breaker.Breaker) bool {
+	return b.IsOpen() && !c.ignoreBreaker && !(b.IsProvisional() && c.failsClosed())
+}
+
+func (c *Call) failsClosed() bool { return c.FailsClosed != nil && c.FailsClosed() }
 
 // addParts adds one part for each shard of the items to c.pending, and returns the new parts.
 func (c *Call) addParts(items []*Item) []*part {
@@ -186,7 +194,7 @@ func (c *Call) stop(stopErr error, evenIfSent bool) bool {
 			return false
 		}
 		if isFailure { // deferred, so that the call can be reused even if the application's logger panics
-			defer p.sender.recordFailure(c.began, cmp.Or(p.failure.LastErr, stopErr), c.IsCanceled, c.PassesInOutage)
+			defer p.sender.recordFailure(c.began, cmp.Or(p.failure.LastErr, stopErr), c.IsCanceled, c.failsClosed())
 		}
 	}
 	c.awaitParts(stopErr)
@@ -207,7 +215,7 @@ func (c *Call) Linger(stopErr error) *Failure {
 
 // RecordFailure passes the result of [Call.Linger] to the breaker.
 func (c *Call) RecordFailure(f *Failure) {
-	c.pending[0].sender.recordFailure(c.began, cmp.Or(f.LastErr, f.StopErr), c.IsCanceled, c.PassesInOutage)
+	c.pending[0].sender.recordFailure(c.began, cmp.Or(f.LastErr, f.StopErr), c.IsCanceled, c.failsClosed())
 }
 
 // awaitParts waits until the senders have handed back all parts. It doesn't submit any items again.

@@ -269,11 +269,11 @@ func (s *Sender) withdraw(p *part, evenIfSent bool) (ok, isFailure bool) {
 }
 
 // recordFailure tells the breaker about a call that got no answer. The time on the network is not silence.
-func (s *Sender) recordFailure(began time.Time, cause error, isCanceled, passesInOutage bool) {
+func (s *Sender) recordFailure(began time.Time, cause error, isCanceled, failsClosed bool) {
 	silentSince := began.Add(s.senders.roundTrip(s.shard))
 	if isCanceled {
 		cause = cmp.Or(s.LastError(), cause) // a queued call has no attempts of its own
-		s.Breaker.RecordCancel(silentSince, cause, passesInOutage)
+		s.Breaker.RecordCancel(silentSince, cause, failsClosed)
 	} else {
 		s.Breaker.RecordFailure(silentSince, cause)
 	}

@@ -67,6 +67,7 @@ type Breaker struct {
 	opened      chan struct{} // closed while the breaker is open
 	probing     bool
 	onlyCancels bool // the probes run only because of canceled calls
+	isShardDown bool // there was a lateCancel since lastSuccess
 	lastSuccess time.Time
 	failing     bool          // there was a failure since lastSuccess; if not, ignore the fields below
 	failedAt    time.Duration // when the first such failure happened, according to Config.Now
@@ -80,6 +81,14 @@ func New(tasks *background.Group, cfg Config) *Breaker {
 
 // IsOpen reports whether calls should fail at once.
 func (b *Breaker) IsOpen() bool { return b.open.Load() }
+
+// IsProvisional reports whether only cancellations have been recorded, for less than [Config.CancelDelay]. Even if the
+// breaker is open, calls that would fail in an outage should then still wait for the shard.
+func (b *Breaker) IsProvisional() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.onlyCancels && b.silence() < b.cfg.CancelDelay
+}
 
 // Opened returns a channel that is closed once the breaker is open.
 func (b *Breaker) Opened() <-chan struct{} {
@@ -131,11 +140,11 @@ func (b *Breaker) RecordFailure(start time.Time, cause error) { b.record(failedC
 //
 // The exception is a caller that has waited about [Config.Delay] for a shard that is down rather than slow, which is
 // how a proxy's timeout appears. It may have waited a little less, because the proxy's timer starts first.
-// The exception needs passesInOutage, because other calls gain nothing from an open breaker.
-func (b *Breaker) RecordCancel(start time.Time, cause error, passesInOutage bool) {
+// A call that failsClosed is no exception, because it gains nothing from an open breaker.
+func (b *Breaker) RecordCancel(start time.Time, cause error, failsClosed bool) {
 	hasWaited := b.cfg.Freezes.Since(start) >= b.cfg.Delay*4/5
-	if passesInOutage && hasWaited && isDown(cause) {
-		b.record(failedCall, start, cause)
+	if !failsClosed && hasWaited && isDown(cause) {
+		b.record(lateCancel, start, cause)
 	} else {
 		b.record(canceledCall, start, cause)
 	}
@@ -154,6 +163,7 @@ type failureKind int
 const (
 	failedCall failureKind = iota
 	canceledCall
+	lateCancel // the exception in [Breaker.RecordCancel]
 	failedProbe
 )
 
@@ -165,9 +175,10 @@ func (b *Breaker) record(kind failureKind, start time.Time, cause error) {
 	}
 	if kind == failedCall {
 		b.onlyCancels = false
-	} else if kind == canceledCall && !b.failing {
+	} else if kind != failedProbe && !b.failing {
 		b.onlyCancels = true
 	}
+	b.isShardDown = kind == lateCancel || b.isShardDown && b.failing
 	if !b.failing {
 		b.failing, b.failedAt, b.silentSince = true, b.cfg.Now(), start
 	} else if start.Before(b.silentSince) {
@@ -179,7 +190,7 @@ func (b *Breaker) record(kind failureKind, start time.Time, cause error) {
 		b.tasks.Go(b.probeWhileFailing)
 	}
 	delay := b.cfg.Delay
-	if kind == canceledCall || b.onlyCancels {
+	if (kind == canceledCall || b.onlyCancels) && !b.isShardDown {
 		delay = b.cfg.CancelDelay
 	}
 	if b.silence() >= delay && !b.open.Swap(true) {

@@ -86,10 +86,10 @@ func TestProbesAfterACancellationOpenItLater(t *testing.T) {
 		for _, want := range []time.Duration{5 * time.Second, time.Second, 5 * time.Second} {
 			s.down.Store(true)
 			start := time.Now()
-			b.RecordCancel(start, context.Canceled, true)
+			b.RecordCancel(start, context.Canceled, false)
 			if want == time.Second {
 				b.RecordFailure(start, context.DeadlineExceeded)
-				b.RecordCancel(start, context.Canceled, true)
+				b.RecordCancel(start, context.Canceled, false)
 			}
 			<-b.Opened()
 			testutil.Equal(t, "time until it opens", time.Since(start), want)
