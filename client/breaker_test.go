@@ -334,6 +334,11 @@ func TestAHangUpUnderAnOpenPolicyDoesNotFailAClosedOne(t *testing.T) {
 				_, err := c.Take(t.Context(), "login", "k", 1)
 				testutil.Equal(t, "the error under the closed policy", err, nil)
 			})
+			visits.Go(func() {
+				mixed := []client.Request{{Policy: "p", Key: "k", Cost: 1}, {Policy: "login", Key: "k", Cost: 1}}
+				results, err := c.TakeBatch(t.Context(), mixed)
+				testutil.Equal(t, "the error in a mixed batch", errors.Join(err, results[1].Err), nil)
+			})
 			time.Sleep(50 * time.Millisecond)
 		}
 		visits.Wait()

@@ -208,9 +208,17 @@ func (call *clusterCall) failsOpen() bool {
 	return !call.onlyCluster && call.abandoned == nil
 }
 
-// failsClosed reports whether neither a fallback nor the middleware's FailOpen option would decide the call.
+// failsClosed reports whether some item would be decided by neither a fallback nor the middleware's FailOpen option.
 func (call *clusterCall) failsClosed() bool {
-	return !call.hasFallback() && (call.request == nil || !call.request.FailsOpen)
+	if call.request != nil && call.request.FailsOpen {
+		return false
+	}
+	for i := range call.Items {
+		if call.onlyCluster || !call.client.hasFallback(&call.Items[i]) {
+			return true
+		}
+	}
+	return false
 }
 
 func (call *clusterCall) hasFallback() bool {
