@@ -159,8 +159,8 @@ test("a completed handshake shows that the cluster responds, as a new client nee
 test("after a failure, a load balancer's handshakes no longer extend the wait", async (t) => {
   const proxy = await startProxy(t, { beforeCall: () => Promise.reject(new Error("no node is up")) });
   const answered = t.mock.method(ConnectionQueue.prototype, "answered");
-  const client = connect(t, [proxy.url]);
-  visit(client, randomUUID()).catch(() => {}); // it retries until the client is closed
+  const client = connect(t, [proxy.url], { timeoutMs: 3000 }); // closing the client waits for the call
+  visit(client, randomUUID()).catch(() => {});
   await eventually(() => assert.ok(proxy.connections > 4));
   assert.equal(answered.mock.callCount(), 1);
 });
