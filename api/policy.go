@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/text/human"
 )
 
 // Policy is a policy document. The server fills in all defaults.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/text/human"
 )
 
 // Settings are the settings of a cluster. GET and PUT /v1/cluster/settings use them.

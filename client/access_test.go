@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
-	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/test/identity"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"

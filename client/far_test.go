@@ -9,7 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
-	"github.com/rlstore/rlstore/internal/pace"
+	"github.com/rlstore/rlstore/internal/pipeline/pace"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 

@@ -281,7 +281,7 @@ func (s *survivor) checkClose() {
 	testutil.Equal(t, "connections of the closed "+s.name, s.open.Load(), 0)
 }
 
-var callFrame = regexp.MustCompile(`rlstore/(client|client/internal/(directory|line)|internal/(batcher|breaker))\.`)
+var callFrame = regexp.MustCompile(`rlstore/(client|client/internal/(directory|line)|internal/pipeline/(batcher|breaker))\.`)
 
 // wantRestingGoroutines checks that no call, batch or probe is left. Each link between a client and a node may keep
 // three goroutines: one reads its stream, one closes it when idle, and one tracks its round trip.

@@ -3,9 +3,9 @@ package client
 import (
 	"time"
 
-	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/localdecide"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 )
 
 // repeatDenial answers an item with a cached denial, and reports whether it has. Otherwise, it lets the item report

@@ -8,11 +8,11 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/breaker"
-	"github.com/rlstore/rlstore/internal/connerr"
-	"github.com/rlstore/rlstore/internal/localdecide"
-	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/breaker"
+	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
+	"github.com/rlstore/rlstore/internal/pipeline/membucket"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -1,6 +1,6 @@
 package dashboard
 
-import "github.com/rlstore/rlstore/internal/describe"
+import "github.com/rlstore/rlstore/internal/policy/describe"
 
 // CallerKey returns the key of an IPv6 caller if a field of the form has its address, and otherwise "".
 func (req *pageRequest) CallerKey(field string) string {

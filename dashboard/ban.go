@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/human"
-	"github.com/rlstore/rlstore/internal/layers"
-	"github.com/rlstore/rlstore/internal/warnings"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
+	"github.com/rlstore/rlstore/internal/text/human"
 )
 
 // banKey bans a key. It returns what the page should report, and the earlier ban if that was a policy file's.
@@ -25,7 +25,7 @@ func banKey(req *pageRequest, policy, key string) (done string, replaced []api.O
 		ban.TTL = api.Duration(d)
 	}
 	stored, err := putOverride(req, policy, ban)
-	if err == nil && layers.KeptLongerBan(&ban, &stored) {
+	if err == nil && overrides.KeptLongerBan(&ban, &stored) {
 		return "longer-ban", stored.Replaced, nil
 	}
 	return "ban", stored.Replaced, err

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 // bucket is the state of a key in one policy.
@@ -55,7 +55,7 @@ func (b *bucket) explain(req *pageRequest, key string) {
 	if err := req.sendJSON(http.MethodPost, "/v1/explain", body, &b.Explanation); err != nil {
 		b.Problem = api.AsProblem(err)
 	}
-	b.OwnLimits = layers.Limits(b.policy, b.part, &b.Explanation)
+	b.OwnLimits = overrides.Limits(b.policy, b.part, &b.Explanation)
 	b.Limits = slices.DeleteFunc(b.Limits, func(l api.LimitState) bool { // the page says it in words
 		return api.IsStandIn(l.Name)
 	})

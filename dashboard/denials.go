@@ -6,14 +6,14 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/layers"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 // denialTable is a list of denials with the limits of their policies, because denials don't name their units.
 type denialTable struct {
 	api.DenialList
 	limits map[string][]api.Limit // by the name of a policy or its anonymous part
-	edits  []string               // by index in Denials; see [layers.EditsSince]
+	edits  []string               // by index in Denials; see [overrides.EditsSince]
 }
 
 func denialsPage(req *pageRequest) (any, error) {
@@ -38,7 +38,7 @@ func (t *denialTable) loadPolicies(req *pageRequest) {
 	req, cancel := req.within(2 * time.Second)
 	defer cancel()
 	t.limits = map[string][]api.Limit{}
-	editsSince := layers.EditsSince(func(policy string) (history api.RevisionList, err error) {
+	editsSince := overrides.EditsSince(func(policy string) (history api.RevisionList, err error) {
 		err = req.get("/v1/policies/"+policy+"/revisions", &history)
 		return history, err
 	})

@@ -12,9 +12,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -38,7 +38,7 @@ func templateFuncs(keyLength int) template.FuncMap {
 		"latency": formatLatency,
 		"blocks":  describe.Blocks, "signed": func(n uint64) int64 { return int64(min(n, math.MaxInt64)) },
 
-		"isShared": layers.IsShared, "changeTarget": changeTarget, "parseTime": parseTime,
+		"isShared": overrides.IsShared, "changeTarget": changeTarget, "parseTime": parseTime,
 		"prefix": func(pattern string) string { return strings.TrimSuffix(pattern, "*") },
 
 		"planLimits": func(p api.Policy, plan string) []api.Limit { return policy.PlanLimits(&p, plan) },

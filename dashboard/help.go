@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // The functions in this file apply a form of a key's page. Each returns what the next page should report, because the

@@ -4,22 +4,22 @@ import (
 	"cmp"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/layers"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 // Layers returns the key's bans and overrides. The first one applies, and each uncovers the next when it ends.
 func (b *bucket) Layers() (list []*api.Override) {
 	for i := range b.Bans {
-		list = append(list, layers.Of(&b.Bans[i])...)
+		list = append(list, overrides.Of(&b.Bans[i])...)
 	}
 	return append(list, b.Overrides()...)
 }
 
 // Overrides returns the layers that are no bans, down to the first permanent one.
 func (b *bucket) Overrides() (list []*api.Override) {
-	for _, stack := range layers.Stacks(&b.Explanation) {
-		list = append(list, layers.Of(stack)...)
-		if layers.Permanent(stack) != nil {
+	for _, stack := range overrides.Stacks(&b.Explanation) {
+		list = append(list, overrides.Of(stack)...)
+		if overrides.Permanent(stack) != nil {
 			break
 		}
 	}
@@ -28,8 +28,8 @@ func (b *bucket) Overrides() (list []*api.Override) {
 
 // Lasting returns the override that the key has when all temporary ones have ended, or nil.
 func (b *bucket) Lasting() (o *api.Override) {
-	for _, stack := range layers.Stacks(&b.Explanation) {
-		o = cmp.Or(o, layers.Permanent(stack))
+	for _, stack := range overrides.Stacks(&b.Explanation) {
+		o = cmp.Or(o, overrides.Permanent(stack))
 	}
 	return o
 }
@@ -39,22 +39,24 @@ func (b *bucket) LastingPlan() string { return cmp.Or(b.Lasting(), new(api.Overr
 
 // ownStack returns the override of exactly this key, or nil.
 func (b *bucket) ownStack() *api.Override {
-	if b.Override == nil || layers.IsShared(*b.Override) {
+	if b.Override == nil || overrides.IsShared(*b.Override) {
 		return nil
 	}
 	return b.Override
 }
 
 // OwnOverrides returns the layers that a permanent override of the key would replace.
-func (b *bucket) OwnOverrides() []*api.Override { return layers.Ended(b.ownStack(), &api.Override{}) }
+func (b *bucket) OwnOverrides() []*api.Override {
+	return overrides.Ended(b.ownStack(), &api.Override{})
+}
 
 // LostToATrial returns the layers that a temporary plan or temporary limits would replace.
 func (b *bucket) LostToATrial() []*api.Override {
-	return layers.Ended(b.ownStack(), &api.Override{TTL: 1})
+	return overrides.Ended(b.ownStack(), &api.Override{TTL: 1})
 }
 
 // HasOwnBan reports whether there is a ban of exactly this key.
-func (b *bucket) HasOwnBan() bool { return b.Ban != nil && !layers.IsShared(*b.Ban) }
+func (b *bucket) HasOwnBan() bool { return b.Ban != nil && !overrides.IsShared(*b.Ban) }
 
 // Base returns the override whose limits the key has, or nil.
-func (b *bucket) Base() *api.Override { return layers.Base(&b.Explanation) }
+func (b *bucket) Base() *api.Override { return overrides.Base(&b.Explanation) }

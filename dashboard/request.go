@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/access"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/security/access"
 )
 
 // pageRequest is one request for a page. Templates read its exported fields.

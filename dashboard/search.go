@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/layers"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 const (
@@ -188,10 +188,10 @@ func (s *search) readOverrides(req *pageRequest, policy string) error {
 		if err := req.get("/v1/policies/"+policy+"/overrides?after="+url.QueryEscape(after), &list); err != nil {
 			return err
 		}
-		for _, o := range slices.DeleteFunc(list.Overrides, layers.IsShared) {
+		for _, o := range slices.DeleteFunc(list.Overrides, overrides.IsShared) {
 			s.add(o.Key, policy, "overrides")
 		}
-		for _, o := range slices.DeleteFunc(list.Bans, layers.IsShared) {
+		for _, o := range slices.DeleteFunc(list.Bans, overrides.IsShared) {
 			s.add(o.Key, policy, "bans")
 		}
 		if after = list.After; after == "" {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/layers"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
@@ -63,7 +63,7 @@ func (b *bucket) loadChanges(req *pageRequest) {
 // overrideEntries returns the changes that concern a key, and the starts and ends of its layers.
 func (b *bucket) overrideEntries(key string, now time.Time) (entries []entry) {
 	for _, r := range b.changes {
-		if layers.Matches(changeTarget(r), key) {
+		if overrides.Matches(changeTarget(r), key) {
 			entries = append(entries, entry{At: parseTime(r.At), Policy: b.Name, Change: &r, revision: r.Revision})
 		}
 	}

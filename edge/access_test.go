@@ -18,8 +18,8 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/httpapi"
-	"github.com/rlstore/rlstore/internal/access"
-	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/security/access"
+	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/pipeline/breaker"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 )

@@ -7,9 +7,9 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // The entries of a bucket shard. Each begins with a header (see package header), followed by one of these

@@ -8,8 +8,8 @@ import (
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/decide"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/codec"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // opsEntry is a decoded entry of operations.

@@ -14,8 +14,8 @@ import (
 	"github.com/rlstore/rlstore/fsm/outbox"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/codec"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Fork divides a shard's state between it and a new shard, its child; see docs/decisions/0034.

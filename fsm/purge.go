@@ -7,7 +7,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/header"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // EncodePurge returns an entry that deletes the buckets, the holds and the ledger of a deleted policy, including its

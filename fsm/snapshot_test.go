@@ -11,10 +11,10 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
-	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/codec"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 	"github.com/rlstore/rlstore/snapshot"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/outbox"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 	"github.com/rlstore/rlstore/snapshot"
 )
 

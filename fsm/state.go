@@ -11,9 +11,9 @@ import (
 	"github.com/rlstore/rlstore/fsm/outbox"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/fair"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/cluster/fair"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // state is everything that a snapshot contains. It is identical on all replicas that have applied the same

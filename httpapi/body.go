@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/limiter/fairshare"
 )
 

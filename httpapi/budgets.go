@@ -2,7 +2,7 @@ package httpapi
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/dunglas/httpsfv"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/wire"

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/human"
-	"github.com/rlstore/rlstore/internal/human/humantime"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/text/human"
+	"github.com/rlstore/rlstore/internal/text/human/humantime"
 )
 
 // query holds the query parameters of a request. Its methods keep the first error, so check err after reading all

@@ -5,9 +5,9 @@ import (
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 	"github.com/rlstore/rlstore/internal/wire"
 )

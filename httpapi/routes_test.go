@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 

@@ -3,7 +3,7 @@ package limiter
 import (
 	"context"
 
-	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -2,7 +2,7 @@ package limiter
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/pipeline/breaker"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/breaker"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/localdecide"
-	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
+	"github.com/rlstore/rlstore/internal/pipeline/membucket"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 )

@@ -2,8 +2,8 @@ package limiter
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/localdecide"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/leader"
+	"github.com/rlstore/rlstore/internal/cluster/leader"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"

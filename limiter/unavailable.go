@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/breaker"
-	"github.com/rlstore/rlstore/internal/localdecide"
-	"github.com/rlstore/rlstore/internal/membucket"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/breaker"
+	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
+	"github.com/rlstore/rlstore/internal/pipeline/membucket"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/limiter/delivery"
 )

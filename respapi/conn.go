@@ -8,8 +8,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/multibudget"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/limiter/fairshare"
 	"github.com/rlstore/rlstore/limiter/guard"
 )

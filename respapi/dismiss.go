@@ -5,8 +5,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/breaker"
 )
 
 // A Kubernetes Service leaves a connection with its node, even if that node is partitioned. So such a node

@@ -17,8 +17,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
+	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/server"

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/rlsapi/rules"

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/localdecide"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

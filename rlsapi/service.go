@@ -22,9 +22,9 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/access"
-	"github.com/rlstore/rlstore/internal/adapter"
-	"github.com/rlstore/rlstore/internal/localdecide"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
+	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/wire"

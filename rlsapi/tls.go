@@ -10,7 +10,7 @@ import (
 
 	"google.golang.org/grpc/credentials"
 
-	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/security/certs"
 )
 
 // reloadingServerTLS returns a configuration that reloads the certificates for each connection. That is cheap

@@ -16,8 +16,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/util/backoff"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 )
 
 // goDriverArg turns the test binary into the driver of the Go client, which saves linking another program.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/httpapi"
-	"github.com/rlstore/rlstore/internal/access"
-	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/security/access"
+	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/limiter"

@@ -3,7 +3,7 @@ package main
 import (
 	"time"
 
-	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/pipeline/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
 )
 
 // load is the traffic of one key. Each mode gets the same takes, with its default settings.

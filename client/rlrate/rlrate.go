@@ -16,7 +16,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
-	"github.com/rlstore/rlstore/internal/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 )
 
 // Limiter limits one key by one policy. Some things differ from golang.org/x/time/rate:

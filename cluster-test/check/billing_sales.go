@@ -8,8 +8,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/oracle"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // This file fills a [BillingChecker] from a run with faults. The logs add only what callers can't know: the order and the time of

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/rlstore/rlstore/cluster-test/compat/script"
@@ -24,6 +25,8 @@ func (v *version) player(t *testing.T) string {
 	const dir, program = "cluster-test/compat", "testdata/player"
 	files, err := filepath.Glob("script/*.go")
 	testutil.Must(t, err)
+	// Players never print steps, and this file imports a package whose path differs between releases.
+	files = slices.DeleteFunc(files, func(file string) bool { return file == "script/step_text.go" })
 
 	replace, sum := map[string]string{}, sha256.New()
 	for _, file := range append(files, program+"/main.go") {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/poll"
 )

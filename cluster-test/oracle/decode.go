@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"fmt"
 
-	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // This file converts log entries to the oracle's types. Their layout is in fsm/header and fsm/entry.go. It checks

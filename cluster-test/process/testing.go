@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 

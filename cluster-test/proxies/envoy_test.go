@@ -19,7 +19,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/abuse"
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/cluster-test/proxyrun"
-	"github.com/rlstore/rlstore/internal/certs"
+	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cluster-test/send"
-	"github.com/rlstore/rlstore/internal/diskspace"
+	"github.com/rlstore/rlstore/internal/cluster/diskspace"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/observe/health"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/diskspace"
+	"github.com/rlstore/rlstore/internal/cluster/diskspace"
 )
 
 // This file has the faults of processes, disks and clocks.

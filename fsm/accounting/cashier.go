@@ -3,8 +3,8 @@ package accounting
 import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/bucket"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Cashier is the part of [Accounts] that moves tokens into rows and wallets, and out of them. Formats up to 4

@@ -4,7 +4,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/meter"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // An operation decides on a copy of its key's wallet; see [bucket.Credits]. The functions in this file make that copy, and

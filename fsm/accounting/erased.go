@@ -10,9 +10,9 @@ import (
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/meter"
-	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/codec"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // A restore, a recovery or a loss of power erases what came after a shard's last saved entry, but callers still have

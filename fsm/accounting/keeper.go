@@ -3,7 +3,7 @@ package accounting
 import (
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Keeper is the part of [Accounts] that formats 1 to 3 do in another way, because they have no ledger. Package legacy

@@ -5,8 +5,8 @@ import (
 
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/ledger"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // A key's levels only say where its queue ends. If a take in the middle abandoned its turn by giving them its tokens, the next take

@@ -2,7 +2,7 @@ package algorithm
 
 import (
 	"github.com/rlstore/rlstore/fsm/calendar"
-	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 // A token bucket or a fixed window can find that a key has used more than it allows, for example after an edit.

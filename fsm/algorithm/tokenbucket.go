@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"math/bits"
 
-	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 func (l *Limit) checkTokenBucket(v *Level) error {

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/calendar"
-	"github.com/rlstore/rlstore/internal/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 // A take that waits gets a turn, and its limits are charged at once for that time. This file has the arithmetic for turns, from

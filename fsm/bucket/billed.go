@@ -1,6 +1,6 @@
 package bucket
 
-import "github.com/rlstore/rlstore/internal/formats"
+import "github.com/rlstore/rlstore/internal/wire/formats"
 
 // From format 5 on, a limit that a meter follows is billed. Its level is the allowance, and it is charged for all that
 // the key is served, even if shadow mode or an overdraw has got that past a denial. What the level can't cover is

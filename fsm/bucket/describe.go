@@ -5,9 +5,9 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/algorithm"
-	"github.com/rlstore/rlstore/internal/formats"
-	"github.com/rlstore/rlstore/internal/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 // Describe writes the limits to res after [View.Apply]. If the verdict is a denial, it marks res as denied, or as shadowed

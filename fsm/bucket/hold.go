@@ -5,8 +5,8 @@ import (
 
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/meter"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Hold is a charge that lasts until it is settled or expires. There are three kinds. A reservation has charged

@@ -1,8 +1,8 @@
 package bucket
 
 import (
-	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // Result is the answer to an operation that did not fail.

@@ -9,8 +9,8 @@ import (
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/meter"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // MaxLimits allows 16 limits per key, and 4 for the pool.

@@ -11,8 +11,8 @@ import (
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/meter"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // DecodeSet decodes what wire.AppendLimitSet wrote, and gives it the rules of a format. It copies encoded.

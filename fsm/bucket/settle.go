@@ -2,8 +2,8 @@ package bucket
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Settlement is what the end of a reservation or a lease has done to a bucket.

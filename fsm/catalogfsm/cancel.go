@@ -3,7 +3,7 @@ package catalogfsm
 import (
 	"slices"
 
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Cancel drops work that has not reached its point of no return: [CommitSplit] or [FinishRestore]. It needs format 5.

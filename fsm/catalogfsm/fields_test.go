@@ -14,7 +14,7 @@ import (
 const fieldsFile = "testdata/fields.txt"
 
 const howToAddAField = `An older node exits at a field that it doesn't know. To add one:
-1. Give it omitempty or omitzero, and add a rule to internal/formats, in a format that isn't released.
+1. Give it omitempty or omitzero, and add a rule to internal/wire/formats, in a format that isn't released.
 2. Make Command.CheckFormat reject it in older formats (for a policy, in policy.CheckPolicyFormat), and test that.
    If only snapshots have the field, leave it empty in older formats.
 3. Use it in that format's log and snapshot in testdata, and replay them in TestFormatsNeverChange.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // isolatedSlots is how many slots' worth of memory a shard with a single slot gets. That slot may have all keys of a

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // PutOverride adds an override to a policy, or replaces the one with the same key or network.

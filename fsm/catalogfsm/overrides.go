@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // maxOverrides returns how many overrides all policies may have together. Each takes about 250 bytes on every node, if

@@ -6,7 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/retries"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // A pool puts all keys of a policy into one slot. So the keys move if the policy gains or loses its pool, or is deleted, and

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // An override stores only the name of its plan, so editing a plan touches no override.

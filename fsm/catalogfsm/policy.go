@@ -4,8 +4,8 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Policy is a policy with its overrides and history. It is immutable.

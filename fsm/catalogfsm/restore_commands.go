@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // restoreTimeout is how long a restore may take: 1 hour of cluster time, in nanoseconds.

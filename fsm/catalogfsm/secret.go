@@ -3,8 +3,8 @@ package catalogfsm
 import (
 	"errors"
 
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 func checkSecret(secret []byte, format uint8) error {

@@ -10,9 +10,9 @@ import (
 	"unique"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/codec"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // As JSON, a million overrides would take a quarter of a gigabyte. So from format 4 on, a snapshot has each distinct

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Split gives a shard's slots between From and To, inclusive, to a new shard; see docs/decisions/0034.

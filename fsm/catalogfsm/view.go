@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // ErrRemoved means that this node was removed from the cluster, so its copy of the catalog will never catch up.

@@ -2,8 +2,8 @@ package decide
 
 import (
 	"github.com/rlstore/rlstore/fsm/bucket"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // commitAll makes the verdicts of a request without problems true, and remembers the results of its request ids.

@@ -7,8 +7,8 @@ import (
 	"github.com/rlstore/rlstore/fsm/accounting"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // judge decides an admitted operation, charges its draft, and writes its result as far as that is known. It changes nothing

@@ -17,7 +17,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Size is the length of a header in bytes.

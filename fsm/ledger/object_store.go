@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/fsm/internal/table"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // Wallets, logs of refunds and queues vary in size, so they are Go objects rather than records. A key has at most one of each.

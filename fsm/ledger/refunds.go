@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // A shard doesn't remember takes, but it remembers what their sealed receipts have refunded, until those expire. Beyond

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/ledger"
 	"github.com/rlstore/rlstore/fsm/meter"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // MoveToLedger converts the hidden buckets, when a shard enters format 4 or restores an older backup. It needs no room,

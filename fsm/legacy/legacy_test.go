@@ -10,9 +10,9 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/shardtest"
 	"github.com/rlstore/rlstore/fsm/legacy"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 var _ accounting.Keeper = (*legacy.Keeper)(nil)

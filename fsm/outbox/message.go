@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // ID identifies a warning in all clusters.

@@ -2,7 +2,7 @@ package retries
 
 import (
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // MaxMemory limits the memory for saved answers and holds in one of three shards. Before format 5, every shard has that much.

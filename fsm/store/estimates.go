@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/fsm/bucket"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // estimates adds up the open reservations of limits with a warning.

@@ -2,7 +2,7 @@ package store
 
 import (
 	"github.com/rlstore/rlstore/fsm/bucket"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // A caller was told when its first-use window ends, so from format 9 on, edits must not put that off. A limit with

@@ -4,9 +4,9 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/fsm/bucket"
-	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/codec"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Decoder is [bucket.DecodeSet], or a function that adds to its result.

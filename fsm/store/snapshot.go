@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/algorithm"
 	"github.com/rlstore/rlstore/fsm/bucket"
 	"github.com/rlstore/rlstore/fsm/internal/table"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // A snapshot numbers its sets from 0, sorted by their bytes and their format. A bucket or a parked level in it:

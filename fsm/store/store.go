@@ -24,9 +24,9 @@ import (
 	"github.com/rlstore/rlstore/fsm/holds"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/ledger"
-	"github.com/rlstore/rlstore/internal/fair"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/cluster/fair"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Store holds the records of one shard. It is identical on all replicas that have applied the same entries, except for

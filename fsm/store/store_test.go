@@ -10,9 +10,9 @@ import (
 	"github.com/rlstore/rlstore/fsm/internal/shardtest"
 	"github.com/rlstore/rlstore/fsm/internal/table"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/codec"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // take charges a key, and stores its bucket.

@@ -13,7 +13,7 @@ NODES = ./cmd/rlstore ./raftnode ./server ./edge
 RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./limiter ./rlsapi ./raftnode/reads \
        ./raftnode/mesh ./raftnode/bootstrap ./raftnode/clustertime ./raftnode/coalescer ./raftnode/group \
        ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \
-       ./client/rlhttp ./internal/batcher ./internal/certs ./raftnode/archive ./limiter/overload
+       ./client/rlhttp ./internal/pipeline/batcher ./internal/security/certs ./raftnode/archive ./limiter/overload
 # These differ from their neighbors only in size, so the race detector leaves them to make test.
 BULK = TestLargeBatchIsSplitIntoSeveralEntries|TestFailedEntryFailsOnlyItsOwnTakes
 # $(call except,A,B) lists the packages of A that have tests and are not in B.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
-	"github.com/rlstore/rlstore/internal/tokenmath"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/formats"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 // Set is the limit set of one policy at one revision, plus the values that a node derives from it. Many takes

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // Algorithm is how a limit counts tokens.

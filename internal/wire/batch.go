@@ -9,7 +9,7 @@ import (
 	"math/bits"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // The binary batch, version 1. Clients send it with the content type [api.MediaBatch], and nodes

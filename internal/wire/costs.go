@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // Costs gives each limit a cost. For each limit, sorted by name, it holds the name's length, the name and the

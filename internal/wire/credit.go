@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // Grant is an [api.Grant] without its key. An operation sets only ID and, to add it, Amount, ExpiresAt and Reason.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/codec"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // The first byte of an operation or a result has no room for more flags. So from format 4 on, an extension may come

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
-	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/wire/formats"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 // Enforcement says whether a policy denies takes.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // maxNumber is the largest number that is decoded into an int64.

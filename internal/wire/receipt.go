@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // Receipt is an encoded [Charge]. The caller keeps it, so that a refund can undo one take without the shard having to

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/codec"
-	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/wire/codec"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 // The binary reply, version 1, answers a binary batch. The state machine writes it, and usually

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"strings"
 
-	"github.com/rlstore/rlstore/internal/codec"
+	"github.com/rlstore/rlstore/internal/wire/codec"
 )
 
 // From format 5 on, the cluster seals its receipts. Released clients reject a receipt with a layout that they don't

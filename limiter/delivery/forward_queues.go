@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/pace"
+	"github.com/rlstore/rlstore/internal/pipeline/pace"
 )
 
 // A forwarding queue is one caller's path to one shard's leader. It does two things:

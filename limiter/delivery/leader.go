@@ -8,7 +8,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/leader"
+	"github.com/rlstore/rlstore/internal/cluster/leader"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/observe/tracing"
 )

@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/pipeline/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

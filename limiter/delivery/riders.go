@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/pipeline/membucket"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/observe/tracing"

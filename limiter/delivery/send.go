@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/membucket"
+	"github.com/rlstore/rlstore/internal/pipeline/membucket"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

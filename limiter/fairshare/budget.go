@@ -5,7 +5,7 @@ package fairshare
 import (
 	"sync"
 
-	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/cluster/fair"
 )
 
 // Estimates of the memory for requests in flight.

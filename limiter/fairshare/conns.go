@@ -14,7 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/cluster/fair"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/security/access"
 )
 
 // Catalog is this node's copy of the catalog, which has the tokens.

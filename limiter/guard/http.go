@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/security/access"
 )
 
 // Claim is what an HTTP request says about its sender. All calls of a stream have the same one. Its methods check the

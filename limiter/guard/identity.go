@@ -6,7 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/identity"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"

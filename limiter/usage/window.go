@@ -12,9 +12,9 @@ import (
 	"github.com/rlstore/rlstore/fsm/calendar"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/header"
-	"github.com/rlstore/rlstore/internal/human"
-	"github.com/rlstore/rlstore/internal/human/humantime"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/text/human"
+	"github.com/rlstore/rlstore/internal/text/human/humantime"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/multibudget"
-	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 // blame says which takes have caused the denial of an atomic batch, or of a request with several budgets. It has one entry

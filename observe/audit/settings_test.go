@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/settings"
+	"github.com/rlstore/rlstore/internal/cluster/settings"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/settings"
+	"github.com/rlstore/rlstore/internal/cluster/settings"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // A split shares out bucket-memory and max_keys by slots, but the keys of a tag or a pool stay together. This file warns

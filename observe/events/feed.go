@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/access"
+	"github.com/rlstore/rlstore/internal/security/access"
 )
 
 // FeedSize is the number of recent events that a feed keeps.

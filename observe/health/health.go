@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/diskspace"
+	"github.com/rlstore/rlstore/internal/cluster/diskspace"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // Report is a cluster as one of its nodes sees it, and its health.

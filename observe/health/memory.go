@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/settings"
+	"github.com/rlstore/rlstore/internal/cluster/settings"
 )
 
 // RemovalMemoryWarnings says if the removal of a node lowers the shards' shares of bucket-memory.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // HasZones reports whether any node has a zone.

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/diskspace"
+	"github.com/rlstore/rlstore/internal/cluster/diskspace"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // Reachable reports whether a node responds.

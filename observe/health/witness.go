@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/diskspace"
+	"github.com/rlstore/rlstore/internal/cluster/diskspace"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // This file says how far the responding node can be believed. 'rlstore recover' can lose data, so only a node that knows

@@ -6,8 +6,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
-	"github.com/rlstore/rlstore/internal/formats"
-	"github.com/rlstore/rlstore/internal/settings"
+	"github.com/rlstore/rlstore/internal/cluster/settings"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // skippedSettings compares the backup's settings with those of the cluster that restores it.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
-	"github.com/rlstore/rlstore/internal/pace"
+	"github.com/rlstore/rlstore/internal/pipeline/pace"
 	"github.com/rlstore/rlstore/internal/policy"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/internal/wire"

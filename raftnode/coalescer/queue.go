@@ -3,7 +3,7 @@ package coalescer
 import (
 	"slices"
 
-	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/cluster/fair"
 )
 
 const (

@@ -3,7 +3,7 @@ package group
 import (
 	"time"
 
-	"github.com/rlstore/rlstore/internal/leader"
+	"github.com/rlstore/rlstore/internal/cluster/leader"
 	"github.com/rlstore/rlstore/raftnode/coalescer"
 	"github.com/rlstore/rlstore/raftnode/replica"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
-	"github.com/rlstore/rlstore/internal/formats"
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/fsm"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/raftnode/group"
 	"github.com/rlstore/rlstore/raftnode/member"
 )

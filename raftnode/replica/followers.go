@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rlstore/rlstore/internal/pace"
+	"github.com/rlstore/rlstore/internal/pipeline/pace"
 )
 
 // followers is what a leader has learned from the answers to its calls. The library keeps that to itself.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/diskspace"
+	"github.com/rlstore/rlstore/internal/cluster/diskspace"
 	"github.com/rlstore/rlstore/snapshot"
 )
 

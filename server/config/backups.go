@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/text/human"
 	"github.com/rlstore/rlstore/raftnode/archive"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/text/human"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 )
 

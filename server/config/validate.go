@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/certs"
-	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/security/certs"
+	"github.com/rlstore/rlstore/internal/text/human"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/raftnode/archive"
 	"github.com/rlstore/rlstore/raftnode/disk"

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client/internal/transport"
-	"github.com/rlstore/rlstore/internal/breaker"
+	"github.com/rlstore/rlstore/internal/pipeline/breaker"
 	"github.com/rlstore/rlstore/internal/util/background"
 	"github.com/rlstore/rlstore/internal/wire"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/retry"
-	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 

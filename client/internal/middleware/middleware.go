@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/breaker"
-	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/pipeline/breaker"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
 )
 

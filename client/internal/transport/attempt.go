@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 )
 
 // attempt is a batch that waits for its answer. Most are answered on a stream within milliseconds, and a context with a

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/background"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 	"github.com/rlstore/rlstore/internal/util/lookup"
 )
 

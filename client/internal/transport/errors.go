@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 )
 
 // NotANodeError means that the endpoint is not the base URL of a node.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/connerr"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 )
 
 // FuzzProblem checks that any answer without a success becomes a problem with a code and an outcome.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 )
 
 // gateway tells a wrong URL from a gateway without a healthy node. Both may answer with a plain 404.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 )
 
 // requestLife is how long a request keeps its connection after its caller has left. A node answers within 5 s.

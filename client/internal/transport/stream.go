@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/batcher"
-	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/pipeline/batcher"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/rlstore/rlstore/fsm/legacy"
 	"github.com/rlstore/rlstore/fsm/retries"
 	"github.com/rlstore/rlstore/fsm/store"
-	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/cluster/fair"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 

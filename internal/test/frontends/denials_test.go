@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/localdecide"
+	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 

@@ -27,7 +27,7 @@ import (
 	"github.com/rlstore/rlstore/cluster-test/process"
 	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/httpapi"
-	"github.com/rlstore/rlstore/internal/adapter"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/limiter"
 	"github.com/rlstore/rlstore/limiter/guard"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/formats"
+	"github.com/rlstore/rlstore/internal/wire/formats"
 )
 
 // seller makes random requests, and notes what it was told. With the same seed and the same answers, it makes the same requests.

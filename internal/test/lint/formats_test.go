@@ -17,7 +17,7 @@ func TestOnlyTheTableOfFormatsKnowsTheirNumbers(t *testing.T) {
 			if isExempt {
 				allowed++
 			} else {
-				t.Errorf("%s has %q; ask for a rule of internal/formats instead", file, found)
+				t.Errorf("%s has %q; ask for a rule of internal/wire/formats instead", file, found)
 			}
 		}
 	}

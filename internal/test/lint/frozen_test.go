@@ -23,7 +23,7 @@ const frozenList = "testdata/frozen.txt"
 // These packages exist to define formats, and the recorded data of each format tests their results. Recordings can't
 // show that a check has become stricter, so the list has only their checks and bounds.
 var (
-	formatPackage = regexp.MustCompile(`^(internal/(codec|fair|formats|policy|tokenmath|wire)|snapshot)\.`)
+	formatPackage = regexp.MustCompile(`^(internal/(cluster/fair|policy|wire|wire/(codec|formats|tokenmath))|snapshot)\.`)
 	checkOrBound  = regexp.MustCompile(`\.([cC]heck|supported|[mM]ax|[mM]in|IsNamePart)\w*$`)
 )
 

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/rlstore/rlstore/internal/tokenmath"
+	"github.com/rlstore/rlstore/internal/wire/tokenmath"
 )
 
 // Limit is one limit of a decision, and its state.

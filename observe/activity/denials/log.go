@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/fair"
+	"github.com/rlstore/rlstore/internal/cluster/fair"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/text/human"
 )
 
 // The usual names of fields, in the order of preference. They cover nginx, Caddy, Traefik, Envoy, CloudFront and

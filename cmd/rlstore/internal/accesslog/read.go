@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/text/human"
 )
 
 // The range of times, in seconds since 1970. It keeps the units of numbers apart, rules out numbers such as 20260131

@@ -8,7 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // AcceptAddress is like [App.AcceptSecret], for a command that also calls [App.ChooseKey] or

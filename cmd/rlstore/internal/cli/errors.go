@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/access"
-	"github.com/rlstore/rlstore/internal/connerr"
+	"github.com/rlstore/rlstore/internal/security/access"
+	"github.com/rlstore/rlstore/internal/util/connerr"
 )
 
 // WithSubject says which of several things an error is about, such as "policy api".

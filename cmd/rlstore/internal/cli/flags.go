@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/human"
-	"github.com/rlstore/rlstore/internal/human/humantime"
+	"github.com/rlstore/rlstore/internal/text/human"
+	"github.com/rlstore/rlstore/internal/text/human/humantime"
 )
 
 // LongDuration is a [pflag.Value] for a duration that also accepts days.

@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/access"
-	"github.com/rlstore/rlstore/internal/certs"
-	"github.com/rlstore/rlstore/internal/human"
+	"github.com/rlstore/rlstore/internal/security/access"
+	"github.com/rlstore/rlstore/internal/security/certs"
+	"github.com/rlstore/rlstore/internal/text/human"
 	"github.com/rlstore/rlstore/internal/util/pipe"
 	"github.com/rlstore/rlstore/server/config"
 )

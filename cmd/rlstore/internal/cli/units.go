@@ -6,7 +6,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
-	"github.com/rlstore/rlstore/internal/describe"
+	"github.com/rlstore/rlstore/internal/policy/describe"
 )
 
 // Units has a policy's limits, so that tables and messages can name their units.

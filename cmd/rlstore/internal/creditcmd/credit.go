@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/human"
-	"github.com/rlstore/rlstore/internal/usagecsv"
+	"github.com/rlstore/rlstore/internal/text/human"
+	"github.com/rlstore/rlstore/internal/text/usagecsv"
 )
 
 // New returns the credit commands.

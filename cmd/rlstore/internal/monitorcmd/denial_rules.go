@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/layers"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 const (
@@ -33,7 +33,7 @@ func printRules(ctx context.Context, a *cli.App, c *client.Client, denials []api
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	editsSince := layers.EditsSince(func(policy string) (api.RevisionList, error) { return c.Revisions(ctx, policy) })
+	editsSince := overrides.EditsSince(func(policy string) (api.RevisionList, error) { return c.Revisions(ctx, policy) })
 	_ = cli.WriteTable(a.Stderr, func(w io.Writer) {
 		fmt.Fprintln(w)
 		cli.WriteRow(w, "FIRST", "POLICY", "KEY", "SOURCE", "REVISION", "SINCE THEN")

@@ -11,10 +11,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
-	"github.com/rlstore/rlstore/internal/policydoc"
-	"github.com/rlstore/rlstore/internal/warnings"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
 )
 
 // applier carries out a plan. Each request names the revision that the plan saw, or that the request before it
@@ -107,7 +107,7 @@ func withVacatedPlans(p api.Policy, old *api.Policy, changes []warnings.Change) 
 	dropped := warnings.MissingLimits(old.Limits, p.Limits)
 	isDropped := func(l api.Limit) bool { return slices.Contains(dropped, l.Name) }
 	for _, c := range changes {
-		for _, o := range layers.Of(c.Old) {
+		for _, o := range overrides.Of(c.Old) {
 			if limits, ok := old.Plans[o.Plan]; ok {
 				plans[o.Plan] = slices.DeleteFunc(slices.Clone(limits), isDropped)
 			}

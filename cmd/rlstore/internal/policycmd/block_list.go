@@ -7,10 +7,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
@@ -92,12 +92,12 @@ func withoutRepeats[T comparable](list []T) []T {
 // strangersWarning names the bans or denies that a list doesn't seem to have set, or returns "". Nothing records
 // that, but those of one list have the same reason, and all or none of them end.
 func strangersWarning(found []*api.Override) string {
-	originOf := func(o *api.Override) string { return fmt.Sprint(layers.IsTemporary(o), o.FromFile, o.Reason) }
+	originOf := func(o *api.Override) string { return fmt.Sprint(overrides.IsTemporary(o), o.FromFile, o.Reason) }
 	counts, usual := map[string]int{}, ""
 	for _, o := range found {
 		origin := originOf(o)
 		counts[origin]++
-		if counts[origin] > counts[usual] || counts[origin] == counts[usual] && layers.IsTemporary(o) {
+		if counts[origin] > counts[usual] || counts[origin] == counts[usual] && overrides.IsTemporary(o) {
 			usual = origin
 		}
 	}
@@ -132,8 +132,8 @@ func widenedNote(narrow []string) string {
 		describe.Count(len(narrow), "entry", "entries"), describe.Some(narrow))
 }
 
-// exemptionWarning names the exemptions among overrides that the bans and denials of list defeat, or returns "".
-func exemptionWarning(name string, list, overrides []api.Override) string {
+// exemptionWarning names the exemptions among stored that the bans and denials of list defeat, or returns "".
+func exemptionWarning(name string, list, stored []api.Override) string {
 	var lost []string
 	seen := map[*api.Override]bool{}
 	note := func(exemption, by *api.Override) {
@@ -142,7 +142,7 @@ func exemptionWarning(name string, list, overrides []api.Override) string {
 			lost = append(lost, fmt.Sprintf("%s (by the %s of %s)", exemption.ID(), by.Action, by.ID()))
 		}
 	}
-	exemptions, bans := layers.NewIndex(overrides, api.ActionAllow), layers.NewIndex(list, api.ActionBan)
+	exemptions, bans := overrides.NewIndex(stored, api.ActionAllow), overrides.NewIndex(list, api.ActionBan)
 	for i := range list {
 		if o := &list[i]; shutsOutMany(*o) {
 			note(exemptions.Covering(o), o)
@@ -162,5 +162,5 @@ func exemptionWarning(name string, list, overrides []api.Override) string {
 
 // shutsOutMany reports whether o bans or denies a network or a pattern.
 func shutsOutMany(o api.Override) bool {
-	return (layers.IsBan(&o) || o.Action == api.ActionDeny) && layers.IsShared(o)
+	return (overrides.IsBan(&o) || o.Action == api.ActionDeny) && overrides.IsShared(o)
 }

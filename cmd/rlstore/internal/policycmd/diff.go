@@ -13,8 +13,8 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 type diffOptions struct {
@@ -161,7 +161,7 @@ func (r *diffResult) findStrays(ctx context.Context, c *client.Client, p *plan, 
 		}
 		for _, stray := range compareOverrides(stored, nil) {
 			strays := r.StrayOverrides
-			if layers.IsBan(stray.Old) {
+			if overrides.IsBan(stray.Old) {
 				strays = r.StrayBans
 			}
 			strays[d.Policy.Name] = append(strays[d.Policy.Name], stray.ID.String())

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
-	"github.com/rlstore/rlstore/internal/warnings"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
 )
 
 // fieldChange is a field whose value would change. A missing value is null.
@@ -34,9 +34,9 @@ func changedOverrideFields(c warnings.Change) []fieldChange {
 		path = fmt.Sprintf("bans[%s]", c.ID)
 	}
 	switch {
-	case c.Old == nil, layers.IsBan(c.Old) && layers.IsTemporary(c.Old): // that ban stays beneath the file's
+	case c.Old == nil, overrides.IsBan(c.Old) && overrides.IsTemporary(c.Old): // that ban stays beneath the file's
 		return []fieldChange{{Path: path, New: describe.Override(c.New)}}
-	case c.New == nil && layers.IsBan(c.Old):
+	case c.New == nil && overrides.IsBan(c.Old):
 		return []fieldChange{{Path: path, Old: describe.Effect(c.Old)}}
 	case c.New == nil:
 		return []fieldChange{{Path: path, Old: describe.Override(c.Old)}}
@@ -44,10 +44,10 @@ func changedOverrideFields(c warnings.Change) []fieldChange {
 	flat := func(o *api.Override) map[string]any {
 		fields := map[string]any{}
 		flatten(fields, path+".", toMap(asInFile(o)))
-		if layers.IsTemporary(o) {
+		if overrides.IsTemporary(o) {
 			fields[path+".ttl"] = describe.DurationMS(o.ExpiresInMS)
 		}
-		if o.Then != nil && !layers.IsBan(o) {
+		if o.Then != nil && !overrides.IsBan(o) {
 			fields[path+".then"] = strings.TrimPrefix(describe.Override(o), describe.Effect(o)+"; then ")
 		}
 		return fields

@@ -11,9 +11,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 )
 
 func newOverrideList(a *cli.App) *cobra.Command {
@@ -62,10 +62,10 @@ func warnAboutUnknownPlan(ctx context.Context, a *cli.App, c *client.Client, nam
 
 // withPlan returns the overrides that have a plan in any layer, and the bans that cover them.
 func withPlan(all []api.Override, plan string) (list []api.Override) {
-	bans, isNeeded := layers.NewIndex(all, api.ActionBan), map[*api.Override]bool{}
+	bans, isNeeded := overrides.NewIndex(all, api.ActionBan), map[*api.Override]bool{}
 	hasPlan := func(layer *api.Override) bool { return layer.Plan == plan }
 	for i := range all { // bans come last
-		if o := &all[i]; isNeeded[o] || slices.ContainsFunc(layers.Of(o), hasPlan) {
+		if o := &all[i]; isNeeded[o] || slices.ContainsFunc(overrides.Of(o), hasPlan) {
 			list = append(list, *o)
 			isNeeded[bans.Covering(o)] = true
 		}
@@ -75,7 +75,7 @@ func withPlan(all []api.Override, plan string) (list []api.Override) {
 
 // writeOverrides writes a table of overrides and bans.
 func writeOverrides(w io.Writer, list []api.Override) {
-	bans := layers.NewIndex(list, api.ActionBan)
+	bans := overrides.NewIndex(list, api.ActionBan)
 	cli.WriteRow(w, "KEY", "LIMITS", "EXPIRES IN", "AUTHOR", "REASON")
 	for _, o := range list {
 		expires := "never"
@@ -83,7 +83,7 @@ func writeOverrides(w io.Writer, list []api.Override) {
 			expires = describe.DurationMS(o.ExpiresInMS)
 		}
 		text := describe.Override(&o)
-		if !layers.IsBan(&o) && bans.Covering(&o) != nil {
+		if !overrides.IsBan(&o) && bans.Covering(&o) != nil {
 			text = "(banned) " + text
 		}
 		cli.WriteRow(w, o.ID(), text, expires, o.Author, o.Reason)

@@ -13,12 +13,12 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
 	"github.com/rlstore/rlstore/internal/util/safetext"
-	"github.com/rlstore/rlstore/internal/warnings"
 )
 
 type overrideRemoveOptions struct {
@@ -132,7 +132,7 @@ func (o *overrideRemoveOptions) confirmRemoval(ctx context.Context, a *cli.App, 
 	if then := x.Override.Then; then != nil {
 		what += ", so " + safetext.Line(describe.Layer(then)) + " applies immediately"
 	}
-	if !layers.IsTerms(x.Override) {
+	if !overrides.IsTerms(x.Override) {
 		fmt.Fprintln(a.Stderr, "note:", what)
 		what = ""
 	}

@@ -20,10 +20,10 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/policyfiles"
-	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/policydoc"
-	"github.com/rlstore/rlstore/internal/warnings"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
 )
 
 type overrideSetOptions struct {
@@ -284,7 +284,7 @@ func runOverrideSet(cmd *cobra.Command, a *cli.App, o *overrideSetOptions, args 
 	if err != nil {
 		return err
 	}
-	if namesAnonymous && slices.ContainsFunc(list, func(o api.Override) bool { return !layers.NamesAddresses(&o) }) {
+	if namesAnonymous && slices.ContainsFunc(list, func(o api.Override) bool { return !overrides.NamesAddresses(&o) }) {
 		return cli.Usagef("an override can't be for anonymous takes alone; to include the other callers, write %q, "+
 			"or else edit the policy's section anonymous", args[0])
 	}
@@ -343,7 +343,7 @@ func lookUpChanges(ctx context.Context, c *client.Client, policy string, list []
 	for i := range list {
 		o := &list[i]
 		changes[i] = warnings.Change{ID: o.ID(), New: o}
-		if !lookUp || layers.IsBan(o) {
+		if !lookUp || overrides.IsBan(o) {
 			continue
 		}
 		x, err := c.Explain(ctx, policy, cmp.Or(o.Key, o.Network), 1)

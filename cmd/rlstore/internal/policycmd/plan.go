@@ -10,10 +10,10 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
-	"github.com/rlstore/rlstore/internal/policydoc"
-	"github.com/rlstore/rlstore/internal/warnings"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
 )
 
 // plan is what it takes to make the cluster match the files. diff prints it, and apply carries it out.
@@ -77,8 +77,8 @@ func compareOverrides(stored, wanted []api.Override) (changes []warnings.Change)
 		o, id := &wanted[i], wanted[i].ID()
 		old := unlisted[id]
 		delete(unlisted, id)
-		if base := layers.Permanent(old); base == nil || !fulfills(base, o) {
-			changes = append(changes, warnings.Change{ID: id, Old: old, New: o, Day: layers.BillingDay(old)})
+		if base := overrides.Permanent(old); base == nil || !fulfills(base, o) {
+			changes = append(changes, warnings.Change{ID: id, Old: old, New: o, Day: overrides.BillingDay(old)})
 		}
 	}
 	for i := range stored {
@@ -99,16 +99,16 @@ func byID(list []api.Override) map[api.OverrideID]*api.Override {
 
 // fulfills reports whether a permanent layer needs no change to match a file's override.
 func fulfills(base, wanted *api.Override) bool {
-	if layers.IsBan(base) && !base.FromFile { // a write would make it the file's, and a later apply could then lift it
+	if overrides.IsBan(base) && !base.FromFile { // a write would make it the file's, and a later apply could then lift it
 		return true
 	}
-	return layers.HaveSameEffect(base, wanted) && base.StartsOn == wanted.StartsOn && base.Reason == wanted.Reason
+	return overrides.HaveSameEffect(base, wanted) && base.StartsOn == wanted.StartsOn && base.Reason == wanted.Reason
 }
 
 // belongsInFile reports whether apply removes an override that the file's list lacks.
 func belongsInFile(o *api.Override) bool {
-	mayBeAnothers := o.Plan != "" || layers.IsBan(o)
-	return !layers.IsTemporary(o) && (o.FromFile || !mayBeAnothers)
+	mayBeAnothers := o.Plan != "" || overrides.IsBan(o)
+	return !overrides.IsTemporary(o) && (o.FromFile || !mayBeAnothers)
 }
 
 // leftAlone returns the overrides and bans that stay, although the file doesn't list them.
@@ -176,17 +176,17 @@ func noteRemovals(w io.Writer, policy string, changes []warnings.Change) {
 // warnAboutTemporary warns if changes replace temporary overrides, and reports whether they do. A temporary ban stays beneath the
 // file's.
 func warnAboutTemporary(w io.Writer, policy string, changes []warnings.Change) bool {
-	var overrides []string
+	var replaced []string
 	for _, c := range changes {
-		if c.Old != nil && layers.IsTemporary(c.Old) && !layers.IsBan(c.Old) {
-			overrides = append(overrides, c.ID.String())
+		if c.Old != nil && overrides.IsTemporary(c.Old) && !overrides.IsBan(c.Old) {
+			replaced = append(replaced, c.ID.String())
 		}
 	}
-	if len(overrides) > 0 {
+	if len(replaced) > 0 {
 		fmt.Fprintf(w, "warning: policy %s: the file replaces the temporary %s for %s\n",
-			policy, describe.Plural(len(overrides), "override", "overrides"), describe.Some(overrides))
+			policy, describe.Plural(len(replaced), "override", "overrides"), describe.Some(replaced))
 	}
-	return len(overrides) > 0
+	return len(replaced) > 0
 }
 
 // noteWhatStays names the keys for which the cluster will differ from the file, although the plan doesn't change them.
@@ -195,13 +195,13 @@ func noteWhatStays(w io.Writer, d *policydoc.Doc, stored []api.Override) {
 	var covered, unlisted, bans []string
 	for i := range stored {
 		o := &stored[i]
-		switch base, wanted := layers.Permanent(o), listed[o.ID()]; {
+		switch base, wanted := overrides.Permanent(o), listed[o.ID()]; {
 		case base == nil:
-		case wanted == nil && layers.IsTemporary(o) && belongsInFile(base):
+		case wanted == nil && overrides.IsTemporary(o) && belongsInFile(base):
 			unlisted = append(unlisted, o.ID().String())
-		case wanted != nil && layers.IsTemporary(o) && fulfills(base, wanted):
+		case wanted != nil && overrides.IsTemporary(o) && fulfills(base, wanted):
 			covered = append(covered, o.ID().String())
-		case wanted != nil && layers.IsBan(o) && !o.FromFile:
+		case wanted != nil && overrides.IsBan(o) && !o.FromFile:
 			bans = append(bans, o.ID().String())
 		}
 	}

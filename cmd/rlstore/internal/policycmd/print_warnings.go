@@ -8,7 +8,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/warnings"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
 )
 
 // The commands ask package warnings themselves, so that they can warn before they write, and also with older nodes. So they

@@ -13,9 +13,9 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
 	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
@@ -121,7 +121,7 @@ func permanentOverrides(ctx context.Context, c *client.Client, policy string) ([
 	stored, err := overridesAndBans(ctx, c, policy)
 	list := []fileOverride{}
 	for _, o := range stored {
-		if base := layers.Permanent(&o); base != nil && belongsInFile(base) {
+		if base := overrides.Permanent(&o); base != nil && belongsInFile(base) {
 			list = append(list, asInFile(base))
 		}
 	}

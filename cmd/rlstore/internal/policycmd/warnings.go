@@ -11,11 +11,11 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/internal/describe"
-	"github.com/rlstore/rlstore/internal/layers"
 	"github.com/rlstore/rlstore/internal/policy"
-	"github.com/rlstore/rlstore/internal/policydoc"
-	"github.com/rlstore/rlstore/internal/warnings"
+	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/policy/overrides"
+	"github.com/rlstore/rlstore/internal/policy/policydoc"
+	"github.com/rlstore/rlstore/internal/policy/warnings"
 )
 
 // confirmEdits calls warnAboutEdits, and asks for confirmation if an edit resets a policy's buckets or may undo another
@@ -50,7 +50,7 @@ func warnAboutUndoneOverrides(w io.Writer, current *api.Policy, d *policydoc.Doc
 		current.Name, d.Revision, current.Revision)
 	var lost []byte
 	for _, c := range changes {
-		if o := layers.Permanent(c.Old); o != nil {
+		if o := overrides.Permanent(c.Old); o != nil {
 			line, _ := json.Marshal(asInFile(o)) // only strings and numbers
 			lost = fmt.Appendf(lost, "  %s\n", line)
 		}

@@ -1,4 +1,4 @@
-// Implements a policy's `remember_denials` (cached denials). The Go client's internal/localdecide/denials.go explains
+// Implements a policy's `remember_denials` (cached denials). The Go client's internal/pipeline/localdecide/denials.go explains
 // the rule.
 import { afterThisIteration, performance } from "../timers.js";
 import { type Decision, toDecision, type WireDecision, wireOf } from "../types/decision.js";

@@ -16,7 +16,7 @@ function canBeTogether(take: Take): boolean {
 /**
  * Decides the takes that the cluster can't. A middleware's permit counts as a take. All other calls fail, because only
  * the cluster can tell or keep a state. "open" allows what has no `also`. "policy" follows
- * internal/localdecide/outage.go, without its buckets in memory. The first row that matches applies:
+ * internal/pipeline/localdecide/outage.go, without its buckets in memory. The first row that matches applies:
  *
  *     a node has applied the policies' rules          fails
  *     the cluster would reject the budgets together   fails

@@ -1,6 +1,6 @@
 """Implements a policy's remember_denials (cached denials).
 
-The Go client's internal/localdecide/denials.go explains the rule.
+The Go client's internal/pipeline/localdecide/denials.go explains the rule.
 """
 
 import math

@@ -1,0 +1,76 @@
+package overrides
+
+import (
+	"iter"
+	"net/netip"
+	"strings"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+)
+
+// IsShared reports whether o is for a prefix or a network, rather than for one key.
+func IsShared(o api.Override) bool { return o.Network != "" || strings.HasSuffix(o.Key, "*") }
+
+// Matches reports whether an override or a ban would match a key.
+func Matches(o api.Override, key string) bool {
+	return NewIndex([]api.Override{o}, o.Action).Covering(&api.Override{Key: key}) != nil
+}
+
+// Index finds the overrides or bans that match all keys of another override.
+type Index struct {
+	keys, prefixes map[string]*api.Override
+	networks       map[netip.Prefix]*api.Override
+}
+
+// NewIndex indexes the overrides of a list that have an action.
+func NewIndex(list []api.Override, action string) Index {
+	x := Index{map[string]*api.Override{}, map[string]*api.Override{}, map[netip.Prefix]*api.Override{}}
+	for i := range list {
+		o := &list[i]
+		if o.Action != action {
+			continue
+		}
+		prefix, isPattern := api.CutPattern(o.Key)
+		switch network, isNetwork := policy.NetworkOfKey(o.Network); {
+		case isNetwork:
+			x.networks[network] = o
+		case isPattern:
+			x.prefixes[prefix] = o
+		default:
+			x.keys[o.Key] = o
+		}
+	}
+	return x
+}
+
+// Covering returns the narrowest entry that matches all keys of o, or nil.
+func (x Index) Covering(o *api.Override) *api.Override {
+	if exact := x.keys[o.Key]; exact != nil {
+		return exact
+	}
+	prefix, isPattern := api.CutPattern(o.Key)
+	if len(x.networks) > 0 && !isPattern {
+		for network := range enclosingNetworks(policy.CallerOf(o.Key + o.Network)) {
+			if wider := x.networks[network]; wider != nil {
+				return wider
+			}
+		}
+	}
+	for n := len(prefix); n >= 0; n-- {
+		if wider := x.prefixes[prefix[:n]]; wider != nil {
+			return wider
+		}
+	}
+	return nil
+}
+
+// enclosingNetworks iterates over the networks that contain an address or a network, smallest first.
+func enclosingNetworks(key string) iter.Seq[netip.Prefix] {
+	return func(yield func(netip.Prefix) bool) {
+		network, ok := policy.NetworkOfKey(key)
+		for bits := network.Bits(); ok && bits >= 0; bits-- {
+			ok = yield(netip.PrefixFrom(network.Addr(), bits).Masked())
+		}
+	}
+}

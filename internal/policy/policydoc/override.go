@@ -1,0 +1,280 @@
+package policydoc
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/policy"
+	"github.com/rlstore/rlstore/internal/text/human"
+	"github.com/rlstore/rlstore/internal/text/human/humantime"
+	"github.com/rlstore/rlstore/internal/text/yamltext"
+)
+
+// Bounds of an override's time to live.
+const (
+	minOverrideTTL = api.Duration(time.Second)
+	maxOverrideTTL = year
+)
+
+// overrideFields are the fields that a document may have. The server sets the last six. It ignores five
+// of them, but rejects expires_in_ms: ignoring that would make a temporary override permanent.
+var overrideFields = []string{
+	"key", "network", "limits", "plan", "starts_on", "from_file", "action", "reason", "ttl", "until", "then", "merge",
+	"expires_in_ms", "author", "at", "revision", "replaced", "dropped",
+}
+
+// OverridesOf parses the overrides of the policy that it returns, which may be nil. It is called only for a limit with
+// rate 0: that means deny, unless the limit inherits credits or has overage.
+type OverridesOf func() *api.Policy
+
+func (of OverridesOf) get() *api.Policy {
+	if of == nil {
+		return nil
+	}
+	return of()
+}
+
+// ParseOverride is [OverridesOf.Parse] for a policy without credits.
+func ParseOverride(doc []byte) (api.Override, []api.FieldError) { return OverridesOf(nil).Parse(doc) }
+
+// Parse reads one override in YAML or JSON. It returns the normalized override,
+// without the fields that the server sets, or all errors.
+func (of OverridesOf) Parse(doc []byte) (api.Override, []api.FieldError) {
+	c := checker{policy: of}
+	var o api.Override
+	c.readSingle(doc, "override", func(n *yaml.Node) { o = c.readOverride(n) })
+	if len(c.errs) > 0 {
+		return api.Override{}, c.errors()
+	}
+	return o, nil
+}
+
+// ParseFile reads a file of overrides of one policy, in a list or separated by "---". It returns all
+// overrides or all errors. zeroed names those that have become deny because one of their several limits has rate 0.
+func (of OverridesOf) ParseFile(file []byte) (list []api.Override, zeroed []api.OverrideID, _ []api.FieldError) {
+	c := checker{acceptsLists: true, policy: of}
+	c.readFile(file, "key", func(n *yaml.Node) string {
+		o := c.readOverride(n)
+		if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!str" { // that is how YAML reads a table
+			c.advise(`. If this is CSV, drop its header and write each row as: - {key: "acme", plan: pro}`)
+		}
+		list = append(list, o)
+		if o.Action == api.ActionDeny && hasSeveralLimits(n) {
+			zeroed = append(zeroed, o.ID())
+		}
+		if o.Action == api.ActionBan { // it may stand beside an override of the same key
+			return o.ID().String() + " (ban)"
+		}
+		return o.ID().String()
+	})
+	if len(c.errs) > 0 {
+		return nil, nil, c.errors()
+	}
+	return list, zeroed, nil
+}
+
+// IsZeroed reports whether o, which was parsed from doc, has become deny because one of its several limits has rate 0.
+func IsZeroed(o *api.Override, doc []byte) (isZeroed bool) {
+	if o.Action == api.ActionDeny && bytes.Contains(doc, []byte("limits")) {
+		new(checker).readSingle(doc, "override", func(n *yaml.Node) { isZeroed = hasSeveralLimits(n) })
+	}
+	return isZeroed
+}
+
+func hasSeveralLimits(override *yaml.Node) bool {
+	i := slices.Index(override.Content, findField(override, "limits"))
+	return i >= 0 && len(override.Content[i+1].Content) > 1
+}
+
+// ParseList reads the elements of a JSON list of overrides. path is the list's name in errors. It returns
+// all overrides or all errors.
+func (of OverridesOf) ParseList(path string, docs []json.RawMessage) ([]api.Override, []api.FieldError) {
+	var c checker
+	list := make([]api.Override, len(docs))
+	for i, doc := range docs {
+		one := checker{policy: of}
+		if n := yamltext.ParseJSON(doc); n != nil && len(doc) <= maxDocumentBytes {
+			if list[i] = one.readOverride(n); len(one.errs) == 0 {
+				continue
+			}
+		}
+		var errs []api.FieldError
+		list[i], errs = of.Parse(doc) // it is slower, but finds the causes of errors
+		for _, e := range errs {      // their lines count from the start of the element, so they would mislead
+			c.errorf(nil, strings.TrimSuffix(fmt.Sprintf("%s[%d].%s", path, i, e.Path), "."), "%s", e.Message)
+		}
+	}
+	if len(c.errs) > 0 {
+		return nil, c.errors()
+	}
+	return list, nil
+}
+
+func (c *checker) readOverride(n *yaml.Node) (o api.Override) {
+	fields, ok := c.readMapping(n, "", "{key: vip:*, limits: [{rate: 100, per: 1s}]}", overrideFields)
+	if !ok {
+		return o
+	}
+	o.Key, o.Network = c.readOverrideID(n, fields)
+	if v := fields["merge"]; v != nil {
+		o.Merge = c.readBool(v, "merge")
+	}
+	if o.Merge {
+		o.LimitFields = c.readMerge(n, fields)
+	} else if _, ok := fields["plan"]; ok {
+		c.readAssignment(fields, &o)
+	} else {
+		o.Limits, o.Action = c.readOverrideEffect(n, fields)
+		if v := fields["starts_on"]; v != nil {
+			c.errorf(v, "starts_on", "this field only works with plan; without one, put it into a limit with per: month")
+		}
+		if v := fields["from_file"]; v != nil && o.Action == api.ActionBan {
+			o.FromFile = c.readBool(v, "from_file")
+		}
+	}
+	if v := fields["reason"]; v != nil {
+		if o.Reason, ok = c.readText(v, "reason"); ok {
+			c.addProblem(v, "reason", api.CheckNote("reason", o.Reason))
+		}
+	}
+	if v := fields["ttl"]; v != nil {
+		o.TTL, _ = c.readDuration(v, "ttl", minOverrideTTL, maxOverrideTTL)
+	}
+	if v := fields["until"]; v != nil && (o.TTL == 0 || fields["revision"] == nil) { // otherwise, it is from a response
+		o.Until = c.readUntil(v, fields)
+	}
+	if v := fields["then"]; v != nil && findField(v, "revision") == nil { // otherwise, it is from a response
+		o.Then = c.readThen(v, fields)
+	}
+	if v := fields["expires_in_ms"]; v != nil {
+		c.errorf(v, "expires_in_ms", "only the server sets this field; use ttl, such as 720h")
+	}
+	return o
+}
+
+// readUntil checks the text of that field. Only a node knows which time it means.
+func (c *checker) readUntil(n *yaml.Node, fields fieldMap) string {
+	text := strings.TrimSpace(n.Value)
+	if fields["ttl"] != nil {
+		c.errorf(n, "until", "an override has ttl or until, not both; remove one")
+	} else if _, err := humantime.Parse(text, time.UTC); err != nil && text != api.UntilRenewal {
+		c.errorf(n, "until", "invalid time %s; %s", quote(text), human.Advice(err, "use renewal, or a time such as 2027-01-31T12:00:00Z"))
+	}
+	return text
+}
+
+// readOverrideID reads the key or the network.
+func (c *checker) readOverrideID(n *yaml.Node, fields fieldMap) (key, network string) {
+	if v, ok := fields["network"]; ok {
+		if k := fields["key"]; k != nil && (k.Kind != yaml.ScalarNode || k.Value != "") { // responses have key: ""
+			c.errorf(k, "key", "an override has a key or a network, not both; remove one")
+		}
+		return "", c.readNetwork(v)
+	}
+	v := c.require(n, "", fields, "key", "key is required; write a key, or a pattern such as vip:*, or set network")
+	if v != nil {
+		key = c.readKey(v, "key")
+		if strings.Contains(strings.TrimSuffix(key, "*"), "*") {
+			c.errorf(v, "key", "invalid pattern %s: * is only allowed at the end, as in vip:*", quote(key))
+		}
+	}
+	return key, ""
+}
+
+// readNetwork returns the canonical form of the network in n. n is nil if it has been reported already.
+func (c *checker) readNetwork(n *yaml.Node) string {
+	if n == nil {
+		return ""
+	}
+	if n.Kind != yaml.ScalarNode {
+		c.errorf(n, "network", "must be one network such as 10.0.0.0/8, not %s; write an override for each", kindOf(n))
+		return ""
+	}
+	network, err := policy.ParseNetwork(strings.TrimSpace(n.Value))
+	c.addProblem(n, "network", err)
+	return network.String()
+}
+
+// readOverrideEffect reads the limits or the action.
+func (c *checker) readOverrideEffect(n *yaml.Node, fields fieldMap) (limits []api.Limit, action string) {
+	list := fields["limits"]
+	if v, ok := fields["action"]; ok {
+		if list != nil {
+			c.errorf(list, "limits", "an override has an action or limits, not both; remove one")
+		}
+		if v != nil {
+			action = c.readChoice(v, "action", policy.Actions)
+		}
+		return nil, action
+	}
+	if list == nil || list.Kind != yaml.SequenceNode {
+		return c.readRequiredLimits(n, "", fields), ""
+	}
+	c.creditHeir = c.findCreditHeir(list)
+	c.rateAdvice = ". To allow nothing, use the action deny (in Go: api.ActionDeny, because Go omits a Rate of 0)"
+	defer func() { c.rateAdvice = "" }()
+	deniesAll := func(limit *yaml.Node) bool { return limit != c.creditHeir && hasZeroRate(limit) }
+	if !slices.ContainsFunc(list.Content, deniesAll) {
+		return c.readRequiredLimits(n, "", fields), ""
+	}
+	for i, v := range list.Content { // none of them is stored, but a mistake may mean that the 0 is one, too
+		if at := fmt.Sprintf("limits[%d]", i); deniesAll(v) {
+			c.readMapping(v, at, "{rate: 0}", limitFields)
+		} else {
+			c.readLimit(v, at)
+		}
+	}
+	return nil, api.ActionDeny
+}
+
+// findCreditHeir returns the limit of an override that has no allowance because it relies on credits, or nil.
+func (c *checker) findCreditHeir(list *yaml.Node) *yaml.Node {
+	lacksRate := func(n *yaml.Node) bool { // JSON omits a rate of 0
+		return hasZeroRate(n) || findField(n, "rate") == nil && findField(n, "max") == nil
+	}
+	if !slices.ContainsFunc(list.Content, lacksRate) {
+		return nil
+	}
+	limits := new(checker).readLimits(list, "limits", false) // the caller reports the errors
+	for i, l := range limits {
+		if l.Credits {
+			return list.Content[i]
+		}
+	}
+	p := c.policy.get()
+	for i := 0; p != nil && i < len(limits); i++ {
+		n := list.Content[i]
+		// With the name alone, the author has forgotten the algorithm. That must be an error, not a denial.
+		isNamed := func(l api.Limit) bool { return l.Credits && l.Name == limits[i].Name && findField(n, "name") != nil }
+		if lacksRate(n) && (i == policy.CreditHeir(p, limits) || slices.ContainsFunc(p.Limits, isNamed)) {
+			return n
+		}
+	}
+	return nil
+}
+
+var zeroRate = regexp.MustCompile(`^0+(\.0+)?$`)
+
+// hasZeroRate reports whether a limit has rate 0, and neither has overage nor is just being tried.
+func hasZeroRate(limit *yaml.Node) bool {
+	zero := false
+	for i := 0; limit.Kind == yaml.MappingNode && i+1 < len(limit.Content); i += 2 {
+		switch name, value := limit.Content[i].Value, limit.Content[i+1].Value; {
+		case name == "rate":
+			zero = zeroRate.MatchString(value)
+		case name == "enforcement" && value != api.EnforcementEnforce:
+			return false
+		case name == "overage" && new(checker).readBool(limit.Content[i+1], ""):
+			return false
+		}
+	}
+	return zero
+}
