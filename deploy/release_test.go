@@ -18,7 +18,7 @@ func wantLicenses(t *testing.T, text string) {
 	}
 	wanted := []string{
 		run(t, "cat", "../LICENSE"),
-		run(t, "cat", "../dashboard/static/lib/LICENSES.txt"),
+		run(t, "cat", "../httpapi/dashboard/static/lib/LICENSES.txt"),
 		"standard library ========\n\nCopyright 2009 The Go Authors",
 		"Mozilla Public License", // of hashicorp/raft
 		": NOTICE ",

@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/rlstore/rlstore/dashboard"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/httpapi/dashboard"
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
@@ -34,8 +34,8 @@ import (
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/mesh"
-	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/server/config"
+	"github.com/rlstore/rlstore/server/redis"
 )
 
 // Option changes what users can't configure.
@@ -91,7 +91,7 @@ func New(cfg config.Config, opts ...Option) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{
-		cfg: cfg, log: cfg.Logger, feed: events.NewFeed(), rejections: respapi.NewRejections(),
+		cfg: cfg, log: cfg.Logger, feed: events.NewFeed(), rejections: redis.NewRejections(),
 		ready: make(chan struct{}), fatal: make(chan error, 1),
 	}
 	s.watcher = events.NewWatcher(s.publish)
@@ -275,9 +275,9 @@ func (b *builder) addAPI() {
 	b.http.Calls = handler
 	b.registry.MustRegister(b.rejections)
 	if b.redisListener != nil {
-		scripts, _ := respapi.ParseScripts(b.cfg.RedisScripts) // New has validated them
-		b.redis = &respapi.Server{
-			Listener: withTLS(respapi.ReadAhead(bounded(b.redisListener))), Guard: g, Logger: b.log,
+		scripts, _ := redis.ParseScripts(b.cfg.RedisScripts) // New has validated them
+		b.redis = &redis.Server{
+			Listener: withTLS(redis.ReadAhead(bounded(b.redisListener))), Guard: g, Logger: b.log,
 			Store: b.audit.WatchResets(b.limiter.Adapter()), Rejections: b.rejections, Scripts: scripts,
 			CanServe: b.canServe,
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/raftnode"
 	"github.com/rlstore/rlstore/raftnode/disk"
-	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/server/config"
+	"github.com/rlstore/rlstore/server/redis"
 )
 
 // 'rlstore ratelimit' counts in memory after such an error, so no other mistake may look like one.
@@ -66,7 +66,7 @@ func TestANameThatResolvesToLoopbackGetsAWarning(t *testing.T) {
 	// In capitals, localhost stands in for the machine's own name: it resolves everywhere, but we don't recognize it.
 	for host, want := range map[string]int{"LOCALHOST": 1, "localhost": 0, "127.0.0.1": 0} {
 		var log strings.Builder
-		b := &builder{Server: &Server{log: slog.New(slog.NewTextHandler(&log, nil)), rejections: respapi.NewRejections()}}
+		b := &builder{Server: &Server{log: slog.New(slog.NewTextHandler(&log, nil)), rejections: redis.NewRejections()}}
 		b.cfg = config.Config{HTTPAddr: "127.0.0.1:0", RaftAddr: host + ":0"}
 		testutil.Must(t, b.openPorts())
 		b.closeAll()

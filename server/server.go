@@ -28,8 +28,8 @@ import (
 	"github.com/rlstore/rlstore/observe/audit"
 	"github.com/rlstore/rlstore/observe/events"
 	"github.com/rlstore/rlstore/raftnode"
-	"github.com/rlstore/rlstore/respapi"
 	"github.com/rlstore/rlstore/server/config"
+	"github.com/rlstore/rlstore/server/redis"
 )
 
 const (
@@ -62,9 +62,9 @@ type Server struct {
 	recorder   *activity.Recorder
 	denials    *denials.Log // nil if none are recorded
 	http       *httpapi.Server
-	listener   net.Listener    // accepts HTTP connections
-	redis      *respapi.Server // nil without --redis-addr
-	rejections *respapi.Rejections
+	listener   net.Listener  // accepts HTTP connections
+	redis      *redis.Server // nil without --redis-addr
+	rejections *redis.Rejections
 	certs      *certs.Store // nil without TLS
 	ready      chan struct{}
 	fatal      chan error // capacity 1

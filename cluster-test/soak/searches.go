@@ -26,7 +26,7 @@ func (s *search) progress() float64 { return s.spent.Seconds() / s.share }
 // properties are the packages with the most tests that make random choices.
 var properties = []string{
 	"internal/test/invariants", "internal/test/promises", "fsm", "internal/pipeline/membucket", "fsm/catalogfsm", "raftnode/backup",
-	"client", "fsm/algorithm", "raftnode/disk", "respapi", "cluster-test",
+	"client", "fsm/algorithm", "raftnode/disk", "server/redis", "cluster-test",
 }
 
 // fullLength makes the random searches of a package long; see testutil.SoakRounds.

@@ -32,7 +32,7 @@ modules=$(go list -m -f '{{.Path}} {{.Version}} {{.Dir}}' $(cut -d ' ' -f 1 <<<"
 echo "This file has the licenses of rlstore and of the software that it contains."
 echo "To get the source of a module, run: go mod download -json MODULE@VERSION"
 section rlstore "$repo/LICENSE"
-section "the dashboard's libraries" "$repo/dashboard/static/lib/LICENSES.txt"
+section "the dashboard's libraries" "$repo/httpapi/dashboard/static/lib/LICENSES.txt"
 
 go_license=$(go env GOROOT)/LICENSE
 # Some distributions move that file. The packages that Go vendors have the same text.

@@ -7,10 +7,10 @@
 tagged_files = $(shell grep -rlE --exclude-dir=node_modules --include='*_test.go' '^//go:build check' $(1))
 only = -tags check -run "^($$(sed -nE 's/^func ((Test|Fuzz|Example)[[:alnum:]_]*)\(.*/\1/p' $(1) | paste -sd '|' -))$$" $(sort $(dir $(1)))
 # Their tests mostly wait for elections.
-NODES = ./cmd/rlstore ./raftnode ./server ./edge
+NODES = ./cmd/rlstore ./raftnode ./server ./server/edge
 # In these packages, goroutines share memory. The tests of ./server also run the ports and the recorders of a whole node.
 # Those that mostly wait come first, so that the CPUs are busy until the end.
-RACE = ./raftnode ./server ./edge ./client ./raftnode/disk ./observe/webhook ./limiter ./rlsapi ./raftnode/reads \
+RACE = ./raftnode ./server ./server/edge ./client ./raftnode/disk ./observe/webhook ./limiter ./server/envoy ./raftnode/reads \
        ./raftnode/mesh ./raftnode/bootstrap ./raftnode/clustertime ./raftnode/coalescer ./raftnode/group \
        ./raftnode/peers ./raftnode/replica ./client/internal/directory ./client/internal/transport ./client/rlcost \
        ./client/rlhttp ./internal/pipeline/batcher ./internal/security/certs ./raftnode/archive ./limiter/overload
@@ -42,7 +42,7 @@ long: ## test the checkers, and run the random searches at their full length wit
 # are applied.
 .PHONY: soakrace
 soakrace:
-	$(RACE_TEST) ./dashboard ./internal/test/frontends ./respapi
+	$(RACE_TEST) ./httpapi/dashboard ./internal/test/frontends ./server/redis
 	$(RACE_TEST) -run 'TestReplicasAgree/round_0|TestAStalePeekNeverSeesHalfAnEntry' ./fsm
 
 .PHONY: lint
@@ -141,7 +141,7 @@ fuzz: ## run each fuzz test for 10s; FUZZTIME=1m or 1000000x changes that
 .PHONY: screenshots
 screenshots: ## take pictures of the dashboard in bin/screenshots, and update those of the docs
 	mkdir -p bin/screenshots
-	$(GO) test -tags check ./dashboard -count 1 -run Screenshots -screenshots "$$PWD/bin/screenshots"
+	$(GO) test -tags check ./httpapi/dashboard -count 1 -run Screenshots -screenshots "$$PWD/bin/screenshots"
 	cp bin/screenshots/{dashboard-light,dashboard-dark,key,ban,reset,usage}.png docs/images
 
 .PHONY: cover

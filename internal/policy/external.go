@@ -10,12 +10,12 @@ import (
 // External limits belong to Envoy rules and Redis commands. They are not in the catalog: a batch carries each one in
 // a policy name. These places know about them:
 //
-//   - wire/external.go encodes the name, for rlsapi/rules and respapi.
+//   - wire/external.go encodes the name, for server/envoy/rules and server/redis.
 //   - limiter/resolve.go calls [ParseExternal] instead of asking the catalog, and caches the result.
 //   - fsm/store/overflow.go counts their memory together with that of inline limits.
 //   - Metrics and rankings show them as [AdHocLabel].
 //   - client/unavailable.go doesn't ask for their on_unavailable setting, because they have no policy.
-//   - httpapi/operation.go and respapi/takes.go reject their names. That is not a security boundary, because a
+//   - httpapi/operation.go and server/redis/takes.go reject their names. That is not a security boundary, because a
 //     binary batch accepts them.
 
 // ParseExternal returns the limits for a name created by [wire.ExternalName].

@@ -18,7 +18,7 @@ import (
 	"github.com/rlstore/rlstore/raftnode/archive"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
-	"github.com/rlstore/rlstore/respapi"
+	"github.com/rlstore/rlstore/server/redis"
 )
 
 // Validate returns all errors of a configuration, one line each. The defaults must have been
@@ -120,7 +120,7 @@ func (v *validator) checkAdvertised(port, listen, advertised string, check func(
 }
 
 func (v *validator) checkRedisScripts() {
-	_, err := respapi.ParseScripts(v.RedisScripts)
+	_, err := redis.ParseScripts(v.RedisScripts)
 	v.report("redis-script", err)
 }
 

@@ -25,7 +25,7 @@ import (
 func main() { fmt.Print("v", otel.Version()) }
 `
 
-// go mod tidy also loads the tests of every package that a service imports. If one of those imports rlsapi or server,
+// go mod tidy also loads the tests of every package that a service imports. If one of those imports server/envoy or server,
 // it needs packages that an older OpenTelemetry lacks. Move such a test to internal/test.
 func TestAServiceCanHoldAModuleBack(t *testing.T) {
 	testutil.NeedProgram(t, "bash")

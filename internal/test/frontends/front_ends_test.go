@@ -20,12 +20,11 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/redis/go-redis/v9"
+	goredis "github.com/redis/go-redis/v9"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cluster-test/process"
-	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/httpapi"
 	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
@@ -34,8 +33,9 @@ import (
 	"github.com/rlstore/rlstore/limiter/memnode"
 	"github.com/rlstore/rlstore/limiter/usage"
 	"github.com/rlstore/rlstore/observe/events"
-	"github.com/rlstore/rlstore/respapi"
-	"github.com/rlstore/rlstore/rlsapi"
+	"github.com/rlstore/rlstore/server/edge"
+	"github.com/rlstore/rlstore/server/envoy"
+	"github.com/rlstore/rlstore/server/redis"
 )
 
 // This file starts a cluster and the front ends. cases_test.go has the cases that run through them.
@@ -180,9 +180,9 @@ func startEdge(t *testing.T, c *cluster) edge.Config {
 func startRedis(t *testing.T, c *cluster) (addr string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	testutil.Must(t, err)
-	server := &respapi.Server{
+	server := &redis.Server{
 		Listener: listener, Guard: guard.New(c.Node, nil), Store: c.limiter.Adapter(), Logger: quiet,
-		Rejections: respapi.NewRejections(),
+		Rejections: redis.NewRejections(),
 	}
 	serve(t, listener.Addr().String(), func(ctx context.Context) error { server.Serve(ctx); return nil })
 	return listener.Addr().String()
@@ -283,10 +283,10 @@ func viaEnvoy(t *testing.T, store adapter.Store, peeksFirst bool) func(call) ans
 	for _, port := range []string{"", "GRPC_", "DEBUG_"} {
 		env[port+"HOST"], env[port+"PORT"], _ = net.SplitHostPort(process.FreeAddr())
 	}
-	settings, err := rlsapi.ReadSettings(func(name string) string { return env[name] }, io.Discard)
+	settings, err := envoy.ReadSettings(func(name string) string { return env[name] }, io.Discard)
 	testutil.Must(t, err)
 	addr := net.JoinHostPort(env["HOST"], env["PORT"])
-	serve(t, addr, func(ctx context.Context) error { return rlsapi.Run(ctx, settings, store) })
+	serve(t, addr, func(ctx context.Context) error { return envoy.Run(ctx, settings, store) })
 	return func(c call) answer {
 		entries := []any{map[string]string{"key": c.budgets[0].Policy, "value": c.budgets[0].Key}}
 		body := map[string]any{"domain": "d", "hits_addend": c.cost, "descriptors": []any{map[string]any{"entries": entries}}}
@@ -299,7 +299,7 @@ func viaEnvoy(t *testing.T, store adapter.Store, peeksFirst bool) func(call) ans
 }
 
 func viaRedis(t *testing.T, addr string) func(call) answer {
-	r := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: time.Minute, MaxRetries: -1})
+	r := goredis.NewClient(&goredis.Options{Addr: addr, ReadTimeout: time.Minute, MaxRetries: -1})
 	t.Cleanup(func() { r.Close() })
 	return func(c call) answer {
 		reply, err := r.Do(t.Context(), "RL.TAKE", c.budgets[0].Policy, c.budgets[0].Key, c.cost).Slice()

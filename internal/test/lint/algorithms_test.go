@@ -12,7 +12,7 @@ func TestOnlyTheArithmeticComparesAlgorithms(t *testing.T) {
 		`(?:TokenBucket|FixedWindow|SlidingWindow|Concurrency))\b`
 	// The tests have their own arithmetic, and Envoy's rules have their own list of algorithms. Data with layout 2
 	// can't have a new algorithm.
-	exempt := []string{"fsm/algorithm/", "cluster-test/", "rlsapi/rules/", "raftnode/layout2/"}
+	exempt := []string{"fsm/algorithm/", "cluster-test/", "server/envoy/rules/", "raftnode/layout2/"}
 	allowed := 0
 	for file, code := range readFiles(t, ".go") {
 		isExempt := slices.ContainsFunc(exempt, func(dir string) bool { return strings.HasPrefix(file, dir) })

@@ -116,7 +116,7 @@ func TestTheCodeMapMatchesTheTree(t *testing.T) {
 			t.Errorf("the overview in ARCHITECTURE.md names %s, which is not a package", word)
 		}
 	}
-	for _, parent := range []string{"client", "fsm", "internal", "limiter", "observe", "raftnode"} {
+	for _, parent := range []string{"client", "fsm", "httpapi", "internal", "limiter", "observe", "raftnode", "server"} {
 		files, err := filepath.Glob(filepath.Join(root, parent, "*", "*.go"))
 		testutil.Must(t, err)
 		for _, file := range files {

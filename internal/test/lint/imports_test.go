@@ -18,8 +18,9 @@ var layers = []string{
 	"bench",
 	"cluster-test deploy examples sdk",
 	"cmd client/rltest cluster-test/process",
-	"server edge",
-	"httpapi raftnode rlsapi respapi dashboard limiter/memnode cmd/rlstore/loadgen client/rlgrpc client/rlotel",
+	"server server/edge",
+	"httpapi httpapi/dashboard server/envoy server/redis raftnode limiter/memnode cmd/rlstore/loadgen " +
+		"client/rlgrpc client/rlotel",
 	"raftnode/archive raftnode/backup raftnode/recovery raftnode/relay raftnode/bootstrap",
 	"raftnode/reads",
 	"raftnode/group",
@@ -29,13 +30,17 @@ var layers = []string{
 	"raftnode/disk raftnode/mesh raftnode/clustertime fsm limiter client",
 	"internal/policy/warnings",
 	"internal/policy/overrides limiter/delivery",
-	"internal/pipeline/batcher internal/pipeline/localdecide observe/health observe/activity observe/audit internal/policy/policydoc",
-	"raftnode/member raftnode/fitness raftnode/placement internal/security/access internal/pipeline/adapter internal/pipeline/membucket internal/policy internal/pipeline/multibudget observe/tracing",
+	"internal/pipeline/batcher internal/pipeline/localdecide internal/policy/policydoc " +
+		"observe/health observe/activity observe/audit",
+	"internal/pipeline/adapter internal/pipeline/membucket internal/pipeline/multibudget internal/policy " +
+		"internal/security/access raftnode/member raftnode/fitness raftnode/placement observe/tracing",
 	"cluster-test/oracle", // so low that it can't share code with fsm
 	"internal/policy/describe internal/cluster/settings internal/text/yamltext",
-	"internal/pipeline/breaker internal/cluster/diskspace limiter/overload limiter/fairshare internal/wire internal/text/usagecsv internal/test/identity",
+	"internal/wire internal/pipeline/breaker internal/cluster/diskspace internal/text/usagecsv " +
+		"internal/test/identity limiter/overload limiter/fairshare",
 	"api snapshot fsm/header",
 	"internal",
+	"internal/wire/codec internal/wire/formats internal/wire/tokenmath",
 	".",
 }
 
@@ -117,7 +122,7 @@ func TestTheRoomsOfTheStateMachineKnowOnlyLowerOnes(t *testing.T) {
 
 // Only server connects the two sides.
 func TestRequestsAndReplicationStayApart(t *testing.T) {
-	requests := []string{"./httpapi/...", "./rlsapi/...", "./respapi", "./client/...", "./limiter"}
+	requests := []string{"./httpapi", "./server/envoy/...", "./server/redis", "./client/...", "./limiter"}
 	for _, dep := range dependencies(t, requests...) {
 		if strings.HasPrefix(dep, module+"/raftnode") {
 			t.Errorf("code that handles requests depends on %s", dep)

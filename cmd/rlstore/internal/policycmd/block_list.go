@@ -148,8 +148,8 @@ func exemptionWarning(name string, list, stored []api.Override) string {
 			note(exemptions.Covering(o), o)
 		}
 	}
-	for i := range overrides { // a wider deny leaves them alone, but a wider ban doesn't
-		if o := &overrides[i]; o.Action == api.ActionAllow {
+	for i := range stored { // a wider deny leaves them alone, but a wider ban doesn't
+		if o := &stored[i]; o.Action == api.ActionAllow {
 			note(o, bans.Covering(o))
 		}
 	}

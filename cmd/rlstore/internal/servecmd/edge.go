@@ -12,10 +12,10 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
-	"github.com/rlstore/rlstore/edge"
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/observe/tracing"
+	"github.com/rlstore/rlstore/server/edge"
 )
 
 // NewEdge returns the edge command.

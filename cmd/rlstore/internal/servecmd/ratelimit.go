@@ -15,8 +15,8 @@ import (
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/limiter/memnode"
 	"github.com/rlstore/rlstore/observe/tracing"
-	"github.com/rlstore/rlstore/rlsapi"
 	"github.com/rlstore/rlstore/server"
+	"github.com/rlstore/rlstore/server/envoy"
 )
 
 // NewRatelimit returns the ratelimit command.
@@ -52,7 +52,7 @@ ports unless you choose addresses. Without --join or --bootstrap-expect, its cou
 
 // checkRules fails if the rules have errors or warnings. It opens no ports and needs no cluster.
 func checkRules(a *cli.App) error {
-	s, err := rlsapi.ReadSettings(a.Getenv, a.Stderr)
+	s, err := envoy.ReadSettings(a.Getenv, a.Stderr)
 	if err != nil {
 		return cli.InvalidUsage(err)
 	}
@@ -80,7 +80,7 @@ func checkRules(a *cli.App) error {
 
 func runRatelimit(cmd *cobra.Command, a *cli.App) error {
 	prepareProcess(a)
-	s, err := rlsapi.ReadSettings(a.Getenv, logqueue.New(a.Stderr))
+	s, err := envoy.ReadSettings(a.Getenv, logqueue.New(a.Stderr))
 	if err != nil {
 		return cli.InvalidUsage(err)
 	}
@@ -91,12 +91,12 @@ func runRatelimit(cmd *cobra.Command, a *cli.App) error {
 	}
 	opts := []client.Option{client.WithLogger(s.Log), client.WithTracer(tracing.Client)}
 	return withHome(ctx, a, opts, func(ctx context.Context, home *client.Client) error {
-		return rlsapi.Run(ctx, s, home.Adapter())
+		return envoy.Run(ctx, s, home.Adapter())
 	})
 }
 
 // ratelimitWithNode runs the service on a node in this process.
-func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *rlsapi.Settings) error {
+func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *envoy.Settings) error {
 	cfg, err := loadConfig(a, cmd.Flags())
 	if err != nil {
 		return err
@@ -130,7 +130,7 @@ func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *r
 		if err != nil {
 			return err
 		}
-		return rlsapi.Run(ctx, s, store)
+		return envoy.Run(ctx, s, store)
 	}
 	if err != nil {
 		return err
@@ -139,5 +139,5 @@ func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *r
 		s.Log.Warn("this process keeps its own counts; to share them, set RLSTORE_ENDPOINTS",
 			"data", cfg.DataDir, "api", node.HTTPURL())
 	}
-	return node.RunWith(ctx, func(ctx context.Context) error { return rlsapi.Run(ctx, s, node.Store()) })
+	return node.RunWith(ctx, func(ctx context.Context) error { return envoy.Run(ctx, s, node.Store()) })
 }
