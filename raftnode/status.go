@@ -266,11 +266,14 @@ func (n *Node) whyCatalogNotReady() string {
 	if err != nil {
 		return group.ErrNoCluster.Detail
 	}
+	if advice := n.oldFormatAdvice(); advice != "" {
+		return advice
+	}
 	if n.CatalogView().IsPlaced() && catalog.Leaderless() && n.groups.AnyShardServes() {
 		return ""
 	}
 	detail := n.groups.WhyNotReady(group.CatalogID)
-	if detail == "" && !catalog.Current() {
+	if detail == "" && !n.CatalogCurrent() {
 		return "this node has not caught up yet"
 	}
 	return detail
@@ -288,7 +291,7 @@ func (n *Node) warnIfLeaderless(context.Context) {
 		}
 	}
 	if leaderless != nil && !n.removalBegun(n.self.ID) {
-		n.logger.Warn("shards have no leader, so their requests are failing; 'rlstore status' says why",
-			"shards", leaderless)
+		const failing = "shards have no leader, so their requests are failing; 'rlstore status' says why"
+		n.logger.Warn(cmp.Or(n.oldFormatAdvice(), failing), "shards", leaderless)
 	}
 }

@@ -54,10 +54,6 @@ func (g *Group) RegainVote(ctx context.Context) {
 func (s *Shard) recordGap(ctx context.Context) error {
 	s.logger.Warn("takes may be lost: most machines or volumes stopped before their logs were synced. " +
 		"The shard continues from the best log, which lacks at most the last --fsync-interval")
-	// Only format 4 has receipts. The entries that brought the shard to it may be among the lost ones.
-	if max(s.Machine.Stats().Format, s.cfg.activeFormat()) < 4 {
-		return nil
-	}
 	// All voters have just voted. Without the clock of one of them, a single wrong one would end the gap too early.
 	poll.Within(ctx, peers.ReachableFor, 50*time.Millisecond, func() bool {
 		clocks, members := s.memberClocks()

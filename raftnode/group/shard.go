@@ -62,10 +62,20 @@ func (s *Shard) FirstEntry(timestamp uint64) ([]byte, error) {
 	return fsm.EncodeSlots(timestamp, view.SlotMapVersion(), owned), nil
 }
 
-// secretEntry returns the entry that gives a shard the cluster's secret, or nil if the shard has it or the format has
-// none. It is the shard's first entry in format 5. So no receipt lacks a seal, even if a later leader's catalog lags.
-func (g *Group) secretEntry(shard *fsm.Machine, format uint8) ([]byte, error) {
-	if !formats.SealedReceipts.In(format) || shard.Stats().HasSecret {
+// errOldFormat means that [Groups.ServesFormat] is false.
+var errOldFormat = api.NewProblem(api.NoLeader,
+	"this node is starting, or is waiting for a majority of the nodes to raise the cluster's data format")
+
+// prerequisite returns the entry that gives a shard the cluster's secret, or nil if the shard has it. It comes before
+// all other entries in the format, so no receipt lacks a seal.
+//
+// In an old format, its error keeps the leader from serving or proposing anything. Other nodes may already send
+// operations that would halt the replicas in an entry of that format.
+func (g *Group) prerequisite(shard *fsm.Machine, format uint8) ([]byte, error) {
+	if !formats.Served.In(format) {
+		return nil, errOldFormat
+	}
+	if shard.Stats().HasSecret {
 		return nil, nil
 	}
 	secret, found := g.catalogView().Secret()

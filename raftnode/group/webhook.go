@@ -9,7 +9,6 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/fsm"
 	"github.com/rlstore/rlstore/internal/util/poll"
-	"github.com/rlstore/rlstore/internal/wire/formats"
 	"github.com/rlstore/rlstore/observe/webhook"
 	"github.com/rlstore/rlstore/raftnode/replica"
 	"github.com/rlstore/rlstore/raftnode/rpc"
@@ -38,7 +37,7 @@ func (s *Shard) confirmWebhook(ctx context.Context, revision uint64) (slotMapVer
 	switch view := s.catalogView(); {
 	case !s.Serving():
 		return 0, replica.NotLeader(s.ID)
-	case view.Revision < revision || !formats.Webhooks.In(view.Format):
+	case view.Revision < revision:
 		return 0, api.NewProblem(api.NoLeader, "%s has not caught up with the catalog yet", s)
 	}
 	_, _, err = s.Replica.Apply(ctx, s.webhookEntry(s.wantsWebhook()))

@@ -17,7 +17,7 @@ type Identity struct {
 	ClusterID string `json:"cluster,omitempty"` // "" until the node is in a cluster
 	MemberID  string `json:"node"`              // at most api.MaxMemberID bytes
 
-	Format       uint8 `json:"format,omitempty"`        // the format that it sends
+	Format       uint8 `json:"format,omitempty"`        // the oldest that a peer must know
 	NewestFormat uint8 `json:"newest_format,omitempty"` // the newest that it can read
 }
 

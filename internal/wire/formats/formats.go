@@ -4,16 +4,14 @@
 // A released rule never moves to another format. docs/decisions/0021-formats.md says how to add a format.
 package formats
 
-import "fmt"
-
 // A Rule is a feature or a behavior that a format has introduced, and that all later ones have. Its value is that format.
 type Rule uint8
 
 // First is the format of a new log. Where a message or a file has no format, it has this one.
 const First = 1
 
-// Served is the oldest format in which a node serves requests. It raises an older one first. The state machines
-// still apply all formats.
+// Served is the oldest format in which a node serves requests. A cluster with an older one raises itself to it first, so
+// code above the log needs no checks for the rules up to here. The state machines still apply every format.
 const Served Rule = 9
 
 // Format 2, released with 0.2.0.
@@ -213,10 +211,4 @@ func OfSets(format uint8) uint8 {
 		return ExactLevels.Since()
 	}
 	return First
-}
-
-// TooOld returns the end of a sentence that says what needs a newer format than the active one, and what to do.
-func TooOld(needed, active uint8) string {
-	return fmt.Sprintf("format %d, but the cluster uses format %d; "+
-		"upgrade all nodes, then run 'rlstore cluster finalize-upgrade'", needed, active)
 }
