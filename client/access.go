@@ -16,7 +16,7 @@ import (
 // accessChecker implements [adapter.AccessChecker].
 type accessChecker struct{ c *Client }
 
-// CheckAccess sends an empty batch. A node of any version checks the token and its role before it finds that invalid.
+// CheckAccess sends an empty batch. A node checks the token and its role before it finds that invalid.
 // So this needs no policy and no leader, writes no log entry, and counts as no failed operation.
 func (a accessChecker) CheckAccess(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*transport.AttemptTimeout) // enough to get past an unresponsive node

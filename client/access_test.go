@@ -27,7 +27,7 @@ func TestARejectedCertificateIsNoOutage(t *testing.T) {
 		"is not trusted here":                 {RootCAs: x509.NewCertPool()},
 		"has rejected the client certificate": {RootCAs: trusted, Certificates: proxy.TLS.Certificates},
 	} {
-		err := newClient(t, []string{proxy.URL}, client.WithTLS(cfg)).Door().CheckAccess(t.Context())
+		err := adapter.RemoteOf(newClient(t, []string{proxy.URL}, client.WithTLS(cfg))).CheckAccess(t.Context())
 		if !errors.Is(err, adapter.ErrRefused) {
 			t.Fatalf("got %v, want a refusal", err)
 		}

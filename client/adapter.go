@@ -9,10 +9,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Adapter is for rlstore's own use: the `rlstore ratelimit` command reaches the cluster through it. Applications should
-// not call it, because the result has an internal type whose methods may change in any release.
-func (c *Client) Adapter() adapter.Store { return adapterStore{accessChecker{c}} }
-
+// adapterStore implements [adapter.Store].
 type adapterStore struct{ accessChecker }
 
 func (s adapterStore) Decide(ctx context.Context, _ adapter.Identity, requests []adapter.Request) []adapter.Result {

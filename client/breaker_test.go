@@ -60,7 +60,7 @@ func TestBreakerFailsCallsWithNewPolicyAtOnce(t *testing.T) {
 			start := time.Now()
 			take := []adapter.Request{{Policy: policy, Op: wire.Op{Key: "k", Cost: 1}}}
 			for range 100 {
-				answer := c.Adapter().Decide(t.Context(), identity.Admin{}, take)[0]
+				answer := adapter.StoreOf(c).Decide(t.Context(), identity.Admin{}, take)[0]
 				wantError(t, policy, answer.Err, client.ErrUnavailable)
 			}
 			testutil.Equal(t, policy+": wait", time.Since(start), wait)
@@ -170,12 +170,12 @@ func TestOnlyTrueCancellationsLeaveTheBreakerClosedUntilTheTimeout(t *testing.T)
 	take := func(ctx context.Context, c *client.Client) { c.Take(ctx, "p", "k", 1) }
 	middleware := func(ctx context.Context, c *client.Client) { visit(ctx, c) }
 	ratelimit := func(ctx context.Context, c *client.Client) {
-		c.Adapter().Decide(ctx, identity.Admin{}, []adapter.Request{{Policy: "p", Op: op}})
+		adapter.StoreOf(c).Decide(ctx, identity.Admin{}, []adapter.Request{{Policy: "p", Op: op}})
 	}
 	edge := func(ctx context.Context, c *client.Client) {
 		var out multibudget.Writer
 		out.Add(&multibudget.Request{Policy: "p", Op: op})
-		c.Door().Do(ctx, &out.Batch)
+		adapter.RemoteOf(c).Do(ctx, &out.Batch)
 	}
 	for name, tc := range map[string]struct {
 		call                 func(context.Context, *client.Client)

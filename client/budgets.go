@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -23,12 +24,12 @@ type Budget = api.Budget
 // Calls with Also always go to the cluster, regardless of the policies' modes. During an outage, a take is allowed only
 // if on_unavailable is "open" for every budget that isn't exempt, or if no budget is enforced.
 func Also(policy, key string) TakeOption {
-	return func(item *batcher.Item) { item.Also = append(item.Also, Budget{Policy: policy, Key: key}) }
+	return option.Func(func(item *batcher.Item) { item.Also = append(item.Also, Budget{Policy: policy, Key: key}) })
 }
 
 // Priority lets a call use the tokens that its limits reserve as headroom; see [api.Limit.Headroom]. Use it for
 // important requests that must succeed after ordinary ones are denied.
-func Priority() TakeOption { return func(item *batcher.Item) { item.Priority = true } }
+func Priority() TakeOption { return option.Func(func(item *batcher.Item) { item.Priority = true }) }
 
 // refundBudgets is [Client.Refund] for a take with several budgets.
 func (c *Client) refundBudgets(ctx context.Context, d *Decision) error {

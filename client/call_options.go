@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // TakeOption configures a single operation on a key, such as a take, peek, refund, reservation or permit.
-type TakeOption func(*batcher.Item)
+type TakeOption interface{ option.Option }
 
 // RequestID attaches an idempotency key to a call, so that it is safe to repeat, even from another process. The cluster
 // applies the call once and returns the original response for each repetition with the same ID. You don't need it for
@@ -19,7 +20,9 @@ type TakeOption func(*batcher.Item)
 //
 // The cluster keeps an ID for five minutes. If the call was denied and charged nothing, the ID is kept only until the
 // denial's RetryAfter.
-func RequestID(id string) TakeOption { return func(item *batcher.Item) { item.RequestID = id } }
+func RequestID(id string) TakeOption {
+	return option.Func(func(item *batcher.Item) { item.RequestID = id })
+}
 
 // MaxWait lets a take reserve tokens that will become available within d, instead of being denied. The tokens are
 // charged immediately, and the caller must wait for [Decision.Wait] before using them. Callers are thus served in
@@ -31,7 +34,7 @@ func RequestID(id string) TakeOption { return func(item *batcher.Item) { item.Re
 // If the tokens are not available yet, the take goes to the cluster even in soft mode. The cluster may not have counted
 // what clients have spent since their last sync, so the limit can be exceeded by that amount.
 func MaxWait(d time.Duration) TakeOption {
-	return func(item *batcher.Item) { item.MaxWaitMS = wholeMillis(d) }
+	return option.Func(func(item *batcher.Item) { item.MaxWaitMS = wholeMillis(d) })
 }
 
 // Overdraw charges a take even if it is denied. Use it to record work that has already been done. The bucket can go
@@ -40,7 +43,7 @@ func MaxWait(d time.Duration) TakeOption {
 //
 // During an outage, a soft bucket counts the take if the policy has keep. Otherwise, the on_unavailable setting
 // applies, and "local" ignores this option.
-func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = true } }
+func Overdraw() TakeOption { return option.Func(func(item *batcher.Item) { item.Overdraw = true }) }
 
 // Costs sets a separate cost for each named limit, for example when one limit counts requests and another counts bytes.
 // Limits that are not in the map are charged the call's own cost.
@@ -48,7 +51,7 @@ func Overdraw() TakeOption { return func(item *batcher.Item) { item.Overdraw = t
 // Calls with Costs always go to the cluster, regardless of the policy's mode. During an outage, the on_unavailable
 // setting applies to takes, and "local" charges the take's own cost to every limit.
 func Costs(costs map[string]int64) TakeOption {
-	return func(item *batcher.Item) { item.Costs = wire.NewCosts(costs) }
+	return option.Func(func(item *batcher.Item) { item.Costs = wire.NewCosts(costs) })
 }
 
 // Receipt ties a [Client.RefundN] to the take that returned this [Decision.Receipt], so that you can refund part of
@@ -58,14 +61,14 @@ func Receipt(text string) TakeOption {
 	if err != nil {
 		receipts = wire.Receipts{damagedReceipt}
 	}
-	return func(item *batcher.Item) { item.SetReceipts(receipts) }
+	return option.Func(func(item *batcher.Item) { item.SetReceipts(receipts) })
 }
 
 // damagedReceipt makes checkItem fail, because an option can't return an error.
 const damagedReceipt = "\xff"
 
 // KeepUsage makes [Client.Reset] refill the key's limits but keep its recorded usage.
-func KeepUsage() TakeOption { return func(item *batcher.Item) { item.KeepUsage = true } }
+func KeepUsage() TakeOption { return option.Func(func(item *batcher.Item) { item.KeepUsage = true }) }
 
 // wholeMillis returns d in milliseconds, rounded down.
 func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond)) }
@@ -73,26 +76,26 @@ func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond
 // Inline sends limits with the call instead of naming a policy. The policy argument must be empty, and the
 // server must allow inline limits.
 func Inline(limits ...api.Limit) TakeOption {
-	return func(item *batcher.Item) { item.Inline = encodeLimits(limits) }
+	return option.Func(func(item *batcher.Item) { item.Inline = encodeLimits(limits) })
 }
 
 // Anonymous marks the caller as unidentified; the key may be an IP address, for example. If the policy has limits
 // for anonymous takes, those apply. In either case, [State.Policy] is "api:anonymous" instead of "api". This differs
 // from the JSON API, which returns "api" if the policy has no such limits.
 func Anonymous() TakeOption {
-	return func(item *batcher.Item) { item.Policy = api.Anonymous(item.Policy) }
+	return option.Func(func(item *batcher.Item) { item.Policy = api.Anonymous(item.Policy) })
 }
 
 // TTL sets how long a reservation or a permit is valid: 1ms to 24h, rounded up to
 // milliseconds. The default is 30 seconds.
 func TTL(d time.Duration) TakeOption {
-	return func(item *batcher.Item) { ensureHold(item).TTLMS = api.Millis(d) }
+	return option.Func(func(item *batcher.Item) { ensureHold(item).TTLMS = api.Millis(d) })
 }
 
 // CancelOnExpiry returns the tokens of a reservation that expires before it is settled. By
 // default, they stay charged.
 func CancelOnExpiry() TakeOption {
-	return func(item *batcher.Item) { ensureHold(item).CancelOnExpiry = true }
+	return option.Func(func(item *batcher.Item) { ensureHold(item).CancelOnExpiry = true })
 }
 
 // BatchOption configures [Client.TakeBatch].
@@ -111,7 +114,7 @@ func newItem(policy string, op wire.Op, opts []TakeOption) batcher.Item {
 	}
 	item := &batcher.Item{Request: multibudget.Request{Op: op, Policy: policy}}
 	for _, o := range opts {
-		o(item)
+		option.Apply(o, item)
 	}
 	return *item
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Single calls, batches, [Client.Adapter] and [Client.Door] all take the same path. Package localdecide has the rules, which
+// Single calls, batches, [adapterStore] and [entryPoint] all take the same path. Package localdecide has the rules, which
 // a node follows, too.
 //
 //	decideFromMemory   answers what is invalid or served from memory  memory.go

@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/x509"
 	"errors"
 	"net/http"
@@ -18,10 +20,7 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// Door is for rlstore's own use: it returns the entry point that `rlstore edge` uses in place of a node's limiter.
-// Applications should not call it, because the result has an internal type whose methods may change in any release.
-func (c *Client) Door() adapter.Remote { return entryPoint{accessChecker{c}} }
-
+// entryPoint implements [adapter.Remote].
 type entryPoint struct{ accessChecker }
 
 func (d entryPoint) Connect(ctx context.Context) error {
@@ -46,6 +45,16 @@ func (d entryPoint) PeekHeld(ctx context.Context, body any, afterMS int64) (api.
 		return peek, asProblem(err)
 	}
 	return peek, nil
+}
+
+func (d entryPoint) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Decision, error) {
+	hadID := take.RequestID != ""
+	take.RequestID = cmp.Or(take.RequestID, rand.Text()) // so that retries charge once
+	req := newJSONRequest(http.MethodPost, "/v1/take")
+	req.JSON = take
+	decision, err := sendAndDecode[api.Decision](ctx, d.c, req)
+	decision.Duplicate = decision.Duplicate && hadID // the caller doesn't know about our own retries
+	return decision, err
 }
 
 func (d entryPoint) RefreshRules(ctx context.Context) {

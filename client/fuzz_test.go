@@ -51,7 +51,7 @@ func FuzzReply(f *testing.F) {
 				return reply
 			})
 			want := statuses(reply, len(calls))
-			for i, a := range c.Adapter().Decide(t.Context(), identity.Admin{}, calls) {
+			for i, a := range adapter.StoreOf(c).Decide(t.Context(), identity.Admin{}, calls) {
 				what := fmt.Sprintf("operation %d with the status %d", i, want[i])
 				if want[i] != wire.StatusState {
 					allowed := want[i] == wire.StatusAllowed || want[i] == wire.StatusHeld

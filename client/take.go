@@ -3,11 +3,11 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"fmt"
 	"net/http"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/pipeline/localdecide"
 	"github.com/rlstore/rlstore/internal/pipeline/membucket"
@@ -61,19 +61,6 @@ func (c *Client) finishTake(ctx context.Context, item *batcher.Item, mem *membuc
 	}
 	res, err := c.finishSingle(ctx, call, waits)
 	return res.Decision, err
-}
-
-// TakeOnNode sends a take to the JSON API, so that a node, not this client, applies the on_unavailable setting. It is
-// for programs that exit after one take, such as `rlstore take`, whose local bucket would start full on every run.
-// Long-running programs should use [Client.Take].
-func (c *Client) TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Decision, error) {
-	hadID := take.RequestID != ""
-	take.RequestID = cmp.Or(take.RequestID, rand.Text()) // so that retries charge once
-	req := newJSONRequest(http.MethodPost, "/v1/take")
-	req.JSON = take
-	d, err := sendAndDecode[api.Decision](ctx, c, req)
-	d.Duplicate = d.Duplicate && hadID // the caller doesn't know about our own retries
-	return d, err
 }
 
 // Peek returns the state of a bucket without changing it. It includes every take that was
@@ -159,10 +146,10 @@ func (c *Client) RefundReceipt(ctx context.Context, policy, key, receipt string,
 		return RefundResult{}, invalidRequest("the receipt is empty; if the policy has no keep, use RefundN")
 	}
 	cost, costs, _ := parsed.Price()
-	undo := func(item *batcher.Item) {
+	undo := option.Func(func(item *batcher.Item) {
 		item.Costs = costs
 		item.SetReceipts(parsed)
-	}
+	})
 	return c.RefundN(ctx, policy, key, cost, append([]TakeOption{undo}, opts...)...)
 }
 

@@ -137,7 +137,7 @@ func TestCrossShardAtomicBatchBacksOffWithoutALeader(t *testing.T) {
 func TestDecideDoesNotLetATakeFromMemoryOvertakeARefund(t *testing.T) {
 	c := rltest.New(t, "{name: api, limits: [{rate: 100, per: 1h}], mode: soft}").Client()
 	mustTake(t, c, "api", "k")
-	answers := c.Adapter().Decide(t.Context(), identity.Admin{}, []adapter.Request{
+	answers := adapter.StoreOf(c).Decide(t.Context(), identity.Admin{}, []adapter.Request{
 		{Policy: "api", Op: wire.Op{Kind: wire.Refund, Key: "k", Cost: 1}},
 		{Policy: "api", Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 100}},
 	})
@@ -149,7 +149,7 @@ func TestDecideDoesNotLetATakeFromMemoryOvertakeARefund(t *testing.T) {
 func TestDecideChargesPerLimitCosts(t *testing.T) {
 	c := rltest.New(t, "{name: llm, limits: [{name: tokens, rate: 100, per: 1h}]}").Client()
 	take := wire.Op{Kind: wire.Take, Key: "k", Cost: 1, Costs: wire.NewCosts(map[string]int64{"tokens": 30})}
-	got := c.Adapter().Decide(t.Context(), identity.Admin{}, []adapter.Request{{Policy: "llm", Op: take}})[0]
+	got := adapter.StoreOf(c).Decide(t.Context(), identity.Admin{}, []adapter.Request{{Policy: "llm", Op: take}})[0]
 	if got.Err != nil || got.Remaining != 70 {
 		t.Errorf("got %+v, want 70 tokens left", got)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
@@ -156,7 +157,7 @@ func TestTakeOnNodeChargesOnceIfAResponseIsLost(t *testing.T) {
 		}
 		return resp, err
 	})))
-	d, err := c.TakeOnNode(longDeadline(t), api.TakeRequest{Policy: "api", Key: "k"})
+	d, err := adapter.RemoteOf(c).TakeOnNode(longDeadline(t), api.TakeRequest{Policy: "api", Key: "k"})
 	testutil.Must(t, err)
 	testutil.Equal(t, "reported as a duplicate", d.Duplicate, false)
 	testutil.Equal(t, "tokens left", remaining(t, store.Client(), "api", "k"), 999)

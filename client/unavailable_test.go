@@ -276,7 +276,7 @@ func TestLocalBucketsOfNewKeysFollowThePolicy(t *testing.T) {
 
 		store.SetOutage(rltest.NoLeader)
 		peek := []adapter.Request{{Policy: "local", Op: wire.Op{Kind: wire.Peek, Key: "peeked"}}}
-		testutil.Equal(t, "a peek is allowed", c.Adapter().Decide(ctx, identity.Admin{}, peek)[0].Allowed, true)
+		testutil.Equal(t, "a peek is allowed", adapter.StoreOf(c).Decide(ctx, identity.Admin{}, peek)[0].Allowed, true)
 		wantNewLocalBucket := func(key string, opts ...client.TakeOption) {
 			d, err := c.Take(ctx, "local", key, 1, opts...)
 			testutil.Must(t, err)
@@ -371,7 +371,7 @@ func TestLocalPeekSaysWhetherATakeWouldBeAllowed(t *testing.T) {
 		store.SetOutage(rltest.NoLeader)
 		for cost, want := range map[int64]bool{2: true, 3: false} {
 			peek := adapter.Request{Policy: "api", Op: wire.Op{Kind: wire.Peek, Key: "k", Cost: cost}}
-			a := c.Adapter().Decide(t.Context(), identity.Admin{}, []adapter.Request{peek})[0]
+			a := adapter.StoreOf(c).Decide(t.Context(), identity.Admin{}, []adapter.Request{peek})[0]
 			if a.Err != nil || a.Allowed != want {
 				t.Errorf("cost %d: got %+v, want allowed=%v", cost, a, want)
 			}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/internal/line"
+	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/wire"
 )
@@ -22,7 +23,8 @@ import (
 // or [ErrClosed].
 func (c *Client) TakeAndWait(ctx context.Context, policy, key string, cost int64, maxWait time.Duration,
 	opts ...TakeOption) (Decision, error) {
-	opts = append(slices.Clip(opts), MaxWait(maxWait), func(item *batcher.Item) { item.Refundable = true })
+	refundable := option.Func(func(item *batcher.Item) { item.Refundable = true })
+	opts = append(slices.Clip(opts), MaxWait(maxWait), refundable)
 	t := waitingTake{c: c, policy: policy, opts: opts}
 	t.item = newItem(policy, wire.Op{Kind: wire.Take, Key: key, Cost: cost}, opts)
 	if t.item.MaxWaitMS == 0 {
@@ -128,7 +130,7 @@ func (t *waitingTake) giveUp(ctx context.Context, call *line.Call[Decision]) (De
 }
 
 func (t *waitingTake) send(ctx context.Context, maxWait time.Duration) (Decision, error) {
-	wait := func(item *batcher.Item) { item.MaxWaitMS = api.Millis(maxWait) }
+	wait := option.Func(func(item *batcher.Item) { item.MaxWaitMS = api.Millis(maxWait) })
 	d, err := t.c.Take(ctx, t.policy, t.item.Key, t.item.Cost, append(t.opts, wait)...)
 	if err == nil && d.Allowed && errors.Is(ctx.Err(), context.Canceled) {
 		_ = t.c.Refund(context.WithoutCancel(ctx), d)

@@ -16,6 +16,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/middleware"
+	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 )
 
@@ -179,7 +180,8 @@ func (l *Limiter) wholeWait(ctx context.Context, d *client.Decision) time.Durati
 	if d.Source != api.SourceStore && d.Source != api.SourceOverflow {
 		return InfDuration
 	}
-	s, err := l.c.Peek(ctx, l.policy, l.key, l.optionsAnd(func(peek *batcher.Item) { peek.Cost = d.Cost })...)
+	withCost := option.Func(func(peek *batcher.Item) { peek.Cost = d.Cost })
+	s, err := l.c.Peek(ctx, l.policy, l.key, l.optionsAnd(withCost)...)
 	isBehindBacklog := d.RetryAfter > s.RetryAfter+time.Second // the cluster doesn't know the calls that wait here
 	if err != nil || isBehindBacklog {
 		return InfDuration

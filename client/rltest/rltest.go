@@ -35,6 +35,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/fsm/catalogfsm"
 	"github.com/rlstore/rlstore/httpapi"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/policy/policydoc"
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/limiter"
@@ -240,7 +241,7 @@ func (s *Store) SetOutage(o Outage) {
 	defer s.mu.Unlock()
 	if o != s.outage {
 		for _, c := range s.clients { // they would need a moment to notice, and a test shouldn't have to sleep
-			c.Door().ForgetOutage()
+			adapter.RemoteOf(c).ForgetOutage()
 		}
 	}
 	s.outage = o

@@ -78,9 +78,9 @@ func Run(ctx context.Context, cfg Config, home *client.Client) error {
 	e.notReady.Store(new("the cluster has not answered yet"))
 	e.tasks.Go(func() {
 		e.connect()
-		adapter.WatchAccess(e.tasks.Context(), home.Door(), e.setRejection)
+		adapter.WatchAccess(e.tasks.Context(), adapter.RemoteOf(home), e.setRejection)
 	})
-	e.tasks.Go(func() { poll.Every(e.tasks.Context(), refreshRulesEvery, home.Door().RefreshRules) })
+	e.tasks.Go(func() { poll.Every(e.tasks.Context(), refreshRulesEvery, adapter.RemoteOf(home).RefreshRules) })
 	return e.serve(ctx)
 }
 
@@ -109,10 +109,10 @@ func (e *edge) connect() {
 	wasRefused := false
 	for ctx := e.tasks.Context(); ctx.Err() == nil; _ = backoff.Sleep(ctx, wait.Next(time.Second)) {
 		attempt, cancel := context.WithTimeout(ctx, 5*time.Second)
-		err := e.home.Door().Connect(attempt)
+		err := adapter.RemoteOf(e.home).Connect(attempt)
 		cancel()
 		if err == nil {
-			err = e.home.Door().CheckAccess(ctx)
+			err = adapter.RemoteOf(e.home).CheckAccess(ctx)
 		}
 		if err == nil {
 			e.setRejection(nil)
@@ -165,7 +165,7 @@ func (e *edge) serve(ctx context.Context) error {
 	g := e.newGuard()
 	e.registry.MustRegister(g.Collectors()...)
 	d := &entryPoint{
-		edge: e, home: e.home.Door(), policies: newPolicies(e.home, e.tasks),
+		edge: e, home: adapter.RemoteOf(e.home), policies: newPolicies(e.home, e.tasks),
 		inFlight: fairshare.NewBudget(fairshare.TotalBytes),
 		recorder: activity.NewRecorder(activity.Config{
 			Registerer: e.registry, OnlyMetrics: true,

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/pipeline/breaker"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
@@ -21,7 +22,7 @@ func (ps *policies) follow(ctx context.Context, name string, log *slog.Logger) {
 		log.Warn("cannot look up a policy of --fail-open; check its name", "policy", name, "error", err)
 	}
 	for wasClosed := false; ctx.Err() == nil; _ = backoff.Sleep(ctx, refreshRulesEvery) {
-		known := ps.home.Door().KnownPolicy(name)
+		known := adapter.RemoteOf(ps.home).KnownPolicy(name)
 		isClosed := known != nil && known.OnUnavailable == wire.FailClosed
 		if isClosed && !wasClosed {
 			log.Warn("--fail-open names a policy that fails closed, so a restart in an outage would allow all its "+
@@ -32,7 +33,7 @@ func (ps *policies) follow(ctx context.Context, name string, log *slog.Logger) {
 			continue
 		}
 		// A peek at a missing policy would set off an alert, so ask for its revision first.
-		ps.home.Door().AskForHTTPSettings(name, func(settings api.HTTPSettings) {
+		adapter.RemoteOf(ps.home).AskForHTTPSettings(name, func(settings api.HTTPSettings) {
 			if known == nil || settings.PolicyRevision > known.Revision {
 				_ = ps.learn(ctx, name)
 			}
@@ -50,7 +51,7 @@ func (ps *policies) learn(ctx context.Context, name string) error {
 		}
 	}
 	if err == nil { // it may have been missing, and an outage may yet hide its settings
-		ps.home.Door().AssumeOpen(name)
+		adapter.RemoteOf(ps.home).AssumeOpen(name)
 	}
 	if err == nil || breaker.IsOutage(err) {
 		ps.prefetch(name)

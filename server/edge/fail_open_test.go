@@ -11,6 +11,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/wire"
 	"github.com/rlstore/rlstore/server/edge"
@@ -48,7 +49,7 @@ func TestAnEdgeFollowsThePoliciesOfFailOpenWithoutATake(t *testing.T) {
 	}
 	for _, name := range cfg.FailOpen {
 		testutil.Eventually(t, "the edge learns "+name, func() bool {
-			known := e.home.Door().KnownPolicy(name)
+			known := adapter.RemoteOf(e.home).KnownPolicy(name)
 			return known != nil && known.OnUnavailable == wire.FailOpen
 		})
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/server/edge"
@@ -145,7 +146,7 @@ func TestACutOffEdgeFollowsActionsAndTheNewestRules(t *testing.T) {
 	}
 	h.mustPut(t, "edited", five)
 	testutil.Must(t, h.admin.DeletePolicy(t.Context(), "deleted"))
-	e.home.Door().RefreshRules(t.Context()) // as the edge does every few seconds
+	adapter.RemoteOf(e.home).RefreshRules(t.Context()) // as the edge does every few seconds
 	// That is no failed take, but the look-up for a check is.
 	e.want(t, "GET /v1/check/missing", http.StatusNotFound)
 	h.await(t, "GET /v1/cluster", `the unknown policy \"missing\";`)

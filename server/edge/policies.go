@@ -97,7 +97,7 @@ func (ps *policies) fetch(name string, p *knownPolicy) {
 		return
 	}
 	if p.last.Load().isMissing() { // any node's copy will do for now, even if it lags
-		ps.home.Door().AskForHTTPSettings(name, func(settings api.HTTPSettings) {
+		adapter.RemoteOf(ps.home).AskForHTTPSettings(name, func(settings api.HTTPSettings) {
 			p.fillIn(answer{HTTPSettings: settings})
 		})
 	}

@@ -43,7 +43,7 @@ func TestDeniedRequestsSpendNeitherCreditsNorHeadroom(t *testing.T) {
 ---
 {name: roomy, limits: [{rate: 10, per: 24h, headroom: 20%}]}`)
 		add := wire.Op{Kind: wire.AddCredits, Key: "k", Grant: &wire.Grant{ID: "payment", Amount: 50}}
-		testutil.Must(t, store.Client().Adapter().Decide(t.Context(), nil, []adapter.Request{{Policy: "prepaid", Op: add}})[0].Err)
+		testutil.Must(t, adapter.StoreOf(store.Client()).Decide(t.Context(), nil, []adapter.Request{{Policy: "prepaid", Op: add}})[0].Err)
 		f := startOn(t, store, "{key: a, policy: prepaid}, {key: b, policy: roomy}", vars{chargeOnlyIfAllowed: setting})
 		resp, err := f.ask("a=k,+8 b=k,+8")
 		testutil.Must(t, err)

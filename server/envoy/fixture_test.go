@@ -92,7 +92,9 @@ func startOn(t *testing.T, store *rltest.Store, descriptors string, env vars) *f
 	ended := make(chan error)
 	ctx, stop := context.WithCancel(t.Context())
 	f.stop = stop
-	go func() { ended <- Run(ctx, s, patientStore{f.Client(client.WithTimeout(time.Minute)).Adapter(), f}) }()
+	go func() {
+		ended <- Run(ctx, s, patientStore{adapter.StoreOf(f.Client(client.WithTimeout(time.Minute))), f})
+	}()
 	t.Cleanup(func() { testutil.Must(t, <-ended); log.Close() })
 	f.dial(s.grpcAddr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if env["CONFIG_TYPE"] == "" {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client/rltest"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/test/testutil"
 	"github.com/rlstore/rlstore/server/redis"
 )
@@ -21,7 +22,7 @@ limits: [{name: real, rate: 2, per: 2s}, {name: new, rate: 1, per: 1m, enforceme
 		_, err := c.PutOverride(t.Context(), "p", api.Override{Key: action, Action: action})
 		testutil.Must(t, err)
 	}
-	addr, _ := startServer(t, func(s *redis.Server) { s.Store = c.Adapter() })
+	addr, _ := startServer(t, func(s *redis.Server) { s.Store = adapter.StoreOf(c) })
 	play(t, connect(t, goredis.Options{Addr: addr, Protocol: 2}), `
 		RL.TAKE p k -> [1,2,1,0,1000]
 		RL.TAKE p k -> [1,2,0,0,2000]

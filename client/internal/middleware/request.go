@@ -10,6 +10,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/client/internal/inbound"
+	"github.com/rlstore/rlstore/client/internal/option"
 	"github.com/rlstore/rlstore/internal/pipeline/batcher"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 )
@@ -89,7 +90,7 @@ func (c *Charge) ask(ctx context.Context) (err error) {
 	r := &c.request
 	opts := slices.Clip(r.Options)
 	if r.Refundable {
-		opts = append(opts, func(item *batcher.Item) { item.Refundable = true })
+		opts = append(opts, option.Func(func(item *batcher.Item) { item.Refundable = true }))
 	}
 	if r.WantsPermit {
 		return c.acquire(ctx, slices.Clip(opts))
@@ -102,7 +103,7 @@ func (c *Charge) ask(ctx context.Context) (err error) {
 // if the cluster rejects the permit, or if an outage fallback may apply.
 func (c *Charge) acquire(ctx context.Context, opts []client.TakeOption) error {
 	r := &c.request
-	withCost := func(item *batcher.Item) { item.Cost = r.Cost }
+	withCost := option.Func(func(item *batcher.Item) { item.Cost = r.Cost })
 	permit, permitErr := r.Taker.(Acquirer).Acquire(ctx, r.Policy, r.Key, append(opts, withCost)...)
 	if permitErr == nil {
 		c.Decision = permit.Decision
@@ -112,7 +113,7 @@ func (c *Charge) acquire(ctx context.Context, opts []client.TakeOption) error {
 	if !errors.Is(permitErr, client.ErrInvalidRequest) && !IsUnanswered(permitErr) {
 		return permitErr
 	}
-	withoutTTL := func(item *batcher.Item) { item.Hold = nil }
+	withoutTTL := option.Func(func(item *batcher.Item) { item.Hold = nil })
 	d, err := r.Taker.Take(ctx, r.Policy, r.Key, r.Cost, append(opts, withoutTTL)...)
 	if errors.Is(err, client.ErrPermitRequired) {
 		return permitErr
@@ -123,8 +124,8 @@ func (c *Charge) acquire(ctx context.Context, opts []client.TakeOption) error {
 
 // item returns what the options say.
 func (r *Request) item() (item batcher.Item) {
-	for _, apply := range r.Options {
-		apply(&item)
+	for _, o := range r.Options {
+		option.Apply(o, &item)
 	}
 	return item
 }

@@ -35,6 +35,9 @@ type Remote interface {
 	Credits(ctx context.Context, policy, key string) (api.CreditList, error)
 	// PeekHeld sends a peek as JSON, so that it reports what reservations hold, which a batch can't.
 	PeekHeld(ctx context.Context, body any, afterMS int64) (api.PeekResponse, error)
+	// TakeOnNode sends a take as JSON, so that a node applies on_unavailable. It is for programs that exit after one
+	// take, such as 'rlstore take', whose local bucket would start full on every run. It returns the client's errors.
+	TakeOnNode(ctx context.Context, take api.TakeRequest) (api.Decision, error)
 	// Do returns the encoded reply to b, or a problem if nothing was applied. It ignores b's session and caller.
 	Do(ctx context.Context, b *wire.Batch) ([]byte, error)
 }

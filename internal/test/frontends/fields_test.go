@@ -123,7 +123,7 @@ func startBuilders(t *testing.T, c *cluster) []builder {
 		{"a node", viaJSON(c.url)},
 		{"an edge", viaJSON("http://" + startEdge(t, c).HTTPAddr)},
 		{"a node's adapter", viaAdapter(c.limiter.Adapter())},
-		{"the client's adapter", viaAdapter(c.client(t).Adapter())},
+		{"the client's adapter", viaAdapter(adapter.StoreOf(c.client(t)))},
 	}
 }
 

@@ -80,7 +80,7 @@ var frontends = []way{
 		return viaEnvoy(t, c.limiter.Adapter(), false)
 	}},
 	{name: "remote Envoy", onlyTakes: true, start: func(t *testing.T, c *cluster) func(call) answer {
-		return viaEnvoy(t, c.client(t).Adapter(), false)
+		return viaEnvoy(t, adapter.StoreOf(c.client(t)), false)
 	}},
 	{name: "Redis on a node", onlyTakes: true, start: func(t *testing.T, c *cluster) func(call) answer {
 		return viaRedis(t, startRedis(t, c))
@@ -98,7 +98,7 @@ var peekingWays = []way{
 		return viaEnvoy(t, c.limiter.Adapter(), true)
 	}},
 	{name: "remote Envoy", onlyTakes: true, start: func(t *testing.T, c *cluster) func(call) answer {
-		return viaEnvoy(t, c.client(t).Adapter(), true)
+		return viaEnvoy(t, adapter.StoreOf(c.client(t)), true)
 	}},
 }
 

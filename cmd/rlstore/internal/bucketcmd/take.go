@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/util/backoff"
 	"github.com/rlstore/rlstore/internal/wire"
 
@@ -81,7 +82,7 @@ func runTake(ctx context.Context, a *cli.App, c *client.Client, o *bucketOptions
 		defer stop()
 		ctx = context.WithoutCancel(ctx) // only the response says which turn to give back
 	}
-	d, err := c.TakeOnNode(ctx, api.TakeRequest{
+	d, err := adapter.RemoteOf(c).TakeOnNode(ctx, api.TakeRequest{
 		Policy: o.policy, Key: o.key, Cost: &o.cost, Also: o.also, Priority: o.priority,
 		Anonymous: o.anonymous, RequestID: string(o.requestID), MaxWaitMS: api.Millis(o.maxWait),
 	})

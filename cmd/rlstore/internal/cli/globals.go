@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rlstore/rlstore/client"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/text/human"
@@ -136,7 +137,7 @@ func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Cli
 	}
 	c, err := client.New(nodes, append(opts, extra...)...)
 	if err == nil && g.tlsCA != "" {
-		c.Door().UseCAs(certs.ReloadingPool(g.tlsCA, conf.RootCAs))
+		adapter.RemoteOf(c).UseCAs(certs.ReloadingPool(g.tlsCA, conf.RootCAs))
 	}
 	return c, InvalidUsage(err)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/pipeline/adapter"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/limiter/memnode"
 	"github.com/rlstore/rlstore/observe/tracing"
@@ -91,7 +92,7 @@ func runRatelimit(cmd *cobra.Command, a *cli.App) error {
 	}
 	opts := []client.Option{client.WithLogger(s.Log), client.WithTracer(tracing.Client)}
 	return withHome(ctx, a, opts, func(ctx context.Context, home *client.Client) error {
-		return envoy.Run(ctx, s, home.Adapter())
+		return envoy.Run(ctx, s, adapter.StoreOf(home))
 	})
 }
 
