@@ -24,8 +24,7 @@ const (
 	// libraryCallEntries is how many entries the library puts into a call. They have up to 256 KiB each, so together
 	// they stay within [disk.MaxWriteBytes].
 	libraryCallEntries = 16
-	// maxCallEntries is how many [transport.fill] makes of them. Nodes up to 0.6.0 need a sync for each 16, and answer
-	// no heartbeat meanwhile.
+	// maxCallEntries is how many [transport.fill] makes of them.
 	maxCallEntries = 512
 	// minCallBytes is the size at which a call is full, until the follower has shown that its link carries more. At
 	// 1 MB/s, such calls of three shards still meet transportTimeout.
