@@ -4,7 +4,6 @@ package testnode
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -38,8 +37,6 @@ type Options struct {
 	SnapshotBytes, TrailingBytes uint64
 	// NextFormat makes the node support one more format.
 	NextFormat bool
-	// Format, unless 0, is the newest format that the node supports.
-	Format uint8
 	// AppliedDir is a directory in which the node records what it applies; see [ReadApplied].
 	AppliedDir string
 	// RoundTrip is added to the connections with other nodes.
@@ -85,7 +82,6 @@ func serve(options string, args []string) error {
 	if err != nil {
 		return err
 	}
-	header.Newest = cmp.Or(o.Format, header.Newest)
 	if o.NextFormat {
 		header.Newest++
 	}

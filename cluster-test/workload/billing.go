@@ -131,11 +131,11 @@ func (c *Caller) undo() {
 	c.sendBilled(op)
 }
 
-// refundsAgain decides whether to keep a receipt after its refund. Only those that the cluster has issued in
-// format 5 refund at most once.
+// refundsAgain decides whether to keep a receipt after its refund. Only those that the cluster has issued
+// refund at most once.
 func (c *Caller) refundsAgain(take *check.Op) bool {
 	fromMemory := take.Answer.Source == api.SourceLease || take.Answer.Source == api.SourceSoft
-	return !c.w.OldAccounts && take.Call >= c.w.upgraded && !fromMemory && c.rng.IntN(2) == 0
+	return !fromMemory && c.rng.IntN(2) == 0
 }
 
 // support does what a support team does to a key.
@@ -182,7 +182,8 @@ func (c *Caller) remember(op *check.Op) {
 
 // ListUsageOf records the usage of a policy, as seen by a node.
 func (c *Caller) ListUsageOf(addr, policy string) error {
-	return c.w.Journal.list(policy, c.w.parts(), func() ([]api.Usage, error) { return c.usageOf(addr, policy) })
+	parts := check.Parts{Postings: true}
+	return c.w.Journal.list(policy, parts, func() ([]api.Usage, error) { return c.usageOf(addr, policy) })
 }
 
 func (c *Caller) usageOf(addr, policy string) ([]api.Usage, error) {

@@ -89,8 +89,6 @@ func (c *Caller) overrideBilled(p *api.Policy) {
 	if o.Action == "" {
 		o.Limits = []api.Limit{own}
 	}
-	if !c.w.OldAccounts {
-		o.TTL = c.drawTTL()
-	}
+	o.TTL = c.drawTTL()
 	c.putOverride(p.Name, o)
 }

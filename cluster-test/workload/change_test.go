@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
-	"slices"
 	"testing"
 
 	"github.com/rlstore/rlstore/api"
@@ -31,7 +30,7 @@ func TestTheEditorChangesEveryFieldInBothDirections(t *testing.T) {
 	}
 	edited := NewPolicies(rng).edited()
 	for _, p := range drawCustomers(rng)[unedited:] {
-		edited = append(edited, editedPolicy{Policy: p, changes: slices.Concat(customerChanges, postingChanges)})
+		edited = append(edited, editedPolicy{Policy: p, changes: customerChanges})
 	}
 	for range 5000 {
 		e := &edited[rng.IntN(len(edited))]

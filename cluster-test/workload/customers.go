@@ -22,7 +22,7 @@ func (c *Caller) Shop() {
 		op.TTLMS = 1 + c.rng.Int64N(4000)
 		c.buy(op, wire.Acquire)
 	case k < 12:
-		if op.Also == nil && !c.w.OldAccounts {
+		if op.Also == nil {
 			op.MaxWaitMS = c.maxWaitMS()
 		}
 		c.buy(op, wire.Take)

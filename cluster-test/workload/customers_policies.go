@@ -73,10 +73,6 @@ var customerChanges = []change{
 			p.Limits[0].Credits = rng.IntN(2) == 0
 		}
 	},
-}
-
-// postingChanges are like customerChanges, but the accounts of format 4 don't add up with them.
-var postingChanges = []change{
 	func(rng *rand.Rand, p *api.Policy) { p.Enforcement = pick(rng, []string{"", "shadow"}) },
 	func(rng *rand.Rand, p *api.Policy) { p.BlockFor = []api.Duration{millis(rng, 10, 1000)} },
 	func(rng *rand.Rand, p *api.Policy) { p.Limits[0].Overage = rng.IntN(2) == 0 },
@@ -85,11 +81,7 @@ var postingChanges = []change{
 // EditCustomers changes one of these policies or an override or a ban of a customer, and returns the policy's name.
 func (c *Caller) EditCustomers() string {
 	key := c.anyTag() + pick(c.rng, append(slices.Clip(userNames), "*"))
-	changes, choices := slices.Concat(customerChanges, postingChanges), 14
-	if c.w.OldAccounts {
-		changes, choices = customerChanges, 8
-	}
-	switch k := c.rng.IntN(choices); {
+	switch k := c.rng.IntN(14); {
 	case k > 10: // users are left out, because a banned one's overdraw counts only for its organization
 		name := pick(c.rng, []string{team, team, prepaid, worker})
 		c.banOrLift(name, c.anyTag(), "*")
@@ -97,7 +89,7 @@ func (c *Caller) EditCustomers() string {
 	case k == 10:
 		return c.denyOrPardonTeam()
 	case k < 3, k >= 8:
-		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[unedited:]), changes)
+		p := changed(c.rng, pick(c.rng, c.w.Policies.customers[unedited:]), customerChanges)
 		_ = c.put(p)
 		return p.Name
 	case k < 4:
@@ -112,7 +104,7 @@ func (c *Caller) EditCustomers() string {
 func (c *Caller) drawPlan(key string) api.Override {
 	plans := []string{"free", "pro"}
 	o := api.Override{Key: key, Plan: pick(c.rng, plans), TTL: c.drawTTL()}
-	if o.TTL != 0 && !c.w.OldAccounts && c.rng.IntN(2) == 0 {
+	if o.TTL != 0 && c.rng.IntN(2) == 0 {
 		o.Then = &api.Override{Plan: pick(c.rng, plans)}
 	}
 	return o
@@ -140,7 +132,7 @@ func (c *Caller) listCredits(addr, policy string, atRest bool) (err error) {
 	limit := c.w.Policies.customer(policy).Limits[0]
 	s := &check.Statement{
 		Call: c.w.Journal.Now(), Policy: policy, AtRest: atRest, NoAllowance: limit.Rate == 0, HasParent: policy == user,
-		NoOverage: policy == prepaid, NoKeep: limit.Keep == 0, Parts: c.w.parts(),
+		NoOverage: policy == prepaid, NoKeep: limit.Keep == 0, Parts: check.Parts{Postings: true},
 	}
 	kept := func(policy string) (rows []api.Usage) {
 		if atRest && !s.NoKeep && err == nil {

@@ -45,9 +45,6 @@ func (c *Caller) lift(policy string, ban api.OverrideID) {
 
 // banOrLift bans one of some keys, or lifts all of their bans, so that most takes are still served.
 func (c *Caller) banOrLift(policy string, keys ...string) {
-	if c.w.OldAccounts {
-		return
-	}
 	if len(c.banned[policy]) == 0 || c.rng.IntN(4) == 0 {
 		ban := api.Override{Key: pick(c.rng, keys), Action: api.ActionBan, TTL: c.drawTTL()}
 		c.banned[policy] = append(c.banned[policy], ban.ID())

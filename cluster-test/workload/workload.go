@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/api"
-	"github.com/rlstore/rlstore/cluster-test/check"
 	"github.com/rlstore/rlstore/cluster-test/send"
 )
 
@@ -17,27 +16,13 @@ import (
 type Workload struct {
 	Policies Policies
 	Journal  *Journal
-	Nodes    func() []string // returns the host:port of each node's API
-	Pace     time.Duration   // average pause of a caller
-	Patient  bool            // callers never give up on an answer early
-	// OldAccounts is for a cluster in format 4 or older. Callers then leave out what only format 5 gets right.
-	OldAccounts bool
-	upgraded    int64                            // when OldAccounts has ended, on the journal's clock; or 0
-	Errorf      func(format string, args ...any) // reports a violation that package check can't see
+	Nodes    func() []string                  // returns the host:port of each node's API
+	Pace     time.Duration                    // average pause of a caller
+	Patient  bool                             // callers never give up on an answer early
+	Errorf   func(format string, args ...any) // reports a violation that package check can't see
 
 	// OnOverrideEdit is for a test that has no logs, and can be nil. If it is set, no override expires during a run.
 	OnOverrideEdit func(OverrideEdit)
-}
-
-// Upgraded notes that the cluster has switched from format 4 to 5. No caller may be running.
-func (w *Workload) Upgraded() { w.OldAccounts, w.upgraded = false, w.Journal.Now() }
-
-// parts says which rows of a listing must have their parts.
-func (w *Workload) parts() check.Parts {
-	if w.upgraded == 0 {
-		return check.Parts{Postings: !w.OldAccounts}
-	}
-	return check.Parts{Postings: true, Since: w.Journal.start.Add(time.Duration(w.upgraded))}
 }
 
 // NewCaller returns a caller. id must be unique in the run. Callers can share both clients.
