@@ -35,7 +35,7 @@ type Server struct {
 	// CanServe reports whether the node can decide any take. While it can't, the server closes its connections, so that a load balancer
 	// can give their clients another node.
 	CanServe func() bool
-	// Calls answers the calls on streams. If it is nil, the server doesn't offer [wire.CallProtocol].
+	// Calls answers the calls on streams. If it is nil, the server offers no streams.
 	Calls *Handler
 
 	http          *http.Server

@@ -175,7 +175,6 @@ func (n *fakeNode) HasMoved(name string) bool {
 }
 
 func (n *fakeNode) Route(slot uint16) uint32 { return shardOf[slot] }
-func (n *fakeNode) ActiveFormat() uint8      { return header.Newest }
 func (n *fakeNode) SlotMapVersion() uint64   { return 1 + n.splits.Load() }
 func (n *fakeNode) CatalogUsable() bool      { return !n.replaying.Load() }
 func (n *fakeNode) CatalogCurrent() bool     { return !n.outdated.Load() && n.CatalogUsable() }

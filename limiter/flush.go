@@ -23,7 +23,7 @@ const flushTimeout = 500 * time.Millisecond
 type Key struct {
 	Policy string `json:"policy"` // "" stands for all policies
 	Key    string `json:"key"`    // "" stands for all keys
-	// Tag narrows all keys to those with this tag. Older nodes ignore it, and flush more than they need to.
+	// Tag narrows all keys to those with this tag.
 	Tag string `json:"tag,omitempty"`
 }
 

@@ -45,7 +45,7 @@ func (n *Node) memberMemory(last map[string]int64) map[string]int64 {
 	return memory
 }
 
-// assessCapacity includes the shards that this node only follows, because their leaders may be too old to warn.
+// assessCapacity includes the shards that this node only follows.
 func (n *Node) assessCapacity(memory map[string]int64) *capacity.Report {
 	facts := capacity.Facts{View: n.CatalogView(), NodeMemory: memory}
 	for _, s := range n.groups.Shards() {

@@ -16,8 +16,7 @@ import (
 //	uvarint  flags, not 0
 //	         the fields that the flags announce, in the order of the flags
 //
-// Earlier versions reject it. So a sender extends operations only once the cluster uses format 4 (see [Op.Format]), and
-// a result is extended only if its operation has WantsReceipt, or changes credits.
+// A result is extended only if its operation has WantsReceipt, or changes credits.
 const extensionMark = 15
 
 // The flags of an operation's extension.
@@ -35,7 +34,7 @@ const (
 	extRepeatedDenials // uvarint
 )
 
-// The flags of a result's extension. Older clients reject a new one, so send it only if the operation asks for it.
+// The flags of a result's extension. Released clients reject a new one, so send it only if the operation asks for it.
 const (
 	extResultReceipt  = 1 << iota // uvarint length, receipt
 	extResultWindows              // uvarint now, end minus now, step

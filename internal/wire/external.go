@@ -23,7 +23,7 @@ const (
 // changing the limit doesn't reset its usage.
 //
 // The name is the policy, followed by the algorithm, rate, period and burst: "inline:redis 0 3 1000000000 3". A last
-// number is the day on which a week begins, with 1 for Monday. Nodes up to 0.6.0 ignore it.
+// number is the day on which a week begins, with 1 for Monday.
 func ExternalName(policy string, l Limit) string {
 	name := append(make([]byte, 0, 80), policy...)
 	for _, n := range [...]int64{int64(l.Algorithm), l.Rate, l.PerNS, l.Burst} {

@@ -54,12 +54,12 @@ const (
 
 	FromOverflow Source = 5 // the cluster, from a bucket that many keys share
 
-	// FromRemembered is a denial that a process has cached. Older clients would reject it, so it is never sent
+	// FromRemembered is a denial that a process has cached. Released clients would reject it, so it is never sent
 	// in the binary form.
 	FromRemembered Source = 6
 
 	// fromAllow marks a set with EnforceOff that comes from an override with the action allow. Such a set has no
-	// leases, and older clients would reject a new number.
+	// leases, and released clients would reject a new number.
 	fromAllow = FromLease
 )
 

@@ -12,7 +12,7 @@ import (
 // WithRemembering returns a copy of a reply that says for how long its denials may be repeated. durationOf returns the
 // remember_denials of a policy.
 //
-// Older clients reject any addition, except in four spare bytes of the header. So the reply gets the shortest duration
+// Released clients reject any addition, except in four spare bytes of the header. So the reply gets the shortest duration
 // among its first 16 sets. That only makes a process ask the cluster sooner.
 func WithRemembering(reply []byte, durationOf func(policy string) time.Duration) []byte {
 	r, err := DecodeReply(reply)

@@ -13,7 +13,7 @@ import (
 // Search passes to visit the keys that contain a text and have usage in one or more policies, in one pass.
 // A key may come several times, and is only valid during that call. If tag isn't "", keys without it may be missing.
 //
-// If it fails for several policies, it may still work for each alone: while a shard is down, or on a node of 0.7.0.
+// If it fails for several policies, it may still work for each alone while a shard is down.
 func (r *Reporter) Search(ctx context.Context, policies []string, text, tag string,
 	visit func(key, policy string)) error {
 	catalog := r.node.CatalogView()

@@ -89,7 +89,7 @@ func New(cfg Config, nodeFile *disk.NodeFile, port *mesh.Port, tracker *peers.Tr
 // Handlers returns the handler that receives the coordinator's plan.
 func (b *Bootstrap) Handlers() mesh.Handlers {
 	accept := func(_ context.Context, p member.Plan) (any, error) {
-		if doubt := b.Doubt(); doubt != "" { // it is new, or the coordinator's version ignores it
+		if doubt := b.Doubt(); doubt != "" { // it has arisen since the coordinator asked
 			return nil, api.NewProblem(api.NoLeader, "%v", doubtError(b.cfg.Self.ID.NodeID(), doubt))
 		}
 		return nil, b.acceptPlan(&p)

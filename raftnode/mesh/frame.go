@@ -20,7 +20,7 @@ import (
 //	     payload
 //
 // Replies come in any order. Method 126 cancels the call with the same id, and has no reply. Method
-// 127 is a ping, which is answered at once, with the same payload. Nodes up to 0.12.0 answer without one.
+// 127 is a ping, which is answered at once, with the same payload.
 const (
 	frameHeaderSize = 4 + sizeAfterLength
 	sizeAfterLength = 8 + 1 + 1

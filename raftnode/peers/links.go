@@ -21,7 +21,7 @@ import (
 // and both sides send a report. Counting ticks instead of time keeps a process that was paused from blaming the network.
 //
 // A link is broken if pings go unanswered although both its nodes are up. Each node judges only its own links, and the others take its
-// word, so all agree on who is fitter. Nodes up to 0.5.0 answer with an error, which counts as a report without broken links.
+// word, so all agree on who is fitter.
 
 // LinkTick is the time between two pings.
 const LinkTick = 150 * time.Millisecond
@@ -52,7 +52,7 @@ type report struct {
 	Unanswered map[member.ID]int `json:"unanswered"` // ticks since each peer has answered
 	Heard      []member.ID       `json:"heard"`      // the peers that have just sent a ping or an answer
 
-	Checks map[member.ID]check `json:"checks,omitempty"` // only the suspect ones; nodes up to 0.12.0 send none
+	Checks map[member.ID]check `json:"checks,omitempty"` // only the suspect ones
 }
 
 // link is what this node knows about another. All numbers are ticks.

@@ -29,7 +29,7 @@ type Status struct {
 	DamagedFiles bool `json:"damaged_files,omitempty"`
 	// Cramped says that the disk has been low, and would soon be again if replicas moved back.
 	Cramped bool `json:"cramped,omitempty"`
-	// LacksCatalog says that the node rejects takes, because its copy of the catalog isn't usable. Nodes up to 0.5.0 don't send it.
+	// LacksCatalog says that the node rejects takes, because its copy of the catalog isn't usable.
 	LacksCatalog bool `json:"lacks_catalog,omitempty"`
 	// RootTokenFingerprint is empty if the node has no root token.
 	RootTokenFingerprint string `json:"root_token,omitempty"`
@@ -39,15 +39,15 @@ type Status struct {
 	Webhook api.WebhookStatus `json:"webhook,omitzero"`
 	// Backups is nil if the node saves none.
 	Backups *api.BackupStatus `json:"backups,omitempty"`
-	// RestoreProgress is set while the node coordinates a restore. Nodes up to 0.7.0 don't send it.
+	// RestoreProgress is set while the node coordinates a restore.
 	RestoreProgress string `json:"restore_progress,omitempty"`
 	// FailedRepair is what auto-repair has just tried in vain, if the node leads the catalog.
 	FailedRepair *api.Repair `json:"failed_repair,omitempty"`
-	// Silences is the node's [Tracker.Silences]. Nodes up to 0.5.0 don't send it.
+	// Silences is the node's [Tracker.Silences].
 	Silences map[member.ID]time.Duration `json:"silences_ns,omitempty"`
-	// Speed is the node's [Tracker.Speed]. Nodes up to 0.6.0 don't send it.
+	// Speed is the node's [Tracker.Speed].
 	Speed *Speed `json:"speed,omitempty"`
-	// Format is the cluster's format as far as the node knows. Nodes up to 0.3.0 don't send it.
+	// Format is the cluster's format as far as the node knows.
 	Format uint8 `json:"format,omitempty"`
 	// NewestFormat is the newest format that the node knows.
 	NewestFormat uint8 `json:"newest_format"`
@@ -59,7 +59,7 @@ type Status struct {
 	EventEntries uint64 `json:"events,omitempty"`
 	// ProcessID is random at each start. It distinguishes two processes with the same member id.
 	ProcessID string `json:"process"`
-	// Serial counts the statuses that the process has sent, as they can overtake each other. It is 0 up to version 0.3.0.
+	// Serial counts the statuses that the process has sent, as they can overtake each other.
 	Serial uint64 `json:"serial,omitempty"`
 
 	Notices
@@ -99,7 +99,7 @@ type ReplicaStatus struct {
 	Term    uint64    `json:"term"`
 	Leader  member.ID `json:"leader,omitempty"` // as far as this replica knows
 	Commit  uint64    `json:"commit"`
-	Applied uint64    `json:"applied"` // up to 0.7.0, this includes entries that wait for the state machine
+	Applied uint64    `json:"applied"`
 	// Replaying says that the replica is still applying committed entries from before its start.
 	Replaying bool `json:"replaying,omitempty"`
 	// LastCommand is the index of the last command that the state machine has applied.

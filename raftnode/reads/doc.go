@@ -11,8 +11,7 @@
 //
 //  1. A read changes nothing, so the caller may always repeat it.
 //  2. A read uses this node's replica if it can, and otherwise tries each other assigned node that responds
-//     (assigned_nodes.go). It reads from other nodes only in a cluster that has grown. Until then, every node has every shard,
-//     and older nodes may not support these calls.
+//     (assigned_nodes.go). It reads from other nodes only in a cluster that has grown. Until then, every node has every shard.
 //  3. A scan sees each key once, including everything that was acknowledged before the scan began, even if shards move
 //     or fork while it runs. It isn't a point-in-time view, so it may also see later changes. It needs a leader for
 //     each shard, but only at the start.

@@ -1,7 +1,6 @@
 package reads
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -41,7 +40,7 @@ type cluster struct {
 	down              map[uint32]bool // the shards without a leader
 	catalogLeaderless bool
 
-	mu    sync.Mutex // guards asked, and each node's broken and isOld
+	mu    sync.Mutex // guards asked, and each node's broken
 	asked []string   // the nodes that got a call, apart from those for summaries
 }
 
@@ -53,7 +52,6 @@ type node struct {
 	shards map[uint32]*fakeReplica
 	silent bool
 	broken bool // its calls fail with an unknown outcome
-	isOld  bool // like 0.7.0, it ignores the other policies of a search
 }
 
 type fakeReplica struct {
@@ -129,9 +127,6 @@ func (n *node) watch(handle mesh.Handler) mesh.Handler {
 		n.c.mu.Lock()
 		n.c.asked = append(n.c.asked, string(n.member.ID))
 		broken := n.broken
-		if n.isOld {
-			req = bytes.ReplaceAll(req, []byte(`"others"`), []byte(`"unknown"`))
-		}
 		n.c.mu.Unlock()
 		if broken {
 			return nil, api.NewProblem(api.OutcomeUnknown, "the node is broken")

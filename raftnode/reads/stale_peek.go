@@ -20,7 +20,6 @@ type peekRequest struct {
 	Set  []byte `json:"set"` // encoded
 	Slot uint16 `json:"slot"`
 
-	// Nodes up to 0.8.0 ignore these.
 	Held    bool   `json:"held,omitempty"`
 	AfterMS uint32 `json:"after_ms,omitempty"`
 }

@@ -13,7 +13,6 @@ import (
 
 // The methods for calls between nodes, with their request and reply types. All but MethodForward and
 // pages use JSON.
-// Don't reuse number 4: older nodes send it when they start a cluster, though they don't need an answer.
 const (
 	MethodStatus       uint8 = 1  // peers.Status -> peers.Status
 	MethodForward      uint8 = 2  // group.Forwarded -> binary reply
@@ -22,10 +21,10 @@ const (
 	MethodAwaitCatalog uint8 = 7  // index of the catalog's log -> nothing, once it is applied
 	MethodJoin         uint8 = 8  // member.Member -> all members if it needs approval, else nothing
 	MethodQuery        uint8 = 9  // see raftnode.Node.QueryPeers
-	MethodFlush        uint8 = 18 // []limiter.Key -> nothing; older nodes answer that they have no such method
+	MethodFlush        uint8 = 18 // []limiter.Key -> nothing
 
-	MethodLendCatalog uint8 = 22 // an index -> the next committed commands, from any node; unknown up to 0.4.0
-	MethodPing        uint8 = 23 // peers.report -> peers.report; unknown up to 0.5.0
+	MethodLendCatalog uint8 = 22 // an index -> the next committed commands, from any node
+	MethodPing        uint8 = 23 // peers.report -> peers.report
 
 	// Calls to the leader of a group. The request comes with the group's id.
 	MethodChangeCatalog   uint8 = 6  // catalogfsm.Command -> its index and result
@@ -38,10 +37,10 @@ const (
 	MethodLastCommand     uint8 = 16 // nothing -> index of the last applied command
 	MethodAddRestoreChunk uint8 = 17 // a chunk of a backup -> nothing
 	MethodBarrier         uint8 = 19 // nothing -> index of an entry that was committed after the call began
-	MethodPurge           uint8 = 20 // a deleted policy -> nothing; needs format 4
-	MethodRelease         uint8 = 21 // member id -> whether it may delete its replica; needs format 4
+	MethodPurge           uint8 = 20 // a deleted policy -> nothing
+	MethodRelease         uint8 = 21 // member id -> whether it may delete its replica
 
-	// Reads of a shard that the caller may lack. They need format 4. Most requests come with the shard's id.
+	// Reads of a shard that the caller may lack. Most requests come with the shard's id.
 	MethodSummarize    uint8 = 30 // a policy -> reads.ShardSummary; only to the leader
 	MethodStalePeek    uint8 = 31 // a peek and its limits -> the reply and its age
 	MethodPolicyMemory uint8 = 32 // nothing -> bytes by policy
@@ -50,9 +49,8 @@ const (
 	MethodPage         uint8 = 35 // the id on a page -> the next page
 	MethodEvents       uint8 = 36 // the number of entries to skip -> relay.Page
 	MethodReadCredits  uint8 = 37 // a query and a stripe -> the first page of some grants
-	MethodFootprints   uint8 = 38 // a future slot map -> []fsm.Footprint; unknown up to 0.4.0
+	MethodFootprints   uint8 = 38 // a future slot map -> []fsm.Footprint
 
-	// Webhooks need format 4.
 	MethodConfirmWebhook uint8 = 50 // a revision of the catalog -> the version of its slots; to the leader of a shard
 	MethodSignWebhook    uint8 = 51 // bytes -> their signature
 )
