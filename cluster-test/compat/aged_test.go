@@ -32,7 +32,7 @@ var (
 )
 
 func TestAnAgedClusterUpgradesAndRollsBackUnderLoadWithEqualBills(t *testing.T) {
-	forEach(t, releases[len(releases)-1:], func(t *testing.T, old *version) {
+	forEach(t, lastRelease, func(t *testing.T, old *version) {
 		program := old.program(t)
 		current.binary(t)
 		nodes := startCluster(t, old, 3, "--shards=1")

@@ -14,8 +14,8 @@ import (
 )
 
 // dataVersions also has the commit that defines format 1. It was no release, so only its data must keep working.
-var dataVersions = append(slices.Clone(releases),
-	&version{name: "format 1", commit: "915cecb857b57e9f47cc405eecd2d5aa0c979d15"})
+var dataVersions = slices.Insert(slices.Clone(releases), 0,
+	&version{name: "format 1", commit: "915cecb857b57e9f47cc405eecd2d5aa0c979d15", format: 1})
 
 func TestTheDataDirectoryOfEachReleaseOpensWhole(t *testing.T) {
 	forEach(t, dataVersions, func(t *testing.T, old *version) {

@@ -1,5 +1,6 @@
-// Package compat checks that everything a release offers still works: its Go API, its names, its data and its
-// clients. The tests build each release from the git history, so no list of names has to be kept by hand.
+// Package compat checks two promises: the Go API, names, clients and nodes of the last release still work, and the data
+// of every release still opens. The tests build each release from the git history, so no list of names has to be kept
+// by hand.
 //
 // The state machines are also compared directly: package randomlog generates logs, and package script replays them in
 // both source trees.

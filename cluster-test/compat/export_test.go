@@ -121,6 +121,32 @@ func TestTheScriptExportsWhatANodeCannotMigrate(t *testing.T) {
 	})
 }
 
+// This is why the script exists although nodes migrate their directories.
+func TestTheScriptExportsAnUndamagedDirectoryWithTooManyLimitsToMigrate(t *testing.T) {
+	forEach(t, layout2, func(t *testing.T, old *version) {
+		n := startCluster(t, old, 1, "--shards=1", "--allow-inline-limits")[0]
+		mustCall(t, n, "PUT /v1/policies/load", layout2Policies["load"])
+		mustCall(t, n, "POST /v1/take", loadKey)
+		const take = `{"key": "k", "limits": [{"name": "a-name-that-takes-up-some-room", "rate": %d, "per": "8760h"}]}`
+		for batch := range 100 {
+			var takes []string
+			for i := range 1000 {
+				takes = append(takes, fmt.Sprintf(take, 1+1000*batch+i))
+			}
+			mustCall(t, n, "POST /v1/take/batch", `{"requests": [`+strings.Join(takes, ",")+`]}`)
+		}
+		testutil.Must(t, stop(t, n.Proc))
+
+		n.Bin = current.binary(t)
+		testutil.Must(t, n.Start())
+		testutil.Eventually(t, "the node exits", func() bool { return !n.Proc.Running() })
+		testutil.Contains(t, "its log", n.Log.Since(0), "different lists of limits", "migrate.sh")
+		report, err := runScript(t, nil, "--export-only", t.TempDir(), n.Dir)
+		testutil.Must(t, err)
+		testutil.Contains(t, "the output", report, "1 policies 0 overrides 1 counts")
+	})
+}
+
 // fillLog adds what the script must convert or leave out.
 func fillLog(t *testing.T, n *process.Node) {
 	for name, limits := range map[string]string{

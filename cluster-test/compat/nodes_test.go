@@ -60,13 +60,10 @@ func (v *version) program(t *testing.T) string {
 	defer v.mu.Unlock()
 	path := filepath.Join(current.bin, "program-"+v.commit)
 	createOnce(t, path, func(file string) {
-		dir, err := filepath.Abs("testdata/program")
+		sources, err := filepath.Glob(filepath.Join(current.src, "cluster-test/compat/testdata/program/*.go"))
 		testutil.Must(t, err)
-		args := []string{"build", "-o", file, filepath.Join(dir, "main.go")}
-		if v.atLeast("0.4.0") {
-			args = append(args, filepath.Join(dir, "credits.go"))
-		}
-		mustRun(t, v.src, "go", args...) // the directory decides which module it imports from
+		// The directory decides which module it imports from.
+		mustRun(t, v.src, "go", append([]string{"build", "-o", file}, sources...)...)
 	})
 	return path
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"strings"
 	"syscall"
 )
 
@@ -59,3 +60,9 @@ type RefusedError struct {
 }
 
 func (e *RefusedError) Error() string { return "it " + e.Reason }
+
+// needsUpgrade begins the reason of a node that doesn't know the dialing node's format. Every release words it this way.
+const needsUpgrade = "needs a newer version of rlstore"
+
+// NeedsUpgrade reports whether the refusing node is too old for this one.
+func (e *RefusedError) NeedsUpgrade() bool { return strings.HasPrefix(e.Reason, needsUpgrade) }

@@ -101,13 +101,23 @@ func (t *Tracker) recordConfigProblem(id member.ID, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.members[id]; p != nil {
-		p.configProblem = ""
-		if cause := mesh.CertificateError(err); cause != nil {
-			p.configProblem = cause.Error() + ". Check its --certs-dir"
-		} else if refused, ok := errors.AsType[*mesh.RefusedError](err); ok && !refused.Retryable {
-			p.configProblem = refused.Error() + ". Check its --data-dir and its version, or replace the node"
-		}
+		p.configProblem = configProblem(err)
 	}
+}
+
+// configProblem returns the cause and the fix for a failed request, or "" if the member may simply be down.
+func configProblem(err error) string {
+	if cause := mesh.CertificateError(err); cause != nil {
+		return cause.Error() + ". Check its --certs-dir"
+	}
+	refused, ok := errors.AsType[*mesh.RefusedError](err)
+	switch {
+	case ok && refused.NeedsUpgrade():
+		return refused.Error() + ". Upgrade it, and keep its data directory"
+	case ok && !refused.Retryable:
+		return refused.Error() + ". Check its --data-dir and its version, or replace the node"
+	}
+	return ""
 }
 
 // ownStatus returns the status of this node.

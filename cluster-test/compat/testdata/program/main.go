@@ -1,11 +1,11 @@
-// This program stands for those that users have built with the Go client. The tests build it against this version and
-// each release, so this file can only use what the oldest one offers.
+// This program stands for those that users have built with the Go client. The tests build it with the last release,
+// so it can only use what that offers.
 //
 //	program features URL...   uses each kind of request, and fails if an answer is wrong
 //	program bills URL...      charges the policies billed-strict, billed-leased and billed-soft
 //	program load URL...       charges keys until SIGTERM, then prints their charges as JSON
 //	program batch PROXY URL   charges the same keys of "batch" once, through a proxy, and prints each outcome
-//	program credits URL...    is like features, for what 0.4.0 adds; see credits.go
+//	program credits URL...    is like features, for plans and credits
 package main
 
 import (
