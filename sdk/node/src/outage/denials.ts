@@ -1,5 +1,5 @@
-// Implements a policy's `remember_denials` (cached denials). The Go client's internal/pipeline/localdecide/denials.go explains
-// the rule.
+// Implements a policy's `remember_denials` (cached denials). The Go client's
+// internal/pipeline/localdecide/denials.go explains the rule.
 import { afterThisIteration, performance } from "../timers.js";
 import { type Decision, toDecision, type WireDecision, wireOf } from "../types/decision.js";
 import { isDisposable, type TakeOptions } from "../types/request.js";

@@ -130,7 +130,7 @@ function budgetsOf(also?: readonly Budget[]): Budget[] | undefined {
   return budgets.length > 0 ? budgets : undefined;
 }
 
-/** Adds a field to the result of {@link encode}, unless it has no value: older nodes reject fields that they lack. */
+/** Adds a field to the result of {@link encode}, unless it has no value. */
 export function withField(json: string, name: string, value: string | number | boolean | undefined): string {
   return value ? `${json.slice(0, -1)},"${name}":${JSON.stringify(value)}}` : json;
 }
