@@ -70,7 +70,7 @@ type Traffic struct {
 	Latency           []*Latency `json:"latency,omitzero"` // one per point; nil if it has no takes
 	Failed            []uint64   `json:"failed,omitzero"`  // one per point: failed takes, including disconnects
 	LatencyLastMinute *Latency   `json:"latency_last_minute,omitempty"`
-	LatencyMissing    []string   `json:"latency_missing,omitempty"` // nodes that are too old to report these
+	LatencyMissing    []string   `json:"latency_missing,omitempty"` // always empty
 }
 
 // TrafficGaps lists the periods and nodes for which [Traffic] may undercount takes.
@@ -78,7 +78,7 @@ type TrafficGaps struct {
 	// Leaderless lists when a shard had no leader, oldest first. Clients may stop sending takes during that time.
 	Leaderless []TimeSpan           `json:"leaderless"`
 	Started    map[string]time.Time `json:"started"`    // start time by node ID, if earlier counts may be lost
-	Unreported []string             `json:"unreported"` // nodes that are too old to report gaps
+	Unreported []string             `json:"unreported"` // always empty
 }
 
 // TimeSpan is the time from Start until just before End.

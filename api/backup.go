@@ -40,7 +40,7 @@ type BackupStatus struct {
 }
 
 // AwaitsRestore is the text that follows [LacksPolicies] in the detail of a [NoLeader] problem if the cluster may have
-// lost all its data. The Node.js and Python SDKs match this text, so it must not change.
+// lost all its data. [Problem.Undecided] is derived from this text, so it must not change.
 const AwaitsRestore = "the cluster is waiting for a restore"
 
 // PreferBackup is a Prefer header value that makes a forced restore fail if the node can't first back up the current

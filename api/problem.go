@@ -178,7 +178,7 @@ func undecided(c Code, detail string) string {
 }
 
 // LacksPolicies begins the detail of a [NoLeader] problem from a node that also can't apply on_unavailable, for example
-// during startup. The Node.js and Python SDKs up to 0.7.0 match this text, so it must not change.
+// during startup. [Problem.Undecided] is derived from this text, so it must not change.
 const LacksPolicies = "this node does not have all the policies"
 
 // FieldError is one error in a document.

@@ -29,7 +29,7 @@ type Settings struct {
 // ReplicateToAll is the default [Settings.ReplicationFactor]: every node holds every shard.
 const ReplicateToAll = "all"
 
-// Values of [Settings.AutoRepair]. New clusters have the default, and upgraded ones have it off.
+// Values of [Settings.AutoRepair]. A cluster begins with the default, or with off if it predates the setting.
 const (
 	AutoRepairOff     = "off"
 	DefaultAutoRepair = "5m"

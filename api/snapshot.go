@@ -21,7 +21,7 @@ type Snapshot struct {
 	Tokens []string `json:"tokens,omitempty"`
 	// SkippedTokens lists the entries of Tokens that the cluster doesn't accept after a restore.
 	SkippedTokens []string `json:"skipped_tokens,omitempty"`
-	// SkipReasons has the reason for each of SkippedTokens. Nodes of version 0.3.0 give none.
+	// SkipReasons has the reason for each of SkippedTokens.
 	SkipReasons map[string]SkipReason `json:"skip_reasons,omitempty"`
 	// RevokedTokens has the sorted names of the access tokens that a restore has removed from the cluster. An earlier
 	// restore had added them, and the snapshot lists them as revoked.

@@ -25,8 +25,7 @@ type Top struct {
 	Nodes    []string    `json:"nodes"`     // nodes included in the counts
 	Missing  []string    `json:"missing"`   // nodes that did not respond
 
-	// Networks adds up the keys that are addresses, by their IPv4 /16 or IPv6 /32, busiest first. It is empty if a node
-	// is older than 0.11.0.
+	// Networks adds up the keys that are addresses, by their IPv4 /16 or IPv6 /32, busiest first.
 	Networks []TopKey `json:"networks,omitempty"`
 }
 

@@ -72,7 +72,6 @@ func TestUnknownFiguresLookUnknown(t *testing.T) {
 		hatched    = "Hatching"
 		lastMinute = "last minute 40 incomplete"
 		hourAgo    = "an hour ago incomplete"
-		oldNode    = "Restarts of n3"
 	)
 	for name, tc := range map[string]struct {
 		change func(*api.Traffic)
@@ -89,7 +88,6 @@ func TestUnknownFiguresLookUnknown(t *testing.T) {
 		"an unresponsive node": {
 			func(t *api.Traffic) { t.Missing = []string{"n2"} }, []string{noFailures, hatched, lastMinute, hourAgo},
 		},
-		"an old node": {func(t *api.Traffic) { t.Gaps.Unreported = []string{"n3"} }, []string{noFailures, oldNode}},
 	} {
 		traffic := steadyTraffic()
 		tc.change(&traffic)
@@ -97,7 +95,7 @@ func TestUnknownFiguresLookUnknown(t *testing.T) {
 		dashboardWith(traffic).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/ui/", nil))
 		page := textOf(swatch.ReplaceAllString(w.Body.String(), "$1"))
 		testutil.Equal(t, name+": the notes below the charts", strings.Count(w.Body.String(), `<p class="note`), 1)
-		for _, text := range []string{noFailures, unknown, atLeast, shaded, hatched, lastMinute, hourAgo, oldNode} {
+		for _, text := range []string{noFailures, unknown, atLeast, shaded, hatched, lastMinute, hourAgo} {
 			if want := slices.Contains(tc.want, text); strings.Contains(page, text) != want {
 				t.Errorf("%s: the presence of %q should be %v in:\n%s", name, text, want, page)
 			}

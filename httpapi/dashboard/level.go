@@ -30,12 +30,9 @@ func (b *bucket) Levels() (levels []level) {
 		return nil
 	}
 	for i, state := range b.Limits {
-		l := level{LimitState: state, Used: state.Limit - state.Remaining, Headroom: b.Headroom[state.Name]}
+		l := level{LimitState: state, Used: *state.Used, Headroom: b.Headroom[state.Name]}
 		l.leased = b.policy.Mode == api.ModeLeased || b.policy.Mode == api.ModeAuto
 		l.outlasts = state.RetryAfterMS > 0 && state.ResetAfterMS > state.RetryAfterMS
-		if state.Used != nil { // a node of an older release doesn't say
-			l.Used = *state.Used
-		}
 		if i < len(b.OwnLimits) {
 			l.Own = new(b.OwnLimits[i])
 			if b.Source == api.SourceOverride { // then the explanation lacks it
@@ -67,8 +64,8 @@ func (b *bucket) hasOwnKeep(i int) bool {
 	return base != nil && i < len(base.Limits) && base.Limits[i].Keep > 0
 }
 
-// HasOtherLevels reports whether the cluster's numbers belong to other limits than the key's. Before format 5, those
-// under a temporary action are the policy's.
+// HasOtherLevels reports whether the cluster's numbers belong to other limits than the key's. They are the
+// policy's if a temporary action covers an override with a rate of 0.
 func (b *bucket) HasOtherLevels() bool {
 	if b.LimitsFrom == nil {
 		return false

@@ -18,7 +18,6 @@ import (
 // yearly has a window of 52 weeks, which hardly ever ends during a test.
 const yearly = "limits: [{name: year, algorithm: fixed_window, rate: 2000, per: 8736h, keep: 3, unit: calls}]"
 
-// cluster-test/compat checks that a reset and an unblock fail before an upgrade is finalized.
 func TestSupportPages(t *testing.T) {
 	shared := newFixture(t, 1, config.Config{})
 	for name, check := range map[string]func(*testing.T, *fixture){

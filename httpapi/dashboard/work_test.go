@@ -30,7 +30,7 @@ type countingNode struct {
 	t            *testing.T
 	handler      http.Handler
 	passes, rows int
-	isOld        bool // it can't read several policies at once
+	lacksShard   bool // so it can't read several policies at once
 }
 
 func newCountingNode(t *testing.T) *countingNode {
@@ -73,8 +73,8 @@ func (n *countingNode) ScanUsage(ctx context.Context, policy, key string) (fsm.U
 	scan, err := n.Node.ScanUsage(ctx, policy, key)
 	read := scan.Read
 	scan.Read = func(ctx context.Context, q fsm.UsageQuery, visit func([]fsm.Usage) error) error {
-		if n.isOld && len(q.Others) > 0 {
-			return errors.New("too old")
+		if n.lacksShard && len(q.Others) > 0 {
+			return errors.New("a shard is unavailable")
 		}
 		n.passes++
 		return read(ctx, q, func(rows []fsm.Usage) error {
@@ -98,6 +98,6 @@ func TestASearchMakesOnePass(t *testing.T) {
 	wantInOrder(t, page, ">k7<", "p0", ">k7<", "p1", ">k7<", "p2", ">k70<", ">k705<", "More keys may match")
 	wantWithout(t, page, "k706")
 
-	n.isOld = true
-	testutil.Equal(t, "the page beside old nodes", n.mustSend("GET", "/ui/search?contains=K7", ""), page)
+	n.lacksShard = true
+	testutil.Equal(t, "the page while a shard is down", n.mustSend("GET", "/ui/search?contains=K7", ""), page)
 }

@@ -2,8 +2,6 @@ package activity
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -90,12 +88,7 @@ func (c *Cluster) hasAllCounts() bool {
 func mergeGaps(now time.Time, parts map[string]trafficPart) api.TrafficGaps {
 	gaps := api.TrafficGaps{Started: map[string]time.Time{}, Unreported: []string{}}
 	merged := make([]leaderState, leaderSeconds)
-	for _, node := range slices.Sorted(maps.Keys(parts)) {
-		part := parts[node]
-		if len(part.Leaders) != len(merged) {
-			gaps.Unreported = append(gaps.Unreported, node)
-			continue
-		}
+	for node, part := range parts {
 		if !part.IsComplete {
 			gaps.Started[node] = now.Add(-part.Uptime).UTC().Truncate(time.Second)
 		}

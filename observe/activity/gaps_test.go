@@ -28,7 +28,7 @@ func TestAShardIsLeaderlessOnlyIfNoNodeKnowsBetter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				began := time.Now()
-				n1, n2 := threeNodes(t)
+				n1, n2 := twoNodes(t)
 				for node, v := range map[*Cluster]view{n1: tc.n1, n2: tc.n2} {
 					time.AfterFunc(v.start*time.Second, func() {
 						node.Recorder.WatchLeaders(t.Context(), func() bool { return true }, func() bool {
@@ -48,9 +48,9 @@ func TestAShardIsLeaderlessOnlyIfNoNodeKnowsBetter(t *testing.T) {
 	}
 }
 
-func TestTrafficSaysWhenEachNodeStartedOrThatItIsUnknown(t *testing.T) {
+func TestTrafficSaysWhenEachNodeStarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n1, n2 := threeNodes(t)
+		n1, n2 := twoNodes(t)
 		time.Sleep(time.Minute)
 		n2.Recorder = NewRecorder(Config{})
 		time.Sleep(time.Second)
@@ -58,7 +58,6 @@ func TestTrafficSaysWhenEachNodeStartedOrThatItIsUnknown(t *testing.T) {
 		testutil.Equal(t, "the uptime of n1", time.Since(gaps.Started["n1"]), 61*time.Second)
 		testutil.Equal(t, "the uptime of n2", time.Since(gaps.Started["n2"]), time.Second)
 		testutil.Equal(t, "the known starts", len(gaps.Started), 2)
-		testutil.Equal(t, "the old nodes", fmt.Sprint(gaps.Unreported), "[n3]")
 	})
 }
 

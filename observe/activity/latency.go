@@ -1,7 +1,6 @@
 package activity
 
 import (
-	"maps"
 	"math"
 	"net/http"
 	"slices"
@@ -153,9 +152,7 @@ func (l *serviceLog) read(now time.Time) []service {
 // trafficPart is one node's answer about its traffic.
 type trafficPart struct {
 	api.Traffic
-	Service []service `json:"service,omitempty"` // if asked for; nodes before 0.13.0 have none
-
-	// Nodes up to 0.13.0 report none of these.
+	Service    []service     `json:"service,omitempty"` // if asked for
 	Uptime     time.Duration `json:"uptime_ns,omitempty"`
 	Leaders    []leaderState `json:"leaders,omitempty"`  // see [leaderLog.read]
 	IsComplete bool          `json:"complete,omitempty"` // no counts were lost before the start
@@ -165,13 +162,8 @@ type trafficPart struct {
 func addLatency(t *api.Traffic, parts map[string]trafficPart) {
 	merged := make([]histogram, stepsPerHour)
 	t.Failed = make([]uint64, stepsPerHour)
-	for _, node := range slices.Sorted(maps.Keys(parts)) {
-		steps := parts[node].Service
-		if len(steps) != len(merged) {
-			t.LatencyMissing = append(t.LatencyMissing, node)
-			continue
-		}
-		for i, s := range steps {
+	for _, part := range parts {
+		for i, s := range part.Service {
 			merged[i].merge(s.Latency)
 			t.Failed[i] += s.Failed
 		}

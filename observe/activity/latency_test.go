@@ -16,8 +16,8 @@ import (
 	"github.com/rlstore/rlstore/internal/wire"
 )
 
-// threeNodes returns two nodes of a cluster. The third runs a version without latency.
-func threeNodes(t *testing.T) (n1, n2 *Cluster) {
+// twoNodes returns a cluster in which n1 can query n2.
+func twoNodes(t *testing.T) (n1, n2 *Cluster) {
 	n1 = &Cluster{NodeID: "n1", Recorder: NewRecorder(Config{})}
 	n2 = &Cluster{NodeID: "n2", Recorder: NewRecorder(Config{})}
 	mustEncode := func(v any) json.RawMessage {
@@ -28,7 +28,7 @@ func threeNodes(t *testing.T) (n1, n2 *Cluster) {
 	n1.QueryPeers = func(ctx context.Context, q any) (map[string]json.RawMessage, []string) {
 		answer, err := n2.Answer(ctx, mustEncode(q))
 		testutil.Must(t, err)
-		return map[string]json.RawMessage{"n2": mustEncode(answer), "n3": mustEncode(emptyTraffic())}, nil
+		return map[string]json.RawMessage{"n2": mustEncode(answer)}, nil
 	}
 	return n1, n2
 }
@@ -48,7 +48,7 @@ func wantPercentiles(t *testing.T, what string, got *api.Latency, takes []time.D
 func TestPercentilesAreThoseOfAllTakesOfAllNodes(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	synctest.Test(t, func(t *testing.T) {
-		n1, n2 := threeNodes(t)
+		n1, n2 := twoNodes(t)
 		steps := make([][]time.Duration, stepsPerHour+30) // laps the ring
 		for i := range steps {
 			for _, node := range []*Cluster{n1, n2} {
@@ -69,15 +69,12 @@ func TestPercentilesAreThoseOfAllTakesOfAllNodes(t *testing.T) {
 		}
 		lastMinute := slices.Concat(steps[stepsPerHour-stepsPerMinute:]...)
 		wantPercentiles(t, "the last minute", got.LatencyLastMinute, lastMinute)
-		if !slices.Equal(got.LatencyMissing, []string{"n3"}) {
-			t.Errorf("the nodes without latency are %v, want n3", got.LatencyMissing)
-		}
 	})
 }
 
 func TestOnlyTakesFailAndOnlyIfTheClusterIsToBlame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n1, n2 := threeNodes(t)
+		n1, n2 := twoNodes(t)
 		var w multibudget.Writer
 		holds := map[wire.Kind]*wire.HoldArgs{wire.Lease: {ID: wire.RandomHoldID("k"), TTLMS: 1000}}
 		for _, kind := range []wire.Kind{wire.Take, wire.Peek, wire.Refund, wire.Lease} {
@@ -107,7 +104,7 @@ func TestOnlyTakesFailAndOnlyIfTheClusterIsToBlame(t *testing.T) {
 
 func TestABatchThatAGoClientRepeatsFailsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n1, _ := threeNodes(t)
+		n1, _ := twoNodes(t)
 		var w multibudget.Writer
 		w.Add(&multibudget.Request{Op: wire.Op{Kind: wire.Take, Key: "k", Cost: 1}, Policy: "api"})
 		for _, w.Session.Seq = range []uint64{1, 2, 1, 2, 1} {

@@ -124,10 +124,10 @@ type TopPart struct {
 	Callers []api.TopCaller `json:"callers"` // of the requests that the node received
 
 	// Others are the further keys that are highest by the other count. Another node may rank them: a follower that repeats
-	// a key's denials has none of its tokens. Nodes before 0.13.0 would list them, so they aren't in Keys.
+	// a key's denials has none of its tokens.
 	Others []api.TopKey `json:"others,omitempty"`
 
-	Networks *TopPart `json:"networks,omitempty"` // has them as its Keys; nil from nodes before 0.11.0
+	Networks *TopPart `json:"networks,omitempty"` // has them as its Keys
 }
 
 // read returns the counts of the policies that match, and of all callers. by is [api.TopDenied] or [api.TopTaken].

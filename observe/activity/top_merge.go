@@ -26,13 +26,10 @@ func MergeTop(by string, n int, parts map[string]TopPart) api.Top {
 	return top
 }
 
-// mergeNetworks returns the n busiest networks, or nil if a node doesn't count them.
+// mergeNetworks returns the n busiest networks.
 func mergeNetworks(by string, n int, parts map[string]TopPart) []api.TopKey {
 	var all []TopPart
 	for _, p := range parts {
-		if p.Networks == nil {
-			return nil
-		}
 		all = append(all, *p.Networks)
 	}
 	return highest(addParts(by, all...).Keys, by, n)

@@ -56,11 +56,13 @@ func TestADeniedKeyKeepsItsTakenCountWhenOtherKeysAreBusier(t *testing.T) {
 
 func TestMergeTopAddsErrorBounds(t *testing.T) {
 	parts := map[string]TopPart{
-		"n1": {OneIn: 1, Floor: 5, Keys: []api.TopKey{
+		"n1": {OneIn: 1, Floor: 5, Networks: new(TopPart), Keys: []api.TopKey{
 			{Policy: "p", Key: "both", Denied: 40, ErrorBound: 5},
 			{Policy: "p", Key: "one", Denied: 30, ErrorBound: 2},
 		}},
-		"n2": {OneIn: 4, Floor: 8, Keys: []api.TopKey{{Policy: "p", Key: "both", Denied: 20, ErrorBound: 8}}},
+		"n2": {OneIn: 4, Floor: 8, Networks: new(TopPart), Keys: []api.TopKey{
+			{Policy: "p", Key: "both", Denied: 20, ErrorBound: 8},
+		}},
 	}
 	got := MergeTop(api.TopDenied, 5, parts)
 	want := fmt.Sprint([]api.TopKey{

@@ -64,10 +64,7 @@ func (r *Report) PossibleLoss() *Loss {
 	var backups []api.Backup
 	force := ""
 	for _, s := range found {
-		backups = append(backups, *s.OfOtherCluster)
-		if s.OfOtherClusters != nil { // old nodes have only the former
-			backups = append(backups, *s.OfOtherClusters...)
-		}
+		backups = append(backups, *s.OfOtherClusters...)
 		if s.RestoreNeedsForce {
 			force = " --force"
 		}

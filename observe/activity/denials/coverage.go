@@ -105,7 +105,7 @@ func (l *Log) loadCoverage(now time.Time, isNewNode bool) {
 	defer l.flushMu.Unlock()
 	c, err := readCoverage(l.dir)
 	switch isMissing := errors.Is(err, os.ErrNotExist); {
-	case isMissing && (isNewNode || len(l.listFiles()) > 0): // older versions wrote only the records
+	case isMissing && (isNewNode || len(l.listFiles()) > 0): // the records may predate the coverage file
 	case isMissing:
 		c.loseAll(now)
 	case err != nil:
