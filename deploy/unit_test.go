@@ -13,12 +13,12 @@ import (
 
 // unitStarts runs the commands of the unit as systemd would, and reports whether 'systemctl start' would succeed.
 // make hosts does that with systemd itself.
-func unitStarts(t *testing.T, binary, settings string) bool {
+func unitStarts(t *testing.T, settings string) bool {
 	file := filepath.Join(t.TempDir(), "rlstore.yaml")
 	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	unit := strings.NewReplacer("/usr/bin/rlstore", binary, "/etc/rlstore/rlstore.yaml", file).
+	unit := strings.NewReplacer("/usr/bin/rlstore", rlstore, "/etc/rlstore/rlstore.yaml", file).
 		Replace(run(t, "cat", "package/rlstore.service"))
 	command := func(key string) *exec.Cmd {
 		line := regexp.MustCompile(`(?m)^` + key + `=(.*)`).FindStringSubmatch(unit)
@@ -48,26 +48,20 @@ func TestTheUnitStartsOnlyIfItsNodeDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { taken.Close() })
-	const onlyServes = "#!/bin/sh\n[ $1 = serve ] && exec sleep 600\nexit 2\n" // 0.12.0 doesn't know await-start
-	oldRelease := filepath.Join(t.TempDir(), "rlstore")
-	if err := os.WriteFile(oldRelease, []byte(onlyServes), 0o700); err != nil {
-		t.Fatal(err)
-	}
 	const anyPort = "http-addr: 127.0.0.1:0\n" // so the unit can't ask the node, as behind some wrappers
 	for name, tt := range map[string]struct {
-		binary, settings string
-		want             bool
+		settings string
+		want     bool
 	}{
-		"a node without its peers": {rlstore, anyPort, true},
-		"an old release":           {oldRelease, anyPort, true},
-		"a misspelled setting":     {rlstore, anyPort + "audit_log: log", false},
-		"a missing key":            {rlstore, anyPort + "certs-dir: /no/such/directory", false},
-		"a taken port":             {rlstore, "http-addr: " + taken.Addr().String(), false},
+		"a node without its peers": {anyPort, true},
+		"a misspelled setting":     {anyPort + "audit_log: log", false},
+		"a missing key":            {anyPort + "certs-dir: /no/such/directory", false},
+		"a taken port":             {"http-addr: " + taken.Addr().String(), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			common := "bootstrap-expect: 3\nraft-addr: 127.0.0.1:0\ndata-dir: " + t.TempDir() + "\n"
-			if got := unitStarts(t, tt.binary, common+tt.settings); got != tt.want {
+			if got := unitStarts(t, common+tt.settings); got != tt.want {
 				t.Errorf("the start succeeds: %v, want %v", got, tt.want)
 			}
 		})

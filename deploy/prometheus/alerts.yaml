@@ -228,7 +228,6 @@ groups:
           summary: "The Redis port keeps rejecting commands, so a caller's limits may not be enforced."
           runbook_url: https://github.com/rlstore/rlstore/blob/main/docs/runbooks.md#rlstorerediscommandsrefused
 
-      # Nodes of older versions report only the expiry.
       - alert: RlstoreAccessTokenExpiring
         expr: >-
           max by (job, namespace) (rlstore_access_tokens_expiring) > 0

@@ -13,8 +13,7 @@ shards: 3 # only for a new cluster; later, run 'rlstore cluster split'
 replicationFactor: ""
 
 # How long a member can be unresponsive before the cluster repairs it, such as 5m, or off. If empty, the chart doesn't
-# change the cluster's setting, which is 5m in a new cluster and off in an upgraded one. In an upgraded cluster, set
-# this only after finalize-upgrade.
+# change the cluster's setting, which defaults to 5m, or to off if the cluster was created before 0.6.0.
 autoRepair: ""
 
 backup:
@@ -39,8 +38,7 @@ fsyncInterval: 0
 forceRevision: 0
 
 # helm upgrade and helm rollback refuse to delete pods that are still in the cluster. This adds an admission policy that also
-# covers kubectl scale, Argo CD, and rollbacks to a chart up to 0.4.0. It requires Kubernetes 1.30 and permission to create
-# ValidatingAdmissionPolicies.
+# covers kubectl scale and Argo CD. It requires Kubernetes 1.30 and permission to create ValidatingAdmissionPolicies.
 shrinkPolicy: false
 
 # A secret with the key "token": a random admin token of at least 20 characters.
