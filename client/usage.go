@@ -31,7 +31,6 @@ const usageIdleTimeout = time.Minute
 // is unavailable. To limit the whole call, give ctx a deadline.
 func (c *Client) Usage(ctx context.Context, q api.UsageQuery) (list api.UsageList, err error) {
 	c.flushTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
-	q.Wide = false // JSON doesn't need it, and older nodes reject it
 	return downloadJSON[api.UsageList](ctx, c, "/v1/usage", usageParameters(q))
 }
 

@@ -48,7 +48,7 @@ const wiredTokens = 1_000_000
 
 var wiredURLs = []string{"http://n0", "http://n1", "http://n2"}
 
-// withWired runs test in virtual time. Without streams, the nodes are like those of 0.9.0.
+// withWired runs test in virtual time. Without streams, the nodes act as if a proxy blocked the upgrade.
 func withWired(t *testing.T, hasStreams bool, test func(*testing.T, *wired)) {
 	synctest.Test(t, func(t *testing.T) {
 		store, err := memnode.New(memnode.Config{Shards: 3, Now: time.Now})

@@ -129,12 +129,7 @@ func Run(ctx context.Context, settings *Settings, store adapter.Store) error {
 // awaitCluster waits until the cluster responds. A wrong address or access token must stall the rollout, because Envoy
 // allows everything while it gets errors.
 func (s *service) awaitCluster(ctx context.Context) {
-	limit, advice := wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1}, ""
-	if s.options.CalendarMonths { // older nodes reject such a limit
-		limit.Algorithm, limit.PerNS = wire.FixedWindow, 0
-		advice = ", and that the nodes are new enough for USE_CALENDAR_MONTH_RATE_LIMIT"
-	}
-	policy := wire.ExternalName(wire.EnvoyPolicy, limit)
+	policy := wire.ExternalName(wire.EnvoyPolicy, wire.Limit{Rate: 1, PerNS: int64(time.Second), Burst: 1})
 	_ = poll.Until(ctx, time.Second, func() bool {
 		err := s.probe(ctx, policy)
 		if remote, ok := s.store.(adapter.AccessChecker); ok && err == nil {
@@ -143,7 +138,7 @@ func (s *service) awaitCluster(ctx context.Context) {
 		if err != nil && ctx.Err() == nil {
 			s.logThrottle.Do(func() {
 				s.Log.Error("the ports stay closed until the cluster is available; "+
-					"check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA"+advice, "error", err)
+					"check RLSTORE_ENDPOINTS, RLSTORE_TOKEN and RLSTORE_TLS_CA", "error", err)
 			})
 		}
 		return err == nil

@@ -51,7 +51,7 @@ type Senders struct {
 	// Places returns how many batches can be on their way to a shard at once. Nil means any number.
 	Places func(shard uint32) int
 
-	// MarksFirst marks the first attempt of each batch.
+	// MarksFirst sets [wire.Batch.IsFirst] in the first attempt of each batch.
 	MarksFirst bool
 
 	// ProbePolicy, if set, returns a policy for probes to name, or "". A cluster that has lost its policies rejects such

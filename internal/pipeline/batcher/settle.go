@@ -87,13 +87,7 @@ func (s *Sender) settleLost() {
 
 // maxProbes returns how many lost batches may be probed concurrently. Probes have the same bound as other batches, so
 // that they don't spend their rounds waiting for a connection.
-func (s *Sender) maxProbes() int {
-	isRemote := s.senders.HasHealthyNode != nil
-	if isRemote && s.senders.Places == nil { // the application has set the bound
-		return s.senders.MaxInFlight
-	}
-	return min(s.senders.places(s.shard), maxOverlapping)
-}
+func (s *Sender) maxProbes() int { return min(s.senders.places(s.shard), maxOverlapping) }
 
 // awaitShard waits for the end of an outage, which the breaker's own probes detect. It reports whether l can still be
 // settled, and needs to be.

@@ -45,7 +45,7 @@ func (t *Table) needsLocal(policy string, set *wire.LimitSet, values []wire.Limi
 }
 
 // hasOverride reports whether set is an override's, and the caller of [Table.AfterOutage] won't know that. overridden
-// is what the cluster has said. Older nodes never say so, and then only different limits show it.
+// is what the cluster has said. A reply with too many sets can't say so, and then only different limits show it.
 func (t *Table) hasOverride(policy string, set *wire.LimitSet, overridden bool) bool {
 	if t.cfg.Policy == nil {
 		return false

@@ -62,13 +62,12 @@ func TestEventsSayWhatHappened(t *testing.T) {
 	}
 }
 
-func TestGapsNameEachReasonForMissingDenials(t *testing.T) {
+func TestEachReasonForDroppedDenialsIsNamed(t *testing.T) {
 	for want, list := range map[string]api.DenialList{
-		"no records from n2 and n3":      {Missing: []string{"n2", "n3"}},
 		"5 denials were counted":         {Unrecorded: 5},
 		"before 1970-01-01 00:01:00 UTC": {DeletedBefore: time.Unix(60, 0)},
 	} {
-		if got := DenialGaps(list); len(got) != 1 || !strings.Contains(got[0], want) {
+		if got := DroppedDenials(list); len(got) != 1 || !strings.Contains(got[0], want) {
 			t.Errorf("got %q, want one line that contains %q", got, want)
 		}
 	}

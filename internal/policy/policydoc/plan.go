@@ -134,7 +134,7 @@ func (c *checker) readPlanLimit(n *yaml.Node, path string, fields fieldMap, base
 	case len(c.errs) > earlierErrs:
 	case isRateZero && l.Burst != 0:
 		c.errorf(fields["burst"], path+".burst", "a limit with rate 0 allows nothing, so it has no burst; remove this field")
-	case l == api.Limit{Name: l.Name} && !isRateZero && !base.Credits: // released clients omit a rate of 0
+	case l == api.Limit{Name: l.Name} && !isRateZero && !base.Credits: // the Go client omits a rate of 0
 		c.errorf(n, path, "nothing differs from limit %s; add %s", l.Name, describe.Or(allowed))
 	case base.Per > 0:
 		c.checkSpeed(cmp.Or(fields["rate"], n), path+".rate", l.Rate, base.Per)

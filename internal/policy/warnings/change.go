@@ -67,7 +67,7 @@ func Removal(id api.OverrideID, x *api.Explanation) (c Change, ok bool) {
 	return c, true
 }
 
-// lostLayers returns the layers that a change ends. From format 5 on, the response to a write lists them.
+// lostLayers returns the layers that a change ends. The response to a write lists them.
 func (c Change) lostLayers() (lost []*api.Override) {
 	if c.Stored != nil && c.Stored.Replaced != nil {
 		for i := range c.Stored.Replaced {

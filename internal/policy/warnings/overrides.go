@@ -137,18 +137,16 @@ func Replaced(lost *api.Override) Warning {
 	return warn("this replaces what %s had: %s", name, describe.Layer(lost))
 }
 
-// lostBillingDay warns if a plan takes away a key's billing day. That happens in a file, and below format 5.
+// lostBillingDay warns if a plan from a file takes away a key's billing day. Any other plan keeps it.
 func lostBillingDay(c Change) []Warning {
 	after := cmp.Or(c.Stored, c.New)
-	if c.Day == 0 || c.Old == nil || !overrides.IsPermanentPlan(after) || after.StartsOn != 0 {
+	hadDay := c.Old != nil && c.Day != 0
+	dropsDay := c.New.FromFile && overrides.IsPermanentPlan(after) && after.StartsOn == 0
+	if !hadDay || !dropsDay {
 		return nil
 	}
-	w := warn("the months of %s no longer start on day %d", c.ID, c.Day)
-	if c.New.FromFile {
-		return []Warning{w.remedy("to keep that day, add starts_on: %d to the file", c.Day)}
-	}
-	return []Warning{w.remedy("to keep that day, set starts_on to %d", c.Day).
-		command("to keep that day, add --starts-on %d, or the field starts_on", c.Day)}
+	return []Warning{warn("the months of %s no longer start on day %d", c.ID, c.Day).
+		remedy("to keep that day, add starts_on: %d to the file", c.Day)}
 }
 
 // neighbors warns if a ban or other overrides keep a change from having its effect.

@@ -1,7 +1,6 @@
 package backupcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -186,7 +185,7 @@ func reportTokens(w io.Writer, s *api.Snapshot) {
 		slices.DeleteFunc(slices.Clone(s.Tokens), skipped))
 	byReason := map[string][]string{}
 	for _, name := range s.SkippedTokens {
-		reason := cmp.Or(skipReasonTexts[s.SkipReasons[name]], "they have expired or were revoked, or their names are in use")
+		reason := skipReasonTexts[s.SkipReasons[name]]
 		byReason[reason] = append(byReason[reason], name)
 	}
 	for _, reason := range slices.Sorted(maps.Keys(byReason)) {

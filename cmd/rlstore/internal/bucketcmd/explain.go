@@ -156,7 +156,7 @@ func closedLimit(x *api.Explanation) string {
 	limits, _ := cutBlock(x.Limits)
 	for _, l := range limits {
 		denies := !l.Shadow && !slices.Contains(x.Overage, l.Name)
-		if denies && l.Limit == 0 && l.Remaining == 0 && !mayHaveCredits(x, l) {
+		if denies && l.Limit == 0 && l.Remaining == 0 && l.Name != x.CreditLimit {
 			return l.Name
 		}
 	}
@@ -170,15 +170,10 @@ func closedText(x *api.Explanation) string {
 // creditsText describes some tokens of the limit with credits.
 func creditsText(x *api.Explanation, tokens int64) string {
 	unit := x.Unit
-	if i := slices.IndexFunc(x.Limits, func(l api.LimitState) bool { return mayHaveCredits(x, l) }); i >= 0 {
+	if i := slices.IndexFunc(x.Limits, func(l api.LimitState) bool { return l.Name == x.CreditLimit }); i >= 0 {
 		unit = x.Limits[i].Unit
 	}
 	return describe.Amounts(unit, tokens)
-}
-
-// mayHaveCredits reports whether l is the limit with credits. An older node doesn't say which one that is.
-func mayHaveCredits(x *api.Explanation, l api.LimitState) bool {
-	return x.Credits != nil && cmp.Or(x.CreditLimit, l.Name) == l.Name
 }
 
 // earlierUseText says why a limit lacks more than the key has used, or returns "". That happens only with keep, where Used

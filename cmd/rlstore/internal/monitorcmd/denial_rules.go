@@ -28,7 +28,7 @@ func printRules(ctx context.Context, a *cli.App, c *client.Client, denials []api
 	}
 	if !slices.ContainsFunc(shown, func(d api.Denial) bool { return d.Source != "" }) {
 		fmt.Fprintln(a.Stderr, "note: the rules behind these denials are unknown, "+
-			"because a node older than 0.13.0 recorded them or served this request")
+			"because a node older than 0.13.0 recorded them")
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)

@@ -73,7 +73,7 @@ func readRemovals(a *cli.App, files []string, action string) (ids []api.Override
 		}
 		return ok, nil
 	})
-	for _, network := range slices.Concat(networks, narrow) { // earlier versions banned the narrow ones
+	for _, network := range slices.Concat(networks, narrow) { // stored bans may predate the widening
 		ids = append(ids, api.Override{Network: network, Action: action}.ID())
 	}
 	ids = withoutRepeats(ids)

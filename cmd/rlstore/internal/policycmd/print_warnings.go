@@ -11,7 +11,7 @@ import (
 	"github.com/rlstore/rlstore/internal/policy/warnings"
 )
 
-// The commands ask package warnings themselves, so that they can warn before they write, and also with older nodes. So they
+// The commands ask package warnings themselves, so that they can warn before they write. They therefore
 // ignore the warnings in responses.
 
 // maxOverrideWarnings keeps a large file from flooding the terminal.

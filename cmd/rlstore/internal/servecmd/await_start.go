@@ -19,7 +19,7 @@ import (
 const startPatience = 10 * time.Second
 
 // NewAwaitStart returns the command with which the systemd unit learns whether a node has started. It watches the node
-// from outside. Type=notify would wait forever for an older release, or behind a wrapper that clears the environment.
+// from outside. Type=notify would wait forever behind a wrapper that clears the environment.
 func NewAwaitStart(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:         "await-start FILE",
