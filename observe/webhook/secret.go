@@ -11,6 +11,8 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/rlstore/rlstore/internal/text/textfile"
 )
 
 // Secrets are the keys that sign requests. There are several while one replaces another.
@@ -52,11 +54,15 @@ func readStart(path string) ([]byte, error) {
 }
 
 // ParseSecrets reads one secret from each line.
-func ParseSecrets(text string) (secrets Secrets, _ error) {
-	if len(text) > maxSecretFile {
+func ParseSecrets(file string) (secrets Secrets, _ error) {
+	if len(file) > maxSecretFile {
 		return nil, fmt.Errorf("it has more than %d bytes", maxSecretFile)
 	}
-	for line := range strings.FieldsSeq(strings.TrimPrefix(text, "\ufeff")) {
+	text, err := textfile.Decode([]byte(file))
+	if err != nil {
+		return nil, err
+	}
+	for line := range strings.FieldsSeq(string(text)) {
 		encoded, hasPrefix := strings.CutPrefix(line, "whsec_")
 		key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 		if !hasPrefix || err != nil || len(key) == 0 {

@@ -63,9 +63,18 @@ func TestErrorsAboutTheSecretDoNotShowIt(t *testing.T) {
 	for text, want := range map[string]string{
 		"\n": "is empty", "hush": "must be whsec_", "whsec_": "must be whsec_", "whsec_hush!": "must be whsec_",
 		"whsec_" + strings.Repeat("hush", 999): "more than",
+		"whsec_hush\xe9":                       "save the file as UTF-8",
 	} {
 		testutil.Must(t, os.WriteFile(path, []byte(text), 0o600))
 		wantError(path, want)
+	}
+}
+
+func TestASecretFileMayHaveAByteOrderMark(t *testing.T) {
+	for _, file := range []string{"\ufeffwhsec_a2V5", testutil.UTF16("whsec_a2V5\r\n")} {
+		secrets, err := ParseSecrets(file)
+		testutil.Must(t, err)
+		testutil.Equal(t, "the secret", string(secrets[0]), "key")
 	}
 }
 

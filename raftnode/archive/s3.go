@@ -3,7 +3,6 @@ package archive
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/security/certs"
 )
 
 // maxSinglePut is below S3's limit of 5 GiB. Unlike an upload in parts, a single request leaves nothing behind if the node dies.
@@ -92,13 +92,9 @@ func newTransport() (*http.Transport, error) {
 	if err != nil || file == "" {
 		return transport, err
 	}
-	bundle, err := os.ReadFile(file)
+	transport.TLSClientConfig.RootCAs, err = certs.LoadPool(file)
 	if err != nil {
 		return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
-	}
-	transport.TLSClientConfig.RootCAs = x509.NewCertPool()
-	if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(bundle) {
-		return nil, fmt.Errorf("AWS_CA_BUNDLE: %s has no certificate in PEM form", file)
 	}
 	return transport, nil
 }

@@ -57,7 +57,7 @@ func TestErrorsInAFileHaveTheirLine(t *testing.T) {
 		{"no-break space", "shards: 1\nnode-id:\u00a0n1\n", `:2: column 9 has a no-break space`},
 		{"zero-width space", "shards: 1\u200b\n", `:1: column 10 has an invisible zero-width character`},
 		{"smart quotes", "log-level: “info”\n", `it has a smart quote (U+201C); replace it with "`},
-		{"Latin-1", "shards: 1\n# B\xfcro\n", `:2: byte 0xFC is not valid UTF-8`},
+		{"Latin-1", "shards: 1\n# B\xfcro\n", `:2: the text is not valid UTF-8; save the file as UTF-8`},
 		{"too large", strings.Repeat("#\n", 1<<20), `the file is too large`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -66,7 +66,7 @@ func loadXDSCredentials(e *env) (_ credentials.TransportCredentials, err error) 
 }
 
 func loadKeyPair(e *env, prefix string) (*tls.Config, error) {
-	cert, err := tls.LoadX509KeyPair(e.get(prefix+"_CERT"), e.get(prefix+"_KEY"))
+	cert, err := certs.LoadKeyPair(e.get(prefix+"_CERT"), e.get(prefix+"_KEY"))
 	if err != nil {
 		return nil, fmt.Errorf("%s_CERT and %s_KEY: %w", prefix, prefix, err)
 	}

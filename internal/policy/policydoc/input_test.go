@@ -44,7 +44,6 @@ func TestOtherFormsAreStoredInTheUsualForm(t *testing.T) {
 			"name: plan/free\nlimits: [{rate: 1.5k, per: Day, burst: '1_500', algorithm: Token-Bucket}]\nmode: STRICT",
 			php, "\ufeff" + php, strings.ReplaceAll(php, "\n", "\r\n"), "%YAML 1.1\n# x\n---\n" + usual + "...\n",
 			inUTF16("\ufeff"+php, binary.LittleEndian), inUTF16("\ufeff"+php, binary.BigEndian),
-			inUTF16(usual, binary.LittleEndian),
 		},
 		usual + "---\n" + other.Replace(usual): {php + other.Replace(php), php + "---\n" + other.Replace(php)},
 		"name: a\nlimits: [{algorithm: fixed_window, rate: 1000000, per: month}]\ntime_zone: America/New_York": {
@@ -118,7 +117,7 @@ func follow(line, message string) string {
 	switch {
 	case strings.HasSuffix(message, "indent with spaces, not tabs"):
 		return strings.ReplaceAll(line, "\t", "  ")
-	case strings.HasSuffix(message, "save it as UTF-8"):
+	case strings.HasSuffix(message, "save the file as UTF-8"):
 		return strings.ToValidUTF8(line, "ü")
 	case strings.HasSuffix(message, "remove the line"):
 		return ""

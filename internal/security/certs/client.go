@@ -13,7 +13,7 @@ import (
 func UseClientCertificate(conf *tls.Config, certFile, keyFile string) error {
 	var current atomic.Pointer[tls.Certificate]
 	reload := func() error {
-		cert, err := tls.LoadX509KeyPair(certFile, keyFile)
+		cert, err := LoadKeyPair(certFile, keyFile)
 		if err == nil {
 			current.Store(&cert)
 		}

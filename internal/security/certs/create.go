@@ -63,7 +63,7 @@ func CreateNode(dir, name, cluster string, hosts []string) error {
 	if _, err := os.Stat(caPath + ".crt"); errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("there is no CA in %s; create one with 'rlstore cert ca'", filepath.Dir(caPath))
 	}
-	ca, err := tls.LoadX509KeyPair(caPath+".crt", caPath+".key")
+	ca, err := LoadKeyPair(caPath+".crt", caPath+".key")
 	if err != nil {
 		return fmt.Errorf("cannot use the CA in %s: %w", filepath.Dir(caPath), err)
 	}

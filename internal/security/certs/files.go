@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/rlstore/rlstore/internal/text/textfile"
 )
 
 // The files in a node's directory.
@@ -77,8 +79,18 @@ func (c content) add(paths ...string) (err error) {
 		if c[path], err = os.ReadFile(path); err != nil {
 			return err
 		}
+		c[path] = textfile.Convert(c[path]) // not Decode, because comments in PEM files may have any encoding
 	}
 	return nil
+}
+
+// LoadKeyPair is like [tls.LoadX509KeyPair], but accepts files with a byte order mark.
+func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	c := content{}
+	if err := c.add(certFile, keyFile); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(c[certFile], c[keyFile])
 }
 
 // parse returns an error if the node could not use the files.
@@ -183,7 +195,7 @@ func LoadPool(path string) (*x509.CertPool, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parsePool(path, data)
+	return parsePool(path, textfile.Convert(data))
 }
 
 func parsePool(path string, data []byte) (*x509.CertPool, error) {

@@ -153,6 +153,26 @@ func TestCertificatesFromCertManagerWork(t *testing.T) {
 	testutil.Must(t, exchange(t, dialTLS(s.NodeTLS()), listenTLS(s.NodeTLS(), false)))
 }
 
+func TestPEMFilesMayHaveAByteOrderMarkAndCommentsInAnyEncoding(t *testing.T) {
+	for name, save := range map[string]func(string) string{
+		"UTF-8":   func(text string) string { return "\ufeff" + text },
+		"UTF-16":  testutil.UTF16,
+		"Latin-1": func(text string) string { return "# B\xfcro\n" + text },
+	} {
+		t.Run(name, func(t *testing.T) {
+			node := newCA(t, "c", "n") + "/n"
+			for _, file := range []string{node + "/ca.crt", node + "/tls.crt", node + "/tls.key"} {
+				testutil.Must(t, os.WriteFile(file, []byte(save(testutil.ReadFile(t, file))), 0o600))
+			}
+			s := open(t, node, "c")
+			testutil.Must(t, exchange(t, dialTLS(s.NodeTLS()), listenTLS(s.NodeTLS(), false)))
+			_, err := LoadPool(node + "/ca.crt")
+			testutil.Must(t, err)
+			testutil.Must(t, UseClientCertificate(new(tls.Config), node+"/tls.crt", node+"/tls.key"))
+		})
+	}
+}
+
 func TestUnusableFilesAreExplained(t *testing.T) {
 	dir, other := newCA(t, "c", "n1", "n2"), newCA(t, "c")
 	for name, c := range map[string]struct {

@@ -4,6 +4,7 @@ package testutil
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf16"
 )
 
 // Seed returns the seed for a test's random choices, and logs it. It is 1 unless TEST_SEED is set, so that no test fails
@@ -167,4 +169,10 @@ func KeepsJSON[T any](t testing.TB, recorded string) {
 			}
 		}
 	}
+}
+
+// UTF16 returns text as Windows PowerShell saves it: in little-endian UTF-16, with a byte order mark.
+func UTF16(text string) string {
+	file, _ := binary.Append(nil, binary.LittleEndian, utf16.Encode([]rune("\ufeff"+text)))
+	return string(file)
 }

@@ -1,37 +1,12 @@
 package usagecsv
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode"
-	"unicode/utf16"
 )
-
-// decode returns data as UTF-8, without a byte order mark, and with "\n" between lines. Keys have no control
-// characters, so that changes none of them.
-func decode(data []byte) (string, error) {
-	text := string(data)
-	var order binary.ByteOrder
-	switch {
-	case strings.HasPrefix(text, "PK\x03\x04"), strings.HasPrefix(text, "\xd0\xcf\x11\xe0"):
-		return "", errors.New(`this is a workbook or an archive; save the table as "CSV UTF-8"`)
-	case strings.HasPrefix(text, "\xff\xfe"), strings.IndexByte(text, 0) == 1:
-		order = binary.LittleEndian
-	case strings.HasPrefix(text, "\xfe\xff"), strings.IndexByte(text, 0) == 0:
-		order = binary.BigEndian
-	}
-	if order != nil {
-		units := make([]uint16, len(data)/2)
-		if n, _ := binary.Decode(data, order, units); n != len(data) {
-			return "", errors.New("the file ends in the middle of a UTF-16 character; save it again")
-		}
-		text = string(utf16.Decode(units))
-	}
-	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(text, "\ufeff")), nil
-}
 
 // header is the row that names the columns.
 type header struct {

@@ -1,6 +1,7 @@
 package usagecsv
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/csv"
 	"errors"
@@ -9,11 +10,11 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/text/human"
 	"github.com/rlstore/rlstore/internal/text/human/humantime"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 )
 
 // File is the content of a file to import. Import it only if it has no Errors.
@@ -42,11 +43,14 @@ func remarkf(line int, format string, args ...any) Remark {
 // Read reads CSV as [Writer] or a spreadsheet saves it. It fails if data is not a table of usage at all. A row is an
 // error if its window has ended by now, because an import would charge it to the current window.
 func Read(data []byte, now time.Time) (*File, error) {
-	text, err := decode(data)
+	if bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.HasPrefix(data, []byte("\xd0\xcf\x11\xe0")) {
+		return nil, errors.New(`this is a workbook or an archive; save the table as "CSV UTF-8"`)
+	}
+	text, err := textfile.Decode(data) // keys have no control characters, so changing the line endings changes no key
 	if err != nil {
 		return nil, err
 	}
-	h, body, err := findHeader(text)
+	h, body, err := findHeader(string(text))
 	if err != nil {
 		return nil, err
 	}
@@ -115,10 +119,7 @@ func isBlank(cells []string) bool {
 
 // parseKey is the inverse of escape.
 func parseKey(cell string) (string, error) {
-	switch {
-	case !utf8.ValidString(cell):
-		return "", fmt.Errorf(`the key %.60q is not valid UTF-8; save the file as "CSV UTF-8"`, cell)
-	case human.IsRounded(cell):
+	if human.IsRounded(cell) {
 		return "", fmt.Errorf("the key %.60q looks like a number that a spreadsheet has rounded; load the original "+
 			"file with this column as text, or put an apostrophe before the key if it is right", cell)
 	}

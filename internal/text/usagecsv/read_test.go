@@ -57,7 +57,7 @@ func TestReadsWhatSpreadsheetsSave(t *testing.T) {
 		"key,used,limit\n(overflow),9,0\n(overflow),1,5\n":       "3:(overflow)/=1 note 2",
 		"key,used,window_end\na,1,2026-12-01T00:00:00Z\nb,2,\n":  "2:a/=1 3:b/=2",
 		inUTF16(binary.LittleEndian, "\ufeffkey\tused\r\né😀\t1"): "2:é😀/=1",
-		inUTF16(binary.BigEndian, "key,used\né,1"):               "2:é/=1",
+		inUTF16(binary.BigEndian, "\ufeffkey,used\né,1"):         "2:é/=1",
 	} {
 		testutil.Equal(t, fmt.Sprintf("%q", text), summary(text), want)
 	}
@@ -68,13 +68,11 @@ func TestErrorsNameTheLineAndTheCause(t *testing.T) {
 		"":                                      "no header",
 		"a,1\n":                                 "no header",
 		"PK\x03\x04":                            "workbook",
-		"\xff\xfek\x00e":                        "middle of a UTF-16 character",
 		"key,used,Used\n":                       "two columns named used",
 		"title\n\nkey,used\n\na,1,234\n":        "{5 the row has 3 cells",
 		"title\nkey,used\n\"a,1\nb,2\n":         "{3 a quote is missing",
 		"key,used\n,1\n":                        "{2 key must not be empty",
 		"key,used\na\n":                         "{2 used is empty",
-		"key,used\ncaf\xe9,1\n":                 `{2 the key "caf\xe9" is not valid UTF-8`,
 		"key,used\n1.23457E+15,1\n":             `{2 the key "1.23457E+15" looks like a number`,
 		"key,used\n1.23456789012346E+018,1":     "looks like a number",
 		"key;used\n1,23457e+18;1":               "looks like a number",
@@ -115,7 +113,7 @@ func TestNumbersAreNeverGuessed(t *testing.T) {
 func TestImportingAnExportGivesTheSameKeys(t *testing.T) {
 	random := rand.New(rand.NewPCG(testutil.Seed(t), 0))
 	pieces := []string{
-		"'", "=", "+", "-", "@", " ", "\u00a0", "\ufeff", "\u2028", `"`, ",", ";", `\.`, "é", "1",
+		"'", "=", "+", "-", "@", " ", "\u00a0", "\ufeff", "\ufffd", "\u2028", `"`, ",", ";", `\.`, "é", "1",
 		"key", "1.2E+15", api.OverflowKey,
 	}
 	var file bytes.Buffer
@@ -142,5 +140,17 @@ func TestImportingAnExportGivesTheSameKeys(t *testing.T) {
 	}
 	for i, row := range f.Rows {
 		testutil.Equal(t, "key", row.Key, keys[i])
+	}
+}
+
+func TestInvalidTextBillsNoKey(t *testing.T) {
+	start := testutil.UTF16("key,used\na")
+	for name, c := range map[string]struct{ file, line string }{
+		"an unpaired surrogate": {start + "\x00\xd8,\x001\x00", "line 2"},
+		"half a character":      {start + ",\x001", "line 2"},
+		"UTF-16 without a mark": {start[2:] + ",\x001\x00", "line 1"},
+		"Latin-1":               {"key,used\ncaf\xe9,1\n", "line 2"},
+	} {
+		testutil.Contains(t, name, summary(c.file), c.line, "save the file as UTF-8")
 	}
 }

@@ -4,9 +4,12 @@
 package yamltext
 
 import (
+	"errors"
+
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 )
 
 const (
@@ -57,4 +60,15 @@ func EachWithList(file []byte, check Check, list *LongList) (errs []api.FieldErr
 		}
 	}
 	return errs
+}
+
+var newline = []byte("\n")
+
+// ToUTF8 is like [textfile.Decode], but returns its error in the same form as the other errors in a file.
+func ToUTF8(file []byte) ([]byte, *api.FieldError) {
+	text, err := textfile.Decode(file)
+	if invalid, ok := errors.AsType[*textfile.Error](err); ok {
+		return nil, &api.FieldError{Line: invalid.Line, Message: textfile.ErrInvalid.Error()}
+	}
+	return text, nil
 }

@@ -1,8 +1,11 @@
 package rules
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/rlstore/rlstore/internal/test/testutil"
 )
 
 func TestErrorsMatchEnvoyproxyRatelimit(t *testing.T) {
@@ -41,4 +44,12 @@ func TestErrorsMatchEnvoyproxyRatelimit(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", text, err, want)
 		}
 	}
+}
+
+func TestARuleFileIsDecodedLikeOtherFiles(t *testing.T) {
+	d, err := Parse("f.yaml", []byte(testutil.UTF16("domain: café\r\n")))
+	testutil.Must(t, err)
+	testutil.Equal(t, "the domain", d.Domain, "café")
+	_, err = Parse("f.yaml", []byte("\ndomain: caf\xe9\n"))
+	testutil.Contains(t, "the error", fmt.Sprint(err), "f.yaml", "line 2", "save the file as UTF-8")
 }

@@ -4,13 +4,18 @@ import (
 	"fmt"
 
 	"go.yaml.in/yaml/v2" // as in the original; v3 rejects some files that it accepts
+
+	"github.com/rlstore/rlstore/internal/text/textfile"
 )
 
 // Parse reads a file.
-func Parse(name string, text []byte) (Document, error) {
+func Parse(name string, file []byte) (Document, error) {
 	var d Document
 	var tree map[any]any
-	err := yaml.Unmarshal(text, &tree)
+	text, err := textfile.Decode(file)
+	if err == nil {
+		err = yaml.Unmarshal(text, &tree)
+	}
 	if err == nil {
 		if err := checkKeys(tree); err != nil {
 			return d, fmt.Errorf("%s: config error, %w", name, err)

@@ -6,9 +6,10 @@ import (
 	"errors"
 	"io"
 
-	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/runes"
 	"golang.org/x/text/transform"
+
+	"github.com/rlstore/rlstore/internal/text/textfile"
 )
 
 // maxLine is the length of the longest line, in bytes.
@@ -16,19 +17,15 @@ const maxLine = 256 << 10
 
 var errLongLine = errors.New("the line is longer than 256 KiB")
 
-// openText returns the text in r as UTF-8. The first bytes tell whether it is compressed or UTF-16.
+// openText returns the text in r as UTF-8. The first bytes tell whether it is compressed.
 func openText(r io.Reader) (*bufio.Reader, error) {
 	text := bufio.NewReaderSize(r, maxLine)
 	start, err := text.Peek(4)
 	if err != nil && err != io.EOF {
 		return nil, err
 	}
-	if bytes.HasPrefix(start, []byte("\xff\xfe")) || bytes.HasPrefix(start, []byte("\xfe\xff")) {
-		decoder := unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder()
-		return bufio.NewReaderSize(decoder.Reader(text), maxLine), nil
-	}
 	unpacked, err := unpack(text, string(start))
-	return bufio.NewReaderSize(unpacked, maxLine), err
+	return bufio.NewReaderSize(textfile.NewReader(unpacked), maxLine), err
 }
 
 // withLineFeeds returns text with line feeds, if its lines end in only a carriage return, as in Excel for the Mac.

@@ -181,6 +181,12 @@ func TestLogsAreReadAsTheyAreWritten(t *testing.T) {
 			want: "500ms a;b 2", skipped: "1@5 1@6",
 		},
 		"carriage returns": {fields: Fields{Cost: "n"}, text: "ts,key,n\r1769860800,a,1.5E+03\r", want: "0s a 1500"},
+		"gzipped UTF-16":   {text: gzipped(testutil.UTF16(object)), want: "0s a 1"},
+		"UTF-16 in xz":     {text: packedWithXZ(testutil.UTF16(object)), want: "0s a 1"},
+		"stray bytes after a mark": {
+			text: "\ufeffts,key,agent\n1769860800,a,\xff\x00\n",
+			want: "0s a 1",
+		},
 		"UTF-16": {
 			text: "\xff\xfe" + strings.Join(strings.Split("ts\tkey\n1769860800\ta\n", ""), "\x00") + "\x00",
 			want: "0s a 1",

@@ -17,6 +17,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/internal/policy/describe"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 	"github.com/rlstore/rlstore/internal/util/clientip"
 	"github.com/rlstore/rlstore/internal/util/keyhash"
 )
@@ -66,7 +67,10 @@ func (a *App) hashOf(secret string) (string, error) {
 		if err != nil && err != io.EOF {
 			return "", fmt.Errorf("can't read the key from standard input: %w", err)
 		}
-		secret = strings.TrimSpace(strings.TrimPrefix(line, "\ufeff"))
+		if strings.ContainsAny(line, textfile.Invalid) {
+			return "", Usagef("can't read the key from standard input: %v", textfile.ErrInvalid)
+		}
+		secret = strings.TrimSpace(line)
 	}
 	if secret == "" {
 		return "", Usagef("--secret needs a key, and it is empty")
@@ -76,7 +80,7 @@ func (a *App) hashOf(secret string) (string, error) {
 
 func (a *App) readSecret() (string, error) {
 	if !IsTerminal(a.Stdin) {
-		return bufio.NewReader(a.Stdin).ReadString('\n')
+		return bufio.NewReader(textfile.NewReader(a.Stdin)).ReadString('\n')
 	}
 	fd := Descriptor(a.Stdin)
 	state, err := term.MakeRaw(fd) // so that Ctrl-C only ends the line, and the echo comes back
