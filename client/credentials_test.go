@@ -128,3 +128,16 @@ func TestTokenIsSentOverTLS(t *testing.T) {
 	testutil.Must(t, err)
 	testutil.Equal(t, "the header that the node got", v.Version, "Bearer secret")
 }
+
+func TestAByteOrderMarkIsNoPartOfAToken(t *testing.T) {
+	store := rltest.New(t, apiPolicy)
+	text := "\ufeff" + store.Token(api.RoleTake) + "\r\n"
+	file := filepath.Join(t.TempDir(), "token")
+	testutil.Must(t, os.WriteFile(file, []byte(text), 0o600))
+	wantAllowed(t, store.Client(client.WithTokenFile(file)), "k")
+	wantAllowed(t, store.Client(client.WithToken(strings.TrimSpace(text))), "k")
+
+	testutil.Must(t, os.WriteFile(file, []byte(testutil.UTF16("rls_secret")), 0o600))
+	_, err := client.New([]string{"localhost"}, client.WithTokenFile(file))
+	testutil.Contains(t, "the error for UTF-16", fmt.Sprint(err), "UTF-8")
+}

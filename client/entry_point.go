@@ -63,6 +63,8 @@ func (d entryPoint) RefreshRules(ctx context.Context) {
 
 func (d entryPoint) UseCAs(current func() *x509.CertPool) { d.c.transport.UseCAs(current) }
 
+func (d entryPoint) ReloadTokenWith(read func() (string, error)) { d.c.transport.ReloadTokenWith(read) }
+
 func (d entryPoint) AssumeOpen(policy string) {
 	d.c.openPolicies.Store(policy, &wire.LimitSet{
 		Policy: policy, OnUnavailable: wire.FailOpen,

@@ -18,6 +18,7 @@ import (
 	"github.com/rlstore/rlstore/httpapi/dashboard"
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/security/certs"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/internal/util/lookup"
 	"github.com/rlstore/rlstore/limiter"
@@ -124,7 +125,7 @@ func (b *builder) openFiles() (err error) {
 		}
 		b.registry.MustRegister(b.certs)
 	}
-	if b.rootToken, err = access.ReadTokenFile("--root-token-file", cfg.RootTokenFile); err != nil {
+	if b.rootToken, err = access.ReadTokenFile("--root-token-file", cfg.RootTokenFile, textfile.Decode); err != nil {
 		return err
 	}
 	if b.secrets, err = webhook.ReadSecrets(cfg.WebhookSecretFile); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/test/testutil"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 	"github.com/rlstore/rlstore/server/edge"
 )
 
@@ -112,8 +113,8 @@ func TestCallersNeedTheirTokenAndTLS(t *testing.T) {
 	testutil.Must(t, certs.CreateCA(dir))
 	testutil.Must(t, certs.CreateNode(dir, "e", "rlstore", []string{"127.0.0.1"}))
 	tokenFile := filepath.Join(dir, "callers")
-	testutil.Must(t, os.WriteFile(tokenFile, []byte(callerToken), 0o600))
-	hashes, err := access.ReadTokens("", tokenFile)
+	testutil.Must(t, os.WriteFile(tokenFile, []byte(testutil.UTF16(callerToken)), 0o600))
+	hashes, err := access.ReadTokens("", tokenFile, textfile.Decode)
 	testutil.Must(t, err)
 	cfg := edge.Config{CertsDir: filepath.Join(dir, "e"), CallerTokenFile: tokenFile, CallerTokens: hashes}
 	e := startEdge(t, h.url, cfg)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rlstore/rlstore/internal/security/access"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 	"github.com/rlstore/rlstore/internal/util/pipe"
 	"github.com/rlstore/rlstore/internal/util/poll"
 	"github.com/rlstore/rlstore/limiter/guard"
@@ -25,7 +26,7 @@ func (e *edge) newGuard() *guard.Guard {
 	}
 	var wasBroken bool
 	reload := func(context.Context) {
-		next, err := access.ReadTokens(callerTokenFlag, e.CallerTokenFile)
+		next, err := access.ReadTokens(callerTokenFlag, e.CallerTokenFile, textfile.Decode)
 		if err == nil && !slices.Equal(next, hashes) {
 			hashes = next
 			g.SetTokens(hashes)

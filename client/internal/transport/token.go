@@ -1,12 +1,12 @@
 package transport
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"net/url"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/util/clientip"
@@ -15,29 +15,31 @@ import (
 // loadToken loads the token for the Authorization header. It rejects a token that can't be sent in a header,
 // which would otherwise look like an unresponsive node.
 func (t *Transport) loadToken() error {
-	token, from := t.cfg.Token, "the token"
-	if t.cfg.TokenFile != "" {
-		if token != "" {
-			return errors.New("WithToken and WithTokenFile can't be combined")
-		}
-		text, err := access.ReadFile(t.cfg.TokenFile)
-		if err != nil {
-			return fmt.Errorf("cannot read the token file: %w", err)
-		}
-		token, from = strings.TrimSpace(string(text)), "the token in "+t.cfg.TokenFile
-		if token == "" {
-			return fmt.Errorf("the token file %s is empty", t.cfg.TokenFile)
-		}
-	} else if token == "" {
-		return nil
+	token, err := t.readToken()
+	if err != nil || token == "" {
+		return err
 	}
-	isInvalid := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
-	if strings.ContainsFunc(token, isInvalid) {
-		return fmt.Errorf("%s must be a single word without spaces", from)
+	if !access.IsWord(token) {
+		return errors.New("the token must be a single word of ASCII characters, without spaces")
 	}
 	t.authorization.Store(&[]string{"Bearer " + token})
 	return nil
 }
+
+// readToken returns the configured token without a byte order mark. The caller may have read Token from a file, too.
+func (c Config) readToken() (string, error) {
+	if c.TokenFile == "" {
+		return strings.TrimPrefix(c.Token, "\ufeff"), nil
+	}
+	if c.Token != "" {
+		return "", errors.New("WithToken and WithTokenFile can't be combined")
+	}
+	trimMark := func(file []byte) ([]byte, error) { return bytes.TrimPrefix(file, []byte("\ufeff")), nil }
+	return access.ReadClientToken(c.TokenFile, trimMark)
+}
+
+// ReloadTokenWith sets the source of a replacement for a rejected token. Call it before the first request.
+func (t *Transport) ReloadTokenWith(read func() (string, error)) { t.readToken = read }
 
 // checkToken returns an error if the token must not be sent to this address.
 func (t *Transport) checkToken(to *url.URL) error {
@@ -55,7 +57,7 @@ func (t *Transport) checkToken(to *url.URL) error {
 
 // tokenChanged reloads the token file, and reports whether its token differs from the rejected one.
 func (t *Transport) tokenChanged(rejected *[]string) bool {
-	if t.cfg.TokenFile == "" {
+	if rejected == nil { // a client without a token may not trust the node with one
 		return false
 	}
 	if err := t.loadToken(); err != nil {

@@ -15,6 +15,8 @@ type Remote interface {
 	AccessChecker
 	// UseCAs makes each new connection ask for the CAs to trust. Call it first.
 	UseCAs(current func() *x509.CertPool)
+	// ReloadTokenWith sets the source of a replacement for a rejected token. Call it first.
+	ReloadTokenWith(read func() (string, error))
 	// Connect returns once the cluster has answered.
 	Connect(ctx context.Context) error
 	// RefreshRules asks for the policies that could allow takes in an outage. Otherwise, the client notices an edit only

@@ -48,6 +48,7 @@ def test_tls_and_tokens(tmp_path, dead, monkeypatch):
     with subprocess.Popen([BINARY, "serve", *flags]) as node:
         try:
             eventually(lambda: code(ca=ca, token=TOKEN) == "unknown-policy")  # the token was accepted
+            assert code(ca=ca, token=f"\ufeff{TOKEN}\r\n") == "unknown-policy"  # as read from a file with a mark
             assert code(ca=ca, token="wrong", on_unavailable="open") == "unauthorized"
             assert code(token=TOKEN, on_unavailable="open") == "tls"
 

@@ -15,6 +15,7 @@ import (
 	"github.com/rlstore/rlstore/internal/security/access"
 	"github.com/rlstore/rlstore/internal/security/certs"
 	"github.com/rlstore/rlstore/internal/text/human"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 	"github.com/rlstore/rlstore/internal/util/pipe"
 	"github.com/rlstore/rlstore/server/config"
 )
@@ -38,23 +39,13 @@ type globals struct {
 	tlsKey     string
 
 	// A command may create several clients, but a file may be a pipe. So each is read once.
-	tlsFiles    once[*tls.Config]
-	tokenOption once[client.Option]
-}
-
-// once remembers the result of a function.
-type once[T any] struct {
-	sync.Once
-	value T
-	err   error
-}
-
-func (o *once[T]) get(load func() (T, error)) (T, error) {
-	o.Do(func() { o.value, o.err = load() })
-	return o.value, o.err
+	tlsFiles   func() (*tls.Config, error)
+	firstToken func() (string, error)
 }
 
 func (g *globals) register(flags *pflag.FlagSet) {
+	g.tlsFiles = sync.OnceValues(g.readTLS)
+	g.firstToken = sync.OnceValues(g.readToken)
 	flags.StringSliceVar(&g.Endpoints, "endpoints", []string{DefaultEndpoint},
 		"comma-separated base `URLs` of nodes; one is enough to find the others")
 	flags.DurationVar(&g.Timeout, "timeout", 5*time.Second, "give up after this `duration`")
@@ -120,11 +111,11 @@ func (g *globals) WantsCSV() bool { return g.output == "csv" }
 
 // NewClient returns a client for these nodes. The extra options override those of the global flags.
 func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Client, error) {
-	token, err := g.tokenOption.get(g.readToken)
+	token, err := g.firstToken()
 	if err != nil {
 		return nil, InvalidUsage(err)
 	}
-	opts := []client.Option{client.WithTimeout(g.Timeout), token}
+	opts := []client.Option{client.WithTimeout(g.Timeout), client.WithToken(token)}
 	if g.plainToken {
 		opts = append(opts, client.WithPlainToken())
 	}
@@ -139,27 +130,23 @@ func (g *globals) NewClient(nodes []string, extra ...client.Option) (*client.Cli
 	if err == nil && g.tlsCA != "" {
 		adapter.RemoteOf(c).UseCAs(certs.ReloadingPool(g.tlsCA, conf.RootCAs))
 	}
+	if err == nil && g.tokenFile != "" && !pipe.Is(g.tokenFile) {
+		adapter.RemoteOf(c).ReloadTokenWith(g.readToken)
+	}
 	return c, InvalidUsage(err)
 }
 
-func (g *globals) readToken() (client.Option, error) {
+// readToken is used instead of [client.WithTokenFile], which can't decode UTF-16.
+func (g *globals) readToken() (string, error) {
 	if g.tokenFile == "" {
-		return client.WithToken(g.token), nil
+		return g.token, nil
 	}
-	if !pipe.Is(g.tokenFile) {
-		return client.WithTokenFile(g.tokenFile), nil
-	}
-	text, err := access.ReadFile(g.tokenFile)
-	token := strings.TrimSpace(string(text))
-	if err == nil && token == "" {
-		err = fmt.Errorf("the token file %s is empty", g.tokenFile)
-	}
-	return client.WithToken(token), err
+	return access.ReadClientToken(g.tokenFile, textfile.Decode)
 }
 
 // TLSConfig returns the certificates that the global flags name. RootCAs is nil without --tls-ca.
 func (g *globals) TLSConfig() (*tls.Config, error) {
-	conf, err := g.tlsFiles.get(g.readTLS)
+	conf, err := g.tlsFiles()
 	return conf.Clone(), err
 }
 

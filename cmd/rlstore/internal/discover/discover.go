@@ -146,7 +146,7 @@ var errOtherCluster = errors.New("no node from this cluster responds at this add
 // belongsTo reports whether a node of this cluster responds at url. It sends no access token, because a
 // remembered address may belong to another cluster or program by now.
 func (f *Finder) belongsTo(ctx context.Context, url, clusterID string) bool {
-	c, err := f.NewClient([]string{url}, client.WithToken(""), client.WithTokenFile(""))
+	c, err := f.NewClient([]string{url}, client.WithToken(""))
 	if err != nil {
 		return false
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
 	"github.com/rlstore/rlstore/internal/security/access"
+	"github.com/rlstore/rlstore/internal/text/textfile"
 	"github.com/rlstore/rlstore/internal/util/logqueue"
 	"github.com/rlstore/rlstore/observe/tracing"
 	"github.com/rlstore/rlstore/server/edge"
@@ -44,7 +45,8 @@ Here, --timeout is how long a take waits for the cluster, and its default is 2s.
 				return cli.InvalidUsage(err)
 			}
 			var err error
-			if cfg.CallerTokens, err = access.ReadTokens("--caller-token-file", cfg.CallerTokenFile); err != nil {
+			cfg.CallerTokens, err = access.ReadTokens("--caller-token-file", cfg.CallerTokenFile, textfile.Decode)
+			if err != nil {
 				return cli.InvalidUsage(err)
 			}
 			if err := cfg.Validate(); err != nil {

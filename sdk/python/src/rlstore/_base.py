@@ -54,7 +54,7 @@ class BaseClient(ABC, Generic[C]):
         if on_unavailable not in ("closed", "open", "policy"):
             raise ValueError(f'on_unavailable is {on_unavailable!r}; it must be "closed", "open" or "policy"')
         headers = {"Content-Type": "application/json", "User-Agent": "rlstore-python"}
-        if token := (token or "").strip():
+        if token := (token or "").removeprefix("\ufeff").strip():  # a token file may have a byte order mark
             if not (token.isascii() and token.isprintable()):
                 raise ValueError("token must be one line of ASCII")
             if not plain_token and not all(node.private for node in nodes):
