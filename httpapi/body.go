@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding/charmap"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/limiter/fairshare"
@@ -58,17 +60,10 @@ func readTyped(r *request, optional bool, allowed ...string) (media string, body
 	if media != api.MediaBatch {
 		body = bytes.TrimPrefix(body, []byte("\ufeff")) // as from a StreamWriter of .NET
 		if isLatin1 && !utf8.Valid(body) {              // other clients only claim it
-			body = fromLatin1(body)
+			body, _ = charmap.ISO8859_1.NewDecoder().Bytes(body) // every byte is valid
 		}
 	}
 	return media, body, typeErr
-}
-
-func fromLatin1(text []byte) (converted []byte) {
-	for _, b := range text {
-		converted = utf8.AppendRune(converted, rune(b))
-	}
-	return converted
 }
 
 const maxEmptyBody = 8 // bytes

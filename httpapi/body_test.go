@@ -106,3 +106,17 @@ func TestAnEmptyBodyMayLookAsClientsSendIt(t *testing.T) {
 	}
 	testutil.Equal(t, "a form", release("application/x-www-form-urlencoded", "a=b", -1), 415)
 }
+
+func TestEachLatin1ByteIsTheCodePointOfTheSameNumber(t *testing.T) {
+	node := newTestNode(t)
+	const latin1 = "Content-Type: application/json; charset=ISO-8859-1"
+	for b := 0x80; b <= 0xff; b++ {
+		body := `{"policy":"api","key":"k` + string([]byte{byte(b)}) + `"}`
+		response := node.do("POST", "/v1/take", body, latin1)
+		if b < 0xa0 { // Windows-1252 has letters here
+			wantResponse(t, response, 400, fmt.Sprintf("control character %U", b))
+		} else {
+			wantResponse(t, response, 200, "k"+string(rune(b)))
+		}
+	}
+}
