@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"cmp"
-	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/util/limitheader"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // setRateLimitHeaders sets the standard headers, and the older ones if the policy asks for them.
@@ -34,7 +34,7 @@ func (h *Handler) report(r *request, earlier limitheader.Report, res *result,
 // setRetryAfter sets the header of a denial to the longest wait of all budgets.
 func (res *result) setRetryAfter(header http.Header) {
 	binding := &res.Limits[res.BindingIndex]
-	seconds := ceilDiv(cmp.Or(binding.RetryAfterUS, binding.ResetAfterUS), 1e6)
+	seconds := wire.CeilDiv(cmp.Or(binding.RetryAfterUS, binding.ResetAfterUS), 1e6)
 	var onStack [4]limitheader.Limit
 	header.Set("Retry-After", res.budgets.HeaderLimits(onStack[:]).RetryAfter(seconds))
 }
@@ -63,12 +63,3 @@ func (h *Handler) addHeadersIfAsked(r *request, res *result, d *api.Decision) {
 }
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }
-
-// ceilDiv returns v/unit, rounded up.
-func ceilDiv(v, unit uint64) int64 {
-	q := v / unit
-	if v%unit != 0 {
-		q++
-	}
-	return int64(min(q, math.MaxInt64))
-}

@@ -42,7 +42,7 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 				p.Params.Add("q", min(limit.Burst, limitheader.MaxInteger))
 				p.Params.Add("qu", "concurrent-requests")
 			} else {
-				w, q := ceilDiv(uint64(limit.Window()), 1e9), big.NewInt(limit.Burst)
+				w, q := wire.CeilDiv(uint64(limit.Window()), 1e9), big.NewInt(limit.Burst)
 				if limit.Window()%time.Second != 0 {
 					q.Mul(big.NewInt(limit.Rate), big.NewInt(w)).Mul(q, big.NewInt(1e9)).Div(q, big.NewInt(limit.PerNS))
 				}
@@ -54,9 +54,9 @@ func TestRateLimitHeadersAreStructuredFields(t *testing.T) {
 			}
 			s := httpsfv.NewItem(limit.Name)
 			s.Params.Add("r", min(v.Remaining, limitheader.MaxInteger))
-			s.Params.Add("t", min(ceilDiv(v.ResetAfterUS, 1e6), limitheader.MaxInteger))
+			s.Params.Add("t", min(wire.CeilDiv(v.ResetAfterUS, 1e6), limitheader.MaxInteger))
 			s.Params.Add("a", min(v.Remaining, limitheader.MaxInteger))
-			s.Params.Add("w", min(ceilDiv(v.ResetAfterUS, 1e6), limitheader.MaxInteger))
+			s.Params.Add("w", min(wire.CeilDiv(v.ResetAfterUS, 1e6), limitheader.MaxInteger))
 			policies, states = append(policies, p), append(states, s)
 		}
 		h := http.Header{}
@@ -133,9 +133,9 @@ func TestTimesAreRoundedUp(t *testing.T) {
 		{0, 1, 1, 9_223_372_037},
 	} {
 		limit := wire.Limit{Rate: tc.rate, PerNS: tc.per, Burst: tc.burst}
-		testutil.Equal(t, fmt.Sprintf("the window of %+v", limit), ceilDiv(uint64(limit.Window()), 1e9), tc.want)
+		testutil.Equal(t, fmt.Sprintf("the window of %+v", limit), wire.CeilDiv(uint64(limit.Window()), 1e9), tc.want)
 	}
 	for v, want := range map[uint64]int64{0: 0, 1: 1, 999: 1, 1000: 1, 1001: 2, 1<<64 - 1: 18446744073709552} {
-		testutil.Equal(t, fmt.Sprint(v), ceilDiv(v, 1000), want)
+		testutil.Equal(t, fmt.Sprint(v), wire.CeilDiv(v, 1000), want)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/pipeline/multibudget"
+	"github.com/rlstore/rlstore/internal/wire"
 )
 
 // respondError answers with err as a problem document.
@@ -55,7 +56,7 @@ func (h *Handler) problemFor(r *request, err error) *api.Problem {
 }
 
 func retryAfterSeconds(p *api.Problem) int64 {
-	return ceilDiv(uint64(p.RetryAfter), uint64(time.Second))
+	return wire.CeilDiv(uint64(p.RetryAfter), uint64(time.Second))
 }
 
 // respondOK writes v as JSON with status 200. It returns nil, so that handlers can end with it.

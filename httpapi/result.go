@@ -90,7 +90,7 @@ func (h *Handler) response(r *request, res *result) any {
 	case wire.Unblock:
 		return api.UnblockResponse{Unblocked: true}
 	case wire.Pause:
-		return api.PauseResponse{PausedForMS: ceilDiv(res.Limits[res.BindingIndex].ResetAfterUS, 1e3)}
+		return api.PauseResponse{PausedForMS: wire.CeilDiv(res.Limits[res.BindingIndex].ResetAfterUS, 1e3)}
 	case wire.Reserve:
 		if res.Hold != nil {
 			return api.ReservationResponse{Decision: h.decision(r, res), ReservationID: res.Hold.ID.Reservation()}
@@ -118,7 +118,7 @@ func (res *budgetResult) state(listLimits bool) api.State {
 	s := api.State{
 		Policy: res.set.Policy, Key: res.key,
 		Limit: limit.Burst, Remaining: binding.Remaining, Unit: limit.Unit,
-		RetryAfterMS: ceilDiv(binding.RetryAfterUS, 1e3), ResetAfterMS: ceilDiv(binding.ResetAfterUS, 1e3),
+		RetryAfterMS: wire.CeilDiv(binding.RetryAfterUS, 1e3), ResetAfterMS: wire.CeilDiv(binding.ResetAfterUS, 1e3),
 		Mode: res.set.ModeName(), Source: res.set.StoreSourceName(), PolicyRevision: res.set.Revision,
 		Commit: res.Commit,
 	}
@@ -130,7 +130,7 @@ func (res *budgetResult) state(listLimits bool) api.State {
 			limit := &res.set.Limits[i]
 			s.Limits = append(s.Limits, api.LimitState{
 				Name: limit.Name, Limit: limit.Burst, Remaining: l.Remaining, Unit: limit.Unit, Shadow: limit.Shadow,
-				RetryAfterMS: ceilDiv(l.RetryAfterUS, 1e3), ResetAfterMS: ceilDiv(l.ResetAfterUS, 1e3),
+				RetryAfterMS: wire.CeilDiv(l.RetryAfterUS, 1e3), ResetAfterMS: wire.CeilDiv(l.ResetAfterUS, 1e3),
 			})
 		}
 	}
@@ -172,7 +172,8 @@ func (h *Handler) decidedState(res budgetResult) api.State {
 func (h *Handler) decision(r *request, res *result) api.Decision {
 	d := api.Decision{
 		Allowed: res.Allowed(res.set), State: res.describe(h.decidedState), Duplicate: res.Duplicate,
-		WaitMS: ceilDiv(res.summary.WaitUS, 1e3), Shadowed: res.summary.Shadowed, ShadowedBy: res.summary.ShadowedBy,
+		WaitMS:   wire.CeilDiv(res.summary.WaitUS, 1e3),
+		Shadowed: res.summary.Shadowed, ShadowedBy: res.summary.ShadowedBy,
 		Receipt: res.budgets.Receipt(), Gates: res.budgets.Gates(&res.op.Op),
 	}
 	if res.op.Kind == wire.Take {

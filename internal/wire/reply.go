@@ -105,13 +105,10 @@ type LimitValues struct {
 const DenyRetry = 60_000_000_000
 
 // CeilMicros converts nanoseconds to the microseconds of a result.
-func CeilMicros(ns uint64) uint64 {
-	us := ns / 1000
-	if ns%1000 != 0 {
-		us++
-	}
-	return us
-}
+func CeilMicros(ns uint64) uint64 { return uint64(CeilDiv(ns, 1000)) }
+
+// CeilDiv returns v/unit, rounded up. unit must be above 2, so that every result fits.
+func CeilDiv(v, unit uint64) int64 { return int64(v/unit + min(v%unit, 1)) }
 
 // FromMicros converts the microseconds of a result to a duration, which is capped at about 292 years.
 func FromMicros(us uint64) time.Duration { return SpanOfMicros(us).Duration() }

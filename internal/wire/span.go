@@ -48,7 +48,7 @@ func (s Span) Duration() time.Duration { return time.Duration(min(s, math.MaxInt
 func (s Span) Micros() uint64 { return CeilMicros(uint64(s)) }
 
 // Millis returns s in milliseconds, rounded up.
-func (s Span) Millis() int64 { return int64(s.Micros()+999) / 1000 }
+func (s Span) Millis() int64 { return CeilDiv(uint64(s), 1e6) }
 
 // Seconds is like [time.Duration.Seconds].
 func (s Span) Seconds() float64 { return float64(s/1e9) + float64(s%1e9)/1e9 }

@@ -21,7 +21,7 @@ func (resp Response) HeaderLimits(buf []limitheader.Limit) limitheader.Limits {
 			all = append(all, limitheader.Limit{
 				Budget: budget, Policy: r.Set.Policy, Name: l.Name, Unit: l.Unit,
 				Burst: l.Burst, Rate: l.Rate, Per: time.Duration(l.PerNS), Window: l.Window(), Remaining: v.Remaining,
-				ResetSeconds: ceilSeconds(v.ResetAfterUS), RetrySeconds: ceilSeconds(v.RetryAfterUS),
+				ResetSeconds: wire.CeilDiv(v.ResetAfterUS, 1e6), RetrySeconds: wire.CeilDiv(v.RetryAfterUS, 1e6),
 				Excess:  limitheader.Excess(wire.FromMicros(cmp.Or(v.RetryAfterUS, v.ResetAfterUS))),
 				IsFixed: l.Algorithm.Traits().Calendar,
 				Binding: i == r.BindingIndex, DeniesNothing: l.Shadow || l.ReportsOverage,
@@ -31,5 +31,3 @@ func (resp Response) HeaderLimits(buf []limitheader.Limit) limitheader.Limits {
 	}
 	return limitheader.Select(all)
 }
-
-func ceilSeconds(us uint64) int64 { return int64(us/1e6 + min(us%1e6, 1)) }
