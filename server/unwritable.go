@@ -8,6 +8,8 @@ import (
 	"os/user"
 	"strconv"
 	"syscall"
+
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // withWriteAdvice adds the way out to err, if it means that the node may not write to path, which setting names.
@@ -17,7 +19,8 @@ func withWriteAdvice(err error, setting, path string) error {
 	case errors.Is(err, syscall.EROFS):
 		advice = "mount a writable volume there"
 	case errors.Is(err, fs.ErrPermission):
-		advice = fmt.Sprintf("create %s if it is missing, and run 'chown -R %s %[1]s' as root", path, userName())
+		advice = fmt.Sprintf("create %s if it is missing, and run 'chown -R %s %s' as root",
+			path, safetext.ShellWord(userName()), safetext.ShellWord(path))
 	default:
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/describe"
@@ -43,10 +42,10 @@ func adviseOnOverloads(c *api.Cluster) (list []string) {
 func shardCount(c *api.Cluster) int { return len(c.Shards) - 1 + c.PendingSplits }
 
 func adviseOnHotKey(c *api.Cluster, o api.Overload) string {
-	cause, flags := "key "+strconv.Quote(o.Key), "--key "+shellQuote(o.Key)
+	cause, flags := "key "+strconv.Quote(o.Key), "--key "+safetext.ShellWord(o.Key)
 	otherwise := fmt.Sprintf(`If policy %s allows it, set 'mode: leased'; see docs/modes.md.`, o.Policy)
 	if o.Pool {
-		cause, flags = "the pool of policy "+o.Policy, flags+" --policy "+shellQuote(o.Policy)
+		cause, flags = "the pool of policy "+o.Policy, flags+" --policy "+o.Policy
 		otherwise = "Divide its keys among several policies, or send them in batches."
 	} else if tag := api.Tag(o.Key); tag != o.Key {
 		cause = "the tag " + strconv.Quote(tag)
@@ -59,20 +58,4 @@ func adviseOnHotKey(c *api.Cluster, o api.Overload) string {
 		return text + "The cluster can't have more shards. " + otherwise
 	}
 	return text + "Give it a shard of its own:\n  rlstore cluster split " + flags
-}
-
-// shellQuote returns s as one word for a shell. Callers choose the keys, and operators paste the command.
-func shellQuote(s string) string {
-	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.:/@"
-	switch {
-	case strings.Trim(s, plain) == "":
-		return s
-	case safetext.Line(s) == s && !strings.Contains(s, `\`): // in fish, a backslash can escape a single quote
-		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
-	}
-	var octal strings.Builder
-	for _, b := range []byte(s) {
-		fmt.Fprintf(&octal, `\%03o`, b)
-	}
-	return `"$(printf '` + octal.String() + `')"`
 }

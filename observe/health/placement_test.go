@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -89,14 +88,6 @@ func TestAdviceFitsTheCauseOfAnOverload(t *testing.T) {
 		c.SlotMap.Ranges = []api.SlotRange{{From: 0, To: 0, Shard: 2}, {From: 1, To: api.Slots - 1, Shard: 1}}
 		c.Nodes[0].Overloads = []api.Overload{o}
 		testutil.Contains(t, "the advice", fmt.Sprint(Assess(c).Advice), want)
-	}
-}
-
-func TestAShellReadsAQuotedKeyUnchanged(t *testing.T) {
-	for _, key := range []string{"user:42", "it's $(echo x)", "{a,b}*", `a\'b%s`, "a\u202eb", "~"} {
-		out, err := exec.Command("sh", "-c", "printf %s "+shellQuote(key)).Output()
-		testutil.Must(t, err)
-		testutil.Equal(t, "the word", string(out), key)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/policy/describe"
 	"github.com/rlstore/rlstore/internal/util/poll"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 	"github.com/rlstore/rlstore/raftnode/disk"
 	"github.com/rlstore/rlstore/raftnode/member"
 	"github.com/rlstore/rlstore/raftnode/replica"
@@ -41,8 +42,8 @@ func (gs *Groups) setAside(group uint32, cause error) error {
 	if len(gs.cfg.Peers.Others()) == 0 {
 		return fmt.Errorf("%w. This is the only node in its cluster, so no other node has the data: "+
 			"restore a backup of data directory %s, "+
-			"or salvage what can be read with 'rlstore recover --data-dir %[2]s'",
-			cause, gs.cfg.DataDir)
+			"or salvage what can be read with 'rlstore recover --data-dir %s'",
+			cause, gs.cfg.DataDir, safetext.ShellWord(gs.cfg.DataDir))
 	}
 	if err := gs.cfg.NodeFile.SetRepairState(group, &disk.RepairState{Group: group}); err != nil {
 		return err

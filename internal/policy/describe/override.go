@@ -3,10 +3,10 @@ package describe
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/rlstore/rlstore/api"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 // Override describes what an override does in one line, followed by all that lies beneath it.
@@ -42,18 +42,8 @@ func LiftCommand(policy string, ban *api.Override) string {
 	case ban.Network != "":
 		return command + " --network " + ban.Network + " --action ban"
 	case strings.HasPrefix(ban.Key, "-"):
-		return command + " --action ban -- " + shellWord(ban.Key)
+		return command + " --action ban -- " + safetext.ShellWord(ban.Key)
 	default:
-		return command + " " + shellWord(ban.Key) + " --action ban"
+		return command + " " + safetext.ShellWord(ban.Key) + " --action ban"
 	}
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
-
-// shellWord quotes a key for a shell. Callers may choose their keys, and operators paste the commands.
-func shellWord(key string) string {
-	if plainWord.MatchString(key) {
-		return key
-	}
-	return "'" + strings.ReplaceAll(key, "'", `'\''`) + "'"
 }

@@ -155,7 +155,7 @@ func neighbors(policy string, c Change) (list []Warning) {
 	if c.Ban != nil {
 		list = append(list, warn("%s stays banned", safetext.Line(name)).
 			remedy("to end that, lift the %s", safetext.Line(Subject(c.Ban.ID()))).
-			command("to lift the ban, run: %s", safetext.Line(describe.LiftCommand(policy, c.Ban))))
+			command("to lift the ban, run: %s", describe.LiftCommand(policy, c.Ban)))
 	}
 	if len(c.Served) > 0 {
 		list = append(list, warn("deny doesn't cover the keys in %s that have overrides of their own: %s",

@@ -8,6 +8,7 @@ package safetext
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf16"
@@ -104,4 +105,23 @@ func regionalFlag(s string) string {
 		}
 	}
 	return ""
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+:,./-]+$`)
+
+// ShellWord quotes s as one word of a command that an operator pastes into a shell. [Line] leaves the result unchanged.
+// s must not contain NUL or end in a line feed, which no key does.
+func ShellWord(s string) string {
+	switch {
+	case plainWord.MatchString(s):
+		return s
+	case Line(s) == s && !strings.Contains(s, `\`): // in fish, a backslash can escape a single quote
+		return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	}
+	// Unlike $'\u200b', printf's octal escapes work in every shell and locale.
+	var octal strings.Builder
+	for _, b := range []byte(s) {
+		fmt.Fprintf(&octal, `\%03o`, b)
+	}
+	return `"$(printf '` + octal.String() + `')"`
 }

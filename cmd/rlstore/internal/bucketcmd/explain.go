@@ -249,7 +249,7 @@ func overrideAdvice(x *api.Explanation) string {
 func liftAdvice(x *api.Explanation) string {
 	var commands []string
 	for _, ban := range x.Bans {
-		commands = append(commands, safetext.Line(describe.LiftCommand(x.Policy, &ban)))
+		commands = append(commands, describe.LiftCommand(x.Policy, &ban))
 	}
 	return "To lift the " + describe.Plural(len(commands), "ban", "bans") + ", run: " + strings.Join(commands, "; ")
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 
+	"github.com/rlstore/rlstore/internal/util/safetext"
 	"github.com/rlstore/rlstore/server/config"
 )
 
@@ -28,10 +29,10 @@ func localNodeAdvice() string {
 	}
 	flags := "--endpoints " + cfg.WithDefaults().HTTPAdvertise
 	if cfg.CertsDir != "" && cfg.HTTPTLSCert == "" {
-		flags += " --tls-ca " + filepath.Join(cfg.CertsDir, "ca.crt")
+		flags += " --tls-ca " + safetext.ShellWord(filepath.Join(cfg.CertsDir, "ca.crt"))
 	}
 	if cfg.RootTokenFile != "" {
-		flags += " --token-file " + cfg.RootTokenFile
+		flags += " --token-file " + safetext.ShellWord(cfg.RootTokenFile)
 	}
 	return fmt.Sprintf("%s has a node for this machine. If 'systemctl status rlstore' shows it running, "+
 		"repeat the command as root with: %s", packageConfig, flags)

@@ -21,6 +21,9 @@ func TestOnANodesMachineTheErrorNamesItsFlags(t *testing.T) {
 	for name, tt := range map[string]struct{ endpoint, settings, want string }{
 		"the guide's settings": {DefaultEndpoint, guide, flags},
 		"a misspelled setting": {DefaultEndpoint, guide + "audit_log: log\n", flags},
+		"a path with a space": {
+			DefaultEndpoint, "http-addr: n1:8101\nroot-token-file: /my token\n", "--token-file '/my token'\n",
+		},
 		"all addresses": {
 			DefaultEndpoint, "http-addr: :8101\nhttp-advertise: n1:8101\n", "with: --endpoints http://n1:8101\n",
 		},
