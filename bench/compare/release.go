@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	releaseCommit    = "ed0cc875903448261daf1d10164aadd107f8ebfd"
+	releaseCommit    = "e5e68b67a0d7011205c771a65b67273b40771507"
 	goClientsPackage = "bench/compare/goclients"
 )
 

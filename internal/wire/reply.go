@@ -308,7 +308,7 @@ func FinishReply(dst []byte, start int, sets [][]byte) []byte {
 
 // WithOverrides returns a copy of a reply that marks the results for which overridden is true, and ends with extra sets
 // that no result refers to. Marked results get copies of their sets, because an override's set can equal its policy's.
-// Clients of any version can decode that. If the reply is malformed or would have too many sets, WithOverrides returns
+// Released clients can decode that. If the reply is malformed or would have too many sets, WithOverrides returns
 // it unchanged.
 func WithOverrides(reply []byte, overridden func(result int) bool, extra [][]byte) []byte {
 	r, err := DecodeReply(reply)
