@@ -90,7 +90,7 @@ func TestANodeThatCanCallNobodyIsHandedNothing(t *testing.T) {
 	})
 }
 
-// cantBorrow is a connection to a node that lends no commands, as if it ran version 0.4.0.
+// cantBorrow is a connection to a node that lends no commands.
 type cantBorrow struct{ net.Conn }
 
 var borrowCall = regexp.MustCompile(`\{"group":0,"request":\d`)
