@@ -308,3 +308,13 @@ describe("fetch", () => {
     assert.deepEqual(names((await first).headers.get("RateLimit")), ["running"]);
   });
 });
+
+test("stacked middlewares report the tightest limit of a stub's decisions", async () => {
+  const limited = (limit, handler) => {
+    const headers = { "X-RateLimit-Limit": `${limit}`, "X-RateLimit-Remaining": `${limit - 1}`, "X-RateLimit-Reset": "9" };
+    const stub = { take: async () => ({ allowed: true, headers }) };
+    return forFetch(stub, { policy: `p${limit}`, key: () => "k" }, handler);
+  };
+  const response = await limited(3, limited(1000, () => new Response()))(new Request("http://localhost/"));
+  assert.equal(response.headers.get("X-RateLimit-Limit"), "3");
+});

@@ -184,6 +184,16 @@ def test_a_stub_needs_only_take(allowed, status):
     assert TestClient(limited(asgi, Response(), mock.AsyncMock())).get("/").status_code == status
 
 
+def test_stacked_stubs_report_the_tightest_limit():
+    def decision(limit):
+        headers = {"X-RateLimit-Limit": str(limit), "X-RateLimit-Remaining": str(limit - 1), "X-RateLimit-Reset": "9"}
+        return SimpleNamespace(allowed=True, headers=headers)
+
+    stub = mock.Mock(take=mock.Mock(side_effect=[decision(3), decision(1000)]))
+    site = wsgi.RateLimitMiddleware(wsgi.RateLimitMiddleware(flask.Response(), stub, "inner"), stub, "outer")
+    assert werkzeug.test.Client(site).get().headers["X-RateLimit-Limit"] == "3"
+
+
 @pytest.mark.parametrize("options", [{}, {"refund_if": lambda *_: True}, {"permit": True}])
 def test_the_wrong_kind_of_client_names_the_right_one(endpoints, client, policy, options):
     site = asgi.RateLimitMiddleware(Response(), client, policy(9), key=key, **options)
