@@ -29,10 +29,10 @@ func NewReader(r io.Reader) io.Reader {
 	return transform.NewReader(r, unicode.BOMOverride(transform.Nop))
 }
 
-// Convert is like [NewReader] for a whole file.
+// Convert is like [NewReader] for a whole file. It also removes the marks of files that were appended to it.
 func Convert(file []byte) []byte {
 	text, _ := io.ReadAll(NewReader(bytes.NewReader(file))) // neither reader can fail
-	return text
+	return bytes.ReplaceAll(text, []byte("\n\ufeff"), []byte("\n"))
 }
 
 // Decode is like [Convert], but ends all lines with "\n" and returns an [*Error] for invalid text.

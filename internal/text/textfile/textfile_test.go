@@ -14,6 +14,7 @@ func TestAByteOrderMarkSelectsTheEncoding(t *testing.T) {
 		"\ufeff":                    "",
 		"\xff\xfe":                  "",
 		"\ufeffé\r\nb\rc\n":         "é\nb\nc\n",
+		"a\r\n\ufeffb":              "a\nb",
 		"a\ufffd":                   "a\ufffd",
 		"\ufeffa\ufffd":             "a\ufffd",
 		"\xfe\xff\x00\xe9":          "é",

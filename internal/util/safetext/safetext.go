@@ -121,7 +121,11 @@ func ShellWord(s string) string {
 	// Unlike $'\u200b', printf's octal escapes work in every shell and locale.
 	var octal strings.Builder
 	for _, b := range []byte(s) {
-		fmt.Fprintf(&octal, `\%03o`, b)
+		if b != '%' && b != '-' && plainWord.Match([]byte{b}) { // printf gives those two a meaning
+			octal.WriteByte(b)
+		} else {
+			fmt.Fprintf(&octal, `\%03o`, b)
+		}
 	}
 	return `"$(printf '` + octal.String() + `')"`
 }

@@ -19,6 +19,7 @@ func TestAShellReadsAQuotedWordUnchanged(t *testing.T) {
 	for _, word := range words {
 		command += " " + ShellWord(word)
 	}
+	testutil.Equal(t, "a readable word", ShellWord(`CORP\alice`), `"$(printf 'CORP\134alice')"`)
 	testutil.Equal(t, "the command as displayed", Line(command), command)
 	for shell, setup := range map[string]string{"sh": "", "bash": "set -o history -H\n"} { // ! as in a terminal
 		for _, locale := range []string{"C", "C.UTF-8", "en_US.UTF-8"} { // systems differ in their UTF-8 locales
