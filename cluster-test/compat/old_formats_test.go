@@ -130,6 +130,9 @@ func TestRollingStraightFromAnOldFormatLosesNothingAndSaysWhatToDo(t *testing.T)
 			testutil.Eventually(t, "the probe says what to do", func() bool {
 				return strings.Contains(fmt.Sprint(first.Ready(t.Context())), "first upgrade all nodes to 0.15.0")
 			})
+			err := send.HTTP{Client: process.HTTPClient, Addr: first.HTTP, Timeout: time.Minute}.
+				Call(t.Context(), "GET", "/v1/policies", nil, new(api.PolicyList))
+			testutil.Contains(t, "the error of a request", fmt.Sprint(err), "first upgrade all nodes to 0.15.0")
 			l.await(t)
 		}
 
@@ -162,6 +165,34 @@ func TestRollingStraightFromAnOldFormatLosesNothingAndSaysWhatToDo(t *testing.T)
 		state, err := c.Peek(t.Context(), "load", "k")
 		testutil.Must(t, err)
 		testutil.Equal(t, "the charges", loadBurst-state.Remaining, confirmed)
+	})
+}
+
+// The last release connects to both sides, so it could replicate the new format to nodes that would halt at it.
+func TestAMinorityDoesNotRaiseTheFormatThroughALeaderOfTheLastRelease(t *testing.T) {
+	forEach(t, releasesFrom("0.10.0")[:1], func(t *testing.T, old *version) {
+		current.binary(t)
+		lastRelease[0].extract(t)
+		lastRelease[0].binary(t)
+		nodes := startCluster(t, old, 5, "--shards=1")
+		bridge, upgraded := nodes[3], nodes[4]
+		mustCall(t, bridge, "PUT /v1/policies/load", layout2Policies["load"])
+		restartAs(t, bridge, lastRelease[0])
+		testutil.Must(t, stop(t, upgraded.Proc))
+		upgraded.Bin = current.binary(t)
+		testutil.Must(t, upgraded.Start())
+
+		// The link to the upgraded node is broken for all others, so the bridge becomes the catalog's leader.
+		testutil.Eventually(t, "the upgraded node waits", func() bool {
+			return strings.Contains(upgraded.Log.Since(0), "waiting for a majority to raise")
+		})
+		mustCall(t, bridge, "PUT /v1/policies/other", layout2Policies["load"])
+		for _, n := range nodes {
+			testutil.Equal(t, "the node is running", n.Proc.Running(), true)
+		}
+
+		restartAs(t, bridge, old)
+		testutil.Equal(t, "the upgraded node is ready", upgraded.Ready(t.Context()) == nil, false)
 	})
 }
 
