@@ -35,7 +35,7 @@ func newCluster(t testing.TB, configure func(*node)) *cluster {
 	t.Helper()
 	root := newDir(t)
 	c := &cluster{root: root}
-	for _, member := range process.NewCluster(rlstoreBinary(), root, 3) {
+	for _, member := range process.NewCluster(rlstoreBinary(), root, 3, "--shards=3") {
 		n := &node{*member}
 		c.nodes = append(c.nodes, n)
 		if configure != nil {

@@ -3,6 +3,7 @@ package clustertest
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,6 +19,9 @@ type node struct{ process.Node }
 
 // newNode returns a node that is not started, with its files in root. It is killed when the test ends.
 func newNode(t testing.TB, root, id string, flags ...string) *node {
+	if slices.Contains(flags, "--bootstrap-expect=1") { // cover sharding, unless a later flag says otherwise
+		flags = append([]string{"--shards=3"}, flags...)
+	}
 	n := &node{*process.NewNode(rlstoreBinary(), root, id, flags...)}
 	t.Cleanup(n.kill)
 	return n

@@ -25,7 +25,7 @@ func TestAnEdgeFollowsNewCredentialsWithoutARestart(t *testing.T) {
 	for _, ca := range []string{dir + "/old", dir + "/new"} {
 		testutil.Must(t, errors.Join(certs.CreateCA(ca), certs.CreateNode(ca, "n1", "rlstore", nil)))
 	}
-	home := process.NewCluster(bin, dir, 1, "--allow-inline-limits")
+	home := process.NewCluster(bin, dir, 1, "--shards=3", "--allow-inline-limits")
 	home[0].TLS = true
 	t.Cleanup(home.Kill)
 	restartHome := func(ca string) {

@@ -68,6 +68,17 @@ func TestKubernetesAndRlstoreAcceptTheChart(t *testing.T) {
 	}
 }
 
+// With --shards, the nodes of a cluster that was created with another number would warn forever.
+func TestTheChartPassesShardsOnlyIfSet(t *testing.T) {
+	isShards := func(flag string) bool { return strings.HasPrefix(flag, "--shards") }
+	if args := flags(render(t, "insecure=true")); slices.ContainsFunc(args, isShards) {
+		t.Errorf("by default, the flags are %s", args)
+	}
+	if args := flags(render(t, "insecure=true,shards=3")); !slices.Contains(args, "--shards=3") {
+		t.Errorf("with shards=3, the flags are %s", args)
+	}
+}
+
 func TestTheChartSetsTheFactorAndTheZones(t *testing.T) {
 	for _, values := range []string{"insecure=true", "tls.secret=ours"} {
 		objects := render(t, values+",replicas=6,replicationFactor=3")

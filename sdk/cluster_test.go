@@ -27,6 +27,7 @@ type cluster struct {
 }
 
 func startCluster(t *testing.T, size int, withTLS bool, flags ...string) *cluster {
+	flags = append([]string{"--shards=3"}, flags...) // a later flag overrides it
 	c := &cluster{nodes: process.NewCluster(needBinary(t), t.TempDir(), size, flags...)}
 	c.nodes.RequireTokens(t, rootToken)
 	if withTLS {

@@ -97,7 +97,7 @@ func firstMatch(t *testing.T, file, pattern string) string {
 
 // runFirstExample saves the first code block of a README as file, and checks that it gets a decision from a node.
 func runFirstExample(t *testing.T, readme, interpreter, file string) {
-	nodes := process.NewCluster(needBinary(t), t.TempDir(), 1).Run(t)
+	nodes := process.NewCluster(needBinary(t), t.TempDir(), 1, "--shards=3").Run(t)
 	limit := map[string]any{"rate": 10, "per": "1s"}
 	_, err := request(nodes[0], "", "PUT", "/v1/policies/demo", map[string]any{"limits": []any{limit}}, nil)
 	testutil.Must(t, err)

@@ -21,6 +21,7 @@ import (
 func start(t *testing.T, cfg config.Config) (s *Server, stop func() error) {
 	t.Helper()
 	cfg.HTTPAddr, cfg.RaftAddr = "127.0.0.1:0", "127.0.0.1:0"
+	cfg.Shards = cmp.Or(cfg.Shards, 3)
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	s, err := New(cfg)
 	testutil.Must(t, err)

@@ -39,7 +39,10 @@ func (r *run) startRlstore(ctx context.Context, s *servers) (errs error) {
 		if err != nil {
 			return err
 		}
-		n := process.NewNode(s.program, dir, fmt.Sprint("n", i+1), "--shards=1", "--bootstrap-expect=3")
+		n := process.NewNode(s.program, dir, fmt.Sprint("n", i+1), "--bootstrap-expect=3")
+		if s.isRelease {
+			n.Args = append(n.Args, "--shards=1") // the default of 0.15.0 is three
+		}
 		n.TLS = !s.isPlain
 		raft[i], http[i], redis[i], pprof[i] = far(n.Raft), far(n.HTTP), process.FreeAddr(), process.FreeAddr()
 		n.Args = append(slices.Concat(n.Args, s.flags, s.nodeFlags),
@@ -76,7 +79,7 @@ func putPolicies(ctx context.Context, c *client.Client, mode string) error {
 
 // cluster starts three nodes of this tree with default settings, and returns their URLs.
 func (r *run) cluster(ctx context.Context) ([]string, error) {
-	s, err := r.startStore(ctx, store{program: r.rlstore, isPlain: true, flags: []string{"--shards=3"}})
+	s, err := r.startStore(ctx, store{program: r.rlstore, isPlain: true})
 	return s.trio.cluster.URLs(), err
 }
 

@@ -18,6 +18,7 @@ import (
 // startCluster starts nodes of a version. If the test fails, it prints the end of their logs.
 func startCluster(t *testing.T, v *version, size int, flags ...string) process.Cluster {
 	t.Helper()
+	flags = append([]string{"--shards=3"}, flags...) // a later flag overrides it
 	return process.NewCluster(v.binary(t), t.TempDir(), size, flags...).Run(t)
 }
 

@@ -59,6 +59,16 @@ func (d *devFixture) stop() {
 	}
 }
 
+func TestDevHasOneShardByDefault(t *testing.T) {
+	t.Parallel()
+	d := launchDev(t, "--nodes", "1").awaitReady()
+	out, err := exec.Command("rlstore", "status", "-o", "json", "--endpoints", d.Endpoints[0]).Output()
+	testutil.Must(t, err)
+	var cluster api.Cluster
+	testutil.Must(t, json.Unmarshal(out, &cluster))
+	testutil.Equal(t, "groups, including the catalog", len(cluster.Shards), 2)
+}
+
 // wantRemaining takes a token from a node, without a retry.
 func (d *devFixture) wantRemaining(node int, policy, key string, want int64) {
 	d.t.Helper()

@@ -29,7 +29,7 @@ import (
 //	exits CODE rlstore ARGS…   the command ends with this exit code
 //	ports                      finds free ports: three starting at $HTTP, and three at $RAFT
 //	listening                  waits until a node listens on $HTTP
-//	dev [ARGS…]                starts rlstore dev on free ports and waits until it is ready;
+//	dev [ARGS…]                starts rlstore dev with three shards on free ports and waits until it is ready;
 //	                           sets $RLSTORE_ENDPOINTS, and $HTTP3 to the port of n3
 //	exec await-leaders         waits until its leaders stay put; needed before takes are counted, because a
 //	                           take that a leader change repeats is a duplicate, which top and denials leave out
@@ -109,7 +109,7 @@ func startDev(ts *testscript.TestScript, _ bool, args []string) {
 		ports(ts, false, nil)
 	}
 	cmd := ts.Value(devKey{}).(*exec.Cmd)
-	dev := []string{"dev", "--http-port", ts.Getenv("HTTP"), "--raft-port", ts.Getenv("RAFT")}
+	dev := []string{"dev", "--shards", "3", "--http-port", ts.Getenv("HTTP"), "--raft-port", ts.Getenv("RAFT")}
 	*cmd = *exec.Command("rlstore", append(dev, args...)...)
 	cmd.Dir, cmd.Stderr = ts.MkAbs("."), new(strings.Builder)
 	cmd.Env = append(os.Environ(), "TMPDIR="+ts.Getenv("TMPDIR")) // a killed process can't delete its data

@@ -117,6 +117,7 @@ func TestOnlyARestartMakesTheCountsIncomplete(t *testing.T) {
 	t.Parallel()
 	cfg := config.Config{
 		NodeID: "n1", DataDir: t.TempDir(), HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", BootstrapExpect: 1,
+		Shards: 3,
 		Logger: slog.New(slog.DiscardHandler),
 	}
 	for _, start := range []string{"first start", "restart"} {
@@ -150,6 +151,7 @@ func startStoppable(t *testing.T) (f *fixture, stopMajority func()) {
 	f = &fixture{t: t}
 	cfg := config.Config{
 		HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", BootstrapExpect: 3, Logger: slog.New(slog.DiscardHandler),
+		Shards: 3,
 	}
 	majority, stopMajority := context.WithCancel(t.Context())
 	t.Cleanup(stopMajority)

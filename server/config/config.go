@@ -57,7 +57,7 @@ type Config struct {
 	// all nodes can have the same list.
 	Join []string
 	// Shards is the number of shards of a new cluster, 1 to member.MaxInitialShards. An existing
-	// cluster keeps its number. Default: 3, so that each of three nodes leads one.
+	// cluster keeps its number. Default: 1, which is fastest on three nodes. Shards can be split, but not merged.
 	Shards int
 
 	// FsyncInterval, if not 0, is how often the node syncs its shards' logs. Takes then don't wait for the disk.
@@ -107,8 +107,9 @@ type Config struct {
 	// Logger replaces the logger that LogLevel and LogFormat describe.
 	Logger *slog.Logger
 
-	origins map[string]origin // where Load found each setting, by name
-	hidden  []string          // warnings about variables that override the file
+	origins       map[string]origin // where Load found each setting, by name
+	hidden        []string          // warnings about variables that override the file's addresses
+	hiddenDataDir string            // the same for its data-dir
 }
 
 // The default addresses also serve as examples in error messages.
@@ -126,7 +127,7 @@ func (c Config) WithDefaults() Config {
 	c.HTTPAddr = cmp.Or(c.HTTPAddr, defaultHTTPAddr)
 	c.HTTPIdleTimeout = cmp.Or(c.HTTPIdleTimeout, minIdleTimeout)
 	c.RaftAddr = cmp.Or(c.RaftAddr, defaultRaftAddr)
-	c.Shards = cmp.Or(c.Shards, 3)
+	c.Shards = cmp.Or(c.Shards, 1)
 	c.BackupInterval = cmp.Or(c.BackupInterval, time.Hour)
 	c.BackupKeep = cmp.Or(c.BackupKeep, 7*24*time.Hour)
 	c.ClusterName = cmp.Or(c.ClusterName, "rlstore")

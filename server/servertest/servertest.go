@@ -2,6 +2,7 @@
 package servertest
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -21,10 +22,12 @@ import (
 const electionTimeout = 4 * time.Second
 
 // Start runs a cluster of n nodes until the test ends. It returns them when they are ready. cfg holds their
-// settings, except for ids, directories and the addresses of the API and Raft.
+// settings, except for ids, directories and the addresses of the API and Raft. Unless cfg.Shards is set, the cluster
+// has three shards, so that tests cover sharding.
 func Start(t testing.TB, n int, cfg config.Config) (nodes []*server.Server) {
 	t.Helper()
 	cfg.HTTPAddr, cfg.RaftAddr, cfg.BootstrapExpect = "127.0.0.1:0", "127.0.0.1:0", n
+	cfg.Shards = cmp.Or(cfg.Shards, 3)
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	var options []server.Option
 	if _, measures := t.(*testing.B); n > 1 && !measures {

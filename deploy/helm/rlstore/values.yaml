@@ -6,7 +6,9 @@ image:
 # Three nodes can survive losing one; five can survive losing two, unless replicationFactor is 3. New pods join
 # automatically. Before scaling down, run 'rlstore node drain' and then 'rlstore cluster remove' for each surplus pod.
 replicas: 3
-shards: 3 # only for a new cluster; later, run 'rlstore cluster split'
+
+# The number of shards in a new cluster; 1 if empty. An existing cluster keeps its shards until 'rlstore cluster split'.
+shards: ""
 
 # The number of replicas per shard: all, 3 or 5. With 3 or 5, adding pods increases throughput. If empty, the chart
 # doesn't change the cluster's setting, which defaults to all.

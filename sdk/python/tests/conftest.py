@@ -61,7 +61,8 @@ def serve_asgi(app, client):
 def endpoints():
     port = free_ports(6)
     urls = [f"http://127.0.0.1:{port + n}" for n in range(3)]
-    with subprocess.Popen([BINARY, "dev", "--http-port", str(port), "--raft-port", str(port + 3)]) as process:
+    dev = ["dev", "--shards", "3", "--http-port", str(port), "--raft-port", str(port + 3)]
+    with subprocess.Popen([BINARY, *dev]) as process:
         try:
             with rlstore.Client(urls, timeout=30) as client:
                 eventually(lambda: isinstance(client.take_batch([rlstore.Take("demo", "up")])[0], rlstore.Decision))

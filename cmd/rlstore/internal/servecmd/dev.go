@@ -44,6 +44,7 @@ type devOptions struct {
 	logLevel           string
 	fsyncInterval      time.Duration
 	webhookSecretFile  string
+	shards             int
 }
 
 // NewDev returns the dev command.
@@ -71,6 +72,7 @@ it is ready, whose "endpoints" lists the nodes' URLs.`,
 	o.files.Register(cmd)
 	flags := cmd.Flags()
 	flags.IntVar(&o.nodes, "nodes", defaultDevNodes, "`number` of nodes; a single one starts fastest")
+	flags.IntVar(&o.shards, "shards", 1, config.ShardsHelp)
 	flags.StringVar(&o.dataDir, "data-dir", "",
 		"`directory` for the nodes' data (default: a temporary one, deleted on exit)")
 	flags.IntVar(&o.httpPort, "http-port", 8101, "API `port` for n1, incremented for each node; 0 picks free ports")

@@ -63,7 +63,7 @@ func (o *devOptions) config(index int) config.Config {
 		NodeID: id, DataDir: filepath.Join(o.dataDir, id),
 		HTTPAddr: addr(o.httpPort), RaftAddr: addr(o.raftPort), BootstrapExpect: o.nodes,
 		AllowInlineLimits: true, LogLevel: o.logLevel, FsyncInterval: o.fsyncInterval,
-		WebhookSecretFile: o.webhookSecretFile,
+		WebhookSecretFile: o.webhookSecretFile, Shards: o.shards,
 	}
 }
 

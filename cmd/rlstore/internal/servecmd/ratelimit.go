@@ -114,9 +114,6 @@ func ratelimitWithNode(ctx context.Context, a *cli.App, cmd *cobra.Command, s *e
 	alone := !cfg.IsSet("join") && !cfg.IsSet("bootstrap-expect")
 	if alone {
 		cfg.BootstrapExpect = 1
-		if !cfg.IsSet("shards") {
-			cfg.Shards = 1 // more would only add writes to the same disk
-		}
 		intended, _ := strconv.ParseBool(a.Getenv("RLSTORE_STANDALONE"))
 		if !intended && a.Getenv("KUBERNETES_SERVICE_HOST") != "" {
 			return errors.New("each replica would count separately; " +

@@ -70,7 +70,9 @@ spec:
             - --bootstrap-expect={{ .Values.replicas }}
             - --join={{ range $i := until (int .Values.replicas) }}{{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $domain }}:9101{{ end }}
             {{- if gt (int .Values.shards) 16 }}{{ fail "shards can be at most 16; for more, run 'rlstore cluster split' later" }}{{ end }}
-            - --shards={{ .Values.shards }}
+            {{- with .Values.shards }}
+            - --shards={{ . }}
+            {{- end }}
             {{- with .Values.fsyncInterval }}
             - --fsync-interval={{ include "rlstore.duration" (list "fsyncInterval" .) }}
             {{- end }}
