@@ -18,20 +18,26 @@ import (
 const snapshotIdleTimeout = time.Minute
 
 // SaveSnapshot writes a backup of the cluster's policies and buckets to w, for use with [Client.RestoreSnapshot]. It
-// includes the takes that this client or a node has served from memory. The client's timeout does not apply. If
-// SaveSnapshot fails, w may hold a partial snapshot, which can't be restored.
+// includes the takes that this client or a node has served from memory, and the hashes of the access tokens, so that
+// the tokens keep working after a restore into another cluster. The client's timeout does not apply. If SaveSnapshot
+// fails, w may hold a partial snapshot, which can't be restored.
 func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer) error {
-	return c.saveSnapshot(ctx, w, nil)
+	return c.saveSnapshot(ctx, w, "true")
 }
 
-// SaveSnapshotWithTokens is like [Client.SaveSnapshot], but includes the hashes of the access tokens. Restoring
-// such a snapshot into another cluster adds them there.
+// SaveSnapshotWithTokens is the same as [Client.SaveSnapshot].
 func (c *Client) SaveSnapshotWithTokens(ctx context.Context, w io.Writer) error {
-	return c.saveSnapshot(ctx, w, url.Values{"tokens": {"true"}})
+	return c.SaveSnapshot(ctx, w)
 }
 
-func (c *Client) saveSnapshot(ctx context.Context, w io.Writer, query url.Values) error {
-	req := &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot", Query: query}
+// SaveSnapshotWithoutTokens is like [Client.SaveSnapshot], but omits the access tokens. Use it to copy data to a
+// cluster that must not accept them, such as a staging cluster.
+func (c *Client) SaveSnapshotWithoutTokens(ctx context.Context, w io.Writer) error {
+	return c.saveSnapshot(ctx, w, "false")
+}
+
+func (c *Client) saveSnapshot(ctx context.Context, w io.Writer, tokens string) error {
+	req := &transport.Request{Method: http.MethodGet, Path: "/v1/snapshot", Query: url.Values{"tokens": {tokens}}}
 	c.flushKey(ctx, "")
 	return c.tryEachNode(ctx, func(ctx context.Context, node *transport.Node) (begun bool, err error) {
 		body, err := node.Download(ctx, req, api.MediaSnapshot, snapshotIdleTimeout, snapshotIdleTimeout)

@@ -30,15 +30,19 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 				testutil.Must(t, os.WriteFile(dir+"/root", []byte(strings.Repeat("r", 40)), 0o600))
 				n.Args, env = append(n.Args, "--root-token-file="+dir+"/root"), append(env, "RLSTORE_TOKEN_FILE="+dir+"/root")
 			}
-			run := func(args ...string) string {
+			exits := func(code int, args ...string) string {
 				t.Helper()
 				cmd := exec.Command(rlstoreBinary(), args...)
-				cmd.Env = env
+				cmd.Env, cmd.Dir = env, dir
 				out, err := cmd.CombinedOutput()
-				if err != nil {
-					t.Fatalf("rlstore %v: %v\n%s", args, err, out)
+				if cmd.ProcessState.ExitCode() != code {
+					t.Fatalf("rlstore %v: got %v, want exit code %d\n%s", args, err, code, out)
 				}
 				return string(out)
+			}
+			run := func(args ...string) string {
+				t.Helper()
+				return exits(0, args...)
 			}
 			n.startAndWait(t)
 			if withTokens {
@@ -76,7 +80,7 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 				return strings.Contains(source("closed"), api.AwaitsRestore)
 			})
 			testutil.Equal(t, "the source of an open take", source("open"), api.SourceOpen)
-			reports := map[string]string{"the status": run("status")}
+			reports := map[string]string{"the status": exits(1, "status")}
 			if !withTokens {
 				page, err := n.Get(t.Context(), "/ui/")
 				testutil.Must(t, err)
@@ -86,14 +90,17 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 				testutil.Contains(t, what, text, "waiting for a restore", "--backup "+name, "--backup "+drill)
 				testutil.Equal(t, what+" says healthy", strings.Contains(text, "healthy"), false)
 			}
-			testutil.Contains(t, "the status", reports["the status"], "but takes fail")
-			testutil.Contains(t, "the JSON", run("status", "-o", "json"),
-				`"healthy":true,"problems":["Takes fail, because `+api.AwaitsRestore)
+			testutil.Contains(t, "the status", reports["the status"], "empty: takes fail")
+			testutil.Contains(t, "the JSON", exits(1, "status", "-o", "json"),
+				`"healthy":false,"problems":["takes fail, because `+api.AwaitsRestore, `"status":"unhealthy"`)
+			run("node", "health") // restore scripts wait for this
 			run("snapshot", "restore", "--backup", name)
 			testutil.Eventually(t, "the store decides again", func() bool { return source("closed") == api.SourceStore })
 			testutil.Contains(t, "the JSON afterwards", run("status", "-o", "json"), `"healthy":true,"problems":[]`)
 			testutil.Contains(t, "a typo", source("typo"), "no policy")
 
+			hasBackup := func() bool { return strings.Contains(run("status"), "The last backup was saved") }
+			testutil.Eventually(t, "the restored cluster has a backup", hasBackup)
 			run("take", "closed", "mine", "30")
 			undo := regexp.MustCompile(`snapshot restore .*`).FindString(run("snapshot", "restore", "--backup", drill, "--force", "--yes"))
 			testutil.Contains(t, "after the wrong restore", run("peek", "closed", "mine"), "100 of 100")
@@ -109,10 +116,11 @@ func TestAnEmptyClusterIsAnOutageUntilItsRestore(t *testing.T) {
 			testutil.Equal(t, "apply warns that it ends the wait", warns(), true)
 
 			run("snapshot", "save", dir+"/file.snap")
+			testutil.Eventually(t, "the new cluster has a backup", hasBackup)
 			testutil.Must(t, os.Rename(backups, backups+".gone"))
 			testutil.Must(t, os.WriteFile(backups, nil, 0o600))
 			testutil.Contains(t, "a restore without a destination", run("snapshot", "restore", dir+"/file.snap", "--force", "--yes"),
-				"warning: "+api.NoBackupFirst, "restored 2 policies")
+				api.NoBackupFirst, "snapshot restore before-restore-", "restored 2 policies")
 		})
 	}
 }

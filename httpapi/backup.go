@@ -40,7 +40,7 @@ type Archive interface {
 const stallTimeout = time.Minute
 
 func (h *Handler) saveBackup(w http.ResponseWriter, r *request) error {
-	withTokens := r.query.flag("tokens", false)
+	withTokens := r.query.flag("tokens", true)
 	if err := cmp.Or(r.query.err, r.Confirm(r.route.Role)); err != nil {
 		return err
 	}

@@ -32,20 +32,20 @@ func Assess(c *api.Cluster) *Report {
 	if len(c.Shards) > 0 && outsiderProblems(c) == nil {
 		r.SpareNodes, r.SpareZones = leastSpare(c, spareVoters), spareZones(c)
 	}
+	if r.AwaitsRestore() {
+		r.Problems = slices.Insert(r.Problems, 0, "takes fail, because "+api.AwaitsRestore+".")
+	}
 	r.Healthy = len(r.Problems) == 0
 	switch {
-	case !servesTakes(c) || outsiderProblems(c) != nil:
+	case !servesTakes(c) || outsiderProblems(c) != nil || r.AwaitsRestore():
 		r.Status = "unhealthy"
 	case !r.Healthy:
 		r.Status = "degraded"
 	}
-	if r.AwaitsRestore() { // Healthy and Status stay, because scripts wait for them before they restore
-		r.Problems = append(r.Problems, "Takes fail, because "+api.AwaitsRestore+". See 'rlstore snapshot list'.")
-	}
 	return r
 }
 
-// Verdict is Status for people, who must not read "healthy" while takes fail.
+// Verdict is Status for people. It distinguishes a cluster that awaits a restore from one that is down.
 func (r *Report) Verdict() string {
 	if r.AwaitsRestore() {
 		return "empty"

@@ -5,10 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +20,7 @@ import (
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/client"
 	"github.com/rlstore/rlstore/cmd/rlstore/internal/cli"
+	"github.com/rlstore/rlstore/internal/util/safetext"
 )
 
 type restoreOptions struct {
@@ -33,13 +38,13 @@ func newRestore(a *cli.App) *cobra.Command {
 Time elapsed since the snapshot is taken into account, so buckets will have refilled, and overrides, blocks and
 reservations may have expired. With --backup instead of FILE, a node reads the snapshot from its --backup-to.
 
-If another cluster saved the snapshot with --tokens, its access tokens are added, except those that have expired,
+If the snapshot is from another cluster, its access tokens are added, except those that have expired,
 were revoked in this cluster, or have a name that is already in use. A token added by an earlier restore is revoked
 if the snapshot lists it as revoked. Tokens created in this cluster are always kept.
 
 With --force, the command replaces all policies and buckets in a cluster that is already in use, keeping its nodes.
-If backups are configured, the cluster saves one first. If that backup fails, the command prompts for confirmation
-in a terminal, and otherwise prints a warning.
+The current data is saved first, and the command prints how to undo the restore. If the cluster can't save a
+backup, the command saves a snapshot in the current directory, or else in the temporary directory.
 
 A restore never changes cluster settings, but the command lists any that differ from the snapshot.
 If the command fails, nothing has changed, unless it reports that the outcome is unknown.`,
@@ -83,8 +88,6 @@ func restoreFile(ctx context.Context, a *cli.App, o *restoreOptions, file string
 	return runRestore(ctx, a, o, content, client.Restore{File: io.NewSectionReader(f, 0, size)})
 }
 
-const lostSinceBackup = "all changes since the last backup are lost."
-
 // runRestore asks before it replaces anything with content, and reports the result.
 func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content string, r client.Restore) error {
 	c, err := a.Connect(ctx)
@@ -99,11 +102,17 @@ func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content stri
 	}
 	defer a.ExplainInterrupt("the cluster has either all of the snapshot, or its own data. " +
 		"'rlstore status' shows a restore that is unfinished; it is safe to restore again with --force")()
-	r.Force, r.NeedsBackup = o.force, !o.Yes && a.CanAsk()
+	r.Force = o.force
+	r.NeedsBackup = o.force && savesBackups(ctx, c)
+	if o.force && !r.NeedsBackup {
+		if err := saveLocally(ctx, a, o, c); err != nil {
+			return err
+		}
+	}
 	s, err := restoreWithProgress(ctx, a.Stderr, c, r)
 	if errors.Is(err, client.ErrConflict) && strings.Contains(err.Error(), api.NoBackupFirst) {
-		what := strings.TrimPrefix(err.Error(), "rlstore: ") + "\nIf you restore anyway, " + lostSinceBackup
-		if err := a.Confirm(&o.Confirmation, what); err != nil {
+		fmt.Fprintln(a.Stderr, strings.TrimPrefix(err.Error(), "rlstore: "))
+		if err := saveLocally(ctx, a, o, c); err != nil {
 			return err
 		}
 		r.NeedsBackup = false
@@ -112,20 +121,50 @@ func runRestore(ctx context.Context, a *cli.App, o *restoreOptions, content stri
 	if err != nil {
 		return err
 	}
-	if s.BackupError != "" {
-		fmt.Fprintf(a.Stderr, "warning: %s: %s. So %s\n", api.NoBackupFirst, s.BackupError, lostSinceBackup)
-	} else if s.PreviousBackup != "" {
-		fmt.Fprintf(a.Stderr, "The previous data was backed up. To undo this restore, run:\n"+
-			"  rlstore snapshot restore --backup %s --force\n", s.PreviousBackup)
+	if s.PreviousBackup != "" {
+		explainUndo(a.Stderr, "--backup "+s.PreviousBackup)
 	}
 	warnIfEmpty(a.Stderr, &s)
 	reportSettings(a.Stderr, s.SkippedSettings)
 	reportTokens(a.Stderr, &s)
 	if len(s.Tokens) == 0 && a.HasToken() && !o.force && o.backup == "" {
 		fmt.Fprintln(a.Stderr, "This snapshot has no access tokens. Create new ones with 'rlstore token create', "+
-			"and save future snapshots with --tokens.")
+			"and save future snapshots without --tokens=false.")
 	}
 	return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "restored %s\n", snapshotSummary(&s)) })
+}
+
+// savesBackups reports whether every reachable node has a destination that holds a backup of this cluster.
+func savesBackups(ctx context.Context, c *client.Client) bool {
+	cluster, err := c.Cluster(ctx)
+	hasNone := func(n api.ClusterNode) bool { return n.Reachable && (n.Backups == nil || n.Backups.Last == nil) }
+	return err == nil && !slices.ContainsFunc(cluster.Nodes, hasNone)
+}
+
+// saveLocally saves the data that a restore is about to replace. Only a user at a terminal can proceed without it.
+func saveLocally(ctx context.Context, a *cli.App, o *restoreOptions, c *client.Client) error {
+	file := "before-restore-" + time.Now().UTC().Format("20060102T150405.000Z") + ".snap"
+	s, err := saveSnapshot(ctx, c.SaveSnapshot, file)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) { // as in a container
+		file = filepath.Join(os.TempDir(), file)
+		s, err = saveSnapshot(ctx, c.SaveSnapshot, file)
+	}
+	switch {
+	case err == nil && isEmpty(&s):
+		return os.Remove(file)
+	case err == nil:
+		explainUndo(a.Stderr, safetext.ShellWord(file))
+		return nil
+	case o.Yes:
+		return fmt.Errorf("%s, so nothing was changed; to restore anyway, run the command in a terminal "+
+			"without --yes: %w", api.NoBackupFirst, err)
+	}
+	return a.Confirm(&o.Confirmation, fmt.Sprintf("%s: %v\nThis restore can't be undone.", api.NoBackupFirst, err))
+}
+
+func explainUndo(w io.Writer, source string) {
+	fmt.Fprintf(w, "The previous data was backed up. To undo this restore, run:\n"+
+		"  rlstore snapshot restore %s --force\n", source)
 }
 
 // reportSettings names the settings that a restore has not brought along, and the commands that set them.

@@ -35,18 +35,19 @@ func newSave(a *cli.App) *cobra.Command {
 		Short:      "Save all policies and buckets to a file",
 		SuggestFor: []string{"backup", "create", "rlstore backup"},
 		Long: `Save all policies, overrides, bans and buckets to a file while the cluster keeps serving. The file also
-contains open reservations and permits. With --tokens, it has the hashes of the access tokens too, so that
-they keep working after a restore into a new cluster.
+contains open reservations and permits, and the hashes of the access tokens, so that they keep working
+after a restore into a new cluster. To copy data to a cluster that must not accept them, add --tokens=false.
 
-FILE is created or replaced only after the whole snapshot has arrived and passed a check. If FILE is -,
+FILE is created or replaced only after the whole snapshot has arrived and passed a check. The command
+refuses to replace a backup with an empty snapshot, or with a snapshot of another cluster. If FILE is -,
 the snapshot goes to stdout and isn't checked.`,
-		Example:     "  rlstore snapshot save backup.snap --tokens",
+		Example:     "  rlstore snapshot save backup.snap",
 		Annotations: cli.NeedsRole(api.RoleAdmin, cli.ReadOnly),
 		Args:        cli.ArgsBetween(1, 1),
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, args []string) error {
 			download := c.SaveSnapshot
-			if withTokens {
-				download = c.SaveSnapshotWithTokens
+			if !withTokens {
+				download = c.SaveSnapshotWithoutTokens
 			}
 			if args[0] == "-" {
 				return download(ctx, a.Stdout)
@@ -78,13 +79,15 @@ the snapshot goes to stdout and isn't checked.`,
 			return a.Print(s, func(w io.Writer) { fmt.Fprintf(w, "saved %s to %s\n", snapshotSummary(&s), args[0]) })
 		}),
 	}
-	cmd.Flags().BoolVar(&withTokens, "tokens", false, "include the hashes of the access tokens")
+	cmd.Flags().BoolVar(&withTokens, "tokens", true, "include the hashes of the access tokens")
 	confirmation.Register(cmd)
 	return cmd
 }
 
+func isEmpty(s *api.Snapshot) bool { return len(s.Policies) == 0 && s.OtherBuckets == 0 }
+
 func warnIfEmpty(w io.Writer, s *api.Snapshot) {
-	if len(s.Policies) == 0 && s.OtherBuckets == 0 {
+	if isEmpty(s) {
 		fmt.Fprintf(w, "warning: the snapshot is empty, because cluster %s had no policies or buckets\n", s.ClusterID)
 	}
 }
@@ -110,6 +113,9 @@ func saveSnapshot(ctx context.Context, download func(context.Context, io.Writer)
 		return s, fmt.Errorf("the snapshot failed its check and was deleted; "+
 			"try again with a CLI version as recent as the cluster's: %w", err)
 	}
+	if err := checkReplacement(file, &s); err != nil {
+		return s, fmt.Errorf("%s was not replaced, because %w; choose another name, or move the file", file, err)
+	}
 	if err := os.Rename(f.Name(), file); err != nil {
 		return s, err
 	}
@@ -118,6 +124,29 @@ func saveSnapshot(ctx context.Context, download func(context.Context, io.Writer)
 		dir.Close()
 	}
 	return s, nil
+}
+
+// checkReplacement returns an error if replacing file with s could destroy the only backup of a lost cluster.
+func checkReplacement(file string, s *api.Snapshot) error {
+	if info, err := os.Stat(file); err != nil || info.Size() == 0 {
+		return nil
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return fmt.Errorf("it can't be checked: %w", err)
+	}
+	defer f.Close()
+	old, err := backup.Inspect(f)
+	isValid := err == nil
+	switch {
+	case isValid && isEmpty(&old):
+		return nil
+	case isEmpty(s):
+		return errors.New("the new snapshot is empty, so the cluster may have lost its data")
+	case isValid && old.ClusterID != s.ClusterID:
+		return fmt.Errorf("it is from another cluster, %s", old.ClusterID)
+	}
+	return nil
 }
 
 // snapshotSummary summarizes a snapshot, such as "3 policies and 12 buckets".

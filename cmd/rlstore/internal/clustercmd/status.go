@@ -35,8 +35,7 @@ A cluster is degraded if it works but needs attention, for example because a nod
 is unhealthy if it can't decide takes. If a node hangs or loses power, it takes about three
 seconds to show as unreachable.
 
-Exit codes: 0 healthy, 1 degraded or unhealthy, 11 no node responds. The exit code is also 0
-for an empty cluster that is only waiting for a restore, although its takes fail.`,
+Exit codes: 0 healthy, 1 degraded, unhealthy or waiting for a restore, 11 no node responds.`,
 		Example: `  rlstore status
   rlstore status -o json`,
 		Annotations: cli.NeedsRole(api.RoleRead),
@@ -77,12 +76,9 @@ func runStatus(ctx context.Context, a *cli.App, c *client.Client, verbose bool) 
 }
 
 func writeStatus(w io.Writer, h *health.Report) {
-	switch {
-	case h.Healthy && h.AwaitsRestore():
-		fmt.Fprintf(w, "%s: %s; but takes fail, because %s\n", h.Verdict(), h.Summary(), api.AwaitsRestore)
-	case h.Healthy:
+	if h.Healthy {
 		fmt.Fprintln(w, "healthy:", h.Summary())
-	default:
+	} else {
 		fmt.Fprintf(w, "%s: %s\n", h.Verdict(), strings.Join(h.Problems, "\n"))
 	}
 	if text := h.Tolerance(); text != "" {
