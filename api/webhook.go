@@ -78,7 +78,7 @@ func CheckWebhookURL(s string) error {
 	return NewProblem(InvalidRequest, "webhook_url %s; use a URL such as https://example.com/hooks, or off", flaw)
 }
 
-// RedactWebhookURL hides the user, the password and the query of a URL.
+// RedactWebhookURL hides the user, the password, the path and the query of a URL, any of which may be a secret.
 func RedactWebhookURL(s string) string {
 	const hidden = "xxxxx"
 	u, err := url.Parse(s)
@@ -87,6 +87,9 @@ func RedactWebhookURL(s string) string {
 	}
 	if u.User != nil {
 		u.User = url.User(hidden)
+	}
+	if u.Host != "" && len(u.Path) > 1 {
+		u.Path = "/" + hidden
 	}
 	if u.RawQuery != "" {
 		u.RawQuery = hidden

@@ -26,7 +26,11 @@ func TestOnlyAdminsSetTheWebhookURLAndSeeItsCredentials(t *testing.T) {
 		wantWithout(t, got, "hush")
 	}
 	wantResponse(t, node.get(path, admin), 200, url)
-	wantResponse(t, node.get(path, writer), 200, `"http://xxxxx@hooks.invalid/in?xxxxx"`)
+	wantResponse(t, node.get(path, writer), 200, `"http://xxxxx@hooks.invalid/xxxxx?xxxxx"`)
+	// Settings that were read without the admin role can be sent back, but never replace the URL.
+	wantResponse(t, set("http://xxxxx@hooks.invalid/xxxxx?xxxxx", admin), 200, url)
+	wantProblem(t, set("http://other.invalid/xxxxx", admin), api.InvalidRequest, "redacted")
+	wantResponse(t, node.get(path, admin), 200, url)
 	const without = `{"bucket_memory":"2GiB","replication_factor":"3","auto_repair":"off"}`
 	wantResponse(t, set("off", admin), 200, without)
 	wantResponse(t, node.get(path, admin), 200, without)

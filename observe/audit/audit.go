@@ -53,7 +53,7 @@ type Change struct {
 	// The settings of the cluster; see [OfSettings].
 	BucketMemory      string `json:"bucket_memory,omitempty"`
 	ReplicationFactor string `json:"replication_factor,omitempty"`
-	WebhookURL        string `json:"webhook_url,omitempty"` // without credentials
+	WebhookURL        string `json:"webhook_url,omitempty"` // redacted
 	AutoRepair        string `json:"auto_repair,omitempty"`
 
 	Grant     string     `json:"grant,omitempty"`  // its id
