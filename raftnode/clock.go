@@ -24,6 +24,9 @@ func (n *Node) timeOfDay() clustertime.TimeOfDay {
 // EstimatedTime returns this node's time of day, corrected by a majority of the clocks if there is one.
 func (n *Node) EstimatedTime() time.Time { return time.Unix(0, n.timeOfDay().Estimate) }
 
+// PassedTime returns a time that a majority of the clocks has reached, or the Unix epoch if too few are known.
+func (n *Node) PassedTime() time.Time { return time.Unix(0, n.timeOfDay().Passed) }
+
 // AgreedTime returns a time of day that a majority of the clocks confirms. Its error is an *api.Problem.
 func (n *Node) AgreedTime(ctx context.Context) (time.Time, error) {
 	catalog, err := n.groups.Catalog()

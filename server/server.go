@@ -185,7 +185,7 @@ func (s *Server) Run(ctx context.Context) error {
 		background.Go(func() { s.overload.Run(running) })
 	}
 	if s.denials != nil {
-		background.Go(func() { s.denials.Run(running, s.node.DiskLow, s.removedMembers, s.log) })
+		background.Go(func() { s.denials.Run(running, s.node.DiskLow, s.removedMembers, s.node.PassedTime, s.log) })
 	}
 	var redis sync.WaitGroup
 	if s.redis != nil {

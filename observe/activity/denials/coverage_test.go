@@ -17,7 +17,7 @@ func TestTheRecordKnowsItsGaps(t *testing.T) {
 	stop := func(l *Log, diskLow bool) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		l.Run(ctx, func() bool { return diskLow }, func() []string { return nil }, slog.Default())
+		l.Run(ctx, func() bool { return diskLow }, func() []string { return nil }, time.Now, slog.Default())
 	}
 	coverageOf := func(l *Log) string { return filepath.Join(l.dir, coverageFile) }
 	for name, tt := range map[string]struct {

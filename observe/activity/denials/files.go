@@ -16,10 +16,11 @@ import (
 	"github.com/rlstore/rlstore/api"
 )
 
-// file identifies a file of records, with its size when it was listed.
+// file identifies a file of records, with its size and modification time when it was listed.
 type file struct {
-	number int
-	size   int64
+	number   int
+	size     int64
+	modified time.Time
 }
 
 func (l *Log) path(f file) string {
@@ -32,7 +33,7 @@ func (l *Log) listFiles() (files []file) {
 	for _, e := range entries {
 		number, errName := strconv.Atoi(strings.TrimSuffix(e.Name(), ".jsonl"))
 		if info, err := e.Info(); err == nil && errName == nil {
-			files = append(files, file{number, info.Size()})
+			files = append(files, file{number, info.Size(), info.ModTime()})
 		}
 	}
 	return files
@@ -102,8 +103,31 @@ func (l *Log) makeRoom(n int64) (newest file, err error) {
 		}
 		total -= f.size
 	}
-	if newest.size >= fileBytes {
+	// A file spans at most a day, so that new records don't keep old ones from expiring.
+	isFromToday := newest.modified.Truncate(day).Equal(time.Now().Truncate(day))
+	if newest.size >= fileBytes || newest.size > 0 && !isFromToday {
 		newest.number++
 	}
 	return newest, nil
+}
+
+// expire deletes the files whose last record is older than maxAge. passed is a time that has certainly passed.
+func (l *Log) expire(passed time.Time) error {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	files := l.listFiles()
+	for i, f := range files {
+		if passed.Sub(f.modified) <= maxAge {
+			break
+		}
+		if i == len(files)-1 { // without any file, the record would look lost
+			if err := os.WriteFile(l.path(file{number: f.number + 1}), nil, 0o600); err != nil {
+				return err
+			}
+		}
+		if err := os.Remove(l.path(f)); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-// Package denials stores a node's denials in files of bounded size and lets them be searched.
+// Package denials stores a node's denials in files of bounded size and age and lets them be searched.
 package denials
 
 import (
@@ -18,6 +18,9 @@ const (
 	flushEvery = 10 * time.Second
 	// fileBytes is the size at which a new file is started.
 	fileBytes = 256 << 10
+	// maxAge is how long records are kept, because their keys may be personal data.
+	maxAge = 30 * day
+	day    = 24 * time.Hour
 
 	// These bound the work between two flushes. Any further denials are only counted.
 	// Small batches ignore maxOps: recording them is cheap compared with serving them.
@@ -137,8 +140,10 @@ func (l *Log) addPending(d *api.Denial, count uint64, first, last time.Time) {
 }
 
 // Run writes records until ctx ends. While diskLow returns true, they stay in memory. removed returns the
-// argument for [Log.NoteRemoved].
-func (l *Log) Run(ctx context.Context, diskLow func() bool, removed func() []string, log *slog.Logger) {
+// argument for [Log.NoteRemoved], and passed a time that most of the cluster's clocks have reached.
+func (l *Log) Run(
+	ctx context.Context, diskLow func() bool, removed func() []string, passed func() time.Time, log *slog.Logger,
+) {
 	tick := time.Tick(flushEvery)
 	for stopping := false; !stopping; {
 		select {
@@ -148,6 +153,9 @@ func (l *Log) Run(ctx context.Context, diskLow func() bool, removed func() []str
 		}
 		now := time.Now()
 		l.NoteRemoved(now, removed())
+		if err := l.expire(passed()); err != nil {
+			log.Warn("could not delete old denials; takes are not affected", "error", err)
+		}
 		if diskLow() {
 			continue
 		}

@@ -1,7 +1,9 @@
 package denials
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"testing"
@@ -205,4 +207,27 @@ func TestAKeyUsesOneSlotWhateverItsSources(t *testing.T) {
 	}
 	wantCounts(t, l, api.DenialQuery{Key: fmt.Sprint(maxRecords - 1), Limit: 9, IncludeRule: true}, 1, 1)
 	wantCounts(t, l, api.DenialQuery{Key: fmt.Sprint(maxRecords), Limit: 9})
+}
+
+func TestRecordsAreDeletedAfterThirtyDays(t *testing.T) {
+	l, now := NewLog(t.TempDir(), 1<<20), time.Now()
+	testutil.Must(t, l.Open(now, true))
+	stopAt := func(passed time.Time) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		l.Run(ctx, func() bool { return false }, func() []string { return nil }, func() time.Time { return passed },
+			slog.Default())
+	}
+	l.deny(0, "old")
+	testutil.Must(t, l.flush())
+	testutil.Must(t, os.Chtimes(l.path(file{}), time.Time{}, now.Add(-31*day)))
+	l.deny(time.Hour, "new") // it must not keep the old record alive
+	stopAt(time.Unix(0, 0))  // the cluster's time is unknown
+	wantCounts(t, l, api.DenialQuery{Limit: 9}, 1, 1)
+	stopAt(now)
+	wantCounts(t, l, api.DenialQuery{Limit: 9}, 1)
+	wantCounts(t, l, api.DenialQuery{Key: "old", Limit: 9})
+	stopAt(now.Add(31 * day))
+	wantCounts(t, l, api.DenialQuery{Limit: 9})
+	testutil.Equal(t, "gaps", len(l.Gaps("n1", api.DenialQuery{})), 0)
 }
