@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -131,8 +132,13 @@ func (b *builder) openFiles() (err error) {
 	if b.secrets, err = webhook.ReadSecrets(cfg.WebhookSecretFile); err != nil {
 		return err
 	}
+	hazards := cfg.Hazards() // the command has logged these
 	if warning := b.secrets.Warning(); warning != "" {
 		b.log.Warn(warning)
+		hazards = append(hazards, warning)
+	}
+	if len(hazards) > 0 && disk.IsNew(cfg.DataDir) {
+		return fmt.Errorf("cannot start a new node: %s", strings.Join(hazards, "\n"))
 	}
 	auditFile, err := audit.OpenFile(cfg.AuditLog)
 	if err != nil {
@@ -247,6 +253,7 @@ func (b *builder) addAPI() {
 	g.CheckDataLoss = b.node.CheckDataLoss
 	g.Logger = b.log
 	g.TrustsDockerHost = b.trustsDockerHost
+	g.AdvertisedHost = b.cfg.HTTPHost()
 	b.registry.MustRegister(g.Collectors()...)
 	b.guard = g
 	var archive httpapi.Archive

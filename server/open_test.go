@@ -2,6 +2,7 @@ package server
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"strings"
@@ -74,4 +75,16 @@ func TestANameThatResolvesToLoopbackGetsAWarning(t *testing.T) {
 		testutil.Equal(t, "warnings in the log for "+host, strings.Count(log.String(), warning), want)
 		testutil.Equal(t, "warnings in the status for "+host, len(b.health().Warnings), want)
 	}
+}
+
+// The data would go to the image's anonymous volume, and be lost with the container.
+func TestANewNodeRefusesADataDirectoryThatTheImageOverrides(t *testing.T) {
+	file := t.TempDir() + "/node.yaml"
+	testutil.Must(t, os.WriteFile(file, []byte("data-dir: /mnt/rlstore\n"), 0o600))
+	imageEnv := func(name string) (string, bool) { return map[string]string{"RLSTORE_DATA_DIR": "/data"}[name], true }
+	cfg, err := config.Load(config.Sources{File: file, Env: imageEnv})
+	testutil.Must(t, err)
+	cfg.DataDir, cfg.HTTPAddr, cfg.RaftAddr = t.TempDir(), "127.0.0.1:0", "127.0.0.1:0" // instead of the real /data
+	_, err = New(cfg)
+	testutil.Contains(t, "the error", fmt.Sprint(err), "cannot start a new node: RLSTORE_DATA_DIR overrides data-dir")
 }

@@ -44,6 +44,8 @@ type Guard struct {
 	// TrustsDockerHost, if set before the first use, makes host.docker.internal as good as localhost. Docker Desktop's
 	// containers reach the loopback interface by that name, and no website can own a name below .internal.
 	TrustsDockerHost bool
+	// AdvertisedHost, if set before the first use, is the node's own name, which is also as good as localhost.
+	AdvertisedHost string
 
 	catalog    Catalog
 	rootHashes atomic.Pointer[[][sha256.Size]byte] // nil if there are none

@@ -113,14 +113,20 @@ func bearerToken(r *http.Request) (secret string, ok bool) {
 
 // trustedHost guards against DNS rebinding, in which a web page points its own host name at this machine so
 // that the browser treats the node as the page's site. Requests to a loopback address must therefore use an
-// IP address or localhost as their Host. So must requests with an Origin, which browsers add to every write.
-// That protects nodes in containers, which don't listen on loopback.
+// IP address or localhost as their Host. So must a browser's requests, which protects nodes in containers, where they
+// don't listen on loopback. Browsers add an Origin to every write, but only the User-Agent identifies their reads.
 func (g *Guard) trustedHost(r *http.Request) bool {
 	local, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if r.Header["Origin"] == nil && (local == nil || !local.IP.IsLoopback()) {
+	isLoopback := local != nil && local.IP.IsLoopback()
+	isBrowserRead := r.Method == http.MethodGet && strings.HasPrefix(r.UserAgent(), "Mozilla/")
+	mayBeWebsite := isBrowserRead && strings.Contains(r.Host, ".") // unlike a service name such as n1
+	if r.Header["Origin"] == nil && !isLoopback && !mayBeWebsite {
 		return true
 	}
 	name := stripPort(r.Host)
+	if name != "" && strings.EqualFold(name, g.AdvertisedHost) {
+		return true
+	}
 	_, err := netip.ParseAddr(strings.Trim(name, "[]"))
 	isDockerHost := g.TrustsDockerHost && strings.EqualFold(name, "host.docker.internal")
 	return err == nil || strings.EqualFold(name, "localhost") || isDockerHost

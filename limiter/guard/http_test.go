@@ -45,6 +45,29 @@ func TestDNSRebindingNeedsAValidToken(t *testing.T) {
 		api.Unauthorized)
 }
 
+// Browsers send no Origin with a same-origin GET, and a node in a container doesn't listen on loopback.
+func TestDNSRebindingCannotReadFromAContainer(t *testing.T) {
+	const browser = "Mozilla/5.0 (X11; Linux x86_64)"
+	g := New(newTestNode(t), nil)
+	g.AdvertisedHost = "n1.corp.example"
+	for _, tt := range []struct {
+		host, agent string
+		want        api.Code
+	}{
+		{"evil.example:8101", browser, api.Forbidden},
+		{"localhost:8101", browser, ""},
+		{"10.0.0.1:8101", browser, ""},
+		{"n2:8101", browser, ""},
+		{"n1.corp.example:8101", browser, ""},
+		{"limits.corp.example", "curl/8.5.0", ""},
+	} {
+		r := httptest.NewRequest("GET", "http://"+tt.host, nil)
+		r.Header.Set("User-Agent", tt.agent)
+		_, err := g.Admit(r, api.RoleRead, access.ClusterWide)
+		testutil.Equal(t, tt.host, codeOf(err), tt.want)
+	}
+}
+
 func TestAMalformedAuthorizationHeaderIsExplained(t *testing.T) {
 	node := newTestNode(t)
 	for _, header := range [][]string{{"rls_admin"}, {"Basic rls_admin"}, {"Bearer"}, {"Bearer rls_admin", "Bearer x"}} {

@@ -42,16 +42,21 @@ func formatDuration(d time.Duration) string {
 	return d.String()
 }
 
-func (c Config) backupWarnings() []string {
+// unusedSchedule describes a backup schedule without a destination, or returns "".
+func (c Config) unusedSchedule() string {
 	hasSchedule := c.IsSet("backup-interval") || c.IsSet("backup-keep")
-	switch {
-	case hasSchedule && !c.IsSet("backup-to"):
-		return []string{"--backup-interval and --backup-keep have no effect without --backup-to; no backups are saved"}
-	case c.BackupTo != "" && !strings.HasPrefix(c.BackupTo, "s3://") && isInside(c.BackupTo, c.DataDir):
-		return []string{"--backup-to is inside the data directory, so the backups will be lost with the data; " +
-			"use another disk or S3"}
+	if !hasSchedule || c.IsSet("backup-to") || c.BackupInterval == archive.Off {
+		return ""
 	}
-	return nil
+	return "--backup-interval or --backup-keep is set, but no backups would be saved; set --backup-to, or remove them"
+}
+
+func (c Config) backupWarnings() []string {
+	if c.BackupTo == "" || strings.HasPrefix(c.BackupTo, "s3://") || !isInside(c.BackupTo, c.DataDir) {
+		return nil
+	}
+	return []string{"--backup-to is inside the data directory, so the backups will be lost with the data; " +
+		"use another disk or S3"}
 }
 
 func isInside(path, dir string) bool {
