@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,6 +27,7 @@ var benchPolicy = api.Policy{
 
 type benchOptions struct {
 	loadgen.Config
+	cli.Confirmation
 	hdr      string
 	progress bool
 }
@@ -37,7 +39,8 @@ func NewBench(a *cli.App) *cobra.Command {
 		Use:   "bench",
 		Short: "Measure a cluster's throughput and latency",
 		Long: `Send takes to a running cluster with the Go client and measure throughput and latency. The
-takes are real: they use up the policy's tokens.
+takes are real: they use up the policy's tokens. A policy that keeps usage needs confirmation,
+because the synthetic keys would appear in its billing data.
 
 By default, each caller sends its next take as soon as the last one is decided. This measures
 peak throughput. With --rate, takes are sent on a fixed schedule, and latency is measured
@@ -59,6 +62,7 @@ even if all were denied.`,
 			return runBench(cmd.Context(), a, &o)
 		},
 	}
+	o.Register(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&o.Policy, "policy", "",
 		"`name` of an existing policy (default: bench, which allows everything and is created if needed)")
@@ -92,7 +96,7 @@ func runBench(ctx context.Context, a *cli.App, o *benchOptions) error {
 	if err != nil {
 		return err
 	}
-	if o.Policy, err = findBenchPolicy(ctx, a, c, o.Policy); err != nil {
+	if o.Policy, err = findBenchPolicy(ctx, a, c, o); err != nil {
 		return err
 	}
 	var progress func(loadgen.Progress)
@@ -114,11 +118,16 @@ func runBench(ctx context.Context, a *cli.App, o *benchOptions) error {
 }
 
 // findBenchPolicy returns the policy to use. It creates the default one if needed.
-func findBenchPolicy(ctx context.Context, a *cli.App, c *client.Client, name string) (string, error) {
+func findBenchPolicy(ctx context.Context, a *cli.App, c *client.Client, o *benchOptions) (string, error) {
+	name := o.Policy
 	if name != "" {
-		_, err := c.Policy(ctx, name)
+		p, err := c.Policy(ctx, name)
 		if errors.Is(err, client.ErrUnauthorized) { // a token with the take role can use the policy, but not read it
 			return name, nil
+		}
+		if slices.ContainsFunc(slices.Concat(p.Limits, p.Pool), func(l api.Limit) bool { return l.Keep > 0 }) {
+			err = a.Confirm(&o.Confirmation, "Policy "+name+" keeps usage, so the benchmark's takes will appear in "+
+				"its billing data. To avoid that, use a copy of the policy.")
 		}
 		return name, err
 	}
