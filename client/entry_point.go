@@ -75,7 +75,7 @@ func (d entryPoint) AssumeOpen(policy string) {
 
 func (d entryPoint) AssumesOpen(policy string) bool {
 	known := d.c.dir.Policies.Get(policy)
-	return d.c.assumed(wire.Take, policy) != nil && (known == nil || known.OnUnavailable == wire.FailOpen)
+	return d.c.assumed(wire.Take, policy) != nil && (known == nil || known.FallsBackTo(wire.FailOpen))
 }
 
 func (d entryPoint) KnownPolicy(policy string) *wire.LimitSet { return d.c.dir.Policies.Get(policy) }

@@ -66,11 +66,11 @@ func (c *Client) addSuspects(names []string, item *batcher.Item) []string {
 	return names
 }
 
-// refreshEvery bounds how long the client believes that a policy is off, or a key exempt, once that has ended.
+// refreshEvery bounds how long the client believes that a policy is unenforced, or a key exempt, once that has ended.
 const refreshEvery = 5 * time.Second
 
-// watchUnenforced refreshes the policies that are off or have exempt keys, until there are none. Their takes pass in an
-// outage, even with on_unavailable: closed. It doesn't block.
+// watchUnenforced refreshes the policies that are off, in shadow mode or have exempt keys, until there are none.
+// Their takes pass in an outage, even with on_unavailable: closed. It doesn't block.
 func (c *Client) watchUnenforced() {
 	if c.watching.Load() || c.watching.Swap(true) {
 		return
@@ -90,7 +90,7 @@ func (c *Client) watchUnenforced() {
 
 // unenforcedPolicies leaves out a policy that has changed since its keys were exempt; see [mayHaveLostExemption].
 func (c *Client) unenforcedPolicies() []string {
-	names := c.dir.Policies.Off()
+	names := c.dir.Policies.Unenforced()
 	for name, revision := range c.actions.exemptions() {
 		if set := c.dir.Policies.Get(name); set != nil && set.Revision <= revision && !slices.Contains(names, name) {
 			names = append(names, name)

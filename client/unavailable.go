@@ -85,7 +85,7 @@ func (c *Client) known(item *batcher.Item, mayAssume bool, buffer *budgetBuffer)
 // mayHaveLostExemption reports whether a key's policy has changed since the key was last exempt, and has no outage
 // fallback. Such a policy must not let a key pass that may be banned by now.
 func mayHaveLostExemption(b *localdecide.Budget) bool {
-	isClosed := b.Set.OnUnavailable == wire.FailClosed
+	isClosed := b.Set.FallsBackTo(wire.FailClosed)
 	return isClosed && b.Action != nil && isExemption(b.Action) && b.Action.Revision < b.Set.Revision
 }
 
@@ -109,7 +109,7 @@ func (c *Client) hasFallback(item *batcher.Item) bool {
 func (c *Client) failsOpen(item *batcher.Item) bool {
 	var buffer budgetBuffer
 	hasBucket := func(b localdecide.Budget) bool {
-		return b.Set != nil && (b.Set.OnUnavailable == wire.FailLocal || b.Set.Mode == wire.ModeSoft)
+		return b.Set != nil && (b.Set.FallsBackTo(wire.FailLocal) || b.Set.Mode == wire.ModeSoft)
 	}
 	return c.hasFallback(item) && !slices.ContainsFunc(c.known(item, true, &buffer), hasBucket)
 }

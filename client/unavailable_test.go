@@ -433,3 +433,35 @@ func TestFallbacksDecideAllPartsOfALargeBatch(t *testing.T) {
 		testutil.Equal(t, "source of the last take", results[api.MaxBatch].Source, api.SourceOpen)
 	})
 }
+
+func TestAPolicyFailsOpenOnlyWhileItIsInShadowMode(t *testing.T) {
+	const policy = "{name: p, limits: [{rate: 10, per: 24h}], enforcement: shadow}"
+	withStore(t, policy, func(t *testing.T, store *rltest.Store) {
+		c := store.Client()
+		mustTake(t, c, "p", "k")
+		store.SetOutage(rltest.NoLeader)
+		testutil.Equal(t, "the source", mustTake(t, c, "p", "new").Source, api.SourceOpen)
+
+		store.SetOutage(rltest.Healthy)
+		enforced := api.Policy{Name: "p", Limits: []api.Limit{{Rate: 10, Per: api.Duration(24 * time.Hour)}}}
+		_, err := store.Client().PutPolicy(t.Context(), enforced)
+		testutil.Must(t, err)
+		time.Sleep(time.Minute) // virtual time, in which c is idle
+		store.SetOutage(rltest.NoLeader)
+		_, err = c.Take(t.Context(), "p", "k", 1)
+		testutil.Equal(t, "a take of the enforced policy fails", errors.Is(err, client.ErrUnavailable), true)
+	})
+}
+
+func TestAnOverrideInShadowModeOpensNoOtherKey(t *testing.T) {
+	withStore(t, "{name: p, limits: [{rate: 10, per: 24h}]}", func(t *testing.T, store *rltest.Store) {
+		c := store.Client()
+		trial := []api.Limit{{Rate: 5, Per: api.Duration(24 * time.Hour), Enforcement: api.EnforcementShadow}}
+		_, err := c.PutOverride(t.Context(), "p", api.Override{Key: "trial", Limits: trial})
+		testutil.Must(t, err)
+		mustTake(t, c, "p", "trial")
+		store.SetOutage(rltest.NoLeader)
+		_, err = c.Take(t.Context(), "p", "other", 1)
+		testutil.Equal(t, "another key's take fails", errors.Is(err, client.ErrUnavailable), true)
+	})
+}

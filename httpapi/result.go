@@ -158,13 +158,14 @@ func (h *Handler) decidedState(res budgetResult) api.State {
 	s := res.state(false)
 	s.Source = res.set.SourceName()
 	rule := res.set
-	if res.set.IsFromAction() { // the set of an action is always closed
+	// Clients apply the rule to all keys. But an action's set is closed, and shadow mode may come from an override.
+	if res.set.IsFromAction() || res.set.Enforcement == wire.EnforceShadow {
 		if set, ok := h.host.LimitSet(rule.Policy); ok {
 			rule = &set.LimitSet
 		}
 	}
-	if rule.OnUnavailable != wire.FailClosed {
-		s.OnUnavailable, s.OnUnavailableForMS = policy.FailureRules[rule.OnUnavailable], rule.UnavailableForMS
+	if fallback, forMS := rule.Fallback(); fallback != wire.FailClosed {
+		s.OnUnavailable, s.OnUnavailableForMS = policy.FailureRules[fallback], forMS
 	}
 	return s
 }

@@ -1,6 +1,8 @@
 package limiter
 
 import (
+	"slices"
+
 	"github.com/rlstore/rlstore/api"
 	"github.com/rlstore/rlstore/internal/pipeline/breaker"
 	"github.com/rlstore/rlstore/internal/policy"
@@ -15,8 +17,9 @@ func (pl *plan) attachPolicyLimits(reply []byte) []byte {
 		return reply
 	}
 	var sets [][]byte
+	isShadow := func(b plannedBudget) bool { return b.isOverridden() && b.set.Enforcement == wire.EnforceShadow }
 	for _, s := range pl.overridden {
-		if s.Mode == wire.ModeSoft || s.OnUnavailable != wire.FailClosed {
+		if s.Mode == wire.ModeSoft || !s.FallsBackTo(wire.FailClosed) || slices.ContainsFunc(pl.budgets, isShadow) {
 			sets = append(sets, encodeSet(&s.LimitSet))
 		}
 	}

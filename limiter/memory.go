@@ -21,7 +21,7 @@ func (l *Limiter) StopSpending(ctx context.Context) { l.memory.StopSpending(ctx)
 // keys of a strict policy.
 func (l *Limiter) usesMemory(s *policy.Set) bool {
 	return s != nil &&
-		(s.Mode != wire.ModeStrict || s.OnUnavailable != wire.FailClosed || isAuto(s) || l.memory.Holds(s.Policy))
+		(s.Mode != wire.ModeStrict || !s.FallsBackTo(wire.FailClosed) || isAuto(s) || l.memory.Holds(s.Policy))
 }
 
 // decideFromMemory is the step before the shards.

@@ -35,17 +35,19 @@ func (s clusterStatus) ShardCount() int { return len(s.Shards) - 1 }
 
 // RuleOf returns what p does in any outage. It mirrors localdecide.InOutage for a plain take without an override.
 func (s clusterStatus) RuleOf(p api.Policy) *fallback {
-	enforcement := policy.MoreLenient(p.Enforcement, s.Enforcement)
-	isEnforced := enforcement == api.EnforcementEnforce
 	switch {
-	case enforcement == api.EnforcementOff:
+	case !s.enforces(p):
 		return failOpen
-	case isEnforced && (p.Mode == api.ModeSoft || p.OnUnavailable == api.FailLocal):
+	case p.Mode == api.ModeSoft || p.OnUnavailable == api.FailLocal:
 		return limitLocally
-	case p.OnUnavailable == api.FailClosed: // even in shadow mode
+	case p.OnUnavailable == api.FailClosed:
 		return failClosed
 	}
 	return failOpen
+}
+
+func (s clusterStatus) enforces(p api.Policy) bool {
+	return policy.MoreLenient(p.Enforcement, s.Enforcement) == api.EnforcementEnforce
 }
 
 // Caveat says when the rule of p begins or ends, or returns "". The status can't tell whether that has happened,
@@ -55,7 +57,7 @@ func (s clusterStatus) Caveat(p api.Policy) (text string) {
 		text = " (once leases run out)"
 	}
 	hasSoftBuckets := p.Mode == api.ModeSoft && s.RuleOf(p) == limitLocally
-	if p.OnUnavailableFor > 0 && !hasSoftBuckets {
+	if p.OnUnavailableFor > 0 && !hasSoftBuckets && s.enforces(p) {
 		text += " (for the first " + p.OnUnavailableFor.String() + ", then closed)"
 	}
 	return text

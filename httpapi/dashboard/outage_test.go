@@ -67,6 +67,9 @@ func TestPagesSayWhatRealTakesDoInAnOutage(t *testing.T) {
 	for _, mode := range []string{"strict", "leased", "soft"} {
 		for _, rule := range []string{"open", "local", "closed"} {
 			for _, enforcement := range []string{"enforce", "shadow"} {
+				if rule == "open" && enforcement == "shadow" { // the overview names only maxRows policies that fail open
+					continue
+				}
 				name := mode + "-" + rule + "-" + enforcement
 				const doc = "{limits: [{rate: 1000, per: 1s}], mode: %s, on_unavailable: %s, enforcement: %s}"
 				f.put(name, fmt.Sprintf(doc, mode, rule, enforcement))

@@ -180,6 +180,21 @@ type LimitSet struct {
 	Source Source // what made the decision; only in replies
 }
 
+// Fallback returns what happens to takes in an outage, and for how many milliseconds; 0 means no limit. Limits in
+// shadow mode deny nothing, so they fail open whatever OnUnavailable says.
+func (s *LimitSet) Fallback() (rule Fallback, forMS int64) {
+	if s.Enforcement == EnforceShadow {
+		return FailOpen, 0
+	}
+	return s.OnUnavailable, s.UnavailableForMS
+}
+
+// FallsBackTo reports whether [LimitSet.Fallback] returns rule.
+func (s *LimitSet) FallsBackTo(rule Fallback) bool {
+	own, _ := s.Fallback()
+	return own == rule
+}
+
 // Format returns the oldest format whose replicas understand s. Each field or value that a later format adds must
 // raise it, because nodes keep a set out of the log until the cluster uses its format.
 func (s *LimitSet) Format() (format uint8) {

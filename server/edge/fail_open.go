@@ -23,7 +23,7 @@ func (ps *policies) follow(ctx context.Context, name string, log *slog.Logger) {
 	}
 	for wasClosed := false; ctx.Err() == nil; _ = backoff.Sleep(ctx, refreshRulesEvery) {
 		known := adapter.RemoteOf(ps.home).KnownPolicy(name)
-		isClosed := known != nil && known.OnUnavailable == wire.FailClosed
+		isClosed := known != nil && known.FallsBackTo(wire.FailClosed)
 		if isClosed && !wasClosed {
 			log.Warn("--fail-open names a policy that fails closed, so a restart in an outage would allow all its "+
 				"takes; remove it from the flag, or give it on_unavailable: open", "policy", name)

@@ -21,8 +21,9 @@ const maxPolicies = 20_000
 // PolicyCache holds the newest known revision of each policy, for routing and outage fallbacks. It is safe
 // for concurrent use.
 type PolicyCache struct {
-	// OnOff, if set before the first use, is called when a policy turns out to be off. It must not block or use the cache.
-	OnOff func()
+	// OnUnenforced, if set before the first use, is called when a policy turns out to be off or in shadow mode. It must
+	// not block or use the cache.
+	OnUnenforced func()
 
 	mu     sync.RWMutex
 	byName map[string]*wire.LimitSet
@@ -58,8 +59,8 @@ func (c *PolicyCache) Learn(sets []wire.LimitSet) (changed bool) {
 			set = set.Clone()
 			c.byName[set.Policy], changed = set, true
 			c.hasPools.Store(c.hasPools.Load() || set.PoolLimits > 0)
-			if isOff(set) && c.OnOff != nil {
-				c.OnOff()
+			if isUnenforced(set) && c.OnUnenforced != nil {
+				c.OnUnenforced()
 			}
 		}
 	}
@@ -143,14 +144,16 @@ func (c *PolicyCache) isNew(set *wire.LimitSet) bool {
 // Lenient returns the names of the policies whose takes may pass in an outage.
 func (c *PolicyCache) Lenient() []string {
 	return c.namesWith(func(set *wire.LimitSet) bool {
-		return set.OnUnavailable != wire.FailClosed || set.Mode == wire.ModeSoft || set.Enforcement == wire.EnforceOff
+		return !set.FallsBackTo(wire.FailClosed) || set.Mode == wire.ModeSoft || set.Enforcement == wire.EnforceOff
 	})
 }
 
-// Off returns the names of the policies that are not enforced.
-func (c *PolicyCache) Off() []string { return c.namesWith(isOff) }
+// Unenforced returns the names of the policies that are off or in shadow mode.
+func (c *PolicyCache) Unenforced() []string { return c.namesWith(isUnenforced) }
 
-func isOff(set *wire.LimitSet) bool { return set.Enforcement == wire.EnforceOff && !set.IsFromAction() }
+func isUnenforced(set *wire.LimitSet) bool {
+	return set.Enforcement == wire.EnforceShadow || set.Enforcement == wire.EnforceOff && !set.IsFromAction()
+}
 
 func (c *PolicyCache) namesWith(matches func(*wire.LimitSet) bool) (names []string) {
 	c.mu.RLock()

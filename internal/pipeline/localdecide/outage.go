@@ -22,14 +22,14 @@ func HasFallback(budgets []Budget, fitsSoft bool) bool {
 		if b.isBanned() && b.hasRule(true) {
 			return true
 		}
-		isOpen := b.Set != nil && b.Set.OnUnavailable == wire.FailOpen
+		isOpen := b.Set != nil && b.Set.FallsBackTo(wire.FailOpen)
 		allPass = allPass && (isOpen || b.isUnenforced())
 	}
 	return allPass
 }
 
 func (b *Budget) hasRule(fitsSoft bool) bool {
-	return b.Set != nil && (b.Set.OnUnavailable != wire.FailClosed || b.Set.Mode == wire.ModeSoft && fitsSoft)
+	return b.Set != nil && (!b.Set.FallsBackTo(wire.FailClosed) || b.Set.Mode == wire.ModeSoft && fitsSoft)
 }
 
 // InOutage decides a request that the cluster has not answered. It appends an answer for each budget to

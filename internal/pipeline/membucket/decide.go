@@ -245,11 +245,12 @@ func (t *Table) AfterOutage(policy string, op *wire.Op, set *wire.LimitSet, outa
 			}
 		}
 	}
-	expired := set.UnavailableForMS > 0 && outage.Length >= fromMillis(set.UnavailableForMS)
+	rule, forMS := set.Fallback()
+	expired := forMS > 0 && outage.Length >= fromMillis(forMS)
 	switch {
-	case set.OnUnavailable == wire.FailClosed, expired:
+	case rule == wire.FailClosed, expired:
 		return Decision{Verdict: Undecided}
-	case set.OnUnavailable == wire.FailOpen || set.Enforcement != wire.EnforceFully:
+	case rule == wire.FailOpen || set.Enforcement != wire.EnforceFully:
 		return t.AllowUncharged(policy, set)
 	}
 	l := t.findLocal(policy, op.Key)

@@ -81,7 +81,7 @@ const maxKnownPolicies = 40_000
 
 // learn notes the answer to an operation with WantsReceipt.
 func (p *policyMeters) learn(policy string, set *wire.LimitSet, res *wire.Result) {
-	isLenient := set.Mode == wire.ModeSoft || set.OnUnavailable != wire.FailClosed || set.Enforcement == wire.EnforceOff
+	isLenient := set.Mode == wire.ModeSoft || !set.FallsBackTo(wire.FailClosed) || set.Enforcement == wire.EnforceOff
 	if !isLenient || set.IsFromAction() || policy == "" || wire.IsExternal(policy) {
 		return
 	}
