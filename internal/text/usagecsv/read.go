@@ -72,6 +72,7 @@ func Read(data []byte, now time.Time) (*File, error) {
 		}
 	}
 	f.findDuplicates()
+	f.findTotal()
 	f.noteOddKeys()
 	slices.SortStableFunc(f.Errors, func(a, b Remark) int { return cmp.Compare(a.Line, b.Line) })
 	return f, nil
@@ -182,7 +183,16 @@ func (f *File) noteOddKeys() {
 		f.Notes = append(f.Notes, remarkf(f.Rows[i].Line,
 			"spaces around a key are part of it, as in %q; later keys may have them, too", f.Rows[i].Key))
 	}
-	if n := len(f.Rows); n > 0 && strings.EqualFold(f.Rows[n-1].Key, "total") {
-		f.Notes = append(f.Notes, remarkf(f.Rows[n-1].Line, "%q is read as a key, not as a sum", f.Rows[n-1].Key))
+}
+
+// findTotal reports a last row that sums up the others, because it would be billed as a customer.
+func (f *File) findTotal() {
+	if len(f.Rows) < 2 {
+		return
+	}
+	last := f.Rows[len(f.Rows)-1]
+	if label := strings.ToLower(strings.TrimSpace(last.Key)); label == "total" || label == "grand total" {
+		f.Errors = append(f.Errors, remarkf(last.Line,
+			"%q looks like a sum; remove the row, or move it to the top if it is a key", last.Key))
 	}
 }
