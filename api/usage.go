@@ -39,12 +39,13 @@ type UsageQuery struct {
 	Search    string // only keys that contain this text, in any case
 	Above     string // only rows that have used more than this share of their limit, such as "80%"
 	Window    string // "" means WindowCurrent; or a date or time inside the window, such as "2026-11-05"
-	Limit     int    // how many rows; 0 means DefaultUsageRows, or all rows in CSV
-	Wide      bool   // CSV also gets the columns included, from_credits, owed and overage; JSON always has them
+	Limit     int    // how many rows; 0 means DefaultUsageRows, or all rows in CSV and with EndedAfter or EndedBy
+	Wide      bool   // CSV gets included, from_credits, owed and overage even if the policy has no credits or overage
 
 	// EndedAfter and EndedBy are an alternative to Window. Each is a date or time, and together they select the
 	// finished windows that ended after EndedAfter and no later than EndedBy, which defaults to now. A recurring job
-	// that passes [UsageList.EndedBy] as its next EndedAfter receives each row once.
+	// that passes [UsageList.EndedBy] as its next EndedAfter receives each row once. Such a query fails with
+	// [Conflict] if rows are no longer kept, or exceed Limit or, in JSON, MaxUsageRows.
 	EndedAfter, EndedBy string
 }
 
@@ -87,8 +88,7 @@ type UsageList struct {
 	EndedBy *time.Time `json:"ended_by,omitempty"`
 
 	// Incomplete explains why rows may be missing or too low, with one sentence per reason. A query by key or tag may
-	// have skipped an unavailable shard, or a query with EndedAfter or EndedBy may match rows that are no longer kept
-	// or that exceed its limit.
+	// have skipped an unavailable shard. A query with EndedAfter or EndedBy fails instead.
 	Incomplete []string `json:"incomplete,omitempty"`
 }
 

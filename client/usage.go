@@ -61,7 +61,8 @@ func (c *Client) UsageCSV(ctx context.Context, q api.UsageQuery, w io.Writer) er
 }
 
 // ExportUsage is like [Client.UsageCSV], but also returns [api.UsageList.EndedBy]. A recurring export can pass that
-// time as its next q.EndedAfter to receive each row once. The time is zero if q sets neither EndedAfter nor EndedBy.
+// time as its next q.EndedAfter to receive each row once. The time is zero after an error, or if q sets
+// neither EndedAfter nor EndedBy.
 func (c *Client) ExportUsage(ctx context.Context, q api.UsageQuery, w io.Writer) (endedBy time.Time, err error) {
 	c.flushTag(ctx, q.Policy, cmp.Or(api.Tag(q.Key), q.Tag))
 	err = c.downloadList(ctx, "/v1/usage", usageParameters(q), api.MediaCSV, func(r *transport.Download) (bool, error) {
@@ -72,7 +73,10 @@ func (c *Client) ExportUsage(ctx context.Context, q api.UsageQuery, w io.Writer)
 		}
 		return true, err
 	})
-	return endedBy, err
+	if err != nil { // the next export must not skip the missing rows
+		return time.Time{}, err
+	}
+	return endedBy, nil
 }
 
 // IncompleteError means that [Client.UsageCSV] has written its rows, but some may be missing or too low.
@@ -113,16 +117,22 @@ func (c *Client) downloadList(ctx context.Context, path string, query url.Values
 	}
 }
 
-func usageParameters(q api.UsageQuery) url.Values {
-	values := url.Values{"policy": {q.Policy}}
-	for name, value := range map[string]string{
-		"limit_name": q.LimitName, "prefix": q.Prefix, "key": q.Key, "above": q.Above, "window": q.Window,
-		"search": q.Search, "tag": q.Tag, "ended_after": q.EndedAfter, "ended_by": q.EndedBy,
-	} {
+// withoutEmpty returns the query parameters that have a value, because nodes reject empty filters.
+func withoutEmpty(parameters map[string]string) url.Values {
+	values := url.Values{}
+	for name, value := range parameters {
 		if value != "" {
 			values.Set(name, value)
 		}
 	}
+	return values
+}
+
+func usageParameters(q api.UsageQuery) url.Values {
+	values := withoutEmpty(map[string]string{
+		"policy": q.Policy, "limit_name": q.LimitName, "prefix": q.Prefix, "key": q.Key, "above": q.Above,
+		"window": q.Window, "search": q.Search, "tag": q.Tag, "ended_after": q.EndedAfter, "ended_by": q.EndedBy,
+	})
 	if q.Limit != 0 {
 		values.Set("limit", strconv.Itoa(q.Limit))
 	}

@@ -176,6 +176,7 @@ func (o *partialOutage) check(t *testing.T, phase string, catalogIsUp bool, node
 		answers("GET", "/v1/usage"+query+"&tag="+o.tag, nil, row)
 		answers("GET", "/v1/usage"+query+"&prefix="+url.QueryEscape("{"+o.tag+"}"), nil, row)
 		answers("GET", "/v1/usage"+query+"&tag="+o.tag, nil, `"incomplete":["Shard 1 is unavailable, so the (overflow) row`)
+		fails("GET", "/v1/usage"+query+"&tag="+o.tag+"&ended_after=2020-01-01", nil, "the export may be incomplete")
 		answers("GET", "/v1/usage?policy="+o.recreated+"&tag="+o.tag, nil, "if a deleted policy had the same name")
 		answers("GET", "/v1/credits"+query+"&key="+url.QueryEscape(o.key), nil, `"balance":77`)
 		answers("GET", "/v1/credits"+query+"&tag="+o.tag, nil, `"balance":77`)

@@ -43,7 +43,7 @@ func (h *Handler) getTraffic(w http.ResponseWriter, r *request) error {
 func (h *Handler) searchDenials(w http.ResponseWriter, r *request) error {
 	q := &r.query
 	filter := api.DenialQuery{
-		Key: q.Get("key"), Policy: q.policy(r), Since: q.time("since", h.Now()), Until: q.time("until", h.Now()),
+		Key: q.filter("key"), Policy: q.policy(r), Since: q.time("since", h.Now()), Until: q.time("until", h.Now()),
 		Limit: q.count("limit", defaultDenials, api.MaxDenials), IncludeRule: q.choice("include", "rule") != "",
 	}
 	if q.err != nil {

@@ -46,6 +46,15 @@ func (q *query) failf(format string, args ...any) {
 	}
 }
 
+// filter returns a parameter that narrows a listing, or "" if it is not set. An empty one is probably a missing
+// customer ID, and must not list all customers.
+func (q *query) filter(name string) string {
+	if q.Has(name) && q.Get(name) == "" {
+		q.failf("query parameter %s is empty; set it or remove it", name)
+	}
+	return q.Get(name)
+}
+
 // count returns a parameter between 1 and limit, or fallback if it is not set.
 func (q *query) count(name string, fallback, limit int) int {
 	text := q.Get(name)
@@ -76,7 +85,7 @@ func (q *query) flag(name string, fallback bool) bool {
 
 // policy returns the policy parameter, and fails if r's caller isn't allowed to use that policy.
 func (q *query) policy(r *request) string {
-	name := q.Get("policy")
+	name := q.filter("policy")
 	if name != "" && q.err == nil {
 		q.err = r.AdmitPolicy(name)
 	}
@@ -103,7 +112,9 @@ func (q *query) time(name string, now time.Time) time.Time {
 
 // timeText returns a parameter that may be a time. It restores the + of an offset, which is a space unless the caller has
 // escaped it.
-func (q *query) timeText(name string) string { return lostPlus.ReplaceAllString(q.Get(name), "$1+$2") }
+func (q *query) timeText(name string) string {
+	return lostPlus.ReplaceAllString(q.filter(name), "$1+$2")
+}
 
 var lostPlus = regexp.MustCompile(`(\d:\d\d(?:\.\d+)? ?) (\d\d(?::?\d\d)?)$`)
 

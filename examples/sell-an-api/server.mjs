@@ -91,10 +91,11 @@ app.post("/billing/:org/payments", async ({ params, body }, response) => {
 
 // Only overage costs extra. The plan or credits have paid for the other tokens, and rlstore collects what is owed.
 // Store each bill's `endedBy` and pass it as the next bill's `after`, so that no tokens are billed twice even if the
-// billing day moves. `by` sets this bill's `endedBy`. Choose a time further back than your longest request lasts,
-// because an open reservation is counted at its estimate.
+// billing day moves. `by` sets this bill's `endedBy`. The default is an hour ago. It must be further back than your
+// longest request lasts, because an open reservation is counted at its estimate.
 app.get("/billing/:org/bill", async ({ params, query }, response) => {
-  const rows = query.window ? { window: query.window } : { endedAfter: query.after ?? "2000-01-01", endedBy: query.by };
+  const finished = { endedAfter: query.after, endedBy: query.by ?? new Date(Date.now() - 3_600_000) };
+  const rows = query.window ? { window: query.window } : finished;
   const { usage, endedBy, incomplete } = await client.usage("org", { key: keyOf(params.org), limitName: "month", ...rows });
   const own = usage.filter((row) => !row.overflow);
   const sum = (part) => own.reduce((total, row) => total + (row[part] ?? 0), 0);

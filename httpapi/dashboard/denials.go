@@ -1,7 +1,6 @@
 package dashboard
 
 import (
-	"net/url"
 	"slices"
 	"time"
 
@@ -17,7 +16,8 @@ type denialTable struct {
 }
 
 func denialsPage(req *pageRequest) (any, error) {
-	query := url.Values{"key": {req.FormValue("key")}, "policy": {req.FormValue("policy")}, "include": {"rule"}}
+	query := req.filledIn("key", "policy")
+	query.Set("include", "rule")
 	for _, name := range []string{"since", "until"} {
 		if minute := req.FormValue(name); minute != "" {
 			query.Set(name, minute+":00Z") // the form's times have no seconds or zone

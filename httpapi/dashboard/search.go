@@ -158,7 +158,7 @@ func (s *search) readActivity(req *pageRequest, policy string) error {
 		s.add(k.Key, k.Policy, "recent takes")
 	}
 	var list api.DenialList
-	target := fmt.Sprintf("/v1/denials?since=168h&limit=%d&policy=%s", api.MaxDenials, url.QueryEscape(policy))
+	target := fmt.Sprintf("/v1/denials?since=168h&limit=%d%s", api.MaxDenials, policyFilter(policy))
 	err = cmp.Or(err, req.get(target, &list))
 	for _, d := range list.Denials {
 		s.add(d.Key, d.Policy, "denials")
@@ -203,6 +203,14 @@ func (s *search) readOverrides(req *pageRequest, policy string) error {
 
 // busiestKeys returns as many of the keys with recent takes as the API offers. The policy may be "".
 func (req *pageRequest) busiestKeys(policy string) (top api.Top, err error) {
-	err = req.get(fmt.Sprintf("/v1/top?by=taken&n=%d&policy=%s", api.MaxTop, url.QueryEscape(policy)), &top)
+	err = req.get(fmt.Sprintf("/v1/top?by=taken&n=%d%s", api.MaxTop, policyFilter(policy)), &top)
 	return top, err
+}
+
+// policyFilter returns the end of a query that selects one policy, or all if the name is "".
+func policyFilter(name string) string {
+	if name == "" {
+		return ""
+	}
+	return "&policy=" + url.QueryEscape(name)
 }

@@ -102,14 +102,20 @@ func describeWindow(start, end time.Time) string {
 	return start.Format("Jan 2") + " to " + last.Format(day)
 }
 
-// usageQuery returns the parameters of GET /v1/usage that the form asks for.
-func usageQuery(req *pageRequest) url.Values {
+// filledIn returns these fields of the form without the blank ones, because the API rejects empty filters.
+func (req *pageRequest) filledIn(names ...string) url.Values {
 	query := url.Values{}
-	for _, name := range []string{"policy", "search", "prefix", "limit_name", "above", "window"} {
+	for _, name := range names {
 		if value := req.FormValue(name); value != "" {
 			query.Set(name, value)
 		}
 	}
+	return query
+}
+
+// usageQuery returns the parameters of GET /v1/usage that the form asks for.
+func usageQuery(req *pageRequest) url.Values {
+	query := req.filledIn("policy", "search", "prefix", "limit_name", "above", "window")
 	if above := query.Get("above"); above != "" { // the form has a number
 		query.Set("above", strings.TrimSuffix(above, "%")+"%")
 	}

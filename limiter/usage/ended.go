@@ -2,8 +2,8 @@ package usage
 
 import (
 	"cmp"
-	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/rlstore/rlstore/api"
@@ -21,10 +21,14 @@ const maxAhead = 250 * time.Millisecond
 // span selects the rows whose end is after one time of day, and not after another.
 type span struct{ after, by int64 }
 
+// isExport reports whether q has a span. Its caller bills the rows and never asks for them again, so it gets all of
+// them or an error.
+func isExport(q *api.UsageQuery) bool { return q.EndedAfter != "" || q.EndedBy != "" }
+
 // parseSpan returns nil if q has none. now is the time of day of the shard whose clock is furthest behind.
 func parseSpan(q *api.UsageQuery, now int64, zone *time.Location) (s *span, err error) {
 	switch {
-	case q.EndedAfter == "" && q.EndedBy == "":
+	case !isExport(q):
 		return nil, nil
 	case q.Window != "":
 		return nil, invalidf("window can't be combined with ended_after or ended_by; leave it out")
@@ -56,26 +60,60 @@ func inTheFuture(q *api.UsageQuery, now int64) error {
 		time.Unix(0, now).UTC().Format(time.RFC3339))
 }
 
-// checkSpanKept makes sure that rows which aren't kept give an error or a warning.
-func (f *filter) checkSpanKept(p *catalogfsm.Policy, limits []wire.Limit) {
+// checkSpanKept returns an error if the span has rows that are no longer kept.
+func (f *filter) checkSpanKept(p *catalogfsm.Policy, limits []wire.Limit) error {
 	anyKept := false
 	for _, l := range limits {
 		if l.Keep == 0 {
 			continue
 		}
 		anyKept = true
-		c := calendarOf(l, f.set.Zone)
-		if lost := c.Count(f.span.after, f.now) - l.Keep; lost > 0 && f.EndedAfter != "" {
-			end, _ := c.NthStart(f.span.after, lost)
-			if _, existed := f.keepAt(p, l.Name, end); existed {
-				f.incomplete = append(f.incomplete, fmt.Sprintf("Limit %q has keep: %d, so rows that ended by %s may be gone.",
-					l.Name, l.Keep, time.Unix(0, end).In(f.zone).Format(time.RFC3339)))
-			}
+		if end := f.lastLostEnd(p, l); end != 0 {
+			return api.NewProblem(api.Conflict, "limit %q no longer keeps the rows that ended at %s, so the export "+
+				"would lack them; to go on without them, set ended_after to that time, or select another limit",
+				l.Name, time.Unix(0, end).In(f.zone).Format(time.RFC3339Nano))
 		}
 	}
 	if !anyKept && limits != nil {
 		f.ifNotFound = invalidf("limit %q keeps no finished windows; that needs algorithm: fixed_window and keep", limits[0].Name)
 	}
+	return nil
+}
+
+// lastLostEnd returns the end of the last window after ended_after whose rows are gone, or 0 if there is none.
+func (f *filter) lastLostEnd(p *catalogfsm.Policy, l wire.Limit) (last int64) {
+	if f.EndedAfter == "" { // the caller asks for whatever is kept
+		return 0
+	}
+	for _, l.StartsOn = range f.billingDays(p, l) {
+		c := calendarOf(l, f.set.Zone)
+		for end := c.Start(f.span.by); end > max(f.span.after, last); end = c.Start(end - 1) {
+			keep, _ := f.keepAt(p, l.Name, end) // an edit doesn't change the life of finished rows
+			if keep == 0 {
+				break
+			}
+			if c.Count(end-1, f.now) > keep {
+				last = end
+			}
+		}
+	}
+	return last
+}
+
+// billingDays returns the days on which the selected keys' windows of a limit may start.
+func (f *filter) billingDays(p *catalogfsm.Policy, l wire.Limit) []uint8 {
+	days := []uint8{l.StartsOn}
+	if isMonthly := l.PerNS == 0; !isMonthly || f.Key != "" {
+		return days
+	}
+	for _, o := range p.OverrideList("", math.MaxInt32-1, 0).Overrides {
+		for layer := &o; layer != nil; layer = layer.Then {
+			if day := uint8(layer.StartsOn); day != 0 && !slices.Contains(days, day) {
+				days = append(days, day)
+			}
+		}
+	}
+	return days
 }
 
 // clocksOf returns the times of day of the shards that are furthest behind and ahead.

@@ -29,8 +29,7 @@ type filter struct {
 
 	untils map[previousID]int64 // caches previousUntil
 
-	incomplete []string // see [api.UsageList]
-	notKept    []string // limits that no longer keep the window for all keys
+	notKept []string // limits that no longer keep the window for all keys
 
 	// Overrides may have other limits than their policy, or keep more. So some queries are only known to be wrong
 	// if nothing is found.
@@ -74,8 +73,8 @@ func newFilter(catalog *catalogfsm.View, q api.UsageQuery, scan *fsm.UsageScan) 
 		return f, nil
 	}
 	limits, err := f.selectLimits()
-	if f.span != nil {
-		f.checkSpanKept(p, limits)
+	if f.span != nil && err == nil {
+		err = f.checkSpanKept(p, limits)
 	}
 	if err != nil || anyWindow {
 		return f, err

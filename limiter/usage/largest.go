@@ -3,7 +3,6 @@ package usage
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math/bits"
 	"slices"
 	"strings"
@@ -22,6 +21,9 @@ const (
 func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery,
 	reserve func(bytes int) error) (api.UsageList, error) {
 	n := cmp.Or(q.Limit, api.DefaultUsageRows)
+	if isExport(&q) {
+		n = cmp.Or(q.Limit, api.MaxUsageRows)
+	}
 	list := api.UsageList{Usage: []api.Usage{}}
 	reservedRows := 0
 	trimmed := false // if so, list.Usage[n-1] is the last of n rows
@@ -51,9 +53,11 @@ func (r *Reporter) Largest(ctx context.Context, q api.UsageQuery,
 		}
 		return nil
 	})
-	if trim(); list.EndedBy != nil && list.Total > n { // its caller would go on after the rows that it hasn't seen
-		list.Incomplete = append(list.Incomplete, fmt.Sprintf("These are only %d of %d rows; raise the limit, or ask for CSV without one.", n, list.Total))
+	if err == nil && isExport(&q) && list.Total > n { // its caller would go on after the rows that it hasn't seen
+		err = api.NewProblem(api.Conflict,
+			"the export has %d rows, but its limit is %d; ask for CSV without a limit to get all of them", list.Total, n)
 	}
+	trim()
 	return list, err
 }
 

@@ -51,7 +51,7 @@ func (r *Reporter) Each(ctx context.Context, q api.UsageQuery, begin func(api.Us
 	for _, shard := range scan.Shards {
 		pooledRows, otherRows = pooledRows || shard.PooledRows, otherRows || shard.OtherRows
 	}
-	head := api.UsageList{Usage: []api.Usage{}, Incomplete: slices.Concat(scan.Incomplete, f.incomplete)}
+	head := api.UsageList{Usage: []api.Usage{}, Incomplete: scan.Incomplete}
 	if f.span != nil {
 		head.EndedBy = new(time.Unix(0, f.span.by).In(f.zone))
 	}
@@ -82,6 +82,10 @@ func (r *Reporter) open(ctx context.Context, q api.UsageQuery, key string) (scan
 	for hasWaited := false; ; hasWaited = true {
 		if scan, err = r.node.ScanUsage(ctx, q.Policy, key); err != nil {
 			return scan, nil, err
+		}
+		if isExport(&q) && scan.Incomplete != nil {
+			gap := scan.Incomplete[0]
+			return scan, nil, api.NewProblem(api.NoLeader, "the export may be incomplete; retry later. %s", gap)
 		}
 		f, err = newFilter(r.node.CatalogView(), q, &scan)
 		now, _ := clocksOf(&scan)

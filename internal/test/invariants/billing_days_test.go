@@ -196,7 +196,7 @@ func TestAMoveOfTheBillingDay(t *testing.T) {
 		},
 		"and a reset leave nothing for an earlier receipt": func(a account) {
 			receipt := move(a, "plan", "free", "starts_on", 5)
-			call[any](a.store, "POST /v1/reset", a.request())
+			a.reset("keep_usage", false)
 			a.take(600)
 			a.refund("receipt", receipt)
 			a.wantLeft(400)
@@ -300,9 +300,6 @@ func TestAnExportThatBeginsWhereTheLastHasEndedGetsEachRowOnce(t *testing.T) {
 		_, problem := try[any](s, "GET /v1/usage?policy=p&"+query, nil)
 		testutil.Contains(t, "the problem", asJSON(problem), want)
 	}
-	testutil.Contains(t, "a list that is cut off", asJSON(call[any](s, "GET /v1/usage?policy=p&ended_after=2026-01-01&limit=2", nil)), "only 2 of")
-	s.advance(101 * 31 * 24 * time.Hour)
-	testutil.Contains(t, "a list of rows that are gone", asJSON(call[any](s, "GET /v1/usage?policy=p&ended_after=2026-01-01", nil)), "may be gone")
 }
 
 func TestADowngradeAtRenewalEndsWithThePeriod(t *testing.T) {

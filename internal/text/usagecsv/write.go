@@ -55,31 +55,6 @@ func Parts(u *api.Usage, unknown string) [4]string {
 	return [...]string{text(u.Included), text(u.FromCredits), text(u.Owed), text(u.Overage)}
 }
 
-// Narrow copies what a wide [Writer] has written, without the wide columns. It reports whether any row has credits, a debt
-// or overage.
-func Narrow(w io.Writer, wide io.Reader) (hidesParts bool, _ error) {
-	in, out := csv.NewReader(wide), csv.NewWriter(w)
-	in.ReuseRecord = true
-	isPositive := func(cell string) bool { return cell != "" && cell != "0" }
-	for isHeader := true; ; isHeader = false {
-		cells, err := in.Read()
-		if err != nil {
-			out.Flush()
-			if err == io.EOF {
-				err = out.Error()
-			}
-			return hidesParts, err
-		}
-		if !isHeader && len(cells) > len(columns) {
-			afterIncluded := cells[len(columns)+1:]
-			hidesParts = hidesParts || slices.ContainsFunc(afterIncluded, isPositive)
-		}
-		if err := out.Write(cells[:min(len(cells), len(columns))]); err != nil {
-			return hidesParts, err
-		}
-	}
-}
-
 // Flush writes what is buffered.
 func (w *Writer) Flush() error {
 	w.csv.Flush()

@@ -49,6 +49,9 @@ func (a *App) Install(root *cobra.Command) {
 		if has(cmd, WarnsIfEmpty) {
 			a.warnIfEmpty(cmd)
 		}
+		if err := rejectEmptyFilters(cmd); err != nil {
+			return err
+		}
 		return a.globals.load(cmd, a.LookupEnv)
 	}
 	root.SilenceErrors, root.SilenceUsage = true, true // Run prints errors

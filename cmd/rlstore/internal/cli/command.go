@@ -23,6 +23,7 @@ const (
 	ShowsOrSets   Trait = "shows-or-sets"  // without arguments, it changes nothing; with them, it needs RoleAdmin
 	PrintsYAML    Trait = "prints-yaml"    // it also accepts --output yaml
 	PrintsCSV     Trait = "prints-csv"     // it also accepts --output csv
+	HasFilters    Trait = "has-filters"    // it rejects flags that are set to ""
 	PrintsNothing Trait = "prints-nothing" // it ignores --output
 	WarnsIfEmpty  Trait = "warns-if-empty" // it warns about flags that are set to ""
 	WarnsIfTwice  Trait = "warns-if-twice" // it warns if a repeated flag replaces a string

@@ -112,6 +112,20 @@ func ParseWhen(flag, text string, direction time.Duration, zone *time.Location) 
 	return time.Time{}, Usagef("invalid --%s %.40q; %s", flag, text, human.Advice(errTime, advice))
 }
 
+// rejectEmptyFilters fails if a filter is set to "". In a script, that usually means an unset variable, and the command
+// would list all customers instead of one.
+func rejectEmptyFilters(cmd *cobra.Command) (err error) {
+	if !has(cmd, HasFilters) {
+		return nil
+	}
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if value := f.Value.String(); f.Changed && (value == "" || value == "[]") {
+			err = Usagef("--%s is empty; set it or leave the flag out", f.Name)
+		}
+	})
+	return err
+}
+
 // WarnIfSet warns that these flags have no effect, if the user has set them. why continues the sentence.
 func (a *App) WarnIfSet(cmd *cobra.Command, why string, flags ...string) {
 	for _, name := range flags {

@@ -15,12 +15,12 @@ export interface UsageOptions {
   window?: Moment;
   /**
    * Only rows whose window ended after this time. Use it instead of `window`. A billing job that passes the `endedBy`
-   * of its previous result receives each row once.
+   * of its previous result receives each row once. If rows would be missing, the call throws.
    */
   endedAfter?: Moment;
   /** Only rows whose window ended at or before this time, which defaults to now. Use it instead of `window`. */
   endedBy?: Moment;
-  /** The maximum number of rows. The default is 1000. */
+  /** The maximum number of rows. The default is 1000, or 100000 with `endedAfter` or `endedBy`. */
   limit?: number;
 }
 
@@ -57,10 +57,7 @@ export interface UsageList {
   total: number;
   /** The cutoff time of this listing. Only set with `endedAfter` or `endedBy`. */
   endedBy?: Date;
-  /**
-   * Reasons why rows may be missing or too low: a shard was omitted from a key's listing, or the rows are no longer
-   * retained.
-   */
+  /** Reasons why a key's rows may be missing or too low. With `endedAfter` or `endedBy`, the call throws instead. */
   incomplete?: string[];
 }
 

@@ -216,6 +216,6 @@ class UsageList:
     total: int
     """The number of matching rows, including those beyond `limit`."""
     incomplete: tuple[str, ...] = ()
-    """Why rows may be missing or too low: a shard was omitted from a key's listing, or they are no longer retained."""
+    """Why a key's rows may be missing or too low. With `ended_after` or `ended_by`, the call fails instead."""
     ended_by: datetime | None = None
     """The cutoff time of this listing. Only set with `ended_after` or `ended_by`."""
