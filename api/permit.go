@@ -22,7 +22,7 @@ type PermitResponse struct {
 
 // RenewRequest is the body of a request that extends a permit or a reservation.
 type RenewRequest struct {
-	TTL Duration `json:"ttl,omitempty"` // from now; 0 means 30s
+	TTL Duration `json:"ttl,omitempty"` // from now; 0 means 30s for a permit, and 10m for a reservation
 }
 
 // RenewResponse is the response to a [RenewRequest].

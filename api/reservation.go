@@ -8,7 +8,7 @@ type ReservationRequest struct {
 	Anonymous bool             `json:"anonymous,omitempty"` // the caller is unidentified; the key may be its IP address
 	Cost      *int64           `json:"cost,omitempty"`      // estimate; nil means 1
 	Costs     map[string]int64 `json:"costs,omitempty"`     // instead of Cost, for the limits with these names
-	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 30s
+	TTL       Duration         `json:"ttl,omitempty"`       // 1ms to 24h; 0 means 10m
 	OnExpiry  string           `json:"on_expiry,omitempty"` // commit or cancel; "" means commit
 	RequestID string           `json:"request_id,omitempty"`
 	Also      []Budget         `json:"also,omitempty"` // see [TakeRequest]
@@ -51,5 +51,7 @@ type SettleResponse struct {
 // How long a reservation or permit lives, in milliseconds.
 const (
 	MaxTTL     = 24 * 60 * 60 * 1000
-	DefaultTTL = 30 * 1000
+	DefaultTTL = 30 * 1000 // of a permit, and of a reservation that is renewed automatically
+	// DefaultReservationTTL outlasts a slow call, because an expired reservation is billed at its estimate.
+	DefaultReservationTTL = 10 * 60 * 1000
 )

@@ -74,7 +74,9 @@ type RefundRequest struct {
 // ResetRequest is the body of POST /v1/reset.
 type ResetRequest struct {
 	KeyRequest
-	KeepUsage bool `json:"keep_usage,omitempty"` // refill the limits but keep recorded usage
+	// KeepUsage keeps the key's block as well as its recorded usage. Only an explicit "keep_usage": false erases usage,
+	// and this type never sends that.
+	KeepUsage bool `json:"keep_usage,omitempty"`
 }
 
 // State is the state of a bucket. Limit, Remaining, RetryAfterMS and ResetAfterMS describe the binding limit:
@@ -99,7 +101,7 @@ type State struct {
 
 	// These repeat [Policy.OnUnavailable] and [Policy.OnUnavailableFor], so that a client can apply them if no node
 	// responds. They are set only in decisions, and omitted if the setting is closed. An edge also omits them if the
-	// source is [SourceOverride].
+	// source is [SourceOverride]. In shadow mode, the setting is open.
 	OnUnavailable      string `json:"on_unavailable,omitempty"`
 	OnUnavailableForMS int64  `json:"on_unavailable_for_ms,omitempty"`
 

@@ -67,8 +67,12 @@ func Receipt(text string) TakeOption {
 // damagedReceipt makes checkItem fail, because an option can't return an error.
 const damagedReceipt = "\xff"
 
-// KeepUsage makes [Client.Reset] refill the key's limits but keep its recorded usage.
+// KeepUsage makes [Client.Reset] only refill the key's limits, so that it keeps its block as well as its usage.
 func KeepUsage() TakeOption { return option.Func(func(item *batcher.Item) { item.KeepUsage = true }) }
+
+// EraseUsage makes [Client.Reset] also set the key's recorded usage in the current window to 0, and drop its open
+// reservations. That usage can no longer be billed.
+func EraseUsage() TakeOption { return option.Func(func(item *batcher.Item) { item.EraseUsage = true }) }
 
 // wholeMillis returns d in milliseconds, rounded down.
 func wholeMillis(d time.Duration) int64 { return max(0, int64(d/time.Millisecond)) }
@@ -87,7 +91,7 @@ func Anonymous() TakeOption {
 }
 
 // TTL sets how long a reservation or a permit is valid: 1ms to 24h, rounded up to
-// milliseconds. The default is 30 seconds.
+// milliseconds. The default is 10 minutes for a reservation, and 30 seconds for a permit.
 func TTL(d time.Duration) TakeOption {
 	return option.Func(func(item *batcher.Item) { ensureHold(item).TTLMS = api.Millis(d) })
 }

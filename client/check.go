@@ -25,6 +25,8 @@ func checkItem(item *batcher.Item) error {
 		return invalidRequest("Receipt is only for refunds")
 	case item.KeepUsage && item.Kind != wire.Reset:
 		return invalidRequest("KeepUsage is only for Reset")
+	case item.EraseUsage && (item.Kind != wire.Reset || item.KeepUsage):
+		return invalidRequest("EraseUsage is only for Reset, and can't be combined with KeepUsage")
 	case err != nil:
 		return toClientError(err)
 	case item.Inline != "" && item.Policy == api.Anonymous(""):

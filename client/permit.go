@@ -49,7 +49,8 @@ type Permit struct {
 // With the [RequestID] of an earlier call, Acquire renews that call's permit, or fails with [ErrAlreadySettled] if the
 // permit has ended.
 func (c *Client) Acquire(ctx context.Context, policy, key string, opts ...TakeOption) (*Permit, error) {
-	item := newItem(policy, wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: newHold(key), WantsReceipt: true}, opts)
+	op := wire.Op{Kind: wire.Acquire, Key: key, Cost: 1, Hold: newHold(wire.Acquire, key), WantsReceipt: true}
+	item := newItem(policy, op, opts)
 	var p *Permit
 	d, err := c.awaitHold(ctx, item, func(item batcher.Item) (_ Decision, err error) {
 		if p, err = c.acquire(ctx, item); err != nil {

@@ -47,7 +47,7 @@ type Settlement struct {
 // granted late, unless the call has a [RequestID].
 func (c *Client) Reserve(ctx context.Context, policy, key string, cost int64,
 	opts ...TakeOption) (*Reservation, error) {
-	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(key), WantsReceipt: true}
+	op := wire.Op{Kind: wire.Reserve, Key: key, Cost: cost, Hold: newHold(wire.Reserve, key), WantsReceipt: true}
 	r, item := &Reservation{c: c}, newItem(policy, op, opts)
 	d, err := c.awaitHold(ctx, item, func(item batcher.Item) (Decision, error) {
 		res, err := c.submit(ctx, &item)
@@ -124,6 +124,6 @@ func (r *Reservation) settle(ctx context.Context, op wire.Op) (Settlement, error
 }
 
 // newHold returns a hold with a random id and the default TTL.
-func newHold(key string) *wire.HoldArgs {
-	return &wire.HoldArgs{ID: wire.RandomHoldID(key), TTLMS: api.DefaultTTL}
+func newHold(kind wire.Kind, key string) *wire.HoldArgs {
+	return &wire.HoldArgs{ID: wire.RandomHoldID(key), TTLMS: kind.DefaultTTL()}
 }

@@ -165,11 +165,24 @@ func (c *Client) RefundN(ctx context.Context, policy, key string, cost int64,
 	return RefundResult{State: res.State, Refunded: res.refunded, Duplicate: res.Duplicate}, err
 }
 
-// Reset refills all limits of a key, for example when support gives a customer a fresh start. It also sets the key's
-// usage in the current window to 0, unless you pass [KeepUsage].
+// Reset refills all limits of a key and lifts its block, for example when support gives a customer a fresh start. The
+// usage that limits with keep or credits have recorded stays, unless you pass [EraseUsage].
+//
+// If the key was refilled but its block could not be lifted, Reset fails with [ErrOutcomeUnknown].
 func (c *Client) Reset(ctx context.Context, policy, key string, opts ...TakeOption) error {
-	_, err := c.submitOp(ctx, policy, wire.Op{Kind: wire.Reset, Key: key}, opts...)
-	return err
+	item := newItem(policy, wire.Op{Kind: wire.Reset, Key: key}, opts)
+	unblocks := !item.KeepUsage && !item.EraseUsage
+	item.KeepUsage = item.KeepUsage || unblocks
+	if _, err := c.submit(ctx, &item); err != nil || !unblocks {
+		return err
+	}
+	// This comes last, because a denial before the refill would start another block.
+	if err := c.Unblock(ctx, policy, key, opts...); err != nil {
+		why := withKind(ErrUnavailable, err).Reason() // err itself may say that nothing was applied
+		partial := fmt.Errorf("the key was refilled, but may still be blocked: %s", why)
+		return newError(ErrOutcomeUnknown, partial, ctx.Err())
+	}
+	return nil
 }
 
 // Unblock lifts a key's pause (see [Client.Pause]) and any block imposed by the policy's block_for setting. Call it to

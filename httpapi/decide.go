@@ -98,6 +98,13 @@ func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*resu
 	}
 	var b multibudget.Writer
 	b.Add(&res.op)
+	reset, isReset := body.(*resetBody)
+	unblocks := isReset && reset.KeepUsage == nil
+	if unblocks { // last, because a denial before the refill would start another block
+		unblock := res.op
+		unblock.Op = wire.Op{Kind: wire.Unblock, Key: res.op.Key}
+		b.Add(&unblock)
+	}
 
 	opts := limiter.Options{WantsHeld: op.WantsHeld, AfterMS: op.AfterMS}
 	if stale {
@@ -114,5 +121,11 @@ func (h *Handler) runOne(r *request, op wire.Op, body opBody, stale bool) (*resu
 	if err != nil {
 		return nil, err
 	}
-	return res, res.read(reply)
+	if err := res.read(reply); err != nil || !unblocks {
+		return res, err
+	}
+	if err := new(result).read(reply); err != nil {
+		return nil, api.NewProblem(api.OutcomeUnknown, "the key was refilled, but may still be blocked: %v", err)
+	}
+	return res, nil
 }

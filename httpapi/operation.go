@@ -88,11 +88,11 @@ func (b *keyBody) fill(op *multibudget.Request) error {
 
 type resetBody struct {
 	keyBody
-	KeepUsage bool `json:"keep_usage"`
+	KeepUsage *bool `json:"keep_usage"` // if it is missing, the key is also unblocked; see runOne
 }
 
 func (b *resetBody) fill(op *multibudget.Request) error {
-	op.KeepUsage = b.KeepUsage
+	op.KeepUsage = valueOr(b.KeepUsage, true)
 	return b.keyBody.fill(op)
 }
 
@@ -220,7 +220,7 @@ type renewBody struct {
 
 func (b *renewBody) fill(op *multibudget.Request) error {
 	if b.TTL == nil {
-		op.Hold.TTLMS = api.DefaultTTL
+		op.Hold.TTLMS = op.Kind.DefaultTTL()
 		return nil
 	}
 	ttl, err := time.ParseDuration(*b.TTL)

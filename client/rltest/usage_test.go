@@ -2,6 +2,8 @@ package rltest_test
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -182,5 +184,44 @@ func TestUnblockAndKeepUsageLeaveTheBillAlone(t *testing.T) {
 
 		_, err := b.c.RefundN(b.t.Context(), "p", "k", 1, client.Receipt("rct_?"))
 		testutil.Contains(b.t, "the error for a damaged receipt", fmt.Sprint(err), "exactly as the take returned it")
+	})
+}
+
+func TestAResetRefillsAndUnblocksButKeepsTheBill(t *testing.T) {
+	runBill(t, "block_for: 1h", func(b bill) {
+		b.take(900)
+		b.take(200)
+		testutil.Must(b.t, b.c.Reset(b.t.Context(), "p", "k", client.KeepUsage()))
+		testutil.Equal(b.t, "the limit that denies", b.take(1).LimitName, api.BlockLimit)
+		testutil.Must(b.t, b.c.Reset(b.t.Context(), "p", "k"))
+		testutil.Equal(b.t, "tokens left", b.take(1).Remaining, 999)
+		b.wantUsage(901)
+		testutil.Must(b.t, b.c.Reset(b.t.Context(), "p", "k", client.EraseUsage()))
+		b.wantUsage()
+	})
+}
+
+func TestASlowCallIsBilledAtItsRealCost(t *testing.T) {
+	runBill(t, "", func(b bill) {
+		r, err := b.c.Reserve(b.t.Context(), "p", "k", 700)
+		testutil.Must(b.t, err)
+		b.Advance(9 * time.Minute)
+		_, err = r.Commit(b.t.Context(), 40)
+		testutil.Must(b.t, err)
+	})
+}
+
+func TestAResetThatStopsHalfwayHasAnUnknownOutcome(t *testing.T) {
+	runBill(t, "block_for: 1h", func(b bill) {
+		failUnblocks := func(_ context.Context, operation, _ string) (string, func(error)) {
+			if operation == "unblock" {
+				b.SetOutage(rltest.NoLeader)
+			}
+			return "", func(error) {}
+		}
+		err := b.Client(client.WithTracer(failUnblocks)).Reset(b.t.Context(), "p", "k")
+		testutil.Equal(b.t, "the outcome is unknown", errors.Is(err, client.ErrOutcomeUnknown), true)
+		testutil.Equal(b.t, "nothing was applied", errors.Is(err, client.ErrUnavailable), false)
+		testutil.Contains(b.t, "the error", err.Error(), "was refilled")
 	})
 }

@@ -1,6 +1,7 @@
 package send
 
 import (
+	"cmp"
 	"context"
 	"sync"
 
@@ -55,7 +56,7 @@ func (c *Client) Send(ctx context.Context, op *check.Op) (*oracle.Answer, error)
 		if op.KeepUsage {
 			return &oracle.Answer{}, c.Reset(ctx, op.Policy, op.Key, client.KeepUsage())
 		}
-		return &oracle.Answer{}, c.Reset(ctx, op.Policy, op.Key)
+		return &oracle.Answer{}, c.Reset(ctx, op.Policy, op.Key, client.EraseUsage())
 	case wire.AddCredits:
 		r, err := c.AddCredits(ctx, creditRequest(op))
 		return fromCredits(r), err
@@ -154,8 +155,8 @@ func options(op *check.Op) []client.TakeOption {
 	for _, b := range op.Also {
 		opts = append(opts, client.Also(b.Policy, b.Key))
 	}
-	if op.TTLMS > 0 {
-		opts = append(opts, client.TTL(millis(op.TTLMS)))
+	if op.Kind.MakesHold() {
+		opts = append(opts, client.TTL(millis(cmp.Or(op.TTLMS, api.DefaultTTL))))
 	}
 	if op.CancelOnExpiry {
 		opts = append(opts, client.CancelOnExpiry())

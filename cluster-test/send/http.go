@@ -2,6 +2,7 @@ package send
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -157,7 +158,7 @@ func (h HTTP) SendBinary(b *wire.Batch) (*oracle.Answer, error) {
 }
 
 func request(op *check.Op) (path string, body any) {
-	ttl := api.Duration(millis(op.TTLMS))
+	ttl := api.Duration(millis(cmp.Or(op.TTLMS, api.DefaultTTL))) // as the checker assumes
 	switch op.Kind {
 	case wire.Take:
 		return "/v1/take", takeRequest(op)
@@ -171,8 +172,7 @@ func request(op *check.Op) (path string, body any) {
 	case wire.VoidCredits:
 		return "/v1/credits/void", api.VoidRequest{Policy: op.Policy, Key: op.Key, ID: op.Grant.ID}
 	case wire.Reset:
-		key := api.KeyRequest{Policy: op.Policy, Key: op.Key}
-		return "/v1/reset", api.ResetRequest{KeyRequest: key, KeepUsage: op.KeepUsage}
+		return "/v1/reset", map[string]any{"policy": op.Policy, "key": op.Key, "keep_usage": op.KeepUsage}
 	case wire.SetUsed:
 		r := api.UsageImport{Policy: op.Policy}
 		for name, used := range op.Costs {

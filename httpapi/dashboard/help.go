@@ -17,10 +17,8 @@ func resetKey(req *pageRequest, target api.KeyRequest, action string) (done stri
 	if x != nil && !describe.MayBeHeldBack(x) && !slices.ContainsFunc(x.Limits, lacksTokens) {
 		done = "full"
 	}
-	_, err = req.send(http.MethodPost, "/v1/reset", api.ResetRequest{KeyRequest: target, KeepUsage: true})
-	if err == nil && action == "refill" { // last, because a denial between the two steps would start another block
-		_, err = req.send(http.MethodPost, "/v1/unblock", target)
-	}
+	keepsBlock := action != "refill"
+	_, err = req.send(http.MethodPost, "/v1/reset", api.ResetRequest{KeyRequest: target, KeepUsage: keepsBlock})
 	return done, err
 }
 

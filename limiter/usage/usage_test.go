@@ -331,7 +331,7 @@ func TestRefundsResetsAndImportsReachTheUsageFromBeforeAPool(t *testing.T) {
 	s.Advance(time.Second)
 	s.must("PUT", "/v1/policies/plan", monthly+"\npool: [{name: pool, rate: 1000, per: 1s}]")
 	s.must("POST", "/v1/refund", `{"policy":"plan","key":"a","receipt":"`+d.Receipt+`"}`)
-	s.must("POST", "/v1/reset", `{"policy":"plan","key":"b"}`)
+	s.must("POST", "/v1/reset", `{"policy":"plan","key":"b","keep_usage":false}`)
 	s.must("POST", "/v1/usage", `{"policy":"plan","usage":[{"key":"c","used":7}]}`)
 	s.take("a", 1)
 	s.want("", "a m 31/100 Jan1-Feb1, c m 7/100 Jan1-Feb1")
@@ -379,4 +379,16 @@ func TestRowsOutliveTheEditsThatWouldNoLongerKeepThem(t *testing.T) {
 	s.must("PUT", "/v1/policies/plan", strings.Replace(monthly, ", keep: 2", "", 1))
 	s.want("window=previous", "a m 7/100 Jan1-Feb1")
 	testutil.Contains(t, "the anonymous usage", s.must("GET", "/v1/usage?policy=plan:anonymous&window=all", ""), `"used":30`)
+}
+
+func TestAReservationLastsTenMinutes(t *testing.T) {
+	s := newStore(t, monthly)
+	var r api.ReservationResponse
+	text := s.must("POST", "/v1/reservations", `{"policy":"plan","key":"a","cost":70}`)
+	testutil.Must(t, json.Unmarshal([]byte(text), &r))
+	s.Advance(9 * time.Minute)
+	path := "/v1/reservations/" + r.ReservationID
+	testutil.Contains(t, "the renewal", s.must("POST", path+"/renew", `{}`), `"ttl_ms":600000`)
+	s.must("POST", path+"/commit", `{"cost":4}`)
+	s.want("", "a m 4/100 Jan1-Feb1")
 }

@@ -425,27 +425,27 @@ func TestResetsAndImportsLeaveGrantsAndDebts(t *testing.T) {
 			a.putPolicy(limits(prepaid(100)))
 			a.grant(50)
 			receipt := a.take(130)
-			call[any](a.store, "POST /v1/reset", a.request())
+			a.reset("keep_usage", false)
 			a.wantRows()
 			a.wantCredits(20, 0)
 			a.take(40)
 			a.refund("receipt", receipt)
 			a.wantRows(row{included: 40})
 		},
-		"a reset that keeps usage, and then a plain one": func(a account) {
+		"a reset that keeps usage, and then one that erases it": func(a account) {
 			a.putPolicy(limits(bill(1000)))
 			a.take(900)
-			a.reset("keep_usage", true)
+			a.reset()
 			a.wantRows(row{included: 900})
 			a.wantLeft(1000)
-			a.reset()
+			a.reset("keep_usage", false)
 			a.wantRows()
 			a.wantLeft(1000)
 		},
 		"a reset with a debt": func(a account) {
 			a.putPolicy(limits(prepaid(0)))
 			a.overdraw(500)
-			call[any](a.store, "POST /v1/reset", a.request())
+			a.reset("keep_usage", false)
 			a.wantCredits(0, 500)
 			a.grant(600)
 			a.wantCredits(100, 0)

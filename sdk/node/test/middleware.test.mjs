@@ -257,12 +257,12 @@ describe("middleware", { concurrency: true }, () => {
     await eventually(async () => assert.deepEqual(await left(), [3, 0]));
   });
 
-  test("express-rate-limit takes back the usage of a shadowed request, and can keep usage in a reset", async (t) => {
+  test("express-rate-limit takes back the usage of a shadowed request, and keeps usage in a reset", async (t) => {
     const limits = [{ algorithm: "fixed_window", rate: 1, per: "month", keep: 1 }];
     await node.send("PUT", "/v1/policies/billed", { limits, enforcement: "shadow" });
     const client = quiet([node.url]);
     const refund = t.mock.method(client, "refund");
-    const limiter = expressRateLimit(withPolicy(client, "billed", { skipFailedRequests: true, keepUsage: true }));
+    const limiter = expressRateLimit(withPolicy(client, "billed", { skipFailedRequests: true }));
     const get = await serveExpress(t, limiter);
     assert.deepEqual([(await get()).status, (await get({}, "/fail")).status], [200, 500]);
     assert.equal((await eventually(() => refund.mock.calls[0].result)).remaining, 0);

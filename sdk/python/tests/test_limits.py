@@ -62,10 +62,10 @@ def test_the_call_of_limits_4(endpoints, policy):
     assert storage.incr("LIMITER/alice/3/1/day", 86400, elastic_expiry=False, amount=2) == 2
 
 
-@pytest.mark.parametrize(("keep_usage", "want"), [(True, [(2, 0)]), (False, [])])
-def test_clear_can_keep_the_usage(client, endpoints, policy, keep_usage, want):
+@pytest.mark.parametrize(("options", "want"), [({}, [(2, 0)]), ({"keep_usage": False}, [])])
+def test_clear_keeps_the_usage_by_default(client, endpoints, policy, options, want):
     p = policy({"algorithm": "fixed_window", "rate": 2, "per": "month", "keep": 1})
-    storage = storage_from_string(uri(endpoints, p), keep_usage=keep_usage)
+    storage = storage_from_string(uri(endpoints, p), **options)
     storage.incr("{Hooli}/2/1/month", 0, 2)
     storage.incr("other/2/1/month", 0)
     storage.clear("{Hooli}/2/1/month")

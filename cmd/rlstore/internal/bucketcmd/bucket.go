@@ -123,31 +123,37 @@ const overflowAdvice = "it shares an overflow bucket, which can't be reset. " +
 // NewReset returns the reset command.
 func NewReset(a *cli.App) *cobra.Command {
 	var o bucketOptions
-	var keepUsage bool
+	var keepUsage, erases bool
 	cmd := &cobra.Command{
 		Use:   "reset POLICY KEY",
 		Short: "Refill all of a key's tokens",
-		Long: `Refill all of a key's tokens, lift its block, and drop its reservations and permits.
+		Long: `Refill all of a key's tokens, lift its block, and release its permits. The usage that limits with keep
+have recorded stays on the bill. To lift a block without refilling, use 'rlstore unblock'.
 
-This also resets the key's usage in the current window to 0. If you bill for that usage, add --keep-usage,
-which only refills the limits. To lift a block without refilling, use 'rlstore unblock'.
+--keep-usage=false also sets the key's usage in the current window to 0, and drops its reservations.
+--keep-usage only refills the limits, so a blocked key stays blocked.
 
 For billed limits and quotas of a day or longer, the command first shows the amounts affected and, in a
 terminal, prompts for confirmation.`,
 		Example: `  rlstore reset demo user:42
-  rlstore reset api acme --keep-usage`,
+  rlstore reset api acme --keep-usage=false`,
 		Annotations: cli.NeedsRole(api.RoleWrite),
 		Args:        cli.ArgsBetween(2, 2),
-		PreRunE:     o.parseArgs,
+		PreRunE: func(cmd *cobra.Command, args []string) error {
+			erases = cmd.Flags().Changed("keep-usage") && !keepUsage
+			return o.parseArgs(cmd, args)
+		},
 		RunE: a.WithClient(func(ctx context.Context, c *client.Client, _ []string) error {
-			opts, usage := o.options(), "Its usage in the current window is now 0."
+			opts, usage := o.options(), "Limits with keep still list what it has used."
 			if keepUsage {
-				opts, usage = append(opts, client.KeepUsage()), "Limits with keep still list what it has used."
+				opts = append(opts, client.KeepUsage())
+			} else if erases {
+				opts, usage = append(opts, client.EraseUsage()), "Its usage in the current window is now 0."
 			}
 			a.WarnIfSecret(ctx, c, o.policy, o.key)
 			o.chooseKey(ctx, a, c)
 			before := o.explain(ctx, a, c)
-			if err := o.confirmRefill(ctx, a, c, keepUsage, before); err != nil {
+			if err := o.confirmRefill(ctx, a, c, !erases, before); err != nil {
 				return err
 			}
 			if err := c.Reset(ctx, o.policy, o.key, opts...); err != nil {
@@ -177,7 +183,7 @@ terminal, prompts for confirmation.`,
 	o.Register(cmd)
 	o.registerAnonymous(cmd)
 	cmd.Flags().BoolVar(&keepUsage, "keep-usage", false,
-		"refill limits but preserve the recorded usage of limits with keep")
+		"if false, erase the recorded usage; if true, keep the block too (default: keep only the usage)")
 	return a.AcceptAddress(cmd)
 }
 
@@ -192,7 +198,7 @@ func NewUnblock(a *cli.App) *cobra.Command {
 so the key's next block is the shortest one. Tokens, usage and reservations are unchanged, so a key with
 no tokens is blocked again on its next attempt.
 
-To restore access immediately, add --refill. Like 'rlstore reset --keep-usage', it refills all of the
+To restore access immediately, add --refill. Like 'rlstore reset', it refills all of the
 key's limits, including monthly quotas, and preserves billed usage. If the key is denied as an anonymous
 caller, the command does the same for its anonymous bucket.`,
 		Example: `  rlstore unblock login user:42 --refill
@@ -266,14 +272,7 @@ func (o *bucketOptions) unblock(ctx context.Context, c *client.Client, refill bo
 	if !refill {
 		return c.Unblock(ctx, o.policy, o.key, o.options()...)
 	}
-	// This comes first, because a denial between the two steps would start another block.
-	if err := c.Reset(ctx, o.policy, o.key, append(o.options(), client.KeepUsage())...); err != nil {
-		return err
-	}
-	if err := c.Unblock(ctx, o.policy, o.key, o.options()...); err != nil {
-		return cli.StoppedAfter(1, 2, err)
-	}
-	return nil
+	return c.Reset(ctx, o.policy, o.key, o.options()...)
 }
 
 // patternAdvice ends the text of a command that has hit nothing, if its key looks like the pattern of an override.

@@ -55,9 +55,6 @@ func refillEffects(ctx context.Context, c *client.Client, x *api.Explanation, ke
 			if u.Overage > 0 {
 				text += ", including an overage of " + units.Tokens(u.LimitName, u.Overage)
 			}
-			if isBilled {
-				text += " (--keep-usage keeps that on the bill)"
-			}
 			effects = append(effects, text)
 		}
 		for _, l := range x.Limits {

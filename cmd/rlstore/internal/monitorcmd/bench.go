@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,6 +27,7 @@ var benchPolicy = api.Policy{
 
 type benchOptions struct {
 	loadgen.Config
+	cli.Confirmation
 	hdr      string
 	progress bool
 }
@@ -37,7 +39,8 @@ func NewBench(a *cli.App) *cobra.Command {
 		Use:   "bench",
 		Short: "Measure a cluster's throughput and latency",
 		Long: `Send takes to a running cluster with the Go client and measure throughput and latency. The
-takes are real: they use up the policy's tokens.
+takes are real: they use up the policy's tokens. If the policy records usage, they also appear in
+its bills, so the command asks for confirmation.
 
 By default, each caller sends its next take as soon as the last one is decided. This measures
 peak throughput. With --rate, takes are sent on a fixed schedule, and latency is measured
@@ -74,6 +77,7 @@ even if all were denied.`,
 	flags.Uint64Var(&o.Seed, "seed", 1, "`number` to seed key selection")
 	flags.StringVar(&o.hdr, "hdr", "", "write latency percentiles to this `file`, in HdrHistogram's text format")
 	flags.BoolVar(&o.progress, "progress", false, "print a line every second (default on a terminal)")
+	o.Register(cmd)
 	return cmd
 }
 
@@ -92,7 +96,7 @@ func runBench(ctx context.Context, a *cli.App, o *benchOptions) error {
 	if err != nil {
 		return err
 	}
-	if o.Policy, err = findBenchPolicy(ctx, a, c, o.Policy); err != nil {
+	if o.Policy, err = o.findPolicy(ctx, a, c); err != nil {
 		return err
 	}
 	var progress func(loadgen.Progress)
@@ -113,12 +117,17 @@ func runBench(ctx context.Context, a *cli.App, o *benchOptions) error {
 	return errors.Join(err, a.Print(r, func(w io.Writer) { writeBench(w, r) }))
 }
 
-// findBenchPolicy returns the policy to use. It creates the default one if needed.
-func findBenchPolicy(ctx context.Context, a *cli.App, c *client.Client, name string) (string, error) {
+// findPolicy returns the policy to use. It creates the default one if needed.
+func (o *benchOptions) findPolicy(ctx context.Context, a *cli.App, c *client.Client) (string, error) {
+	name := o.Policy
 	if name != "" {
-		_, err := c.Policy(ctx, name)
+		p, err := c.Policy(ctx, name)
 		if errors.Is(err, client.ErrUnauthorized) { // a token with the take role can use the policy, but not read it
 			return name, nil
+		}
+		if err == nil && slices.ContainsFunc(p.Limits, func(l api.Limit) bool { return l.Keep > 0 || l.Credits }) {
+			err = a.Confirm(&o.Confirmation,
+				fmt.Sprintf("Policy %s records usage, so the benchmark's keys will appear in its bills.", name))
 		}
 		return name, err
 	}
