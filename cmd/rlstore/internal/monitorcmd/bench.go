@@ -39,8 +39,8 @@ func NewBench(a *cli.App) *cobra.Command {
 		Use:   "bench",
 		Short: "Measure a cluster's throughput and latency",
 		Long: `Send takes to a running cluster with the Go client and measure throughput and latency. The
-takes are real: they use up the policy's tokens. A policy that keeps usage needs confirmation,
-because the synthetic keys would appear in its billing data.
+takes are real: they use up the policy's tokens. If the policy records usage, they also appear in
+its bills, so the command asks for confirmation.
 
 By default, each caller sends its next take as soon as the last one is decided. This measures
 peak throughput. With --rate, takes are sent on a fixed schedule, and latency is measured
@@ -62,7 +62,6 @@ even if all were denied.`,
 			return runBench(cmd.Context(), a, &o)
 		},
 	}
-	o.Register(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&o.Policy, "policy", "",
 		"`name` of an existing policy (default: bench, which allows everything and is created if needed)")
@@ -78,6 +77,7 @@ even if all were denied.`,
 	flags.Uint64Var(&o.Seed, "seed", 1, "`number` to seed key selection")
 	flags.StringVar(&o.hdr, "hdr", "", "write latency percentiles to this `file`, in HdrHistogram's text format")
 	flags.BoolVar(&o.progress, "progress", false, "print a line every second (default on a terminal)")
+	o.Register(cmd)
 	return cmd
 }
 
@@ -96,7 +96,7 @@ func runBench(ctx context.Context, a *cli.App, o *benchOptions) error {
 	if err != nil {
 		return err
 	}
-	if o.Policy, err = findBenchPolicy(ctx, a, c, o); err != nil {
+	if o.Policy, err = o.findPolicy(ctx, a, c); err != nil {
 		return err
 	}
 	var progress func(loadgen.Progress)
@@ -117,17 +117,17 @@ func runBench(ctx context.Context, a *cli.App, o *benchOptions) error {
 	return errors.Join(err, a.Print(r, func(w io.Writer) { writeBench(w, r) }))
 }
 
-// findBenchPolicy returns the policy to use. It creates the default one if needed.
-func findBenchPolicy(ctx context.Context, a *cli.App, c *client.Client, o *benchOptions) (string, error) {
+// findPolicy returns the policy to use. It creates the default one if needed.
+func (o *benchOptions) findPolicy(ctx context.Context, a *cli.App, c *client.Client) (string, error) {
 	name := o.Policy
 	if name != "" {
 		p, err := c.Policy(ctx, name)
 		if errors.Is(err, client.ErrUnauthorized) { // a token with the take role can use the policy, but not read it
 			return name, nil
 		}
-		if slices.ContainsFunc(slices.Concat(p.Limits, p.Pool), func(l api.Limit) bool { return l.Keep > 0 }) {
-			err = a.Confirm(&o.Confirmation, "Policy "+name+" keeps usage, so the benchmark's takes will appear in "+
-				"its billing data. To avoid that, use a copy of the policy.")
+		if err == nil && slices.ContainsFunc(p.Limits, func(l api.Limit) bool { return l.Keep > 0 || l.Credits }) {
+			err = a.Confirm(&o.Confirmation,
+				fmt.Sprintf("Policy %s records usage, so the benchmark's keys will appear in its bills.", name))
 		}
 		return name, err
 	}
